@@ -1,7 +1,8 @@
 import { rmSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
+import { MEMORY_FLAGS } from '../src/base/io/memory-settings.js';
 import { AgentClient } from '../src/cli/client/agent-client.js';
-import type { LabDriver } from '../src/tools/lab/agent.js';
+import type { LabAgentOptions } from '../src/tools/lab/agent.js';
 import { Lab } from '../src/tools/lab/lab.js';
 import { netnsPath, runIp } from '../src/tools/lab/tools.js';
 import { makeTempDir } from '../test/support/cleanup/index.js';
@@ -11,22 +12,35 @@ import {
   namesOf,
   progress,
   readOptions,
+  refuse,
 } from '../test/support/command-line.js';
 import { addNetns } from '../test/support/netns.js';
+import { familyCpuMsOf } from '../test/support/proc.js';
 import { requireRoot, requireTools } from '../test/support/require-tools.js';
 import { outputOf, run, startIn } from '../test/support/run.js';
 import { blockAllBetterThan, untilTransport } from '../test/support/transports.js';
-import { machineInfo, printTable, writeReport } from './support/report.js';
+import { type Build, mainOf, readBuild } from './support/other-build.js';
+import {
+  machineInfo,
+  measureRounds,
+  printFigures,
+  printRatios,
+  printTable,
+  writeReport,
+} from './support/report.js';
+import { findMedianInterval, pairRatio } from './support/statistics.js';
 
 const HELP = `shoal bench sites: address changes, blocked data ports, and the traffic of idle workers
 
-  --parts LIST   move,paths,idle (default: all)
-  --rounds N     address changes per node and driver (default 3)
+  --parts LIST   move,paths,idle (the default), or tcp: only that transport, with confidence intervals
+  --rounds N     address changes per node and driver (default 3); transfers of 'tcp' (default 8)
+  --other DIR    another built checkout of Shoal, which 'tcp' measures in turn with this one
+  --congestion NAME  TCP congestion control of the transfers (default: the host's)
   --seconds S    duration of 'idle' (default 3600, the longest interval of the wan profile)
   --json FILE    write the results as JSON
 `;
 
-const PARTS = ['move', 'paths', 'idle'] as const;
+const PARTS = ['move', 'paths', 'tcp', 'idle'] as const;
 const PORTS = [2377, 7946, 4789];
 const MONTH_SECONDS = 30 * 86_400;
 /** The exchanges that follow a join have ended by then. */
@@ -43,7 +57,7 @@ interface Endpoint {
 
 /** A manager and two workers, with an endpoint each. */
 async function withSwarm(
-  driver: LabDriver,
+  agents: LabAgentOptions,
   lastProfile: string,
   measure: (lab: Lab, endpoints: readonly Endpoint[]) => Promise<void>,
 ): Promise<void> {
@@ -51,8 +65,8 @@ async function withSwarm(
   const lab = new Lab({ dir });
   try {
     await lab.raise();
-    await lab.startAgent('node3', { driver, extraFlags: ['--link-profile', lastProfile] });
-    await lab.up({ driver, signal });
+    await lab.startAgent('node3', { ...agents, extraFlags: ['--link-profile', lastProfile] });
+    await lab.up({ ...agents, signal });
     const network = { Name: 'mesh', Driver: 'overlay', Attachable: true };
     await new AgentClient(lab.node('node1').socket).call('POST', '/networks/create', network);
     await delay(1000);
@@ -99,31 +113,84 @@ async function move(lab: Lab, endpoints: readonly Endpoint[], index: number, rou
 }
 
 /** Blocks more and more of the second node's data port, and measures one TCP stream on each transport. */
-async function paths(lab: Lab, [from, to]: readonly Endpoint[]): Promise<void> {
+async function paths(lab: Lab, endpoints: readonly Endpoint[], congestion?: string): Promise<void> {
   for (const transport of ['vxlan', 'udp', 'relay', 'tcp'] as const) {
     await blockAllBetterThan(lab, transport);
     const startMs = performance.now();
     await untilTransport(lab, transport, signal);
     if (transport !== 'vxlan')
       results[`path by ${transport}, chosen after s`] = (performance.now() - startMs) / 1000;
-    const server = startIn(to?.netns ?? '', 30_000, 'iperf3', '-s', '-1');
-    await delay(1000, undefined, { signal });
-    const client = [
-      'ip',
-      'netns',
-      'exec',
-      from?.netns ?? '',
-      'iperf3',
-      '-J',
-      '-t4',
-      '-O1',
-      '-c',
-      to?.address ?? '',
-    ];
-    const [output] = await Promise.all([outputOf(client), server.done]);
-    results[`path by ${transport}, Mbit/s`] =
-      JSON.parse(output).end.sum_received.bits_per_second / 1e6;
+    results[`path by ${transport}, Mbit/s`] = (
+      await transfer(lab, endpoints, congestion)
+    ).throughput;
   }
+}
+
+const TRANSFER_UNITS = {
+  throughput: 'Mbit/s',
+  cpu: 's per GB',
+  rtt: 'ms',
+  retransmits: 'segments',
+};
+
+/** Runs one TCP stream. Its first second is left out of the throughput, because the rate limits allow a burst. */
+async function transfer(lab: Lab, [from, to]: readonly Endpoint[], congestion?: string) {
+  const pids = (await lab.status()).nodes.slice(0, 2).flatMap(({ pid }) => pid ?? []);
+  const server = startIn(to?.netns ?? '', 30_000, 'iperf3', '-s', '-1');
+  await delay(1000, undefined, { signal });
+  const client = ['iperf3', '-J', '-t4', '-O1', '-c', to?.address ?? ''];
+  if (congestion !== undefined) client.push('-C', congestion);
+  const beforeMs = familyCpuMsOf(pids);
+  const [output] = await Promise.all([
+    outputOf(['ip', 'netns', 'exec', from?.netns ?? '', ...client]),
+    server.done,
+  ]);
+  const { end, intervals, error } = JSON.parse(output);
+  if (error !== undefined) throw new Error(`iperf3: ${error}`);
+  let bytes = 0;
+  for (const { sum } of intervals) bytes += sum.bytes;
+  return {
+    throughput: end.sum_received.bits_per_second / 1e6,
+    cpu: ((familyCpuMsOf(pids) - beforeMs) / bytes) * 1e6,
+    rtt: end.streams[0].sender.mean_rtt / 1000,
+    retransmits: end.sum_sent.retransmits as number,
+  };
+}
+
+/** Measures the `tcp` transport of this build and of `other` in alternating rounds, each in its own swarm. */
+async function compareTcp(rounds: number, other?: Build, congestion?: string): Promise<void> {
+  const swarms: { name: string; title: string; lab: Lab; endpoints: readonly Endpoint[] }[] = [];
+  const withTcp = (build: Build | undefined, next: () => Promise<void>) => {
+    const command = build && [process.execPath, ...MEMORY_FLAGS, mainOf(build)];
+    return withSwarm({ driver: 'auto', command }, 'lan', async (lab, endpoints) => {
+      const name = build ? 'other-tcp' : 'tcp';
+      swarms.push({ name, title: name, lab, endpoints });
+      await blockAllBetterThan(lab, 'tcp');
+      await next();
+    });
+  };
+  const measure = async () => {
+    for (const { lab } of swarms) await untilTransport(lab, 'tcp', signal);
+    const figures = await measureRounds(swarms, rounds, signal, '', ({ lab, endpoints }) =>
+      transfer(lab, endpoints, congestion),
+    );
+    printFigures(swarms, TRANSFER_UNITS, figures);
+    const ratios = (['throughput', 'cpu', 'rtt'] as const).flatMap((metric) => {
+      const ratio = pairRatio(figures.get('tcp')?.[metric], figures.get('other-tcp')?.[metric]);
+      return ratio ? [[metric, ratio] as const] : [];
+    });
+    printRatios({ 'tcp / other-tcp': Object.fromEntries(ratios) });
+    for (const [name, { throughput }] of figures) {
+      if (throughput === undefined) continue;
+      results[`${name}, Mbit/s, median`] = throughput.median;
+      results[`${name}, Mbit/s, first transfer`] = throughput.samples[0] as number;
+      const interval = findMedianInterval(throughput.samples);
+      if (interval === undefined) continue;
+      results[`${name}, Mbit/s, median's 95 % interval from`] = interval[0];
+      results[`${name}, Mbit/s, median's 95 % interval to`] = interval[1];
+    }
+  };
+  await withTcp(undefined, other ? () => withTcp(other, measure) : measure);
 }
 
 /** Counts IP packets in both directions. */
@@ -149,29 +216,42 @@ async function idle(lab: Lab, node: string, profile: string, seconds: number): P
 
 async function main(): Promise<void> {
   const values = readOptions(HELP, {
-    parts: { type: 'string', default: PARTS.join(',') },
-    rounds: { type: 'string', default: '3' },
+    parts: { type: 'string', default: 'move,paths,idle' },
+    rounds: { type: 'string' },
+    other: { type: 'string' },
+    congestion: { type: 'string' },
     seconds: { type: 'string', default: '3600' },
     json: { type: 'string' },
   });
   const parts = namesOf('parts', values.parts, PARTS);
-  const rounds = countOf('rounds', values.rounds, { min: 1, max: 250 });
+  const rounds =
+    values.rounds === undefined
+      ? undefined
+      : countOf('rounds', values.rounds, { min: 1, max: 250 });
+  const other = values.other === undefined ? undefined : readBuild('other', values.other);
+  if (other && !parts.includes('tcp')) refuse("--other has no effect: add 'tcp' to --parts");
   const seconds = countOf('seconds', values.seconds);
   requireRoot();
   requireTools(['ip', 'nsenter', 'nft', 'ping', 'sysctl']);
   if (parts.includes('move'))
     for (const driver of ['kernel', 'native', 'portable'] as const)
-      await withSwarm(driver, 'lan', async (lab, endpoints) => {
+      await withSwarm({ driver }, 'lan', async (lab, endpoints) => {
         progress(`address changes, ${driver}`);
         for (const [index, role] of ['manager', 'worker'].entries())
-          results[`${role} moves, ${driver}, ms`] = await move(lab, endpoints, index, rounds);
+          results[`${role} moves, ${driver}, ms`] = await move(lab, endpoints, index, rounds ?? 3);
       });
   if (parts.includes('paths')) {
     requireTools(['iperf3']);
-    await withSwarm('auto', 'lan', paths);
+    await withSwarm({ driver: 'auto' }, 'lan', (lab, endpoints) =>
+      paths(lab, endpoints, values.congestion),
+    );
+  }
+  if (parts.includes('tcp')) {
+    requireTools(['iperf3']);
+    await compareTcp(rounds ?? 8, other, values.congestion);
   }
   if (parts.includes('idle'))
-    await withSwarm('auto', 'wan', async (lab) => {
+    await withSwarm({ driver: 'auto' }, 'wan', async (lab) => {
       progress(`idle for ${seconds} s`);
       await Promise.all([idle(lab, 'node2', 'lan', seconds), idle(lab, 'node3', 'wan', seconds)]);
     });
