@@ -8,6 +8,71 @@ export function encodeFrame(body: Uint8Array): Buffer {
   return frame;
 }
 
+/** Returns consecutive frames in an unpooled buffer, because `postMessage` copies a view's whole pool. */
+export function encodeFrames(bodies: readonly Uint8Array[]): Buffer {
+  const frames = Buffer.allocUnsafeSlow(
+    bodies.reduce((sum, body) => sum + FRAME_HEADER_BYTES + body.length, 0),
+  );
+  const view = viewOf(frames);
+  let at = 0;
+  for (const body of bodies) {
+    view.setUint32(at, body.length);
+    frames.set(body, at + FRAME_HEADER_BYTES);
+    at += FRAME_HEADER_BYTES + body.length;
+  }
+  return frames;
+}
+
+/** Returns the bodies of consecutive frames as views. An incomplete last frame is ignored. */
+export function splitFrames(frames: Uint8Array): Buffer[] {
+  const view = viewOf(frames);
+  const bytes = Buffer.from(frames.buffer, frames.byteOffset, frames.length);
+  const bodies: Buffer[] = [];
+  for (let at = 0; at + FRAME_HEADER_BYTES <= bytes.length; ) {
+    const start = at + FRAME_HEADER_BYTES;
+    at = start + view.getUint32(at);
+    if (at <= bytes.length) bodies.push(bytes.subarray(start, at));
+  }
+  return bodies;
+}
+
+const viewOf = (bytes: Uint8Array) => new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+
+/** Cuts a byte stream at frame boundaries, for a reader that only passes frames on. It allocates nothing per frame. */
+export class FrameAligner {
+  readonly #frameBytesMax: number;
+  #chunks: Uint8Array[] = [];
+  #buffered = 0;
+  /** No frame is complete below this count. Waiting for it keeps the copying linear if a frame trickles in. */
+  #neededBytes = FRAME_HEADER_BYTES;
+
+  constructor(frameBytesMax: number) {
+    this.#frameBytesMax = frameBytesMax;
+  }
+
+  push(chunk: Uint8Array): void {
+    this.#chunks.push(chunk);
+    this.#buffered += chunk.length;
+  }
+
+  /** Returns the complete frames with their headers, or `undefined` if one is too large and the stream must be closed. */
+  take(): Buffer | undefined {
+    if (this.#buffered < this.#neededBytes) return Buffer.alloc(0);
+    const bytes = Buffer.concat(this.#chunks);
+    const view = viewOf(bytes);
+    for (let end = 0; ; end += this.#neededBytes) {
+      const restBytes = bytes.length - end;
+      const bodyBytes = restBytes < FRAME_HEADER_BYTES ? 0 : view.getUint32(end);
+      if (bodyBytes > this.#frameBytesMax) return undefined;
+      this.#neededBytes = FRAME_HEADER_BYTES + bodyBytes;
+      if (restBytes >= this.#neededBytes) continue;
+      this.#chunks = restBytes > 0 ? [bytes.subarray(end)] : [];
+      this.#buffered = restBytes;
+      return bytes.subarray(0, end);
+    }
+  }
+}
+
 /**
  * Splits a byte stream into frames. Never throws on received bytes: a frame larger than `frameBytesMax` sets `broken`,
  * and the connection must be closed.

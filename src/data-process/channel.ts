@@ -1,6 +1,6 @@
 import type { Duplex } from 'node:stream';
 import { errorMessage } from '../base/error.js';
-import { encodeFrame, FrameDecoder } from '../base/frames.js';
+import { FRAME_HEADER_BYTES, FrameDecoder } from '../base/frames.js';
 import { decodeError, type ErrorFields, encodeError } from './errors.js';
 
 /** Holds all rows of the largest swarm. */
@@ -8,6 +8,9 @@ const FRAME_BYTES_MAX = 256 << 20;
 const UNREAD_BYTES_MAX = 4 << 20;
 /** Counted in timer ticks, so that a pause of this process is not blamed on the other. */
 const UNANSWERED_SECONDS_MAX = 30;
+
+/** Separates the JSON from a binary argument. JSON never contains this byte. */
+const SEPARATOR = 0;
 
 const utf8 = new TextDecoder();
 
@@ -23,7 +26,17 @@ interface Message {
 
 type Calls<Self> = { [Name in keyof Self]: (...args: never[]) => unknown };
 
-/** Calls between two processes, as JSON in frames. Each side starts them in order, and each after the end of the last. */
+function decodeMessage(body: Uint8Array): Message {
+  const end = body.indexOf(SEPARATOR);
+  if (end === -1) return JSON.parse(utf8.decode(body));
+  const message: Message = JSON.parse(utf8.decode(body.subarray(0, end)));
+  return { ...message, args: [...(message.args ?? []), body.subarray(end + 1)] };
+}
+
+/**
+ * Calls between two processes, as JSON in frames. Each side starts them in order, and each after the end of the last.
+ * From 0.8, the last argument of a notification may be a `Uint8Array`, which follows the JSON unencoded.
+ */
 export class ProcessChannel<Remote extends Calls<Remote>> {
   /** Resolves when the channel closes, which invalid input and a peer that stops answering also cause. */
   readonly closed: Promise<void>;
@@ -43,7 +56,7 @@ export class ProcessChannel<Remote extends Calls<Remote>> {
     const decoder = new FrameDecoder(FRAME_BYTES_MAX);
     stream.on('data', (chunk: Buffer) => {
       try {
-        for (const body of decoder.push(chunk)) this.#receive(JSON.parse(utf8.decode(body)));
+        for (const body of decoder.push(chunk)) this.#receive(decodeMessage(body));
         if (decoder.broken) this.close();
       } catch {
         this.close();
@@ -92,7 +105,9 @@ export class ProcessChannel<Remote extends Calls<Remote>> {
     ...args: Parameters<Remote[Name]>
   ): boolean {
     if (this.#stream.writableLength > UNREAD_BYTES_MAX) return false;
-    this.#send({ id: 0, method, args });
+    const last: unknown = args.at(-1);
+    if (last instanceof Uint8Array) this.#send({ id: 0, method, args: args.slice(0, -1) }, last);
+    else this.#send({ id: 0, method, args });
     return true;
   }
 
@@ -133,8 +148,12 @@ export class ProcessChannel<Remote extends Calls<Remote>> {
     }
   }
 
-  #send(message: Message): void {
-    if (this.#stream.writable)
-      this.#stream.write(encodeFrame(Buffer.from(JSON.stringify(message))));
+  #send(message: Message, binary?: Uint8Array): void {
+    if (!this.#stream.writable) return;
+    const json = Buffer.from(JSON.stringify(message));
+    const tail = binary ? [Uint8Array.of(SEPARATOR), binary] : [];
+    const frame = Buffer.concat([new Uint8Array(FRAME_HEADER_BYTES), json, ...tail]);
+    frame.writeUInt32BE(frame.length - FRAME_HEADER_BYTES);
+    this.#stream.write(frame);
   }
 }

@@ -533,7 +533,7 @@ export class DataClient {
         if (this.facts !== undefined) this.facts = { ...this.facts, uplinks: report ?? undefined };
         events.uplinks?.(report);
       },
-      sendEnvelopes: (...call) => events.sendEnvelopes?.(...call),
+      sendTcp: (...call) => events.sendTcp?.(...call),
       flowFailed: (taskId) => events.flowFailed?.(taskId),
       floodLimited: (...call) => events.floodLimited?.(...call),
       claimRejected: (...call) => events.claimRejected?.(...call),

@@ -1,8 +1,12 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { addHousekeeping } from '../base/io/housekeeping.js';
-import { needsDetour, type PathEvent, type PathReport } from '../dataplane/paths/index.js';
+import {
+  needsDetour,
+  type PathEvent,
+  type PathReport,
+  tcpWindowMs,
+} from '../dataplane/paths/index.js';
 import type { Dataplane } from './dataplane.js';
-import { EnvelopeBatcher } from './envelope-batcher.js';
 import type { NotifyAgent } from './protocol.js';
 import type { AppliedChange, Rows, SetRow } from './rows.js';
 
@@ -29,10 +33,6 @@ export class PathLink {
   #stopTrafficChecks: (() => void) | undefined;
   #sent = { txFrames: 0, floodFrames: 0 };
   #isClosed = false;
-  readonly #envelopes = new EnvelopeBatcher((peer, bytes) => {
-    this.#options.notify('sendEnvelopes', peer, bytes.toString('base64'));
-    this.#options.dataplane.commandPaths({ kind: 'tcp-taken', bytes: bytes.length });
-  });
 
   constructor(options: PathLinkOptions) {
     this.#options = options;
@@ -61,8 +61,12 @@ export class PathLink {
 
   onEvent(event: Exclude<PathEvent, { kind: 'control' }>): void {
     const { dataplane, notify } = this.#options;
-    if (event.kind === 'tcp-send') this.#envelopes.add(event.peer, event.bytes);
-    else if (this.#isClosed) return;
+    if (event.kind === 'tcp-send') {
+      notify('sendTcp', event.peer, event.bytes);
+      const bytes = event.bytes.length;
+      const acknowledge = () => dataplane.commandPaths({ kind: 'tcp-taken', bytes });
+      setTimeout(acknowledge, tcpWindowMs(bytes)).unref();
+    } else if (this.#isClosed) return;
     else if (event.kind === 'raise-counters') dataplane.raiseCounters();
     else if (event.kind === 'session' || event.kind === 'uplinks') this.#saveSoon();
     else {

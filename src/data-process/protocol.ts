@@ -188,8 +188,8 @@ export interface ProcessCalls extends LastingCalls {
   checkUplinks(): Promise<void>;
   /** See `FaultLink.sync`. */
   syncFaults(): Promise<boolean>;
-  /** Envelopes that came over TCP, in base64. */
-  receiveEnvelopes(envelopes: readonly string[]): void;
+  /** Envelopes that came over TCP, as whole frames of a stream. */
+  receiveTcp(frames: Uint8Array): void;
 }
 
 /** Later calls do not wait for the end of these. */
@@ -220,8 +220,8 @@ export interface AgentCalls {
   factsChanged(facts: NetworkFacts): void;
   path(report: PathReport): void;
   uplinks(report: UplinkReport | null): void;
-  /** Envelopes as frames of a stream, in base64. */
-  sendEnvelopes(peer: string, bytes: string): void;
+  /** Envelopes as frames of a stream. Only an agent that has called `open` gets them. */
+  sendTcp(peer: string, frames: Uint8Array): void;
   /** A flow to a published port has failed at this task, whose host may be lost. */
   flowFailed(taskId: string): void;
   floodLimited(vni: number, limit: FloodKind): void;

@@ -37,11 +37,17 @@ const settings: ProcessSettings = JSON.parse(process.argv[2] ?? '');
 const { socketPath } = proxyProcess(settings.socketStem, process.pid);
 const unsent: Parameters<AgentCalls['log']>[] = [];
 let agent: ProcessChannel<AgentCalls> | undefined;
+/**
+ * The agent that has called `open`, and so has this process's version. Any other is about to replace the process, and
+ * one before 0.8 would close the channel at the first binary argument.
+ */
+let opener: typeof agent;
 let timer: NodeJS.Timeout | undefined;
 let opened: Promise<unknown> = Promise.resolve();
 let closed: Promise<void> | undefined;
 
-const notify: NotifyAgent = (method, ...args) => agent?.notify(method, ...args) === true;
+const notify: NotifyAgent = (method, ...args) =>
+  (method === 'sendTcp' ? opener : agent)?.notify(method, ...args) === true;
 
 function write(...line: Parameters<AgentCalls['log']>): void {
   if (!notify('log', ...line) && line[0] !== 'debug' && unsent.length < UNSENT_LINES_MAX)
@@ -122,16 +128,17 @@ const calls = {
   syncFaults: () => data.network.faults.sync(),
   checkUplinks: () => data.network.uplinks.check(),
   raiseMtu: (peer) => data.network.dataplane.commandPaths({ kind: 'raise-mtu', peer }),
-  receiveEnvelopes: (texts) => {
-    const envelopes = texts.map((text) => new Uint8Array(Buffer.from(text, 'base64')));
-    data.network.dataplane.commandPaths({ kind: 'tcp-received', envelopes });
-  },
+  receiveTcp: (bytes) => data.network.dataplane.commandPaths({ kind: 'tcp-received', bytes }),
 } satisfies Partial<ProcessCalls>;
 
 function serve(socket: Socket): void {
   let isTakingOver = false;
   const handlers: ProcessCalls = {
     ...calls,
+    open: (request) => {
+      opener = channel;
+      return calls.open(request);
+    },
     hello: async () => {
       await opened;
       if (closed !== undefined) throw new Error('the process ends');

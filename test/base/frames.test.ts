@@ -1,5 +1,11 @@
 import t from 'tap';
-import { encodeFrame, FrameDecoder } from '../../src/base/frames.js';
+import {
+  encodeFrame,
+  encodeFrames,
+  FrameAligner,
+  FrameDecoder,
+  splitFrames,
+} from '../../src/base/frames.js';
 import { fc } from '../support/properties.js';
 
 const FUZZ_FACTOR = Number(process.env['FUZZ_FACTOR'] ?? 1);
@@ -49,4 +55,25 @@ t.test('never throws on received bytes', async (t) => {
     { numRuns: 200 * FUZZ_FACTOR },
   );
   t.pass('held');
+});
+
+t.test('the aligner yields each frame as soon as the decoder does', async (t) => {
+  const lists = fc.array(fc.uint8Array({ maxLength: 10 }));
+  fc.assert(
+    fc.property(lists, fc.integer({ min: 1, max: 40 }), (bodies, step) => {
+      const bytes = encodeFrames(bodies);
+      const [aligner, decoder] = [new FrameAligner(10), new FrameDecoder(10)];
+      for (let at = 0; at < bytes.length; at += step) {
+        const chunk = bytes.subarray(at, at + step);
+        aligner.push(chunk);
+        if (!aligner.take()?.equals(Buffer.concat(decoder.push(chunk).map(encodeFrame))))
+          return false;
+      }
+      return encodeFrames(splitFrames(bytes)).equals(Buffer.concat(bodies.map(encodeFrame)));
+    }),
+  );
+  const aligner = new FrameAligner(10);
+  aligner.push(Buffer.of(0, 0, 0, 11));
+  t.equal(aligner.take(), undefined);
+  t.strictSame(splitFrames(Buffer.of(0, 0, 0, 1, 7, 0, 0, 0, 2, 8)), [Buffer.of(7)]);
 });

@@ -80,3 +80,20 @@ t.test('after any frame the channel works or is closed', async (t) => {
   });
   await t.resolves(fc.assert(property, { seed: 1, numRuns: fuzzRuns(200) }));
 });
+
+t.test('a notification carries a binary last argument unchanged', async (t) => {
+  const received: unknown[] = [];
+  const handlers = {
+    take: (text: string, bytes: Uint8Array) => received.push([text, Buffer.from(bytes)]),
+    sync: () => {},
+  };
+  const channel = new ProcessChannel<typeof handlers>(new PassThrough(), handlers);
+  const sent = [
+    ['\0é', Buffer.of(0, 255, 0)],
+    ['', Buffer.of()],
+  ] as const;
+  for (const [text, bytes] of sent) channel.notify('take', text, bytes);
+  await channel.call('sync');
+  t.strictSame(received, sent);
+  channel.close();
+});

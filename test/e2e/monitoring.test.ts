@@ -78,6 +78,7 @@ t.test('alerts and dashboard work on the metrics of a real agent', { skip }, asy
     return (
       [
         /^shoal_path_mtu_bytes/m,
+        /^shoal_cipher_backend\{cipher="aes-256-gcm",backend="evp"\} 1/m,
         /cause="none"/,
         /backends.*"ready"\} 2/,
         /tasks.*"running"\} 1/,

@@ -1,5 +1,7 @@
-import type { ClientRequest, IncomingMessage } from 'node:http';
-import { FrameDecoder } from '../../base/frames.js';
+import type { ClientRequest } from 'node:http';
+import type { Readable } from 'node:stream';
+import { finished } from 'node:stream/promises';
+import { FrameAligner } from '../../base/frames.js';
 import type { PeerClient } from './peer-client.js';
 import { ENVELOPES_PATH } from './peer-protocol.js';
 
@@ -67,15 +69,32 @@ export class EnvelopeStreams {
   }
 }
 
-/** The other end of a stream. @throws Error if it breaks or is malformed. */
+/**
+ * The other end of a stream. It passes on the whole frames of each event loop turn together.
+ *
+ * @throws Error if the stream breaks or is malformed.
+ */
 export async function readEnvelopes(
-  request: IncomingMessage,
-  onEnvelopes: (envelopes: readonly Uint8Array[]) => void,
+  request: Readable,
+  onFrames: (frames: Uint8Array) => void,
 ): Promise<void> {
-  const decoder = new FrameDecoder(ENVELOPE_BYTES_MAX);
-  for await (const chunk of request) {
-    const envelopes = decoder.push(chunk);
-    if (decoder.broken) throw new Error('envelope too large');
-    if (envelopes.length > 0) onEnvelopes(envelopes);
-  }
+  const aligner = new FrameAligner(ENVELOPE_BYTES_MAX);
+  let scheduled: NodeJS.Immediate | undefined;
+  let malformed: Error | undefined;
+  const flush = () => {
+    clearImmediate(scheduled);
+    scheduled = undefined;
+    const frames = aligner.take();
+    if (frames === undefined) {
+      malformed = new Error('envelope too large');
+      request.destroy(malformed);
+    } else if (frames.length > 0) onFrames(frames);
+  };
+  // An async iterator would pause and resume the tunnel for each large chunk.
+  request.on('data', (chunk: Buffer) => {
+    aligner.push(chunk);
+    scheduled ??= setImmediate(flush);
+  });
+  await finished(request).finally(flush);
+  if (malformed) throw malformed;
 }

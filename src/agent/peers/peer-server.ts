@@ -46,7 +46,7 @@ export interface PeerServerOptions {
   /** Answers another node's request for confirmation. */
   readonly confirm: NodeAcknowledgements['confirm'];
   /** Receives the data path's envelopes, which are authenticated later. */
-  readonly onEnvelopes?: (envelopes: readonly Uint8Array[]) => void;
+  readonly onEnvelopes?: (frames: Uint8Array) => void;
   readonly log: Log;
 }
 

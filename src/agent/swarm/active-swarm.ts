@@ -223,11 +223,7 @@ export class ActiveSwarm implements SwarmParts {
       managers: () => this.assignments.cluster.managers,
       readLog,
       docker,
-      onEnvelopes: (envelopes) =>
-        data.notify(
-          'receiveEnvelopes',
-          envelopes.map((envelope) => Buffer.from(envelope).toString('base64')),
-        ),
+      onEnvelopes: (frames) => data.notify('receiveTcp', frames),
       confirm: (...query) => this.acknowledgements.confirm(...query),
       log,
     });

@@ -100,8 +100,8 @@ export class NodePaths {
     for (const report of data.firstPaths.values()) this.#onReport(report);
     data.firstPaths.clear();
     data.events.path = (report) => this.#onReport(report);
-    data.events.sendEnvelopes = (peer, bytes) => {
-      if (!this.#isClosed) this.#streams.send(peer, Buffer.from(bytes, 'base64'));
+    data.events.sendTcp = (peer, bytes) => {
+      if (!this.#isClosed) this.#streams.send(peer, bytes);
     };
     this.#sync();
   }

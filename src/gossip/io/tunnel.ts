@@ -242,6 +242,11 @@ class TunnelDuplex extends Duplex {
     else done();
   }
 
+  /** HTTP writes each chunk of a body in four pieces, which libp2p would frame and encrypt one by one. */
+  override _writev(pieces: { chunk: Buffer }[], done: (error?: Error) => void): void {
+    this._write(Buffer.concat(pieces.map(({ chunk }) => chunk)), 'buffer', done);
+  }
+
   override _final(done: (error?: Error) => void): void {
     this.#stream.close().then(() => done(), done);
   }

@@ -204,3 +204,16 @@ t.test('limits tunnels per member', async (t) => {
   if (first !== undefined) await once(first.destroy(), 'close');
   await tunnels.open('b', never);
 });
+
+t.test('corked writes travel as one message', async (t) => {
+  const planes = await twoPlanes(t);
+  const opened = new Promise<Duplex>((resolve) => {
+    planes.get('b').tunnels.onTunnel(resolve);
+  });
+  const sender = await planes.get('a').tunnels.open('b', never);
+  const first = once(await opened, 'data');
+  sender.cork();
+  for (const piece of ['2', '\r\n', Buffer.from('ab'), '\r\n']) sender.write(piece);
+  sender.uncork();
+  t.equal(String(await first), '2\r\nab\r\n');
+});

@@ -1,6 +1,5 @@
 import { randomInt } from 'node:crypto';
-import { entryOf } from '../../../base/collections.js';
-import { encodeFrame } from '../../../base/frames.js';
+import { splitFrames } from '../../../base/frames.js';
 import { nowMs } from '../../../base/io/driver.js';
 import { Prng } from '../../../base/prng.js';
 import type { UplinkReport } from '../../../model/uplinks.js';
@@ -18,14 +17,12 @@ import { PathCounters } from '../core/counters.js';
 import { type Detour, PathHandler } from '../core/path-handler.js';
 import type { SavedRoutes } from '../core/path-inputs.js';
 import { ReportFilter } from '../core/report-filter.js';
+import { TcpBatcher } from '../core/tcp-batcher.js';
 import { type PeerMarks, RingCipher } from './cipher.js';
 import { DriverHops } from './driver-hops.js';
 import { EnvelopeSockets } from './sockets.js';
 import { UplinkSteering } from './uplink-steering.js';
 import { VtepKeys } from './vtep-keys.js';
-
-/** Envelopes for TCP that the main thread has not taken yet. */
-const TCP_QUEUE_BYTES_MAX = 2 << 20;
 
 export interface PathPlaneConfig {
   readonly self: string;
@@ -49,7 +46,7 @@ export type PathCommand =
   | ControlMessage
   | { readonly kind: 'ring'; readonly ring: readonly RingKey[] }
   | { readonly kind: 'detours'; readonly detours: readonly Detour[] }
-  | { readonly kind: 'tcp-received'; readonly envelopes: readonly Uint8Array[] }
+  | { readonly kind: 'tcp-received'; readonly bytes: Uint8Array }
   | { readonly kind: 'tcp-taken'; readonly bytes: number };
 
 /** Messages from the packet thread to the main thread. */
@@ -92,13 +89,10 @@ export class PathPlane {
   readonly #steering = new UplinkSteering();
   readonly #hops: DriverHops | undefined;
   readonly #gso: PacketIo['gso'];
-  readonly #counters: PathCounters;
   readonly #emit: (event: PathEvent) => void;
-  /** The key is the peer. */
-  readonly #tcpQueues = new Map<string, Buffer[]>();
+  readonly #tcp = new TcpBatcher((peer, bytes) => this.#emit({ kind: 'tcp-send', peer, bytes }));
   readonly #reports = new ReportFilter();
   readonly #reportedPeers = new Set<string>();
-  #tcpBytes = 0;
   /** Not reported before the start, because `restore` may be about to select another uplink. */
   #uplinks: UplinkReport | undefined;
   #isStarted = false;
@@ -112,7 +106,6 @@ export class PathPlane {
   ) {
     const { self, dataPort, relayBytesPerSecond } = config;
     const counters = new PathCounters(config.counters);
-    this.#counters = counters;
     this.#emit = emit;
     this.cipher = new RingCipher(
       self,
@@ -148,7 +141,9 @@ export class PathPlane {
           isFromDataPort,
           this.#steering.bindingTo(uplink, to.address),
         ),
-      sendTcp: (envelope, peer) => (this.#isStarted ? this.#queueTcp(envelope, peer) : undefined),
+      sendTcp: (envelope, peer) => {
+        if (this.#isStarted && !this.#tcp.add(peer, envelope)) counters.add('limitDrops');
+      },
       gso: this.#gso && {
         setOff: (endpoints) => this.#gso?.setGsoOff(endpoints),
         sendTrial: (...trial) => {
@@ -171,7 +166,7 @@ export class PathPlane {
       counters,
       dataPort,
       now: nowMs,
-      afterBatch: () => this.#flushTcp(),
+      afterBatch: () => this.#tcp.flushIfDue(),
     });
   }
 
@@ -203,13 +198,8 @@ export class PathPlane {
     else if (command.kind === 'detours') this.handler.setDetours(command.detours);
     else if (command.kind === 'control')
       this.#carrier.sendControl(command.peer, Buffer.from(command.bytes), nowMs());
-    else if (command.kind === 'tcp-taken') this.#tcpBytes -= command.bytes;
-    else if (command.kind === 'tcp-received')
-      this.handler.receiveTcp(
-        command.envelopes.map(({ buffer, byteOffset, length }) =>
-          Buffer.from(buffer, byteOffset, length),
-        ),
-      );
+    else if (command.kind === 'tcp-taken') this.#tcp.acknowledge(command.bytes);
+    else if (command.kind === 'tcp-received') this.handler.receiveTcp(splitFrames(command.bytes));
     else this.#carrier.step(command, nowMs());
   }
 
@@ -276,7 +266,7 @@ export class PathPlane {
     const deadlineMs = this.#carrier.nextDeadlineMs();
     if (deadlineMs !== undefined && deadlineMs <= atMs)
       this.#carrier.step({ kind: 'timeout' }, nowMs());
-    this.#flushTcp();
+    this.#tcp.flushIfDue();
   }
 
   close(): void {
@@ -291,19 +281,5 @@ export class PathPlane {
     if (path.state === 'new' && !this.#reportedPeers.has(path.peer.id)) return;
     this.#reportedPeers.add(path.peer.id);
     if (this.#reports.passes(path, nowMs())) this.#emit({ kind: 'path', path });
-  }
-
-  #queueTcp(envelope: Buffer, peer: string): undefined {
-    if (this.#tcpBytes > TCP_QUEUE_BYTES_MAX) return this.#counters.add('limitDrops');
-    const frame = encodeFrame(envelope);
-    this.#tcpBytes += frame.length;
-    entryOf(this.#tcpQueues, peer, (): Buffer[] => []).push(frame);
-  }
-
-  #flushTcp(): void {
-    if (this.#tcpQueues.size === 0) return;
-    for (const [peer, frames] of this.#tcpQueues)
-      this.#emit({ kind: 'tcp-send', peer, bytes: Buffer.concat(frames) });
-    this.#tcpQueues.clear();
   }
 }
