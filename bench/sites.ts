@@ -33,7 +33,7 @@ import { findMedianInterval, pairRatio } from './support/statistics.js';
 const HELP = `shoal bench sites: address changes, blocked data ports, and the traffic of idle workers
 
   --parts LIST   move,paths,idle (the default), or tcp: only that transport, with confidence intervals
-  --rounds N     address changes per node and driver (default 3); transfers of 'tcp' (default 8)
+  --rounds N     address changes per node and driver (default 3); transfers of 'tcp' (default 9)
   --other DIR    another built checkout of Shoal, which 'tcp' measures in turn with this one
   --congestion NAME  TCP congestion control of the transfers (default: the host's)
   --seconds S    duration of 'idle' (default 3600, the longest interval of the wan profile)
@@ -248,7 +248,7 @@ async function main(): Promise<void> {
   }
   if (parts.includes('tcp')) {
     requireTools(['iperf3']);
-    await compareTcp(rounds ?? 8, other, values.congestion);
+    await compareTcp(rounds ?? 9, other, values.congestion);
   }
   if (parts.includes('idle'))
     await withSwarm({ driver: 'auto' }, 'wan', async (lab) => {
