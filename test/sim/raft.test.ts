@@ -1,6 +1,7 @@
 import t from 'tap';
 import { Raft } from '../../src/control/raft/core/raft.js';
 import { scaledToSample, seedCount } from '../support/seeds.js';
+import { FIRST_EXTENDED_SEED } from './raft/config.js';
 import { Coverage } from './raft/coverage.js';
 import { runSeed } from './raft/run.js';
 
@@ -31,6 +32,16 @@ for (const { nodeCount, seeds } of SEEDS) {
     t.ok(acknowledged > scaledToSample(seeds * 30), `${acknowledged} operations were acknowledged`);
   });
 }
+
+t.test('no violation when members evict entries and leaders rest', async (t) => {
+  for (let n = 0; n < seedCount(40); n++) {
+    const seed = FIRST_EXTENDED_SEED + n;
+    const nodeCount = n % 3 === 2 ? 5 : 3;
+    const result = runSeed(seed, nodeCount, { raft: Raft });
+    for (const [event, count] of result.coverage) seen.see(event, count);
+    t.equal(result.failure, undefined, `seed ${seed}, ${nodeCount} managers`);
+  }
+});
 
 t.test('the runs cover all kinds of events', async (t) => {
   for (const [event, count] of seen.counts) t.ok(count >= scaledToSample(10), `${event}: ${count}`);

@@ -71,7 +71,7 @@ function check(condition: boolean, message: string): void {
 
 /** A `RaftStorage` without a disk. Asserts that entries have no gaps, that the log contains the commit index, and that resets are to stored snapshots. */
 export class MemoryStorage implements RaftStorage {
-  readonly restart: RaftRestart;
+  restart: RaftRestart;
   readonly disk: MemoryDisk;
   #queue: Queued[] = [];
   #flushing = false;
@@ -86,6 +86,10 @@ export class MemoryStorage implements RaftStorage {
   constructor(disk = new MemoryDisk()) {
     this.disk = disk;
     this.restart = disk.restart();
+  }
+
+  releaseRestart(): void {
+    this.restart = { ...this.restart, entries: [] };
   }
 
   write(write: StorageWrite, durable: (failure?: StorageFailure) => void): void {

@@ -15,7 +15,14 @@ export const COMPILER_FLAGS = process.versions.v8.startsWith('11.3.')
  * By default V8's young generation grows to 48 MB per thread, and glibc keeps a malloc arena per thread: together a
  * quarter of the agent's memory. A young generation of 12 MB (three semi-spaces) causes no measurable slowdown.
  */
-export const MEMORY_FLAGS = ['--max-semi-space-size=4', ...COMPILER_FLAGS] as const;
+export const YOUNG_GENERATION_FLAG = '--max-semi-space-size=4';
+export const MEMORY_FLAGS = [YOUNG_GENERATION_FLAG, ...COMPILER_FLAGS] as const;
+
+/**
+ * On a large host, V8 lets the old generation grow to four times its live size between collections, and dead buffers
+ * such as evicted Raft entries wait as long. This is the factor that V8 itself uses when it conserves memory (ADR 105).
+ */
+export const OLD_GENERATION_FLAG = '--heap-growing-percent=30';
 
 let limitBytes: number | undefined;
 
@@ -37,6 +44,7 @@ const setFlags = (...flags: string[]) =>
 export function setV8Flags(kind: 'tuned' | 'default'): void {
   // The main thread's heap has its size by now, and other threads have their `resourceLimits`.
   setFlags('--max-semi-space-size=0');
+  setFlags(kind === 'tuned' && !isMemoryTight() ? OLD_GENERATION_FLAG : '--heap-growing-percent=0');
   // With this factor the young generation keeps its first size.
   if (isMemoryTight()) setFlags('--semi-space-growth-factor=1', ...COMPILER_FLAGS);
   else if (kind === 'tuned') setFlags(...COMPILER_FLAGS);

@@ -4,6 +4,7 @@ import { Emitter } from '../../base/emitter.js';
 import { newId } from '../../base/io/ids.js';
 import { waitUntil } from '../../base/io/wait-until.js';
 import type { Logger } from '../../base/logger.js';
+import { levelOf, RAFT_REST_LEVEL } from '../../model/feature-level.js';
 import { RECORD_MESSAGE, toLogFields } from '../../model/history.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import type { NodeId } from '../../model/swarm-model.js';
@@ -112,6 +113,7 @@ export class Replica {
       id: config.raftId as Member['id'],
       storage: config.storage,
       snapshotEntries: () => machine.state.row('cluster', ONLY_ROW)?.spec.raft.snapshotInterval,
+      mayRest: () => levelOf(machine.state.row('cluster', ONLY_ROW)) >= RAFT_REST_LEVEL,
       machine: {
         apply: ({ index, data }): EntryResult => ({
           index,

@@ -62,6 +62,7 @@ function bodyText(message: RaftMessage): string {
       return `append after ${message.index} rejected, hint ${message.hintIndex}@${message.hintTerm}`;
     }
     case 'heartbeat':
+    case 'rest_heartbeat':
       return `heartbeat, commit ${message.commitIndex}${roundText(message.readRound)}`;
     case 'heartbeat_reply':
       return `heartbeat reply${roundText(message.readRound)}`;

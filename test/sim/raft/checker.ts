@@ -226,6 +226,7 @@ export class Checker {
         return;
       case 'append':
       case 'heartbeat':
+      case 'rest_heartbeat':
       case 'timeout_now':
         if (this.#leaders.get(term) !== id) fail(`${nameOf(id)} acts as leader of term ${term}`);
         if (!this.#internals) return;

@@ -17,6 +17,7 @@ export interface ClientConfig {
 }
 
 const CALM_THINK = 3;
+const CALM_THINK_MS_MAX = 1_000;
 const CALM_TIMEOUT = 30;
 
 type History = {
@@ -66,7 +67,9 @@ export class Clients {
   }
 
   #think(client: number, leader: RaftId | 0): void {
-    const thinkMs = this.#config.thinkMs * (this.isCalm ? CALM_THINK : 1);
+    const thinkMs = this.isCalm
+      ? Math.min(CALM_THINK * this.#config.thinkMs, CALM_THINK_MS_MAX)
+      : this.#config.thinkMs;
     const forMs = this.#prng.nextFloat() * 2 * thinkMs;
     this.#world.scheduler.after(forMs, () => {
       if (!this.isStopped) this.#begin(client, leader);

@@ -8,6 +8,7 @@ export const COVERED_EVENTS = [
   'disk_full',
   'disk_failed',
   'own_snapshot',
+  'snapshot_on_demand',
   'snapshot_restored',
   'snapshot_resumed',
   'snapshot_interrupted',
@@ -16,6 +17,7 @@ export const COVERED_EVENTS = [
   'member_removed',
   'leader_removed',
   'handed_over',
+  'rest_heartbeat',
   'ended_midway',
 ] as const;
 

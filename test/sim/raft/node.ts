@@ -38,6 +38,7 @@ export interface RaftCore {
   takeReady(): RaftReady;
   nextDeadlineMs(): number | undefined;
   status(): RaftStatus;
+  termAt(index: LogIndex): Term | undefined;
 }
 
 export type RaftClass = new (config: RaftConfig, restart: RaftRestart, nowMs: number) => RaftCore;
@@ -196,6 +197,7 @@ export class SimNode {
     const config = { ...this.#config, seed: this.#prng.nextUint32() };
     const core = new this.#around.raft(config, restart, this.#nowMs());
     this.core = core;
+    core.step({ kind: 'may_rest', on: true }, this.#nowMs());
     this.#around.checker.observe(this.id, core.status());
     this.#perform(core);
   }

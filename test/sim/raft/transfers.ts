@@ -33,6 +33,13 @@ export class Transfers {
     const [snapshot] = from.disk.snapshots;
     const target = this.#world.node(to);
     const term = from.status()?.term ?? 0;
+    if (from.core?.termAt(snapshot?.meta.index ?? 0) === undefined) {
+      // The entries after the stored snapshot were evicted. The leader's next attempt finds a newer one.
+      this.#world.see('snapshot_on_demand');
+      from.takeSnapshot();
+      this.#end(from, from.life, to, false);
+      return;
+    }
     if (snapshot === undefined || target === undefined) {
       this.#end(from, from.life, to, false);
       return;

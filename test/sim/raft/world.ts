@@ -121,6 +121,7 @@ export class RaftWorld implements Surroundings, Victims {
     this.digest = hashOf(this.digest, `${message.kind}${message.from}${message.to}`);
     this.trace(() => describe(message));
     if (message.kind === 'timeout_now') this.see('handed_over');
+    if (message.kind === 'rest_heartbeat') this.see(message.kind);
     const [arrives] = decodeMessages(encodeMessages([message])) ?? [];
     if (arrives === undefined) throw new Violation(`message does not decode: ${describe(message)}`);
     this.network.send(arrives);

@@ -17,6 +17,8 @@ export interface RaftConfig {
   readonly inflightMessagesMax: number;
   readonly inflightBytesMax: number;
   readonly uncommittedBytesMax: number;
+  /** Applied entries that stay in memory although no follower is known to need them: 1 to 2 times this. */
+  readonly tailBytes: number;
   /** Largest lag, in entries, at which a learner may be promoted. */
   readonly learnerLagMax: number;
 }
@@ -32,6 +34,7 @@ const DEFAULTS = {
   inflightMessagesMax: 256,
   inflightBytesMax: 4_194_304,
   uncommittedBytesMax: 67_108_864,
+  tailBytes: 1_048_576,
   learnerLagMax: 100,
 } satisfies Partial<RaftConfig>;
 
@@ -55,5 +58,6 @@ export function validate(config: RaftConfig): void {
     'inflight window is positive',
   );
   assert(config.uncommittedBytesMax > 0, 'uncommittedBytesMax is positive');
+  assert(config.tailBytes > 0, 'tailBytes is positive');
   assert(config.learnerLagMax >= 0, 'learnerLagMax is not negative');
 }

@@ -1,6 +1,7 @@
 import type { Prng } from '../../../base/prng.js';
 import type { RaftConfig } from './config.js';
 import { type VoteResult, voteResult } from './quorum.js';
+import { restSlackMs } from './rest.js';
 import type { RaftId } from './types.js';
 
 /**
@@ -8,18 +9,24 @@ import type { RaftId } from './types.js';
  *
  * The timeout is drawn from [1, 2) × `electionTimeoutMs` at every change of role or term, so that candidates
  * that split the vote once rarely do so again (Raft paper, 5.2).
+ *
+ * When a resting leader fails, its last heartbeat is older. The timeout then starts later by the largest difference, so
+ * that a pause which is harmless for a busy leader is harmless at rest too. Its random part is halved in return, which
+ * keeps the time from the failure to the election.
  */
 export class Election {
   readonly #electionTimeoutMs: number;
+  readonly #restSlackMs: number;
   readonly #prng: Prng;
   #timeoutMs = 0;
   #deadlineMs = 0;
-  /** The last message from the current leader came then. This is undefined if there is no leader. */
+  /** Time of the current leader's last message, plus the slack if it rests. Undefined if there is no leader. */
   #lastContactMs: number | undefined;
   readonly #votes = new Map<RaftId, boolean>();
 
   constructor(config: RaftConfig, prng: Prng) {
     this.#electionTimeoutMs = config.electionTimeoutMs;
+    this.#restSlackMs = restSlackMs(config);
     this.#prng = prng;
   }
 
@@ -39,9 +46,14 @@ export class Election {
     this.#deadlineMs = nowMs + this.#timeoutMs;
   }
 
-  onLeaderContact(nowMs: number): void {
-    this.#lastContactMs = nowMs;
-    this.postpone(nowMs);
+  onLeaderContact(nowMs: number, isResting: boolean): void {
+    if (isResting) {
+      this.#lastContactMs = nowMs + this.#restSlackMs;
+      this.#deadlineMs = this.#lastContactMs + (this.#electionTimeoutMs + this.#timeoutMs) / 2;
+    } else {
+      this.#lastContactMs = nowMs;
+      this.postpone(nowMs);
+    }
   }
 
   /** The leader's process has ended: campaign soon, at a random time to avoid a split vote. */

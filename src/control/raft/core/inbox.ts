@@ -62,6 +62,7 @@ export class Inbox {
       case 'append':
         return this.#onAppend(message);
       case 'heartbeat':
+      case 'rest_heartbeat':
         return this.#onHeartbeat(message);
       case 'snapshot':
         return this.#onSnapshot(message);
@@ -90,14 +91,14 @@ export class Inbox {
     const { kind, from, term } = message;
     // Keep our term for a pre-vote or its grant. They carry the term of a proposed election that has not started yet.
     if (kind === 'pre_vote' || (kind === 'pre_vote_reply' && message.granted)) return;
-    const fromLeader = kind === 'append' || kind === 'heartbeat' || kind === 'snapshot';
+    const fromLeader = kind === 'append' || isHeartbeat(message) || kind === 'snapshot';
     this.#roles.becomeFollower(term, fromLeader || kind === 'timeout_now' ? from : 0);
   }
 
   /** Rejects a stale request with our term, so that its sender steps down instead of retrying forever. */
   #onLowerTerm(message: RaftMessage): RaftDrop | undefined {
     const { kind, from } = message;
-    if (kind === 'append' || kind === 'heartbeat') this.#reject(from, 0, { index: 0, term: 0 });
+    if (kind === 'append' || isHeartbeat(message)) this.#reject(from, 0, { index: 0, term: 0 });
     else if (kind === 'pre_vote')
       this.#roles.send(from, { kind: 'pre_vote_reply', granted: false });
     else if (kind === 'vote') this.#roles.sendDurably(from, { kind: 'vote_reply', granted: false });
@@ -174,16 +175,16 @@ export class Inbox {
    *
    * @returns False if this term already has a different leader, which is a protocol violation.
    */
-  #follow({ from }: RaftMessage): boolean {
+  #follow({ from, kind }: RaftMessage): boolean {
     const { state, role, election, nowMs } = this.#roles;
     if (state.leader !== 0 && state.leader !== from) return false;
     if (role !== 'follower') this.#roles.becomeFollower(state.term, from);
     this.#roles.setLeader(from);
-    election.onLeaderContact(nowMs);
+    election.onLeaderContact(nowMs, kind === 'rest_heartbeat');
     return true;
   }
 
-  #onHeartbeat(message: Message<'heartbeat'>): RaftDrop | undefined {
+  #onHeartbeat(message: Message<'heartbeat' | 'rest_heartbeat'>): RaftDrop | undefined {
     if (!this.#follow(message)) return 'second_leader';
     const { log } = this.#roles.state;
     // A commit index beyond our log means that we lost acknowledged entries, for example by restoring a backup. Ask the
@@ -300,6 +301,8 @@ export class Inbox {
     return drop;
   }
 }
+
+const isHeartbeat = ({ kind }: RaftMessage) => kind === 'heartbeat' || kind === 'rest_heartbeat';
 
 function isValidSnapshot({ term, meta }: Message<'snapshot'>): boolean {
   return meta.index > 0 && meta.term > 0 && meta.term <= term && hasVoter(meta.members);

@@ -3,6 +3,7 @@ import { bytesOf } from './log.js';
 import { Progress } from './progress.js';
 import { quorumOf, reachedByQuorum } from './quorum.js';
 import { type ConfirmedRead, ReadRounds } from './read-index.js';
+import { Rest, restIntervalMs } from './rest.js';
 import type { Outbox, RaftState } from './state.js';
 import type { FollowerStatus, LogEntry, LogIndex, RaftDrop, RaftId, RaftMessage } from './types.js';
 
@@ -31,6 +32,8 @@ export class Leadership {
   readonly #state: RaftState;
   readonly #progress = new Map<RaftId, Progress>();
   readonly #needSnapshot = new Set<RaftId>();
+  readonly #rest: Rest;
+  #heartbeatSentMs: number;
   #heartbeatDeadlineMs: number;
   #quorumDeadlineMs: number;
   #quorumCheckedMs: number;
@@ -45,6 +48,8 @@ export class Leadership {
    */
   constructor(state: RaftState, nowMs: number) {
     this.#state = state;
+    this.#rest = new Rest(state.config);
+    this.#heartbeatSentMs = nowMs;
     this.#heartbeatDeadlineMs = nowMs + state.config.heartbeatMs;
     this.#quorumDeadlineMs = nowMs + state.config.electionTimeoutMs;
     this.#quorumCheckedMs = nowMs;
@@ -80,12 +85,11 @@ export class Leadership {
   }
 
   followers(nowMs: number): FollowerStatus[] {
-    const sinceMs = nowMs - this.#state.config.electionTimeoutMs;
     return [...this.#progress].map(([id, { matchIndex, mode, lastContactMs }]) => ({
       id,
       matchIndex,
       mode,
-      active: lastContactMs >= sinceMs,
+      active: lastContactMs >= nowMs - this.#rest.activeMs(lastContactMs),
     }));
   }
 
@@ -249,8 +253,29 @@ export class Leadership {
   /** @returns False if no quorum has responded within an election timeout: the leader must step down. */
   onTimeout(out: Outbox, nowMs: number): boolean {
     if (nowMs >= this.#transferDeadlineMs) this.endTransfer();
-    if (nowMs >= this.#heartbeatDeadlineMs) this.#heartbeat(out, nowMs);
+    if (nowMs >= this.#heartbeatDeadlineMs) {
+      this.#reviewRound(nowMs);
+      this.#heartbeat(out, nowMs);
+    }
     return nowMs < this.#quorumDeadlineMs || this.#checkQuorum(nowMs);
+  }
+
+  /** Starts, continues or ends the rest, depending on the replies to the previous heartbeat. */
+  #reviewRound(nowMs: number): void {
+    const { config, log, mayRest } = this.#state;
+    let isCalm = mayRest;
+    let repliedMs = this.#heartbeatSentMs;
+    for (const { matchIndex, lastContactMs } of this.#progress.values()) {
+      isCalm &&= matchIndex === log.lastIndex && lastContactMs >= this.#heartbeatSentMs;
+      repliedMs = Math.max(repliedMs, lastContactMs);
+    }
+    if (isCalm) this.#rest.onCalmRound(repliedMs - this.#heartbeatSentMs);
+    else this.#rest.end(nowMs);
+    if (!this.#rest.isResting) return;
+    // Every follower has replied, so this doubles as a quorum check, which then needs no wake-up of its own.
+    this.#checkSkipped = false;
+    this.#quorumCheckedMs = nowMs;
+    this.#quorumDeadlineMs = nowMs + config.electionTimeoutMs;
   }
 
   #checkQuorum(nowMs: number): boolean {
@@ -270,10 +295,12 @@ export class Leadership {
 
   #heartbeat(out: Outbox, nowMs: number): void {
     const { commitIndex, config } = this.#state;
-    this.#heartbeatDeadlineMs = nowMs + config.heartbeatMs;
+    const { isResting } = this.#rest;
+    this.#heartbeatSentMs = nowMs;
+    this.#heartbeatDeadlineMs = nowMs + (isResting ? restIntervalMs(config) : config.heartbeatMs);
     for (const [to, { matchIndex }] of this.#progress)
       out.send(to, {
-        kind: 'heartbeat',
+        kind: isResting ? 'rest_heartbeat' : 'heartbeat',
         commitIndex: Math.min(matchIndex, commitIndex),
         readRound: this.rounds.round,
       });
@@ -288,8 +315,11 @@ export class Leadership {
    * @param ready Whether an entry of this term is committed. Until then, the commit index may be too old for reads.
    */
   flush(out: Outbox, ready: boolean, nowMs: number): void {
-    if (ready && this.rounds.start(this.#state.commitIndex)) this.#heartbeat(out, nowMs);
-    for (const [to, progress] of this.#progress) this.#flushTo(to, progress, out);
+    if (ready && this.rounds.start(this.#state.commitIndex)) {
+      this.#rest.end(nowMs);
+      this.#heartbeat(out, nowMs);
+    }
+    for (const [to, progress] of this.#progress) this.#flushTo(to, progress, out, nowMs);
   }
 
   /** Followers that need a snapshot; each is returned once. */
@@ -300,19 +330,24 @@ export class Leadership {
     return ids;
   }
 
-  #flushTo(to: RaftId, progress: Progress, out: Outbox): void {
+  #flushTo(to: RaftId, progress: Progress, out: Outbox, nowMs: number): void {
     const { log, commitIndex } = this.#state;
-    while (!progress.paused && progress.nextIndex <= log.lastIndex) this.#append(to, progress, out);
+    while (!progress.paused && progress.nextIndex <= log.lastIndex)
+      this.#append(to, progress, out, nowMs);
     const commitDue = progress.mode === 'replicate' && progress.sentCommitIndex < commitIndex;
-    if (progress.probeDue || (commitDue && !progress.paused)) this.#append(to, progress, out);
+    if (progress.probeDue || (commitDue && !progress.paused))
+      this.#append(to, progress, out, nowMs);
   }
 
   /**
    * Sends one append message to a follower, or requests a snapshot for it if the entries are compacted. If too many
    * appends are unacknowledged, the message has no entries, and its reply only shows whether earlier ones were lost.
    */
-  #append(to: RaftId, progress: Progress, out: Outbox): void {
+  #append(to: RaftId, progress: Progress, out: Outbox, nowMs: number): void {
     const { log, commitIndex, config } = this.#state;
+    // An append restores the follower's normal election timeout, which needs the normal heartbeats.
+    this.#rest.end(nowMs);
+    this.#heartbeatDeadlineMs = Math.min(this.#heartbeatDeadlineMs, nowMs + config.heartbeatMs);
     const prevIndex = progress.nextIndex - 1;
     const prevTerm = log.termAt(prevIndex);
     if (prevTerm === undefined) {

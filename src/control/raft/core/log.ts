@@ -19,7 +19,7 @@ export interface LogPosition {
  * The log since the last compaction, held in memory.
  *
  * Invariant: `entries[i].index === base.index + 1 + i`, and terms never decrease. `base` is the last compacted
- * position, covered by a snapshot.
+ * position, which the state machine has applied or a snapshot covers.
  */
 export class RaftLog {
   #base: LogPosition;
@@ -84,7 +84,7 @@ export class RaftLog {
     this.#entries.length = Math.min(this.#entries.length, index - this.#base.index - 1);
   }
 
-  /** Discards entries up to and including `index`, which a snapshot covers. */
+  /** Discards entries up to and including `index`, which must be applied. */
   compactTo(index: LogIndex): void {
     const term = this.termAt(index);
     assert(term !== undefined, 'compacted index is in the log');

@@ -6,6 +6,7 @@ import { type RaftConfig, validate } from './config.js';
 import { Inbox } from './inbox.js';
 import type { Leadership } from './leadership.js';
 import { bytesOf, RaftLog } from './log.js';
+import { LogTail } from './log-tail.js';
 import { applyChange, MembershipHistory, membershipsIn } from './membership.js';
 import { PendingWrites } from './pending-writes.js';
 import { Roles } from './roles.js';
@@ -38,6 +39,7 @@ export class Raft implements Core<RaftInput, RaftReady> {
   readonly #state: RaftState;
   readonly #roles: Roles;
   readonly #inbox: Inbox;
+  readonly #tail: LogTail;
   /** Last entries passed on in `committed`, and reported back by `applied`. */
   #deliveredIndex: LogIndex;
   #appliedIndex: LogIndex;
@@ -55,6 +57,7 @@ export class Raft implements Core<RaftInput, RaftReady> {
     this.#state = stateOf(config, restart);
     this.#roles = new Roles(this.#state, new Prng(config.seed), nowMs);
     this.#inbox = new Inbox(this.#roles, (meta) => this.#onRestore(meta));
+    this.#tail = new LogTail(config.tailBytes);
     this.#deliveredIndex = restart.snapshot.index;
     this.#appliedIndex = restart.snapshot.index;
   }
@@ -139,6 +142,9 @@ export class Raft implements Core<RaftInput, RaftReady> {
       case 'read_only':
         this.#onReadOnly(input.on);
         break;
+      case 'may_rest':
+        this.#state.mayRest = input.on;
+        break;
       case 'campaign':
         if (this.#roles.canCampaign) this.#roles.preCampaign();
         break;
@@ -158,6 +164,7 @@ export class Raft implements Core<RaftInput, RaftReady> {
     const deliverTo = Math.min(commitIndex, writes.stableIndex);
     const committed = log.slice(this.#deliveredIndex + 1, deliverTo);
     this.#deliveredIndex = Math.max(this.#deliveredIndex, deliverTo);
+    for (const entry of committed) this.#tail.onCommitted(entry);
     const ready: RaftReady = {
       messages: roles.messages,
       persist,
@@ -250,12 +257,25 @@ export class Raft implements Core<RaftInput, RaftReady> {
   #onApplied(index: LogIndex): void {
     assert(index <= this.#deliveredIndex, 'applied entries were delivered');
     this.#appliedIndex = Math.max(this.#appliedIndex, index);
+    if (this.#tail.evictableIndex > this.#state.log.base.index) this.#evict();
+  }
+
+  /**
+   * Drops applied entries from memory without waiting for a snapshot; they remain on disk. A leader keeps those that any
+   * follower lacks. If a follower needs evicted entries later, it is sent a snapshot that is taken on demand.
+   */
+  #evict(): void {
+    const matched = this.followers().map(({ matchIndex }) => matchIndex);
+    this.#compactTo(Math.min(this.#tail.evictableIndex, this.#appliedIndex, ...matched));
   }
 
   #onCompact(meta: SnapshotMeta, keepEntries: number): void {
-    const { log, members } = this.#state;
     assert(meta.index <= this.#appliedIndex, 'snapshot covers applied entries only');
-    const index = meta.index - keepEntries;
+    this.#compactTo(meta.index - keepEntries);
+  }
+
+  #compactTo(index: LogIndex): void {
+    const { log, members } = this.#state;
     if (index <= log.base.index) return;
     log.compactTo(index);
     members.compactTo(index);
@@ -358,5 +378,6 @@ function stateOf(config: RaftConfig, { hardState, snapshot, entries }: RaftResta
     leader: 0,
     commitIndex: Math.max(snapshot.index, Math.min(hardState.commitIndex, log.lastIndex)),
     readOnly: false,
+    mayRest: false,
   };
 }

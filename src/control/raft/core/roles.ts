@@ -83,7 +83,7 @@ export class Roles implements Outbox {
     if (term > this.state.term) this.#setTerm(term, 0);
     this.#setRole('follower');
     this.setLeader(leader);
-    if (leader !== 0) this.election.onLeaderContact(this.nowMs);
+    if (leader !== 0) this.election.onLeaderContact(this.nowMs, false);
   }
 
   setLeader(leader: RaftId | 0): void {

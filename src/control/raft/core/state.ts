@@ -20,6 +20,8 @@ export interface RaftState {
   commitIndex: LogIndex;
   /** Set while the disk is full. */
   readOnly: boolean;
+  /** All members understand `rest_heartbeat`. */
+  mayRest: boolean;
 }
 
 export interface Outbox {

@@ -46,6 +46,8 @@ export type RaftInput =
   | { readonly kind: 'snapshot_sent'; readonly to: RaftId; readonly ok: boolean }
   /** The disk is full, or has space again. While full, proposals are refused and a leader transfers leadership. */
   | { readonly kind: 'read_only'; readonly on: boolean }
+  /** Whether all members understand `rest_heartbeat`. Off at the start. */
+  | { readonly kind: 'may_rest'; readonly on: boolean }
   /** Start a campaign now. */
   | { readonly kind: 'campaign' };
 

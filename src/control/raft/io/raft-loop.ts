@@ -8,6 +8,8 @@ import type { LogIndex, RaftInput, RaftMessage, RaftPersist, RaftReady } from '.
  * A busy loop checks their deadlines in each turn, which is cheaper than setting a timer for each batch.
  */
 const IDLE_FLUSH_MS = 4;
+/** After this share of its interval, a tick joins any turn, which saves it a wake-up of its own. */
+const EARLY_TICK_SHARE = 0.75;
 
 /** Callbacks that carry out a `Ready`, listed in the order in which they are called. */
 export interface RaftEffects {
@@ -21,6 +23,12 @@ export interface RaftEffects {
   persist(persist: RaftPersist): void;
   /** Handles the rest: committed entries, reads and snapshots. */
   apply(ready: RaftReady): void;
+  /**
+   * Called periodically; may add inputs.
+   *
+   * @param lateMs How overdue the turn is: the event loop was blocked, or the process did not run.
+   */
+  tick(lateMs: number): void;
   /** Called when the core or a callback has thrown. The loop has stopped. */
   failed(error: unknown): void;
 }
@@ -43,6 +51,10 @@ export class RaftLoop {
   #flushTimer: NodeJS.Timeout | undefined;
   #timer: NodeJS.Timeout | undefined;
   #timerMs = Number.POSITIVE_INFINITY;
+  /** When the next turn is due. The timer may fire earlier. */
+  #deadlineMs = Number.POSITIVE_INFINITY;
+  #tickIntervalMs = Number.POSITIVE_INFINITY;
+  #lastTickMs = nowMs();
 
   constructor(core: Raft, effects: RaftEffects) {
     this.#core = core;
@@ -77,6 +89,12 @@ export class RaftLoop {
     if (this.#stopped) return;
     this.#batcher.release();
     this.#effects.flush();
+  }
+
+  /** Sets the longest time between two ticks. */
+  setTickInterval(intervalMs: number): void {
+    this.#tickIntervalMs = intervalMs;
+    this.wake();
   }
 
   /** Schedules a turn. */
@@ -135,45 +153,32 @@ export class RaftLoop {
     this.#effects.flush();
     if (ready.persist !== undefined) this.#effects.persist(ready.persist);
     this.#effects.apply(ready);
+    if (now - this.#lastTickMs < EARLY_TICK_SHARE * this.#tickIntervalMs) return;
+    this.#lastTickMs = now;
+    this.#effects.tick(now - this.#deadlineMs);
   }
 
   /** Keeps a timer that fires too early: deadlines usually move on before they expire. */
   #arm(): void {
-    const deadlineMs = this.#core.nextDeadlineMs() ?? Number.POSITIVE_INFINITY;
-    if (deadlineMs >= this.#timerMs || deadlineMs === Number.POSITIVE_INFINITY) return;
-    clearTimeout(this.#timer);
-    this.#timerMs = deadlineMs;
-    this.#timer = setTimeout(
-      () => {
-        this.#timerMs = Number.POSITIVE_INFINITY;
-        this.wake();
-      },
-      Math.max(0, Math.ceil(deadlineMs - nowMs())),
+    this.#deadlineMs = Math.min(
+      this.#core.nextDeadlineMs() ?? Number.POSITIVE_INFINITY,
+      this.#lastTickMs + this.#tickIntervalMs,
     );
-  }
-}
-
-/** A periodic timer that reports how late it fires: the event loop was blocked, or the process did not run. */
-export class Ticker {
-  readonly #onTick: (lateMs: number) => void;
-  #timer: NodeJS.Timeout | undefined;
-
-  constructor(onTick: (lateMs: number) => void) {
-    this.#onTick = onTick;
+    if (this.#deadlineMs >= this.#timerMs) return;
+    clearTimeout(this.#timer);
+    this.#setTimer();
   }
 
-  /** Also changes the interval. */
-  start(intervalMs: number): void {
-    this.stop();
-    let lastMs = nowMs();
-    this.#timer = setInterval(() => {
-      const dueMs = lastMs + intervalMs;
-      lastMs = nowMs();
-      this.#onTick(lastMs - dueMs);
-    }, intervalMs);
+  #setTimer(): void {
+    this.#timerMs = this.#deadlineMs;
+    // Node's timers count whole milliseconds, and fire up to one early: that would need a second wake-up.
+    const delayMs = Math.max(0, Math.ceil(this.#deadlineMs - nowMs()) + 1);
+    this.#timer = setTimeout(this.#onTimer, delayMs);
   }
 
-  stop(): void {
-    clearInterval(this.#timer);
-  }
+  readonly #onTimer = (): void => {
+    this.#timerMs = Number.POSITIVE_INFINITY;
+    if (nowMs() < this.#deadlineMs) this.#setTimer();
+    else this.wake();
+  };
 }

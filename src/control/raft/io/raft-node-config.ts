@@ -33,6 +33,8 @@ export interface RaftNodeConfig {
   readonly electionTimeoutMs?: number;
   /** Default 100. */
   readonly heartbeatMs?: number;
+  /** Whether all members understand `rest_heartbeat`, so that an idle leader may slow down. Polled; default false. */
+  readonly mayRest?: () => boolean;
   /** Entries, or bytes of entries, after which a snapshot is taken. Defaults 10,000 and 64 MiB. A function is called for each decision. */
   readonly snapshotEntries?: number | (() => number | undefined);
   readonly snapshotBytes?: number;

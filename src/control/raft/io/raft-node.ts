@@ -21,7 +21,7 @@ import type {
 import { Applier, readSnapshot } from './applier.js';
 import { PersistQueue } from './persist-queue.js';
 import { Proposals } from './proposals.js';
-import { RaftLoop, Ticker } from './raft-loop.js';
+import { RaftLoop } from './raft-loop.js';
 import type { RaftNodeConfig, RaftNodeStatus, RaftPurpose } from './raft-node-config.js';
 import { Reads } from './reads.js';
 import { Snapshotter } from './snapshotter.js';
@@ -35,6 +35,8 @@ export const PROPOSAL_BYTES_MAX = 1_536 * 1_024;
 /** Event loop stalls of a leader that are logged, and that make it transfer leadership. */
 const STALL_LOG_MS = 300;
 const STALL_TRANSFER_MS = 1_000;
+/** Longest time between two checks of the connections, in heartbeat intervals. */
+const TICK_FACTOR = 3.25;
 /** The only member has no connections to keep alive. */
 const ALONE_TICK_FACTOR = 30;
 /** Time for leadership transfer and pending proposals when closing. */
@@ -55,7 +57,6 @@ export class RaftNode {
   readonly #sender: SnapshotSender;
   readonly #receiver: SnapshotReceiver;
   readonly #heartbeatMs: number;
-  readonly #ticker = new Ticker((lateMs) => this.#tick(lateMs));
   /** Callbacks of the snapshot receiver: called once the received snapshot is stored and applied, or was ignored. */
   readonly #snapshotWaiters: (() => void)[] = [];
   readonly #statusChanged = new Emitter<[RaftStatus]>();
@@ -63,6 +64,7 @@ export class RaftNode {
   #status: RaftStatus;
   #outcomeTimer: NodeJS.Timeout | undefined;
   #stalls = 0;
+  #mayRest = false;
   #state: 'open' | 'closing' | 'closed' = 'open';
   #failed = false;
   #closed: Promise<void> | undefined;
@@ -86,6 +88,7 @@ export class RaftNode {
     const raft = raftConfig({ id, seed, ...withoutUndefined({ electionTimeoutMs, heartbeatMs }) });
     this.#electionTimeoutMs = raft.electionTimeoutMs;
     this.#core = new Raft(raft, storage.restart, nowMs());
+    storage.releaseRestart();
     this.#status = this.#core.status();
     this.#loop = new RaftLoop(this.#core, {
       beforeStep: () => this.#reads.poll(),
@@ -94,6 +97,7 @@ export class RaftNode {
       flush: () => this.#transport.flush(),
       persist: (persist) => this.#persistQueue.write(persist),
       apply: (ready) => this.#apply(ready),
+      tick: (lateMs) => this.#tick(lateMs),
       failed: (error) => this.#fail(error),
     });
     this.#transport = new RaftTransport({
@@ -421,7 +425,7 @@ export class RaftNode {
     const { id, members } = this.#status;
     this.#transport.setMembers(members);
     const isAlone = members.length === 1 && members[0]?.id === id;
-    this.#ticker.start(this.#heartbeatMs * (isAlone ? ALONE_TICK_FACTOR : 1));
+    this.#loop.setTickInterval(this.#heartbeatMs * (isAlone ? ALONE_TICK_FACTOR : TICK_FACTOR));
   }
 
   #tick(lateMs: number): void {
@@ -429,6 +433,10 @@ export class RaftNode {
     this.#transport.tick();
     this.#sender.tick();
     this.#receiver.tick();
+    if (this.#status.role !== 'leader') return;
+    const on = this.#config.mayRest?.() ?? false;
+    if (on !== this.#mayRest) this.#loop.input({ kind: 'may_rest', on });
+    this.#mayRest = on;
   }
 
   #onStall(stalledMs: number): void {
@@ -452,7 +460,6 @@ export class RaftNode {
     this.#transport.stop(graceful);
     this.#sender.stop();
     void this.#receiver.stop();
-    this.#ticker.stop();
     clearTimeout(this.#outcomeTimer);
     this.#proposals.close(closedError());
     this.#reads.close(closedError());

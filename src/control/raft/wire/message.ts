@@ -33,6 +33,7 @@ const MESSAGE = union<RaftMessage>({
   timeout_now: [9, ENVELOPE],
   read_index: [10, { ...ENVELOPE, request: n }],
   read_index_reply: [11, { ...ENVELOPE, request: n, index: n }],
+  rest_heartbeat: [12, { ...ENVELOPE, commitIndex: n, readRound: n }],
 });
 const MESSAGES = list(n, MESSAGES_MAX, MESSAGE);
 

@@ -84,6 +84,12 @@ export type RaftMessage = Envelope &
         /** Latest read round, confirmed by the reply; 0 if none. Never reused within a term. */
         readonly readRound: number;
       }
+    /** A `heartbeat` whose successor may take half an election timeout. */
+    | {
+        readonly kind: 'rest_heartbeat';
+        readonly commitIndex: LogIndex;
+        readonly readRound: number;
+      }
     | { readonly kind: 'heartbeat_reply'; readonly readRound: number }
     /** Created on the receiving member once the snapshot is durable there. */
     | { readonly kind: 'snapshot'; readonly meta: SnapshotMeta }

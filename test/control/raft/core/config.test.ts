@@ -18,6 +18,7 @@ t.test('an invalid configuration is an assertion failure', async (t) => {
     { inflightMessagesMax: 0 },
     { inflightBytesMax: 0 },
     { uncommittedBytesMax: 0 },
+    { tailBytes: 0 },
     { learnerLagMax: -1 },
   ];
   for (const part of wrong)

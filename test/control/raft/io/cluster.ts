@@ -106,7 +106,7 @@ export class Cluster {
 
   constructor(options: Partial<RaftNodeConfig> = {}) {
     // Long enough for a busy machine: all members share one thread.
-    this.#options = { electionTimeoutMs: 500, heartbeatMs: 50, ...options };
+    this.#options = { electionTimeoutMs: 500, heartbeatMs: 50, mayRest: () => true, ...options };
   }
 
   /** Starts a group. Member 1 is created alone, so it becomes leader without an election. */

@@ -308,3 +308,49 @@ t.test('the others continue after a leader removes itself', async (t) => {
   await next.running.propose(bytes('x'));
   t.equal(next.running.status().members.length, 2);
 });
+
+for (const [mayRest, perSecond] of [
+  [false, 10],
+  [true, 4],
+] as const)
+  t.test(`an idle leader sends ${perSecond} heartbeats a second, and no keepalives`, async (t) => {
+    const clock = useVirtualClock(t);
+    const wait = (ms: number, endMs = clock.nowMs + ms) =>
+      until('time has passed', { ...RAFT_WAIT, pollMs: 50 }, () => clock.nowMs >= endMs);
+    const cluster = await three(t, { heartbeatMs: 100, mayRest: () => mayRest });
+    const { term } = (await cluster.leader()).running.status();
+    await wait(3_000);
+    const sizes: number[] = [];
+    cluster.lines(1, 2)[0]?.b.on('data', (chunk: Buffer) => sizes.push(chunk.length));
+    await wait(5_000);
+    t.ok(Math.abs(sizes.length - 5 * perSecond) <= 2, `${sizes.length} frames`);
+    t.equal(new Set(sizes).size, 1);
+    for (const { running } of cluster.up) {
+      t.has(running.status(), { term, leader: 1 });
+      t.equal(running.status().dropped.silent, undefined);
+    }
+  });
+
+t.test(
+  'a new member gets a snapshot of evicted entries, and a restart still finds them',
+  async (t) => {
+    useVirtualClock(t);
+    const cluster = await three(t);
+    const leader = await cluster.leader();
+    for (let i = 0; i < 8; i++) await leader.running.propose(bytes(`${i}`.repeat(512 << 10)));
+    await cluster.settled();
+    t.equal(leader.running.status().snapshots.saved, 0);
+    cluster.kill(2);
+    await cluster.start(2);
+    t.equal(cluster.host(2).storage?.restart.entries.length, 0, 'the storage keeps no copy');
+    await cluster.start(4);
+    await leader.running.addVoter(idOf(4), 'host-4');
+    await cluster.settled();
+    t.strictSame(
+      cluster.up.map(({ machine }) => machine.restores),
+      [0, 0, 0, 1],
+    );
+    for (const { machine } of cluster.up)
+      t.equal(machine.commands.map((text) => text[0]).join(''), '01234567');
+  },
+);

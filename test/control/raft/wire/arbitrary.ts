@@ -114,7 +114,11 @@ export const messageArb: fc.Arbitrary<RaftMessage> = fc
         PLAIN,
       ),
       fc.record(
-        { kind: fc.constant('heartbeat'), commitIndex: place.index, readRound: count(0) },
+        {
+          kind: fc.constantFrom('heartbeat', 'rest_heartbeat'),
+          commitIndex: place.index,
+          readRound: count(0),
+        },
         PLAIN,
       ),
       fc.record({ kind: fc.constant('heartbeat_reply'), readRound: count(0) }, PLAIN),

@@ -94,7 +94,7 @@ t.test('rejects malformed input', async (t) => {
     ['another version', `0201${cases[9]?.[1]}`],
     ['fewer messages than announced', `0102${cases[9]?.[1]}`],
     ['more messages than announced', `0100${cases[9]?.[1]}`],
-    ['an unknown kind', `01010c${HEAD}`],
+    ['an unknown kind', `01010d${HEAD}`],
     ['sender 0', `010109${zero}00000000000203`],
     ['receiver 0', `010109000000000001${zero}03`],
     ['term 0', `010109000000000001` + '00000000000200'],

@@ -104,8 +104,14 @@ async function openStorage(config: RaftStorageConfig, files: FileLayer): Promise
   if (last === undefined) await createLog(writer, dir);
   else void pool.prepare(sequence);
 
+  let { restart } = recovered;
   return {
-    restart: recovered.restart,
+    get restart() {
+      return restart;
+    },
+    releaseRestart() {
+      restart = { ...restart, entries: [] };
+    },
     write: (write, durable) => writer.write(write, durable),
     saveSnapshot: (meta, data) => snapshots.save(meta, data),
     openSnapshot: () => snapshots.openNewest(),

@@ -26,6 +26,8 @@ export type StorageFailure =
 export interface RaftStorage {
   /** State found when the storage was opened. */
   readonly restart: RaftRestart;
+  /** Removes the entries from `restart`, so that the storage does not keep the whole recovered log in memory. */
+  releaseRestart(): void;
   /**
    * Queues a write. Writes become durable in order; queued writes share a flush. `durable` is called once per write, in
    * order, and never synchronously. After `failed` the process must exit: a failed fsync leaves the content of the disk

@@ -6,6 +6,8 @@ import { nowMs } from '../../../../base/io/driver.js';
 export const FRAME_MS_MAX = 10_000;
 /** Time for the other side to close after the last frame. */
 const FINISH_MS_MAX = 500;
+/** A side that has written within this share of `idleTimeoutMs` expects its next frame to replace a keepalive. */
+const ACK_DELAY_SHARE = 0.15;
 
 /** Reasons for the end of a connection; also counter names. */
 export type ConnectionEnd =
@@ -41,8 +43,9 @@ export interface ConnectionConfig {
 const KEEPALIVE = Buffer.alloc(FRAME_HEADER_BYTES);
 
 /**
- * Length-prefixed frames over a stream. An empty frame is a keepalive: it acknowledges received frames at the next
- * tick, so that the sender can detect a dead connection. TCP alone would take minutes.
+ * Length-prefixed frames over a stream. Received frames are acknowledged, so that the sender can detect a dead
+ * connection: TCP alone would take minutes. Any frame counts as an acknowledgement. An empty one, a keepalive, is sent
+ * only if this side has nothing else to send.
  */
 export class RaftConnection {
   readonly #stream: Duplex;
@@ -55,6 +58,7 @@ export class RaftConnection {
   /** Time of the first frame sent since something was last received. */
   #unackedSinceMs: number | undefined;
   #ackDue = false;
+  #writtenMs = Number.NEGATIVE_INFINITY;
   #ended = false;
 
   constructor(stream: Duplex, config: ConnectionConfig) {
@@ -73,10 +77,17 @@ export class RaftConnection {
     return this.#stream.writableLength;
   }
 
+  /** When the last frame other than a keepalive was written. */
+  get writtenMs(): number {
+    return this.#writtenMs;
+  }
+
   /** @param frame Including its header. */
   write(frame: Uint8Array): void {
     if (this.#ended) return;
-    this.#unackedSinceMs ??= nowMs();
+    this.#writtenMs = nowMs();
+    this.#unackedSinceMs ??= this.#writtenMs;
+    this.#ackDue = false;
     this.#stream.write(frame);
   }
 
@@ -102,7 +113,10 @@ export class RaftConnection {
     if (this.#partialBytes > 0 && now - this.#partialSinceMs > frameMs) this.end('slow_frame');
     else if (this.#unackedSinceMs !== undefined && now - this.#unackedSinceMs > idleTimeoutMs)
       this.end('silent');
-    else if (this.#ackDue || keepalive) {
+    else if (
+      keepalive ||
+      (this.#ackDue && now - this.#writtenMs > ACK_DELAY_SHARE * idleTimeoutMs)
+    ) {
       this.#ackDue = false;
       if (keepalive) this.#unackedSinceMs ??= now;
       this.#stream.write(KEEPALIVE);

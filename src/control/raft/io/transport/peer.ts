@@ -12,6 +12,8 @@ const BACKLOG_BYTES_MAX = 4 << 20;
 /** Messages queued while dialling. They are dropped if the attempt fails. */
 const QUEUED_MESSAGES_MAX = 256;
 const QUEUED_BYTES_MAX = 1 << 20;
+/** A heartbeat reply tests the dialled connection once that has been unused for this many idle timeouts. */
+const PROBE_TIMEOUTS = 2;
 
 export interface PeerConfig {
   readonly id: RaftId;
@@ -34,8 +36,9 @@ export interface PeerConfig {
  * Connections with one peer. Each side dials the other, so that both detect a failure quickly. Messages are received on
  * both connections, and sent on the dialled one if it exists.
  *
- * Append replies are the exception: they return on the connection that delivered the append. TCP then piggybacks its
- * ACKs on the data, which halves the packets per write. Heartbeat replies still exercise the dialled connection.
+ * Replies to appends and heartbeats are the exception: they return on the connection that delivered the request. They
+ * then double as its acknowledgement, for TCP and for `RaftConnection`, which halves the packets. An occasional heartbeat
+ * reply still uses the dialled connection, so that a dead one is replaced before a read or an election needs it.
  */
 export class RaftPeer {
   readonly id: RaftId;
@@ -156,8 +159,15 @@ export class RaftPeer {
   #chooseConnection(): RaftConnection | undefined {
     const prefersAccepted =
       this.#lastReceivedOn === this.#accepted &&
-      this.#queue.every(({ kind }) => kind === 'append_reply');
+      this.#queue.every(
+        ({ kind }) =>
+          kind === 'append_reply' || (kind === 'heartbeat_reply' && !this.#isProbeDue()),
+      );
     return prefersAccepted ? (this.#accepted ?? this.#dialled) : (this.#dialled ?? this.#accepted);
+  }
+
+  #isProbeDue(): boolean {
+    return nowMs() - (this.#dialled?.writtenMs ?? 0) > PROBE_TIMEOUTS * this.#config.idleTimeoutMs;
   }
 
   #onDialled(stream: Duplex): void {

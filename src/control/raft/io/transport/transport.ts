@@ -14,9 +14,9 @@ const UNIDENTIFIED_MAX = 64;
 /** Members, and nodes that connect as members. */
 const PEERS_MAX = 128;
 /** Time for an accepted connection to send its hello, in ticks. */
-const HELLO_TICKS_MAX = 50;
+const HELLO_TICKS_MAX = 18;
 /** Time after which connections of a removed member are closed, in ticks. */
-const REMOVED_TICKS_MAX = 50;
+const REMOVED_TICKS_MAX = 18;
 
 export type TransportDrop =
   | ConnectionEnd
@@ -144,7 +144,7 @@ export class RaftTransport {
     for (const peer of this.#peers.values()) peer.redial(false);
   }
 
-  /** Call this at every heartbeat interval. */
+  /** Call this about three times per `idleTimeoutMs`. */
   tick(): void {
     for (const peer of this.#peers.values()) {
       peer.tick();

@@ -307,7 +307,7 @@ t.test('ignores messages with another sender, and snapshot messages', async (t) 
   const messages = [heartbeat(3, 1), heartbeat(2, 4), snapshot, heartbeat(2, 1, 9)];
   for (const frame of encodeFrames(messages)) pipe.a.write(frame);
   await until('the valid message arrives', RAFT_WAIT, () => side.received.length > 0);
-  t.match(side.received, [{ kind: 'heartbeat', readRound: 9 }]);
+  t.strictSame(side.received, [heartbeat(2, 1, 9)]);
   t.equal(side.transport.dropped.misdirected_message, 3);
 });
 
@@ -340,8 +340,8 @@ t.test('messages of a newer version are dropped, and the connection stays', asyn
   t.equal(side.transport.dropped.unsupported_message, 2);
 });
 
-t.test('append replies use the connection of the append while it is open', async (t) => {
-  useVirtualClock(t);
+t.test('replies use the connection of their request while it is open', async (t) => {
+  const clock = useVirtualClock(t);
   const { one, two, pipes } = pair(t);
   one.transport.setMembers(members);
   two.transport.setMembers(members);
@@ -366,7 +366,12 @@ t.test('append replies use the connection of the append while it is open', async
     hintTerm: 0,
   } as const;
   t.equal(await usesPipe(reply), true);
-  t.equal(await usesPipe({ ...envelope, kind: 'heartbeat_reply', readRound: 0 }), false);
+  const heartbeatReply = { ...envelope, kind: 'heartbeat_reply', readRound: 0 } as const;
+  t.equal(await usesPipe(heartbeatReply), true);
+  const probeMs = clock.nowMs + 2 * SILENCE_MS;
+  await until('a probe is due', RAFT_WAIT, () => clock.nowMs > probeMs);
+  t.equal(await usesPipe(heartbeatReply), false, 'one reply tests the unused connection');
+  t.equal(await usesPipe(heartbeatReply), true);
   one.answer = refused;
   pipe.cut();
   await until('the leader knows that replies may be lost', RAFT_WAIT, () => one.losses > 0);
