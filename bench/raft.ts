@@ -2,6 +2,7 @@ import { existsSync, mkdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { sumOf } from '../src/base/collections.js';
 import { makeTempDir } from '../test/support/cleanup/index.js';
 import {
   countOf,
@@ -174,6 +175,11 @@ class Run {
             const load = await cluster.write(count, seconds);
             this.#noteLoad(cluster.name, count, load);
             this.#note(cluster.name, `cpu${count}`, (cluster.cpuMs() - cpuMs) / 10 / seconds);
+            this.#note(
+              cluster.name,
+              `memory${count}`,
+              sumOf(cluster.rssBytes(), (bytes) => bytes / 1e6),
+            );
           }
       for (const cluster of all)
         for (const bytes of cluster.rssBytes()) this.#note(cluster.name, 'rss', bytes / 1e6);
@@ -307,6 +313,7 @@ const UNITS: Readonly<Record<string, string>> = {
   install: 'MB/s',
   installSeconds: 's',
   rss: 'MB',
+  memory: 'MB resident, members',
 };
 
 /** Some metrics end with the number of clients: `writes64`, `p50at64`. */
@@ -331,7 +338,12 @@ function ratiosOf({ etcd, shoal }: Figures): Record<string, number> {
 
 /** Per-round ratios of the write metrics with their confidence intervals, keyed like `shoal / etcd`. */
 function intervalsOf(figures: Figures, clients: readonly number[]): Record<string, PairedRatios> {
-  const metrics = clients.flatMap((count) => [`writes${count}`, `p50at${count}`, `p99at${count}`]);
+  const metrics = clients.flatMap((count) => [
+    `writes${count}`,
+    `p50at${count}`,
+    `p99at${count}`,
+    `memory${count}`,
+  ]);
   const intervals: Record<string, PairedRatios> = {};
   for (const [ours, theirs] of COMPARISONS) {
     const ratios = metrics.flatMap((metric) => {

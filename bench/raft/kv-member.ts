@@ -1,5 +1,7 @@
 import { join } from 'node:path';
 import type { TLSSocket } from 'node:tls';
+import { setFlagsFromString } from 'node:v8';
+import { OLD_GENERATION_FLAG } from '../../src/base/io/memory-settings.js';
 import { proposeOutcome } from '../../src/control/forward/io/local-calls.js';
 import { ForwardServer } from '../../src/control/forward/io/server.js';
 import { ALPN_FORWARD, type LeaderHint } from '../../src/control/forward/wire/messages.js';
@@ -121,6 +123,7 @@ class KvMember {
       id: self.id as RaftId,
       storage,
       machine: member.machine,
+      mayRest: () => true,
       log,
       dial: async ({ context }, purpose, signal) => {
         const peer = parseMemberContext(context);
@@ -194,6 +197,9 @@ function refuse(socket: TLSSocket): void {
   socket.on('error', () => {});
   socket.destroy();
 }
+
+// An agent of this build sets the same flag.
+setFlagsFromString(OLD_GENERATION_FLAG);
 
 let member: KvMember | undefined;
 

@@ -49,8 +49,8 @@ export class Worker<Request extends Message> {
   readonly #pending = new Map<number, (response: Response) => void>();
   #lastCall = 0;
 
-  constructor(name: string, execArgv: readonly string[] = [], build?: Build) {
-    this.child = fork(workerPath(name, build), { execArgv: [...execArgv] });
+  constructor(name: string, execArgv: readonly string[] = [], build?: Build, env = process.env) {
+    this.child = fork(workerPath(name, build), { execArgv: [...execArgv], env });
     this.child.on('message', (response: Response) => {
       this.#pending.get(response.call)?.(response);
       this.#pending.delete(response.call);

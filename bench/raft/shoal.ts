@@ -3,6 +3,7 @@ import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { newId } from '../../src/base/io/ids.js';
+import { MEMORY_ENVIRONMENT, YOUNG_GENERATION_FLAG } from '../../src/base/io/memory-settings.js';
 import {
   createAuthority,
   initialCaState,
@@ -156,8 +157,10 @@ export class ShoalCluster implements Cluster {
     rmSync(this.#dir, { recursive: true, force: true });
   }
 
+  /** Applies the memory settings with which `bin/shoal` starts an agent, to either build. */
   #startMember(): Worker<MemberRequest> {
-    return new Worker('kv-member', this.#execArgv, this.#other);
+    const env = { ...process.env, ...MEMORY_ENVIRONMENT };
+    return new Worker('kv-member', [YOUNG_GENERATION_FLAG, ...this.#execArgv], this.#other, env);
   }
 
   #opening(self: MemberInfo, founders: readonly MemberInfo[]): MemberRequest {

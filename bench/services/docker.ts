@@ -19,8 +19,12 @@ interface Node {
   readonly engine: TestEngine;
 }
 
-/** A Docker Swarm of three engines, each in a network namespace, joined by a bridge. */
-export async function openDocker(prefix: string, dir: string): Promise<BenchSwarm> {
+/** A Docker Swarm of three engines, each in a network namespace, joined by a bridge. @param role Of the second and third. */
+export async function openDocker(
+  prefix: string,
+  dir: string,
+  role: 'worker' | 'manager' = 'worker',
+): Promise<BenchSwarm> {
   const nodes: Node[] = [];
   const bridge = `${prefix}dbr`;
   const close = async () => {
@@ -58,7 +62,7 @@ export async function openDocker(prefix: string, dir: string): Promise<BenchSwar
     }
     const [first, ...others] = nodes as [Node, ...Node[]];
     first.engine.docker('swarm', 'init', '--advertise-addr', first.address);
-    const token = first.engine.docker('swarm', 'join-token', '-q', 'worker');
+    const token = first.engine.docker('swarm', 'join-token', '-q', role);
     for (const { engine } of others)
       engine.docker('swarm', 'join', '--token', token, `${first.address}:2377`);
     return {

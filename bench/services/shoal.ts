@@ -18,6 +18,7 @@ export async function openShoal(
   prefix: string,
   dir: string,
   runtime: 'host' | 'engine' = 'host',
+  options: { readonly managers?: number; readonly command?: string[] | undefined } = {},
 ): Promise<BenchSwarm & { readonly pids: readonly number[] }> {
   const lab = new Lab({ dir: join(dir, 'shoal'), prefix: `${prefix}s` });
   const close = () => lab.down();
@@ -26,6 +27,7 @@ export async function openShoal(
   try {
     const hasEngines = runtime === 'engine';
     const { nodes } = await lab.up({
+      ...options,
       nodes: 3,
       engine: hasEngines ? 'docker' : undefined,
       machineEngine: 'none',

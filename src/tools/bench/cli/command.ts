@@ -17,6 +17,7 @@ const PROGRAMS: Readonly<Record<string, string>> = {
   gossip: 'Compare failure detection and propagation with serf and memberlist',
   join: 'Measure the cost of an endpoint record, and the time to join a swarm and a network',
   raft: 'Compare writes, failover and snapshot installation of the raft log with etcd',
+  managers: 'Compare the idle CPU time and the memory of three managers with Docker Swarm',
   uplinks: 'Measure the failover between two uplinks, and their idle traffic',
   sites: 'Measure address changes, relays and the traffic of idle workers',
   floating: 'Compare the outage of a floating address with keepalived',
