@@ -10,6 +10,7 @@ import { generateLayouts } from './bpf-layouts.mjs';
 export const BPF_FOLDER = fileURLToPath(new URL('../src/dataplane/kernel/bpf', import.meta.url));
 const FAULT_FOLDER = fileURLToPath(new URL('../src/tools/faults/bpf', import.meta.url));
 const PATHS_FOLDER = fileURLToPath(new URL('../src/dataplane/paths/bpf', import.meta.url));
+const NAMES_FOLDER = fileURLToPath(new URL('../src/dataplane/names/bpf', import.meta.url));
 const MODULE = '../wire/bytecode.ts';
 export const BYTECODE_FILE = join(BPF_FOLDER, MODULE);
 export const STRUCTS_FILE = join(BPF_FOLDER, '../wire/structs.ts');
@@ -122,7 +123,7 @@ export function compileBytecode(folder = BPF_FOLDER) {
 
 /** @param {(text: string) => void} report */
 export function buildBytecode(report) {
-  for (const folder of [BPF_FOLDER, FAULT_FOLDER, PATHS_FOLDER]) {
+  for (const folder of [BPF_FOLDER, FAULT_FOLDER, PATHS_FOLDER, NAMES_FOLDER]) {
     const file = join(folder, MODULE);
     if (existsSync(file) && readFileSync(file, 'utf8').includes(sourceHash(folder))) continue;
     if (clangVersion() === undefined) {

@@ -24,6 +24,7 @@ const TABLE = {
   'scripts/test-release.mjs': 'scripts/release-progress',
   'src/*.ts': 'tidy docs linear-time sentences',
   'src/dataplane/kernel/bpf/': 'dataplane/kernel/* dataplane/services/kernel/*',
+  'src/dataplane/names/bpf/': 'data-process/resolver-sockets',
   'src/dataplane/native/': '*native* dataplane/io/lanes dataplane/services/proxy/io/* sanitizers/*',
   'src/dataplane/paths/bpf/': 'dataplane/paths/*',
   'src/runtime/host/native/': 'runtime/host/* conformance/host-runtime sanitizers/address-*',

@@ -18,6 +18,7 @@ import { NameServers } from './name-servers.js';
 import { currentIdentityOf, identifyNamespace } from './namespaces.js';
 import { decodePorts } from './port-rows.js';
 import type { NotifyAgent, ProcessStats } from './protocol.js';
+import { ResolverSockets } from './resolver-sockets.js';
 import type { AppliedChange, DataRowChange, Rows } from './rows.js';
 import { cachedTaskListeners } from './task-listeners.js';
 
@@ -32,6 +33,7 @@ const FAILURE_INTERVAL_MS = 500;
 /** Runs in the data process, and serves the published ports and names that the rows describe. */
 export class Listeners {
   readonly ingress: Ingress;
+  readonly resolverSockets: ResolverSockets;
   readonly guests: GuestGateways;
   /** The kernel path, while it carries the flows of outside clients. */
   offload: KernelFlows | undefined;
@@ -74,7 +76,8 @@ export class Listeners {
       driver: openIngressDriver(config, (...socket) => inherited.take(host, ...socket)),
       onUdpOpened: (port, addresses) => void staleDnat.clear(port, addresses),
     });
-    this.#servers = new NameServers(log, inherited);
+    this.resolverSockets = new ResolverSockets(inherited, log);
+    this.#servers = new NameServers(log, this.resolverSockets);
     this.guests = new GuestGateways(this.#servers, log);
     this.#names = new NameRows(this.guests, randomInt(2 ** 32));
   }

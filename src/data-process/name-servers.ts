@@ -1,14 +1,8 @@
 import { randomInt } from 'node:crypto';
-import { closeSync } from 'node:fs';
 import { addCounts, sumOf } from '../base/collections.js';
 import { errorMessage } from '../base/error.js';
 import { readOrEmpty } from '../base/io/read-or-empty.js';
 import type { Logger } from '../base/logger.js';
-import {
-  type InheritedSockets,
-  openTcpListenerInNetns,
-  openUdpInNetns,
-} from '../dataplane/io/index.js';
 import {
   NAME_SERVER_ADDRESS,
   NameServer,
@@ -22,8 +16,7 @@ import { OutcomeTable } from '../model/outcomes.js';
 import { parseSearchDomains, SECOND_NAME_SERVER_ADDRESS } from '../model/resolv-conf.js';
 import { tcpSocketIn, udpSocketIn } from './ingress-driver.js';
 import { currentIdentityOf } from './namespaces.js';
-
-const DNS_PORT = 53;
+import type { ResolverSockets } from './resolver-sockets.js';
 
 const serverKey = (netnsId: string, address: string) => `${netnsId} ${address}`;
 
@@ -70,7 +63,7 @@ export class NameServers {
   readonly outcomes = new OutcomeTable('resolver');
   readonly lookups = new OutcomeTable('lookup');
   readonly #log: Logger;
-  readonly #inherited: InheritedSockets;
+  readonly #sockets: ResolverSockets;
   /** Maps a `serverKey` to its resolver. The promise resolves to `undefined` if opening failed. */
   readonly #servers = new Map<string, Promise<NameServer | undefined>>();
   readonly #open = new Map<string, NameServer>();
@@ -78,8 +71,8 @@ export class NameServers {
   #upstreams = hostUpstreams();
   #closedTotals: Record<string, number> = {};
 
-  constructor(log: Logger, inherited: InheritedSockets) {
-    this.#inherited = inherited;
+  constructor(log: Logger, sockets: ResolverSockets) {
+    this.#sockets = sockets;
     this.#log = log;
   }
 
@@ -165,19 +158,6 @@ export class NameServers {
     await server.close();
   }
 
-  #openSockets(id: string, address: string, netns: string | undefined) {
-    const at = [address, DNS_PORT] as const;
-    const udpFd = this.#inherited.take(id, 'udp', ...at)?.fd ?? openUdpInNetns(netns, ...at);
-    try {
-      const tcpFd =
-        this.#inherited.take(id, 'tcp', ...at)?.fd ?? openTcpListenerInNetns(netns, ...at);
-      return { udpFd, tcpFd };
-    } catch (error) {
-      closeSync(udpFd);
-      throw error;
-    }
-  }
-
   async #openServer(
     id: string,
     address: string,
@@ -188,7 +168,7 @@ export class NameServers {
     try {
       const key = serverKey(id, address);
       const server = await NameServer.open({
-        ...this.#openSockets(id, address, netns),
+        ...this.#sockets.open(id, netns, address),
         names,
         upstreams: this.#upstreamsOf(key),
         requested: requestedIn(netns, requested),

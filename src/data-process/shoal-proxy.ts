@@ -104,7 +104,7 @@ const calls = {
   spawn: (command) => {
     const packetFds = data.isOpen ? data.network.packetFds : {};
     const others = listeningSockets().filter((fd) => !Object.values(packetFds).includes(fd));
-    return spawnProxy(command, others, packetFds);
+    return spawnProxy(command, [...others, ...listeners.resolverSockets.attachmentFds], packetFds);
   },
   retire: () => {
     checkAfter(CHECK_INTERVAL_MS);

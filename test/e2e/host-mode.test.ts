@@ -14,6 +14,7 @@ import {
   TIMEOUT_MS,
 } from './support/host-mode.js';
 import { TestLab } from './support/lab.js';
+import { run } from './support/process.js';
 
 const skip = skipUnless('lab', 'nft', 'python3') || skipWithoutBpf();
 const DRIVERS = ['kernel', 'native', 'portable'] as const;
@@ -84,6 +85,45 @@ t.test('ports in host mode', { skip, timeout: 600_000 }, async (t) => {
     for (const path of ['/tasks', '/networks/ingress?verbose=true'])
       t.notMatch(JSON.stringify(await lab.call('node1', 'GET', path)), '169.254.');
   });
+
+  await t.test(
+    'a DNS server on port 53 forwards to the resolver',
+    { skip: skipUnless('dnsmasq', 'dig') },
+    async (t) => {
+      const command = 'dnsmasq -d -C /dev/null --no-resolv --no-hosts -c 0 -S 127.0.0.11';
+      const modes = { host: 53, ingress: 5353 };
+      await lab.call('node1', 'POST', '/services/create', {
+        Name: 'dns',
+        Mode: { Global: {} },
+        TaskTemplate: {
+          ContainerSpec: { Image: 'host', Args: command.split(' ') },
+          Networks: [{ Target: 'mesh' }],
+        },
+        EndpointSpec: {
+          Ports: Object.entries(modes).flatMap(([PublishMode, PublishedPort]) =>
+            ['tcp', 'udp'].map((Protocol) => ({
+              Protocol,
+              PublishMode,
+              PublishedPort,
+              TargetPort: 53,
+            })),
+          ),
+        },
+      });
+      const dig = ['nsenter', `--net=${client.path}`, 'dig', '+short', '+tries=1', 'overlay'];
+      for (const node of NODES)
+        for (const published of Object.values(modes))
+          for (const flag of ['+tcp', '+notcp']) {
+            const argv = [...dig, `@${lab.address(node)}`, '-p', String(published), flag];
+            await t.resolves(
+              until(argv.join(' '), TIMEOUT_MS, async () =>
+                /^10\.60\.0\./.test((await run(argv)).stdout),
+              ),
+            );
+          }
+      await lab.call('node1', 'DELETE', '/services/dns');
+    },
+  );
 
   await t.test("the host's firewall applies", async (t) => {
     const rule = `type filter hook input priority 0; meta l4proto { tcp, udp } th dport ${port} drop;`;

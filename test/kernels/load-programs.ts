@@ -1,10 +1,12 @@
 // Runs in the guest of verifier.test.ts. It loads the eBPF programs with the product's own loader.
 import { release } from 'node:os';
 import { errorMessage } from '../../src/base/error.js';
+import { RESOLVERS_MAP } from '../../src/data-process/resolver-sockets.js';
 import { BpfMap, createMap, linkProgram, loadProgram } from '../../src/dataplane/kernel/io/bpf.js';
 import { type ProgramName, Programs } from '../../src/dataplane/kernel/io/programs.js';
 import { BYTECODE } from '../../src/dataplane/kernel/wire/bytecode.js';
 import type { MapShape } from '../../src/dataplane/kernel/wire/layout.js';
+import { BYTECODE as NAMES } from '../../src/dataplane/names/wire/bytecode.js';
 import { BYTECODE as PATHS } from '../../src/dataplane/paths/wire/bytecode.js';
 import { KERNEL_FLOWS } from '../../src/model/kernel-flows.js';
 import { BYTECODE as FAULTS } from '../../src/tools/faults/wire/bytecode.js';
@@ -40,4 +42,8 @@ const maps = {
 };
 for (const [name, compiled] of [...Object.entries(PATHS), ...Object.entries(FAULTS)])
   report(name, () => loadProgram(name, 'tc', linkProgram<keyof typeof maps>(compiled, maps)));
+report('select_resolver', () => {
+  const code = linkProgram(NAMES.select_resolver, { resolvers: openMap(RESOLVERS_MAP) });
+  loadProgram('select_resolver', 'socket-lookup', code);
+});
 report('invalid', () => loadProgram('invalid', 'tc', INVALID));

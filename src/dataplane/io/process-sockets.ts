@@ -65,13 +65,20 @@ function describe(fd: number): string | undefined {
 /** Owns inherited sockets until they are taken. */
 export class InheritedSockets {
   readonly #fds = new Map<string, number>();
+  /** Descriptors that are no sockets. They keep the programs attached that steer clients to the sockets. */
+  readonly #others: number[] = [];
 
   constructor(fds: readonly number[]) {
     for (const fd of fds) {
       const key = describe(fd);
-      if (key === undefined || this.#fds.has(key)) closeSync(fd);
+      if (optionOf(fd, 'SO_DOMAIN') === -1) this.#others.push(fd);
+      else if (key === undefined || this.#fds.has(key)) closeSync(fd);
       else this.#fds.set(key, fd);
     }
+  }
+
+  has(...socket: Parameters<typeof keyOf>): boolean {
+    return this.#fds.has(keyOf(...socket));
   }
 
   /** @param netnsId A result of `netnsIdentity`. */
@@ -89,7 +96,7 @@ export class InheritedSockets {
 
   /** Closes those that were not taken. */
   close(): void {
-    for (const fd of this.#fds.values()) closeSync(fd);
+    for (const fd of [...this.#fds.values(), ...this.#others.splice(0)]) closeSync(fd);
     this.#fds.clear();
   }
 }

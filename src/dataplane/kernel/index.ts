@@ -3,6 +3,7 @@ export { withKernelIo, withKernelTotals } from './core/stats.js';
 export {
   attachEgress,
   attachIngress,
+  attachSocketLookup,
   BpfMap,
   createMap,
   linkProgram,

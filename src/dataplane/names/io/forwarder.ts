@@ -6,9 +6,9 @@ import { withTimeLimit } from '../../../base/io/abort-with.js';
 import { untilAborted } from '../../../base/io/until-aborted.js';
 import type { DnsTransport } from '../core/resolver.js';
 import { isLameResponse, isResponseTo, messageId, withMessageId } from '../wire/dns.js';
+import { DNS_PORT } from '../wire/reply-packet.js';
 import { frameMessage, MessageSplitter } from './stream-messages.js';
 
-const DNS_PORT = 53;
 const ATTEMPT_TIMEOUT_MS = 1_500;
 /** Passes through the list of upstream servers: datagrams may be lost. */
 const ROUNDS = 2;

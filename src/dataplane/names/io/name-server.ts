@@ -23,13 +23,20 @@ const SEARCH_MS = 2000;
 
 type Forward = QueryOutcome & { kind: 'forward' };
 
-export interface NameServerConfig {
-  /**
-   * A bound UDP socket and a listening TCP socket at `NAME_SERVER_ADDRESS` port 53, created in the namespace to
-   * serve. The server takes ownership, even if `open` fails.
-   */
+/** The server takes ownership of these, even if `open` fails. */
+export interface NameServerSockets {
+  /** A bound UDP socket and a listening TCP socket, created in the namespace to serve. */
   readonly udpFd: number;
   readonly tcpFd: number;
+  /** Set if the sockets are bound to another port than the one that clients query. */
+  readonly redirect?: {
+    /** Sends a UDP reply from the queried port. @returns Whether the kernel took it. */
+    send(reply: Buffer, client: RemoteInfo): boolean;
+    close(): void;
+  };
+}
+
+export interface NameServerConfig extends NameServerSockets {
   readonly names: Names;
   /**
    * These come from `parseUpstreams`, and are reached from the host's namespace. One may include a port:
@@ -148,6 +155,7 @@ export class NameServer {
     if (this.#closing.signal.aborted) return;
     this.#closing.abort();
     this.#connections.close();
+    this.#config.redirect?.close();
     await Promise.all([
       new Promise<void>((resolve) => this.#udp.close(() => resolve())),
       new Promise<void>((resolve) => this.#tcp.close(() => resolve())),
@@ -158,7 +166,12 @@ export class NameServer {
     this.#counters.queriesUdp += 1;
     this.#handle(message, 'udp', (reply) => {
       // `send` throws for port 0.
-      if (reply === undefined || client.port === 0) return;
+      if (reply === undefined || client.port === 0 || this.#closing.signal.aborted) return;
+      const { redirect } = this.#config;
+      if (redirect !== undefined) {
+        if (!redirect.send(reply, client)) this.#counters.sendErrors += 1;
+        return;
+      }
       this.#udp.send(reply, client.port, client.address, (error) => {
         if (error !== null) this.#counters.sendErrors += 1;
       });
