@@ -400,6 +400,8 @@ class FakeNetworks implements ContainerNetworks {
 
   async settleTask() {}
 
+  async prepareAttach() {}
+
   async addToList(list: readonly unknown[]) {
     return list.map((one) => {
       const { Id } = one as { Id: string };

@@ -87,6 +87,7 @@ async function checkView(t: Test, { engine, socket, docker, web, client }: Node)
     'publish=8080': [web],
     'publish=8081': [],
     'expose=80': [web],
+    'expose=99': [web, client],
     'network=mesh': [web, client],
     'network=none': [],
     'volume=data': [web],
@@ -123,6 +124,17 @@ async function checkView(t: Test, { engine, socket, docker, web, client }: Node)
   t.equal(engine.docker('ps', '-qf', 'label=com.docker.swarm.service.name=web'), web);
   t.equal((await call(socket, 'GET', `/containers/${sandbox}/json`)).status, 404);
   t.match(await docker('service logs web'), /\| is up$/);
+}
+
+async function checkAttached(t: Test, { docker }: Node) {
+  const command = `--network mesh ${IMAGE} wget -qO- web`;
+  t.equal(await docker(`run --rm ${command}`), 'hello');
+  await docker(`run -d --name holder --network mesh -p 8090:80 ${IMAGE}`);
+  await t.rejects(docker(`run --name again -p 8090:80 ${command}`), /port is already allocated/);
+  await docker('kill holder');
+  await docker('rm -f holder');
+  for (const when of ['after a failed start', 'after an exit'])
+    t.equal(await docker('start -a again'), 'hello', when);
 }
 
 async function checkBridges(t: Test, { docker, onNode, startTask, web, client }: Node) {
@@ -208,6 +220,7 @@ t.test("a task's container looks like Docker's", { skip: skipUnless('engine') },
   await checkView(t, node);
   t.match(await node.docker('service logs --details web'), /\| BUILD=7,TIER=a,b is up$/);
   t.equal(await node.docker('ps -qf expose=99'), `${node.client}\n${node.web}`, "the image's port");
+  await checkAttached(t, node);
   await checkBridges(t, node);
   await checkEvents(t, node);
   await checkSocketDirectory(t, node);
@@ -216,5 +229,6 @@ t.test("a task's container looks like Docker's", { skip: skipUnless('engine') },
 t.test('the same on podman', { skip: skipUnless('engine', 'podman') }, async (t) => {
   const node = await openNode(t, 'podman');
   await checkView(t, node);
+  await checkAttached(t, node);
   await t.rejects(node.docker(`network connect podman ${node.web}`), /attachable overlay/);
 });

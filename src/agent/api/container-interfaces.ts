@@ -75,9 +75,8 @@ export class ContainerInterfaces {
     const container = await engine.find(id);
     if (container === undefined) return;
     if (sandbox === undefined) return this.#createInOwnNamespace(record, container);
-    const { name, said, token = id } = sandbox;
-    if (await engine.ensureSandbox(name, token, said)) await this.joinEngineNetworks(record);
-    const started = await engine.startSandbox(name, token);
+    const { name, said } = sandbox;
+    const started = await this.#startSandbox(record, sandbox);
     const { netns } = started;
     const isAttached = this.#isAttached(id, netns);
     if (!isAttached)
@@ -98,6 +97,26 @@ export class ContainerInterfaces {
     await this.#addEgress(record, netns);
     await engine.addAddresses(name, addresses, started);
     await this.#publishPorts(id, addresses[0], netns);
+  }
+
+  /**
+   * Podman creates a container's process when a client attaches, which `docker run` does before the start, so the sandbox
+   * must run by then. Creating the process here stops a late event of the previous run from ending the sandbox again. The
+   * interfaces come with the start, whose errors the client shows.
+   */
+  async prepareAttach(record: ContainerRecord): Promise<void> {
+    const { engine } = this.#options;
+    if (record.sandbox === undefined || !(await engine.isPodman())) return;
+    const container = await engine.find(record.id);
+    if (container === undefined || container.isAlive || container.isInitialized) return;
+    await this.#startSandbox(record, record.sandbox);
+    await engine.initContainer(record.id);
+  }
+
+  async #startSandbox(record: ContainerRecord, { name, said, token = record.id }: NonNullable<ContainerRecord['sandbox']>) {
+    const { engine } = this.#options;
+    if (await engine.ensureSandbox(name, token, said)) await this.joinEngineNetworks(record);
+    return engine.startSandbox(name, token);
   }
 
   async #createInOwnNamespace(record: ContainerRecord, container: UserContainer): Promise<void> {
@@ -142,7 +161,8 @@ export class ContainerInterfaces {
     const record = records.get(id);
     if (record?.bound !== undefined) records.set({ ...record, bound: undefined });
     for (const attachment of this.attachments(id)) await this.detach(attachment);
-    if (sandbox !== undefined) await engine.stopSandbox(sandbox.name);
+    // An initialized container would later start in the namespace of the stopped sandbox.
+    if (sandbox !== undefined && !(await engine.find(id))?.isInitialized) await engine.stopSandbox(sandbox.name);
   }
 
   async detach({ id }: LocalAttachment): Promise<void> {

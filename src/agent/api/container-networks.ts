@@ -177,6 +177,15 @@ export class EngineNetworks implements ContainerNetworks {
     });
   }
 
+  async prepareAttach(ref: string): Promise<void> {
+    const id = await this.find(ref);
+    if (id === undefined) return;
+    await this.#operations.run(id, async () => {
+      const record = this.#records.get(id);
+      if (record !== undefined) await this.#interfaces.prepareAttach(record);
+    });
+  }
+
   async connect(ref: string, networkId: string, endpoint: OverlayEndpoint): Promise<void> {
     const container = await this.#mustFind(ref);
     const network = this.overlay(networkId);

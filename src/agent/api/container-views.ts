@@ -136,11 +136,14 @@ export class ContainerViews {
   /** Best effort: one container that cannot be inspected must not fail a whole list. */
   async #settingsOf(id: string): Promise<FixedSettings | undefined> {
     const { engine } = this.#sources;
-    const found = this.#settings.get(id) ?? (await engine.find(id).catch(() => undefined));
+    if (this.#settings.has(id)) return this.#settings.get(id);
+    const found = await engine.find(id).catch(() => undefined);
     if (found === undefined) return undefined;
-    this.#settings.set(id, { networkMode: found.networkMode, exposedPorts: found.exposedPorts });
+    const exposedPorts = await engine.listExposedPorts(found).catch(() => found.exposedPorts);
+    const settings = { networkMode: found.networkMode, exposedPorts };
+    this.#settings.set(id, settings);
     dropOldest(this.#settings, CACHED_CONTAINERS_MAX);
-    return found;
+    return settings;
   }
 }
 

@@ -72,6 +72,8 @@ export interface ContainerNetworks {
   find(ref: string): Promise<string | undefined>;
   /** Creates the container's interfaces, then calls `start`, which starts it in the engine. */
   start(containerId: string, start: () => Promise<EngineAnswer>): Promise<EngineAnswer>;
+  /** Runs before a client attaches to the streams of a container, which may not have started yet. */
+  prepareAttach(ref: string): Promise<void>;
   connect(ref: string, networkId: string, endpoint: OverlayEndpoint): Promise<void>;
   disconnect(ref: string, networkId: string): Promise<void>;
   /**

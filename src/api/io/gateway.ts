@@ -205,9 +205,11 @@ export class Gateway {
     if (this.#host?.execs.has(exec)) return this.#host.execs.attach(exec, request, socket, head);
     const upstream = (await this.#remoteNodeOf(request)) ?? this.#engine;
     if (upstream === undefined) throw withoutEngine(request.url ?? '');
+    const [, ref = '', verb] = CONTAINER_VERB.exec(request.url ?? '') ?? [];
+    if (verb === 'attach' && upstream.nodeId === undefined)
+      await this.#containers?.networks?.prepareAttach(decodeURIComponent(ref));
     const connect = caller.role === 'admin' ? splice : spliceIfUpgraded;
     const close = await connect(upstream, request, socket, head);
-    const [, ref = '', verb] = CONTAINER_VERB.exec(request.url ?? '') ?? [];
     if (verb !== 'attach') return;
     this.#attached.set(ref, close);
     socket.once('close', () => this.#attached.set(ref, close, false));

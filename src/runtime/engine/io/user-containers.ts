@@ -32,7 +32,10 @@ export interface UserContainer {
   readonly name: string;
   /** Running, paused or restarting. */
   readonly isAlive: boolean;
+  /** Podman has created its process, which is in the sandbox's namespace already and waits for the start. */
+  readonly isInitialized: boolean;
   readonly pid: number;
+  readonly imageId: string;
   readonly networkMode: string;
   readonly sysctls: Readonly<Record<string, string>>;
   readonly nameServers: readonly string[];
@@ -49,6 +52,7 @@ export interface UserContainer {
 export type UserContainersConfig = Pick<EngineRuntimeConfig, 'socketPath' | 'owner' | 'namesDir'>;
 
 const userInspect = inspectJson.extend({
+  Image: z.string().default(''),
   HostConfig: z.object({
     NetworkMode: z.string().default(''),
     Sysctls: z.record(z.string(), z.string()).nullish(),
@@ -62,6 +66,7 @@ const userInspect = inspectJson.extend({
 
 const settingsJson = z.object({ NetworkSettings: z.unknown() });
 const sandboxesJson = z.array(listJson.element.extend({ NetworkSettings: z.unknown().optional() }));
+const imageJson = z.object({ Config: inspectJson.shape.Config.pick({ ExposedPorts: true }) });
 const networkJson = z.object({ Name: z.string() });
 
 /**
@@ -101,7 +106,10 @@ export class UserContainers {
       id: found.Id,
       name: found.Name.replace(/^\//, ''),
       isAlive: found.State.Running || found.State.Status === 'restarting',
+      isInitialized:
+        ['created', 'initialized'].includes(found.State.Status) && found.State.Pid !== 0,
       pid: found.State.Pid,
+      imageId: found.Image,
       networkMode: found.HostConfig.NetworkMode,
       sysctls: found.HostConfig.Sysctls ?? {},
       nameServers: found.HostConfig.Dns ?? [],
@@ -115,6 +123,14 @@ export class UserContainers {
         : found.ResolvConfPath,
       labels: found.Config.Labels,
     };
+  }
+
+  /** Includes the image's ports, which podman omits for a container in another one's namespace. */
+  async listExposedPorts({ exposedPorts, imageId }: UserContainer): Promise<readonly string[]> {
+    if (!(await this.isPodman())) return exposedPorts;
+    const path = `/images/${imageId}/json`;
+    const image = await this.#client.call(imageJson, { path }).catch(ignoreMissing);
+    return [...exposedPorts, ...Object.keys(image?.Config.ExposedPorts ?? {})];
   }
 
   isPodman(): Promise<boolean> {
@@ -271,6 +287,11 @@ export class UserContainers {
     return new Map(
       found.map((one) => [one.Names[0]?.replace(/^\//, '') ?? one.Id, one.NetworkSettings]),
     );
+  }
+
+  /** Does what `podman init` does. A failure recurs, and is reported, when the container is attached or started. */
+  async initContainer(id: string): Promise<void> {
+    await this.#quietly({ method: 'POST', path: `/libpod/containers/${id}/init` }, [404, 500]);
   }
 
   async startContainer(id: string): Promise<void> {
