@@ -29,4 +29,5 @@ export function hostPortNumberOf({ addresses }: Addressed): number | undefined {
 
 export const isHostPortLink = (endpoint: Addressed) => hostPortNumberOf(endpoint) !== undefined;
 
-export const hostPortLinkId = (taskId: string) => `${taskId}ports`;
+/** @param ownerId The id of a task or container. An endpoint's id has at most 64 characters. */
+export const hostPortLinkId = (ownerId: string) => `${ownerId.slice(0, 59)}ports`;

@@ -39,6 +39,7 @@ export interface ContainerSwarm extends Pick<ActiveSwarm, 'localAttachments' | '
   readonly assignments: Pick<Assignments, 'networks' | 'tasks' | 'services' | 'cluster'>;
   readonly attachments: Pick<ActiveSwarm['attachments'], 'list'>;
   readonly ingress: Pick<ActiveSwarm['ingress'], 'setHostPorts'>;
+  readonly hostPortLinks: Pick<ActiveSwarm['hostPortLinks'], 'addContainer' | 'remove'>;
   readonly host: Pick<ActiveSwarm['host'], 'joinEgress'>;
 }
 
@@ -113,7 +114,10 @@ export class ContainerInterfaces {
     await engine.initContainer(record.id);
   }
 
-  async #startSandbox(record: ContainerRecord, { name, said, token = record.id }: NonNullable<ContainerRecord['sandbox']>) {
+  async #startSandbox(
+    record: ContainerRecord,
+    { name, said, token = record.id }: NonNullable<ContainerRecord['sandbox']>,
+  ) {
     const { engine } = this.#options;
     if (await engine.ensureSandbox(name, token, said)) await this.joinEngineNetworks(record);
     return engine.startSandbox(name, token);
@@ -157,12 +161,16 @@ export class ContainerInterfaces {
   /** Removes everything that `create` made, except the resolver configuration. */
   async remove({ id, sandbox }: ContainerRecord): Promise<void> {
     const { node, records, engine } = this.#options;
-    if (this.#published.delete(id)) node.active?.ingress.setHostPorts(id, []);
+    this.#published.delete(id);
+    // The previous agent may have published the ports.
+    node.active?.ingress.setHostPorts(id, []);
+    await node.active?.hostPortLinks.remove(id);
     const record = records.get(id);
     if (record?.bound !== undefined) records.set({ ...record, bound: undefined });
     for (const attachment of this.attachments(id)) await this.detach(attachment);
     // An initialized container would later start in the namespace of the stopped sandbox.
-    if (sandbox !== undefined && !(await engine.find(id))?.isInitialized) await engine.stopSandbox(sandbox.name);
+    if (sandbox !== undefined && !(await engine.find(id))?.isInitialized)
+      await engine.stopSandbox(sandbox.name);
   }
 
   async detach({ id }: LocalAttachment): Promise<void> {
@@ -252,6 +260,8 @@ export class ContainerInterfaces {
     const record = records.get(id);
     if (ingress === undefined || address === undefined || record === undefined) return;
     if (record.ports.length === 0 || this.#published.has(id)) return;
+    // The link comes first, so that the ports are opened right after they were found free.
+    await node.active?.hostPortLinks.addContainer(id, record.ports, netns);
     const bound = record.bound ?? (await allocatePorts(record));
     this.#published.add(id);
     records.set({ ...record, bound });

@@ -5,6 +5,7 @@ import type { Logger } from '../../base/logger.js';
 import type { Assignments } from '../../control/index.js';
 import type { EndpointRecord } from '../../dataplane/overlay/index.js';
 import type { HostModePort } from '../../dataplane/services/index.js';
+import type { ContainerPort } from '../../model/container-ports.js';
 import {
   HOST_PORT_ADDRESS_COUNT,
   hostPortAddresses,
@@ -13,8 +14,8 @@ import {
 } from '../../model/host-port-subnet.js';
 import { type TaskObject, taskName } from '../../model/service-model.js';
 import { type AttachmentId, INGRESS_KEY } from '../../model/swarm-model.js';
-import type { TaskNetworks } from '../../runtime/index.js';
-import { hostTargetPorts, toTargetPorts } from './attachment.js';
+import { SHORT_ID_CHARS, type TaskNetworks } from '../../runtime/index.js';
+import { type Assigned, hostTargetPorts, toTargetPorts } from './attachment.js';
 import type { Attachments } from './attachments.js';
 
 /** Not an `ethN`, so that overlays and egress keep the names that they have in Docker. */
@@ -30,8 +31,16 @@ export interface HostPortLinksDependencies {
   assignments(): Pick<Assignments, 'attachments'>;
 }
 
+/** A task, or a standalone container. */
+interface Owner {
+  readonly id: string;
+  readonly name: string;
+  readonly createdAtMs: number;
+  readonly assigned: Pick<Assigned, 'service' | 'hostPorts'>;
+}
+
 interface Link {
-  readonly task: TaskObject;
+  readonly owner: Owner;
   readonly netns: string;
   readonly number: number;
   readonly changes: OperationQueue;
@@ -43,7 +52,8 @@ interface Link {
  * Connects tasks with host-mode ports to the ingress network, whose data path preserves client addresses (ADR 103).
  *
  * A task that also has ingress ports is attached already. Any other gets a link that only this node knows. This is best
- * effort: without a link, the proxy connects from inside the task's namespace.
+ * effort: without a link, the proxy connects from inside the task's namespace. A standalone container with published
+ * ports gets such a link too.
  */
 export class HostPortLinks {
   readonly #deps: HostPortLinksDependencies;
@@ -61,18 +71,34 @@ export class HostPortLinks {
     return {
       wire: async (task, netns, endpoint) => {
         if (task.networks.length === 0) this.#withoutOverlay.add(task.id);
-        const link = this.#register(task, netns);
+        const link = hasOnlyHostPorts(task) ? this.#register(ownerOf(task), netns) : undefined;
         await innerOf(task.id)?.wire(task, netns, endpoint);
         if (link !== undefined) await this.#reconcile(link);
       },
       unwire: (id) => {
         this.#withoutOverlay.delete(id);
-        this.#remove(id);
+        void this.remove(id);
         inner.unwire(id);
       },
       announce: async (id) => innerOf(id)?.announce(id),
       drain: async (id) => innerOf(id)?.drain(id),
     };
+  }
+
+  /** Never rejects. */
+  async addContainer(id: string, ports: readonly ContainerPort[], netns: string): Promise<void> {
+    const assigned = { hostPorts: toTargetPorts(ports) };
+    // The link's identity MAC derives from its name, so that must not follow a `docker rename`.
+    const link = this.#register(
+      { id, name: id.slice(0, SHORT_ID_CHARS), createdAtMs: Date.now(), assigned },
+      netns,
+    );
+    if (link !== undefined) await this.#reconcile(link);
+  }
+
+  async remove(ownerId: string): Promise<void> {
+    if (this.#links.delete(ownerId))
+      await this.#deps.attachments.removeAssigned(hostPortLinkId(ownerId));
   }
 
   /** Follows an ingress network that was created, replaced or removed. */
@@ -81,13 +107,15 @@ export class HostPortLinks {
       if (link.entry !== undefined) void this.#reconcile(link);
   }
 
-  /** Returns, by task id, the ingress endpoints whose filters admit their task's host-mode ports. */
+  /** Returns, by task or container id, the ingress endpoints whose filters admit their owner's host-mode ports. */
   endpoints(): Map<string, HostModePort['ingress']> {
     const { attachments, inherited, inheritedPorts } = this.#deps;
     const networkId = this.#findEntry()?.networkId;
+    const ownerIds = [...this.#links.keys(), ...inheritedPorts.map(({ taskId }) => taskId)];
+    const owners = new Map(ownerIds.map((id) => [hostPortLinkId(id), id]));
     const awaited = new Set(
-      Array.from(inherited().values(), ({ record }) =>
-        record.networkId === networkId ? record.service?.taskId : undefined,
+      Array.from(inherited(), ([id, { record }]) =>
+        record.networkId === networkId ? (record.service?.taskId ?? owners.get(id)) : undefined,
       ),
     );
     const endpoints = new Map<string, HostModePort['ingress']>();
@@ -95,11 +123,12 @@ export class HostPortLinks {
       if (awaited.has(taskId)) endpoints.set(taskId, ingress);
     for (const attachment of attachments.list()) {
       const { saved, assigned, answersDatagrams = false, answersDatagrams6 = false } = attachment;
-      if (!attachment.servesHostPorts || !assigned?.service || saved.networkId !== networkId)
+      const ownerId = assigned?.service?.taskId ?? owners.get(saved.id);
+      if (!attachment.servesHostPorts || ownerId === undefined || saved.networkId !== networkId)
         continue;
       const [address = '', address6] = saved.addresses.map(withoutPrefix);
       const endpoint = { address, answersDatagrams, answersDatagrams6 };
-      endpoints.set(assigned.service.taskId, { ...endpoint, ...(address6 && { address6 }) });
+      endpoints.set(ownerId, { ...endpoint, ...(address6 && { address6 }) });
     }
     return endpoints;
   }
@@ -108,32 +137,25 @@ export class HostPortLinks {
     return this.#deps.assignments().attachments.find(({ key }) => key === INGRESS_KEY);
   }
 
-  #register(task: TaskObject, netns: string): Link | undefined {
-    const { ports, id } = task;
-    if (ports.length === 0 || ports.some(({ publishMode }) => publishMode !== 'host'))
-      return undefined;
+  #register(owner: Owner, netns: string): Link | undefined {
+    const { id } = owner;
     const known = this.#links.get(id);
     if (known?.netns === netns) return known;
-    this.#remove(id);
+    void this.remove(id);
     const number = this.#chooseNumber(id);
     if (number === undefined) {
-      this.#warn(task, `this node has ${HOST_PORT_ADDRESS_COUNT} tasks with host-mode ports`);
+      this.#warn(owner, `this node has ${HOST_PORT_ADDRESS_COUNT} tasks with host-mode ports`);
       return undefined;
     }
-    const link = { task, netns, number, changes: new OperationQueue() };
+    const link = { owner, netns, number, changes: new OperationQueue() };
     this.#links.set(id, link);
     return link;
   }
 
-  #remove(taskId: string): void {
-    if (this.#links.delete(taskId))
-      void this.#deps.attachments.removeAssigned(hostPortLinkId(taskId));
-  }
-
   /** An adopted task keeps its number. Others take the next free one, so that an address is reused as late as possible. */
-  #chooseNumber(taskId: string): number | undefined {
+  #chooseNumber(ownerId: string): number | undefined {
     const inherited = this.#deps.inherited();
-    const own = inherited.get(hostPortLinkId(taskId));
+    const own = inherited.get(hostPortLinkId(ownerId));
     if (own !== undefined) return hostPortNumberOf(own.record);
     const taken = new Set([
       ...Array.from(inherited.values(), ({ record }) => hostPortNumberOf(record)),
@@ -152,16 +174,16 @@ export class HostPortLinks {
       .run(() => this.#attach(link))
       .catch((error) => {
         link.entry = '';
-        this.#warn(link.task, errorMessage(error));
+        this.#warn(link.owner, errorMessage(error));
       });
   }
 
   async #attach(link: Link): Promise<void> {
     const { attachments } = this.#deps;
-    const { task, netns, number, entry: before } = link;
-    const { id: taskId, serviceId, serviceName, slot, createdAtMs } = task;
-    const id = hostPortLinkId(taskId) as AttachmentId;
-    const isWanted = () => this.#links.get(taskId) === link;
+    const { owner, netns, number, entry: before } = link;
+    const { name, createdAtMs } = owner;
+    const id = hostPortLinkId(owner.id) as AttachmentId;
+    const isWanted = () => this.#links.get(owner.id) === link;
     const entry = this.#findEntry();
     link.entry = entry === undefined ? '' : `${entry.networkId} ${entry.mac}`;
     if (link.entry === before) return;
@@ -173,7 +195,7 @@ export class HostPortLinks {
       object: {
         id,
         networkId,
-        name: taskName(task),
+        name,
         aliases: [],
         addresses: [cidr],
         mac,
@@ -183,15 +205,26 @@ export class HostPortLinks {
       ifname: IFNAME,
       assigned: {
         purpose: 'task',
-        service: { id: serviceId, name: serviceName, taskId, slot, version: task.specVersion },
         ports: toTargetPorts([]),
-        ...hostTargetPorts(task),
+        ...owner.assigned,
         gatewayMac: entry.mac,
       },
     });
   }
 
-  #warn(task: TaskObject, error: string): void {
-    this.#deps.log.warn({ task: task.id, error }, 'client addresses not preserved');
+  #warn({ id, assigned }: Owner, error: string): void {
+    this.#deps.log.warn(
+      { [assigned.service ? 'task' : 'container']: id, error },
+      'client addresses not preserved',
+    );
   }
+}
+
+const hasOnlyHostPorts = ({ ports }: TaskObject) =>
+  ports.length > 0 && ports.every(({ publishMode }) => publishMode === 'host');
+
+function ownerOf(task: TaskObject): Owner {
+  const { id, serviceId, serviceName, slot, createdAtMs } = task;
+  const service = { id: serviceId, name: serviceName, taskId: id, slot, version: task.specVersion };
+  return { id, name: taskName(task), createdAtMs, assigned: { service, ...hostTargetPorts(task) } };
 }

@@ -183,12 +183,14 @@ export class NodeIngress {
     this.#data.set('ports', '', row);
   }
 
-  /** Closes the inherited host ports of tasks that ended before this agent adopted them. */
+  /** Closes the inherited host ports of tasks and containers that ended before this agent adopted them. */
   #dropInherited({ tasks }: Assignments): void {
     for (const id of this.#inheritedTasks) {
-      const netns = this.#hostPorts.get(id)?.[0]?.netns;
-      const desired = tasks.find((task) => task.id === id)?.desiredState;
-      if (desired === 'running' && currentIdentityOf(netns) !== undefined) continue;
+      const { netns, serviceId } = this.#hostPorts.get(id)?.[0] ?? {};
+      // A standalone container is its own service, and is not in the assignments.
+      const isWanted =
+        serviceId === id || tasks.find((task) => task.id === id)?.desiredState === 'running';
+      if (isWanted && currentIdentityOf(netns) !== undefined) continue;
       this.#inheritedTasks.delete(id);
       this.#hostPorts.delete(id);
       this.#arePortsStale = true;

@@ -152,7 +152,10 @@ export class OwnRecords {
     const assignments = this.#options.confirmedAssignments();
     const assigned = assignments && assignedIds(assignments);
     for (const [id, endpoint] of this.#inherited)
-      if (assigned?.has(id) === false || !this.#exists(endpoint))
+      if (
+        (assigned?.has(id) === false && !isContainerLink(endpoint.record)) ||
+        !this.#exists(endpoint)
+      )
         this.withdraw(endpoint.record.networkId, id);
   }
 
@@ -240,6 +243,10 @@ function overwrite(path: string, json: string): void {
     closeSync(fd);
   }
 }
+
+/** The managers know nothing of a standalone container's ports. */
+const isContainerLink = (record: EndpointRecord) =>
+  isHostPortLink(record) && record.service === undefined;
 
 function assignedIds({
   attachments,

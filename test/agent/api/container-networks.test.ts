@@ -97,6 +97,7 @@ t.test("shows a task's first network instead of its hidden sandbox", async (t) =
     assignments: { cluster: {} as never, services: [], networks: [], tasks: [TASK] },
     attachments: { list: () => [attachment] },
     ingress: { setHostPorts: unused },
+    hostPortLinks: { addContainer: unused, remove: unused },
     host: { joinEgress: unused },
     localAttachments: unused,
     hasEgress: unused,

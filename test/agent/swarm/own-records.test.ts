@@ -89,11 +89,24 @@ t.test('a host-port link is saved for the next agent, but never gossiped', async
   t.strictSame([first.states, next.states], [{}, {}]);
 });
 
+t.test("a standalone container's link needs no assignment", async (t) => {
+  const dir = t.testdir();
+  const link = endpoint('task', { addresses: ['169.254.88.1/32'] });
+  const { service: _, ...record } = link.record;
+  const { own } = start(dir);
+  own.publish('tports', link);
+  own.publish('cports', { ...link, record });
+  const next = start(dir, { confirmedAssignments: () => ({ attachments: [], tasks: [] }) }).own;
+  next.sweep();
+  t.strictSame([...next.inherited.keys()], ['cports']);
+});
+
 t.test('an inherited record stays until its endpoint is gone or no longer assigned', async (t) => {
   const dir = t.testdir();
   const first = start(dir).own;
   for (const id of ['adopted', 'waiting', 'replaced', 'exited']) first.publish(id, endpoint(id));
   const task = (attachmentId: string, desiredState = 'running') => ({
+    id: attachmentId,
     desiredState,
     networks: [{ attachmentId }],
   });
