@@ -1,10 +1,12 @@
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { ApiServer, type HostContainers } from '../../src/api/index.js';
 import { spanText } from '../../src/base/docker-units.js';
 import { silentLogger } from '../../src/base/logger.js';
 import type { TaskId } from '../../src/model/swarm-model.js';
+import { makeNetns } from '../support/netns-fixture.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { FakeBackend } from './fake-backend.js';
 import { call, temporaryFolder } from './harness.js';
@@ -15,6 +17,7 @@ const NAME = 'web.1.task1';
 /** One running task; tests control its execs. */
 class FakeHost implements HostContainers {
   state: 'running' | 'exited' = 'running';
+  pid = 77;
   readonly done: string[] = [];
 
   async list() {
@@ -29,7 +32,7 @@ class FakeHost implements HostContainers {
         tty: false,
         labels: { 'com.docker.swarm.task.id': 'task1' },
         state: this.state,
-        pid: this.state === 'running' ? 77 : 0,
+        pid: this.state === 'running' ? this.pid : 0,
         ...(this.state === 'running' ? {} : { exitCode: 5 }),
         health: 'none' as const,
         ports: [{ protocol: 'udp' as const, targetPort: 53, publishedPort: 5353 }],
@@ -169,6 +172,39 @@ t.test('lists tasks of the host runtime as containers', async (t) => {
   t.match(await ask('DELETE', `/containers/${NAME}`), { status: 204 });
   t.match(await ask('POST', `/containers/${NAME}/pause`), { status: 501 });
 });
+
+t.test(
+  "stats count a task's interfaces, and never the host's",
+  { skip: skipUnless('root') },
+  async (t) => {
+    const { ask, host } = await open(t);
+    const read = async () =>
+      JSON.parse((await ask('GET', `/containers/${NAME}/stats?stream=0&one-shot=1`)).text).networks;
+    host.pid = process.pid;
+    t.strictSame(await read(), {});
+
+    // Without link-local addresses and ARP, the task's datagram is the only packet.
+    const netns = makeNetns(t);
+    for (const line of [
+      'link add eth0 type veth peer name eth1',
+      ...['eth0', 'eth1'].map((name) => `link set ${name} arp off addrgenmode none`),
+      ...['eth1', 'eth0'].map((name) => `link set ${name} up`),
+      'address add 10.0.0.1/24 dev eth0',
+    ])
+      netns.ip(...line.split(' '));
+    const script = 'printf 12345678 >/dev/udp/10.0.0.2/9; echo sent; read';
+    const task = spawn('nsenter', [`--net=${netns.path}`, 'bash', '-c', script]);
+    t.teardown(() => void task.kill());
+    await once(task.stdout, 'data');
+    host.pid = task.pid!;
+    const networks = await read();
+    t.hasStrict(networks, {
+      eth0: { tx_packets: 1, tx_bytes: 50, rx_packets: 0, rx_bytes: 0 },
+      eth1: { tx_packets: 0, tx_bytes: 0, rx_packets: 1, rx_bytes: 50 },
+    });
+    t.notOk('lo' in networks);
+  },
+);
 
 t.test('the docker CLI works with host tasks', { skip: skipUnless('docker') }, async (t) => {
   const { docker, host } = await open(t);
