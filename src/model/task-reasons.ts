@@ -393,6 +393,21 @@ export function readUnplaced(text = ''): Unplaced | undefined {
 export const hasObstacle = (text: string | undefined, code: ObstacleCode): boolean =>
   readUnplaced(text)?.obstacles.some((one) => one.code === code) === true;
 
+/** The scheduler tests these after the constraints, so a node that has one of them satisfies the constraints. */
+const AFTER_CONSTRAINTS: readonly ObstacleCode[] = [
+  'untrusted',
+  'device',
+  'units',
+  'platform',
+  'hostPort',
+  'portLimit',
+  'maxReplicas',
+];
+
+/** Whether the constraints excluded a node, and no node is known to satisfy them. */
+export const isBlockedByConstraints = (text: string | undefined): boolean =>
+  hasObstacle(text, 'constraints') && !AFTER_CONSTRAINTS.some((code) => hasObstacle(text, code));
+
 export function readDataWait(text: string | undefined): DataWaitCode | undefined {
   if (text === undefined) return undefined;
   return (Object.keys(DATA_WAITS) as DataWaitCode[]).find((code) => readReason(code, text));

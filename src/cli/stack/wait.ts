@@ -5,7 +5,7 @@ import { compareTaskStates, isTerminal, type TaskState } from '../../model/servi
 import {
   type CauseCode,
   findCauses,
-  hasObstacle,
+  isBlockedByConstraints,
   readReason,
   readUnready,
   writeReason,
@@ -235,7 +235,7 @@ export function measureProgress(
       .filter(({ Status }) => compareTaskStates(Status.State as TaskState, 'running') < 0)
       .map((task) => describeWaiting(Spec.Name, task)),
     isShort,
-    isConstrained: hasObstacle(findLastError(recent), 'constraints'),
+    isConstrained: isBlockedByConstraints(findLastError(recent)),
     // The orchestrator pauses an update when a task ends early, even one that is meant to complete.
     isPaused: state.endsWith('paused') && !(mayEnd && allComplete(service, tasks)),
     failed: job?.Schedule

@@ -6,7 +6,7 @@ import {
   type TaskObject,
   type TaskSpec,
 } from '../../../model/service-model.js';
-import { hasObstacle, writeReason } from '../../../model/task-reasons.js';
+import { isBlockedByConstraints, writeReason } from '../../../model/task-reasons.js';
 import { findPinOfTask } from './decide-pin.js';
 import type { ReadonlyState } from './state.js';
 
@@ -49,7 +49,7 @@ export function serviceProblem(
   const stuck = wanted.findLast(({ status }) => status.error !== undefined);
   const error = stuck?.status.error;
   if (error !== undefined)
-    return hasObstacle(error, 'constraints') ? nameConstraints(error, state, template) : error;
+    return isBlockedByConstraints(error) ? nameConstraints(error, state, template) : error;
   const starting = wanted.find(({ status }) => status.state !== 'running');
   if (starting === undefined && wanted.length >= (mode.kind === 'replicated' ? mode.replicas : 1))
     return undefined;

@@ -6,6 +6,7 @@ import {
 } from '../../../../src/control/store/core/problems.js';
 import type { ServiceSpec, TaskState } from '../../../../src/model/service-model.js';
 import type { NodeId } from '../../../../src/model/swarm-model.js';
+import { writeNoNode, writeObstacle } from '../../../../src/model/task-reasons.js';
 import { nodeOf, type TaskOptions, taskOf } from '../../orchestrate/objects.js';
 import { SeededStore } from './seeded-store.js';
 
@@ -98,5 +99,22 @@ t.test('only nodes that are ready and active count against a constraint', async 
     store.node('a');
     store.put('node', 'b', nodeOf('b', options));
     t.strictSame(constraintsInTheWay(store.state, spec), blocking, JSON.stringify(options));
+  }
+});
+
+t.test('a constraint is not blamed while a node that satisfies it is occupied', async (t) => {
+  const task = { container: { image: 'host' }, placement: { constraints: ['node.hostname==a'] } };
+  for (const [code, advice] of [
+    ['hostPort', ''],
+    ['maxReplicas', ''],
+    ['unavailable', ': check node.hostname==a'],
+  ] as const) {
+    const store = new SeededStore();
+    store.put('node', 'a', nodeOf('a', code === 'unavailable' ? { availability: 'drain' } : {}));
+    store.node('b');
+    const service = store.service('web', { task });
+    const error = writeNoNode(`${writeObstacle(code)(1)}; ${writeObstacle('constraints')(1)}`);
+    store.task('t', inState('pending', error));
+    t.equal(serviceProblem(store.state, service, SINCE_MS), error + advice, code);
   }
 });
