@@ -31,7 +31,7 @@ Needs root and an idle machine. With --other it takes about 45 minutes on two co
   --parts LIST   run only these parts, and use the stored results of the others:
                  ${PART_NAMES.join(',')}
   --render       run nothing, and use the stored results
-  --rounds N     rounds of every part (default: 6 or 9); fewer than 6 give no confidence interval
+  --rounds N     rounds of every part (default: 6 to 21); fewer than 6 give no confidence interval
   --dir DIR      where each part's JSON report is stored (default .shoal/headline)
 
 A table is rewritten only if all its rows were measured. Exit code 1: a selected part has no complete result.

@@ -67,6 +67,7 @@ Needs root, ethtool, gcc and every proxy of --paths.
   --svg FILE          write a plot
   --rounds N          rounds (default 9); results are medians, and six or more give each ratio an interval
   --seconds N         duration of each measurement (default 0.5)
+  --settle N          seconds to wait before the first round, while new agents still compile and collect garbage
   --latency-seconds N duration of the measurements at a fixed rate (default 6); the p99 of a shorter one depends on
                       single pauses of the machine
   --paths LIST        ${PATH_NAMES.join(',')}
@@ -120,6 +121,7 @@ function readFlags() {
     rounds: { type: 'string', default: '9' },
     seconds: { type: 'string', default: '0.5' },
     'latency-seconds': { type: 'string', default: '6' },
+    settle: { type: 'string', default: '0.5' },
     paths: { type: 'string' },
     other: { type: 'string' },
     parts: { type: 'string', default: PARTS.join(',') },
@@ -138,6 +140,7 @@ function readFlags() {
     svg: values.svg,
     rounds: countOf('rounds', values.rounds),
     seconds: numberOf('seconds', values.seconds),
+    settleMs: numberOf('settle', values.settle, { max: 3600 }) * 1000,
     paths,
     other: findOtherBuild(values.other, paths),
     parts: new Set<string>(namesOf('parts', values.parts, PARTS)),
@@ -225,7 +228,7 @@ async function main(): Promise<number> {
     };
     for (const [i, name] of options.paths.entries())
       paths.push(await PATHS[name].open(context, FIRST_PORT + i));
-    await delay(500);
+    await delay(options.settleMs, undefined, { signal }).catch(() => {});
     const versions = { haproxy: versionOf('haproxy', '-v'), nginx: versionOf('nginx', '-v') };
     const { node, commit } = ownVersions();
     const machine = { ...machineInfo(), node, ...versions, commit };

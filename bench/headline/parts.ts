@@ -42,10 +42,15 @@ export const PARTS = {
     compared: 'no-aes-sealed',
   },
   ports: {
-    command: 'ingress --parts connect,keep',
-    rounds: 9,
+    command: 'ingress --parts connect,keep --settle 40',
+    rounds: 21,
     paths: 'dnat-port,kernel-port,dnat-vip,kernel-vip',
     compared: 'kernel-port,kernel-vip',
+  },
+  'host-ports': {
+    command: 'ingress --parts connect,keep,bulk --settle 40',
+    rounds: 21,
+    paths: 'dnat-host,kernel-host',
   },
   raft: { command: 'raft --parts writes --clients 1,64,256 --seconds 1', rounds: 9 },
   gap: { command: 'gap', rounds: 6 },

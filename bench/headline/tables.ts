@@ -15,6 +15,7 @@ export const PEER_TITLES = {
   'kernel-path-sealed': 'Shoal without NAT',
   'wireguard-go': 'wireguard-go',
   'dnat-port': 'DNAT into VXLAN',
+  'dnat-host': 'DNAT to a bridge',
   'dnat-vip': 'DNAT into VXLAN',
   etcd: 'etcd',
 };
@@ -37,6 +38,7 @@ const noAes = onWire('no-aes', 'no-aes-sealed');
 const latency = onWire('latency', 'kernel-path-sealed');
 const port: Source = { part: 'ports', path: 'kernel-port' };
 const vip: Source = { part: 'ports', path: 'kernel-vip' };
+const hostPort: Source = { part: 'host-ports', path: 'kernel-host' };
 const raft: Source = { part: 'raft', path: 'shoal' };
 const gap: Source = { part: 'gap', path: 'shoal' };
 const clone: Source = { part: 'first-run', section: 'firstRun', path: 'shoal' };
@@ -70,6 +72,9 @@ export const TABLES: Readonly<Record<string, readonly Row[]>> = {
     ['published port, keep-alive requests/s', port, 'keepAlive', 'dnat-port'],
     ['VIP, connections/s', vip, 'newConnections', 'dnat-vip'],
     ['VIP, keep-alive requests/s', vip, 'keepAlive', 'dnat-vip'],
+    ['host-mode port, connections/s', hostPort, 'newConnections', 'dnat-host'],
+    ['host-mode port, keep-alive requests/s', hostPort, 'keepAlive', 'dnat-host'],
+    ['host-mode port, TCP, Gbit/s', hostPort, 'bulk1', 'dnat-host'],
   ],
   raft: [
     ['1 client, writes/s', raft, 'writes1', 'etcd'],

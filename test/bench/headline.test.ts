@@ -40,6 +40,7 @@ const REPORTS: Reports = {
   latency: reportOf('latency', 'latencyP50 restLatencyP50 bulkLatencyP99'),
   'no-aes': reportOf('no-aes', 'tcp1'),
   ports: reportOf('ports', 'newConnections keepAlive'),
+  'host-ports': reportOf('host-ports', 'newConnections keepAlive bulk1'),
   raft: { ...reportOf('raft', 'writes1 writes64 writes256'), versions: { etcd: '3.4' } },
   gap: reportOf('gap', 'replace kill'),
   'first-run': { machine, firstRun: runs, install: runs },

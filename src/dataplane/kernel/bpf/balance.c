@@ -178,9 +178,8 @@ INLINE int open_flow(Skb skb, const struct port* port, __u32 action, __u32 backe
     return decline(skb, port, key, &flow);
   flow.id = (__sync_fetch_and_add(&state->last_id, 1) & 0x3fffffff) + 1;
   flow.state = FLOW_OPENING;
-  flow_store(&new_flows, &new_replies, key, &flow);
   // Drop if the insert failed: without a flow entry, the reinjected frame would loop back here forever.
-  if (!bpf_map_lookup_elem(&new_flows, key)) return drop(DROP_FLOW_TABLE_FULL);
+  if (!flow_store(&new_flows, &new_replies, key, &flow)) return drop(DROP_FLOW_TABLE_FULL);
   if (is_vip_mac(&flow.mac) && (is_udp(&segment) || !is_probe_sequence(segment.header.sequence)))
     count_hairpin(port, key);
   keep_first_frame(skb, flow.id);

@@ -19,7 +19,7 @@
 
 extern char flow_setup, flow_state, frontends, services, backend_slots, backends, external_devs,
     locals, flows, new_flows, replies, new_replies, returns, new_returns, oversize_udp_flows,
-    firsts, events;
+    firsts, events, doorbell;
 
 #define E2BIG 7
 #define MILLISECOND 1000000ll
@@ -164,6 +164,14 @@ INLINE void flow_report(const struct flow_key* key, const struct flow* flow, __u
   bpf_ringbuf_submit(event, 0);
 }
 
+/** Their events fill a twelfth of the ring, and keep userspace busy for about 2 ms. */
+#define FLOWS_PER_DOORBELL 512
+
+/** Makes userspace read the events now. Otherwise it reads them by a timer (io/event-wakeups.ts). */
+INLINE void ring_doorbell(const struct flow* flow) {
+  bpf_ringbuf_output(&doorbell, &flow->id, sizeof flow->id, 0);
+}
+
 /**
  * Counts a map insert that failed for lack of space. `drop` only increments a counter here: its verdict is ignored, so
  * the packet continues.
@@ -175,14 +183,18 @@ INLINE void count_if_full(int error) {
 /**
  * Writes a flow to `flow_map`, and the reverse NAT entry for its replies to `reply_map`. A full map is only counted as
  * an error: if the flow was being copied from another map, packets keep using the entry there.
+ *
+ * @returns Whether both entries were written.
  */
-INLINE void flow_store(void* flow_map, void* reply_map, struct flow_key* key,
+INLINE bool flow_store(void* flow_map, void* reply_map, struct flow_key* key,
                        const struct flow* flow) {
   struct reply side = backend_of(flow);
   flow_key_swap(key, &side);
   long error = bpf_map_update_elem(reply_map, key, &side, BPF_ANY);
   flow_key_swap(key, &side);
-  count_if_full(error ?: bpf_map_update_elem(flow_map, key, flow, BPF_ANY));
+  if (!error) error = bpf_map_update_elem(flow_map, key, flow, BPF_ANY);
+  count_if_full(error);
+  return !error;
 }
 
 /** Deletes a flow and its reverse entry from the maps of established flows. `flow` must not be used afterwards. */
@@ -208,7 +220,6 @@ INLINE void flow_establish(struct flow_key* key, struct flow* flow) {
   struct flow_state* state = lookup(&flow_state, 0);
   if (state && flow->ingress_ifindex) state->half_open--;
   flow->state = FLOW_ESTABLISHED;
-  flow_report(key, flow, EVENT_ESTABLISHED);
   flow_store(&flows, &replies, key, flow);
 }
 
@@ -216,10 +227,9 @@ INLINE void flow_establish(struct flow_key* key, struct flow* flow) {
  * Marks a flow as closed. If it was established, moves it from the main maps to the LRU maps for opening and closed
  * flows, where late retransmissions still get NAT until the entry is evicted.
  */
-INLINE void flow_close(struct flow_key* key, struct flow* flow, __u32 kind) {
+INLINE void flow_close(struct flow_key* key, struct flow* flow) {
   bool is_established = flow->state == FLOW_ESTABLISHED;
   flow->state = FLOW_CLOSED;
-  flow_report(key, flow, kind);
   if (!is_established) return;
   struct flow* copy = bpf_map_lookup_elem(&new_flows, key);
   // Flows start in the LRU map `new_flows`, and return there when they close. If this flow's entry from its start
@@ -316,8 +326,11 @@ INLINE void flow_track(struct segment* segment, struct flow* flow, bool is_up) {
   __u32 kind = 0;
   if (is_udp(segment)) kind = track_udp(segment, flow, is_up);
   else if (segment->offset) kind = track_tcp(segment, flow, is_up);
+  if (!kind) return;
+  flow_report(&segment->key, flow, kind);
+  if (kind == EVENT_ABORTED || flow->id % FLOWS_PER_DOORBELL == 0) ring_doorbell(flow);
   if (kind == EVENT_ESTABLISHED) flow_establish(&segment->key, flow);
-  else if (kind) flow_close(&segment->key, flow, kind);
+  else flow_close(&segment->key, flow);
 }
 
 INLINE struct backend* find_backend(const struct flow* flow) {

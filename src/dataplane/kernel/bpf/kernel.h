@@ -37,6 +37,7 @@ HELPER(long, map_update_elem, void* map, const void* key, const void* value, __u
 HELPER(long, redirect, __u32 ifindex, __u64 flags);
 HELPER(long, redirect_neigh, __u32 ifindex, struct bpf_redir_neigh*, int size, __u64 flags);
 HELPER(long, redirect_peer, __u32 ifindex, __u64 flags);
+HELPER(long, ringbuf_output, void* ring, const void* data, __u64 size, __u64 flags);
 HELPER(void*, ringbuf_reserve, void* ring, __u64 size, __u64 flags);
 HELPER(void, ringbuf_submit, void* record, __u64 flags);
 HELPER(long, set_hash, Skb, __u32 hash);

@@ -205,6 +205,8 @@ export const MAPS = {
   flow_counts: shape('hash', sizeOf('count_key'), 8, FLOW_COUNTS_MAX),
   /** The size of a ring is in bytes. */
   events: shape('ring', 0, 0, 1 << 21),
+  /** Its records only wake the reader of `events`. A ring has at least one page, which is up to 64 KiB on arm64. */
+  doorbell: shape('ring', 0, 0, 1 << 16),
 } as const;
 
 export type MapName = keyof typeof MAPS;

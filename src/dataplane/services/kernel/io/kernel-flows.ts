@@ -1,6 +1,5 @@
 import { randomInt } from 'node:crypto';
 import { performance } from 'node:perf_hooks';
-import koffi from 'koffi';
 import { mapInfo } from '../../../kernel/io/bpf.js';
 import type { KernelHost, KernelServices } from '../../../kernel/io/kernel-path.js';
 import type { Started } from '../../../kernel/io/start.js';
@@ -19,14 +18,15 @@ import { ServiceTables } from '../core/service-tables.js';
 import { type FlowParts, Upcalls } from '../core/upcalls.js';
 import { BalancerTap } from './balancer-tap.js';
 import { EventRing } from './event-ring.js';
+import { EventWakeups } from './event-wakeups.js';
 import { ExternalDevices } from './external-devices.js';
 import { type FirewallOptions, PortsFirewall } from './firewall.js';
 
-/** Events are collected for this long, so that a busy port does not wake the process for each. */
-const EVENT_INTERVAL_MS = 10;
 /** The map is polled this often while fragments wait for their first one. */
 const FRAGMENT_POLL_MS = 5;
 const SWEEP_INTERVAL_MS = 60_000;
+/** A timer may fire slightly early by the clock of `performance.now`. */
+const TIMER_MARGIN_MS = 10;
 
 /**
  * Runs the cores that serve VIPs and published ports on the kernel path:
@@ -51,10 +51,9 @@ export class KernelFlows implements FlowOffload, KernelServices {
   readonly #sweep: FlowSweep;
   #tap: BalancerTap;
   readonly #ring: EventRing;
-  readonly #poll: ReturnType<typeof koffi.node.poll>;
+  readonly #wakeups: EventWakeups;
   readonly #sweeps: NodeJS.Timeout;
   #setup: Fields<'flow_setup'>;
-  #eventTimer: NodeJS.Timeout | undefined;
   #sweepTimer: NodeJS.Timeout | undefined;
   #fragmentTimer: NodeJS.Timeout | undefined;
   #isSweeping = false;
@@ -77,7 +76,11 @@ export class KernelFlows implements FlowOffload, KernelServices {
     };
     this.#sweep = new FlowSweep(this.#parts, programs.flowsMax);
     this.#ring = new EventRing(maps.events.fd, MAPS.events.entriesMax);
-    this.#poll = koffi.node.poll(maps.events.fd, { readable: true }, this.#onEvents);
+    this.#wakeups = new EventWakeups(
+      maps,
+      () =>
+        this.deliverEvents() || (this.#setup.is_current !== 0 && this.#parts.accounting.isWaiting),
+    );
     const upcalls = new Upcalls(this.#parts);
     this.#tap = new BalancerTap(balancer.fd, (frame) => {
       this.deliverEvents();
@@ -121,6 +124,8 @@ export class KernelFlows implements FlowOffload, KernelServices {
   }
 
   apply(update: TablesUpdate): void {
+    // Count pending flows while their backends are still known.
+    this.deliverEvents();
     this.vips.apply(update, performance.now());
     // A network enters the tables together with all its VIPs.
     if (update.segmentsSet.length > 0)
@@ -166,7 +171,7 @@ export class KernelFlows implements FlowOffload, KernelServices {
     const result = this.#ring.read(accounting.handle);
     this.#host.guard(() => accounting.tick(nowMs, result === 'full'));
     if (result === 'full') this.#sweepSoon();
-    if (result !== 'empty') this.#onEvents();
+    if (result !== 'empty') this.#wakeups.startTimer();
     return result !== 'empty';
   }
 
@@ -217,11 +222,10 @@ export class KernelFlows implements FlowOffload, KernelServices {
 
   close(): void {
     this.#isClosed = true;
-    for (const timer of [this.#sweeps, this.#sweepTimer, this.#eventTimer, this.#fragmentTimer])
-      clearTimeout(timer);
+    for (const timer of [this.#sweeps, this.#sweepTimer, this.#fragmentTimer]) clearTimeout(timer);
     this.#firewall.close();
     this.#externalDevices.close();
-    this.#poll.close();
+    this.#wakeups.close();
     this.#ring.close();
     this.#tap.close();
     // The proxy goes on with the balancers, and the next process counts these flows.
@@ -247,19 +251,6 @@ export class KernelFlows implements FlowOffload, KernelServices {
     });
   }
 
-  /** Reads the ring by a timer until it stays empty. */
-  readonly #onEvents = (): void => {
-    if (this.#eventTimer !== undefined) return;
-    this.#poll.stop();
-    this.#eventTimer = setInterval(() => {
-      if (this.deliverEvents() || (this.#setup.is_current && this.#parts.accounting.isWaiting))
-        return;
-      clearInterval(this.#eventTimer);
-      this.#eventTimer = undefined;
-      this.#poll.start({ readable: true }, this.#onEvents);
-    }, EVENT_INTERVAL_MS);
-  };
-
   #pollSoon(fragments: FragmentQueue): void {
     if (fragments.isEmpty) return;
     this.#fragmentTimer ??= setTimeout(() => {
@@ -273,7 +264,7 @@ export class KernelFlows implements FlowOffload, KernelServices {
     this.#sweepTimer ??= setTimeout(() => {
       this.#sweepTimer = undefined;
       this.#run(this.#sweep.flows(performance.now()));
-    }, GONE_GRACE_MS + EVENT_INTERVAL_MS);
+    }, GONE_GRACE_MS + TIMER_MARGIN_MS);
   }
 
   *#sweepAll(): Generator<void> {

@@ -120,6 +120,8 @@ export class Ingress {
   update(ports: readonly PublishedPort[], ingressSubnets?: readonly string[]): void {
     if (this.#isClosed) return;
     const { offload } = this.ports;
+    // Count pending flows while their tasks are still known.
+    offload?.deliverEvents();
     this.#driver.returnPreselected();
     this.#core.findDetour = offload && this.#options.findDetour?.bind(undefined, offload.detours);
     this.#core.setIngressSubnets(ingressSubnets);
@@ -147,6 +149,7 @@ export class Ingress {
   /** Applies changes of endpoints alone, which is cheaper than `update`. */
   changeTasks(changes: readonly TasksChange[]): void {
     if (this.#isClosed || changes.length === 0) return;
+    this.ports.offload?.deliverEvents();
     this.#driver.returnPreselected();
     for (const change of changes) this.#core.changeTasks(change, performance.now());
     this.#driver.moveGone?.();
@@ -210,13 +213,13 @@ export class Ingress {
     };
   }
 
-  /** Returns what the clients of both executors have got lately. */
   /** See `Balancer.forgetFault`. */
   forgetFault(sinceMs: number): void {
     this.#deliverEvents();
     for (const listener of this.#core.forgetFault(sinceMs)) this.ports.refresh(listener);
   }
 
+  /** Returns the recent outcomes of clients, on the kernel path and through the proxy. */
   outcomes(): PortOutcomes[] {
     this.#deliverEvents();
     const blocked = this.ports.offload?.blockedClients() ?? [];
