@@ -1,27 +1,20 @@
 // The package that goes to the hosts: a file, or a tarball of the running program with the binaries of one architecture.
-import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { basename, join } from 'node:path';
-import { promisify } from 'node:util';
-import { gunzipSync, gzip } from 'node:zlib';
+import { gunzipSync } from 'node:zlib';
 import { attempt } from '../../base/attempt.js';
 import { NATIVE_PARTS, nativePart, packageRoot } from '../../base/io/package-root.js';
 import { parseJson } from '../../base/json.js';
-import {
-  decodeTarHeader,
-  encodeTar,
-  TAR_BLOCK_BYTES,
-  type TarFile,
-  tarPaddingBytes,
-} from '../../base/tar.js';
+import { decodeTarHeader, TAR_BLOCK_BYTES, type TarFile, tarPaddingBytes } from '../../base/tar.js';
 import { usage } from '../../cli/error.js';
+import { type Archive, compressCached, withChecksum } from './archive-cache.js';
 import { ARCHITECTURES, compareReleases, LIBRARIES, type PackageFacts } from './core/checks.js';
 import { readNodeMajor, readNodeVersion } from './core/node-support.js';
 
 export interface Package extends PackageFacts {
-  /** The first call compresses the running program, which takes seconds. */
-  pack(): Promise<{ readonly bytes: Buffer; readonly sha256: string }>;
+  /** Compresses the running program, which takes seconds unless an earlier command has done it. */
+  pack(): Promise<Archive>;
 }
 
 export const PACKAGE_BYTES_MAX = 1 << 30;
@@ -43,16 +36,12 @@ export function packOwnProgram(): Package | undefined {
 export function packProgram(binaries: readonly TarFile[]): Package | undefined {
   const files = [...listProgramFiles(), ...binaries];
   const facts = describeTree(files);
-  return facts && withContent(facts, () => promisify(gzip)(encodeTar(files), { level: 1 }));
+  return facts && withContent(facts, () => compressCached(files, facts.architecture));
 }
 
-function withContent(facts: PackageFacts, read: () => Promise<Buffer>): Package {
+function withContent(facts: PackageFacts, read: () => Promise<Archive>): Package {
   let packed: ReturnType<Package['pack']> | undefined;
-  const addSum = (bytes: Buffer) => ({
-    bytes,
-    sha256: createHash('sha256').update(bytes).digest('hex'),
-  });
-  return { ...facts, pack: () => (packed ??= read().then(addSum)) };
+  return { ...facts, pack: () => (packed ??= read()) };
 }
 
 export function readPackage(path: string): Package {
@@ -70,7 +59,7 @@ export function parsePackage(name: string, bytes: Buffer): Package | undefined {
   const isDeb = bytes.toString('latin1', 0, 8) === '!<arch>\n';
   const unpack = () => unpackTar(gunzipSync(bytes, { maxOutputLength: PACKAGE_BYTES_MAX }));
   const facts = isDeb ? describeDeb(name) : describeTree(attempt(unpack) ?? []);
-  return facts && withContent(facts, async () => bytes);
+  return facts && withContent(facts, async () => withChecksum(bytes));
 }
 
 /** Node cannot read the xz inside a .deb. The host's apt checks what the name does not say. */

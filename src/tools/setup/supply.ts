@@ -3,7 +3,6 @@
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs';
-import { homedir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { errorMessage } from '../../base/error.js';
@@ -15,6 +14,7 @@ import { readOrEmpty } from '../../base/io/read-or-empty.js';
 import { timeoutSignal } from '../../base/io/timeout-signal.js';
 import { unfinished } from '../../cli/error.js';
 import { LocalEngine, lastLine } from '../../cli/local-engine.js';
+import { cacheDirOf } from './archive-cache.js';
 import type { PackageNeed } from './core/checks.js';
 import { findChecksum } from './core/checksums.js';
 import {
@@ -94,10 +94,9 @@ async function readReleaseFile(address: string, name: string): Promise<Buffer> {
 /** A build packs the running program with the binaries that the builder writes. */
 async function findBuild(architecture: string, own: Package | undefined, say: Say) {
   const script = readFileSync(builtProgram(BUILDER), 'utf8');
-  const cache = process.env['XDG_CACHE_HOME'] || join(homedir(), '.cache');
   // A client with a new Node builds again, so that the hosts get Node's fixes too.
   const key = hashOf(FULL_VERSION + process.version + script);
-  const path = join(cache, 'shoal', architecture, `${key}.tar`);
+  const path = join(cacheDirOf(architecture), `${key}.tar`);
   const kept = existsSync(path) && packProgram(unpackTar(readFileSync(path)));
   if (kept) return [kept];
 
