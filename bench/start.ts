@@ -1,4 +1,4 @@
-import { rmSync, writeFileSync } from 'node:fs';
+import { readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { packageRoot } from '../src/base/io/package-root.js';
@@ -21,6 +21,7 @@ import {
   type Timing,
   timeInFreshClone,
 } from './start/fresh-clone.js';
+import { cycleLab } from './start/lab-cycle.js';
 import { type Build, readBuild } from './support/other-build.js';
 import {
   describe,
@@ -32,14 +33,14 @@ import {
 } from './support/report.js';
 import { figureOf, formatPairedRatio, pairRatio } from './support/statistics.js';
 
-const DEFAULT_PARTS = ['commands', 'nodes', 'memory'];
+const DEFAULT_PARTS = ['commands', 'nodes', 'lab', 'memory'];
 const PARTS = [...DEFAULT_PARTS, 'first-run', 'install'];
 
-const HELP = `shoal bench start: the processor time that commands and nodes need to start, and a worker's memory
+const HELP = `shoal bench start: the processor time that commands, nodes and a lab need to start, and a worker's memory
 
   --parts LIST  of ${PARTS.join(', ')} (default: ${DEFAULT_PARTS.join(',')})
                 first-run and install time 'npm run lab -- up' and install.sh in fresh clones, and need npm's registry
-  --other DIR   a built checkout to compare with, in nodes, first-run and install
+  --other DIR   a built checkout to compare with, in nodes, lab, first-run and install
   --rounds N    rounds that count, after those that fill the code caches (default 6)
   --limit MIB   limit of the worker's cgroup, which sizes its eBPF maps, or none (default 256)
   --json FILE   write the results as JSON
@@ -47,10 +48,10 @@ const HELP = `shoal bench start: the processor time that commands and nodes need
 
 /** The kernel counts time in ticks of 10 ms, so a command runs several times in a round. */
 const RUNS = 8;
-/** A command writes its code cache in each of its first 16 runs, and a node in its first two. */
-const FIRST_RUNS = { command: 16, node: 2 };
+/** A command writes its code cache in each of its first 16 runs, and a node in its first two or three. */
+const FIRST_RUNS = { command: 16, node: 3 };
 /** A node has written its code caches after the first time, and has given back memory after the second. */
-const SETTLE_MS = { caches: 7000, memory: 12_000 };
+const SETTLE_MS = { caches: 8000, memory: 12_000 };
 
 const signal = interruption();
 const wait = (ms: number) => delay(ms, undefined, { signal });
@@ -124,7 +125,10 @@ async function startPair(build: Build, settleMs: number) {
   const { lab, down } = planLab();
   await lab.up({ nodes: 2, command: commandOf(build), signal });
   const sum = (node: string) =>
-    processesIn([lab.node(node).netns]).reduce((total, pid) => total + cpuMsOf(pid), 0);
+    processesIn([lab.node(node).netns]).reduce(
+      (total, pid) => total + cpuMsOf(pid) + endedChildrenCpuMs(pid),
+      0,
+    );
   const result = wait(settleMs).then(async () => {
     const times = { workerMs: sum('node2'), managerMs: sum('node1') };
     await down();
@@ -134,12 +138,26 @@ async function startPair(build: Build, settleMs: number) {
   return { result };
 }
 
+/** What a cache holds depends on the runs that wrote it, so all builds get the same ones. */
+function deleteCodeCaches({ dir }: Build): void {
+  for (const name of readdirSync(join(dir, 'dist')))
+    if (name.endsWith('.cache')) rmSync(join(dir, 'dist', name), { force: true });
+}
+
+/** The builds take turns at going first. */
+const orderOf = (builds: readonly Build[], round: number) =>
+  round % 2 === 1 ? [...builds.entries()] : [...builds.entries()].reverse();
+
 async function measureNodes(rounds: number, builds: readonly Build[]) {
-  for (let i = 0; i < FIRST_RUNS.node; i++) await (await startPair(own, SETTLE_MS.caches)).result;
+  for (const build of builds) {
+    deleteCodeCaches(build);
+    for (let i = 0; i < FIRST_RUNS.node; i++)
+      await (await startPair(build, SETTLE_MS.caches)).result;
+  }
   const started = builds.map(() => [] as Awaited<ReturnType<typeof startPair>>[]);
   for (let round = 1; round <= rounds; round++) {
     progress(`round ${round}`);
-    for (const [i, build] of builds.entries())
+    for (const [i, build] of orderOf(builds, round))
       started[i]?.push(await startPair(build, SETTLE_MS.memory));
   }
   const [ours = [], other] = await Promise.all(
@@ -157,6 +175,34 @@ async function measureNodes(rounds: number, builds: readonly Build[]) {
     row("a manager's start and init", 'managerMs'),
   ]);
   return { ours, other };
+}
+
+async function measureLab(rounds: number, builds: readonly Build[]) {
+  for (const build of builds) {
+    deleteCodeCaches(build);
+    // With `up` and `down`, these complete the command's cache.
+    const statusRuns = Math.ceil(FIRST_RUNS.command / FIRST_RUNS.node) - 2;
+    const fillCaches = async (dir: string) => {
+      const written = wait(SETTLE_MS.caches);
+      for (let i = 0; i < statusRuns; i++) run(programOf(build), 'lab', 'status', '--dir', dir);
+      await written;
+    };
+    for (let i = 0; i < FIRST_RUNS.node; i++) await cycleLab(programOf(build), fillCaches);
+  }
+  const series = builds.map(() => [] as number[]);
+  for (let round = 1; round <= rounds; round++) {
+    progress(`lab, round ${round}`);
+    for (const [i, build] of orderOf(builds, round)) {
+      signal.throwIfAborted();
+      series[i]?.push(await cycleLab(programOf(build)));
+    }
+  }
+  const [oursMs = [], otherMs] = series;
+  printTable([
+    ['processor time, ms', 'this build', ...(otherMs ? ['other', 'ratio'] : [])],
+    formatRow('lab up and lab down, three nodes', oursMs, otherMs),
+  ]);
+  return { oursMs, otherMs };
 }
 
 /** Each worker has a copy of Node, which no code cache fits: the figure is that of a first start, the highest. */
@@ -238,6 +284,7 @@ async function main(): Promise<void> {
   const results = {
     commands: parts.includes('commands') ? await measureCommands(rounds) : undefined,
     nodes: parts.includes('nodes') ? await measureNodes(rounds, [own, ...others]) : undefined,
+    lab: parts.includes('lab') ? await measureLab(rounds, [own, ...others]) : undefined,
     memory: parts.includes('memory') ? await measureMemory(rounds, limitMib) : undefined,
     firstRun: await inClones('first-run'),
     install: await inClones('install'),
