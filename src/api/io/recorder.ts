@@ -59,6 +59,8 @@ export class RequestRecorder {
   async run<Result>(request: IncomingMessage, handle: () => Result | Promise<Result>) {
     const trail = this.#trails.get(request);
     if (trail === undefined || trail.kind === 'read') return handle();
+    // A join sends no command to the store, and tracking its context would slow down every promise of the node's start.
+    if (trail.path === '/swarm/join') return handle();
     if (trail.kind === 'write' || trail.kind === 'update') return runAsRequest(trail, handle);
     const result = await handle();
     // Only an admin's answer has the tokens.
