@@ -12,7 +12,7 @@ const COMMON = [
   'dial-stdio',
 ];
 const [, , word = ''] = process.argv;
-// The sources have no bundle that `run-common.js` could hand over to.
+// The sources have no bundle that `runPart` could hand over to.
 const isBundled = !import.meta.url.includes('/src/main.');
 
 // Child processes do not inherit the agent's settings.
@@ -21,4 +21,5 @@ if (word === 'agent') {
   setV8Flags('tuned');
   await import('./run-agent.js');
 } else if (isBundled && COMMON.includes(word)) await import('./run-common.js');
+else if (isBundled && word === 'lab') await import('./run-lab.js');
 else await import('./run-cli.js');

@@ -19,15 +19,10 @@ const DIST = join(root, 'dist');
 const STAMP_FILE = join(DIST, '.bundle-stamp');
 const MANIFEST_FILE = join(DIST, '.bundle-manifest');
 
-const COMMANDS = ['run-cli.js', 'run-common.js'];
+const COMMANDS = ['run-cli.js', 'run-common.js', 'run-lab.js'];
+const THREADS = ['data-process/dataplane-worker.js', 'gossip/io/swim-worker.js'];
 /** Each of these is a launcher `NAME.js`, and a CommonJS file `NAME.cjs` that it runs with V8's code cache. */
-const CACHED_PROGRAMS = [
-  'run-agent.js',
-  ...COMMANDS,
-  'data-process/dataplane-worker.js',
-  'data-process/shoal-proxy.js',
-  'gossip/io/swim-worker.js',
-];
+const CACHED_PROGRAMS = ['run-agent.js', ...COMMANDS, 'data-process/shoal-proxy.js', ...THREADS];
 /** Each of these is one small ES module. */
 const PLAIN_PROGRAMS = [
   'main.js',
@@ -62,7 +57,7 @@ const FOR_NODE = {
   format: 'esm',
   target: `node${NODE_MIN[0]}`,
   // koffi finds its binary relative to its own file.
-  external: ['koffi', './run-agent.js', './run-cli.js', './run-common.js'],
+  external: ['koffi', './run-agent.js', ...COMMANDS.map((name) => `./${name}`)],
   alias: { '@chainsafe/as-chacha20poly1305': NOISE_SHIM, '@chainsafe/as-sha256': NOISE_SHIM },
   logOverride: { 'ignored-bare-import': 'error' },
 };
@@ -108,6 +103,32 @@ const entryOf = (program) => ({
   out: basename(program, '.js'),
 });
 
+/** @param {string} program */
+function launcherOf(program) {
+  const kind = program === 'run-agent.js' ? 'agent' : 'node';
+  const call = COMMANDS.includes(program)
+    ? 'runBundle(import.meta.url)'
+    : `runTunedBundle(import.meta.url, '${kind}')`;
+  const contents = `import * as cache from './src/base/io/code-cache.js'; cache.${call};`;
+  return { contents, resolveDir: root };
+}
+
+/**
+ * Builds the launcher that `startThread` prefers. `NAME.js` remains for a running agent of an older release.
+ *
+ * @param {string} program
+ * @returns {BuildOptions}
+ */
+const commonJsLauncherOf = (program) => ({
+  ...AS_FUNCTION,
+  entryNames: `${basename(program, '.js')}-launcher`,
+  stdin: launcherOf(program),
+  banner: {
+    js: `'use strict'; const importMetaUrl = require('node:url').pathToFileURL(__dirname + '/${basename(program)}').href;`,
+  },
+  footer: {},
+});
+
 /**
  * Each program is bundled alone, so that it has only the modules that it uses (`sideEffects` in package.json).
  *
@@ -118,11 +139,9 @@ const BUILDS = [
   ...CACHED_PROGRAMS.map((program) => ({
     ...FOR_NODE,
     entryNames: basename(program, '.js'),
-    stdin: {
-      contents: `import { ${COMMANDS.includes(program) ? 'runBundle' : 'runTunedBundle'} as run } from './src/base/io/code-cache.js'; run(import.meta.url);`,
-      resolveDir: root,
-    },
+    stdin: launcherOf(program),
   })),
+  ...THREADS.map(commonJsLauncherOf),
   {
     ...FOR_NODE,
     entryPoints: [...PLAIN_PROGRAMS.map(entryOf), { in: `${LAB_API}/index.ts`, out: 'lab/index' }],

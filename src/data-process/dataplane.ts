@@ -1,7 +1,7 @@
-import { Worker } from 'node:worker_threads';
+import type { Worker } from 'node:worker_threads';
 import { errorMessage } from '../base/error.js';
-import { setV8Flags } from '../base/io/memory-settings.js';
 import { portHolder } from '../base/io/port-holder.js';
+import { startThread } from '../base/io/start-thread.js';
 import { canonicalAddress } from '../base/ip-address.js';
 import type { Logger } from '../base/logger.js';
 import type { HostState } from '../dataplane/host/index.js';
@@ -181,8 +181,7 @@ export class Dataplane {
       counters: newOverlayCounters(true).buffer as SharedArrayBuffer,
       ioCounters: new SharedArrayBuffer(STATS_FIELDS.length * 8),
     };
-    setV8Flags('default');
-    const worker = new Worker(new URL('./dataplane-worker.js', import.meta.url), {
+    const worker = startThread(new URL('./dataplane-worker.js', import.meta.url), {
       workerData,
       name: 'shoal-packets',
       // The thread closes TAPs that it did not open with fs.open(), about which Node would warn.

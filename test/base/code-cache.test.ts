@@ -12,6 +12,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import { STARTED_EVENT } from '../../src/base/io/memory-settings.js';
 import { builtProgram } from '../../src/base/io/package-root.js';
 import { scratch } from '../cli/shoal.js';
 import { skipUnless } from '../support/prerequisites.js';
@@ -21,12 +22,12 @@ const NOBODY = 65534;
 const skip = skipUnless('root');
 
 /** Returns a folder with the built launcher, beside a bundle that prints a text. */
-function makeProgram(t: Test) {
+function makeProgram(t: Test, builtLauncher = 'run-cli.js') {
   const folder = scratch(t);
   const [launcher, bundle] = [join(folder, 'x.js'), join(folder, 'x.cjs')];
   const cache = join(folder, `x.ls-${NODE}-0.cache`);
   writeFileSync(join(folder, 'package.json'), '{"type": "module"}');
-  copyFileSync(builtProgram('run-cli.js'), launcher);
+  copyFileSync(builtProgram(builtLauncher), launcher);
   const build = (text: string) => {
     const body = `process.stdout.write('${text}'); process.exitCode = Number(process.argv[3]);`;
     writeFileSync(bundle, `(function () { ${body} })`);
@@ -67,6 +68,26 @@ t.test('a process that lasts stops writing once it adds nothing', async (t) => {
   writeFileSync(join(folder, 'x.cjs'), program);
   t.strictSame([run(), countRuns()], ['', 1]);
   t.strictSame([run(), countRuns()], ['', 16]);
+});
+
+t.test("a node's process stops writing once it adds nothing, however short it is", async (t) => {
+  const { run, countRuns } = makeProgram(t, 'shoal-proxy.js');
+  for (const runs of [1, 16]) t.strictSame([run(), countRuns()], ['one', runs]);
+});
+
+t.test('only an agent that has joined a swarm completes its cache', async (t) => {
+  const { folder, cache, run, countRuns } = makeProgram(t, 'run-agent.js');
+  const program = `(function (require) {
+    function join() { process.emit('${STARTED_EVENT}', 'compiled by the join'); }
+    if (require('fs').existsSync('${folder}/joins')) join();
+  })`;
+  writeFileSync(join(folder, 'x.cjs'), program);
+  const hasJoinCode = () => readFileSync(cache).includes('compiled by the join');
+  t.strictSame([run(), countRuns(), hasJoinCode()], ['', 0, false]);
+  const { ctimeMs } = statSync(cache);
+  t.strictSame([run(), statSync(cache).ctimeMs], ['', ctimeMs], 'a second run writes nothing');
+  writeFileSync(join(folder, 'joins'), '');
+  for (const runs of [1, 16]) t.strictSame([run(), countRuns(), hasJoinCode()], ['', runs, true]);
 });
 
 t.test('a damaged cache is replaced', async (t) => {

@@ -1,4 +1,5 @@
 // @covers src/agent src/base src/cli src/tools/lab src/tools/health/status src/main.ts src/commands.ts
+// @covers src/run-lab.ts src/run-part.ts src/features/files.ts
 // @covers src/run-agent.ts src/run-cli.ts src/features/node.ts src/dataplane/host bin scripts/run.mjs
 import {
   copyFileSync,

@@ -8,6 +8,7 @@ t.test('V8 can keep the sources of lasting programs outside its heap', async (t)
     'run-agent',
     'run-cli',
     'run-common',
+    'run-lab',
     'shoal-proxy',
     'dataplane-worker',
     'swim-worker',

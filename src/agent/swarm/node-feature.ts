@@ -17,7 +17,7 @@ import type { FollowTables } from './table-publisher.js';
 export interface NodeFeature {
   /** Called once when the agent starts, before the node reconnects to its swarm. */
   open(agent: AgentParts): AgentHooks;
-  /** Deletes the files that outlive the agent on purpose. No task runs any more. */
+  /** Deletes the files that outlive the agent on purpose. No task runs any more. List it in `features/files.ts` too. */
   removeFiles?(dataDir: string): void;
 }
 

@@ -1,4 +1,5 @@
 /** `bin/shoal` applies these settings to the agent, and the agent to the data process. */
+import type { EventEmitter } from 'node:events';
 
 /** Marks a process with these settings; limits glibc to one malloc arena. */
 export const MEMORY_ENVIRONMENT = { SHOAL_LEAN: '1', MALLOC_ARENA_MAX: '1' } as const;
@@ -24,6 +25,18 @@ export const MEMORY_FLAGS = [YOUNG_GENERATION_FLAG, ...COMPILER_FLAGS] as const;
  */
 export const OLD_GENERATION_FLAG = '--heap-growing-percent=30';
 
+/**
+ * V8's memory reducer collects each heap two or three times in a row when a thread becomes idle, as all do after their
+ * start. The first collection frees nearly everything. V8 prints an error for a flag that it does not know.
+ */
+function chooseReducerFlags() {
+  if (process.versions.v8.startsWith('11.3.'))
+    return { tuned: ['--memory-reducer-single-gc'], default: ['--no-memory-reducer-single-gc'] };
+  if (['12.', '13.', '14.'].includes(process.versions.v8.slice(0, 3)))
+    return { tuned: ['--memory-reducer-gc-count=1'], default: ['--memory-reducer-gc-count=2'] };
+  return { tuned: [], default: [] };
+}
+
 let limitBytes: number | undefined;
 
 function readLimitBytes(): number {
@@ -43,12 +56,15 @@ const setFlags = (...flags: string[]) =>
  */
 export function setV8Flags(kind: 'tuned' | 'default'): void {
   // The main thread's heap has its size by now, and other threads have their `resourceLimits`.
-  setFlags('--max-semi-space-size=0');
-  setFlags(kind === 'tuned' && !isMemoryTight() ? OLD_GENERATION_FLAG : '--heap-growing-percent=0');
+  const flags = ['--max-semi-space-size=0'];
+  const isTuned = kind === 'tuned' && !isMemoryTight();
+  flags.push(isTuned ? OLD_GENERATION_FLAG : '--heap-growing-percent=0');
   // With this factor the young generation keeps its first size.
-  if (isMemoryTight()) setFlags('--semi-space-growth-factor=1', ...COMPILER_FLAGS);
-  else if (kind === 'tuned') setFlags(...COMPILER_FLAGS);
-  else if (COMPILER_FLAGS.length > 0) setFlags('--interrupt-budget=67584');
+  if (isMemoryTight()) flags.push('--semi-space-growth-factor=1');
+  else flags.push(...chooseReducerFlags()[kind]);
+  if (kind === 'tuned' || isMemoryTight()) flags.push(...COMPILER_FLAGS);
+  else if (COMPILER_FLAGS.length > 0) flags.push('--interrupt-budget=67584');
+  setFlags(...flags);
 }
 
 /**
@@ -58,6 +74,9 @@ export function setV8Flags(kind: 'tuned' | 'default'): void {
 export function optimizeEagerly(): void {
   if (COMPILER_FLAGS.length > 0 && !isMemoryTight()) setFlags('--interrupt-budget=15000');
 }
+
+/** `finishStart` emits this on `process`. The launcher that writes the code cache shares no module with its program. */
+export const STARTED_EVENT = 'shoal:started';
 
 /** A start is over after this time, and has usually written its code caches. */
 const START_MS = 10_000;
@@ -69,6 +88,7 @@ const COMPACT_BELOW_BYTES = { memory: 600 * 2 ** 20, heap: 48 * 2 ** 20 };
  * idle process has minutes later. glibc keeps freed blocks between used ones.
  */
 export function finishStart(): void {
+  (process as EventEmitter).emit(STARTED_EVENT);
   const release = async () => {
     const memoryBytes = Math.min(readLimitBytes(), process.getBuiltinModule('node:os').totalmem());
     setFlags('--expose-gc');

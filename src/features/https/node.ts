@@ -6,7 +6,7 @@ import { listProbedRoutes } from '../../model/https/http-routes.js';
 import { declareMetrics } from '../../tools/metrics/node/declare.js';
 import { HttpsManager } from './manager.js';
 import { NodeProxies } from './node/node-proxies.js';
-import { ProxyFiles } from './node/proxy-files.js';
+import { ProxyFiles, removeProxyFiles } from './node/proxy-files.js';
 import { ProxyRequests } from './node/proxy-requests.js';
 import { addRequestMetrics } from './node/request-metrics.js';
 import { ERROR_COUNTS_PATH, errorAnswer, errorQuestion } from './wire/error-counts.js';
@@ -99,7 +99,7 @@ export const httpsOnNode: NodeFeature = {
       },
     };
   },
-  removeFiles: (dataDir) => new ProxyFiles(dataDir).keep(new Set()),
+  removeFiles: removeProxyFiles,
 };
 
 /** Only managers have samples. */

@@ -1,7 +1,7 @@
-import { Worker } from 'node:worker_threads';
-import { setV8Flags } from '../../base/io/memory-settings.js';
+import type { Worker } from 'node:worker_threads';
 import { portHolder } from '../../base/io/port-holder.js';
 import { SharedJson } from '../../base/io/shared-json.js';
+import { startThread } from '../../base/io/start-thread.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import type { SwimEvent, SwimNodeConfig, SwimNodeStats } from './swim-node.js';
 import type { FromSwimWorker, ToSwimWorker } from './swim-worker.js';
@@ -20,9 +20,8 @@ export class Swim {
   /** @throws SwarmError SWARM_PORT_TAKEN, SWARM_BAD_ADDRESS */
   static open(config: SwimNodeConfig, onEvent: (event: SwimEvent) => void): Promise<Swim> {
     const url = new URL('./swim-worker.js', import.meta.url);
-    setV8Flags('default');
     const resourceLimits = { maxYoungGenerationSizeMb: 3 };
-    const worker = new Worker(url, { workerData: config, resourceLimits });
+    const worker = startThread(url, { workerData: config, resourceLimits });
     return new Promise((resolve, reject) => {
       const timer = setTimeout(
         () => reject(new Error('gossip worker did not start in time')),

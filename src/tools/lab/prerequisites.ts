@@ -3,7 +3,6 @@
 import { isInstalled } from '../../base/io/is-installed.js';
 import { withoutLabShell } from '../../cli/client/lab-shell.js';
 import { CliError, toolFailed, usage } from '../../cli/error.js';
-import { LocalEngine } from '../../cli/local-engine.js';
 import { ENGINE_KINDS, ENGINE_PROGRAMS, type EngineKind } from './engine-command.js';
 import { listInternetPrograms } from './internet.js';
 
@@ -36,6 +35,8 @@ export function checkInternetPrograms(): void {
 export async function findMachineEngine(
   report: (line: string) => void,
 ): Promise<string | undefined> {
+  // Loaded on demand, so that other commands start faster.
+  const { LocalEngine } = await import('../../cli/local-engine.js');
   const env = withoutLabShell(process.env);
   try {
     const { name, selector } = await LocalEngine.find(env, new AbortController().signal);

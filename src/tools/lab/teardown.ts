@@ -1,8 +1,8 @@
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { removeFeatureFiles } from '../../agent/swarm/node-feature.js';
 import { commandLineOf } from '../../base/io/processes.js';
 import { LAB_RUN_ROOT, labRunDir, SERVICE_RUN_DIR } from '../../base/io/run-directory.js';
+import { FILE_REMOVERS } from '../../features/files.js';
 import { endTasks, findAgents, identifyingArguments } from './agent.js';
 import { removeUnusedCgroup } from './cgroups.js';
 import { findStorage, removeLabDir } from './directory.js';
@@ -59,11 +59,9 @@ export async function tearDown(dir: string, prefix: string): Promise<void> {
   if (isInLabNamespace(prefix)) await endLabNamespace(prefix);
   const ownerUid = findOwnerUid(prefix) ?? state?.ownerUid;
   if (ownerUid !== undefined) removeSocketDir(socketDirOf(prefix, ownerUid));
-  // Loaded on demand, so that other commands start faster.
-  const { NODE_FEATURES } = await import('../../features/node.js');
   for (const node of nodes) {
     rmSync(node.dataDir, { recursive: true, force: true });
-    removeFeatureFiles(NODE_FEATURES, node.dataDir);
+    for (const remove of FILE_REMOVERS) remove(node.dataDir);
   }
   removeRunDirs([join(LAB_RUN_ROOT, prefix), ...nodes.map(({ dataDir }) => labRunDir(dataDir))]);
   if (nodes.length > 0 && ![LAB_RUN_ROOT, SERVICE_RUN_DIR].some((path) => existsSync(path)))

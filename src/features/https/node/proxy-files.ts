@@ -83,3 +83,5 @@ export class ProxyFiles {
     return folder;
   }
 }
+
+export const removeProxyFiles = (dataDir: string): void => new ProxyFiles(dataDir).keep(new Set());

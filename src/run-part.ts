@@ -1,0 +1,14 @@
+import { runBundle } from './base/io/code-cache.js';
+import type { ShoalCommand } from './cli/command-tree.js';
+import { runCommands, runProcess } from './cli/program.js';
+
+/** Starts anew in the whole program, which exits the process. The advice for a mistyped command needs all commands. */
+const handOver = () =>
+  new Promise<never>(() => runBundle(new URL('run-cli.js', import.meta.url).href));
+
+/** Runs a bundle that has only some of the commands (ADR 25). */
+export function runPart(add: (program: ShoalCommand, word: string) => Promise<void>): void {
+  runProcess((line) =>
+    runCommands(line, (program, [word]) => (word ? add(program, word) : handOver())),
+  );
+}

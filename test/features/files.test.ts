@@ -1,0 +1,8 @@
+import t from 'tap';
+import { FILE_REMOVERS } from '../../src/features/files.js';
+import { NODE_FEATURES } from '../../src/features/node.js';
+
+t.test('a lab removes the files of every feature', async (t) => {
+  const hooks = NODE_FEATURES.flatMap(({ removeFiles }) => removeFiles ?? []);
+  t.strictSame(FILE_REMOVERS, hooks);
+});
