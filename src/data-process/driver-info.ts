@@ -28,7 +28,7 @@ export function kernelChosenReason(configured: DataPathConfig['dataPathDriver'])
 
 export const kernelOffReason = (cause: string) => `the kernel path is off because ${cause}`;
 
-/** The probe loads the programs, so it runs once, on demand. */
+/** The probe creates maps and loads programs, so it runs once, on demand. */
 let probed: { readonly cause: string | undefined } | undefined;
 
 /** The packet driver that will be used once this node is in a swarm. */

@@ -10,7 +10,11 @@ import {
   mapInfo,
   programId,
 } from '../../../src/dataplane/kernel/io/bpf.js';
-import { type ProgramName, Programs } from '../../../src/dataplane/kernel/io/programs.js';
+import {
+  kernelUnavailableReason,
+  type ProgramName,
+  Programs,
+} from '../../../src/dataplane/kernel/io/programs.js';
 import { BYTECODE } from '../../../src/dataplane/kernel/wire/bytecode.js';
 import {
   CONSTANTS,
@@ -257,3 +261,14 @@ t.test(
     t.ok(followed < 250_000, `${followed} instructions`);
   },
 );
+
+t.test('the forecast verifies all only on an old kernel', { skip: skipWithoutBpf() }, async (t) => {
+  const invalid = { code: Buffer.alloc(8).toString('base64'), maps: [] };
+  const large = { ...BYTECODE, from_endpoint: invalid };
+  t.match(kernelUnavailableReason('5.15.0-91-generic', large), /rejects .* from_endpoint/);
+  t.equal(kernelUnavailableReason('5.19.0'), undefined);
+  for (const linux of ['6.1.0-18-amd64', '6.12.9', '10.0']) {
+    t.equal(kernelUnavailableReason(linux, large), undefined);
+    t.match(kernelUnavailableReason(linux, { ...BYTECODE, probe: invalid }), /rejects .* probe/);
+  }
+});

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { closeSync } from 'node:fs';
-import { availableParallelism } from 'node:os';
+import { availableParallelism, release } from 'node:os';
 import { attempt } from '../../../base/attempt.js';
 import { errorMessage } from '../../../base/error.js';
 import { KERNEL_FLOWS } from '../../../model/kernel-flows.js';
@@ -204,10 +204,25 @@ export class Programs {
   }
 }
 
-/** Returns why this host cannot load the programs; `undefined` if it can. Changes nothing. */
-export function kernelUnavailableReason(): string | undefined {
+/** The oldest kernel in `npm run test:kernels`. */
+const TESTED_LINUX = '6.1';
+
+/**
+ * Returns why this host cannot load the programs; `undefined` if it is expected to. Changes nothing.
+ *
+ * The data process verifies the programs anyway, and its result selects the driver. So this forecast pays for the verifier
+ * only on an old kernel. On others, the maps and `probe` show whether eBPF is available and permitted.
+ */
+export function kernelUnavailableReason(
+  linux = release(),
+  bytecode: Bytecode = BYTECODE,
+): string | undefined {
+  const isOld = linux.localeCompare(TESTED_LINUX, 'en', { numeric: true }) < 0;
+  const { probe, select_socket } = bytecode;
+  // The maps are bound to whichever program is called `from_device`.
+  const tried = isOld ? bytecode : ({ probe, select_socket, from_device: probe } as Bytecode);
   try {
-    new Programs(undefined, {}, BYTECODE, KERNEL_FLOWS.min).close();
+    new Programs(undefined, {}, tried, KERNEL_FLOWS.min).close();
     return undefined;
   } catch (error) {
     return errorMessage(error);
