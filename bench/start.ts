@@ -150,7 +150,6 @@ const orderOf = (builds: readonly Build[], round: number) =>
 
 async function measureNodes(rounds: number, builds: readonly Build[]) {
   for (const build of builds) {
-    deleteCodeCaches(build);
     for (let i = 0; i < FIRST_RUNS.node; i++)
       await (await startPair(build, SETTLE_MS.caches)).result;
   }
@@ -179,7 +178,6 @@ async function measureNodes(rounds: number, builds: readonly Build[]) {
 
 async function measureLab(rounds: number, builds: readonly Build[]) {
   for (const build of builds) {
-    deleteCodeCaches(build);
     // With `up` and `down`, these complete the command's cache.
     const statusRuns = Math.ceil(FIRST_RUNS.command / FIRST_RUNS.node) - 2;
     const fillCaches = async (dir: string) => {
@@ -279,6 +277,7 @@ async function main(): Promise<void> {
   delete process.env['NODE_EXTRA_CA_CERTS'];
   const about = { machine: machineInfo(), versions: ownVersions() };
   console.log(describe(about.machine, about.versions));
+  if (parts.includes('nodes') || parts.includes('lab')) [own, ...others].forEach(deleteCodeCaches);
   const inClones = (command: FirstCommand) =>
     parts.includes(command) ? measureClones(command, rounds, [own, ...others]) : undefined;
   const results = {
