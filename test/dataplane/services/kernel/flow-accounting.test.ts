@@ -106,3 +106,23 @@ t.test('the oldest opening flows end when the LRU map must have replaced them', 
     [7, undefined, undefined, 0, 1],
   );
 });
+
+t.test('a connection is counted once, however far a sweep is ahead of its events', async (t) => {
+  const kinds = [EVENT_OPENED, EVENT_ACCEPTED, EVENT_ESTABLISHED, EVENT_CLOSED];
+  const flow = { id: 1, vni: 5, number: 7, backend: 1, state: CONSTANTS.FLOW_ESTABLISHED };
+  for (const next of kinds) {
+    const { accounting, calls, send, tick } = open();
+    accounting.beginSweep();
+    for (const kind of kinds) {
+      if (kind === next) accounting.confirm(flow as never);
+      send(1, kind);
+    }
+    tick(0);
+    accounting.endSweep();
+    t.strictSame(
+      calls.map(([name]) => name),
+      ['connected', 'ended', 'counted'],
+    );
+    t.ok(accounting.isEmpty);
+  }
+});

@@ -94,6 +94,8 @@ export class FlowAccounting {
    * backend's number.
    */
   readonly #unplaced = new Map<string, Map<number, number>>();
+  /** Unknown flows that a sweep has found. They are adopted at the next tick, unless their events arrive first. */
+  readonly #found = new Map<number, Flow>();
   readonly #touched = new Set<FlowService>();
   #round = 0;
 
@@ -105,7 +107,7 @@ export class FlowAccounting {
   }
 
   get isEmpty(): boolean {
-    return this.#entries.size === 0 && this.#unplaced.size === 0;
+    return this.#entries.size === 0 && this.#unplaced.size === 0 && this.#found.size === 0;
   }
 
   get isWaiting(): boolean {
@@ -128,6 +130,7 @@ export class FlowAccounting {
     const timeMs = (words[at + TIME]! + words[at + TIME + 1]! * 2 ** 32) / 1e6 - this.#originMs;
     const entry = this.#entries.get(id);
     if (entry === undefined) {
+      if (kind === EVENT_OPENED || ENDS[kind] !== undefined) this.#found.delete(id);
       if (kind === EVENT_OPENED) this.#open(id, words, at, timeMs);
       else this.#handleUnknown(id, kind, words, at);
     } else if (kind === EVENT_ACCEPTED) {
@@ -167,6 +170,7 @@ export class FlowAccounting {
    */
   tick(nowMs: number, mayHaveLost: boolean): void {
     this.#lastRow = undefined;
+    this.#adoptFound();
     list(this.#opened, 'openedMs', this.#opening);
     list(this.#requested, 'requestedMs', this.#waiting);
     for (const entry of this.#waiting) {
@@ -203,6 +207,7 @@ export class FlowAccounting {
   }
 
   endAll(): void {
+    this.#found.clear();
     for (const id of this.#entries.keys()) this.end(id, 'closed');
   }
 
@@ -215,12 +220,12 @@ export class FlowAccounting {
   confirm(flow: Flow): void {
     const entry = this.#entries.get(flow.id);
     if (entry !== undefined) entry.round = this.#round;
-    // Adopt only established flows: the first event of a new one may still be on its way.
-    else if (flow.state === CONSTANTS.FLOW_ESTABLISHED) this.#adopt(flow.id, flow, flow.backend);
+    else if (flow.state === CONSTANTS.FLOW_ESTABLISHED) this.#found.set(flow.id, flow);
   }
 
   /** Ends the flows that this sweep did not confirm. */
   endSweep(): void {
+    this.#adoptFound();
     for (const [id, { round }] of this.#entries) if (round !== this.#round) this.end(id, 'closed');
   }
 
@@ -236,6 +241,11 @@ export class FlowAccounting {
     if (ENDS[kind] !== undefined) this.#unplaced.get(textOfId(service))?.delete(id);
     // Traffic has revived the flow after a reset.
     else if (kind === EVENT_ESTABLISHED) this.#adopt(id, service, words[at + BACKEND]!);
+  }
+
+  #adoptFound(): void {
+    for (const flow of this.#found.values()) this.#adopt(flow.id, flow, flow.backend);
+    this.#found.clear();
   }
 
   #adopt(id: number, service: FrontendId, backend: number): void {
