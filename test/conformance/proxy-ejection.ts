@@ -32,6 +32,7 @@ async function publish(t: Test, driver: OpenDriver, listening: readonly string[]
   const accounting = new FlowAccounting(tables, 0);
   const offload: Partial<FlowOffload> = {
     set: (service, changed) => tables.set(service, performance.now(), changed),
+    flows: () => [],
     deliverEvents: () => accounting.tick(performance.now(), false),
     findObstacle: () => undefined,
     retainPorts() {},
@@ -69,7 +70,8 @@ async function publish(t: Test, driver: OpenDriver, listening: readonly string[]
         answers.add(await readAll(socket));
         socket.end();
       }
-      await until(() => ingress.stats().ports[0]?.active === 0);
+      // `ingress.stats` would empty the queue of preselected backends.
+      await until(() => ingress.flows(undefined, 0).total === ingress.ports.stats().kernelFlows);
       return [...answers].sort();
     },
     /** Adds up the counters as the agent does. */

@@ -370,6 +370,13 @@ export function proxyConformance(t: Test, driver: OpenDriver): void {
     const without = all.filter(({ taskId }) => taskId !== round[1]);
     ingress.update(inputs('tcp', published, target, without));
     t.strictSame(await ask(4), [round[0], round[2], round[0], round[2]]);
+    const countActive = () =>
+      ingress.stats().ports[0]?.tasks.find(({ taskId }) => taskId === round[0])?.active ?? 0;
+    // The clients keep their side open.
+    t.equal(countActive(), 24, 'preselected backends are not active flows');
+    await ask(20);
+    t.equal(countActive(), 34);
+    t.strictSame(await ask(2), [round[0], round[2]], 'reading statistics keeps the order');
   });
 
   t.test('balances by weight and by client', async (t) => {

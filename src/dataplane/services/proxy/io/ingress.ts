@@ -205,7 +205,9 @@ export class Ingress {
 
   /** Returns the proxy's counters. `NodePorts.stats` has those of the kernel path. */
   stats() {
-    this.#deliverEvents();
+    // The balancers count a preselected backend as an active flow.
+    this.#driver.returnPreselected();
+    this.ports.offload?.deliverEvents();
     return {
       flows: this.#driver.flowCount,
       datagramDrops: this.#driver.datagramDrops?.() ?? {},
