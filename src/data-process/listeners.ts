@@ -99,10 +99,40 @@ export class Listeners {
    * @param flows The result of a predecessor's `retire`.
    */
   async apply(changes: readonly AppliedChange[], flows: readonly FlowItem[] = []): Promise<void> {
-    for (const change of changes) {
-      this.#names.apply(change);
-      if (change.table === 'backends') this.#tasks.set(change.key, change.row);
+    for (const change of changes) this.#names.apply(change);
+    if (this.#applyPorts(changes)) {
+      this.ingress.resume(flows);
+      await this.ingress.opened();
     }
+    await this.#finishApply(changes);
+  }
+
+  /**
+   * Like `apply`, while a predecessor still serves the same sockets. UDP ports pause from its `retire` until they are
+   * open here, so the balancers and TCP ports are set up before, and the resolvers afterwards.
+   *
+   * @param drainMs The time that queued connections and datagrams get before the next step blocks this thread.
+   */
+  async takeOver(
+    changes: readonly AppliedChange[],
+    retire: () => Promise<readonly FlowItem[]>,
+    drainMs: number,
+  ): Promise<void> {
+    this.ingress.deferUdp();
+    this.#applyPorts(changes);
+    await this.ingress.opened();
+    await delay(drainMs);
+    this.ingress.resume(await retire());
+    await this.ingress.opened();
+    await delay(drainMs);
+    for (const change of changes) this.#names.apply(change);
+    await this.#finishApply(changes);
+  }
+
+  /** @returns Whether the list of ports has changed. */
+  #applyPorts(changes: readonly AppliedChange[]): boolean {
+    for (const change of changes)
+      if (change.table === 'backends') this.#tasks.set(change.key, change.row);
     if (changes.some(({ table, row }) => table === 'overlay' && row === 'down'))
       this.setOverlayDown(true);
     const tasks = this.#tasks.takeChanges();
@@ -112,9 +142,12 @@ export class Listeners {
       const ports = withTasks(decodePorts(row.published ?? []), this.#tasks.all());
       this.ingress.update(ports, row.ingressSubnets);
       this.#hasPortsRow = true;
-      this.ingress.resume(flows);
-      await this.ingress.opened();
     }
+    return row !== undefined;
+  }
+
+  /** Waits for the resolvers, and closes the inherited sockets that nothing has taken. */
+  async #finishApply(changes: readonly AppliedChange[]): Promise<void> {
     if (changes.some(({ table }) => table === 'resolvers'))
       await Promise.all([this.guests.idle(), this.#servers.opened()]);
     this.#inherited.close();

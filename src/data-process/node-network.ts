@@ -151,7 +151,7 @@ export class NodeNetwork {
   }
 
   /**
-   * Opens the data path and the links that the rows name. No packet is read before `start`.
+   * Opens the data path and the links that the rows name. No packet is read before `Dataplane.start`.
    *
    * @throws The errors of `openDataplane`.
    */
@@ -198,10 +198,9 @@ export class NodeNetwork {
     return { ...packetFdsOf(this.dataplane), ...this.links.packetFds };
   }
 
-  /** Lets packets flow, and looks after what an earlier process has put on the host. */
-  start(): void {
+  /** Looks after what an earlier process has put on the host. Call it once packets flow. */
+  adoptHost(): void {
     const { rows, listeners } = this.#options;
-    this.dataplane.start();
     for (const id of this.links.ids) this.links.keep(id);
     for (const cidr of rows.of('replies').values()) this.acceptReplies(cidr).catch(() => {});
     this.dataplane.kernel?.settleWhen(() => rows.one('isComplete') === true && listeners.isApplied);

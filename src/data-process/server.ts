@@ -21,10 +21,12 @@
  *   of `#start`; the agent that requested the handover recovers from a crash in that window.
  */
 
+import { flushCodeCache } from '../base/io/memory-settings.js';
 import { once } from 'node:events';
 import { closeSync } from 'node:fs';
 import { connect } from 'node:net';
-import { INGRESS_IFNAME } from '../dataplane/host/index.js';
+import { setTimeout as delay } from 'node:timers/promises';
+import { hasNftables, INGRESS_IFNAME } from '../dataplane/host/index.js';
 import { createMemoryFile, type InheritedSockets } from '../dataplane/io/index.js';
 import type { FlowItem } from '../dataplane/services/index.js';
 import { ProcessChannel } from './channel.js';
@@ -46,6 +48,10 @@ const RELAY_LINGER_MS = 300_000;
  * copies only what changed since the last, so little is left for the final copy, during which traffic pauses.
  */
 const EARLY_COPIES = 3;
+/** After each pause of a handover, the main thread stays idle this long, so that the queued traffic gets the CPU first. */
+const DRAIN_MS = 30;
+/** Bounds the time without repairs of the host's state if a handover stalls. */
+const HOST_PAUSE_MS_MAX = 2000;
 
 export interface DataProcessOptions extends ProcessContext {
   readonly sockets: InheritedSockets;
@@ -219,8 +225,10 @@ export class DataProcess {
     this.#network = undefined;
     this.isRetired = true;
     for (const change of new Rows().changesFrom(this.rows)) this.rows.apply(change);
-    const [flows] = await Promise.all([this.listeners.retire(), network?.close()]);
-    return flows;
+    // Nobody serves the proxied ports and DNS from when the listeners close until the new process has our response, so
+    // they close last. The packet thread may still be writing its code cache.
+    await network?.close();
+    return this.listeners.retire();
   }
 
   /**
@@ -242,6 +250,8 @@ export class DataProcess {
     predecessor: ProcessChannel<ProcessCalls>,
     given: DataRowChange[],
   ): Promise<void> {
+    // The result is cached. The probe forks, which would delay traffic later.
+    await hasNftables();
     // Raise our CPU priority now, to finish the takeover quickly. From the `yield` call below until we have started,
     // neither the old process nor this one handles the packets that eBPF passes to userspace for a backend choice.
     applyPriority(process.pid, 'serving');
@@ -250,6 +260,7 @@ export class DataProcess {
     this.#predecessor = predecessor;
     if (settings.dataPathDriver === own.dataPathDriver && settings.io.udpPort === own.io.udpPort)
       return this.#start([...rows, ...given], async ({ dataplane }) => {
+        flushCodeCache();
         for (let copy = 0; copy < EARLY_COPIES; copy++) {
           // Ignore a failure: a process of an older release lacks `savePackets`, and returns all its flow state from
           // `stopPackets`.
@@ -270,7 +281,7 @@ export class DataProcess {
   /**
    * Builds the node's network from the configuration in `rows`, and starts forwarding.
    * @param stopPredecessor In an upgrade, stops the old process's forwarding and returns its flow state. Traffic pauses
-   * from that call until `network.start`, so no slow work may go between the two.
+   * from that call until `Dataplane.start`, so no slow work may go between the two.
    */
   async #start(
     rows: readonly DataRowChange[],
@@ -295,19 +306,25 @@ export class DataProcess {
     // Switch to the steady-state CPU priority before reading packets. A process that is recovering from a crash starts
     // at the highest priority, at which a packet flood could starve the rest of the host.
     applyPriority(process.pid, 'serving');
+    const isHandover = stopPredecessor !== undefined && this.#predecessor !== undefined;
+    // The predecessor's rules are still in place, and reloading them would delay each step while traffic is paused.
+    const resumeHost = isHandover ? network.host.pause(HOST_PAUSE_MS_MAX) : undefined;
     const state = await stopPredecessor?.(network);
     network.dataplane.restore(state ?? { paths: this.rows.one('savedPaths') });
-    network.start();
+    network.dataplane.start();
     // Wait until the packet thread is running, so that the remaining work does not compete with its start.
     await network.dataplane.ask('barrier');
+    if (isHandover) await delay(DRAIN_MS);
+    network.adoptHost();
     const files = [createMemoryFile('rows'), createMemoryFile('rows')] as const;
     this.#journal = new Journal(files);
     this.#journal.write([], this.rows);
     void network.routes.apply(applied);
     // Take over published ports and DNS now, unless the old process is from release 0.2. We cannot read its
     // configuration, so it keeps serving them until the agent sends ours through `update`.
-    if (stopPredecessor !== undefined || this.#predecessor === undefined)
-      await listeners.apply(applied, flows ?? (await this.#retirePredecessor()));
+    if (isHandover) await listeners.takeOver(applied, () => this.#retirePredecessor(), DRAIN_MS);
+    else if (this.#predecessor === undefined) await listeners.apply(applied, flows);
+    resumeHost?.();
     network.floating.apply(applied);
     const programs = network.dataplane.kernel?.programs;
     const renewStandby = () => this.#replaceStandby(files, programs?.loaded ?? {}, 1);

@@ -101,9 +101,10 @@ const calls = {
     return closed !== undefined;
   },
   leaveAddresses: () => data.network.floating.leave(LEAVE_ADDRESSES_MS_MAX),
-  spawn: (command) => {
+  spawn: async (command) => {
+    const sockets = await listeningSockets();
     const packetFds = data.isOpen ? data.network.packetFds : {};
-    const others = listeningSockets().filter((fd) => !Object.values(packetFds).includes(fd));
+    const others = sockets.filter((fd) => !Object.values(packetFds).includes(fd));
     return spawnProxy(command, [...others, ...listeners.resolverSockets.attachmentFds], packetFds);
   },
   retire: () => {

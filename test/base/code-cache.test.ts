@@ -12,7 +12,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { STARTED_EVENT } from '../../src/base/io/memory-settings.js';
+import { FLUSH_CACHE_EVENT, STARTED_EVENT } from '../../src/base/io/memory-settings.js';
 import { builtProgram } from '../../src/base/io/package-root.js';
 import { scratch } from '../cli/shoal.js';
 import { skipUnless } from '../support/prerequisites.js';
@@ -88,6 +88,17 @@ t.test('only an agent that has joined a swarm completes its cache', async (t) =>
   t.strictSame([run(), statSync(cache).ctimeMs], ['', ctimeMs], 'a second run writes nothing');
   writeFileSync(join(folder, 'joins'), '');
   for (const runs of [1, 16]) t.strictSame([run(), countRuns(), hasJoinCode()], ['', runs, true]);
+});
+
+t.test('a process that takes over traffic creates its cache before, and completes it at its exit', async (t) => {
+  const { folder, cache, run, countRuns } = makeProgram(t, 'shoal-proxy.js');
+  const program = `(function (require) {
+    process.emit('${FLUSH_CACHE_EVENT}');
+    process.stdout.write(String(require('fs').readFileSync('${cache}')[4]));
+  })`;
+  writeFileSync(join(folder, 'x.cjs'), program);
+  t.strictSame([run(), countRuns()], ['0', 1]);
+  t.equal(run(), '1', 'an existing cache is not rewritten');
 });
 
 t.test('a damaged cache is replaced', async (t) => {

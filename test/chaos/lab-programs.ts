@@ -81,6 +81,10 @@ export class RunningLoad {
     });
   }
 
+  get pid(): number {
+    return this.#child.pid as number;
+  }
+
   /** Milliseconds since the start, the time scale of its report. */
   nowMs(): number {
     return Math.round(performance.now() - this.startedMs);

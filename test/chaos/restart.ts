@@ -19,11 +19,12 @@ import { hideWorkers } from './restart/nat.js';
 import {
   createServices,
   dataProcessOf,
+  listTasks,
   PORTS,
   runningTasks,
   untilComplete,
 } from './restart/swarm.js';
-import { equalizeTaskWeights } from './restart/task-weights.js';
+import { equalizeTaskWeights, listTaskPids, prioritizeProbe } from './restart/task-weights.js';
 import { withLab } from './with-lab.js';
 
 const HELP = `npm run chaos -- restart: connections, requests, datagrams and name look-ups while agents restart
@@ -211,6 +212,7 @@ export async function restart(args: string[]): Promise<void> {
   await withLab({ driver, keep, nodes, rewire, extraFlags: agentFlags(flags) }, async (test) => {
     await createServices(test, flags.isEncrypted);
     const before = await runningTasks(test);
+    for (const { ID } of await listTasks(test, 'echo')) listTaskPids(ID).forEach(prioritizeProbe);
     equalizeTaskWeights(before.map((task) => task.replace(/ .*/, '')));
     if (hasNat)
       await untilTransport(

@@ -101,7 +101,7 @@ t.test('queries wait for a successor', { skip }, async (t) => {
   const { open, ask, untilQueued } = openNamespace(t);
   const { server, sockets } = await open(FIRST);
   const inherited = new InheritedSockets(
-    [...listeningSockets(), ...sockets.attachmentFds].map(duplicate),
+    [...(await listeningSockets()), ...sockets.attachmentFds].map(duplicate),
   );
   await server.close();
   const asked = ask(FIRST);

@@ -4,7 +4,7 @@ import type { Stats } from 'node:fs';
 import { createRequire } from 'node:module';
 import type { Script } from 'node:vm';
 import { attempt } from '../attempt.js';
-import { isMemoryTight, STARTED_EVENT, setV8Flags } from './memory-settings.js';
+import { FLUSH_CACHE_EVENT, isMemoryTight, STARTED_EVENT, setV8Flags } from './memory-settings.js';
 import { readWithStats } from './read-with-stats.js';
 
 // `import` would evaluate every lazy export of these modules, and so load a dozen others.
@@ -93,6 +93,11 @@ function planWrites(cache: CacheFile, script: Script, kind: Kind, runs: number |
     const timer = setTimeout(write, WRITE_AFTER_MS.first + (runs ?? 0) * WRITE_AFTER_MS.more);
     timer.unref();
     process.on('exit', write);
+    process.once(FLUSH_CACHE_EVENT, () => {
+      clearTimeout(timer);
+      // Part of the start has yet to run, so only the write at the exit counts.
+      if (runs === undefined) cache.write(script, 0, false);
+    });
     return cancel;
   };
   const count = (runs ?? 0) + 1;

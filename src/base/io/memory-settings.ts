@@ -78,6 +78,14 @@ export function optimizeEagerly(): void {
 /** `finishStart` emits this on `process`. The launcher that writes the code cache shares no module with its program. */
 export const STARTED_EVENT = 'shoal:started';
 
+/** `flushCodeCache` emits this on `process`. */
+export const FLUSH_CACHE_EVENT = 'shoal:flush-cache';
+
+/** Writing a code cache blocks the thread for up to 0.2 s. A process that is about to take over traffic does it now. */
+export function flushCodeCache(): void {
+  (process as EventEmitter).emit(FLUSH_CACHE_EVENT);
+}
+
 /** A start is over after this time, and has usually written its code caches. */
 const START_MS = 10_000;
 /** Compaction frees 3 MiB for 0.2 s and a copy of the heap. That pays with little memory, and pauses a large heap too long. */

@@ -1,6 +1,7 @@
 /** Finds this process's sockets by their properties, whichever driver has opened them. */
-import { closeSync, fstatSync, readdirSync } from 'node:fs';
-import { setTimeout as delay } from 'node:timers/promises';
+import { closeSync, fstatSync } from 'node:fs';
+import { readdir } from 'node:fs/promises';
+import { setTimeout as delay, setImmediate } from 'node:timers/promises';
 import ipaddr from 'ipaddr.js';
 import { withoutZone } from '../../base/ip-address.js';
 import { PROTOCOL_TCP, PROTOCOL_UDP } from '../wire/ipv4.js';
@@ -10,6 +11,7 @@ import { calls, int32 } from './sys.js';
 /** Opens the network namespace of a socket; linux/sockios.h. */
 const SIOCGSKNS = 0x894c;
 const SOCKADDR_IN6_BYTES = 28;
+const DESCRIPTORS_PER_TURN = 128;
 
 type Protocol = 'tcp' | 'udp';
 
@@ -17,12 +19,22 @@ type Protocol = 'tcp' | 'udp';
 const optionOf = (fd: number, name: Parameters<typeof readSocketOption>[1]) =>
   readSocketOption(fd, name, int32(-1))[0] as number;
 
-const listDescriptors = () => readdirSync('/proc/self/fd').map(Number);
+/** Each proxied connection has two descriptors, so the search yields to the event loop, which serves UDP ports and DNS. */
+async function findDescriptors(matches: (fd: number) => boolean): Promise<number[]> {
+  const all = (await readdir('/proc/self/fd')).map(Number);
+  const found: number[] = [];
+  for (let first = 0; first < all.length; first += DESCRIPTORS_PER_TURN) {
+    if (first > 0) await setImmediate();
+    found.push(...all.slice(first, first + DESCRIPTORS_PER_TURN).filter(matches));
+  }
+  // A descriptor may have been closed or reused meanwhile.
+  return found.filter(matches);
+}
 
-/** Descriptors of this process's TCP listeners and unconnected UDP sockets. */
-export function listeningSockets(): number[] {
+/** Returns the descriptors of this process's TCP listeners and unconnected UDP sockets. */
+export function listeningSockets(): Promise<number[]> {
   const peer = Buffer.alloc(SOCKADDR_IN6_BYTES);
-  return listDescriptors().filter((fd) => {
+  return findDescriptors((fd) => {
     const protocol = optionOf(fd, 'SO_PROTOCOL');
     if (protocol === PROTOCOL_TCP) return optionOf(fd, 'SO_ACCEPTCONN') === 1;
     return protocol === PROTOCOL_UDP && calls().getpeername(fd, peer, int32(peer.length)) !== 0;
@@ -31,9 +43,8 @@ export function listeningSockets(): number[] {
 
 /** Has each idle TCP connection from a foreign address send a keep-alive probe. Calls must not overlap. */
 export async function probeTransparentSockets(): Promise<void> {
-  const sockets = listDescriptors()
-    .filter((fd) => optionOf(fd, 'IP_TRANSPARENT') === 1)
-    .map((fd) => [fd, optionOf(fd, 'TCP_KEEPIDLE')] as const);
+  const transparent = await findDescriptors((fd) => optionOf(fd, 'IP_TRANSPARENT') === 1);
+  const sockets = transparent.map((fd) => [fd, optionOf(fd, 'TCP_KEEPIDLE')] as const);
   for (const [fd] of sockets) trySocketOption(fd, 'TCP_KEEPIDLE', 1);
   await delay(1500);
   // The descriptor may be another socket's by now.

@@ -8,6 +8,7 @@ import type { BroadcastOptions, StreamReport } from '../programs/broadcast-strea
 import type { OpenFlowsOptions, OpenFlowsReport } from '../programs/open-flows.js';
 import { findVip } from '../services.js';
 import { addEndpoint, PORTS, taskAddresses } from './swarm.js';
+import { prioritizeProbe } from './task-weights.js';
 
 export const CLIENTS = ['outside', 'vip', 'direct', 'proxy', 'broadcast'] as const;
 type ClientName = (typeof CLIENTS)[number];
@@ -121,6 +122,7 @@ async function startFlows(
     datagramsPerSecond: datagrams,
     names,
   } satisfies OpenFlowsOptions);
+  prioritizeProbe(open.pid);
   const load = await startProgram(netns, 'http-load', {
     targets: web.map((address) => `${address}:${PORTS.web}`),
     rate,
@@ -178,6 +180,7 @@ async function startBroadcasts(
       } satisfies BroadcastOptions),
     ),
   );
+  for (const { pid } of programs) prioritizeProbe(pid);
   return async ({ describe, crashMs }) => {
     const reports = await Promise.all(programs.map((program) => program.stop<StreamReport[]>()));
     const streams = reports.flatMap((heard, i) =>

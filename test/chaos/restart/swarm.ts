@@ -54,10 +54,14 @@ export async function runningTasks(test: TestLab): Promise<string[]> {
   return running(tasks).map(({ ID, Status }) => `${ID} ${Status.ContainerStatus?.PID}`);
 }
 
+export function listTasks(test: TestLab, service: string): Promise<Task[]> {
+  const filters = encodeURIComponent(JSON.stringify({ service: [service] }));
+  return ask(test, 'node1', `/tasks?filters=${filters}`);
+}
+
 /** Returns the addresses of a service's tasks on the network `mesh`. */
 export async function taskAddresses(test: TestLab, service: string): Promise<string[]> {
-  const filters = encodeURIComponent(JSON.stringify({ service: [service] }));
-  return (await ask<Task[]>(test, 'node1', `/tasks?filters=${filters}`))
+  return (await listTasks(test, service))
     .flatMap(({ NetworksAttachments }) => NetworksAttachments)
     .filter(({ Network }) => Network.Spec.Name === 'mesh')
     .flatMap(({ Addresses }) => Addresses.map(withoutPrefix));

@@ -2,6 +2,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { attempt } from '../../../src/base/attempt.js';
 import { readOrEmpty } from '../../../src/base/io/read-or-empty.js';
+import { applyPriority } from '../../../src/data-process/priority.js';
 import { CGROUP_PARENT, readCgroupLayout } from '../../../src/runtime/host/index.js';
 
 /**
@@ -15,8 +16,27 @@ export function equalizeTaskWeights(taskIds: readonly string[]): void {
   const root = readCgroupLayout()?.folders.get('cpu');
   const isInRoot = /^\d+:cpu(,cpuacct)?:\/$/m.test(readOrEmpty('/proc/self/cgroup'));
   if (root === undefined || !isInRoot) return;
-  for (const id of taskIds)
-    for (const pid of readOrEmpty(join(root, CGROUP_PARENT, id, 'cgroup.procs')).match(/\d+/g) ??
-      [])
-      attempt(() => writeFileSync(join(root, 'cgroup.procs'), pid));
+  for (const pid of taskIds.flatMap(listTaskPids))
+    attempt(() => writeFileSync(join(root, 'cgroup.procs'), String(pid)));
+}
+
+/**
+ * Gives a process at either end of a timed stream the priority of the data processes.
+ *
+ * A gap includes the time that the stream's ends wait for a CPU. Each of the lab's data processes has nine times the
+ * default weight, so on saturated cores the ends would fall behind and report their own backlog. The agents and the HTTP
+ * load keep their priority.
+ *
+ * @param pid Must have its own session.
+ */
+export function prioritizeProbe(pid: number): void {
+  applyPriority(pid, 'serving');
+}
+
+/** Returns nothing after `equalizeTaskWeights` has moved the task. */
+export function listTaskPids(taskId: string): number[] {
+  const root = readCgroupLayout()?.folders.get('cpu');
+  if (root === undefined) return [];
+  const procs = readOrEmpty(join(root, CGROUP_PARENT, taskId, 'cgroup.procs'));
+  return (procs.match(/\d+/g) ?? []).map(Number);
 }

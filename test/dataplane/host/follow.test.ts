@@ -34,3 +34,21 @@ t.test('an owner that declares again during a derivation', async (t) => {
     await host.close(false);
   }
 });
+
+t.test('a pause defers reconciliation until it is resumed or times out', async (t) => {
+  const dataDir = makeTempDir('shoal-host-');
+  t.teardown(() => rmSync(dataDir, { recursive: true }));
+  const host = new HostState(dataDir, silentLogger);
+  const resume = host.pause(3_600_000);
+  const followed = host.follow('a', [], async () => [ITEM]);
+  await setImmediate();
+  t.strictSame(host.recorded('a'), []);
+  resume();
+  await followed;
+  t.strictSame(host.recorded('a'), [ITEM]);
+
+  host.pause(1);
+  await host.follow('b', [], async () => [ITEM]);
+  t.strictSame(host.recorded('b'), [ITEM]);
+  await host.close(false);
+});

@@ -1,3 +1,4 @@
+import { setTimeout as delay } from 'node:timers/promises';
 import { addCount, setOrDelete } from '../../../base/collections.js';
 import type { Logger } from '../../../base/logger.js';
 import type { ItemStatus } from '../../../model/listings.js';
@@ -83,6 +84,7 @@ export class HostState {
   #running: Promise<void> = Promise.resolve();
   /** Callers share this reconciliation until it begins. */
   #queued: Promise<void> | undefined;
+  #paused: Promise<void> | undefined;
   #timer: NodeJS.Timeout | undefined;
   #rulesTimer: NodeJS.Timeout | undefined;
   #timerAtMs = Number.POSITIVE_INFINITY;
@@ -203,6 +205,16 @@ export class HostState {
     return [...problems.slice(0, NAMED_MAX), ...limitations];
   }
 
+  /**
+   * Suspends reconciliation after the current item, because forking a firewall tool blocks this thread.
+   * @returns The function that resumes it before `timeoutMs` have passed.
+   */
+  pause(timeoutMs: number): () => void {
+    const resumed = new AbortController();
+    this.#paused = delay(timeoutMs, undefined, { signal: resumed.signal }).catch(() => {});
+    return () => resumed.abort();
+  }
+
   /** Stops repairing. Items stay, unless they are dropped afterwards. */
   stop(): void {
     this.#isWatching = false;
@@ -297,6 +309,7 @@ export class HostState {
   /** Resolves after a reconciliation that began after the call. */
   #reconcile(): Promise<void> {
     this.#queued ??= this.#running.then(async () => {
+      if (this.#paused) await this.#paused;
       this.#queued = undefined;
       if (!this.#isWatching) this.#memory.listings.clear();
       await withNetlink(undefined, (netlink) =>
@@ -326,6 +339,7 @@ export class HostState {
     const repaired: string[] = [];
     for (const entry of this.#wanted.takeDue(performance.now()))
       try {
+        if (this.#paused) await this.#paused;
         if ((await this.#reconcileEntry(kernel, entry)) === 'repaired') repaired.push(entry.name);
       } catch (error) {
         this.#onFailure(entry, error as Error);

@@ -44,7 +44,8 @@ const ATTRIBUTE_BYTES = 96;
 const LOG_BYTES = 4 << 20;
 /** A signal, such as the end of a child process, interrupts the verifier. */
 const LOAD_ATTEMPTS = 16;
-const BATCH_ENTRIES = 512;
+/** A sweep handles one batch per turn of the event loop, so this bounds the delay of proxied datagrams and DNS. */
+const BATCH_ENTRIES = 128;
 /** One program uses at most this many maps. */
 const MAPS_MAX = 64;
 /** BPF_PSEUDO_MAP_FD as source register. */

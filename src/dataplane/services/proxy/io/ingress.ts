@@ -68,6 +68,7 @@ export class Ingress {
   /** The kernel path's counters, after this process has left that path to another. */
   #endedCounters: readonly PortStats[] = [];
   #goneTimer: NodeJS.Timeout | undefined;
+  #defersUdp = false;
   #isClosed = false;
 
   constructor(options: IngressOptions) {
@@ -250,16 +251,31 @@ export class Ingress {
 
   /** Closes all listeners for good; TCP flows continue. @returns The UDP flows, for a successor's `resume`. */
   retire(): readonly FlowItem[] {
-    const flows = this.proxiedFlows(undefined, Number.POSITIVE_INFINITY);
+    this.#driver.deliverEvents();
+    const udp = [...this.#ports].filter(([, { port }]) => port.protocol === 'udp');
+    const find = () => this.#driver.flows(new Set(udp.map(([listener]) => listener)), Infinity);
+    const { flows } = this.#core.listFlows(undefined, find, performance.now());
     this.#isClosed = true;
     for (const listener of [...this.#ports.keys()]) this.#close(listener);
-    return flows.filter(({ port }) => port.startsWith('udp/'));
+    return flows;
+  }
+
+  /**
+   * Keeps the UDP ports closed until `resume`. Two processes can accept on one TCP listener, but two that read one UDP
+   * socket would split its flows between tasks.
+   */
+  deferUdp(): void {
+    this.#defersUdp = true;
   }
 
   /** Further datagrams of these flows go to the same tasks. */
   resume(flows: readonly FlowItem[]): void {
     for (const { port, client, clientPort, taskId = '' } of flows)
       this.#core.resume(port, client, clientPort, taskId, performance.now());
+    if (!this.#defersUdp) return;
+    this.#defersUdp = false;
+    // Also retries a TCP port that the predecessor opened too late to pass it on.
+    this.#openPorts(true);
   }
 
   async close(): Promise<void> {
@@ -275,6 +291,7 @@ export class Ingress {
     const isBound = [...this.#ports.values()].some(({ port }) => port.bind && !port.floating);
     if (isBound) this.#own = (this.#options.ownAddresses ?? ownAddresses)();
     for (const [listener, open] of this.#ports) {
+      if (this.#defersUdp && open.port.protocol === 'udp') continue;
       const { addresses, omitted } = this.#addressesOf(open.port);
       const before = isRetry ? (open.state?.openAt ?? []) : open.addresses;
       const isSame = addresses.join() === before.join() && omitted === open.omittedCount;
