@@ -29,6 +29,8 @@ const NICE_BY_PHASE = {
   serving: -10,
   /** Traffic is down until the standby has started. It reads no packets before then, so its work is bounded. */
   recovering: -20,
+  /** Traffic queues while a handover switches between two processes. Both return to `serving` within a time limit. */
+  switching: -20,
 };
 type Phase = keyof typeof NICE_BY_PHASE;
 
@@ -49,4 +51,18 @@ export function applyPriority(pid: number, phase: Phase, env = process.env): voi
   // `nice` does not lower the agent's own autogroup, and the network must not rank below the agent.
   attempt(() => writeFileSync(`/proc/${pid}/autogroup`, String(Math.min(nice, 0))));
   for (const thread of listThreads(pid)) attempt(() => setPriority(thread, nice));
+}
+
+/**
+ * Raises the priority of this serving process.
+ * @returns The function that restores it before `timeoutMs` have passed.
+ */
+export function boostPriority(timeoutMs: number): () => void {
+  const restore = () => {
+    clearTimeout(timer);
+    applyPriority(process.pid, 'serving');
+  };
+  const timer = setTimeout(restore, timeoutMs).unref();
+  applyPriority(process.pid, 'switching');
+  return restore;
 }

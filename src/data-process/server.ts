@@ -35,7 +35,7 @@ import { Journal } from './journal.js';
 import { Listeners } from './listeners.js';
 import { NodeNetwork, type ProcessContext } from './node-network.js';
 import { NonceCounter, nonceFile } from './nonce-counter.js';
-import { applyPriority } from './priority.js';
+import { applyPriority, boostPriority } from './priority.js';
 import { LEAVE_ADDRESSES_MS_MAX, type PacketFds } from './processes.js';
 import type { OpenRequest, ProcessCalls, ProcessStats } from './protocol.js';
 import { type AppliedChange, type DataRowChange, ROWS_FORMAT, Rows, type SetRow } from './rows.js';
@@ -52,6 +52,8 @@ const EARLY_COPIES = 3;
 const DRAIN_MS = 30;
 /** Bounds the time without repairs of the host's state if a handover stalls. */
 const HOST_PAUSE_MS_MAX = 2000;
+/** At the highest priority, a packet flood could starve the rest of the host. */
+const BOOST_MS_MAX = 500;
 
 export interface DataProcessOptions extends ProcessContext {
   readonly sockets: InheritedSockets;
@@ -76,6 +78,7 @@ export class DataProcess {
    * this one has the configuration to take them over.
    */
   #predecessor: ProcessChannel<ProcessCalls> | undefined;
+  #endBoost: (() => void) | undefined;
   #relayed = { bytes: 0, untilMs: 0 };
   #hasYielded = false;
   #isClosing = false;
@@ -211,7 +214,9 @@ export class DataProcess {
    */
   stopPackets(): Promise<PacketState> | undefined {
     this.#standby?.dismiss();
-    return this.#network?.dataplane.stop();
+    const endBoost = boostPriority(BOOST_MS_MAX);
+    // The boost lasts until the response has been sent.
+    return this.#network?.dataplane.stop().finally(() => setImmediate(endBoost));
   }
 
   /**
@@ -267,6 +272,7 @@ export class DataProcess {
           dataplane.restore(await predecessor.call('savePackets').catch(() => undefined));
           await dataplane.ask('barrier');
         }
+        this.#endBoost = boostPriority(BOOST_MS_MAX);
         return predecessor.call('stopPackets');
       });
     // The packet driver or VXLAN port has changed, so the old process's sockets and TAP devices cannot be reused. Stop
@@ -324,6 +330,7 @@ export class DataProcess {
     // configuration, so it keeps serving them until the agent sends ours through `update`.
     if (isHandover) await listeners.takeOver(applied, () => this.#retirePredecessor(), DRAIN_MS);
     else if (this.#predecessor === undefined) await listeners.apply(applied, flows);
+    this.#endBoost?.();
     resumeHost?.();
     network.floating.apply(applied);
     const programs = network.dataplane.kernel?.programs;
