@@ -45,6 +45,7 @@ import type { VipOutliers } from '../dataplane/services/index.js';
 import { type SavedFlows, ServiceVtep } from '../dataplane/services/vtep/index.js';
 import type { PortOutcomes } from '../model/outcomes.js';
 import { EagerOptimization } from './eager-optimization.js';
+import { FlowExport } from './flow-export.js';
 
 export interface DataplaneWorkerData {
   readonly driver: PacketIoKind | 'auto';
@@ -64,6 +65,8 @@ export interface PacketState {
   readonly laneMarks?: readonly (readonly ReplayMark[])[];
   /** The `SavedFlows` that have changed since the last state. They are text, which the threads and processes on its way copy faster than objects. */
   readonly flows?: string;
+  /** This pass over the flows has further pages. */
+  readonly hasMore?: boolean;
   /** The last state has the flows that were counted and not taken. */
   readonly counts?: CountedFlows;
 }
@@ -185,7 +188,8 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
   );
   let io: PacketIo;
 
-  let savedMs: number | undefined;
+  const flowExport = new FlowExport(vtep);
+  const savePaths = () => ({ paths: paths.saved(), replayMarks: io.replayMarks() });
   const handlers: Handlers = {
     tables({ update, policy, keys }) {
       programVteps(update, vteps);
@@ -251,9 +255,8 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
     {
       barrier: () => undefined,
       state: () => {
-        const flows = JSON.stringify(vtep.saveFlows(savedMs));
-        savedMs = performance.now();
-        return { paths: paths.saved(), replayMarks: io.replayMarks(), flows };
+        const page = flowExport.nextPage(performance.now());
+        return page ? { flows: JSON.stringify(page), hasMore: true } : savePaths();
       },
       counts: () => vtep.policy.counts.take(),
       outcomes: () => vtep.vips.outcomes(performance.now()),
@@ -263,7 +266,12 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
       gsoChecks: () => paths.gsoChecks(),
       faultDrops: () => paths.takeFaultDrops(),
       silenceMs: (peer) => paths.silenceMs(peer),
-      stop: () => ({ ...answers.state(''), counts: answers.counts(''), laneMarks: lanes.stop() }),
+      stop: () => ({
+        ...savePaths(),
+        flows: JSON.stringify(flowExport.finish()),
+        counts: answers.counts(''),
+        laneMarks: lanes.stop(),
+      }),
     };
   /** Blocks the event loop, in which the portable driver would read. @returns False if the thread must stop. */
   const awaitStart = (): boolean => {

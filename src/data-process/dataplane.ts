@@ -213,7 +213,7 @@ export class Dataplane {
       : kernelOffReason(bypass);
   }
 
-  /** Returns what has changed since the last call. `stop` returns the rest. */
+  /** Returns the next page of a `FlowExport`. `stop` returns the rest. */
   save(): Promise<PacketState> {
     return this.#stopped ?? this.ask('state');
   }

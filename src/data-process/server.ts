@@ -21,11 +21,11 @@
  *   of `#start`; the agent that requested the handover recovers from a crash in that window.
  */
 
-import { flushCodeCache } from '../base/io/memory-settings.js';
 import { once } from 'node:events';
 import { closeSync } from 'node:fs';
 import { connect } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
+import { flushCodeCache } from '../base/io/memory-settings.js';
 import { hasNftables, INGRESS_IFNAME } from '../dataplane/host/index.js';
 import { createMemoryFile, type InheritedSockets } from '../dataplane/io/index.js';
 import type { FlowItem } from '../dataplane/services/index.js';
@@ -266,11 +266,14 @@ export class DataProcess {
     if (settings.dataPathDriver === own.dataPathDriver && settings.io.udpPort === own.io.udpPort)
       return this.#start([...rows, ...given], async ({ dataplane }) => {
         flushCodeCache();
-        for (let copy = 0; copy < EARLY_COPIES; copy++) {
+        for (let copy = 0; copy < EARLY_COPIES; ) {
           // Ignore a failure: a process of an older release lacks `savePackets`, and returns all its flow state from
           // `stopPackets`.
-          dataplane.restore(await predecessor.call('savePackets').catch(() => undefined));
+          const state = await predecessor.call('savePackets').catch(() => undefined);
+          dataplane.restore(state);
+          if (state?.hasMore) continue;
           await dataplane.ask('barrier');
+          copy += 1;
         }
         this.#endBoost = boostPriority(BOOST_MS_MAX);
         return predecessor.call('stopPackets');

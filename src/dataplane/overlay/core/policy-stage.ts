@@ -248,9 +248,8 @@ export class PolicyStage {
   }
 
   /** @param sinceMs The time of an earlier call. Only sessions that were evaluated since then are saved. */
-  save(sinceMs = Number.NEGATIVE_INFINITY): SavedSession[] {
+  *save(sinceMs = Number.NEGATIVE_INFINITY): Generator<SavedSession> {
     const { tables, clock } = this.#parts;
-    const saved: SavedSession[] = [];
     clock.reset();
     for (const sessions of [this.#tcp, this.#others])
       for (let session = 0; sessions !== undefined && session < SESSIONS_MAX; session++) {
@@ -258,16 +257,15 @@ export class PolicyStage {
         const checkedMs = sessions.checkedMs[session] as number;
         const vni = port === -1 || checkedMs < sinceMs ? undefined : tables.portSegment[port]?.vni;
         if (vni === undefined) continue;
-        saved.push({
+        yield {
           ...sessions.keyOf(session),
           vni,
           mac: tables.portMac(port),
           ageMs: clock.nowMs - checkedMs,
           isOutgoing: sessions.isOutgoing[session] === 1,
           peer: sessions.peer[session],
-        });
+        };
       }
-    return saved;
   }
 
   /** The sessions are evaluated again at their next frame. */

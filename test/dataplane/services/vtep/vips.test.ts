@@ -1,4 +1,5 @@
 import t from 'tap';
+import { FlowExport } from '../../../../src/data-process/flow-export.js';
 import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.js';
 import { exactly } from '../../../support/exactly.js';
 import { arp, checksum, ethernet, ipv4, ipv6, solicitation } from '../../../support/frames.js';
@@ -153,6 +154,31 @@ t.test(
     t.strictSame(flowsOf(next).sort(), flowsOf(bench).sort());
   },
 );
+
+t.test('a copy in pages misses no change, wherever the successor stops asking', async (t) => {
+  const flowsOf = ({ vtep }: VipBench) =>
+    vtep
+      .saveFlows()
+      .vips.map((flow) => JSON.stringify(flow))
+      .sort();
+  for (let calls = 0; calls < 9; calls++) {
+    const bench = new VipBench(vipInputs());
+    const next = bench.succeed(vipInputs());
+    for (let port = 4000; port < 4600; port++) bench.egress('port-1', syn(port));
+    const flows = new FlowExport(bench.vtep);
+    for (let call = 0; call < calls; call++) {
+      bench.nowMs += 1;
+      const page = flows.nextPage(bench.nowMs);
+      if (call === 0) t.equal(page?.vips.length, 256);
+      if (page) next.vtep.restoreFlows(page);
+      for (const port of [4000 + call, 4599 - call]) bench.egress('port-1', up(port, RST));
+      bench.egress('port-1', syn(5000 + call));
+    }
+    next.vtep.restoreFlows(flows.finish());
+    t.equal(flowsOf(next).length, 600 - calls);
+    t.equal(flowsOf(next).join(), flowsOf(bench).join(), `after ${calls} calls`);
+  }
+});
 
 /** Address of the task that a frame was sent to. */
 function readTask(seen: { readonly toMac: string }): string {

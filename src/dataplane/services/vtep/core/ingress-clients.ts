@@ -43,7 +43,7 @@ export class IngressClients implements ClientStage {
     );
   }
 
-  save(sinceMs?: number): SavedReturnPath[] {
+  save(sinceMs?: number): Iterable<SavedReturnPath> {
     this.#clock.reset();
     const vniOf = (slot: number) => this.#tables.segmentAt(slot)?.vni;
     return this.#paths.save(vniOf, this.#clock.nowMs, sinceMs);

@@ -184,12 +184,11 @@ export class ReturnPaths {
    * @param vniOf Maps a local network index to its VXLAN id.
    * @param sinceMs If given, exports only entries used since then, including closed ones.
    */
-  save(
+  *save(
     vniOf: (slot: number) => number | undefined,
     nowMs: number,
     sinceMs?: number,
-  ): SavedReturnPath[] {
-    const saved: SavedReturnPath[] = [];
+  ): Generator<SavedReturnPath> {
     for (const table of [this.#connections, this.#datagrams])
       for (const at of findUsed(table.state)) {
         const state = table.state[at] as number;
@@ -198,17 +197,16 @@ export class ReturnPaths {
         const key = table.keyAt(at);
         const vni = vniOf(key[RETURN_SLOT] as number);
         if (vni === undefined) continue;
-        saved.push({
+        yield {
           vni,
           key,
           state,
           isDatagram: table === this.#datagrams,
           mac: [table.macHigh[at] as number, table.macLow[at] as number],
           next: table.next[at] as number,
-          idleMs: Math.round(nowMs - (table.lastMs[at] as number)),
-        });
+          idleMs: Math.max(0, Math.round(nowMs - (table.lastMs[at] as number))),
+        };
       }
-    return saved;
   }
 
   /** Imports an entry that the previous process exported with `save`, replacing any with the same key. */

@@ -36,10 +36,20 @@ export class ServiceVtep extends Vtep<VipPlane, IngressClients> {
   /** @param sinceMs The time of an earlier call. Only flows with a packet since then are saved, including ended ones. */
   saveFlows(sinceMs?: number): SavedFlows {
     return {
-      vips: this.vips.saveFlows(sinceMs),
-      returnPaths: this.clients.save(sinceMs),
-      sessions: this.policy.save(sinceMs),
+      vips: [...this.vips.saveFlows(sinceMs)],
+      returnPaths: [...this.clients.save(sinceMs)],
+      sessions: [...this.policy.save(sinceMs)],
     };
+  }
+
+  /** Like `saveFlows`, but packets may be processed between pages. The flows that they change need another pass. */
+  *saveFlowPages(pageSize: number, sinceMs?: number): Generator<SavedFlows> {
+    for (const vips of paginate(this.vips.saveFlows(sinceMs), pageSize))
+      yield { vips, returnPaths: [] };
+    for (const returnPaths of paginate(this.clients.save(sinceMs), pageSize))
+      yield { vips: [], returnPaths };
+    for (const sessions of paginate(this.policy.save(sinceMs), pageSize))
+      yield { vips: [], returnPaths: [], sessions };
   }
 
   /** Adds or replaces flows with those of another process. Call it after the tables, and before the first packet. */
@@ -48,4 +58,10 @@ export class ServiceVtep extends Vtep<VipPlane, IngressClients> {
     this.vips.restoreFlows(vips);
     this.clients.restore(returnPaths);
   }
+}
+
+function* paginate<Item>(items: Iterable<Item>, pageSize: number): Generator<Item[]> {
+  const page: Item[] = [];
+  for (const item of items) if (page.push(item) === pageSize) yield page.splice(0);
+  if (page.length > 0) yield page;
 }

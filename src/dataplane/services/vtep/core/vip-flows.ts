@@ -327,9 +327,8 @@ export class VipFlows {
   }
 
   /** Leaves out flows whose task is gone. `ServiceVtep.saveFlows` describes the parameter. */
-  save(sinceMs?: number): SavedVipFlow[] {
+  *save(sinceMs?: number): Generator<SavedVipFlow> {
     const flows = this.#flows;
-    const saved: SavedVipFlow[] = [];
     for (const flow of findUsed(flows.state)) {
       const state = flows.state[flow] as number;
       if (sinceMs === undefined ? state === TCP_CLOSED : (flows.lastMs[flow] as number) < sinceMs)
@@ -341,7 +340,7 @@ export class VipFlows {
       const task = service?.balancer.keyOf(flows.ticket[flow] as number);
       if (vni === undefined || (service !== undefined && task === undefined)) continue;
       words[SEGMENT_PROTOCOL] = flows.word(flow, SEGMENT_PROTOCOL) & 0xff;
-      saved.push({
+      yield {
         vni,
         words,
         state,
@@ -349,9 +348,8 @@ export class VipFlows {
         backend: service && task !== undefined ? [service.serviceId, task] : undefined,
         mac: [flows.macHigh[flow] as number, flows.macLow[flow] as number],
         sequences: [flows.sequenceUp[flow] as number, flows.sequenceDown[flow] as number],
-      });
+      };
     }
-    return saved;
   }
 
   /** Adds a flow of `save` if the tables have its task, in place of earlier ones with its ports. */

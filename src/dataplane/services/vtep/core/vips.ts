@@ -127,7 +127,7 @@ export class VipPlane implements VipStage {
     return this.#services.outcomes.read(nowMs);
   }
 
-  saveFlows(sinceMs?: number): SavedVipFlow[] {
+  saveFlows(sinceMs?: number): Iterable<SavedVipFlow> {
     return this.#flows.save(sinceMs);
   }
 
