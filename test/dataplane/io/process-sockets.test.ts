@@ -8,7 +8,7 @@ async function listen() {
   const server = createServer().listen(0, '127.0.0.1');
   await once(server, 'listening');
   t.teardown(() => server.close());
-  return server._handle.fd;
+  return Reflect.get(server, '_handle').fd;
 }
 
 t.test('listeners are found before, between and after many other descriptors', async (t) => {
