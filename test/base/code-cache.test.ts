@@ -90,16 +90,19 @@ t.test('only an agent that has joined a swarm completes its cache', async (t) =>
   for (const runs of [1, 16]) t.strictSame([run(), countRuns(), hasJoinCode()], ['', runs, true]);
 });
 
-t.test('a process that takes over traffic creates its cache before, and completes it at its exit', async (t) => {
-  const { folder, cache, run, countRuns } = makeProgram(t, 'shoal-proxy.js');
-  const program = `(function (require) {
+t.test(
+  'a process that takes over traffic creates its cache before, and completes it at its exit',
+  async (t) => {
+    const { folder, cache, run, countRuns } = makeProgram(t, 'shoal-proxy.js');
+    const program = `(function (require) {
     process.emit('${FLUSH_CACHE_EVENT}');
     process.stdout.write(String(require('fs').readFileSync('${cache}')[4]));
   })`;
-  writeFileSync(join(folder, 'x.cjs'), program);
-  t.strictSame([run(), countRuns()], ['0', 1]);
-  t.equal(run(), '1', 'an existing cache is not rewritten');
-});
+    writeFileSync(join(folder, 'x.cjs'), program);
+    t.strictSame([run(), countRuns()], ['0', 1]);
+    t.equal(run(), '1', 'an existing cache is not rewritten');
+  },
+);
 
 t.test('a damaged cache is replaced', async (t) => {
   const { cache, run, countRuns } = makeProgram(t);
