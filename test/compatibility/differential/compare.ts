@@ -1,17 +1,29 @@
 import type { Test } from 'tap';
 import { builtProgram } from '../../../src/base/io/package-root.js';
 import { CORRECTIONS } from './corrections.js';
-import { Baseline, readRecording } from './outcomes.js';
+import { Baseline, digestCase, type Recording, readRecording } from './outcomes.js';
 import { runCases } from './run-cases.js';
 import type { Case } from './script.js';
 
-/** Runs the cases with the current build, and asserts for each that it has the expected outcome. */
-export async function compareWithRelease(t: Test, cases: readonly Case[]): Promise<void> {
+/**
+ * Runs the cases with the current build, and asserts for each that it has the expected outcome.
+ *
+ * @returns The observed outcomes.
+ */
+export async function compareWithRelease(
+  t: Test,
+  cases: readonly Case[],
+): Promise<Recording['cases']> {
   const baseline = new Baseline(readRecording(), CORRECTIONS);
+  const observed: Record<string, Recording['cases'][string]> = {};
   await runCases(cases, {
     main: builtProgram('main.js'),
     baseline,
-    onResult: ({ name }, { outcome, log, error }) =>
-      t.strictSame(error ? [error] : baseline.compare(name, outcome), [], name, { log }),
+    onResult: (one, { outcome, log, error }) => {
+      const { name } = one;
+      observed[name] = { digest: digestCase(one), outcome };
+      t.strictSame(error ? [error] : baseline.compare(name, outcome), [], name, { log });
+    },
   });
+  return observed;
 }

@@ -1,12 +1,21 @@
 // @covers src/cli/stack src/cli/service src/cli/remote src/control/orchestrate src/agent/readiness src/runtime/core
 // @covers src/features/https src/features/volumes
+import { mkdirSync } from 'node:fs';
 import t from 'tap';
+import { BUILD_INFO } from '../../../src/base/io/build-info.js';
 import { CASES } from './cases.js';
 import { compareWithRelease } from './compare.js';
+import { writeRecording } from './outcomes.js';
 import { missingTools } from './run-cases.js';
 
 t.test(
   'stacks and scripts do what they did on the newest release',
   { skip: missingTools, timeout: 3_000_000 },
-  (t) => compareWithRelease(t, CASES),
+  async (t) => {
+    const cases = await compareWithRelease(t, CASES);
+    // See "Record a release" in docs/internals/develop.md.
+    const release = BUILD_INFO.version.split('.', 2).join('.');
+    mkdirSync('.shoal', { recursive: true });
+    writeRecording(`.shoal/recorded-${release}.json`, { release, cases });
+  },
 );

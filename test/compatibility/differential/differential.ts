@@ -1,12 +1,11 @@
 /** `npm run test:differential`: compares chosen cases with the recording, or records them. */
-import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { builtProgram } from '../../../src/base/io/package-root.js';
 import { buildReleased, RELEASES } from '../../chaos/released.js';
 import { namesOf, progress, readOptions, refuse } from '../../support/command-line.js';
 import { CASES } from './cases.js';
 import { CORRECTIONS } from './corrections.js';
-import { Baseline, digestCase, RECORDING_PATH, readRecording } from './outcomes.js';
+import { Baseline, digestCase, RECORDING_PATH, readRecording, writeRecording } from './outcomes.js';
 import { missingTools, runCases } from './run-cases.js';
 
 const HELP = `Usage: npm run test:differential -- [options]
@@ -54,12 +53,7 @@ await runCases(
       if (problems.length > 0) failed.push(one.name);
       else if (flags.record) {
         recorded[one.name] = { digest: digestCase(one), outcome };
-        const cases = Object.fromEntries(
-          Object.keys(recorded)
-            .sort()
-            .map((name) => [name, recorded[name]]),
-        );
-        writeFileSync(RECORDING_PATH, `${JSON.stringify({ release, cases }, null, 2)}\n`);
+        writeRecording(RECORDING_PATH, { release, cases: recorded });
       }
     },
   },

@@ -1,8 +1,17 @@
+import { readdirSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import t from 'tap';
 import { RELEASES } from '../../chaos/released.js';
 import { CASES, SAMPLE } from './cases.js';
 import { CORRECTIONS } from './corrections.js';
-import { Baseline, type Correction, digestCase, type Outcome, readRecording } from './outcomes.js';
+import {
+  Baseline,
+  type Correction,
+  digestCase,
+  type Outcome,
+  RECORDING_PATH,
+  readRecording,
+} from './outcomes.js';
 import { sh } from './script.js';
 
 const CASE = { name: 'web', steps: [sh('a'), sh('b')] };
@@ -26,6 +35,22 @@ t.test('every case is recorded on the newest release', async (t) => {
     'the sample names only cases',
   );
 });
+
+// Such a file exists while a release is verified, but has no commit yet.
+const directory = dirname(RECORDING_PATH);
+for (const file of readdirSync(directory).filter((name) => name.startsWith('recorded-')))
+  t.test(`${file} differs from the newest release by exactly the corrections`, async (t) => {
+    const next = readRecording(join(directory, file));
+    const baseline = new Baseline(readRecording(), CORRECTIONS);
+    t.not(next.release, RELEASES.at(-1), 'once released, it replaces recorded.json');
+    t.strictSame([...new Baseline(next, []).validate(CASES)], []);
+    t.strictSame(
+      Object.entries(next.cases).flatMap(([name, { outcome }]) =>
+        baseline.compare(name, outcome).map((line) => `${name}: ${line}`),
+      ),
+      [],
+    );
+  });
 
 t.test('any difference from the recording is reported', async (t) => {
   const baseline = createBaseline();

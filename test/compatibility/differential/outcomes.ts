@@ -1,6 +1,6 @@
 /** The recorded outcomes, and the rules by which a run is compared with them. */
 import { createHash } from 'node:crypto';
-import { readFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import type { Case } from './script.js';
 
 /** The result of each step, by `NUMBER. TITLE`. */
@@ -20,7 +20,19 @@ export interface Correction {
 
 export const RECORDING_PATH = 'test/compatibility/differential/recorded.json';
 
-export const readRecording = (): Recording => JSON.parse(readFileSync(RECORDING_PATH, 'utf8'));
+export const readRecording = (path = RECORDING_PATH): Recording =>
+  JSON.parse(readFileSync(path, 'utf8'));
+
+/** Sorts the cases, which finish in any order. */
+export function writeRecording(path: string, { release, cases }: Recording): void {
+  const sorted = Object.keys(cases)
+    .sort()
+    .map((name) => [name, cases[name]]);
+  writeFileSync(
+    path,
+    `${JSON.stringify({ release, cases: Object.fromEntries(sorted) }, null, 2)}\n`,
+  );
+}
 
 export const digestCase = (one: Case): string =>
   createHash('sha256').update(JSON.stringify(one)).digest('hex').slice(0, 12);
