@@ -3,16 +3,17 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { labFolder, scratch, shoalArgv, TestLab } from '../e2e/support/lab.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 
-/** The restic repository of the swarm in `data-0.7.tar.gz`: its state, a dump with files, and a copy of a volume. */
-const archive = fileURLToPath(new URL('backup-0.7.tar.gz', import.meta.url));
 const skip = skipUnless('lab', 'tar', 'restic', 'caddy');
+const PASSWORD = 'correct horse';
 
-t.test('a backup of 0.7 rebuilds its swarm', { skip, timeout: 300_000 }, async (t) => {
+/** Restores the state from the restic repository of the swarm in `data-RELEASE.tar.gz`. */
+async function rebuildSwarm(t: Test, release: string) {
+  const archive = fileURLToPath(new URL(`backup-${release}.tar.gz`, import.meta.url));
   const repository = scratch(t);
   execFileSync('tar', ['-xzf', archive, '-C', repository]);
   const lab = new TestLab(labFolder(t));
@@ -25,7 +26,7 @@ t.test('a backup of 0.7 rebuilds its swarm', { skip, timeout: 300_000 }, async (
       result: Object,
       error: undefined,
     });
-  const access = { repository, password: 'correct horse', image: 'host' };
+  const access = { repository, password: PASSWORD, image: 'host' };
   await rebuild({ step: 'state', access, advertiseAddress: lab.address('node1') });
   const [node] = (await lab.call('node1', 'GET', '/nodes')) as [{ ID: string }];
   await rebuild({ step: 'activate', labels: { [node.ID]: { zone: 'a' } } });
@@ -34,14 +35,20 @@ t.test('a backup of 0.7 rebuilds its swarm', { skip, timeout: 300_000 }, async (
     20_000,
     async () => (await lab.nodeStates()).get('node1') === 'ready',
   );
-  for (const service of ['shop_db', 'wiki_app'])
-    await lab.on('node1', ...shoalArgv, 'backup', 'restore', service);
-
   const read = (volume: string, file: string) =>
     readFileSync(
       join(lab.lab.node('node1').dataDir, 'host/volumes', volume, '_data', file),
       'utf8',
     );
+  return { lab, repository, read };
+}
+
+// It has the state, a dump with files, and a copy of a volume.
+t.test('a backup of 0.7 rebuilds its swarm', { skip, timeout: 300_000 }, async (t) => {
+  const { lab, repository, read } = await rebuildSwarm(t, '0.7');
+  for (const service of ['shop_db', 'wiki_app'])
+    await lab.on('node1', ...shoalArgv, 'backup', 'restore', service);
+
   t.equal(read('data', 'secret'), 'hunter2', 'a task runs with the restored secret');
   t.equal(read('shop_rows', 'loaded'), 'rows\n', 'the dump is loaded');
   t.equal(read('shop_uploads', 'photo'), 'photo\n', 'the files beside the dump are restored');
@@ -54,7 +61,32 @@ t.test('a backup of 0.7 rebuilds its swarm', { skip, timeout: 300_000 }, async (
   const listing = execFileSync(
     'restic',
     ['--repo', repository, '--no-cache', 'ls', `--tag=backup=${id},part=data`, 'latest'],
-    { env: { ...process.env, RESTIC_PASSWORD: access.password }, encoding: 'utf8' },
+    { env: { ...process.env, RESTIC_PASSWORD: PASSWORD }, encoding: 'utf8' },
   );
   t.match(listing, /^\/dump$.*^\/shop_uploads\/photo$/ms, 'new backups keep the layout of 0.7');
+});
+
+// It has two runs, each with a streamed dump and its files, a volume that was read in place, and a global service's volume.
+t.test('a backup of 0.8 rebuilds its swarm', { skip, timeout: 300_000 }, async (t) => {
+  const { lab, read } = await rebuildSwarm(t, '0.8');
+  const restore = (...args: string[]) =>
+    lab.on('node1', 'sh', '-c', '"$@" 2>&1', 'sh', ...shoalArgv, 'backup', 'restore', ...args);
+
+  await restore('db');
+  t.equal(read('rows', 'loaded'), 'rows\n', 'the dump is loaded');
+  t.equal(read('rows', 'keys/key'), 'key\n', 'a path within its volume is restored');
+  t.equal(read('uploads', 'photo'), 'photo\n', 'the mount beside the dump is restored');
+
+  // The cache was empty in the second run.
+  t.match(
+    await restore('media', '--backup', 'db981785f7f0'),
+    /\/media\/clock/,
+    'the changed path is named',
+  );
+  t.equal(read('films', 'film'), 'film\n', 'the volume that was read in place is restored');
+  t.equal(read('cache', 'entry'), 'entry\n', 'the copied volume is restored');
+
+  await restore('logs', '--node', 'node1', '--backup', 'b89c9a1390ac');
+  t.equal(read('logs', 'log'), 'line\n', "the new node has the global service's data");
+  t.equal(read('data', 'secret'), 'hunter2', 'a task runs with the restored secret');
 });

@@ -4,12 +4,13 @@ import { existsSync, mkdirSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import { labFolder, TestLab } from '../e2e/support/lab.js';
+import { labFolder, scratch, TestLab } from '../e2e/support/lab.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { checkAdditionsOf05 } from './stored/release-05.js';
 import { checkAdditionsOf06, TLS_ADDRESS } from './stored/release-06.js';
 import { checkNodeOf07, checkStoreOf07 } from './stored/release-07.js';
+import { checkAdditionsOf08, checkFilesOf08, unlockManager } from './stored/release-08.js';
 
 /**
  * The data folder of a single manager, written by each release: two networks, a secret, a config, a node label, a
@@ -17,7 +18,16 @@ import { checkNodeOf07, checkStoreOf07 } from './stored/release-07.js';
  */
 const folder = dirname(fileURLToPath(import.meta.url));
 
-for (const release of ['0.1', '0.2', '0.5', '0.6', '0.7'])
+const extract = (release: string, dataDir: string) =>
+  execFileSync('tar', ['-xzf', join(folder, `data-${release}.tar.gz`), '-C', dataDir]);
+
+t.test('the files of 0.8 have their values', { skip: skipUnless('tar') }, async (t) => {
+  const dataDir = scratch(t);
+  extract('0.8', dataDir);
+  await checkFilesOf08(t, dataDir);
+});
+
+for (const release of ['0.1', '0.2', '0.5', '0.6', '0.7', '0.8'])
   t.test(
     `a data folder of ${release} opens whole`,
     { skip: skipUnless('lab', 'tar', 'caddy', 'curl') },
@@ -26,15 +36,17 @@ for (const release of ['0.1', '0.2', '0.5', '0.6', '0.7'])
       await lab.lab.raise({ nodes: 1 });
       const dataDir = join(lab.dir, 'node1');
       mkdirSync(dataDir, { recursive: true });
-      execFileSync('tar', ['-xzf', join(folder, `data-${release}.tar.gz`), '-C', dataDir]);
+      extract(release, dataDir);
       await lab.lab.startAgent('node1', { extraFlags: ['--tls-address', TLS_ADDRESS] });
+      if (release === '0.8') await unlockManager(lab);
       const get = (path: string) => lab.call('node1', 'GET', path);
+      const listManagers = () => get('/nodes?filters={"role":["manager"]}');
       await until('the manager leads', 20_000, async () => {
-        const [node] = (await get('/nodes').catch(() => [])) as { Status: { State: string } }[];
+        const [node] = (await listManagers().catch(() => [])) as { Status: { State: string } }[];
         return node?.Status.State === 'ready';
       });
 
-      t.match(await get('/nodes'), [{ Spec: { Role: 'manager', Labels: { zone: 'a' } } }]);
+      t.match(await listManagers(), [{ Spec: { Role: 'manager', Labels: { zone: 'a' } } }]);
       t.match(await get('/networks/mesh'), {
         Attachable: true,
         Labels: { purpose: 'tests' },
@@ -82,6 +94,7 @@ for (const release of ['0.1', '0.2', '0.5', '0.6', '0.7'])
         await checkStoreOf07(t, lab);
         await checkNodeOf07(t, lab);
       }
+      if (release === '0.8') await checkAdditionsOf08(t, lab);
 
       const created = await lab.call('node1', 'POST', '/configs/create', {
         Name: 'new',

@@ -1,0 +1,29 @@
+import { silentLogger } from '../../../src/base/logger.js';
+import { openStorage } from '../../../src/control/manager/manager-disk.js';
+import { type KeyStore, readSnapshot } from '../../../src/control/raft/index.js';
+import {
+  inspectSnapshot,
+  type StoreChange,
+  StoreMachine,
+} from '../../../src/control/store/index.js';
+
+/** Reads a stopped manager's store. A running leader would overwrite values such as verdicts before a test could see them. */
+export async function replayStore(dataDir: string, keys: KeyStore) {
+  const storage = await openStorage(dataDir, keys, silentLogger);
+  try {
+    const { meta, data } = await readSnapshot(storage, storage.restart.snapshot);
+    const fail = (error: unknown) => {
+      throw error;
+    };
+    const machine = new StoreMachine({ onFatal: fail, onFault: fail });
+    machine.restore(data);
+    const changes: StoreChange[] = [];
+    machine.watch((batch) => changes.push(...batch));
+    for (const entry of storage.restart.entries)
+      if (entry.kind === 'command' && entry.index > meta.index) machine.apply(entry);
+    machine.applied();
+    return { snapshot: inspectSnapshot(data).state, changes, replayed: machine.state };
+  } finally {
+    await storage.close();
+  }
+}
