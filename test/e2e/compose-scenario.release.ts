@@ -55,7 +55,7 @@ t.test(
 );
 
 for (const [signal, after, code] of [
-  ['SIGINT', 'lab: starting', 130],
+  ['SIGINT', 'starting a 1-node lab', 130],
   ['SIGINT', 'deploying', 130],
   ['SIGTERM', 'check passed', 143],
   ['SIGKILL', 'check passed', undefined],
@@ -64,7 +64,10 @@ for (const [signal, after, code] of [
     const checks = ['true', 'sleep 999'].map((run) => ({ in: 'db', run, timeout: '1h' }));
     const steps = [{ fault: 'partition service:db', for: '1h', checks }];
     const run = startScenario(t, ['-'], JSON.stringify({ compose, nodes: 1, steps }));
-    await until(after, WAIT_MS, () => run.output().includes(after));
+    await until(after, { timeoutMs: WAIT_MS, explain: () => run.output() }, () =>
+      run.output().includes(after),
+    );
+    await until('an agent is started', WAIT_MS, run.hasAgent);
     t.equal(run.labs().length, 1);
     run.child.kill(signal);
     if (code === undefined)

@@ -41,8 +41,11 @@ t.test(
         UpdateStatus?: { State: string; Message: string };
       };
       messages.add(status?.Message ?? '');
-      return status?.State.startsWith('rollback') === true;
+      return status?.State === 'rollback_completed';
     });
-    t.match(explain(), /only one worker[\s\S]*answered with 5xx/);
+    t.match(explain(), 'only one worker');
+    // The rollback may complete between two polls, and its last message has no cause.
+    const { stdout } = await lab.shoal('node1', 'status', '--json');
+    t.match(stdout, /update_rolled_back[\s\S]*answered with 5xx/);
   },
 );

@@ -98,12 +98,23 @@ t.test('no second swarm is planned by accident', options(), async (t) => {
     (await world.site.run(`${prefix} shoal node add --dry-run ${second}`)).stderr;
   for (const [name, prefix] of Object.entries({
     'another ssh port of the same router': '',
-    'a stopped local engine': 'DOCKER_HOST=unix:///run/stopped.sock',
+    'a stopped local engine': 'DOCKER_HOST=unix:///run/podman/podman.sock',
     "the new host's engine": `DOCKER_HOST=ssh://${second}`,
-    'a deleted context': `mkdir /run/.docker; echo '{"currentContext": "gone"}' >/run/.docker/config.json;`,
     'the folder of a former agent': 'mkdir /var/lib/shoal;',
   }))
     t.match(await plan(prefix), `The swarm is that of ${first}:`, name);
+  // These may have led to another swarm, so nothing is planned.
+  for (const [prefix, error] of [
+    ['DOCKER_HOST=unix:///run/tunnel.sock', 'no agent socket at /run/tunnel.sock'],
+    [
+      `mkdir /run/.docker; echo '{"currentContext": "gone"}' >/run/.docker/config.json;`,
+      "docker has no context 'gone'",
+    ],
+  ] as const) {
+    const output = await plan(prefix);
+    t.match(output, error);
+    t.notMatch(output, 'The swarm is');
+  }
   t.match(await plan(`SHOAL_HOST=ssh://${second}`), 'The swarm is new:', 'on request');
 
   await hosts[1]?.sh(

@@ -1,4 +1,4 @@
-import { chmodSync, readdirSync } from 'node:fs';
+import { chmodSync, existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { packageRoot } from '../../../src/base/io/package-root.js';
 import type { reportJson } from '../../../src/tools/faults/gameday/report.js';
@@ -27,6 +27,7 @@ export function startScenario(
     junit,
     /** A lab's directory goes only after its processes and namespaces. */
     labs: () => readdirSync(dir).filter((name) => name.startsWith('shoal-lab-')),
+    hasAgent: () => readdirSync(dir).some((name) => existsSync(join(dir, name, 'node1/agent.log'))),
     async result() {
       const { code, stdout, stderr } = await running.finished;
       if (stdout === '') throw new Error(`no report: ${stderr}`);
