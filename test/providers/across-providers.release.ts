@@ -100,7 +100,6 @@ t.test('no second swarm is planned by accident', options(), async (t) => {
     'another ssh port of the same router': '',
     'a stopped local engine': 'DOCKER_HOST=unix:///run/podman/podman.sock',
     "the new host's engine": `DOCKER_HOST=ssh://${second}`,
-    'the folder of a former agent': 'mkdir /var/lib/shoal;',
   }))
     t.match(await plan(prefix), `The swarm is that of ${first}:`, name);
   // These may have led to another swarm, so nothing is planned.
@@ -115,6 +114,11 @@ t.test('no second swarm is planned by accident', options(), async (t) => {
     t.match(output, error);
     t.notMatch(output, 'The swarm is');
   }
+  t.match(
+    await plan('mkdir /var/lib/shoal;'),
+    `The swarm is that of ${first}:`,
+    'the folder of a former agent',
+  );
   t.match(await plan(`SHOAL_HOST=ssh://${second}`), 'The swarm is new:', 'on request');
 
   await hosts[1]?.sh(
