@@ -65,7 +65,7 @@ export interface PacketState {
   readonly laneMarks?: readonly (readonly ReplayMark[])[];
   /** The `SavedFlows` that have changed since the last state. They are text, which the threads and processes on its way copy faster than objects. */
   readonly flows?: string;
-  /** This pass over the flows has further pages. */
+  /** The export of flows is paginated, and the caller should request the next page. */
   readonly hasMore?: boolean;
   /** The last state has the flows that were counted and not taken. */
   readonly counts?: CountedFlows;

@@ -1,6 +1,6 @@
 import type { SavedFlows, ServiceVtep } from '../dataplane/services/vtep/index.js';
 
-/** A page blocks the packet thread for a few milliseconds. */
+/** The number of flows per page. It is small, because no packets are forwarded while a page is serialized. */
 const PAGE_FLOWS = 256;
 
 /** Copies the packet core's flows to a successor in passes. Each pass has what changed since the previous one began. */
@@ -23,7 +23,10 @@ export class FlowExport {
     return undefined;
   }
 
-  /** Returns all that no complete pass has copied. A successor of 0.7 stops asking in the middle of a pass. */
+  /**
+   * Returns the flows that have changed since the last complete pass began. The current pass may be incomplete: in a
+   * downgrade to 0.7, the new process requests only three pages.
+   */
   finish(): SavedFlows {
     // After part of the first pass, the successor must also learn which of its flows have closed.
     return this.#vtep.saveFlows(this.#sinceMs ?? (this.#pass && Number.NEGATIVE_INFINITY));

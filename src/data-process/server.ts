@@ -50,9 +50,9 @@ const RELAY_LINGER_MS = 300_000;
 const EARLY_COPIES = 3;
 /** After each pause of a handover, the main thread stays idle this long, so that the queued traffic gets the CPU first. */
 const DRAIN_MS = 30;
-/** Bounds the time without repairs of the host's state if a handover stalls. */
+/** If a handover stalls, reconciliation of firewall rules and routes resumes after this time. */
 const HOST_PAUSE_MS_MAX = 2000;
-/** At the highest priority, a packet flood could starve the rest of the host. */
+/** Limits a handover's time at nice -20, where a packet flood could starve other processes. */
 const BOOST_MS_MAX = 500;
 
 export interface DataProcessOptions extends ProcessContext {
