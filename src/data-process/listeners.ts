@@ -7,9 +7,9 @@ import {
   probeTransparentSockets,
   StaleDnat,
 } from '../dataplane/io/index.js';
-import { type FlowItem, IngressTasks, withTasks } from '../dataplane/services/index.js';
+import { IngressTasks, withTasks } from '../dataplane/services/index.js';
 import { findDetour, type KernelFlows } from '../dataplane/services/kernel/index.js';
-import { Ingress } from '../dataplane/services/proxy/index.js';
+import { Ingress, type RetiredFlow } from '../dataplane/services/proxy/index.js';
 import { GuestGateways } from '../features/guests/io/guest-gateways.js';
 import type { PortOutcomes } from '../model/outcomes.js';
 import { type IngressDriverConfig, openIngressDriver } from './ingress-driver.js';
@@ -98,7 +98,10 @@ export class Listeners {
    *
    * @param flows The result of a predecessor's `retire`.
    */
-  async apply(changes: readonly AppliedChange[], flows: readonly FlowItem[] = []): Promise<void> {
+  async apply(
+    changes: readonly AppliedChange[],
+    flows: readonly RetiredFlow[] = [],
+  ): Promise<void> {
     for (const change of changes) this.#names.apply(change);
     if (this.#applyPorts(changes)) {
       this.ingress.resume(flows);
@@ -115,7 +118,7 @@ export class Listeners {
    */
   async takeOver(
     changes: readonly AppliedChange[],
-    retire: () => Promise<readonly FlowItem[]>,
+    retire: () => Promise<readonly RetiredFlow[]>,
     drainMs: number,
   ): Promise<void> {
     this.ingress.deferUdp();
@@ -195,8 +198,9 @@ export class Listeners {
     return [...this.ingress.outcomes(), ...tables.flatMap((one) => one.read(performance.now()))];
   }
 
-  async retire(): Promise<readonly FlowItem[]> {
-    const flows = this.ingress.retire();
+  /** See `Ingress.retire`. */
+  async retire(keepsSockets: boolean): Promise<readonly RetiredFlow[]> {
+    const flows = this.ingress.retire(keepsSockets);
     this.#inherited.close();
     await Promise.all([this.guests.close(), this.#servers.close()]);
     return flows;

@@ -11,7 +11,7 @@ import type { KernelPath } from '../dataplane/kernel/index.js';
 import type { CountedFlows, FloodKind, OverlayStats } from '../dataplane/overlay/index.js';
 import type { PathCounters, PathReport } from '../dataplane/paths/index.js';
 import type { FlowItem, NodePorts, PortProblem, VipOutliers } from '../dataplane/services/index.js';
-import type { IngressStats } from '../dataplane/services/proxy/index.js';
+import type { IngressStats, RetiredFlow } from '../dataplane/services/proxy/index.js';
 import type { AddressStatus } from '../features/floating/index.js';
 import type { RouteFacts } from '../features/routes/core/rows.js';
 import type { PortOutcomes } from '../model/outcomes.js';
@@ -131,8 +131,13 @@ interface LastingCalls {
   savePackets(): Promise<PacketState | undefined>;
   /** This returns the rest. Packets that arrive from now on wait in the shared descriptors. */
   stopPackets(): Promise<PacketState | undefined>;
-  /** Closes everything but TCP connections; the process exits after the last one. @returns The UDP flows. */
-  retire(): Promise<readonly FlowItem[]>;
+  /**
+   * Closes everything but TCP connections; the process exits after the last one.
+   *
+   * @param keepsSockets Since 0.8: the UDP flows' sockets stay open for the caller to copy, until it disconnects.
+   * @returns The UDP flows.
+   */
+  retire(keepsSockets?: boolean): Promise<readonly RetiredFlow[]>;
 }
 
 /** The agent repeats a call whose process has crashed, so all must be idempotent. */

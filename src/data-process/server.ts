@@ -10,7 +10,7 @@
  *     1. `yield`: the predecessor stops changing the host and the eBPF maps, returns its rows, and keeps forwarding.
  *     2. `savePackets`: copies flows and replay windows incrementally, like the pre-copy phase of a VM migration.
  *     3. `stopPackets`: returns the last changes. Packets queue in the shared descriptors until our thread starts.
- *     4. `retire`: the predecessor stops listening, and exits once its proxied connections have closed.
+ *     4. `retire`: the predecessor stops listening, passes on its UDP flows, and exits after its last TCP connection.
  *
  * Invariants:
  *
@@ -28,7 +28,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { flushCodeCache } from '../base/io/memory-settings.js';
 import { hasNftables, INGRESS_IFNAME } from '../dataplane/host/index.js';
 import { createMemoryFile, type InheritedSockets } from '../dataplane/io/index.js';
-import type { FlowItem } from '../dataplane/services/index.js';
+import type { RetiredFlow } from '../dataplane/services/proxy/index.js';
 import { ProcessChannel } from './channel.js';
 import type { PacketState } from './dataplane-worker.js';
 import { Journal } from './journal.js';
@@ -223,7 +223,7 @@ export class DataProcess {
    * Last step of handing over to a new process: stops listening, and leaves open proxied connections to finish.
    * @returns The proxy's UDP flows, for the new process to adopt.
    */
-  async retire(): Promise<readonly FlowItem[]> {
+  async retire(keepsSockets: boolean): Promise<readonly RetiredFlow[]> {
     this.#standby?.dismiss();
     await this.yield();
     const network = this.#network;
@@ -233,7 +233,7 @@ export class DataProcess {
     // Nobody serves the proxied ports and DNS from when the listeners close until the new process has our response, so
     // they close last. The packet thread may still be writing its code cache.
     await network?.close();
-    return this.listeners.retire();
+    return this.listeners.retire(keepsSockets);
   }
 
   /**
@@ -295,7 +295,7 @@ export class DataProcess {
   async #start(
     rows: readonly DataRowChange[],
     stopPredecessor?: (network: NodeNetwork) => Promise<PacketState | undefined>,
-    flows?: readonly FlowItem[],
+    flows?: readonly RetiredFlow[],
   ): Promise<void> {
     const { settings } = this.#options;
     const applied = this.#write(new Rows(rows).changesFrom());
@@ -331,7 +331,7 @@ export class DataProcess {
     void network.routes.apply(applied);
     // Take over published ports and DNS now, unless the old process is from release 0.2. We cannot read its
     // configuration, so it keeps serving them until the agent sends ours through `update`.
-    if (isHandover) await listeners.takeOver(applied, () => this.#retirePredecessor(), DRAIN_MS);
+    if (isHandover) await this.#takeOverListeners(applied);
     else if (this.#predecessor === undefined) await listeners.apply(applied, flows);
     this.#endBoost?.();
     resumeHost?.();
@@ -356,7 +356,16 @@ export class DataProcess {
     return this.#nonces;
   }
 
-  async #retirePredecessor(): Promise<readonly FlowItem[]> {
+  async #takeOverListeners(applied: readonly AppliedChange[]): Promise<void> {
+    const predecessor = this.#predecessor;
+    this.#predecessor = undefined;
+    const retire = async () => (await predecessor?.call('retire', true).catch(() => [])) ?? [];
+    await this.listeners.takeOver(applied, retire, DRAIN_MS);
+    // This lets the predecessor close its copies of the UDP flows' sockets.
+    predecessor?.close();
+  }
+
+  async #retirePredecessor(): Promise<readonly RetiredFlow[]> {
     const predecessor = this.#predecessor;
     this.#predecessor = undefined;
     const flows = await predecessor?.call('retire').catch(() => []);

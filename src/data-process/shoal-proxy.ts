@@ -71,6 +71,8 @@ const data = new DataProcess({
   packetFds: JSON.parse(process.env[PACKET_FDS_VARIABLE] ?? '{}'),
 });
 const { listeners, rows } = data;
+/** Pending while a successor copies the UDP flows' sockets, which this process must keep open. */
+let socketsCopied: Promise<void> | undefined;
 
 /** The calls that do not depend on who makes them. */
 const calls = {
@@ -106,10 +108,6 @@ const calls = {
     const packetFds = data.isOpen ? data.network.packetFds : {};
     const others = sockets.filter((fd) => !Object.values(packetFds).includes(fd));
     return spawnProxy(command, [...others, ...listeners.resolverSockets.attachmentFds], packetFds);
-  },
-  retire: () => {
-    checkAfter(CHECK_INTERVAL_MS);
-    return data.retire();
   },
   openLink: (id, link) => data.network.links.open(id, link),
   keepLink: (id) => data.network.links.keep(id),
@@ -166,6 +164,15 @@ function serve(socket: Socket): void {
       isTakingOver = false;
       return data.stopPackets();
     },
+    retire: (keepsSockets = false) => {
+      checkAfter(CHECK_INTERVAL_MS);
+      const flows = data.retire(keepsSockets);
+      if (keepsSockets)
+        socketsCopied = Promise.allSettled([flows, channel.closed]).then(() =>
+          listeners.ingress.closeDetached(),
+        );
+      return flows;
+    },
   };
   const channel: ProcessChannel<AgentCalls> = new ProcessChannel(
     socket,
@@ -190,6 +197,7 @@ function checkAfter(delayMs: number): void {
 /** Looks after what no agent does. Exits if nothing is left to serve, or if no agent can find this process any more. */
 async function check(): Promise<void> {
   await opened;
+  await socketsCopied;
   if (agent !== undefined && !data.isRetired) {
     if (data.isOpen && data.network.links.sweep()) checkAfter(CHECK_INTERVAL_MS);
     return;

@@ -8,7 +8,6 @@ import { closeConnections } from './api.js';
 import { type CaseResult, COMMON_HELP, COMMON_OPTIONS, commonFlags, Results } from './cases.js';
 import {
   BROADCASTS_PER_SECOND,
-  BUSY_REPLY_MS,
   CLIENTS,
   GAP_MS_MAX,
   placeClient,
@@ -51,8 +50,7 @@ published port fall, no UDP flow change its task, and no UDP flow or broadcast s
   --rate N          requests per second, each on a new connection (default 1000)
   --datagrams N     per second (default 1000)
   --away-seconds N  time without an agent after the signal of each restart (default 1)
-  --no-targets      for a busy machine: late datagrams are no pause, and an upgrade may cost
-                    the proxy the replies of ${BUSY_REPLY_MS} ms
+  --no-targets      for a busy machine: late datagrams are no pause
 ${COMMON_HELP}
 Exit code 1: something was lost; 2: wrong arguments or a missing tool.
 `;

@@ -87,6 +87,7 @@ const ARM64: Platform = {
     'test/conformance/host-runtime.test.ts',
     'test/conformance/native.test.ts',
     'test/conformance/native-proxy.test.ts',
+    'test/conformance/native-proxy-handover.test.ts',
     'test/dataplane/io/native-cipher.test.ts',
     'test/dataplane/io/native-segments.test.ts',
     'test/kernels/two-nodes.ts',

@@ -21,6 +21,7 @@ const SHIM = 'shoal-shim';
 const SUITES: Readonly<Record<string, readonly string[]>> = {
   'test/conformance/native.test.ts': [ADDON],
   'test/conformance/native-proxy.test.ts': [ADDON],
+  'test/conformance/native-proxy-handover.test.ts': [ADDON],
   'test/dataplane/io/flow-queues.test.ts': [ADDON],
   'test/dataplane/io/lanes.test.ts': [ADDON],
   'test/dataplane/io/native-cipher.test.ts': [ADDON],

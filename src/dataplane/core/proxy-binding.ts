@@ -43,6 +43,11 @@ export const EVENT_KINDS = {
   released: 9,
 } as const;
 
+/** Size of a `DetachedRecord` of native/proxy-binding.cc, in 32-bit words. */
+export const DETACHED_WORDS = 16;
+/** Offsets of the record's fields that JavaScript reads. `client` is encoded as in an event. */
+export const DETACHED = { backend: 0, fd: 2, clientPort: 6, client: 8 } as const;
+
 /** Drop reasons, in the order of `DatagramDrop` in native/proxy/datagrams.h. */
 export const DATAGRAM_DROPS = ['flows', 'waiting', 'full', 'refused', 'no_backend'] as const;
 
@@ -108,6 +113,10 @@ export interface ProxyBinding {
   proxyListenDatagrams: ProxyBinding['proxyListen'];
   /** @returns Unused preselected backends. */
   proxyUnlisten(handle: ProxyHandle, listener: number): Int32Array;
+  /** Stops serving a UDP listener, before `proxyUnlisten`. @returns A record per flow. The caller must close its `fd`. */
+  proxyDetachFlows(handle: ProxyHandle, listener: number): Int32Array;
+  /** Copies a detached flow's socket from its process. The flow continues with the next `proxyListenDatagrams`. */
+  proxyAdoptFlow(handle: ProxyHandle, listener: number, backend: number, record: Int32Array): void;
   /** Adds preselected backends, used in this order by the next flows. */
   proxyQueueBackends(
     handle: ProxyHandle,

@@ -1,4 +1,6 @@
 // N-API functions of the proxy, typed in core/proxy-binding.ts.
+#include <unistd.h>
+
 #include <cerrno>
 #include <cstring>
 #include <memory>
@@ -157,6 +159,56 @@ PROXY_FUNCTION("proxyListenDatagrams", proxy_listen_datagrams) {
 
 PROXY_FUNCTION("proxyUnlisten", proxy_unlisten) {
   return array_of(env, proxy->unlisten(args.integer(1)));
+}
+
+/** `DETACHED` in core/proxy-binding.ts. Other releases read it, so fields may only be appended. */
+struct DetachedRecord {
+  int32_t backend, pid, fd, as_client, has_response, idle_millis, client_port;
+  uint32_t client_scope;
+  uint8_t client[16], local[16];
+};
+constexpr size_t DETACHED_WORDS = 16;
+static_assert(sizeof(DetachedRecord) == DETACHED_WORDS * sizeof(int32_t));
+
+PROXY_FUNCTION("proxyDetachFlows", proxy_detach_flows) {
+  const std::vector<DetachedFlow> flows = proxy->detach_flows(args.integer(1));
+  std::vector<int32_t> words(flows.size() * DETACHED_WORDS);
+  DetachedRecord record = {};
+  record.pid = getpid();
+  for (size_t i = 0; i < flows.size(); ++i) {
+    const DetachedFlow& flow = flows[i];
+    record.backend = flow.backend;
+    record.fd = flow.fd;
+    record.as_client = flow.as_client;
+    record.has_response = flow.has_response;
+    record.idle_millis = static_cast<int32_t>(flow.idle_nanos / 1'000'000);
+    record.client_port = flow.client_port;
+    record.client_scope = flow.client_scope;
+    memcpy(record.client, flow.client, sizeof record.client);
+    memcpy(record.local, flow.local, sizeof record.local);
+    memcpy(&words[i * DETACHED_WORDS], &record, sizeof record);
+  }
+  return array_of(env, words);
+}
+
+/** proxyAdoptFlow(handle, listener, backend, record) */
+PROXY_FUNCTION("proxyAdoptFlow", proxy_adopt_flow) {
+  DetachedRecord record;
+  const void* bytes = bytes_of(env, args.values[3], sizeof record);
+  if (bytes == nullptr) return fail(env, "EINVAL", "record is too short");
+  memcpy(&record, bytes, sizeof record);
+  DetachedFlow flow;
+  flow.backend = args.integer(2);
+  flow.fd = copy_descriptor(record.pid, record.fd);
+  flow.as_client = record.as_client != 0;
+  flow.has_response = record.has_response != 0;
+  flow.idle_nanos = int64_t{record.idle_millis} * 1'000'000;
+  flow.client_port = static_cast<uint16_t>(record.client_port);
+  flow.client_scope = record.client_scope;
+  memcpy(flow.client, record.client, sizeof flow.client);
+  memcpy(flow.local, record.local, sizeof flow.local);
+  proxy->adopt_flow(args.integer(1), flow);
+  return nullptr;
 }
 
 PROXY_FUNCTION("proxyUnqueueBackends", proxy_unqueue_backends) {

@@ -14,8 +14,6 @@ export const CLIENTS = ['outside', 'vip', 'direct', 'proxy', 'broadcast'] as con
 type ClientName = (typeof CLIENTS)[number];
 
 export const GAP_MS_MAX = 100;
-/** Replies that are in flight when the proxy process is replaced are lost; a busy task is this late. */
-export const BUSY_REPLY_MS = 1000;
 /** Traffic must be back this long after a crash of the data process. */
 export const RECOVERY_MS_MAX = 1000;
 export const BROADCASTS_PER_SECOND = 100;
@@ -144,7 +142,7 @@ async function startFlows(
     const text = [parts.join(', '), ...failures].join('\n       ');
     const pauseMs = hasTargets ? flows.gapMs : flows.lossMs;
     if (crashMs === undefined) {
-      const isSteady = pauseMs < (name === 'proxy' && !hasTargets ? BUSY_REPLY_MS : GAP_MS_MAX);
+      const isSteady = pauseMs < GAP_MS_MAX;
       const losses = flows.lostConnections + flows.moves + flows.failedLookups;
       return {
         name,

@@ -68,7 +68,8 @@ export async function taskAddresses(test: TestLab, service: string): Promise<str
 }
 
 interface Status {
-  readonly proxies: readonly { readonly pid: number; readonly retired: boolean }[];
+  /** Absent while the agent starts. */
+  readonly proxies?: readonly { readonly pid: number; readonly retired: boolean }[];
   readonly managerReachable?: boolean;
   readonly members: readonly { readonly state: string }[];
   readonly ingress: {
@@ -98,7 +99,7 @@ export async function untilComplete(test: TestLab, node: string): Promise<number
 
 /** Returns the pid of the process `shoal-proxy` that serves the node. */
 export async function dataProcessOf(test: TestLab, node: string): Promise<number> {
-  const serving = ({ proxies }: Status) => proxies.find(({ retired }) => !retired)?.pid;
+  const serving = ({ proxies }: Status) => proxies?.find(({ retired }) => !retired)?.pid;
   const status = await ask<Status>(test, node, '/shoal/v1/status', (s) => serving(s) !== undefined);
   return serving(status) as number;
 }

@@ -99,6 +99,7 @@ std::vector<int32_t> DatagramRelay::listen(int number, uint16_t port,
   }
   Command command{Command::LISTEN, number};
   command.port = opened.port;
+  if (auto flows = to_adopt_.extract(number)) command.adopted = std::move(flows.mapped());
   std::vector<int32_t> results;
   for (const ListenAddress& address : addresses) {
     const int fd = contains(opened.sockets, address) ? 0 : bind_at(address, port);
@@ -197,11 +198,15 @@ void DatagramRelay::execute(Command& command) {
     case Command::LISTEN:
       ports_[command.number] = command.port;
       add_sockets(command.port.get(), command.sockets);
+      for (const DetachedFlow& flow : command.adopted) adopt_flow(command.port.get(), flow);
       return;
     case Command::CLOSE:
       close_sockets(command.number, command.sockets);
       command.done->set_value();
       return;
+    case Command::DETACH:
+      *command.detached = detach_flows(command.number);
+      [[fallthrough]];
     case Command::UNLISTEN:
       remove_port(command.number);
       // Delivers the final events of the port's flows without delay.
@@ -239,13 +244,15 @@ void DatagramRelay::add_sockets(DatagramPort* port, const std::vector<ListenSock
     DatagramFlow* flow = at(slot);
     slot = flow->after;
     if (flow->key.port != port->number || flow->port_fd >= 0) continue;
-    for (const ListenSocket& socket : port->sockets) {
-      const ListenAddress& address = socket.address;
-      const bool is_here = memcmp(&address.ip, flow->key.local, sizeof flow->key.local) == 0;
-      if (is_here || address.is_any()) flow->port_fd = socket.fd;
-    }
+    flow->port_fd = socket_at(*port, flow->key.local);
     if (flow->port_fd < 0) finish(flow, FlowEnd::CLOSED);
   }
+}
+
+int DatagramRelay::socket_at(const DatagramPort& port, const uint8_t local[16]) {
+  for (const auto& [address, fd] : port.sockets)
+    if (address.is_any() || memcmp(&address.ip, local, sizeof address.ip) == 0) return fd;
+  return -1;
 }
 
 void DatagramRelay::close_sockets(int number, const std::vector<ListenSocket>& sockets) {
@@ -369,8 +376,7 @@ void DatagramRelay::connect_to(DatagramFlow* flow, int32_t id) {
     unconfirmed_.push_back({flow->slot, flow->generation, flow->confirm_at_nanos});
   }
   make_proxy_header(flow, *backend);
-  const uint64_t generation = flow->generation;
-  const uint64_t tag = generation << 32 | static_cast<uint32_t>(flow->slot);
+  const uint64_t tag = tag_of(*flow);
   if (flow->as_client) open_second_port(flow, tag);
   if (!watch(epoll_, fd, tag)) finish(flow, FlowEnd::LIMIT);
   else send_queued(flow);
@@ -409,7 +415,9 @@ void DatagramRelay::close_upstream(DatagramFlow* flow) {
   flow->second_port.close();
   if (flow->has_tuple) tuples_.erase(flow->tuple);
   flow->has_tuple = false;
-  if (flow->fd >= 0) close(flow->fd);
+  if (flow->is_adopted) close_watched(epoll_, flow->fd);
+  else if (flow->fd >= 0) close(flow->fd);
+  flow->is_adopted = false;
   flow->fd = -1;
 }
 

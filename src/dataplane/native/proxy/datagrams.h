@@ -97,6 +97,8 @@ struct DatagramFlow {
   bool was_ipv6_refused = false;
   /** `tuple` is registered in `tuples_`. */
   bool has_tuple = false;
+  /** The socket was copied from another process, which may still have it open. */
+  bool is_adopted = false;
   uint32_t generation = 0;
   int32_t slot = 0;
   int32_t backend = 0;
@@ -123,6 +125,23 @@ struct DatagramFlow {
   int last = -1;
 };
 
+/** A flow on its way from one process to the next. Its socket stays open, so the backend notices nothing. */
+struct DetachedFlow {
+  int fd = -1;
+  int32_t backend = 0;
+  bool as_client = false;
+  bool has_response = false;
+  int64_t idle_nanos = 0;
+  /** As in `DatagramKey`. */
+  uint8_t local[16] = {};
+  uint8_t client[16] = {};
+  uint16_t client_port = 0;
+  uint32_t client_scope = 0;
+};
+
+/** Copies a descriptor of another process (Linux 5.6). @returns -1 if that is not possible. */
+int copy_descriptor(pid_t pid, int fd);
+
 /** Drop reasons, in the order of DATAGRAM_DROPS in core/proxy-binding.ts. */
 enum class DatagramDrop : size_t {
   /** The flow table is full. */
@@ -137,7 +156,10 @@ enum class DatagramDrop : size_t {
 };
 constexpr size_t DATAGRAM_DROPS = 5;
 
-/** The loop and the life cycle of flows are in datagrams.cc, the transfer of datagrams in datagram-transfer.cc. */
+/**
+ * The loop and the life cycle of flows are in datagrams.cc, the transfer of datagrams in datagram-transfer.cc, and the
+ * handover to another process in datagram-handover.cc.
+ */
 class DatagramRelay {
  public:
   DatagramRelay(Proxy* proxy, int index, int flows_max, int64_t idle_nanos);
@@ -154,6 +176,10 @@ class DatagramRelay {
                               const std::vector<ListenAddress>& addresses);
   /** Closes a port and ends its flows. @returns Unused preselected backends. */
   std::vector<int32_t> unlisten(int number);
+  /** Stops serving a port; `unlisten` must follow. @returns Its flows, whose sockets the caller now owns. */
+  std::vector<DetachedFlow> detach(int number);
+  /** Has the port's next `listen` continue a flow. Takes ownership of its socket; with -1 it opens a new one. */
+  void adopt(int number, const DetachedFlow& flow) { to_adopt_[number].push_back(flow); }
   BackendQueue* backend_queue_of(int number);
   /** @param backend 0: none is left, the flow ends. */
   void assign_backend(int32_t slot, uint32_t generation, int32_t backend);
@@ -167,7 +193,7 @@ class DatagramRelay {
 
  private:
   struct Command {
-    enum Kind { LISTEN, CLOSE, UNLISTEN, ASSIGN, MOVE, STOP } kind;
+    enum Kind { LISTEN, CLOSE, UNLISTEN, DETACH, ASSIGN, MOVE, STOP } kind;
     /** A port, or the slot of a flow. */
     int32_t number = 0;
     uint32_t generation = 0;
@@ -176,6 +202,8 @@ class DatagramRelay {
     std::promise<void>* done = nullptr;
     /** To add or to close. */
     std::vector<ListenSocket> sockets = {};
+    std::vector<DetachedFlow> adopted = {};
+    std::vector<DetachedFlow>* detached = nullptr;
   };
   struct OpenPort {
     std::shared_ptr<DatagramPort> port;
@@ -203,6 +231,12 @@ class DatagramRelay {
   void add_sockets(DatagramPort* port, const std::vector<ListenSocket>& sockets);
   void close_sockets(int number, const std::vector<ListenSocket>& sockets);
   void remove_port(int number);
+  /** @returns The port's socket that receives datagrams to this address; -1: none. */
+  static int socket_at(const DatagramPort& port, const uint8_t local[16]);
+
+  std::vector<DetachedFlow> detach_flows(int number);
+  void adopt_flow(DatagramPort* port, const DetachedFlow& from);
+  bool adopt_socket(DatagramFlow* flow, const DetachedFlow& from);
 
   DatagramFlow* find(DatagramPort* port, const DatagramKey& key);
   DatagramFlow* new_flow(const DatagramKey& key);
@@ -215,6 +249,10 @@ class DatagramRelay {
   void connect_to(DatagramFlow* flow, int32_t backend);
   void make_proxy_header(DatagramFlow* flow, const Backend& backend);
   int connect_upstream(DatagramFlow* flow, const Backend& backend);
+  /** @returns epoll's data for the flow's socket. */
+  static uint64_t tag_of(const DatagramFlow& flow) {
+    return static_cast<uint64_t>(flow.generation) << 32 | static_cast<uint32_t>(flow.slot);
+  }
   void open_second_port(DatagramFlow* flow, uint64_t tag);
   void close_upstream(DatagramFlow* flow);
   /** @returns Whether the caller must call `reconnect`; otherwise another backend was requested. */
@@ -266,6 +304,8 @@ class DatagramRelay {
 
   /** Used by the main thread only. */
   std::unordered_map<int, OpenPort> open_ports_;
+  /** By port; used by the main thread only. */
+  std::unordered_map<int, std::vector<DetachedFlow>> to_adopt_;
   std::unordered_map<int, std::shared_ptr<DatagramPort>> ports_;
   FlowPool<DatagramFlow, 256> pool_;
   std::unordered_map<DatagramKey, int32_t, DatagramKeyHash> flows_;

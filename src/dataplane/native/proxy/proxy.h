@@ -175,6 +175,8 @@ class Proxy {
                                         const std::vector<ListenAddress>& addresses) {
     return datagrams_->listen(number, port, addresses);
   }
+  std::vector<DetachedFlow> detach_flows(int number) { return datagrams_->detach(number); }
+  void adopt_flow(int number, const DetachedFlow& flow) { datagrams_->adopt(number, flow); }
   /** Closes a listener; its TCP flows continue. @returns Unused preselected backends. */
   std::vector<int32_t> unlisten(int number);
   /** Adds preselected backends for the next flows of a listener. */

@@ -267,13 +267,22 @@ export class PortTable {
 
   /**
    * Registers a UDP flow inherited from the previous process, so that the client's next datagram gets the same task.
+   *
+   * @returns The port's listener, if it is still published.
    */
-  resume(key: string, address: string, port: number, taskId: string, nowMs: number): void {
+  resume(
+    key: string,
+    address: string,
+    port: number,
+    taskId: string,
+    nowMs: number,
+  ): number | undefined {
     const listener = this.#byKey.get(key);
-    if (listener === undefined) return;
+    if (listener === undefined) return undefined;
     // Inherited flows expire after the UDP idle timeout, as they would have in the previous process.
     listener.resumable ??= { tasks: new Map(), untilMs: nowMs + IDLE_MS.proxiedUdp };
     listener.resumable.tasks.set(clientKey(addressWords(address), port), taskId);
+    return listener.number;
   }
 
   accepted(number: number, nowMs: number): void {
@@ -296,7 +305,7 @@ export class PortTable {
     this.#readClient(clientAddress);
     const { balancer, port } = listener;
     // Access is checked once, not again for each backend tried.
-    const refusal = tried.length === 0 ? this.#refusalOf(listener, nowMs) : undefined;
+    const refusal = tried.length === 0 ? this.#refusalOf(listener, clientPort, nowMs) : undefined;
     if (port.access.allowFrom !== undefined && refusal !== 'allow_from')
       this.#tally(listener).add('admitted', nowMs);
     if (refusal !== undefined) {
@@ -520,7 +529,7 @@ export class PortTable {
         service === undefined || service === port.serviceId || service === port.serviceName,
     );
     const flows = find(new Set(wanted.map(({ number }) => number))).flatMap((flow) => {
-      const { listener, ticket, clientAddress, clientPort, startedMs, ...bytes } = flow;
+      const { listener, ticket, clientAddress, clientPort, startedMs, ...driverFields } = flow;
       const found = this.#byNumber.get(listener);
       if (found === undefined) return [];
       const { port, balancer, backends } = found;
@@ -537,7 +546,7 @@ export class PortTable {
           backend: formatHostPort({ address, port: port.targetPort }),
         }),
         ageMs: Math.round(nowMs - startedMs),
-        ...bytes,
+        ...driverFields,
       };
     });
     return { total: wanted.reduce((sum, listener) => sum + countOpen(listener), 0), flows };
@@ -657,10 +666,13 @@ export class PortTable {
     return undefined;
   }
 
-  #refusalOf({ port, rates, ticketCount }: Listener, nowMs: number): Refusal | undefined {
+  #refusalOf(listener: Listener, clientPort: number, nowMs: number): Refusal | undefined {
+    const { port, rates, ticketCount, resumable } = listener;
     const { allowFrom, openFlowsMax } = port.access;
     if (allowFrom !== undefined && !rangesInclude(allowFrom, this.#client)) return 'allow_from';
     if (openFlowsMax > 0 && ticketCount >= openFlowsMax) return 'connections_max';
+    // Inherited flows all arrive at once, but they are not new.
+    if (resumable?.tasks.has(clientKey(this.#client, clientPort))) return undefined;
     return rates?.take(this.#client, nowMs) === false ? 'rate' : undefined;
   }
 

@@ -1,5 +1,5 @@
 export type { ProxyDriver, TakeSocket } from './core/proxy-driver.js';
-export { Ingress, type IngressOptions, type IngressStats } from './io/ingress.js';
+export { Ingress, type IngressOptions, type IngressStats, type RetiredFlow } from './io/ingress.js';
 export type { NamespaceSockets } from './io/listen-sockets.js';
 export { type NativeDriverOptions, NativeProxyDriver, proxyThreads } from './io/native-driver.js';
 export { PortableProxyDriver } from './io/portable-driver.js';

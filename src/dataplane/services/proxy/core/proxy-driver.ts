@@ -31,6 +31,11 @@ export interface ProxyDriver {
   close(listener: number): void;
   /** Has UDP flows that must leave their backends select another one with their next datagram. */
   moveGone?(): void;
+  /** Stops serving a UDP listener, before `close`. The flows' sockets stay open until `closeDetached`. */
+  detach?(listener: number): readonly DetachedFlow[];
+  closeDetached?(): void;
+  /** Continues a flow that another process has detached, on the same socket. The listener's first `open` must follow. */
+  adopt?(listener: number, client: string, clientPort: number, socket: DetachedSocket): void;
   datagramDrops?(): Readonly<Record<string, number>>;
   /** Open flows of these listeners, at most `countMax`. */
   flows(listeners: ReadonlySet<number>, countMax: number): readonly OpenFlow[];
@@ -42,6 +47,10 @@ export interface ProxyDriver {
   /** Ends all flows and closes all listeners. */
   stop(): Promise<void>;
 }
+
+/** Describes a UDP flow's socket to its backend. Only the driver interprets it. */
+export type DetachedSocket = readonly number[];
+export type DetachedFlow = OpenFlow & { readonly socket: DetachedSocket };
 
 /** Transfers the socket at this address to the caller, if one was inherited from another process. */
 export type TakeSocket = (

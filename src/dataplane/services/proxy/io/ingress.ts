@@ -14,7 +14,7 @@ import { NodePorts, type NodePortsOptions } from '../../ports/node-ports.js';
 import { type PortStats, PortTable } from '../../ports/port-table.js';
 import { addPortStats, endedCounters } from '../../ports/port-totals.js';
 import { bindAddresses, type OwnAddress } from '../core/bind.js';
-import type { ProxyDriver, ProxyPolicy } from '../core/proxy-driver.js';
+import type { DetachedSocket, ProxyDriver, ProxyPolicy } from '../core/proxy-driver.js';
 
 export interface IngressOptions extends NodePortsOptions {
   /** Random and specific to this node. */
@@ -40,6 +40,9 @@ interface OpenPort {
   /** The addresses have changed while it was being opened. */
   isStale: boolean;
 }
+
+/** A UDP flow of a retired process. It has a `socket` if that process keeps one open for its successor. */
+export type RetiredFlow = FlowItem & { readonly socket?: DetachedSocket };
 
 export type IngressStats = ReturnType<Ingress['stats']>;
 
@@ -249,15 +252,27 @@ export class Ingress {
     for (const open of this.#ports.values()) while (open.isOpening) await setImmediate();
   }
 
-  /** Closes all listeners for good; TCP flows continue. @returns The UDP flows, for a successor's `resume`. */
-  retire(): readonly FlowItem[] {
+  /**
+   * Closes all listeners for good; TCP flows continue.
+   *
+   * @param keepsSockets Keeps the UDP flows' sockets open until `closeDetached`, if the driver can.
+   * @returns The UDP flows, for a successor's `resume`.
+   */
+  retire(keepsSockets = false): readonly RetiredFlow[] {
     this.#driver.deliverEvents();
     const udp = [...this.#ports].filter(([, { port }]) => port.protocol === 'udp');
-    const find = () => this.#driver.flows(new Set(udp.map(([listener]) => listener)), Infinity);
+    const listeners = udp.map(([listener]) => listener);
+    const detach = keepsSockets ? this.#driver.detach?.bind(this.#driver) : undefined;
+    const find = () =>
+      detach ? listeners.flatMap(detach) : this.#driver.flows(new Set(listeners), Infinity);
     const { flows } = this.#core.listFlows(undefined, find, performance.now());
     this.#isClosed = true;
     for (const listener of [...this.#ports.keys()]) this.#close(listener);
     return flows;
+  }
+
+  closeDetached(): void {
+    this.#driver.closeDetached?.();
   }
 
   /**
@@ -268,10 +283,14 @@ export class Ingress {
     this.#defersUdp = true;
   }
 
-  /** Further datagrams of these flows go to the same tasks. */
-  resume(flows: readonly FlowItem[]): void {
-    for (const { port, client, clientPort, taskId = '' } of flows)
-      this.#core.resume(port, client, clientPort, taskId, performance.now());
+  /** Further datagrams of these flows go to the same tasks; after `deferUdp`, also through the same sockets. */
+  resume(flows: readonly RetiredFlow[]): void {
+    const nowMs = performance.now();
+    for (const { port, client, clientPort, taskId = '', socket } of flows) {
+      const listener = this.#core.resume(port, client, clientPort, taskId, nowMs);
+      if (listener !== undefined && socket !== undefined && this.#defersUdp)
+        this.#driver.adopt?.(listener, client, clientPort, socket);
+    }
     if (!this.#defersUdp) return;
     this.#defersUdp = false;
     // Also retries a TCP port that the predecessor opened too late to pass it on.

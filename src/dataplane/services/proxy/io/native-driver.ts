@@ -13,11 +13,14 @@
  * - A backend id is reused only when no flow or preselection refers to it.
  * - Flow ids are reused, so a reply to the threads also carries the flow's generation.
  */
+import { closeSync } from 'node:fs';
 import { performance } from 'node:perf_hooks';
 import { getSystemErrorName } from 'node:util';
 import { entryOf } from '../../../../base/collections.js';
 import {
   DATAGRAM_DROPS,
+  DETACHED,
+  DETACHED_WORDS,
   EVENT,
   EVENT_DOUBLES,
   EVENT_KINDS,
@@ -40,6 +43,8 @@ import {
 } from '../../model.js';
 import { IDLE_MS, MOVE_GRACE_MS } from '../../policy.js';
 import type {
+  DetachedFlow,
+  DetachedSocket,
   ProxyDriver,
   ProxyDriverOptions,
   ProxyPolicy,
@@ -156,6 +161,7 @@ export class NativeProxyDriver implements ProxyDriver {
   #connectMs = 0;
   readonly #refilling = new Set<number>();
   readonly #queued = new Int32Array(PRESELECTED_MAX);
+  readonly #detachedFds: number[] = [];
   #isStopped = false;
 
   /** @throws Error when the threads cannot be started. */
@@ -213,6 +219,36 @@ export class NativeProxyDriver implements ProxyDriver {
     this.#udpListeners.delete(listener);
     if (!this.#preselections.delete(listener)) return;
     this.#returnUnused(listener, this.#binding.proxyUnlisten(this.#handle, listener));
+  }
+
+  detach(listener: number): readonly DetachedFlow[] {
+    const words = this.#binding.proxyDetachFlows(this.#handle, listener);
+    const flows: DetachedFlow[] = [];
+    const startedMs = performance.now();
+    for (let at = 0; at < words.length; at += DETACHED_WORDS) {
+      this.#detachedFds.push(words[at + DETACHED.fd] as number);
+      const backend = this.#byId[words[at + DETACHED.backend] as number];
+      if (backend === undefined) continue;
+      flows.push({
+        listener,
+        clientAddress: formatAddress(new Uint8Array(words.buffer, (at + DETACHED.client) * 4, 16)),
+        clientPort: words[at + DETACHED.clientPort] as number,
+        startedMs,
+        ticket: backend.ticket,
+        socket: [...words.subarray(at, at + DETACHED_WORDS)],
+      });
+    }
+    return flows;
+  }
+
+  closeDetached(): void {
+    for (const fd of this.#detachedFds.splice(0)) closeSync(fd);
+  }
+
+  adopt(listener: number, client: string, clientPort: number, socket: DetachedSocket): void {
+    const backend = this.#choose(listener, client, clientPort, []);
+    if (typeof backend === 'object')
+      this.#binding.proxyAdoptFlow(this.#handle, listener, backend.id, new Int32Array(socket));
   }
 
   moveGone(): void {
@@ -282,6 +318,7 @@ export class NativeProxyDriver implements ProxyDriver {
     this.#isStopped = true;
     for (const listener of [...this.#preselections.keys()]) this.close(listener);
     this.#binding.proxyStop(this.#handle);
+    this.closeDetached();
     this.deliverEvents();
   }
 
