@@ -119,6 +119,8 @@ t.test('a backup records the files that changed during the read', options(), asy
   const { manifest } = await restoreLatest();
   t.strictSame(manifest.changes, { count: 2, examples: ['/photos/log', '/photos/old'] });
   t.strictSame(success.changes, manifest.changes);
+  t.match(manifest.filled, [{ name: 'v' }]);
+  t.strictSame(success.filled, manifest.filled);
   t.notOk(existsSync(join(source, 'written')), 'restic cannot write to the source');
 });
 

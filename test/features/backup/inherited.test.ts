@@ -2,6 +2,7 @@ import t from 'tap';
 import type { Backup } from '../../../src/features/backup/core/catalog.js';
 import { mayBeInherited } from '../../../src/features/backup/core/schedule.js';
 import { findInheritedResults } from '../../../src/features/backup/leader/inherited.js';
+import { manifestSchema } from '../../../src/features/backup/wire/manifest.js';
 import { DEFAULT_SETTINGS } from '../../../src/model/backup/settings.js';
 import { applyEvent, type BackupRow, configure } from '../../../src/model/backup/state.js';
 
@@ -56,4 +57,17 @@ t.test('only the backups that a rebuild chooses are adopted', async (t) => {
   t.strictSame(await findIds(RUN_5, restored, 'db.1@5'), ['swarm@5']);
   t.strictSame(await findIds(RUN_5, { ...restored, era: 0 }), [], 'a cancelled run of this era');
   t.strictSame(await findIds(RUN_5, { ...restored, run: 6 }), []);
+});
+
+t.test('an adopted result has the reports that its warnings depend on', async (t) => {
+  const reports = {
+    dump: { bytes: 9, copied: ['data/keys'], replacedBytes: 9, serverBytes: 0, largest: [] },
+    filled: [{ name: 'data', disk: '/srv', backup: 'db.1@3' }],
+    changes: { count: 1, examples: ['/data/log'] },
+    readBack: { bytes: 9, skippedBytes: 0 },
+  };
+  const manifest = manifestSchema.parse({ schema: 1, hostname: 'a', nodeId: 'a', ...reports });
+  const repository = { list: async () => RUN_5, readManifest: async () => manifest };
+  const [result] = await findInheritedResults(repository, restored, 's', ['db.1']);
+  t.strictSame(result?.success, { id: 'db.1@5', atMs: 5, method: 'files', bytes: 1, ...reports });
 });

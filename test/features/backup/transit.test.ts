@@ -25,6 +25,10 @@ t.test('a backup passes through a transit repository', { ...options(), timeout }
     access: { repository: path, password: 'password' },
   };
   const replica = { service: 'db', slot: 1, runtime: 'host', sources: [] } as const;
+  const reports = {
+    dump: { bytes: 9, copied: ['v'], replacedBytes: 9, serverBytes: 0, largest: [] },
+    filled: [{ name: 'v' }],
+  };
   let visible: string[] = [];
   const receive = (run: number, previousId?: string, verify: 'full' | 'sample' = 'sample') =>
     receiveBackup(
@@ -36,12 +40,10 @@ t.test('a backup passes through a transit repository', { ...options(), timeout }
           link.uploadedBytes = 0;
           visible = (await open(access).list()).map(({ id }) => id);
           const content = { item: 'db.1', method: 'state', atMs: 4e12, bytes: 1 } as const;
-          return open(access).save(
-            { ...request, swarm: 'other', era: 9 },
-            content,
-            source,
-            MANIFEST,
-          );
+          return open(access).save({ ...request, swarm: 'other', era: 9 }, content, source, {
+            ...MANIFEST,
+            ...reports,
+          });
         }),
       stop.signal,
     );
@@ -66,7 +68,7 @@ t.test('a backup passes through a transit repository', { ...options(), timeout }
     "the node's tags are replaced",
   );
   t.ok(backup.atMs <= Date.now());
-  t.match(await repository.readManifest(backup), { nodeId: 'shop', replica });
+  t.match(await repository.readManifest(backup), { nodeId: 'shop', replica, ...reports });
   const target = join(dataDir, 'target');
   mkdirSync(target);
   await Transit.open(parts, stop.signal, async (transit) => {

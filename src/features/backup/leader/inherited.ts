@@ -32,8 +32,14 @@ export async function findInheritedResults(
     if (manifest === undefined) continue;
     const { id, atMs, method, bytes } = backup;
     const sources = manifest.replica?.sources.map(({ source }) => source);
-    const { readBack } = manifest;
-    const details = { ...(sources && { sources }), ...(readBack && { readBack }) };
+    const { readBack, dump, changes, filled } = manifest;
+    const details = {
+      ...(sources && { sources }),
+      ...(readBack && { readBack }),
+      ...(dump && { dump }),
+      ...(changes && { changes }),
+      ...(filled && { filled }),
+    };
     results.push({ item, success: { id, atMs, method, bytes, ...details } });
   }
   return results;

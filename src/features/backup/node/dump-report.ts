@@ -4,8 +4,7 @@ import { join } from 'node:path';
 import { sumOf } from '../../../base/collections.js';
 import { cleanPath } from '../../../base/paths.js';
 import type { DumpReport } from '../../../model/backup/state.js';
-import type { ReplicaSource } from '../wire/manifest.js';
-import { REPORT_LIMITS } from '../wire/requests.js';
+import { REPORT_LIMITS, type ReplicaSource } from '../wire/manifest.js';
 
 /** Bounds the walk of each source. The sizes are then lower bounds. */
 const ENTRIES_MAX = 50_000;

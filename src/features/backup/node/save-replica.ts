@@ -54,7 +54,8 @@ export async function saveReplica(
   }));
   const located = sources.map((one) => ({ ...one, path: findPath(one.source, volumes) }));
   const filled = await surveySources(located, request.filled ?? []);
-  return { ...(await saveSources(agent, request, sources, signal)), filled };
+  // The manifest records this survey, not the earlier one.
+  return { ...(await saveSources(agent, { ...request, filled }, sources, signal)), filled };
 }
 
 function findPath(source: string, volumes: ReadonlyMap<string, StoredVolume>) {
@@ -117,7 +118,7 @@ async function streamDump(
         if (isSplit) await addFiles(tree, copy.signal);
         const files = await conclude();
         details = { ...files, dump: await describeDump(agent, request, bytes, saved, signal) };
-        const manifest = { ...describeManifest(agent, request, saved), changes: files.changes };
+        const manifest = describeManifest(agent, request, saved, details);
         return {
           bytes: bytes + files.bytes,
           manifest: { schema: isSplit ? 2 : 1, ...manifest } as const,
@@ -153,7 +154,7 @@ function saveFiles(
     const success = await repository.saveLive(request, content, tree, async () => {
       const files = await conclude();
       details = { ...files, ...(report && { dump: report }) };
-      const manifest = { ...describeManifest(agent, request, saved), changes: files.changes };
+      const manifest = describeManifest(agent, request, saved, details);
       return { bytes: dumpBytes + files.bytes, manifest: { schema: 1, ...manifest } };
     });
     return { ...details, ...success };
@@ -200,12 +201,16 @@ async function withFiles<Result>(
 
 const describeManifest = (
   { config, node }: AgentParts,
-  { replica }: ReplicaRequest,
+  { replica, filled }: ReplicaRequest,
   sources: Sources,
+  { changes, dump }: Partial<Success>,
 ) => ({
   hostname: config.hostname,
   nodeId: node.requireActive().identity.nodeId,
   replica: { ...replica, sources },
+  changes,
+  dump,
+  filled,
 });
 
 async function describeDump(

@@ -4,8 +4,7 @@ import { decodePath } from '../../../base/mountinfo.js';
 import { cleanPath, parentOf } from '../../../base/paths.js';
 import type { Filled } from '../../../model/backup/state.js';
 import { compareSources, type SourceFacts } from '../core/vanished-data.js';
-import type { ReplicaSource } from '../wire/manifest.js';
-import { REPORT_LIMITS } from '../wire/requests.js';
+import { REPORT_LIMITS, type ReplicaSource } from '../wire/manifest.js';
 import { LOST_AND_FOUND, readHostMounts } from './host-mounts.js';
 
 async function isEmpty(path: string): Promise<boolean> {

@@ -78,10 +78,12 @@ function rebuildManifest({ node }: TransitParts, { replica }: Order, claimed: Ma
       claimed.replica?.sources.find(({ name }) => name === source.name) ?? {};
     return { ...source, labels, paths: paths?.filter((path) => source.paths?.includes(path)) };
   });
-  const { schema, changes } = claimed;
+  const { schema, changes, dump, filled } = claimed;
   return {
     schema,
     changes,
+    dump,
+    filled,
     hostname: node.description.hostname,
     nodeId: node.id,
     replica: { ...replica, sources },

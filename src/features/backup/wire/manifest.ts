@@ -49,6 +49,27 @@ export type Changes = Parsed<typeof changesSchema>;
 
 export const readBackSchema = z.object({ bytes: z.int().min(0), skippedBytes: z.int().min(0) });
 
+/** The report is stored for each item, so a node cannot make it large. */
+export const REPORT_LIMITS = { pathChars: 512, copied: 128, largest: 3, filled: 32 } as const;
+const reportedPaths = z.array(z.string().max(REPORT_LIMITS.pathChars));
+export const filledSchema = z
+  .array(
+    z.object({
+      name: z.string().max(255),
+      disk: z.string().max(REPORT_LIMITS.pathChars).optional(),
+      backup: z.string().max(64).optional(),
+    }),
+  )
+  .max(REPORT_LIMITS.filled);
+
+export const dumpReportSchema = z.object({
+  bytes: z.number(),
+  copied: reportedPaths.max(REPORT_LIMITS.copied),
+  replacedBytes: z.number(),
+  serverBytes: z.number(),
+  largest: reportedPaths.max(REPORT_LIMITS.largest),
+});
+
 /** What a restore needs to know about a data snapshot, beyond its tags. */
 export const manifestSchema = z.object({
   /** 2 if a source has `paths`, or its files are a separate snapshot. Release 0.7 refuses that, instead of omitting them. */
@@ -59,5 +80,8 @@ export const manifestSchema = z.object({
   replica: replicaSchema.optional(),
   changes: changesSchema.optional(),
   readBack: readBackSchema.optional(),
+  /** These two let a restored state recover the run's result: see `leader/inherited.ts`. */
+  dump: dumpReportSchema.optional(),
+  filled: filledSchema.optional(),
 });
 export type Manifest = Parsed<typeof manifestSchema>;

@@ -4,20 +4,13 @@ import type { Parsed } from '../../../base/parsed.js';
 import { nodeAccessSchema, VERIFY_MODES } from '../../../model/backup/settings.js';
 import { METHODS } from '../../../model/backup/state.js';
 import { taskClaimsSchema } from '../../../model/data-schemas.js';
-import { changesSchema, readBackSchema, replicaSchema } from './manifest.js';
-
-/** The report is stored for each item, so a node cannot make it large. */
-export const REPORT_LIMITS = { pathChars: 512, copied: 128, largest: 3, filled: 32 } as const;
-const reportedPaths = z.array(z.string().max(REPORT_LIMITS.pathChars));
-const filledSchema = z
-  .array(
-    z.object({
-      name: z.string().max(255),
-      disk: z.string().max(REPORT_LIMITS.pathChars).optional(),
-      backup: z.string().max(64).optional(),
-    }),
-  )
-  .max(REPORT_LIMITS.filled);
+import {
+  changesSchema,
+  dumpReportSchema,
+  filledSchema,
+  readBackSchema,
+  replicaSchema,
+} from './manifest.js';
 
 const runSchema = z.object({
   access: nodeAccessSchema,
@@ -50,15 +43,7 @@ export const replicaResponse = z.object({
   changes: changesSchema.optional(),
   filled: filledSchema.optional(),
   readBack: readBackSchema.optional(),
-  dump: z
-    .object({
-      bytes: z.number(),
-      copied: reportedPaths.max(REPORT_LIMITS.copied),
-      replacedBytes: z.number(),
-      serverBytes: z.number(),
-      largest: reportedPaths.max(REPORT_LIMITS.largest),
-    })
-    .optional(),
+  dump: dumpReportSchema.optional(),
 });
 
 export const probeResponse = z.object({ id: z.string().regex(/^[\da-f]{64}$/) });
