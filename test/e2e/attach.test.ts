@@ -98,6 +98,7 @@ t.test('attaches with a requested address, and refuses invalid requests', { skip
       /10\.51\.0\.7 is not in a subnet of network mesh/,
     ],
     ['mesh', ['--netns', red.name, '--ip', '10.50.0.1'], /10\.50\.0\.1 is /],
+    ['mesh', ['--netns', red.name, '--ip', '10.50.0.255'], /is the broadcast address of subnet/],
     ['mesh', ['--netns', red.name, '--ip', '10.50.0.300'], /--ip must be an IPv4 or IPv6 address/],
     ['closed', ['--netns', red.name], /network closed not manually attachable/],
     ['nope', ['--netns', red.name], /network nope not found/],
@@ -125,6 +126,32 @@ t.test('attaches with a requested address, and refuses invalid requests', { skip
   const names = (await lab.status('node1')).attachments.map((a) => a.name);
   t.strictSame(names, [blue.name], 'refused requests leave no attachment');
   succeeded(t, await lab.shoal('node1', 'network', 'detach', 'mesh', '--netns', blue.name));
+});
+
+t.test("warns of a capped MTU, a misspelled option and a service's name", { skip }, async (t) => {
+  const lab = await sharedLab();
+  const run = (node: string, line: string) => lab.shoal(node, ...line.split(' '));
+  const created = await run(
+    'node1',
+    'network create --attachable -o encrypt -o com.docker.network.driver.mtu=8000 jumbo',
+  );
+  t.match(created, { code: 0, stderr: /NOT encrypted.*MTU 8000 .* get 1450/ });
+  succeeded(
+    t,
+    await run('node1', 'service create -d --name red --replicas 0 --network jumbo host sleep 1'),
+  );
+  const { name } = await Netns.make(t);
+  t.match(await run('node2', `network attach jumbo --netns ${name} --name red`), {
+    code: 0,
+    stdout: /mtu 1450/,
+    stderr: /^warning: red is also a name of service red/,
+  });
+  succeeded(t, await run('node2', `network detach jumbo --netns ${name}`));
+  succeeded(t, await run('node1', 'service rm red'));
+  const isNoted = async () => (await run('node1', 'status')).stdout.includes('NOT encrypted');
+  await until('the status notes the option', 20_000, isNoted);
+  succeeded(t, await run('node1', 'swarm update --encrypt-network jumbo'));
+  await until('the remedy removes the note', 20_000, async () => !(await isNoted()));
 });
 
 t.test('detaches a deleted namespace and releases its address', { skip }, async (t) => {

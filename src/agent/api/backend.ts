@@ -12,11 +12,13 @@ import type {
 import { errorMessage } from '../../base/error.js';
 import { describeSnapshot, parseSnapshotFile, saveSnapshotFile } from '../../control/index.js';
 import { type DriverInfo, dataPathDriverName } from '../../data-process/driver-info.js';
+import { segmentMtuBytes } from '../../dataplane/overlay/index.js';
 import { formatProblem } from '../../model/problem-texts.js';
 import { SNAPSHOT_FILE_BYTES_MAX } from '../../model/snapshot-file.js';
 import { invalidRequest } from '../../model/swarm-error.js';
 import type { AttachmentObject, NetworkObject } from '../../model/swarm-model.js';
 import type { StaticFacts } from '../host/facts.js';
+import { sharedNameWarnings } from '../network/attachment-checks.js';
 import { portItems } from '../network/ingress.js';
 import type { ActiveSwarm } from '../swarm/active-swarm.js';
 import { explainRecovery } from '../swarm/recovery-report.js';
@@ -107,6 +109,10 @@ export function createBackend(
 
     networks: (): readonly NetworkObject[] =>
       node.active?.manager?.networks() ?? node.active?.assignments.networks ?? [],
+    networkMtuBytes(network) {
+      const underlay = node.active?.underlay;
+      return underlay && segmentMtuBytes(network, underlay.mtuBytes, underlay.family);
+    },
     attachments: (): readonly AttachmentObject[] =>
       node.active?.manager?.attachments() ?? node.active?.assignments.attachments ?? [],
 
@@ -115,6 +121,8 @@ export function createBackend(
       emitAttachment('connect', attachment);
       return attachment;
     },
+    attachmentWarnings: (attachment) =>
+      sharedNameWarnings(attachment, node.active?.assignments.services ?? []),
     async detach(request) {
       const removed = await active().attachments.detach(request);
       for (const attachment of removed) emitAttachment('disconnect', attachment);

@@ -24,6 +24,7 @@ import { writeReason } from '../../model/task-reasons.js';
 import type { Log } from '../host/log.js';
 import type { SavedAttachment, StateFile } from '../host/state-file.js';
 import { type Assigned, type Attachment, matches, netnsOf, viewAttachment } from './attachment.js';
+import { assertHostAddress } from './attachment-checks.js';
 import { checkGuestRequest, guestFieldsOf } from './attachment-guests.js';
 import { CompletionBarrier } from './completion-barrier.js';
 import type { HostClient } from './host-client.js';
@@ -308,6 +309,7 @@ export class Attachments {
     }
     const name = request.name ?? defaultName(target, this.#hostname);
     refuseLongNames(name, aliases);
+    if (request.ip !== undefined) assertHostAddress(request.ip, network);
     const netns = netnsOf(target);
     const netnsId = identifyNamespace(netns);
     if (target.kind === 'tap') await checkGuestRequest(target.name, network, this.list());

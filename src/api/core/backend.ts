@@ -61,9 +61,12 @@ export interface ApiBackend {
 
   /** Returns all networks of the swarm, or none outside a swarm. */
   networks(): readonly NetworkObject[];
+  /** Returns the MTU that the network's interfaces get on this node. */
+  networkMtuBytes?(network: NetworkObject): number | undefined;
   /** Returns all attachments on a manager, and this node's own on a worker. */
   attachments(): readonly AttachmentObject[];
   attach(request: AttachRequest): Promise<LocalAttachment>;
+  attachmentWarnings?(attachment: LocalAttachment): readonly string[];
   /** @returns The removed attachments. */
   detach(request: DetachRequest): Promise<readonly LocalAttachment[]>;
   /** This node's attachments that were requested through its API. */

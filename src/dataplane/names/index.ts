@@ -2,7 +2,7 @@
 
 export { NAME_SERVER_ADDRESS } from '../../model/resolv-conf.js';
 export { NameDirectory, NameView } from './core/name-directory.js';
-export { NameIndex, type Names } from './core/name-table.js';
+export { canonicalName, NameIndex, type Names } from './core/name-table.js';
 export type { NamedEndpoint, NamedService } from './core/service-names.js';
 export { needsForwarder, parseUpstreams, usableUpstreams } from './core/upstreams.js';
 export { NameServer, type NameServerSockets, type NameServerStats } from './io/name-server.js';

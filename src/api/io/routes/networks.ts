@@ -1,6 +1,7 @@
 import { errorCode } from '../../../base/error.js';
 import { listSome } from '../../../base/list-some.js';
 import { labelCaveats, labelWarnings } from '../../../model/label-problems.js';
+import { mtuWarnings, optionWarnings } from '../../../model/network-options.js';
 import {
   isGatewayAttachment,
   ROUTES_LABEL,
@@ -113,9 +114,12 @@ export function networkRoutes(backend: ApiBackend): Route[] {
         const warnings = [
           ...manager.subnetConflicts([network]).map(formatProblem),
           ...gatewayWarnings(network, manager),
-          ...[...labelWarnings('network', spec.labels), ...labelCaveats(spec.labels)].map(
-            (text) => `network ${spec.name}: ${text}`,
-          ),
+          ...[
+            ...optionWarnings(network),
+            ...mtuWarnings(network, backend.networkMtuBytes?.(network)),
+            ...labelWarnings('network', spec.labels),
+            ...labelCaveats(spec.labels),
+          ].map((text) => `network ${spec.name}: ${text}`),
         ];
         return json({ Id: network.id, Warning: warnings.join('; ') }, 201);
       },

@@ -17,9 +17,11 @@ export const SHOAL_PREFIX = '/shoal/v1/';
 export function shoalRoutes(backend: ApiBackend): Route[] {
   return [
     plainRoute('GET', '/shoal/v1/attachments', () => json(backend.localAttachments())),
-    plainRoute('POST', '/shoal/v1/attachments', async (call) =>
-      json(await backend.attach(readAttach(await call.body())), 201),
-    ),
+    plainRoute('POST', '/shoal/v1/attachments', async (call) => {
+      const attachment = await backend.attach(readAttach(await call.body()));
+      call.warn(backend.attachmentWarnings?.(attachment) ?? []);
+      return json(attachment, 201);
+    }),
     plainRoute('DELETE', '/shoal/v1/attachments/:id', async (call) =>
       json(await backend.detach({ id: call.param('id') })),
     ),

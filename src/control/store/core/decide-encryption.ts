@@ -6,6 +6,7 @@ import {
   readEncryption,
 } from '../../../model/encryption.js';
 import { levelOf } from '../../../model/feature-level.js';
+import { OPTION_ENCRYPTED } from '../../../model/network-options.js';
 import type { DetectedProblem } from '../../../model/problem-codes.js';
 import { createProblem, formatProblem } from '../../../model/problem-texts.js';
 import type { NetworkObject, NodeObject } from '../../../model/swarm-model.js';
@@ -19,7 +20,6 @@ import {
   secretsOf,
   touched,
 } from './decision.js';
-import { OPTION_ENCRYPTED } from './network-spec.js';
 import { precondition } from './refuse.js';
 import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.js';
 

@@ -1,4 +1,5 @@
 import { taskIdOfRouteKey } from '../../../model/https/http-routes.js';
+import { OPTION_ENCRYPTED } from '../../../model/network-options.js';
 import { isPrefixWithin } from '../../../model/network-route-syntax.js';
 import {
   isGatewayAttachment,
@@ -27,7 +28,7 @@ import {
 } from './decision.js';
 import { clusterLevel } from './level.js';
 import { ATTACHMENTS_PER_NODE_MAX } from './limits.js';
-import { checkNetworkSpec, INGRESS_VNI, lowestFreeVni, OPTION_ENCRYPTED } from './network-spec.js';
+import { checkNetworkSpec, INGRESS_VNI, lowestFreeVni } from './network-spec.js';
 import { listFormerSubnets } from './pinned-addresses.js';
 import { exhausted, invalid, notFound, precondition, refuse } from './refuse.js';
 import { checkIngressAgainstRoutes, checkNodeSupportsRoutes } from './route-checks.js';

@@ -1,3 +1,4 @@
+import { OPTION_ENCRYPTED, OPTION_MTU, OPTION_VNI_LIST } from '../../../model/network-options.js';
 import type { NetworkSpec } from '../../../model/swarm-model.js';
 import { checkSpecSize } from './limits.js';
 import { invalid, unsupported } from './refuse.js';
@@ -9,10 +10,6 @@ const NAME = /^[a-zA-Z0-9](?:[-_]*[A-Za-z0-9])*$/;
 const NAME_CHARS_MAX = 63;
 const MTU_MIN_BYTES = 68;
 const MTU_MAX_BYTES = 65_535;
-
-export const OPTION_MTU = 'com.docker.network.driver.mtu';
-export const OPTION_VNI_LIST = 'com.docker.network.driver.overlay.vxlanid_list';
-export const OPTION_ENCRYPTED = 'encrypted';
 
 /**
  * Values of Go's `strconv.ParseBool`. An option without a value arrives as an empty string and

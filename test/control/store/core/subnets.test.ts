@@ -8,11 +8,7 @@ import {
   parseCidr,
   parseNumericAddress,
 } from '../../../../src/control/store/core/ip.js';
-import {
-  checkNetworkSpec,
-  OPTION_MTU,
-  OPTION_VNI_LIST,
-} from '../../../../src/control/store/core/network-spec.js';
+import { checkNetworkSpec } from '../../../../src/control/store/core/network-spec.js';
 import { subnetConflict, underlayBlocks } from '../../../../src/control/store/core/routes.js';
 import {
   allocateSubnets,
@@ -20,6 +16,7 @@ import {
   firstFreeBlock,
   type SubnetPools,
 } from '../../../../src/control/store/core/subnets.js';
+import { OPTION_MTU, OPTION_VNI_LIST } from '../../../../src/model/network-options.js';
 import { formatProblem } from '../../../../src/model/problem-texts.js';
 import type { NetworkSpec, SubnetSpec } from '../../../../src/model/swarm-model.js';
 import { networkSpec } from '../../support.js';

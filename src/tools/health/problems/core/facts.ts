@@ -19,6 +19,8 @@ export interface Facts extends Pick<Overview, 'scope' | 'state' | 'atMs' | 'stal
   readonly dependsOn?: readonly ServiceDependency[] | undefined;
   /** The labels of services are not among these. */
   readonly labelled: readonly Labelled[];
+  /** The plaintext networks with an unknown option that was probably meant to encrypt them. */
+  readonly misspelledEncryption?: readonly string[];
   /** Only a manager counts the IPv4 addresses of the networks. */
   readonly addressUse?:
     | readonly {

@@ -48,8 +48,17 @@ export function findNotices(context: RuleContext, code: ProblemCode): DetectedPr
   });
 }
 
-export const ignoredLabels: Rule = ({ services, labelled, isPublic }) =>
-  [...services.map((one) => ({ ...one, scope: 'service' as const })), ...labelled].map(
+export const ignoredLabels: Rule = ({
+  services,
+  labelled,
+  misspelledEncryption = [],
+  isPublic,
+}) => [
+  // The docker CLI does not print the warning when it creates such a network.
+  ...misspelledEncryption.map((name) =>
+    createSwarmProblem('label_ignored/encryption', { name, isPublic }),
+  ),
+  ...[...services.map((one) => ({ ...one, scope: 'service' as const })), ...labelled].map(
     ({ scope: kind, name, labels }) => {
       const warnings = labelWarnings(kind, labels);
       if (warnings.length === 0) return undefined;
@@ -58,4 +67,5 @@ export const ignoredLabels: Rule = ({ services, labelled, isPublic }) =>
         .slice(0, IGNORED_LABELS_MAX);
       return createSwarmProblem('label_ignored', { kind, name, keys, warnings, isPublic });
     },
-  );
+  ),
+];

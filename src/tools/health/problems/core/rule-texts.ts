@@ -623,6 +623,14 @@ export const createSwarmProblem = defineProblems({
       ? "before the swarm grows, remove all published ports, and replace the network with 'shoal network create --ingress --subnet SUBNET NAME', as docs/scale.md describes"
       : "before its services grow, move them to a network from 'shoal network create --subnet SUBNET NAME' with more addresses",
   }),
+  'label_ignored/encryption': ({ name, isPublic }: Reader & { name: string }) => ({
+    severity: 'note',
+    object: { kind: 'network', name },
+    text: `network ${name}: ${isPublic ? PROBLEMS.label_ignored.title : 'it is NOT encrypted, because the option "encrypted" is misspelled'}`,
+    remedy: isPublic
+      ? "run 'shoal status' on this host for the details"
+      : `run 'shoal swarm update --encrypt-network ${name}'`,
+  }),
   label_ignored({ kind, name, ...f }: Reader & Ignored & { warnings: readonly string[] }) {
     const flags = f.keys.map((key) => `--label-rm ${isPlainWord(key) ? key : 'KEY'}`).join(' ');
     const target = kind === 'swarm' ? '' : ` ${isPlainWord(name) ? name : 'NAME'}`;

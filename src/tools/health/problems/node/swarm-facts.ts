@@ -5,6 +5,7 @@ import { waitAtMost } from '../../../../base/io/wait-at-most.js';
 import type { ManagerParts, NodeEntry } from '../../../../control/index.js';
 import type { GossipMember } from '../../../../gossip/index.js';
 import { readLabel } from '../../../../model/labels.js';
+import { findMisspelledEncryption } from '../../../../model/network-options.js';
 import { listVolumesAtRisk } from '../../../../model/pins.js';
 import type { Release } from '../../../../model/releases.js';
 import { NAMESPACE_LABEL, type TaskObject } from '../../../../model/service-model.js';
@@ -130,6 +131,9 @@ async function gatherSwarm(swarm: SwarmParts, gathering: Gathering): Promise<Fac
       dependsOn.filter(([client]) => client.startsWith(`${name}_`)),
     ),
     labelled: listLabelled(swarm),
+    misspelledEncryption: swarm.assignments.networks
+      .filter(findMisspelledEncryption)
+      .map(({ spec }) => spec.name),
     addressUse: manager && listAddressUse(manager),
     hasEncryption: swarm.assignments.networks.some((one) => one.isSealed || one.encryptionPhase),
     taskFailures: history.taskFailures,
