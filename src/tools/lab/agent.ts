@@ -1,6 +1,8 @@
-import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { lockHolder } from '../../agent/host/data-dir.js';
+import { attempt } from '../../base/attempt.js';
 import { MEMORY_ENVIRONMENT, MEMORY_FLAGS } from '../../base/io/memory-settings.js';
 import { builtProgram } from '../../base/io/package-root.js';
 import { commandLineOf } from '../../base/io/processes.js';
@@ -36,8 +38,26 @@ export function identifyingArguments(node: Pick<LabNode, 'dataDir'>): readonly s
   return ['--data-dir', node.dataDir];
 }
 
+/** Every agent's command line has these. One that a user started may name its data directory in another way. */
+export const AGENT_ARGUMENTS = ['agent'];
+
 export function agentRuns(node: LabNode): boolean {
-  return node.agent !== undefined && isLabProcessRunning(node.agent, identifyingArguments(node));
+  return node.agent !== undefined && isLabProcessRunning(node.agent, AGENT_ARGUMENTS);
+}
+
+/**
+ * Follows an agent that the lab did not start, as after `shoal agent --replace`: once the recorded agent has exited, the
+ * node's agent is the one that has locked its data directory.
+ */
+export function withCurrentAgent(node: LabNode): LabNode {
+  if (agentRuns(node)) return node;
+  const pid = attempt(() => lockHolder(node.dataDir));
+  if (pid === undefined) return node;
+  // A lock from before a reboot may match an unrelated process.
+  const isInside = attempt(
+    () => statSync(`/proc/${pid}/ns/net`).ino === statSync(netnsPath(node.netns)).ino,
+  );
+  return isInside ? { ...node, agent: recordProcess(pid) } : node;
 }
 
 /** Finds agents by namespace and data directory, also those that a crash has left unrecorded. */

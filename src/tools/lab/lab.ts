@@ -5,12 +5,13 @@ import { attempt } from '../../base/attempt.js';
 import { chunks } from '../../base/collections.js';
 import { CliError, ignoreCliError, usage } from '../../cli/error.js';
 import {
+  AGENT_ARGUMENTS,
   agentRuns,
   findAgents,
-  identifyingArguments,
   type LabAgentOptions,
   startAgent,
   untilAgentAnswers,
+  withCurrentAgent,
 } from './agent.js';
 import { createLabDir, findStorage, repairLink } from './directory.js';
 import { LabEngine } from './engine.js';
@@ -196,14 +197,16 @@ export class Lab {
     }
   }
 
-  #start(node: LabNode, options: LabUpOptions): void {
+  #start(node: LabNode, options: LabUpOptions): LabNode {
     this.#progress(`starting the agent of ${node.name}`);
     // Another command may be an older release, which ignores the node's runtime directory.
     const mayBeOlder = options.command !== undefined && !existsSync(node.runDir ?? '');
     const starting = mayBeOlder ? { ...node, runDir: undefined } : node;
     const engineSocket = this.#state().engine && this.engine(node.name).socket;
     const agent = startAgent(starting, options, engineSocket, this.#state().ownerUid !== undefined);
-    this.#replaceNode({ ...starting, agent });
+    const started = { ...starting, agent };
+    this.#replaceNode(started);
+    return started;
   }
 
   /**
@@ -221,8 +224,9 @@ export class Lab {
   /** Starts an agent with `--replace`, so that it takes over from a running one. */
   async replaceAgent(name: string, options: LabUpOptions = {}): Promise<void> {
     const node = this.node(name);
-    this.#start(node, { ...options, extraFlags: [...(options.extraFlags ?? []), '--replace'] });
-    while (agentRuns(node) && agentRuns(this.node(name))) await delay(25);
+    const extraFlags = [...(options.extraFlags ?? []), '--replace'];
+    const started = this.#start(node, { ...options, extraFlags });
+    while (agentRuns(node) && agentRuns(started)) await delay(25);
     if (agentRuns(node)) {
       this.#replaceNode(node);
       throw new CliError(
@@ -246,7 +250,7 @@ export class Lab {
     }
     process.kill(node.agent.pid, signal);
     if (signal === 'SIGSTOP' || signal === 'SIGCONT') return true;
-    await untilEnded(node.agent, identifyingArguments(node));
+    await untilEnded(node.agent, AGENT_ARGUMENTS);
     this.#replaceNode({ ...this.node(name), agent: undefined });
     return false;
   }
@@ -255,7 +259,7 @@ export class Lab {
     const node = this.node(name);
     if (node.agent === undefined || !agentRuns(node)) return;
     if (signal === 'SIGKILL') process.kill(node.agent.pid, signal);
-    await endProcess(node.agent, identifyingArguments(node));
+    await endProcess(node.agent, AGENT_ARGUMENTS);
     this.#replaceNode({ ...node, agent: undefined });
   }
 
@@ -269,12 +273,12 @@ export class Lab {
   node(name: string): LabNode {
     const { nodes } = this.#state();
     const node = nodes.find((candidate) => candidate.name === name);
-    if (node !== undefined) return node;
+    if (node !== undefined) return withCurrentAgent(node);
     throw usage(`unknown node ${name}: the lab has ${nodes.map((n) => n.name).join(', ')}`);
   }
 
   get nodes(): readonly LabNode[] {
-    return this.#state().nodes;
+    return this.#state().nodes.map(withCurrentAgent);
   }
 
   /** Environment variables that connect docker and shoal to a node's agent. */
@@ -319,7 +323,8 @@ export class Lab {
 
   async status() {
     const state = this.#state();
-    const running = state.nodes.filter(agentRuns);
+    const current = state.nodes.map(withCurrentAgent);
+    const running = current.filter(agentRuns);
     const known = await nodesAtManagers(running);
     const describe = async (node: LabNode) => {
       const { Status, Spec, ManagerStatus } = known.get(node.name) ?? {};
@@ -340,7 +345,7 @@ export class Lab {
         manager: ManagerStatus?.Leader ? 'leader' : ManagerStatus?.Reachability,
       };
     };
-    const nodes = await Promise.all(state.nodes.map(describe));
+    const nodes = await Promise.all(current.map(describe));
     const { prefix, partition, engine, hasInternet: internet } = state;
     return {
       dir: this.dir,

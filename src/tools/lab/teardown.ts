@@ -3,7 +3,13 @@ import { join } from 'node:path';
 import { commandLineOf } from '../../base/io/processes.js';
 import { LAB_RUN_ROOT, labRunDir, SERVICE_RUN_DIR } from '../../base/io/run-directory.js';
 import { FILE_REMOVERS } from '../../features/files.js';
-import { endTasks, findAgents, identifyingArguments } from './agent.js';
+import {
+  AGENT_ARGUMENTS,
+  endTasks,
+  findAgents,
+  identifyingArguments,
+  withCurrentAgent,
+} from './agent.js';
 import { removeUnusedCgroup } from './cgroups.js';
 import { findStorage, removeLabDir } from './directory.js';
 import { LabEngine } from './engine.js';
@@ -72,7 +78,8 @@ export async function tearDown(dir: string, prefix: string): Promise<void> {
 
 /** Also stops agents that a crash has left unrecorded, and the fault injector, which outlives its agent. */
 async function endAgents(node: LabNode, hasNamespace: boolean): Promise<void> {
-  if (node.agent !== undefined) await endProcess(node.agent, identifyingArguments(node));
+  const { agent } = withCurrentAgent(node);
+  if (agent !== undefined) await endProcess(agent, AGENT_ARGUMENTS);
   if (!hasNamespace) return;
   for (const record of await findAgents(node)) await endProcess(record, identifyingArguments(node));
   for (const pid of await pidsIn(node.netns)) {

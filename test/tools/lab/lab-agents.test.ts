@@ -138,3 +138,29 @@ t.test('repeats up and down without effect', { skip }, async (t) => {
   t.equal((await shoal(['lab', 'down', '--dir', dir])).code, 0);
   t.strictSame(netnsNames(`${first.prefix}-`), []);
 });
+
+t.test('follows an agent that a user has replaced', { skip }, async (t) => {
+  const lab = new Lab({ dir: join(scratch(t), 'lab') });
+  t.teardown(() => lab.down());
+  const readPid = async () => (await lab.status()).nodes[0]?.pid;
+  await lab.up({ nodes: 1, swarm: false });
+  const first = await readPid();
+  const { dataDir, socket } = lab.node('node1');
+  const { finished } = startShoal([
+    ...['lab', 'exec', 'node1', '--dir', lab.dir, '--', process.execPath],
+    ...[join(root, 'dist/main.js'), 'agent', `--data-dir=${dataDir}`, '--socket', socket],
+    ...['--engine-socket', 'none', '--replace'],
+  ]);
+  await until(
+    'the new agent is listed',
+    CLI_WAIT,
+    async () => ((await readPid()) ?? first) !== first,
+  );
+  const second = await readPid();
+  await lab.startAgent('node1');
+  t.equal(await readPid(), second, 'start keeps it');
+  await t.rejects(lab.replaceAgent('node1', { extraFlags: ['--gossip-port', 'x'] }), /exited/);
+  await lab.signalAgent('node1', 'SIGKILL');
+  await finished;
+  t.match((await lab.status()).nodes, [{ state: 'stopped' }]);
+});
