@@ -114,7 +114,7 @@ async function remove(
   if (ended.unreachable.length > 0)
     throw refusedWith(
       503,
-      `${noAnswerFrom(ended)}: any faults there end when they expire, or repeat the command when those nodes respond`,
+      `${noAnswerFrom(ended)}: any faults there end when they expire, or repeat the command when those nodes respond; remove a node that is gone for good with 'shoal node rm'`,
     );
   if (missing.length > 0)
     throw refusedWith(

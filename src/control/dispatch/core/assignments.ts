@@ -37,6 +37,7 @@ import type {
   ServiceId,
   TaskId,
 } from '../../../model/swarm-model.js';
+import { NODE_LEFT_MESSAGE } from '../../../model/swarm-model.js';
 import { isLegacy } from '../../../model/trust.js';
 import { isUntrusted } from '../../../model/untrusted.js';
 import { isRollingBack } from '../../../model/update-config.js';
@@ -108,6 +109,7 @@ function entryOf(node: NodeObject, before: NodeEntry | undefined): NodeEntry {
     ...(levelOf(node.description) >= DATA_PROCESS_LEVEL && { hasDataProcess: true }),
     ...(isLegacy(node) ? { isLegacy: true } : { hasPairKeys: true }),
     ...(isUntrusted(node) && { isUntrusted: true }),
+    ...(node.stateMessage === NODE_LEFT_MESSAGE && { hasLeft: true }),
   };
   const kept = before !== undefined && same(before, entry) ? before : entry;
   entries.set(node, kept);

@@ -127,6 +127,8 @@ const nodeEntrySchema = z.object({
   /** The opposite, which protects a node before enforcement starts. An older manager sets neither. */
   hasPairKeys: z.boolean().exactOptional(),
   isUntrusted: z.boolean().exactOptional(),
+  /** The node is down because it ran `swarm leave`. An older manager does not set this. */
+  hasLeft: z.boolean().exactOptional(),
 });
 
 export type NodeEntry = Parsed<typeof nodeEntrySchema>;

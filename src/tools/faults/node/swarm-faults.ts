@@ -19,6 +19,7 @@ import {
   SEED_MAX,
 } from '../wire/messages.js';
 import { interruptsAgent, invalidFault } from '../wire/syntax.js';
+import { askHosts } from './ask-hosts.js';
 import type { NodeFaults } from './node-faults.js';
 
 /** Shorter than the time for which nodes keep a prepared part. */
@@ -128,8 +129,14 @@ export class SwarmFaults {
   }
 
   async #collect(ask: (nodeId: string) => Promise<readonly PartState[]>): Promise<FaultList> {
-    const { nodes } = this.#swarm.assignments;
-    const asked = await askNodes(nodes, ({ id }) => ask(id).catch(() => undefined));
+    const { assignments, gossip } = this.#swarm;
+    // Only gossip knows who has left if the managers run an older release.
+    const left = new Set(gossip.members().flatMap(({ id, state }) => (state === 'left' ? id : [])));
+    const asked = await askHosts(
+      assignments.nodes,
+      ({ id, hasLeft }) => hasLeft ?? left.has(id),
+      ({ id }) => ask(id).catch(() => undefined),
+    );
     return {
       faults: mergeParts(asked.map(({ node, answer = [] }) => [node.id, answer])),
       unreachable: asked.filter(({ answer }) => !answer).map(({ node }) => node.hostname),
