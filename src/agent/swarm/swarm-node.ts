@@ -43,6 +43,7 @@ import { inWorkingFamily } from '../host/working-family.js';
 import type { Runtimes } from '../tasks/runtimes.js';
 import { NodeUplinks } from '../uplinks/node-uplinks.js';
 import { ActiveSwarm, type ActiveSwarmOptions } from './active-swarm.js';
+import { describeAdvertiseConflict } from './advertise-conflict.js';
 import { CloneGuard } from './clone-guard.js';
 import { describeDamage } from './damage.js';
 import { removeLeftovers } from './leftovers.js';
@@ -63,6 +64,8 @@ const FIRST_ASSIGNMENTS_MS = 15_000;
 const JOIN_WAIT_MS = 20_000;
 const LEAVE_SESSION_MS = 2000;
 const ADDRESS_POLL_MS = 1000;
+/** How long `docker info` shows a warning about the join. It expires because the setup may be intended. */
+const JOIN_WARNING_MS = 600_000;
 
 export interface SwarmNodeOptions
   extends Pick<ActiveSwarmOptions, 'config' | 'log' | 'state' | 'docker' | 'throttle'> {
@@ -111,6 +114,7 @@ export class SwarmNode implements OwnNode {
 
   /** Says what a pending join is waiting for. */
   #joinReason = '';
+  #joinWarning: { nodeId: string; text: string; untilMs: number } | undefined;
 
   constructor(options: SwarmNodeOptions) {
     this.#options = options;
@@ -447,7 +451,11 @@ export class SwarmNode implements OwnNode {
         !['egress_failing', 'subnet_overlap', 'data_port_open', 'host_state'].includes(one.code) ||
         one.severity !== 'note',
     );
-    return [...urgent, ...this.unusedState()].map(formatProblem);
+    const texts = [...urgent, ...this.unusedState()].map(formatProblem);
+    const ofJoin = this.#joinWarning;
+    if (ofJoin && ofJoin.nodeId === active?.identity.nodeId && performance.now() < ofJoin.untilMs)
+      texts.push(ofJoin.text);
+    return texts;
   }
 
   get failure() {
@@ -525,6 +533,7 @@ export class SwarmNode implements OwnNode {
       this.#joinReason = 'admitted: waiting for the first assignments';
       await this.#activate(saved, identity);
       state.setSwarm(saved);
+      this.#warnOfAdvertiseConflict(saved, identity);
     } catch (error) {
       // `leave` may have reset the phase during the awaits.
       if (this.#phase.kind === 'pending' && this.#phase.cancel === cancel)
@@ -535,6 +544,15 @@ export class SwarmNode implements OwnNode {
       }
       throw error;
     }
+  }
+
+  #warnOfAdvertiseConflict(saved: SavedSwarm, { nodeId }: NodeIdentity): void {
+    const nodes = this.active?.assignments.nodes ?? [];
+    const own = nodes.find(({ id }) => id === nodeId);
+    const text = own && describeAdvertiseConflict(own, nodes, !saved.advertiseGiven);
+    if (text === undefined) return;
+    this.#options.log.warn({ problem: text }, 'another node advertises the same address');
+    this.#joinWarning = { nodeId, text, untilMs: performance.now() + JOIN_WARNING_MS };
   }
 
   async #activate(saved: SavedSwarm, identity: NodeIdentity): Promise<void> {
