@@ -107,7 +107,12 @@ export async function runAgentCommand(
   const { validate, replace, ...flags } = toKeys(options);
   const config = loadConfig(flags);
   if (validate) {
-    for (const text of config.warnings) process.stderr.write(`warning: ${text}\n`);
+    const { findListenProblems } = await import('./host/listen-check.js');
+    // Only warnings: the file may be meant for another host, or the network may not be up yet.
+    const problems = await findListenProblems(config);
+    // Wait for each write, so that the verdict comes last when both streams share a pipe.
+    for (const text of [...config.warnings, ...problems])
+      await new Promise((resolve) => process.stderr.write(`warning: ${text}\n`, resolve));
     process.stdout.write('configuration OK\n');
     return 0;
   }
@@ -117,13 +122,15 @@ export async function runAgentCommand(
   if (replace && process.env[FAULT_RESTART_VARIABLE] === undefined) {
     const { preflight } = await import('./host/preflight.js');
     const { restartService, stopAgent } = await import('./host/replace.js');
+    const { checkSuccessor } = await import('./host/successor-check.js');
     preflight(config.outsideSubnet);
     const settings = Object.keys(flags).filter((name) => name !== 'config' && name !== 'data-dir');
-    const service = restartService(config.dataDir, settings);
+    const service = await restartService(config, settings);
     if (service !== undefined) {
       process.stdout.write(`Restarted ${service}.\n`);
       return 0;
     }
+    await checkSuccessor(config);
     // Stop the old agent as late as possible: by now this program has loaded and accepted its configuration.
     await stopAgent(config.dataDir);
   }

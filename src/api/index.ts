@@ -14,7 +14,7 @@ export { isLocalPortForward, type TaskPorts } from './io/port-forward.js';
 export { PEER_HEADER, PEER_ROLE_HEADER, type SwarmNodes } from './io/routes/other-nodes.js';
 export { SHOAL_PREFIX } from './io/routes/shoal.js';
 export { ApiServer } from './io/server.js';
-export { removeStaleSocket } from './io/socket.js';
+export { listenOnSocket, removeStaleSocket } from './io/socket.js';
 export type { TcpListener, TlsMaterial } from './io/tcp.js';
 export {
   askAgent,

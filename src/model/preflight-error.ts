@@ -8,6 +8,8 @@ export type PreflightCode =
   | 'PREFLIGHT_DEVICE'
   | 'PREFLIGHT_COMMAND'
   | 'PREFLIGHT_SUBNET'
+  /** A configured address is not on this host, or its port is in use. */
+  | 'PREFLIGHT_LISTEN'
   /** The data directory cannot be written, or a file in it is corrupt. */
   | 'PREFLIGHT_DATA_DIR'
   /** An agent on another host uses the same identity. */

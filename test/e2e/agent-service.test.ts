@@ -110,6 +110,7 @@ t.test(
       ['touch "$0/a"', [], 1, /is not a directory: remove the file/],
       ['mkdir "$0/a"; echo { >"$0/a/agent.json"', [], 1, /is corrupt: restore it/],
       [':', ['--tcp-address', '127.0.0.1:9477'], 1, /9477 is in use by process \d+ .*: stop it/],
+      [':', ['--metrics-address', '192.0.2.1:9477'], 1, /does not have the metrics address/],
       [':', ['--gossip-port', 'x'], 2, /--gossip-port/],
     ] as const;
     for (const [prepare, flags, code, stderr] of cases) {
@@ -134,10 +135,21 @@ t.test(
   '--replace stops the running agent only for a valid configuration',
   { skip: skipUnless('lab') },
   async (t) => {
-    const { netns, socket, agent } = await makeHost(t);
+    const { dir, netns, socket, agent } = await makeHost(t);
     const old = netns.start(t, [...agent, '--replace']);
     await printed(old.output, /agent started/);
     t.match(await netns.run([...agent, '--replace', '--gossip-port', 'x']), { code: 2 });
+    const absent = ['--metrics-address', '192.0.2.1:9477'];
+    const file = join(dir, 'config.json');
+    const tls = ['cert', 'key', 'ca'].flatMap((name) => [`--tls-${name}`, file]);
+    for (const [flags, code, stderr] of [
+      [absent, 1, /no such address.*was not replaced/],
+      [[...absent, '--validate'], 0, /^warning: .*no such address/],
+      [['--socket', file], 1, /is not a socket/],
+      [['--log-file', dir], 2, /log.file/],
+      [['--tls-address', '127.0.0.1:2376', ...tls], 2, /invalid TLS certificate files/],
+    ] as const)
+      t.match(await netns.run([...agent, '--replace', ...flags]), { code, stderr }, String(stderr));
     t.notMatch(old.output(), /signal received/);
     const next = netns.start(t, [...agent, '--replace', '--label', 'new=1']);
     await printed(next.output, /agent started/);

@@ -1,4 +1,3 @@
-import { readFileSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
 import {
   type ApiServer,
@@ -9,9 +8,10 @@ import {
 } from '../../api/index.js';
 import { errorMessage } from '../../base/error.js';
 import { CLIENT_NAME, type Manager, RESTRICTED_NAME } from '../../control/index.js';
-import { type AgentConfig, type ApiTls, invalidConfig } from '../host/config.js';
+import type { AgentConfig, ApiTls } from '../host/config.js';
 import type { Log } from '../host/log.js';
 import type { Reloader } from '../host/reloader.js';
+import { useTlsFiles } from '../host/tls-files.js';
 import type { OwnNode } from '../swarm/swarm-view.js';
 
 const DAY_MS = 86_400_000;
@@ -71,20 +71,8 @@ export function configureTls(
   const identify = identifyClients(options.node, files === undefined);
   const use = (material: TlsMaterial) => listener.useTls({ ...material, identify });
   if (files === undefined) return useSwarmCa(options, use);
-  useFiles(files, use);
-  return options.reloader.handle([], () => useFiles(files, use));
-}
-
-function useFiles(files: NonNullable<ApiTls['files']>, use: (material: TlsMaterial) => void): void {
-  const read = (path: string) => readFileSync(path, 'utf8');
-  try {
-    use({ certPem: read(files.cert), keyPem: read(files.key), caPem: read(files.ca) });
-  } catch (error) {
-    throw invalidConfig(
-      'tls-cert',
-      `invalid TLS certificate files for the API: ${errorMessage(error)}`,
-    );
-  }
+  useTlsFiles(files, use);
+  return options.reloader.handle([], () => useTlsFiles(files, use));
 }
 
 /** Issues server certificates from the swarm's CA, which only a manager can do. */

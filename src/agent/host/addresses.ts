@@ -186,8 +186,13 @@ export function updateAddresses(saved: SavedSwarm, host: readonly HostAddress[])
   };
 }
 
-export function isRoutableIpv6(address: string): boolean {
+function isRoutableIpv6(address: string): boolean {
   return address.includes(':') && address !== '::1' && !address.startsWith('fe80:');
+}
+
+/** Gossip listens on all addresses, in both families if the node may use IPv6. */
+export function gossipBindAddress({ advertise }: NodeAddresses, own: readonly string[]): string {
+  return advertise.address.includes(':') || own.some(isRoutableIpv6) ? '::' : '0.0.0.0';
 }
 
 /**

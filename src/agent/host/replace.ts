@@ -2,8 +2,11 @@
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
+import { commandLineOf } from '../../base/io/processes.js';
 import { PreflightError } from '../../model/preflight-error.js';
+import { type AgentConfig, CONFIG_FILE_DEFAULT } from './config.js';
 import { lockHolder } from './data-dir.js';
+import { checkSuccessor } from './successor-check.js';
 
 /** Longer than an agent's own limit for stopping. */
 const STOP_MS_MAX = 15_000;
@@ -35,10 +38,13 @@ function serviceOf(pid: number): string | undefined {
  *
  * @param flags Given flags that the service would not get.
  * @returns The service, whose new agent is ready.
- * @throws PreflightError PREFLIGHT_LOCKED, PREFLIGHT_COMMAND
+ * @throws PreflightError PREFLIGHT_LOCKED, PREFLIGHT_COMMAND, and as `checkSuccessor` does.
  */
-export function restartService(dataDir: string, flags: readonly string[]): string | undefined {
-  const pid = lockHolder(dataDir);
+export async function restartService(
+  config: AgentConfig,
+  flags: readonly string[],
+): Promise<string | undefined> {
+  const pid = lockHolder(config.dataDir);
   const unit = pid === undefined ? undefined : serviceOf(pid);
   if (pid === undefined || unit === undefined) return undefined;
   if (flags.length > 0)
@@ -46,6 +52,9 @@ export function restartService(dataDir: string, flags: readonly string[]): strin
       { code: 'PREFLIGHT_LOCKED' },
       `the agent runs as the systemd unit ${unit}, which would ignore --${flags[0]}: set it in the configuration file instead`,
     );
+  // A unit with flags of its own may not get the settings that this command has read.
+  const hasNoFlags = commandLineOf(pid).findLast(Boolean) === 'agent';
+  if (hasNoFlags && config.configFile === CONFIG_FILE_DEFAULT) await checkSuccessor(config);
   if (systemctl('restart', unit).status !== 0)
     throw new PreflightError(
       { code: 'PREFLIGHT_COMMAND' },

@@ -4,7 +4,7 @@ import { DataClient } from '../../data-process/client.js';
 import { ingressDriverKind } from '../../data-process/ingress-driver.js';
 import type { DataSettings } from '../../data-process/protocol.js';
 import { Gossip } from '../../gossip/index.js';
-import { isRoutableIpv6 } from '../host/addresses.js';
+import { gossipBindAddress } from '../host/addresses.js';
 import type { AgentConfig } from '../host/config.js';
 import { ownAddresses } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';
@@ -37,10 +37,7 @@ export async function openPlanes(
   // Gossip opens last: until it admits the members, each of their dials would cost both sides a handshake.
   const gossip = await Gossip.open({
     self: identity.nodeId,
-    bindAddress:
-      saved.advertise.address.includes(':') || ownAddresses().some(isRoutableIpv6)
-        ? '::'
-        : '0.0.0.0',
+    bindAddress: gossipBindAddress(saved, ownAddresses()),
     port: config.gossipPort,
     advertiseAddress: saved.advertise.address,
     advertisePort: config.gossipPort,

@@ -52,6 +52,11 @@ export async function serveMetrics(config: ListenAddress, dependencies: MetricsS
   server.requestTimeout = REQUEST_TIMEOUT_MS;
   const { port, host } = config;
   await once(server.listen(port, host), 'listening').catch((error) => {
+    if (error.code === 'EADDRNOTAVAIL')
+      throw new SwarmError(
+        { code: 'SWARM_BAD_ADDRESS', kind: 'listen' },
+        `this host does not have the metrics address ${host}: choose another with --metrics-address, or none`,
+      );
     if (error.code !== 'EADDRINUSE') throw error;
     const by = portHolder('tcp', port);
     throw new SwarmError(

@@ -1,0 +1,61 @@
+import { statSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { createSecureContext } from 'node:tls';
+import { listenOnSocket } from '../../api/index.js';
+import { attempt } from '../../base/attempt.js';
+import { listSocketInodes } from '../../base/io/port-holder.js';
+import { readOrEmpty } from '../../base/io/read-or-empty.js';
+import { silentLogger } from '../../base/logger.js';
+import { PreflightError } from '../../model/preflight-error.js';
+import type { AgentConfig } from './config.js';
+import { lockHolder } from './data-dir.js';
+import { findListenProblems } from './listen-check.js';
+import { LogOutput } from './log.js';
+import { useTlsFiles } from './tls-files.js';
+
+/** Whether the process listens on this unix socket, under any of its paths. */
+function listensOn(pid: number, path: string): boolean {
+  const wanted = attempt(() => statSync(path));
+  if (wanted === undefined) return false;
+  const inodes = new Set(attempt(() => listSocketInodes(pid)));
+  return readOrEmpty(`/proc/${pid}/net/unix`)
+    .split('\n')
+    .some((line) => {
+      const [inode = '', ...words] = line.split(' ').filter(Boolean).slice(6);
+      if (!inodes.has(inode)) return false;
+      const bound = words.join(' ');
+      const found = attempt(() =>
+        statSync(`/proc/${pid}/${bound.startsWith('/') ? 'root' : 'cwd'}/${bound}`),
+      );
+      return found?.dev === wanted.dev && found.ino === wanted.ino;
+    });
+}
+
+/**
+ * Tries the sockets and files that a new agent will open, so that a mistake leaves the old one running.
+ *
+ * @throws PreflightError PREFLIGHT_LISTEN, ApiError, ConfigError
+ */
+export async function checkSuccessor(config: AgentConfig): Promise<void> {
+  const pid = lockHolder(config.dataDir);
+  if (pid === undefined) return;
+  const [problem] = await findListenProblems(config);
+  if (problem !== undefined)
+    throw new PreflightError(
+      { code: 'PREFLIGHT_LISTEN' },
+      `${problem}; the running agent was not replaced`,
+    );
+  const canInspect = Boolean(attempt(() => listSocketInodes(pid).length));
+  if (canInspect && !listensOn(pid, config.socket)) {
+    const server = createServer();
+    await listenOnSocket(server, config.socket, 'root', silentLogger);
+    server.close().closeAllConnections();
+  }
+  const files = config.tls?.files ?? config.classic?.tls?.files;
+  if (files)
+    useTlsFiles(files, ({ certPem: cert, keyPem: key, caPem: ca }) =>
+      createSecureContext({ cert, key, ca }),
+    );
+  // Opens the log file, and closes it again.
+  new LogOutput(config.logFile).open(undefined);
+}

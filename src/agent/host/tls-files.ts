@@ -1,0 +1,20 @@
+import { readFileSync } from 'node:fs';
+import type { TlsMaterial } from '../../api/index.js';
+import { errorMessage } from '../../base/error.js';
+import { type ApiTls, invalidConfig } from './config.js';
+
+/** @throws ConfigError if the files cannot be read, or `use` rejects them. */
+export function useTlsFiles(
+  files: NonNullable<ApiTls['files']>,
+  use: (material: TlsMaterial) => void,
+): void {
+  const read = (path: string) => readFileSync(path, 'utf8');
+  try {
+    use({ certPem: read(files.cert), keyPem: read(files.key), caPem: read(files.ca) });
+  } catch (error) {
+    throw invalidConfig(
+      'tls-cert',
+      `invalid TLS certificate files for the API: ${errorMessage(error)}`,
+    );
+  }
+}
