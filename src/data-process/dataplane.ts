@@ -6,6 +6,7 @@ import { canonicalAddress } from '../base/ip-address.js';
 import type { Logger } from '../base/logger.js';
 import type { HostState } from '../dataplane/host/index.js';
 import {
+  createWaker,
   duplicate,
   type PacketIoConfig,
   type PacketIoKind,
@@ -13,7 +14,6 @@ import {
   type RingKey,
   readStats,
   STATS_FIELDS,
-  signalEventfd,
 } from '../dataplane/io/index.js';
 import { type KernelPath, withKernelIo, withKernelTotals } from '../dataplane/kernel/index.js';
 import {
@@ -101,6 +101,7 @@ export class Dataplane {
   readonly #nonceTimer: NodeJS.Timeout;
   readonly #source: SourceWatch;
   readonly #worker: Worker;
+  readonly #wake: () => void;
   readonly #exited: Promise<unknown>;
   readonly #counters: Float64Array;
   readonly #ioCounters: Float64Array;
@@ -123,6 +124,7 @@ export class Dataplane {
     this.#detachLookup = config.kernel?.connect(ready.receiverFds);
     if (ready.driver !== 'native') config.kernel?.joinForPacketThread();
     this.#worker = worker;
+    this.#wake = createWaker(worker, ready.wakeFd);
     this.pathCounters = pathCounters;
     this.thread = ready;
     this.kernel = config.kernel;
@@ -399,7 +401,7 @@ export class Dataplane {
     this.#applied = undefined;
     this.#worker.postMessage(command);
     // With the native driver the thread sleeps in epoll_wait(2), which messages do not interrupt.
-    if (this.thread.wakeFd !== undefined) signalEventfd(this.thread.wakeFd);
+    this.#wake();
   }
 }
 

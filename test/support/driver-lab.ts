@@ -7,8 +7,8 @@ import type { ReplayMark } from '../../src/dataplane/core/encryption.js';
 import type { PacketIoStats } from '../../src/dataplane/core/packet-io.js';
 import { inNetns, openUdpInNetns } from '../../src/dataplane/io/netns.js';
 import { setSocketOption } from '../../src/dataplane/io/sockets.js';
-import { signalEventfd } from '../../src/dataplane/io/sys.js';
 import { openTap } from '../../src/dataplane/io/tap.js';
+import { createWaker } from '../../src/dataplane/io/waker.js';
 import type { OverlayStats } from '../../src/dataplane/overlay/core/counters.js';
 import type { PacketIoBed, TestDatagram, TestPort } from '../conformance/packet-io-bed.js';
 import type { PatchReport } from '../conformance/patch-panel.js';
@@ -51,7 +51,7 @@ export function makeUnderlay(t: Teardown): readonly [string, string] {
 export class DriverWorker {
   readonly #worker: Worker;
   readonly #waiting = new Map<number, (result: unknown) => void>();
-  #wakeFd: number | undefined;
+  #wake = () => {};
   #nextId = 1;
   #stopped: Promise<void> | undefined;
 
@@ -70,7 +70,7 @@ export class DriverWorker {
     });
     const [ready] = (await once(worker, 'message')) as [{ wakeFd: number | undefined }];
     const driver = new DriverWorker(worker);
-    driver.#wakeFd = ready.wakeFd;
+    driver.#wake = createWaker(worker, ready.wakeFd);
     t.teardown(() => driver.stop());
     return driver;
   }
@@ -79,7 +79,7 @@ export class DriverWorker {
     const id = this.#nextId++;
     const answer = new Promise<unknown>((resolve) => this.#waiting.set(id, resolve));
     this.#worker.postMessage({ id, command });
-    if (this.#wakeFd !== undefined) signalEventfd(this.#wakeFd);
+    this.#wake();
     return answer;
   }
 
@@ -99,7 +99,6 @@ export class DriverWorker {
   async #stop(): Promise<void> {
     const exited = once(this.#worker, 'exit', { signal: AbortSignal.timeout(5000) });
     await this.call({ call: 'stop' });
-    this.#wakeFd = undefined;
     await exited;
   }
 }

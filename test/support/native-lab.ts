@@ -1,9 +1,10 @@
 import { once } from 'node:events';
-import { readFileSync, writeSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { Worker } from 'node:worker_threads';
 import type { PacketIoStats } from '../../src/dataplane/core/packet-io.js';
 import { readStats, STATS_FIELDS } from '../../src/dataplane/io/stats.js';
 import { openTap } from '../../src/dataplane/io/tap.js';
+import { createWaker } from '../../src/dataplane/io/waker.js';
 import type { NativeHostOptions } from './native-host.js';
 import { addNetns, deleteNetns } from './netns.js';
 import { inside, ip, linkByVeth } from './netns-fixture.js';
@@ -133,13 +134,14 @@ export async function startNative(
   const [ready] = (await once(worker, 'message')) as [
     { readonly wakeFd: number; readonly tid: number },
   ];
+  const wake = createWaker(worker, ready.wakeFd);
   let stopped = false;
   const stop = async () => {
     if (stopped) return;
     stopped = true;
     const exited = once(worker, 'exit', { signal: AbortSignal.timeout(STOP_TIMEOUT_MS) });
     worker.postMessage('stop');
-    writeSync(ready.wakeFd, new Uint8Array(new BigUint64Array([1n]).buffer));
+    wake();
     await exited;
   };
   t.teardown(stop);

@@ -56,6 +56,7 @@ export * from './sockets.js';
 export { StaleDnat } from './stale-dnat.js';
 export { readStats, STATS_FIELDS } from './stats.js';
 export { catchStrayReplies } from './stray-replies.js';
-export { calls, check, configured, int32, isErrno, SysError, signalEventfd } from './sys.js';
+export { calls, check, configured, int32, isErrno, SysError } from './sys.js';
 export { createGuestTap, openPlainTap, openTap, VNET_HEADER_BYTES } from './tap.js';
 export { type UplinkBinding, UplinkRouting } from './uplink-routing.js';
+export { createWaker } from './waker.js';

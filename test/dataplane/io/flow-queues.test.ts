@@ -10,8 +10,8 @@ import {
   loadNative,
   NativePacketIo,
   nativeUnavailableReason,
-  signalEventfd,
 } from '../../../src/dataplane/io/index.js';
+import { signalEventfd } from '../../../src/dataplane/io/sys.js';
 import { skipUnless } from '../../support/prerequisites.js';
 import { ACK, superFrame, TCP, UDP, VNET_BYTES } from '../../support/super-frames.js';
 

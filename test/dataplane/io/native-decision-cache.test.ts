@@ -18,9 +18,9 @@ import {
   NativeKeys,
   NativePacketIo,
   nativeUnavailableReason,
-  signalEventfd,
 } from '../../../src/dataplane/io/index.js';
 import { AF, bindSocket, openSocket, SOCK } from '../../../src/dataplane/io/sockets.js';
+import { signalEventfd } from '../../../src/dataplane/io/sys.js';
 import type { OverlayInputs } from '../../../src/dataplane/overlay/core/inputs.js';
 import { PathCounters } from '../../../src/dataplane/paths/core/counters.js';
 import { PathHandler } from '../../../src/dataplane/paths/core/path-handler.js';

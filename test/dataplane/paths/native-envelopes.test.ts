@@ -7,17 +7,12 @@ import { Prng } from '../../../src/base/prng.js';
 import { type PacketBatch, ROW_CONSUMED } from '../../../src/dataplane/core/batch.js';
 import { DatagramCipher } from '../../../src/dataplane/io/datagram-cipher.js';
 import { deriveEncryptionKeys } from '../../../src/dataplane/io/derive-keys.js';
-import {
-  boundPort,
-  calls,
-  encodeSocketAddress,
-  int32,
-  signalEventfd,
-} from '../../../src/dataplane/io/index.js';
+import { boundPort, calls, encodeSocketAddress, int32 } from '../../../src/dataplane/io/index.js';
 import { NativePacketIo } from '../../../src/dataplane/io/native.js';
 import { loadNative, nativeUnavailableReason } from '../../../src/dataplane/io/native-binding.js';
 import { openVxlanSocket } from '../../../src/dataplane/io/portable-sys.js';
 import { StatsCounter } from '../../../src/dataplane/io/stats.js';
+import { signalEventfd } from '../../../src/dataplane/io/sys.js';
 import { PathCounters } from '../../../src/dataplane/paths/core/counters.js';
 import type { PathRoute } from '../../../src/dataplane/paths/core/route.js';
 import { nodeTag, RingCipher } from '../../../src/dataplane/paths/io/cipher.js';
