@@ -51,11 +51,12 @@ export function makeUnderlay(t: Teardown): readonly [string, string] {
 export class DriverWorker {
   readonly #worker: Worker;
   readonly #waiting = new Map<number, (result: unknown) => void>();
-  #wake = () => {};
+  readonly #wake: () => void;
   #nextId = 1;
   #stopped: Promise<void> | undefined;
 
-  private constructor(worker: Worker) {
+  private constructor(worker: Worker, wakeFd: number | undefined) {
+    this.#wake = createWaker(worker, wakeFd);
     this.#worker = worker;
     worker.on('message', ({ id, result }: { id: number; result?: unknown }) => {
       this.#waiting.get(id)?.(result);
@@ -69,8 +70,7 @@ export class DriverWorker {
       trackUnmanagedFds: false,
     });
     const [ready] = (await once(worker, 'message')) as [{ wakeFd: number | undefined }];
-    const driver = new DriverWorker(worker);
-    driver.#wake = createWaker(worker, ready.wakeFd);
+    const driver = new DriverWorker(worker, ready.wakeFd);
     t.teardown(() => driver.stop());
     return driver;
   }
