@@ -198,7 +198,7 @@ export class Listeners {
     return [...this.ingress.outcomes(), ...tables.flatMap((one) => one.read(performance.now()))];
   }
 
-  /** See `Ingress.retire`. */
+  /** Stops serving ports and DNS. `keepsSockets` leaves the UDP flows' sockets open for the next process to copy. */
   async retire(keepsSockets: boolean): Promise<readonly RetiredFlow[]> {
     const flows = this.ingress.retire(keepsSockets);
     this.#inherited.close();

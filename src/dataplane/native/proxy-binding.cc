@@ -161,7 +161,10 @@ PROXY_FUNCTION("proxyUnlisten", proxy_unlisten) {
   return array_of(env, proxy->unlisten(args.integer(1)));
 }
 
-/** `DETACHED` in core/proxy-binding.ts. Other releases read it, so fields may only be appended. */
+/**
+ * A UDP flow as the old data process sends it to the new one in an upgrade. The two can be of different releases, so
+ * existing fields must not change. Keep the offsets in `DETACHED` (core/proxy-binding.ts) in sync.
+ */
 struct DetachedRecord {
   int32_t backend, pid, fd, as_client, has_response, idle_millis, client_port;
   uint32_t client_scope;

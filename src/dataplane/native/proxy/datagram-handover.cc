@@ -102,7 +102,11 @@ void DatagramRelay::adopt_flow(DatagramPort* port, const DetachedFlow& from) {
   connect_to(flow, from.backend);
 }
 
-/** @returns False unless the socket is connected to the flow's backend, which may have changed. */
+/**
+ * Reuses the previous process's socket for this flow.
+ *
+ * @returns False if the socket is unusable, or if the flow has been assigned to a different backend.
+ */
 bool DatagramRelay::adopt_socket(DatagramFlow* flow, const DetachedFlow& from) {
   const Backend* backend = proxy_->backend_at(from.backend);
   const Endpoint target = read_endpoint(from.fd, getpeername);

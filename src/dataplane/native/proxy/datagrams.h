@@ -178,7 +178,10 @@ class DatagramRelay {
   std::vector<int32_t> unlisten(int number);
   /** Stops serving a port; `unlisten` must follow. @returns Its flows, whose sockets the caller now owns. */
   std::vector<DetachedFlow> detach(int number);
-  /** Has the port's next `listen` continue a flow. Takes ownership of its socket; with -1 it opens a new one. */
+  /**
+   * Queues a flow from the previous process, which resumes when `listen` opens its port. Takes ownership of `flow.fd`.
+   * If that is -1, the flow gets a new socket to its backend.
+   */
   void adopt(int number, const DetachedFlow& flow) { to_adopt_[number].push_back(flow); }
   BackendQueue* backend_queue_of(int number);
   /** @param backend 0: none is left, the flow ends. */

@@ -34,7 +34,7 @@ export interface ProxyDriver {
   /** Stops serving a UDP listener, before `close`. The flows' sockets stay open until `closeDetached`. */
   detach?(listener: number): readonly DetachedFlow[];
   closeDetached?(): void;
-  /** Continues a flow that another process has detached, on the same socket. The listener's first `open` must follow. */
+  /** Takes over a UDP flow and its socket from the previous process. Call it just before the listener's first `open`. */
   adopt?(listener: number, client: string, clientPort: number, socket: DetachedSocket): void;
   datagramDrops?(): Readonly<Record<string, number>>;
   /** Open flows of these listeners, at most `countMax`. */
