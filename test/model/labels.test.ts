@@ -43,7 +43,8 @@ t.test('the manual has one row for each label, which agrees with the table', asy
   const rows = [...manual.matchAll(/^\| `(shoal\.[^`]+)` \| (.*) \|$/gm)].map(
     ([, name, rest = '']) => ({ name, cells: rest.split(' | ') }),
   );
-  t.strictSame(rows.map(({ name }) => name).sort(), [...LABEL_NAMES].sort());
+  const networkOptions = [DSCP_OPTION, MULTICAST_OPTION];
+  t.strictSame(rows.map(({ name }) => name).sort(), [...LABEL_NAMES, ...networkOptions].sort());
   for (const { name, syntax, help, scopes, default: fallback } of TABLE) {
     const [values = '', ofDefault = '', meaning = '', places] =
       rows.find((row) => row.name === name)?.cells ?? [];
