@@ -183,6 +183,11 @@ function findStanding(state: ReadonlyState, row: ServiceObject, atMs: number): S
     status !== undefined ||
     tasks.some((task) => task.createdAtMs - row.createdAtMs < FIRST_TASK_MS);
   if (!isOnRecord) return 'untried';
+  // A failed host also leaves a crashed task and a young one. Unless a better target exists, the rollback stays possible.
+  const mayHaveRecovered = tasks.some(
+    (task) => task.runningAtMs !== undefined && !hasCrashed(task) && !isDegraded(task),
+  );
+  if (mayHaveRecovered && !isWorseThanTarget(row, 'unready', 0)) return 'unready';
   return hasFailures ? 'failed' : (known ?? 'unready');
 }
 

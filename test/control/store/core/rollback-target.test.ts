@@ -60,6 +60,8 @@ class History extends TestStore {
         for (const id of this.tasks.splice(0)) this.run({ kind: 'task_remove', id });
       else if (step === 'continue') this.run({ kind: 'service_continue', id: this.web.id });
       else if (step === 'back') this.#start(this.revert('web').spec.task.container.image);
+      else if (step === 'at-once') this.nowMs -= 19_000;
+      else if (step === 'stop') this.#start('unused');
       else if (step === 'wait') this.nowMs += 13 * HOUR_MS;
       else if (step === 'completed' || step === 'updating') this.setUpdate('web', step);
       else if (step.startsWith('then-')) this.#start(step.slice(5));
@@ -112,6 +114,7 @@ t.test('the rollback target is the last version that served', async (t) => {
     ['good1 crash deaf closed slow', 'good1'],
     ['good1 crash label forget label good3', 'good1'],
     ['good1 crash label then-good good3', 'crash'],
+    ['good1 crash then-good at-once good3', 'good1'],
     ['good1 crash wait wait wait good3', 'good1'],
     // A version that has served stays the target, although it now fails and its first tasks are gone.
     ['good1 good2 label forget then-crash good3', 'good2'],
@@ -135,6 +138,8 @@ t.test('a rollback is refused only if its target has failed and never served', a
     'good crash back',
     'good closed back',
     'crash label good',
+    'crash then-closed at-once good',
+    'good crash then-good at-once back',
   ])
     t.match(refusal(script), /^service web: the previous version has never served/, script);
   for (const script of [
@@ -143,6 +148,12 @@ t.test('a rollback is refused only if its target has failed and never served', a
     'closed good',
     'crash label',
     'good1 wait forget then-crash good2',
+    // The host has failed, and the next task is too young to show whether the version has.
+    'crash then-good at-once good',
+    'crash label then-good at-once good',
+    'crash then-good at-once stop good',
+    'crash then-good at-once label forget good',
+    'good1 good2 updating label forget then-crash then-good at-once good3',
   ])
     t.equal(refusal(script), undefined, script);
 });
