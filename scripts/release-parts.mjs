@@ -45,17 +45,7 @@ const COMMANDS = {
   'soak-calm-1': chaos('calm', '--busy', '4', '--minutes', '30'),
   'soak-calm-2': chaos('calm', '--busy', '4', '--minutes', '30'),
   'soak-hiccups': chaos('hiccups'),
-  // The full load saturates two cores, which delays datagrams without any restart. So one part checks for losses under
-  // that load, and the other for delays under a lighter one.
-  'soak-restart': chaos('restart', '--encrypted', '--no-targets'),
-  'soak-restart-gaps': chaos(
-    'restart',
-    '--encrypted',
-    '--only=vip,proxy',
-    '--connections=5000',
-    '--rate=200',
-    '--datagrams=400',
-  ),
+  'soak-restart': chaos('restart', '--encrypted'),
   'soak-heap': chaos('heap'),
   'soak-life': chaos('life', '--seed', '1', '--shrink-minutes', '0'),
   'soak-restore': chaos(

@@ -20,6 +20,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/epoll.h>
+#include <sys/param.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/socket.h>
@@ -30,7 +31,7 @@
 #define TARGETS 64
 #define EVENTS 256
 #define HEAD 1024
-#define TICK_MS 1
+#define TICK_MS_MAX 10
 #define FLUSH_NS 50000000ull
 
 static const char REQUEST[] = "GET / HTTP/1.1\r\nHost: chaos\r\nConnection: close\r\n\r\n";
@@ -235,7 +236,9 @@ int main(int argc, char** argv) {
       if (due > now_ns()) break;
       begin(due, started % target_count);
     }
-    const int ready = epoll_wait(loop, events, EVENTS, TICK_MS);
+    const double until_due_ms = (start + started * 1e9 / rate - now_ns()) / 1e6;
+    const int wait_ms = until_due_ms < 0 ? 1 : until_due_ms + 1;
+    const int ready = epoll_wait(loop, events, EVENTS, MIN(wait_ms, TICK_MS_MAX));
     for (int i = 0; i < ready; i += 1) {
       const int fd = events[i].data.fd;
       if (!requests[fd].is_open) continue;

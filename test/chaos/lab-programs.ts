@@ -45,12 +45,11 @@ export function startHttpLoad({ lab }: TestLab, options: LoadOptions): Promise<R
 }
 
 /** Starts a load of `programs/` in a named network namespace. */
-export async function startProgram(
-  netns: string,
-  name: string,
-  options: object,
-): Promise<RunningLoad> {
-  const argv = programArgv(name, options);
+export const startProgram = (netns: string, name: string, options: object): Promise<RunningLoad> =>
+  startLoad(netns, programArgv(name, options));
+
+/** Starts a command that writes to standard error when it is ready, and prints a JSON report on SIGTERM. */
+export async function startLoad(netns: string, argv: readonly string[]): Promise<RunningLoad> {
   const child = spawn('nsenter', [`--net=${netnsPath(netns)}`, ...argv], {
     // The scheduler shares processors by session: in this one, all clients together would weigh as much as one agent.
     detached: true,

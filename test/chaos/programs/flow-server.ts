@@ -1,8 +1,6 @@
 /**
- * A task of `npm run chaos -- flows` and `restart`. Port 80 sends the task's slot and closes; port 81 echoes, and a reset is written to the
- * task's log. UDP port 81 echoes with the slot appended.
+ * A task of `npm run chaos -- flows`. Port 80 sends the task's slot and closes. Port 81 echoes, and logs each reset.
  */
-import { createSocket } from 'node:dgram';
 import { createServer } from 'node:net';
 
 createServer((socket) => {
@@ -16,10 +14,3 @@ createServer({ allowHalfOpen: false }, (socket) => {
   );
   socket.pipe(socket);
 }).listen(81);
-
-const datagrams = createSocket(
-  { type: 'udp4', recvBufferSize: 1 << 20 },
-  (payload, { address, port }) =>
-    datagrams.send(`${payload} ${process.env['SLOT']}`, port, address, () => undefined),
-);
-datagrams.bind(81);

@@ -1,8 +1,7 @@
 /**
- * Long-lived flows to `flow-server`, and name look-ups. Prints a line on standard error once all are open, and on
+ * Long-lived connections to `echo-task`, and name look-ups. Prints a line on standard error once all are open, and on
  * SIGTERM a report as JSON.
  */
-import { createSocket } from 'node:dgram';
 import { Resolver } from 'node:dns/promises';
 import { connect, type Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -12,7 +11,6 @@ export interface OpenFlowsOptions {
   readonly hosts: readonly string[];
   readonly port: number;
   readonly connections: number;
-  readonly datagramsPerSecond: number;
   /** Names to look up at 127.0.0.11, with the number of their addresses. */
   readonly names: Readonly<Record<string, number>>;
 }
@@ -20,15 +18,6 @@ export interface OpenFlowsOptions {
 const report = {
   connections: 0,
   lostConnections: 0,
-  datagrams: 0,
-  lostDatagrams: 0,
-  /** Longest series of lost datagrams of a flow. */
-  lossMs: 0,
-  /** Longest time from a datagram to the next echo of its flow; includes delays of this program. */
-  gapMs: 0,
-  gapAtMs: 0,
-  /** Times that another task answered a UDP flow. */
-  moves: 0,
   lookups: 0,
   failedLookups: 0,
   /** When the last failed look-up started. */
@@ -39,11 +28,11 @@ export type OpenFlowsReport = typeof report;
 
 const options = JSON.parse(process.argv[2] ?? '') as OpenFlowsOptions;
 const { hosts, port } = options;
-const UDP_FLOWS = 6;
 const OPENING_MAX = 64;
 /** Echoes per second over all connections. */
 const ECHO_RATE = 200;
 const LOOKUP_RATE = 20;
+const TICK_MS = 1000 / LOOKUP_RATE;
 const TIMEOUT_MS = 60_000;
 const FAILURES_MAX = 8;
 const hostOf = (index: number) => hosts[index % hosts.length] ?? '';
@@ -103,59 +92,6 @@ class Connection {
   }
 }
 
-class DatagramFlow {
-  readonly #socket = createSocket({ type: 'udp4', recvBufferSize: 1 << 20 });
-  readonly #host: string;
-  readonly #sentMs: number[] = [];
-  readonly #echoed = new Set<number>();
-  #next = 0;
-  #slot: string | undefined;
-
-  constructor(index: number) {
-    this.#host = hostOf(index);
-    this.#socket.on('error', () => undefined);
-    this.#socket.on('message', (payload) => {
-      const [number, slot] = String(payload).split(' ');
-      if (this.#slot !== undefined && slot !== this.#slot) {
-        report.moves += 1;
-        note(`task ${slot} instead of ${this.#slot} answered datagram ${number} to ${this.#host}`);
-      }
-      this.#slot = slot;
-      this.#echoed.add(Number(number));
-      if (Number(number) >= this.#next) this.#endGap(Number(number) + 1);
-    });
-  }
-
-  get isIdle(): boolean {
-    return this.#next === this.#sentMs.length;
-  }
-
-  send(): void {
-    this.#socket.send(String(this.#sentMs.push(performance.now()) - 1), port, this.#host);
-  }
-
-  finish(): void {
-    if (!this.isIdle) this.#endGap(this.#sentMs.length);
-    report.datagrams += this.#sentMs.length;
-    report.lostDatagrams += this.#sentMs.length - this.#echoed.size;
-    let series = 0;
-    for (const number of this.#sentMs.keys()) {
-      series = this.#echoed.has(number) ? 0 : series + 1;
-      const lossMs = Math.round((series * UDP_FLOWS * 1000) / options.datagramsPerSecond);
-      report.lossMs = Math.max(report.lossMs, lossMs);
-    }
-  }
-
-  #endGap(next: number): void {
-    const gapMs = Math.round(performance.now() - (this.#sentMs[this.#next] ?? 0));
-    if (next - this.#next > 3 && report.failures.length < 2)
-      note(`${next - this.#next - 1} datagrams to ${this.#host} lost`);
-    if (gapMs > report.gapMs) report.gapAtMs = Math.round(performance.now() - startedMs);
-    report.gapMs = Math.max(report.gapMs, gapMs);
-    this.#next = next;
-  }
-}
-
 /** A single try, with the timeout of the C library. */
 async function lookUp(name: string, count: number): Promise<void> {
   const atMs = Math.round(performance.now() - startedMs);
@@ -174,7 +110,7 @@ async function lookUp(name: string, count: number): Promise<void> {
 }
 
 async function repeatAt(perSecond: number, act: (number: number) => unknown): Promise<void> {
-  for (let done = 0; !isEnding; await delay(Math.max(4, 1000 / perSecond))) {
+  for (let done = 0; !isEnding; await delay(TICK_MS)) {
     const due = ((performance.now() - startedMs) * perSecond) / 1000;
     for (; done < due; done += 1) act(done);
   }
@@ -196,16 +132,12 @@ async function verifyAll(): Promise<void> {
 
 await verifyAll();
 startedMs = performance.now();
-const flows = Array.from({ length: UDP_FLOWS }, (_, i) => new DatagramFlow(i));
 const lookups: Promise<void>[] = [];
 void repeatAt(ECHO_RATE, (n) => connections[n % connections.length]?.send());
-void repeatAt(options.datagramsPerSecond, (n) => flows[n % UDP_FLOWS]?.send());
 for (const [name, count] of Object.entries(options.names))
   void repeatAt(LOOKUP_RATE, () => lookups.push(lookUp(name, count)));
 process.once('SIGTERM', async () => {
   isEnding = true;
-  for (let i = 0; i < 100 && flows.some(({ isIdle }) => !isIdle); i++) await delay(50);
-  for (const flow of flows) flow.finish();
   await Promise.all([verifyAll(), ...lookups]);
   process.stdout.write(`${JSON.stringify(report)}\n`, () => process.exit(0));
 });

@@ -3,7 +3,7 @@ import type { TestLab } from '../../e2e/support/lab.js';
 import { compileLoad } from '../../support/compile.js';
 import { outputOf } from '../../support/run.js';
 import type { CaseResult } from '../cases.js';
-import { startProgram } from '../lab-programs.js';
+import { startLoad, startProgram } from '../lab-programs.js';
 import type { BroadcastOptions, StreamReport } from '../programs/broadcast-stream.js';
 import type { OpenFlowsOptions, OpenFlowsReport } from '../programs/open-flows.js';
 import { findVip } from '../services.js';
@@ -27,6 +27,19 @@ export interface Load {
   readonly datagrams: number;
   /** Whether late datagrams count as a pause. */
   readonly hasTargets: boolean;
+}
+
+/** The output of `bench/load/udp-flows.c`. */
+export interface DatagramReport {
+  readonly datagrams: number;
+  readonly lostDatagrams: number;
+  /** The longest series of lost datagrams of a flow. */
+  readonly lossMs: number;
+  /** The longest time from a datagram to the next echo of its flow. */
+  readonly gapMs: number;
+  readonly gapAtMs: number;
+  /** How often another task answered a flow. */
+  readonly moves: number;
 }
 
 /** What happened while the clients ran, in the times of `performance.now()`. */
@@ -113,14 +126,15 @@ async function startFlows(
 ): Promise<Stop> {
   // Compiling blocks this process, which would date the start of other clients too late.
   const onceTool = compileLoad('http-once');
+  const udpTool = compileLoad('udp-flows');
   const open = await startProgram(netns, 'open-flows', {
     hosts: echo,
     port: PORTS.echo,
     connections,
-    datagramsPerSecond: datagrams,
     names,
   } satisfies OpenFlowsOptions);
-  prioritizeProbe(open.pid);
+  const udp = await startLoad(netns, [udpTool, String(datagrams), String(PORTS.echo), ...echo]);
+  prioritizeProbe(udp.pid);
   const load = await startProgram(netns, 'http-load', {
     targets: web.map((address) => `${address}:${PORTS.web}`),
     rate,
@@ -128,14 +142,16 @@ async function startFlows(
     onceTool,
   });
   return async ({ describe, crashMs }) => {
-    const [flows, { new: requests }] = await Promise.all([
+    const [streams, echoes, { new: requests }] = await Promise.all([
       open.stop<OpenFlowsReport>(),
+      udp.stop<DatagramReport>(),
       load.stop(),
     ]);
+    const flows = { ...streams, ...echoes };
     const parts = [
       `${flows.lostConnections} of ${flows.connections} connections lost`,
       `${requests?.failed} of ${requests?.count} requests failed (slowest ${requests?.maxMs} ms)`,
-      `${flows.lostDatagrams} of ${flows.datagrams} datagrams lost (longest gap ${flows.gapMs} ms, until ${describe(open.startedMs + flows.gapAtMs)}; ${flows.moves} changes of task)`,
+      `${flows.lostDatagrams} of ${flows.datagrams} datagrams lost (longest gap ${flows.gapMs} ms, until ${describe(udp.startedMs + flows.gapAtMs)}; ${flows.moves} changes of task)`,
       ...(flows.lookups > 0 ? [`${flows.failedLookups} of ${flows.lookups} look-ups failed`] : []),
     ];
     const failures = [...flows.failures, ...(requests?.failures.slice(0, 8) ?? [])];

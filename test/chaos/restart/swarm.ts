@@ -6,7 +6,6 @@ import { encryptIngress } from '../../support/ingress-network.js';
 import { addNetns } from '../../support/netns.js';
 import { until } from '../../support/until.js';
 import { bodyOf, call } from '../api.js';
-import { programPath } from '../lab-programs.js';
 import { docker } from '../services.js';
 
 /** The services listen on these ports and publish them. */
@@ -137,5 +136,5 @@ export async function createServices(test: TestLab, isEncrypted: boolean): Promi
     );
   await create('web', 'host', compileLoad('http-task'), String(PORTS.web));
   const udp = `${PORTS.echo}:${PORTS.echo}/udp`;
-  await create('echo', '--publish', udp, 'host', process.execPath, programPath('flow-server'));
+  await create('echo', '--publish', udp, 'host', compileLoad('echo-task'), String(PORTS.echo));
 }
