@@ -90,6 +90,9 @@ export class RunningLoad {
   }
 
   async stop<Report = LoadReport>(): Promise<Report> {
+    const { exitCode, signalCode, spawnargs } = this.#child;
+    if (!running.has(this.#child))
+      throw new Error(`the load ended early (${signalCode ?? exitCode}): ${spawnargs.join(' ')}`);
     const closed = once(this.#child, 'close');
     this.#child.kill('SIGTERM');
     await closed;
