@@ -66,6 +66,8 @@ export class Listeners {
     const staleDnat = new StaleDnat(({ message }) =>
       log.warn({ error: message }, 'deleting stale conntrack entries failed'),
     );
+    // A port whose sockets are all inherited was never closed, so a handover need not scan the conntrack table for it.
+    const keptUdp = new Set<string>();
     this.ingress = new Ingress({
       log,
       portHolder: findPortHolder,
@@ -73,8 +75,15 @@ export class Listeners {
       findListeners: cachedTaskListeners(),
       onFlowFailed: (taskId) => this.#onFlowFailed(taskId),
       seed: randomInt(2 ** 32),
-      driver: openIngressDriver(config, (...socket) => inherited.take(host, ...socket)),
-      onUdpOpened: (port, addresses) => void staleDnat.clear(port, addresses),
+      driver: openIngressDriver(config, (protocol, address, port) => {
+        const socket = inherited.take(host, protocol, address, port);
+        if (socket !== undefined && protocol === 'udp') keptUdp.add(`${address} ${port}`);
+        return socket;
+      }),
+      onUdpOpened: (port, addresses) => {
+        const fresh = addresses.filter((address) => !keptUdp.delete(`${address} ${port}`));
+        if (fresh.length > 0) void staleDnat.clear(port, addresses);
+      },
     });
     this.resolverSockets = new ResolverSockets(inherited, log);
     this.#servers = new NameServers(log, this.resolverSockets);

@@ -48,8 +48,11 @@ const RELAY_LINGER_MS = 300_000;
  * copies only what changed since the last, so little is left for the final copy, during which traffic pauses.
  */
 const EARLY_COPIES = 3;
-/** After each pause of a handover, the main thread stays idle this long, so that the queued traffic gets the CPU first. */
-const DRAIN_MS = 30;
+/**
+ * After each pause of a handover, the main thread stays idle this long, so that the queued traffic gets the CPU first.
+ * The packet thread needs longer, because it compiles its code on the first packets.
+ */
+const DRAIN_MS = { packets: 150, listeners: 50 };
 /** If a handover stalls, reconciliation of firewall rules and routes resumes after this time. */
 const HOST_PAUSE_MS_MAX = 2000;
 /** Limits a handover's time at nice -20, where a packet flood could starve other processes. */
@@ -323,7 +326,7 @@ export class DataProcess {
     network.dataplane.start();
     // Wait until the packet thread is running, so that the remaining work does not compete with its start.
     await network.dataplane.ask('barrier');
-    if (isHandover) await delay(DRAIN_MS);
+    if (isHandover) await delay(DRAIN_MS.packets);
     network.adoptHost();
     const files = [createMemoryFile('rows'), createMemoryFile('rows')] as const;
     this.#journal = new Journal(files);
@@ -360,7 +363,7 @@ export class DataProcess {
     const predecessor = this.#predecessor;
     this.#predecessor = undefined;
     const retire = async () => (await predecessor?.call('retire', true).catch(() => [])) ?? [];
-    await this.listeners.takeOver(applied, retire, DRAIN_MS);
+    await this.listeners.takeOver(applied, retire, DRAIN_MS.listeners);
     // This lets the predecessor close its copies of the UDP flows' sockets.
     predecessor?.close();
   }
