@@ -51,6 +51,7 @@ export const STRUCTURAL_CHECKS = [
   'test/docs.test.ts',
   'test/examples.test.ts',
   'test/linear-time.test.ts',
+  'test/model/labels.test.ts',
   'test/patterns.test.ts',
   'test/plot.test.ts',
   'test/references/references.test.ts',
