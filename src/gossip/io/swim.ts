@@ -18,23 +18,29 @@ export class Swim {
   #isClosed = false;
 
   /** @throws SwarmError SWARM_PORT_TAKEN, SWARM_BAD_ADDRESS */
-  static open(config: SwimNodeConfig, onEvent: (event: SwimEvent) => void): Promise<Swim> {
+  static async open(config: SwimNodeConfig, onEvent: (event: SwimEvent) => void): Promise<Swim> {
     const url = new URL('./swim-worker.js', import.meta.url);
     const resourceLimits = { maxYoungGenerationSizeMb: 3 };
     const worker = startThread(url, { workerData: config, resourceLimits });
-    return new Promise((resolve, reject) => {
-      const timer = setTimeout(
-        () => reject(new Error('gossip worker did not start in time')),
-        WORKER_START_MS_MAX,
-      );
-      worker.once('error', reject);
-      worker.once('message', (message: FromSwimWorker) => {
-        clearTimeout(timer);
-        worker.off('error', reject);
-        if (message.kind === 'opened') resolve(new Swim(worker, onEvent, message));
-        else reject(startError(message, config));
+    let timer: NodeJS.Timeout | undefined;
+    try {
+      return await new Promise((resolve, reject) => {
+        const late =
+          'the gossip thread did not start in time: check whether the host is overloaded';
+        timer = setTimeout(() => reject(new Error(late)), WORKER_START_MS_MAX);
+        worker.once('error', reject);
+        worker.once('message', (message: FromSwimWorker) => {
+          if (message.kind === 'opened') resolve(new Swim(worker, onEvent, message));
+          else reject(startError(message, config));
+        });
       });
-    });
+    } catch (error) {
+      // A late thread would take the port, and answer probes for a node that has not joined.
+      await worker.removeAllListeners('message').terminate();
+      throw error;
+    } finally {
+      clearTimeout(timer);
+    }
   }
 
   private constructor(

@@ -1,5 +1,6 @@
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
+import { mock } from 'node:test';
 import t from 'tap';
 import { RecordKeys } from '../../../src/agent/trust/record-keys.js';
 import { peerIdOf, rawPublicKeyOf } from '../../../src/control/identity/index.js';
@@ -155,6 +156,20 @@ t.test('a port in use is an error that names the process', async (t) => {
   const { detail } = error as SwarmError;
   t.match(detail, { code: 'SWARM_PORT_TAKEN', port, protocol: 'udp' });
   t.match(detail, { by: new RegExp(`process ${process.pid} `) });
+});
+
+t.test('a thread that starts too late is stopped, so the next attempt gets the port', async (t) => {
+  const port = await freePort();
+  const started = once(process, 'worker');
+  mock.timers.enable({ apis: ['setTimeout'] });
+  const opening = openGossip('a', port);
+  mock.timers.runAll();
+  mock.timers.reset();
+  await t.rejects(opening, /did not start/);
+  const [thread] = await started;
+  t.teardown(() => thread.terminate());
+  t.equal(thread.threadId, -1);
+  await (await openGossip('a', port)).close();
 });
 
 t.test('rejects addresses that are no literals or not of this host', async (t) => {
