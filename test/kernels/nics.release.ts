@@ -159,6 +159,9 @@ t.test('two guests', { skip: cannotBoot, timeout: 0 }, async (t) => {
     await t.test(describe(underlay), async (t) => {
       const previous = UNDERLAYS[index - 1] ?? underlay;
       await Promise.all(pair.map(({ guest, id }) => guest.sh(buildSwitch(id, previous, underlay))));
+      // Changing its offloads resets an e1000e, and an ARP query from that outage can still fail after the carrier is back.
+      for (const { guest, direct } of clients)
+        await guest.until('the link works', async () => (await guest.sh(direct.control)) === 'ok');
       await Promise.all(clients.map((client) => checkTraffic(t, client, underlay)));
     });
   for (const { guest } of pair)
