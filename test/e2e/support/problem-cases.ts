@@ -946,7 +946,8 @@ export const CASES: Readonly<Record<string, Case>> = {
     code: 'disk_full',
     severity: 'failure',
     object: 'node4',
-    summary: /^node4: the file system of \S+ has \d+ MiB free/,
+    // The remedy changes when the scan has found the consumer, so wait for that.
+    summary: /^node4: the file system of \S+ has \d+ MiB free; the largest consumer is the dir/,
     async cause({ lab: { lab } }) {
       const { dataDir } = lab.node('node4');
       const { bavail, bsize, type } = statfsSync(dataDir);
@@ -959,7 +960,7 @@ export const CASES: Readonly<Record<string, Case>> = {
     code: 'disk_full',
     severity: 'failure',
     object: 'node4',
-    summary: /^node4: the file system of \S+ has \d+ inodes left/,
+    summary: /^node4: the file system of \S+ has \d+ inodes left.*; the largest consumer is/,
     async cause({ lab: { lab } }) {
       const { dataDir } = lab.node('node4');
       const { ffree, type } = statfsSync(dataDir);
