@@ -74,7 +74,7 @@ t.test('the contents list each page once, and the index each decision', async (t
 
 t.test("of the users' pages, only one speaks of older releases", async (t) => {
   const OLDER =
-    /\b(?:[Rr]eleases?|Shoal|nodes? of|agents? of) 0\.\d\b(?!\.| ?(?:s\b|%))|[Ff]eature level \d/;
+    /\b(?:[Rr]eleases?|Shoal|[Nn]odes? (?:of|before)|agents? of|older than) 0\.\d\b(?!\.| ?(?:s\b|%))|[Ff]eature level \d/;
   // The benchmarks compare with older releases, and the help of a command is quoted as it is.
   const exempt =
     /^docs\/(?:compatibility\.md|benchmarks\.md|reference\/commands\.md|adr\/|internals\/)/;
