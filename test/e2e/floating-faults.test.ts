@@ -24,25 +24,23 @@ const MOVE_TABLES = /shoal_move_/;
 /** A data process that starts waits for the verifier, which takes long on a starved machine. */
 const START_TIMEOUT_MS = 3 * EVENT_TIMEOUT_MS;
 
+/** Takes the floating addresses out of the manager's subnet, so that it can run the task and is never the holder. */
+async function excludeManager(lab: TestLab): Promise<void> {
+  for (const command of [
+    'address add 10.213.0.11/27',
+    `address del 10.213.0.11/${ADDRESS_PREFIX_BITS}`,
+    'route add 10.213.0.0/24',
+  ])
+    await inNode(lab, 'node1', 'ip', ...command.split(' '), 'dev', 'eth0');
+}
+
 for (const ingressDriver of ['auto', 'portable'])
   t.test(`faults of the holder, with the ingress driver ${ingressDriver}`, { skip }, async (t) => {
     const flags = ['--ingress-driver', ingressDriver];
     const lab = await TestLab.up(t, { nodes: 3 }, () => flags);
     const client = await lab.addHost(t, '10.213.0.200/24');
     const docker = (...args: readonly string[]) => lab.dockerMust('node1', ...args);
-    // The manager runs the task, and has no link in the address's subnet.
-    await inNode(lab, 'node1', 'ip', 'address', 'add', '10.213.0.11/27', 'dev', 'eth0');
-    await inNode(
-      lab,
-      'node1',
-      'ip',
-      'address',
-      'del',
-      `10.213.0.11/${ADDRESS_PREFIX_BITS}`,
-      'dev',
-      'eth0',
-    );
-    await inNode(lab, 'node1', 'ip', 'route', 'add', '10.213.0.0/24', 'dev', 'eth0');
+    await excludeManager(lab);
     await docker(...echoService('web', WEB, '--constraint', 'node.role==manager'));
     await untilAnswer(client, WEB, 'web');
     await untilAnswer(client, WEB, 'web', 'udp');
@@ -130,6 +128,35 @@ for (const ingressDriver of ['auto', 'portable'])
         (text) => !text.includes(WEB) && !MOVE_TABLES.test(text),
       );
     });
+  });
+
+for (const [protocol, omittedPort] of [
+  ['tcp', '7000:80/udp'],
+  ['udp', '7000:80'],
+] as const)
+  t.test(`a stale holder gives up a service with only a ${protocol} port`, { skip }, async (t) => {
+    const lab = await TestLab.up(t, { nodes: 3 });
+    const client = await lab.addHost(t, '10.213.0.200/24');
+    await excludeManager(lab);
+    // With this label, the update does not wait for the frozen agent.
+    const flags = ['--constraint', 'node.role==manager', '--label', 'shoal.ready-timeout=off'];
+    const create = echoService('web', WEB, ...flags);
+    await lab.dockerMust('node1', ...create.toSpliced(create.indexOf(omittedPort) - 1, 2));
+    await untilAnswer(client, WEB, 'web', protocol);
+    await until('a standby is ready', START_TIMEOUT_MS, async () => {
+      const { addresses } = await readOverview(lab);
+      return addresses?.[0]?.standbys.length === 1;
+    });
+    const holder = await untilHolder(lab, WEB);
+
+    await lab.lab.signalAgent(holder, 'SIGSTOP');
+    try {
+      await lab.dockerMust('node1', 'service', 'update', '--detach', '--force', 'web');
+      t.equal(await untilHolder(lab, WEB, holder), holder === 'node2' ? 'node3' : 'node2');
+      await untilAnswer(client, WEB, 'web', protocol);
+    } finally {
+      await lab.lab.signalAgent(holder, 'SIGCONT');
+    }
   });
 
 t.test('the game day moves the address twice', { skip }, async (t) => {

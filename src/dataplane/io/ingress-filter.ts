@@ -1,10 +1,14 @@
 import { subnetOfCidr, withoutPrefix } from '../../base/ip-address.js';
+import { TASK_PROBE_PORT } from '../wire/tcp.js';
 import { replaceNftTable } from './nft.js';
 
 const TABLE = ['inet', 'shoal_ingress'] as const;
 /** Only transfers from a second port depend on these sets, so a full one costs no client its answer. */
 const FLOW_SET = 'flags dynamic,timeout; size 65536; timeout 150s;';
 const IS_SYN = 'tcp flags & (syn | ack) == syn';
+const IS_UDP_PROBE = `tcp sport ${TASK_PROBE_PORT} tcp dport @udp_ports`;
+/** An IPv4 and a TCP header without options or data, which rules out TCP Fast Open. */
+const IS_BARE = 'ip length 40';
 const ERRORS = 'destination-unreachable, time-exceeded, parameter-problem';
 const DISCOVERY = 'nd-neighbor-solicit, nd-neighbor-advert';
 
@@ -21,6 +25,10 @@ export type TargetPorts = Readonly<Record<'tcp' | 'udp', readonly number[]>>;
  *
  * A TFTP server answers from a second port (RFC 1350 §4). That stays on this link if the client is a node's proxy, so any
  * port may answer such a request, and then receives from that one peer.
+ *
+ * The holder of a floating address checks that a task still exists by sending a SYN to a target port, even a UDP one
+ * (ADR 53). That SYN passes, so that the task's kernel replies. Only a reset may follow it, so it opens no connection to a
+ * program that also listens on the unpublished TCP port.
  *
  * @param cidrs The task's addresses on the link, at most one of each family.
  * @throws SysError LINK_CHANGE_FAILED, also if nftables is not available.
@@ -54,6 +62,8 @@ export function filterIngressLink(
       }
       chain to_task {
         tcp dport @tcp_ports accept
+        ${IS_UDP_PROBE} ${IS_SYN} ${IS_BARE} accept
+        ${IS_UDP_PROBE} tcp flags & rst == 0 drop
         ${IS_SYN} drop
         meta l4proto tcp accept
         ${perFamily(

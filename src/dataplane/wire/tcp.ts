@@ -16,6 +16,9 @@ export const TCP_FLAGS_OFFSET = 13;
 export const TCP_WINDOW_OFFSET = 14;
 export const TCP_CHECKSUM_OFFSET = 16;
 
+/** The source port of a node's liveness probes on the ingress network. The proxy's connections get higher ones. */
+export const TASK_PROBE_PORT = 1023;
+
 export const TCP_FIN = 0x01;
 export const TCP_SYN = 0x02;
 export const TCP_RST = 0x04;

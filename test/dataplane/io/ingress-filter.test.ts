@@ -1,4 +1,5 @@
 import t from 'tap';
+import { TASK_PROBE_PORT } from '../../../src/dataplane/wire/tcp.js';
 import { inside } from '../../support/netns-fixture.js';
 import {
   ask,
@@ -19,6 +20,56 @@ const requestsTo = (port: number) =>
   PEERS.flatMap(([from, to]) => ['tcp', 'udp'].map((kind) => `${kind} ${from} ${to} ${port}`));
 const SERVED = PEERS.flatMap(([from]) => [from, from]);
 const SILENT = SERVED.map(() => '-');
+
+/** Sends a bare SYN, completes the handshake if it can, and prints the reply to the SYN and whether the server then sent data. */
+const HANDSHAKE = `
+from socket import *
+import struct, sys
+source, target, wait = int(sys.argv[1]), int(sys.argv[2]), float(sys.argv[3])
+s = socket(AF_INET, SOCK_RAW, IPPROTO_TCP)
+def send(sequence, ack, flags):
+    header = struct.pack('!HHIIBBH', source, target, sequence, ack, 80, flags, 1000)
+    pseudo = inet_aton('10.11.0.2') + inet_aton('10.11.0.5') + struct.pack('!HH', 6, 20)
+    checksum = -sum(struct.unpack('!14H', pseudo + header)) % 0xffff
+    s.sendto(header + struct.pack('!HH', checksum, 0), ('10.11.0.5', 0))
+def receive(seconds, is_wanted):
+    s.settimeout(seconds)
+    try:
+        while True:
+            _, port, sequence, _, _, flags = struct.unpack('!HHIIBB', s.recv(99)[20:34])
+            if port == source and is_wanted(flags): return sequence, flags
+    except OSError:
+        return 0, 0
+send(1, 0, 2)
+sequence, flags = receive(wait, bool)
+print({0: 'silent', 0x12: 'accepted', 0x14: 'refused'}[flags], end='')
+if flags == 0x12:
+    send(2, (sequence + 1) % 2 ** 32, 0x10)
+    if receive(1, lambda flags: flags & 8)[1]: print(', connected', end='')
+`;
+
+t.test('a probe of a UDP port gets a reply, and no connection', { skip }, async (t) => {
+  const { ingress, publish } = await makeTask(t);
+  // Otherwise this kernel would reset the handshakes, of which it knows nothing.
+  const chain = 'chain out { type filter hook output priority 0; tcp flags & rst != 0 drop; }';
+  inside(ingress.name, 'nft', `table ip quiet { ${chain}; }`);
+  await publish({ tcp: [81], udp: [80, 81, 82] });
+  for (const [source, target, expected] of [
+    [TASK_PROBE_PORT, 80, 'accepted'],
+    [TASK_PROBE_PORT, 81, 'accepted, connected'],
+    [TASK_PROBE_PORT, 82, 'refused'],
+    [TASK_PROBE_PORT, 83, 'silent'],
+    [40_000, 80, 'silent'],
+  ] as const) {
+    const args = [source, target, expected === 'silent' ? 0.3 : 3].map(String);
+    const outcome = inside(ingress.name, 'python3', '-c', HANDSHAKE, ...args);
+    t.equal(outcome, expected, `from ${source} to ${target}`);
+  }
+  const withOptions = [PEERS[0], PEERS[2]].map(
+    ([node, own]) => `tcp ${node}#${TASK_PROBE_PORT} ${own} 80`,
+  );
+  t.strictSame(askBriefly(ingress, ...withOptions), ['-', '-'], 'ordinary sockets on that port');
+});
 
 t.test('the ingress link carries published ports and nothing else', { skip }, async (t) => {
   const { task, ingress, overlay, publish } = await makeTask(t);

@@ -16,6 +16,7 @@ import {
 } from '../../../dataplane/wire/ipv4.js';
 import { BPF, type Instruction, requireValue } from '../../../dataplane/wire/socket-filters.js';
 import {
+  TASK_PROBE_PORT,
   TCP_ACK,
   TCP_CHECKSUM_OFFSET,
   TCP_DATA_OFFSET_OFFSET,
@@ -25,8 +26,6 @@ import {
   TCP_SYN,
 } from '../../../dataplane/wire/tcp.js';
 
-/** The port of probes lies below the ports that the proxy's connections get. */
-const PROBE_PORT = 1023;
 const TTL = 64;
 const IP = ETHERNET_HEADER_BYTES;
 const TCP = IP + IPV4_HEADER_BYTES;
@@ -61,7 +60,7 @@ export function encodeTaskProbe(
     TTL,
     TCP_HEADER_BYTES,
   );
-  view.setUint16(TCP, PROBE_PORT);
+  view.setUint16(TCP, TASK_PROBE_PORT);
   view.setUint16(TCP + 2, to.port);
   view.setUint32(TCP + 4, kind === 'syn' ? sequence : sequence + 1);
   frame[TCP + TCP_DATA_OFFSET_OFFSET] = (TCP_HEADER_BYTES / 4) << 4;
@@ -89,7 +88,7 @@ export function decodeTaskAnswer(frame: Uint8Array, sequence: number) {
 
 /** The proxy's traffic shares the link, and must wake no process. */
 export const TASK_ANSWER_FILTER: readonly Instruction[] = [
-  ...requireValue(BPF.LOAD_HALF, TCP + 2, PROBE_PORT),
+  ...requireValue(BPF.LOAD_HALF, TCP + 2, TASK_PROBE_PORT),
   ...requireValue(BPF.LOAD_BYTE, IP + IPV4_PROTOCOL_OFFSET, PROTOCOL_TCP),
   [BPF.RETURN, 0, 0, ANSWER_BYTES_MAX],
 ];
