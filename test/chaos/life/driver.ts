@@ -106,6 +106,8 @@ export class Driver {
   #savedAtMs = NEVER;
   /** Until then a host may run, and send requests to, a version that was replaced. */
   #staleUntilMs = 0;
+  /** The current step has a fault after which the managers replace tasks. */
+  #replacesTasks = false;
 
   constructor(
     site: Site,
@@ -137,6 +139,7 @@ export class Driver {
     this.#seen.disturbances.push(disturbance);
     // Which services the victim has had alone is known only afterwards.
     const stopsTasks = step.faults.some((name) => findFault(name).stopsTasks);
+    this.#replacesTasks = stopsTasks;
     const exposed = { ...whole, probes: stopsTasks ? [...PROBES] : [] };
     this.#seen.excuses.push(planned, exposed);
     this.#faults = { ...whole };
@@ -189,10 +192,19 @@ export class Driver {
       if (command.rows === 'save') this.#savedAtMs = fromMs;
       if (command.losesHost)
         this.#seen.excuses.push({ probes: PROBES, fromMs, untilMs: fromMs + RESTART_MS });
-      await this.#runUntilDone(command);
+      if (command.forgetsTasks && this.#replacesTasks) await this.#runForgetting(command);
+      else await this.#runUntilDone(command);
       if (command.rows === 'restore')
         this.#seen.rewinds.push({ fromMs: this.#savedAtMs, untilMs: Date.now() });
     }
+  }
+
+  /** The requests in progress on a forgotten task fail when its node's agent returns, but the other tasks keep serving. */
+  async #runForgetting(command: Command): Promise<void> {
+    const excuse = { probes: PROBES, fromMs: Date.now(), untilMs: NEVER, outageMsMax: 5_000 };
+    this.#seen.excuses.push(excuse);
+    await this.#runUntilDone(command);
+    excuse.untilMs = Date.now() + AGENT_START_MS;
   }
 
   /** Waits until clients get answers and `status` has no failure, and then reads the rows. */

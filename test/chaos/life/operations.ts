@@ -29,6 +29,8 @@ export interface Command {
   readonly rows?: 'save' | 'restore';
   /** Any request may fail until the host's tasks have been replaced. */
   readonly losesHost?: true;
+  /** Tasks that have started during the operation are stopped without a drain, because their addresses are free again. */
+  readonly forgetsTasks?: true;
 }
 
 export interface Context {
@@ -358,7 +360,7 @@ export const OPERATIONS = {
         { run: `${admin(c)} snapshot save --force swarm.snapshot` },
         scale(c, admin(c), 'blog_web', 3),
         ...others.map(stop),
-        { run: `${admin(c)} snapshot restore --force swarm.snapshot` },
+        { run: `${admin(c)} snapshot restore --force swarm.snapshot`, forgetsTasks: true },
         { run: `${startBoth.join(' & ')}; wait $!` },
         ...others.map(awaitWorker),
         waitUntil(hasField(c, 'service inspect blog_web', 'Spec.Mode.Replicated.Replicas', 2)),
