@@ -28,6 +28,8 @@ export class ServiceManager {
     this.#send(`READY=1\nSTATUS=${status()}`);
     if (!(this.#watchdogMs > 0)) return;
     const keepAlive = () => this.#send(`WATCHDOG=1\nSTATUS=${status()}`);
+    // After an injected `kill` or `stop`, the agent restarts in the same process, and the watchdog has kept counting.
+    keepAlive();
     this.#timer = setInterval(keepAlive, this.#watchdogMs / 4).unref();
   }
 
