@@ -19,7 +19,7 @@ import { until } from '../support/until.js';
 import { scratch, shared, shoalArgv, TestLab } from './support/lab.js';
 import { must, run, start, type Teardown } from './support/process.js';
 
-const skip = skipUnless('lab', 'ping', 'docker', 'tc') || skipWithoutBpf();
+const skip = skipUnless('lab', 'ping', 'docker', 'tc', 'nft') || skipWithoutBpf();
 const WAIT_MS = 60_000;
 /** The managers use these drivers. node4 is the worker. */
 const DRIVERS = ['kernel', 'native', 'portable'];
@@ -307,6 +307,25 @@ t.test('the swarm heals after each shipped scenario', { skip }, async (t) => {
   );
   t.match(readFileSync(html, 'utf8'), '"label":"reboot node4"');
   t.strictSame([await services(lab), await listed(lab)], [[], []]);
+});
+
+t.test('a game day names a closed port, and keeps its lease meanwhile', { skip }, async (t) => {
+  const lab = await theLab();
+  const api = new SwarmApi(createAgentClient(lab));
+  const nft = (script: string) => must(lab.lab.commandIn('node4', ['nft', script]));
+  const chain = 'chain in { type filter hook input priority 0; tcp dport 30000-32767 drop; }';
+  await nft(`table inet closed { ${chain}; }`);
+  const running = gameday(t, lab, ['-'], 'load: { rate: 2 }\nsteps: [{ wait: 100ms }]');
+  try {
+    const hint = /:(3\d{4})\/ fails \(timeout\): if that node has a firewall, open \1\/tcp/;
+    await until('the port is named', WAIT_MS, () => hint.test(running.output()));
+    const readVersion = async () => (await api.service(GAMEDAY_SERVICE)).Version.Index;
+    const before = await readVersion();
+    await until('the lease is renewed', WAIT_MS, async () => (await readVersion()) > before + 1);
+  } finally {
+    await nft('delete table inet closed');
+  }
+  t.has(await running.finished, { code: 0 }, 'it continues when the port is open');
 });
 
 t.test('an interrupted or killed game day leaves nothing', { skip }, async (t) => {

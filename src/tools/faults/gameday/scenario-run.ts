@@ -188,15 +188,20 @@ export class ScenarioRun {
     // A mistyped address must end the run before any request goes to it.
     if (this.#steps.some(namesHolder)) await this.#findHolder();
     await this.#refreshTasks();
-    await runSetup(this.#stepContext, this.#scenario.setup, this.#variables);
-    await this.#addHttpWorkload();
-    await this.#addOtherWorkloads();
+    const { service } = this.#context;
+    const lease = service && controlPlaneWorkload(this.#state, service, !this.#scenario.writes);
     const start = (isEarly: boolean) =>
       this.#workloads
-        .filter(({ needsWarmUp = false }) => needsWarmUp === isEarly)
+        .filter((one) => one !== lease && (one.needsWarmUp ?? false) === isEarly)
         .map((one) => one.start());
-    const stops = start(true);
+    // The setup and the warm-up can outlast the lease.
+    const stops = lease ? [lease.start()] : [];
     try {
+      await runSetup(this.#stepContext, this.#scenario.setup, this.#variables);
+      await this.#addHttpWorkload();
+      if (lease) this.#workloads.push(lease);
+      await this.#addCommandWorkloads();
+      stops.push(...start(true));
       const subject = this.#scenario.compose ? 'application' : 'swarm';
       await this.#untilHealthy(`no fault was started, because the ${subject} is not healthy`, []);
       await this.#refreshTasks();
@@ -244,7 +249,13 @@ export class ScenarioRun {
 
   async #addHttpWorkload(): Promise<void> {
     if (this.#target.url === '') return;
-    const workload = httpWorkload(this.#state, this.#scenario.load, this.#requestTargets());
+    const isBuiltIn = this.#target.requestsTo === 'built-in';
+    const workload = httpWorkload(
+      this.#state,
+      this.#scenario.load,
+      this.#requestTargets(),
+      isBuiltIn,
+    );
     const problem = this.#target.isOptional && (await workload.healthCheck().run());
     if (problem)
       this.#target = {
@@ -255,12 +266,10 @@ export class ScenarioRun {
     else this.#workloads.push(workload);
   }
 
-  async #addOtherWorkloads(): Promise<void> {
+  async #addCommandWorkloads(): Promise<void> {
     const { load, writes } = this.#scenario;
-    const { service } = this.#context;
     const { recording } = this.#state;
     const { firstValue } = this.#ledger;
-    if (service) this.#workloads.push(controlPlaneWorkload(this.#state, service, !writes));
     if (load.command)
       this.#workloads.push(
         await commandWorkload('load', this.#stepContext, this.#variables, {

@@ -40,10 +40,14 @@ export function httpWorkload(
   state: RunState,
   load: LoadSpec,
   targets: readonly RequestTarget[],
+  isBuiltIn: boolean,
 ): Workload {
   const probe = async ({ url }: RequestTarget) => {
     const error = await sendRequest(url, load);
-    return error && `${url} fails (${error})`;
+    if (!error) return undefined;
+    // The user has not chosen the test service's port, and so has not opened it either.
+    const hint = `: if that node has a firewall, open ${new URL(url).port}/tcp for the test service`;
+    return `${url} fails (${error})${isBuiltIn && !state.hasStarted ? hint : ''}`;
   };
   return {
     start: () =>
@@ -60,7 +64,7 @@ export function httpWorkload(
   };
 }
 
-/** These writes also renew the service's lease, so they continue unrecorded beside the application's. */
+/** These writes also renew the service's lease, so they start first, and continue unrecorded beside the application's. */
 export function controlPlaneWorkload(
   state: RunState,
   service: GamedayService,
