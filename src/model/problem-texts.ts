@@ -625,11 +625,12 @@ export const createProblem = defineProblems({
     text: `${f.what} receives requests, but its replies are lost`,
     remedy: 'allow established connections in the firewalls, and check the return route',
   }),
-  'port_blocked/incoming': (f: Probed) => ({
+  'port_blocked/incoming': (f: Probed & { isForNodes: boolean }) => ({
     text: `${f.what} reaches the host, whose firewall blocks it${f.drop ? ` ${f.drop.place}` : ''}`,
     remedy:
-      f.drop?.remedy ??
-      `allow it there, as with 'ufw allow ${f.key}' or 'firewall-cmd --add-port=${f.key}'`,
+      (f.drop?.remedy ??
+        `allow it there, as with 'ufw allow ${f.key}' or 'firewall-cmd --add-port=${f.key}'`) +
+      (f.isForNodes ? "; on a public host, limit the rule to the nodes' addresses" : ''),
   }),
   'port_blocked/lost': (f: Probed) => ({
     text: `${f.what} is lost before it reaches the host`,

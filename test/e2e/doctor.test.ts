@@ -97,7 +97,7 @@ t.test('faults of hosts', { skip }, async (t) => {
       process.kill(lab.lab.node('b').agent!.pid, 'SIGUSR2');
       await lab.ip('backbone', 'address add 203.0.113.3/32 dev lan');
       await expectFindings(t, lab, [
-        /^failure port_blocked b <c: 7946\/udp \(gossip\) reaches the host, whose firewall blocks it in chain input of table inet faults => run 'nft insert rule inet faults input udp dport 7946 accept'/,
+        /^failure port_blocked b <c: 7946\/udp \(gossip\) reaches the host, whose firewall blocks it in chain input of table inet faults => run 'nft insert rule inet faults input udp dport 7946 accept'.*limit the rule to the nodes' addresses/,
         /^failure port_blocked b >c: its firewall blocks outgoing packets to 7946\/udp \(gossip\) in chain output of table inet faults => .*output udp dport 7946 accept/,
         /^failure port_blocked a <c: 2377\/tcp \(control\) reaches the host, whose firewall.*inet faults input tcp dport 2377 accept/,
         /^warning published_port_blocked c <a,b: 8080\/tcp \(published by web\) reaches the host.*inet host in tcp dport 8080 accept/,

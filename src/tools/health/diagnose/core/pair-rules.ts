@@ -190,7 +190,8 @@ function diagnosePort(
   }
   if (hasArrived) {
     const drop = findDrop(to, incoming, true);
-    return blame('to', createProblem('port_blocked/incoming', { ...probed, drop }));
+    const isForNodes = use !== 'published';
+    return blame('to', createProblem('port_blocked/incoming', { ...probed, drop, isForNodes }));
   }
   const isOnlyLoss = to.arrivals.beforeFirewall.some((probe) => probe.sender === sender);
   const hasVmware = from.network?.isVmware || to.network?.isVmware;
