@@ -107,9 +107,9 @@ export async function runAgentCommand(
   const { validate, replace, ...flags } = toKeys(options);
   const config = loadConfig(flags);
   if (validate) {
-    const { findListenProblems } = await import('./host/listen-check.js');
+    const { findHostWarnings } = await import('./host/host-warnings.js');
     // Only warnings: the file may be meant for another host, or the network may not be up yet.
-    const problems = await findListenProblems(config);
+    const problems = await findHostWarnings(config);
     // Wait for each write, so that the verdict comes last when both streams share a pipe.
     for (const text of [...config.warnings, ...problems])
       await new Promise((resolve) => process.stderr.write(`warning: ${text}\n`, resolve));

@@ -94,6 +94,19 @@ t.test(
 );
 
 t.test(
+  'the watchdog is reset as soon as the agent is ready',
+  { skip: skipUnless('lab', 'perl') },
+  async (t) => {
+    const { netns, agent } = await makeHost(t);
+    const systemd = netns.start(t, ['perl', '-e', RECEIVER]);
+    await printed(systemd.output, /listening/);
+    netns.start(t, agent, { env: { NOTIFY_SOCKET: '@notify', WATCHDOG_USEC: String(3600e6) } });
+    await printed(systemd.output, /WATCHDOG=1/);
+    t.match(systemd.output(), /READY=1\nSTATUS=.*\nWATCHDOG=1\n/);
+  },
+);
+
+t.test(
   'a failed start names cause and remedy; only a wrong configuration exits with 2',
   { skip: skipUnless('lab', 'unshare') },
   async (t) => {
@@ -139,12 +152,22 @@ t.test(
     const old = netns.start(t, [...agent, '--replace']);
     await printed(old.output, /agent started/);
     t.match(await netns.run([...agent, '--replace', '--gossip-port', 'x']), { code: 2 });
+    await netns.must(['ip', 'address', 'add', '10.9.0.1/24', 'dev', 'lo']);
     const absent = ['--metrics-address', '192.0.2.1:9477'];
     const file = join(dir, 'config.json');
     const tls = ['cert', 'key', 'ca'].flatMap((name) => [`--tls-${name}`, file]);
     for (const [flags, code, stderr] of [
       [absent, 1, /no such address.*was not replaced/],
       [[...absent, '--validate'], 0, /^warning: .*no such address/],
+      [['--ingress-bind', 'eth9', '--validate'], 0, /^warning: ingress-bind matches no .*\n$/],
+      [['--ingress-bind', 'eth9,lo', '--validate'], 0, /^$/],
+      [['--log-file', dir, '--validate'], 0, /^warning: log-file .* is a directory/],
+      [
+        ['--outside-subnet', '10.9.0.0/24', '--validate'],
+        0,
+        /^warning: outside-subnet .* overlaps/,
+      ],
+      [['--outside-subnet', '10.8.0.0/24', '--validate'], 0, /^$/],
       [['--socket', file], 1, /is not a socket/],
       [['--log-file', dir], 2, /log.file/],
       [['--tls-address', '127.0.0.1:2376', ...tls], 2, /invalid TLS certificate files/],

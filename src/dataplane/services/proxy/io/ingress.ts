@@ -1,4 +1,3 @@
-import { networkInterfaces } from 'node:os';
 import { performance } from 'node:perf_hooks';
 import { setImmediate } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
@@ -15,6 +14,7 @@ import { type PortStats, PortTable } from '../../ports/port-table.js';
 import { addPortStats, endedCounters } from '../../ports/port-totals.js';
 import { bindAddresses, type OwnAddress } from '../core/bind.js';
 import type { DetachedSocket, ProxyDriver, ProxyPolicy } from '../core/proxy-driver.js';
+import { listOwnAddresses } from './own-addresses.js';
 
 export interface IngressOptions extends NodePortsOptions {
   /** Random and specific to this node. */
@@ -308,7 +308,7 @@ export class Ingress {
   /** Opens or moves ports whose addresses have changed. With `isRetry` it also tries those that failed before. */
   #openPorts(isRetry: boolean): void {
     const isBound = [...this.#ports.values()].some(({ port }) => port.bind && !port.floating);
-    if (isBound) this.#own = (this.#options.ownAddresses ?? ownAddresses)();
+    if (isBound) this.#own = (this.#options.ownAddresses ?? listOwnAddresses)();
     for (const [listener, open] of this.#ports) {
       if (this.#defersUdp && open.port.protocol === 'udp') continue;
       const { addresses, omitted } = this.#addressesOf(open.port);
@@ -357,15 +357,4 @@ export class Ingress {
     this.#ports.delete(listener);
     this.#driver.close(listener);
   }
-}
-
-function ownAddresses(): readonly OwnAddress[] {
-  return Object.entries(networkInterfaces()).flatMap(([name, addresses = []]) =>
-    addresses.map(({ address, family, scopeid }) => {
-      // Remove the label of an address, as in `eth0:1`.
-      const ifname = name.replace(/:.*/, '');
-      const isZoned = family === 'IPv6' && scopeid !== 0;
-      return { address: isZoned ? `${address}%${ifname}` : address, ifname };
-    }),
-  );
 }

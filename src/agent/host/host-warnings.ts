@@ -1,0 +1,31 @@
+/** Finds the settings of a valid configuration that do not fit this host, for `shoal agent --validate`. */
+import { statSync } from 'node:fs';
+import { attempt } from '../../base/attempt.js';
+import { bindAddresses, listOwnAddresses } from '../../dataplane/services/proxy/index.js';
+import { PreflightError } from '../../model/preflight-error.js';
+import type { AgentConfig } from './config.js';
+import { findListenProblems } from './listen-check.js';
+import { checkOutsideSubnet } from './preflight.js';
+
+function findSubnetOverlap(subnet: string | undefined): string[] {
+  try {
+    checkOutsideSubnet(subnet);
+    return [];
+  } catch (error) {
+    if (error instanceof PreflightError) return [error.message];
+    throw error;
+  }
+}
+
+/** Returns each cause with its remedy. It creates no file, and does not disturb a running agent. */
+export async function findHostWarnings(config: AgentConfig): Promise<string[]> {
+  const { ingressBind, logFile, outsideSubnet } = config;
+  const warnings = [...(await findListenProblems(config)), ...findSubnetOverlap(outsideSubnet)];
+  if (bindAddresses(ingressBind, listOwnAddresses()).addresses.length === 0)
+    warnings.push(
+      "ingress-bind matches no interface or address of this host, so published ports stay closed here: choose one that 'ip address' lists",
+    );
+  if (logFile !== undefined && attempt(() => statSync(logFile).isDirectory()))
+    warnings.push(`log-file ${logFile} is a directory: name a file in it`);
+  return warnings;
+}
