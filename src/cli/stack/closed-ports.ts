@@ -18,7 +18,7 @@ export async function describeClosedPorts(
   const overview = await api.overview().catch(ignoreCliError);
   return (overview?.problems ?? [])
     .filter(({ code, object }) => code === 'port_taken' && keys.has(object.name))
-    .map(({ summary }) => `warning: ${summary}: free the port, or publish another`);
+    .map(({ summary, remedy }) => `warning: ${summary}: ${remedy}`);
 }
 
 function listPortKeys({ Spec, Endpoint }: ServiceJson): string[] {

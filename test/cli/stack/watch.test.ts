@@ -182,6 +182,7 @@ t.test('a deployment warns about its own ports that are not open, and succeeds',
       code,
       object: { name },
       summary: `${name} is not open`,
+      remedy: 'free the port, or publish another',
     })),
   );
   api.overview = async () => ({ problems });

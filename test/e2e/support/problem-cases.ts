@@ -998,6 +998,13 @@ export const CASES: Readonly<Record<string, Case>> = {
       return () => removeClient().then(remove);
     },
   },
+  'a port that is bound to an interface that no node has': {
+    code: 'port_taken',
+    severity: 'failure',
+    object: 'tcp/8087',
+    summary: /^tcp\/8087 of unbound is open on no node, because its label shoal.bind/,
+    cause: (bed) => bed.create('unbound', `--label shoal.bind=eth9 -p 8087:80 ${SERVER}`),
+  },
   'a slow disk': {
     code: 'disk_slow',
     severity: 'warning',

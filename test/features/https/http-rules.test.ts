@@ -83,6 +83,13 @@ t.test('a name is served once each proxy has the present routes', async (t) => {
   const taken = { code: 'port_taken', text: 'nginx has it', remedy: '' };
   const notices = [{ ...taken, object: { kind: 'port', name: 'tcp/8080' } as const }];
   t.equal(stateOf(factsOf({ ...caddy(), notices })), 'https unserved node4: nginx has it');
+  const open = factsOf();
+  const addresslessServices = open.services.map(({ name }) => name);
+  const nodes = open.nodes.map((node) => ({
+    ...node,
+    report: { ...node.report!, addresslessServices },
+  }));
+  t.match(stateOf({ ...open, nodes }), /^https unserved tcp\/8080 of \S+ is open on no node/);
 });
 
 t.test('a name without a certificate says why', async (t) => {

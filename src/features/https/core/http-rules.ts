@@ -6,6 +6,7 @@ import type { DetectedProblem } from '../../../model/problem-codes.js';
 import { defineProblems } from '../../../model/problem-texts.js';
 import type { Facts, NodeFacts, ServiceFacts } from '../../../tools/health/problems/core/facts.js';
 import {
+  findAddressless,
   hasListener,
   keyOfPort,
   limitToUpdate,
@@ -294,7 +295,8 @@ function describeProxies(facts: Facts, http: HttpFacts): string | undefined {
   for (const { name, report } of facts.nodes)
     for (const { code, object, text } of report?.notices ?? [])
       if (code === 'port_taken' && keys.has(object?.name ?? '')) return `${name}: ${text}`;
-  return undefined;
+  const closed = proxies.map((proxy) => findAddressless(facts, proxy));
+  return closed.every(Boolean) ? closed[0]?.text : undefined;
 }
 
 /** Returns the nodes whose proxy has not loaded the present routes and certificates, for each part of the digest. */

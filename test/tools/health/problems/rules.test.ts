@@ -866,6 +866,39 @@ t.test('a task that is rejected during its restart delay has not been given up',
   t.match(find(withTasks([makeTask('rejected', 20, { error })]))[0]?.summary, /starts no other/);
 });
 
+t.test('a port is reported if its bind setting matches an address on no node', async (t) => {
+  const closed = reporting({ addresslessServices: ['web'] });
+  const all = { 1: closed, 2: closed, 3: closed, 4: closed, 5: closed };
+  const web = makeService([makeTask('running', 60)]);
+  const hostMode = { ports: web.ports.map((port) => ({ ...port, publishMode: 'host' as const })) };
+  const list = (
+    nodes: Parameters<typeof makeFacts>[0],
+    service = {},
+    more = {},
+    afterMs = 5000,
+  ) => {
+    const facts = makeFacts(nodes, { services: [{ ...web, ...service }], ...more });
+    const { firstSeen } = findProblems(facts);
+    return findProblems({ ...facts, atMs: NOW_MS + afterMs }, firstSeen)
+      .problems.filter(({ code }) => code === 'port_taken')
+      .map(({ severity, summary }) => `${severity}: ${summary}`);
+  };
+  const start = 'failure: tcp/8080 of web is open on no node, because';
+  const ofAgents = [`${start} the agent option ingress-bind matches no interface or address`];
+  t.strictSame(list(all), ofAgents);
+  t.strictSame(list(all, { labels: { 'shoal.bind': 'eth9' } }), [
+    `${start} its label shoal.bind matches no interface or address`,
+  ]);
+  t.strictSame(list({ ...all, 5: down(60) }), ofAgents, 'a node that is down serves nobody');
+  t.strictSame(list({ 4: closed }, hostMode), ofAgents, "only the task's node opens a host port");
+  t.strictSame(list({ ...all, 4: {} }, hostMode), []);
+  t.strictSame(list({ ...all, 5: {} }), [], 'one node has the address');
+  t.strictSame(list({ ...all, 5: { report: undefined } }), [], 'one node may have it');
+  t.strictSame(list(all, {}, { scope: 'node' }), [], 'a worker does not know');
+  t.strictSame(list(all, { desired: 0 }), [], 'a stopped service');
+  t.strictSame(list(all, {}, {}, 4000), [], 'a new port');
+});
+
 t.test('host-mode ports hide their clients without an ingress network', async (t) => {
   const ports = [
     { protocol: 'tcp', publishedPort: 80, targetPort: 80, publishMode: 'host' },

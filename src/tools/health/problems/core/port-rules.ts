@@ -1,9 +1,10 @@
-/** These rules find published ports on whose target no task listens, or that hide their clients. */
+/** These rules find published ports that no node opens, on whose target no task listens, or that hide their clients. */
 
 import { groupBy } from '../../../../base/collections.js';
 import { portKeyOf } from '../../../../model/floating-addresses.js';
 import { readLabel } from '../../../../model/labels.js';
 import { packPort } from '../../../../model/outcomes.js';
+import type { DetectedProblem } from '../../../../model/problem-codes.js';
 import { type Age, LISTED_MAX } from '../wire/node-report.js';
 import type { Facts, ServiceFacts } from './facts.js';
 import { earliest, type Rule, serviceRule, sinceAge } from './rule.js';
@@ -12,6 +13,9 @@ import { findStreak, isLasting, joinStreaks } from './streak.js';
 
 /** A program may open its ports one after the other. One that has opened none may be slow to start. */
 const LISTEN_MS = { some: 10_000, none: 30_000, failure: 300_000 };
+
+/** A node lists a new port without addresses until its proxy has opened it. */
+const OPEN_MS = 5_000;
 
 /** Linux gives the ports from here on to clients, whose UDP sockets look like those of servers. */
 const EPHEMERAL_PORT_MIN = 32_768;
@@ -26,8 +30,7 @@ export const tcpPortsOf = ({ ports }: ServiceFacts) =>
 
 type Listeners = 'deafTasks' | 'deafRoutes' | 'unboundUdpTasks';
 
-/** Returns whether a running task of the service listens. Those that do not are then standbys, and no fault. */
-export function hasListener({ nodes }: Facts, { name, tasks }: ServiceFacts, field: Listeners) {
+function listTaskNodes({ nodes }: Facts, { tasks }: ServiceFacts) {
   const hosts = new Set<string | undefined>(
     tasks
       .filter(
@@ -35,11 +38,38 @@ export function hasListener({ nodes }: Facts, { name, tasks }: ServiceFacts, fie
       )
       .map(({ nodeId }) => nodeId),
   );
-  return nodes.some(
-    ({ id, report }) =>
-      hosts.has(id) && report && !report[field]?.some(({ service }) => service === name),
+  return nodes.filter(({ id }) => hosts.has(id));
+}
+
+/** Returns whether a running task of the service listens. Those that do not are then standbys, and no fault. */
+export function hasListener(facts: Facts, service: ServiceFacts, field: Listeners) {
+  return listTaskNodes(facts, service).some(
+    ({ report }) => report && !report[field]?.some((task) => task.service === service.name),
   );
 }
+
+/**
+ * Reports a service whose bind setting matches no address on any node that could open its ports. One node's report
+ * proves nothing, because a service may be bound to the addresses of others. So does a node that has sent no report.
+ */
+export function findAddressless(facts: Facts, service: ServiceFacts): DetectedProblem | undefined {
+  const [port] = service.ports;
+  if (facts.scope !== 'swarm' || port === undefined || service.desired === 0) return undefined;
+  const nodes = service.ports.some(({ publishMode }) => publishMode === 'ingress')
+    ? facts.nodes.filter(({ state }) => state !== 'down')
+    : listTaskNodes(facts, service);
+  const isClosed = nodes.every(({ report }) => report?.addresslessServices?.includes(service.name));
+  if (nodes.length === 0 || !isClosed) return undefined;
+  const key = keyOfPort(service, port);
+  const hasLabel = readLabel('shoal.bind', service.labels) !== undefined;
+  return {
+    ...createSwarmProblem('port_taken/no_address', { service, key, hasLabel }),
+    durationMsMin: OPEN_MS,
+  };
+}
+
+export const addresslessPorts: Rule = (context) =>
+  context.services.map((service) => findAddressless(context, service));
 
 /** Groups the reports of the services that have no listening task, by name. */
 export function groupNonListeningTasks(facts: Facts, field: Listeners = 'deafTasks') {

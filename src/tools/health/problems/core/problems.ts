@@ -17,7 +17,7 @@ import { NODE_RULES } from './node-rules.js';
 import { findNotices, ignoredLabels } from './notice-rules.js';
 import { OUTCOME_RULES } from './outcome-rules.js';
 import { PATH_RULES } from './path-rules.js';
-import { hiddenClients, wrongTargetPorts } from './port-rules.js';
+import { addresslessPorts, hiddenClients, wrongTargetPorts } from './port-rules.js';
 import { findRootCauses } from './root-causes.js';
 import { type RuleContext, type Rules, SWARM } from './rule.js';
 import { SERVICE_RULES } from './service-rules.js';
@@ -27,6 +27,7 @@ import { UPLINK_RULES } from './uplink-rules.js';
 const RULES: Rules = Object.assign(
   {
     label_ignored: ignoredLabels,
+    port_taken: addresslessPorts,
     wrong_target_port: wrongTargetPorts,
     clients_hidden: hiddenClients,
   } satisfies Rules,

@@ -599,6 +599,13 @@ export const createSwarmProblem = defineProblems({
   }),
 
   // Ports, networks and labels
+  'port_taken/no_address': (f: { service: ServiceFacts; key: string; hasLabel: boolean }) => ({
+    object: { kind: 'port', name: f.key },
+    text: `${f.key} of ${f.service.name} is open on no node, because ${f.hasLabel ? 'its label shoal.bind' : 'the agent option ingress-bind'} matches no interface or address`,
+    remedy: f.hasLabel
+      ? 'correct the label shoal.bind, or bring up the interface that it names'
+      : "correct ingress-bind in the agents' configuration and restart them, or bring up the interface that it names",
+  }),
   clients_hidden: (f: { name: string }) => ({
     text: `clients of the host-mode ports of ${f.name} appear with a local address, because the swarm has no ingress network`,
     remedy:

@@ -89,6 +89,9 @@ export class NodeReporter {
     const ofSwarm = watches.problems.find(ports);
     const { link } = links.find(({ address }) => address === swarm.underlay.address) ?? {};
     const unboundUdpTasks = watches.udpTasks.find(swarm, new Set());
+    const addressless = new Set(
+      ports.flatMap((port) => (port.open && port.openAt.length === 0 ? port.serviceName : [])),
+    );
     const failingTasks = swarm.attachments
       .list()
       .flatMap(({ assigned }) => (assigned?.isFailing && assigned.service?.taskId) || []);
@@ -112,6 +115,7 @@ export class NodeReporter {
       failingPorts,
       deafTasks: watches.tasks.find(swarm, new Set(failingPorts.map(({ service }) => service))),
       ...(unboundUdpTasks.length > 0 && { unboundUdpTasks }),
+      ...(addressless.size > 0 && { addresslessServices: [...addressless].slice(0, LISTED_MAX) }),
       dependencies: reportDependencies(
         swarm.assignments.services,
         gathered,

@@ -245,6 +245,8 @@ export const nodeReport = z.object({
   deafTasks: z.array(nonListeningTask).max(LISTED_MAX),
   /** These tasks have not bound one of their published UDP ports. */
   unboundUdpTasks: z.array(nonListeningTask).max(LISTED_MAX).optional(),
+  /** The ports of these services are closed here, because `shoal.bind` or `--ingress-bind` matches no address. */
+  addresslessServices: z.array(name).max(LISTED_MAX).optional(),
   /** The first service of each pair has connected to the second, or has asked for its name. */
   dependencies: z
     .array(z.tuple([name, name]).readonly())
