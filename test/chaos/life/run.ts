@@ -13,7 +13,11 @@ import { listRoleSetUp, listSetUp } from './operations.js';
 import { formatStep, listPairs, type Step } from './plan.js';
 import { PROXY_IMAGE, Site } from './site.js';
 
-const LEFTOVERS_MS_MAX = 120_000;
+/**
+ * A killed task's unacknowledged connections keep its namespace, and so its egress port. Linux drops such an orphan at
+ * its first retransmission after 102 s, and those are up to 120 s apart (`tcp_orphan_retries` in tcp(7)).
+ */
+const LEFTOVERS_MS_MAX = 240_000;
 const CHECK_EVERY_MS = 5_000;
 
 export interface RunOptions {
