@@ -18,6 +18,7 @@ import { PROXY_IMAGE, Site } from './site.js';
  * its first retransmission after 102 s, and those are up to 120 s apart (`tcp_orphan_retries` in tcp(7)).
  */
 const LEFTOVERS_MS_MAX = 240_000;
+const STOP_MS_MAX = 120_000;
 const CHECK_EVERY_MS = 5_000;
 
 export interface RunOptions {
@@ -64,11 +65,13 @@ async function checkLeftovers(
     'network rm backend',
   ];
   await driver.runAll(removals.map((words) => ({ run: `shoal -H ssh://root@a ${words}` })));
-  await awaitNone(seen, async () => listLeftovers(before, await takeInventory(site)));
+  await awaitNone(seen, LEFTOVERS_MS_MAX, async () =>
+    listLeftovers(before, await takeInventory(site)),
+  );
 }
 
 function checkRunning(site: Site, seen: Observations, before: number): Promise<void> {
-  return awaitNone(seen, async () => {
+  return awaitNone(seen, STOP_MS_MAX, async () => {
     const count = await countRunning(site);
     return count > before ? [`${count} running containers instead of ${before}`] : [];
   });
@@ -76,9 +79,10 @@ function checkRunning(site: Site, seen: Observations, before: number): Promise<v
 
 async function awaitNone(
   seen: Observations,
+  timeoutMs: number,
   list: () => Promise<readonly string[]>,
 ): Promise<void> {
-  for (const endMs = Date.now() + LEFTOVERS_MS_MAX; ; await delay(2_000)) {
+  for (const endMs = Date.now() + timeoutMs; ; await delay(2_000)) {
     const leftovers = await list();
     if (leftovers.length === 0) return;
     if (Date.now() < endMs) continue;
