@@ -15,7 +15,7 @@ import { fileURLToPath } from 'node:url';
 import { TOOLS_CACHE } from './tool-paths.mjs';
 
 const PACKAGES = `aardvark-dns acl attr bird2 busybox-static caddy catatonit chromium clang clang-format-14 crun curl
-  dnsutils docker-registry docker.io etcd-client etcd-server ethtool faketime fish frr g++ iperf3 iproute2 iptables iputils-ping keepalived
+  dnsmasq-base dnsutils docker-registry docker.io etcd-client etcd-server ethtool faketime fish frr g++ iperf3 iproute2 iptables iputils-ping keepalived
   libclang-rt-dev llvm netavark nftables nginx-light nmap openssh-client openssh-server openssl pebble podman postgresql procps prometheus
   python3 qemu-system-x86 redis-server redis-tools strace sudo systemd tcpdump tshark ufw util-linux wireguard-go wireguard-tools
   restic slirp4netns zsh zstd`;

@@ -50,7 +50,7 @@ export function hasListener(facts: Facts, service: ServiceFacts, field: Listener
 
 /**
  * Reports a service whose bind setting matches no address on any node that could open its ports. One node's report
- * proves nothing, because a service may be bound to the addresses of others. So does a node that has sent no report.
+ * proves nothing, because a service may be bound to the addresses of others. A node without a report may have one too.
  */
 export function findAddressless(facts: Facts, service: ServiceFacts): DetectedProblem | undefined {
   const [port] = service.ports;
