@@ -36,8 +36,9 @@ def receive(seconds, is_wanted):
     s.settimeout(seconds)
     try:
         while True:
-            _, port, sequence, _, _, flags = struct.unpack('!HHIIBB', s.recv(99)[20:34])
-            if port == source and is_wanted(flags): return sequence, flags
+            sender, port, sequence, _, _, flags = struct.unpack('!HHIIBB', s.recv(99)[20:34])
+            # The ports of earlier probes still retransmit to the same source port.
+            if (sender, port) == (target, source) and is_wanted(flags): return sequence, flags
     except OSError:
         return 0, 0
 send(1, 0, 2)
