@@ -145,11 +145,10 @@ const turnOff = (link: string, features: string) =>
 
 export const createProblem = defineProblems({
   // The node's membership and its stored state
-  'swarm_state/inactive': () => ({
+  'swarm_state/inactive': (f: { dataDir: string }) => ({
     severity: 'note',
     text: 'is not part of a swarm',
-    remedy:
-      "run 'shoal swarm init', or the command that 'shoal swarm join-token worker' prints on a manager",
+    remedy: `run 'shoal swarm init', or the command that 'shoal swarm join-token worker' prints on a manager; but if this node was a member, first check that ${f.dataDir} is the right data directory`,
   }),
   'swarm_state/locked': () => ({ text: 'is locked', remedy: "run 'shoal swarm unlock'" }),
   'swarm_state/pending': (f: { error: string }) => ({
@@ -397,7 +396,7 @@ export const createProblem = defineProblems({
   }),
   'subnet_overlap/network': (f: { name: string; subnet: string; other: string }) => ({
     text: `network ${f.name} (${f.subnet}) overlaps ${f.other}, so its tasks cannot reach those addresses`,
-    remedy: `create a new network, without or with another --subnet, and ${MOVE_SERVICES}`,
+    remedy: `if nothing uses it, run 'shoal network rm ${f.name}'; otherwise create a new network, without or with another --subnet, and ${MOVE_SERVICES}`,
   }),
   'subnet_overlap/ingress': (f: { name: string; subnet: string; other: string }) => ({
     text: `network ${f.name} (${f.subnet}) overlaps ${f.other}, so tasks with published ports cannot reach those addresses, and their ports may fail`,

@@ -91,7 +91,12 @@ t.test('an agent outside a swarm; certificates of a stopped one', { skip }, asyn
   const lab = await Topology.build(t, { nodes: ['a'] });
   await lab.startAgents();
   const alone = findingsOf(await lab.shoal('a', 'doctor', '--json'));
-  t.strictSame(differences(alone, [/^note swarm_state .*is not part of a swarm/]), []);
+  t.strictSame(
+    differences(alone, [
+      /^note swarm_state .*is not part of a swarm.*check that \/\S+ is the right data directory/,
+    ]),
+    [],
+  );
   await lab.init({ DataPathPort: 7789 });
   await lab.lab.stopAgent('a');
   // Neither this device nor the one that the kernel path keeps is in the way.

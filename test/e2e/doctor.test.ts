@@ -101,7 +101,7 @@ t.test('faults of hosts', { skip }, async (t) => {
         /^failure port_blocked b >c: its firewall blocks outgoing packets to 7946\/udp \(gossip\) in chain output of table inet faults => .*output udp dport 7946 accept/,
         /^failure port_blocked a <c: 2377\/tcp \(control\) reaches the host, whose firewall.*inet faults input tcp dport 2377 accept/,
         /^warning published_port_blocked c <a,b: 8080\/tcp \(published by web\) reaches the host.*inet host in tcp dport 8080 accept/,
-        /^failure subnet_overlap b: network office .* overlaps the route 10.77.0.0\/24.*another --subnet/,
+        /^failure subnet_overlap b: network office .* overlaps the route 10.77.0.0\/24.*'shoal network rm office'.*another --subnet/,
         /^warning published_port_blocked b <a,c: 8080.* passes the firewall.*shoal trace web:8080/,
         /^warning clock_skew b: .*2 h ahead.*NTP/,
         /^failure duplicate_address c: 203.0.113.3 is also used by the host with MAC \w\w:.*another address/,

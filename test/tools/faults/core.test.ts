@@ -97,6 +97,8 @@ t.test('names what is wrong with a fault', async (t) => {
     t.throws(() => plan(fault, flags), message, JSON.stringify(fault));
   t.throws(() => plan('partition a-b', {}, [...NODES, node('a-b', 'worker')]), /ambiguous/);
   t.throws(() => plan('kill a', {}, [...NODES, node('a', 'worker')]), /names 2 nodes/);
+  for (const selector of ['@worker', '@workers'])
+    t.throws(() => plan(`kill ${selector}`, {}, NODES.slice(0, 3)), /excludes managers.*@follower/);
   t.throws(() => plan('partition @leader-minority', {}, NODES.slice(0, 2)), /three managers/);
 });
 

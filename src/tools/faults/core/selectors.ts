@@ -78,5 +78,7 @@ function whyNone(name: string): string {
     return `unknown selector '${name}': use ${[...SELECTORS.keys()].join(', ')} or @LABEL=VALUE`;
   if (name.endsWith('minority'))
     return `${name} needs three managers that are ready: see 'docker node ls'`;
+  if (name === '@worker' || name === '@workers')
+    return `${name} selects no node: it excludes managers, and no worker is ready; use @follower or a name from 'docker node ls'`;
   return `${name} selects no node that is ready: see 'docker node ls'`;
 }

@@ -57,10 +57,11 @@ export function checkRuntime(
   return [createProblem('runtime_unsupported', { major, end })];
 }
 
-function checkState({ node }: ReportSources): DetectedProblem | undefined {
+function checkState({ node, config }: ReportSources): DetectedProblem | undefined {
   if (node.active !== undefined) return undefined;
   const { state, error } = node.describe();
-  if (state === 'inactive' || state === 'locked') return createProblem(`swarm_state/${state}`);
+  if (state === 'inactive') return createProblem('swarm_state/inactive', config);
+  if (state === 'locked') return createProblem('swarm_state/locked');
   return node.failure?.problem ?? createProblem('swarm_state/pending', { error });
 }
 
