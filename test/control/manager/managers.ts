@@ -34,6 +34,8 @@ import { REGISTRATION } from '../support.js';
 export const HOST = '127.0.0.1';
 
 export const MANAGER_WAIT: Wait = { timeoutMs: 8_000, pollMs: 10 };
+/** A join flushes many files, which takes several seconds beside busy labs. */
+const JOIN_MS_MAX = 30_000;
 
 /** Networks except the ingress network, which every swarm has. */
 export function overlaysOf(manager: Manager): NetworkObject[] {
@@ -309,8 +311,9 @@ export class World {
     const dataDir = this.folder('manager');
     const [host] = this.running;
     const token = host?.manager.cluster().joinTokens.manager ?? '';
-    const { identity } = await this.join(token, { dataDir }).within(5_000);
-    return this.#addHost(dataDir, identity, await this.becomeManager(dataDir, identity));
+    const { identity } = await this.join(token, { dataDir }).within(JOIN_MS_MAX);
+    const manager = await this.becomeManager(dataDir, identity, undefined, JOIN_MS_MAX);
+    return this.#addHost(dataDir, identity, manager);
   }
 
   /** Starts a manager on a node with a manager's certificate. */
@@ -339,7 +342,7 @@ export class World {
     const dataDir = this.folder('worker');
     const [host] = this.running;
     const token = host?.manager.cluster().joinTokens.worker ?? '';
-    const { identity, managers } = await this.join(token, { dataDir }).within(5_000);
+    const { identity, managers } = await this.join(token, { dataDir }).within(JOIN_MS_MAX);
     const session = await this.session(identity, dataDir, managers);
     await session.firstAssignments(5_000);
     return { identity, session, dataDir };
