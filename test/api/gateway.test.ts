@@ -398,7 +398,7 @@ class FakeNetworks implements ContainerNetworks {
 
   async settle() {}
 
-  async settleTask() {}
+  async settleSandbox() {}
 
   async prepareAttach() {}
 

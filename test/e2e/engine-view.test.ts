@@ -156,8 +156,10 @@ async function checkBridges(t: Test, { docker, onNode, startTask, web, client }:
   await docker('network create project');
   await docker(`run -d --name near --network project ${IMAGE}`);
   const alone = await startTask('alone', '--dns 127.0.0.5');
-  for (const task of [web, alone]) {
-    const routes = await docker(`exec ${task} ip route`);
+  // A second connect must undo what the disconnect has done.
+  for (const task of [web, alone, client, client, alone]) {
+    const readSettings = () => docker(`exec ${task} sh -c`, 'ip route; cat /etc/resolv.conf');
+    const settings = await readSettings();
     await docker(`network connect project ${task}`);
     t.match(await docker('ps -qf network=project'), task);
     t.match(
@@ -166,11 +168,11 @@ async function checkBridges(t: Test, { docker, onNode, startTask, web, client }:
     );
     await fetches(task, 'near');
     await fetches('near', task);
-    if (task === web) await checkService();
+    if (task !== alone) await checkService();
     await docker(`network disconnect project ${task}`);
-    t.equal(await docker(`exec ${task} ip route`), routes);
+    t.equal(await readSettings(), settings);
+    await checkService();
   }
-  await checkService();
   await t.rejects(docker(`network connect mesh ${alone}`), /--network-add mesh/);
   const restricted = await startTask('restricted', '--label shoal.reach=none');
   await t.rejects(docker(`network connect project ${restricted}`), /bypass the task's shoal.reach/);

@@ -30,7 +30,7 @@ import { engineFilesOf } from '../tasks/runtimes.js';
 import { ContainerInterfaces, type ContainerInterfacesOptions } from './container-interfaces.js';
 import { CONTAINERS_MAX, ContainerRecords, type RequestedNetwork } from './container-records.js';
 import { ContainerViews, taskSandboxOf } from './container-views.js';
-import { followTaskBridge, prepareTaskBridge, refuseRestrictedTask } from './task-bridges.js';
+import { followBridges, prepareTaskBridge, refuseRestrictedTask } from './task-bridges.js';
 
 /** Events after which a container's interfaces may have to change. Podman says `remove` for `destroy`. */
 const RELEVANT_EVENTS = /^(?:start|die|destroy|remove|rename)$/;
@@ -257,8 +257,14 @@ export class EngineNetworks implements ContainerNetworks {
     return this.#engine.namedEndpoint(container, network, endpoint);
   }
 
-  settleTask(sandbox: string): Promise<void> {
-    return followTaskBridge(this.#engine, sandbox);
+  settleSandbox(sandbox: string): Promise<void> {
+    return this.#operations
+      .run(sandbox, () => followBridges(this.#engine, sandbox))
+      .catch((error) => {
+        // The engine has made its change, so the request has not failed.
+        const detail = { sandbox, error: errorMessage(error) };
+        this.#options.log.warn(detail, 'updating the resolver of a container failed');
+      });
   }
 
   addToInspect(inspected: unknown): Promise<unknown> {

@@ -4,13 +4,16 @@
  * Docker then redirects 127.0.0.11 to its embedded resolver, which forwards unknown names to the sandbox's DNS server,
  * 127.0.0.12. A NAT rule leads that address back to the overlays' resolver. The kernel translates a flow's destination
  * only once, so these queries bypass Docker's redirection. The rule disappears with the namespace, and needs no state.
+ *
+ * Docker keeps its redirection after the last disconnect, but the first fix of CVE-2024-29018 stops its resolver from
+ * forwarding then. So another rule bypasses that resolver, also in the sandbox of a user's container.
  */
 
 import { readFile } from 'node:fs/promises';
 import { conflict, forbidden, notSupported } from '../../api/index.js';
 import { errorMessage } from '../../base/error.js';
 import type { Assignments } from '../../control/index.js';
-import { replaceNftTable } from '../../dataplane/io/index.js';
+import { hasNftTable, replaceNftTable } from '../../dataplane/io/index.js';
 import { findReachMode } from '../../model/policy-modes.js';
 import { NAME_SERVER_ADDRESS, SECOND_NAME_SERVER_ADDRESS } from '../../model/resolv-conf.js';
 import type { UserContainers } from '../../runtime/index.js';
@@ -19,6 +22,14 @@ const RULES = `
   chain out {
     type nat hook output priority -110
     ip daddr ${SECOND_NAME_SERVER_ADDRESS} meta l4proto { tcp, udp } th dport 53 dnat to ${NAME_SERVER_ADDRESS}
+  }`;
+
+const BYPASS_TABLE = ['ip', 'shoal_bypass'] as const;
+/** Translating an address to itself uses up the flow's one translation. */
+const bypassRules = (isBypassed: boolean) => `
+  chain out {
+    type nat hook output priority -110
+    ${isBypassed ? `ip daddr ${NAME_SERVER_ADDRESS} meta l4proto { tcp, udp } th dport 53 dnat to ${NAME_SERVER_ADDRESS}` : ''}
   }`;
 
 /** Docker's bridge would become the task's default route, where `shoal.reach` is not enforced. */
@@ -62,10 +73,25 @@ export async function prepareTaskBridge(engine: UserContainers, name: string): P
   }
 }
 
-/** Runs after a change. A task without the overlays' resolver gets Docker's `resolv.conf`, and so the network's names. */
-export async function followTaskBridge(engine: UserContainers, name: string): Promise<void> {
+/**
+ * Runs after a sandbox was connected or disconnected. A task without the overlays' resolver has Docker's `resolv.conf`, and
+ * so the network's names, while it is connected.
+ */
+export async function followBridges(engine: UserContainers, name: string): Promise<void> {
   const sandbox = await engine.find(name);
-  if (sandbox === undefined || sandbox.nameServers.includes(SECOND_NAME_SERVER_ADDRESS)) return;
+  if (!sandbox?.isAlive || (await engine.isPodman())) return;
+  const isConnected = (await engine.networkNames(name)).some((network) => network !== 'none');
+  if (sandbox.nameServers.includes(SECOND_NAME_SERVER_ADDRESS)) {
+    const netns = `/proc/${sandbox.pid}/ns/net`;
+    if (!isConnected || hasNftTable(netns, BYPASS_TABLE))
+      await replaceNftTable(netns, {
+        table: BYPASS_TABLE,
+        body: bypassRules(!isConnected),
+        variables: {},
+      });
+    return;
+  }
   const text = await readFile(`/proc/${sandbox.pid}/root/etc/resolv.conf`, 'utf8').catch(() => '');
-  if (text.includes(`nameserver ${NAME_SERVER_ADDRESS}`)) await engine.writeResolvConf(name, text);
+  const hasResolver = isConnected && text.includes(`nameserver ${NAME_SERVER_ADDRESS}`);
+  await engine.overrideResolvConf(name, hasResolver ? text : undefined);
 }

@@ -83,8 +83,8 @@ export interface ContainerNetworks {
   sandboxOf(ref: string): Promise<string | undefined>;
   /** Prepares the sandbox for one of the engine's networks, and adds the container's names to its `EndpointConfig`. */
   sandboxEndpoint(ref: string, network: string, endpoint: unknown): Promise<unknown>;
-  /** Updates a task's DNS settings after its sandbox was connected to one of the engine's networks. */
-  settleTask(sandbox: string): Promise<void>;
+  /** Updates the DNS settings after a sandbox has joined or left one of the engine's networks. */
+  settleSandbox(sandbox: string): Promise<void>;
   /** Resolves when sandbox, interfaces and names have followed a change that the engine made to the container. */
   settle(containerId: string): Promise<void>;
   /** Returns an inspected container as Docker would show it; `undefined` if the engine already does. */

@@ -168,7 +168,7 @@ export class OverlayContainers {
     for (let tries = 1; tries < NAMES_TRIED_MAX && isNameTaken(answer); tries++)
       answer = await send(call.url, withInterfaceName(settings, `eth${tries}`));
     if (id !== undefined) await this.#networks.settle(id);
-    else if (joinsSandbox) await this.#networks.settleTask(sandbox);
+    if (sandbox !== undefined) await this.#networks.settleSandbox(sandbox);
     return answered(answer);
   }
 }

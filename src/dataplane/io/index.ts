@@ -29,6 +29,7 @@ export * from './netlink/filters.js';
 export * from './netlink/links.js';
 export * from './netlink/message.js';
 export { listNeighbors, listUnresolvedNeighbors, probeNeighbor } from './netlink/neighbors.js';
+export { hasNftTable } from './netlink/nft-batch.js';
 export { queryNft, queryNftSet } from './netlink/nft-sets.js';
 export {
   findDefaultRoute,

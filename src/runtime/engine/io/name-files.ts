@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs';
-import { appendFile, chmod, mkdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { appendFile, chmod, copyFile, mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { entryOf } from '../../../base/collections.js';
 import { labelForContainers } from '../../../base/io/selinux.js';
@@ -9,6 +9,7 @@ import { ownNames, type TaskFile } from '../wire/container-json.js';
 import type { Sandbox } from './sandbox.js';
 
 const HOST_GATEWAY = 'host-gateway';
+const SAVED_RESOLV_CONF = 'resolv.conf.saved';
 
 /**
  * Keeps `/etc/hosts` and `/etc/resolv.conf` of the containers in sandboxes. An engine takes a sandbox for a container
@@ -50,11 +51,20 @@ export class NameFiles {
     const hostConf = await readOptional('/etc/resolv.conf');
     const folder = join(this.root, name);
     await writeFile(join(folder, 'hosts'), hostsTextOf({ ...settings, container: { hosts } }, own));
-    await this.writeResolvConf(name, resolvConfOf(settings, hostConf));
+    await writeFile(join(folder, 'resolv.conf'), resolvConfOf(settings, hostConf));
   }
 
-  writeResolvConf(name: string, text: string): Promise<void> {
-    return writeFile(join(this.root, name, 'resolv.conf'), text);
+  /** Replaces the text of `resolv.conf`; `undefined` restores the original. */
+  async overrideResolvConf(name: string, text: string | undefined): Promise<void> {
+    const path = join(this.root, name, 'resolv.conf');
+    const saved = join(this.root, name, SAVED_RESOLV_CONF);
+    if (text !== undefined) {
+      if (!existsSync(saved)) await copyFile(path, saved);
+      await writeFile(path, text);
+    } else if (existsSync(saved)) {
+      await writeFile(path, await readFile(saved));
+      await rm(saved);
+    }
   }
 
   /**

@@ -218,8 +218,8 @@ export class UserContainers {
     await this.#names.write(name, { network, hosts: [], container }, sandbox);
   }
 
-  writeResolvConf(name: string, text: string): Promise<void> {
-    return this.#names.writeResolvConf(name, text);
+  overrideResolvConf(name: string, text: string | undefined): Promise<void> {
+    return this.#names.overrideResolvConf(name, text);
   }
 
   addAddresses(name: string, addresses: readonly string[], sandbox: Sandbox): Promise<void> {
