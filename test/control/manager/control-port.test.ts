@@ -37,7 +37,8 @@ t.test('garbage on the control port does not disturb others', async (t) => {
         sockets.push(socket);
       }
     }
-    const { session } = await world.worker();
+    // The join must not wait for the garbage's handshakes to time out.
+    const { session } = await world.worker(5_000);
     t.ok(session.connected, 'a node can join meanwhile');
     for (const socket of sockets) socket.destroy();
     await until(

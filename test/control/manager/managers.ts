@@ -178,6 +178,8 @@ export class World {
   readonly lines: LogLine[] = [];
   readonly hosts: ManagerHost[] = [];
   readonly fatals: Error[] = [];
+  /** Ends unfinished joins, whose retries would keep the process alive. */
+  readonly #ending = new AbortController();
   readonly #open: { close(): Promise<void> }[] = [];
   /** Offset of the managers' clocks. */
   aheadMs = 0;
@@ -210,6 +212,7 @@ export class World {
       await work(world);
       if (world.fatals[0] !== undefined) throw world.fatals[0];
     } finally {
+      world.#ending.abort();
       await Promise.all(world.#open.map((one) => one.close()));
       await Promise.all(world.hosts.map((host) => host.close()));
       await rm(dir, { recursive: true, force: true });
@@ -302,6 +305,7 @@ export class World {
       },
       dataDir: this.folder('node'),
       log: this.log,
+      signal: this.#ending.signal,
       ...more,
     });
   }
@@ -338,11 +342,13 @@ export class World {
     return host;
   }
 
-  async worker(): Promise<{ identity: NodeIdentity; session: ManagerSession; dataDir: string }> {
+  async worker(
+    joinMs = JOIN_MS_MAX,
+  ): Promise<{ identity: NodeIdentity; session: ManagerSession; dataDir: string }> {
     const dataDir = this.folder('worker');
     const [host] = this.running;
     const token = host?.manager.cluster().joinTokens.worker ?? '';
-    const { identity, managers } = await this.join(token, { dataDir }).within(JOIN_MS_MAX);
+    const { identity, managers } = await this.join(token, { dataDir }).within(joinMs);
     const session = await this.session(identity, dataDir, managers);
     await session.firstAssignments(5_000);
     return { identity, session, dataDir };
