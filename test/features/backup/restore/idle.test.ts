@@ -19,7 +19,8 @@ t.test('a dump waits until its server has settled, but not for ever', async (t) 
 });
 
 t.test('a task is busy while any of its processes is', { skip: skipUnless('lab') }, async (t) => {
-  const script = 'echo; read _; timeout 60 sh -c "while :; do :; done" & read _; kill $!';
+  // The loop limits itself: `timeout` abandons its child if a signal arrives just after the fork.
+  const script = 'echo; read _; (ulimit -t 60; while :; do :; done) & read _; kill -9 $!; wait';
   const task = spawn('unshare', ['--mount', 'sh', '-c', script], { stdio: 'pipe' });
   t.teardown(() => void task.stdin.end());
   await once(task.stdout, 'data');
