@@ -5,7 +5,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import { WorkSlots } from '../../../src/base/io/work-slots.js';
 import { silentLogger } from '../../../src/base/logger.js';
-import { EngineClient } from '../../../src/runtime/engine/io/engine-client.js';
+import { EngineClient, EngineError } from '../../../src/runtime/engine/io/engine-client.js';
 import { Images } from '../../../src/runtime/engine/io/images.js';
 import type { ImagePeers, RuntimeTask } from '../../../src/runtime/index.js';
 import { temporaryFolder } from '../../api/harness.js';
@@ -197,6 +197,19 @@ t.test('other nodes are asked only for a pinned image, and after its registry', 
     await t.rejects(ensure(`shoal.invalid/missing${tag}`), { message: /not the whole name/ }, tag);
   t.equal(asked.length, 2);
   t.equal(pulls.length, 2, 'a built image is never pulled');
+});
+
+t.test('a task waits if the engine was away while a node supplied its image', async (t) => {
+  const hex = 'a'.repeat(64);
+  for (const sharesPulls of [false, true]) {
+    const { ensure } = await open(t, 'down', PATIENT, {
+      sharesPulls,
+      afterPull: () => t.fail('no pull has succeeded'),
+      obtain: () => Promise.reject(new EngineError(0, 'away', true)),
+    });
+    for (const image of [`shoal.invalid/missing:${hex}`, `missing@sha256:${hex}`])
+      await t.rejects(ensure(image), { message: 'away', isUnavailable: true }, image);
+  }
 });
 
 t.test("tasks that start together import the sandbox's image once", async (t) => {

@@ -8,7 +8,7 @@ import {
   parseBuiltImage,
 } from '../../../model/images.js';
 import { writeReason } from '../../../model/task-reasons.js';
-import type { EngineImages } from '../../../runtime/index.js';
+import { EngineError, type EngineImages } from '../../../runtime/index.js';
 import {
   IncompleteImage,
   type Manifest,
@@ -154,9 +154,11 @@ export class LocalImages {
     return needed;
   }
 
+  /** @throws EngineError, which makes a task wait: a busy engine may only have missed a ping. */
   requireEngine(): EngineImages {
     const engine = this.engine();
-    if (engine === undefined) throw new Error('the container engine does not answer');
+    if (engine === undefined)
+      throw new EngineError(0, 'the container engine does not answer', true);
     return engine;
   }
 

@@ -161,7 +161,8 @@ export class Images {
       await peers.obtain({ image, signal, onProgress, pull: failure ? undefined : pull });
     } catch (error) {
       signal.throwIfAborted();
-      // If the engine is unreachable, this throws the error that makes the task wait for it.
+      // The task waits for an engine that was unreachable, or is now, in which case the lookup throws.
+      if (error instanceof EngineError && error.isUnavailable) throw error;
       if (!(await this.#has(tag, signal))) throw new EngineError(0, failure + errorMessage(error));
     }
     return (await this.#has(image, signal)) ? image : tag;

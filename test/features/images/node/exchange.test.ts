@@ -29,6 +29,13 @@ const tagsOf = (bed: Bed, id: string) =>
 const pathOf = (bed: Bed, id: string, blob: Buffer) =>
   join(bed.node(id).folder, digestHex(digestOf(blob)));
 
+t.test('an engine that does not answer is reported as unavailable', async (t) => {
+  const bed = await Bed.open(t, { m1: {}, w1: { hasEngine: false } });
+  await bed.upload('m1', v1);
+  for (const image of [BUILT, PULLED])
+    await t.rejects(bed.obtain('w1', image), { isUnavailable: true }, image);
+});
+
 t.test(
   'six nodes of a site fetch a built image from another site once, and then only its new layer',
   async (t) => {
