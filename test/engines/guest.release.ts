@@ -7,6 +7,7 @@ import { scratch } from '../e2e/support/lab.js';
 import { must, type Teardown } from '../e2e/support/process.js';
 import { SshHosts } from '../e2e/support/ssh-hosts.js';
 import { keepJournals } from '../e2e/support/systemd-host.js';
+import { keepLog } from '../support/logs.js';
 import { DOCKER_20 } from './engines.js';
 import { cannotBootGuest, GUEST_TIMEOUT_MS, Guest } from './guest.js';
 import { checkGuest } from './guest-checks.js';
@@ -39,7 +40,12 @@ t.test('Debian 13 under qemu', { skip, timeout: 6 * GUEST_TIMEOUT_MS }, async (t
     site.add('a'),
     packDeb(t),
   ]);
-  t.teardown(() => t.passing() || keepJournals(guest));
+  t.teardown(async () => {
+    if (t.passing()) return;
+    await keepJournals(guest);
+    // The kernel names the address and the library of a segmentation fault.
+    keepLog('kernel', await guest.sh('journalctl _TRANSPORT=kernel -n 500').catch(String));
+  });
   await guest.sh(PREPARE_GUEST);
   await manager.sh(`sysctl -q ${FORWARDING}\n${DOCKER_20.onHost}`);
   const suite = await runSuite(t, { site, hosts: [manager, guest], packages, timeFactor: 4 });
