@@ -18,7 +18,7 @@ import { withLab } from './with-lab.js';
 const HELP = `npm run chaos -- flows: a service of six tasks on three nodes, with many, evicted and idle connections
 
   --only LIST         even: connections are spread evenly among the tasks
-                      evict: an evicted connection is reset at both ends
+                      evict: an evicted connection is reset at both ends (always on a userspace driver)
                       idle: idle connections survive
   --connections N     connections of the case 'even' (default 100000)
   --idle-minutes N    idle time of the case 'idle' (default 20)
@@ -35,7 +35,7 @@ const CONCURRENCY = 64;
 const CHI_SQUARED_MAX = 20.5;
 /** Algorithms that ignore load: with `lc` and `p2c` faster tasks get more connections. */
 const ALGORITHMS = ['rr', 'wrr', 'maglev'] as const;
-/** A node's flow table has 65,536 entries; a new flow evicts the longest idle one of a sample. */
+/** The userspace flow table has 65,536 entries; a new flow evicts the longest idle one of a sample. */
 const EVICTING_FLOWS_MAX = 600_000;
 const EVICTED_APART_MS_MAX = 50;
 
@@ -145,10 +145,14 @@ export async function flows(args: string[]): Promise<void> {
   requireRoot();
   requireTools(['ip', 'nsenter', 'docker']);
   const results = new Results(flags.json);
-  await withLab({ driver: flags.driver, ipv6: true, keep: flags.keep }, async (test) => {
-    await createService(test);
-    for (const name of flags.cases)
-      for (const result of await CASES[name](test, flags)) results.add(result);
-  });
+  // The kernel path evicts no established connection.
+  const driverOf = (name: keyof typeof CASES) =>
+    name === 'evict' && flags.driver !== 'portable' ? 'native' : flags.driver;
+  for (const driver of new Set(flags.cases.map(driverOf)))
+    await withLab({ driver, ipv6: true, keep: flags.keep }, async (test) => {
+      await createService(test);
+      for (const name of flags.cases.filter((one) => driverOf(one) === driver))
+        for (const result of await CASES[name](test, flags)) results.add(result);
+    });
   results.finish();
 }

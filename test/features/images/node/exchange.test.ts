@@ -33,7 +33,7 @@ t.test('an engine that does not answer is reported as unavailable', async (t) =>
   const bed = await Bed.open(t, { m1: {}, w1: { hasEngine: false } });
   await bed.upload('m1', v1);
   for (const image of [BUILT, PULLED])
-    await t.rejects(bed.obtain('w1', image), { isUnavailable: true }, image);
+    t.match(await bed.obtain('w1', image).catch((error) => error), { isUnavailable: true }, image);
 });
 
 t.test(
