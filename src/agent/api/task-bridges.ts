@@ -25,7 +25,7 @@ const RULES = `
   }`;
 
 const BYPASS_TABLE = ['ip', 'shoal_bypass'] as const;
-/** Translating an address to itself uses up the flow's one translation. */
+/** The kernel applies only the first DNAT rule that matches, so this one, which changes nothing, disables Docker's. */
 const bypassRules = (isBypassed: boolean) => `
   chain out {
     type nat hook output priority -110

@@ -154,7 +154,7 @@ export class LocalImages {
     return needed;
   }
 
-  /** @throws EngineError, which makes a task wait: a busy engine may only have missed a ping. */
+  /** @throws EngineError with `isUnavailable`, so that a task waits instead of failing: the engine may only be slow. */
   requireEngine(): EngineImages {
     const engine = this.engine();
     if (engine === undefined)

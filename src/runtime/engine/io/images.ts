@@ -161,7 +161,7 @@ export class Images {
       await peers.obtain({ image, signal, onProgress, pull: failure ? undefined : pull });
     } catch (error) {
       signal.throwIfAborted();
-      // The task waits for an engine that was unreachable, or is now, in which case the lookup throws.
+      // The task must wait if the engine was unreachable during the transfer. If it is unreachable now, `#has` throws.
       if (error instanceof EngineError && error.isUnavailable) throw error;
       if (!(await this.#has(tag, signal))) throw new EngineError(0, failure + errorMessage(error));
     }

@@ -54,7 +54,7 @@ export class NameFiles {
     await writeFile(join(folder, 'resolv.conf'), resolvConfOf(settings, hostConf));
   }
 
-  /** Replaces the text of `resolv.conf`; `undefined` restores the original. */
+  /** Overwrites a sandbox's `resolv.conf`, and saves the original once. If `text` is `undefined`, restores that original. */
   async overrideResolvConf(name: string, text: string | undefined): Promise<void> {
     const path = join(this.root, name, 'resolv.conf');
     const saved = join(this.root, name, SAVED_RESOLV_CONF);
