@@ -21,6 +21,17 @@ const PREPARE_GUEST = `echo ${FORWARDING} >/etc/sysctl.d/forwarding.conf; sysctl
   mkdir /etc/systemd/system/shoal.service.d
   printf '[Service]\\nWatchdogSec=300\\n' >/etc/systemd/system/shoal.service.d/emulation.conf`;
 
+/** Node handles SIGSEGV before it dies, so the kernel logs no address. Only a core dump shows the cause. */
+const ENABLE_CORE_DUMPS = `mkdir -m 1777 /var/crashes
+  echo 'kernel.core_pattern=/var/crashes/%p.%E' >/etc/sysctl.d/crashes.conf; sysctl -qp /etc/sysctl.d/crashes.conf
+  printf '[Service]\\nLimitCORE=infinity\\n' >/etc/systemd/system/shoal.service.d/crashes.conf`;
+
+/** The name of a core dump has the program's path, with "!" for each slash. */
+const DESCRIBE_CRASHES = `for core in $(find /var/crashes -type f); do
+    gdb -batch -ex 'backtrace 40' -ex 'info registers' -ex 'x/24i $pc-48' -ex 'info proc mappings' \\
+      "$(echo "\${core#*.}" | tr ! /)" "$core" 2>&1
+  done`;
+
 async function packDeb(t: Teardown): Promise<string[]> {
   const folder = scratch(t);
   await must([process.execPath, 'scripts/package.mjs', '--format', 'deb', '--out', folder], {
@@ -43,11 +54,12 @@ t.test('Debian 13 under qemu', { skip, timeout: 6 * GUEST_TIMEOUT_MS }, async (t
   t.teardown(async () => {
     if (t.passing()) return;
     await keepJournals(guest);
-    // The kernel names the address and the library of a segmentation fault.
     keepLog('kernel', await guest.sh('journalctl _TRANSPORT=kernel -n 500').catch(String));
+    keepLog('crashes', await guest.sh(DESCRIBE_CRASHES).catch(String));
   });
-  await guest.sh(PREPARE_GUEST);
+  await guest.sh(`${PREPARE_GUEST}\n${ENABLE_CORE_DUMPS}`);
   await manager.sh(`sysctl -q ${FORWARDING}\n${DOCKER_20.onHost}`);
   const suite = await runSuite(t, { site, hosts: [manager, guest], packages, timeFactor: 4 });
   if (t.passing()) await checkGuest(t, guest, suite);
+  t.equal(await guest.sh('ls /var/crashes'), '', 'no program has crashed');
 });
