@@ -258,13 +258,7 @@ export class EngineNetworks implements ContainerNetworks {
   }
 
   settleSandbox(sandbox: string): Promise<void> {
-    return this.#operations
-      .run(sandbox, () => followBridges(this.#engine, sandbox))
-      .catch((error) => {
-        // The engine has made its change, so the request has not failed.
-        const detail = { sandbox, error: errorMessage(error) };
-        this.#options.log.warn(detail, 'updating the resolver of a container failed');
-      });
+    return this.#runWithRetries(sandbox, () => followBridges(this.#engine, sandbox));
   }
 
   addToInspect(inspected: unknown): Promise<unknown> {
@@ -303,17 +297,23 @@ export class EngineNetworks implements ContainerNetworks {
   }
 
   settle(id: string): Promise<void> {
-    clearTimeout(this.#retries.get(id));
-    this.#retries.delete(id);
-    return this.#operations
-      .run(id, () => this.#reconcile(id))
-      .catch((error: Error) => {
-        // After a reboot the managers may return later than the engine.
-        if (!this.#isClosed && !this.#retries.has(id))
-          this.#retries.set(id, setTimeout(() => void this.settle(id), RETRY_MS).unref());
-        const detail = { container: id, error: error.message };
-        this.#options.log.warn(detail, 'updating the networks of a container failed');
-      });
+    return this.#runWithRetries(id, () => this.#reconcile(id));
+  }
+
+  /**
+   * Follows a change that the engine has already made, so it never rejects, and repeats a failed update. The engine may
+   * be busy, and after a reboot the managers may return later than the engine.
+   */
+  #runWithRetries(container: string, update: () => Promise<void>): Promise<void> {
+    clearTimeout(this.#retries.get(container));
+    this.#retries.delete(container);
+    return this.#operations.run(container, update).catch((error) => {
+      const retry = () => void this.#runWithRetries(container, update);
+      if (!this.#isClosed && !this.#retries.has(container))
+        this.#retries.set(container, setTimeout(retry, RETRY_MS).unref());
+      const detail = { container, error: errorMessage(error) };
+      this.#options.log.warn(detail, 'updating the networks of a container failed');
+    });
   }
 
   /** Runs after each connection to the engine, because events may have been missed. */

@@ -1,7 +1,8 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
-import t from 'tap';
+import { mock } from 'node:test';
+import t, { type Test } from 'tap';
 import type { ContainerSwarm } from '../../../src/agent/api/container-interfaces.js';
 import { EngineNetworks } from '../../../src/agent/api/container-networks.js';
 import { openLog } from '../../../src/agent/host/log.js';
@@ -14,28 +15,21 @@ const unused = () => {
 };
 const backend = { attach: unused, detach: unused };
 
-t.test('saves the new name of a container that was renamed while it was stopped', async (t) => {
+const ID = 'c'.repeat(64);
+
+/** @param inspect Returns the container, or `undefined` for an error of the engine. */
+async function openWithEngine(t: Test, containers: object[], inspect: () => object | undefined) {
   // Paths of unix sockets are limited to 107 bytes, which those of `t.testdir` exceed.
   const dir = makeTempDir('shoal-');
   const file = join(dir, 'containers.json');
-  const id = 'c'.repeat(64);
-  const wishes = [{ networkId: 'n1', networkName: 'mesh', aliases: [] }];
-  const containers = [{ id, name: 'before', ports: [], wishes }];
   writeFileSync(file, JSON.stringify({ schema: 1, containers }));
   const engine = createServer(({ url = '' }, response) => {
     response.setHeader('Content-Type', 'application/json');
-    if (/\/events\b/.test(url)) response.flushHeaders();
-    else if (/\/containers\/json\b/.test(url)) response.end('[]');
-    else
-      response.end(
-        JSON.stringify({
-          Id: id,
-          Name: '/after',
-          State: { Status: 'exited', Running: false, Pid: 0, ExitCode: 0 },
-          Config: { Labels: {} },
-          HostConfig: { NetworkMode: 'bridge' },
-        }),
-      );
+    if (/\/events\b/.test(url)) return response.flushHeaders();
+    if (/\/(_ping|containers\/json)\b/.test(url)) return response.end('[]');
+    const container = inspect();
+    if (container === undefined) response.statusCode = 500;
+    return response.end(JSON.stringify(container ?? { message: 'busy' }));
   });
   const socketPath = join(dir, 'engine.sock');
   await new Promise<void>((resolve) => engine.listen(socketPath, resolve));
@@ -53,12 +47,47 @@ t.test('saves the new name of a container that was renamed while it was stopped'
     engine.close();
     rmSync(dir, { recursive: true });
   });
+  return { networks, file };
+}
+
+const inspected = (name: string, isRunning: boolean) => ({
+  Id: ID,
+  Name: `/${name}`,
+  State: { Status: isRunning ? 'running' : 'exited', Running: isRunning, Pid: 0, ExitCode: 0 },
+  Config: { Labels: {} },
+  HostConfig: { NetworkMode: 'bridge' },
+  NetworkSettings: { Networks: { bridge: {} } },
+});
+
+t.test('saves the new name of a container that was renamed while it was stopped', async (t) => {
+  const wishes = [{ networkId: 'n1', networkName: 'mesh', aliases: [] }];
+  const containers = [{ id: ID, name: 'before', ports: [], wishes }];
+  const { networks, file } = await openWithEngine(t, containers, () => inspected('after', false));
   networks.open();
   const savedName = () => JSON.parse(readFileSync(file, 'utf8')).containers[0]?.name;
   for (let tries = 0; tries < 200 && savedName() !== 'after'; tries++)
     await new Promise((resolve) => setTimeout(resolve, 25));
   t.equal(savedName(), 'after');
 });
+
+for (const failing of [1, 2])
+  t.test(`updates a sandbox's resolver again after lookup ${failing} has failed`, async (t) => {
+    let lookups = 0;
+    const { networks } = await openWithEngine(t, [], () =>
+      ++lookups === failing ? undefined : inspected('sandbox', true),
+    );
+    mock.timers.enable({ apis: ['setTimeout'] });
+    t.teardown(() => mock.timers.reset());
+    await networks.settleSandbox('sandbox');
+    t.equal(lookups, failing, 'the first attempt ends at the error');
+    mock.timers.tick(30_000);
+    // This waits for the retry, because the operations on a sandbox are serialized.
+    await networks.settleSandbox('sandbox');
+    t.equal(lookups, failing + 4, 'the retry and the new request both complete');
+    mock.timers.tick(30_000);
+    await networks.settleSandbox('sandbox');
+    t.equal(lookups, failing + 6, 'a success is not repeated');
+  });
 
 const TASK = taskObject({
   ports: [

@@ -185,7 +185,9 @@ export class UserContainers {
 
   /** Returns the engine's networks of a sandbox. */
   async networkNames(name: string): Promise<string[]> {
-    const settings = (await this.networkSettings(name)) as { Networks?: object } | undefined;
+    const path = `/containers/${name}/json`;
+    const found = await this.#client.call(settingsJson, { path }).catch(ignoreMissing);
+    const settings = found?.NetworkSettings as { Networks?: object } | undefined;
     return Object.keys(settings?.Networks ?? {});
   }
 
