@@ -53,8 +53,8 @@ t.test('Debian 13 under qemu', { skip, timeout: 6 * GUEST_TIMEOUT_MS }, async (t
   ]);
   t.teardown(async () => {
     if (t.passing()) return;
+    keepLog('console', guest.readConsole());
     await keepJournals(guest);
-    keepLog('kernel', await guest.sh('journalctl _TRANSPORT=kernel -n 500').catch(String));
     keepLog('crashes', await guest.sh(DESCRIBE_CRASHES).catch(String));
   });
   await guest.sh(`${PREPARE_GUEST}\n${ENABLE_CORE_DUMPS}`);

@@ -70,7 +70,8 @@ export class Guest {
       ...['setsid', 'setpriv', '--pdeathsig=KILL', 'nsenter', `--target=${laptop.pid}`, '--net'],
       // No -icount as in test/kernels: this guest's clock must agree with that of its peers.
       ...['qemu-system-x86_64', '-nodefaults', '-accel', 'tcg', '-cpu', 'Nehalem'],
-      ...['-smp', '2', '-m', '3072', '-display', 'none', '-serial', 'stdio'],
+      // With two CPUs, qemu 7.2 can run code that the guest has since replaced, which crashes the guest's kernel.
+      ...['-smp', '1', '-m', '3072', '-display', 'none', '-serial', 'stdio'],
       ...['-kernel', kernel, '-initrd', initrd, '-append', KERNEL_OPTIONS],
       // Writes go to an unlinked file in TMPDIR, which outlives a reboot and ends with qemu.
       ...['-drive', `file=${disk.replaceAll(',', ',,')},format=raw,if=virtio,snapshot=on`],
@@ -94,6 +95,11 @@ export class Guest {
     return output.trim();
   };
 
+  /** Returns the serial console's output, which has the kernel's warnings even after a panic. */
+  readConsole(): string {
+    return this.#qemu.output();
+  }
+
   /** Waits until the kernel has started again and systemd has started all units. */
   async reboot(): Promise<void> {
     // The shutdown may end the login before the command returns.
@@ -110,7 +116,7 @@ export class Guest {
       });
       await this.sh('systemctl is-system-running --wait || { systemctl --failed >&2; exit 1; }');
     } catch (error) {
-      throw new Error(`${(error as Error).message}\n${this.#qemu.output().slice(-4000)}`);
+      throw new Error(`${(error as Error).message}\n${this.readConsole().slice(-4000)}`);
     }
   }
 }
