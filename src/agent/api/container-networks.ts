@@ -43,6 +43,8 @@ export interface EngineNetworksOptions
   readonly socketPath: EngineSocket;
   readonly owner: string;
   readonly dataDir: string;
+  /** The pause before a failed update is repeated. */
+  readonly retryMs?: number;
 }
 
 /**
@@ -308,11 +310,12 @@ export class EngineNetworks implements ContainerNetworks {
     clearTimeout(this.#retries.get(container));
     this.#retries.delete(container);
     return this.#operations.run(container, update).catch((error) => {
+      const { retryMs = RETRY_MS, log } = this.#options;
       const retry = () => void this.#runWithRetries(container, update);
       if (!this.#isClosed && !this.#retries.has(container))
-        this.#retries.set(container, setTimeout(retry, RETRY_MS).unref());
+        this.#retries.set(container, setTimeout(retry, retryMs).unref());
       const detail = { container, error: errorMessage(error) };
-      this.#options.log.warn(detail, 'updating the networks of a container failed');
+      log.warn(detail, 'updating the networks of a container failed');
     });
   }
 

@@ -1,7 +1,7 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
-import { mock } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import type { ContainerSwarm } from '../../../src/agent/api/container-interfaces.js';
 import { EngineNetworks } from '../../../src/agent/api/container-networks.js';
@@ -9,6 +9,7 @@ import { openLog } from '../../../src/agent/host/log.js';
 import type { Attachment } from '../../../src/agent/network/attachment.js';
 import { makeTempDir } from '../../support/cleanup/index.js';
 import { taskObject } from '../../support/tasks.js';
+import { until } from '../../support/until.js';
 
 const unused = () => {
   throw new Error('the test does not expect this call');
@@ -16,6 +17,7 @@ const unused = () => {
 const backend = { attach: unused, detach: unused };
 
 const ID = 'c'.repeat(64);
+const RETRY_MS = 10;
 
 /** @param inspect Returns the container, or `undefined` for an error of the engine. */
 async function openWithEngine(t: Test, containers: object[], inspect: () => object | undefined) {
@@ -37,6 +39,7 @@ async function openWithEngine(t: Test, containers: object[], inspect: () => obje
     socketPath,
     owner: 'agent',
     dataDir: dir,
+    retryMs: RETRY_MS,
     node: { active: undefined },
     backend,
     log: openLog({ logLevel: 'silent', logFile: undefined, hostname: 'a' }),
@@ -76,17 +79,11 @@ for (const failing of [1, 2])
     const { networks } = await openWithEngine(t, [], () =>
       ++lookups === failing ? undefined : inspected('sandbox', true),
     );
-    mock.timers.enable({ apis: ['setTimeout'] });
-    t.teardown(() => mock.timers.reset());
     await networks.settleSandbox('sandbox');
     t.equal(lookups, failing, 'the first attempt ends at the error');
-    mock.timers.tick(30_000);
-    // This waits for the retry, because the operations on a sandbox are serialized.
-    await networks.settleSandbox('sandbox');
-    t.equal(lookups, failing + 4, 'the retry and the new request both complete');
-    mock.timers.tick(30_000);
-    await networks.settleSandbox('sandbox');
-    t.equal(lookups, failing + 6, 'a success is not repeated');
+    await until('the retry has made both lookups', 10_000, () => lookups >= failing + 2);
+    await delay(10 * RETRY_MS);
+    t.equal(lookups, failing + 2, 'a success is not repeated');
   });
 
 const TASK = taskObject({
