@@ -11,6 +11,7 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import * as z from 'zod';
+import { dropOldest } from '../../base/collections.js';
 import { errorMessage } from '../../base/error.js';
 import type { Logger } from '../../base/logger.js';
 import type { Assignments } from '../../control/index.js';
@@ -27,6 +28,9 @@ import { compareTaskStates } from '../../model/service-model.js';
 
 /** Interval of the checks whether inherited endpoints still exist. */
 const SWEEP_INTERVAL_MS = 2000;
+const RELEASED_ROWS_MAX = 1024;
+
+type AttachmentRow = Assignments['attachments'][number];
 
 const fileSchema = z.object({
   schema: z.literal(1),
@@ -68,7 +72,12 @@ export class OwnRecords {
   readonly #attached = new Map<string, OwnEndpoint>();
   readonly #published = new Map<string, EndpointRecord>();
   /** The managers' rows, by the ids of the endpoints. */
-  #granted = new Map<string, Assignments['attachments'][number]>();
+  #granted = new Map<string, AttachmentRow>();
+  /**
+   * Rows that the managers released while they had no record. A slow node can still finish attaching one, and without
+   * its grant other nodes would report the record as forged.
+   */
+  readonly #released = new Map<string, AttachmentRow>();
   #sweeper: NodeJS.Timeout | undefined;
   #isClosed = false;
 
@@ -121,6 +130,8 @@ export class OwnRecords {
       if (current === undefined && former !== undefined) this.#granted.set(id, former);
       else if (current?.grant !== former?.grant) this.#send(id, record);
     }
+    for (const [id, row] of before)
+      if (!this.#granted.has(id)) dropOldest(this.#released.set(id, row), RELEASED_ROWS_MAX);
   }
 
   /** Publishes all records with a new address. The saved ones get it in `restore`. */
@@ -181,8 +192,9 @@ export class OwnRecords {
   }
 
   #withGrant(id: string, record: EndpointRecord): EndpointRecord {
-    const row = this.#granted.get(id);
+    const row = this.#granted.get(id) ?? this.#released.get(id);
     if (row?.grant === undefined) return record;
+    this.#granted.set(id, row);
     // An attachment that was requested again after a restore has a new creation time.
     const { createdAtMs } = row.id === id ? record : row;
     return { ...record, createdAtMs: Math.floor(createdAtMs), grant: row.grant };

@@ -147,3 +147,32 @@ t.test('records are published although they cannot be saved', async (t) => {
   own.publish('a', endpoint('a'));
   t.strictSame(states, { a: 'ready' });
 });
+
+t.test('a record has its grant, whenever the managers release the attachment', async (t) => {
+  const grant = { era: 0, serial: 7, signatures: ['c2lnbmVk'] };
+  const row = (id: string) => ({ id, key: '', createdAtMs: 1, grant }) as never;
+  for (const order of [
+    ['publish', 'release', 'publish'],
+    ['release', 'publish', 'release', 'publish'],
+    ['release', 'release', 'publish', 'churn', 'publish'],
+    ['publish', 'release', 'withdraw', 'release', 'publish'],
+  ] as const) {
+    const grants: unknown[] = [];
+    const publish = (_topic: string, _key: string, value?: Uint8Array) => {
+      if (value) grants.push(decodeEndpointRecord(value)?.grant);
+    };
+    const { own } = start(t.testdir(), { records: { publish } });
+    const steps = {
+      publish: () => own.publish('late', endpoint('late')),
+      withdraw: () => own.withdraw('net', 'late'),
+      release: () => own.setGrants([]),
+      churn() {
+        own.setGrants(Array.from({ length: 2000 }, (_, i) => row(`other${i}`)));
+        own.setGrants([]);
+      },
+    };
+    own.setGrants([row('late')]);
+    for (const step of order) steps[step]();
+    t.same(grants, [grant, grant], order.join(', '));
+  }
+});
