@@ -126,5 +126,10 @@ const checkReboot: Check = async (t, guest, suite) => {
 };
 
 const checkDoctor: Check = async (t, _, suite) => {
-  t.match(await suite.sh('shoal doctor'), /Examined 2 nodes and 2 paths/);
+  // While the guest's one CPU starts the tasks after a reboot, doctor rightly reports that it does not answer.
+  const output = await until('doctor finds no failure', GUEST_TIMEOUT_MS, () =>
+    suite.sh('shoal doctor').catch((error: Error) => void t.comment(error.message)),
+  );
+  t.match(output, /Examined 2 nodes and 2 paths/);
+  t.notMatch(output, 'claim_rejected', 'a slow node is not accused');
 };
