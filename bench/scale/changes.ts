@@ -48,11 +48,12 @@ function assignmentsOf(isIngress: boolean): Assignments {
     id: NETWORK,
     vni: VNI,
     subnets: [{ subnet: '10.0.0.0/8' }],
-    spec: { name: NETWORK, ingress: isIngress },
+    spec: { name: NETWORK, labels: {}, ingress: isIngress },
   };
   return {
     cluster: { dataPathPort: 4789 },
     networks: [network],
+    nodes: [],
     services,
   } as unknown as Assignments;
 }

@@ -21,7 +21,10 @@ export const ACCEPT_LABEL = {
   ].join(),
 };
 
-/** Loads the rules into the server's namespace as one set, behind connection tracking. */
+/**
+ * Loads the rules into the server's namespace as one set, behind connection tracking. For `meta l4proto` in the key of an
+ * interval set, nft 1.0.6 emits a byte swap that Linux 7.3 refuses.
+ */
 export function loadNftRules(netns: string, clients: string, dir: string): void {
   const elements = [
     ...others.map(({ address, port }) => `${address} . tcp . ${port}`),
@@ -34,7 +37,7 @@ export function loadNftRules(netns: string, clients: string, dir: string): void 
   set allowed { type ipv4_addr . inet_proto . inet_service; flags interval; elements = { ${elements.join(', ')} } }
   chain input { type filter hook input priority 0; policy drop;
     ct state established,related accept
-    ip saddr . meta l4proto . th dport @allowed counter accept
+    ip saddr . ip protocol . th dport @allowed counter accept
   }
 }
 `,
