@@ -5,6 +5,7 @@ import { MEMORY_FLAGS } from '../../src/base/io/memory-settings.js';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { Lab } from '../../src/tools/lab/lab.js';
 import { progress } from '../../test/support/command-line.js';
+import { enlargeIngress } from '../../test/support/ingress-network.js';
 import { familyCpuMsOf, processesIn } from '../../test/support/proc.js';
 import { until } from '../../test/support/until.js';
 import { removeService, untilRunning, updateService } from '../services/swarm.js';
@@ -126,9 +127,11 @@ export async function measureTaskCost(
             ? other && [process.execPath, ...MEMORY_FLAGS, mainOf(other)]
             : undefined;
         await side.lab.up({ nodes: NODES[part], command });
-        // The first tasks pay for cold code and for the bridge.
-        if (part === 'deploy') await deploy(side, 2 * NODES.deploy);
-        else
+        if (part === 'deploy') {
+          await enlargeIngress(createAgentClient(side));
+          // The first tasks pay for cold code and for the bridge.
+          await deploy(side, 2 * NODES.deploy);
+        } else
           await createWeb(createAgentClient(side), REPLICAS, [
             'node.role==worker',
             'node.hostname!=node4',
