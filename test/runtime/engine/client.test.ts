@@ -23,3 +23,25 @@ t.test('negotiates again when the engine refuses the version, but only once', as
   [engine.apiVersion, engine.minApiVersion] = ['1.99', '1.99'];
   await t.rejects(client.act({ path: '/info' }), { status: 400, message: /too old/ });
 });
+
+t.test('a container that podman removes during a read is missing', async (t) => {
+  let message = '';
+  const podman = new FakeEngine(({ path }) =>
+    path.startsWith('/containers/') ? { status: 500, json: { message } } : {},
+  );
+  await podman.start();
+  const reader = new EngineClient(podman.socketPath);
+  t.teardown(() => {
+    reader.close();
+    return podman.remove();
+  });
+
+  message = 'container c does not exist in database: no such container';
+  for (const path of ['/containers/c/json', '/containers/c/stats'])
+    await t.rejects(reader.act({ path }), { status: 404, message }, path);
+  const start = { method: 'POST', path: '/containers/d/start' } as const;
+  await t.rejects(reader.act(start), { status: 500, message }, 'the missing one may be another');
+
+  message = 'database is locked';
+  await t.rejects(reader.act({ path: '/containers/c/json' }), { status: 500, message });
+});

@@ -156,6 +156,9 @@ export class EngineClient {
       this.renegotiateVersion();
       return this.#send(call, signal, true);
     }
+    // Podman answers 500 instead of 404 if a container is removed while it is being read.
+    if (status === 500 && (call.method ?? 'GET') === 'GET' && /: no such container$/.test(message))
+      throw new EngineError(404, message);
     throw new EngineError(status, message.trim() || `the engine answered with status ${status}`);
   }
 
