@@ -2,7 +2,7 @@
  * The feature level of a swarm selects the commands, fields and rules that its managers use. A version supports
  * all levels up to its own. docs/compatibility.md lists them.
  */
-export const SUPPORTED_LEVEL = 11;
+export const SUPPORTED_LEVEL = 12;
 
 /** In versions that support this level, the packet thread outlives the agent. */
 export const DATA_PROCESS_LEVEL = 5;

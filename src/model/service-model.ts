@@ -206,6 +206,14 @@ export interface TaskObject extends Parsed<typeof taskSchema> {
   readonly dueMs?: number;
   /** This task was created to take over from that one of its slot, which runs until then. */
   readonly movedFrom?: TaskId;
+  /** The replica was rolled back to this task's version, and ignores the spec that failed on it (feature level 12). */
+  readonly skips?: SkippedUpdate;
+}
+
+export interface SkippedUpdate {
+  readonly specVersion: number;
+  /** The error of the task that failed, for people. */
+  readonly evidence: string;
 }
 
 /** Fields of a new task that the orchestrator chooses; the store copies the others from the service. */

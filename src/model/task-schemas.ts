@@ -6,6 +6,7 @@ import { TASK_STATES } from './object-values.js';
 import { predecessorSchema, servingSchema } from './readiness.js';
 import * as schemas from './service-schemas.js';
 import { overdueReportSchema, rulingSchema } from './updates/overdue.js';
+import { switchoverSchema } from './updates/switchover.js';
 import {
   genericResourceSchema,
   metaFields,
@@ -33,6 +34,13 @@ export const taskStatusSchema = z.object({
   overdue: overdueReportSchema.exactOptional(),
   /** The task counts as ready, although its ports are closed or it fails all probes (feature level 11). */
   outage: z.enum(['closed', 'errors']).exactOptional(),
+  /** How often the node has suspended the task for a successor (feature level 12). */
+  suspensions: z.int().min(1).exactOptional(),
+  /**
+   * The end of the task's switchover, as its node saw it (feature level 12). `passed`: the task has outlasted the
+   * monitor period. `reverted`: it failed while no manager was reachable, and the node went back to the predecessor.
+   */
+  switchover: z.enum(['passed', 'reverted']).exactOptional(),
   /** Progress, such as `started`, or the reason why the task is pending. */
   message: z.string(),
   /** Why the task failed or cannot be scheduled. */
@@ -75,4 +83,6 @@ export const taskSchema = z.object({
   predecessor: predecessorSchema.exactOptional(),
   /** The leader's response to the latest `status.overdue` (feature level 11). */
   ruling: rulingSchema.exactOptional(),
+  /** How the task takes over from an earlier one of its replica (feature level 12). */
+  switchover: switchoverSchema.exactOptional(),
 });
