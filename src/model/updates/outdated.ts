@@ -1,0 +1,75 @@
+/** Decides which tasks an update must replace. The updater and every report on an update share this comparison. */
+import { entryOf } from '../../base/collections.js';
+import { parseConstraints, satisfies } from '../constraint.js';
+import { isUnplugged } from '../devices.js';
+import type { ServiceObject, TaskObject } from '../service-model.js';
+import type { NodeObject } from '../swarm-model.js';
+import { readSocketRights } from '../task-socket.js';
+import { isTrustedWith } from '../untrusted.js';
+
+type Difference = 'none' | 'placement' | 'task';
+
+interface Subject {
+  readonly service: ServiceObject;
+  nodeOf(task: TaskObject): NodeObject | undefined;
+}
+
+/** Finds tasks that an update must replace. The comparison is cached per spec version. */
+export class Outdated {
+  readonly #subject: Subject;
+  readonly #differences = new Map<number, Difference>();
+
+  constructor(subject: Subject) {
+    this.#subject = subject;
+  }
+
+  has(task: TaskObject): boolean {
+    const difference = entryOf(this.#differences, task.specVersion, () => this.#compare(task));
+    if (difference !== 'placement') return difference === 'task';
+    // Changed placement does not replace tasks on nodes that satisfy the new constraints.
+    const node = this.#subject.nodeOf(task);
+    return node === undefined || !isAllowed(this.#subject, node);
+  }
+
+  #compare(task: TaskObject): Difference {
+    const { service } = this.#subject;
+    if (task.specVersion === service.specVersion) return 'none';
+    const { placement: before, ...old } = task.spec;
+    const { placement: after, ...now } = service.spec.task;
+    if (!isSame(old, now) || !isSame(task.ports, service.endpoint.ports)) return 'task';
+    // A task keeps the socket with which it has started, and the connections on it.
+    if (!isSame(readSocketRights(task.serviceLabels), readSocketRights(service.spec.labels)))
+      return 'task';
+    return isSame(before, after) ? 'none' : 'placement';
+  }
+}
+
+/** Returns whether the node satisfies the service's present constraints, is trusted with it, and has not lost one of its devices. */
+export function isAllowed({ service }: Pick<Subject, 'service'>, node: NodeObject): boolean {
+  const { task, labels } = service.spec;
+  return (
+    satisfiesAll(node, task.placement?.constraints ?? []) &&
+    isTrustedWith(node, task, labels) &&
+    !isUnplugged(node, task)
+  );
+}
+
+export function satisfiesAll(node: NodeObject, texts: readonly string[]): boolean {
+  const constraints = parseConstraints(texts);
+  return (
+    typeof constraints === 'string' ||
+    constraints.every((constraint) => constraint.isSoft || satisfies(node, constraint))
+  );
+}
+
+/** Deep equality of JSON values. */
+export function isSame(a: unknown, b: unknown): boolean {
+  if (a === b) return true;
+  if (typeof a !== 'object' || typeof b !== 'object' || a === null || b === null) return false;
+  if (Array.isArray(a) !== Array.isArray(b)) return false;
+  const keys = new Set([...Object.keys(a), ...Object.keys(b)]);
+  for (const key of keys)
+    if (!isSame((a as Record<string, unknown>)[key], (b as Record<string, unknown>)[key]))
+      return false;
+  return true;
+}
