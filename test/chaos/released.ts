@@ -5,7 +5,13 @@ import { must } from '../e2e/support/process.js';
 import { run, tryRun } from '../support/run.js';
 
 /** The commits of the releases from which the tests upgrade a running swarm. */
-const COMMITS = { '0.1': 'd3df048', '0.5': 'ced4fe4', '0.6': '7dee229', '0.7': '71ec5bb' } as const;
+const COMMITS = {
+  '0.1': 'd3df048',
+  '0.5': 'ced4fe4',
+  '0.6': '7dee229',
+  '0.7': '71ec5bb',
+  '0.8': '955b050',
+} as const;
 export type Release = keyof typeof COMMITS;
 export const RELEASES = Object.keys(COMMITS) as readonly Release[];
 

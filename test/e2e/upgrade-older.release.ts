@@ -8,3 +8,4 @@ testUpgrade(t, '0.1', [
 ]);
 testUpgrade(t, '0.5', [{ name: 'release', order: 'stop-first', failed: 0, replaced: 0 }]);
 testUpgrade(t, '0.6', [{ name: 'release', order: 'start-first', failed: 0, replaced: 0 }]);
+testUpgrade(t, '0.7', [{ name: 'release', order: 'start-first', failed: 0, replaced: 0 }]);

@@ -90,5 +90,10 @@ t.test('the core labs upgrade from the newest release, and build no other', asyn
   t.equal(RELEASES.at(-1), newest);
   t.strictSame(CORE_LABS.flatMap(listNeededReleases), [newest]);
   t.strictSame(listNeededReleases('test/e2e/docker-socket.test.ts'), ['0.5']);
-  t.strictSame(listNeededReleases('test/e2e/upgrade-older.release.ts'), ['0.1', '0.5', '0.6']);
+  t.strictSame(listNeededReleases('test/e2e/upgrade-older.release.ts'), [
+    '0.1',
+    '0.5',
+    '0.6',
+    '0.7',
+  ]);
 });

@@ -23,5 +23,5 @@ export function readBuildInfo(root: string): BuildInfo {
 /** The running program. Read once: an upgrade replaces the files while the agent runs. */
 export const BUILD_INFO = readBuildInfo(packageRoot());
 
-/** Version with the commit as build metadata (Semantic Versioning §10), such as `0.8.0+1a2b3c4`. */
+/** Version with the commit as build metadata (Semantic Versioning §10), such as `0.9.0+1a2b3c4`. */
 export const FULL_VERSION = [BUILD_INFO.version, BUILD_INFO.commit].filter(Boolean).join('+');

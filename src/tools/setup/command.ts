@@ -56,7 +56,7 @@ This machine remembers its first swarm, and sends later commands there.`)
 else its address with the user and the port of $SHOAL_HOST.`)
     .examples(
       'shoal node upgrade',
-      'shoal node upgrade --package shoal_0.8.0_amd64.deb root@a root@b root@c',
+      'shoal node upgrade --package shoal_0.9.0_amd64.deb root@a root@b root@c',
     )
     .action(async (hosts, flags) => (await import('./upgrade.js')).upgradeNodes(hosts, flags));
 }

@@ -60,13 +60,13 @@ t.test('feature level', async (t) => {
         () => levelOf(manager.cluster()) === SUPPORTED_LEVEL,
       );
       t.strictSame(manager.levelObstacles(), []);
-      t.equal(schema(), 13);
+      t.equal(schema(), 14);
     });
 
     await t.test('an older node can then be a worker only', async (t) => {
       const node = manager.node(worker.identity.nodeId);
       if (node === undefined) throw new Error('no node');
-      const message = /supports feature level 1, .* need level 11: upgrade it first/;
+      const message = /supports feature level 1, .* need level 12: upgrade it first/;
       await t.rejects(
         manager.updateNode(node.id, node.version, { ...node.spec, role: 'manager' }),
         message,
