@@ -31,7 +31,7 @@ export { read as readBody } from './wire/fields.js';
 export type { HostContainer } from './wire/host-container-json.js';
 export type { nodeJson } from './wire/node-json.js';
 export type * from './wire/records.js';
-export type { serviceJson } from './wire/service-json.js';
+export type { behindJson, serviceJson } from './wire/service-json.js';
 export { readServiceSpec } from './wire/service-requests.js';
 export { API_VERSION } from './wire/system-json.js';
 export type { taskJson } from './wire/task-json.js';

@@ -1,5 +1,7 @@
 /** The releases of a stack, and the deploy lock that lets one deployment at a time change it (ADR 64). */
+
 import type { ServiceSpec } from './service-model.js';
+import type { BehindReplica } from './updates/behind.js';
 
 export const RELEASES_LEVEL = 9;
 /** The header with which a deployment's writes name its deploy lock, as `STACK/ID`. */
@@ -115,6 +117,8 @@ export interface ReleaseSummary extends ReleaseFacts {
   readonly isInProgress: boolean;
   /** The keys are the names of all its services. */
   readonly images: Readonly<Record<string, string>>;
+  /** In the newest release: the replicas that do not run it yet, by the name of their service. Absent if there are none. */
+  readonly behind?: Readonly<Record<string, readonly BehindReplica[]>>;
 }
 
 /** The answer of `GET /shoal/v1/stacks/STACK/releases`. */

@@ -61,6 +61,7 @@ import type {
   ServiceAnswer,
   ServiceUpdate,
 } from '../../src/model/swarm-requests.js';
+import type { BehindReplica } from '../../src/model/updates/behind.js';
 
 const refuse = (detail: SwarmErrorDetail, message = `refused: ${detail.code}`): never => {
   throw new SwarmError(detail, message);
@@ -293,6 +294,12 @@ export class FakeBackend implements ApiBackend, SwarmManager {
 
   tasksOfService(id: string): readonly TaskObject[] {
     return this.taskObjects.filter(({ serviceId }) => serviceId === id);
+  }
+
+  behind: BehindReplica[] = [];
+
+  listBehind(): readonly BehindReplica[] {
+    return this.behind;
   }
 
   isUpToDate(service: ServiceObject, task: TaskObject): boolean {

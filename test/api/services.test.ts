@@ -568,3 +568,33 @@ t.test(
     }
   },
 );
+
+t.test('a suspended task is shown as shut down', async (t) => {
+  const { backend, call, service } = await withWeb(t);
+  const status = { atMs: 1, message: '', suspensions: 1 };
+  backend.taskObjects.push(
+    taskObject(service, 1, { status: { ...status, state: 'accepted' } }),
+    taskObject(service, 2, { status: { ...status, state: 'running' } }),
+  );
+  const list = async (state: string) => {
+    const filters = encodeURIComponent(JSON.stringify({ 'desired-state': [state] }));
+    const tasks: { Slot: number; DesiredState: string; Status: { State: string } }[] = JSON.parse(
+      (await call('GET', `/tasks?filters=${filters}`)).text,
+    );
+    return tasks.map(({ Slot, DesiredState, Status }) => [Slot, DesiredState, Status.State]);
+  };
+  t.strictSame(await list('shutdown'), [[1, 'shutdown', 'shutdown']]);
+  t.strictSame(await list('running'), [[2, 'running', 'running']]);
+});
+
+t.test('a service has `Behind` only while replicas are outdated', async (t) => {
+  const { backend, call } = await withWeb(t);
+  const read = async (path: string) =>
+    [JSON.parse((await call('GET', path)).text)].flat()[0].Behind;
+  t.equal(await read('/services/web'), undefined);
+  backend.behind = [{ node: 'shop', nodeId: 'n2', slot: 1, reason: 'preparing', detail: '1 MB' }];
+  for (const path of ['/services/web?insertDefaults=true', '/services', '/services?status=true'])
+    t.strictSame(await read(path), [
+      { Node: 'shop', NodeID: 'n2', Slot: 1, Reason: 'preparing', Detail: '1 MB' },
+    ]);
+});

@@ -11,6 +11,7 @@ import type { Labels, NetworkObject, NodeView, SecretSpec } from '../../model/sw
 import { badRequest } from '../wire/errors.js';
 import type { HostContainer } from '../wire/host-container-json.js';
 import type { HistoryQuery } from '../wire/records.js';
+import { readShownStates } from '../wire/task-states.js';
 import { matchesPorts } from './container-filters.js';
 import {
   booleanFilter,
@@ -185,10 +186,12 @@ export function countTasks({ spec: { mode }, job }: ServiceObject, tasks: readon
   const running = current.filter(({ status }) => status.state === 'running').length;
   if (mode.kind === 'replicated') return { running, completed, desired: mode.replicas };
   if (mode.kind === 'replicated-job') return { running, completed, desired: mode.maxConcurrent };
-  const desired = current.filter(
-    ({ desiredState, status }) =>
-      desiredState === 'running' || (desiredState === 'complete' && status.state !== 'complete'),
-  ).length;
+  const desired = current
+    .map(readShownStates)
+    .filter(
+      ({ desiredState, state }) =>
+        desiredState === 'running' || (desiredState === 'complete' && state !== 'complete'),
+    ).length;
   return { running, completed, desired };
 }
 
@@ -213,7 +216,7 @@ export function selectTasks(
       (task) =>
         matchesPrefix(filters, 'id', task.id) &&
         matchesPrefix(filters, 'name', taskName(task)) &&
-        (states?.includes(task.desiredState) ?? true) &&
+        (states?.includes(readShownStates(task).desiredState) ?? true) &&
         matchesValue(filters, 'runtime', 'container', '') &&
         matchesLabels(filters, 'label', show(task.serviceLabels)),
     )

@@ -29,6 +29,7 @@ import type {
   ServiceAnswer,
   ServiceUpdate,
 } from '../../model/swarm-requests.js';
+import type { BehindReplica } from '../../model/updates/behind.js';
 
 /**
  * The swarm's objects on a manager. The control plane's `Manager` has this interface.
@@ -112,4 +113,5 @@ export interface SwarmManager {
   tasksOfService(id: string): readonly TaskObject[];
   /** Returns true if replacing the task by the service's current spec would change nothing that matters to it. */
   isUpToDate(service: ServiceObject, task: TaskObject): boolean;
+  listBehind(serviceId: string): readonly BehindReplica[];
 }

@@ -10,6 +10,7 @@ import type {
   VirtualIp,
 } from '../../model/service-model.js';
 import { withDockerOrder } from '../../model/update-config.js';
+import type { BehindReplica } from '../../model/updates/behind.js';
 import type { UpdateFinding, UpdateVerdict } from '../../model/updates/verdict.js';
 import { containerCodec } from './container-spec.js';
 import { goText, list, metaJson, number, sorted } from './go-json.js';
@@ -122,6 +123,14 @@ const scheduleJson = ({ isRunning, failedRuns }: JobSchedule, nextMs: number | u
   NextRun: nextMs === undefined ? undefined : formatTimeMs(nextMs),
   Running: isRunning,
   FailedRuns: failedRuns,
+});
+
+export const behindJson = ({ node, nodeId, slot, reason, detail }: BehindReplica) => ({
+  Node: node,
+  NodeID: nodeId,
+  Slot: slot,
+  Reason: reason,
+  Detail: detail,
 });
 
 /** `GET /services/{id}` */

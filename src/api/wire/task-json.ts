@@ -6,6 +6,7 @@ import { goFlag, goText, list, map, metaJson, number, sorted } from './go-json.j
 import { byFamily, VNI_OPTION } from './network-json.js';
 import { taskSpecJson } from './service-json.js';
 import { genericResourceJson, portsCodec } from './spec-parts.js';
+import { readShownStates } from './task-states.js';
 import { formatTimeMs } from './time.js';
 
 /** A task's copy of a network, whose format is not that of `GET /networks`. */
@@ -71,6 +72,7 @@ const slotOf = ({ slot, jobIteration }: TaskObject) =>
 /** @param networkOf `undefined` for a removed network, of which only the id is shown. */
 export function taskJson(task: TaskObject, networkOf: (id: string) => NetworkObject | undefined) {
   const attemptAtMs = nextAttemptAtMs(task);
+  const { state, desiredState } = readShownStates(task);
   return {
     ...metaJson(task),
     Labels: {},
@@ -78,8 +80,8 @@ export function taskJson(task: TaskObject, networkOf: (id: string) => NetworkObj
     ServiceID: goText(task.serviceId),
     Slot: number(slotOf(task)),
     NodeID: goText(task.nodeId),
-    Status: statusJson(task.status),
-    DesiredState: task.desiredState,
+    Status: statusJson({ ...task.status, state }),
+    DesiredState: desiredState,
     NetworksAttachments: list(task.networks)?.map(({ networkId, addresses }) => {
       const network = networkOf(networkId);
       const [address, v6] = byFamily(addresses);

@@ -1,5 +1,5 @@
 // The objects of Docker's API. Most are derived from the agent's writers, of which only the types are imported.
-import type { clusterJson, nodeJson, serviceJson, taskJson } from '../../api/index.js';
+import type { behindJson, clusterJson, nodeJson, serviceJson, taskJson } from '../../api/index.js';
 
 /** A JSON object of Docker's API. */
 export type Json = { readonly [key: string]: unknown };
@@ -94,6 +94,7 @@ export interface ServiceJson
     Received<Pick<WrittenService, 'JobStatus' | 'UpdateStatus'>, 'Running' | 'FailedRuns'> {
   readonly Spec: ServiceSpecJson;
   readonly PreviousSpec?: ServiceSpecJson;
+  readonly Behind?: readonly ReturnType<typeof behindJson>[];
   readonly OnUnready?: Readonly<Partial<Record<'NotStarted' | 'Status500' | 'OtherError', string>>>;
   readonly Endpoint?: {
     readonly Ports?: PortsJson;

@@ -71,7 +71,15 @@ export function prettyService(service: ServiceJson, networks: readonly string[],
       update.State === 'completed' &&
         given` Completed:\t${update.CompletedAt && ago(update.CompletedAt, nowMs)}`,
       line` Message:\t${update.Message}`,
+      update.Verdict?.State === 'completed' && update.State === 'paused' && ' Verdict:\tcompleted',
     ],
+    section(
+      'Outdated:',
+      (service.Behind ?? []).map(
+        ({ Node, Slot, Reason, Detail }) =>
+          line` ${Node}${Slot > 0 ? `, replica ${Slot}` : ''}:\t${Reason}${Detail && `: ${Detail}`}`,
+      ),
+    ),
     'Placement:',
     given` Constraints:\t${bracketed(task.Placement?.Constraints ?? [])}`,
     given` Preferences:   ${bracketed(preferences)}`,

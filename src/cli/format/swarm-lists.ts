@@ -3,6 +3,7 @@ import { compareNames } from '../../base/compare-names.js';
 import type { AgentClient } from '../client/agent-client.js';
 import type { ServiceJson, TaskJson } from '../client/docker-json.js';
 import { type RequestFilters, SwarmApi } from '../client/swarm-api.js';
+import { noteBehind, readBehind } from './behind.js';
 import { parseFilterFlags } from './filters.js';
 import { addListFlags, isTable, type ListFlags, printList } from './list.js';
 import { timezoneOf, withNextRuns } from './runs.js';
@@ -27,6 +28,8 @@ export function printServices(
   const sorted = services.toSorted((a, b) => compareNames(a.Spec.Name, b.Spec.Name));
   const view = isPiped(flags) ? PIPED_SERVICE_VIEW : SERVICE_VIEW;
   printList(client, withNextRuns(view, services, flags.format), sorted, flags);
+  if (flags.json || flags.quiet || flags.format) return;
+  for (const service of sorted) noteBehind(service.Spec.Name, readBehind(service));
 }
 
 /** Returns the user's filters together with those that select the command's tasks. */

@@ -1,3 +1,4 @@
+import { isRolledBackAlone } from '../../model/updates/behind.js';
 import { containerOf, type Json } from '../client/docker-json.js';
 import { query, SwarmApi } from '../client/swarm-api.js';
 import type { ShoalCommand } from '../command-tree.js';
@@ -11,6 +12,7 @@ import {
   repeatable,
   type SocketFlags,
 } from '../flags.js';
+import { readBehind } from '../format/behind.js';
 import { parseFilterFlags } from '../format/filters.js';
 import { serviceType } from '../format/go-types.js';
 import {
@@ -95,7 +97,8 @@ async function update(name: string, flags: UpdateFlags & CommonFlags): Promise<v
     const after = updatedSpec(before, { ...flags, networkRm }, args);
     for (const warning of removalWarnings(before, { ...flags, networkRm }))
       console.error(`warning: ${warning}`);
-    if (!isSame(before, after) || flags.withRegistryAuth)
+    const isRetry = readBehind(service).some(isRolledBackAlone);
+    if (!isSame(before, after) || flags.withRegistryAuth || isRetry)
       await api.updateService(service, await withIds(api, after), await authOf(after, flags));
     else if (!flags.continueAnyway)
       throw usage("nothing to update: see 'shoal service update --help'");

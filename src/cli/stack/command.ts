@@ -28,6 +28,7 @@ import {
   type SocketFlags,
 } from '../flags.js';
 import { interruptedBy } from '../foreground.js';
+import { noteBehind } from '../format/behind.js';
 import { parseFilterFlags } from '../format/filters.js';
 import { addListFlags, type ListFlags, printList, warnIfStale } from '../format/list.js';
 import { addTaskListFlags, printServices, printTasks, taskFilters } from '../format/swarm-lists.js';
@@ -210,7 +211,11 @@ async function showHistory(name: string, flags: SocketFlags<'json'>): Promise<vo
   const client = createAgentClient(flags);
   const history = requireReleases(name, await new SwarmApi(client).stackHistory(name));
   if (flags.json) printJson(history.releases);
-  else console.log(formatReleases(history));
+  else {
+    console.log(formatReleases(history));
+    for (const [service, replicas] of Object.entries(history.releases.at(-1)?.behind ?? {}))
+      noteBehind(service, replicas);
+  }
   warnIfStale(client);
 }
 

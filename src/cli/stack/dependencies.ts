@@ -10,6 +10,7 @@ import { entryOf } from '../../base/collections.js';
 import { containerOf, type ServiceSpecJson } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import { about } from '../error.js';
+import type { Download } from './download-clock.js';
 import { DeployOrder } from './order.js';
 import { isJob, type ResolvedService } from './update.js';
 import { poll, readDependency, type UnmetDependency, type WaitOptions } from './wait.js';
@@ -99,6 +100,7 @@ export class DependencyGate {
     const states = new Map<string, Promise<UnmetDependency | undefined>>();
     const ready: ResolvedService[] = [];
     const reasons: string[] = [];
+    const downloads: Download[] = [];
     for (const service of candidates) {
       const unready: string[] = [];
       const unmet: string[] = [];
@@ -106,6 +108,7 @@ export class DependencyGate {
         const key = `${dependency.condition} ${dependency.service}`;
         const state = await entryOf(states, key, () => readDependency(this.#api, dependency));
         if (state === undefined) continue;
+        downloads.push(...(state.downloads ?? []));
         const graceMs = this.#chooseGraceMs(service, dependency.service);
         if (graceMs > 0) unready.push(dependency.service);
         if (state.progress === 'unhealthy') continue;
@@ -121,7 +124,9 @@ export class DependencyGate {
       if (unmet.length === 0) ready.push(service);
       else reasons.push(`${service.name}: waiting for ${unmet.join(', ')}`);
     }
-    return ready.length > 0 ? { result: ready, text: '' } : { text: reasons.join('; ') };
+    return ready.length > 0
+      ? { result: ready, text: '' }
+      : { text: reasons.join('; '), ...(downloads.length > 0 && { downloads }) };
   }
 
   #chooseGraceMs(service: ResolvedService, dependencyName: string): number {

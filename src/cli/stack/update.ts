@@ -6,6 +6,7 @@ import {
 } from '../../model/import-pin.js';
 import { RELABEL_LABEL } from '../../model/relabel.js';
 import { ignoresRepeat } from '../../model/spec-changes.js';
+import { isRolledBackAlone } from '../../model/updates/behind.js';
 import { isForbidden } from '../client/agent-client.js';
 import {
   containerOf,
@@ -16,7 +17,9 @@ import {
   withContainer,
 } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
+import { readBehind } from '../format/behind.js';
 import type { PlannedService } from './step.js';
+import { readShownState } from './verdict.js';
 import { findFinalFailure } from './wait.js';
 
 /** Label of a service that runs once: the hash of the spec that it was deployed with. */
@@ -58,10 +61,11 @@ export async function decideService(
       hasFailed,
     };
   }
-  const { UpdateStatus, JobStatus } = present;
+  const { JobStatus } = present;
   const isKept =
     keepsEqual &&
-    ignoresRepeat(UpdateStatus?.State, JobStatus && { schedule: JobStatus.Schedule }) &&
+    ignoresRepeat(readShownState(present), JobStatus && { schedule: JobStatus.Schedule }) &&
+    !readBehind(present).some(isRolledBackAlone) &&
     (await isStored(spec, present, networkIds));
   return { isKept, hasFailed };
 }

@@ -1,7 +1,13 @@
 /** Displays the managers' verdict on an update. No command decides an update's outcome itself (ADR 97). */
+import { adviseOnRetry, isRolledBackAlone, nameNodes } from '../../model/updates/behind.js';
 import { deriveVerdict } from '../../model/updates/older-verdict.js';
-import type { UpdateFinding, UpdateVerdict } from '../../model/updates/verdict.js';
+import {
+  readUpdateState,
+  type UpdateFinding,
+  type UpdateVerdict,
+} from '../../model/updates/verdict.js';
 import type { ServiceJson } from '../client/docker-json.js';
+import { readBehind } from '../format/behind.js';
 
 type VerdictJson = NonNullable<NonNullable<ServiceJson['UpdateStatus']>['Verdict']>;
 
@@ -40,6 +46,12 @@ export function readShownVerdict(service: ServiceJson | undefined): ShownVerdict
   return { ...verdict, holdText, isPausedForAgent };
 }
 
+/** Returns the state of the service's update, as `readUpdateState` does. */
+export function readShownState(service: ServiceJson): string | undefined {
+  const state = service.UpdateStatus?.State;
+  return state && readUpdateState({ state, verdict: readShownVerdict(service) });
+}
+
 /** Returns why the service's update or rollback is held, as the end of a message. */
 export function quoteHold(service: ServiceJson | undefined): string {
   const text = readShownVerdict(service)?.holdText;
@@ -51,4 +63,11 @@ export function describeFailedRollback(service: ServiceJson): string | undefined
   const { state, isRollback, isDown, finding } = readShownVerdict(service) ?? {};
   if (state !== 'completed' || !isRollback || !isDown) return undefined;
   return `is still down after its rollback (${finding?.evidence}), and no earlier version is known to have served: deploy one that works`;
+}
+
+/** Returns the error of an update that has completed without the replicas on which it failed. */
+export function describeRolledBackAlone(service: ServiceJson): string | undefined {
+  const replicas = readBehind(service).filter(isRolledBackAlone);
+  if (replicas[0] === undefined) return undefined;
+  return `failed on ${nameNodes(replicas)}, and was rolled back only there: ${replicas[0].detail}; ${adviseOnRetry(service.Spec.Name)}`;
 }

@@ -6,17 +6,27 @@ import {
   type CauseCode,
   findCauses,
   isBlockedByConstraints,
+  isImageProgress,
   readReason,
   readUnready,
   writeReason,
 } from '../../model/task-reasons.js';
+import { describeBehind, isRolledBackAlone, isUnderWay } from '../../model/updates/behind.js';
 import { isAgentUnreachable } from '../client/agent-client.js';
 import type { ServiceJson, TaskJson } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import type { Dependency } from '../compose/convert.js';
 import { specError } from '../error.js';
+import { readBehind } from '../format/behind.js';
 import { describeNextRun } from '../format/runs.js';
-import { describeFailedRollback, quoteHold, readShownVerdict } from './verdict.js';
+import { type Download, DownloadClock, listDownloads } from './download-clock.js';
+import {
+  describeFailedRollback,
+  describeRolledBackAlone,
+  quoteHold,
+  readShownState,
+  readShownVerdict,
+} from './verdict.js';
 
 const POLL_MS = 200;
 /** This leaves an agent time to restart, and the managers to elect a leader. */
@@ -63,17 +73,25 @@ export const waitingFor = (timeoutMs: number, isQuiet = false): WaitOptions => (
   print: isQuiet ? () => {} : console.error,
 });
 
+interface Look<Result> {
+  readonly result?: Result;
+  readonly text: string;
+  readonly downloads?: readonly Download[];
+}
+
 /**
  * Calls `look` until it has a result, printing each change of its text. `isLast` is set once the timeout has passed.
+ * The time in which a download advances does not count.
  *
  * @throws CliError if that call has no result either.
  */
 export async function poll<Result>(
   options: WaitOptions,
-  look: (isLast: boolean) => Promise<{ readonly result?: Result; readonly text: string }>,
+  look: (isLast: boolean) => Promise<Look<Result>>,
 ): Promise<Result> {
   const { timeoutMs, signal, print, onStalled, remedy = "see 'shoal service ps'" } = options;
-  const deadlineMs = performance.now() + timeoutMs;
+  let deadlineMs = performance.now() + timeoutMs;
+  const downloads = new DownloadClock();
   let answeredAtMs = performance.now();
   let stalledAtMs = Infinity;
   for (let shown = ''; ; await delay(POLL_MS, undefined, { signal })) {
@@ -97,7 +115,9 @@ export async function poll<Result>(
       onStalled?.(printable(text));
       stalledAtMs = Infinity;
     }
-    if (!isLast) continue;
+    const creditMs = downloads.observe(seen.downloads ?? [], performance.now());
+    deadlineMs += creditMs;
+    if (!isLast || creditMs > 0) continue;
     options.onTimeout?.();
     throw specError('', `timeout after ${timeoutMs / 1000} s: ${text}: ${remedy}`);
   }
@@ -106,7 +126,7 @@ export async function poll<Result>(
 /**
  * Waits until the tasks of the service's spec run, or have completed.
  *
- * @throws CliError after the timeout, or if the update is paused or rolled back.
+ * @throws CliError after the timeout, or if the update is paused or rolled back, even on one replica.
  */
 export async function waitConverged(
   api: SwarmApi,
@@ -122,17 +142,20 @@ export async function waitConverged(
   const updated = await poll({ remedy: CONTINUES, ...options, onTimeout }, async () => {
     const progress = await readProgress(api, ref, expected);
     waiting = progress.waiting;
-    const { service, name, state, text, isShort, isConstrained } = progress;
-    if (state === 'rollback_started') return { text: `${name}: rolling back${quoteHold(service)}` };
+    const { service, name, state, text, isShort, isConstrained, downloads } = progress;
+    if (state === 'rollback_started')
+      return { text: `${name}: rolling back${quoteHold(service)}${progress.note}`, downloads };
     const stillDown = !isShort && describeFailedRollback(service);
     if (stillDown) throw specError('', `${name} ${stillDown}`);
     if (isConstrained) {
       constraints ??= nameConstraints(api, name);
-      return { text: `${text}${await constraints}` };
+      return { text: `${text}${await constraints}`, downloads };
     }
-    return isShort || state === 'updating' ? { text } : { text, result: service };
+    return progress.isOpen ? { text, downloads } : { text, result: service };
   });
   await awaitReplaced(api, [updated], () => api.tasks({ service: [updated.ID] }), options);
+  const alone = describeRolledBackAlone(updated);
+  if (alone) throw specError('', `${updated.Spec.Name} ${alone}`);
 }
 
 /**
@@ -193,7 +216,9 @@ export function measureProgress(
   expected: Expected,
   old: ReadonlySet<string> = new Set(),
 ) {
-  const { Spec, JobStatus: job, UpdateStatus: { State: state = '' } = {} } = service;
+  const { Spec, JobStatus: job } = service;
+  const state = readShownState(service) ?? '';
+  const behind = readBehind(service);
   const tasks = current.filter(
     ({ JobIteration }) => JobIteration?.Index === job?.JobIteration?.Index,
   );
@@ -202,13 +227,16 @@ export function measureProgress(
     (task) =>
       (!job && isRunning(task) && task.DesiredState !== 'remove') || (mayEnd && isComplete(task)),
   );
-  const wanted = tasks.filter((task) =>
-    ['ready', 'running', 'complete'].includes(task.DesiredState),
+  const offline = new Set(behind.flatMap((one) => (one.reason === 'offline' ? one.nodeId : [])));
+  const wanted = tasks.filter(
+    ({ DesiredState, NodeID = '' }) =>
+      ['ready', 'running', 'complete'].includes(DesiredState) && !offline.has(NodeID),
   );
+  const alone = behind.filter(isRolledBackAlone).length;
   // A global service has no tasks until the orchestrator has seen it.
-  const desired = scaleOf(service) ?? Math.max(1, countSlots([...wanted, ...converged]));
+  const desired = scaleOf(service) ?? Math.max(1, countSlots([...wanted, ...converged]) + alone);
   const count = countSlots(converged);
-  const isShort = count < desired && !job?.Schedule;
+  const isShort = count + alone < desired && !job?.Schedule;
   const recent = isShort ? tasks.filter(({ ID }) => !old.has(ID)) : [];
   const unready = recent.find(({ Status }) => readUnready(Status.State, Status.Message));
   const warning = converged.flatMap(
@@ -219,11 +247,15 @@ export function measureProgress(
     warning ?? (verdict?.state === 'completed' && !isShort && verdict.finding?.evidence);
   const note = unready ? `: ${unready.Status.Message}` : caveat ? `, but ${caveat}` : '';
   const reason = quoteHold(service) || lastError(recent) || note;
+  const downloads = listDownloads(wanted);
+  const progress =
+    describeBehind(behind) || downloads.find((one) => isImageProgress(one.message))?.message;
+  const suffix = progress ? `; ${progress}` : '';
   const states = new Set(converged.map(({ Status }) => Status.State));
   const word = job ? 'complete' : [...states].sort().join(' or ') || 'running';
   const text = job?.Schedule
     ? `next run: ${describeNextRun(service, Date.now())}`
-    : `${count}/${desired} ${word}${reason}`;
+    : `${count}/${desired} ${word}${reason}${suffix}`;
   return {
     name: Spec.Name,
     state,
@@ -235,8 +267,13 @@ export function measureProgress(
       .filter(({ Status }) => compareTaskStates(Status.State as TaskState, 'running') < 0)
       .map((task) => describeWaiting(Spec.Name, task)),
     isShort,
+    /** The wait must go on. The update also reaches replicas after it has completed, as on a node that returns. */
+    isOpen: isShort || state === 'updating' || behind.some(isUnderWay),
+    downloads,
+    /** Names the outdated replicas or a download, as the end of a line. */
+    note: suffix,
     isConstrained: isBlockedByConstraints(findLastError(recent)),
-    // The orchestrator pauses an update when a task ends early, even one that is meant to complete.
+    // Before feature level 12, the verdict too is `paused` when a task ends early that is meant to complete.
     isPaused: state.endsWith('paused') && !(mayEnd && allComplete(service, tasks)),
     failed: job?.Schedule
       ? []
@@ -285,6 +322,7 @@ export interface UnmetDependency {
    * failing its health check, so waiting will not help.
    */
   readonly progress: 'blocked' | 'pending' | 'started' | 'unhealthy';
+  readonly downloads?: readonly Download[];
 }
 
 /** Why a dependency is not ready; `undefined` if it is. @throws CliError if its update has failed. */
@@ -293,23 +331,26 @@ export async function readDependency(
   { service: name, condition }: Dependency,
 ): Promise<UnmetDependency | undefined> {
   const mustComplete = condition === 'service_completed_successfully';
-  const { service, tasks, state } = await readProgress(
+  const { service, tasks, state, downloads, note, isOpen } = await readProgress(
     api,
     name,
     mustComplete ? 'completion' : 'update',
   );
   if (scaleOf(service) === 0 || service.JobStatus?.Schedule) return undefined;
-  if (state === 'rollback_started') return { text: `${name} (rolling back)`, progress: 'blocked' };
+  if (state === 'rollback_started')
+    return { text: `${name} (rolling back)`, progress: 'blocked', downloads };
   // A task with a health check stays `starting` until it is healthy.
   const isMet = mustComplete
     ? allComplete(service, tasks)
     : tasks.some((task) => isRunning(task) || isComplete(task));
   if (isMet) return undefined;
+  const alone = !isOpen && describeRolledBackAlone(service);
+  if (alone) throw specError('', `${name} ${alone}`);
   const reason = tasks.length === 0 ? ': no task on any node' : lastError(tasks);
   const progress = condition === 'service_started' ? measureStart(tasks) : 'blocked';
   const what =
     progress === 'started' ? 'started, but not ready yet' : condition.replace('service_', '');
-  return { text: `${name} (${what}${reason})`, progress };
+  return { text: `${name} (${what}${reason}${note})`, progress, downloads };
 }
 
 function measureStart(tasks: readonly TaskJson[]): UnmetDependency['progress'] {

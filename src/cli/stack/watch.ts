@@ -14,7 +14,13 @@ import { about, type CliError, specError } from '../error.js';
 import { readLastLines } from '../service/logs.js';
 import { describeClosedPorts } from './closed-ports.js';
 import { findAwaited, type StartingService, type Startup } from './crash-loops.js';
-import { describeFailedRollback, quoteHold, readShownVerdict } from './verdict.js';
+import { type Download, listDownloads } from './download-clock.js';
+import {
+  describeFailedRollback,
+  describeRolledBackAlone,
+  quoteHold,
+  readShownVerdict,
+} from './verdict.js';
 import {
   awaitReplaced,
   CONTINUES,
@@ -58,6 +64,7 @@ interface ServiceProgress {
   /** The rest of the monitor period; `undefined` until all tasks run. */
   readonly restMs: number | undefined;
   readonly waiting: readonly string[];
+  readonly downloads?: readonly Download[];
   /** Some replicas are not running. */
   readonly isShort?: boolean;
   /** The last failed task of a replica that is in a crash loop. */
@@ -205,13 +212,28 @@ export class DeployWatch {
         const text = texts.slice(0, NAMES_SHOWN_MAX).join('; ');
         const isMonitoring = starting > 0 && now.every((one) => one.restMs !== undefined);
         const hasAdvanced = now.length < least || countStarted() > started;
-        return hasAdvanced || isMonitoring ? { text, result: now } : { text };
+        const downloads = now.flatMap((one) => one.downloads ?? []);
+        return hasAdvanced || isMonitoring ? { text, result: now } : { text, downloads };
       });
       open = await about(where, next);
     }
     const listTasks = () => this.#api.stackTasks(this.#stack);
     await awaitReplaced(this.#api, this.#services, listTasks, this.#options);
     for (const line of await describeClosedPorts(this.#api, this.#services)) this.#notify(line);
+    this.#checkRolledBackAlone();
+  }
+
+  /** The other replicas run the release, so it stays a target for `stack rollback`. */
+  #checkRolledBackAlone(): void {
+    for (const service of this.#services) {
+      const text = describeRolledBackAlone(service);
+      if (text === undefined) continue;
+      const { name = '', where = '' } =
+        this.#watched.find((one) => one.name === service.Spec.Name) ?? {};
+      const cause = `${name} ${text}`;
+      this.failure = { error: specError(where, cause), result: { outcome: 'deployed' } };
+      throw this.failure.error;
+    }
   }
 
   /** Prints the progress of each service, and returns those that are not done. */
@@ -229,10 +251,9 @@ export class DeployWatch {
     service: ServiceJson,
     all: readonly TaskJson[],
   ): Promise<ServiceProgress> {
-    const { State: state = '' } = service.UpdateStatus ?? {};
     const expected = of.runsOnce ? 'completion' : 'update';
     const progress = measureProgress(service, all, expected, this.#old);
-    const { tasks, converged, isPaused, isShort, waiting } = progress;
+    const { state, tasks, converged, isPaused, isShort, waiting, downloads } = progress;
     for (const { ID, DesiredState } of tasks)
       if (DesiredState === 'ready' || !this.#attemptMs.has(ID))
         this.#attemptMs.set(ID, performance.now());
@@ -257,11 +278,11 @@ export class DeployWatch {
     const text = progress.isConstrained
       ? progress.text + (await nameConstraints(this.#api, of.name))
       : progress.text;
-    if (isShort || state === 'updating') {
+    if (progress.isOpen) {
       of.startup = crashed
         ? { kind: 'looping', attemptMs: this.#attemptMs.get(crashed.ID) ?? 0 }
         : { kind: 'starting' };
-      return { of, text, waiting, crashed, isShort, restMs: undefined };
+      return { of, text, waiting, downloads, crashed, isShort, restMs: undefined };
     }
     // A completed task needs no monitoring, and nothing waits for the runs of a schedule.
     const running = converged.filter(({ Status }) => Status.State === 'running');
@@ -371,7 +392,8 @@ export class DeployWatch {
         this.#watched.map((one) => [one, services.get(one.name)?.UpdateStatus?.State]),
       );
       const text = `${of.name}: update failed, and its rollback has not finished: ${cause}${quoteHold(services.get(of.name))}`;
-      return [...result.values()].includes('rollback_started') ? { text } : { text, result };
+      if (![...result.values()].includes('rollback_started')) return { text, result };
+      return { text, downloads: listDownloads(await this.#api.stackTasks(this.#stack)) };
     }).catch((error) => {
       this.failure = { error, result: { outcome: 'failed', cause: `${of.name}: ${cause}` } };
       throw error;

@@ -2,6 +2,7 @@ import type { X509Certificate } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
 import * as z from 'zod';
 import { assert } from '../../base/assert.js';
+import { entryOf } from '../../base/collections.js';
 import { formatHostPort } from '../../base/host-port.js';
 import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { newId } from '../../base/io/ids.js';
@@ -66,6 +67,7 @@ import type {
 } from '../../model/swarm-requests.js';
 import { writeReason } from '../../model/task-reasons.js';
 import { isTrustedWith } from '../../model/untrusted.js';
+import { type BehindReplica, isRolledBackAlone, listBehind } from '../../model/updates/behind.js';
 import { VERDICT_LEVEL } from '../../model/updates/verdict.js';
 import { Dispatcher, type MembershipState, refuseExpired } from '../dispatch/index.js';
 import { NotLeader } from '../forward/index.js';
@@ -329,14 +331,20 @@ export class Manager {
 
   /** Returns true if replacing the task by the service's current spec would change nothing that matters to it. */
   isUpToDate(service: ServiceObject, task: TaskObject): boolean {
-    let outdated = this.#outdated.get(service);
-    if (outdated === undefined) {
-      const nodeOf = ({ nodeId }: Pick<TaskObject, 'nodeId'>) =>
-        nodeId && this.#state.row('node', nodeId);
-      outdated = new Outdated({ service, nodeOf });
-      this.#outdated.set(service, outdated);
-    }
-    return !outdated.has(task);
+    return !this.#compare(service).has(task);
+  }
+
+  listBehind(serviceId: string): BehindReplica[] {
+    const service = this.service(serviceId);
+    if (service === undefined) return [];
+    const tasks = this.#state.pick('task', this.#state.tasksOfService(service.id));
+    return listBehind(service, tasks, this.#nodeOf, this.#compare(service));
+  }
+
+  readonly #nodeOf = ({ nodeId }: TaskObject) => nodeId && this.#state.row('node', nodeId);
+
+  #compare(service: ServiceObject): Outdated {
+    return entryOf(this.#outdated, service, () => new Outdated({ service, nodeOf: this.#nodeOf }));
   }
 
   apiCertificate(
@@ -573,7 +581,8 @@ export class Manager {
       NAMESPACE_LABEL in spec.labels &&
       ignoresRepeat(row.updateStatus?.state, row.job) &&
       (encoded === undefined ? authFrom === 'spec' : encoded === row.registryAuth) &&
-      isSameSpec(row.spec, spec);
+      isSameSpec(row.spec, spec) &&
+      !this.listBehind(id).some(isRolledBackAlone);
     if (!rollback && (await this.#confirms(() => isUnchanged(this.service(id)))))
       return this.#answerFor(id);
     const { labels = {} } = this.service(id)?.spec ?? {};
@@ -617,7 +626,7 @@ export class Manager {
   }
 
   stackHistory(name: string): StackHistory {
-    return describeStack(this.#state, name, this.group.nowMs());
+    return describeStack(this.#state, name, this.group.nowMs(), (id) => this.listBehind(id));
   }
 
   /** @throws SwarmError as `changeDeployLock` of the store, `SWARM_UNSUPPORTED` below feature level 9. */

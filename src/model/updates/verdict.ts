@@ -71,3 +71,11 @@ export interface Standings {
   /** The current version replaces a broken one, and is expected to serve as an earlier one did. */
   readonly isRepair?: true;
 }
+
+/** Returns Docker's state of an update, except that the verdict decides whether a paused one has in fact completed. */
+export function readUpdateState<State extends string>(
+  status: { readonly state: State; readonly verdict?: UpdateVerdict | undefined } | undefined,
+): State | 'completed' | undefined {
+  const isOver = status?.state === 'paused' && status.verdict?.state === 'completed';
+  return isOver ? 'completed' : status?.state;
+}

@@ -108,7 +108,12 @@ function show(
   return viewPage(view, '', {
     swarm: {
       assignments: { services, tasks: [] },
-      manager: { stackHistory: () => ({ releases }), service: () => {}, tasksOfService: () => [] },
+      manager: {
+        stackHistory: () => ({ releases }),
+        service: () => {},
+        tasksOfService: () => [],
+        listBehind: () => [],
+      },
       identity: { role: 'manager' },
       dataplane: { vipOutliers: () => [] },
       granted: { records: { topics: () => [] } },

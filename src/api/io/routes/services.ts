@@ -39,7 +39,7 @@ import { StackFiles } from '../../core/stack-files.js';
 import { badRequest } from '../../wire/errors.js';
 import { goText } from '../../wire/go-json.js';
 import { assertNotRedacted, isOwnObject, showLabels, showSpec } from '../../wire/redact.js';
-import { serviceJson } from '../../wire/service-json.js';
+import { behindJson, serviceJson } from '../../wire/service-json.js';
 import { readServiceSpec } from '../../wire/service-requests.js';
 import {
   type Call,
@@ -76,8 +76,15 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
     if (names.length > 0) await backend.shareVolumes?.(id, names);
   }
 
+  /** `Behind` depends on tasks and nodes, so it is not cached with the service. */
+  function textOf(call: Call, service: ServiceObject): string {
+    const text = storedTextOf(call, service);
+    const behind = requireManager(backend).listBehind(service.id).map(behindJson);
+    return behind.length === 0 ? text : `${text.slice(0, -1)},"Behind":${JSON.stringify(behind)}}`;
+  }
+
   /** The cache has only whole answers. */
-  function textOf({ caller }: Call, service: ServiceObject): string {
+  function storedTextOf({ caller }: Call, service: ServiceObject): string {
     const { spec, previousSpec = spec } = service;
     if (isOwnObject(caller, spec.labels) && isOwnObject(caller, previousSpec.labels))
       return cachedJson(service);

@@ -38,7 +38,10 @@ import {
   type ServiceSpec,
 } from '../../../model/service-model.js';
 import { isSameSpec, listChangedSettings } from '../../../model/spec-changes.js';
-import { VERDICT_LEVEL } from '../../../model/updates/verdict.js';
+import { isWanted } from '../../../model/task-predicates.js';
+import type { BehindReplica } from '../../../model/updates/behind.js';
+import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.js';
+import { readUpdateState, VERDICT_LEVEL } from '../../../model/updates/verdict.js';
 import type { SingleCommand } from './command.js';
 import { type CommandOf, change, checkVersion, type Decision } from './decision.js';
 import { clusterLevel } from './level.js';
@@ -87,8 +90,17 @@ function putRow(state: ReadonlyState, row: StackRow): StoreChange {
   return change(state, 'stack', row.name, after);
 }
 
+/** Returns whether a replica was rolled back alone. Writing the same spec again gives it another try. */
+const hasSkippingTask = (state: ReadonlyState, { id, specVersion }: ServiceObject) =>
+  state
+    .pick('task', state.tasksOfService(id))
+    .some((task) => isWanted(task) && task.skips?.specVersion === specVersion);
+
 export function isRepeatedSpec(state: ReadonlyState, row: ServiceObject, spec: ServiceSpec) {
-  const applies = clusterLevel(state) >= RELEASES_LEVEL && stackOf(row) !== undefined;
+  const level = clusterLevel(state);
+  const applies =
+    (level >= RELEASES_LEVEL && stackOf(row) !== undefined) ||
+    (level >= SWITCHOVER_LEVEL && hasSkippingTask(state, row));
   return applies && isSameSpec(row.spec, spec);
 }
 
@@ -185,6 +197,7 @@ export function withReleases(
  * Describes a service write for the release history. `undefined` if it changes nothing and resumes no paused update.
  */
 function toChange(
+  state: ReadonlyState,
   before: ServiceObject | undefined,
   after: ServiceObject | undefined,
 ): ReleaseChange | undefined {
@@ -193,7 +206,10 @@ function toChange(
     return { service, action: after ? 'added' : 'removed', fields: [] };
   const fields = listChangedSettings({ spec: before.spec }, { spec: after.spec });
   if (fields.length > 0) return { service, action: 'changed', fields };
-  const isRetry = before.updateStatus?.state.endsWith('paused');
+  const isRetry =
+    clusterLevel(state) < SWITCHOVER_LEVEL
+      ? before.updateStatus?.state.endsWith('paused')
+      : readUpdateState(before.updateStatus)?.endsWith('paused') || hasSkippingTask(state, before);
   return isRetry ? { service, action: 'retried', fields } : undefined;
 }
 
@@ -230,7 +246,7 @@ function recordChange(
 ): StoreChange | undefined {
   const { atMs } = command;
   const turn = 'turn' in command && command.turn.stack === row.name ? row.turn : undefined;
-  const made = toChange(before, after);
+  const made = toChange(state, before, after);
   const origin = turn?.origin ?? signed({ kind: 'other' }, command);
   const last = row.releases.at(-1);
   const isOpen =
@@ -319,6 +335,8 @@ function recordFailure(
   const stateOf = (one: ServiceObject['updateStatus']) =>
     one?.state === 'paused' && one.awaitedNodes ? 'updating' : one?.state;
   if (status === undefined || stateOf(status) === 'updating') return undefined;
+  if (clusterLevel(state) >= SWITCHOVER_LEVEL && status.verdict?.state === 'completed')
+    return undefined;
   if (status.state === stateOf(before.updateStatus)) return undefined;
   if (status.state !== 'rollback_started' && !status.state.endsWith('paused')) return undefined;
   const { name, task } = before.spec;
@@ -347,13 +365,21 @@ function findTaskError(state: ReadonlyState, { id, specVersion }: ServiceObject)
     .sort((a, b) => b.version - a.version || compareText(a.id, b.id))[0]?.status.error;
 }
 
-export function describeStack(state: ReadonlyState, stack: string, nowMs: number): StackHistory {
+export function describeStack(
+  state: ReadonlyState,
+  stack: string,
+  nowMs: number,
+  listBehind: (serviceId: string) => readonly BehindReplica[] = () => [],
+): StackHistory {
   const { version, releases, turn: last } = rowOf(state, stack);
   const turn = isDeployLockHeld(last, nowMs) ? last : undefined;
   const isUpdating = ({ service }: ReleaseChange) => {
     const status = state.row('service', state.serviceByName(service) ?? '')?.updateStatus;
     return status?.state === 'updating' || (status?.hold ?? status?.awaitedNodes) !== undefined;
   };
+  const behind = (releases.at(-1)?.services ?? [])
+    .map(({ spec: { name } }) => [name, listBehind(state.serviceByName(name) ?? '')] as const)
+    .filter(([, replicas]) => replicas.length > 0);
   return {
     stack,
     isKept: clusterLevel(state) >= RELEASES_LEVEL,
@@ -370,6 +396,8 @@ export function describeStack(state: ReadonlyState, stack: string, nowMs: number
       images: Object.fromEntries(
         services.map(({ spec }) => [spec.name, spec.task.container.image]),
       ),
+      ...(at === releases.length - 1 &&
+        behind.length > 0 && { behind: Object.fromEntries(behind) }),
     })),
   };
 }

@@ -1,11 +1,11 @@
 import { blockingConstraints } from '../../../model/constraint.js';
 import {
-  compareTaskStates,
   isTerminal,
   type ServiceObject,
   type TaskObject,
   type TaskSpec,
 } from '../../../model/service-model.js';
+import { isLive, isOnDuty } from '../../../model/task-predicates.js';
 import { isBlockedByConstraints, writeReason } from '../../../model/task-reasons.js';
 import { findPinOfTask } from './decide-pin.js';
 import type { ReadonlyState } from './state.js';
@@ -13,12 +13,9 @@ import type { ReadonlyState } from './state.js';
 /** A node accepts a task within a round trip. */
 const ACCEPT_MS_MAX = 10_000;
 
-const isWanted = ({ desiredState, status }: TaskObject) =>
-  compareTaskStates(desiredState, 'shutdown') < 0 && !isTerminal(status.state);
-
 /** Adds an error that the task's node cannot report itself. It is not stored, so it ends with its cause. */
 export function withNodeProblem(state: ReadonlyState, task: TaskObject, nowMs: number): TaskObject {
-  const error = isWanted(task) ? nodeProblem(state, task, nowMs) : undefined;
+  const error = isLive(task) ? nodeProblem(state, task, nowMs) : undefined;
   return error === undefined ? task : { ...task, status: { ...task.status, error } };
 }
 
@@ -45,12 +42,12 @@ export function serviceProblem(
     .flatMap((taskId) => state.row('task', taskId) ?? [])
     .map((task) => withNodeProblem(state, task, nowMs))
     .sort((a, b) => b.createdAtMs - a.createdAtMs);
-  const wanted = tasks.filter(isWanted);
+  const wanted = tasks.filter(isLive);
   const stuck = wanted.findLast(({ status }) => status.error !== undefined);
   const error = stuck?.status.error;
   if (error !== undefined)
     return isBlockedByConstraints(error) ? nameConstraints(error, state, template) : error;
-  const starting = wanted.find(({ status }) => status.state !== 'running');
+  const starting = wanted.find((task) => isOnDuty(task) && task.status.state !== 'running');
   if (starting === undefined && wanted.length >= (mode.kind === 'replicated' ? mode.replicas : 1))
     return undefined;
   const ended = tasks.find(({ status }) => isTerminal(status.state))?.status;

@@ -5,6 +5,7 @@
  * `VERDICT_LEVEL` on, the target stays if the replaced version has done worse than it. A version is a task spec with
  * its ports. Its standing is read from its tasks at each write and then stored, because the task history is short.
  */
+
 import { entryOf } from '../../../base/collections.js';
 import { IMPORT_PENDING_LABEL } from '../../../model/import-pin.js';
 import { READINESS_LEVEL, usesHeuristics } from '../../../model/readiness.js';
@@ -21,7 +22,13 @@ import {
   hasRollbackTarget,
   resolveUpdate,
 } from '../../../model/update-config.js';
-import { type Standing, type Standings, VERDICT_LEVEL } from '../../../model/updates/verdict.js';
+import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.js';
+import {
+  readUpdateState,
+  type Standing,
+  type Standings,
+  VERDICT_LEVEL,
+} from '../../../model/updates/verdict.js';
 import type { CommandOf } from './decision.js';
 import { clusterLevel } from './level.js';
 import type { ReadonlyState } from './state.js';
@@ -140,7 +147,10 @@ function describeNext(
 function overtakes(state: ReadonlyState, row: ServiceObject, spec: ServiceSpec): boolean {
   if (clusterLevel(state) < READINESS_LEVEL || row.isReturning || !row.previousSpec) return false;
   if (resolveUpdate(spec).failureAction !== 'rollback') return false;
-  const update = row.updateStatus?.state;
+  const update =
+    clusterLevel(state) < SWITCHOVER_LEVEL
+      ? row.updateStatus?.state
+      : readUpdateState(row.updateStatus);
   if (update !== undefined && update !== 'paused') return update === 'updating';
   // Each write clears the status, and the tasks of a paused update may have recovered.
   const running = state

@@ -25,6 +25,7 @@ import {
   type ServiceObject,
   type ServiceSpec,
 } from '../../../model/service-model.js';
+import { awaitsSwitch } from '../../../model/task-predicates.js';
 import { expandForReplica } from '../../../model/templates.js';
 import { expandForNode, isSavedPerNode, listGlobalReplicas } from './global-replicas.js';
 import { keyOf, type PinnedState, type ReplicaPlan } from './replicas.js';
@@ -182,7 +183,7 @@ class Inventory {
     const row = this.#pins.get(spec.name);
     if (row !== undefined && isPinned(spec, row)) return row.pins;
     const tasks = this.#state.tasksOfService(id);
-    const wanted = tasks.filter(({ desiredState }) => !isTerminal(desiredState));
+    const wanted = tasks.filter((task) => !isTerminal(task.desiredState) && !awaitsSwitch(task));
     const places = (wanted.length > 0 ? wanted : tasks).flatMap(({ slot, nodeId }) =>
       nodeId === undefined ? [] : { slot, nodeId },
     );

@@ -9,6 +9,7 @@ import {
   toned,
 } from '../../../cli/terminal/lines.js';
 import { formatBytes, formatCount, formatPercent } from '../../../cli/terminal/units.js';
+import { describeBehind, isUnderWay } from '../../../model/updates/behind.js';
 import {
   counted,
   describeCertificate,
@@ -180,13 +181,14 @@ function describeLatency(paths: readonly PathOverview[]): string {
 
 /** Says what a service is doing. */
 export function describeService(service: ServiceOverview): string {
-  const { running, desired, completed = 0, update, job, isDeaf } = service;
+  const { running, desired, completed = 0, update, job, isDeaf, behind } = service;
   if (update === 'updating') return 'updating';
   if (update === 'rollback_started') return 'rolling back';
   if (update === 'paused' || update === 'rollback_paused') return 'update paused';
   if (job !== undefined) return job.state;
   if (running + completed < desired) return 'short of tasks';
   if (running > desired && service.mode !== undefined) return 'stopping tasks';
+  if (behind?.some(isUnderWay)) return 'updating';
   if (isDeaf) return 'not listening';
   if (running > 0) return 'running';
   return completed > 0 ? 'complete' : 'stopped';
@@ -197,7 +199,7 @@ export const isSettled = (service: ServiceOverview) =>
   ['running', 'complete', 'failed', 'scheduled', 'stopped'].includes(describeService(service));
 
 function serviceRow(service: ServiceOverview, problemTone: Color | undefined): Row {
-  const { name, running, desired, completed, job, isRolledBack } = service;
+  const { name, running, desired, completed, job, isRolledBack, behind = [] } = service;
   const state = describeService(service);
   const isWell = isSettled(service) && state !== 'failed';
   const tone = problemTone ?? (isWell && !isRolledBack ? undefined : 'warning');
@@ -213,9 +215,12 @@ function serviceRow(service: ServiceOverview, problemTone: Color | undefined): R
     cells: [
       toned(name, tone),
       ['complete', 'failed', 'scheduled'].includes(state) ? '-' : `${running}/${desired}`,
-      toned([state, ...remarks].join(', ') + count, tone ?? 'good'),
+      toned(
+        [state, ...remarks, describeBehind(behind)].filter(Boolean).join(', ') + count,
+        tone ?? 'good',
+      ),
     ],
-    condition: remarks.at(-1) ?? state,
+    condition: remarks.at(-1) ?? (isWell && behind.length > 0 ? 'partly outdated' : state),
     tone,
   };
 }

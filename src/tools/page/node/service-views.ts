@@ -7,6 +7,10 @@ import {
   type ServiceEntry,
   type TaskObject,
 } from '../../../model/service-model.js';
+import { awaitsSwitch, isWanted } from '../../../model/task-predicates.js';
+import { isImageProgress, writeReason } from '../../../model/task-reasons.js';
+import { describeBehind } from '../../../model/updates/behind.js';
+import { isSuspended } from '../../../model/updates/switchover.js';
 import { formatSpan, type ServiceOverview } from '../../health/problems/index.js';
 import type { Block, Cell } from '../index.js';
 import {
@@ -23,6 +27,7 @@ import {
   stackLink,
   stateCell,
   table,
+  titledTable,
   valueFor,
 } from './blocks.js';
 import { portBlocks, routeBlocks } from './network-views.js';
@@ -32,14 +37,21 @@ const WORKER_NOTE = noteBlock(
   "A worker knows only its own tasks. A manager's page shows all, also those that wait for a node.",
 );
 
-type Task = Pick<TaskObject, 'id' | 'slot' | 'nodeId' | 'desiredState' | 'status' | 'startsAtMs'>;
+type Task = Pick<
+  TaskObject,
+  'id' | 'slot' | 'nodeId' | 'desiredState' | 'status' | 'startsAtMs' | 'switchover'
+>;
 
 /** Why a task that should run does not yet; empty for other tasks. @param siblings Tasks of its service. */
 export function waitReason(task: Task, siblings: readonly Task[], nowMs: number): string {
   const { state, error, message, health } = task.status;
-  if (state === 'running' || isTerminal(state) || isRetired(task)) return '';
+  if (state === 'running' || isTerminal(state) || !isWanted(task)) return '';
   if (error) return error;
-  if (task.desiredState === 'ready') {
+  if (isSuspended(task.status))
+    return 'stopped for its successor, and resumes if that is rolled back';
+  if (state === 'preparing' && isImageProgress(message)) return message;
+  if (state === 'ready' && awaitsSwitch(task)) return 'prepared, and waits for its turn';
+  if (task.desiredState === 'ready' && !awaitsSwitch(task)) {
     const [previous] = siblings
       .filter(
         ({ id, slot, nodeId }) =>
@@ -62,18 +74,14 @@ export function waitReason(task: Task, siblings: readonly Task[], nowMs: number)
   return health === 'starting' ? 'waits for its first successful health check' : message;
 }
 
-/** Tasks of jobs are meant to be `complete`. */
-const isRetired = ({ desiredState }: Task) =>
-  isTerminal(desiredState) && desiredState !== 'complete';
-
 /** Returns a service's tasks, with errors and messages as the client may see them. */
 export function tasksOf(
   sources: Sources,
   id: string,
-  isWanted = (_: TaskObject) => true,
+  isShown = (_: TaskObject) => true,
 ): readonly TaskObject[] {
   return knownTasks(sources, id)
-    .filter(isWanted)
+    .filter(isShown)
     .map((task) => {
       const { message, error } = task.status;
       const texts = {
@@ -99,6 +107,23 @@ function countCell({ running, desired, completed }: ServiceOverview): Cell {
     : `${running} running, ${completed} complete`;
 }
 
+function updateCell({ update, behind = [] }: ServiceOverview): Cell {
+  if (behind.length === 0) return stateCell(update);
+  return { text: [update, describeBehind(behind)].filter(Boolean).join(', '), tone: 'warning' };
+}
+
+function behindBlocks(sources: Sources, id: string): Block[] {
+  const rows = (sources.swarm.manager?.listBehind(id) ?? []).map(
+    ({ node, nodeId, slot, reason, detail = '' }): Cell[] => [
+      nodeLink(nodeId, node),
+      slot > 0 ? String(slot) : '',
+      reason.replace('-', ' '),
+      reasonFor(sources, detail),
+    ],
+  );
+  return titledTable('Outdated replicas', table(['Node', 'Replica', 'Reason', 'Detail'], rows));
+}
+
 function imageOf(sources: Sources, id: string): string {
   const spec =
     sources.swarm.manager?.service(id)?.spec.task ?? knownTasks(sources, id).at(-1)?.spec;
@@ -117,7 +142,9 @@ export function taskCells(
   return {
     label: `${service}.${task.slot || nameOf(task.nodeId)}`,
     // Docker's `ready` means prepared but not started. Nodes and ports use the word for what works.
-    state: stateCell(state === 'ready' ? 'waiting' : state),
+    state: stateCell(
+      isSuspended(task.status) ? 'suspended' : state === 'ready' ? 'waiting' : state,
+    ),
     health: state === 'running' ? stateCell(shownHealth) : '',
     age: formatSpan(nowMs - atMs),
     reason: waitReason(task, siblings, nowMs) || error,
@@ -141,7 +168,7 @@ export function serviceTable(sources: Sources, services: readonly ServiceOvervie
     service.mode ?? '',
     imageOf(sources, service.id),
     (entries.get(service.id)?.ports ?? []).map(formatPort).join(', '),
-    stateCell(service.update),
+    updateCell(service),
     problemCell(problems.get(service.name)),
   ]);
   const header = ['Service', tasksTitle(sources), 'Mode', 'Image', 'Ports', 'Update', 'Problem'];
@@ -229,11 +256,20 @@ export async function serviceView(
       ['Image', imageOf(sources, service.id)],
       ['Virtual IPs', virtualIps.flatMap(({ address }) => address ?? []).join(', ')],
       ['Constraints', valueFor(sources, constraints.join(', '))],
-      ['Update', reasonFor(sources, stored?.updateStatus?.message ?? '')],
+      [
+        'Update',
+        reasonFor(
+          sources,
+          service.update === 'completed'
+            ? writeReason('updated')
+            : (stored?.updateStatus?.message ?? ''),
+        ),
+      ],
       ['Flows', flowsLink('services', service.name, 'Who talks to whom')],
     ]),
     ...problemBlocks(sources, (problem) => problems.includes(problem)),
     ...routeBlocks(sources, [service]),
+    ...behindBlocks(sources, service.id),
     ...logs.flat(),
     heading('Tasks'),
     table(header, sortByName(tasks.filter(({ status }) => !isTerminal(status.state)).map(rowOf))),

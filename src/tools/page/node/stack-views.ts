@@ -6,6 +6,7 @@ import {
   isGoodRelease,
   type ReleaseSummary,
 } from '../../../model/releases.js';
+import { nameNodes } from '../../../model/updates/behind.js';
 import { formatSpan } from '../../health/problems/index.js';
 import type { Block, Cell } from '../index.js';
 import {
@@ -46,7 +47,11 @@ const listReleases = ({ swarm }: Sources, stack: string) =>
 
 function outcomeCell(release: ReleaseSummary): Cell {
   const tone = isGoodRelease(release) ? 'good' : 'bad';
-  return { text: describeOutcome(release), tone: release.isInProgress ? 'warning' : tone };
+  const behind = nameNodes(Object.values(release.behind ?? {}).flat());
+  return {
+    text: describeOutcome(release) + (behind && `, outdated on ${behind}`),
+    tone: release.isInProgress || (behind && tone === 'good') ? 'warning' : tone,
+  };
 }
 
 /** Only a client with a login learns who has deployed, and which settings have changed. */

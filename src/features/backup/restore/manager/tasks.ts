@@ -1,4 +1,5 @@
 /** Starts and stops the tasks that a restore involves. */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import type { OwnNode } from '../../../../agent/swarm/swarm-view.js';
 import { errorCode } from '../../../../base/error.js';
@@ -9,6 +10,7 @@ import {
   slotName,
   type TaskObject,
 } from '../../../../model/service-model.js';
+import { isLive } from '../../../../model/task-predicates.js';
 import { TEMPORARY_LABEL } from '../../../../model/temporary-objects.js';
 import { listMounted, type ReplacedData, STOP_MS_MAX, usesData } from '../core/data-users.js';
 
@@ -38,7 +40,9 @@ export async function stopUsers(manager: Manager, nodeId: string, job: ReplacedD
       .tasksOfService(serviceId)
       .some(
         (one) =>
-          one.slot === slot && (slot > 0 || one.nodeId === nodeId) && one.createdAtMs > createdAtMs,
+          one.slot === slot &&
+          (slot > 0 || one.nodeId === nodeId) &&
+          (one.createdAtMs > createdAtMs || isLive(one)),
       );
   const users = [...state.rows('task')].filter((task) => {
     if (task.nodeId !== nodeId) return false;

@@ -3,6 +3,7 @@ import type { LabelScope } from '../../../../model/labels.js';
 import type { ServiceDependency } from '../../../../model/releases.js';
 import type { ServiceObject, TaskObject } from '../../../../model/service-model.js';
 import type { Labels } from '../../../../model/swarm-model.js';
+import type { BehindReplica } from '../../../../model/updates/behind.js';
 import type { NodeReport } from '../wire/node-report.js';
 import type { NodeOverview, Overview, ServiceOverview } from '../wire/overview.js';
 
@@ -80,6 +81,8 @@ export interface ServiceFacts
   readonly tasks: readonly TaskObject[];
   /** Says whether the task has the service's present spec, so that its failure says something about the next one. */
   isCurrent(task: TaskObject): boolean;
+  /** These replicas still run an outdated version. Only managers know them. */
+  readonly behind?: readonly BehindReplica[];
   /** Why the service was rolled back in the latest release of its stack. Only managers know it. */
   readonly rollbackCause?: string | undefined;
   /** Nothing keeps its replicas with these volumes. Only managers know them. */

@@ -1,6 +1,7 @@
 import { addCount, addCounts, withoutUndefined } from '../../../../base/collections.js';
 import { compareNames } from '../../../../base/compare-names.js';
 import { FEATURE_PROBLEMS } from '../../../../features/problems.js';
+import { readUpdateState } from '../../../../model/updates/verdict.js';
 import type { PortCounters, ReportedPath } from '../wire/node-report.js';
 import type {
   NodeOverview,
@@ -78,7 +79,8 @@ export function buildOverview(
   const notListening = groupNonListeningTasks(facts);
   const requestsOf = sumRequests(facts);
   const services = facts.services.map((service): ServiceOverview => {
-    const { id, name, desired, stored, tasks } = service;
+    const { id, name, desired, stored, tasks, behind = [] } = service;
+    const update = readUpdateState(stored?.updateStatus);
     const running = tasks.filter(
       ({ status, nodeId = '' }) => status.state === 'running' && !down.has(nodeId),
     );
@@ -95,7 +97,10 @@ export function buildOverview(
       ...(notListening.has(name) && tcpPortsOf(service).length > 0 && { isDeaf: true }),
       ...(isSuspected && pending?.has(`clients ${id}`) && { isLosingClients: true }),
       ...(requests && { requests }),
-      ...(stored?.updateStatus && { update: stored.updateStatus.state }),
+      ...(update && { update }),
+      ...(behind.length > 0 && {
+        behind: behind.map(({ node, slot, reason }) => ({ node, slot, reason })),
+      }),
     };
   });
   const nodes = (state === 'active' ? facts.nodes : [])

@@ -1,6 +1,8 @@
 /** Reports an update that was rolled back automatically, with its cause. */
+
 import { readReason } from '../../../../model/task-reasons.js';
 import { hasHostName } from '../../../../model/update-config.js';
+import { isRolledBackAlone } from '../../../../model/updates/behind.js';
 import type { ServiceFacts } from './facts.js';
 import { findUndonePolicy } from './policy-facts.js';
 import { exactly, type RuleContext, serviceRule } from './rule.js';
@@ -43,6 +45,16 @@ function inferRollbackCause({ taskFailures }: RuleContext, service: ServiceFacts
 }
 
 export const rolledBackUpdates = serviceRule((service, context) => {
+  const replicas = service.behind?.filter(isRolledBackAlone) ?? [];
+  if (replicas.length > 0) {
+    const nodes = [
+      ...new Set(replicas.flatMap(({ nodeId }) => context.nodeById.get(nodeId) ?? [])),
+    ];
+    return {
+      ...createSwarmProblem('update_rolled_back/replicas', { context, service, replicas }),
+      nodes,
+    };
+  }
   const { completedAtMs = 0 } = service.stored?.updateStatus ?? {};
   if (!isRolledBack(service) || context.atMs - completedAtMs > ROLLBACK_SHOWN_MS) return undefined;
   const undone = findUndonePolicy(context, service);

@@ -5,6 +5,7 @@ import { defineProblems } from '../../../../model/problem-texts.js';
 import { slotName, type TaskObject } from '../../../../model/service-model.js';
 import { findCauses, type ObstacleCode, readUnready } from '../../../../model/task-reasons.js';
 import { isRollingBack, resolveUpdate } from '../../../../model/update-config.js';
+import { adviseOnRetry, type BehindReplica } from '../../../../model/updates/behind.js';
 import { continueCommand, explainOverdue } from '../../../../model/updates/texts.js';
 import type { UpdateVerdict } from '../../../../model/updates/verdict.js';
 import type {
@@ -563,6 +564,12 @@ export const createSwarmProblem = defineProblems({
       ),
     };
   },
+  'update_rolled_back/replicas': (f: OfService & { replicas: readonly BehindReplica[] }) => ({
+    severity: 'warning',
+    text: `the new version of ${f.service.name} failed on ${listWords(f.replicas.map(({ node }) => node))}, and was rolled back only there`,
+    evidence: f.replicas.slice(0, 1).map(({ node, detail }) => `${node}: ${quote(f, detail)}`),
+    remedy: `${listTasks(f.service)} shows the failed task; ${adviseOnRetry(f.service.name)}`,
+  }),
   tasks_unhealthy(f: Sick & OfService & { name: string; nodes: Nodes }) {
     const setting = f.isOfLabel
       ? `the labels shoal.check in 'shoal service inspect ${f.name}' with what the program serves, and correct them with --label-add`

@@ -1,8 +1,10 @@
 /** Decides when a remedy may suggest a restart or a rollback. Both are harmful unless the cause is in the service's tasks. */
+
 import type { DetectedProblem } from '../../../../model/problem-codes.js';
 import { listNetworks, type ServiceSpec } from '../../../../model/service-model.js';
 import { canonicalJson, normalTask } from '../../../../model/spec-changes.js';
 import { isSharedAndWritable } from '../../../../model/update-config.js';
+import { readUpdateState } from '../../../../model/updates/verdict.js';
 import type { ServiceFacts } from './facts.js';
 import type { RuleContext } from './rule.js';
 import { isPlainWord, listWords } from './words.js';
@@ -73,7 +75,7 @@ export function adviseOnLastUpdate(f: OfService): string | undefined {
   const { spec, previousSpec, updateStatus, updatedAtMs } = f.service.stored;
   if (previousSpec === undefined || versionOf(previousSpec) === versionOf(spec)) return undefined;
   const advice = adviseOnRollback(f);
-  if (['updating', 'paused'].includes(updateStatus?.state ?? '')) return advice;
+  if (['updating', 'paused'].includes(readUpdateState(updateStatus) ?? '')) return advice;
   const ageMs = f.context.atMs - (updateStatus?.startedAtMs ?? updatedAtMs);
   if (advice === undefined || ageMs > RECENT_UPDATE_MS) return undefined;
   return `if this began with its recent update, ${advice}`;

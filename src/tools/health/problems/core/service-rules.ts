@@ -9,10 +9,12 @@ import {
   RESTART_DELAY_MS,
 } from '../../../../model/restart-delay.js';
 import { isTerminal, type TaskObject } from '../../../../model/service-model.js';
+import { isLive } from '../../../../model/task-predicates.js';
 import { type ObstacleCode, readUnplaced } from '../../../../model/task-reasons.js';
 import { DOCKER_UPDATE, hasHostName, resolveUpdate } from '../../../../model/update-config.js';
 import { readVerdict } from '../../../../model/updates/older-verdict.js';
 import { explainOverdue } from '../../../../model/updates/texts.js';
+import { readUpdateState } from '../../../../model/updates/verdict.js';
 import type { Age } from '../wire/node-report.js';
 import type { ServiceOverview } from '../wire/overview.js';
 import type { ServiceFacts } from './facts.js';
@@ -29,12 +31,14 @@ import {
 import { createSwarmProblem } from './rule-texts.js';
 import {
   endOf,
+  findNext,
+  findSwitchMs,
   gapOf,
   hasFailed,
+  hasNextVersion,
   isEndedByEngine,
   isJobTask,
   isMeantToRun,
-  isWanted,
   type Slot,
   slotsOf,
 } from './task-slots.js';
@@ -63,7 +67,7 @@ const lifeOf = (task: TaskObject) => endOf(task) - (task.runningAtMs ?? endOf(ta
 const awaitsRetry = ([{ desiredState, status }]: Slot) =>
   desiredState === 'ready' && isTerminal(status.state);
 
-const isOverdue = (task: TaskObject) => isWanted(task) && explainOverdue(task) !== undefined;
+const isOverdue = (task: TaskObject) => isLive(task) && explainOverdue(task) !== undefined;
 
 const isServer = (service: ServiceFacts) => service.ports.length > 0 || hasHostName(service);
 
@@ -77,7 +81,7 @@ function hasFinishedWork(service: ServiceFacts, task: TaskObject): boolean {
 function isBetweenRuns({ atMs }: RuleContext, service: ServiceFacts, [next, last]: Slot): boolean {
   if (last === undefined || !hasFinishedWork(service, last)) return false;
   const dueMs = next.startsAtMs ?? next.createdAtMs;
-  return isWanted(next) && !next.status.error && atMs - dueMs < DURATION_MS_MIN.restart;
+  return isLive(next) && !next.status.error && atMs - dueMs < DURATION_MS_MIN.restart;
 }
 
 function isOnLostNode({ nodeById }: RuleContext, { nodeId }: TaskObject): boolean {
@@ -90,7 +94,7 @@ const isServing = (context: RuleContext, task: TaskObject) =>
 /** Returns the unbroken series of failures at the end of a slot's history, newest first. */
 function failuresOf(service: ServiceFacts, slot: Slot): TaskObject[] {
   const ended = slot.filter(({ status }) => isTerminal(status.state));
-  const end = ended.findIndex((task) => !hasFailed(task) || !service.isCurrent(task));
+  const end = ended.findIndex((task) => !hasFailed(task) || !hasNextVersion(service, slot, task));
   return end < 0 ? ended : ended.slice(0, end);
 }
 
@@ -100,11 +104,14 @@ function isCrashing({ atMs }: RuleContext, service: ServiceFacts, slot: Slot): b
   if (last === undefined || before === undefined || endOf(last) - endOf(before) > gapOf(last))
     return false;
   if ([last, before].some((task) => hasFinishedWork(service, task))) return false;
-  const next = slot.find(isWanted);
+  const next = findNext(slot);
   // The leader needs a moment to replace a task. If it does not, the service is short of tasks.
   if (next === undefined)
     return awaitsRetry(slot) || atMs - endOf(last) < DURATION_MS_MIN.placement;
-  if (!service.isCurrent(next)) return false;
+  const isSameVersion = service.isCurrent(last)
+    ? service.isCurrent(next)
+    : next.specVersion === last.specVersion;
+  if (!isSameVersion) return false;
   // The series may begin with a task that has run for days.
   const livesMs = [last, before].map(lifeOf).filter((lifeMs) => lifeMs <= gapOf(last));
   const provenMs = Math.max(PROVEN_MS_MIN, 2 * Math.max(0, ...livesMs));
@@ -162,7 +169,7 @@ const crashingTasks = serviceRule((service, context) => {
   // During a start-first update the old task serves while its successors fail.
   const running = slots.filter((slot) =>
     slot.some(
-      (task) => isServing(context, task) && !(crashing.has(slot) && service.isCurrent(task)),
+      (task) => isServing(context, task) && !(crashing.has(slot) && task === findNext(slot)),
     ),
   ).length;
   const attemptsMs = [...crashing].flatMap(([newest]) => nextAttemptAtMs(newest) ?? []);
@@ -197,13 +204,13 @@ function isOut({ atMs }: RuleContext, slots: readonly Slot[]): boolean {
   return (
     ran.length > 0 &&
     ran.every((task) => isOld(endOf(task))) &&
-    tasks.some((task) => isWanted(task) && isOld(task.createdAtMs))
+    tasks.some((task) => isLive(task) && isOld(task.createdAtMs))
   );
 }
 
 /** Explains why a slot has no running task, unless that is normal. @param isDue No wait is normal any more. */
 function findGap(context: RuleContext, service: ServiceFacts, slot: Slot, isDue: boolean) {
-  const next = slot.find(isWanted);
+  const next = findNext(slot);
   const [failed] = failuresOf(service, slot);
   const live = slot.filter(({ status }) => !isTerminal(status.state));
   const lost = nodesOf(context, live).filter(
@@ -213,9 +220,10 @@ function findGap(context: RuleContext, service: ServiceFacts, slot: Slot, isDue:
   const isGivenUp = next === undefined && isStoppedForGood(service, slot[0]);
   const previous = isGivenUp ? slot[0] : slot[1] === ran ? ran : undefined;
   // An update may fill a slot long after its last task was stopped.
-  const emptyMs = failed
+  const endMs = failed
     ? endOf(failed)
     : Math.max(slot[0].createdAtMs, previous ? endOf(previous) : 0);
+  const emptyMs = Math.max(endMs, findSwitchMs(slot));
   const sinceMs = lost[0]?.unreachableSinceMs ?? emptyMs;
   const after = (durationMsMin: number, gap: DetectedProblem) =>
     !isDue && context.atMs - sinceMs < durationMsMin ? undefined : { ...gap, sinceMs, lost };
@@ -300,7 +308,8 @@ function findShortage(
   const starts = short.map((slot) => {
     const ran = slot.find((task) => task.runningAtMs !== undefined);
     // The report of a task on a lost node says nothing about when it stopped serving.
-    if (ran && !isTerminal(ran.status.state)) return slot[0].createdAtMs;
+    if (ran && !isTerminal(ran.status.state))
+      return Math.max(slot[0].createdAtMs, findSwitchMs(slot));
     return ran ? endOf(ran) : (slot.at(-1) ?? slot[0]).createdAtMs;
   });
   if (slots.length < desired) starts.push(stored.updatedAtMs);
@@ -372,7 +381,8 @@ function findStoppedUpdate(
   const waiting = findWaitingUpdate(context, service);
   if (waiting !== undefined) return waiting;
   const { stored } = service;
-  const { state, message = '' } = stored?.updateStatus ?? {};
+  const { message = '' } = stored?.updateStatus ?? {};
+  const state = readUpdateState(stored?.updateStatus);
   const verdict = stored?.updateStatus && readVerdict(stored.updateStatus);
   const isStillDown = verdict?.state === 'held' && verdict.finding?.cause === 'not-serving';
   if (verdict && (stored.updateStatus?.hold || isStillDown))
@@ -393,7 +403,7 @@ function findStoppedUpdate(
 
 /** A start-first update whose new task finds no node waits for ever, while the old tasks serve. */
 function findStuckUpdate(context: RuleContext, service: ServiceFacts): DetectedProblem | undefined {
-  const task = service.tasks.find((one) => isWanted(one) && readNoNode(one));
+  const task = service.tasks.find((one) => isLive(one) && readNoNode(one));
   if (task === undefined) return undefined;
   const obstacles = readNoNode(task) ?? [];
   return {
@@ -412,7 +422,7 @@ export function describeProgress(
   const slots = slotsOf(service);
   const mode = stored?.spec.mode;
   const ended = slots
-    .filter((slot) => !slot.some(isWanted) && !awaitsRetry(slot))
+    .filter((slot) => !slot.some(isLive) && !awaitsRetry(slot))
     .map(([last]) => last);
   if (mode?.kind === 'replicated-job' || mode?.kind === 'global-job') {
     const total = mode.kind === 'global-job' ? slots.length : mode.totalCompletions;
@@ -450,7 +460,7 @@ const unhealthyTasks: Rule = (context) => {
   const failing = new Set(context.nodes.flatMap(({ report }) => report?.failingTasks ?? []));
   return serviceRule((service) => {
     const { name, tasks } = service;
-    const running = tasks.filter((task) => isWanted(task) && isServing(context, task));
+    const running = tasks.filter((task) => isLive(task) && isServing(context, task));
     const sick = running.filter(
       (task) => failing.has(task.id) || task.status.health === 'unhealthy',
     );
@@ -481,7 +491,7 @@ const killedProcesses: Rule = (context) => {
   const reported = context.nodes.flatMap(({ report }) => report?.oomKills ?? []);
   const killsOf = new Map(reported.map((kills) => [kills.task, kills]));
   return serviceRule(({ id, name, tasks }) => {
-    const hit = tasks.filter((task) => killsOf.has(task.id) && isWanted(task));
+    const hit = tasks.filter((task) => killsOf.has(task.id) && isLive(task));
     const all = hit.flatMap((task) => killsOf.get(task.id) ?? []);
     if (hit[0] === undefined) return undefined;
     const count = sumOf(all, (one) => one.count);

@@ -1,7 +1,9 @@
 /** How the rules about services read the history of their tasks. */
+
 import { groupBy } from '../../../../base/collections.js';
 import { firstDelayMs } from '../../../../model/restart-delay.js';
-import { isTerminal, type TaskObject } from '../../../../model/service-model.js';
+import type { TaskObject } from '../../../../model/service-model.js';
+import { isLive, isOnDuty, isWanted } from '../../../../model/task-predicates.js';
 import { findCauses } from '../../../../model/task-reasons.js';
 import type { ServiceFacts } from './facts.js';
 
@@ -13,10 +15,6 @@ export type Slot = readonly [TaskObject, ...TaskObject[]];
 
 export const endOf = ({ endedAtMs, status }: TaskObject) => endedAtMs ?? status.atMs;
 export const isJobTask = ({ jobIteration }: TaskObject) => jobIteration !== undefined;
-
-/** The tasks of a job are meant to become `complete`. */
-export const isWanted = ({ desiredState, status }: TaskObject) =>
-  !isTerminal(status.state) && (!isTerminal(desiredState) || desiredState === 'complete');
 
 const ENGINE_CAUSES = ['engineStopped', 'engineRestarted', 'endedUnseen'];
 export const isEndedByEngine = ({ status }: TaskObject) =>
@@ -39,8 +37,26 @@ export function slotsOf({ tasks, stored }: ServiceFacts): Slot[] {
   return [...groupBy(current, ({ slot, nodeId }) => slot || nodeId).values()];
 }
 
+/** Returns the task that should be serving the replica, which in a switchover need not be the newest. */
+export const findNext = (slot: Slot) => slot.find(isOnDuty) ?? slot.find(isLive);
+
+/**
+ * Returns whether an ended task had the version that its replica is to run, so that its failure says something about
+ * the next one. A replica keeps an outdated version until an update reaches it.
+ */
+export const hasNextVersion = (service: ServiceFacts, slot: Slot, task: TaskObject) =>
+  service.isCurrent(task) ||
+  slot.some(
+    (one) =>
+      isWanted(one) && one.specVersion === task.specVersion && one.createdAtMs >= task.createdAtMs,
+  );
+
+/** Returns when a switchover last took a task of the slot out of service, or 0. */
+export const findSwitchMs = (slot: Slot) =>
+  slot.reduce((atMs, task) => (task.status.suspensions ? Math.max(atMs, endOf(task)) : atMs), 0);
+
 export const gapOf = ({ spec }: TaskObject) => SERIES_GAP_MS + firstDelayMs(spec.restart);
 
 /** Earlier failures in a slot do not count: its last task may have been stopped since, with its node or its device. */
 export const isMeantToRun = (slot: Slot) =>
-  slot.some(isWanted) || hasFailed(slot[0]) || slot[0].status.state === 'complete';
+  slot.some(isLive) || hasFailed(slot[0]) || slot[0].status.state === 'complete';

@@ -11,7 +11,15 @@ import { CAUSES, isInterruption } from '../../../../model/task-reasons.js';
 import type { RecordedFailure, ServiceFacts } from './facts.js';
 import { exactly, type Rule, serviceRule } from './rule.js';
 import { createSwarmProblem } from './rule-texts.js';
-import { endOf, gapOf, isJobTask, isMeantToRun, type Slot, slotsOf } from './task-slots.js';
+import {
+  endOf,
+  gapOf,
+  hasNextVersion,
+  isJobTask,
+  isMeantToRun,
+  type Slot,
+  slotsOf,
+} from './task-slots.js';
 
 /** Covers a crash in a nightly job, also when the clocks change. */
 const CRASH_GAP_MS_MAX = 26 * 3_600_000;
@@ -39,7 +47,7 @@ function listFailures(service: ServiceFacts, slot: Slot, recorded: readonly Reco
     ({ taskId, state, atMs }) => state === 'failed' && !ids.has(taskId) && atMs > changedAtMs,
   );
   const kept = slot
-    .filter((task) => task.status.state === 'failed' && service.isCurrent(task))
+    .filter((task) => task.status.state === 'failed' && hasNextVersion(service, slot, task))
     .map((task) => ({ atMs: endOf(task), error: task.status.error ?? task.status.message }));
   const finished = slot.find(({ status }) => status.state === 'complete' && !status.error);
   return [...removed, ...kept]

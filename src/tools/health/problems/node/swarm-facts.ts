@@ -10,6 +10,7 @@ import { listVolumesAtRisk } from '../../../../model/pins.js';
 import type { Release } from '../../../../model/releases.js';
 import { NAMESPACE_LABEL, type TaskObject } from '../../../../model/service-model.js';
 import { NODE_LEFT_MESSAGE, type NodeId, type NodeState } from '../../../../model/swarm-model.js';
+import { isOnDuty } from '../../../../model/task-predicates.js';
 import { isForeignTask } from '../../../../model/trust.js';
 import { decodeUplinks, UPLINKS_LABEL } from '../../../../model/uplinks.js';
 import { readHistory } from '../core/history-facts.js';
@@ -222,6 +223,7 @@ function storedServices(manager: NonNullable<SwarmView['manager']>): ServiceFact
       desired,
       ...(job && { completed }),
       isCurrent: (task) => manager.isUpToDate(stored, task),
+      behind: manager.listBehind(id),
       rollbackCause: readRollbackCause(releases.get(spec.labels[NAMESPACE_LABEL] ?? ''), spec.name),
       volumesAtRisk: listVolumesAtRisk(spec, manager.pinsOf(spec.name), () => manager.pins()),
       blockingConstraints: () => manager.blockingConstraints(stored),
@@ -252,8 +254,15 @@ function localServices({ assignments, tasks: runtime }: SwarmView<'tasks'>): Ser
   const byService = groupBy(tasks, ({ serviceId }) => serviceId);
   return assignments.services.map(({ id, name, labels, ports }) => {
     const tasks = byService.get(id) ?? [];
-    const newest = tasks.reduce((max, { specVersion }) => Math.max(max, specVersion), 0);
-    const desired = tasks.filter((one) => ['ready', 'running'].includes(one.desiredState)).length;
+    // A successor that is being prepared, or that was rolled back, does not outdate the task that serves.
+    const onDuty = tasks.filter(isOnDuty);
+    const newest = (onDuty.length > 0 ? onDuty : tasks).reduce(
+      (max, { specVersion }) => Math.max(max, specVersion),
+      0,
+    );
+    const desired = new Set(
+      tasks.flatMap((one) => (['ready', 'running'].includes(one.desiredState) ? one.slot : [])),
+    ).size;
     const isCurrent = ({ specVersion }: TaskObject) => specVersion === newest;
     return { id, name, labels, ports, tasks, desired, isCurrent };
   });

@@ -3,6 +3,7 @@
 import type { ProblemCode, ProblemObjectKind, Severity } from '../../../../model/problem-codes.js';
 import type { ServiceMode, UpdateState } from '../../../../model/service-model.js';
 import type { NodeAvailability, NodeState } from '../../../../model/swarm-model.js';
+import type { BehindReplica } from '../../../../model/updates/behind.js';
 import type { UplinkStatus } from '../../../../model/uplinks.js';
 import type { PortCounters, ServiceRequests } from './node-report.js';
 
@@ -113,6 +114,8 @@ export interface ServiceOverview {
     readonly total: number;
   };
   readonly update?: UpdateState;
+  /** These replicas still run an outdated version. Absent if there are none, and on a worker. */
+  readonly behind?: readonly Pick<BehindReplica, 'node' | 'slot' | 'reason'>[];
   /** The last update failed, and its failure action has restored the previous spec. */
   readonly isRolledBack?: true;
   /** The service has just changed, or a task has not yet run for the time of `--update-monitor`. */

@@ -1,0 +1,22 @@
+/** The questions that many parts ask about a task. Each name has one meaning. */
+import { isTerminal, type TaskObject } from './service-model.js';
+import { isSuspended } from './updates/switchover.js';
+
+type Task = Pick<TaskObject, 'desiredState' | 'status'>;
+
+/** The managers have not told the task to stop. It may have ended all the same. A job's task is meant to `complete`. */
+export const isWanted = ({ desiredState }: Pick<Task, 'desiredState'>): boolean =>
+  !isTerminal(desiredState) || desiredState === 'complete';
+
+/** The task is wanted and has not ended. */
+export const isLive = (task: Task): boolean => isWanted(task) && !isTerminal(task.status.state);
+
+/** The task is being prepared, and its predecessor has not been asked to give way. */
+export const awaitsSwitch = ({ switchover }: Pick<TaskObject, 'switchover'>): boolean =>
+  switchover !== undefined && switchover.stage !== 'switch';
+
+/** The task is live, and is the one of a switchover that should be serving now. */
+export const isOnDuty = (task: Task & Pick<TaskObject, 'switchover'>): boolean =>
+  isLive(task) &&
+  !isSuspended(task.status) &&
+  !(task.desiredState === 'ready' && awaitsSwitch(task));
