@@ -35,6 +35,8 @@ export interface ServiceUpdate {
   readonly spec: ServiceSpec;
   /** Restores the previous spec; `spec` is ignored. */
   readonly rollback: boolean;
+  /** The rollback restores the previous spec even if that has never served. */
+  readonly isForced?: true;
   readonly auth: RegistryAuth;
   /** Credentials to keep if `auth.encoded` is absent. */
   readonly authFrom: 'spec' | 'previous-spec';

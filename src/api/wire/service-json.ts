@@ -11,6 +11,7 @@ import type {
 } from '../../model/service-model.js';
 import { withDockerOrder } from '../../model/update-config.js';
 import type { BehindReplica } from '../../model/updates/behind.js';
+import { withRemedy } from '../../model/updates/texts.js';
 import type { UpdateFinding, UpdateVerdict } from '../../model/updates/verdict.js';
 import { containerCodec } from './container-spec.js';
 import { goText, list, metaJson, number, sorted } from './go-json.js';
@@ -103,19 +104,15 @@ const verdictJson = (verdict: UpdateVerdict) => ({
   Remedy: verdict.remedy,
 });
 
-const updateStatusJson = ({
-  state,
-  startedAtMs,
-  completedAtMs,
-  message,
-  verdict,
-  isUnchecked,
-}: UpdateStatus) => ({
+const updateStatusJson = (
+  { state, startedAtMs, completedAtMs, message, verdict, isUnchecked }: UpdateStatus,
+  service: string,
+) => ({
   State: state,
   StartedAt: startedAtMs === undefined ? undefined : formatTimeMs(startedAtMs),
   CompletedAt: completedAtMs === undefined ? undefined : formatTimeMs(completedAtMs),
   Message: goText(message),
-  Verdict: verdict && verdictJson(verdict),
+  Verdict: verdict && verdictJson(withRemedy(verdict, service)),
   ContinueAnyway: isUnchecked,
 });
 
@@ -139,7 +136,7 @@ export const serviceJson = (service: ServiceObject) => ({
   Spec: serviceSpecJson(service.spec),
   PreviousSpec: service.previousSpec && serviceSpecJson(service.previousSpec),
   Endpoint: endpointJson(service.endpoint),
-  UpdateStatus: service.updateStatus && updateStatusJson(service.updateStatus),
+  UpdateStatus: service.updateStatus && updateStatusJson(service.updateStatus, service.spec.name),
   JobStatus: service.job && {
     JobIteration: { Index: number(service.job.iteration) },
     LastExecution: formatTimeMs(service.job.lastExecutionMs),

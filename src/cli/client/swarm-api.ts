@@ -171,8 +171,8 @@ export class SwarmApi {
     await this.#postService(`/services/${ID}/update?version=${Version.Index}`, spec, auth, sharers);
   }
 
-  async rollbackService({ ID, Version, Spec }: ServiceJson): Promise<void> {
-    const path = `/services/${ID}/update?version=${Version.Index}&rollback=previous`;
+  async rollbackService({ ID, Version, Spec }: ServiceJson, isForced = false): Promise<void> {
+    const path = `/services/${ID}/update?version=${Version.Index}&rollback=previous${isForced ? '&force=true' : ''}`;
     await this.#postService(path, Spec);
   }
 

@@ -112,6 +112,17 @@ async function update(name: string, flags: UpdateFlags & CommonFlags): Promise<v
   await converge(api, service.ID, { ...flags, rollback });
 }
 
+async function rollBack(
+  name: string,
+  flags: CommonFlags & { readonly force?: boolean },
+): Promise<void> {
+  const api = new SwarmApi(createAgentClient(flags));
+  const service = await api.service(name);
+  await api.rollbackService(service, flags.force);
+  console.log(name);
+  await converge(api, service.ID, { ...flags, rollback: true });
+}
+
 async function scale(pairs: readonly string[], flags: CommonFlags): Promise<void> {
   const requests = pairs.map((pair) => {
     const match = /^(?<name>[^=]+)=(?<count>\d{1,7})$/.exec(pair)?.groups;
@@ -210,7 +221,8 @@ export function addServiceCommands(program: ShoalCommand): void {
   addOptions(service.command('rollback'), WAITING_FLAGS)
     .argument('<service>')
     .description("Revert a service's last update")
-    .agentAction((name, flags) => update(name, { ...flags, rollback: true }));
+    .option('--force', 'return to the previous version even if it has never served')
+    .agentAction(rollBack);
   addListFlags(service.command('ls').alias('list'), 'service')
     .description('List services')
     .examples("shoal service ls --filter mode=global --format 'table {{.Name}}\\t{{.Replicas}}'")

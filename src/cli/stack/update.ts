@@ -18,9 +18,9 @@ import {
 } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import { readBehind } from '../format/behind.js';
+import { findFinalFailure } from './failures.js';
 import type { PlannedService } from './step.js';
 import { readShownState } from './verdict.js';
-import { findFinalFailure } from './wait.js';
 
 /** Label of a service that runs once: the hash of the spec that it was deployed with. */
 const SPEC_HASH_LABEL = 'shoal.stack.spec-hash';

@@ -1,6 +1,8 @@
 /** Displays the managers' verdict on an update. No command decides an update's outcome itself (ADR 97). */
+
 import { adviseOnRetry, isRolledBackAlone, nameNodes } from '../../model/updates/behind.js';
 import { deriveVerdict } from '../../model/updates/older-verdict.js';
+import { withRemedy } from '../../model/updates/texts.js';
 import {
   readUpdateState,
   type UpdateFinding,
@@ -33,8 +35,11 @@ const fromJson = (json: VerdictJson) =>
 
 export function readShownVerdict(service: ServiceJson | undefined): ShownVerdict | undefined {
   const { State: state, Message: message = '', Verdict: json } = service?.UpdateStatus ?? {};
-  if (state === undefined) return undefined;
-  const verdict = json ? fromJson(json) : deriveVerdict(state, message);
+  if (service === undefined || state === undefined) return undefined;
+  const verdict = withRemedy(
+    json ? fromJson(json) : deriveVerdict(state, message),
+    service.Spec.Name,
+  );
   const { finding, remedy, isRollback } = verdict;
   if (verdict.state !== 'held' || finding?.cause === 'task-unplaced') return verdict;
   const isPausedForAgent = state === 'paused';

@@ -16,26 +16,21 @@ import { describeClosedPorts } from './closed-ports.js';
 import { findAwaited, type StartingService, type Startup } from './crash-loops.js';
 import { type Download, listDownloads } from './download-clock.js';
 import {
-  describeFailedRollback,
-  describeRolledBackAlone,
-  quoteHold,
-  readShownVerdict,
-} from './verdict.js';
-import {
-  awaitReplaced,
-  CONTINUES,
   couldNotStart,
   describeEnd,
   findFinalFailure,
-  measureProgress,
-  nameConstraints,
-  newestFirst,
-  poll,
   readFailure,
   suggestStopFirst,
-  type WaitOptions,
-  waitingFor,
-} from './wait.js';
+} from './failures.js';
+import { measureProgress, nameConstraints, newestFirst } from './progress.js';
+import {
+  describeFailedRollback,
+  describeRolledBackAlone,
+  quoteHold,
+  readShownState,
+  readShownVerdict,
+} from './verdict.js';
+import { awaitReplaced, CONTINUES, poll, type WaitOptions, waitingFor } from './wait.js';
 
 /** Outside an update the swarm restarts a task for ever. A replica that has failed this often is in a crash loop. */
 const FAILURES_MAX = 3;
@@ -253,32 +248,33 @@ export class DeployWatch {
   ): Promise<ServiceProgress> {
     const expected = of.runsOnce ? 'completion' : 'update';
     const progress = measureProgress(service, all, expected, this.#old);
-    const { state, tasks, converged, isPaused, isShort, waiting, downloads } = progress;
+    const { phase, tasks, converged, isShort, waiting, downloads } = progress;
     for (const { ID, DesiredState } of tasks)
       if (DesiredState === 'ready' || !this.#attemptMs.has(ID))
         this.#attemptMs.set(ID, performance.now());
     of.peak = Math.max(of.peak, converged.length);
-    if (isPaused || state.startsWith('rollback')) throw await this.#failUpdate(of, service);
+    if (phase === 'awaits-agent') throw this.#giveUpWaiting(of, service);
+    if (phase === 'paused' || readShownState(service)?.startsWith('rollback'))
+      throw await this.#failUpdate(of, service);
     if (identify(service) !== of.identity)
       throw this.#fail(
         of,
         `was changed by another command, which superseded this deployment: see 'shoal stack history ${this.#stack}'`,
       );
-    const stillDown = !isShort && describeFailedRollback(service);
-    if (stillDown) throw this.#fail(of, stillDown);
+    if (phase === 'still-down') throw this.#fail(of, describeFailedRollback(service) ?? '');
     for (const task of progress.failed) {
       if (!of.failed.has(task.ID) && !this.#old.has(task.ID))
         this.#options.notify?.(printable(`${of.name}: a task has failed: ${describeEnd(task)}`));
       of.failed.set(task.ID, task);
     }
     // The updater decides about the failures of an update.
-    const isUnmanaged = isShort && (state !== 'updating' || of.runsOnce);
+    const isUnmanaged = isShort && (!progress.isUpdating || of.runsOnce);
     if (isUnmanaged) await this.#checkFinalFailure(of, service, tasks);
     const crashed = isUnmanaged ? this.#findCrashed(of, service, converged) : undefined;
     const text = progress.isConstrained
       ? progress.text + (await nameConstraints(this.#api, of.name))
       : progress.text;
-    if (progress.isOpen) {
+    if (phase === 'open') {
       of.startup = crashed
         ? { kind: 'looping', attemptMs: this.#attemptMs.get(crashed.ID) ?? 0 }
         : { kind: 'starting' };
@@ -356,18 +352,16 @@ export class DeployWatch {
     );
   }
 
+  /** The release is not at fault, and its update resumes by itself. */
+  #giveUpWaiting({ name, where }: Watched, service: ServiceJson): CliError {
+    const cause = `${name}${quoteHold(service)}`;
+    this.failure = { error: specError(where, cause), result: { outcome: 'unconfirmed', cause } };
+    return this.failure.error;
+  }
+
   /** Tells the cause at once, and then waits for the end of a rollback, so that the error says what runs. */
   async #failUpdate(of: Watched, service: ServiceJson): Promise<CliError> {
     const { State: state = '', Message: message = '' } = service.UpdateStatus ?? {};
-    if (readShownVerdict(service)?.isPausedForAgent) {
-      // The release is not at fault, and its update resumes by itself.
-      const cause = `${of.name}${quoteHold(service)}`;
-      this.failure = {
-        error: specError(of.where, cause),
-        result: { outcome: 'unconfirmed', cause },
-      };
-      return this.failure.error;
-    }
     const all = newestFirst(await this.#api.tasks({ service: [service.ID] })).reverse();
     const tasks = all.filter(({ ID }) => !this.#earlier.has(ID));
     const { task: failed, cause = await this.#readCause(of, state, message) } = readFailure(
@@ -382,7 +376,12 @@ export class DeployWatch {
     // Without a failed task, the first new one has the log of the bad version.
     const culprit = failed ?? tasks[0];
     if (culprit) await this.#showLog(of, culprit);
-    const remedy = `'shoal stack rollback ${this.#stack}' returns the whole stack to its last good release`;
+    const { finding, remedy: advice } = readShownVerdict(service) ?? {};
+    // The stack's rollback would be refused for the same reason.
+    const remedy =
+      finding?.cause === 'rollback-refused'
+        ? advice
+        : `'shoal stack rollback ${this.#stack}' returns the whole stack to its last good release`;
     if (!isUndone)
       return this.#fail(of, `failed, and its update is paused: ${cause}; ${remedy}${hint}`, needed);
 

@@ -67,6 +67,7 @@ import type {
 } from '../../model/swarm-requests.js';
 import { writeReason } from '../../model/task-reasons.js';
 import { isTrustedWith } from '../../model/untrusted.js';
+import { hasRollbackTarget } from '../../model/update-config.js';
 import { type BehindReplica, isRolledBackAlone, listBehind } from '../../model/updates/behind.js';
 import { VERDICT_LEVEL } from '../../model/updates/verdict.js';
 import { Dispatcher, type MembershipState, refuseExpired } from '../dispatch/index.js';
@@ -573,7 +574,7 @@ export class Manager {
   async updateService(
     id: string,
     version: number,
-    { spec, rollback, auth: { encoded }, authFrom, dropsPrevious }: ServiceUpdate,
+    { spec, rollback, isForced, auth: { encoded }, authFrom, dropsPrevious }: ServiceUpdate,
     turn?: DeployLockRef,
   ): Promise<ServiceAnswer> {
     const isUnchanged = (row: ServiceObject | undefined) =>
@@ -589,12 +590,16 @@ export class Manager {
     if (!rollback) for (const feature of this.#features) feature.checkService?.(spec, labels);
     const applied = rollback ? this.service(id)?.previousSpec : spec;
     const warnings = applied && this.#warningsFor(applied, labels);
+    const stored = this.service(id);
+    // A rollback that needs no override must work below the override's feature level too.
+    const overrides = isForced && stored?.previousSpec && !hasRollbackTarget(stored);
     await this.#propose({
       kind: 'service_update',
       id: id as ServiceId,
       version,
       authFrom,
       ...(!rollback && { spec }),
+      ...(overrides && { isForced }),
       ...(dropsPrevious && levelOf(this.cluster()) >= VERDICT_LEVEL && { dropsPrevious }),
       ...(encoded !== undefined && { registryAuth: encoded }),
       ...(turn && { turn }),

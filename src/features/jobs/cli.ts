@@ -3,7 +3,8 @@ import { SwarmApi } from '../../cli/client/swarm-api.js';
 import { resolveCommand, SOCKET_FLAG } from '../../cli/command-tree.js';
 import { specError } from '../../cli/error.js';
 import { createAgentClient, type SocketFlags } from '../../cli/flags.js';
-import { allComplete, lastError, poll, waitingFor } from '../../cli/stack/wait.js';
+import { allComplete, lastError } from '../../cli/stack/progress.js';
+import { poll, waitingFor } from '../../cli/stack/wait.js';
 
 async function run(name: string, flags: SocketFlags<'detach' | 'quiet'>): Promise<void> {
   const client = createAgentClient(flags);

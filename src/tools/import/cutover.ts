@@ -4,7 +4,8 @@ import { type AgentClient, isAgentUnreachable } from '../../cli/client/agent-cli
 import type { TaskJson } from '../../cli/client/docker-json.js';
 import { SwarmApi } from '../../cli/client/swarm-api.js';
 import { CliError, ignoreCliError, specError } from '../../cli/error.js';
-import { newestFirst, poll, type WaitOptions, waitConverged } from '../../cli/stack/wait.js';
+import { newestFirst } from '../../cli/stack/progress.js';
+import { poll, type WaitOptions, waitConverged } from '../../cli/stack/wait.js';
 import { readDataWait } from '../../model/task-reasons.js';
 import { changeService } from './change-service.js';
 import { hasFailed, isActiveTask, isServiceUpdating } from './core/inventory.js';

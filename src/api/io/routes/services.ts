@@ -302,6 +302,7 @@ function updateOf(call: Call, spec: ServiceSpec, service: ServiceObject): Servic
   return {
     spec,
     rollback: rollback === 'previous',
+    ...(rollback === 'previous' && flagOf(call.query, 'force') && { isForced: true }),
     auth: authOf(call),
     authFrom: authFrom === 'previous-spec' ? 'previous-spec' : 'spec',
   };

@@ -202,6 +202,8 @@ export type CommandBody =
       readonly authFrom: 'spec' | 'previous-spec';
       /** The replaced spec becomes the rollback target even if it has not served. */
       readonly dropsPrevious?: true;
+      /** Without a `spec`: the previous one is restored even if it has never served. */
+      readonly isForced?: true;
       readonly turn?: DeployLockRef;
     }
   /** Lets the current update continue without readiness checks. No effect if nothing is being rolled out. */

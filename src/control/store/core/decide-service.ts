@@ -14,7 +14,8 @@ import { SwarmError } from '../../../model/swarm-error.js';
 import type { NetworkObject } from '../../../model/swarm-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import { hasHostName, hasRollbackTarget } from '../../../model/update-config.js';
-import { NO_ROLLBACK_TARGET } from '../../../model/updates/texts.js';
+import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.js';
+import { adviseOnForcedRollback, NO_ROLLBACK_TARGET } from '../../../model/updates/texts.js';
 import { checkCapacity, checkRoomForService } from './capacity.js';
 import { checkHttp, withProtections } from './decide-http.js';
 import { respecifyJob } from './decide-job.js';
@@ -129,7 +130,7 @@ export function updateService(
   }
   checkAuth(registryAuth);
   const row = serviceOf(state, id);
-  const spec = command.spec ?? previousOf(row);
+  const spec = command.spec ?? previousOf(state, row, command.isForced);
   checkCapacity(state, spec, row);
   const ports = allocatePorts(state, spec, row);
   if (command.spec !== undefined) checkChange(row, command.spec);
@@ -153,7 +154,7 @@ export function updateService(
     ? { ...rest, spec: isRepeated ? row.spec : spec, specVersion: rest.version }
     : withNewSpec(rest, spec);
   const goesOnReturning = isReturning && canonicalJson(spec.task) === canonicalJson(row.spec.task);
-  const respecified = command.spec === undefined ? withSpecsSwapped(rest) : withSpec;
+  const respecified = command.spec === undefined ? withSpecsSwapped(rest, spec) : withSpec;
   const after: ServiceObject = {
     ...respecified,
     ...(standings && { standings }),
@@ -174,14 +175,16 @@ export function updateService(
   return serviceDecision(state, after, changes);
 }
 
-function previousOf(row: ServiceObject): ServiceSpec {
+function previousOf(state: ReadonlyState, row: ServiceObject, isForced = false): ServiceSpec {
   if (row.previousSpec === undefined)
     throw precondition(`service ${row.id} does not have a previous spec`);
-  if (!hasRollbackTarget(row))
-    throw precondition(
-      `service ${row.spec.name}: ${NO_ROLLBACK_TARGET}: deploy the version that you want`,
-    );
-  return row.previousSpec;
+  if (isForced || hasRollbackTarget(row)) return row.previousSpec;
+  const { name } = row.spec;
+  const override =
+    clusterLevel(state) < SWITCHOVER_LEVEL ? '' : `, or ${adviseOnForcedRollback(name)}`;
+  throw precondition(
+    `service ${name}: ${NO_ROLLBACK_TARGET}: deploy the version that you want${override}`,
+  );
 }
 
 function withNewSpec(row: ServiceObject, spec: ServiceSpec): ServiceObject {
@@ -194,9 +197,9 @@ function withNewSpec(row: ServiceObject, spec: ServiceSpec): ServiceObject {
   };
 }
 
-function withSpecsSwapped(row: ServiceObject): ServiceObject {
+function withSpecsSwapped(row: ServiceObject, previous: ServiceSpec): ServiceObject {
   const specVersion = row.previousSpecVersion ?? row.version;
-  return { ...withNewSpec(row, previousOf(row)), specVersion };
+  return { ...withNewSpec(row, previous), specVersion };
 }
 
 /** Registry credentials are kept per spec, and swapped with it. */

@@ -24,6 +24,7 @@ import {
   KEPT_ORDER_LEVEL,
   START_FIRST_LEVEL,
 } from '../../../model/update-config.js';
+import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.js';
 import { VERDICT_LEVEL } from '../../../model/updates/verdict.js';
 import { REVOCATION_LEVEL } from '../../wire/certificate-model.js';
 import type { CommandBody, Transaction } from './command.js';
@@ -80,7 +81,12 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   config_update: 1,
   config_remove: 1,
   service_create: serviceLevel,
-  service_update: (command) => (command.dropsPrevious ? VERDICT_LEVEL : serviceLevel(command)),
+  service_update: (command) =>
+    Math.max(
+      command.isForced ? SWITCHOVER_LEVEL : 1,
+      command.dropsPrevious ? VERDICT_LEVEL : 1,
+      serviceLevel(command),
+    ),
   service_remove: 1,
   stack_turn: (command) =>
     Math.max(

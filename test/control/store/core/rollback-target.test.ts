@@ -243,3 +243,23 @@ t.test(
     t.equal(store.state.row('stack', 'two')?.releases.at(-1)?.outcome, 'rolled-back');
   },
 );
+
+t.test('an operator can force a refused rollback', async (t) => {
+  const store = play('crash1 crash2', 12);
+  const { id, version } = store.web;
+  const command = {
+    kind: 'service_update',
+    id,
+    version,
+    authFrom: 'spec',
+    isForced: true,
+  } as const;
+  t.match(
+    refusalOf(() => store.revert('web')),
+    /run 'shoal service rollback --force web'/,
+  );
+  store.run(command);
+  t.equal(store.web.spec.task.container.image, 'crash1');
+  t.equal(store.web.updateStatus?.state, 'rollback_started');
+  t.match(levelRefusal(play('good1', 11).state, command)?.message, /needs feature level 12/);
+});

@@ -244,7 +244,20 @@ t.test('services that are short of tasks or crash', async (t) => {
     [
       [makeTask('running', 900, { specVersion: 0 }), makeTask('pending', 400, { error: NO_NODE })],
       ...([1, 'warning update_paused web', /waits: no suitable node/] as const),
-      { updateStatus: { state: 'updating', message: '' } },
+      {
+        updateStatus: {
+          state: 'updating',
+          message: '',
+          verdict: {
+            state: 'held',
+            finding: {
+              cause: 'task-unplaced',
+              evidence: NO_NODE,
+              task: makeTask('pending', 400).id,
+            },
+          },
+        },
+      },
     ],
     [
       [makeTask('running', 900)],

@@ -1,5 +1,5 @@
 import t from 'tap';
-import type { TaskObject } from '../../../../src/model/service-model.js';
+import type { ServiceObject, TaskObject } from '../../../../src/model/service-model.js';
 import type { BehindReplica } from '../../../../src/model/updates/behind.js';
 import {
   buildOverview,
@@ -84,4 +84,20 @@ t.test('an update whose verdict is `completed` is not paused', async (t) => {
   t.strictSame(withVerdict('completed').problems, []);
   t.equal(withVerdict('completed').services[0]?.update, 'completed');
   t.match(withVerdict('paused').problems, [{ code: 'update_paused' }]);
+});
+
+t.test('the remedy of a refused rollback is not the same rollback', async (t) => {
+  const finding = { cause: 'rollback-refused', evidence: 'the port is taken' } as const;
+  const failures = [12, 6].map((seconds) => makeTask('failed', seconds, EXIT));
+  for (const tasks of [[makeTask('running', HOUR)], [...failures, makeTask('ready', 2)]]) {
+    const { spec } = makeService([]).stored as ServiceObject;
+    const { problems } = inspect(
+      makeService(tasks, 1, {
+        previousSpec: { ...spec, task: { container: { image: 'old' } } },
+        updateStatus: { state: 'paused', message: '', verdict: { state: 'paused', finding } },
+      }),
+    );
+    t.equal(problems.length, 1);
+    t.notMatch(problems[0]?.remedy, 'service rollback');
+  }
 });

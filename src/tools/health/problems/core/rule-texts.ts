@@ -2,7 +2,7 @@
 
 import { type DetectedProblem, PROBLEMS } from '../../../../model/problem-codes.js';
 import { defineProblems } from '../../../../model/problem-texts.js';
-import { slotName, type TaskObject } from '../../../../model/service-model.js';
+import { slotName, type TaskObject, type UpdateStatus } from '../../../../model/service-model.js';
 import { findCauses, type ObstacleCode, readUnready } from '../../../../model/task-reasons.js';
 import { isRollingBack, resolveUpdate } from '../../../../model/update-config.js';
 import { adviseOnRetry, type BehindReplica } from '../../../../model/updates/behind.js';
@@ -514,11 +514,15 @@ export const createSwarmProblem = defineProblems({
     causes: ['placement', ...conditionsOf('node', f.away)],
     explains: [`service ${f.service.id}`],
   }),
-  'update_paused/failed': (f: Undone & { state: string; message: string }) => ({
-    text: `the ${f.state === 'paused' ? 'update' : 'rollback'} of ${f.service.name} is paused`,
-    evidence: [quote(f, f.message), ...describeUndonePolicy(f).evidence],
+  'update_paused/failed': (f: Undone & { status: UpdateStatus; verdict: UpdateVerdict }) => ({
+    text: `the ${f.status.state === 'paused' ? 'update' : 'rollback'} of ${f.service.name} is paused`,
+    evidence: [quote(f, f.status.message), ...describeUndonePolicy(f).evidence],
+    // Only the status knows which data a rollback could harm, so it words that step itself.
     remedy: joinAdvice(
-      `correct the service and update it again; ${listTasks(f.service)} shows the failed task`,
+      f.verdict.steps?.includes('rollback')
+        ? 'correct the service and update it again'
+        : f.verdict.remedy,
+      `${listTasks(f.service)} shows the failed task`,
       adviseOnRollback(f),
     ),
     symptom: symptomOf(f.service, 'then repeat the update'),

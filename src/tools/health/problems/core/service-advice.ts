@@ -4,6 +4,7 @@ import type { DetectedProblem } from '../../../../model/problem-codes.js';
 import { listNetworks, type ServiceSpec } from '../../../../model/service-model.js';
 import { canonicalJson, normalTask } from '../../../../model/spec-changes.js';
 import { isSharedAndWritable } from '../../../../model/update-config.js';
+import { readVerdict } from '../../../../model/updates/older-verdict.js';
 import { readUpdateState } from '../../../../model/updates/verdict.js';
 import type { ServiceFacts } from './facts.js';
 import type { RuleContext } from './rule.js';
@@ -54,6 +55,8 @@ export function adviseOnRollback({ context, service }: OfService): string | unde
   const { state, hold } = stored?.updateStatus ?? {};
   if (stored?.isReturning || hold !== undefined || state?.startsWith('rollback')) return undefined;
   if (stored?.standings?.previous === 'failed') return undefined;
+  const finding = stored?.updateStatus && readVerdict(stored.updateStatus).finding;
+  if (finding?.cause === 'rollback-refused') return undefined;
   const undo = `'shoal service rollback ${name}' undoes the update`;
   const hasStarted = tasks.some(
     (task) =>

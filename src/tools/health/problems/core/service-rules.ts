@@ -10,15 +10,10 @@ import {
 } from '../../../../model/restart-delay.js';
 import { isTerminal, type TaskObject } from '../../../../model/service-model.js';
 import { isLive } from '../../../../model/task-predicates.js';
-import { type ObstacleCode, readUnplaced } from '../../../../model/task-reasons.js';
 import { DOCKER_UPDATE, hasHostName, resolveUpdate } from '../../../../model/update-config.js';
-import { readVerdict } from '../../../../model/updates/older-verdict.js';
-import { explainOverdue } from '../../../../model/updates/texts.js';
-import { readUpdateState } from '../../../../model/updates/verdict.js';
 import type { Age } from '../wire/node-report.js';
 import type { ServiceOverview } from '../wire/overview.js';
 import type { ServiceFacts } from './facts.js';
-import { findUndonePolicy } from './policy-facts.js';
 import { isRolledBack, rolledBackUpdates } from './rollback-rules.js';
 import {
   exactly,
@@ -30,6 +25,7 @@ import {
 } from './rule.js';
 import { createSwarmProblem } from './rule-texts.js';
 import {
+  DURATION_MS_MIN,
   endOf,
   findNext,
   findSwitchMs,
@@ -39,16 +35,16 @@ import {
   isEndedByEngine,
   isJobTask,
   isMeantToRun,
+  isOverdue,
+  OUTAGE_MS,
+  readNoNode,
   type Slot,
   slotsOf,
 } from './task-slots.js';
 import { unstableTasks } from './unstable-rules.js';
+import { pausedUpdates } from './update-rules.js';
 import { byName } from './words.js';
 
-/** A task may wait this long for a node, for the pull and the first health check, and after one failure. */
-const DURATION_MS_MIN = { placement: 5000, start: 300_000, restart: 30_000 };
-/** A service that has run may be without any ready task for this long, as in a stop-first update. */
-const OUTAGE_MS = 25_000;
 /** A task ends a series of failures when it has run twice as long as its predecessors, and at least this long. */
 const PROVEN_MS_MIN = 10_000;
 /** A program that exits with 0 sooner than this has probably forked into the background, or has no command to run. */
@@ -66,8 +62,6 @@ const lifeOf = (task: TaskObject) => endOf(task) - (task.runningAtMs ?? endOf(ta
 /** A task that is rejected during its restart delay, as after a failed pull, is replaced only when that delay ends. */
 const awaitsRetry = ([{ desiredState, status }]: Slot) =>
   desiredState === 'ready' && isTerminal(status.state);
-
-const isOverdue = (task: TaskObject) => isLive(task) && explainOverdue(task) !== undefined;
 
 const isServer = (service: ServiceFacts) => service.ports.length > 0 || hasHostName(service);
 
@@ -253,12 +247,6 @@ function findGap(context: RuleContext, service: ServiceFacts, slot: Slot, isDue:
   return after(start, createSwarmProblem('tasks_missing/starting', of(next)));
 }
 
-/** Returns the obstacles of a task for which the scheduler finds no node. */
-function readNoNode({ status }: TaskObject): ObstacleCode[] | undefined {
-  const unplaced = readUnplaced(status.error);
-  return unplaced?.code === 'noNode' ? unplaced.obstacles.map(({ code }) => code) : undefined;
-}
-
 const missingTasks = serviceRule((service, context) => {
   const { stored, desired } = service;
   if (stored === undefined || stored.job?.schedule?.isRunning === false) return undefined;
@@ -338,79 +326,6 @@ function noNode(context: RuleContext, service: ServiceFacts): DetectedProblem {
   return devices.length > 0
     ? createSwarmProblem('tasks_missing/no_device', { context, service, away, devices })
     : createSwarmProblem('tasks_missing/no_node', { context, service, away, isConstrained });
-}
-
-/** Names an update or a drain that has not failed, but waits for a node's agent or for an overdue task. */
-function findWaitingUpdate(
-  context: RuleContext,
-  service: ServiceFacts,
-): DetectedProblem | undefined {
-  const { id, name, stored, tasks } = service;
-  const { state = '', awaitedNodes = [] } = stored?.updateStatus ?? {};
-  const nodes = awaitedNodes.flatMap((nodeId) => context.nodeById.get(nodeId) ?? []);
-  if (nodes.length > 0)
-    return {
-      ...createSwarmProblem('update_paused/nodes', {
-        name,
-        nodes,
-        isRollback: state.startsWith('rollback'),
-        hasVerdict: stored?.updateStatus?.verdict !== undefined,
-      }),
-      nodes,
-    };
-  const task = tasks.find(isOverdue);
-  if (task === undefined || context.findCause([`overdue ${id}`])) return undefined;
-  return {
-    ...createSwarmProblem('update_paused/overdue', { context, service, task }),
-    since: exactly(context, task.createdAtMs),
-  };
-}
-
-/** A hold that leaves the service down lasts until a person acts, so it is a failure. */
-const pausedUpdates = serviceRule((service, context) => {
-  const problem = findStoppedUpdate(context, service);
-  const { isDown, finding } = service.stored?.updateStatus?.verdict ?? {};
-  const isCause = finding?.cause === 'task-overdue' || finding?.cause === 'not-serving';
-  return problem && isDown && isCause ? { ...problem, severity: 'failure' } : problem;
-});
-
-function findStoppedUpdate(
-  context: RuleContext,
-  service: ServiceFacts,
-): DetectedProblem | undefined {
-  const waiting = findWaitingUpdate(context, service);
-  if (waiting !== undefined) return waiting;
-  const { stored } = service;
-  const { message = '' } = stored?.updateStatus ?? {};
-  const state = readUpdateState(stored?.updateStatus);
-  const verdict = stored?.updateStatus && readVerdict(stored.updateStatus);
-  const isStillDown = verdict?.state === 'held' && verdict.finding?.cause === 'not-serving';
-  if (verdict && (stored.updateStatus?.hold || isStillDown))
-    return {
-      ...createSwarmProblem('update_paused/held', { stored, verdict }),
-      since: exactly(context, stored.updatedAtMs),
-      ...(isStillDown && { durationMsMin: OUTAGE_MS }),
-    };
-  if (state === 'updating') return findStuckUpdate(context, service);
-  if (stored === undefined || (state !== 'paused' && state !== 'rollback_paused')) return undefined;
-  const undone = findUndonePolicy(context, service);
-  return {
-    ...createSwarmProblem('update_paused/failed', { context, service, state, message, undone }),
-    // The pause was the last change of the service, because any update resumes.
-    since: exactly(context, stored.updatedAtMs),
-  };
-}
-
-/** A start-first update whose new task finds no node waits for ever, while the old tasks serve. */
-function findStuckUpdate(context: RuleContext, service: ServiceFacts): DetectedProblem | undefined {
-  const task = service.tasks.find((one) => isLive(one) && readNoNode(one));
-  if (task === undefined) return undefined;
-  const obstacles = readNoNode(task) ?? [];
-  return {
-    ...createSwarmProblem('update_paused/unplaced', { context, service, task, obstacles }),
-    since: exactly(context, task.createdAtMs),
-    durationMsMin: DURATION_MS_MIN.start,
-  };
 }
 
 /** Says how far a service has come, where the count of its running tasks does not. */

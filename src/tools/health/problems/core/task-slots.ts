@@ -4,17 +4,32 @@ import { groupBy } from '../../../../base/collections.js';
 import { firstDelayMs } from '../../../../model/restart-delay.js';
 import type { TaskObject } from '../../../../model/service-model.js';
 import { isLive, isOnDuty, isWanted } from '../../../../model/task-predicates.js';
-import { findCauses } from '../../../../model/task-reasons.js';
+import { findCauses, type ObstacleCode, readUnplaced } from '../../../../model/task-reasons.js';
+import { explainOverdue } from '../../../../model/updates/texts.js';
 import type { ServiceFacts } from './facts.js';
 
 /** The longest gap between two failures of one crash loop, not counting the restart delay. */
 const SERIES_GAP_MS = 600_000;
+
+/** A task may wait this long for a node, for the pull and the first health check, and after one failure. */
+export const DURATION_MS_MIN = { placement: 5000, start: 300_000, restart: 30_000 };
+/** A service that has run may be without any ready task for this long, as in a stop-first update. */
+export const OUTAGE_MS = 25_000;
 
 /** A slot has the tasks of one replica, or those of a global service on one node, newest first. */
 export type Slot = readonly [TaskObject, ...TaskObject[]];
 
 export const endOf = ({ endedAtMs, status }: TaskObject) => endedAtMs ?? status.atMs;
 export const isJobTask = ({ jobIteration }: TaskObject) => jobIteration !== undefined;
+
+/** The task's ruling lets it keep running although it is not ready. */
+export const isOverdue = (task: TaskObject) => isLive(task) && explainOverdue(task) !== undefined;
+
+/** Returns the obstacles of a task for which the scheduler finds no node. */
+export function readNoNode({ status }: TaskObject): ObstacleCode[] | undefined {
+  const unplaced = readUnplaced(status.error);
+  return unplaced?.code === 'noNode' ? unplaced.obstacles.map(({ code }) => code) : undefined;
+}
 
 const ENGINE_CAUSES = ['engineStopped', 'engineRestarted', 'endedUnseen'];
 export const isEndedByEngine = ({ status }: TaskObject) =>

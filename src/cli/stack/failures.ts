@@ -1,0 +1,70 @@
+import { type CauseCode, findCauses, readReason } from '../../model/task-reasons.js';
+import type { ServiceJson, TaskJson } from '../client/docker-json.js';
+import type { SwarmApi } from '../client/swarm-api.js';
+import { isComplete, isRunning, newestFirst, scaleOf, wasGivenUp, wasStopped } from './progress.js';
+import { readShownVerdict } from './verdict.js';
+
+const SPEC_ERRORS: readonly CauseCode[] = [
+  'commandNotFound',
+  'notExecutable',
+  'noCommand',
+  'noUser',
+  'noGroup',
+];
+
+/** The task's program was never executed. A shell reports that with the exit codes 126 and 127. */
+export const couldNotStart = ({ Status }: TaskJson): boolean =>
+  Status.State === 'rejected' ||
+  [126, 127].includes(Status.ContainerStatus?.ExitCode ?? 0) ||
+  findCauses(Status.Err).some((cause) => SPEC_ERRORS.includes(cause));
+
+/** Returns the end of an error if `failed` exited while the task that it was to replace kept running. */
+export function suggestStopFirst(failed: TaskJson | undefined, all: readonly TaskJson[]): string {
+  // A cause after the exit code, such as the OOM killer, already explains the exit.
+  const hasExited =
+    failed && (isComplete(failed) || readReason('exit', failed.Status.Err)?.cause === '');
+  if (!hasExited || couldNotStart(failed)) return '';
+  const isPredecessor = (task: TaskJson) =>
+    (task.Slot ?? task.NodeID) === (failed.Slot ?? failed.NodeID) &&
+    Date.parse(task.CreatedAt) < Date.parse(failed.CreatedAt);
+  return all.filter(isRunning).some(isPredecessor)
+    ? "; check the task's log first, and if it shows a conflict with the previous task, such as a held lock, set 'order: stop-first' under deploy.update_config, or use '--update-order stop-first'"
+    : '';
+}
+
+/**
+ * Returns why an update was paused or rolled back, and the task that failed. Managers without verdicts forget the
+ * cause when the rollback completes, so the `recent` tasks stand in.
+ */
+export function readFailure(
+  service: ServiceJson,
+  all: readonly TaskJson[],
+  recent = all,
+): { readonly cause: string | undefined; readonly task: TaskJson | undefined } {
+  const { state, finding, rolledBackFor } = readShownVerdict(service) ?? {};
+  const failure = state === 'paused' ? finding : rolledBackFor;
+  const named = all.find(({ ID }) => ID === failure?.task);
+  if (service.UpdateStatus?.Verdict) return { cause: failure?.evidence, task: named };
+  const startedMs = Date.parse(service.UpdateStatus?.StartedAt ?? '');
+  const isOfUpdate = ({ Status, UpdatedAt = '' }: TaskJson) =>
+    ['failed', 'rejected'].includes(Status.State) && !(Date.parse(UpdatedAt) < startedMs);
+  const task = named ?? newestFirst(recent).findLast(isOfUpdate);
+  return { cause: task ? describeEnd(task) : failure?.evidence, task };
+}
+
+export const describeEnd = ({ Status }: TaskJson): string =>
+  Status.Err || 'the task has exited with 0';
+
+/** A task that has ended without completing and has no successor, since the restart policy allows none. */
+export async function findFinalFailure(
+  api: SwarmApi,
+  service: ServiceJson,
+): Promise<TaskJson | undefined> {
+  const isGlobal = scaleOf(service) === undefined;
+  const oldestFirst = (await api.tasks({ service: [service.ID] }))
+    .filter(({ JobIteration }) => JobIteration?.Index === service.JobStatus?.JobIteration?.Index)
+    .toSorted((a, b) => Date.parse(a.CreatedAt) - Date.parse(b.CreatedAt));
+  const newest = new Map(oldestFirst.map((task) => [isGlobal ? task.NodeID : task.Slot, task]));
+  // A global service owes no run to a node that has left.
+  return [...newest.values()].find((task) => wasGivenUp(task) || (!isGlobal && wasStopped(task)));
+}
