@@ -1,4 +1,4 @@
-/** The questions that many parts ask about a task. Each name has one meaning. */
+/** The questions that many parts ask about a task. Rules of the store use them, so their results must not change. */
 import { isTerminal, type TaskObject } from './service-model.js';
 import { isSuspended } from './updates/switchover.js';
 
@@ -20,3 +20,6 @@ export const isOnDuty = (task: Task & Pick<TaskObject, 'switchover'>): boolean =
   isLive(task) &&
   !isSuspended(task.status) &&
   !(task.desiredState === 'ready' && awaitsSwitch(task));
+
+/** The task's program has failed, or could not be started. It takes the state, so that it serves Docker's JSON too. */
+export const isFailedState = (state: string): boolean => state === 'failed' || state === 'rejected';

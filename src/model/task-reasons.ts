@@ -1,6 +1,7 @@
 /**
  * Docker's API has only text for why a task waits or has failed, so the store holds text too. This module writes those
- * texts and the store's few others, and reads them back from the same tables. Do not reword one: stored rows and older
+ * texts and the store's few others, and reads them back from the same tables. Code that branches on a task's error uses
+ * `task-causes.ts` instead. Do not reword one: stored rows and older
  * nodes have the old words, many are Docker's, and all managers must replay the log to the same state.
  */
 import {
@@ -390,26 +391,7 @@ export function readUnplaced(text = ''): Unplaced | undefined {
   return obstacles.length === 0 ? undefined : { code: 'ownNode', obstacles };
 }
 
-export const hasObstacle = (text: string | undefined, code: ObstacleCode): boolean =>
-  readUnplaced(text)?.obstacles.some((one) => one.code === code) === true;
-
-/** The scheduler tests these after the constraints, so a node that has one of them satisfies the constraints. */
-const AFTER_CONSTRAINTS: readonly ObstacleCode[] = [
-  'untrusted',
-  'device',
-  'units',
-  'platform',
-  'hostPort',
-  'portLimit',
-  'maxReplicas',
-];
-
-/** Whether the constraints excluded a node, and no node is known to satisfy them. */
-export const isBlockedByConstraints = (text: string | undefined): boolean =>
-  hasObstacle(text, 'constraints') && !AFTER_CONSTRAINTS.some((code) => hasObstacle(text, code));
-
-export function readDataWait(text: string | undefined): DataWaitCode | undefined {
-  if (text === undefined) return undefined;
+function readDataWait(text: string): DataWaitCode | undefined {
   return (Object.keys(DATA_WAITS) as DataWaitCode[]).find((code) => readReason(code, text));
 }
 
@@ -427,16 +409,3 @@ export function findCauses(text = ''): CauseCode[] {
     return foreign?.test(text) || (template !== undefined && containsSentence(template, text));
   });
 }
-
-const INTERRUPTIONS = [
-  CAUSES.hostShutDown,
-  CAUSES.supervisorKilled,
-  CAUSES.engineStopped,
-  CAUSES.engineRestarted,
-  CAUSES.endedUnseen,
-  CAUSES.unplugged,
-];
-
-/** Returns whether a task's error blames its host, its engine or an operator, instead of its program. */
-export const isInterruption = (error: string) =>
-  INTERRUPTIONS.some(({ text }) => containsSentence(text, error));

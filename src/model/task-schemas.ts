@@ -45,6 +45,8 @@ export const taskStatusSchema = z.object({
   message: z.string(),
   /** Why the task failed or cannot be scheduled. */
   error: z.string().exactOptional(),
+  /** The error's typed causes (feature level 12). A newer release may know more, so read them with `readCauses`. */
+  causes: z.array(z.string()).readonly().exactOptional(),
   container: taskContainerSchema.exactOptional(),
   /** Ports published in host mode. */
   ports: z.array(schemas.openPortSchema).exactOptional(),

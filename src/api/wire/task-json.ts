@@ -57,6 +57,7 @@ const statusJson = (status: TaskStatus) => ({
   State: status.state,
   Message: goText(describeProgress(status)),
   Err: goText(status.error),
+  Causes: status.error === undefined ? undefined : status.causes,
   ContainerStatus: status.container && {
     ContainerID: status.container.id,
     PID: status.container.pid,

@@ -183,3 +183,6 @@ export type ApiResources = Collection<'/nodes', NodeJson> &
     '/swarm': SwarmJson;
     '/swarm/unlockkey': { readonly UnlockKey: string };
   };
+
+/** Returns a task's error in the form that `readCauses` takes. */
+export const errorOf = ({ Status }: TaskJson) => ({ error: Status.Err, causes: Status.Causes });

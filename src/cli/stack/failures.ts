@@ -1,10 +1,12 @@
-import { type CauseCode, findCauses, readReason } from '../../model/task-reasons.js';
+import { hasCause, readCauses, type TaskCause } from '../../model/task-causes.js';
+import { isFailedState } from '../../model/task-predicates.js';
 import type { ServiceJson, TaskJson } from '../client/docker-json.js';
+import { errorOf } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import { isComplete, isRunning, newestFirst, scaleOf, wasGivenUp, wasStopped } from './progress.js';
 import { readShownVerdict } from './verdict.js';
 
-const SPEC_ERRORS: readonly CauseCode[] = [
+const SPEC_ERRORS: readonly TaskCause[] = [
   'commandNotFound',
   'notExecutable',
   'noCommand',
@@ -13,16 +15,15 @@ const SPEC_ERRORS: readonly CauseCode[] = [
 ];
 
 /** The task's program was never executed. A shell reports that with the exit codes 126 and 127. */
-export const couldNotStart = ({ Status }: TaskJson): boolean =>
-  Status.State === 'rejected' ||
-  [126, 127].includes(Status.ContainerStatus?.ExitCode ?? 0) ||
-  findCauses(Status.Err).some((cause) => SPEC_ERRORS.includes(cause));
+export const couldNotStart = (task: TaskJson): boolean =>
+  task.Status.State === 'rejected' ||
+  [126, 127].includes(task.Status.ContainerStatus?.ExitCode ?? 0) ||
+  hasCause(errorOf(task), ...SPEC_ERRORS);
 
 /** Returns the end of an error if `failed` exited while the task that it was to replace kept running. */
 export function suggestStopFirst(failed: TaskJson | undefined, all: readonly TaskJson[]): string {
   // A cause after the exit code, such as the OOM killer, already explains the exit.
-  const hasExited =
-    failed && (isComplete(failed) || readReason('exit', failed.Status.Err)?.cause === '');
+  const hasExited = failed && (isComplete(failed) || readCauses(errorOf(failed)).join() === 'exit');
   if (!hasExited || couldNotStart(failed)) return '';
   const isPredecessor = (task: TaskJson) =>
     (task.Slot ?? task.NodeID) === (failed.Slot ?? failed.NodeID) &&
@@ -47,7 +48,7 @@ export function readFailure(
   if (service.UpdateStatus?.Verdict) return { cause: failure?.evidence, task: named };
   const startedMs = Date.parse(service.UpdateStatus?.StartedAt ?? '');
   const isOfUpdate = ({ Status, UpdatedAt = '' }: TaskJson) =>
-    ['failed', 'rejected'].includes(Status.State) && !(Date.parse(UpdatedAt) < startedMs);
+    isFailedState(Status.State) && !(Date.parse(UpdatedAt) < startedMs);
   const task = named ?? newestFirst(recent).findLast(isOfUpdate);
   return { cause: task ? describeEnd(task) : failure?.evidence, task };
 }

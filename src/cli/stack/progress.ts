@@ -1,13 +1,9 @@
 import { compareTaskStates, type TaskState } from '../../model/service-model.js';
-import {
-  isBlockedByConstraints,
-  isImageProgress,
-  readReason,
-  readUnready,
-  writeReason,
-} from '../../model/task-reasons.js';
+import { isBlockedByConstraints, type TaskError } from '../../model/task-causes.js';
+import { isImageProgress, readReason, readUnready, writeReason } from '../../model/task-reasons.js';
 import { describeBehind, isRolledBackAlone, isUnderWay } from '../../model/updates/behind.js';
 import type { ServiceJson, TaskJson } from '../client/docker-json.js';
+import { errorOf } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import { readBehind } from '../format/behind.js';
 import { describeNextRun } from '../format/runs.js';
@@ -164,13 +160,14 @@ export function scaleOf({ Spec }: ServiceJson): number | undefined {
 export const newestFirst = (tasks: readonly TaskJson[]) =>
   tasks.toSorted((a, b) => Date.parse(b.CreatedAt) - Date.parse(a.CreatedAt));
 
-function findLastError(tasks: readonly TaskJson[]): string | undefined {
-  return newestFirst(tasks).find(({ Status }) => Status.Err)?.Status.Err;
+function findLastError(tasks: readonly TaskJson[]): TaskError {
+  const task = newestFirst(tasks).find(({ Status }) => Status.Err);
+  return task ? errorOf(task) : {};
 }
 
 /** The newest error, as the end of a message. */
 export function lastError(tasks: readonly TaskJson[]): string {
-  const error = findLastError(tasks);
+  const { error } = findLastError(tasks);
   return error === undefined ? '' : `: ${error}`;
 }
 

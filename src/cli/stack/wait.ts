@@ -2,9 +2,10 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { groupBy } from '../../base/collections.js';
 import { printable } from '../../base/printable.js';
 import { isTerminal, type TaskState } from '../../model/service-model.js';
-import { findCauses } from '../../model/task-reasons.js';
+import { hasCause } from '../../model/task-causes.js';
 import { isAgentUnreachable } from '../client/agent-client.js';
 import type { ServiceJson, TaskJson } from '../client/docker-json.js';
+import { errorOf } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import type { Dependency } from '../compose/convert.js';
 import { specError } from '../error.js';
@@ -229,7 +230,7 @@ export async function readDependency(
 }
 
 function measureStart(tasks: readonly TaskJson[]): UnmetDependency['progress'] {
-  const unhealthy = tasks.filter(({ Status }) => findCauses(Status.Err).includes('unhealthy'));
+  const unhealthy = tasks.filter((task) => hasCause(errorOf(task), 'unhealthy'));
   const slots = groupBy(unhealthy, ({ Slot, NodeID }) => Slot ?? NodeID);
   if ([...slots.values()].some(({ length }) => length >= UNHEALTHY_TASKS_MIN)) return 'unhealthy';
   // A node reports `starting` before it starts the process, and again with the process ID.

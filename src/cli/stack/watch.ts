@@ -5,9 +5,10 @@ import { listSome } from '../../base/list-some.js';
 import { printable } from '../../base/printable.js';
 import type { ReleaseResult } from '../../model/releases.js';
 import { isTerminal, type TaskState } from '../../model/service-model.js';
-import { findCauses } from '../../model/task-reasons.js';
+import { hasCause } from '../../model/task-causes.js';
 import { DOCKER_UPDATE } from '../../model/update-config.js';
 import type { ServiceJson, TaskJson } from '../client/docker-json.js';
+import { errorOf } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import type { StackService } from '../compose/convert.js';
 import { about, type CliError, specError } from '../error.js';
@@ -69,7 +70,7 @@ interface ServiceProgress {
 /** Scaling does not make a service that of another deployment. */
 const identify = ({ ID, Spec }: ServiceJson) => JSON.stringify({ ID, ...Spec, Mode: undefined });
 
-const wasNotReady = ({ Status }: TaskJson) => findCauses(Status.Err).includes('notReady');
+const wasNotReady = (task: TaskJson) => hasCause(errorOf(task), 'notReady');
 const describeLoop = (last: TaskJson) =>
   `${wasNotReady(last) ? 'has failed' : 'keeps failing'}, and the swarm keeps restarting it: ${describeEnd(last)}`;
 

@@ -45,6 +45,9 @@ export interface TaskReport {
 const text = z.string();
 const labels = z.record(text, text);
 
+const CAUSES_MAX = 128;
+const CAUSE_NAME_CHARS_MAX = 64;
+
 /** Sent by nodes, so sizes are limited. Excludes the states that only managers set. */
 export const reportSchema: z.ZodType<TaskReport> = z.object({
   taskId: taskIdSchema,
@@ -63,6 +66,7 @@ export const reportSchema: z.ZodType<TaskReport> = z.object({
     ]),
     message: textSchema,
     error: textSchema.exactOptional(),
+    causes: z.array(z.string().max(CAUSE_NAME_CHARS_MAX)).max(CAUSES_MAX).exactOptional(),
     container: taskContainerSchema.extend({ id: textSchema }).exactOptional(),
     ports: z.array(openPortSchema).max(PUBLISHED_PORTS_MAX).exactOptional(),
   }),

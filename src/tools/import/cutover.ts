@@ -2,11 +2,12 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { errorCode, errorMessage } from '../../base/error.js';
 import { type AgentClient, isAgentUnreachable } from '../../cli/client/agent-client.js';
 import type { TaskJson } from '../../cli/client/docker-json.js';
+import { errorOf } from '../../cli/client/docker-json.js';
 import { SwarmApi } from '../../cli/client/swarm-api.js';
 import { CliError, ignoreCliError, specError } from '../../cli/error.js';
 import { newestFirst } from '../../cli/stack/progress.js';
 import { poll, type WaitOptions, waitConverged } from '../../cli/stack/wait.js';
-import { readDataWait } from '../../model/task-reasons.js';
+import { readDataWait } from '../../model/task-causes.js';
 import { changeService } from './change-service.js';
 import { hasFailed, isActiveTask, isServiceUpdating } from './core/inventory.js';
 import type { ServiceMove } from './core/plan.js';
@@ -236,7 +237,7 @@ export class Cutover {
     return poll({ ...wait, timeoutMs: Number.POSITIVE_INFINITY }, async () => {
       const tasks = await this.#here.tasks({ service: [this.#name] });
       const waiting = tasks.find(
-        (one) => isActiveTask(one) && readDataWait(one.Status.Err) !== undefined,
+        (one) => isActiveTask(one) && readDataWait(errorOf(one)) !== undefined,
       );
       if (waiting === undefined) unblockedAtMs = performance.now();
       else if (performance.now() - unblockedAtMs > DATA_WAIT_MS_MAX)

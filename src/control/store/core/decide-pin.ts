@@ -14,6 +14,7 @@
  *
  * See ADR 54.
  */
+
 import { compareText, entryOf, groupBy } from '../../../base/collections.js';
 import { IDENTITY_LEVEL, INTENT_LEVEL } from '../../../model/data-identity.js';
 import { readLabel } from '../../../model/labels.js';
@@ -37,6 +38,7 @@ import {
   type TaskObject,
 } from '../../../model/service-model.js';
 import type { NodeId } from '../../../model/swarm-model.js';
+import { isWanted } from '../../../model/task-predicates.js';
 import type { SingleCommand } from './command.js';
 import { type CommandOf, change, type Decision, existing, touched } from './decision.js';
 import { taskOf } from './grant-terms.js';
@@ -67,7 +69,6 @@ const UPDATE_LIMIT_LEVEL = 11;
 const wasAssigned = ({ nodeId, status }: TaskObject) =>
   nodeId !== undefined && compareTaskStates(status.state, 'assigned') >= 0;
 const mayRun = (task: TaskObject) => wasAssigned(task) && !isTerminal(task.status.state);
-const isWanted = ({ desiredState }: TaskObject) => compareTaskStates(desiredState, 'shutdown') < 0;
 
 const hasRun = ({ runningAtMs, status }: TaskObject) =>
   runningAtMs !== undefined || status.state === 'complete';

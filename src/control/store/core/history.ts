@@ -4,6 +4,7 @@ import { type HistoryItem, RECORD_LEVEL } from '../../../model/history.js';
 import { type TaskObject, taskName } from '../../../model/service-model.js';
 import { canonicalJson, listChangedSettings } from '../../../model/spec-changes.js';
 import type { NodeObject } from '../../../model/swarm-model.js';
+import { isFailedState } from '../../../model/task-predicates.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import type { SingleCommand } from './command.js';
 import type { Applied } from './decide.js';
@@ -151,15 +152,16 @@ function withAuthor(entry: HistoryItem, command: SingleCommand, change: StoreCha
  * Only failures of tasks are recorded.
  */
 function isRecorded(change: StoreChange): boolean {
-  if (change.table === 'task') return hasFailed(change.after) && !hasFailed(change.before);
+  if (change.table === 'task')
+    return isFailedOrOrphaned(change.after) && !isFailedOrOrphaned(change.before);
   if (change.table !== 'node' || change.before === undefined || change.after === undefined)
     return true;
   return withoutSession(change.before) !== withoutSession(change.after);
 }
 
-function hasFailed(task: TaskObject | undefined): boolean {
-  const state = task?.status.state;
-  return state === 'failed' || state === 'rejected' || state === 'orphaned';
+function isFailedOrOrphaned(task: TaskObject | undefined): boolean {
+  const state = task?.status.state ?? '';
+  return isFailedState(state) || state === 'orphaned';
 }
 
 function withoutSession(node: NodeObject): string {
@@ -183,7 +185,7 @@ function noteOf(change: StoreChange): string | undefined {
   if (change.table === 'node') return nodeNoteOf(change.before, change.after);
   if (change.table === 'credential')
     return change.after ? describeRights(change.after) : change.before?.role;
-  if (change.table !== 'task' || change.after === undefined || !hasFailed(change.after))
+  if (change.table !== 'task' || change.after === undefined || !isFailedOrOrphaned(change.after))
     return undefined;
   const { state, message, error = message } = change.after.status;
   return writeReason('taskNote', { state, error });

@@ -5,8 +5,9 @@ import {
   type TaskObject,
   type TaskSpec,
 } from '../../../model/service-model.js';
+import { isBlockedByConstraints, type TaskCause } from '../../../model/task-causes.js';
 import { isLive, isOnDuty } from '../../../model/task-predicates.js';
-import { isBlockedByConstraints, writeReason } from '../../../model/task-reasons.js';
+import { writeReason } from '../../../model/task-reasons.js';
 import { findPinOfTask } from './decide-pin.js';
 import type { ReadonlyState } from './state.js';
 
@@ -15,20 +16,21 @@ const ACCEPT_MS_MAX = 10_000;
 
 /** Adds an error that the task's node cannot report itself. It is not stored, so it ends with its cause. */
 export function withNodeProblem(state: ReadonlyState, task: TaskObject, nowMs: number): TaskObject {
-  const error = isLive(task) ? nodeProblem(state, task, nowMs) : undefined;
-  return error === undefined ? task : { ...task, status: { ...task.status, error } };
+  const cause = isLive(task) ? nodeProblem(state, task, nowMs) : undefined;
+  if (cause === undefined) return task;
+  const node = state.row('node', task.nodeId ?? '')?.description.hostname ?? '';
+  const error = writeReason(cause, { node });
+  return { ...task, status: { ...task.status, error, causes: [cause] satisfies TaskCause[] } };
 }
 
-function nodeProblem(state: ReadonlyState, task: TaskObject, nowMs: number): string | undefined {
+function nodeProblem(state: ReadonlyState, task: TaskObject, nowMs: number) {
   const { nodeId, status } = task;
   const node = nodeId && state.row('node', nodeId);
   if (node === undefined) return undefined;
-  const fields = { node: node.description.hostname };
-  if (node.state === 'down' && findPinOfTask(state, task) !== undefined)
-    return writeReason('dataNodeDown', fields);
-  if (node.state === 'down') return writeReason('nodeDown', fields);
+  if (node.state === 'down' && findPinOfTask(state, task) !== undefined) return 'dataNodeDown';
+  if (node.state === 'down') return 'nodeDown';
   if (status.state !== 'assigned' || nowMs - status.atMs < ACCEPT_MS_MAX) return undefined;
-  return writeReason('notAccepted', fields);
+  return 'notAccepted';
 }
 
 /** Returns why not all tasks of a service are known to run; `undefined` if they are, and for jobs. */
@@ -45,8 +47,8 @@ export function serviceProblem(
   const wanted = tasks.filter(isLive);
   const stuck = wanted.findLast(({ status }) => status.error !== undefined);
   const error = stuck?.status.error;
-  if (error !== undefined)
-    return isBlockedByConstraints(error) ? nameConstraints(error, state, template) : error;
+  if (stuck !== undefined && error !== undefined)
+    return isBlockedByConstraints(stuck.status) ? nameConstraints(error, state, template) : error;
   const starting = wanted.find((task) => isOnDuty(task) && task.status.state !== 'running');
   if (starting === undefined && wanted.length >= (mode.kind === 'replicated' ? mode.replicas : 1))
     return undefined;

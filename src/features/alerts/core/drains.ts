@@ -1,8 +1,10 @@
 /** Recognizes the problems that an operator expects after draining a node. */
+
 import type { HistoryItem } from '../../../model/history.js';
 import type { ProblemCode } from '../../../model/problem-codes.js';
 import { isTerminal, type TaskObject } from '../../../model/service-model.js';
-import { hasObstacle, readReason } from '../../../model/task-reasons.js';
+import { hasCause } from '../../../model/task-causes.js';
+import { readReason } from '../../../model/task-reasons.js';
 import type { Facts, NodeFacts, Problem } from '../../../tools/health/problems/index.js';
 
 /** After this, the drain may have been forgotten, or is permanent, as on a dedicated manager. */
@@ -47,13 +49,13 @@ export function findPlanned(
   function isDisplaced(tasks: readonly TaskObject[]): boolean {
     const ranThere = tasks.some(({ nodeId = '' }) => ids.has(nodeId));
     const live = tasks.filter(({ status }) => !isTerminal(status.state));
-    const errors = live.flatMap(({ status }) => status.error ?? []);
+    const errors = live.flatMap(({ status }) => (status.error === undefined ? [] : status));
     // A global service whose only node is drained has no waiting task.
     if (errors.length === 0)
       return ranThere && tasks.every(({ status }) => status.state === 'shutdown');
-    return errors.every((error) => {
-      const [pin] = PIN_WAITS.flatMap((code) => readReason(code, error) ?? []);
-      return pin ? names.has(pin.node) : ranThere && hasObstacle(error, 'unavailable');
+    return errors.every((status) => {
+      const [pin] = PIN_WAITS.flatMap((code) => readReason(code, status.error) ?? []);
+      return pin ? names.has(pin.node) : ranThere && hasCause(status, 'obstacle:unavailable');
     });
   }
 

@@ -18,7 +18,7 @@ const ERROR_CHARS_MAX = 400;
 /** A single run that its successor stops is what `overlap=replace` asks for. */
 const REPLACED_RUNS_MIN = 2;
 
-const hasFailed = ({ status: { state }, desiredState }: TaskObject) =>
+const wasCutShort = ({ status: { state }, desiredState }: TaskObject) =>
   isTerminal(state) ? state !== 'complete' : desiredState === 'shutdown';
 
 type Failed = {
@@ -89,7 +89,7 @@ export const failedRuns = serviceRule(({ id, name, stored, tasks }, context) => 
     return createProblem('run_failed/replaced', { name, count });
   }
   const [task] = tasks
-    .filter((one) => hasFailed(one) && (one.jobIteration === iteration) !== schedule.isRunning)
+    .filter((one) => wasCutShort(one) && (one.jobIteration === iteration) !== schedule.isRunning)
     .sort((a, b) => b.createdAtMs - a.createdAtMs);
   const node = context.nodeById.get(task?.nodeId ?? '');
   const deadline = readLabel('shoal.schedule.deadline', stored?.spec.labels ?? {});

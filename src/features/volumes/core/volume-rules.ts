@@ -10,12 +10,9 @@ import {
   slotName,
   type TaskObject,
 } from '../../../model/service-model.js';
-import {
-  type DataWaitCode,
-  hasObstacle,
-  readDataWait,
-  readReason,
-} from '../../../model/task-reasons.js';
+import { hasCause, readDataWait } from '../../../model/task-causes.js';
+import { isWanted } from '../../../model/task-predicates.js';
+import { type DataWaitCode, readReason } from '../../../model/task-reasons.js';
 import type { SwarmVolumes } from '../../../model/volumes.js';
 import {
   exactly,
@@ -64,7 +61,7 @@ const createProblem = defineProblems({
         : (adviseOnResources(context, first) ??
           advise(
             nameOwner(first),
-            readDataWait(first.status.error),
+            readDataWait(first.status),
             nameInactiveNode(context, first),
             restore,
             hint,
@@ -94,9 +91,8 @@ const createProblem = defineProblems({
   }),
 });
 
-export const waitsForData = ({ desiredState, status }: TaskObject) =>
-  (!isTerminal(desiredState) || desiredState === 'complete') &&
-  readDataWait(status.error) !== undefined;
+export const waitsForData = (task: TaskObject) =>
+  isWanted(task) && readDataWait(task.status) !== undefined;
 
 /** The problem stands beside that of the node, because it has a remedy of its own. */
 export const waitingReplicas = serviceRule(({ id, tasks }, context) => {
@@ -203,7 +199,7 @@ const nameOwner = (task: TaskObject) =>
 /** Names the service that reserves most of what the replica lacks on its node. */
 function adviseOnResources({ nodeById, services }: RuleContext, waiting: TaskObject) {
   const { error } = waiting.status;
-  if (!hasObstacle(error, 'resources')) return undefined;
+  if (!hasCause(waiting.status, 'obstacle:resources')) return undefined;
   const node = readReason('dataNodeUnfit', error)?.node;
   const kind = waiting.spec.resources?.reservations?.memoryBytes ? 'memoryBytes' : 'nanoCpus';
   const reserved = ({ spec }: TaskObject) => spec.resources?.reservations?.[kind] ?? 0;

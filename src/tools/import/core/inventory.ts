@@ -6,6 +6,7 @@ import type {
   ServiceSpecJson,
   TaskJson,
 } from '../../../cli/client/docker-json.js';
+import { isFailedState } from '../../../model/task-predicates.js';
 import type { SwarmVolumes } from '../../../model/volumes.js';
 
 /** The objects of a swarm, Docker's or Shoal's. */
@@ -32,7 +33,7 @@ const ACTIVE_STATES = ['assigned', 'accepted', 'preparing', 'ready', 'starting',
 
 export const isActiveTask = ({ Status }: TaskJson) => ACTIVE_STATES.includes(Status.State);
 
-export const hasFailed = ({ Status }: TaskJson) => ['failed', 'rejected'].includes(Status.State);
+export const hasFailed = ({ Status }: TaskJson) => isFailedState(Status.State);
 
 export const isServiceUpdating = ({ UpdateStatus }: ServiceJson) =>
   ['updating', 'rollback_started'].includes(UpdateStatus?.State ?? '');

@@ -1,7 +1,9 @@
 /** Extracts the facts that the rules need from the managers' history. */
+
 import { entryOf } from '../../../../base/collections.js';
 import type { HistoryItem } from '../../../../model/history.js';
-import { isInterruption, readReason } from '../../../../model/task-reasons.js';
+import { isInterruption } from '../../../../model/task-causes.js';
+import { readReason } from '../../../../model/task-reasons.js';
 import type { RecordedFailure } from './facts.js';
 
 /** A history of this length may have lost older entries. */
@@ -25,7 +27,7 @@ export function readHistory(entries: readonly HistoryItem[]) {
       (kind === 'service_update' && fields?.length !== 0) ||
       (objectKind === 'node' && fields?.includes('availability')) ||
       (states && (states.before === 'down' || states.after.startsWith('down'))) ||
-      (end && isInterruption(end.error));
+      (end && isInterruption(end));
     if (isDisruption) disruptionsMs.push(atMs);
   }
   const recordedFromMs = entries.length < LONG_HISTORY ? 0 : (entries[0]?.atMs ?? 0);

@@ -7,7 +7,7 @@ import type { ServiceFacts } from './facts.js';
 import { findUndonePolicy } from './policy-facts.js';
 import { exactly, type RuleContext, serviceRule } from './rule.js';
 import { createSwarmProblem } from './rule-texts.js';
-import { endOf, hasFailed } from './task-slots.js';
+import { endOf, hasEndedBadly } from './task-slots.js';
 
 const ROLLBACK_SHOWN_MS = 3_600_000;
 
@@ -34,7 +34,8 @@ function inferRollbackCause({ taskFailures }: RuleContext, service: ServiceFacts
   const undone = service.tasks.filter(
     (one) => !service.isCurrent(one) && endOf(one) >= startedAtMs,
   );
-  const task = undone.find(hasFailed) ?? undone.find(({ status }) => status.state === 'complete');
+  const task =
+    undone.find(hasEndedBadly) ?? undone.find(({ status }) => status.state === 'complete');
   if (readReason('serverErrors', released)) return { isOfResponses: true, error: released };
   if (task !== undefined) return { task };
   const recorded = taskFailures

@@ -3,7 +3,8 @@
 import { type DetectedProblem, PROBLEMS } from '../../../../model/problem-codes.js';
 import { defineProblems } from '../../../../model/problem-texts.js';
 import { slotName, type TaskObject, type UpdateStatus } from '../../../../model/service-model.js';
-import { findCauses, type ObstacleCode, readUnready } from '../../../../model/task-reasons.js';
+import { hasCause, readCauses } from '../../../../model/task-causes.js';
+import { type ObstacleCode, readUnready } from '../../../../model/task-reasons.js';
 import { isRollingBack, resolveUpdate } from '../../../../model/update-config.js';
 import { adviseOnRetry, type BehindReplica } from '../../../../model/updates/behind.js';
 import { continueCommand, explainOverdue } from '../../../../model/updates/texts.js';
@@ -175,7 +176,8 @@ function describeRollbackCause(f: OfService & RollbackCause): string[] {
 
 /** A program that takes a lock exits if its predecessor still runs. */
 function adviseOnOverlap({ stored }: ServiceFacts, task: TaskObject | undefined) {
-  const hasExited = task?.status.state === 'failed' && findCauses(task.status.error).length === 0;
+  const hasExited =
+    task?.status.state === 'failed' && readCauses(task.status).every((one) => one === 'exit');
   const overlaps = stored && resolveUpdate(stored.spec, 'update', stored).order === 'start-first';
   return (
     hasExited &&
@@ -429,7 +431,7 @@ export const createSwarmProblem = defineProblems({
     ],
     remedy: adviseOnFailure(f),
     symptom: symptomOfFailure(f),
-    causes: findCauses(f.task.status.error).includes('engineUnreachable') ? ['engine'] : [],
+    causes: hasCause(f.task.status, 'engineUnreachable') ? ['engine'] : [],
     explains: [`service ${f.service.id}`],
   }),
   /** Each gap is one of the next eight cases, which explain one slot. `lost` has the first one's unreachable nodes. */
@@ -469,7 +471,7 @@ export const createSwarmProblem = defineProblems({
   }),
   'tasks_missing/error': (f: OfTask) => ({
     text: quote(f, f.task.status.error),
-    remedy: findCauses(f.task.status.error).includes('noAddress')
+    remedy: hasCause(f.task.status, 'noAddress')
       ? 'run fewer tasks on the network, or replace it with one that has a larger subnet'
       : `run ${listTasks(f.service)}`,
     causes: ['quorum'],

@@ -9,6 +9,7 @@ import {
   RESTART_DELAY_MS,
 } from '../../../../model/restart-delay.js';
 import { isTerminal, type TaskObject } from '../../../../model/service-model.js';
+import { isEndedByEngine } from '../../../../model/task-causes.js';
 import { isLive } from '../../../../model/task-predicates.js';
 import { DOCKER_UPDATE, hasHostName, resolveUpdate } from '../../../../model/update-config.js';
 import type { Age } from '../wire/node-report.js';
@@ -30,9 +31,8 @@ import {
   findNext,
   findSwitchMs,
   gapOf,
-  hasFailed,
+  hasEndedBadly,
   hasNextVersion,
-  isEndedByEngine,
   isJobTask,
   isMeantToRun,
   isOverdue,
@@ -67,7 +67,8 @@ const isServer = (service: ServiceFacts) => service.ports.length > 0 || hasHostN
 
 /** Returns whether a task has exited with 0 after its work, as a queue worker or a periodic script does. */
 function hasFinishedWork(service: ServiceFacts, task: TaskObject): boolean {
-  if (task.status.state !== 'complete' || isEndedByEngine(task) || isJobTask(task)) return false;
+  if (task.status.state !== 'complete' || isEndedByEngine(task.status) || isJobTask(task))
+    return false;
   return lifeOf(task) >= WORK_MS_MIN || (hasExplicitDelay(task.spec) && !isServer(service));
 }
 
@@ -88,13 +89,15 @@ const isServing = (context: RuleContext, task: TaskObject) =>
 /** Returns the unbroken series of failures at the end of a slot's history, newest first. */
 function failuresOf(service: ServiceFacts, slot: Slot): TaskObject[] {
   const ended = slot.filter(({ status }) => isTerminal(status.state));
-  const end = ended.findIndex((task) => !hasFailed(task) || !hasNextVersion(service, slot, task));
+  const end = ended.findIndex(
+    (task) => !hasEndedBadly(task) || !hasNextVersion(service, slot, task),
+  );
   return end < 0 ? ended : ended.slice(0, end);
 }
 
 function isCrashing({ atMs }: RuleContext, service: ServiceFacts, slot: Slot): boolean {
   // An engine that restarts stops its containers, and may refuse their first successors. No program has failed then.
-  const [last, before] = failuresOf(service, slot).filter((task) => !isEndedByEngine(task));
+  const [last, before] = failuresOf(service, slot).filter((task) => !isEndedByEngine(task.status));
   if (last === undefined || before === undefined || endOf(last) - endOf(before) > gapOf(last))
     return false;
   if ([last, before].some((task) => hasFinishedWork(service, task))) return false;
@@ -292,7 +295,7 @@ function findShortage(
   const { id, stored, desired } = service;
   if (stored?.spec.mode.kind !== 'replicated' || context.findCause([`service ${id}`]))
     return undefined;
-  const short = empty.filter(([last]) => last.status.state !== 'complete' || hasFailed(last));
+  const short = empty.filter(([last]) => last.status.state !== 'complete' || hasEndedBadly(last));
   const starts = short.map((slot) => {
     const ran = slot.find((task) => task.runningAtMs !== undefined);
     // The report of a task on a lost node says nothing about when it stopped serving.
@@ -346,7 +349,7 @@ export function describeProgress(
       return { completed, job: { state: failedRuns > 0 ? 'failed' : 'scheduled', total } };
     const isGivenUp =
       ended.length === slots.length &&
-      ended.some(hasFailed) &&
+      ended.some(hasEndedBadly) &&
       ended.every((task) => atMs - endOf(task) >= DURATION_MS_MIN.placement);
     const state = completed >= total ? 'complete' : isGivenUp ? 'failed' : 'running';
     return { completed, job: { state, total } };
@@ -362,7 +365,7 @@ export function describeProgress(
     (running.some((task) => !service.isCurrent(task)) ||
       (mode?.kind === 'global' && running.length === 0));
   const done = ended.filter(
-    (task) => task.status.state === 'complete' && !hasFailed(task) && !isJobTask(task),
+    (task) => task.status.state === 'complete' && !hasEndedBadly(task) && !isJobTask(task),
   );
   return {
     ...(done.length > 0 && { completed: done.length }),

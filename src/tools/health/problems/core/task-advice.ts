@@ -1,6 +1,7 @@
 /** Chooses the remedy for a task that has failed. The logs are empty if its program never ran or was killed. */
+
 import type { TaskObject } from '../../../../model/service-model.js';
-import { type CauseCode, findCauses } from '../../../../model/task-reasons.js';
+import { readCauses, type TaskCause } from '../../../../model/task-causes.js';
 
 const MIB = 2 ** 20;
 
@@ -19,7 +20,7 @@ export function adviseOnMemory(service: string, { spec }: TaskObject): string {
 }
 
 /** The first match applies. */
-const ADVICE: readonly (readonly [readonly CauseCode[], Advice])[] = [
+const ADVICE: readonly (readonly [readonly TaskCause[], Advice])[] = [
   [
     ['builtImageLost'],
     () =>
@@ -97,9 +98,9 @@ const ADVICE: readonly (readonly [readonly CauseCode[], Advice])[] = [
 
 /** Returns whether the program itself gave up or never became ready, as it may if a dependency is down. */
 export function isProgramFailure({ status }: TaskObject): boolean {
-  const isOfProgram = (code: CauseCode) =>
+  const isOfProgram = (code: TaskCause) =>
     code === 'unhealthy' || code === 'notReady' || !ADVICE.some(([codes]) => codes.includes(code));
-  return status.state === 'failed' && findCauses(status.error).every(isOfProgram);
+  return status.state === 'failed' && readCauses(status).every(isOfProgram);
 }
 
 export function adviseOnTask(service: string, task: TaskObject): string {
@@ -107,7 +108,7 @@ export function adviseOnTask(service: string, task: TaskObject): string {
   const { state, error } = task.status;
   if (state === 'complete' && error === undefined)
     return `a server must stay in the foreground: read 'shoal service logs --tail 20 ${service}'; give a worker that exits by design its interval with ${update('--restart-delay DURATION')}, and create one-off work with --mode replicated-job`;
-  const causes = findCauses(error);
+  const causes = readCauses(task.status);
   const advice = ADVICE.find(([codes]) => codes.some((code) => causes.includes(code)))?.[1];
   if (advice !== undefined) return advice(update, task, service);
   return state === 'rejected'

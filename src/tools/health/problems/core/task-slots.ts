@@ -3,8 +3,9 @@
 import { groupBy } from '../../../../base/collections.js';
 import { firstDelayMs } from '../../../../model/restart-delay.js';
 import type { TaskObject } from '../../../../model/service-model.js';
-import { isLive, isOnDuty, isWanted } from '../../../../model/task-predicates.js';
-import { findCauses, type ObstacleCode, readUnplaced } from '../../../../model/task-reasons.js';
+import { hasCause, isEndedByEngine, listObstacles } from '../../../../model/task-causes.js';
+import { isFailedState, isLive, isOnDuty, isWanted } from '../../../../model/task-predicates.js';
+import type { ObstacleCode } from '../../../../model/task-reasons.js';
 import { explainOverdue } from '../../../../model/updates/texts.js';
 import type { ServiceFacts } from './facts.js';
 
@@ -27,20 +28,15 @@ export const isOverdue = (task: TaskObject) => isLive(task) && explainOverdue(ta
 
 /** Returns the obstacles of a task for which the scheduler finds no node. */
 export function readNoNode({ status }: TaskObject): ObstacleCode[] | undefined {
-  const unplaced = readUnplaced(status.error);
-  return unplaced?.code === 'noNode' ? unplaced.obstacles.map(({ code }) => code) : undefined;
+  return hasCause(status, 'noNode') ? listObstacles(status) : undefined;
 }
 
-const ENGINE_CAUSES = ['engineStopped', 'engineRestarted', 'endedUnseen'];
-export const isEndedByEngine = ({ status }: TaskObject) =>
-  findCauses(status.error).some((cause) => ENGINE_CAUSES.includes(cause));
-
-/** A task that exits with 0 has failed too if it is meant to run for ever, or may not have ended by itself. */
-export function hasFailed(task: TaskObject): boolean {
+/** Besides a failure, that is an exit with 0 if the task is meant to run for ever, or may not have ended by itself. */
+export function hasEndedBadly(task: TaskObject): boolean {
   const { state } = task.status;
-  if (state !== 'complete') return state === 'failed' || state === 'rejected';
+  if (state !== 'complete') return isFailedState(state);
   if (isJobTask(task)) return false;
-  return (task.spec.restart?.condition ?? 'any') === 'any' || isEndedByEngine(task);
+  return (task.spec.restart?.condition ?? 'any') === 'any' || isEndedByEngine(task.status);
 }
 
 export function slotsOf({ tasks, stored }: ServiceFacts): Slot[] {
@@ -74,4 +70,4 @@ export const gapOf = ({ spec }: TaskObject) => SERIES_GAP_MS + firstDelayMs(spec
 
 /** Earlier failures in a slot do not count: its last task may have been stopped since, with its node or its device. */
 export const isMeantToRun = (slot: Slot) =>
-  slot.some(isLive) || hasFailed(slot[0]) || slot[0].status.state === 'complete';
+  slot.some(isLive) || hasEndedBadly(slot[0]) || slot[0].status.state === 'complete';

@@ -5,9 +5,10 @@
  * behind. Crashes form a series while they are at most `CRASH_GAP_MS_MAX` apart. The problem is listed for that same
  * time after the last one, so it cannot end between two crashes of a series.
  */
+
 import { groupBy } from '../../../../base/collections.js';
 import { slotName } from '../../../../model/service-model.js';
-import { CAUSES, isInterruption } from '../../../../model/task-reasons.js';
+import { hasCause, isInterruption, type TaskError } from '../../../../model/task-causes.js';
 import type { RecordedFailure, ServiceFacts } from './facts.js';
 import { exactly, type Rule, serviceRule } from './rule.js';
 import { createSwarmProblem } from './rule-texts.js';
@@ -31,10 +32,10 @@ const CRASHES_MIN = { any: 3, outOfMemory: 2 };
  */
 const DISRUPTED_MINUTES = [-1, 0, 1, 2, 3, 4, 5];
 
-type Failure = Pick<RecordedFailure, 'atMs' | 'error'>;
+type Failure = Pick<RecordedFailure, 'atMs' | 'error'> & TaskError;
 
 const minuteOf = (atMs: number) => Math.floor(atMs / 60_000);
-const isOutOfMemory = ({ error }: Failure) => CAUSES.outOfMemory.foreign.test(error);
+const isOutOfMemory = (failure: Failure) => hasCause(failure, 'outOfMemory');
 
 /**
  * Returns the failures of a slot's present spec since its last successful exit, oldest first. The history supplies those
@@ -48,10 +49,14 @@ function listFailures(service: ServiceFacts, slot: Slot, recorded: readonly Reco
   );
   const kept = slot
     .filter((task) => task.status.state === 'failed' && hasNextVersion(service, slot, task))
-    .map((task) => ({ atMs: endOf(task), error: task.status.error ?? task.status.message }));
+    .map((task) => ({
+      atMs: endOf(task),
+      error: task.status.error ?? task.status.message,
+      causes: task.status.causes,
+    }));
   const finished = slot.find(({ status }) => status.state === 'complete' && !status.error);
   return [...removed, ...kept]
-    .filter(({ atMs, error }) => atMs > (finished ? endOf(finished) : 0) && !isInterruption(error))
+    .filter((one) => one.atMs > (finished ? endOf(finished) : 0) && !isInterruption(one))
     .sort((a, b) => a.atMs - b.atMs);
 }
 

@@ -1,0 +1,30 @@
+import t from 'tap';
+import {
+  classifyError,
+  isBlockedByConstraints,
+  isInterruption,
+  readCauses,
+  readDataWait,
+} from '../../src/model/task-causes.js';
+
+t.test('the causes of an older error are read from its text', async (t) => {
+  for (const [error, causes] of [
+    ['task: non-zero exit (1)', ['exit']],
+    ['task: non-zero exit (137): out of memory', ['outOfMemory', 'exit']],
+    ['no suitable node (insufficient resources on 2 nodes)', ['noNode', 'obstacle:resources']],
+    ['Error response from daemon: No such image: a', ['imageNotFound']],
+    ['something else', []],
+  ] as const) {
+    t.strictSame(classifyError(error), causes);
+    t.strictSame(readCauses({ error }), causes);
+  }
+});
+
+t.test('typed causes outrank the text, whatever it says', async (t) => {
+  t.strictSame(readCauses({ error: 'out of memory', causes: [] }), []);
+  t.strictSame(readCauses({ error: 'reworded', causes: ['newer', 'notReady'] }), ['notReady']);
+  t.strictSame(readCauses({ causes: ['notReady'] }), [], 'causes end with their error');
+  t.ok(isInterruption({ error: 'reworded', causes: ['hostShutDown'] }));
+  t.ok(isBlockedByConstraints({ error: 'reworded', causes: ['noNode', 'obstacle:constraints'] }));
+  t.equal(readDataWait({ error: 'reworded', causes: ['dataNodeDown'] }), 'dataNodeDown');
+});
