@@ -48,6 +48,7 @@ const COMMANDS = {
   'soak-restart': chaos('restart', '--encrypted'),
   'soak-heap': chaos('heap'),
   'soak-life': chaos('life', '--seed', '1', '--shrink-minutes', '0'),
+  'soak-shops': chaos('life', '--world', 'shops', '--seed', '1-4'),
   'soak-restore': chaos(
     'life',
     '--steps',

@@ -1,4 +1,4 @@
-import { namesOf, type readOptions } from '../support/command-line.js';
+import { countOf, namesOf, type readOptions, refuse } from '../support/command-line.js';
 
 /** Options that the parts with a service have in common. */
 export const COMMON_OPTIONS = {
@@ -23,6 +23,14 @@ export function commonFlags<Name extends string>(
   const [driver = 'auto'] = namesOf('driver', values.driver, DRIVERS);
   const only = values.only === undefined ? cases : namesOf('only', values.only, cases);
   return { cases: only, driver, json: values.json, keep: values.keep };
+}
+
+/** Parses `--seed N` or `--seed FIRST-LAST`. */
+export function seedsOf(text: string): { firstSeed: number; lastSeed: number } {
+  const [, first = '', last = first] = /^(\d+)(?:-(\d+))?$/.exec(text) ?? [];
+  if (first === '' || Number(last) < Number(first))
+    refuse(`--seed takes a whole number, or a rising range such as 1-20, not '${text}'`);
+  return { firstSeed: countOf('seed', first), lastSeed: Number(last) };
 }
 
 export interface CaseResult {

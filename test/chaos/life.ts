@@ -3,10 +3,10 @@ import { join } from 'node:path';
 import { Prng } from '../../src/base/prng.js';
 import { decodeText } from '../../src/base/text-encoding.js';
 import { cannotRunNewcomer } from '../e2e/support/newcomer.js';
-import { countOf, numberOf, progress, readOptions, refuse } from '../support/command-line.js';
+import { numberOf, progress, readOptions, refuse } from '../support/command-line.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { requireRoot } from '../support/require-tools.js';
-import { Results } from './cases.js';
+import { Results, seedsOf } from './cases.js';
 import type { Finding } from './life/checkers.js';
 import { FAULT_NAMES } from './life/faults.js';
 import { findOperation, OPERATION_NAMES } from './life/operations.js';
@@ -20,6 +20,7 @@ import {
 } from './life/plan.js';
 import { type RunOptions, type RunResult, runLife } from './life/run.js';
 import { POSTGRES } from './life/sources.js';
+import { shops } from './shops.js';
 
 const HELP = `npm run chaos -- life: all features together under faults, checked from outside
 
@@ -27,6 +28,7 @@ Five hosts with systemd and Docker run a built shop behind HTTPS on a floating a
 scheduled backup, a UDP service and a blog that a policy keeps from the database. Each step is an operation of the manual,
 by the commands of a laptop, and the faults that meet it. Five checkers read what clients, commands and the wire have shown.
 
+  --world shops     runs a chain of shops behind slow links instead; it has its own --help
   --seed N          chooses the steps (default 1); FIRST-LAST runs several in turn
   --minutes N       no step begins later than this after a seed's first one (default 15)
   --steps 'A B'     runs these steps instead, such as 'deploy drain+cut-link,subject=d,victim=a,after=1,for=30'
@@ -74,17 +76,14 @@ function readFlags(args: string[]) {
     },
     args,
   );
-  const [, first = '', last = first] = /^(\d+)(?:-(\d+))?$/.exec(values.seed) ?? [];
-  if (first === '' || Number(last) < Number(first))
-    refuse(`--seed takes a whole number, or a rising range such as 1-20, not '${values.seed}'`);
+  const seeds = seedsOf(values.seed);
   const { covered, logs } = values;
   if (covered !== undefined) checkPath('covered', covered, () => preparePairs(covered));
   if (logs !== undefined) checkPath('logs', logs, () => mkdirSync(logs, { recursive: true }));
   const shrink = values['shrink-minutes'];
   return {
     ...values,
-    firstSeed: countOf('seed', first),
-    lastSeed: Number(last),
+    ...seeds,
     runMs: numberOf('minutes', values.minutes) * 60_000,
     shrinkMs: shrink === '0' ? 0 : numberOf('shrink-minutes', shrink) * 60_000,
     steps: values.steps === undefined ? undefined : readSteps(values.steps),
@@ -158,6 +157,7 @@ async function shrink(failed: RunResult, options: RunOptions, limitMs: number): 
 }
 
 export async function life(args: string[]): Promise<void> {
+  if (args.some((arg) => /^--world(=|$)/.test(arg))) return shops(args);
   const flags = readFlags(args);
   requireRoot();
   const needsRestic = flags.steps?.some(({ operation }) => findOperation(operation).needsRestic);

@@ -6,7 +6,7 @@ import { HOSTS } from './names.js';
 import type { Site } from './site.js';
 
 /** The commands that need a manager only print an error on a worker. */
-const SURVEY = `set +e; exec 2>&1
+export const SURVEY = `set +e; exec 2>&1
   show() { echo "# $*"; timeout 15 "$@"; }
   show shoal status --brief
   show shoal node ls

@@ -3,7 +3,6 @@ import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
-import { packageRoot } from '../../../src/base/io/package-root.js';
 import { scratch } from '../../e2e/support/lab.js';
 import { raiseBuilder } from '../../e2e/support/newcomer.js';
 import { launch, must, type Running, start, type Teardown } from '../../e2e/support/process.js';
@@ -12,6 +11,12 @@ import { importCaddyImage } from '../../support/caddy.js';
 import { importImage } from '../../support/image.js';
 import { Pebble } from '../../support/pebble.js';
 import { until } from '../../support/until.js';
+import {
+  compileClockLibrary,
+  createRegistryCertificate,
+  REGISTRY_NAME,
+  startRegistry,
+} from './fixtures.js';
 import {
   addressOf,
   BLOG,
@@ -29,7 +34,6 @@ import {
 import { BASE_IMAGE, writeSources } from './sources.js';
 
 export const PROXY_IMAGE = `${REGISTRY}/proxy:2`;
-const [REGISTRY_NAME = ''] = REGISTRY.split(':');
 
 /** This is the laptop's end of the host's cable. */
 export const wireOf = (host: Host) => `wire${numberOf(host)}`;
@@ -88,11 +92,6 @@ END
   cp ${folder}/clock-offset.so /opt/
   mkdir -p /etc/docker/certs.d/${REGISTRY}; cp ${folder}/registry.pem /etc/docker/certs.d/${REGISTRY}/ca.crt`;
 
-const startRegistry = (folder: string) => `cd ${folder}
-  echo '{version: 0.1, log: {level: error, accesslog: {disabled: true}}, storage: {filesystem: {rootdirectory: registry}},
-    http: {addr: "${LAPTOP}:5000", tls: {certificate: registry.pem, key: registry.key}}}' >registry.yml
-  exec docker-registry serve registry.yml`;
-
 export class Site {
   /** The laptop's commands run in this folder, which has the stacks. */
   readonly folder: string;
@@ -109,13 +108,8 @@ export class Site {
   static async boot(t: Teardown): Promise<Site> {
     const folder = scratch(t);
     writeSources(folder);
-    const library = join(packageRoot(), 'bench/load/clock-offset.c');
-    await must(['cc', '-O2', '-shared', '-fPIC', library, '-o', `${folder}/clock-offset.so`]);
-    await must([
-      ...['openssl', 'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:P-256'],
-      ...['-nodes', '-subj', '/CN=images', '-addext', `subjectAltName=DNS:${REGISTRY_NAME}`],
-      ...['-keyout', `${folder}/registry.key`, '-out', `${folder}/registry.pem`],
-    ]);
+    await compileClockLibrary(folder);
+    await createRegistryCertificate(folder);
     const ssh = await SshHosts.boot(t);
     await raiseBuilder(t, ssh);
     const netns = { argv: (command: readonly string[]) => enterNetwork(ssh, command) };

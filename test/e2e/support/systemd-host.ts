@@ -6,7 +6,7 @@ import { keepLog } from '../../support/logs.js';
 import { skipUnless } from '../../support/prerequisites.js';
 import { until } from '../../support/until.js';
 import { scratch } from './lab.js';
-import { launch, must, type Running, type Teardown } from './process.js';
+import { type Finished, launch, must, type Running, run, type Teardown } from './process.js';
 
 const BOOT_MS_MAX = 90_000;
 
@@ -122,11 +122,19 @@ export class SystemdHost {
 
   /** Runs a shell script. Throws if it fails. @returns Its output. */
   async sh(script: string): Promise<string> {
+    return (await must(this.#argv(script), { timeoutMs: 180_000 })).trim();
+  }
+
+  /** Runs a shell script. A failure is a result, not an error. */
+  run(script: string, timeoutMs: number): Promise<Finished> {
+    return run(this.#argv(script), { timeoutMs });
+  }
+
+  #argv(script: string): string[] {
     const target = `--target=${this.pid}`;
     const enter = ['nsenter', target, '--mount', '--net', '--uts', '--ipc', '--pid'];
     const env = ['env', '-i', 'PATH=/usr/sbin:/usr/bin:/sbin:/bin:/usr/local/bin', 'HOME=/run'];
-    const argv = [...enter, '--cgroup', ...env, 'bash', '-ec', script];
-    return (await must(argv, { timeoutMs: 180_000 })).trim();
+    return [...enter, '--cgroup', ...env, 'bash', '-ec', script];
   }
 
   /** Shuts the host down and waits until it has booted again. @returns How it ended, and the time until then. */

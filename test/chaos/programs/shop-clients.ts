@@ -1,0 +1,62 @@
+/** The clients at one site of the chain of shops. Prints a JSON line for each request and each acknowledged write. */
+import { request } from 'node:http';
+import { text } from 'node:stream/consumers';
+import {
+  addressOf,
+  ETCD_PORT,
+  findService,
+  MANAGERS,
+  type NodeName,
+  PROBE_EVERY_MS,
+  PROBES,
+  type Probe,
+  REQUEST_MS_MAX,
+  siteOf,
+} from '../shops/names.js';
+
+const site = process.argv[2];
+const print = (value: object) => process.stdout.write(`${JSON.stringify(value)}\n`);
+
+/** Each request has its own connection, and is not repeated. */
+function call(node: NodeName, port: number, path: string, body?: object): Promise<string> {
+  const signal = AbortSignal.timeout(REQUEST_MS_MAX);
+  const method = body ? 'POST' : 'GET';
+  return new Promise((resolve, reject) => {
+    request({ host: addressOf(node), port, path, method, agent: false, signal }, (response) => {
+      if (response.statusCode === 200) text(response).then(resolve, reject);
+      else reject(new Error(`status ${response.resume().statusCode}`));
+    })
+      .on('error', reject)
+      .end(body && JSON.stringify(body));
+  });
+}
+
+function parseAnswer(page: string) {
+  const [version, node, instance, ...writers] = page.trim().split(/\s+/);
+  if (instance === undefined) throw new Error(`incomplete page '${page}'`);
+  return { version, node, instance, writers };
+}
+
+async function ask(probe: Probe): Promise<void> {
+  const fromMs = Date.now();
+  const outcome = await call(probe.via, findService(probe.service).port, '/')
+    .then((page) => ({ answer: parseAnswer(page) }))
+    .catch(({ code, message }) => ({
+      error: code === 'ABORT_ERR' ? 'timeout' : (code ?? message),
+    }));
+  print({ ...probe, fromMs, untilMs: Date.now(), ...outcome });
+}
+
+let lastKey = 0;
+function write(member: NodeName): void {
+  const key = `order/${++lastKey}`;
+  call(member, ETCD_PORT, '/v3/kv/put', { key: btoa(key), value: btoa('paid') }).then(
+    () => print({ key, atMs: Date.now() }),
+    () => {},
+  );
+}
+
+setInterval(() => {
+  for (const probe of PROBES) if (siteOf(probe.via) === site) void ask(probe);
+  if (site === 'cloud') for (const member of MANAGERS) write(member);
+}, PROBE_EVERY_MS);

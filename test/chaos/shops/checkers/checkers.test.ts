@@ -1,0 +1,221 @@
+import t from 'tap';
+import { type NodeName, PROBE_EVERY_MS, type ServiceName } from '../names.js';
+import { type Claim, type Disturbance, Observations, type Release } from '../observations.js';
+import { checkQuorum, checkWriters } from './data.js';
+import { checkInvariants } from './index.js';
+import { checkService } from './service.js';
+import { checkTruth } from './truth.js';
+
+/** Builds observations. All times are in seconds. */
+class Story {
+  readonly seen = new Observations();
+
+  /**
+   * Each phase is `SECONDS:RESULT`. A result is `-` for a failure, or `INSTANCE[@NODE][/WRITERS]`, where the first two
+   * characters of the instance are its version, and each writer is one letter.
+   */
+  client(service: ServiceName, via: NodeName, phases: string): this {
+    let fromMs = 0;
+    for (const phase of phases.split(' ')) {
+      const [, seconds, instance = '', node = via, writers = ''] =
+        /^([\d.]+):([\w-]+)(?:@(\w+))?(?:\/(\w+))?$/.exec(phase) ?? [];
+      const version = instance.slice(0, 2);
+      const answer = { version, instance, node: node as NodeName, writers: [...writers] };
+      const result = instance === '-' ? { error: 'refused' } : { answer };
+      for (const endMs = fromMs + Number(seconds) * 1000; fromMs < endMs; fromMs += PROBE_EVERY_MS)
+        this.seen.requests.push({ service, via, fromMs, untilMs: fromMs + 5, ...result });
+    }
+    return this;
+  }
+
+  release(service: ServiceName, fields: Partial<Release> = {}): this {
+    const defaults = { version: 'v1', atMs: 5_000, brokenAt: [], action: 'rollback' } as const;
+    this.seen.releases.push({ service, ...defaults, ...fields });
+    return this;
+  }
+
+  fault(kind: Disturbance['kind'], node: NodeName, from: number, until = from): this {
+    this.seen.disturbances.push({ kind, node, fromMs: from * 1000, untilMs: until * 1000 });
+    return this;
+  }
+
+  writes(from: number, until: number): this {
+    for (let at = from; at < until; at++) this.seen.writes.push({ key: `${at}`, atMs: at * 1000 });
+    return this;
+  }
+
+  /** The report is made from second 20 to second 22. */
+  claim(fields: Partial<Claim>): this {
+    const defaults = { source: 'status', service: 'till', exceptions: [] } as const;
+    this.seen.claims.push({ ...defaults, fromMs: 20_000, untilMs: 22_000, ...fields });
+    return this;
+  }
+}
+
+type Case = readonly [name: string, story: Story, finding?: RegExp];
+
+function runCases(title: string, check: typeof checkInvariants, cases: readonly Case[]): void {
+  t.test(title, async (t) => {
+    for (const [name, { seen }, finding] of cases) {
+      const texts = check(seen).map(({ text }) => text);
+      t.equal(texts.length, finding ? 1 : 0, `${finding ? 'rejects' : 'accepts'} ${name}`, {
+        texts,
+      });
+      if (finding) t.match(texts[0], finding);
+    }
+  });
+}
+
+const story = () => new Story();
+const paris = (phases: string, service: ServiceName = 'till') =>
+  story().client(service, 'paris1', phases);
+
+runCases('a site is served except during a requested restart', checkService, [
+  ['a site that is served while it is cut off', paris('60:v0').fault('link', 'paris1', 5, 50)],
+  [
+    'one failure while it is cut off',
+    paris('10:v0 0.5:- 10:v0').fault('link', 'paris1', 5, 50),
+    /^till on paris1 failed from 00:00:10.0 for 0.0 s \(refused\): no restart was requested/,
+  ],
+  ['a short restart', paris('10:v0 5:- 10:v1').release('till')],
+  ['a late restart', paris('500:v0 5:- 10:v1').release('till')],
+  ['a restart that waits for a download', paris('10:v0 22:- 10:v1').release('till'), /15 s/],
+  ['a restart that never ends', paris('10:v0 60:-').release('till'), /15 s/],
+  ['restarts that add up', paris('10:v0 9:- 5:v0b 9:- 5:v1').release('till'), /15 s/],
+  ['a second restart', paris('10:v0 2:- 5:v1a 2:- 5:v1b').release('till'), /already ran v1/],
+  ['an outage before the release', paris('1:v0 2:- 10:v1').release('till'), /no restart/],
+  ["an outage in another service's release", paris('10:v0 2:- 9:v1').release('menu'), /no restart/],
+  ['an outage without a restart', paris('10:v0 2:- 10:v0').release('till'), /did not restart/],
+  ['a gap in a start-first update', paris('10:v0 1:- 9:v1', 'kiosk').release('kiosk'), /another/],
+  [
+    'a gap beside a second replica',
+    story().client('menu', 'berlin1', '10:v0 1:- 9:v1').release('menu'),
+    /another task/,
+  ],
+  [
+    'that gap while the second replica has no power',
+    story()
+      .client('menu', 'berlin1', '20:v0 3:- 9:v1')
+      .release('menu')
+      .fault('power', 'berlin2', 1, 60),
+  ],
+  [
+    'a longer restart if the agent was killed',
+    paris('10:v0 22:- 10:v1').release('till').fault('agent', 'paris1', 11),
+  ],
+  [
+    'an outage from a killed agent',
+    paris('10:v0 2:- 9:v0').fault('agent', 'paris1', 9),
+    /no restart/,
+  ],
+]);
+
+const stock = (phases: string) => story().client('stock', 'berlin2', phases);
+
+runCases('only a fault at the site itself explains an outage', checkService, [
+  ['a node without power', paris('10:v0 80:- 9:v0b').fault('power', 'paris1', 10, 70)],
+  ['a node that stays down', paris('10:v0 200:-').fault('power', 'paris1', 10, 70), /00:01:55/],
+  [
+    'a second outage after the boot',
+    paris('10:v0 15:- 2:v0b 5:- 9:v0c').fault('power', 'paris1', 10, 20),
+    /00:00:27/,
+  ],
+  ['killed tasks', paris('10:v0 6:- 9:v0b').fault('tasks', 'paris1', 10)],
+  ["a manager's power cut", paris('10:v0 2:- 9:v0').fault('power', 'cloud2', 9, 30), /no restart/],
+  [
+    "the loss of a single replica's node",
+    stock('10:v0@berlin1 60:- 9:v0b@berlin1').fault('power', 'berlin1', 10, 60),
+  ],
+  [
+    'the loss of its neighbour',
+    stock('10:v0 60:- 9:v0').fault('power', 'berlin1', 10, 60),
+    /00:00:20/,
+  ],
+  [
+    'the time to detect a lost replica',
+    story().client('menu', 'berlin2', '10:v0 3:- 60:v0').fault('power', 'berlin1', 10, 60),
+  ],
+]);
+
+const BROKEN = { brokenAt: ['berlin', 'paris'] } as const;
+const PAUSED = { ...BROKEN, action: 'pause' } as const;
+const twoDown = () =>
+  paris('10:v0 90:-').client('till', 'berlin1', '40:v0 60:-').release('till', PAUSED);
+
+runCases('the failure action limits a broken release', checkService, [
+  ['a restart and its rollback', paris('10:v0 20:- 9:v0b').release('till', BROKEN)],
+  ['a rollback that does not come', paris('10:v0 40:- 9:v0b').release('till', BROKEN), /30 s/],
+  ['one replica that a pause leaves down', paris('10:v0 90:-').release('till', PAUSED)],
+  [
+    'a replica where the release works',
+    paris('10:v0 90:-').release('till', { ...PAUSED, brokenAt: ['berlin'] }),
+    /paris1/,
+  ],
+  ['a pause that spreads', twoDown(), /berlin1/],
+  ['a second failure while the first cannot be known', twoDown().fault('link', 'paris1', 10, 50)],
+  ['a second failure after the link is back', twoDown().fault('link', 'paris1', 10, 20), /berlin1/],
+  ['a reboot that spreads it', twoDown().fault('power', 'berlin1', 15, 18), /berlin1/],
+]);
+
+const members = (first: string, second: string) =>
+  story().client('etcd', 'cloud1', first).client('etcd', 'cloud2', second);
+function withStored(keys: readonly string[]): Story {
+  const one = members('3:v0', '3:v0').writes(0, 3);
+  one.seen.stored = { keys: new Set(keys), atMs: 1_500 };
+  return one;
+}
+
+runCases('etcd keeps its quorum', checkQuorum, [
+  ['members that restart in turn', members('5:v0 3:- 22:v1', '12:v0 3:- 15:v1').writes(0, 30)],
+  [
+    'members that restart together',
+    members('5:v0 3:- 22:v1', '7:v0 3:- 20:v1').writes(0, 30),
+    /cloud1 and cloud2 were both down at 00:00:07/,
+  ],
+  [
+    'a restart while another member has no power',
+    members('5:v0 20:- 5:v0b', '9:v0 3:- 18:v1').writes(0, 30).fault('power', 'cloud1', 5, 20),
+    /both down/,
+  ],
+  ['an election', members('30:v0', '30:v0').writes(0, 10).writes(15, 30)],
+  ['a long gap', members('40:v0', '40:v0').writes(0, 10).writes(30, 40), /no write from 00:00:09/],
+  ['no write at all', members('30:v0', '30:v0'), /no write/],
+  ['keys that were written after the last read', withStored(['0', '1'])],
+  ['a lost key', withStored(['1']), /lost 1 acknowledged/],
+]);
+
+runCases('a replica has one writer', checkWriters, [
+  ['writers that follow each other', stock('1:v0/a 1:v1/ab 1:v0b/abc')],
+  ['a late answer of an earlier writer', stock('1:v1/ab 1:v0/a')],
+  ['members with their own volumes', members('1:v0/a', '1:v0/b')],
+  ['writers that take turns', stock('1:v0/a 1:v1/ab 1:v0/aba'), /two writers/],
+  ['a writer on another node', stock('1:v0/a 1:v1@berlin1/b'), /another copy .* on berlin1/],
+  ['a member that starts without its data', members('1:v0/a 1:v1/c', '2:v0/b'), /etcd on cloud1/],
+]);
+
+const BEHIND = { runs: 'v1', exceptions: ['paris1'], behind: ['paris1'] } as const;
+
+runCases('reports agree with the answers', checkTruth, [
+  ['the version that answers', paris('30:v1').claim({ runs: 'v1', isServed: true })],
+  ['an older version', paris('30:v0').claim({ runs: 'v1' }), /not name paris1, .* with v0/],
+  ['an older version on a named node', paris('30:v0').claim(BEHIND)],
+  ['a version that changes meanwhile', paris('21:v0 9:v1').claim({ runs: 'v1' })],
+  ["another service's version", paris('30:v0', 'kiosk').claim({ runs: 'v1' })],
+  ['a node that is not behind', paris('30:v1').claim(BEHIND), /paris1 is behind, but/],
+  ['that node while it is cut off', paris('30:v1').claim(BEHIND).fault('link', 'paris1', 5, 50)],
+  ['a rollback', paris('30:v0').claim({ withdrawn: 'v1' })],
+  ['a rollback that missed a node', paris('30:v1').claim({ withdrawn: 'v1' }), /was rolled back/],
+  ['success without answers', paris('30:-').claim({ isServed: true }), /get no answer/],
+  ['a reported failure', paris('30:-').claim({ isServed: false })],
+  ['a named node without answers', paris('30:-').claim({ ...BEHIND, isServed: true })],
+  ['a power cut', paris('30:-').claim({ isServed: true }).fault('power', 'paris1', 19, 40)],
+]);
+
+t.test("all checkers and the driver's findings count", async (t) => {
+  const { seen } = stock('1:v0/aba 29:-').claim({ service: 'stock', isServed: true });
+  seen.findings.push({ checker: 'recovery', text: 'stuck' });
+  t.strictSame(
+    checkInvariants(seen).map(({ checker }) => checker),
+    ['service', 'quorum', 'writer', 'truth', 'recovery'],
+  );
+});

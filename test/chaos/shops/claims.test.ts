@@ -1,0 +1,48 @@
+import t from 'tap';
+import { claimOfHistory, claimOfService, claimOfStatus, claimOfWait } from './claims.js';
+
+const deployed = { service: 'till', version: 'v2' } as const;
+
+t.test('--wait names a node only with its last word on the service', async (t) => {
+  const waiting = 'till_app: 2/3 running: node paris1 is down';
+  const named = (...lines: string[]) => claimOfWait(deployed, lines.join('\n')).exceptions;
+  t.strictSame(named(waiting, 'till_app: 2/2 running'), []);
+  t.strictSame(named('till_app: 1/3 running', waiting), ['paris1']);
+  t.strictSame(named('till_app: 2/2 running', 'paris1 runs an older version'), ['paris1']);
+});
+
+t.test('a service runs its spec, apart from the replicas that are behind', async (t) => {
+  const Spec = { TaskTemplate: { ContainerSpec: { Env: ['IMAGE=v0', 'VERSION=v2'] } } };
+  const claim = { source: 'service inspect', service: 'till', runs: 'v2' };
+  t.strictSame(claimOfService('till', { Spec }), { ...claim, exceptions: [], behind: [] });
+  t.strictSame(claimOfService('till', { Spec, Behind: [{ Node: 'paris1' }] }), {
+    ...claim,
+    exceptions: ['paris1'],
+    behind: ['paris1'],
+  });
+});
+
+t.test('status names a node only in a problem of the service', async (t) => {
+  const note = { severity: 'note', summary: 'berlin1 is behind NAT' };
+  const failure = { severity: 'failure', summary: 'till_app has no task on paris1' };
+  const read = (...problems: (typeof note)[]) => {
+    const { isServed, exceptions } = claimOfStatus('till', 'v2', { problems });
+    return [isServed, exceptions];
+  };
+  t.strictSame(read(note), [true, []]);
+  t.strictSame(read(note, failure), [false, ['paris1']]);
+});
+
+t.test('the history speaks through its newest release', async (t) => {
+  const read = (outcome: string) => {
+    const releases = [
+      { number: 1, outcome: 'succeeded' },
+      { number: 2, outcome },
+    ];
+    const { runs, withdrawn } = claimOfHistory('till', ['v0', 'v2', 'v0'], releases);
+    return [runs, withdrawn];
+  };
+  t.strictSame(read('succeeded'), ['v0', undefined]);
+  t.strictSame(read('rolled-back'), [undefined, 'v2']);
+  t.strictSame(read('failed'), [undefined, undefined]);
+});

@@ -1,0 +1,71 @@
+/** Reads what a user would conclude from each of Shoal's reports. */
+import { fullNameOf, NODES, type NodeName, type ServiceName } from './names.js';
+import type { Claim, Period, Release } from './observations.js';
+
+type Statement = Omit<Claim, keyof Period>;
+type Deployed = Pick<Release, 'service' | 'version'>;
+
+interface ServiceJson {
+  readonly Spec: { readonly TaskTemplate: { readonly ContainerSpec: { readonly Env: string[] } } };
+  readonly Behind?: readonly { readonly Node: NodeName }[];
+}
+
+const listNamed = (text: string) => NODES.filter((node) => text.includes(node));
+
+/** Drops the progress lines that a later one has replaced. */
+function dropProgress(output: string): string {
+  const lines = output.split('\n');
+  const isProgress = (line: string) => /^\S+: \d+\/\d+ running/.test(line);
+  const last = lines.findLastIndex(isProgress);
+  return lines.filter((line, index) => index === last || !isProgress(line)).join('\n');
+}
+
+/** For a command that has exited with 0. */
+export const claimOfWait = ({ service, version }: Deployed, output: string): Statement => ({
+  source: '--wait',
+  service,
+  runs: version,
+  isServed: true,
+  exceptions: listNamed(dropProgress(output)),
+});
+
+export function claimOfService(service: ServiceName, { Spec, Behind = [] }: ServiceJson) {
+  const variable = Spec.TaskTemplate.ContainerSpec.Env.find((one) => one.startsWith('VERSION='));
+  const runs = variable?.slice('VERSION='.length) ?? '';
+  const behind = Behind.map(({ Node }) => Node);
+  return {
+    source: 'service inspect',
+    service,
+    runs,
+    exceptions: behind,
+    behind,
+  } satisfies Statement;
+}
+
+export function claimOfStatus(
+  service: ServiceName,
+  runs: string,
+  { problems }: { readonly problems: readonly { readonly severity: string }[] },
+): Statement {
+  const own = problems.filter((problem) => JSON.stringify(problem).includes(fullNameOf(service)));
+  const isServed = problems.every(({ severity }) => severity === 'note');
+  return { source: 'status', service, runs, isServed, exceptions: listNamed(JSON.stringify(own)) };
+}
+
+/** @param versions Those that the user has deployed, in order. */
+export function claimOfHistory(
+  service: ServiceName,
+  versions: readonly string[],
+  releases: readonly { readonly number: number; readonly outcome: string }[],
+): Statement {
+  const [newest] = releases.toSorted((a, b) => b.number - a.number);
+  const statement = {
+    source: 'stack history',
+    service,
+    exceptions: listNamed(JSON.stringify(newest)),
+  };
+  if (newest?.outcome === 'succeeded') return { ...statement, runs: versions.at(-1) ?? '' };
+  // Deploying the version that a rollback has restored changes nothing, and adds no release.
+  const withdrawn = [...new Set(versions)].at(-1) ?? '';
+  return newest?.outcome === 'rolled-back' ? { ...statement, withdrawn } : statement;
+}

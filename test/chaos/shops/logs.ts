@@ -1,0 +1,47 @@
+/** Writes what is needed to find the cause of a failure without repeating the run. */
+import { appendFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { progress } from '../../support/command-line.js';
+import { formatTime } from '../life/checkers.js';
+import { SURVEY } from '../life/logs.js';
+import { NODES, PROBES } from './names.js';
+import { type Observations, type Request, requestsOf } from './observations.js';
+import type { World } from './world.js';
+
+export type Log = (file: string, text: string) => void;
+
+/** Without a directory, nothing is written. */
+export const openLog =
+  (directory: string | undefined, isVerbose: boolean): Log =>
+  (file, text) => {
+    const line = `${formatTime(Date.now())} ${text}`;
+    if (isVerbose && file === 'steps') progress(line);
+    if (directory !== undefined) appendFileSync(join(directory, file), `${line}\n`);
+  };
+
+const describe = ({ answer, error }: Request) =>
+  answer ? `${answer.version} from ${answer.node} ${answer.instance}` : `FAILED ${error}`;
+
+/** Lists each request whose result is not among the last two of its probe; balanced replicas take turns. */
+function listChanges(seen: Observations): string[] {
+  return PROBES.flatMap((probe) =>
+    requestsOf(seen, probe)
+      .filter((request, index, all) => {
+        const recent = all.slice(Math.max(0, index - 2), index);
+        if (Boolean(recent.at(-1)?.answer) !== Boolean(request.answer)) return true;
+        return !recent.some((one) => describe(one) === describe(request));
+      })
+      .map((one) => `${formatTime(one.fromMs)} ${one.service} on ${one.via}: ${describe(one)}`),
+  ).sort();
+}
+
+export async function logFinalState(log: Log, world: World, seen: Observations): Promise<void> {
+  log('answers', `changes of each client's answers:\n${listChanges(seen).join('\n')}`);
+  const scripts = { journal: 'journalctl -q -o short-precise', state: SURVEY };
+  await Promise.all(
+    NODES.map(async (node) => {
+      for (const [name, script] of Object.entries(scripts))
+        log(`${node}.${name}`, await world.on(node, script).catch(String));
+    }),
+  );
+}

@@ -1,0 +1,60 @@
+/** The sites, nodes and services of the chain of shops. A node's name is that of its site, and a number. */
+export const SHOPS = ['berlin', 'paris'] as const;
+export type Shop = (typeof SHOPS)[number];
+export const SITES = ['cloud', ...SHOPS] as const;
+export type Site = (typeof SITES)[number];
+
+export const MANAGERS = ['cloud1', 'cloud2', 'cloud3'] as const;
+export const NODES = [...MANAGERS, 'berlin1', 'berlin2', 'paris1'] as const;
+export type NodeName = (typeof NODES)[number];
+/** The operator's commands run on this manager, so no fault takes it away. */
+export const CONSOLE = 'cloud1';
+
+export const siteOf = (node: NodeName) => node.slice(0, -1) as Site;
+export const nodesAt = (site: Site) => NODES.filter((node) => siteOf(node) === site);
+
+/** The first three bytes of each site's addresses. The cloud's are public. */
+export const SUBNETS = { cloud: '192.0.2', berlin: '192.168.1', paris: '192.168.2' } as const;
+export const addressOf = (node: NodeName) => `${SUBNETS[siteOf(node)]}.${node.at(-1)}`;
+
+export interface Service {
+  readonly sites: readonly Site[];
+  /** Without this, the service is global. */
+  readonly replicas?: number;
+  readonly port: number;
+  /** A `host` port reaches only the node's own task. */
+  readonly portMode: 'host' | 'ingress';
+  /** Each replica has a pinned volume, and records there every process that writes to it. */
+  readonly isPinned?: true;
+  readonly startsFirst?: true;
+}
+
+/** Each service is the only one of a stack with the same name, so that a release concerns one service. */
+const SERVICES = {
+  till: { sites: SHOPS, port: 9001, portMode: 'host' },
+  menu: { sites: ['berlin'], replicas: 2, port: 9002, portMode: 'ingress' },
+  stock: { sites: ['berlin'], replicas: 1, port: 9003, portMode: 'ingress', isPinned: true },
+  kiosk: { sites: ['paris'], replicas: 1, port: 9004, portMode: 'ingress', startsFirst: true },
+  ledger: { sites: ['paris'], replicas: 1, port: 9005, portMode: 'host', isPinned: true },
+  etcd: { sites: ['cloud'], replicas: 3, port: 9006, portMode: 'host', isPinned: true },
+} as const satisfies Record<string, Service>;
+
+export type ServiceName = keyof typeof SERVICES;
+export const SERVICE_NAMES = Object.keys(SERVICES) as ServiceName[];
+export const findService = (name: ServiceName): Service => SERVICES[name];
+export const fullNameOf = (name: ServiceName) => `${name}_app`;
+export const ETCD_PORT = 2379;
+
+/** A client at the site of `via`, which calls the service's port on that node. */
+export interface Probe {
+  readonly service: ServiceName;
+  readonly via: NodeName;
+}
+
+export const PROBES: readonly Probe[] = SERVICE_NAMES.flatMap((service) =>
+  findService(service)
+    .sites.flatMap(nodesAt)
+    .map((via) => ({ service, via })),
+);
+export const PROBE_EVERY_MS = 500;
+export const REQUEST_MS_MAX = 4_000;

@@ -1,0 +1,86 @@
+/** What clients and commands have shown, and what the driver has done. Times are of a clock that no fault steps. */
+import type { NodeName, Probe, ServiceName, Site } from './names.js';
+
+export interface Finding {
+  readonly checker: 'service' | 'quorum' | 'writer' | 'truth' | 'recovery';
+  readonly text: string;
+}
+
+export interface Period {
+  readonly fromMs: number;
+  /** Infinite while the period lasts. */
+  untilMs: number;
+}
+
+export interface Answer {
+  readonly version: string;
+  readonly node: NodeName;
+  /** Identifies one start of the task's process. */
+  readonly instance: string;
+  /** The instances that have written to the task's volume, with a new entry at each change of writer. */
+  readonly writers: readonly string[];
+}
+
+/** Has either an answer or an error. */
+export interface Request extends Probe, Period {
+  readonly answer?: Answer;
+  readonly error?: string;
+}
+
+/** A write that an etcd member has acknowledged. */
+export interface Write {
+  readonly key: string;
+  readonly atMs: number;
+}
+
+/** A deployment that the user has asked for. It applies until the next one of its service. */
+export interface Release {
+  readonly service: ServiceName;
+  readonly version: string;
+  readonly atMs: number;
+  /** The version crashes at these sites. */
+  readonly brokenAt: readonly Site[];
+  readonly action: 'rollback' | 'pause';
+}
+
+/** A fault on one node: it had no power, its tasks or its agent were killed, or it could not reach the managers. */
+export interface Disturbance extends Period {
+  readonly kind: 'power' | 'tasks' | 'agent' | 'link';
+  readonly node: NodeName;
+}
+
+/** What one of Shoal's reports said about a service. The answers during the period are compared with it. */
+export interface Claim extends Period {
+  readonly source: string;
+  readonly service: ServiceName;
+  /** This version runs everywhere but on the exceptions. */
+  readonly runs?: string;
+  /** This version runs nowhere but on the exceptions. */
+  readonly withdrawn?: string;
+  /** All clients are served, apart from those of the exceptions. */
+  readonly isServed?: boolean;
+  /** The nodes that the report names. */
+  readonly exceptions: readonly NodeName[];
+  /** These nodes are said not to run the version `runs`. */
+  readonly behind?: readonly NodeName[];
+}
+
+export class Observations {
+  readonly requests: Request[] = [];
+  readonly writes: Write[] = [];
+  readonly releases: Release[] = [];
+  readonly disturbances: Disturbance[] = [];
+  readonly claims: Claim[] = [];
+  /** The keys that etcd had at the end, and when they were requested. */
+  stored?: { readonly keys: ReadonlySet<string>; readonly atMs: number };
+  /** Findings of the driver, such as a step that did not end. */
+  readonly findings: Finding[] = [];
+}
+
+export const overlaps = (a: Period, b: Period) => a.fromMs <= b.untilMs && b.fromMs <= a.untilMs;
+
+/** Returns a probe's requests in the order in which they began. */
+export const requestsOf = ({ requests }: Observations, { service, via }: Probe): Request[] =>
+  requests
+    .filter((request) => request.service === service && request.via === via)
+    .sort((a, b) => a.fromMs - b.fromMs);

@@ -1,0 +1,126 @@
+/** Deploys releases and reads Shoal's reports, with the commands that a user has. */
+import { get } from 'node:http';
+import { json } from 'node:stream/consumers';
+import { claimOfHistory, claimOfService, claimOfStatus, claimOfWait } from './claims.js';
+import type { Log } from './logs.js';
+import { CONSOLE, fullNameOf, type NodeName, type ServiceName } from './names.js';
+import type { Claim, Observations } from './observations.js';
+import { type Deployment, FIRST_VERSION, formatStack, pushImage } from './stacks.js';
+import type { World } from './world.js';
+
+/** The answers of this long after a command's exit are compared with what it said. */
+export const CLAIM_MS = 2_000;
+const WAIT_SECONDS = 150;
+const API_MS_MAX = 10_000;
+
+interface NodeJson {
+  readonly Description: { readonly Hostname: NodeName };
+  readonly Status: { readonly State: string };
+}
+
+export class Operator {
+  readonly #world: World;
+  readonly #seen: Observations;
+  readonly #log: Log;
+  readonly #latest = new Map<ServiceName, Deployment>();
+  readonly #good = new Map<ServiceName, Deployment>();
+  #lastVersion = 0;
+
+  constructor(world: World, seen: Observations, log: Log) {
+    this.#world = world;
+    this.#seen = seen;
+    this.#log = log;
+  }
+
+  async shoal(words: string, input?: string) {
+    const { code, stdout, stderr } = await this.#world.shoal(words, input);
+    this.#log('commands', `$ shoal ${words}\n${stdout}${stderr}exit ${code}`);
+    return { code, stdout, output: stderr + stdout };
+  }
+
+  /** Returns the last deployment of a service that works at all sites. */
+  findGood(service: ServiceName): Deployment {
+    const first = { version: FIRST_VERSION, image: FIRST_VERSION };
+    return this.#good.get(service) ?? { service, ...first, brokenAt: [], action: 'rollback' };
+  }
+
+  isBroken(service: ServiceName): boolean {
+    return this.#latest.get(service) !== this.#good.get(service);
+  }
+
+  async prepareVersion(service: ServiceName, hasNewImage: boolean): Promise<Deployment> {
+    const version = `v${++this.#lastVersion}`;
+    if (hasNewImage) await pushImage(this.#world, service, version);
+    return { ...this.findGood(service), version, ...(hasNewImage && { image: version }) };
+  }
+
+  /** A first deployment restarts nothing, so the checkers do not learn of it. Throws if it fails. */
+  async install(service: ServiceName): Promise<void> {
+    const { code, output } = await this.#deployStack(this.findGood(service));
+    if (code !== 0) throw new Error(`cannot deploy ${service}: ${output}`);
+  }
+
+  async deploy(deployment: Deployment): Promise<void> {
+    const { service, version, brokenAt } = deployment;
+    const atMs = Date.now();
+    this.#seen.releases.push({ ...deployment, atMs });
+    const { code, output } = await this.#deployStack(deployment);
+    this.#log('steps', `the deployment of ${service} ${version} has exited with ${code}`);
+    const period = { fromMs: Date.now(), untilMs: Date.now() + CLAIM_MS };
+    if (code === 0) this.#seen.claims.push({ ...claimOfWait(deployment, output), ...period });
+    const isDisturbed = this.#seen.disturbances.some(({ untilMs }) => untilMs >= atMs);
+    if (code !== 0 && brokenAt.length === 0 && !isDisturbed) {
+      const text = `--wait has failed the working ${service} ${version}: ${output.trim().split('\n').at(-1)}`;
+      this.#seen.findings.push({ checker: 'truth', text });
+    }
+  }
+
+  #deployStack(deployment: Deployment) {
+    const { service, brokenAt } = deployment;
+    this.#latest.set(service, deployment);
+    if (brokenAt.length === 0) this.#good.set(service, deployment);
+    const words = `stack deploy -c - --wait --wait-timeout ${WAIT_SECONDS}s ${service}`;
+    return this.shoal(words, formatStack(deployment));
+  }
+
+  /** Returns what the reports say about a service now. Throws if one of them cannot be read. */
+  async readClaims(service: ServiceName): Promise<Claim[]> {
+    const fromMs = Date.now();
+    const read = async (words: string) => JSON.parse((await this.shoal(words)).stdout);
+    const [[inspected], history, status] = await Promise.all([
+      read(`service inspect ${fullNameOf(service)}`),
+      read(`stack history --json ${service}`),
+      read('status --json'),
+    ]);
+    const ofService = claimOfService(service, inspected);
+    const claims = [
+      ofService,
+      claimOfStatus(service, ofService.runs, status),
+      claimOfHistory(service, this.#listVersions(service), history),
+    ];
+    return claims.map((claim) => ({ ...claim, fromMs, untilMs: Date.now() + CLAIM_MS }));
+  }
+
+  #listVersions(service: ServiceName): string[] {
+    const own = this.#seen.releases.filter((release) => release.service === service);
+    return [FIRST_VERSION, ...own.map(({ version }) => version)];
+  }
+
+  /** Returns the nodes that have a state, or nothing if the manager does not respond. */
+  async listNodes(state: 'ready' | 'down'): Promise<NodeName[] | undefined> {
+    const nodes = await this.#get<NodeJson[]>('/nodes');
+    return nodes?.flatMap((node) => (node.Status.State === state ? node.Description.Hostname : []));
+  }
+
+  /** Polling through the API costs no start of Node. */
+  #get<Json>(path: string): Promise<Json | undefined> {
+    const socketPath = this.#world.pathOn(CONSOLE, '/run/shoal/docker.sock');
+    const signal = AbortSignal.timeout(API_MS_MAX);
+    return new Promise((resolve) => {
+      get({ socketPath, path, agent: false, signal }, async (response) => {
+        const body = await json(response).catch(() => undefined);
+        resolve(response.statusCode === 200 ? (body as Json) : undefined);
+      }).on('error', () => resolve(undefined));
+    });
+  }
+}

@@ -1,0 +1,92 @@
+/**
+ * Chooses a seed's steps. A run has time for only a few, so it deals them from a shuffled deck of scenes, each of which
+ * draws its own details. To extend the plan, add a scene.
+ *
+ * No scene updates etcd while a member is missing, or lets a node return from its days off to a site without a link.
+ * `--steps` can do both.
+ */
+import { Prng } from '../../../src/base/prng.js';
+import type { FaultName } from './faults.js';
+import {
+  type CONSOLE,
+  findService,
+  type NodeName,
+  nodesAt,
+  type ServiceName,
+  type Shop,
+  siteOf,
+} from './names.js';
+import { makeStep, type Step } from './step.js';
+
+type Pick = <const Item>(items: readonly Item[]) => Item;
+type Scene = (pick: Pick) => Partial<Step>;
+
+/** `till` is the only service at both shops, and so has the most cases. */
+const AT_SHOPS: readonly ServiceName[] = ['till', 'till', 'menu', 'stock', 'kiosk', 'ledger'];
+/** These lie on both sides of the 20 s after which a lost node's tasks are replaced. */
+const OUTAGE_SECONDS = [8, 25, 40];
+
+/** Draws a release, and a victim at one of its shops. */
+function drawRelease(pick: Pick, service = pick(AT_SHOPS)) {
+  const shop = pick(findService(service).sites) as Shop;
+  const victim = pick(nodesAt(shop)) as Exclude<NodeName, typeof CONSOLE>;
+  const broken = pick(['nowhere', 'nowhere', 'everywhere', shop]);
+  return { service, victim, broken, action: pick(['rollback', 'rollback', 'pause']) };
+}
+
+const SCENES: Readonly<Record<string, Scene>> = {
+  interruptedDownload(pick) {
+    const release = drawRelease(pick);
+    const hasBackup = siteOf(release.victim) === 'berlin';
+    const link = pick<FaultName>(hasBackup ? ['cut-link', 'cut-fibre'] : ['cut-link']);
+    const faults = [link, ...pick([[], [], ['kill-agent'], ['reboot']])];
+    const timing = {
+      when: 'download',
+      after: pick([0, 4, 10]),
+      for: pick(OUTAGE_SECONDS),
+    } as const;
+    return { ...release, change: 'image', faults, ...timing };
+  },
+  interruptedSwitch: (pick) => ({
+    ...drawRelease(pick),
+    faults: ['cut-link', ...pick([[], [], ['kill-agent'], ['reboot']])],
+    when: 'switch',
+    after: pick([0, 0, 1, 3]),
+    for: pick([25, 40]),
+  }),
+  lateNode(pick) {
+    const release = drawRelease(pick, pick(['till', 'till', 'till', 'menu']));
+    const broken = pick(['nowhere', siteOf(release.victim)]);
+    const faults = [pick(['days-off', 'days-off', 'cut-link'])];
+    return { ...release, broken, faults, when: 'before', for: 45 };
+  },
+  restartWhilePaused: (pick) => ({
+    ...drawRelease(pick, pick(['till', 'till', 'menu', 'kiosk'])),
+    broken: 'everywhere',
+    action: 'pause',
+    faults: [pick(['reboot', 'kill-tasks'])],
+    victim: 'spared',
+    when: 'end',
+  }),
+  cloud(pick) {
+    const victim = pick(['cloud2', 'cloud3']);
+    const during = { victim, after: pick([1, 4, 9]), for: 15 };
+    return pick<Partial<Step>>([
+      { service: 'etcd', change: 'image', faults: ['kill-agent'], ...during },
+      { service: 'etcd', broken: 'everywhere', action: pick(['rollback', 'pause']) },
+      { ...drawRelease(pick), faults: ['cut-power'], ...during },
+    ]);
+  },
+};
+
+/** A run of this length has each scene once. */
+export const SCENE_COUNT = Object.keys(SCENES).length;
+
+export function planSteps(seed: number, length: number): Step[] {
+  const prng = new Prng(seed);
+  const pick: Pick = (items) => items[prng.nextBelow(items.length)] as (typeof items)[number];
+  const steps: Step[] = [];
+  while (steps.length < length)
+    steps.push(...prng.shuffle(Object.values(SCENES)).map((scene) => makeStep(scene(pick))));
+  return steps.slice(0, length);
+}

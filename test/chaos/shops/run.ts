@@ -1,0 +1,103 @@
+/** One run: boots the world, installs Shoal and the stacks, performs the steps, and removes everything. */
+import { createInterface } from 'node:readline';
+import { builtProgram } from '../../../src/base/io/package-root.js';
+import { quoteWords } from '../../../src/base/shell-words.js';
+import { progress } from '../../support/command-line.js';
+import { withTeardown } from '../../support/teardown.js';
+import { checkInvariants } from './checkers/index.js';
+import { Driver, Stuck } from './driver.js';
+import { type Log, logFinalState, openLog } from './logs.js';
+import { addressOf, ETCD_PORT, MANAGERS, NODES, SERVICE_NAMES, SITES, siteOf } from './names.js';
+import { type Finding, Observations } from './observations.js';
+import { Operator } from './operator.js';
+import { pushFirstImages } from './stacks.js';
+import { formatStep, type Step } from './step.js';
+import { World } from './world.js';
+
+export interface RunOptions {
+  /** The built checkout whose Shoal the nodes get. */
+  readonly build: string;
+  readonly logs: string | undefined;
+  readonly isVerbose: boolean;
+  readonly keepsGoing: boolean;
+}
+
+export interface RunResult {
+  readonly findings: readonly Finding[];
+  /** The steps that have begun. */
+  readonly steps: readonly Step[];
+  readonly requests: number;
+  readonly failed: number;
+}
+
+/** The links get their rate limit last, which saves minutes. */
+async function setUp(world: World, operator: Operator, build: string, log: Log): Promise<void> {
+  const shoal = quoteWords([`${build}/bin/shoal`]);
+  const workers = NODES.filter((node) => siteOf(node) !== 'cloud');
+  const add = (nodes: readonly string[]) =>
+    `node add --advertise-addr eth0 ${nodes.map((node) => `root@${node}`).join(' ')}`;
+  await pushFirstImages(world);
+  log('commands', await world.onLaptop(`${shoal} ${add(MANAGERS)}`));
+  log('commands', await world.onLaptop(`${shoal} -H ssh://root@${MANAGERS[0]} ${add(workers)}`));
+  log('steps', 'the swarm is formed');
+  for (const node of NODES)
+    await operator.shoal(`node update --label-add site=${siteOf(node)} ${node}`);
+  await Promise.all(SERVICE_NAMES.map((service) => operator.install(service)));
+  await world.limitRates();
+  log('steps', 'the stacks are deployed');
+}
+
+function startClients(world: World, seen: Observations): void {
+  const program = builtProgram('test/chaos/programs/shop-clients.js');
+  for (const site of SITES) {
+    const { stdout } = world.start(site, [process.execPath, program, site]).child;
+    createInterface({ input: stdout as NodeJS.ReadableStream }).on('line', (line) => {
+      const event = JSON.parse(line);
+      ('key' in event ? seen.writes : seen.requests).push(event);
+    });
+  }
+}
+
+async function readStoredKeys(world: World): Promise<NonNullable<Observations['stored']>> {
+  const atMs = Date.now();
+  const endpoints = MANAGERS.map((node) => `${addressOf(node)}:${ETCD_PORT}`).join(',');
+  const keys = await world.onLaptop(`etcdctl --endpoints ${endpoints} get --prefix --keys-only ''`);
+  return { keys: new Set(keys.split('\n')), atMs };
+}
+
+export function runShops(plan: readonly Step[], options: RunOptions): Promise<RunResult> {
+  return withTeardown(async (t) => {
+    const log = openLog(options.logs, options.isVerbose);
+    const world = await World.boot(t);
+    log('steps', 'the hosts have booted');
+    const seen = new Observations();
+    t.teardown(() => options.logs && logFinalState(log, world, seen));
+    const operator = new Operator(world, seen, log);
+    const driver = new Driver(world, seen, operator, log);
+    await setUp(world, operator, options.build, log);
+    startClients(world, seen);
+    const steps: Step[] = [];
+    try {
+      await driver.untilServed();
+      let reported = 0;
+      for (const step of plan) {
+        steps.push(step);
+        progress(`${steps.length}. ${formatStep(step)}`);
+        log('steps', formatStep(step));
+        await driver.perform(step);
+        const { length } = checkInvariants(seen);
+        log('steps', `the step has ended with ${length - reported} findings`);
+        reported = length;
+        if (length > 0 && !options.keepsGoing) break;
+      }
+      seen.stored = await readStoredKeys(world);
+    } catch (error) {
+      if (!(error instanceof Stuck)) throw error;
+      seen.findings.push({ checker: 'recovery', text: error.message });
+    }
+    const findings = checkInvariants(seen);
+    for (const { checker, text } of findings) log('findings', `${checker}: ${text}`);
+    const failed = seen.requests.filter(({ answer }) => answer === undefined).length;
+    return { findings, steps, requests: seen.requests.length, failed };
+  });
+}

@@ -1,0 +1,115 @@
+/** The images and compose files of the shops. Every task serves a page that says what it is. */
+import { importImage } from '../../support/image.js';
+import { until } from '../../support/until.js';
+import { REGISTRY } from '../life/names.js';
+import { CONSOLE, ETCD_PORT, findService, type ServiceName } from './names.js';
+import { LINK_BYTES_PER_SECOND } from './network.js';
+import type { Release } from './observations.js';
+import type { World } from './world.js';
+
+export const FIRST_VERSION = 'v0';
+/** A download must take clearly longer than any restart, or the checker could not tell them apart. */
+const DOWNLOAD_SECONDS = 22;
+
+/**
+ * The page is `VERSION NODE INSTANCE WRITERS…`. The arguments are a server to run beside it. Stopping takes 2 s, so that
+ * a fault can fall between the old task's last answer and the new task's start.
+ */
+const PROGRAM = `
+case " $BROKEN_AT " in *" \${NODE%?} "*) echo "$VERSION is broken on $NODE" >&2; exit 1;; esac
+[ "$(cat /image)" = "$IMAGE" ] || VERSION=$VERSION-on-another-image
+instance=$(cut -c1-8 /proc/sys/kernel/random/uuid)
+publish() { echo "$VERSION $NODE $instance" $(cat /data/writers 2>/dev/null) >/www/next; mv /www/next /www/index.html; }
+write() {
+  read -r last 2>/dev/null </data/writer
+  [ "$last" = "$instance" ] || { echo "$instance" >/data/writer; echo "$instance" >>/data/writers; publish; }
+}
+publish
+if [ -d /data ]; then write; pause=1; else pause=1000; fi
+[ $# -gt 0 ] || set -- sleep 1000000
+"$@" & server=$!
+httpd -f -p 80 -h /www & web=$!
+trap 'kill $web $server; wait $server; sleep 2; exit 0' TERM
+while kill -0 $server; do sleep $pause & wait $!; [ ! -d /data ] || write; done
+exit 1
+`;
+
+const ETCD = {
+  hostname: 'etcd{{.Task.Slot}}',
+  environment: {
+    ETCD_NAME: 'etcd{{.Task.Slot}}',
+    ETCD_DATA_DIR: '/data/etcd',
+    ETCD_LISTEN_CLIENT_URLS: `http://0.0.0.0:${ETCD_PORT}`,
+    ETCD_LISTEN_PEER_URLS: 'http://0.0.0.0:2380',
+    ETCD_ADVERTISE_CLIENT_URLS: `http://etcd{{.Task.Slot}}:${ETCD_PORT}`,
+    ETCD_INITIAL_ADVERTISE_PEER_URLS: 'http://etcd{{.Task.Slot}}:2380',
+    ETCD_INITIAL_CLUSTER: [1, 2, 3].map((n) => `etcd${n}=http://etcd${n}:2380`).join(','),
+  },
+  port: { target: ETCD_PORT, published: ETCD_PORT, mode: 'host' },
+  /** As in `examples/etcd`: each member rejoins before the next one stops. */
+  update: { delay: '5s' },
+};
+
+/** A release, and the version that has introduced its image. */
+export type Deployment = Omit<Release, 'atMs'> & { readonly image: string };
+
+const imageOf = (service: ServiceName, tag: string) =>
+  `${REGISTRY}/${service === 'etcd' ? 'etcd' : 'shop'}:${tag}`;
+
+/** Returns a compose file, as JSON. */
+export function formatStack({ service, version, image, brokenAt, action }: Deployment): string {
+  const { sites, replicas, port, portMode, isPinned, startsFirst } = findService(service);
+  const etcd = service === 'etcd' ? ETCD : undefined;
+  const order = startsFirst ? 'start-first' : 'stop-first';
+  const app = {
+    image: imageOf(service, image),
+    command: ['sh', '/program', ...(etcd ? ['etcd'] : [])],
+    hostname: etcd?.hostname,
+    environment: {
+      VERSION: version,
+      IMAGE: image,
+      BROKEN_AT: brokenAt.join(' '),
+      NODE: '{{.Node.Hostname}}',
+      ...etcd?.environment,
+    },
+    ports: [{ target: 80, published: port, mode: portMode }, ...(etcd ? [etcd.port] : [])],
+    volumes: isPinned && ['data:/data'],
+    deploy: {
+      ...(replicas === undefined ? { mode: 'global' } : { replicas }),
+      labels: isPinned && { 'shoal.volumes': 'pinned' },
+      placement: {
+        constraints: [sites.length > 1 ? 'node.role==worker' : `node.labels.site==${sites[0]}`],
+        ...((replicas ?? 1) > 1 && { max_replicas_per_node: 1 }),
+      },
+      update_config: { order, failure_action: action, ...etcd?.update },
+      rollback_config: { order, ...etcd?.update },
+    },
+  };
+  return JSON.stringify({ services: { app }, volumes: isPinned && { data: {} } });
+}
+
+export async function pushFirstImages(world: World): Promise<void> {
+  const files = { program: PROGRAM, image: FIRST_VERSION };
+  for (const service of ['till', 'etcd'] as const) {
+    const name = imageOf(service, FIRST_VERSION);
+    const programs = service === 'etcd' ? ['etcd'] : [];
+    const socket = world.pathOn(CONSOLE, '/run/docker.sock');
+    importImage([socket], name, { files, programs, directories: ['www'] });
+    await until('the registry has the image', 60_000, () =>
+      world.on(CONSOLE, `docker push -q ${name}`).catch(() => false),
+    );
+  }
+}
+
+/** Pushes an image that adds one incompressible layer to the first. */
+export async function pushImage(world: World, service: ServiceName, tag: string): Promise<void> {
+  const name = imageOf(service, tag);
+  await world.on(
+    CONSOLE,
+    `cd "$(mktemp -d)"; printf ${tag} >image
+    head -c ${DOWNLOAD_SECONDS * LINK_BYTES_PER_SECOND} /dev/urandom >padding
+    id=$(docker create ${imageOf(service, FIRST_VERSION)} sh)
+    docker cp . $id:/; docker commit $id ${name}; docker rm $id
+    docker push -q ${name}; docker rmi ${name}`,
+  );
+}
