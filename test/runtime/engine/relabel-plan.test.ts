@@ -3,7 +3,10 @@ import { isSystemPath, RELABEL_LIST } from '../../../src/model/relabel.js';
 import type { ContainerSpec } from '../../../src/model/service-model.js';
 import type { TaskId } from '../../../src/model/swarm-model.js';
 import type { RuntimeTask } from '../../../src/runtime/core/runtime.js';
-import { planRelabelling } from '../../../src/runtime/engine/io/relabel-plan.js';
+import {
+  listPrivateSources,
+  planRelabelling,
+} from '../../../src/runtime/engine/io/relabel-plan.js';
 import { fc } from '../../support/properties.js';
 
 const taskOf = (label: string, more: Partial<ContainerSpec> = {}, service = 'db'): RuntimeTask => ({
@@ -56,6 +59,27 @@ t.test(':Z gives the files and all tasks of a service one level', async (t) => {
       return Number(low) < Number(high) && Number(high) < 1024;
     }),
   );
+});
+
+t.test('a created container tells which sources to relabel at its start', async (t) => {
+  const container = {
+    ProcessLabel: 'system_u:system_r:container_t:s0:c1,c2',
+    Config: { Labels: { 'shoal.relabel': '/a/:Z,/b:z,/v:Z' } },
+    HostConfig: { Privileged: false },
+    Mounts: [
+      { Type: 'bind', Source: '/srv/a', Destination: '/a' },
+      { Type: 'bind', Source: '/srv/b', Destination: '/b' },
+      { Type: 'bind', Source: '/srv/c', Destination: '/c' },
+      { Type: 'volume', Source: '/var/v', Destination: '/v' },
+    ],
+  };
+  t.strictSame(listPrivateSources(container), [{ path: '/srv/a', level: 's0:c1,c2' }]);
+  for (const change of [
+    { ProcessLabel: '' },
+    { HostConfig: { Privileged: true } },
+    { Config: { Labels: {} } },
+  ])
+    t.strictSame(listPrivateSources({ ...container, ...change }), []);
 });
 
 t.test("tells system paths from users' directories", async (t) => {

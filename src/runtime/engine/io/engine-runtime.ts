@@ -86,7 +86,7 @@ import { Images, type PullOptions, SANDBOX_IMAGE } from './images.js';
 import { LogDefaults } from './log-defaults.js';
 import { NameFiles } from './name-files.js';
 import { handleMissingFields } from './old-engine.js';
-import { relabelMounts } from './relabel.js';
+import { relabelMounts, relabelPrivateMounts } from './relabel.js';
 import { findSandbox, type Sandbox, startSandbox } from './sandbox.js';
 import { TaskFiles } from './task-files.js';
 import { checkVolumeOwners } from './volume-owner.js';
@@ -457,6 +457,7 @@ export class EngineRuntime implements Runtime {
 
   async #start(id: TaskId): Promise<RunningTask> {
     const containerId = this.#prepared.get(id) ?? (await this.#requireContainer(id));
+    await relabelPrivateMounts(this.#client, id, containerId, this.#log);
     try {
       await this.#client.act({
         method: 'POST',

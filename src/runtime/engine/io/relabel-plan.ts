@@ -1,7 +1,9 @@
 import { createHash } from 'node:crypto';
+import { posix } from 'node:path';
 import { readLabel } from '../../../model/labels.js';
 import { RELABEL_LABEL } from '../../../model/relabel.js';
 import type { RuntimeTask } from '../../core/runtime.js';
+import type { Confinement } from '../wire/inspect-json.js';
 
 /** Policies define the MCS categories c0 to c1023. */
 const CATEGORIES = 1024;
@@ -41,4 +43,23 @@ export function planRelabelling(task: RuntimeTask): RelabelPlan {
   if (sources.every(({ level }) => level === undefined)) return { sources, task };
   const withLevel = { ...privileges, SELinuxContext: { ...context, Level: own } };
   return { sources, task: { ...task, container: { ...task.container, privileges: withLevel } } };
+}
+
+/** Returns the sources of a created container's `:Z` mounts, with the level that the container got. */
+export function listPrivateSources({
+  ProcessLabel,
+  Config,
+  HostConfig,
+  Mounts,
+}: Confinement): { readonly path: string; readonly level: string }[] {
+  // A context is `user:role:type:level`, and a level may contain a colon.
+  const level = ProcessLabel.split(':').slice(3).join(':');
+  if (level === '' || HostConfig.Privileged) return [];
+  // Engines normalize the targets.
+  const targets = [...(readLabel(RELABEL_LABEL, Config.Labels) ?? [])].flatMap(([target, mode]) =>
+    mode === 'Z' ? posix.resolve(target) : [],
+  );
+  return Mounts.flatMap(({ Type, Source: path, Destination }) =>
+    Type === 'bind' && targets.includes(posix.resolve(Destination)) ? { path, level } : [],
+  );
 }

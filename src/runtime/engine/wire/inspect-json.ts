@@ -48,6 +48,17 @@ export const inspectJson = z.object({
 });
 export type Inspected = z.infer<typeof inspectJson>;
 
+/** What SELinux relabelling needs of a container. `ProcessLabel` is empty unless the engine confines it. */
+export const confinementJson = z.object({
+  ProcessLabel: z.string().catch(''),
+  Config: z.object({ Labels: labelsJson }),
+  HostConfig: z.object({ Privileged: z.boolean().catch(false) }),
+  Mounts: z
+    .array(z.object({ Type: z.string(), Source: z.string().catch(''), Destination: z.string() }))
+    .catch([]),
+});
+export type Confinement = z.infer<typeof confinementJson>;
+
 export const listJson = z.array(
   z.object({
     Id: z.string(),
