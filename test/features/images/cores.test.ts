@@ -98,6 +98,18 @@ t.test('the built images of releases are kept until the release drops out', asyn
   t.strictSame(listBuiltImages(state), []);
 });
 
+t.test('the image of a desired task is kept, although no spec names it', async (t) => {
+  const state = stateOf({ m1: {} });
+  state.service = { image: 'nginx:3', previous: 'nginx:2' };
+  state.assign('m1', BUILT, 'running');
+  const [task = {}] = state.all.tasks;
+  t.strictSame(listBuiltImages(state), [BUILT]);
+  Object.assign(task, { status: { state: 'failed' } });
+  t.strictSame(listBuiltImages(state), [BUILT], 'after a crash');
+  Object.assign(task, { desiredState: 'shutdown' });
+  t.strictSame(listBuiltImages(state), []);
+});
+
 t.test('an uploaded proxy image is kept before any service uses it', async (t) => {
   const state = stateOf({ m1: {} });
   for (const image of [BUILT, 'caddy:2.11', 'host', 'none']) {

@@ -49,12 +49,16 @@ export function listReplicaHolders(state: SwarmState): NodeView[] {
 export const isReplicaHolder = (state: SwarmState, nodeId: string): boolean =>
   listReplicaHolders(state).some(({ id }) => id === nodeId);
 
+/** An ended task that is still desired may be restarted by its node, or replaced with the same version. */
+const needsImage = ({ status, desiredState }: TaskObject) =>
+  !isTerminal(status.state) || !isTerminal(desiredState);
+
 /** Returns the images that services, their rollbacks, their remaining tasks and the stacks' releases need. */
 export function listNeededImages(state: SwarmState): string[] {
   const releases = state.stacks().flatMap((stack) => stack.releases);
   const specs = [
     ...state.services().flatMap(({ spec, previousSpec = spec }) => [spec.task, previousSpec.task]),
-    ...state.tasks().flatMap(({ spec, status }) => (isTerminal(status.state) ? [] : spec)),
+    ...state.tasks().flatMap((task) => (needsImage(task) ? task.spec : [])),
     ...releases.flatMap(({ services }) => services.map(({ spec }) => spec.task)),
   ];
   return [...new Set(specs.map(({ container }) => container.image))];
@@ -71,13 +75,10 @@ const listSpareHolders = (state: SwarmState, image: string) =>
 
 export function mayHave(state: SwarmState, nodeId: string, image: string): boolean {
   if (isBuiltImage(image) && isReplicaHolder(state, nodeId)) return true;
-  // A node restarts an ended task by itself while it is cut off, so the desired state counts too.
-  const isNeeded = ({ status, desiredState }: TaskObject) =>
-    !isTerminal(status.state) || !isTerminal(desiredState);
   const hasTask = state
     .tasks()
     .some(
-      (task) => task.nodeId === nodeId && task.spec.container.image === image && isNeeded(task),
+      (task) => task.nodeId === nodeId && task.spec.container.image === image && needsImage(task),
     );
   return hasTask || listSpareHolders(state, image).some((id) => id === nodeId);
 }

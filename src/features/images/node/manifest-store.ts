@@ -4,6 +4,7 @@ import { compareText } from '../../../base/collections.js';
 import { waitAtMost } from '../../../base/io/wait-at-most.js';
 import { digestHex } from '../../../model/images.js';
 import type { EngineImages } from '../../../runtime/index.js';
+import { listNeededImages } from '../core/directory.js';
 import { digestOfText, followChain, type ManifestChain, pinOf } from '../wire/manifests.js';
 import { PEER_PATHS, type Pulled, type PulledAnswer, pulledAnswer } from '../wire/protocol.js';
 import { fetchChain } from './registry.js';
@@ -173,10 +174,8 @@ export class ManifestStore {
   }
 
   async #trim(): Promise<void> {
-    const specs = (this.#swarm.state()?.services() ?? []).flatMap(
-      ({ spec, previousSpec = spec }) => [spec, previousSpec],
-    );
-    const images = specs.map(({ task }) => task.container.image);
+    const state = this.#swarm.state();
+    const images = state === undefined ? [] : listNeededImages(state);
     const used = new Set(
       images.concat(this.#swarm.ownImages() ?? []).map((one) => this.#folderOf(one)),
     );
