@@ -118,7 +118,7 @@ function onDataNode(state: string) {
   };
 }
 
-/** The messages of a task whose image comes from another node. */
+/** The messages of a task that waits for its image. */
 const IMAGE_PROGRESS = {
   imageSought: { text: 'looking for the image on other nodes' },
   imageAwaited: {
@@ -130,6 +130,11 @@ const IMAGE_PROGRESS = {
     shown: 'waiting for a node that is busy with images',
   },
   imagePulling: { text: 'pulling the image for its site' },
+  imageDownloading: {
+    text: 'pulling the image: {have} MB of {total} MB',
+    shown: 'pulling the image',
+  },
+  imageInterrupted: { text: 'the download of the image was interrupted, and will resume' },
   imageFetching: {
     text: 'fetching the image from {source}',
     shown: 'fetching the image from another node',

@@ -1,10 +1,11 @@
+export { DownloadInterrupted, type ResumeOrder, type Resumer } from './io/download.js';
 export { EngineError, type EngineSocket } from './io/engine-client.js';
 export { EngineImages, type ImageDistribution, type RegistryConfig } from './io/engine-images.js';
 export { EngineRuntime, type EngineRuntimeConfig } from './io/engine-runtime.js';
 export { EngineStorage } from './io/engine-storage.js';
 export type { ImageOrder, ImagePeers, ImageSource, NewImage } from './io/images.js';
 export { SANDBOX_IMAGE } from './io/images.js';
-export { imageParts, pullImage } from './io/pull.js';
+export { imageParts, pullImage, TransientPullError } from './io/pull.js';
 export { type UserContainer, UserContainers } from './io/user-containers.js';
 export { OWNER_LABEL, requestedOfSandbox, sandboxName, TASK_LABEL } from './wire/container-json.js';
 export {

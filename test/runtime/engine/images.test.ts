@@ -13,7 +13,14 @@ import { until } from '../../support/until.js';
 
 const never = new AbortController().signal;
 /** Longer than any test: a task that waited this long would fail it. */
-const PATIENT = { answerMs: 3_600_000, stallMs: 3_600_000, missingMs: 3_600_000 };
+const PATIENT = {
+  answerMs: 3_600_000,
+  stallMs: 3_600_000,
+  missingMs: 3_600_000,
+  reportMs: 3_600_000,
+  lingerMs: 0,
+  backoffMs: 1,
+};
 const CRASHED = { dueInMs: 0, hasRunHere: true };
 
 const progress = (current: number) =>
@@ -125,7 +132,12 @@ t.test('other tasks wait for a moved tag', async (t) => {
 
 t.test('a pull without progress ends', async (t) => {
   for (const name of ['hanging', 'stalling', 'stalling, with repeated messages'] as const) {
-    const { ensure } = await open(t, name, { answerMs: 100, stallMs: 100, missingMs: 100 });
+    const { ensure } = await open(t, name, {
+      ...PATIENT,
+      answerMs: 100,
+      stallMs: 100,
+      missingMs: 100,
+    });
     await t.resolves(ensure('app:1'), name);
     await t.rejects(ensure('missing:1'), { message: /missing:1 made no progress for 0.1 s/ }, name);
   }

@@ -27,12 +27,14 @@ import { isZstd, readZstdFile, ZSTD_MAGIC_BYTES } from './zstd.js';
 /** Docker writes up to four entries for a layer. */
 const ENTRIES_MAX = 8 * LAYERS_MAX;
 const PAX_BYTES_MAX = 1 << 16;
+/** The uncompressed size of a layer is unknown in advance, so the free space is checked in these steps. */
+const ROOM_CHECK_BYTES = 16 << 20;
 const GZIP_MAGIC = Buffer.from([0x1f, 0x8b]);
 export const FILE_CHUNK_BYTES = 1 << 18;
 
 const manifestJson = z.array(z.object({ Config: z.string() }));
 const descriptorJson = z.object({ mediaType: z.string(), digest: digestSchema, size: z.number() });
-const ociManifestJson = z.object({
+export const ociManifestJson = z.object({
   config: descriptorJson,
   layers: z.array(descriptorJson).max(LAYERS_MAX),
 });
@@ -84,6 +86,19 @@ export async function unpackFiles(
     digests.set(name, digest);
   }
   return { blobs, digests };
+}
+
+/** Decompresses one layer, as a registry has sent it, into an empty folder. */
+export async function unpackLayer(
+  ...[compressed, folder, onBytes]: Parameters<typeof unpackFiles>
+): Promise<Pick<SavedImage, 'blobs'>> {
+  const reader = new ByteReader(compressed);
+  try {
+    const start = await reader.read(ZSTD_MAGIC_BYTES);
+    return { blobs: new Map([await writeBlob(folder, start, reader.rest(), onBytes)]) };
+  } finally {
+    await reader.close();
+  }
 }
 
 /** Unpacks the archive of one image. @throws IncompleteImage, or Error if the archive is damaged. */
@@ -145,6 +160,7 @@ async function writeBlob(
   folder: string,
   start: Buffer,
   rest: AsyncIterable<Buffer>,
+  requireRoom?: (bytes: number) => Promise<void>,
 ): Promise<[string, BlobFile]> {
   const hash = createHash('sha256');
   let bytes = 0;
@@ -156,6 +172,7 @@ async function writeBlob(
     for await (const chunk of chunks) {
       hash.update(chunk);
       bytes += chunk.length;
+      if (bytes % ROOM_CHECK_BYTES < chunk.length) await requireRoom?.(chunk.length);
       yield chunk;
     }
   }
@@ -224,6 +241,12 @@ class ByteReader {
       left -= part.length;
       yield part;
     }
+  }
+
+  async *rest(): AsyncGenerator<Buffer> {
+    yield this.#rest;
+    for (let next = await this.#chunks.next(); !next.done; next = await this.#chunks.next())
+      yield next.value;
   }
 
   async read(bytes: number): Promise<Buffer> {

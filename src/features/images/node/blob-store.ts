@@ -12,6 +12,7 @@ import {
 } from '../../../model/images.js';
 import { measureSpace } from '../../../model/io/measure-space.js';
 import { FILE_CHUNK_BYTES, type SavedImage, type unpackFiles } from '../io/saved-image.js';
+import { MARK_SUFFIX } from './download-marks.js';
 
 /** A blob that no service needs stays this long after its last use. */
 export const UNUSED_MS = 3_600_000;
@@ -148,6 +149,10 @@ export class BlobStore {
     });
   }
 
+  async remove(digest: string): Promise<void> {
+    await fs.rm(this.pathOf(digest), { force: true });
+  }
+
   /** Adds the blobs that `unpack` finds in an engine's archive. */
   addSaved<Saved extends Pick<SavedImage, 'blobs'>>(
     archive: AsyncIterable<Buffer>,
@@ -167,8 +172,19 @@ export class BlobStore {
 
   /** Deletes what is neither kept nor was used lately. The first layers of a long transfer stay until its end. */
   async sweep(nowMs: number): Promise<void> {
-    if (this.#writers.size > 0) return;
+    if (this.#writers.size > 0 || (await this.#isDownloadWaiting(nowMs))) return;
     await this.#delete((name) => nowMs - (name.endsWith(PARTIAL) ? PARTIAL_MS : UNUSED_MS));
+  }
+
+  /** An interrupted download renews its mark with each attempt. */
+  async #isDownloadWaiting(nowMs: number): Promise<boolean> {
+    const { folder } = this.#options;
+    const names = (await fs.readdir(folder).catch(ignoreMissing)) ?? [];
+    for (const name of names.filter((one) => one.endsWith(MARK_SUFFIX))) {
+      const stat = await fs.stat(join(folder, name)).catch(ignoreMissing);
+      if (stat !== undefined && Math.abs(nowMs - stat.mtimeMs) < UNUSED_MS) return true;
+    }
+    return false;
   }
 
   #write<Result>(key: string, work: () => Promise<Result>): Promise<Result> {

@@ -29,9 +29,11 @@ import * as wire from '../wire/protocol.js';
 import { answerGrant, answerKept, answerSources, ImageAuthority } from './authority.js';
 import { BlobStore, type BlobStoreOptions } from './blob-store.js';
 import { ImageCollector } from './collector.js';
+import { DownloadMarks } from './download-marks.js';
 import { Fetch, type FetchOrder, type FetchParts } from './fetch.js';
 import { LocalImages } from './local-images.js';
 import { ManifestStore } from './manifest-store.js';
+import { RegistryDownloader } from './registry-download.js';
 import { ImageReplicator } from './replicator.js';
 import { ImageServer, LATER } from './server.js';
 import { SpareCopies } from './spare-copies.js';
@@ -71,6 +73,7 @@ export class ImageExchange {
   readonly replicator: ImageReplicator;
   readonly collector: ImageCollector;
   readonly spares: SpareCopies;
+  readonly downloader: RegistryDownloader;
   readonly #parts: FetchParts;
   readonly #server: ImageServer;
   readonly #closing = new AbortController();
@@ -94,10 +97,12 @@ export class ImageExchange {
     const local = new LocalImages(new BlobStore({ ...disk, keptConfigs }), engine, signal);
     const slots = new WorkSlots(DOWNLOADS_MAX, DOWNLOAD_SLOT_MS);
     const manifestStore = new ManifestStore(manifestsFolder, swarm, signal);
-    this.#parts = { swarm, local, authority, manifestStore, slots, isEngineShort };
+    const marks = new DownloadMarks(disk.folder);
+    this.#parts = { swarm, local, authority, manifestStore, marks, slots, isEngineShort };
+    this.downloader = new RegistryDownloader(local, swarm.times.answerMs);
     this.collector = new ImageCollector(this.#parts, ledgerPath);
     const sources = {
-      fetch: (image: string) => this.obtain({ image, signal, onProgress() {} }),
+      fetch: (image: string) => this.#obtain({ image, signal, onProgress() {} }, false),
       pull: (image: string, auth: string) => this.#pull(image, auth),
     };
     this.spares = new SpareCopies(this.#parts, sources, signal);
@@ -109,8 +114,12 @@ export class ImageExchange {
   }
 
   /** Resolves when the engine has the image. The job ends when its last task is cancelled. */
-  async obtain({ image, pull, signal, onProgress }: ImageOrder): Promise<void> {
-    const job = this.#join({ image, pull, target: 'engine' });
+  obtain(order: ImageOrder): Promise<void> {
+    return this.#obtain(order, true);
+  }
+
+  async #obtain({ signal, onProgress, ...order }: ImageOrder, isForTask: boolean): Promise<void> {
+    const job = this.#join({ ...order, target: 'engine', isForTask });
     const timer = setInterval(
       () => onProgress(job.fetch.progress),
       this.#parts.swarm.times.progressMs,
@@ -240,7 +249,7 @@ export class ImageExchange {
   }
 
   #keep(image: string): Promise<void> {
-    return this.#join({ image, target: 'store' }).done;
+    return this.#join({ image, target: 'store', isForTask: false }).done;
   }
 
   #join(order: FetchOrder): Job {

@@ -5,6 +5,7 @@ import type { WorkSlots } from '../../../base/io/work-slots.js';
 import type { DiskThreshold } from '../../../model/disk-space.js';
 import { CONFIG_BYTES_MAX, parseBuiltImage } from '../../../model/images.js';
 import { writeReason } from '../../../model/task-reasons.js';
+import { DownloadInterrupted, EngineError, type ImageOrder } from '../../../runtime/index.js';
 import {
   chooseConfig,
   chooseTurn,
@@ -24,6 +25,7 @@ import {
 } from '../wire/protocol.js';
 import type { ImageAuthority } from './authority.js';
 import { DiskFull, WrongContent } from './blob-store.js';
+import type { DownloadMarks } from './download-marks.js';
 import type { LocalImages, NeedBlob } from './local-images.js';
 import type { ManifestStore } from './manifest-store.js';
 import { askUntilDone, decodeBlob, type ImageSwarm, PeerError, request } from './swarm.js';
@@ -32,36 +34,51 @@ import { askUntilDone, decodeBlob, type ImageSwarm, PeerError, request } from '.
 const FAILURES_MAX = 3;
 /** The search goes on for this many rounds without a source while a node that might be one does not answer. */
 const EMPTY_ROUNDS_MAX = 6;
-/** A node waits this long for its turn and for busy sources. */
+/** A node waits this long for busy sources, and for its turn while no node of its site is fetching. */
 const WAIT_MS_MAX = 3_600_000;
 const PAUSE_FACTOR_MAX = 32;
 const REASONS_MAX = 3;
+
+/** A worker responds with 503 while it cannot ask a manager for permission to send. */
+const isTransient = ({ status }: PeerError) => status === 0 || status === 503;
+const isEngineLost = (error: unknown) => error instanceof EngineError && error.isUnavailable;
 
 export interface FetchParts {
   readonly swarm: ImageSwarm;
   readonly local: LocalImages;
   readonly authority: ImageAuthority;
   readonly manifestStore: ManifestStore;
+  readonly marks: DownloadMarks;
   readonly slots: WorkSlots;
   /** Tells whether the filesystem of the engine's images is below a threshold. False if it cannot be measured. */
   isEngineShort(threshold: DiskThreshold): Promise<boolean>;
 }
 
-export interface FetchOrder {
-  readonly image: string;
-  /** A replica holder wants the image in its store, and needs no engine. */
-  readonly target: 'engine' | 'store';
-  /** Pulls from the registry. The node does that if its site lacks the image, before it asks nodes elsewhere. */
-  readonly pull?: ((signal: AbortSignal) => Promise<void>) | undefined;
+interface Failure {
+  readonly count: number;
+  readonly reason: string;
+  /** The node has not refused or sent wrong content: the connection has failed. */
+  readonly isTransient: boolean;
 }
 
-/** One in-progress download of an image from other nodes. */
+/** A node calls `pull` if its site lacks the image, before it asks nodes elsewhere. */
+export interface FetchOrder extends Pick<ImageOrder, 'image' | 'pull' | 'isPullInterrupted'> {
+  /** A replica holder wants the image in its store, and needs no engine. */
+  readonly target: 'engine' | 'store';
+  /** Only a task waits out an interruption. Background copies fail, so that they are reported, and are retried later. */
+  readonly isForTask: boolean;
+}
+
+/**
+ * One in-progress download of an image from other nodes. Once bytes of a layer have arrived, it goes on without a time
+ * limit for as long as a possible source is unreachable.
+ */
 export class Fetch {
-  progress = writeReason('imageSought');
+  #progress = writeReason('imageSought');
   readonly #parts: FetchParts;
   readonly #order: FetchOrder;
   readonly #signal: AbortSignal;
-  readonly #failures = new Map<string, { readonly count: number; readonly reason: string }>();
+  readonly #failures = new Map<string, Failure>();
   #state: Offer['state'] = 'none';
   #platform: string | undefined;
   #pull: FetchOrder['pull'];
@@ -73,12 +90,26 @@ export class Fetch {
   #isIncomplete = false;
   #waitsUntilMs = performance.now() + WAIT_MS_MAX;
   #receivedBytes = 0;
+  /** Bytes of a layer have arrived, possibly under an earlier agent. */
+  #hasBegun: boolean;
+  /** Cleared when further bytes arrive. */
+  #isInterrupted = false;
+  #skipsPull: boolean;
+  #marked: Promise<void> | undefined;
 
   constructor(parts: FetchParts, order: FetchOrder, signal: AbortSignal) {
     this.#parts = parts;
     this.#order = order;
     this.#signal = signal;
     this.#pull = order.pull;
+    this.#skipsPull = order.isPullInterrupted ?? false;
+    this.#hasBegun = this.#skipsPull || (order.isForTask && parts.marks.isUnfinished(order.image));
+    this.#isInterrupted = this.#skipsPull;
+  }
+
+  /** The message stays the same during an interruption, because clients take any change for progress. */
+  get progress(): string {
+    return this.#isInterrupted ? writeReason('imageInterrupted') : this.#progress;
   }
 
   /** The other nodes of the site see this. A node of another platform needs another image. */
@@ -88,22 +119,59 @@ export class Fetch {
 
   /** @throws Error if no node can supply the image, or this node's disk or engine fails. */
   async run(): Promise<void> {
+    const { image, isForTask } = this.#order;
+    let isUnfinished = false;
+    try {
+      await this.#run();
+    } catch (error) {
+      isUnfinished = this.#signal.aborted || isEngineLost(error);
+      throw error;
+    } finally {
+      await this.#marked;
+      if (isForTask && !isUnfinished) await this.#parts.marks.setUnfinished(image, false);
+    }
+  }
+
+  async #run(): Promise<void> {
     const { image, target } = this.#order;
     const built = parseBuiltImage(image);
     if (built !== undefined && (await this.#install(built, undefined))) return;
     if (target === 'engine') this.#platform = await this.#parts.local.requireEngine().platform();
     for (let round = 0, emptyRounds = 0; ; round++) {
       this.#isIncomplete = false;
+      const bytesBefore = this.#receivedBytes;
       const found = await this.#search();
       if (found === 'pulled') return;
       for (const { peer } of found?.sources ?? [])
         if (found && (await this.#install(found.config, peer))) return;
+      if (this.#receivedBytes > bytesBefore) [round, emptyRounds] = [0, 0];
+      if (found === undefined && this.#mayResume()) {
+        await this.#awaitResumption(2 ** round);
+        continue;
+      }
       const mayGoOn =
         found !== undefined || (this.#isIncomplete && ++emptyRounds < EMPTY_ROUNDS_MAX);
       if (!mayGoOn || performance.now() > this.#waitsUntilMs)
         throw this.#diskError ?? this.#notFound();
       await this.#pause(2 ** round);
     }
+  }
+
+  #mayResume(): boolean {
+    if (!this.#hasBegun) return false;
+    // A pull that is still there was interrupted.
+    if (this.#pull !== undefined) return true;
+    const isLinkDown = [...this.#failures.values()].some(({ isTransient }) => isTransient);
+    return this.#diskError === undefined && (this.#isIncomplete || isLinkDown);
+  }
+
+  async #awaitResumption(pauseFactor: number): Promise<void> {
+    this.#isInterrupted = true;
+    for (const [id, { isTransient }] of this.#failures) if (isTransient) this.#failures.delete(id);
+    await this.#parts.marks.setUnfinished(this.#order.image, true);
+    // A pull has its own backoff.
+    if (this.#pull === undefined) await this.#pause(pauseFactor);
+    this.#waitsUntilMs = performance.now() + WAIT_MS_MAX;
   }
 
   async #search(): Promise<{ config: string; sources: PeerOffer[] } | 'pulled' | undefined> {
@@ -113,6 +181,9 @@ export class Fetch {
     const peers = this.#parts.swarm.peers();
     const among = (ids: readonly string[], isNear: boolean) =>
       peers.filter((peer) => ids.includes(peer.id) && peer.isNear === isNear);
+    // After an outage, a manager may be reachable before the node that has the image.
+    if (this.#hasBegun && list.holders.some((id) => !peers.some((peer) => peer.id === id)))
+      this.#isIncomplete = true;
     const all = [...list.holders, ...list.rivals, ...list.others];
     const farManagers = among(list.holders, false).filter(({ isManager }) => isManager);
     let ofManagers: Promise<PeerOffer[]> | undefined;
@@ -130,7 +201,11 @@ export class Fetch {
       if (!hasTurn) this.#state = chooseTurn(this.#parts.swarm.self(), wasClaiming, near);
       if (this.#state === 'fetching' && round > 0) break;
       const first = near.find(({ state }) => state === 'fetching');
-      if (first) this.progress = writeReason('imageAwaited', { node: first.peer.hostname });
+      if (first) {
+        this.#progress = writeReason('imageAwaited', { node: first.peer.hostname });
+        // That node stops by itself unless its download has begun.
+        this.#waitsUntilMs = performance.now() + WAIT_MS_MAX;
+      }
       if (round > 0) await this.#pause(Math.min(round, 4));
       wasClaiming = this.#state === 'claiming';
       near = await this.#offers(asked);
@@ -156,13 +231,25 @@ export class Fetch {
   async #pullOnce(): Promise<boolean> {
     const pull = this.#pull;
     if (pull === undefined) return false;
-    this.#pull = undefined;
-    this.progress = writeReason('imagePulling');
+    if (this.#skipsPull) {
+      this.#skipsPull = false;
+      return false;
+    }
+    this.#progress = writeReason('imagePulling');
     try {
-      await pull(this.#signal);
+      await pull(this.#signal, (progress) => {
+        this.#progress = progress;
+        this.#isInterrupted = false;
+      });
       return true;
     } catch (error) {
       this.#signal.throwIfAborted();
+      if (isEngineLost(error)) throw error;
+      this.#isInterrupted = error instanceof DownloadInterrupted;
+      // After a definite error of the registry, only a transfer from a node is worth waiting for.
+      this.#hasBegun = this.#isInterrupted || this.#marked !== undefined;
+      if (this.#isInterrupted) return false;
+      this.#pull = undefined;
       this.#pullError = error as Error;
       return false;
     }
@@ -225,7 +312,7 @@ export class Fetch {
       } catch (error) {
         if (!(error instanceof PeerError)) throw error;
         this.#isIncomplete = true;
-        this.#fail(peer, error.message, 1);
+        this.#fail(peer, error.message, 1, isTransient(error));
       }
     }
     return undefined;
@@ -264,7 +351,7 @@ export class Fetch {
       await download().catch((error) =>
         error instanceof WrongContent && !error.isSendersFault ? download() : Promise.reject(error),
       );
-      if (place && place.layer === place.layers) this.progress = writeReason('imageLoading');
+      if (place && place.layer === place.layers) this.#progress = writeReason('imageLoading');
     };
     const bytesBefore = this.#receivedBytes;
     try {
@@ -280,12 +367,13 @@ export class Fetch {
       if (peer === undefined) return false;
       const { hostname } = peer;
       if (error instanceof PeerError && error.status === STATUS_LATER) {
-        this.progress = writeReason('imageQueued', { node: hostname });
+        this.#progress = writeReason('imageQueued', { node: hostname });
         return false;
       }
       swarm.log.warn({ image, from: hostname, error: error.message }, 'image transfer failed');
       const weight = this.#receivedBytes > bytesBefore ? 0 : 1;
-      this.#fail(peer, error.message, error instanceof PeerError ? weight : FAILURES_MAX);
+      if (error instanceof PeerError) this.#fail(peer, error.message, weight, isTransient(error));
+      else this.#fail(peer, error.message, FAILURES_MAX);
       return false;
     }
   }
@@ -308,7 +396,8 @@ export class Fetch {
         const show = (have: number) => {
           const part = place && `: layer ${place.layer} of ${place.layers}`;
           const amount = `${(have / 1e6).toFixed(1)} of ${(bytes / 1e6).toFixed(1)} MB`;
-          this.progress = writeReason('imageFetching', {
+          if (place) this.#onLayerBytes();
+          this.#progress = writeReason('imageFetching', {
             source: part ? `${peer.hostname}${part}, ${amount}` : peer.hostname,
           });
         };
@@ -318,6 +407,14 @@ export class Fetch {
     } finally {
       done.abort();
     }
+  }
+
+  #onLayerBytes(): void {
+    const { image, isForTask } = this.#order;
+    if (!isForTask) return;
+    this.#hasBegun = true;
+    this.#isInterrupted = false;
+    this.#marked ??= this.#parts.marks.setUnfinished(image, true);
   }
 
   async *#count(
@@ -346,9 +443,9 @@ export class Fetch {
     return (this.#failures.get(id)?.count ?? 0) >= FAILURES_MAX;
   }
 
-  #fail({ id, hostname }: ImagePeer, reason: string, weight: number): void {
+  #fail({ id, hostname }: ImagePeer, reason: string, weight: number, isTransient = false): void {
     const count = (this.#failures.get(id)?.count ?? 0) + weight;
-    this.#failures.set(id, { count, reason: `${hostname}: ${reason}` });
+    this.#failures.set(id, { count, reason: `${hostname}: ${reason}`, isTransient });
   }
 
   #pause(factor: number): Promise<void> {

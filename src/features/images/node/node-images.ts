@@ -15,11 +15,13 @@ import {
   type ImageOrder,
   type ImagePeers,
   type NewImage,
+  type Resumer,
 } from '../../../runtime/index.js';
 import type { ImagePeer } from '../core/choices.js';
 import { hasPrivateImage } from '../core/private-images.js';
 import { PEER_PATHS, TIMES } from '../wire/protocol.js';
 import { canPull, distributionRoute, pinImage } from './distribution.js';
+import { DownloadMarks } from './download-marks.js';
 import type { ImageExchange } from './exchange.js';
 
 const TICK_MS = 60_000;
@@ -40,6 +42,7 @@ export function imageRoutes(open: () => Promise<ImageExchange>): Route[] {
 /** Connects the exchange of images to the agent. Nothing of it is loaded before the swarm uses it. */
 export class NodeImages implements ImagePeers {
   readonly sharesPulls: boolean;
+  readonly resumer: Resumer;
   readonly routes = [
     ...imageRoutes(() => this.#open()),
     distributionRoute(
@@ -61,6 +64,12 @@ export class NodeImages implements ImagePeers {
   constructor(options: AgentParts) {
     this.#options = options;
     this.#folder = join(options.config.dataDir, 'images');
+    const marks = new DownloadMarks(this.#folder);
+    this.resumer = {
+      isUnfinished: (image) => marks.isUnfinished(image),
+      setUnfinished: (image, isUnfinished) => marks.setUnfinished(image, isUnfinished),
+      resume: async (order) => (await this.#open()).downloader.resume(order),
+    };
     this.#engineImages = new EngineImages(() => options.engine?.socketPath);
     this.sharesPulls = options.config.linkProfile === 'wan';
     this.#ledgerPath = join(options.config.dataDir, 'pulled-images.json');

@@ -1,12 +1,19 @@
-/** This file reads manifests from a registry (OCI Distribution Specification, and Docker's token authentication). */
+/** This file reads manifests and blobs from a registry (OCI Distribution Specification, and Docker's token authentication). */
 import { lookup } from 'node:dns/promises';
 import { readdir, readFile } from 'node:fs/promises';
+import type { IncomingHttpHeaders } from 'node:http';
+import type { RequestOptions } from 'node:https';
 import { join } from 'node:path';
 import { rootCertificates } from 'node:tls';
 import ipaddr from 'ipaddr.js';
 import * as z from 'zod';
+import { onAbort } from '../../../base/io/abort-with.js';
 import { describeError, type FetchedText, fetchText } from '../../../base/io/fetch-text.js';
+import { openResponse } from '../../../base/io/open-response.js';
+import { routeRequest } from '../../../base/io/outbound-proxy.js';
+import { watchPauses } from '../../../base/io/watch-pauses.js';
 import { parseJson } from '../../../base/json.js';
+import { findProxySetting, parseProxy } from '../../../base/proxy-variables.js';
 import { splitRegistry } from '../../../model/image-name.js';
 import { type Login, parseLogin } from '../../../model/registry-login.js';
 import { type ImageDistribution, imageParts, type RegistryConfig } from '../../../runtime/index.js';
@@ -43,6 +50,8 @@ export interface RegistryOrder {
   readonly auth: string | undefined;
   readonly config: RegistryConfig;
   readonly signal: AbortSignal;
+  /** The engine's proxy variables. Without them, all connections are direct. */
+  readonly proxies?: Readonly<Record<string, string>>;
   readonly certsFolders?: readonly string[];
 }
 
@@ -52,6 +61,28 @@ interface Endpoint {
   readonly host: string;
   readonly repository: string;
   readonly login: Login;
+}
+
+interface Reply {
+  readonly status: number;
+  readonly headers: IncomingHttpHeaders;
+}
+
+/** Sends one request, and follows no redirect. */
+type Transport<Result extends Reply> = (
+  url: URL,
+  options: RequestOptions,
+  body: string | undefined,
+) => Promise<Result>;
+
+const readText: Transport<FetchedText> = (url, options, body) =>
+  fetchText(url.href, options, LIMITS, body);
+
+/** An image in one registry or mirror. */
+export interface Repository extends Pick<Registry, 'openBlob'> {
+  /** What the image's reference stands for at present. */
+  readonly digest: string;
+  readonly chain: ManifestChain;
 }
 
 const unifyHub = (host: string) => ([`index.${HUB}`, HUB_API].includes(host) ? HUB : host);
@@ -74,14 +105,35 @@ export function listEndpoints({
 }
 
 export const fetchChain = (order: RegistryOrder): Promise<ManifestChain> =>
-  askEndpoints(order, async (registry) => {
-    for (const texts: string[] = []; ; ) {
-      const { chain, missing } = followChain(order.image, order.platform, texts);
-      if (chain !== undefined) return chain;
-      if (missing === undefined) throw new Error(`no usable manifest for ${order.platform}`);
-      texts.push((await registry.read('manifests', missing)).text);
-    }
+  askEndpoints(order, (registry) => readChain(registry, order.image, order.platform, []));
+
+async function readChain(registry: Registry, pinned: string, platform: string, texts: string[]) {
+  for (;;) {
+    const { chain, missing } = followChain(pinned, platform, texts);
+    if (chain !== undefined) return chain;
+    if (missing === undefined) throw new Error(`no usable manifest for ${platform}`);
+    texts.push((await registry.read('manifests', missing)).text);
+  }
+}
+
+/** Resolves a tag or digest for a download. @throws Error, also if the engine takes a route that this client cannot. */
+export async function openRepository(order: RegistryOrder): Promise<Repository> {
+  const { image, platform, config, proxies = {} } = order;
+  const [host, path] = splitRegistry(imageParts(image).name);
+  // Podman lists the mirrors of `registries.conf` only here, by the prefix that they replace.
+  for (const [prefix, { Mirrors }] of Object.entries(config.IndexConfigs ?? {}))
+    if (`${unifyHub(host)}/${path}/`.startsWith(`${prefix}/`))
+      if (Mirrors?.some((mirror) => !config.Mirrors?.includes(mirror)))
+        throw new Error(`the engine has its own mirror for ${prefix}`);
+  if (Object.values(proxies).some((value) => /^socks\w{0,2}:/i.test(value)))
+    throw new Error('the engine uses a SOCKS proxy');
+  return askEndpoints(order, async (registry) => {
+    const { text } = await registry.read('manifests', imageParts(image).tagOrDigest);
+    const digest = digestOfText(text);
+    const chain = await readChain(registry, `@${digest}`, platform, [text]);
+    return { digest, chain, openBlob: (...call) => registry.openBlob(...call) };
   });
+}
 
 /** Describes an image as Docker's `GET /distribution/NAME/json` does. */
 export const fetchDistribution = (order: Access): Promise<ImageDistribution> =>
@@ -129,12 +181,46 @@ class Registry {
 
   /** @param reference A tag, or a digest, which the text must have. */
   async read(kind: 'manifests' | 'blobs', reference: string): Promise<FetchedText> {
+    const reply = await this.#get(`${kind}/${reference}`, readText);
+    if (reply.status !== 200) throw new Error(`it answers with status ${reply.status}`);
+    if (!reference.includes(':') || digestOfText(reply.text) === reference) return reply;
+    throw new Error('the manifest is too large, or does not match its digest');
+  }
+
+  /**
+   * Requests a blob from `offset` on (RFC 9110 §14). The caller verifies it, and aborts `signal` when it is done.
+   *
+   * @returns The body, and its offset, which is 0 if the registry ignores ranges.
+   */
+  async openBlob(digest: string, offset: number, idleMsMax: number, signal: AbortSignal) {
+    const { status, headers, response } = await this.#get(
+      `blobs/${digest}`,
+      async (url, options) => {
+        const response = await openResponse(url, options, idleMsMax);
+        const { statusCode: status = 0, headers } = response;
+        if (status >= 300) response.destroy();
+        else onAbort(signal, () => response.destroy());
+        return { status, headers, response };
+      },
+      offset > 0 ? { range: `bytes=${offset}-` } : {},
+    );
+    const isRest = status === 206 && headers['content-range']?.startsWith(`bytes ${offset}-`);
+    if (status !== 200 && !isRest) throw new Error(`the registry responds with status ${status}`);
+    return { offset: isRest ? offset : 0, chunks: watchPauses(response, idleMsMax) };
+  }
+
+  /** Negotiates the scheme and the authorization. */
+  async #get<Result extends Reply>(
+    path: string,
+    transport: Transport<Result>,
+    headers: Readonly<Record<string, string>> = {},
+  ): Promise<Result> {
     const { host, repository } = this.#endpoint;
     const get = () =>
-      this.#send(
-        new URL(`${this.#scheme}://${host}/v2/${repository}/${kind}/${reference}`),
-        this.#authorization,
-      );
+      this.#send(new URL(`${this.#scheme}://${host}/v2/${repository}/${path}`), transport, {
+        authorization: this.#authorization,
+        headers,
+      });
     let reply = await get().catch(async (error) => {
       // An engine also tries HTTPS first.
       if (this.#scheme === 'http' || !(await isInsecure(host, this.#order.config))) throw error;
@@ -145,9 +231,7 @@ class Registry {
       this.#authorization = await this.#answer(reply.headers['www-authenticate'] ?? '');
       reply = await get();
     }
-    if (reply.status !== 200) throw new Error(`it answers with status ${reply.status}`);
-    if (!reference.includes(':') || digestOfText(reply.text) === reference) return reply;
-    throw new Error('the manifest is too large, or does not match its digest');
+    return reply;
   }
 
   /** Returns the value of `Authorization` that a challenge asks for. */
@@ -173,8 +257,8 @@ class Registry {
     if (form === undefined)
       for (const [name, value] of Object.entries(query)) realm.searchParams.set(name, value);
     const reply = await (form
-      ? this.#send(realm, undefined, String(new URLSearchParams(form)))
-      : this.#send(realm, basic));
+      ? this.#send(realm, readText, { form: String(new URLSearchParams(form)) })
+      : this.#send(realm, readText, { authorization: basic }));
     const { data } = tokenJson.safeParse(parseJson(reply.text));
     const token = data?.token || data?.access_token;
     if (reply.status === 200 && token) return `Bearer ${token}`;
@@ -182,12 +266,17 @@ class Registry {
   }
 
   /** Follows redirects. After one to another origin, it sends neither `authorization` nor `form`. */
-  async #send(
+  async #send<Result extends Reply>(
     first: URL,
-    authorization: string | undefined,
-    form?: string,
-  ): Promise<FetchedText & { readonly hasLeftOrigin: boolean }> {
-    const { config, signal, certsFolders = CERTS_FOLDERS } = this.#order;
+    transport: Transport<Result>,
+    request: {
+      readonly authorization?: string | undefined;
+      readonly form?: string;
+      readonly headers?: Readonly<Record<string, string>>;
+    },
+  ): Promise<Result & { readonly hasLeftOrigin: boolean }> {
+    const { authorization, form } = request;
+    const { config, signal, proxies = {}, certsFolders = CERTS_FOLDERS } = this.#order;
     const { host } = this.#endpoint;
     this.#tls ??= readCertificates(certsFolders.map((folder) => join(folder, host)));
     const { ca, ...client } = await this.#tls;
@@ -202,12 +291,15 @@ class Registry {
       const headers = {
         accept: `${ACCEPT}, application/json`,
         'user-agent': 'shoal',
+        ...request.headers,
         ...(authorization && !hasLeftOrigin && { authorization }),
         ...(body && { 'content-type': 'application/x-www-form-urlencoded' }),
       };
       const tls = { ca, rejectUnauthorized: isSecure, ...(isOwn && client) };
       const options = { method: body ? 'POST' : 'GET', headers, signal, ...tls };
-      const reply = await fetchText(url.href, options, LIMITS, body);
+      const setting = isLoopback(url) ? undefined : findProxySetting(url, proxies);
+      const routed = await routeRequest(url, options, setting && parseProxy(setting));
+      const reply = await transport(url, routed, body);
       const { location } = reply.headers;
       if (Math.floor(reply.status / 100) !== 3 || !location) return { ...reply, hasLeftOrigin };
       url = new URL(location, url);
@@ -215,6 +307,9 @@ class Registry {
     throw new Error('it redirects too often');
   }
 }
+
+/** Engines never use a proxy for these. */
+const isLoopback = ({ hostname }: URL) => /^(?:localhost|127\.[\d.]+|\[::1\])$/.test(hostname);
 
 /** An engine knows an insecure registry by its name, or by a subnet that has one of its addresses. */
 async function isInsecure(host: string, config: RegistryConfig): Promise<boolean> {

@@ -32,10 +32,14 @@ const storeJson = z.object({ DriverStatus: z.array(z.array(z.string())).nullish(
 const registryJson = z.object({
   RegistryConfig: z.object({
     InsecureRegistryCIDRs: z.array(z.string()).nullish(),
-    IndexConfigs: z.record(z.string(), z.object({ Secure: z.boolean() })).nullish(),
+    IndexConfigs: z
+      .record(z.string(), z.object({ Secure: z.boolean(), Mirrors: z.array(z.string()).nullish() }))
+      .nullish(),
     Mirrors: z.array(z.string()).nullish(),
   }),
 });
+const proxy = z.string().catch('');
+const proxiesJson = z.object({ HttpProxy: proxy, HttpsProxy: proxy, NoProxy: proxy });
 export type RegistryConfig = z.infer<typeof registryJson>['RegistryConfig'];
 const distributionJson = z.looseObject({ Descriptor: z.looseObject({ digest: digestSchema }) });
 export type ImageDistribution = z.infer<typeof distributionJson>;
@@ -73,6 +77,12 @@ export class EngineImages {
       this.#info = undefined;
     });
     return (await this.#info).RegistryConfig;
+  }
+
+  /** Returns the engine's proxy settings as environment variables. Docker masks a password in them. */
+  async proxyVariables(): Promise<Readonly<Record<string, string>>> {
+    const info = await this.#client.call(proxiesJson, { path: '/info' });
+    return { HTTP_PROXY: info.HttpProxy, HTTPS_PROXY: info.HttpsProxy, NO_PROXY: info.NoProxy };
   }
 
   /** Asks an image's registry. Returns `undefined` if the engine has no route for that, like podman. */
@@ -141,8 +151,13 @@ export class EngineImages {
     // The API reports the id only in the progress output.
     const id = (await this.#load(archive, image, signal)).match(/[0-9a-f]{64}/g)?.at(-1);
     if (id === undefined) throw new EngineError(0, 'the engine did not report the loaded image');
+    await this.tag(id, image);
+  }
+
+  /** Gives the image `source` the further name `image`, which moves an existing tag. */
+  async tag(source: string, image: string): Promise<void> {
     const { name: repo, tagOrDigest: tag } = imageParts(image);
-    await this.#client.act({ method: 'POST', path: `/images/${id}/tag`, query: { repo, tag } });
+    await this.#client.act({ method: 'POST', path: `/images/${source}/tag`, query: { repo, tag } });
   }
 
   async #load(
@@ -175,8 +190,8 @@ export class EngineImages {
   async pull(image: string, auth: string, signal: AbortSignal): Promise<void> {
     signal.throwIfAborted();
     const request = { image, auth, answerMsMax: PULL_STALL_MS, stallMsMax: PULL_STALL_MS };
-    const pull: Pull = new Pull(this.#client, request, () => pull.progressAtMs);
-    pull.hold(signal);
+    const watcher = { lastProgressMs: (): number => pull.progressAtMs };
+    const pull = new Pull(this.#client, request, watcher, signal);
     await pull.done;
   }
 

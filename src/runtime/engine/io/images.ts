@@ -1,13 +1,16 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import * as z from 'zod';
 import { errorMessage } from '../../../base/error.js';
+import { abortWith } from '../../../base/io/abort-with.js';
+import { untilAborted } from '../../../base/io/until-aborted.js';
 import { type Logger, silentLogger } from '../../../base/logger.js';
 import { encodeTar } from '../../../base/tar.js';
 import { BUILT_HOST, localTagOf } from '../../../model/images.js';
+import { writeReason } from '../../../model/task-reasons.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { type PauseArchitecture, pauseProgram } from '../wire/pause-image.js';
+import { Download, DownloadInterrupted, type Resumer } from './download.js';
 import { type EngineClient, EngineError, ignoreMissing } from './engine-client.js';
-import { PULL_MS_MAX, Pull } from './pull.js';
 
 /** The tag is the version of the program in the image. */
 export const SANDBOX_IMAGE = 'shoal/sandbox:1';
@@ -19,6 +22,12 @@ const PULL_LIMITS = {
   stallMs: 120_000,
   /** If the image is missing, a pull may go this long without progress. */
   missingMs: 300_000,
+  /** A task's message shows the progress at most this often, because each change is a write of the managers. */
+  reportMs: 5000,
+  /** A download outlives its last task by this long, so that a replacement can take it over. */
+  lingerMs: 15_000,
+  /** The backoff after an interruption starts here, and doubles up to `BACKOFF_FACTOR_MAX` times as much. */
+  backoffMs: 1000,
 };
 
 export type PullLimits = Readonly<typeof PULL_LIMITS>;
@@ -28,14 +37,25 @@ const CREATION_MS = 2000;
 /** On a new node, the replacement of a crashed task waits this long for a pull's first and next progress. */
 const RESTART_WAIT_MS = 700;
 const POLL_MS = 100;
+const BACKOFF_FACTOR_MAX = 16;
+/** Podman responds only when a pull has begun, and other pulls may delay that. `missingMs` is the effective limit. */
+const RESPONSE_MS_MAX = 3_600_000;
 
 export interface ImageOrder {
   readonly image: string;
   readonly signal: AbortSignal;
   onProgress(progress: string): void;
-  /** Pulls the image. It is absent if no registry has the image, or that has been tried. */
-  readonly pull?: ((signal: AbortSignal) => Promise<void>) | undefined;
+  /** It is absent if no registry has the image, or the registry has failed for good. */
+  readonly pull?: PullAttempt | undefined;
+  /** The registry has just been tried, so other nodes come first. */
+  readonly isPullInterrupted?: boolean;
 }
+
+/** Pulls an image. After `DownloadInterrupted`, a further call continues it; that call includes the backoff. */
+export type PullAttempt = (
+  signal: AbortSignal,
+  onProgress: (progress: string) => void,
+) => Promise<void>;
 
 const idJson = z.object({ Id: z.string().default('') });
 
@@ -51,6 +71,7 @@ export interface NewImage {
 export interface ImagePeers {
   /** The nodes of this site ask each other before they ask a registry. */
   readonly sharesPulls: boolean;
+  readonly resumer?: Resumer;
   /** Resolves when the engine has the image, under its own name or that of `localTagOf`. */
   obtain(order: ImageOrder): Promise<void>;
   /** The engine has pulled a pinned image with these credentials. No task waits for what follows. */
@@ -88,7 +109,7 @@ export class Images {
   readonly #options: PullOptions;
   readonly #log: Logger;
   readonly #limits: PullLimits;
-  readonly #pulls = new Map<string, Pull>();
+  readonly #downloads = new Map<string, Download>();
   /** A pull that has ended made its last progress then. */
   #endedProgressMs = Number.NEGATIVE_INFINITY;
   #sandboxImport: Promise<void> | undefined;
@@ -109,7 +130,8 @@ export class Images {
    * Pulls the image, unless it is present and referenced by digest or local images are preferred. A present image is used
    * if the pull fails, or would delay a restart; that pull goes on for later tasks.
    *
-   * A pinned image that is missing may come from another node.
+   * A pinned image that is missing may come from another node. Once bytes of a missing image have arrived, only a definite
+   * error ends the wait.
    *
    * @param onPull Called before the wait for a registry or a node, and with each report of progress.
    * @returns The name by which the engine knows the image.
@@ -140,67 +162,124 @@ export class Images {
       signal.throwIfAborted();
       if (copied !== undefined) return copied;
     }
+    const onProgress = (progress: string) => onPull?.(progress);
     if (tag === undefined || peers === undefined) {
-      await this.#awaitPull(task, presentId, signal);
+      await this.#pullAlone(task, presentId, signal, onProgress);
       return image;
     }
-    const pullPinned = async (end: AbortSignal) => {
-      await this.#awaitPull(task, undefined, end);
+    await this.#obtainPinned(task, peers, tag, signal, onProgress);
+    return (await this.#has(image, signal)) || !(await this.#has(tag, signal)) ? image : tag;
+  }
+
+  /** @param tag The name of a copy of the image. */
+  async #obtainPinned(
+    task: RuntimeTask,
+    peers: ImagePeers,
+    tag: string,
+    signal: AbortSignal,
+    onProgress: (progress: string) => void,
+  ): Promise<void> {
+    const { image } = task.container;
+    const attempt = this.#createAttempts(task, undefined);
+    const pullPinned: PullAttempt = async (...call) => {
+      await attempt(...call).catch((error) => Promise.reject(this.#explainFailure(image, error)));
       peers.afterPull(image, task.registryAuth);
     };
     const pull = tag === image ? undefined : pullPinned;
-    let failure = '';
+    let [failure, isPullInterrupted] = ['', false];
     try {
-      if (pull && !peers.sharesPulls) return await pull(signal).then(() => image);
+      if (pull && !peers.sharesPulls) return await pull(signal, onProgress);
     } catch (error) {
       if (!(error instanceof EngineError) || error.isUnavailable) throw error;
-      failure = `${error.message}; `;
+      if (error instanceof DownloadInterrupted) isPullInterrupted = true;
+      else failure = `${error.message}; `;
     }
     try {
-      const onProgress = (progress: string) => onPull?.(progress);
-      await peers.obtain({ image, signal, onProgress, pull: failure ? undefined : pull });
+      const order = { image, signal, onProgress, isPullInterrupted };
+      await peers.obtain({ ...order, pull: failure ? undefined : pull });
     } catch (error) {
       signal.throwIfAborted();
       // The task must wait if the engine was unreachable during the transfer. If it is unreachable now, `#has` throws.
       if (error instanceof EngineError && error.isUnavailable) throw error;
       if (!(await this.#has(tag, signal))) throw new EngineError(0, failure + errorMessage(error));
     }
-    return (await this.#has(image, signal)) ? image : tag;
   }
 
-  async #awaitPull(
+  /** Gets an image that only its registry can supply. A present image is the fallback. */
+  async #pullAlone(
     task: RuntimeTask,
     presentId: string | undefined,
     signal: AbortSignal,
+    onProgress: (progress: string) => void,
   ): Promise<void> {
-    const isPresent = presentId !== undefined;
     const { image } = task.container;
-    signal.throwIfAborted();
-    const pull = this.#pull(task, presentId);
-    pull.hold(signal);
-    const waited = new AbortController();
-    const ending = AbortSignal.any([signal, waited.signal]);
-    try {
-      await Promise.race([pull.done, giveUp(pull, isPresent ? task.restart : undefined, ending)]);
-    } catch (error) {
+    const attempt = this.#createAttempts(task, presentId);
+    for (let receivedAtMs = Number.NEGATIVE_INFINITY; ; )
+      try {
+        return await attempt(signal, onProgress);
+      } catch (error) {
+        signal.throwIfAborted();
+        const isInterrupted = error instanceof DownloadInterrupted;
+        if (presentId === undefined) {
+          if (isInterrupted) continue;
+          throw this.#explainFailure(image, error);
+        }
+        if (isInterrupted && task.restart === undefined) {
+          receivedAtMs = Math.max(receivedAtMs, error.receivedAtMs);
+          if (performance.now() - receivedAtMs < this.#limits.stallMs) continue;
+        }
+        const detail = { task: task.id, image, reason: errorMessage(error) };
+        return this.#log.info(detail, 'using the local image');
+      }
+  }
+
+  /** Returns a function that waits for one download with each call, and remembers how the previous ones ended. */
+  #createAttempts(task: RuntimeTask, presentId: string | undefined): PullAttempt {
+    let interruption: DownloadInterrupted | undefined;
+    let backoffFactor = 1;
+    return async (signal, onProgress) => {
+      if (interruption !== undefined) {
+        const ms = this.#limits.backoffMs * backoffFactor * (0.5 + Math.random() / 2);
+        await delay(ms, undefined, { signal });
+      }
       signal.throwIfAborted();
-      if (!isPresent) throw this.#explainFailure(image, error);
-      const detail = { task: task.id, image, reason: errorMessage(error) };
-      this.#log.info(detail, 'using the local image');
-    } finally {
-      waited.abort();
-    }
+      const download = this.#join(task, presentId, interruption);
+      download.hold(signal);
+      const unwatch = download.watch(onProgress);
+      const waited = new AbortController();
+      const ending = abortWith(waited, signal);
+      const restart = presentId === undefined ? undefined : task.restart;
+      try {
+        const limits = restart ? [giveUp(download, restart, ending)] : [];
+        await Promise.race([untilAborted(download.done, ending), ...limits]);
+      } catch (error) {
+        if (!(error instanceof DownloadInterrupted)) throw error;
+        const hasAdvanced = Number.isFinite(error.receivedAtMs);
+        if (hasAdvanced || interruption === undefined) {
+          const detail = { task: task.id, image: task.container.image, reason: error.message };
+          this.#log.info(detail, 'image download interrupted');
+          onProgress(writeReason('imageInterrupted'));
+        }
+        backoffFactor = hasAdvanced ? 1 : Math.min(2 * backoffFactor, BACKOFF_FACTOR_MAX);
+        interruption = error;
+        throw error;
+      } finally {
+        unwatch();
+        waited.abort();
+      }
+    };
   }
 
   #explainFailure(image: string, error: unknown): unknown {
     const remedy = this.#options.imageSource?.explainMissing(image);
+    if (error instanceof DownloadInterrupted) return error;
     if (remedy === undefined || !(error instanceof EngineError) || error.isUnavailable)
       return error;
     return new EngineError(error.status, `${remedy} (${error.message})`);
   }
 
   close(): void {
-    for (const pull of this.#pulls.values()) pull.cancel();
+    for (const download of this.#downloads.values()) download.cancel();
   }
 
   /** Creates the image of the sandboxes if it is missing. @throws EngineError */
@@ -243,44 +322,55 @@ export class Images {
     if (id && id !== previousId) peers.onNewImage({ image, id, previousId });
   }
 
-  /** Tasks of another revision do not share a pull: the tag may have moved since it began. */
-  #pull(
+  /** Tasks of another revision do not share the download of a tag, which may have moved since it began. */
+  #join(
     { container: { image }, registryAuth: auth, revision }: RuntimeTask,
     presentId: string | undefined,
-  ): Pull {
+    interruption: DownloadInterrupted | undefined,
+  ): Download {
     const isPresent = presentId !== undefined;
-    const key = JSON.stringify([image, auth, revision, isPresent]);
-    const running = this.#pulls.get(key);
+    const key = JSON.stringify([image, auth, image.includes('@') || revision, isPresent]);
+    const running = this.#downloads.get(key);
     if (running?.isCancelled === false) return running;
-    const { answerMs, stallMs, missingMs } = this.#limits;
+    const { answerMs, stallMs, missingMs, reportMs, lingerMs } = this.#limits;
     const limits = isPresent
       ? { answerMsMax: answerMs, stallMsMax: stallMs }
-      : { answerMsMax: PULL_MS_MAX, stallMsMax: missingMs };
-    const pull = new Pull(this.#client, { image, auth, ...limits }, () =>
-      Math.max(this.#endedProgressMs, ...[...this.#pulls.values()].map((one) => one.progressAtMs)),
+      : { answerMsMax: RESPONSE_MS_MAX, stallMsMax: missingMs };
+    const others = () => [...this.#downloads.values()];
+    const download = new Download(
+      { image, auth, ...limits, reportMs, lingerMs, wasInterrupted: interruption !== undefined },
+      {
+        client: this.#client,
+        resumer: this.#options.imagePeers?.resumer,
+        log: this.#log,
+        // Docker lets a second pull share the layers of a running one, which a takeover would discard.
+        isEnginePulling: others().some((one) => one.image === image && one.isInEngine),
+        lastProgressMs: () =>
+          Math.max(this.#endedProgressMs, ...others().map((one) => one.progressAtMs)),
+      },
     );
-    this.#pulls.set(key, pull);
+    this.#downloads.set(key, download);
     const forget = () => {
-      this.#endedProgressMs = Math.max(this.#endedProgressMs, pull.progressAtMs);
-      if (this.#pulls.get(key) === pull) this.#pulls.delete(key);
+      this.#endedProgressMs = Math.max(this.#endedProgressMs, download.progressAtMs);
+      if (this.#downloads.get(key) === download) this.#downloads.delete(key);
     };
-    pull.done.then(forget, forget);
-    // The waiting tasks report a failed pull.
-    pull.done.then(() => this.#reportPull(image, presentId)).catch(() => {});
-    return pull;
+    download.done.then(forget, forget);
+    // The waiting tasks report a failed download.
+    download.done.then(() => this.#reportPull(image, presentId)).catch(() => {});
+    return download;
   }
 }
 
 /** Rejects when a task is to wait no longer for a pull: when `signal` aborts, or its restart is due. */
 async function giveUp(
-  pull: Pull,
-  restart: RuntimeTask['restart'],
+  pull: Download,
+  restart: NonNullable<RuntimeTask['restart']>,
   signal: AbortSignal,
 ): Promise<never> {
-  const spareMs = restart === undefined ? 2 * PULL_MS_MAX : restart.dueInMs - CREATION_MS;
+  const spareMs = restart.dueInMs - CREATION_MS;
   // Where the task has not run before, the local image may be older than that of the crashed task.
-  await delay(Math.max(spareMs, restart?.hasRunHere ? 0 : RESTART_WAIT_MS), undefined, { signal });
-  while (restart?.hasRunHere === false && performance.now() - pull.progressAtMs < RESTART_WAIT_MS)
+  await delay(Math.max(spareMs, restart.hasRunHere ? 0 : RESTART_WAIT_MS), undefined, { signal });
+  while (!restart.hasRunHere && performance.now() - pull.progressAtMs < RESTART_WAIT_MS)
     await delay(POLL_MS, undefined, { signal });
   throw new Error('the restart of a task is due');
 }

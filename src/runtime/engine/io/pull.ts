@@ -1,11 +1,12 @@
 import type { IncomingMessage } from 'node:http';
+import { abortWith } from '../../../base/io/abort-with.js';
 import { parseProgress } from '../wire/progress.js';
+import { isTransientFailure } from '../wire/pull-failure.js';
 import { LineReader } from '../wire/raw-stream.js';
 import { type EngineClient, EngineError, engineUnreachable } from './engine-client.js';
 
-export const PULL_MS_MAX = 3_600_000;
 /** An image has at most 127 layers; the limit is for an engine that misbehaves. */
-const LAYERS_MAX = 1024;
+export const LAYERS_MAX = 1024;
 
 export interface PullRequest {
   readonly image: string;
@@ -16,51 +17,54 @@ export interface PullRequest {
   readonly stallMsMax: number;
 }
 
-/**
- * Runs one pull of an image for all tasks that wait for it. The pull is cancelled when the last of them is cancelled.
- */
+export interface PullWatcher {
+  /** Returns when any pull of this engine last made progress, on the clock of `performance.now`. */
+  lastProgressMs(): number;
+  /** Called for each message that is not a repetition. */
+  onProgress?(progress: PullProgress): void;
+}
+
+/** A pull has failed because the link or the registry was unavailable. */
+export class TransientPullError extends EngineError {
+  constructor(message: string, status = 0) {
+    super(status, message);
+  }
+}
+
+/** Runs one pull in an engine. It has no time limit while it makes progress. */
 export class Pull {
   /** Rejects with an EngineError, or with the reason of the cancellation. */
   readonly done: Promise<void>;
   readonly #ending = new AbortController();
+  readonly #watcher: PullWatcher;
   /** The last message about each layer. */
   readonly #layers = new Map<string, string>();
   #progressAtMs = Number.NEGATIVE_INFINITY;
-  #users = 0;
 
-  /** @param lastProgressMs Returns when any pull of this engine last made progress, on the clock of `performance.now`. */
-  constructor(client: EngineClient, request: PullRequest, lastProgressMs: () => number) {
+  constructor(
+    client: EngineClient,
+    request: PullRequest,
+    watcher: PullWatcher,
+    signal: AbortSignal,
+  ) {
     const { image, stallMsMax } = request;
     const startedMs = performance.now();
-    const end = (why: string) =>
-      this.#ending.abort(new EngineError(0, `the pull of ${image} ${why}: check the registry`));
+    this.#watcher = watcher;
+    abortWith(this.#ending, signal);
     const watch = setInterval(() => {
-      const nowMs = performance.now();
       // The engine downloads only a few layers at a time, and reports nothing about those that wait for other pulls.
-      if (nowMs - Math.max(startedMs, lastProgressMs()) > stallMsMax)
-        end(`made no progress for ${stallMsMax / 1000} s`);
-      else if (nowMs - startedMs > PULL_MS_MAX) end('took more than an hour');
+      if (performance.now() - Math.max(startedMs, watcher.lastProgressMs()) <= stallMsMax) return;
+      const why = `made no progress for ${stallMsMax / 1000} s`;
+      this.#ending.abort(new TransientPullError(`the pull of ${image} ${why}: check the registry`));
     }, stallMsMax / 10);
-    this.done = this.#run(client, request).finally(() => clearInterval(watch));
+    this.done = this.#run(client, request).finally(() => {
+      clearInterval(watch);
+      this.cancel();
+    });
   }
 
   get progressAtMs(): number {
     return this.#progressAtMs;
-  }
-
-  get isCancelled(): boolean {
-    return this.#ending.signal.aborted;
-  }
-
-  /** Keeps the pull going until it ends or `signal` aborts. */
-  hold(signal: AbortSignal): void {
-    this.#users += 1;
-    const release = () => {
-      if (--this.#users === 0) this.cancel();
-    };
-    signal.addEventListener('abort', release, { once: true });
-    const forget = () => signal.removeEventListener('abort', release);
-    this.done.then(forget, forget);
   }
 
   cancel(): void {
@@ -76,24 +80,38 @@ export class Pull {
       (progress) => this.#onProgress(progress),
     ).catch((error) => {
       signal.throwIfAborted();
-      throw error instanceof EngineError ? error : engineUnreachable(error);
+      if (!(error instanceof EngineError)) throw engineUnreachable(error);
+      if (error.isUnavailable) throw error;
+      // Without a status, the engine has waited for the registry for longer than `answerMsMax`.
+      throw error.status === 0
+        ? new TransientPullError(error.message)
+        : toPullError(error.message, error.status);
     });
-    if (failure !== undefined) throw new EngineError(0, failure);
+    if (failure !== undefined) throw toPullError(failure, 0);
   }
 
-  #onProgress({ id, status, line }: PullProgress): void {
+  #onProgress(progress: PullProgress): void {
+    const { id, status, line } = progress;
     // With containerd's image store, the engine repeats its last message while a download stalls.
-    if (this.#layers.get(id) === line || status.startsWith('Retrying')) return;
+    if (this.#layers.get(id) === line) return;
     if (this.#layers.size >= LAYERS_MAX) this.#layers.clear();
     this.#layers.set(id, line);
-    this.#progressAtMs = performance.now();
+    if (!status.startsWith('Retrying')) this.#progressAtMs = performance.now();
+    this.#watcher.onProgress?.(progress);
   }
 }
 
-interface PullProgress {
-  /** Identifies the layer. */
+const toPullError = (message: string, status: number) =>
+  isTransientFailure(message)
+    ? new TransientPullError(message, status)
+    : new EngineError(status, message);
+
+export interface PullProgress {
+  /** For a layer, the first 12 digits of its digest in the registry. */
   readonly id: string;
   readonly status: string;
+  /** The bytes of the step that `status` names; 0 if it has none. */
+  readonly progressDetail: { readonly current: number; readonly total: number };
   readonly line: string;
 }
 
@@ -111,9 +129,9 @@ export async function pullImage(
   const path = `/images/create?${new URLSearchParams({ fromImage, tag })}`;
   const response = await send({ method: 'POST', path });
   for await (const line of readLines(response)) {
-    const { error, id, status } = parseProgress(line);
+    const { error, id, status, progressDetail } = parseProgress(line);
     if (error !== undefined) return error;
-    onProgress?.({ id, status, line });
+    onProgress?.({ id, status, progressDetail, line });
   }
   const { statusCode = 500 } = response;
   return statusCode < 400 ? undefined : `pulling ${image} failed with status ${statusCode}`;

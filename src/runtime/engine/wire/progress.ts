@@ -7,6 +7,9 @@ const progressJson = z.object({
   id: text,
   status: text,
   stream: text,
+  progressDetail: z
+    .object({ current: z.number().catch(0), total: z.number().catch(0) })
+    .catch({ current: 0, total: 0 }),
   error: text,
   errorDetail: z
     .object({ message: text, code: z.number().catch(0) })

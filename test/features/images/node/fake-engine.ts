@@ -50,6 +50,8 @@ export class FakeEngine {
   readonly server = createServer((...call) => void this.#serve(...call));
   store: 'classic' | 'containerd' = 'classic';
   architecture = 'amd64';
+  /** Further fields of `GET /info`. */
+  info = {};
   saves = 0;
   /** The disk is under pressure with more tags than this. */
   capacity = Infinity;
@@ -68,7 +70,8 @@ export class FakeEngine {
     if (path === '/version') return send({ Os: 'linux', Arch: this.architecture });
     const type = this.store === 'classic' ? 'none' : 'io.containerd.snapshotter.v1';
     const RegistryConfig = { InsecureRegistryCIDRs: ['127.0.0.0/8'] };
-    if (path === '/info') return send({ DriverStatus: [['driver-type', type]], RegistryConfig });
+    if (path === '/info')
+      return send({ DriverStatus: [['driver-type', type]], RegistryConfig, ...this.info });
     if (path === '/containers/json') return send(this.containers);
     if (path === '/images/create') return send(this.onPull(request.headers['x-registry-auth']));
     if (path === '/images/json')
@@ -78,11 +81,16 @@ export class FakeEngine {
         (archive) => send(this.#load(readTar(archive))),
         () => {},
       );
-    const [, name = '', action] = /^\/images\/(.*?)(?:\/(json|get))?$/.exec(path) ?? [];
+    const [, name = '', action] = /^\/images\/(.*?)(?:\/(json|get|tag))?$/.exec(path) ?? [];
     const image =
       this.tags.get(name) ?? [...this.tags.values()].find((one) => this.#idOf(one) === name);
     if (image === undefined) return void response.writeHead(404).end('{"message":"No such image"}');
     if (action === undefined) return send(this.tags.delete(name));
+    if (action === 'tag') {
+      const query = new URLSearchParams(request.url?.split('?')[1]);
+      this.tags.set(`${query.get('repo')}:${query.get('tag')}`, image);
+      return send({});
+    }
     const { architecture: Architecture } = JSON.parse(image.config.toString());
     const RootFS = { Layers: image.layers.map(digestOf) };
     if (action === 'json')
