@@ -208,6 +208,12 @@ export interface TaskObject extends Parsed<typeof taskSchema> {
   readonly movedFrom?: TaskId;
   /** The replica was rolled back to this task's version, and ignores the spec that failed on it (feature level 12). */
   readonly skips?: SkippedUpdate;
+  /** The task got an older spec, because the update to this spec version had not reached its replica (feature level 12). */
+  readonly keptAt?: number;
+  /** The task restarts a version that was serving on its replica (feature level 12). */
+  readonly hasServed?: true;
+  /** The task replaces that one, whose node is down, unless the node returns first (feature level 12). */
+  readonly standsInFor?: TaskId;
 }
 
 export interface SkippedUpdate {
@@ -229,7 +235,22 @@ export type NewTask = Pick<
   | 'assignedResources'
   | 'startsAtMs'
   | 'predecessor'
->;
+  | 'switchover'
+  | 'skips'
+  | 'standsInFor'
+  | 'hasServed'
+> & {
+  /** The store copies the spec from this task of the service, instead of from the service (feature level 12). */
+  readonly like?: TaskId;
+};
+
+/** Returns the fields that a task takes from one version of its service. */
+export const copyVersion = ({ spec, specVersion, serviceLabels, ports }: TaskObject) => ({
+  spec,
+  specVersion,
+  serviceLabels,
+  ports,
+});
 
 /** `web.3.ab12…`; for global services with the node id instead of the slot. */
 export function taskName(task: Pick<TaskObject, 'serviceName' | 'slot' | 'nodeId' | 'id'>): string {

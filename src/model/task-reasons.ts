@@ -187,6 +187,7 @@ export const CAUSES = {
     shown: 'waits for a secret or config from a manager',
   },
   awaitsPredecessor: { text: 'waiting for the previous task to stop using the volumes' },
+  suspended: { text: 'stopped for its replacement' },
   needsEngine: {
     text: 'image {image} needs a container engine, and this node has none: start one or use the image host',
     shown: 'the node has no container engine',

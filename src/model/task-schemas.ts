@@ -38,9 +38,10 @@ export const taskStatusSchema = z.object({
   suspensions: z.int().min(1).exactOptional(),
   /**
    * The end of the task's switchover, as its node saw it (feature level 12). `passed`: the task has outlasted the
-   * monitor period. `reverted`: it failed while no manager was reachable, and the node went back to the predecessor.
+   * monitor period. `failed`: it ended sooner. `reverted`: it failed, and without a manager the node has gone back to the
+   * predecessor.
    */
-  switchover: z.enum(['passed', 'reverted']).exactOptional(),
+  switchover: z.enum(['passed', 'failed', 'reverted']).exactOptional(),
   /** Progress, such as `started`, or the reason why the task is pending. */
   message: z.string(),
   /** Why the task failed or cannot be scheduled. */

@@ -34,6 +34,10 @@ export const OVERLAP_MS_MAX = 30_000;
 export const isRollingBack = ({ isReturning, updateStatus }: ServiceObject): boolean =>
   isReturning === true || updateStatus?.state.startsWith('rollback') === true;
 
+/** Returns whether the update to the current version has completed, so that any replica without it is late. */
+export const isRolledOut = ({ standings, updateStatus }: ServiceObject): boolean =>
+  standings?.isRolledOut === true || updateStatus?.state.endsWith('completed') === true;
+
 export const hasRollbackTarget = ({ previousSpec, standings }: ServiceObject): boolean =>
   previousSpec !== undefined && standings?.previous !== 'failed';
 

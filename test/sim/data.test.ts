@@ -1,6 +1,7 @@
 import t from 'tap';
 import { DataGuard } from '../../src/features/volumes/storage/data-guard.js';
 import { IDENTITY_LEVEL, INTENT_LEVEL } from '../../src/model/data-identity.js';
+import { SWITCHOVER_LEVEL } from '../../src/model/updates/switchover.js';
 import type { DataCheck } from '../../src/runtime/index.js';
 import { IS_SAMPLE, scaledToSample, seedCount } from '../support/seeds.js';
 import { runDataSeed } from './data/run.js';
@@ -23,6 +24,7 @@ const RUNS = [
     seeds: 50,
     events: ['shared start', 'fresh start', 'start on another volume'],
   },
+  { level: SWITCHOVER_LEVEL, seeds: 40, events: ['shared start', 'start on another volume'] },
 ];
 
 for (const { level, seeds, events } of RUNS)

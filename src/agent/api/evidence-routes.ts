@@ -1,7 +1,8 @@
 import { apiNotFound, json, PEER_HEADER, plainRoute, type Route } from '../../api/index.js';
+import type { TaskId } from '../../model/swarm-model.js';
 import type { OwnNode } from '../swarm/swarm-view.js';
 
-/** The routes through which nodes compare a new task with other tasks (ADR 62). */
+/** The routes through which nodes compare a new task with other tasks (ADR 62), and learn that its predecessor has stopped. */
 export function evidenceRoutes(node: OwnNode): Route[] {
   const exchange = () => node.requireActive().evidence;
   return [
@@ -16,6 +17,10 @@ export function evidenceRoutes(node: OwnNode): Route[] {
           `task ${call.param('id')} is not running here: send the request to the node that 'shoal service ps SERVICE' shows`,
         );
       return json(sample);
+    }),
+    plainRoute('GET', '/shoal/v1/tasks/:id/stopped', async (call) => {
+      const status = node.requireActive().tasks?.worker.status(call.param('id') as TaskId);
+      return json({ hasStopped: status?.state === 'shutdown' });
     }),
     plainRoute('GET', '/shoal/v1/vip-usage/:service', async (call) =>
       json(await exchange().readVipUsage(call.param('service'))),

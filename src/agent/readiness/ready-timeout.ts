@@ -1,14 +1,16 @@
 /**
  * The node's side of the readiness timeout: it reports an overdue task, and carries out the leader's ruling (ADR 97).
  *
- * The node applies the shared rules itself in two cases. A timeout that the user has set works like a health check, and
- * so must not need a manager. And below `VERDICT_LEVEL` the leader makes no rulings.
+ * The node applies the shared rules itself in three cases. A timeout that the user has set works like a health check,
+ * and so must not need a manager. Neither must a switchover that the node can roll back. And below `VERDICT_LEVEL` the
+ * leader makes no rulings.
  */
 import type { Evidence } from '../../model/readiness-evidence.js';
 import { writeReason } from '../../model/task-reasons.js';
 import { hasWritableVolume } from '../../model/update-config.js';
 import {
   isOverdue,
+  type OverduePolicy,
   type OverdueReport,
   type Ruling,
   readExplicitTimeoutMs,
@@ -32,6 +34,9 @@ import type { ReadinessDependencies, WatchedTask } from './watched-task.js';
 const AFTER_PROBE_MS = 500;
 /** A migration may log only now and then, so a task with a volume must be idle in this many measurements in a row. */
 const VOLUME_MEASUREMENTS = 5;
+
+/** Without a manager to probe the predecessor, what it served before the switchover stands in. */
+const STOPPED: Evidence = { peers: [], previous: { isRunning: false, isSameVersion: false } };
 
 /** Identifies a report without its durations, which would otherwise cause a Raft write at each poll. */
 const identify = (report: OverdueReport) =>
@@ -61,7 +66,10 @@ export class ReadyTimeout {
     evidence: Evidence | undefined,
     ageMs: number,
   ): string | undefined {
-    const facts = this.#tracker.observe(lack, evidence, ageMs);
+    const { switchover, nodeId } = this.#watch.task;
+    const isAlone = switchover?.nodeId === nodeId && !this.#deps.hasManagers();
+    const rollback = isAlone ? switchover?.rollback : undefined;
+    const facts = this.#tracker.observe(lack, evidence ?? (rollback && STOPPED), ageMs);
     const explicitMs = readExplicitTimeoutMs(this.#task.service.labels);
     const hasVerdicts = this.#deps.hasVerdicts();
     const isLate = isOverdue(facts, explicitMs);
@@ -83,9 +91,10 @@ export class ReadyTimeout {
     if (this.#report === undefined || identify(this.#report) !== identify(latest))
       this.#report = latest;
     const report = this.#report;
-    const ruling = hasVerdicts
-      ? this.#deps.rulingOf(this.#watch.task.id)
-      : this.#ruleLocally(report, evidence, task);
+    const ruling =
+      hasVerdicts && !rollback
+        ? this.#deps.rulingOf(this.#watch.task.id)
+        : this.#ruleLocally(report, rollback ?? (evidence?.rollsBack ? 'explicit' : 'none'), task);
     if (ruling?.decision === 'fail' && ruling.ageMs === report.ageMs)
       return describeFailure(task, ageMs, hasVerdicts);
     this.#isAskedToMeasure =
@@ -132,9 +141,11 @@ export class ReadyTimeout {
     return false;
   }
 
-  /** The path for swarms below `VERDICT_LEVEL`, whose managers tell only of an explicit rollback. */
-  #ruleLocally(report: OverdueReport, evidence: Evidence | undefined, task: UnreadyTask): Ruling {
-    const rollback = evidence?.rollsBack ? 'explicit' : 'none';
+  #ruleLocally(
+    report: OverdueReport,
+    rollback: OverduePolicy['rollback'],
+    task: UnreadyTask,
+  ): Ruling {
     return ruleOn(report, { hasVolume: this.#hasVolume, rollback }, task.isUpdate);
   }
 }

@@ -48,6 +48,7 @@ export interface ReadinessDependencies {
   withoutClients(task: TaskObject, measure: () => Promise<boolean>): Promise<boolean>;
   /** Whether the swarm's feature level lets the leader rule on overdue tasks. */
   hasVerdicts(): boolean;
+  hasManagers(): boolean;
   rulingOf(taskId: string): Ruling | undefined;
   nowMs(): number;
   /** Rejects when the signal aborts. */

@@ -39,6 +39,7 @@ import { awaitHandover, type HandoverDependencies } from '../tasks/handover.js';
 import { askTaskHooks, NodeTasks } from '../tasks/node-tasks.js';
 import type { AcceptCaller } from '../tasks/role-sockets.js';
 import type { Runtimes } from '../tasks/runtimes.js';
+import { askHasStopped } from '../tasks/stopped-tasks.js';
 import { NodeChecks } from '../tasks/task-checks.js';
 import { discoverWhile, findHostname } from '../tasks/task-discovery.js';
 import { TaskInterfaces } from '../tasks/task-interfaces.js';
@@ -89,6 +90,9 @@ const listTaskHooks = (swarm: TaskSwarm) => swarm.features.flatMap(({ tasks }) =
 const ask = (probe: TaskProbe, netns: string, address: string) =>
   askTask(probe, address, () => openTcpClientInNetns(netns, address));
 
+const openUpstream = (swarm: TaskSwarm, nodeId: string) =>
+  peerUpstream(nodeId, '', (signal) => swarm.gossip.openTunnel(nodeId, signal));
+
 function listRouted(swarm: TaskSwarm, labels: Labels, httpPort: number): WatchedService['routed'] {
   const ofTask = { ...labels, 'shoal.http.task-ports': `${httpPort}` };
   return askTaskHooks(listTaskHooks(swarm), (one) => one.routedPorts?.(ofTask)) ?? [];
@@ -122,9 +126,7 @@ export function openEvidence(swarm: TaskSwarm): EvidenceExchange {
       return service && listProbes(service);
     },
   });
-  return new EvidenceExchange(swarm, samples, (nodeId) =>
-    peerUpstream(nodeId, '', (signal) => swarm.gossip.openTunnel(nodeId, signal)),
-  );
+  return new EvidenceExchange(swarm, samples, (nodeId) => openUpstream(swarm, nodeId));
 }
 
 export function openChecks(swarm: TaskSwarm, log: Log): NodeChecks {
@@ -193,6 +195,7 @@ export function openTasks(
     isWorking: async (task, logAgeMs) => swarm.tasks?.isWorking(task, logAgeMs) ?? false,
     withoutClients: ({ id }, measure) => networks.withoutClients(id, measure),
     hasVerdicts: () => levelOf(swarm.assignments.cluster) >= VERDICT_LEVEL,
+    hasManagers: () => swarm.session.hasQuorum,
     rulingOf: (taskId) => swarm.assignments.tasks.find(({ id }) => id === taskId)?.ruling,
   });
   const handover: HandoverDependencies = {
@@ -223,6 +226,7 @@ export function openTasks(
         await awaitHandover(watch.task, watch.signal, handover);
       return error;
     },
+    hasStopped: ({ from, nodeId }) => askHasStopped(openUpstream(swarm, nodeId), from),
     publish: (id, published) =>
       swarm.ingress.setHostPorts(id, published === undefined ? [] : listHostModePorts(published)),
     node,

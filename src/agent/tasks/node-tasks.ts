@@ -8,6 +8,7 @@ import { READINESS_LEVEL } from '../../model/readiness.js';
 import { isTerminal, type TaskObject, taskName } from '../../model/service-model.js';
 import type { Labels, TaskId } from '../../model/swarm-model.js';
 import type { TemplateNode } from '../../model/templates.js';
+import { isSuspended, type Switchover } from '../../model/updates/switchover.js';
 import {
   chooseRuntime,
   type DataCheck,
@@ -65,6 +66,7 @@ export interface NodeTasksOptions {
   readonly networks: TaskNetworks;
   publish(id: TaskId, published: PublishedTask | undefined): void;
   watch(watch: ReadinessWatch): Promise<string | undefined>;
+  hasStopped(switchover: Switchover): Promise<boolean>;
   readonly node: TemplateNode;
   readonly hooks: readonly TaskHooks[];
   dataPathAddress(): string;
@@ -98,6 +100,7 @@ export class NodeTasks {
         networks: hooks.reduce((inner, one) => one.extendNetworks?.(inner) ?? inner, networks),
         publish,
         watch,
+        hasStopped: (switchover) => options.hasStopped(switchover),
         log: log.child({ part: 'tasks' }),
         runtimeTask: (task) => {
           const adapted = hooks.reduce(
@@ -111,7 +114,8 @@ export class NodeTasks {
           askTaskHooks(hooks, (one) => one.checkData?.(check)) ?? Promise.resolve({ data: {} }),
         report: (reports) => {
           for (const { taskId, status } of reports)
-            if (isTerminal(status.state)) for (const one of hooks) one.onEnded?.(taskId);
+            if (isTerminal(status.state) || isSuspended(status))
+              for (const one of hooks) one.onEnded?.(taskId);
           session.reportTasks(reports);
         },
       },

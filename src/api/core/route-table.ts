@@ -128,6 +128,7 @@ export const AGENT_RULES = {
   'GET /shoal/v1/tasks/:id/ports': forManagers(owner('task')),
   'GET /shoal/v1/tasks/:id/evidence': forMembers,
   'GET /shoal/v1/tasks/:id/sample': forManagers(admin),
+  'GET /shoal/v1/tasks/:id/stopped': forMembers,
   'GET /shoal/v1/vip-usage/:service': forManagers(admin),
   'POST /shoal/v1/exec/:id/signal': forManagers(owner('exec')),
 

@@ -5,6 +5,7 @@ import { limitServing } from '../../model/readiness.js';
 import type { TaskStatus } from '../../model/service-model.js';
 import type { AttachmentId, NodeId } from '../../model/swarm-model.js';
 import { isForeignTask } from '../../model/trust.js';
+import { SWITCHOVER_LEVEL } from '../../model/updates/switchover.js';
 import { VERDICT_LEVEL } from '../../model/updates/verdict.js';
 import type { DispatchBackend } from '../dispatch/index.js';
 import { trustBundle } from '../identity/index.js';
@@ -141,8 +142,10 @@ export function dispatchBackend(
 
 /** A node reports its ports at any level, and has claims from a higher one after the restore of an old snapshot. */
 function limitToLevel(reported: TaskStatus, level: number): TaskStatus {
-  if (level >= VERDICT_LEVEL) return reported;
-  const { overdue: _overdue, outage: _outage, ...status } = reported;
+  if (level >= SWITCHOVER_LEVEL) return reported;
+  const { suspensions: _suspensions, switchover: _switchover, ...older } = reported;
+  if (level >= VERDICT_LEVEL) return older;
+  const { overdue: _overdue, outage: _outage, ...status } = older;
   const { data: _, serving, ...common } = status;
   if (level < IDENTITY_LEVEL) return common;
   if (serving === undefined) return status;

@@ -1,6 +1,13 @@
-import type { NewTask, TaskState, TaskStatus, UpdateStatus } from '../../model/service-model.js';
+import type {
+  NewTask,
+  SkippedUpdate,
+  TaskState,
+  TaskStatus,
+  UpdateStatus,
+} from '../../model/service-model.js';
 import type { GenericResource, NodeId, ServiceId, TaskId } from '../../model/swarm-model.js';
 import type { Ruling } from '../../model/updates/overdue.js';
+import type { Switchover } from '../../model/updates/switchover.js';
 
 /** The orchestrator's commands to the store. They are idempotent, and have no effect on removed objects. */
 export type ReconcileCommand =
@@ -70,4 +77,11 @@ export type ReconcileCommand =
   | { readonly kind: 'task_desired'; readonly id: TaskId; readonly desiredState: TaskState }
   /** No effect unless the task is still reported as overdue. */
   | { readonly kind: 'task_ruling'; readonly id: TaskId; readonly ruling: Ruling }
+  /** Advances the switchover of a successor, or records on a predecessor that its replica was rolled back to it. */
+  | {
+      readonly kind: 'task_switchover';
+      readonly id: TaskId;
+      readonly switchover?: Switchover;
+      readonly skips?: SkippedUpdate;
+    }
   | { readonly kind: 'task_remove'; readonly id: TaskId };

@@ -7,14 +7,15 @@
  */
 import * as z from 'zod';
 import type { Parsed } from '../../base/parsed.js';
-import { taskIdSchema } from '../value-schemas.js';
+import { nodeIdSchema, taskIdSchema } from '../value-schemas.js';
 
 /** The feature level of switchovers, and of replicas that keep their version. */
 export const SWITCHOVER_LEVEL = 12;
 
 export const switchoverSchema = z.object({
-  /** The predecessor. */
+  /** The predecessor, and its node. */
   from: taskIdSchema,
+  nodeId: nodeIdSchema,
   order: z.enum(['stop-first', 'start-first']),
   /**
    * `prepare`: the predecessor keeps running. `switch`: it gives way. `cancel`: the leader withdraws that order, which
@@ -37,3 +38,13 @@ interface SuspensionFacts {
 /** A suspension takes a task back to `accepted`, so that its states advance again when it resumes. */
 export const isSuspended = ({ state, suspensions = 0 }: SuspensionFacts): boolean =>
   suspensions > 0 && state === 'accepted';
+
+/** Returns the predecessor whose place on its own node the task takes: its ports, volumes and reservations. */
+export const findReplacedInPlace = ({
+  nodeId,
+  switchover,
+}: {
+  readonly nodeId?: string | undefined;
+  readonly switchover?: Switchover | undefined;
+}): Switchover['from'] | undefined =>
+  switchover?.order === 'stop-first' && switchover.nodeId === nodeId ? switchover.from : undefined;

@@ -70,6 +70,8 @@ export interface Standings {
   readonly degradedSinceMs?: number;
   /** The current version replaces a broken one, and is expected to serve as an earlier one did. */
   readonly isRepair?: true;
+  /** The update to the current version had completed when a write, such as scaling, cleared its status (level 12). */
+  readonly isRolledOut?: true;
 }
 
 /** Returns Docker's state of an update, except that the verdict decides whether a paused one has in fact completed. */

@@ -1,5 +1,6 @@
 import { compareTaskStates, type TaskState } from '../../model/service-model.js';
 import type { StopOptions } from '../../model/task-process.js';
+import { awaitsPredecessor, isCancelled } from './switchover.js';
 import {
   isBefore,
   isConnected,
@@ -68,7 +69,8 @@ export const GRACE_MS = 10_000;
  * - `drain` removes the task from the load balancers and waits for its connections, so that `stop` loses no request.
  * - `release` frees the namespaces, and `remove` deletes the files and logs.
  *
- * A task with local volumes also has a `check` of those volumes before `prepare`, and another before `start`.
+ * A task with local volumes also has a `check` of those volumes before `prepare`, and another before `start`. A
+ * stop-first successor waits after `prepare` until its predecessor has exited (`switchover.ts`).
  *
  * @param takenPorts Returns the host ports that this node's tasks use, such as `tcp/80`.
  * @returns `undefined` if there is nothing to do until the entry changes.
@@ -84,7 +86,8 @@ export function nextStep(
     return userRestart === undefined ? stepToReady(entry, takenPorts) : stop(entry, userRestart);
   }
   if (isEnded(entry)) return stepAfterEnd(entry);
-  if (shouldStop(entry)) return { kind: 'finish', state: 'shutdown' };
+  if (shouldStop(entry) || isCancelled(entry)) return { kind: 'finish', state: 'shutdown' };
+  if (entry.isSuspended) return undefined;
   const refusal = entry.assigned?.refusal;
   if (refusal !== undefined) return { kind: 'finish', state: 'rejected', error: refusal };
   return stepToStart(entry);
@@ -96,13 +99,15 @@ function stepToStart(entry: TaskEntry): TaskStep | undefined {
     return entry.retryAtMs === undefined ? { kind: 'check', phase: 'prepare' } : undefined;
   if (presence === 'absent' || presence === 'partial') {
     const lacks = assigned?.lacks;
-    if (lacks === undefined) return { kind: 'enqueue' };
+    if (lacks === undefined) return entry.retryAtMs === undefined ? { kind: 'enqueue' } : undefined;
     if (entry.message === lacks) return undefined;
     return { kind: 'report', state: entry.state, message: lacks };
   }
-  if (!isConnected(entry)) return wire(entry);
+  // A successor may have its predecessor's addresses.
+  const isWaiting = awaitsPredecessor(entry);
+  if (!isConnected(entry) && !isWaiting) return wire(entry);
   if (isBefore(entry, 'ready')) return { kind: 'report', state: 'ready', message: 'prepared' };
-  if (!shouldRun(entry)) return undefined;
+  if (!shouldRun(entry) || isWaiting) return undefined;
   if (dataCheck === 'passed') return { kind: 'check', phase: 'start' };
   if (isBefore(entry, 'starting'))
     return { kind: 'report', state: 'starting', message: 'starting' };

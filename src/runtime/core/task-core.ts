@@ -12,9 +12,18 @@ import type { TaskId } from '../../model/swarm-model.js';
 import type { StopOptions } from '../../model/task-process.js';
 import { writeReason } from '../../model/task-reasons.js';
 import { nextStep, type TaskStep, WIRE_MS_MAX } from './next-step.js';
+import { OfflineRules } from './offline-rules.js';
 import { PrepareSlots } from './prepare-slots.js';
-import { RESTARTS_REMEMBERED_MAX } from './restart.js';
 import type { KnownTask, RuntimeKind } from './runtime.js';
+import {
+  isCancelled,
+  isMonitored,
+  linkSwitchovers,
+  mayResume,
+  needsOutcome,
+  switchoverOf,
+  takesOver,
+} from './switchover.js';
 import {
   hostPorts,
   isBefore,
@@ -26,8 +35,8 @@ import {
   nameDataOwner,
   outlivesItsEnd,
   type PendingAction,
+  type PendingKind,
   portKey,
-  shouldRun,
   shouldStop,
   TaskEntry,
 } from './task-entry.js';
@@ -42,7 +51,7 @@ import type {
   WatchReport,
 } from './task-input.js';
 import { TaskOutputs } from './task-outputs.js';
-import { planRestart, restoreStatus, TaskTransitions } from './task-transitions.js';
+import { mayRunTwice, planRestart, restoreStatus, TaskTransitions } from './task-transitions.js';
 
 /** At most this many ended tasks keep their files and logs. */
 export const ENDED_KEPT_MAX = 500;
@@ -75,6 +84,8 @@ const CANCEL_MS_MAX = 10_000;
  * anyway.
  */
 const START_MS_MAX = 10_000;
+/** These actions change nothing that would have to be undone, so their results can be ignored. */
+const DROPPABLE: readonly PendingKind[] = ['announce', 'choose', 'check', 'confirm', 'watch'];
 const WAITS_FOR_PREDECESSOR = writeReason('awaitsPredecessor');
 /**
  * `dataOwner` normally names the replica whose volumes a task uses. This placeholder is for a container that was found
@@ -110,10 +121,10 @@ function mustWaitFor(entry: TaskEntry, other: TaskEntry): boolean {
  * - A `prepare` or `start` that times out is abandoned. If it succeeds later, whatever it created is removed.
  * - The node restarts an ended task on its own (a local restart) only while no manager is reachable, and only if the
  *   managers have not acknowledged the task's end.
- * - Tasks wait for each other only to limit concurrent preparations, and to avoid two writers on the same data.
+ * - Tasks wait for each other only to limit concurrent preparations, to avoid two writers on the same data, and in a
+ *   stop-first switchover.
  */
 export class TaskCore implements Core<TaskInput, TaskReady> {
-  readonly #config: TaskCoreConfig;
   readonly #remembered: ReadonlyMap<TaskId, RememberedTask>;
   readonly #entries = new Map<TaskId, TaskEntry>();
   readonly #listed = new Set<RuntimeKind>();
@@ -127,22 +138,23 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
   readonly #slots: PrepareSlots;
   readonly #out = new TaskOutputs();
   readonly #transitions = new TaskTransitions(this.#out);
+  readonly #offline: OfflineRules;
   #isConfirmed = false;
-  /**
-   * Since when no manager has been reachable; `undefined` while one is. The initial -Infinity is a placeholder, which
-   * the first call of `step` replaces with the current time.
-   */
-  #isolatedSinceMs: number | undefined = Number.NEGATIVE_INFINITY;
 
   /** @param remembered The task statuses that this node's agent saved to disk before it restarted. */
   constructor(config: TaskCoreConfig, remembered: ReadonlyMap<TaskId, RememberedTask>) {
-    this.#config = config;
+    this.#offline = new OfflineRules(
+      config.isolatedMs,
+      this.#entries,
+      this.#out,
+      this.#transitions,
+    );
     this.#remembered = remembered;
     this.#slots = new PrepareSlots(config.preparesMax, config.prepareSlotMs);
   }
 
   step(input: TaskInput, nowMs: number): void {
-    if (this.#isolatedSinceMs === Number.NEGATIVE_INFINITY) this.#isolatedSinceMs = nowMs;
+    this.#offline.begin(nowMs);
     switch (input.kind) {
       case 'assignments':
         this.#onAssignments(input.tasks, input.isConfirmed, nowMs);
@@ -154,7 +166,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
         this.#onUnavailable(input.runtime, input.error, nowMs);
         break;
       case 'managers':
-        this.#isolatedSinceMs = input.isReachable ? undefined : (this.#isolatedSinceMs ?? nowMs);
+        this.#offline.setReachable(input.isReachable, nowMs);
         break;
       case 'acknowledged':
         for (const id of input.ids) this.#onAcknowledged(id, nowMs);
@@ -201,7 +213,8 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     for (const entry of this.#entries.values()) {
       next = Math.min(next, entry.pending?.deadlineMs ?? Number.POSITIVE_INFINITY);
       next = Math.min(next, entry.retryAtMs ?? Number.POSITIVE_INFINITY);
-      next = Math.min(next, this.#restartDueMs(entry) ?? Number.POSITIVE_INFINITY);
+      next = Math.min(next, entry.passesAtMs ?? Number.POSITIVE_INFINITY);
+      next = Math.min(next, this.#offline.findDueMs(entry) ?? Number.POSITIVE_INFINITY);
     }
     return next === Number.POSITIVE_INFINITY ? undefined : next;
   }
@@ -221,6 +234,12 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       if (ports.length > 0) published.push({ task: assigned.task, netns, ports });
     }
     return published;
+  }
+
+  /** Returns whether the task's predecessor could still run again. */
+  hasFallback(id: TaskId): boolean {
+    const entry = this.#entries.get(id);
+    return entry !== undefined && needsOutcome(entry);
   }
 
   isRestarting(id: TaskId): boolean {
@@ -249,6 +268,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       if (compareTaskStates(desiredState, entry.desired) > 0) entry.desired = desiredState;
       const isNew = entry.assigned === undefined;
       if (isNew) entry.dataOwner = nameDataOwner(assigned.task);
+      if (isNew) entry.assignedAtMs = nowMs;
       entry.dataUse = assigned.data;
       if (isNew) entry.assigned = this.#admit(assigned);
       // Take the managers' latest version of the task, unless this node has rejected the task (`refusal`). Overwriting
@@ -262,6 +282,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
         entry.isRevoked = true;
       }
     }
+    linkSwitchovers(this.#entries);
     for (const entry of this.#entries.values()) this.#advance(entry, nowMs);
   }
 
@@ -299,6 +320,11 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
   /** Merges the managers' status of a task with the local one. */
   #reconcile(entry: TaskEntry, task: TaskObject, isNew: boolean, nowMs: number): void {
     const { status } = task;
+    // The managers ignore a status with fewer suspensions than theirs, as after the loss of the journal.
+    if (entry.state !== 'new' && (status.suspensions ?? 0) > entry.suspensions) {
+      entry.suspensions = status.suspensions ?? 0;
+      this.#out.report(entry);
+    }
     if (isTerminal(status.state)) {
       // A terminal state that the managers have stored is final. Adopt it, even if the process is still running here.
       if (!isEnded(entry)) {
@@ -314,8 +340,14 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       // If the locally saved status was lost, recover the chosen host ports from the managers' copy.
       if (entry.knownPorts.length === 0) entry.knownPorts = status.ports ?? [];
       // After an agent restart, a task may be found exited before its spec arrives. Now that its restart policy is
-      // known, schedule the restart that this node performs if no manager is reachable.
-      if (isEnded(entry)) planRestart(entry, nowMs);
+      // known, schedule the restart that this node performs if no manager is reachable. One that had never started is
+      // prepared again.
+      const isUnstarted =
+        entry.state === 'rejected' &&
+        this.#remembered.get(entry.id)?.state !== 'rejected' &&
+        compareTaskStates(status.state, 'starting') < 0;
+      if (isUnstarted && mayRunTwice(entry)) this.#transitions.runAgain(entry);
+      else if (isEnded(entry)) planRestart(entry, nowMs);
       this.#out.report(entry);
     }
     if (entry.presence === 'unknown' && this.#listed.has(entry.runtime))
@@ -371,6 +403,8 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
         entry.pid = task.pid;
         if (task.health === 'unhealthy') entry.readiness = { kind: 'failed' };
         entry.exitCode = undefined;
+        entry.hasStarted = true;
+        entry.isSuspended = false;
         if (isBefore(entry, 'starting')) {
           entry.state = 'starting';
           entry.message = 'starting';
@@ -468,10 +502,16 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       this.#onLate(entry, action, outcome, nowMs);
       return;
     }
-    const { kind, isCancelled } = entry.pending;
+    const { kind, isCancelled: wasCancelled } = entry.pending;
     entry.pending = undefined;
     this.#slots.release(id);
-    if (isCancelled) entry.presence = 'partial';
+    if (wasCancelled) entry.presence = 'partial';
+    else if (
+      outcome.kind === 'failed' &&
+      kind === 'prepare' &&
+      this.#offline.excuses(entry, action)
+    )
+      this.#transitions.retryPreparation(entry, outcome.error, nowMs);
     else if (outcome.kind === 'failed') this.#transitions.onFailed(entry, kind, outcome, nowMs);
     else this.#transitions.onSuccess(entry, kind, outcome, nowMs);
     if (outcome.kind === 'failed' && outcome.isUnavailable === true)
@@ -509,7 +549,18 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
    * to do.
    */
   #advance(entry: TaskEntry, nowMs: number): void {
+    this.#advanceAlone(entry, nowMs);
+    if (entry.predecessor === undefined && entry.successors.length === 0) return;
+    // Each task of a switchover waits for the other, so a change of one can release the other, and then itself.
+    const { predecessor, successors } = entry;
+    for (const one of [predecessor, ...successors, entry, ...(predecessor?.successors ?? [])])
+      if (one && this.#entries.get(one.id) === one) this.#advanceAlone(one, nowMs);
+  }
+
+  #advanceAlone(entry: TaskEntry, nowMs: number): void {
     if (entry.assigned === undefined && !entry.isRevoked) return;
+    this.#offline.act(entry, nowMs);
+    this.#followSuccessors(entry, nowMs);
     if (entry.pending !== undefined) this.#reconsider(entry, entry.pending, nowMs);
     if (entry.pending === undefined && this.#isWaiting(entry)) {
       this.#slots.dequeue(entry.id);
@@ -523,8 +574,38 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     while (entry.pending === undefined) {
       const step = nextStep(entry, () => this.#takenPorts());
       if (step?.kind !== 'enqueue') this.#slots.dequeue(entry.id);
-      if (step === undefined || !this.#perform(entry, step, nowMs)) return;
+      if (step === undefined || !this.#perform(entry, step, nowMs)) break;
     }
+    this.#monitor(entry, nowMs);
+  }
+
+  /** Suspends a task while a successor takes its place, and resumes it afterwards. */
+  #followSuccessors(entry: TaskEntry, nowMs: number): void {
+    if (entry.presence === 'unknown' || shouldStop(entry) || entry.recovery.kind === 'managers')
+      return;
+    const { pending } = entry;
+    if (entry.isSuspended) {
+      if (pending === undefined && mayResume(entry)) this.#transitions.runAgain(entry);
+      return;
+    }
+    entry.isYielding ||= entry.successors.some(takesOver);
+    if (!entry.isYielding || entry.presence === 'running' || pending?.kind === 'start') return;
+    if (pending?.kind === 'prepare' && !pending.isCancelled) {
+      this.#out.cancel(entry, pending, nowMs + CANCEL_MS_MAX);
+      this.#slots.release(entry.id);
+    } else if (pending && DROPPABLE.includes(pending.kind)) entry.pending = undefined;
+    if (entry.pending === undefined) this.#transitions.suspend(entry);
+  }
+
+  /** Times the monitor period of a running successor. Its end is reported only while a predecessor depends on it. */
+  #monitor(entry: TaskEntry, nowMs: number): void {
+    const isDue = entry.state === 'running' && entry.presence === 'running' && isMonitored(entry);
+    const monitorMs = switchoverOf(entry)?.monitorMs ?? 0;
+    entry.passesAtMs = isDue ? (entry.passesAtMs ?? nowMs + monitorMs) : undefined;
+    if (entry.passesAtMs === undefined || entry.passesAtMs > nowMs) return;
+    entry.passesAtMs = undefined;
+    entry.outcome = 'passed';
+    if (needsOutcome(entry)) this.#out.report(entry);
   }
 
   /**
@@ -553,7 +634,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
         if (!this.#waitsForPredecessor(entry)) this.#slots.enqueue(entry.id);
         return false;
       case 'restart':
-        return this.#restartIfDue(entry, nowMs);
+        return this.#offline.restartIfDue(entry, nowMs);
       case 'forget':
         this.#entries.delete(entry.id);
         this.#transitions.kept.delete(entry.id);
@@ -581,7 +662,12 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       return other !== entry && (mayRun || mayWrite(other)) ? (other.dataUse ?? []) : [];
     });
     if (phase !== 'prepare') entry.dataCheck = 'claiming';
-    this.#out.act(entry, { kind: 'check', phase, use, others }, undefined);
+    const predecessor = phase === 'prepare' && entry.stopsFirst && entry.predecessor?.id;
+    this.#out.act(
+      entry,
+      { kind: 'check', phase, use, others, ...(predecessor && { predecessor }) },
+      undefined,
+    );
     return true;
   }
 
@@ -606,10 +692,10 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
 
   /** Drops or cancels the action in progress if its result is no longer needed. */
   #reconsider(entry: TaskEntry, pending: PendingAction, nowMs: number): void {
-    const mustEnd = shouldStop(entry) || isEnded(entry);
-    const isDroppable = ['announce', 'choose', 'check', 'watch'].includes(pending.kind);
+    const mustEnd = shouldStop(entry) || isEnded(entry) || isCancelled(entry);
+    const isDroppable = DROPPABLE.includes(pending.kind);
     const isRestarted = pending.kind === 'watch' && entry.userRestart !== undefined;
-    if (isRestarted || (isDroppable && (mustEnd || isUnhealthy(entry)))) {
+    if (isRestarted || (isDroppable && (mustEnd || mustStop(entry)))) {
       entry.pending = undefined;
       return;
     }
@@ -646,42 +732,5 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       entry.retention = 'evicted';
       this.#advance(entry, nowMs);
     }
-  }
-
-  /**
-   * While no manager is reachable, the node restarts exited tasks itself. Returns the time of this task's restart, if
-   * any.
-   */
-  #restartDueMs(entry: TaskEntry): number | undefined {
-    const { recovery, presence, pending, retryAtMs } = entry;
-    if (this.#isolatedSinceMs === undefined || recovery.kind !== 'local') return undefined;
-    if (presence === 'unknown' || pending !== undefined || retryAtMs !== undefined)
-      return undefined;
-    if (!shouldRun(entry) || !isEnded(entry)) return undefined;
-    return Math.max(recovery.atMs, this.#isolatedSinceMs + this.#config.isolatedMs);
-  }
-
-  #restartIfDue(entry: TaskEntry, nowMs: number): boolean {
-    const dueMs = this.#restartDueMs(entry);
-    if (entry.recovery.kind !== 'local' || dueMs === undefined || dueMs > nowMs) return false;
-    entry.restartsMs.push(nowMs);
-    if (entry.restartsMs.length > RESTARTS_REMEMBERED_MAX) entry.restartsMs.shift();
-    entry.lastDelayMs = entry.recovery.delayMs;
-    entry.recovery = { kind: 'none' };
-    // Mark the task as only partly set up, so that it is prepared again before the restart. It may have exited in a
-    // reboot, which destroys its network namespace and secret files.
-    if (entry.presence === 'exited') entry.presence = 'partial';
-    entry.exitCode = undefined;
-    entry.error = undefined;
-    entry.readiness = { kind: 'unverified' };
-    entry.serving = undefined;
-    entry.overdue = undefined;
-    entry.outage = undefined;
-    if (entry.network !== 'detached') entry.network = 'attached';
-    entry.hasStopTimedOut = false;
-    entry.dataCheck = 'none';
-    this.#transitions.kept.delete(entry.id);
-    this.#out.setState(entry, 'preparing', 'preparing');
-    return true;
   }
 }

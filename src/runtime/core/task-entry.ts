@@ -151,6 +151,26 @@ export class TaskEntry {
   retryAtMs: number | undefined;
   retries = 0;
 
+  /** The tasks of this node that take part in a switchover with this one. `switchover.ts` has the rules. */
+  predecessor: TaskEntry | undefined;
+  successors: readonly TaskEntry[] = [];
+  /** The task is a successor that must not run beside its predecessor. Stays set after the managers withdraw it. */
+  stopsFirst = false;
+  /** The task's process has been started at least once. */
+  hasStarted = false;
+  /** How the task's own switchover has ended. */
+  outcome: TaskStatusDraft['switchover'];
+  /** When the monitor period of the task's switchover ends, once it is running. */
+  passesAtMs: number | undefined;
+  /** A start-first successor has passed while no manager could stop its predecessor. */
+  isUnopposed = false;
+  /** The process is being stopped for a successor. Once it has exited, the task is suspended instead of ended. */
+  isYielding = false;
+  isSuspended = false;
+  suspensions = 0;
+  /** When this agent first saw the task, from which a node without managers counts its restart delay. */
+  assignedAtMs = 0;
+
   recovery: Recovery = { kind: 'none' };
   /** The backoff delay used when this node last restarted the task on its own. The next delay is computed from it. */
   lastDelayMs: number | undefined;
@@ -174,11 +194,11 @@ export function shouldStop(entry: TaskEntry): boolean {
 }
 
 /**
- * Whether the task's process must be stopped: the managers want that, it is unhealthy, or the task's status already
- * says that it has ended.
+ * Whether the task's process must be stopped: the managers want that, it is unhealthy, it gives way to a successor, or
+ * the task's status already says that it has ended.
  */
 export function mustStop(entry: TaskEntry): boolean {
-  return shouldStop(entry) || isUnhealthy(entry) || isEnded(entry);
+  return shouldStop(entry) || isUnhealthy(entry) || entry.isYielding || isEnded(entry);
 }
 
 export function isUnhealthy(entry: TaskEntry): boolean {
@@ -252,6 +272,8 @@ export function statusOf(entry: TaskEntry): TaskStatusDraft {
     ...(entry.serving && { serving: entry.serving }),
     ...(state === 'starting' && entry.overdue && { overdue: entry.overdue }),
     ...(entry.outage && { outage: entry.outage }),
+    ...(entry.suspensions > 0 && { suspensions: entry.suspensions }),
+    ...(entry.outcome && { switchover: entry.outcome }),
   };
 }
 

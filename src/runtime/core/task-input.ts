@@ -3,6 +3,7 @@ import type { TaskServing } from '../../model/readiness.js';
 import type { Health, PortConfig, TaskObject, TaskStatus } from '../../model/service-model.js';
 import type { TaskId } from '../../model/swarm-model.js';
 import type { StopOptions, TaskExit } from '../../model/task-process.js';
+import type { Switchover } from '../../model/updates/switchover.js';
 import type { KnownTask, PreparedTask, RunningTask, RuntimeKind } from './runtime.js';
 
 /** Inputs and outputs of `TaskCore`. */
@@ -26,7 +27,15 @@ export type TaskStatusDraft = Omit<TaskStatus, 'atMs'>;
 /** Last status of a task that a previous agent saved. */
 export type RememberedTask = Pick<
   TaskStatusDraft,
-  'state' | 'message' | 'error' | 'container' | 'ports' | 'serving' | 'outage'
+  | 'state'
+  | 'message'
+  | 'error'
+  | 'container'
+  | 'ports'
+  | 'serving'
+  | 'outage'
+  | 'suspensions'
+  | 'switchover'
 >;
 
 /** What a `watch` has found out: what the task serves, or why it is not ready yet. */
@@ -106,6 +115,8 @@ export interface DataCheck {
   readonly use: DataUse;
   /** The other tasks with data that have a process, or are about to get one. */
   readonly others: readonly DataUse[];
+  /** One of `others` that will have stopped before this task starts. */
+  readonly predecessor?: TaskId | undefined;
 }
 
 interface Action {
@@ -126,6 +137,8 @@ export type ActionDraft =
       readonly endpoint: EndpointState;
     }
   | ({ readonly kind: 'check' } & DataCheck)
+  /** Succeeds if the node of the task's predecessor confirms that it has stopped. */
+  | { readonly kind: 'confirm'; readonly switchover: Switchover }
   | { readonly kind: 'start' }
   /** Finds free host ports for `ports`, other than `taken` (`tcp/80`). */
   | {

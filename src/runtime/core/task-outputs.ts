@@ -16,6 +16,11 @@ export class TaskOutputs {
   readonly #reports: TaskReady['reports'][number][] = [];
   readonly #forgotten: TaskId[] = [];
 
+  /** The number of the latest action. */
+  get lastAction(): number {
+    return this.#lastAction;
+  }
+
   take(): TaskReady {
     return {
       actions: this.#actions.splice(0),
@@ -53,6 +58,7 @@ export class TaskOutputs {
   setState(entry: TaskEntry, state: TaskState, message: string): void {
     entry.state = state;
     entry.message = message;
+    entry.hasStarted ||= state === 'starting';
     this.report(entry);
   }
 

@@ -3,9 +3,11 @@ import { nextDelayMs, plannedDelayMs } from '../../model/restart-delay.js';
 import { isTerminal, type TaskState } from '../../model/service-model.js';
 import type { TaskId } from '../../model/swarm-model.js';
 import { readReason, writeReason } from '../../model/task-reasons.js';
+import { isSuspended } from '../../model/updates/switchover.js';
 import { WIRE_MS_MAX } from './next-step.js';
 import { mayRestart } from './restart.js';
 import type { RunningTask } from './runtime.js';
+import { isMonitored } from './switchover.js';
 import {
   isBefore,
   isEnded,
@@ -13,6 +15,7 @@ import {
   mustStop,
   type PendingAction,
   type PendingKind,
+  shouldRun,
   shouldStop,
   type TaskEntry,
 } from './task-entry.js';
@@ -25,6 +28,8 @@ const EXIT_MS_MAX = 1000;
  * How often to check again when a task cannot start because a volume is missing, outdated or in use by another writer.
  */
 const RECHECK_MS = 2000;
+/** How often to ask a peer whether a predecessor has stopped. */
+const CONFIRM_MS = 2000;
 const RETRY_MS = 1000;
 const RETRY_MS_MAX = 30_000;
 
@@ -57,6 +62,8 @@ export class TaskTransitions {
         if (entry.retention === 'files') entry.retention = 'all';
         entry.containerId = outcome.containerId;
         entry.netns = outcome.netns;
+        if (entry.retries > 0) entry.error = undefined;
+        entry.retries = 0;
         return;
       case 'started':
         this.#onStarted(entry, outcome, nowMs);
@@ -84,6 +91,7 @@ export class TaskTransitions {
         this.#out.report(entry);
       }
     } else if (kind === 'watch') entry.readiness = { kind: 'verified' };
+    else if (kind === 'confirm') entry.desired = shouldStop(entry) ? entry.desired : 'running';
     else if (kind === 'announce') advanceNetwork(entry, 'announced');
     else if (kind === 'drain') advanceNetwork(entry, 'drained');
     else if (kind === 'release' && entry.retention === 'all') entry.retention = 'files';
@@ -195,6 +203,9 @@ export class TaskTransitions {
         entry.dataCheck = 'none';
         this.#retryLater(entry, error, nowMs);
         return;
+      case 'confirm':
+        entry.retryAtMs = nowMs + CONFIRM_MS;
+        return;
       case 'choose':
         this.#retryLater(entry, error, nowMs);
         return;
@@ -232,6 +243,53 @@ export class TaskTransitions {
     entry.dataCheck = 'none';
     this.#out.unwire(entry);
     this.#out.setState(entry, 'preparing', 'preparing');
+  }
+
+  /** Keeps a task waiting whose preparation has failed, probably because the node is offline. */
+  retryPreparation(entry: TaskEntry, error: string, nowMs: number): void {
+    entry.presence = 'partial';
+    this.#retryLater(entry, error, nowMs);
+  }
+
+  /** Keeps a task without a process for its successor's sake. Its container stays, so that it can resume offline. */
+  suspend(entry: TaskEntry): void {
+    entry.isYielding = false;
+    if (entry.isSuspended) return;
+    this.#out.unwire(entry);
+    this.#reset(entry);
+    entry.isSuspended = true;
+    entry.suspensions++;
+    this.#out.setState(entry, 'accepted', writeReason('suspended'));
+  }
+
+  /** Runs an ended or suspended task again, under the same ID. */
+  runAgain(entry: TaskEntry): void {
+    this.#reset(entry);
+    // Mark the task as only partly set up, so that it is prepared again. It may have exited in a reboot, which destroys
+    // its network namespace and secret files.
+    if (entry.presence === 'exited') entry.presence = 'partial';
+    entry.isSuspended = false;
+    entry.exitCode = undefined;
+    entry.serving = undefined;
+    entry.outage = undefined;
+    // The failure has been reported or is overtaken, and the new run is no longer part of a switchover.
+    if (entry.outcome === 'failed') entry.outcome = undefined;
+    if (entry.network !== 'detached') entry.network = 'attached';
+    this.#out.setState(entry, 'preparing', 'preparing');
+  }
+
+  #reset(entry: TaskEntry): void {
+    entry.recovery = { kind: 'none' };
+    entry.userRestart = undefined;
+    entry.error = undefined;
+    entry.readiness = { kind: 'unverified' };
+    entry.overdue = undefined;
+    entry.passesAtMs = undefined;
+    entry.retryAtMs = undefined;
+    entry.hasStopTimedOut = false;
+    entry.dataCheck = 'none';
+    entry.knownPorts = [];
+    this.kept.delete(entry.id);
   }
 
   #retryLater(entry: TaskEntry, error: string | undefined, nowMs: number): void {
@@ -284,12 +342,22 @@ export class TaskTransitions {
     entry.userRestart = undefined;
     entry.earlyExit = undefined;
     const hasRun = entry.presence === 'running' || !isBefore(entry, 'starting');
+    const isFound = entry.presence === 'unknown';
     const mayBeStopped = readReason('engineStopped', error) ?? readReason('endedUnseen', error);
     entry.presence = 'exited';
     entry.pid = 0;
     entry.pending = undefined;
     entry.retryAtMs = undefined;
     entry.exitCode = exitCode;
+    if ((entry.isYielding || entry.isSuspended) && !shouldStop(entry) && !isEnded(entry)) {
+      this.suspend(entry);
+      return;
+    }
+    // A reboot destroys what was prepared. That says nothing about the version, and must not count as its failure.
+    if (isFound && !hasRun && !isEnded(entry) && !shouldStop(entry) && mayRunTwice(entry)) {
+      this.runAgain(entry);
+      return;
+    }
     if (isEnded(entry)) this.#out.unwire(entry);
     else if (shouldStop(entry)) this.finish(entry, 'shutdown', nowMs);
     else if (
@@ -320,6 +388,10 @@ export class TaskTransitions {
     // Compute how long the task ran, for the restart backoff. If it started before this agent did, its start time is
     // unknown, so treat it as long-running instead of crash-looping.
     const ranMs = entry.state === 'running' ? nowMs - (entry.runningAtMs ?? -Infinity) : 0;
+    if (state !== 'shutdown' && isMonitored(entry)) entry.outcome = 'failed';
+    entry.passesAtMs = undefined;
+    entry.isYielding = false;
+    entry.isSuspended = false;
     entry.state = state;
     entry.error = error;
     if (entry.data?.wait !== undefined) {
@@ -359,6 +431,13 @@ function advanceNetwork(entry: TaskEntry, phase: 'announced' | 'drained'): void 
 const mayPrepareAgain = ({ isFirstStart, userRestart, restartsMs }: TaskEntry) =>
   restartsMs.length > 0 || (isFirstStart && userRestart === undefined);
 
+/** The status of a start may not have reached the disk, so a task that must run only once is never started again. */
+export function mayRunTwice(entry: TaskEntry): boolean {
+  const task = entry.assigned?.task;
+  if (task === undefined || task.jobIteration !== undefined) return false;
+  return !shouldRun(entry) || (task.spec.restart?.condition ?? 'any') === 'any';
+}
+
 /** Sets the time at which this node restarts an ended task if no manager is reachable. */
 export function planRestart(entry: TaskEntry, nowMs: number, ranMs = Infinity): void {
   const { assigned, state } = entry;
@@ -366,6 +445,7 @@ export function planRestart(entry: TaskEntry, nowMs: number, ranMs = Infinity): 
   if (entry.recovery.kind === 'managers') return;
   entry.recovery = { kind: 'none' };
   if (assigned === undefined || assigned.refusal !== undefined || wasStopped) return;
+  if (entry.outcome === 'reverted') return;
   const { task } = assigned;
   if (!mayRestart(task, state !== 'complete', entry.restartsMs, nowMs)) return;
   const run = { delayMs: entry.lastDelayMs ?? plannedDelayMs(task), ranMs };
@@ -373,10 +453,17 @@ export function planRestart(entry: TaskEntry, nowMs: number, ranMs = Infinity): 
   entry.recovery = { kind: 'local', atMs: nowMs + delayMs, delayMs };
 }
 
-export function restoreStatus(
-  entry: TaskEntry,
-  { state, message, error, container, ports = [], serving, outage }: RememberedTask,
-): void {
+export function restoreStatus(entry: TaskEntry, remembered: RememberedTask): void {
+  const { state, message, error, container, ports = [], serving, outage } = remembered;
+  entry.isSuspended = isSuspended(remembered);
+  entry.suspensions = Math.max(entry.suspensions, remembered.suspensions ?? 0);
+  entry.outcome = remembered.switchover ?? entry.outcome;
+  entry.hasStarted ||=
+    state === 'starting' ||
+    state === 'running' ||
+    state === 'failed' ||
+    state === 'complete' ||
+    entry.outcome === 'passed';
   entry.state = state;
   entry.message = message;
   entry.error = error;

@@ -67,6 +67,8 @@ function finalStatus(saved: TaskStatus | undefined, containerId: string): TaskSt
     message: saved?.message ?? 'started',
     error: writeReason('hostShutDown'),
     container: { id: containerId, pid: 0 },
+    ...(saved?.suspensions && { suspensions: saved.suspensions }),
+    ...(saved?.switchover && { switchover: saved.switchover }),
   };
 }
 

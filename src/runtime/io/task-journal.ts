@@ -22,7 +22,8 @@ const schema = z.object({ schema: z.literal(1), tasks: z.record(z.string(), stat
  * Saves the task statuses of this node for the next agent: the managers may not have received the last ones, and a
  * runtime does not know why a task ended. No task depends on the file, so a corrupt one is ignored.
  *
- * A write waits for the disk only while the file has an end that the managers have not stored. A power loss makes the
+ * A write waits for the disk only while the file has an end, or the outcome of a switchover, that the managers have not
+ * stored. A power loss makes the
  * other statuses obsolete.
  */
 export class TaskJournal {
@@ -70,19 +71,19 @@ export class TaskJournal {
     this.#attempts.set(id, setTimeout(check, ATTEMPT_DELAY_MS));
   }
 
-  flush(): void {
+  /** @param isDurable The write must survive a power loss, whatever the statuses are. */
+  flush(isDurable = false): void {
     if (this.#timer === undefined && this.#attempts.size === 0) return;
     this.#stopTimers();
     const tasks: Record<string, object> = {};
-    for (const [id, { state, atMs, message, error, container, ports, serving, outage }] of this
-      .#statuses)
-      tasks[id] = { state, atMs, message, error, container, ports, serving, outage };
+    for (const [id, { health: _, data: __, overdue: ___, ...saved }] of this.#statuses)
+      tasks[id] = saved;
     const text = `${JSON.stringify({ schema: 1, tasks })}\n`;
     const hasOnlyCopy = [...this.#statuses.values()].some(
-      (one) => isTerminal(one.state) && !this.#acknowledged.has(one),
+      (one) => (isTerminal(one.state) || one.switchover) && !this.#acknowledged.has(one),
     );
     try {
-      if (hasOnlyCopy) writeFileAtomically(this.#path, text);
+      if (hasOnlyCopy || isDurable) writeFileAtomically(this.#path, text);
       else {
         writeFileSync(`${this.#path}.partial`, text, { mode: 0o600 });
         renameSync(`${this.#path}.partial`, this.#path);

@@ -15,6 +15,7 @@ import {
 import type { TaskId } from '../../model/swarm-model.js';
 import type { StopOptions, TaskExit } from '../../model/task-process.js';
 import { writeReason } from '../../model/task-reasons.js';
+import { isSuspended, type Switchover } from '../../model/updates/switchover.js';
 import { describeAttempt, isBackingOff, restartOf } from '../core/restart.js';
 import type {
   LogRange,
@@ -97,6 +98,8 @@ export interface WorkerDependencies {
   checkData?(check: DataCheck): Promise<{ readonly data: TaskData; readonly error?: string }>;
   /** Resolves when a task with `isWatched` is ready, or with the reason why it has failed. May report afterwards. */
   watch?(watch: ReadinessWatch): Promise<string | undefined>;
+  /** Asks the node of a switchover's predecessor whether that has stopped. */
+  hasStopped?(switchover: Switchover): Promise<boolean>;
   report(reports: readonly WorkerTaskReport[]): void;
   /** Receives the process of a task that has started, and of all running tasks whenever a runtime is listed. */
   onRunning?(pids: ReadonlyMap<TaskId, number>): void;
@@ -351,16 +354,18 @@ export class TaskWorker {
       .filter((task) => isBackingOff(task, this.#statuses.get(task.id), Date.now()))
       .map(({ id }) => id);
     const changed = new Map<TaskId, TaskStatus>();
+    let hasSwitched = false;
     for (const { id, status } of reports) {
       const { atMs, ...previous } = this.#statuses.get(id) ?? { atMs: 0 };
       const isSame = isDeepStrictEqual(previous, status);
       const isUnreported = this.#unreported.delete(id);
       if (isSame && !isUnreported) continue;
-      if (isTerminal(status.state)) this.#endWatch(id);
+      if (isTerminal(status.state) || isSuspended(status)) this.#endWatch(id);
+      hasSwitched ||= status.switchover !== this.#statuses.get(id)?.switchover;
       // A listener that opens late does not change since when the task runs.
       const keepsTime = isDeepStrictEqual(
-        { ...previous, serving: 0, outage: 0 },
-        { ...status, serving: 0, outage: 0 },
+        { ...previous, serving: 0, outage: 0, switchover: 0 },
+        { ...status, serving: 0, outage: 0, switchover: 0 },
       );
       const stamped = { ...status, atMs: keepsTime ? atMs : Date.now() };
       this.#statuses.set(id, stamped);
@@ -377,6 +382,9 @@ export class TaskWorker {
     // The end of the sandbox follows, and a next agent without this status would take it for a restart of the engine.
     if ([...changed].some(([id, { state }]) => state === 'complete' && !backingOff.includes(id)))
       this.#journal.flush();
+    // After a power loss, the outcome of a switchover decides which version starts.
+    if (hasSwitched && [...changed.keys()].some((id) => this.#core.hasFallback(id)))
+      this.#journal.flush(true);
     // A crash loop forgets a task with each attempt, which can leave the journal with a later write.
     if (forgotten.length > 0 && backingOff.length === 0) this.#journal.touch();
     if (changed.size === 0) return;
@@ -455,6 +463,10 @@ export class TaskWorker {
         return { kind: 'done' };
       case 'check':
         return { kind: 'checked', data: {}, ...(await this.#deps.checkData?.(action)) };
+      case 'confirm':
+        return (await this.#deps.hasStopped?.(action.switchover))
+          ? { kind: 'done' }
+          : { kind: 'failed', error: 'the previous task has not stopped' };
       case 'start': {
         const { containerId, pid, health } = await runtime.start(action.id);
         this.#deps.onRunning?.(new Map([[action.id, pid]]));

@@ -59,6 +59,7 @@ async function watch({ labels = {}, opens = {}, answer = () => 200, ...one }: Ca
       });
     },
     hasVerdicts: () => one.leader !== undefined,
+    hasManagers: () => true,
     rulingOf: () => ruling,
     async requestEvidence(_id, withVipUsage) {
       seen.requests++;

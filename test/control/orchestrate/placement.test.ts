@@ -183,7 +183,7 @@ t.test('an explanation covers all nodes, or the one that was asked about', async
   }
   for (const id of ['removed', 'unknown'] as NodeId[])
     t.strictSame([scheduler.onNode(id), scheduler.explain(id)], [undefined, ''], id);
-  t.notOk(scheduler.fitsInsteadOf(template), 'a task without a node frees none');
+  t.notOk(scheduler.insteadOf(template), 'a task without a node frees none');
 });
 
 t.test('an invalid stored constraint or preference is ignored', async (t) => {

@@ -274,6 +274,7 @@ export function buildDraft(sketch: Sketch): Draft {
     newTaskId: () => `created${++count}` as TaskId,
     times: new OwnTimes(view, Infinity),
     firstSeenMs: () => NOW_MS,
+    preparedAtMs: new Map(),
     unreachableAtMs: new Map(timesOf('unreachableAtMs')),
     returnedAtMs: new Map(timesOf('returnedAtMs')),
     drainedAtMs: new Map(timesOf('drainedAtMs')),

@@ -1,6 +1,6 @@
 import t from 'tap';
 import type { TaskObject } from '../../../src/model/service-model.js';
-import type { TaskId } from '../../../src/model/swarm-model.js';
+import type { NodeId, TaskId } from '../../../src/model/swarm-model.js';
 import { describeBehind, listBehind } from '../../../src/model/updates/behind.js';
 import { pluginsWith } from '../../control/orchestrate/objects.js';
 import {
@@ -25,7 +25,13 @@ function list(sketch: Sketch): string[] {
 const OLD = 'old@a running outdated';
 const successor = (text: string, stage: 'prepare' | 'switch', message?: string) =>
   task(text, {
-    switchover: { from: 'old' as TaskId, order: 'stop-first', stage, monitorMs: 5000 },
+    switchover: {
+      from: 'old' as TaskId,
+      nodeId: 'a' as NodeId,
+      order: 'stop-first',
+      stage,
+      monitorMs: 5000,
+    },
     ...(message && { status: { state: 'preparing', atMs: 0, message } }),
   });
 const skipping = (specVersion: number) => task(OLD, { skips: { specVersion, evidence: 'exit 1' } });

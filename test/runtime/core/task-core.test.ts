@@ -30,6 +30,8 @@ const running: KnownTask = {
   labels: {},
 };
 
+const STARTED = { state: 'running', atMs: 0, message: 'started' } as const;
+
 /** Drives a core on a virtual clock and collects its outputs. */
 class Driven {
   readonly core: TaskCore;
@@ -311,7 +313,9 @@ t.test('releases an ended task once, when its node can no longer restart it', as
 
   for (const isReleased of [false, true]) {
     const next = new Driven([{ ...running, state: 'exited', exitCode: 1, isReleased }]);
-    next.assign(taskObject({ networks: MESH })).step({ kind: 'acknowledged', ids: [ID] });
+    next
+      .assign({ ...taskObject({ networks: MESH }), status: STARTED })
+      .step({ kind: 'acknowledged', ids: [ID] });
     t.equal(next.takeActionKinds().includes('release'), !isReleased, 'it ended without an agent');
   }
 });
@@ -752,7 +756,9 @@ t.test('limits assigned tasks and kept exited tasks', async (t) => {
     state: 'exited' as const,
     exitCode: 0,
   }));
-  const full = new Driven(many).assign(...many.map(({ id }) => taskObject({ id })));
+  const full = new Driven(many).assign(
+    ...many.map(({ id }) => ({ ...taskObject({ id }), status: STARTED })),
+  );
   t.match(full.actions, exactly([{ kind: 'remove', id: taskId('t0x') }]));
   t.equal(full.actions.length, 1);
 });

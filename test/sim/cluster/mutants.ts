@@ -18,15 +18,15 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'an update ignores its parallelism',
-    edits: edit('updater.ts', 'busy++;', ''),
+    edits: edit('update-batches.ts', 'isBusy(draft, each, pauseMs)).length;', 'false).length;'),
     seeds: 60,
   },
   {
     name: 'an update completes with an outdated task left',
     edits: edit(
       'updater.ts',
-      'progress.some(({ isOutdated }) => isOutdated);',
-      'progress.filter(({ isOutdated }) => isOutdated).length > 1;',
+      'const hasOutdated = progress.some(({ isOutdated }) => isOutdated);',
+      'const hasOutdated = progress.filter(({ isOutdated }) => isOutdated).length > 1;',
     ),
     seeds: 60,
   },
@@ -47,7 +47,7 @@ export const MUTANTS: readonly Mutant[] = [
   },
   {
     name: 'a stop-first update does not stop the old task',
-    edits: edit('updater.ts', 'if (task !== keeps && outdated.has(task))', 'if (false)'),
+    edits: edit('update-batches.ts', 'if (task !== kept && outdated.has(task))', 'if (false)'),
     seeds: 60,
   },
   {

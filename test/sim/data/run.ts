@@ -1,6 +1,7 @@
 import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.js';
 import { SUPERSEDE_MS } from '../../../src/features/volumes/node/handover.js';
 import { IDENTITY_LEVEL, INTENT_LEVEL } from '../../../src/model/data-identity.js';
+import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
 import {
   NAMESPACE_LABEL,
   type ServiceObject,
@@ -292,7 +293,10 @@ class DataRun {
   #join(host: Host): void {
     const row = nodeOf(`${host.name}n${this.#ids++}`);
     this.#joining = host;
-    this.#world.addNode({ ...row, description: { ...row.description, hostname: host.name } });
+    this.#world.addNode({
+      ...row,
+      description: { ...row.description, hostname: host.name, featureLevel: SUPPORTED_LEVEL },
+    });
   }
 
   #find(name: string) {

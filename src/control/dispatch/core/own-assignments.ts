@@ -104,6 +104,7 @@ export function differsForNode(before: TaskObject, after: TaskObject): boolean {
     before.assignedResources !== after.assignedResources ||
     before.claims !== after.claims ||
     before.ruling !== after.ruling ||
+    before.switchover !== after.switchover ||
     isAssigned(before) !== isAssigned(after)
   );
 }

@@ -39,7 +39,7 @@ export function chooseSaveTime(
   );
   const canWait =
     old.every((task) => isStopped(task) || (isAttempt(task) && !isToRun(task))) &&
-    current.every(isAttempt) &&
+    current.every((task) => isAttempt(task) && task.switchover === undefined) &&
     changedIds(saved.attachments, attachments).every((id) => attachmentIds.has(id));
   if (!canWait) return 'now';
   return current.some(isToRun) ? 'late' : 'never';

@@ -6,9 +6,12 @@ import {
   type NodeObject,
 } from '../../../model/swarm-model.js';
 import type { Draft } from './draft.js';
+import { keepAfterMove } from './kept-versions.js';
 import { hasTakenOver, isAllowed, Outdated } from './outdated.js';
 import { shouldRestart } from './restart.js';
+import { supportsSwitchover } from './switchovers.js';
 import {
+  hasStarted,
   isDown,
   isDrained,
   isFinished,
@@ -47,7 +50,7 @@ export function settleCutOff(draft: Draft): void {
   for (const task of draft.tasks.values()) {
     if (!isCutOff(draft, task)) continue;
     // Never replace a global service's task or a replica pinned to its volumes: no other node could take over.
-    const isBound = draft.isPinned || (mode.kind === 'global' && task.status.state === 'running');
+    const isBound = draft.isPinned || (mode.kind === 'global' && mayBeRunning(draft, task));
     const sinceMs = (task.nodeId && draft.scope.unreachableAtMs.get(task.nodeId)) ?? draft.nowMs;
     const mayRun = draft.nodeOf(task)?.stateMessage !== NODE_SHUT_DOWN_MESSAGE;
     if (isBound || (mayRun && waitsUntil(draft, sinceMs + delayMs))) draft.kept.add(task.id);
@@ -59,20 +62,32 @@ export function settleCutOff(draft: Draft): void {
   for (const rows of slotRows(draft).values()) settleSlot(draft, rows, outdated, keepsOriginal);
 }
 
+/** A node of the current level starts an assigned task without a manager, so its last report says little. */
+const mayBeRunning = (draft: Draft, task: TaskObject) =>
+  task.status.state === 'running' || (!isFinished(task) && supportsSwitchover(draft, task));
+
 function settleSlot(
   draft: Draft,
   rows: readonly TaskObject[],
   outdated: Outdated,
   keepsOriginal: boolean,
 ): void {
-  const [original, replacement] = rows.filter(isWanted);
-  if (original?.status.state !== 'running') return;
+  const wanted = rows.filter(isWanted);
+  const [original, replacement] = wanted;
+  if (original === undefined) return;
+  const standIn = wanted.slice(1).find(({ standsInFor }) => standsInFor !== undefined);
+  if (standIn !== undefined) {
+    settleStandIn(draft, { original, standIn, rows }, outdated, keepsOriginal);
+    return;
+  }
   const isUnreachable = isCutOff(draft, original);
   if (replacement === undefined) {
-    if (isUnreachable && !draft.kept.has(original.id) && !outdated.has(original))
+    const mayStay = supportsSwitchover(draft, original) || !outdated.has(original);
+    if (isUnreachable && mayBeRunning(draft, original) && mayStay && !draft.kept.has(original.id))
       replace(draft, original, rows);
     return;
   }
+  if (original.status.state !== 'running' || draft.switchovers.has(replacement.id)) return;
   // If only one of the replica's two tasks has the current spec, they overlap because of a start-first rolling update,
   // not because of a node failure. Leave them to the updater.
   if (outdated.has(original) !== outdated.has(replacement)) return;
@@ -87,6 +102,41 @@ function settleSlot(
   else if (isUnreachable || (!outdated.has(original) && awaitsReport(draft, node, replacement)))
     draft.setStandby(original);
   else withdraw(draft, rows.slice(rows.indexOf(original) + 1));
+}
+
+interface StandIn {
+  readonly original: TaskObject;
+  readonly standIn: TaskObject;
+  readonly rows: readonly TaskObject[];
+}
+
+/** Unlike a replacement without `standsInFor`, a stand-in can have another version than its original. */
+function settleStandIn(
+  draft: Draft,
+  { original, standIn, rows }: StandIn,
+  outdated: Outdated,
+  keepsOriginal: boolean,
+): void {
+  const node = draft.nodeOf(original);
+  const isUnreachable = isCutOff(draft, original);
+  if (!isUnreachable && (isInvalid(node) || draft.isNoncompliant(original))) return;
+  // The original may have a successor, which its node has started alone.
+  const originals = rows.slice(0, rows.indexOf(standIn)).filter(isWanted);
+  const later = rows.filter((row) => row !== original && row.standsInFor === standIn.standsInFor);
+  const isUnplaced = standIn.nodeId === undefined;
+  const isSpare = keepsOriginal && !originals.some((task) => outdated.has(task));
+  if (hasStarted(standIn) && !isSpare) for (const task of originals) draft.desire(task, 'shutdown');
+  else if (!isUnreachable && isUnplaced) withdraw(draft, later);
+  else if (isTerminal(original.status.state)) return;
+  else if (!isUnreachable && !awaitsReport(draft, node, standIn)) withdraw(draft, later);
+  else if (isUnplaced && outdated.has(standIn) && !keepAfterMove(draft, original)) {
+    withdraw(draft, [standIn]);
+    replace(
+      draft,
+      original,
+      rows.filter((row) => row !== standIn),
+    );
+  } else draft.setStandby(original);
 }
 
 /**
@@ -142,7 +192,13 @@ function replace(draft: Draft, task: TaskObject, rows: readonly TaskObject[]): v
     return;
   }
   draft.setStandby(task);
-  draft.create({ slot: task.slot, desiredState: 'ready', startsAtMs: draft.nowMs });
+  draft.create({
+    slot: task.slot,
+    desiredState: 'ready',
+    startsAtMs: draft.nowMs,
+    like: keepAfterMove(draft, task),
+    standsInFor: supportsSwitchover(draft, task) ? task.id : undefined,
+  });
 }
 
 /** Cancels replacement tasks. Those that never ran are deleted, so that they do not count as restart attempts. */
@@ -193,10 +249,6 @@ function awaitsReport(
 
 function isUnstarted({ status: { state } }: TaskObject): boolean {
   return compareTaskStates(state, 'starting') < 0;
-}
-
-function hasStarted({ status: { state } }: TaskObject): boolean {
-  return compareTaskStates(state, 'starting') >= 0 && !isTerminal(state);
 }
 
 /**

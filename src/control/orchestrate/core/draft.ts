@@ -2,6 +2,8 @@ import { isPinned, type ServicePins } from '../../../model/pins.js';
 import type { Predecessor } from '../../../model/readiness.js';
 import {
   compareTaskStates,
+  copyVersion,
+  isTerminal,
   type NewTask,
   type ServiceObject,
   type TaskObject,
@@ -40,8 +42,10 @@ export interface DraftScope {
   readonly recoveredAtMs: number;
   readonly newTaskId: () => TaskId;
   readonly times: OwnTimes;
-  /** When this leader first saw a task with a delayed start. */
+  /** When this leader first saw a task with a delayed start, or one that is stopping. */
   readonly firstSeenMs: (task: TaskObject) => number;
+  /** When this leader saw a starting task finish its preparation, which includes its download. */
+  readonly preparedAtMs: ReadonlyMap<TaskId, number>;
   /** Since when nodes have been down, or disconnected before that. */
   readonly unreachableAtMs: ReadonlyMap<NodeId, number>;
   /** When nodes that were down under this leader returned. */
@@ -70,6 +74,12 @@ interface Creation {
 export interface TaskOptions
   extends Pick<TaskObject, 'slot' | 'nodeId' | 'desiredState' | 'startsAtMs'> {
   readonly predecessor?: Predecessor | undefined;
+  readonly switchover?: TaskObject['switchover'];
+  /** The task whose version the new one gets. By default it gets that of the service. */
+  readonly like?: TaskObject | undefined;
+  readonly skips?: TaskObject['skips'];
+  readonly standsInFor?: TaskId | undefined;
+  readonly hasServed?: boolean;
 }
 
 /** Applies the uncommitted decisions of the current pass to the node loads, until `undo` reverts them. */
@@ -118,6 +128,14 @@ export class Draft {
   staleNodes: readonly LinkedNode[] | undefined;
   /** Replaced tasks that run only in case an idle stale node gets a client. An update completes despite them. */
   readonly idleReserves = new Set<TaskId>();
+  /** Maps each stop-first successor to its predecessor, until that has given way. */
+  readonly switchovers = new Map<TaskId, TaskObject>();
+  /** Maps each failed successor that awaits the update's verdict to its predecessor. */
+  readonly undecided = new Map<TaskId, TaskObject>();
+  /** The successor of a replica that missed the update has just failed. */
+  hasLateFailure = false;
+  /** The real rows of dormant tasks, by the IDs of their partners: see `setDormant`. */
+  readonly #dormant = new Map<TaskId, TaskObject>();
   readonly #creations = new Map<TaskId, Creation>();
   #openGroup: OrchestrateCommand[] | undefined;
 
@@ -169,6 +187,10 @@ export class Draft {
 
   /** Groups the commands of `decide` into one transaction. */
   atomically(decide: () => void): void {
+    if (this.#openGroup !== undefined) {
+      decide();
+      return;
+    }
     this.#openGroup = [];
     this.groups.push(this.#openGroup);
     decide();
@@ -189,8 +211,52 @@ export class Draft {
   /** The desired state only advances. */
   desire(task: TaskObject, desiredState: TaskState): void {
     if (compareTaskStates(task.desiredState, desiredState) >= 0) return;
-    this.push({ kind: 'task_desired', id: task.id, desiredState });
-    this.#set(task, { ...task, desiredState });
+    const dormant = isTerminal(desiredState) ? this.wakePartner(task) : undefined;
+    this.atomically(() => {
+      this.push({ kind: 'task_desired', id: task.id, desiredState });
+      this.#set(task, { ...task, desiredState });
+      if (dormant !== undefined) this.desire(dormant, desiredState);
+    });
+  }
+
+  setSwitchover(task: TaskObject, fields: Pick<TaskObject, 'switchover' | 'skips'>): TaskObject {
+    const creation = this.#creations.get(task.id);
+    if (creation !== undefined) creation.task = { ...creation.task, ...fields };
+    else this.push({ kind: 'task_switchover', id: task.id, ...fields });
+    const after = { ...task, ...fields };
+    this.#set(task, after);
+    return after;
+  }
+
+  /** Makes one task of a switchover count as ended for the rest of this pass. It is stopped if its partner is. */
+  setDormant(task: TaskObject, partner: TaskObject): void {
+    this.#dormant.set(partner.id, task);
+    const status = { ...task.status, state: 'shutdown' } as const;
+    this.#set(task, { ...task, desiredState: 'shutdown', status });
+  }
+
+  dormantPartnerOf({ id }: TaskObject): TaskObject | undefined {
+    return this.#dormant.get(id);
+  }
+
+  listDormant(): TaskId[] {
+    return [...this.#dormant.values()].map(({ id }) => id);
+  }
+
+  /** Undoes `setDormant`, so that the task can be stopped without its partner. */
+  wakePartner({ id }: TaskObject): TaskObject | undefined {
+    const task = this.#dormant.get(id);
+    this.#dormant.delete(id);
+    const shown = task && this.tasks.get(task.id);
+    // It may have been marked for removal meanwhile.
+    if (task === undefined || shown?.desiredState !== 'shutdown') return undefined;
+    this.#set(shown, task);
+    return task;
+  }
+
+  /** The task no longer counts as a replica on its node for the rest of this pass, but keeps its resources. */
+  setLeaving(task: TaskObject): void {
+    this.#set(task, { ...task, desiredState: 'shutdown' });
   }
 
   setRuling(task: TaskObject, ruling: Ruling): void {
@@ -218,7 +284,9 @@ export class Draft {
     return false;
   }
 
-  create({ slot, nodeId, desiredState, startsAtMs, predecessor }: TaskOptions): TaskObject {
+  create(options: TaskOptions): TaskObject {
+    const { slot, nodeId, desiredState, startsAtMs, predecessor, switchover, like } = options;
+    const { standsInFor, hasServed, skips = like?.skips } = options;
     const { service, nowMs } = this;
     const task: NewTask = {
       id: this.scope.newTaskId(),
@@ -230,8 +298,15 @@ export class Draft {
       status: { state: 'pending', atMs: nowMs, message: writeReason('pending') },
       ...(startsAtMs !== undefined && { startsAtMs }),
       ...(predecessor && { predecessor }),
+      ...(switchover && { switchover }),
+      ...(skips && { skips }),
+      ...(standsInFor && { standsInFor }),
+      ...(hasServed && { hasServed }),
     };
-    const creation: Creation = { kind: 'task_create', task };
+    const creation: Creation = {
+      kind: 'task_create',
+      task: like ? { ...task, like: like.id } : task,
+    };
     this.#creations.set(task.id, creation);
     this.push(creation);
     const created: TaskObject = {
@@ -245,6 +320,7 @@ export class Draft {
       ...(service.job && { jobIteration: service.job.iteration }),
       networks: [],
       ports: service.endpoint.ports,
+      ...(like && { ...copyVersion(like), keptAt: service.specVersion }),
     };
     this.#set(undefined, created);
     return created;

@@ -1,25 +1,33 @@
-/** A drain follows the order of a service's updates: with start-first, a task serves until its replacement does. */
+/**
+ * A drain follows the order of a service's updates. With start-first, a task serves until its replacement does. With
+ * stop-first, it serves until its replacement is prepared.
+ */
 
 import type { TaskObject } from '../../../model/service-model.js';
-import { OVERLAP_MS_MAX, resolveUpdate } from '../../../model/update-config.js';
-import type { Draft } from './draft.js';
+import {
+  type EffectiveUpdate,
+  OVERLAP_MS_MAX,
+  resolveUpdate,
+} from '../../../model/update-config.js';
+import type { Draft, TaskOptions } from './draft.js';
+import { keepAfterMove } from './kept-versions.js';
 import { PENDING_CHECK_MS } from './moves.js';
 import { shouldRestart } from './restart.js';
 import { findPredecessor } from './serving.js';
 import { awaitNodes } from './stale-nodes.js';
+import { supportsSwitchover } from './switchovers.js';
 import { isDown, isInvalid, isWanted, slotRows } from './task-state.js';
 
 /** A drain must end also if replacements keep failing. A new leader begins this time again. */
 const DRAIN_MS_MAX = 5 * 60_000;
 
-/** Puts the start-first tasks of drained nodes on standby. Call after `settleMoves` and before `settleCutOff`. */
+/** Puts the tasks of drained nodes on standby. Call after `settleMoves` and before `settleCutOff`. */
 export function settleDrains(draft: Draft): void {
   const { spec } = draft.service;
   if (draft.scope.drainedAtMs.size === 0 || spec.mode.kind !== 'replicated') return;
-  const { order, monitorMs } = resolveUpdate(spec, 'update', draft);
+  const config = resolveUpdate(spec, 'update', draft);
   for (const rows of slotRows(draft).values())
-    if (!postponeSlot(draft, rows) && order === 'start-first')
-      settleSlot(draft, rows, Math.min(monitorMs, OVERLAP_MS_MAX));
+    if (!postponeSlot(draft, rows)) settleSlot(draft, rows, config);
 }
 
 /** Leaves a task on its drained node while another node could not learn of its replacement. A pinned task gets none. */
@@ -33,32 +41,57 @@ function postponeSlot(draft: Draft, rows: readonly TaskObject[]): boolean {
   return true;
 }
 
-function settleSlot(draft: Draft, rows: readonly TaskObject[], overlapMs: number): void {
+function settleSlot(draft: Draft, rows: readonly TaskObject[], config: EffectiveUpdate): void {
   const [original, ...replacements] = rows.filter(isWanted);
   const drainedAtMs = original?.nodeId && draft.scope.drainedAtMs.get(original.nodeId);
   if (original?.status.state !== 'running' || drainedAtMs === undefined) return;
   if (isDown(draft.nodeOf(original))) return;
+  const stopsFirst = config.order === 'stop-first';
+  // A pinned replica has no other node on which it could be prepared.
+  if (stopsFirst && (draft.isPinned || !supportsSwitchover(draft, original))) return;
   const endMs = Math.min(
-    drainedAtMs + DRAIN_MS_MAX,
-    ...replacements.map((task) => findTakeoverMs(draft, task, overlapMs)),
+    Math.max(drainedAtMs, ...replacements.map((task) => findPreparedMs(draft, task))) +
+      DRAIN_MS_MAX,
+    ...replacements.map((task) => findTakeoverMs(draft, task, config)),
   );
   if (endMs <= draft.nowMs) return;
   if (replacements.length === 0) {
     if (!shouldRestart(draft, rows.at(-1) ?? original, rows)) return;
-    const predecessor = findPredecessor(draft, rows);
-    draft.create({ slot: original.slot, desiredState: 'running', predecessor });
+    draft.create({
+      slot: original.slot,
+      like: keepAfterMove(draft, original),
+      ...describeStart(draft, original, rows, config),
+    });
   }
   const isUnplaced = replacements.every(({ nodeId }) => nodeId === undefined);
   draft.wakeAt(isUnplaced ? draft.nowMs + PENDING_CHECK_MS : endMs);
   draft.setStandby(original);
 }
 
+function describeStart(
+  draft: Draft,
+  { id: from, nodeId }: TaskObject,
+  rows: readonly TaskObject[],
+  { order, monitorMs }: EffectiveUpdate,
+): Pick<TaskOptions, 'desiredState' | 'predecessor' | 'switchover'> {
+  return order === 'stop-first' && nodeId !== undefined
+    ? { desiredState: 'ready', switchover: { from, nodeId, order, stage: 'prepare', monitorMs } }
+    : { desiredState: 'running', predecessor: findPredecessor(draft, rows) };
+}
+
+/** The download of the first replacement does not count towards the drain's limit. Those of further attempts do. */
+function findPreparedMs({ scope, nowMs }: Draft, { id, status, startsAtMs }: TaskObject): number {
+  if (startsAtMs !== undefined) return 0;
+  return status.state === 'preparing' ? nowMs : (scope.preparedAtMs.get(id) ?? 0);
+}
+
 /** A replacement for which no node has room may wait for ever, so the drain does not wait for it. */
-function findTakeoverMs(draft: Draft, task: TaskObject, overlapMs: number): number {
-  const { status, runningAtMs = 0 } = task;
+function findTakeoverMs(draft: Draft, task: TaskObject, { monitorMs }: EffectiveUpdate): number {
+  const { status, runningAtMs = 0, switchover } = task;
   if (status.state === 'pending' && status.error !== undefined) return 0;
-  const serves = status.state === 'running' && !isInvalid(draft.nodeOf(task));
-  return serves && awaitNodes(draft, runningAtMs).length === 0
-    ? runningAtMs + overlapMs
+  if (isInvalid(draft.nodeOf(task))) return Number.POSITIVE_INFINITY;
+  if (switchover?.order === 'stop-first' && status.state === 'ready') return 0;
+  return status.state === 'running' && awaitNodes(draft, runningAtMs).length === 0
+    ? runningAtMs + Math.min(monitorMs, OVERLAP_MS_MAX)
     : Number.POSITIVE_INFINITY;
 }

@@ -3,6 +3,7 @@ import { isUnplugged, listReservedUnits } from '../../../model/devices.js';
 import { compareTaskStates, isTerminal, type TaskObject } from '../../../model/service-model.js';
 import type { GenericResource, NodeObject, TaskId } from '../../../model/swarm-model.js';
 import { isTrustedWith } from '../../../model/untrusted.js';
+import { findReplacedInPlace } from '../../../model/updates/switchover.js';
 import { isActive } from './node-load.js';
 import { satisfiesAll } from './outdated.js';
 import type { View } from './view.js';
@@ -20,15 +21,18 @@ export function noncompliantTasks(view: View, node: NodeObject): readonly TaskId
   const rejected: TaskId[] = [];
   const tasks = [...view.tasksOnNode(node.id)].filter(isOnNode);
   tasks.sort((a, b) => a.createdAtMs - b.createdAtMs || a.version - b.version);
+  // The scheduler has made room for a successor by taking its predecessor out.
+  const replaced = new Set(tasks.map(findReplacedInPlace));
   for (const task of tasks) {
+    const isReplaced = replaced.has(task.id);
     // The service's present constraints: changing only these does not replace its tasks.
     const present = view.service(task.serviceId)?.spec.task ?? task.spec;
     const constraints = present.placement?.constraints ?? [];
-    const reserved = task.spec.resources?.reservations ?? {};
+    const reserved = isReplaced ? {} : (task.spec.resources?.reservations ?? {});
     const { nanoCpus: cpus = 0, memoryBytes: bytes = 0 } = reserved;
     const units = listReservedUnits(task);
     const wanted = (task.assignedResources ?? [])
-      .filter(({ value }) => !units.includes(`${value}`))
+      .filter(({ value }) => !isReplaced && !units.includes(`${value}`))
       .map(toAmount);
     if (
       !satisfiesAll(node, constraints) ||

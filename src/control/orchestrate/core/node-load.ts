@@ -1,6 +1,13 @@
-import { addCount, entryOf } from '../../../base/collections.js';
+import { addCount, entryOf, setOrDelete } from '../../../base/collections.js';
 import { compareTaskStates, isTerminal, type TaskObject } from '../../../model/service-model.js';
-import type { GenericResource, NodeId, NodeObject, ServiceId } from '../../../model/swarm-model.js';
+import type {
+  GenericResource,
+  NodeId,
+  NodeObject,
+  ServiceId,
+  TaskId,
+} from '../../../model/swarm-model.js';
+import { findReplacedInPlace } from '../../../model/updates/switchover.js';
 
 /** Failures of a service on a node count for this time. */
 export const FAILURES_WINDOW_MS = 5 * 60_000;
@@ -28,12 +35,33 @@ export class NodeLoad {
   readonly #named = new Map<string, number>();
   readonly #failures = new Map<string, number[]>();
   readonly #active: ActiveTasks;
+  readonly #tasks = new Map<TaskId, TaskObject>();
+  /** The tasks that replace another one in place, by that one's ID. */
+  readonly #successors = new Map<TaskId, Map<TaskId, TaskObject>>();
 
   constructor(active: ActiveTasks) {
     this.#active = active;
   }
 
+  /** A successor and the task that it replaces in place never run together, so they count as the larger of the two. */
   add(task: TaskObject, sign: 1 | -1): void {
+    this.#count(task, sign);
+    const from = findReplacedInPlace(task);
+    const partners = [
+      from && this.#tasks.get(from),
+      ...(this.#successors.get(task.id)?.values() ?? []),
+    ];
+    for (const partner of partners)
+      if (partner !== undefined) this.#count(findOverlap(task, partner), sign > 0 ? -1 : 1);
+    const present = sign > 0 ? task : undefined;
+    setOrDelete(this.#tasks, task.id, present);
+    if (from === undefined) return;
+    const successors = entryOf(this.#successors, from, () => new Map<TaskId, TaskObject>());
+    setOrDelete(successors, task.id, present);
+    if (successors.size === 0) this.#successors.delete(from);
+  }
+
+  #count(task: TaskObject, sign: 1 | -1): void {
     if (isActive(task)) {
       this.activeTasks += sign;
       const byNode = entryOf(this.#active, task.serviceId, () => new Map<NodeLoad, number>());
@@ -109,6 +137,23 @@ export class NodeLoad {
   }
 }
 
+/** Returns a task that uses only what both tasks do. Ports and named resources are either free or not, however often they count. */
+function findOverlap(a: TaskObject, b: TaskObject): TaskObject {
+  const [own, other] = [a, b].map(({ spec }) => spec.resources?.reservations);
+  const reservations = {
+    nanoCpus: Math.min(own?.nanoCpus ?? 0, other?.nanoCpus ?? 0),
+    memoryBytes: Math.min(own?.memoryBytes ?? 0, other?.memoryBytes ?? 0),
+  };
+  const assignedResources = (a.assignedResources ?? []).flatMap((one) => {
+    const twin = b.assignedResources?.find(({ name }) => name === one.name);
+    return one.kind === 'discrete' && twin?.kind === 'discrete'
+      ? { ...one, value: Math.min(one.value, twin.value) }
+      : [];
+  });
+  const spec = { container: a.spec.container, resources: { reservations } };
+  return { ...(isActive(a) ? b : a), spec, ports: [], assignedResources };
+}
+
 /** The loads of all nodes, updated incrementally with each task change. */
 export class NodeLoads {
   readonly #loads = new Map<NodeId, NodeLoad>();
@@ -161,7 +206,7 @@ export function isActive(task: TaskObject): boolean {
   return compareTaskStates(task.desiredState, 'complete') <= 0;
 }
 
-/** Resources are reserved from assignment until the task has ended. */
+/** Resources are reserved from assignment until the task has ended. A suspended task keeps them, since it may resume. */
 function usesResources(task: TaskObject): task is TaskObject & { readonly nodeId: NodeId } {
   return (
     task.nodeId !== undefined &&

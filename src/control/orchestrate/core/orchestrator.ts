@@ -29,25 +29,25 @@ import {
   type TaskObject,
 } from '../../../model/service-model.js';
 import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../model/swarm-model.js';
-import { writeNoNode, writeReason } from '../../../model/task-reasons.js';
+import { writeReason } from '../../../model/task-reasons.js';
 import { hasHostName } from '../../../model/update-config.js';
 import type { TrafficFinding } from '../../../model/updates/verdict.js';
-import { awaitsSite, settleCutOff } from './cut-off.js';
+import { settleCutOff } from './cut-off.js';
 import { AssumedLoads, Draft, type DraftScope } from './draft.js';
 import { settleDrains } from './drains.js';
 import { noncompliantTasks } from './enforcer.js';
 import { settleMoves } from './moves.js';
-import { isActive, NodeLoads } from './node-load.js';
+import { NodeLoads } from './node-load.js';
 import { isSame } from './outdated.js';
 import { OwnTimes } from './own-times.js';
 import { PinHolds } from './pin-holds.js';
 import type { ReplicaPin } from './pin-places.js';
-import { type PinPlacement, PinScheduler } from './pins.js';
+import { PinScheduler } from './pins.js';
+import { isPending, REFUSED_RETRY_MS, scheduleTasks } from './placement.js';
 import { reap } from './reaper.js';
 import { startReady } from './restart.js';
 import { reconcileRuns } from './runs.js';
 import { withdrawStranded } from './runtimes.js';
-import { GroupScheduler, type SchedulerScope } from './scheduler.js';
 import {
   reconcileGlobal,
   reconcileGlobalJob,
@@ -56,8 +56,8 @@ import {
 } from './services.js';
 import { followHttpPorts } from './serving.js';
 import { lacksAgent, StaleNodes } from './stale-nodes.js';
-import { slotsAwaitingStop, stopBlockingTasks } from './start-first.js';
-import { isDown, isDrained, isFinished, isUpdating, isWanted, keyOf } from './task-state.js';
+import { settleSwitchovers } from './switchovers.js';
+import { isDown, isDrained, isFinished, isUpdating, isWanted } from './task-state.js';
 import type { CommandGroup, View, ViewChange } from './view.js';
 
 /** Debounce window: store changes within this time are reconciled in one pass. */
@@ -74,8 +74,6 @@ const PACE = { burstMs: 1_400, serviceMs: 0.9, taskMs: 2.7, pauseMs: 100 };
  * reconciliations that their status reports trigger are rate-limited, so that the burst cannot overload the leader.
  */
 const RETURNING_MS = 60_000;
-/** Delay before a service is reconciled again after the store refused a command. */
-const REFUSED_RETRY_MS = 5_000;
 
 export interface OrchestratorConfig {
   readonly newTaskId: () => TaskId;
@@ -124,7 +122,8 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   readonly #global = new Set<ServiceId>();
   readonly #pending = new Set<TaskId>();
   readonly #wakes = new Map<ServiceId, number>();
-  readonly #firstSeenMs = new Map<TaskId, number>();
+  readonly #firstSeen = new Map<TaskId, { readonly atMs: number; readonly isStopping: boolean }>();
+  readonly #preparedAtMs = new Map<TaskId, number>();
   readonly #unreachableAtMs = new Map<NodeId, number>();
   readonly #returnedAtMs = new Map<NodeId, number>();
   readonly #drainedAtMs = new Map<NodeId, number>();
@@ -300,8 +299,11 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     if (after !== undefined) this.#trackTask(after, nowMs);
     else {
       this.#pending.delete(task.id);
-      this.#firstSeenMs.delete(task.id);
+      this.#firstSeen.delete(task.id);
     }
+    if (after === undefined || compareTaskStates(after.status.state, 'running') >= 0)
+      this.#preparedAtMs.delete(task.id);
+    else if (before?.status.state === 'preparing') this.#preparedAtMs.set(task.id, nowMs);
     const hadResources = before !== undefined && !isFinished(before);
     if (hadResources && (after === undefined || isTerminal(after.status.state)))
       this.#shouldSchedule = true;
@@ -324,8 +326,10 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   }
 
   #trackTask(task: TaskObject, nowMs: number): void {
-    if (task.desiredState !== 'ready') this.#firstSeenMs.delete(task.id);
-    else if (!this.#firstSeenMs.has(task.id)) this.#firstSeenMs.set(task.id, nowMs);
+    const isStopping = !isWanted(task) && !isFinished(task);
+    if (task.desiredState !== 'ready' && !isStopping) this.#firstSeen.delete(task.id);
+    else if (this.#firstSeen.get(task.id)?.isStopping !== isStopping)
+      this.#firstSeen.set(task.id, { atMs: nowMs, isStopping });
     if (!isPending(task)) this.#pending.delete(task.id);
     else if (!this.#pending.has(task.id)) {
       this.#pending.add(task.id);
@@ -345,8 +349,16 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
       if (service !== undefined && hasHostName(service.spec)) return true;
     }
     if (this.#affectsVerdict(before, after)) return true;
+    // The updater replaces an outdated task once it is known to have no node.
+    const isOutdated = after.specVersion !== this.#view.service(after.serviceId)?.specVersion;
+    if (isOutdated && isPending(after) && before.status.error !== after.status.error) return true;
+    if (before.status.switchover !== after.status.switchover) return true;
+    if (before.status.suspensions !== after.status.suspensions) return true;
     if (before.status.state === after.status.state) return false;
     if (isTerminal(after.status.state)) return true;
+    // A switchover advances with the states of its tasks, also after its update has completed.
+    if (after.switchover || after.status.suspensions)
+      return compareTaskStates(after.status.state, 'ready') >= 0;
     // This service keeps old tasks running until their replacements take over. Reconcile it whenever a task reaches
     // `ready` or a later state, since it may now be time to stop an old task.
     if (this.#withStandby.has(after.serviceId))
@@ -418,7 +430,8 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
         recoveredAtMs: this.#config.recoveredAtMs ?? 0,
         newTaskId: this.#config.newTaskId,
         times: this.times,
-        firstSeenMs: (task) => this.#firstSeenMs.get(task.id) ?? nowMs,
+        firstSeenMs: (task) => this.#firstSeen.get(task.id)?.atMs ?? nowMs,
+        preparedAtMs: this.#preparedAtMs,
         unreachableAtMs: this.#unreachableAtMs,
         returnedAtMs: this.#returnedAtMs,
         drainedAtMs: this.#drainedAtMs,
@@ -563,6 +576,7 @@ function reconcile(draft: Draft): void {
   }
   if (service.pendingDelete === true) removeService(draft);
   else {
+    settleSwitchovers(draft);
     withdrawStranded(draft);
     settleMoves(draft);
     settleDrains(draft);
@@ -598,55 +612,6 @@ function removeService(draft: Draft): void {
   for (const task of [...draft.tasks.values()]) draft.desire(task, 'remove');
   reap(draft, new Set());
   if (draft.tasks.size === 0) draft.push({ kind: 'service_purge', id: draft.service.id });
-}
-
-/**
- * Assigns a service's pending tasks to nodes, or records why they cannot be placed.
- * @param refusal Why the store rejected the service's last commands, if it did.
- */
-function scheduleTasks(
-  draft: Draft,
-  scope: SchedulerScope,
-  pins: PinScheduler | undefined,
-  refusal: string | undefined,
-): void {
-  const schedulers = new Map<number, GroupScheduler>();
-  const awaiting = slotsAwaitingStop(draft);
-  const unplaced: TaskObject[] = [];
-  for (const task of [...draft.tasks.values()]) {
-    if (!isPending(task) || awaiting.has(keyOf(task)) || awaitsSite(draft, task)) continue;
-    const scheduler = entryOf(schedulers, task.specVersion, () => new GroupScheduler(task, scope));
-    const { assignment, error }: PinPlacement =
-      refusal === undefined
-        ? (pins?.place(task, scheduler) ?? place(task, scheduler))
-        : { error: refusal };
-    if (assignment === undefined && error === undefined) continue;
-    if (error !== undefined && task.specVersion === draft.service.specVersion) unplaced.push(task);
-    if (error !== undefined && error === task.status.error) continue;
-    if (!draft.takeBudget()) break;
-    // This task has failed to be placed before, perhaps because its network had no free IP address, in which case this
-    // attempt may fail too. No event signals a freed address, so set a retry timer.
-    if (assignment !== undefined && task.status.error !== undefined)
-      draft.wakeAt(draft.nowMs + REFUSED_RETRY_MS);
-    if (assignment !== undefined) draft.assign(task, assignment);
-    else if (error !== undefined)
-      draft.setStatus(task, { ...task.status, state: 'pending', atMs: draft.nowMs, error });
-  }
-  const current = schedulers.get(draft.service.specVersion);
-  if (current !== undefined && refusal === undefined && unplaced.length > 0 && !draft.isPinned)
-    stopBlockingTasks(draft, unplaced, current);
-}
-
-function place({ nodeId }: TaskObject, scheduler: GroupScheduler): PinPlacement {
-  const assignment = nodeId === undefined ? scheduler.next() : scheduler.onNode(nodeId);
-  if (assignment !== undefined) return { assignment };
-  const obstacles = scheduler.explain(nodeId);
-  // A task that is bound to one node reports that node's problem, without the "no suitable node" prefix.
-  return { error: nodeId === undefined ? writeNoNode(obstacles) : obstacles };
-}
-
-function isPending(task: TaskObject): boolean {
-  return isActive(task) && compareTaskStates(task.status.state, 'assigned') < 0;
 }
 
 /**

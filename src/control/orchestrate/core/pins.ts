@@ -110,7 +110,8 @@ export class PinScheduler {
     if (!this.#draft.isPinned) return false;
     const { view } = this.#draft.scope;
     for (const other of view.tasksOnNode(nodeId)) {
-      if (isFinished(other)) continue;
+      // The node itself keeps a successor from starting beside its predecessor.
+      if (isFinished(other) || other.id === task.switchover?.from) continue;
       const { serviceName: name, serviceLabels: labels, spec, slot } = other;
       if (name === task.serviceName && slot === task.slot) return true;
       if (view.service(other.serviceId)?.pendingDelete !== true) continue;

@@ -12,8 +12,11 @@ const FIRST_FAILURE_LIMIT_MIN = 4;
  * limit. The first failure of a crash loop stays, and counts towards that limit.
  */
 export function reap(draft: Draft, kept: ReadonlySet<TaskId>): void {
+  // A dormant task only counts as ended.
+  const dormant = new Set(draft.listDormant());
   for (const task of [...draft.tasks.values()])
-    if (task.desiredState === 'remove' && isFinished(task)) draft.remove(task);
+    if (task.desiredState === 'remove' && isFinished(task) && !dormant.has(task.id))
+      draft.remove(task);
   const limit = limitOf(draft);
   if (limit < 0) return;
   // A policy with `maxAttempts` counts the most recent tasks, so it needs all of them.
@@ -26,6 +29,7 @@ export function reap(draft: Draft, kept: ReadonlySet<TaskId>): void {
     for (const task of rows.slice(0, -1)) {
       if (beyond <= 0) break;
       if (!isRemovable(draft, task) || kept.has(task.id) || task === first) continue;
+      if (dormant.has(task.id) || draft.undecided.has(task.id)) continue;
       draft.remove(task);
       beyond--;
     }

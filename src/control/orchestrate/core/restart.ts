@@ -3,8 +3,11 @@ import { firstDelayMs, nextDelayMs, plannedDelayMs } from '../../../model/restar
 import { isTerminal, type TaskObject } from '../../../model/service-model.js';
 import { lacksDevices } from './devices.js';
 import type { Draft } from './draft.js';
+import { keepAfterExit, keepAfterMove, wasServing } from './kept-versions.js';
+import { Outdated } from './outdated.js';
 import { findPredecessor } from './serving.js';
-import { isDown, isFinished, isInvalid, isWanted, keyOf, slotRows } from './task-state.js';
+import { awaitsOrder, repeatSwitchover } from './switchovers.js';
+import { isDown, isFinished, isInvalid, isWanted, keyOf, placeOf, slotRows } from './task-state.js';
 
 /**
  * A replacement waits at most this long for the previous task to stop, or its stop grace period if
@@ -30,20 +33,24 @@ export function restart(draft: Draft, task: TaskObject, rows: readonly TaskObjec
   }
   draft.atomically(() => {
     draft.desire(task, 'shutdown');
-    if (isReplaced(draft, task, rows) || !shouldRestart(draft, task, rows)) return;
+    // Stopping one task of a switchover can stop the other.
+    const others = rows.flatMap(({ id }) => (id !== task.id && draft.tasks.get(id)) || []);
+    if (isReplaced(draft, task, others) || !shouldRestart(draft, task, rows)) return;
     const node = draft.nodeOf(task);
+    const isOutdated = new Outdated(draft).has(task);
     // The restart delay applies to failed tasks, not to tasks moved from their node.
     const isMoved = isInvalid(node) || draft.isNoncompliant(task);
     const delayMs = isMoved ? 0 : delayAfterMs(draft, task);
     draft.create({
-      slot: task.slot,
-      ...(task.slot === 0 && task.nodeId !== undefined && { nodeId: task.nodeId }),
+      ...placeOf(task),
       desiredState: 'ready',
       startsAtMs: nowMs + delayMs,
-      predecessor: findPredecessor(
-        draft,
-        rows.filter((row) => row !== task),
-      ),
+      predecessor: findPredecessor(draft, others),
+      switchover: repeatSwitchover(draft, task),
+      like: (isMoved ? keepAfterMove : keepAfterExit)(draft, task),
+      // A worker that has finished its run has no clients to serve meanwhile.
+      hasServed: task.status.state !== 'complete' && !isOutdated && wasServing(draft, task),
+      standsInFor: draft.standby.has(keyOf(task)) ? task.standsInFor : undefined,
     });
   });
 }
@@ -57,18 +64,17 @@ function delayAfterMs(draft: Draft, task: TaskObject): number {
 }
 
 /** Any update of the service ends the back-off, also one that replaces no task. */
-const isUpdated = ({ service }: Draft, task: TaskObject) =>
-  task.specVersion !== service.specVersion;
+const isUpdated = ({ service }: Draft, { specVersion, keptAt = specVersion }: TaskObject) =>
+  keptAt !== service.specVersion;
 
 /**
  * Returns whether the slot has another active task. During a start-first update, the outdated task that
  * still serves does not replace the new one.
  */
-function isReplaced({ service }: Draft, task: TaskObject, rows: readonly TaskObject[]): boolean {
+function isReplaced({ service }: Draft, task: TaskObject, others: readonly TaskObject[]): boolean {
   const isCurrent = task.specVersion === service.specVersion;
-  return rows.some(
+  return others.some(
     (other) =>
-      other.id !== task.id &&
       other.jobIteration === task.jobIteration &&
       isWanted(other) &&
       (!isCurrent || other.specVersion === service.specVersion),
@@ -80,7 +86,7 @@ export function startReady(draft: Draft): void {
   const slots = slotRows(draft);
   for (const task of draft.tasks.values()) {
     if (task.desiredState !== 'ready' || isTerminal(task.status.state)) continue;
-    if (draft.isScheduled && task.status.state !== 'ready') continue;
+    if ((draft.isScheduled && task.status.state !== 'ready') || awaitsOrder(draft, task)) continue;
     const startsAtMs = Math.max(
       startTimeMs(draft, task),
       predecessorsDeadlineMs(draft, task, slots),
@@ -91,7 +97,7 @@ export function startReady(draft: Draft): void {
 }
 
 /** Limits the wait to the intended delay even if the previous leader's clock was ahead. */
-function startTimeMs(draft: Draft, task: TaskObject): number {
+export function startTimeMs(draft: Draft, task: TaskObject): number {
   const limitMs = isUpdated(draft, task) ? firstDelayMs(task.spec.restart) : Infinity;
   const sinceMs = Math.min(task.createdAtMs, draft.scope.firstSeenMs(task));
   return sinceMs + Math.min(plannedDelayMs(task), limitMs);
@@ -110,7 +116,10 @@ function predecessorsDeadlineMs(
     if (draft.standby.get(keyOf(other))?.id === other.id) continue;
     const graceMs = (other.spec.container.stopGracePeriodMs ?? 0) + STOP_MARGIN_MS;
     const limitMs = Math.max(PREDECESSOR_MS_MAX, graceMs);
-    const sinceMs = Math.min(task.createdAtMs, draft.scope.firstSeenMs(task));
+    // A successor may have been created long before its predecessor was told to stop.
+    const sinceMs = task.switchover
+      ? draft.scope.firstSeenMs(other)
+      : Math.min(task.createdAtMs, draft.scope.firstSeenMs(task));
     endMs = Math.max(endMs, sinceMs + limitMs);
   }
   return endMs;

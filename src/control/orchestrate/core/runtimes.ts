@@ -4,7 +4,7 @@ import { compareTaskStates, type TaskObject, type TaskSpec } from '../../../mode
 import type { NodeObject } from '../../../model/swarm-model.js';
 import type { Draft } from './draft.js';
 import { isAllowed } from './outdated.js';
-import type { Slot } from './slots.js';
+import type { Slot } from './task-state.js';
 import { isFinished, isInvalid, isWanted } from './task-state.js';
 
 /** An engine that restarts within this time keeps the tasks that it was preparing. */

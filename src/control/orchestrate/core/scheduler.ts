@@ -63,6 +63,7 @@ export class GroupScheduler {
   readonly #task: TaskObject;
   readonly #filters: readonly Filter[];
   /** Candidate sets to try in order: nodes that also satisfy the soft constraints and holds, and last all suitable nodes. */
+  readonly #candidates: readonly (readonly Filter[])[];
   readonly #stages: (() => DecisionTree)[];
   #stage: DecisionTree | undefined;
   #explanation: string | undefined;
@@ -95,6 +96,7 @@ export class GroupScheduler {
     const { nanoCpus = 0, memoryBytes = 0 } = task.spec.resources?.reservations ?? {};
     const sparesStopped = nanoCpus + memoryBytes > 0 && scope.holds?.filterFor(task, true);
     if (sparesStopped) stages.unshift(...stages.map((filters) => [...filters, sparesStopped]));
+    this.#candidates = stages;
     this.#stages = stages.map((filters) => () => this.#branch(filters));
   }
 
@@ -120,14 +122,38 @@ export class GroupScheduler {
     return assignmentTo(this.#task, load as KnownNodeLoad);
   }
 
-  /** Whether a new task would fit on the node of `other` if `other` were stopped. */
-  fitsInsteadOf(other: TaskObject): boolean {
-    if (other.nodeId === undefined) return false;
+  /** Runs `place` as if `other` had ended. It must not call `next`, whose cached ranking expects loads only to grow. */
+  without<Result>(other: TaskObject, place: () => Result): Result {
     const { loads } = this.#scope;
     loads.move(other, undefined);
-    const fits = this.onNode(other.nodeId) !== undefined;
+    const result = place();
     loads.move(undefined, other);
-    return fits;
+    return result;
+  }
+
+  /** Returns the assignment to the node of `other`, if a new task would fit there once `other` has stopped. */
+  insteadOf(other: TaskObject): TaskAssignment | undefined {
+    return this.without(other, () => other.nodeId && this.onNode(other.nodeId));
+  }
+
+  /**
+   * Like `next`, from a new ranking.
+   *
+   * @param home The task stays on this node unless another one spreads the service better. The node has the earlier
+   * image's layers, and can switch between two tasks of its own without a manager.
+   */
+  choose(home: NodeId | undefined): TaskAssignment | undefined {
+    const staying = home && this.#strategy !== 'spread' && this.onNode(home);
+    if (staying) return staying;
+    const isVacated = home && (({ node }: KnownNodeLoad) => node.id === home);
+    for (const filters of this.#candidates) {
+      const load = this.#branch(filters, {
+        ...this.#scope,
+        ...(isVacated && { isVacated }),
+      }).take();
+      if (load !== undefined) return assignmentTo(this.#task, load);
+    }
+    return undefined;
   }
 
   /** Describes why no node can take the task. @param id Considers only this node. */
@@ -141,14 +167,17 @@ export class GroupScheduler {
     return explanation;
   }
 
-  #branch(filters: readonly Filter[]): DecisionTree {
-    const { spec, serviceLabels, serviceId } = this.#task;
-    const strategy = readLabel('shoal.strategy', serviceLabels, this.#scope.view.clusterLabels);
+  get #strategy(): Strategy {
+    return readLabel('shoal.strategy', this.#task.serviceLabels, this.#scope.view.clusterLabels);
+  }
+
+  #branch(filters: readonly Filter[], scope = this.#scope): DecisionTree {
+    const { spec, serviceId } = this.#task;
     const root = new DecisionTree({
-      ranking: rankingOf(strategy, this.#task, this.#scope),
+      ranking: rankingOf(this.#strategy, this.#task, scope),
       fits: (load) => fitsAll(filters, load),
       serviceId,
-      isVacated: this.#scope.isVacated,
+      isVacated: scope.isVacated,
     });
     const keys = spec.placement?.spreadOver?.slice(0, PREFERENCES_MAX) ?? [];
     for (const load of this.#scope.loads.all()) {

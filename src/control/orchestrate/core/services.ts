@@ -5,11 +5,13 @@ import { isUntrusted, listPlacedSites } from '../../../model/untrusted.js';
 import { mayOutliveRun } from './cut-off.js';
 import { offersDevices } from './devices.js';
 import type { Draft, TaskOptions } from './draft.js';
+import { findOfflineReplicas, keepInVacantSlots } from './kept-versions.js';
 import { isAllowed } from './outdated.js';
 import { restart } from './restart.js';
 import { awaitsRuntime, findUnfitNodes } from './runtimes.js';
 import { expectOfAddedReplica } from './serving.js';
-import { type Slot, slotsOf } from './slots.js';
+import { slotsOf } from './slots.js';
+import type { Slot } from './task-state.js';
 import {
   hasEndedByItself,
   isInvalid,
@@ -40,17 +42,22 @@ export function reconcileReplicated(draft: Draft, replicas: number): ReadonlySet
     occupied.length > replicas && !draft.isPinned ? inScaleDownOrder(occupied) : occupied;
   const used = new Set<SlotKey>(occupied.map(({ key }) => key));
   const predecessor = used.size < replicas ? expectOfAddedReplica(draft) : undefined;
+  const findKept = keepInVacantSlots(draft);
   for (const slot of inFillOrder(draft, vacant)) {
     if (used.size >= replicas) break;
     if (used.has(slot)) continue;
     used.add(slot);
-    fillSlot(draft, { slot, predecessor }, vacant.get(slot) ?? []);
+    const rows = vacant.get(slot) ?? [];
+    const like = findKept(rows);
+    fillSlot(draft, like ? { slot, like } : { slot, predecessor }, rows);
   }
   for (const rows of vacant.values())
     if (!used.has(rows[0]?.slot ?? 0)) for (const task of rows) draft.desire(task, 'remove');
   for (const { key, live } of order.slice(replicas))
     for (const task of live.concat(draft.standby.get(key) ?? [])) draft.desire(task, 'remove');
-  const isReachable = ({ live }: Slot) => !live.some(({ id }) => draft.kept.has(id));
+  const isOffline = findOfflineReplicas(draft);
+  const isReachable = (slot: Slot) =>
+    !slot.live.some(({ id }) => draft.kept.has(id)) && !isOffline(slot);
   return update(draft, order.slice(0, replicas).filter(isReachable));
 }
 
@@ -75,13 +82,15 @@ function needsTask(draft: Draft, node: NodeObject): boolean {
 export function reconcileGlobal(draft: Draft): ReadonlySet<TaskId> {
   const { view } = draft.scope;
   for (const rows of slotRows(draft).values())
-    for (const task of rows) {
+    for (const { id } of rows) {
+      // Stopping one task of a switchover can stop the other.
+      const task = draft.tasks.get(id) as TaskObject;
       const node = draft.nodeOf(task);
       // A removed node needs no task history.
       if (node === undefined) draft.desire(task, 'remove');
       else if (!isWanted(task) || draft.kept.has(task.id)) continue;
       else if (!needsTask(draft, node)) draft.desire(task, 'shutdown');
-      else if (!isTerminal(task.status.state)) continue;
+      else if (!isTerminal(task.status.state) || draft.undecided.has(task.id)) continue;
       else if (node.spec.availability === 'pause') draft.desire(task, 'shutdown');
       else restart(draft, task, rows);
     }
@@ -91,6 +100,7 @@ export function reconcileGlobal(draft: Draft): ReadonlySet<TaskId> {
   const updatable: Slot[] = [];
   const frozen: Slot[] = [];
   const isUnfit = findUnfitNodes(draft);
+  const findKept = keepInVacantSlots(draft);
   for (const node of view.nodes()) {
     if (!needsTask(draft, node)) continue;
     const slot = slots.get(node.id);
@@ -101,8 +111,10 @@ export function reconcileGlobal(draft: Draft): ReadonlySet<TaskId> {
     }
     if (node.spec.availability === 'pause') frozen.push(...(slot ? [slot] : []));
     else if (slot !== undefined) updatable.push(slot);
-    else if (!isUnfit(node) && offersDevices(node, draft.service.spec.task))
-      fillSlot(draft, { slot: 0, nodeId: node.id }, vacant.get(node.id) ?? []);
+    else if (!isUnfit(node) && offersDevices(node, draft.service.spec.task)) {
+      const rows = vacant.get(node.id) ?? [];
+      fillSlot(draft, { slot: 0, nodeId: node.id, like: findKept(rows) }, rows);
+    }
   }
   return update(draft, updatable, frozen);
 }
@@ -175,7 +187,8 @@ function stopPreviousIterations(draft: Draft): void {
 
 /** The task has ended or must leave its node. */
 function needsRestart(draft: Draft, task: TaskObject): boolean {
-  if (draft.isJob && task.status.state === 'complete') return false;
+  if ((draft.isJob && task.status.state === 'complete') || draft.undecided.has(task.id))
+    return false;
   if (isTerminal(task.status.state) || draft.isNoncompliant(task)) return true;
   return task.nodeId !== undefined && isInvalid(draft.nodeOf(task)) && !draft.kept.has(task.id);
 }
@@ -183,7 +196,7 @@ function needsRestart(draft: Draft, task: TaskObject): boolean {
 /** @param rows Previous tasks of the slot, which may still be stopping. */
 function fillSlot(
   draft: Draft,
-  target: Pick<TaskOptions, 'slot' | 'nodeId' | 'predecessor'>,
+  target: Pick<TaskOptions, 'slot' | 'nodeId' | 'predecessor' | 'like'>,
   rows: readonly TaskObject[],
 ): void {
   const isBlocked = target.nodeId === undefined && draft.unplacedCount >= UNPLACED_MAX;

@@ -1,18 +1,7 @@
 import type { TaskObject } from '../../../model/service-model.js';
 import type { Draft } from './draft.js';
 import { shouldRestart } from './restart.js';
-import { isWanted, type SlotKey, slotRows } from './task-state.js';
-
-export interface Slot {
-  readonly key: SlotKey;
-  /** Oldest first. */
-  readonly rows: readonly TaskObject[];
-  /**
-   * Tasks desired to run. Without any, the last task if it may not be restarted: it occupies the
-   * slot until an update replaces it.
-   */
-  readonly live: readonly TaskObject[];
-}
+import { isWanted, type Slot, type SlotKey, slotRows } from './task-state.js';
 
 /** @returns The occupied slots, and the previous tasks of vacant ones. */
 export function slotsOf(draft: Draft): {

@@ -5,7 +5,7 @@ import { isFinished, isStopping, isWanted, keyOf, type SlotKey, slotRows } from 
 
 /**
  * Resolves the deadlock of a start-first update whose new task has no node only because the slot's old task holds a host
- * port, a reservation or one of the node's replicas: that task is stopped first.
+ * port, a reservation or one of the node's replicas: the replica is updated stop-first instead.
  *
  * @param unplaced Tasks of the current spec version for which `scheduler` found no node.
  */
@@ -20,10 +20,19 @@ export function stopBlockingTasks(
     (rows) => isStopping(draft, rows) || rows.filter(holdsNode).length > 1,
   );
   for (const task of unplaced) {
+    if (task.switchover?.order === 'stop-first') continue;
     // A node that another slot is about to leave lets this one keep its order.
     if (task.desiredState !== 'running' || (isNodeFreedSoon && task.nodeId === undefined)) continue;
     const old = slots.get(keyOf(task))?.find(holdsNode);
-    if (old !== undefined && scheduler.fitsInsteadOf(old)) draft.desire(old, 'shutdown');
+    const assignment = old && scheduler.insteadOf(old);
+    if (old === undefined || assignment === undefined) continue;
+    if (task.switchover?.from !== old.id) {
+      draft.desire(old, 'shutdown');
+      continue;
+    }
+    const switchover = { ...task.switchover, order: 'stop-first' } as const;
+    const current = draft.tasks.get(task.id) ?? task;
+    draft.atomically(() => draft.assign(draft.setSwitchover(current, { switchover }), assignment));
   }
 }
 

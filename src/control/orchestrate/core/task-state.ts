@@ -12,6 +12,17 @@ import { isActive } from './node-load.js';
 /** Replica number, or the node of a global service's task. */
 export type SlotKey = number | NodeId;
 
+export interface Slot {
+  readonly key: SlotKey;
+  /** Oldest first. */
+  readonly rows: readonly TaskObject[];
+  /**
+   * Tasks desired to run. Without any, the last task if it may not be restarted: it occupies the
+   * slot until an update replaces it.
+   */
+  readonly live: readonly TaskObject[];
+}
+
 export function keyOf(task: TaskObject): SlotKey {
   return task.slot > 0 ? task.slot : ((task.nodeId ?? '') as NodeId);
 }
@@ -68,4 +79,28 @@ export function isStopping(draft: Draft, rows: readonly TaskObject[]): boolean {
 
 export function hasEndedByItself({ status }: TaskObject): boolean {
   return status.state === 'complete' || status.state === 'failed' || status.state === 'rejected';
+}
+
+/** Returns whether the task's process has been started and has not ended. */
+export function hasStarted({ status: { state } }: TaskObject): boolean {
+  return compareTaskStates(state, 'starting') >= 0 && !isTerminal(state);
+}
+
+/**
+ * Returns whether the task exited by itself during startup or within `monitorMs`, as opposed to being stopped or lost.
+ * The stored times are those of its reports, which an outage delays, so the node's own finding counts too.
+ */
+export function hasFailedEarly(task: TaskObject, monitorMs: number): boolean {
+  const { runningAtMs, endedAtMs = 0, status } = task;
+  if (!hasEndedByItself(task)) return false;
+  if (status.switchover === 'failed' || status.switchover === 'reverted') return true;
+  // A task that has passed may be reported as running only moments before its end.
+  const isDelayed =
+    status.switchover === 'passed' && monitorMs <= (task.switchover?.monitorMs ?? 0);
+  return !isDelayed && (runningAtMs === undefined || endedAtMs - runningAtMs <= monitorMs);
+}
+
+/** Returns the slot of a task, which for a global service is its node. */
+export function placeOf({ slot, nodeId }: TaskObject): Pick<TaskObject, 'slot' | 'nodeId'> {
+  return { slot, ...(slot === 0 && nodeId !== undefined && { nodeId }) };
 }

@@ -1,10 +1,13 @@
 /** Derives each replica's progress in a rolling update from its stored tasks. */
+
 import { isTerminal, type TaskObject } from '../../../model/service-model.js';
 import type { TaskId } from '../../../model/swarm-model.js';
 import type { EffectiveUpdate } from '../../../model/update-config.js';
+import { isSuspended } from '../../../model/updates/switchover.js';
 import type { Draft } from './draft.js';
+import { skipsUpdate } from './kept-versions.js';
 import type { Outdated } from './outdated.js';
-import type { Slot } from './slots.js';
+import type { Slot } from './task-state.js';
 import { hasEndedByItself, isWanted } from './task-state.js';
 
 export type RolloutConfig = EffectiveUpdate & { readonly overlapMs: number };
@@ -27,9 +30,13 @@ export function isRunning(task: TaskObject): boolean {
 export function progressOf(draft: Draft, slot: Slot, outdated: Outdated): Progress {
   const { service, nowMs } = draft;
   const { rows, live } = slot;
-  const isOutdated = live.every((task) => outdated.has(task));
+  const isOutdated = live.every((task) => outdated.has(task) && !skipsUpdate(draft, task));
+  // A stand-in that was withdrawn says nothing about the replica's version.
   const lastOutdated = rows.findLastIndex(
-    (row) => row.specVersion !== service.specVersion && outdated.has(row),
+    (row) =>
+      row.specVersion !== service.specVersion &&
+      outdated.has(row) &&
+      !(row.standsInFor && row.desiredState === 'remove'),
   );
   const replaced = rows[lastOutdated];
   if (replaced === undefined) return { slot, isOutdated };
@@ -40,13 +47,21 @@ export function progressOf(draft: Draft, slot: Slot, outdated: Outdated): Progre
   const isOfUpdate = ({ specVersion, createdAtMs }: TaskObject) =>
     specVersion === service.specVersion ||
     (service.updateStatus?.state === 'updating' && createdAtMs >= startedAtMs);
-  const update = rows
-    .slice(lastOutdated + 1)
-    .find(
-      (task) =>
-        isOfUpdate(task) &&
-        (isWanted(task) || (hasEndedByItself(task) && task.createdAtMs >= startedAtMs)),
-    );
+  // A predecessor that resumes in a rollback is older than the task that it replaces.
+  const isResumed = (task: TaskObject) =>
+    task.id === replaced.switchover?.from &&
+    task.status.suspensions !== undefined &&
+    !outdated.has(task) &&
+    (isWanted(task) || (hasEndedByItself(task) && (task.endedAtMs ?? 0) >= startedAtMs));
+  const update =
+    rows.find(isResumed) ??
+    rows
+      .slice(lastOutdated + 1)
+      .find(
+        (task) =>
+          isOfUpdate(task) &&
+          (isWanted(task) || (hasEndedByItself(task) && task.createdAtMs >= startedAtMs)),
+      );
   if (update === undefined) return { slot, isOutdated };
   if (!isDone(update)) return { slot, isOutdated, update, replaced };
   const doneAtMs = update.runningAtMs ?? update.endedAtMs ?? update.createdAtMs;
@@ -54,6 +69,7 @@ export function progressOf(draft: Draft, slot: Slot, outdated: Outdated): Progre
 }
 
 export function isDone(task: TaskObject): boolean {
+  if (isSuspended(task.status)) return false;
   return task.runningAtMs !== undefined || isRunning(task) || isTerminal(task.status.state);
 }
 

@@ -166,7 +166,7 @@ function startRollback(
 
 function describeFailure(
   draft: Draft,
-  status: UpdateStatus,
+  { completedAtMs: _, ...status }: UpdateStatus,
   { task: failed, action }: DecisionOf<'task-failed'>,
 ): Described {
   const { service } = draft;
@@ -175,7 +175,11 @@ function describeFailure(
   const finding = { cause: 'task-failed', evidence, task } as const;
   if (action === 'rollback')
     return startRollback(status, writeReason('updateRolledBack', { task }), finding);
-  const isRollback = status.state === 'rollback_started';
+  if (action === 'finish') {
+    const message = writeReason('updatePaused', { task });
+    return { ...status, state: 'paused', message, verdict: { state: 'completed' } };
+  }
+  const isRollback = status.state.startsWith('rollback');
   const canGoBack = hasRollbackTarget(service) && !isRollingBack(service);
   const alternative = canGoBack
     ? `, or run 'shoal service rollback ${service.spec.name}'`

@@ -4,15 +4,18 @@
  * The inputs are observations: the tasks' statuses, the nodes' states and the finding on the clients' requests. The
  * first rule that applies wins, in the order of the table in docs/reference/updates.md.
  */
+
 import type { TaskObject, UpdateStatus } from '../../../model/service-model.js';
 import {
   hasRollbackTarget,
   hasWritableVolume,
+  isRolledOut,
   isRollingBack,
   isUpdateChecked,
 } from '../../../model/update-config.js';
 import { readRollbackPolicy } from '../../../model/updates/forecast.js';
 import { ruleOn } from '../../../model/updates/overdue.js';
+import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.js';
 import { explainOverdue, type OverdueText } from '../../../model/updates/texts.js';
 import {
   type HoldCause,
@@ -20,7 +23,7 @@ import {
   VERDICT_LEVEL,
 } from '../../../model/updates/verdict.js';
 import type { Draft, StaleNode } from './draft.js';
-import { hasEndedByItself, isUpdating, isWanted } from './task-state.js';
+import { hasFailedEarly, isUpdating, isWanted } from './task-state.js';
 import { isDone, isRunning, type Progress, type RolloutConfig } from './update-progress.js';
 
 /**
@@ -36,7 +39,8 @@ export type UpdateDecision =
   | {
       readonly kind: 'task-failed';
       readonly task: TaskObject;
-      readonly action: 'pause' | 'rollback' | 'no-target';
+      /** `finish`: Docker pauses the update, although its tasks are meant to end and all replicas have them. */
+      readonly action: 'pause' | 'rollback' | 'no-target' | 'finish';
     }
   | {
       readonly kind: 'errors-rose';
@@ -60,6 +64,8 @@ export interface Rollout {
 }
 
 export const hasVerdicts = ({ scope }: Draft): boolean => scope.view.featureLevel >= VERDICT_LEVEL;
+
+const hasSwitchovers = ({ scope }: Draft) => scope.view.featureLevel >= SWITCHOVER_LEVEL;
 
 export function decideUpdate(draft: Draft, rollout: Rollout): UpdateDecision {
   const { awaited: nodes, progress } = rollout;
@@ -109,12 +115,15 @@ export function evaluateTraffic({ service, scope }: Draft): UpdateDecision | und
 const finalMonitorMs = ({ delayMs, monitorMs }: RolloutConfig) =>
   delayMs >= monitorMs ? delayMs + AFTER_DELAY_MS : monitorMs;
 
-function findFailure(
+export function findFailure(
   draft: Draft,
-  { status, progress, config }: Rollout,
+  { status, progress, config }: Omit<Rollout, 'awaited'>,
 ): UpdateDecision | undefined {
   const { failureAction, maxFailureRatio, monitorMs } = config;
   if (failureAction === 'continue' || status.replacesNothing) return undefined;
+  // A late replica is rolled back alone, because the version works on the others.
+  const isRollback = status.state.startsWith('rollback');
+  if (failureAction === 'rollback' && !isRollback && isRolledOut(draft.service)) return undefined;
   // A new task fails the update if it exits within the monitor period. As in Docker, once all replicas are updated,
   // that period is extended to cover the delay between batches. Do not extend it for a replica whose previous task did
   // not outlive the extended period either: it may be a worker that exits regularly by design.
@@ -123,33 +132,33 @@ function findFailure(
     : finalMonitorMs(config);
   // Unlike in an update, where Docker pauses, a task that is meant to end may do so in a rollback.
   const { condition = 'any' } = draft.service.spec.task.restart ?? {};
-  const mayComplete = status.state === 'rollback_started' && condition !== 'any';
+  const mayComplete = isRollback && condition !== 'any';
   const failed = progress.flatMap(({ update, replaced }) => {
     if (mayComplete && update?.status.state === 'complete') return [];
     const { endedAtMs = draft.nowMs, runningAtMs = endedAtMs } = replaced ?? {};
     const periodMs = endedAtMs - runningAtMs > finalMs ? finalMs : monitorMs;
-    return update !== undefined && hasFailed(update, periodMs) ? [update] : [];
+    return update !== undefined && hasFailedEarly(update, periodMs) ? [update] : [];
   });
   const total = progress.filter(
     ({ update, isOutdated }) => update !== undefined || isOutdated,
   ).length;
   if (failed.length === 0 || failed.length / total <= maxFailureRatio) return undefined;
   const task = failed.reduce((a, b) => ((b.endedAtMs ?? 0) > (a.endedAtMs ?? 0) ? b : a));
+  const isFinishedWork =
+    condition !== 'any' &&
+    failed.every(({ status: { state } }) => state === 'complete') &&
+    progress.every(({ isOutdated }) => !isOutdated) &&
+    draft.switchovers.size === 0;
+  if (isFinishedWork && failureAction === 'pause' && hasSwitchovers(draft))
+    return { kind: 'task-failed', task, action: 'finish' };
   // Pause a failing rollback instead of reverting it, so that two bad versions cannot alternate forever.
-  if (status.state === 'rollback_started' || failureAction === 'pause')
+  if (isRollback || failureAction === 'pause')
     return { kind: 'task-failed', task, action: 'pause' };
   return {
     kind: 'task-failed',
     task,
     action: hasRollbackTarget(draft.service) ? 'rollback' : 'no-target',
   };
-}
-
-/** Whether the task exited by itself during startup or within `monitorMs`, as opposed to being stopped or lost. */
-function hasFailed(task: TaskObject, monitorMs: number): boolean {
-  const { runningAtMs, endedAtMs = 0 } = task;
-  if (!hasEndedByItself(task)) return false;
-  return runningAtMs === undefined || endedAtMs - runningAtMs <= monitorMs;
 }
 
 const isUnplaced = ({ status }: TaskObject) =>
@@ -169,6 +178,11 @@ function findStuckTask(draft: Draft, progress: readonly Progress[]): UpdateDecis
   return undefined;
 }
 
+/** The further attempts after a tolerated failure do not keep an update open. */
+const isSwitching = (draft: Draft, task: TaskObject, update: TaskObject | undefined) =>
+  (update === undefined || update.id === task.id) &&
+  (draft.switchovers.has(task.id) || draft.dormantPartnerOf(task) !== undefined);
+
 /** Returns whether all replicas are replaced and their monitor period has passed. */
 function isFinished(draft: Draft, { status, progress, config }: Rollout): boolean {
   // "Continue anyway" also covers tasks that replace none, as in a first deployment, and a rollback is verified on them.
@@ -179,14 +193,19 @@ function isFinished(draft: Draft, { status, progress, config }: Rollout): boolea
     !isDone(task) && !isUnplaced(task) && task.startsAtMs === undefined;
   // A vacant slot that this pass has filled has no progress yet.
   if (draft.hasCreatedTasks && (status.isUnchecked || isRollingBack(draft.service))) return false;
+  // While every replica is out of reach, nothing is known about the new version.
+  const isUnseen = progress.length === 0 && [...draft.tasks.values()].some(isWanted);
+  if (isUnseen && hasSwitchovers(draft) && !isRollingBack(draft.service)) return false;
   let endMs = -Infinity;
   for (const { isOutdated, update, doneAtMs, slot } of progress) {
-    if (isOutdated) return false;
+    if (isOutdated || slot.live.some((task) => isSwitching(draft, task, update))) return false;
     if (awaitsAll && slot.live.some((task) => isStarting(task) || task.status.overdue))
       return false;
     if (update === undefined) continue;
     // The new task is still starting, or the old one has not been told to stop.
-    const live = slot.live.filter(({ id }) => !draft.idleReserves.has(id));
+    const live = slot.live.filter(
+      ({ id }) => !draft.idleReserves.has(id) && !draft.switchovers.has(id),
+    );
     if (doneAtMs === undefined || live.length > 1) return false;
     endMs = Math.max(endMs, doneAtMs + config.delayMs + finalMonitorMs(config));
   }

@@ -1,7 +1,7 @@
 /** Shows in the status of an update that it waits for stale nodes (ADR 75). */
 
 import { compareText } from '../../../base/collections.js';
-import type { UpdateStatus } from '../../../model/service-model.js';
+import type { ServiceObject, UpdateStatus } from '../../../model/service-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import { continueCommand } from '../../../model/updates/texts.js';
 import type { UpdateVerdict } from '../../../model/updates/verdict.js';
@@ -18,6 +18,10 @@ export function withoutWait(status: UpdateStatus | undefined): UpdateStatus | un
   if (rest.state.startsWith('rollback')) return rest;
   return { ...rest, state: 'updating', message: writeReason('updating') };
 }
+
+/** Returns whether a failure has paused the service's update or rollback. */
+export const isPaused = ({ updateStatus }: ServiceObject): boolean =>
+  withoutWait(updateStatus)?.state.endsWith('paused') === true;
 
 export function describeWait(
   { nowMs, service }: Draft,

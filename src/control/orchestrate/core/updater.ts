@@ -2,8 +2,8 @@
  * Rolling updates and rollbacks: replaces a service's outdated tasks in batches.
  *
  * The unit of work is a slot: one replica's position, such as the 2 in `web.2`. `slot.rows` is its task history, oldest
- * first, and `slot.live` has the tasks that should be running. With `stop-first`, the old task is told to stop when the
- * new one is created. With `start-first`, both are live until the new one has run for an overlap period.
+ * first, and `slot.live` has the tasks that should be running. With `stop-first`, the old task serves until the new one is
+ * prepared (`switchovers.ts`). With `start-first`, both are live until the new one has run for an overlap period.
  *
  * Each call stops superseded tasks, derives every slot's progress, and stores the decision of `update-verdict.ts`.
  * Unless that stops the update, it starts as many replacements as `parallelism` and `delay` allow.
@@ -21,11 +21,13 @@ import type { TaskId } from '../../../model/swarm-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import { chooseOverlapMs, isRollingBack, resolveUpdate } from '../../../model/update-config.js';
 import type { Draft } from './draft.js';
-import { hasTakenOver, Outdated } from './outdated.js';
-import { expectRepair, findPredecessor } from './serving.js';
-import type { Slot } from './slots.js';
+import { Outdated } from './outdated.js';
+import { restart, shouldRestart } from './restart.js';
 import { awaitBusyNodes, awaitNodes } from './stale-nodes.js';
+import { keepBack, retire } from './switchovers.js';
+import type { Slot } from './task-state.js';
 import { isUpdating } from './task-state.js';
+import { replaceNextBatch } from './update-batches.js';
 import {
   isRunning,
   type Progress,
@@ -37,6 +39,7 @@ import { storeDecision } from './update-status.js';
 import {
   decideUpdate,
   evaluateTraffic,
+  findFailure,
   findOutage,
   hasVerdicts,
   ruleOnOverdueTasks,
@@ -61,47 +64,78 @@ export function update(
   for (const slot of slots) stopSuperseded(draft, slot, outdated, config);
   if (status?.state === 'paused' || status?.state === 'rollback_paused') {
     ruleOnOverdueTasks(draft, [], config);
-    return new Set();
+    // The other replicas of a one-off service can still fail.
+    if (status.verdict?.state !== 'completed') return new Set();
   }
 
   const progress = [
     ...slots.map((slot) => progressOf(draft, slot, outdated)),
     ...frozen.map((slot) => ({ ...progressOf(draft, slot, outdated), isOutdated: false })),
   ];
+  if (status?.state === 'paused') {
+    const failure = findFailure(draft, { status, progress, config });
+    if (failure) storeDecision(draft, { status, progress }, failure);
+    return progressTasks(progress);
+  }
   ruleOnOverdueTasks(draft, progress, config);
-  if (isUpdating(status) || progress.some(({ isOutdated }) => isOutdated))
-    advance(draft, status ?? startStatus(draft), progress, outdated, config);
+  const hasWork =
+    progress.some(({ isOutdated }) => isOutdated) ||
+    draft.switchovers.size + draft.undecided.size > 0;
+  if (isUpdating(status) || hasWork || draft.hasLateFailure) {
+    const hasFailed = advance(draft, status ?? startStatus(draft), progress, outdated, config);
+    if (hasFailed) return progressTasks(progress);
+    retryTolerated(draft, slots);
+  }
   // The update completed during an outage, which is now over.
   if (status?.verdict?.state === 'completed' && status.verdict.finding && !findOutage(progress))
     storeDecision(draft, { status, progress }, { kind: 'completed', outage: undefined });
   return progressTasks(progress);
 }
 
+/** @returns Whether a failed task has paused the update or started its rollback. */
 function advance(
   draft: Draft,
   status: UpdateStatus,
   progress: readonly Progress[],
   outdated: Outdated,
   config: RolloutConfig,
-): void {
+): boolean {
   const hasOutdated = progress.some(({ isOutdated }) => isOutdated);
   const lastDoneMs = progress.reduce(
     (lastMs, { update, doneAtMs = Infinity }) => (update ? Math.max(lastMs, doneAtMs) : lastMs),
     -Infinity,
   );
   const awaited = awaitBusyNodes(draft, hasOutdated ? undefined : lastDoneMs);
-  // A completed update keeps its status while it replaces a replica that was unreachable or frozen.
-  if (isUpdating(status)) {
-    const rollout = { status, progress, config, awaited };
-    const decision = decideUpdate(draft, rollout);
-    storeDecision(draft, rollout, decision);
-    if (decision.kind === 'task-failed' || evaluateTraffic(draft)) return;
-  }
+  const rollout = { status, progress, config, awaited };
+  // A completed update keeps its status while it replaces a replica that was unreachable or frozen, unless that fails.
+  const decision = isUpdating(status)
+    ? decideUpdate(draft, rollout)
+    : draft.hasLateFailure && findFailure(draft, rollout);
+  if (decision) storeDecision(draft, rollout, decision);
+  if (decision && decision.kind === 'task-failed') return true;
+  if (evaluateTraffic(draft)) return false;
   // A node whose agent is down cannot learn of new tasks, and keeps sending traffic to the old ones. So an update waits
   // for such nodes before replacing running tasks. A rollback is urgent, so it replaces them anyway, and waits only
   // before reporting that it has completed.
   const mustWait = awaited.length > 0 && !isRollingBack(draft.service);
-  if (hasOutdated) replaceNextBatch(draft, progress, outdated, config, mustWait);
+  if (hasOutdated || draft.switchovers.size > 0)
+    replaceNextBatch(draft, progress, outdated, config, mustWait);
+  return false;
+}
+
+/** Restarts the successors whose failure the update tolerates. Without a further attempt, the predecessor stays. */
+function retryTolerated(draft: Draft, slots: readonly Slot[]): void {
+  if (draft.undecided.size === 0) return;
+  for (const { live, rows } of slots)
+    for (const task of live) {
+      const predecessor = draft.undecided.get(task.id);
+      if (predecessor === undefined) continue;
+      if (shouldRestart(draft, task, rows)) restart(draft, task, rows);
+      else {
+        draft.wakePartner(task);
+        keepBack(draft, task, predecessor);
+      }
+    }
 }
 
 function configOf(draft: Draft): RolloutConfig {
@@ -130,7 +164,8 @@ function markIdleReserves(draft: Draft, slots: readonly Slot[], outdated: Outdat
 
 /** Stops a replica's other tasks once an up-to-date one has taken over. */
 function stopSuperseded(draft: Draft, slot: Slot, outdated: Outdated, config: RolloutConfig): void {
-  if (slot.live.length < 2) return;
+  const isSwitching = ({ id }: TaskObject) => draft.switchovers.has(id) || draft.undecided.has(id);
+  if (slot.live.length < 2 || slot.live.some(isSwitching)) return;
   const current = slot.live.filter((task) => !outdated.has(task));
   const keep = current.find(isRunning) ?? current[0];
   if (keep === undefined) return;
@@ -145,72 +180,15 @@ function stopSuperseded(draft: Draft, slot: Slot, outdated: Outdated, config: Ro
   // `keep` is the replica's up-to-date task. Only tasks created before it may keep running as fallbacks. A task created
   // after it belongs to a version that is being rolled back, and load balancers would prefer it as the newest.
   const reserves = isNeeded ? slot.live.slice(0, slot.live.indexOf(keep)) : [];
+  // A predecessor that is restarting will serve while the successor downloads.
+  const mayServe = (task: TaskObject) => isRunning(task) || task.id === keep.switchover?.from;
   for (const task of slot.live)
     if (
       task !== keep &&
       !draft.idleReserves.has(task.id) &&
-      ((isTakenOver && !reserves.includes(task)) || current.includes(task) || !isRunning(task))
+      ((isTakenOver && !reserves.includes(task)) || current.includes(task) || !mayServe(task))
     )
-      draft.desire(task, 'shutdown');
-}
-
-/**
- * Replaces as many outdated replicas as the update's parallelism and delay allow.
- * @param mustWait Replace only replicas that have no running task.
- */
-function replaceNextBatch(
-  draft: Draft,
-  progress: readonly Progress[],
-  outdated: Outdated,
-  config: RolloutConfig,
-  mustWait: boolean,
-): void {
-  const { nowMs } = draft;
-  const left = progress.filter(({ isOutdated }) => isOutdated);
-  const limit = config.parallelism > 0 ? config.parallelism : left.length;
-  const pauseMs = Math.max(config.delayMs, config.overlapMs);
-  let busy = 0;
-  for (const { update, doneAtMs, isOutdated } of progress) {
-    if (update === undefined || isOutdated) continue;
-    const freeAtMs = doneAtMs === undefined ? undefined : doneAtMs + pauseMs;
-    if (freeAtMs !== undefined && freeAtMs <= nowMs) continue;
-    busy++;
-    if (freeAtMs !== undefined) draft.wakeAt(freeAtMs);
-  }
-  // Replicas without a running task go first: replacing them interrupts nothing.
-  const serves = ({ slot }: Progress) => slot.live.some(isRunning);
-  const order = [...left.filter((each) => !serves(each)), ...(mustWait ? [] : left.filter(serves))];
-  const batch = new Set(order.slice(0, Math.max(0, limit - busy)));
-  const isLast = progress.every((each) => batch.has(each) || !serves(each));
-  for (const { slot } of batch) replaceSlot(draft, slot, outdated, config, isLast);
-}
-
-/**
- * Creates a replica's new task and stops its outdated ones, except one running task with start-first.
- * @param isLast No replica outside this batch has a running task.
- */
-function replaceSlot(
-  draft: Draft,
-  slot: Slot,
-  outdated: Outdated,
-  { order }: RolloutConfig,
-  isLast: boolean,
-): void {
-  const [first] = slot.live;
-  if (first === undefined) return;
-  const serving = slot.live.find((task) => hasTakenOver(draft, task)) ?? slot.live.find(isRunning);
-  const keeps = order === 'start-first' ? serving : undefined;
-  const predecessor = expectRepair(draft, findPredecessor(draft, slot.rows));
-  draft.atomically(() => {
-    for (const task of slot.live)
-      if (task !== keeps && outdated.has(task)) draft.desire(task, 'shutdown');
-    draft.create({
-      slot: first.slot,
-      ...(first.slot === 0 && first.nodeId !== undefined && { nodeId: first.nodeId }),
-      desiredState: 'ready',
-      predecessor: predecessor && isLast && !keeps ? { ...predecessor, isLast } : predecessor,
-    });
-  });
+      retire(draft, task, keep);
 }
 
 function startStatus({ nowMs }: Draft): UpdateStatus {

@@ -1,6 +1,7 @@
 import { assert } from '../../../base/assert.js';
 import {
   compareTaskStates,
+  copyVersion,
   isTerminal,
   slotName,
   type TaskObject,
@@ -9,6 +10,7 @@ import {
 import { SwarmError } from '../../../model/swarm-error.js';
 import type { TaskId } from '../../../model/swarm-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
+import { isSuspended } from '../../../model/updates/switchover.js';
 import { checkRoomForTask } from './capacity.js';
 import { findPinOfTask, isServicePinned } from './decide-pin.js';
 import { type CommandOf, change, type Decision, existing, newMeta, touched } from './decision.js';
@@ -31,12 +33,14 @@ export function createTask(
   movedFrom?: TaskId,
 ): Decision {
   const { id, serviceId, slot, nodeId, desiredState, status } = task;
-  const { assignedResources, startsAtMs, predecessor } = task;
+  const { assignedResources, startsAtMs, predecessor, switchover, skips, standsInFor } = task;
   const service = state.row('service', serviceId);
+  const source = task.like && state.row('task', task.like);
   const isStale =
     service === undefined ||
     service.pendingDelete === true ||
     service.specVersion !== task.specVersion ||
+    (task.like !== undefined && source?.serviceId !== serviceId) ||
     (nodeId !== undefined && state.row('node', nodeId) === undefined) ||
     state.row('task', id) !== undefined;
   if (isStale) return { id, changes: [] };
@@ -62,6 +66,11 @@ export function createTask(
     ...(startsAtMs !== undefined && { startsAtMs }),
     ...(predecessor !== undefined && { predecessor }),
     ...(movedFrom !== undefined && { movedFrom }),
+    ...(switchover && { switchover }),
+    ...(skips && { skips }),
+    ...(standsInFor && { standsInFor }),
+    ...(task.hasServed && { hasServed: task.hasServed }),
+    ...(source && { ...copyVersion(source), keptAt: service.specVersion }),
   };
   if (!isAssigned(row)) return { id, changes: [change(state, 'task', id, row)] };
   if (isPinnedElsewhere(state, row, nodeId)) {
@@ -186,6 +195,20 @@ export function setRuling(
   return { id, changes: [change(state, 'task', id, { ...touched(state, row, atMs), ruling })] };
 }
 
+export function setSwitchover(
+  state: ReadonlyState,
+  { id, switchover, skips, atMs }: CommandOf<'task_switchover'>,
+): Decision {
+  const row = state.row('task', id);
+  if (row === undefined) return { id, changes: [] };
+  const after = {
+    ...touched(state, row, atMs),
+    ...(switchover && { switchover }),
+    ...(skips && { skips }),
+  };
+  return { id, changes: [change(state, 'task', id, after)] };
+}
+
 export function removeTask(state: ReadonlyState, { id }: CommandOf<'task_remove'>): Decision {
   const row = state.row('task', id);
   if (row === undefined) return { id, changes: [] };
@@ -199,7 +222,8 @@ export function reportStatus(state: ReadonlyState, command: CommandOf<'task_stat
   for (const { taskId, status } of reports) {
     const row = rows.get(taskId) ?? state.row('task', taskId);
     if (row === undefined || !isNewStatus(row, status, nodeId)) continue;
-    rows.set(taskId, { ...touched(state, row, atMs), status, ...milestones(row, status, atMs) });
+    const run = hasResumed(row.status, status) ? withoutRun(row) : row;
+    rows.set(taskId, { ...touched(state, run, atMs), status, ...milestones(run, status, atMs) });
   }
   const changes: StoreChange[] = [...rows].flatMap(([id, row]) => [
     ...(isTerminal(row.status.state) ? detachTask(state, row) : []),
@@ -207,6 +231,15 @@ export function reportStatus(state: ReadonlyState, command: CommandOf<'task_stat
   ]);
   return { id: reports.at(-1)?.taskId ?? '', changes };
 }
+
+/** A node that was offline reports only its latest status, so the suspension itself may be missing. */
+const hasResumed = (before: TaskStatus, after: TaskStatus) =>
+  (isSuspended(before) || (after.suspensions ?? 0) > (before.suspensions ?? 0)) &&
+  !isSuspended(after) &&
+  after.state !== 'shutdown';
+
+/** A resumed task is monitored like a new one, so its earlier start no longer counts. */
+const withoutRun = ({ runningAtMs: _, ...row }: TaskObject): TaskObject => row;
 
 /** Uses the leader's clock, since those of the nodes may differ. */
 function milestones(
@@ -222,7 +255,7 @@ function milestones(
 
 /**
  * Returns whether a reported status changes a task: it must come from the task's node and must not move the
- * task backwards or out of a terminal state.
+ * task out of a terminal state, nor backwards except by a further suspension.
  *
  * @param nodeId The reporting node; absent for the leader.
  */
@@ -235,6 +268,9 @@ export function isNewStatus(
   // An unassigned task can only wait or end.
   const isOnNode = compareTaskStates(status.state, 'assigned') >= 0 && !isTerminal(status.state);
   if (!isAssigned(row) && (nodeId !== undefined || isOnNode)) return false;
+  const suspensions = (status.suspensions ?? 0) - (row.status.suspensions ?? 0);
+  if (suspensions !== 0 && !isTerminal(status.state) && !isTerminal(row.status.state))
+    return suspensions > 0;
   const order = compareTaskStates(status.state, row.status.state);
   if (order < 0 || (order > 0 && isTerminal(row.status.state))) return false;
   return order > 0 || JSON.stringify(status) !== JSON.stringify(row.status);

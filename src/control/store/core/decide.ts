@@ -48,6 +48,7 @@ import {
   reportStatus,
   setDesiredState,
   setRuling,
+  setSwitchover,
 } from './decide-task.js';
 import { enforceTrust } from './decide-trust.js';
 import type { CommandOf, Decision } from './decision.js';
@@ -118,6 +119,7 @@ const DECIDE_BY_KIND: { readonly [Kind in CommandBody['kind']]: Decide<Kind> } =
   task_create: createTask,
   task_assign: assignTask,
   task_ruling: setRuling,
+  task_switchover: setSwitchover,
   task_desired: setDesiredState,
   task_status: reportStatus,
   task_remove: removeTask,

@@ -52,6 +52,8 @@ export abstract class Indexes {
   replicas = 0;
   readonly #nodesByPeerId = new Map<string, NodeId>();
   readonly #addresses = new Map<NetworkId, Map<string, AddressUser>>();
+  /** The further users of an address that a switchover shares. `#addresses` has the user with the lowest ID. */
+  readonly #sharers = new MultiMap<string, AddressUser>();
   readonly #attachmentsByNode = new MultiMap<NodeId, AttachmentId>();
   readonly #attachmentsByKey = new Map<string, AttachmentId>();
   readonly #tasksByService = new MultiMap<ServiceId, TaskId>();
@@ -161,7 +163,18 @@ export abstract class Indexes {
 
   #putAddress(network: NetworkId, cidr: string, user: AddressUser, present: boolean): void {
     const addresses = entryOf(this.#addresses, network, () => new Map<string, AddressUser>());
-    setEntry(addresses, cidr.slice(0, cidr.indexOf('/')), user, present);
+    const address = cidr.slice(0, cidr.indexOf('/'));
+    const holder = addresses.get(address);
+    const key = `${network} ${address}`;
+    if (holder === undefined || (holder === user && !this.#sharers.has(key)))
+      setEntry(addresses, address, user, present);
+    else {
+      const users = new Set([holder, user, ...this.#sharers.get(key)]);
+      for (const one of users) this.#sharers.set(key, one, false);
+      const [first, ...others] = [...users].filter((one) => present || one !== user).sort();
+      setOrDelete(addresses, address, first);
+      for (const one of others) this.#sharers.set(key, one, true);
+    }
     if (addresses.size === 0) this.#addresses.delete(network);
   }
 

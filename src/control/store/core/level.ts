@@ -107,10 +107,14 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   job_rewind: SPANS_LEVEL,
   job_run: 7,
   job_end: 7,
-  task_create: ({ task }) => levelOfServing(task?.predecessor),
+  task_create: ({ task }) =>
+    task?.switchover || task?.like || task?.skips || task?.standsInFor || task?.hasServed
+      ? SWITCHOVER_LEVEL
+      : levelOfServing(task?.predecessor),
   task_assign: 1,
   task_desired: 1,
   task_ruling: VERDICT_LEVEL,
+  task_switchover: SWITCHOVER_LEVEL,
   task_status: ({ reports = [] }) =>
     reports.reduce(
       (level, { status }) =>
@@ -119,6 +123,7 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
           status.data ? IDENTITY_LEVEL : 1,
           levelOfServing(status.serving),
           status.overdue || status.outage ? VERDICT_LEVEL : 1,
+          status.suspensions || status.switchover ? SWITCHOVER_LEVEL : 1,
         ),
       1,
     ),

@@ -3,9 +3,11 @@
  * their peers' addresses with their data (ADR 102). The pin remembers them under the network's name, so that they
  * outlive `stack rm`. They are only preferences: `AddressPlan` never takes an address from its current holder.
  */
+
 import { findPin, type PinnedAddress } from '../../../model/pins.js';
-import type { TaskObject } from '../../../model/service-model.js';
+import type { TaskNetwork, TaskObject } from '../../../model/service-model.js';
 import type { NetworkObject } from '../../../model/swarm-model.js';
+import { findReplacedInPlace } from '../../../model/updates/switchover.js';
 import { cidrOf } from './addresses.js';
 import { formatCidr, networkOf } from './ip.js';
 import type { ReadonlyState } from './state.js';
@@ -30,6 +32,25 @@ export function listFormerAddresses(
 ): string[] {
   const { addresses = [] } = findPin(state.row('pin', serviceName), slot) ?? {};
   return addresses.filter(({ network }) => network === spec.name).map(({ address }) => address);
+}
+
+/**
+ * Returns the endpoint that a pinned replica's successor shares with the task that it replaces in place. Both need it
+ * without a manager, and their node attaches only one of them at a time (ADR 106).
+ */
+export function findInheritedEndpoint(
+  state: ReadonlyState,
+  task: TaskObject,
+  network: NetworkObject,
+): TaskNetwork | undefined {
+  if (network.spec.ingress || !findPin(state.row('pin', task.serviceName), task.slot))
+    return undefined;
+  return state
+    .row('task', findReplacedInPlace(task) ?? '')
+    ?.networks.find(
+      ({ networkId, attachmentId }) =>
+        networkId === network.id && state.row('attachment', attachmentId) !== undefined,
+    );
 }
 
 /** Returns the subnets in which replicas had addresses: on a network of this name, and on any other. */

@@ -20,6 +20,7 @@ import {
   DOCKER_UPDATE,
   hasHostName,
   hasRollbackTarget,
+  isRolledOut,
   resolveUpdate,
 } from '../../../model/update-config.js';
 import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.js';
@@ -69,18 +70,35 @@ export function chooseTarget(
   const replaced = findStanding(state, row, atMs);
   const { previous, degradedSinceMs = row.updatedAtMs } = row.standings ?? {};
   const isWorse = isWorseThanTarget(row, replaced, atMs - degradedSinceMs);
-  const isSkipped = isWorse || (isOvertaking && hasRollbackTarget(row));
+  const isUnreached = replaced !== 'served' && hasReachedNoReplica(state, row);
+  const isSkipped = isWorse || ((isOvertaking || isUnreached) && hasRollbackTarget(row));
   const keepsPrevious = spec !== undefined && (isRepeated || isSkipped) && !dropsPrevious;
   const next = spec ?? row.previousSpec ?? row.spec;
   const target = keepsPrevious ? previous : rateAsTarget(row, next, replaced, isWorse);
+  const staysRolledOut =
+    clusterLevel(state) >= SWITCHOVER_LEVEL && isRolledOut(row) && isSameVersion(next, row.spec);
   return {
     keepsPrevious,
     standings: {
       ...describeNext(row, next, replaced, isWorse),
+      ...(staysRolledOut && { isRolledOut: true }),
       ...(target && { previous: target }),
       ...(keepsPrevious && replaced === 'degraded' && { degradedSinceMs }),
     },
   };
+}
+
+/** The update to the current version has not begun, because all replicas are offline and still have the previous one. */
+function hasReachedNoReplica(state: ReadonlyState, row: ServiceObject): boolean {
+  if (clusterLevel(state) < SWITCHOVER_LEVEL || isSameVersion(row.spec, row.previousSpec))
+    return false;
+  const own = new Set(listOwnTasks(state, row));
+  const isRemaining = (task: TaskObject) =>
+    !own.has(task) && (task.desiredState === 'ready' || task.desiredState === 'running');
+  return (
+    [...own].every(({ nodeId }) => nodeId === undefined) &&
+    state.pick('task', state.tasksOfService(row.id)).some(isRemaining)
+  );
 }
 
 const hasIngressPort = ({ endpoint }: ServiceSpec) =>

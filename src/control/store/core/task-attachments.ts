@@ -15,7 +15,7 @@ import { AddressPlan } from './address-plan.js';
 import { change, existing, newMeta } from './decision.js';
 import { derivedId } from './derived-id.js';
 import { ATTACHMENTS_PER_NODE_MAX } from './limits.js';
-import { listFormerAddresses } from './pinned-addresses.js';
+import { findInheritedEndpoint, listFormerAddresses } from './pinned-addresses.js';
 import { exhausted, refuse } from './refuse.js';
 import { networksOf } from './service-spec.js';
 import type { ReadonlyState, StoreChange } from './state.js';
@@ -82,6 +82,7 @@ export function attachTask(
       aliases,
       atMs,
       former: listFormerAddresses(state, task, network),
+      inherited: findInheritedEndpoint(state, task, network),
     }),
   );
   return {
@@ -110,17 +111,18 @@ export function newAttachment(
   request: Pick<KeyedAttachment, 'key' | 'nodeId' | 'name' | 'aliases'> & {
     readonly atMs: number;
     readonly former?: readonly string[];
+    readonly inherited?: Pick<TaskNetwork, 'addresses' | 'mac'> | undefined;
   },
 ): KeyedAttachment {
-  const { atMs, former, ...rest } = request;
-  const addresses = plan.endpoint(network, [], former);
+  const { atMs, former, inherited, ...rest } = request;
+  const addresses = inherited?.addresses ?? plan.endpoint(network, [], former);
   return {
     id: derivedId(`${request.nodeId}/${request.key}/${network.id}`) as AttachmentId,
     ...newMeta(state, atMs),
     ...rest,
     networkId: network.id,
     addresses,
-    mac: plan.mac(network, addresses),
+    mac: inherited?.mac ?? plan.mac(network, addresses),
   };
 }
 

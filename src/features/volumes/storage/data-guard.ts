@@ -64,7 +64,8 @@ export class DataGuard {
   }
 
   async check(check: DataCheck): Promise<{ readonly data: TaskData; readonly error?: string }> {
-    const { use, others, phase } = check;
+    const { use, phase, predecessor } = check;
+    const others = check.others.filter(({ taskId }) => taskId !== predecessor);
     const writer = phase === 'adopt' ? undefined : findOtherWriter(use, others);
     const data = writer ? { wait: writer } : await this.#checkVolumes(check);
     if (data.wait === undefined) return { data };

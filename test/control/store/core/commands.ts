@@ -383,6 +383,23 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
   task_ruling: fc
     .nat(9)
     .map((n) => ({ kind: 'task_ruling', id: taskId(n), ruling: { decision: 'alone' } })),
+  task_switchover: fc
+    .tuple(fc.nat(9), fc.nat(9), few, fc.boolean())
+    .map(([n, from, on, skips]) => ({
+      kind: 'task_switchover',
+      id: taskId(n),
+      ...(skips
+        ? { skips: { specVersion: from, evidence: 'task: non-zero exit (1)' } }
+        : {
+            switchover: {
+              from: taskId(from),
+              nodeId: nodeId(on),
+              order: 'stop-first',
+              stage: 'switch',
+              monitorMs: 5000,
+            },
+          }),
+    })),
   task_desired: fc.tuple(fc.nat(9), fc.constantFrom(...TASK_STATES)).map(([n, desiredState]) => ({
     kind: 'task_desired',
     id: taskId(n),

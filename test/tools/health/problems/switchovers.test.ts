@@ -24,7 +24,13 @@ const HOUR = 3600;
 const switching = (stage: 'prepare' | 'switch') =>
   ({
     desiredState: stage === 'prepare' ? 'ready' : 'running',
-    switchover: { from: taskId('old'), order: 'stop-first', stage, monitorMs: 5000 },
+    switchover: {
+      from: taskId('old'),
+      nodeId: 'n1' as never,
+      order: 'stop-first',
+      stage,
+      monitorMs: 5000,
+    },
   }) as const;
 const suspended = (state: 'accepted' | 'starting', seconds: number, specVersion = 0) =>
   makeTask('running', 9 * HOUR, {

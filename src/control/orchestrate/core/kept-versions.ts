@@ -1,0 +1,114 @@
+/**
+ * A replica keeps its version until an update reaches it (ADR 106). Otherwise a crash, a reboot or a drain would bypass
+ * the update's parallelism, its failure action and its preparation.
+ */
+import { findPin } from '../../../model/pins.js';
+import { PREDEFINED_NETWORKS, type TaskObject } from '../../../model/service-model.js';
+import type { NetworkId } from '../../../model/swarm-model.js';
+import { isRolledOut, resolveUpdate } from '../../../model/update-config.js';
+import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.js';
+import type { Draft } from './draft.js';
+import { isAllowed, isSame, Outdated } from './outdated.js';
+import type { Slot } from './task-state.js';
+import { hasEndedByItself, hasFailedEarly, isDown, isWanted } from './task-state.js';
+import { isPaused } from './update-waits.js';
+
+/** Returns whether the current spec has failed on the task's replica, which was then rolled back alone. */
+export const skipsUpdate = ({ service }: Draft, { skips }: TaskObject): boolean =>
+  skips?.specVersion === service.specVersion;
+
+/** Returns the task whose version the replacement of an ended task gets, unless that is the service's version. */
+export function keepAfterExit(draft: Draft, task: TaskObject): TaskObject | undefined {
+  if (!mayCopy(draft, task)) return undefined;
+  if (skipsUpdate(draft, task)) return task;
+  // A replica that was already failing has nothing to lose, and its peers may need the fix to start at all.
+  const hasServed = task.keptAt === draft.service.specVersion || wasServing(draft, task);
+  return hasServed && draft.service.updateStatus?.state !== 'rollback_started' ? task : undefined;
+}
+
+/** The same for a task that moves to another node. That needs a download anyway, so a completed update applies. */
+export function keepAfterMove(draft: Draft, task: TaskObject): TaskObject | undefined {
+  const isDue = isRolledOut(draft.service) && !isPaused(draft.service);
+  return isDue && !skipsUpdate(draft, task) ? undefined : keepAfterExit(draft, task);
+}
+
+/**
+ * Returns a function that chooses the version of a vacant slot, given its earlier tasks. An update that has stopped
+ * does not spread to added replicas, and a node joins a global service as if the update had yet to reach it.
+ */
+export function keepInVacantSlots(
+  draft: Draft,
+): (rows: readonly TaskObject[]) => TaskObject | undefined {
+  const { spec, updateStatus: status } = draft.service;
+  const isOpen =
+    status?.state === 'updating' &&
+    (spec.mode.kind === 'global' || status.verdict?.state === 'held');
+  const isUnreached = (task: TaskObject) =>
+    isWanted(task) && task.status.state === 'running' && mayCopy(draft, task);
+  let unreached: TaskObject | undefined | null = null;
+  return (rows) => {
+    const last = rows.findLast(({ runningAtMs }) => runningAtMs !== undefined);
+    // A host that was shut down serves its old version again while it downloads the new one.
+    const wasInterrupted = last?.slot === 0 && hasEndedByItself(last);
+    if (last && (wasInterrupted || skipsUpdate(draft, last)) && keepAfterExit(draft, last))
+      return last;
+    if (!isOpen && !isPaused(draft.service)) return undefined;
+    if (unreached === null)
+      unreached = [...draft.tasks.values()].find((task) => !task.skips && isUnreached(task));
+    return unreached;
+  };
+}
+
+/** Returns whether the task restarts a version that was serving on its replica, and so is worth keeping before it runs. */
+export const restartsServedVersion = ({ keptAt, hasServed }: TaskObject): boolean =>
+  keptAt !== undefined || hasServed === true;
+
+/** Returns whether the task has outlasted its monitor period, or had no chance to continue a version that did. */
+export function wasServing(draft: Draft, task: TaskObject): boolean {
+  if (draft.scope.view.featureLevel < SWITCHOVER_LEVEL || draft.isJob) return false;
+  if (task.runningAtMs === undefined && !hasEndedByItself(task)) return restartsServedVersion(task);
+  return !hasFailedEarly(task, resolveUpdate(draft.service.spec).monitorMs);
+}
+
+/**
+ * Returns a test for replicas that can run only on nodes that are down. An update leaves them for later, because their
+ * nodes can serve the present version while they download the new one.
+ */
+export function findOfflineReplicas(draft: Draft): (slot: Slot) => boolean {
+  const { view } = draft.scope;
+  let areAllDown: boolean | undefined;
+  const lacksNode = ({ key }: Slot) => {
+    const pin = draft.isPinned ? findPin(draft.pins, Number(key)) : undefined;
+    if (pin !== undefined) return view.node(pin.nodeId)?.state === 'down';
+    if (areAllDown === undefined) {
+      const allowed = [...view.nodes()].filter((node) => isAllowed(draft, node));
+      areAllDown = allowed.length > 0 && allowed.every(isDown);
+    }
+    return areAllDown;
+  };
+  const isWaiting = (task: TaskObject, { key }: Slot) =>
+    task.nodeId === undefined &&
+    ((task.standsInFor !== undefined && draft.standby.has(key)) ||
+      (mayCopy(draft, task) && restartsServedVersion(task)));
+  return (slot) => slot.live.every((task) => isWaiting(task, slot)) && lacksNode(slot);
+}
+
+/** Returns whether the task is outdated, and another one with its spec could still be placed and started. */
+export function mayCopy(draft: Draft, task: TaskObject): boolean {
+  const { view } = draft.scope;
+  if (view.featureLevel < SWITCHOVER_LEVEL || draft.isJob || !new Outdated(draft).has(task))
+    return false;
+  const { container, networks = [], placement } = task.spec;
+  const { secrets = [], configs = [] } = container;
+  return (
+    // The scheduler applies the task's constraints, and the enforcer the service's. A global task has its node already.
+    (task.slot === 0 ||
+      isSame(placement?.constraints, draft.service.spec.task.placement?.constraints)) &&
+    secrets.every(({ secretId }) => view.blob('secret', secretId)) &&
+    configs.every(({ configId }) => view.blob('config', configId)) &&
+    networks.every(
+      ({ target }) =>
+        PREDEFINED_NETWORKS.has(target) || view.networkDriver(target as NetworkId) !== undefined,
+    )
+  );
+}

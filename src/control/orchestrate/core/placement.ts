@@ -1,0 +1,130 @@
+/** Assigns a service's pending tasks to nodes, or records why they cannot be placed. */
+
+import { entryOf } from '../../../base/collections.js';
+import { compareTaskStates, type TaskObject } from '../../../model/service-model.js';
+import { writeNoNode, writeReason } from '../../../model/task-reasons.js';
+import { findReplacedInPlace } from '../../../model/updates/switchover.js';
+import { awaitsSite } from './cut-off.js';
+import type { Draft } from './draft.js';
+import { hostPortsOf, isActive } from './node-load.js';
+import type { PinPlacement, PinScheduler } from './pins.js';
+import { GroupScheduler, type SchedulerScope } from './scheduler.js';
+import { slotsAwaitingStop, stopBlockingTasks } from './start-first.js';
+import { isFinished, isWanted, keyOf, type SlotKey } from './task-state.js';
+
+/** Delay before a service is reconciled again after the store refused a command. */
+export const REFUSED_RETRY_MS = 5_000;
+
+export function isPending(task: TaskObject): boolean {
+  return isActive(task) && compareTaskStates(task.status.state, 'assigned') < 0;
+}
+
+/** @param refusal Why the store rejected the service's last commands, if it did. */
+export function scheduleTasks(
+  draft: Draft,
+  scope: SchedulerScope,
+  pins: PinScheduler | undefined,
+  refusal: string | undefined,
+): void {
+  const schedulers = new Map<number, GroupScheduler>();
+  const awaiting = slotsAwaitingStop(draft);
+  const withdrawing = new Set(listWithdrawing(draft));
+  const unplaced: TaskObject[] = [];
+  for (const task of [...draft.tasks.values()]) if (!isFinished(task)) noteLeaving(draft, task);
+  for (const task of [...draft.tasks.values()]) {
+    if (!isPending(task) || awaiting.has(keyOf(task)) || awaitsSite(draft, task)) continue;
+    if (withdrawing.has(keyOf(task))) {
+      // An earlier error no longer applies, and would make the updater give this task up.
+      const { error: stale, ...status } = task.status;
+      if (stale !== undefined) draft.setStatus(task, status);
+      continue;
+    }
+    const scheduler = entryOf(schedulers, task.specVersion, () => new GroupScheduler(task, scope));
+    const predecessor = findPredecessor(draft, task);
+    const find = () => pins?.place(task, scheduler) ?? place(task, scheduler, predecessor);
+    const { assignment, error }: PinPlacement =
+      refusal !== undefined
+        ? { error: refusal }
+        : predecessor
+          ? scheduler.without(predecessor, find)
+          : find();
+    if (assignment === undefined && error === undefined) continue;
+    if (error !== undefined && task.specVersion === draft.service.specVersion) unplaced.push(task);
+    if (predecessor && refusal === undefined && isDeadlocked(draft, task, predecessor, error))
+      draft.desire(predecessor, 'shutdown');
+    if (error !== undefined && error === task.status.error) continue;
+    if (!draft.takeBudget()) break;
+    // This task has failed to be placed before, perhaps because its network had no free IP address, in which case this
+    // attempt may fail too. No event signals a freed address, so set a retry timer.
+    if (assignment !== undefined && task.status.error !== undefined)
+      draft.wakeAt(draft.nowMs + REFUSED_RETRY_MS);
+    if (assignment !== undefined) {
+      draft.assign(task, assignment);
+      noteLeaving(draft, { ...task, nodeId: assignment.nodeId });
+    } else if (error !== undefined)
+      draft.setStatus(task, { ...task.status, state: 'pending', atMs: draft.nowMs, error });
+  }
+  const current = schedulers.get(draft.service.specVersion);
+  if (current !== undefined && refusal === undefined && unplaced.length > 0 && !draft.isPinned)
+    stopBlockingTasks(draft, unplaced, current);
+}
+
+/** A withdrawn successor holds its replica's place until its node confirms, which takes only a moment. */
+function listWithdrawing(draft: Draft): SlotKey[] {
+  const holdsPlace = (task: TaskObject) =>
+    findReplacedInPlace(task) !== undefined &&
+    task.desiredState === 'remove' &&
+    !isFinished(task) &&
+    draft.nodeOf(task)?.state === 'ready';
+  return [...draft.tasks.values()].filter(holdsPlace).map(keyOf);
+}
+
+/** Returns the task that is stopped before this one starts, and whose place is therefore free for it. */
+function findPredecessor(draft: Draft, { switchover }: TaskObject): TaskObject | undefined {
+  const task = switchover?.order === 'stop-first' ? draft.tasks.get(switchover.from) : undefined;
+  return task && isWanted(task) && !isFinished(task) ? task : undefined;
+}
+
+/** A replica that is about to move must count only once when the service is spread. */
+function noteLeaving(draft: Draft, task: TaskObject): void {
+  const predecessor = isWanted(task) ? findPredecessor(draft, task) : undefined;
+  if (predecessor && predecessor.nodeId !== task.nodeId) draft.setLeaving(predecessor);
+}
+
+function place(
+  { nodeId, spec }: TaskObject,
+  scheduler: GroupScheduler,
+  predecessor: TaskObject | undefined,
+): PinPlacement {
+  // Users force an update to move replicas to emptier nodes.
+  const home = spec.forceUpdate === predecessor?.spec.forceUpdate ? predecessor?.nodeId : undefined;
+  const choose = () => (predecessor ? scheduler.choose(home) : scheduler.next());
+  const assignment = nodeId === undefined ? choose() : scheduler.onNode(nodeId);
+  if (assignment !== undefined) return { assignment };
+  const obstacles = scheduler.explain(nodeId);
+  // A task that is bound to one node reports that node's problem, without the "no suitable node" prefix.
+  return { error: nodeId === undefined ? writeNoNode(obstacles) : obstacles };
+}
+
+/**
+ * Returns whether a successor can be placed only after its predecessor has stopped. Either its network has no address
+ * to spare, or two services exchange their host ports, and each waits for the other's.
+ */
+function isDeadlocked(
+  { scope: { view } }: Draft,
+  task: TaskObject,
+  predecessor: TaskObject,
+  error: string | undefined,
+): boolean {
+  if (error === undefined) return task.status.message === writeReason('awaitsAddresses');
+  if (predecessor.nodeId === undefined) return false;
+  const wanted = hostPortsOf(task);
+  if (hostPortsOf(predecessor).every((port) => wanted.includes(port))) return false;
+  return [...view.tasksOnNode(predecessor.nodeId)].some((other) => {
+    const service = view.service(other.serviceId);
+    if (service === undefined || other.serviceId === task.serviceId) return false;
+    const kept = hostPortsOf(service.endpoint);
+    const isReleasing = (port: string) => wanted.includes(port) && !kept.includes(port);
+    return isWanted(other) && !isFinished(other) && hostPortsOf(other).some(isReleasing);
+  });
+}

@@ -1,0 +1,16 @@
+import t from 'tap';
+import { seedCount } from '../support/seeds.js';
+import { liveChain } from './shops/life.js';
+
+t.test('a chain of shops keeps serving through releases, outages and power failures', async (t) => {
+  for (let seed = 1; seed <= seedCount(100); seed++)
+    t.doesNotThrow(() => liveChain(seed), `seed ${seed}`);
+});
+
+t.test(
+  'the invariants fail at feature level 11, which stops a task before its download',
+  async (t) => {
+    for (const seed of [1, 2, 3])
+      t.throws(() => liveChain(seed, 11), /serves no client/, `seed ${seed}`);
+  },
+);

@@ -1,0 +1,22 @@
+import t from 'tap';
+import { IS_SAMPLE } from '../support/seeds.js';
+import { FAULTS, runCase } from './shops/every-step.js';
+
+for (const shape of ['global', 'replicated', 'pinned', 'start-first'] as const)
+  for (const flaw of [undefined, 'crash', 'hang', 'missing'] as const)
+    t.test(
+      `${shape}, ${flaw ?? 'good'} version: a fault at any step leaves one version serving`,
+      async (t) => {
+        for (const [at, fault] of FAULTS.entries()) {
+          const stride = IS_SAMPLE ? 3 : 1;
+          let step = at % stride;
+          while (runCase({ shape, flaw, fault, step })) step += stride;
+          t.ok(step >= 3, `${fault} at ${step} steps`);
+        }
+      },
+    );
+
+t.test('at feature level 11 a dropped link strands the site', async (t) => {
+  const stranded = { shape: 'global', flaw: undefined, fault: 'cut', step: 1, level: 11 } as const;
+  t.throws(() => runCase(stranded), /the site runs ""/);
+});
