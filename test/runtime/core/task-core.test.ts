@@ -30,7 +30,7 @@ const running: KnownTask = {
   labels: {},
 };
 
-const STARTED = { state: 'running', atMs: 0, message: 'started' } as const;
+const WAS_RUNNING = { state: 'running', atMs: 0, message: 'started' } as const;
 
 /** Drives a core on a virtual clock and collects its outputs. */
 class Driven {
@@ -314,7 +314,7 @@ t.test('releases an ended task once, when its node can no longer restart it', as
   for (const isReleased of [false, true]) {
     const next = new Driven([{ ...running, state: 'exited', exitCode: 1, isReleased }]);
     next
-      .assign({ ...taskObject({ networks: MESH }), status: STARTED })
+      .assign({ ...taskObject({ networks: MESH }), status: WAS_RUNNING })
       .step({ kind: 'acknowledged', ids: [ID] });
     t.equal(next.takeActionKinds().includes('release'), !isReleased, 'it ended without an agent');
   }
@@ -757,7 +757,7 @@ t.test('limits assigned tasks and kept exited tasks', async (t) => {
     exitCode: 0,
   }));
   const full = new Driven(many).assign(
-    ...many.map(({ id }) => ({ ...taskObject({ id }), status: STARTED })),
+    ...many.map(({ id }) => ({ ...taskObject({ id }), status: WAS_RUNNING })),
   );
   t.match(full.actions, exactly([{ kind: 'remove', id: taskId('t0x') }]));
   t.equal(full.actions.length, 1);
