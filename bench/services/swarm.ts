@@ -48,7 +48,7 @@ interface TaskJson {
 }
 
 const POLL_MS = 50;
-const UPDATE_CONFIG = { Parallelism: 1, Delay: 0, Monitor: 1_000_000, Order: 'stop-first' };
+export const UPDATE_CONFIG = { Parallelism: 1, Delay: 0, Monitor: 1_000_000, Order: 'stop-first' };
 const TIMEOUT_MS = 180_000;
 
 interface ServiceJson {
@@ -89,7 +89,7 @@ export function runningCount(tasks: readonly TaskJson[]): number {
 }
 
 export async function createService(
-  { client, task }: BenchSwarm,
+  { client, task }: Pick<BenchSwarm, 'client' | 'task'>,
   name: string,
   replicas: number,
   constraints: readonly string[] = [],

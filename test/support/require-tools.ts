@@ -14,6 +14,7 @@ const PACKAGES = {
   curl: 'curl',
   docker: 'docker.io',
   'docker-proxy': 'docker.io',
+  'docker-registry': 'docker-registry',
   dockerd: 'docker.io',
   etcd: 'etcd-server',
   ethtool: 'ethtool',

@@ -13,6 +13,7 @@ const PROGRAMS: Readonly<Record<string, string>> = {
   ingress: 'Compare published ports with HAProxy, nginx and kernel DNAT',
   cost: 'Measure the CPU time of a packet and of a new flow',
   services: 'Compare creating, scaling, updating and healing services with Docker Swarm',
+  updates: 'Measure the outage and duration of updates, on a LAN and behind a slow link',
   scale: 'Measure the cost of changes in large swarms, and of an idle agent',
   gossip: 'Compare failure detection and propagation with serf and memberlist',
   join: 'Measure the cost of an endpoint record, and the time to join a swarm and a network',
