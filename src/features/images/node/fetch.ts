@@ -90,7 +90,7 @@ export class Fetch {
   #isIncomplete = false;
   #waitsUntilMs = performance.now() + WAIT_MS_MAX;
   #receivedBytes = 0;
-  /** Bytes of a layer have arrived, possibly under an earlier agent. */
+  /** Bytes of a layer have arrived, possibly under an earlier agent or at another node of the site. */
   #hasBegun: boolean;
   /** Cleared when further bytes arrive. */
   #isInterrupted = false;
@@ -191,6 +191,8 @@ export class Fetch {
     let near = await this.#offers(among(list.holders, true));
     let asked = among(all, true);
     for (let round = 0, wasClaiming = false; ; round++) {
+      // The download is the site's. If this node gets the turn during an outage, it must wait too.
+      if (near.some(({ hasBegun }) => hasBegun)) this.#markBegun();
       const found = await this.#choose(near, askManagers);
       if (found?.sources[0]?.peer.isNear) {
         this.#state = 'none';
@@ -396,7 +398,10 @@ export class Fetch {
         const show = (have: number) => {
           const part = place && `: layer ${place.layer} of ${place.layers}`;
           const amount = `${(have / 1e6).toFixed(1)} of ${(bytes / 1e6).toFixed(1)} MB`;
-          if (place) this.#onLayerBytes();
+          if (place) {
+            this.#markBegun();
+            this.#isInterrupted = false;
+          }
           this.#progress = writeReason('imageFetching', {
             source: part ? `${peer.hostname}${part}, ${amount}` : peer.hostname,
           });
@@ -409,11 +414,10 @@ export class Fetch {
     }
   }
 
-  #onLayerBytes(): void {
+  #markBegun(): void {
     const { image, isForTask } = this.#order;
     if (!isForTask) return;
     this.#hasBegun = true;
-    this.#isInterrupted = false;
     this.#marked ??= this.#parts.marks.setUnfinished(image, true);
   }
 

@@ -44,7 +44,7 @@ export class ImageServer {
   }
 
   async offer(asker: Asker, { image, platform, needsConfig }: z.infer<typeof offerRequest>) {
-    const { manifestStore } = this.#parts;
+    const { manifestStore, marks } = this.#parts;
     // A fetch may end during the search, and the image must then be in one of the two answers.
     const stateBefore = this.#stateOf(image, platform);
     const held = await this.#find(image, platform);
@@ -54,7 +54,11 @@ export class ImageServer {
     if (isPulled && held !== undefined) await manifestStore.settle(image);
     const hasManifests = isPulled && (await manifestStore.read(image, platform)) !== undefined;
     const answer = (offer: Offer) => json({ ...offer, hasManifests } satisfies Offer);
-    if (held === undefined) return answer({ state: state === 'none' ? stateBefore : state });
+    if (held === undefined)
+      return answer({
+        state: state === 'none' ? stateBefore : state,
+        hasBegun: marks.isUnfinished(image),
+      });
     if (isPulled && !hasManifests && state === 'fetching') return answer({ state });
     const { config, isStored, id } = held;
     if (config !== undefined || id === undefined || !needsConfig)

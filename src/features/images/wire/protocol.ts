@@ -96,6 +96,8 @@ export const offerAnswer = z.object({
   isStored: z.boolean().optional(),
   /** The node has the registry's manifests for the platform, with or without the image. */
   hasManifests: z.boolean().optional(),
+  /** The node has received a part of the image. Nodes of 0.8 omit it. */
+  hasBegun: z.boolean().optional(),
 });
 export type Offer = z.infer<typeof offerAnswer>;
 

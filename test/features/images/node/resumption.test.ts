@@ -168,13 +168,17 @@ t.test('a site waits for the node whose pull is interrupted', async (t) => {
       hasPulled = true;
     },
   });
-  await until(() => attempts > 20);
+  const marks = new DownloadMarks(bed.node('w2').folder);
+  await until('the waiting node shares the mark', 30_000, () => marks.isUnfinished(pinned));
+  const before = attempts;
+  await until(() => attempts > before + 20);
   t.notOk(hasPulled);
   t.strictSame([...messages], [INTERRUPTED]);
   failure = new EngineError(0, 'denied');
   t.match(await first, { message: /^denied; no other node/ });
   await second;
   t.ok(hasPulled);
+  t.notOk(marks.isUnfinished(pinned));
 });
 
 t.test('the blobs of a waiting download stay, and those of an abandoned one expire', async (t) => {
