@@ -73,7 +73,7 @@ function readSteps(text: string): Step[] {
 function checkPrerequisites(build: string): void {
   requireRoot();
   if (!existsSync(join(build, 'dist/main.js'))) refuse(`--build ${build} is not a built checkout`);
-  const tools = ['cc', 'docker-registry', 'etcd', 'etcdctl', 'nft', 'openssl', 'tc'];
+  const tools = ['cc', 'docker-registry', 'etcd', 'etcdctl', 'nft', 'openssl', 'script', 'tc'];
   const lack = cannotRunSshHosts || skipUnless('engine', ...tools);
   if (lack) refuse(`${lack}: run 'npm run test:tools'`);
 }

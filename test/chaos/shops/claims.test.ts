@@ -22,15 +22,13 @@ t.test('a service runs its spec, apart from the replicas that are behind', async
   });
 });
 
-t.test('status names a node only in a problem of the service', async (t) => {
-  const note = { severity: 'note', summary: 'berlin1 is behind NAT' };
-  const failure = { severity: 'failure', summary: 'till_app has no task on paris1' };
-  const read = (...problems: (typeof note)[]) => {
-    const { isServed, exceptions } = claimOfStatus('till', 'v2', { problems });
+t.test('status names a node only beside the service', async (t) => {
+  const read = (code: number, stdout: string) => {
+    const { isServed, exceptions } = claimOfStatus('till', 'v2', { code, stdout });
     return [isServed, exceptions];
   };
-  t.strictSame(read(note), [true, []]);
-  t.strictSame(read(note, failure), [false, ['paris1']]);
+  t.strictSame(read(0, 'berlin1 ready\ntill_app 3/3 running'), [true, []]);
+  t.strictSame(read(1, 'berlin1 ready\ntill_app 2/3 outdated on paris1'), [false, ['paris1']]);
 });
 
 t.test('the history speaks through its newest release', async (t) => {

@@ -42,14 +42,15 @@ export function claimOfService(service: ServiceName, { Spec, Behind = [] }: Serv
   } satisfies Statement;
 }
 
+/** Reads the screen of `status --brief --check`. A node counts as named if it shares a line with the service. */
 export function claimOfStatus(
   service: ServiceName,
   runs: string,
-  { problems }: { readonly problems: readonly { readonly severity: string }[] },
+  { code, stdout }: { readonly code: number | null; readonly stdout: string },
 ): Statement {
-  const own = problems.filter((problem) => JSON.stringify(problem).includes(fullNameOf(service)));
-  const isServed = problems.every(({ severity }) => severity === 'note');
-  return { source: 'status', service, runs, isServed, exceptions: listNamed(JSON.stringify(own)) };
+  const own = stdout.split('\n').filter((line) => line.includes(fullNameOf(service)));
+  const exceptions = listNamed(own.join('\n'));
+  return { source: 'status', service, runs, isServed: code === 0, exceptions };
 }
 
 /** @param versions Those that the user has deployed, in order. */

@@ -1,6 +1,7 @@
 /** Performs a step: runs its operation, injects its faults at their moment, and compares the reports with the answers. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { until, WaitTimeout } from '../../support/until.js';
+import { listExcuses } from './checkers/outages.js';
 import { checkClaim } from './checkers/truth.js';
 import { type FaultContext, findFault, listAffected } from './faults.js';
 import type { Log } from './logs.js';
@@ -16,14 +17,14 @@ import {
   siteOf,
 } from './names.js';
 import { LINK_BYTES_PER_SECOND } from './network.js';
-import type { Observations, Request } from './observations.js';
+import { type Observations, overlaps, type Request } from './observations.js';
 import { findOperation } from './operations.js';
 import { CLAIM_MS, type Operator } from './operator.js';
 import type { Step } from './step.js';
 import type { World } from './world.js';
 
 const DOWN_MS_MAX = 90_000;
-const RECOVERY_MS_MAX = 240_000;
+const SETTLE_MS_MAX = 240_000;
 /** A broken release has run its course when nothing has changed for longer than a monitor period and a restart delay. */
 const QUIET_MS = 15_000;
 /** Reports may lag behind the tasks for this long. */
@@ -78,8 +79,8 @@ export class Driver {
       ];
     };
     const isServed = async () => (await listMissing()).length === 0;
-    if (await holdsWithin(RECOVERY_MS_MAX, isServed)) return;
-    throw new Stuck(`after ${RECOVERY_MS_MAX / 1000} s, ${(await listMissing()).join('; ')}`);
+    if (await holdsWithin(SETTLE_MS_MAX, isServed)) return;
+    throw new Stuck(`after ${SETTLE_MS_MAX / 1000} s, ${(await listMissing()).join('; ')}`);
   }
 
   async #operateUnderFaults(step: Step, operate: () => Promise<void>): Promise<void> {
@@ -181,15 +182,28 @@ export class Driver {
     const isDownloading = this.#watchDownloads(SHOPS);
     const known = new Set<string>();
     let changedMs = Date.now();
-    await holdsWithin(RECOVERY_MS_MAX, async () => {
+    await holdsWithin(SETTLE_MS_MAX, async () => {
       const count = known.size;
       for (const { via, answer, ...request } of this.#listSince(changedMs))
         if (request.service === service) known.add(`${via} ${answer?.instance}`);
       const ready = await this.#operator.listNodes('ready');
-      if (isDownloading() || known.size > count || ready?.length !== NODES.length)
+      if (
+        isDownloading() ||
+        this.#isRecovering(service) ||
+        known.size > count ||
+        ready?.length !== NODES.length
+      )
         changedMs = Date.now();
       return Date.now() - changedMs > QUIET_MS;
     });
+  }
+
+  /** A failure that a fault still explains may outlast its excuse, which a repair would hide. */
+  #isRecovering(service: ServiceName): boolean {
+    const now = { fromMs: Date.now(), untilMs: Date.now() };
+    return PROBES.filter((probe) => probe.service === service).some((probe) =>
+      listExcuses(this.#seen, probe).some((excuse) => overlaps(excuse, now)),
+    );
   }
 
   /** Reads the reports until they agree with the answers, and records the last reading. */

@@ -12,6 +12,8 @@ import type { World } from './world.js';
 export const CLAIM_MS = 2_000;
 const WAIT_SECONDS = 150;
 const API_MS_MAX = 10_000;
+/** The summary omits what does not fit, so it gets a large terminal. */
+const STATUS = `script -qec 'stty cols 200 rows 100; shoal status --brief --check' /dev/null`;
 
 interface NodeJson {
   readonly Description: { readonly Hostname: NodeName };
@@ -32,9 +34,9 @@ export class Operator {
     this.#log = log;
   }
 
-  async shoal(words: string, input?: string) {
-    const { code, stdout, stderr } = await this.#world.shoal(words, input);
-    this.#log('commands', `$ shoal ${words}\n${stdout}${stderr}exit ${code}`);
+  async run(script: string) {
+    const { code, stdout, stderr } = await this.#world.atConsole(script);
+    this.#log('commands', `$ ${script}\n${stdout}${stderr}exit ${code}`);
     return { code, stdout, output: stderr + stdout };
   }
 
@@ -80,17 +82,17 @@ export class Operator {
     this.#latest.set(service, deployment);
     if (brokenAt.length === 0) this.#good.set(service, deployment);
     const words = `stack deploy -c - --wait --wait-timeout ${WAIT_SECONDS}s ${service}`;
-    return this.shoal(words, formatStack(deployment));
+    return this.run(`shoal ${words} <<'END'\n${formatStack(deployment)}\nEND`);
   }
 
   /** Returns what the reports say about a service now. Throws if one of them cannot be read. */
   async readClaims(service: ServiceName): Promise<Claim[]> {
     const fromMs = Date.now();
-    const read = async (words: string) => JSON.parse((await this.shoal(words)).stdout);
+    const read = async (words: string) => JSON.parse((await this.run(`shoal ${words}`)).stdout);
     const [[inspected], history, status] = await Promise.all([
       read(`service inspect ${fullNameOf(service)}`),
       read(`stack history --json ${service}`),
-      read('status --json'),
+      this.run(STATUS),
     ]);
     const ofService = claimOfService(service, inspected);
     const claims = [

@@ -41,7 +41,7 @@ async function setUp(world: World, operator: Operator, build: string, log: Log):
   log('commands', await world.onLaptop(`${shoal} -H ssh://root@${MANAGERS[0]} ${add(workers)}`));
   log('steps', 'the swarm is formed');
   for (const node of NODES)
-    await operator.shoal(`node update --label-add site=${siteOf(node)} ${node}`);
+    await operator.run(`shoal node update --label-add site=${siteOf(node)} ${node}`);
   await Promise.all(SERVICE_NAMES.map((service) => operator.install(service)));
   await world.limitRates();
   log('steps', 'the stacks are deployed');

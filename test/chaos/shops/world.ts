@@ -107,11 +107,10 @@ export class World {
     return this.#find(node).sh(script);
   }
 
-  /** Runs `shoal` on the operator's manager, with the stepped clock. A failure is a result, not an error. */
-  shoal(words: string, input = ''): Promise<Finished> {
-    const env = `LD_PRELOAD=${CLOCK_LIBRARY} SHOAL_SOCKET=/run/shoal/docker.sock`;
-    const script = `printf %s ${quoteWords([input])} | ${env} shoal ${words}`;
-    return this.#find(CONSOLE).system.run(script, COMMAND_MS_MAX);
+  /** Runs a script on the operator's manager, with the stepped clock. A failure is a result, not an error. */
+  atConsole(script: string): Promise<Finished> {
+    const env = `export LD_PRELOAD=${CLOCK_LIBRARY} SHOAL_SOCKET=/run/shoal/docker.sock NO_COLOR=1`;
+    return this.#find(CONSOLE).system.run(`${env}; ${script}`, COMMAND_MS_MAX);
   }
 
   /** Returns where this machine sees a file of a node. Throws if the node is off. */

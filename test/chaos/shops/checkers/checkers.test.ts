@@ -79,9 +79,9 @@ runCases('a site is served except during a requested restart', checkService, [
   ],
   ['a short restart', paris('10:v0 5:- 10:v1').release('till')],
   ['a late restart', paris('500:v0 5:- 10:v1').release('till')],
-  ['a restart that waits for a download', paris('10:v0 22:- 10:v1').release('till'), /15 s/],
-  ['a restart that never ends', paris('10:v0 60:-').release('till'), /15 s/],
-  ['restarts that add up', paris('10:v0 9:- 5:v0b 9:- 5:v1').release('till'), /15 s/],
+  ['a restart that waits for a download', paris('10:v0 22:- 10:v1').release('till'), /10 s/],
+  ['a restart that never ends', paris('10:v0 60:-').release('till'), /10 s/],
+  ['restarts that add up', paris('10:v0 9:- 5:v0b 9:- 5:v1').release('till'), /10 s/],
   ['a second restart', paris('10:v0 2:- 5:v1a 2:- 5:v1b').release('till'), /already ran v1/],
   ['an outage before the release', paris('1:v0 2:- 10:v1').release('till'), /no restart/],
   ["an outage in another service's release", paris('10:v0 2:- 9:v1').release('menu'), /no restart/],
@@ -114,7 +114,7 @@ const stock = (phases: string) => story().client('stock', 'berlin2', phases);
 
 runCases('only a fault at the site itself explains an outage', checkService, [
   ['a node without power', paris('10:v0 80:- 9:v0b').fault('power', 'paris1', 10, 70)],
-  ['a node that stays down', paris('10:v0 200:-').fault('power', 'paris1', 10, 70), /00:01:55/],
+  ['a node that stays down', paris('10:v0 200:-').fault('power', 'paris1', 10, 70), /00:01:40/],
   [
     'a second outage after the boot',
     paris('10:v0 15:- 2:v0b 5:- 9:v0c').fault('power', 'paris1', 10, 20),
@@ -143,8 +143,8 @@ const twoDown = () =>
   paris('10:v0 90:-').client('till', 'berlin1', '40:v0 60:-').release('till', PAUSED);
 
 runCases('the failure action limits a broken release', checkService, [
-  ['a restart and its rollback', paris('10:v0 20:- 9:v0b').release('till', BROKEN)],
-  ['a rollback that does not come', paris('10:v0 40:- 9:v0b').release('till', BROKEN), /30 s/],
+  ['a restart and its rollback', paris('10:v0 15:- 9:v0b').release('till', BROKEN)],
+  ['a rollback that does not come', paris('10:v0 25:- 9:v0b').release('till', BROKEN), /20 s/],
   ['one replica that a pause leaves down', paris('10:v0 90:-').release('till', PAUSED)],
   [
     'a replica where the release works',
@@ -154,6 +154,14 @@ runCases('the failure action limits a broken release', checkService, [
   ['a pause that spreads', twoDown(), /berlin1/],
   ['a second failure while the first cannot be known', twoDown().fault('link', 'paris1', 10, 50)],
   ['a second failure after the link is back', twoDown().fault('link', 'paris1', 10, 20), /berlin1/],
+  [
+    'a reboot that spreads it to the last replica behind a port',
+    story()
+      .client('menu', 'berlin2', '10:v0@berlin1 60:-')
+      .release('menu', PAUSED)
+      .fault('power', 'berlin1', 10, 13),
+    /another task/,
+  ],
   ['a reboot that spreads it', twoDown().fault('power', 'berlin1', 15, 18), /berlin1/],
 ]);
 

@@ -11,7 +11,7 @@ import {
 } from '../observations.js';
 
 /** A node serves again within this time after its power returns, or after its tasks were killed. */
-export const RECOVERY_MS_MAX = 45_000;
+export const RECOVERY_MS_MAX = 30_000;
 /** The manual gives 3 s until a lost host leaves load balancing. The rest is for six hosts on few processors. */
 export const LOST_HOST_MS = 10_000;
 

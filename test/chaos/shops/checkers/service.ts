@@ -11,7 +11,9 @@ import {
 import { listOutages, type Outage, RECOVERY_MS_MAX, stopsTasks } from './outages.js';
 
 /** A restart takes about 3 s on an idle machine, and the download of an image over 20 s. */
-export const RESTART_MS_MAX = 15_000;
+export const RESTART_MS_MAX = 10_000;
+/** systemd waits 2 s, and the agent then has to start on a busy machine. */
+const AGENT_START_MS_MAX = 15_000;
 
 const lengthOf = ({ fromMs, untilMs }: Period) => untilMs - fromMs;
 const nodeOf = ({ before, via }: Outage): NodeName => before?.node ?? via;
@@ -19,7 +21,7 @@ const nodeOf = ({ before, via }: Outage): NodeName => before?.node ?? via;
 const findRelease = (seen: Observations, { service, fromMs }: Outage) =>
   seen.releases.findLast((release) => release.service === service && release.atMs <= fromMs);
 
-/** A start-first service needs no gap for a restart, and neither does one that has a second replica behind its port. */
+/** A start-first service needs no gap for a restart, and neither does one whose second replica has a working node. */
 function needsGap(seen: Observations, outage: Outage): boolean {
   const { startsFirst, portMode, replicas = 1 } = findService(outage.service);
   if (startsFirst) return false;
@@ -28,7 +30,8 @@ function needsGap(seen: Observations, outage: Outage): boolean {
     (one) =>
       stopsTasks(one) &&
       siteOf(one.node) === siteOf(outage.via) &&
-      overlaps({ fromMs: one.fromMs, untilMs: one.untilMs + RECOVERY_MS_MAX }, outage),
+      one.fromMs <= outage.untilMs &&
+      outage.untilMs <= one.untilMs + RECOVERY_MS_MAX,
   );
 }
 
@@ -61,7 +64,7 @@ function allowanceMsOf(seen: Observations, outage: Outage, release: Release): nu
       fromMs >= release.atMs &&
       fromMs <= outage.untilMs,
   );
-  return RESTART_MS_MAX * ((release.brokenAt.length > 0 ? 2 : 1) + kills.length);
+  return RESTART_MS_MAX * (release.brokenAt.length > 0 ? 2 : 1) + AGENT_START_MS_MAX * kills.length;
 }
 
 /** Returns why the user has not asked for the outage, or nothing if they have. */
