@@ -8,7 +8,7 @@ import type { RuntimeEvent, RuntimeTask } from '../../../src/runtime/index.js';
 import { itemsOf } from '../../support/blocks.js';
 import { makeTempDir } from '../../support/cleanup/index.js';
 import { TestEngine } from '../../support/engine.js';
-import { TEST_IMAGE } from '../../support/image.js';
+import { importImage, TEST_IMAGE } from '../../support/image.js';
 import { skipUnless } from '../../support/prerequisites.js';
 import { until } from '../../support/until.js';
 
@@ -95,6 +95,23 @@ t.test('runs tasks in a real engine', { skip, timeout: 180_000 }, async (t) => {
       t.strictSame(await runtime.exposedPorts(task.id), ports);
       await runtime.remove(task.id);
     }
+  });
+
+  await t.test('seeds an empty volume that is in use only when the task starts', async (t) => {
+    importImage([engine.socket], 'seeded:1', { files: { 'data/seed': 'x' } });
+    const mounts = [{ type: 'volume', source: 'shared', target: '/data' }] as const;
+    const [old, next] = [TEST_IMAGE, 'seeded:1'].map((image, at) =>
+      taskOf(`seed${at}`, { image, mounts, ...shell('sleep 600') }),
+    ) as [RuntimeTask, RuntimeTask];
+    const { containerId } = await runtime.prepare(old, never);
+    await runtime.start(old.id);
+    const listFiles = () => engine.docker('exec', containerId, 'ls', '/data');
+    await runtime.prepare(next, never);
+    t.equal(listFiles(), '');
+    await runtime.start(next.id);
+    t.equal(listFiles(), 'seed');
+    t.equal(engine.docker('ps', '-aq', '--filter', 'name=shoal-seed'), '');
+    for (const { id } of [old, next]) await runtime.remove(id);
   });
 
   await t.test('keeps apart the volumes of two stacks that derive the same name', async (t) => {

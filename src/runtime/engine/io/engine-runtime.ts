@@ -90,6 +90,7 @@ import { relabelMounts, relabelPrivateMounts } from './relabel.js';
 import { findSandbox, type Sandbox, startSandbox } from './sandbox.js';
 import { TaskFiles } from './task-files.js';
 import { checkVolumeOwners } from './volume-owner.js';
+import { deferSeeding, seedVolumes } from './volume-seeding.js';
 
 /** Maximum number of concurrent engine requests when inspecting or killing many containers. */
 const INSPECTS_MAX = 16;
@@ -161,6 +162,8 @@ export class EngineRuntime implements Runtime {
   readonly #reported = new Map<TaskId, Reported>();
   /** Caches each prepared task's container id, because a lookup by label makes the engine scan all containers. */
   readonly #prepared = new Map<TaskId, string>();
+  /** Tasks that this agent has created without deferring a volume's seeding. Their start needs no inspection. */
+  readonly #seeded = new Set<TaskId>();
   /** The operations of a task run one by one, so events stay in order. */
   readonly #operations = new KeyedQueue<TaskId>();
   /**
@@ -223,6 +226,7 @@ export class EngineRuntime implements Runtime {
     const attempt = async () => {
       signal.throwIfAborted();
       this.#prepared.delete(task.id);
+      this.#seeded.delete(task.id);
       const existing = await this.#container(TASK_LABEL, task.id);
       let { image } = task.container;
       if (existing === undefined) {
@@ -233,8 +237,10 @@ export class EngineRuntime implements Runtime {
       const { container } = await relabelMounts(this.#client, task, signal, this.#log);
       const bounded = existing === undefined ? await this.#logDefaults.apply(task) : task;
       const local = { ...bounded, container: { ...container, image } };
-      const prepared = await this.#creations.run(() => this.#prepare(local, existing, signal));
+      const unseeded = existing === undefined ? await deferSeeding(this.#client, local) : local;
+      const prepared = await this.#creations.run(() => this.#prepare(unseeded, existing, signal));
       this.#prepared.set(task.id, prepared.containerId);
+      if (existing === undefined && unseeded === local) this.#seeded.add(task.id);
       return prepared;
     };
     // Retry once if the image is missing: a prune can remove it between the pull and the container's creation.
@@ -292,6 +298,7 @@ export class EngineRuntime implements Runtime {
       }
       await this.#removeFiles(id);
       this.#prepared.delete(id);
+      this.#seeded.delete(id);
       this.#reported.delete(id);
     });
   }
@@ -457,6 +464,7 @@ export class EngineRuntime implements Runtime {
 
   async #start(id: TaskId): Promise<RunningTask> {
     const containerId = this.#prepared.get(id) ?? (await this.#requireContainer(id));
+    if (!this.#seeded.has(id)) await seedVolumes(this.#client, containerId);
     await relabelPrivateMounts(this.#client, id, containerId, this.#log);
     try {
       await this.#client.act({
