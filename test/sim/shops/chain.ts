@@ -85,12 +85,17 @@ export class Chain {
   deploy(spec: ServiceSpec): void {
     this.world.trace(`- deploy ${spec.name} ${spec.task.container.image}`);
     const id = spec.name.padEnd(25, '0') as ServiceId;
-    this.world.commit(() => {
-      const version = this.world.store.service(id)?.version;
-      return version === undefined
-        ? [{ kind: 'service_create', id, spec }]
-        : [{ kind: 'service_update', id, version, spec, authFrom: 'spec' }];
-    });
+    this.world.commit(
+      () => {
+        const version = this.world.store.service(id)?.version;
+        return version === undefined
+          ? [{ kind: 'service_create', id, spec }]
+          : [{ kind: 'service_update', id, version, spec, authFrom: 'spec' }];
+      },
+      (refusal) => {
+        if (refusal !== undefined) throw new Error(refusal);
+      },
+    );
   }
 
   update(name: string, image: string, more: Partial<ServiceSpec['task']> = {}): void {
@@ -173,6 +178,8 @@ export class Chain {
   #observe(node: ShopNode): void {
     const { world } = this;
     world.detect(node.id);
+    // An earlier observation can be committed after the node's return.
+    world.time.after(1000, () => world.detect(node.id));
     if (node.isReachable && world.store.node(node.id)?.state !== 'ready')
       world.commit(() => [
         { kind: 'node_observe', nodeId: node.id, observation: { state: 'ready' } },

@@ -49,7 +49,7 @@ export function liveChain(seed: number, level?: number, trace?: (line: string) =
     () =>
       chain.update(
         pick(names),
-        `v${++version}:${pick(['crash', 'missing', `crash:${atSite().id}`])}`,
+        `v${++version}:${pick(['crash', 'missing', `crash-${atSite().id}`])}`,
       ),
     () => {
       const site = pick(SHOPS);

@@ -19,7 +19,7 @@ const REGISTRY_MS = 20_000;
 const READY_TIMEOUT_MS = 120_000;
 export const BOOT_MS = 20_000;
 
-/** How an image behaves. Its name is `VERSION`, `VERSION:FLAW` or `VERSION:FLAW:NODE`. */
+/** How an image behaves. Its name is `VERSION`, `VERSION:FLAW` or `VERSION:FLAW-NODE`. */
 export type Flaw = 'crash' | 'hang' | 'missing';
 
 export interface Container {
@@ -68,7 +68,7 @@ export class ShopNode extends SimNode {
   }
 
   flawOf(task: TaskObject): Flaw | undefined {
-    const [, flaw, node = this.id] = imageOf(task).split(':');
+    const [, flaw, node = this.id] = imageOf(task).split(/[:-]/);
     return node === this.id ? (flaw as Flaw | undefined) : undefined;
   }
 

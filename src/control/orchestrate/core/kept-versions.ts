@@ -23,7 +23,9 @@ export function keepAfterExit(draft: Draft, task: TaskObject): TaskObject | unde
   if (skipsUpdate(draft, task)) return task;
   // A replica that was already failing has nothing to lose, and its peers may need the fix to start at all.
   const hasServed = task.keptAt === draft.service.specVersion || wasServing(draft, task);
-  return hasServed && draft.service.updateStatus?.state !== 'rollback_started' ? task : undefined;
+  const { updateStatus, specVersion } = draft.service;
+  const isRejected = updateStatus?.state === 'rollback_started' && task.specVersion > specVersion;
+  return hasServed && !isRejected ? task : undefined;
 }
 
 /** The same for a task that moves to another node. That needs a download anyway, so a completed update applies. */

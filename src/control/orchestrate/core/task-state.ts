@@ -96,7 +96,9 @@ export function hasFailedEarly(task: TaskObject, monitorMs: number): boolean {
   if (status.switchover === 'failed' || status.switchover === 'reverted') return true;
   // A task that has passed may be reported as running only moments before its end.
   const isDelayed =
-    status.switchover === 'passed' && monitorMs <= (task.switchover?.monitorMs ?? 0);
+    status.switchover === 'passed' &&
+    !status.suspensions &&
+    monitorMs <= (task.switchover?.monitorMs ?? 0);
   return !isDelayed && (runningAtMs === undefined || endedAtMs - runningAtMs <= monitorMs);
 }
 
