@@ -1,11 +1,20 @@
 import t from 'tap';
 import { seedCount } from '../support/seeds.js';
 import { liveChain } from './shops/life.js';
+import { mixOperations } from './shops/operations.js';
 
 t.test('a chain of shops keeps serving through releases, outages and power failures', async (t) => {
   for (let seed = 1; seed <= seedCount(100); seed++)
     t.doesNotThrow(() => liveChain(seed), `seed ${seed}`);
 });
+
+t.test(
+  'no mix of operations and outages gets a service stuck, or starts a second writer',
+  async (t) => {
+    for (let seed = 1; seed <= seedCount(200); seed++)
+      t.doesNotThrow(() => mixOperations(seed), `seed ${seed}`);
+  },
+);
 
 t.test(
   'the invariants fail at feature level 11, which stops a task before its download',
