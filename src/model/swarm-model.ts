@@ -28,6 +28,13 @@ export type NodeState = 'unknown' | 'down' | 'ready' | 'disconnected';
 
 /** `stateMessage` of a node that is down and will not return. */
 export const NODE_LEFT_MESSAGE = 'the node left the swarm';
+
+/** Below feature level 12 only the message says so. Older logs replay with these words, so they must not change. */
+export const hasNodeLeft = (
+  node: Pick<NodeObject, 'state' | 'stateMessage' | 'hasLeft'>,
+): boolean =>
+  node.state === 'down' && (node.hasLeft ?? node.stateMessage === 'the node left the swarm');
+
 /** `stateMessage` of a node that is down and has stopped its tasks. */
 export const NODE_SHUT_DOWN_MESSAGE = 'the host was shut down';
 /** Allocation key of a host's own attachment to the ingress network. */
@@ -72,6 +79,8 @@ export interface NodeObject extends ObjectMeta {
   readonly formerHostname?: string;
   readonly state: NodeState;
   readonly stateMessage: string;
+  /** Whether a node that is down has left the swarm. Every such node has it from feature level 12 on. */
+  readonly hasLeft?: boolean;
   /** Address seen by the managers, shown by `docker node inspect`. */
   readonly address: string;
   /** Underlay address and UDP port of the node's VTEP. */

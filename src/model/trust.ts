@@ -2,7 +2,7 @@
 
 import { levelOf } from './feature-level.js';
 import type { TaskObject } from './service-model.js';
-import { NODE_LEFT_MESSAGE, type NodeObject } from './swarm-model.js';
+import { hasNodeLeft, type NodeObject } from './swarm-model.js';
 
 export const TRUST_LEVEL = 11;
 
@@ -29,7 +29,7 @@ export const CLAIMS = {
 
 export type ClaimKind = keyof typeof CLAIMS;
 
-type Node = Pick<NodeObject, 'description' | 'state' | 'stateMessage'>;
+type Node = Pick<NodeObject, 'description' | 'state' | 'stateMessage' | 'hasLeft'>;
 
 /** A legacy node runs a release that neither signs its own claims nor verifies those of others. */
 export const isLegacy = ({ description }: Node): boolean => levelOf(description) < TRUST_LEVEL;
@@ -40,7 +40,7 @@ export const isLegacy = ({ description }: Node): boolean => levelOf(description)
  */
 export function listTrustObstacles(nodes: Iterable<Node>, isEnforced: boolean): Node[] {
   return [...nodes]
-    .filter(({ state, stateMessage }) => state !== 'down' || stateMessage !== NODE_LEFT_MESSAGE)
+    .filter((node) => !hasNodeLeft(node))
     .filter((node) => isLegacy(node) || (!isEnforced && node.state !== 'ready'));
 }
 

@@ -19,6 +19,8 @@ export interface UpdateFinding {
   /** What was observed, for people. */
   readonly evidence: string;
   readonly task?: string;
+  /** The typed causes of a failed task's error (feature level 12). */
+  readonly taskCauses?: readonly string[];
 }
 
 export interface UpdateVerdict {

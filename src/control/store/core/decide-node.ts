@@ -9,6 +9,7 @@ import {
 import { writeReason } from '../../../model/task-reasons.js';
 import { TRUST_LEVEL } from '../../../model/trust.js';
 import { hasUntrustedMark, isPlacedOn, UNTRUSTED_LEVEL } from '../../../model/untrusted.js';
+import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.js';
 import type { NodeObservation } from './command.js';
 import { startKeyReplacement } from './decide-keys.js';
 import {
@@ -135,13 +136,22 @@ function withObservation(
   node: NodeObject,
   observation: NodeObservation,
   atMs: number,
+  hasLeft = false,
 ): StoreChange[] {
-  let after = { ...touched(state, node, atMs), ...observation };
+  let after: NodeObject = { ...touched(state, node, atMs), ...observation };
+  if (observation.state !== undefined && clusterLevel(state) >= SWITCHOVER_LEVEL) {
+    const { hasLeft: _, ...rest } = after;
+    after = observation.state === 'down' ? { ...rest, hasLeft } : rest;
+  }
   if (observation.description !== undefined && clusterLevel(state) >= TRUST_LEVEL) {
     const description = { ...observation.description, hostname: node.description.hostname };
     after = renameNode(state, { ...after, description }, observation.description.hostname);
   }
-  const fields = [...Object.keys(observation), 'refusedHostname'] as (keyof NodeObject)[];
+  const fields = [
+    ...Object.keys(observation),
+    'refusedHostname',
+    'hasLeft',
+  ] as (keyof NodeObject)[];
   const differs = fields.some(
     (field) => JSON.stringify(node[field]) !== JSON.stringify(after[field]),
   );
@@ -187,7 +197,7 @@ export function leaveSwarm(state: ReadonlyState, command: CommandOf<'node_leave'
     id: node.id,
     changes: [
       ...removeAttachments(state, node.id),
-      ...withObservation(state, node, observation, command.atMs),
+      ...withObservation(state, node, observation, command.atMs, true),
     ],
   };
 }

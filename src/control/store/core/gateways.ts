@@ -10,8 +10,8 @@ import {
   selectNodes,
 } from '../../../model/network-routes.js';
 import {
+  hasNodeLeft,
   type NetworkObject,
-  NODE_LEFT_MESSAGE,
   type NodeId,
   type NodeObject,
 } from '../../../model/swarm-model.js';
@@ -27,7 +27,7 @@ const HOSTNAME_CHARS_MAX = 255;
 /** Returns the nodes that have not left, in the same order on every manager. */
 export function listMembers(state: ReadonlyState): NodeObject[] {
   return [...state.rows('node')]
-    .filter((node) => node.state !== 'down' || node.stateMessage !== NODE_LEFT_MESSAGE)
+    .filter((node) => !hasNodeLeft(node))
     .sort(
       (a, b) =>
         compareText(a.description.hostname, b.description.hostname) || compareText(a.id, b.id),

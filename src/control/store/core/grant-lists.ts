@@ -2,7 +2,7 @@ import { MultiMap, setOrDelete } from '../../../base/collections.js';
 import { type GrantList, type GrantTerms, shortDigest } from '../../../model/endpoint-grants.js';
 import type { TaskObject } from '../../../model/service-model.js';
 import {
-  NODE_LEFT_MESSAGE,
+  hasNodeLeft,
   type NodeId,
   type NodeObject,
   type ServiceId,
@@ -102,9 +102,9 @@ export class GrantLists {
 
   /** A node that is down cannot be told to delete its records. One that leaves does so after it has drained its tasks. */
   #mark(id: NodeId, isUrgent = false): void {
-    const { state, stateMessage } = this.#state.row('node', id) ?? {};
+    const node = this.#state.row('node', id);
     this.#outdated.add(id);
-    this.isUrgent ||= isUrgent || (state === 'down' && stateMessage !== NODE_LEFT_MESSAGE);
+    this.isUrgent ||= isUrgent || (node?.state === 'down' && !hasNodeLeft(node));
   }
 
   #attachmentsOf(id: NodeId): KeyedAttachment[] {

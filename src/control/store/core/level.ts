@@ -31,6 +31,7 @@ import type { CommandBody, Transaction } from './command.js';
 import { type CommandOf, change, clusterOf, type Decision } from './decision.js';
 import { precondition, unsupported } from './refuse.js';
 import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.js';
+import { addTypedFacts } from './typed-facts.js';
 
 /** A rule that changes the result of an existing command applies only from a new level on. */
 export function clusterLevel(state: ReadonlyState): number {
@@ -260,6 +261,9 @@ export function raiseLevel(state: ReadonlyState, { level }: CommandOf<'cluster_l
     changes: [
       change(state, 'cluster', ONLY_ROW, { ...cluster, featureLevel: level }),
       ...(skips ? keepUpdateOrders(state) : []),
+      ...(levelOf(cluster) < SWITCHOVER_LEVEL && level >= SWITCHOVER_LEVEL
+        ? addTypedFacts(state)
+        : []),
     ],
   };
 }

@@ -1,11 +1,14 @@
 /** Store rules that tie an update's status, and with it "continue anyway", to exactly one update (ADR 97). */
+
 import { usesHeuristics } from '../../../model/readiness.js';
 import type { ServiceObject, ServiceSpec, UpdateStatus } from '../../../model/service-model.js';
-import { readReason, writeReason } from '../../../model/task-reasons.js';
+import { writeReason } from '../../../model/task-reasons.js';
+import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.js';
 import { VERDICT_LEVEL } from '../../../model/updates/verdict.js';
 import { clusterLevel } from './level.js';
 import { isSameVersion, listOwnTasks } from './rollback-target.js';
 import type { ReadonlyState } from './state.js';
+import { isOlderTimeout } from './typed-facts.js';
 
 /** A pause for a node's agent ends by itself. */
 const isRunning = ({ state, awaitedNodes }: UpdateStatus) =>
@@ -56,8 +59,7 @@ export function continueStatus(
   const work = open ? 'update' : findWork(state, row);
   if (row.job || status?.isUnchecked || work === undefined) return undefined;
   // Crashes still count, so only a pause after a readiness timeout is lifted.
-  if (open && !isRunning(open) && !readReason('notReady', open.verdict?.finding?.evidence))
-    return undefined;
+  if (open && !isRunning(open) && !isTimeout(state, open)) return undefined;
   const isRollback = open?.state.startsWith('rollback') === true;
   const rolledBackFor = open?.verdict?.rolledBackFor;
   return {
@@ -70,6 +72,11 @@ export function continueStatus(
     ...(work === 'start' && { replacesNothing: true }),
   };
 }
+
+const isTimeout = (state: ReadonlyState, { verdict }: UpdateStatus): boolean =>
+  clusterLevel(state) < SWITCHOVER_LEVEL
+    ? isOlderTimeout(verdict?.finding)
+    : verdict?.finding?.taskCauses?.includes('notReady') === true;
 
 /** Returns whether tasks are about to be replaced, or only have yet to start. */
 function findWork(state: ReadonlyState, row: ServiceObject): 'update' | 'start' | undefined {

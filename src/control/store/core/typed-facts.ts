@@ -1,0 +1,32 @@
+/** From feature level 12 on no rule reads a message. The raise to that level converts what older rows say only in text. */
+
+import { compareText } from '../../../base/collections.js';
+import { readSentence } from '../../../base/sentence.js';
+import { hasNodeLeft } from '../../../model/swarm-model.js';
+import type { UpdateFinding } from '../../../model/updates/verdict.js';
+import { change } from './decision.js';
+import type { ReadonlyState, StoreChange } from './state.js';
+
+const byId = (a: { readonly id: string }, b: { readonly id: string }) => compareText(a.id, b.id);
+
+/** The error of a readiness timeout as release 0.8 wrote it. Its logs replay with these words, so they must not change. */
+const OLDER_TIMEOUT_TEXT = 'not ready after {seconds} s: {lack}; it listens on {ports}: {remedy}';
+
+export const isOlderTimeout = (finding: UpdateFinding | undefined): boolean =>
+  readSentence(OLDER_TIMEOUT_TEXT, finding?.evidence ?? '') !== undefined;
+
+/** Versions stay as they are, so no client's update is out of sequence. */
+export function addTypedFacts(state: ReadonlyState): StoreChange[] {
+  const nodes = [...state.rows('node')]
+    .filter((node) => node.state === 'down')
+    .sort(byId)
+    .map((node) => change(state, 'node', node.id, { ...node, hasLeft: hasNodeLeft(node) }));
+  const services = [...state.rows('service')].sort(byId).flatMap((row) => {
+    const status = row.updateStatus;
+    if (!status?.verdict?.finding || !isOlderTimeout(status.verdict.finding)) return [];
+    const finding = { ...status.verdict.finding, taskCauses: ['notReady'] };
+    const updateStatus = { ...status, verdict: { ...status.verdict, finding } };
+    return change(state, 'service', row.id, { ...row, updateStatus });
+  });
+  return [...nodes, ...services];
+}

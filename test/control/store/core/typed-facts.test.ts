@@ -1,0 +1,50 @@
+import t from 'tap';
+import { listMembers } from '../../../../src/control/store/core/gateways.js';
+import { NODE_LEFT_MESSAGE } from '../../../../src/model/swarm-model.js';
+import type { UpdateFinding } from '../../../../src/model/updates/verdict.js';
+import { nodeId } from '../../support.js';
+import { serviceId, serviceSpec } from './commands.js';
+import { TestStore } from './test-store.js';
+
+const TIMEOUT = 'not ready after 120 s: port 80 is closed; it listens on no port: see its logs';
+
+/** Returns the state of an update that was paused at `level`, and is continued at level 12. */
+function continuePaused(level: number, more: Pick<UpdateFinding, 'evidence' | 'taskCauses'>) {
+  const store = new TestStore(level);
+  const id = serviceId(1);
+  store.run({ kind: 'service_create', id, spec: serviceSpec('web') });
+  const verdict = { state: 'paused', finding: { cause: 'task-failed', ...more } } as const;
+  const updateStatus = { state: 'paused', message: '', verdict } as const;
+  const { specVersion } = store.service('web');
+  store.run({ kind: 'service_status', id, specVersion, updateStatus });
+  store.raiseLevel(12);
+  store.run({ kind: 'service_continue', id });
+  return store.service('web').updateStatus?.state;
+}
+
+t.test('"continue anyway" reads the typed cause of a pause, and not its text', async (t) => {
+  t.equal(continuePaused(12, { evidence: 'reworded', taskCauses: ['notReady'] }), 'updating');
+  t.equal(continuePaused(12, { evidence: TIMEOUT, taskCauses: ['exit'] }), 'paused');
+  t.equal(continuePaused(12, { evidence: TIMEOUT }), 'paused');
+});
+
+t.test('a pause from before level 12 keeps its meaning', async (t) => {
+  t.equal(continuePaused(11, { evidence: TIMEOUT }), 'updating');
+  t.equal(continuePaused(11, { evidence: 'task: non-zero exit (1)' }), 'paused');
+});
+
+t.test('a node has left because it did so, and not because of its message', async (t) => {
+  const store = new TestStore(11);
+  const observe = (state: 'down' | 'ready', stateMessage: string) =>
+    store.run({ kind: 'node_observe', nodeId: nodeId(2), observation: { state, stateMessage } });
+  const isMember = () => listMembers(store.state).some(({ id }) => id === nodeId(2));
+  store.run({ kind: 'node_leave', nodeId: nodeId(2) });
+  store.raiseLevel(12);
+  t.equal(store.state.row('node', nodeId(2))?.hasLeft, true);
+  observe('ready', '');
+  t.equal(isMember(), true);
+  observe('down', NODE_LEFT_MESSAGE);
+  t.equal(isMember(), true);
+  store.run({ kind: 'node_leave', nodeId: nodeId(2) });
+  t.equal(isMember(), false);
+});
