@@ -26,6 +26,13 @@ export interface Constraint {
   readonly value: string;
   /** Present if the value is a glob (`ssd*`) or a regular expression (`/^ssd[12]$/`). */
   readonly pattern?: Pattern;
+  /** A missing label matches nothing. Otherwise it is matched as an empty one, as before feature level 12. */
+  readonly needsLabel?: true;
+}
+
+export interface Placement {
+  readonly constraints?: readonly string[];
+  readonly needsLabels?: true;
 }
 
 /**
@@ -61,6 +68,31 @@ export function parseConstraints(texts: readonly string[]): readonly Constraint[
   return parsed;
 }
 
+/** Parses the constraints of a spec, with the meaning that its patterns had when they were written. */
+export function parsePlacement({ constraints = [], needsLabels }: Placement = {}) {
+  const parsed = parseConstraints(constraints);
+  return needsLabels && typeof parsed !== 'string'
+    ? parsed.map((one): Constraint => ({ ...one, needsLabel: true }))
+    : parsed;
+}
+
+/** Returns whether the node satisfies all hard constraints of a spec. */
+export function fitsPlacement(node: ConstrainedNode, placement: Placement | undefined): boolean {
+  const constraints = parsePlacement(placement);
+  return typeof constraints === 'string' || constraints.every((one) => one.isSoft || satisfies(node, one));
+}
+
+/** Returns the constraints whose result depends on `needsLabels`: those with a pattern that matches an empty label. */
+export function listEmptyMatches({ constraints: texts = [] }: Placement = {}): string[] {
+  const constraints = parseConstraints(texts);
+  if (typeof constraints === 'string') return [];
+  return texts.filter((_, at) => {
+    const { key = '', pattern } = constraints[at] ?? {};
+    const isLabel = [NODE_LABEL, ENGINE_LABEL].some((one) => key.toLowerCase().startsWith(one));
+    return isLabel && pattern?.test('') === true;
+  });
+}
+
 export function parseEachConstraint(
   texts: readonly string[],
   parse: (text: string) => Constraint | string = parseConstraint,
@@ -89,7 +121,7 @@ export function satisfies(node: ConstrainedNode, constraint: Constraint): boolea
   const { key } = constraint;
   const name = key.toLowerCase();
   if (name === 'node.ip') return satisfiesAddress(node.address, constraint);
-  const subjects = subjectsOf(node, name, key);
+  const subjects = subjectsOf(node, name, constraint);
   if (subjects === undefined) return false;
   return matchesAnyValue(constraint, subjects);
 }
@@ -98,7 +130,7 @@ export function satisfies(node: ConstrainedNode, constraint: Constraint): boolea
 function subjectsOf(
   node: ConstrainedNode,
   name: string,
-  key: string,
+  { key, needsLabel }: Constraint,
 ): readonly string[] | undefined {
   const { description, spec } = node;
   switch (name) {
@@ -116,7 +148,7 @@ function subjectsOf(
       return architectures(description.architecture);
     default: {
       const label = labelOf(node, key);
-      return label && [label.value];
+      return label && (needsLabel && label.isMissing ? [] : [label.value]);
     }
   }
 }
@@ -125,14 +157,15 @@ function subjectsOf(
 export function labelOf(
   node: ConstrainedNode,
   key: string,
-): { readonly value: string } | undefined {
+): { readonly value: string; readonly isMissing: boolean } | undefined {
   for (const [prefix, labels] of [
     [NODE_LABEL, node.spec.labels],
     [ENGINE_LABEL, node.description.engineLabels],
   ] as const) {
     if (key.length <= prefix.length || !key.toLowerCase().startsWith(prefix)) continue;
     const label = key.slice(prefix.length);
-    return { value: Object.hasOwn(labels, label) ? (labels[label] ?? '') : '' };
+    const isMissing = !Object.hasOwn(labels, label);
+    return { value: isMissing ? '' : (labels[label] ?? ''), isMissing };
   }
   return undefined;
 }
@@ -201,10 +234,11 @@ export function checkPatternSize(texts: readonly string[]): string | undefined {
 
 /** The constraints that none of the nodes satisfies. If only their combination fails, returns those that exclude a node. */
 export function blockingConstraints(
-  texts: readonly string[],
+  placement: Placement | undefined,
   nodes: readonly NodeObject[],
 ): string[] {
-  const constraints = parseConstraints(texts);
+  const texts = placement?.constraints ?? [];
+  const constraints = parsePlacement(placement);
   if (typeof constraints === 'string') return [];
   const excluded = constraints.map((one) =>
     one.isSoft ? 0 : nodes.filter((node) => !satisfies(node, one)).length,

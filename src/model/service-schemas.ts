@@ -173,6 +173,8 @@ export const taskSpecSchema = z.object({
     .object({
       /** Such as `node.labels.zone==a`. */
       constraints: texts.exactOptional(),
+      /** No pattern matches a label that a node lacks (feature level 12). The API sets it, and does not show it. */
+      needsLabels: z.literal(true).exactOptional(),
       /** Keys such as `node.labels.rack`, coarsest first: tasks are spread evenly over their values. */
       spreadOver: texts.exactOptional(),
       maxReplicas: number.exactOptional(),

@@ -1,5 +1,5 @@
 /** What the node label `shoal.untrusted` means (ADR 100). The store's rules use this, so results must not change. */
-import { type Constraint, labelOf, parseConstraints, satisfies } from './constraint.js';
+import { type Constraint, labelOf, parsePlacement, satisfies } from './constraint.js';
 import { levelOf } from './feature-level.js';
 import {
   deriveSites,
@@ -26,14 +26,14 @@ export const isUntrusted = (node: Pick<NodeObject, 'spec'> | undefined) =>
 function selects(node: Node, { key, isEqual }: Constraint): boolean {
   const name = key.toLowerCase();
   if (!isEqual) return false;
-  // A pattern also matches a missing label.
+  // In an older spec, a pattern also matches a missing label.
   if (name.startsWith('node.labels.')) return Boolean(labelOf(node, key)?.value);
   return ['node', 'node.id', 'node.hostname'].includes(name);
 }
 
 /** Returns whether the node satisfies all hard constraints, and one of them selects it by id, hostname or node label. */
 export function isPlacedOn(node: Node, { placement }: ServiceSpec['task']): boolean {
-  const constraints = parseConstraints(placement?.constraints ?? []);
+  const constraints = parsePlacement(placement);
   if (typeof constraints === 'string') return false;
   const hard = constraints.filter(({ isSoft }) => !isSoft);
   return hard.some((one) => selects(node, one)) && hard.every((one) => satisfies(node, one));

@@ -103,7 +103,7 @@ const preferences = {
 };
 const platform = struct<Platform>()({ architecture: ['Architecture', STRING], os: ['OS', STRING] });
 export const placementCodec = pointerTo(
-  struct<Placement>()({
+  struct<Omit<Placement, 'needsLabels'>>()({
     constraints: ['Constraints', STRINGS],
     spreadOver: ['Preferences', preferences],
     maxReplicas: ['MaxReplicas', NUMBER],

@@ -1,3 +1,4 @@
+import { fitsPlacement } from '../../model/constraint.js';
 import type { X509Certificate } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
 import * as z from 'zod';
@@ -85,7 +86,7 @@ import {
   startRotation,
   trustBundle,
 } from '../identity/index.js';
-import { Outdated, planRebalance, satisfiesAll } from '../orchestrate/index.js';
+import { Outdated, planRebalance } from '../orchestrate/index.js';
 import { generateUnlockKey } from '../raft/index.js';
 import {
   addressShortage,
@@ -697,7 +698,7 @@ export class Manager {
     const node = this.#state.row('node', nodeId);
     return (
       node !== undefined &&
-      satisfiesAll(node, task.placement?.constraints ?? []) &&
+      fitsPlacement(node, task.placement) &&
       isTrustedWith(node, task)
     );
   }

@@ -1,5 +1,5 @@
 /** Reconciles services with their tasks, and schedules tasks on nodes. */
 export { type CommandRefusal, Orchestrator, type TrafficReport } from './core/orchestrator.js';
-export { Outdated, satisfiesAll } from './core/outdated.js';
+export { Outdated } from './core/outdated.js';
 export { planRebalance } from './core/rebalance.js';
 export type { CommandGroup, OrchestrateCommand, View, ViewChange } from './core/view.js';

@@ -1,6 +1,6 @@
 /** Decides which tasks an update must replace. The updater and every report on an update share this comparison. */
 import { entryOf } from '../../base/collections.js';
-import { parseConstraints, satisfies } from '../constraint.js';
+import { fitsPlacement } from '../constraint.js';
 import { isUnplugged } from '../devices.js';
 import type { ServiceObject, TaskObject } from '../service-model.js';
 import type { NodeObject } from '../swarm-model.js';
@@ -48,17 +48,9 @@ export class Outdated {
 export function isAllowed({ service }: Pick<Subject, 'service'>, node: NodeObject): boolean {
   const { task, labels } = service.spec;
   return (
-    satisfiesAll(node, task.placement?.constraints ?? []) &&
+    fitsPlacement(node, task.placement) &&
     isTrustedWith(node, task, labels) &&
     !isUnplugged(node, task)
-  );
-}
-
-export function satisfiesAll(node: NodeObject, texts: readonly string[]): boolean {
-  const constraints = parseConstraints(texts);
-  return (
-    typeof constraints === 'string' ||
-    constraints.every((constraint) => constraint.isSoft || satisfies(node, constraint))
   );
 }
 

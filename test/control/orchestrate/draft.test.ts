@@ -1,10 +1,11 @@
 // The working copy of a service's tasks: the commands that it records, and how it presents the stored rows.
 
 import t from 'tap';
-import { isSame, Outdated, satisfiesAll } from '../../../src/control/orchestrate/core/outdated.js';
+import { isSame, Outdated } from '../../../src/control/orchestrate/core/outdated.js';
 import { OwnTimes } from '../../../src/control/orchestrate/core/own-times.js';
 import type { TaskAssignment } from '../../../src/control/orchestrate/core/scheduler.js';
 import { isWanted, slotRows } from '../../../src/control/orchestrate/core/task-state.js';
+import { fitsPlacement } from '../../../src/model/constraint.js';
 import type { ServiceObject } from '../../../src/model/service-model.js';
 import type { NodeId, TaskId } from '../../../src/model/swarm-model.js';
 import { START_FIRST_LEVEL } from '../../../src/model/update-config.js';
@@ -137,7 +138,7 @@ t.test('an earlier version of a task is outdated only by a change that affects i
 });
 
 t.test('soft and invalid constraints rule out no node', async (t) => {
-  const allows = (...texts: string[]) => satisfiesAll(buildNode('a'), texts);
+  const allows = (...texts: string[]) => fitsPlacement(buildNode('a'), { constraints: texts });
   t.ok(allows('node.hostname==~b'));
   t.ok(allows('no constraint'));
   t.notOk(allows('node.hostname==a', 'node.role==manager'));

@@ -198,7 +198,7 @@ export function taskRule(scope: DeployerScope, service: Pick<ServiceSpec, 'name'
     resources: resourcesRule,
     restart: fieldRules(freeFields('condition', 'delayMs', 'maxAttempts', 'windowMs')),
     placement: fieldRules({
-      ...freeFields('constraints', 'spreadOver', 'maxReplicas'),
+      ...freeFields('constraints', 'needsLabels', 'spreadOver', 'maxReplicas'),
       platforms: eachItem(fieldRules({ architecture: 'free', os: 'free' })),
     }),
     networks: eachItem(networkRule(scope)),

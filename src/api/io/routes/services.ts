@@ -1,3 +1,5 @@
+import { levelOf } from '../../../model/feature-level.js';
+import { labelPatternWarnings, withLabelPatterns } from '../../core/label-patterns.js';
 import { randomInt } from 'node:crypto';
 import { networkInterfaces } from 'node:os';
 import { withoutUndefined } from '../../../base/collections.js';
@@ -62,6 +64,7 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
   const cachedJson = cacheJson(serviceJson);
   const find = (ref: string): ServiceObject => findService(backend, ref);
   const files = new StackFiles();
+  const readLevel = () => levelOf(backend.swarm().cluster);
 
   function fileOf(call: Call, spec: ServiceSpec): FileServices {
     const stated = call.header(SHARERS_HEADER);
@@ -141,7 +144,7 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
   }
 
   async function create(call: Call): Promise<Reply> {
-    const spec = await specOf(call);
+    const spec = withLabelPatterns(await specOf(call), readLevel());
     const auth = authOf(call);
     for (let attempt = 1; ; attempt++) {
       const named = spec.name === '' ? { ...spec, name: randomName(randomInt) } : spec;
@@ -155,7 +158,7 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
           call.turn,
         );
         await onWritten(call, id, named);
-        return json({ ID: id, Warnings: warningsJson([...warnings, ...ofData], named) }, 201);
+        return json({ ID: id, Warnings: warningsJson([...warnings, ...ofData, ...labelPatternWarnings(named)], named) }, 201);
       } catch (error) {
         const isTaken = errorCode(error) === 'SWARM_NAME_TAKEN';
         if (!isTaken || spec.name !== '' || attempt >= NAME_ATTEMPTS_MAX) throw error;
@@ -167,7 +170,7 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
     const requested = await specOf(call);
     const version = requestedVersion(call.query, 'service');
     const service = find(call.param('id'));
-    const spec = withStoredForm(requested, service);
+    const spec = withLabelPatterns(withStoredForm(requested, service), readLevel(), service.spec);
     const asked = updateOf(call, spec, service);
     checkServiceSpec(spec, service.spec);
     const change = await admitUpdate(backend, call.caller, service, asked);
@@ -189,6 +192,7 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
     const all = [
       ...warnings,
       ...ofData,
+      ...labelPatternWarnings(applied),
       ...cutoverWarnings(service.spec, applied),
       ...importWarnings(service.spec, applied),
       ...lostProtectionWarnings(applied.name, service.spec.labels, applied.labels),

@@ -1,11 +1,11 @@
 import { addCount } from '../../../base/collections.js';
+import { fitsPlacement } from '../../../model/constraint.js';
 import { isUnplugged, listReservedUnits } from '../../../model/devices.js';
 import { compareTaskStates, isTerminal, type TaskObject } from '../../../model/service-model.js';
 import type { GenericResource, NodeObject, TaskId } from '../../../model/swarm-model.js';
 import { isTrustedWith } from '../../../model/untrusted.js';
 import { findReplacedInPlace } from '../../../model/updates/switchover.js';
 import { isActive } from './node-load.js';
-import { satisfiesAll } from './outdated.js';
 import type { View } from './view.js';
 
 /**
@@ -27,7 +27,6 @@ export function noncompliantTasks(view: View, node: NodeObject): readonly TaskId
     const isReplaced = replaced.has(task.id);
     // The service's present constraints: changing only these does not replace its tasks.
     const present = view.service(task.serviceId)?.spec.task ?? task.spec;
-    const constraints = present.placement?.constraints ?? [];
     const reserved = isReplaced ? {} : (task.spec.resources?.reservations ?? {});
     const { nanoCpus: cpus = 0, memoryBytes: bytes = 0 } = reserved;
     const units = listReservedUnits(task);
@@ -35,7 +34,7 @@ export function noncompliantTasks(view: View, node: NodeObject): readonly TaskId
       .filter(({ value }) => !isReplaced && !units.includes(`${value}`))
       .map(toAmount);
     if (
-      !satisfiesAll(node, constraints) ||
+      !fitsPlacement(node, present.placement) ||
       !isTrustedWith(node, present, task.serviceLabels) ||
       isUnplugged(node, task.spec) ||
       cpus > nanoCpus ||

@@ -3,7 +3,7 @@ import { chooseOverlapMs, resolveUpdate } from '../../../model/update-config.js'
 import { isSame } from '../../../model/updates/outdated.js';
 import type { Draft } from './draft.js';
 
-export { isAllowed, isSame, Outdated, satisfiesAll } from '../../../model/updates/outdated.js';
+export { isAllowed, isSame, Outdated } from '../../../model/updates/outdated.js';
 
 /**
  * Returns whether a task of the previous version has served beyond its update's overlap. An older task of its replica

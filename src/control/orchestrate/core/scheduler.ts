@@ -17,7 +17,7 @@
  */
 import { entryOf } from '../../../base/collections.js';
 import type { Prng } from '../../../base/prng.js';
-import { labelOf, PREFERENCES_MAX, parseConstraints } from '../../../model/constraint.js';
+import { labelOf, PREFERENCES_MAX, parsePlacement } from '../../../model/constraint.js';
 import { type LevelNeed, nodeLevelNeed, proxyLevelNeed } from '../../../model/label-levels.js';
 import { type LabelValue, readLabel } from '../../../model/labels.js';
 import type { TaskObject } from '../../../model/service-model.js';
@@ -72,7 +72,7 @@ export class GroupScheduler {
   constructor(task: TaskObject, scope: SchedulerScope) {
     this.#scope = scope;
     this.#task = task;
-    const parsed = parseConstraints(task.spec.placement?.constraints ?? []);
+    const parsed = parsePlacement(task.spec.placement);
     // A string is a parse error. That should not occur, since constraints are validated when the service is saved, so
     // fall back to no constraints.
     const constraints = typeof parsed === 'string' ? [] : parsed;

@@ -156,6 +156,7 @@ function verdictLevel(status: UpdateStatus | undefined): number {
 }
 
 function serviceLevel({ spec }: { readonly spec?: ServiceSpec | undefined }): number {
+  if (spec?.task.placement?.needsLabels) return SWITCHOVER_LEVEL;
   if (spec && containerUsesFullSyntax(spec.task.container)) return TEMPLATES_LEVEL;
   return spec?.task.placement?.constraints?.some(needsLinearMatcher) ? 4 : 1;
 }

@@ -67,7 +67,7 @@ export function constraintsInTheWay(state: ReadonlyState, { placement }: TaskSpe
   const available = [...state.rows('node')].filter(
     (node) => node.state === 'ready' && node.spec.availability === 'active',
   );
-  return blockingConstraints(placement?.constraints ?? [], available);
+  return blockingConstraints(placement, available);
 }
 
 /** The task's own error is Docker's, which only counts the nodes. */

@@ -1,5 +1,5 @@
 /** Finds workers that get a site's private key only because the proxy runs everywhere by default. */
-import { satisfiesAll } from '../../../control/orchestrate/index.js';
+import { fitsPlacement } from '../../../model/constraint.js';
 import { clusterOf, type ReadonlyState } from '../../../control/store/index.js';
 import type { HttpSite } from '../../../model/https/http-routes.js';
 import { readLabel } from '../../../model/labels.js';
@@ -10,7 +10,7 @@ import { listWords } from '../../../tools/health/problems/core/words.js';
 import { listStoredProxies } from './managed-proxy.js';
 
 const fits = (node: NodeObject, task: ServiceSpec['task']) =>
-  satisfiesAll(node, task.placement?.constraints ?? []);
+  fitsPlacement(node, task.placement);
 
 /** Omits the nodes about which the admin has decided, with either value of the label or by placing the proxy there. */
 function listDefaultHolders(state: ReadonlyState): NodeObject[] {

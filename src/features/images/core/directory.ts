@@ -1,7 +1,7 @@
 /** A manager decides with these pure functions who may have an image, who keeps it, and where it may be found. */
 
 import { compareText } from '../../../base/collections.js';
-import { parseConstraints, satisfies } from '../../../model/constraint.js';
+import { fitsPlacement } from '../../../model/constraint.js';
 import { levelOf } from '../../../model/feature-level.js';
 import { IMAGES_LEVEL, isBuiltImage } from '../../../model/images.js';
 import { readLabel } from '../../../model/labels.js';
@@ -96,13 +96,8 @@ export function isForeignImage(state: SwarmState, nodeId: string, image: string)
     .services()
     .flatMap(({ spec, previousSpec = spec }) => [spec, previousSpec])
     .filter(({ task }) => task.container.image === image);
-  const mayRun = ({ task, labels }: ServiceObject['spec']) => {
-    const constraints = parseConstraints(task.placement?.constraints ?? []);
-    const isExcluded =
-      typeof constraints !== 'string' &&
-      constraints.some((one) => !one.isSoft && !satisfies(node, one));
-    return !isExcluded && isTrustedWith(node, task, labels);
-  };
+  const mayRun = ({ task, labels }: ServiceObject['spec']) =>
+fitsPlacement(node, task.placement) && isTrustedWith(node, task, labels);
   return users.length > 0 && !users.some(mayRun);
 }
 

@@ -3,7 +3,7 @@
 import { addCount } from '../../../base/collections.js';
 import type { NodeJson } from '../../../cli/client/docker-json.js';
 import { specError } from '../../../cli/error.js';
-import { architectures, parseConstraints, satisfies } from '../../../model/constraint.js';
+import { architectures, parsePlacement, satisfies } from '../../../model/constraint.js';
 
 /** Returns `linux/arm64` for `linux/arm64/v8`. */
 export const withoutVariant = (platform: string) =>
@@ -20,7 +20,7 @@ export function countPlatforms(
   nodes: readonly NodeJson[],
   constraints: readonly string[] = [],
 ): ReadonlyMap<string, number> {
-  const parsed = parseConstraints(constraints);
+  const parsed = parsePlacement({ constraints, needsLabels: true });
   const required = typeof parsed === 'string' ? [] : parsed.filter(({ isSoft }) => !isSoft);
   // A node that has not connected yet has no platform.
   const known = nodes.filter(({ Description }) => Description.Platform?.Architecture);
