@@ -79,7 +79,10 @@ export function parsePlacement({ constraints = [], needsLabels }: Placement = {}
 /** Returns whether the node satisfies all hard constraints of a spec. */
 export function fitsPlacement(node: ConstrainedNode, placement: Placement | undefined): boolean {
   const constraints = parsePlacement(placement);
-  return typeof constraints === 'string' || constraints.every((one) => one.isSoft || satisfies(node, one));
+  return (
+    typeof constraints === 'string' ||
+    constraints.every((one) => one.isSoft || satisfies(node, one))
+  );
 }
 
 /** Returns the constraints whose result depends on `needsLabels`: those with a pattern that matches an empty label. */

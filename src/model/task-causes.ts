@@ -46,6 +46,17 @@ export function readCauses({ error, causes }: TaskError): readonly TaskCause[] {
   return causes?.filter((one): one is TaskCause => KNOWN.has(one)) ?? classifyError(error);
 }
 
+/**
+ * Returns a status with the causes of its error, for the node or leader that writes it. An error that `before` had
+ * already keeps its causes, because another release may have worded it.
+ */
+export function withCauses<Status extends TaskError>(status: Status, before?: TaskError): Status {
+  const { causes: _, ...rest } = status;
+  const { error } = status;
+  if (error === undefined) return rest as Status;
+  return { ...status, causes: (before?.error === error && before.causes) || classifyError(error) };
+}
+
 export const hasCause = (status: TaskError, ...wanted: readonly TaskCause[]): boolean =>
   readCauses(status).some((cause) => wanted.includes(cause));
 

@@ -5,6 +5,7 @@ import {
   isInterruption,
   readCauses,
   readDataWait,
+  withCauses,
 } from '../../src/model/task-causes.js';
 
 t.test('the causes of an older error are read from its text', async (t) => {
@@ -27,4 +28,11 @@ t.test('typed causes outrank the text, whatever it says', async (t) => {
   t.ok(isInterruption({ error: 'reworded', causes: ['hostShutDown'] }));
   t.ok(isBlockedByConstraints({ error: 'reworded', causes: ['noNode', 'obstacle:constraints'] }));
   t.equal(readDataWait({ error: 'reworded', causes: ['dataNodeDown'] }), 'dataNodeDown');
+});
+
+t.test('an error is classified once, and its causes end with it', async (t) => {
+  const before = { error: 'worded by another release', causes: ['notReady'] };
+  t.strictSame(withCauses({ error: before.error }, before), before);
+  t.strictSame(withCauses({ ...before, error: 'out of memory' }, before).causes, ['outOfMemory']);
+  t.strictSame(withCauses({ causes: before.causes }, before), {});
 });

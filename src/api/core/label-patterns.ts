@@ -7,11 +7,16 @@ import { listEmptyMatches } from '../../model/constraint.js';
 import type { ServiceSpec } from '../../model/service-model.js';
 import { SWITCHOVER_LEVEL } from '../../model/updates/switchover.js';
 
-export function withLabelPatterns(spec: ServiceSpec, level: number, stored?: ServiceSpec): ServiceSpec {
+export function withLabelPatterns(
+  spec: ServiceSpec,
+  level: number,
+  stored?: ServiceSpec,
+): ServiceSpec {
   const { placement } = spec.task;
   const patterns = listEmptyMatches(placement);
   const before = stored?.task.placement;
-  const isOlder = !before?.needsLabels && patterns.some((one) => before?.constraints?.includes(one));
+  const isOlder =
+    !before?.needsLabels && patterns.some((one) => before?.constraints?.includes(one));
   if (patterns.length === 0 || isOlder || level < SWITCHOVER_LEVEL) return spec;
   return { ...spec, task: { ...spec.task, placement: { ...placement, needsLabels: true } } };
 }

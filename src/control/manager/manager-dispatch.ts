@@ -143,7 +143,12 @@ export function dispatchBackend(
 /** A node reports its ports at any level, and has claims from a higher one after the restore of an old snapshot. */
 function limitToLevel(reported: TaskStatus, level: number): TaskStatus {
   if (level >= SWITCHOVER_LEVEL) return reported;
-  const { suspensions: _suspensions, switchover: _switchover, ...older } = reported;
+  const {
+    suspensions: _suspensions,
+    switchover: _switchover,
+    causes: _causes,
+    ...older
+  } = reported;
   if (level >= VERDICT_LEVEL) return older;
   const { overdue: _overdue, outage: _outage, ...status } = older;
   const { data: _, serving, ...common } = status;

@@ -1,4 +1,3 @@
-import { fitsPlacement } from '../../model/constraint.js';
 import type { X509Certificate } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
 import * as z from 'zod';
@@ -9,6 +8,7 @@ import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { newId } from '../../base/io/ids.js';
 import { waitAtMost } from '../../base/io/wait-at-most.js';
 import type { Credential, CredentialRequest, IssuedCredential } from '../../model/access.js';
+import { fitsPlacement } from '../../model/constraint.js';
 import { INTENT_LEVEL } from '../../model/data-identity.js';
 import type { EncryptionRequest, EncryptionStatus } from '../../model/encryption.js';
 import { levelOf, SUPPORTED_LEVEL } from '../../model/feature-level.js';
@@ -696,11 +696,7 @@ export class Manager {
   /** Returns whether a node satisfies the constraints of a spec, and is trusted with it. */
   isAllowed(nodeId: string, task: ServiceSpec['task']): boolean {
     const node = this.#state.row('node', nodeId);
-    return (
-      node !== undefined &&
-      fitsPlacement(node, task.placement) &&
-      isTrustedWith(node, task)
-    );
+    return node !== undefined && fitsPlacement(node, task.placement) && isTrustedWith(node, task);
   }
 
   pins(): ServicePins[] {

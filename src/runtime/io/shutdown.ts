@@ -66,6 +66,7 @@ function finalStatus(saved: TaskStatus | undefined, containerId: string): TaskSt
     atMs: Date.now(),
     message: saved?.message ?? 'started',
     error: writeReason('hostShutDown'),
+    causes: ['hostShutDown'],
     container: { id: containerId, pid: 0 },
     ...(saved?.suspensions && { suspensions: saved.suspensions }),
     ...(saved?.switchover && { switchover: saved.switchover }),

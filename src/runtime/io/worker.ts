@@ -13,6 +13,7 @@ import {
   type TaskStatus,
 } from '../../model/service-model.js';
 import type { TaskId } from '../../model/swarm-model.js';
+import { withCauses } from '../../model/task-causes.js';
 import type { StopOptions, TaskExit } from '../../model/task-process.js';
 import { writeReason } from '../../model/task-reasons.js';
 import { isSuspended, type Switchover } from '../../model/updates/switchover.js';
@@ -355,7 +356,8 @@ export class TaskWorker {
       .map(({ id }) => id);
     const changed = new Map<TaskId, TaskStatus>();
     let hasSwitched = false;
-    for (const { id, status } of reports) {
+    for (const { id, status: draft } of reports) {
+      const status = withCauses(draft, this.#statuses.get(id));
       const { atMs, ...previous } = this.#statuses.get(id) ?? { atMs: 0 };
       const isSame = isDeepStrictEqual(previous, status);
       const isUnreported = this.#unreported.delete(id);

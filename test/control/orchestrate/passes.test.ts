@@ -36,10 +36,10 @@ t.test('a task that its node no longer suits gets the reason', async (t) => {
   const tasks = ['t@a running'];
   const status = { state: 'running', atMs: 0, message: 'task rejected by constraint enforcer' };
   t.strictSame(findStatus({ ...avoiding('a'), tasks }), [
-    { ...status, error: 'assigned node no longer meets constraints' },
+    { ...status, error: 'assigned node no longer meets constraints', causes: ['noncompliant'] },
   ]);
   t.strictSame(findStatus({ ...NEEDS_DEVICE, nodes: { a: UNPLUGGED }, tasks }), [
-    { ...status, error: 'a device of the task was unplugged' },
+    { ...status, error: 'a device of the task was unplugged', causes: ['unplugged'] },
   ]);
 });
 

@@ -1,9 +1,8 @@
-import { levelOf } from '../../../model/feature-level.js';
-import { labelPatternWarnings, withLabelPatterns } from '../../core/label-patterns.js';
 import { randomInt } from 'node:crypto';
 import { networkInterfaces } from 'node:os';
 import { withoutUndefined } from '../../../base/collections.js';
 import { errorCode } from '../../../base/error.js';
+import { levelOf } from '../../../model/feature-level.js';
 import {
   IMPORT_CONSTRAINT_LABEL,
   IMPORT_PENDING_LABEL,
@@ -22,6 +21,7 @@ import type { ServiceUpdate } from '../../../model/swarm-requests.js';
 import { type ApiBackend, requireManager } from '../../core/backend.js';
 import { withStoredForm } from '../../core/equal-spec.js';
 import { parseFilters } from '../../core/filters.js';
+import { labelPatternWarnings, withLabelPatterns } from '../../core/label-patterns.js';
 import { lostProtectionWarnings } from '../../core/name-protection.js';
 import { flagOf, requestedVersion } from '../../core/parameters.js';
 import { lostPolicyWarnings, refuseUnenforceable } from '../../core/policy-refusal.js';
@@ -158,7 +158,13 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
           call.turn,
         );
         await onWritten(call, id, named);
-        return json({ ID: id, Warnings: warningsJson([...warnings, ...ofData, ...labelPatternWarnings(named)], named) }, 201);
+        return json(
+          {
+            ID: id,
+            Warnings: warningsJson([...warnings, ...ofData, ...labelPatternWarnings(named)], named),
+          },
+          201,
+        );
       } catch (error) {
         const isTaken = errorCode(error) === 'SWARM_NAME_TAKEN';
         if (!isTaken || spec.name !== '' || attempt >= NAME_ATTEMPTS_MAX) throw error;

@@ -12,9 +12,11 @@ import {
   type UpdateStatus,
 } from '../../../model/service-model.js';
 import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../model/swarm-model.js';
+import { withCauses } from '../../../model/task-causes.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import { START_FIRST_LEVEL } from '../../../model/update-config.js';
 import type { Ruling } from '../../../model/updates/overdue.js';
+import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.js';
 import type { TrafficFinding } from '../../../model/updates/verdict.js';
 import { isActive, type NodeLoads } from './node-load.js';
 import type { OwnTimes } from './own-times.js';
@@ -340,7 +342,9 @@ export class Draft {
     this.#set(task, { ...task, ...assigned });
   }
 
-  setStatus(task: TaskObject, status: TaskStatus): void {
+  setStatus(task: TaskObject, written: TaskStatus): void {
+    const isTyped = this.scope.view.featureLevel >= SWITCHOVER_LEVEL;
+    const status = isTyped ? withCauses(written, task.status) : written;
     const creation = this.#creations.get(task.id);
     if (creation !== undefined) creation.task = { ...creation.task, status };
     else this.push({ kind: 'task_status', id: task.id, status });

@@ -24,7 +24,7 @@ export function settleMoves(draft: Draft): void {
     if (task.status.state === 'pending' && task.status.error !== undefined)
       draft.desire(task, 'shutdown');
     else if (original === undefined || !mayContinue(draft, original)) continue;
-    else if (hasFailed(draft, task) || outdated.has(task)) draft.desire(task, 'shutdown');
+    else if (cannotServe(draft, task) || outdated.has(task)) draft.desire(task, 'shutdown');
     else awaitSuccessor(draft, original, task);
   }
 }
@@ -35,7 +35,7 @@ function mayContinue(draft: Draft, original: TaskObject): boolean {
   return isRunning && !isDrained(draft.nodeOf(original)) && !draft.isNoncompliant(original);
 }
 
-function hasFailed(draft: Draft, task: TaskObject): boolean {
+function cannotServe(draft: Draft, task: TaskObject): boolean {
   return (
     isTerminal(task.status.state) || isInvalid(draft.nodeOf(task)) || draft.isNoncompliant(task)
   );

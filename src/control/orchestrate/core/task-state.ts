@@ -6,8 +6,10 @@ import {
   type UpdateStatus,
 } from '../../../model/service-model.js';
 import type { NodeId, NodeObject } from '../../../model/swarm-model.js';
+import { isWanted } from '../../../model/task-predicates.js';
 import type { Draft } from './draft.js';
-import { isActive } from './node-load.js';
+
+export { isWanted };
 
 /** Replica number, or the node of a global service's task. */
 export type SlotKey = number | NodeId;
@@ -34,15 +36,6 @@ export function slotRows(draft: Draft): Map<SlotKey, TaskObject[]> {
     if (rows.length > 1)
       rows.sort((a, b) => a.createdAtMs - b.createdAtMs || a.version - b.version);
   return slots;
-}
-
-/** Desired to run, now or after a delay. */
-export function isWanted(task: TaskObject): boolean {
-  return compareTaskStates(task.desiredState, 'running') <= 0 || isWantedJob(task);
-}
-
-function isWantedJob(task: TaskObject): boolean {
-  return task.jobIteration !== undefined && isActive(task);
 }
 
 /** A task that was withdrawn before its start does not count. */

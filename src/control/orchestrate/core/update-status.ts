@@ -1,10 +1,13 @@
 /** Stores the decision on an update: as Docker's state and message, and from `VERDICT_LEVEL` on as a typed verdict. */
+
 import { unreachable } from '../../../base/assert.js';
 import { CAUSE_CHARS_MAX } from '../../../model/releases.js';
 import type { UpdateStatus } from '../../../model/service-model.js';
+import { readCauses } from '../../../model/task-causes.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import { hasRollbackTarget, isRollingBack, isUpdateChecked } from '../../../model/update-config.js';
 import { readVerdict } from '../../../model/updates/older-verdict.js';
+import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.js';
 import {
   continueCommand,
   HOLD_FINDINGS,
@@ -186,13 +189,14 @@ function describeFailure(
     : action === 'no-target'
       ? `; ${NO_ROLLBACK_TARGET}`
       : '';
+  const isTyped = draft.scope.view.featureLevel >= SWITCHOVER_LEVEL;
   return {
     ...status,
     state: isRollback ? 'rollback_paused' : 'paused',
     message: writeReason(isRollback ? 'rollbackPaused' : 'updatePaused', { task }),
     verdict: {
       state: 'paused',
-      finding,
+      finding: isTyped ? { ...finding, taskCauses: readCauses(failed.status) } : finding,
       steps: canGoBack ? ['redeploy', 'rollback'] : ['redeploy'],
       remedy: `correct the service${alternative}`,
     },

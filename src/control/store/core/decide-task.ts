@@ -10,10 +10,11 @@ import {
 import { SwarmError } from '../../../model/swarm-error.js';
 import type { TaskId } from '../../../model/swarm-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
-import { isSuspended } from '../../../model/updates/switchover.js';
+import { isSuspended, SWITCHOVER_LEVEL } from '../../../model/updates/switchover.js';
 import { checkRoomForTask } from './capacity.js';
 import { findPinOfTask, isServicePinned } from './decide-pin.js';
 import { type CommandOf, change, type Decision, existing, newMeta, touched } from './decision.js';
+import { clusterLevel } from './level.js';
 import { precondition } from './refuse.js';
 import type { ReadonlyState, StoreChange } from './state.js';
 import { attachTask, detachTask } from './task-attachments.js';
@@ -102,10 +103,10 @@ export function moveTask(state: ReadonlyState, command: CommandOf<'task_move'>):
   if (original.desiredState !== 'running' || original.status.state !== 'running')
     throw refusal('it does not run');
   if (original.nodeId === nodeId) throw refusal('it runs on that node already');
-  const isWanted = (task: TaskObject | undefined) =>
+  const isToRun = (task: TaskObject | undefined) =>
     task !== undefined && compareTaskStates(task.desiredState, 'running') <= 0;
-  for (const other of state.pick('task', state.tasksOfService(serviceId)).filter(isWanted)) {
-    const isMoving = other.movedFrom !== undefined && isWanted(state.row('task', other.movedFrom));
+  for (const other of state.pick('task', state.tasksOfService(serviceId)).filter(isToRun)) {
+    const isMoving = other.movedFrom !== undefined && isToRun(state.row('task', other.movedFrom));
     if (isMoving || (other.slot === slot && other.id !== from))
       throw refusal(`${slotName(other)} is being replaced`);
   }
@@ -164,7 +165,16 @@ function assignOrWait(
   } catch (error) {
     if (!(error instanceof SwarmError)) throw error;
     const { atMs: sinceMs } = row.status;
-    const status = { ...row.status, message: writeReason('awaitsAddresses'), error: error.message };
+    const causes =
+      error.detail.code === 'SWARM_EXHAUSTED' && error.detail.what !== 'attachment'
+        ? ['noAddress']
+        : [];
+    const status = {
+      ...row.status,
+      message: writeReason('awaitsAddresses'),
+      error: error.message,
+      ...(clusterLevel(state) >= SWITCHOVER_LEVEL && { causes }),
+    };
     const isSame = JSON.stringify({ ...status, atMs: sinceMs }) === JSON.stringify(row.status);
     const isNew = state.row('task', id) === undefined;
     return { id, changes: isSame && !isNew ? [] : [change(state, 'task', id, { ...row, status })] };

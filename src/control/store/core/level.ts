@@ -109,7 +109,12 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
   job_run: 7,
   job_end: 7,
   task_create: ({ task }) =>
-    task?.switchover || task?.like || task?.skips || task?.standsInFor || task?.hasServed
+    task?.switchover ||
+    task?.like ||
+    task?.skips ||
+    task?.standsInFor ||
+    task?.hasServed ||
+    task?.status?.causes
       ? SWITCHOVER_LEVEL
       : levelOfServing(task?.predecessor),
   task_assign: 1,
@@ -124,7 +129,7 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
           status.data ? IDENTITY_LEVEL : 1,
           levelOfServing(status.serving),
           status.overdue || status.outage ? VERDICT_LEVEL : 1,
-          status.suspensions || status.switchover ? SWITCHOVER_LEVEL : 1,
+          status.suspensions || status.switchover || status.causes ? SWITCHOVER_LEVEL : 1,
         ),
       1,
     ),
@@ -152,6 +157,7 @@ function requiredLevel(command: CommandBody): number {
 }
 
 function verdictLevel(status: UpdateStatus | undefined): number {
+  if (status?.verdict?.finding?.taskCauses) return SWITCHOVER_LEVEL;
   return status?.verdict || status?.isUnchecked ? VERDICT_LEVEL : 1;
 }
 

@@ -1,6 +1,7 @@
 /** Finds workers that get a site's private key only because the proxy runs everywhere by default. */
-import { fitsPlacement } from '../../../model/constraint.js';
+
 import { clusterOf, type ReadonlyState } from '../../../control/store/index.js';
+import { fitsPlacement } from '../../../model/constraint.js';
 import type { HttpSite } from '../../../model/https/http-routes.js';
 import { readLabel } from '../../../model/labels.js';
 import { isTerminal, type ServiceSpec } from '../../../model/service-model.js';
@@ -9,8 +10,7 @@ import { isPlacedOn } from '../../../model/untrusted.js';
 import { listWords } from '../../../tools/health/problems/core/words.js';
 import { listStoredProxies } from './managed-proxy.js';
 
-const fits = (node: NodeObject, task: ServiceSpec['task']) =>
-  fitsPlacement(node, task.placement);
+const fits = (node: NodeObject, task: ServiceSpec['task']) => fitsPlacement(node, task.placement);
 
 /** Omits the nodes about which the admin has decided, with either value of the label or by placing the proxy there. */
 function listDefaultHolders(state: ReadonlyState): NodeObject[] {

@@ -97,7 +97,7 @@ export function isForeignImage(state: SwarmState, nodeId: string, image: string)
     .flatMap(({ spec, previousSpec = spec }) => [spec, previousSpec])
     .filter(({ task }) => task.container.image === image);
   const mayRun = ({ task, labels }: ServiceObject['spec']) =>
-fitsPlacement(node, task.placement) && isTrustedWith(node, task, labels);
+    fitsPlacement(node, task.placement) && isTrustedWith(node, task, labels);
   return users.length > 0 && !users.some(mayRun);
 }
 
