@@ -157,9 +157,13 @@ export function viewTasks(tasks: readonly TaskJson[], options: TaskViewOptions) 
   const { services, nodes, nowMs, truncate, indent, isPiped, timezones } = options;
   const nameOf = ({ ServiceID, Slot, NodeID = '' }: TaskJson) =>
     `${services.get(ServiceID) ?? ServiceID}.${Slot || NodeID}`;
+  // A task that has resumed is older than its failed successor. The piped table keeps its released order.
+  const rankOf = ({ DesiredState }: TaskJson) => Number(!isPiped && DesiredState === 'shutdown');
   const sorted = tasks.toSorted(
     (a, b) =>
-      compareNames(nameOf(a), nameOf(b)) || Date.parse(b.CreatedAt) - Date.parse(a.CreatedAt),
+      compareNames(nameOf(a), nameOf(b)) ||
+      rankOf(a) - rankOf(b) ||
+      Date.parse(b.CreatedAt) - Date.parse(a.CreatedAt),
   );
   const newest = new Map(sorted.toReversed().map((task) => [nameOf(task), task]));
   const prefixOf = (task: TaskJson) => (indent && newest.get(nameOf(task)) !== task ? ' \\_ ' : '');

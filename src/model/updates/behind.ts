@@ -78,7 +78,8 @@ function findLeftOver(
     // The managers give up a task after a day without its node, but nothing has stopped it.
     if (nodeOf(task)?.state !== 'ready')
       return isLive(task) || state === 'running' || (state === 'orphaned' && task === newest);
-    if (isSuspended(task.status)) return false;
+    // A suspended task resumes if its successor has failed.
+    if (isSuspended(task.status)) return isWanted(task) && !hasSuccessor;
     return isLive(task) || (state === 'running' && hasSuccessor);
   };
   const old = rows.filter(

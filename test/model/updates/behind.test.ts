@@ -50,6 +50,7 @@ t.test('each outdated replica has its reason', async (t) => {
     [{ tasks: [OLD, successor('new@a starting', 'switch')] }, 'a.1 switching'],
     [{ tasks: [OLD, task('new pending', { error: 'no node' })] }, 'a.1 waiting no node'],
     [{ tasks: [skipping(2), 'new@a failed>shutdown'] }, 'a.1 rolled-back exit 1'],
+    [{ tasks: [suspended, 'new@a failed>shutdown'] }, 'a.1 waiting'],
     [{ tasks: [skipping(1)] }, 'a.1 waiting'],
     [{ tasks: [OLD], nodes: { a: DOWN } }, 'a.1 offline'],
     [{ tasks: [suspended], nodes: { a: DOWN } }, 'a.1 offline'],

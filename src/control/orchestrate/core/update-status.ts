@@ -7,8 +7,8 @@ import { readCauses } from '../../../model/task-causes.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import { hasRollbackTarget, isRollingBack, isUpdateChecked } from '../../../model/update-config.js';
 import { readVerdict } from '../../../model/updates/older-verdict.js';
-import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.js';
 import {
+  adviseOnForcedRollback,
   continueCommand,
   HOLD_FINDINGS,
   NO_ROLLBACK_TARGET,
@@ -18,6 +18,7 @@ import type { Draft } from './draft.js';
 import { isSame } from './outdated.js';
 import {
   findOutage,
+  hasSwitchovers,
   hasVerdicts,
   type Outage,
   type Rollout,
@@ -184,19 +185,22 @@ function describeFailure(
   }
   const isRollback = status.state.startsWith('rollback');
   const canGoBack = hasRollbackTarget(service) && !isRollingBack(service);
+  const canForce = hasSwitchovers(draft) && service.previousSpec !== undefined;
+  const override = canForce ? `: ${adviseOnForcedRollback(service.spec.name)}` : '';
   const alternative = canGoBack
     ? `, or run 'shoal service rollback ${service.spec.name}'`
     : action === 'no-target'
-      ? `; ${NO_ROLLBACK_TARGET}`
+      ? `; ${NO_ROLLBACK_TARGET}${override}`
       : '';
-  const isTyped = draft.scope.view.featureLevel >= SWITCHOVER_LEVEL;
   return {
     ...status,
     state: isRollback ? 'rollback_paused' : 'paused',
     message: writeReason(isRollback ? 'rollbackPaused' : 'updatePaused', { task }),
     verdict: {
       state: 'paused',
-      finding: isTyped ? { ...finding, taskCauses: readCauses(failed.status) } : finding,
+      finding: hasSwitchovers(draft)
+        ? { ...finding, taskCauses: readCauses(failed.status) }
+        : finding,
       steps: canGoBack ? ['redeploy', 'rollback'] : ['redeploy'],
       remedy: `correct the service${alternative}`,
     },

@@ -65,7 +65,8 @@ export interface Rollout {
 
 export const hasVerdicts = ({ scope }: Draft): boolean => scope.view.featureLevel >= VERDICT_LEVEL;
 
-const hasSwitchovers = ({ scope }: Draft) => scope.view.featureLevel >= SWITCHOVER_LEVEL;
+export const hasSwitchovers = ({ scope }: Draft): boolean =>
+  scope.view.featureLevel >= SWITCHOVER_LEVEL;
 
 export function decideUpdate(draft: Draft, rollout: Rollout): UpdateDecision {
   const { awaited: nodes, progress } = rollout;
