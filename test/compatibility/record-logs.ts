@@ -8,6 +8,8 @@ import { levelRefusal } from '../../src/control/store/core/level.js';
 import { StoreMachine } from '../../src/control/store/core/machine.js';
 import { ONLY_ROW, type ReadonlyState } from '../../src/control/store/core/state.js';
 import { DEFAULT_SETTINGS } from '../../src/model/backup/settings.js';
+import type { NewTask, TaskStatus } from '../../src/model/service-model.js';
+import type { TaskId } from '../../src/model/swarm-model.js';
 import { buildReleased } from '../chaos/released.js';
 import {
   ACTOR,
@@ -439,6 +441,48 @@ function* keptAddresses(state: ReadonlyState): Generator<CommandBody> {
   }
 }
 
+/** From level 12 on each log has a pinned replica whose successor fails, and whose predecessor resumes and crashes. */
+function* revertedSwitchover(state: ReadonlyState): Generator<CommandBody> {
+  const [id, on] = [serviceId(80), nodeId(80)];
+  const [old, next, kept] = [taskId(80), taskId(81), taskId(82)];
+  const row = () => state.row('service', id) ?? { version: 0, specVersion: 0 };
+  const specOf = (image: string) =>
+    serviceSpec('switched', {
+      labels: { 'shoal.volumes': 'pinned' },
+      task: { container: { image }, networks: [{ target: networkId(80) }] },
+    });
+  const create = (task: Pick<NewTask, 'id'> & Partial<NewTask>): CommandBody => ({
+    kind: 'task_create',
+    task: {
+      ...{ serviceId: id, specVersion: row().specVersion, slot: 1, nodeId: on },
+      ...{ desiredState: 'running', status: { ...PENDING, state: 'assigned' }, ...task },
+    },
+  });
+  const report = (taskId: TaskId, status: Partial<TaskStatus>): CommandBody => ({
+    kind: 'task_status',
+    reports: [{ taskId, status: { ...PENDING, ...status } }],
+  });
+  const switchover = { from: old, nodeId: on, order: 'stop-first', monitorMs: 5000 } as const;
+  yield { kind: 'node_create', node: node(on) };
+  yield { kind: 'network_create', id: networkId(80), spec: networkSpec('switched') };
+  yield { kind: 'service_create', id, spec: specOf('first') };
+  yield create({ id: old });
+  yield report(old, { state: 'running' });
+  const { version } = row();
+  yield { kind: 'service_update', id, version, authFrom: 'spec', spec: specOf('second') };
+  yield create({ id: next, switchover: { ...switchover, stage: 'prepare' } });
+  yield { kind: 'task_switchover', id: next, switchover: { ...switchover, stage: 'switch' } };
+  yield report(old, { state: 'accepted', suspensions: 1 });
+  yield report(old, { state: 'running' });
+  yield report(next, { state: 'failed', switchover: 'reverted' });
+  yield report(old, { state: 'running', suspensions: 1 });
+  const skips = { specVersion: row().specVersion, evidence: 'bad' };
+  yield { kind: 'task_switchover', id: old, skips };
+  yield report(old, { state: 'failed', suspensions: 1 });
+  yield create({ id: kept, like: old, skips, hasServed: true });
+  yield { kind: 'task_remove', id: old };
+}
+
 /** Enforcement starts only with the last node's upgrade. */
 function* upgradedNodes(state: ReadonlyState): Generator<CommandBody> {
   for (const { id, description } of [...state.rows('node')]) {
@@ -473,6 +517,7 @@ function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
   if (level > 9) for (const body of backupRuns(state)) yield { ...body, atMs: COMMANDS };
   if (level > 10) for (const body of continuedUpdate(state)) yield { ...body, atMs: COMMANDS };
   if (level > 10) for (const body of keptAddresses(state)) yield { ...body, atMs: COMMANDS };
+  if (level > 11) for (const body of revertedSwitchover(state)) yield { ...body, atMs: COMMANDS };
   if (level > 10) for (const body of reportedRuns(state)) yield { ...body, atMs: COMMANDS };
   if (level > 9) for (const body of routedNetworks(state)) yield { ...body, atMs: COMMANDS };
   if (level > 9) for (const body of publicKeys()) yield { ...body, atMs: COMMANDS };

@@ -28,6 +28,8 @@ interface Case {
   readonly hasVisitors?: boolean;
   /** The leader rules with this rollback policy, is `absent`, or has left a `stale` ruling. By default the swarm is older. */
   readonly leader?: OverduePolicy['rollback'] | 'absent' | 'stale';
+  /** The node has lost its managers during a switchover with this rollback policy. */
+  readonly offline?: OverduePolicy['rollback'];
   readonly evidence?: (seconds: number) => Partial<Evidence> | 'older' | 'silent';
 }
 
@@ -59,7 +61,7 @@ async function watch({ labels = {}, opens = {}, answer = () => 200, ...one }: Ca
       });
     },
     hasVerdicts: () => one.leader !== undefined,
-    hasManagers: () => true,
+    hasManagers: () => one.offline === undefined,
     rulingOf: () => ruling,
     async requestEvidence(_id, withVipUsage) {
       seen.requests++;
@@ -97,8 +99,17 @@ async function watch({ labels = {}, opens = {}, answer = () => 200, ...one }: Ca
   const mounts = one.hasVolume
     ? [{ type: 'volume', source: 'data', target: '/data' } as const]
     : [];
+  const switchover = one.offline && {
+    ...({ from: task.id, nodeId: task.nodeId, order: 'stop-first', stage: 'switch' } as const),
+    monitorMs: 5000,
+    ...(one.offline !== 'none' && { rollback: one.offline }),
+  };
   const watched = readiness.watch({
-    task: { ...task, spec: { ...task.spec, container: { ...task.spec.container, mounts } } },
+    task: {
+      ...task,
+      ...(switchover && { switchover }),
+      spec: { ...task.spec, container: { ...task.spec.container, mounts } },
+    },
     ...(one.standbyPorts && { standbyPorts: one.standbyPorts }),
     isHealthy: one.isHealthy ?? false,
     netns: 'netns',
@@ -485,6 +496,20 @@ testOutcomes('the node carries out the ruling of the leader', [
     deaf({ leader: 'absent', labels: { ...SITE, ...EXPLICIT } }),
     'fails at 120',
   ],
+]);
+
+const alone = (offline: OverduePolicy['rollback'], more: Case = {}): Case => ({
+  ...{ leader: 'absent', evidence: () => 'silent', predecessor: { ...WELL, tcp: [80] } },
+  ...{ offline, ...more },
+});
+
+testOutcomes('without a manager, the node rules on a switchover as the leader would', [
+  ['an idle task fails its requests', blog(500, alone('default')), 'fails at 20'],
+  ['it may be migrating', blog(500, alone('default', { worksUntil: Infinity })), 'waits'],
+  ['it is warming up', blog(503, alone('default')), 'waits'],
+  ['the user has asked for a rollback', deaf(alone('explicit')), 'fails at 120'],
+  ['the user wants no rollback', blog(500, alone('none')), 'waits'],
+  ['it works', blog(200, alone('explicit')), 'ready at 0'],
 ]);
 
 t.test('a held task is reported once', async (t) => {
