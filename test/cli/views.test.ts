@@ -53,6 +53,22 @@ t.test('the progress of an update quotes its message only while it is held', asy
   t.equal(describe('update in progress'), 'web: 0/1 running');
 });
 
+t.test('a global service does not wait for a node that is down', async (t) => {
+  const Spec = { Name: 'web', Mode: { Global: {} }, TaskTemplate: {} };
+  const measure = (Status: object) => {
+    const tasks = [{ State: 'running' }, Status].map(
+      (Status, n) => ({ NodeID: `n${n}`, DesiredState: 'running', Status }) as TaskJson,
+    );
+    return measureProgress({ Spec } as unknown as ServiceJson, tasks, 'update');
+  };
+  const down = { Err: 'down', Causes: ['nodeDown'] };
+  for (const State of ['assigned', 'preparing', 'starting']) {
+    t.has(measure({ State }), { phase: 'open', text: 'web: 1/2 running' }, State);
+    t.has(measure({ State, ...down }), { phase: 'converged', text: 'web: 1/1 running' }, State);
+  }
+  t.has(measure({ State: 'running', ...down }), { phase: 'converged', text: 'web: 2/2 running' });
+});
+
 t.test('the progress of a migration says that it is complete', async (t) => {
   const describe = (...states: string[]) => {
     const Mode = { Replicated: { Replicas: states.length } };

@@ -8,6 +8,7 @@ import {
   taskName,
 } from '../../model/service-model.js';
 import type { Labels, NetworkObject, NodeView, SecretSpec } from '../../model/swarm-model.js';
+import { hasCause } from '../../model/task-causes.js';
 import { badRequest } from '../wire/errors.js';
 import type { HostContainer } from '../wire/host-container-json.js';
 import type { HistoryQuery } from '../wire/records.js';
@@ -186,7 +187,9 @@ export function countTasks({ spec: { mode }, job }: ServiceObject, tasks: readon
   const running = current.filter(({ status }) => status.state === 'running').length;
   if (mode.kind === 'replicated') return { running, completed, desired: mode.replicas };
   if (mode.kind === 'replicated-job') return { running, completed, desired: mode.maxConcurrent };
+  // A task that a down node has yet to start is pending, not missing.
   const desired = current
+    .filter(({ status }) => job || status.state === 'running' || !hasCause(status, 'nodeDown'))
     .map(readShownStates)
     .filter(
       ({ desiredState, state }) =>

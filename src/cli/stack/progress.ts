@@ -1,5 +1,5 @@
 import { compareTaskStates, type TaskState } from '../../model/service-model.js';
-import { isBlockedByConstraints, type TaskError } from '../../model/task-causes.js';
+import { hasCause, isBlockedByConstraints, type TaskError } from '../../model/task-causes.js';
 import { isImageProgress, readReason, readUnready, writeReason } from '../../model/task-reasons.js';
 import { describeBehind, isRolledBackAlone, isUnderWay } from '../../model/updates/behind.js';
 import type { ServiceJson, TaskJson } from '../client/docker-json.js';
@@ -50,9 +50,10 @@ export function measureProgress(
       (!job && isRunning(task) && task.DesiredState !== 'remove') || (mayEnd && isComplete(task)),
   );
   const offline = new Set(behind.flatMap((one) => (one.reason === 'offline' ? one.nodeId : [])));
+  const isPending = (task: TaskJson) =>
+    offline.has(task.NodeID ?? '') || (Spec.Mode.Global && hasCause(errorOf(task), 'nodeDown'));
   const wanted = tasks.filter(
-    ({ DesiredState, NodeID = '' }) =>
-      ['ready', 'running', 'complete'].includes(DesiredState) && !offline.has(NodeID),
+    (task) => ['ready', 'running', 'complete'].includes(task.DesiredState) && !isPending(task),
   );
   const alone = behind.filter(isRolledBackAlone).length;
   // A global service has no tasks until the orchestrator has seen it.
