@@ -10,10 +10,13 @@ import {
 import { type Manifest, ociManifestJson, unpackLayer } from '../io/saved-image.js';
 import { WrongContent } from './blob-store.js';
 import type { LocalImages, NeedBlob } from './local-images.js';
-import { openRepository, type Repository } from './registry.js';
+import { openRepository, type RegistryOrder, type Repository } from './registry.js';
 
 const MISMATCHES_MAX = 256;
+/** Podman takes seconds to report its settings, and meanwhile downloads bytes that a takeover discards. */
+const SETTINGS_MS = 600_000;
 
+type Settings = Pick<RegistryOrder, 'platform' | 'config' | 'proxies'>;
 type Descriptor = Manifest['config'];
 
 /**
@@ -25,6 +28,7 @@ export class RegistryDownloader {
   readonly #idleMsMax: number;
   /** These blobs have once failed their verification, which a power cut can cause. */
   readonly #mismatches = new Set<string>();
+  #settings: { readonly atMs: number; readonly value: Promise<Settings> } | undefined;
 
   constructor(local: LocalImages, idleMsMax: number) {
     this.#local = local;
@@ -34,13 +38,12 @@ export class RegistryDownloader {
   /** See `Resumer.resume`. */
   async resume(order: ResumeOrder): Promise<void> {
     const { image, auth, signal } = order;
-    const engine = this.#local.requireEngine();
-    const [platform, config, proxies] = await Promise.all([
-      engine.platform(),
-      engine.registryConfig(),
-      engine.proxyVariables(),
-    ]);
-    const repository = await openRepository({ image, auth, platform, config, proxies, signal });
+    const repository = await openRepository({
+      image,
+      auth,
+      signal,
+      ...(await this.#readSettings()),
+    });
     const manifest = chooseManifest(repository.chain.manifests, order.layerIds());
     if (manifest === undefined) throw new Error('the engine pulls other layers');
     if (manifest.config.size > CONFIG_BYTES_MAX) throw new Error('the configuration is too large');
@@ -48,7 +51,24 @@ export class RegistryDownloader {
     order.onTakeover();
     const pinned = `${imageParts(image).name}@${repository.digest}`;
     await this.#load(pinned, manifest, repository, order);
-    if (!image.includes('@')) await engine.tag(localTagOf(pinned) ?? '', image);
+    if (!image.includes('@'))
+      await this.#local.requireEngine().tag(localTagOf(pinned) ?? '', image);
+  }
+
+  #readSettings(): Promise<Settings> {
+    const atMs = performance.now();
+    if (this.#settings && atMs - this.#settings.atMs < SETTINGS_MS) return this.#settings.value;
+    const engine = this.#local.requireEngine();
+    const value = Promise.all([
+      engine.platform(),
+      engine.registryConfig(),
+      engine.proxyVariables(),
+    ]).then(([platform, config, proxies]) => ({ platform, config, proxies }));
+    this.#settings = { atMs, value };
+    value.catch(() => {
+      this.#settings = undefined;
+    });
+    return value;
   }
 
   async #load(pinned: string, manifest: Manifest, repository: Repository, order: ResumeOrder) {

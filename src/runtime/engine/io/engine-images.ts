@@ -29,7 +29,11 @@ const usersJson = z.array(z.object({ ImageID: z.string() }));
 const createdJson = z.object({ Created: z.string().nullish() });
 const platformJson = z.object({ Os: z.string(), Arch: z.string() });
 const storeJson = z.object({ DriverStatus: z.array(z.array(z.string())).nullish() });
+const proxy = z.string().catch('');
 const registryJson = z.object({
+  HttpProxy: proxy,
+  HttpsProxy: proxy,
+  NoProxy: proxy,
   RegistryConfig: z.object({
     InsecureRegistryCIDRs: z.array(z.string()).nullish(),
     IndexConfigs: z
@@ -38,8 +42,6 @@ const registryJson = z.object({
     Mirrors: z.array(z.string()).nullish(),
   }),
 });
-const proxy = z.string().catch('');
-const proxiesJson = z.object({ HttpProxy: proxy, HttpsProxy: proxy, NoProxy: proxy });
 export type RegistryConfig = z.infer<typeof registryJson>['RegistryConfig'];
 const distributionJson = z.looseObject({ Descriptor: z.looseObject({ digest: digestSchema }) });
 export type ImageDistribution = z.infer<typeof distributionJson>;
@@ -71,17 +73,21 @@ export class EngineImages {
     return `${Os}/${Arch}`;
   }
 
-  /** Concurrent callers share a request, for which podman runs the package manager several times. */
   async registryConfig(): Promise<RegistryConfig> {
+    return (await this.#readInfo()).RegistryConfig;
+  }
+
+  /** Concurrent callers share a request, for which podman runs the package manager several times. */
+  #readInfo(): Promise<z.infer<typeof registryJson>> {
     this.#info ??= this.#client.call(registryJson, { path: '/info' }).finally(() => {
       this.#info = undefined;
     });
-    return (await this.#info).RegistryConfig;
+    return this.#info;
   }
 
   /** Returns the engine's proxy settings as environment variables. Docker masks a password in them. */
   async proxyVariables(): Promise<Readonly<Record<string, string>>> {
-    const info = await this.#client.call(proxiesJson, { path: '/info' });
+    const info = await this.#readInfo();
     return { HTTP_PROXY: info.HttpProxy, HTTPS_PROXY: info.HttpsProxy, NO_PROXY: info.NoProxy };
   }
 

@@ -103,12 +103,13 @@ t.test('a wrong layer is fetched once more, and never reaches the engine', async
 });
 
 t.test('the engine keeps a pull that the agent cannot repeat exactly', async (t) => {
+  const other = await openRegistry(t);
+  await t.rejects(other.resume(undefined, randomBytes(1)), { message: /other layers/ });
   const { node, host, seen, resume } = await openRegistry(t);
-  await t.rejects(resume(undefined, randomBytes(1)), { message: /other layers/ });
   const IndexConfigs = { [host]: { Secure: false, Mirrors: ['mirror.test'] } };
   node.engine.info = { RegistryConfig: { IndexConfigs } };
   await t.rejects(resume(), { message: /own mirror/ });
-  t.equal(seen.takeovers, 0);
+  t.equal(other.seen.takeovers + seen.takeovers, 0);
 });
 
 t.test("a download uses the engine's proxy", async (t) => {
