@@ -270,3 +270,34 @@ t.test('a rollback within the monitor period resumes the suspended tasks in turn
   chain.pass(60_000);
   t.strictSame([listIds(), status()?.state, fewest], [before, 'rollback_completed', 2]);
 });
+
+t.test('a task that its node has started alone survives further reboots', async (t) => {
+  for (const reboot of ['shutDown', 'powerCycle'] as const) {
+    const { chain, served } = start({ paris: ['a'] }, shop('global', 'pause'), 10_000);
+    const node = chain.nodes[0]!;
+    for (const { id } of node.listRunning('shop')) node.kill(id);
+    chain.pass(2000);
+    chain.setLink('paris', false);
+    for (const nth of [0, 1, 2]) {
+      chain.pass(120_000);
+      t.equal(served(), 'v1@a', `${reboot} ${nth}`);
+      chain[reboot](node, 0);
+    }
+  }
+});
+
+t.test('power that fails again right after a restart does not cost the old version', async (t) => {
+  for (const reboot of ['shutDown', 'powerCycle'] as const) {
+    const { chain, served } = start({ paris: ['a'] }, shop('global', 'rollback'));
+    const node = chain.nodes[0]!;
+    chain[reboot](node, 0);
+    chain.expect('the task has stopped', 5000, () => served() === '');
+    chain.expect('it has restarted', 60_000, () => served() === 'v1@a');
+    chain.pass(1000);
+    chain[reboot](node, 0);
+    chain.pass(2000);
+    chain.update('shop', 'v2');
+    chain.pass(90_000);
+    t.equal(served(), 'v1@a', reboot);
+  }
+});

@@ -231,7 +231,9 @@ export const listGenerations = ({ dataUse }: TaskEntry) =>
 
 /** Returns whether the managers want the task running, as opposed to stopped or only prepared. */
 export function shouldRun(entry: TaskEntry): boolean {
-  return !shouldStop(entry) && compareTaskStates(entry.desired, 'running') >= 0;
+  // A node that has started a task alone has no such assignment after its next restart.
+  const isDue = entry.hasStarted || compareTaskStates(entry.desired, 'running') >= 0;
+  return isDue && !shouldStop(entry);
 }
 
 export function isEnded(entry: TaskEntry): boolean {

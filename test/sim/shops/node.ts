@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { differsForNode } from '../../../src/control/dispatch/core/own-assignments.js';
 import { isTerminal, type TaskObject, type TaskStatus } from '../../../src/model/service-model.js';
 import type { TaskId } from '../../../src/model/swarm-model.js';
+import { writeReason } from '../../../src/model/task-reasons.js';
 import { TaskCore } from '../../../src/runtime/core/task-core.js';
 import type {
   ActionOutcome,
@@ -23,6 +24,7 @@ export const BOOT_MS = 20_000;
 export type Flaw = 'crash' | 'hang' | 'missing';
 
 export interface Container {
+  error?: string | undefined;
   readonly task: TaskObject;
   state: 'prepared' | 'running' | 'exited';
   runs: number;
@@ -116,13 +118,16 @@ export class ShopNode extends SimNode {
   override crash(): void {
     this.#endAgent();
     this.isUp = false;
-    for (const container of this.engine.values()) container.state = 'exited';
+    for (const container of this.engine.values()) {
+      if (container.state === 'running') container.error = writeReason('engineRestarted');
+      container.state = 'exited';
+    }
     this.onProcess();
   }
 
   /** Stops the tasks and reports that, as an orderly shutdown of the host does. */
   shutDown(): void {
-    for (const id of this.engine.keys()) this.kill(id, 143);
+    for (const id of this.engine.keys()) this.kill(id, 143, writeReason('hostShutDown'));
   }
 
   boot(): void {
@@ -136,12 +141,12 @@ export class ShopNode extends SimNode {
     this.#world.time.after(2000, () => this.isUp && this.#startAgent());
   }
 
-  kill(id: TaskId, exitCode = 137): void {
+  kill(id: TaskId, exitCode = 137, error?: string): void {
     const container = this.engine.get(id);
     if (container?.state !== 'running') return;
-    container.state = 'exited';
+    Object.assign(container, { state: 'exited', error });
     this.onProcess();
-    this.#step({ kind: 'exited', id, exitCode });
+    this.#step({ kind: 'exited', id, exitCode, ...(error && { error }) });
   }
 
   #endAgent(): void {
@@ -159,9 +164,9 @@ export class ShopNode extends SimNode {
     this.#core = new TaskCore(WORKER_CONFIG, this.#saved.statuses);
     this.#assign(this.#saved.tasks, false);
     this.#later([1, 300], () => {
-      const tasks = [...this.engine].map(([id, { state }]) => ({
+      const tasks = [...this.engine].map(([id, { state, error }]) => ({
         ...{ id, containerId: id, netns: id, state, pid: state === 'running' ? 1 : 0 },
-        ...{ exitCode: 137, health: 'none' as const, labels: {} },
+        ...{ exitCode: 137, health: 'none' as const, labels: {}, ...(error && { error }) },
       }));
       this.#step({ kind: 'found', runtime: 'engine', tasks });
     });

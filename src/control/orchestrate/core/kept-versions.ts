@@ -5,6 +5,7 @@
 import { findPin } from '../../../model/pins.js';
 import { PREDEFINED_NETWORKS, type TaskObject } from '../../../model/service-model.js';
 import type { NetworkId } from '../../../model/swarm-model.js';
+import { isInterruption } from '../../../model/task-causes.js';
 import { isRolledOut, resolveUpdate } from '../../../model/update-config.js';
 import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.js';
 import type { Draft } from './draft.js';
@@ -17,15 +18,17 @@ import { isPaused } from './update-waits.js';
 export const skipsUpdate = ({ service }: Draft, { skips }: TaskObject): boolean =>
   skips?.specVersion === service.specVersion;
 
+/** Returns whether the task has the version that is being rolled back. */
+export const isRejected = ({ service }: Draft, task: TaskObject): boolean =>
+  service.updateStatus?.state === 'rollback_started' && task.specVersion > service.specVersion;
+
 /** Returns the task whose version the replacement of an ended task gets, unless that is the service's version. */
 export function keepAfterExit(draft: Draft, task: TaskObject): TaskObject | undefined {
   if (!mayCopy(draft, task)) return undefined;
   if (skipsUpdate(draft, task)) return task;
   // A replica that was already failing has nothing to lose, and its peers may need the fix to start at all.
   const hasServed = task.keptAt === draft.service.specVersion || wasServing(draft, task);
-  const { updateStatus, specVersion } = draft.service;
-  const isRejected = updateStatus?.state === 'rollback_started' && task.specVersion > specVersion;
-  return hasServed && !isRejected ? task : undefined;
+  return hasServed && !isRejected(draft, task) ? task : undefined;
 }
 
 /** The same for a task that moves to another node. That needs a download anyway, so a completed update applies. */
@@ -69,6 +72,7 @@ export const restartsServedVersion = ({ keptAt, hasServed }: TaskObject): boolea
 export function wasServing(draft: Draft, task: TaskObject): boolean {
   if (draft.scope.view.featureLevel < SWITCHOVER_LEVEL || draft.isJob) return false;
   if (task.runningAtMs === undefined && !hasEndedByItself(task)) return restartsServedVersion(task);
+  if (restartsServedVersion(task) && isInterruption(task.status)) return true;
   return !hasFailedEarly(task, resolveUpdate(draft.service.spec).monitorMs);
 }
 

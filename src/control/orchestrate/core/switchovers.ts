@@ -24,7 +24,7 @@ import {
   type Switchover,
 } from '../../../model/updates/switchover.js';
 import type { Draft } from './draft.js';
-import { keepAfterExit, mayCopy, restartsServedVersion } from './kept-versions.js';
+import { keepAfterExit, mayCopy, restartsServedVersion, wasServing } from './kept-versions.js';
 import { Outdated } from './outdated.js';
 import {
   hasFailedEarly,
@@ -216,7 +216,7 @@ function settleCrash(draft: Draft, pair: Pair): void {
   const { successor, predecessor } = pair;
   const mayServe =
     predecessor.status.state !== 'complete' &&
-    !hasFailedEarly(predecessor, successor.switchover.monitorMs) &&
+    wasServing(draft, predecessor) &&
     keepAfterExit(draft, predecessor) !== undefined;
   if (mayServe && successor.switchover.stage === 'prepare' && !hasStarted(successor))
     draft.desire(successor, 'remove');

@@ -8,7 +8,7 @@
 import type { TaskObject } from '../../../model/service-model.js';
 import type { Switchover } from '../../../model/updates/switchover.js';
 import type { Draft } from './draft.js';
-import { restartsServedVersion } from './kept-versions.js';
+import { isRejected, restartsServedVersion } from './kept-versions.js';
 import { PENDING_CHECK_MS } from './moves.js';
 import { hasTakenOver, type Outdated } from './outdated.js';
 import { startTimeMs } from './restart.js';
@@ -23,7 +23,7 @@ interface Replacement {
   /** The task that keeps running for now. */
   readonly kept: TaskObject | undefined;
   readonly switchover: Switchover | undefined;
-  /** Stopping the slot's task is enough: its node then resumes the suspended predecessor, which is up to date again. */
+  /** Stopping the slot's task is enough: its node then resumes the suspended predecessor. */
   readonly resumes: boolean;
 }
 
@@ -135,7 +135,8 @@ function plan(draft: Draft, slot: Slot, outdated: Outdated, config: RolloutConfi
     (stopsFirst || serving === undefined) &&
     slot.live.some((task) => {
       const suspended = draft.dormantPartnerOf(task);
-      return suspended !== undefined && !outdated.has(suspended);
+      // A late replica's predecessor is older than the rollback's target, which its node has yet to download.
+      return suspended !== undefined && (!outdated.has(suspended) || isRejected(draft, task));
     });
   const predecessor =
     serving ?? slot.live.find((task) => stopsFirst || restartsServedVersion(task));
