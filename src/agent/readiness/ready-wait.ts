@@ -59,6 +59,7 @@ export class ReadyWait {
     const { predecessor } = assigned;
     if (task.probes.length === 0 && task.service.ports.length === 0 && !predecessor)
       return undefined;
+    const hostPorts = assigned.ports.filter(({ publishMode }) => publishMode === 'host');
     for (;;) {
       // Read the task's age before probing it. Otherwise, if the agent stalled after the probe, an old failed result
       // would be paired with an age past the timeout, and would fail a task that has since become ready.
@@ -68,7 +69,7 @@ export class ReadyWait {
       const waitMs = EVIDENCE_WAIT_MS[predecessor ? 'replacing' : 'otherwise'];
       const { blocking, ...excused } = assess({
         ...{ ageMs, limitMs, open, results, predecessor, isHealthy },
-        published: task.service.ports,
+        published: [...task.service.ports, ...hostPorts],
         evidence: this.#evidence.read(ageMs, Math.min(waitMs, limitMs / 4)),
       });
       const [lack] = blocking;

@@ -16,6 +16,7 @@ interface Case {
   readonly opens?: Readonly<Record<string, number | readonly [number, number]>>;
   readonly answer?: (seconds: number) => ProbeAnswer;
   readonly published?: number;
+  readonly publishMode?: PortConfig['publishMode'];
   readonly exposed?: readonly number[];
   readonly predecessor?: Partial<Predecessor>;
   readonly isAdopted?: boolean;
@@ -47,10 +48,10 @@ async function watch({ labels = {}, opens = {}, answer = () => 200, ...one }: Ca
   let isWithdrawn = false;
   let serving: TaskServing | undefined;
   const ports: PortConfig[] = one.published
-    ? [{ protocol: 'tcp', targetPort: one.published, publishMode: 'ingress' }]
+    ? [{ protocol: 'tcp', targetPort: one.published, publishMode: one.publishMode ?? 'ingress' }]
     : [];
   const readiness = new NodeReadiness({
-    serviceOf: () => ({ labels, ports }),
+    serviceOf: () => ({ labels, ports: ports.filter((port) => port.publishMode === 'ingress') }),
     routedPortsOf: (all, port) => listProbedRoutes({ ...all, 'shoal.http.task-ports': `${port}` }),
     isWorking: async () =>
       nowMs < (one.worksUntil ?? 0) * 1000 || (one.hasVisitors === true && !isWithdrawn),
@@ -100,7 +101,7 @@ async function watch({ labels = {}, opens = {}, answer = () => 200, ...one }: Ca
     ? [{ type: 'volume', source: 'data', target: '/data' } as const]
     : [];
   const switchover = one.offline && {
-    ...({ from: task.id, nodeId: task.nodeId, order: 'stop-first', stage: 'switch' } as const),
+    ...({ from: task.id, nodeId: task.nodeId!, order: 'stop-first', stage: 'switch' } as const),
     monitorMs: 5000,
     ...(one.offline !== 'none' && { rollback: one.offline }),
   };
@@ -577,6 +578,7 @@ testOutcomes('only a port that is declared or in use blocks an update', [
   ['used by a connection pool', dropped({ ...used(false), previous: connected }), 'fails at 120'],
   ['used seldom, and nothing listens', dropped(used(false), { opens: {} }), 'fails at 120'],
   ['published', dropped({}, { published: 9000 }), 'fails at 120'],
+  ['published in host mode', dropped({}, { published: 9000, publishMode: 'host' }), 'fails at 120'],
   ['used, but the health check passes', dropped(used(true), { isHealthy: true }), 'ready at 0'],
 ]);
 
