@@ -598,3 +598,30 @@ t.test('a service has `Behind` only while replicas are outdated', async (t) => {
       { Node: 'shop', NodeID: 'n2', Slot: 1, Reason: 'preparing', Detail: '1 MB' },
     ]);
 });
+
+t.test('the docker CLI sees a replica that was rolled back alone', async (t) => {
+  const { backend, call, service } = await withWeb(t);
+  const updateStatus = { state: 'completed', message: 'update completed' } as const;
+  backend.serviceObjects[0] = { ...service, updateStatus };
+  backend.behind = [{ node: 'shop', nodeId: 'n2', slot: 1, reason: 'rolled-back', detail: 'bad' }];
+  t.equal(
+    JSON.parse((await call('GET', '/services/web')).text).UpdateStatus.Message,
+    'update completed; outdated on shop (rolled back: bad)',
+  );
+  for (const [slot, specVersion] of [
+    [1, service.specVersion],
+    [2, service.specVersion - 1],
+  ] as const)
+    backend.taskObjects.push(
+      taskObject(service, slot, { specVersion: 0, skips: { specVersion, evidence: 'bad' } }),
+    );
+  const filters = encodeURIComponent(JSON.stringify({ '_up-to-date': ['true'] }));
+  const tasks: { Slot: number }[] = JSON.parse(
+    (await call('GET', `/tasks?filters=${filters}`)).text,
+  );
+  t.strictSame(
+    tasks.map(({ Slot }) => Slot),
+    [1],
+    'its progress display can end',
+  );
+});

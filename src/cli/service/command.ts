@@ -65,10 +65,15 @@ async function authOf(spec: Json, { withRegistryAuth }: CommonFlags) {
   return registryAuthOf(String(containerOf(spec)['Image']), process.env);
 }
 
-async function converge(api: SwarmApi, id: string, flags: CommonFlags): Promise<void> {
+async function converge(
+  api: SwarmApi,
+  id: string,
+  flags: CommonFlags,
+  image?: string,
+): Promise<void> {
   if (flags.detach) return;
   const options = waitingFor(CONVERGE_SECONDS * 1000, flags.quiet);
-  await waitConverged(api, id, options, flags.rollback ? 'rollback' : 'update');
+  await waitConverged(api, id, options, flags.rollback ? 'rollback' : 'update', image);
 }
 
 async function create(
@@ -109,7 +114,15 @@ async function update(name: string, flags: UpdateFlags & CommonFlags): Promise<v
   }
   if (flags.continueAnyway) await api.continueUpdate(service.ID);
   console.log(name);
-  await converge(api, service.ID, { ...flags, rollback });
+  // The managers may store the reference in another form.
+  const written =
+    flags.image && !rollback && !flags.detach ? await api.service(service.ID) : undefined;
+  await converge(
+    api,
+    service.ID,
+    { ...flags, rollback },
+    written?.Spec.TaskTemplate.ContainerSpec.Image,
+  );
 }
 
 async function rollBack(

@@ -41,8 +41,10 @@ export function measureProgress(
   const { Spec, JobStatus: job } = service;
   const state = readShownState(service) ?? '';
   const behind = readBehind(service);
+  const keptBack = new Set(behind.filter(isRolledBackAlone).map((one) => one.slot || one.nodeId));
   const tasks = current.filter(
-    ({ JobIteration }) => JobIteration?.Index === job?.JobIteration?.Index,
+    ({ JobIteration, Slot, NodeID = '' }) =>
+      JobIteration?.Index === job?.JobIteration?.Index && !keptBack.has(Slot ?? NodeID),
   );
   const mayEnd = expected === 'completion' || mayComplete(service);
   const converged = tasks.filter(
@@ -55,9 +57,11 @@ export function measureProgress(
   const wanted = tasks.filter(
     (task) => ['ready', 'running', 'complete'].includes(task.DesiredState) && !isPending(task),
   );
-  const alone = behind.filter(isRolledBackAlone).length;
+  const alone = keptBack.size;
+  const unreached = behind.filter(isUnderWay).map(({ nodeId }) => ({ NodeID: nodeId }));
   // A global service has no tasks until the orchestrator has seen it.
-  const desired = scaleOf(service) ?? Math.max(1, countSlots([...wanted, ...converged]) + alone);
+  const desired =
+    scaleOf(service) ?? Math.max(1, countSlots([...wanted, ...converged, ...unreached]) + alone);
   const count = countSlots(converged);
   const isShort = count + alone < desired && !job?.Schedule;
   const recent = isShort ? tasks.filter(({ ID }) => !old.has(ID)) : [];
@@ -149,7 +153,7 @@ export function allComplete(service: ServiceJson, tasks: readonly TaskJson[]): b
 export const isRunning = (task: TaskJson) =>
   task.Status.State === 'running' && ['running', 'complete'].includes(task.DesiredState);
 export const isComplete = (task: TaskJson) => task.Status.State === 'complete';
-const countSlots = (tasks: readonly TaskJson[]) =>
+const countSlots = (tasks: readonly Pick<TaskJson, 'Slot' | 'NodeID'>[]) =>
   new Set(tasks.map(({ Slot, NodeID }) => Slot ?? NodeID)).size;
 
 /** `undefined` for global services. */

@@ -115,6 +115,7 @@ export async function poll<Result>(
 /**
  * Waits until the tasks of the service's spec run, or have completed.
  *
+ * @param image The command has set this image, and fails if another replaces it.
  * @throws CliError after the timeout, or if the update is paused or rolled back, even on one replica.
  */
 export async function waitConverged(
@@ -122,6 +123,7 @@ export async function waitConverged(
   ref: string,
   options: WaitOptions,
   expected: Expected,
+  image?: string,
 ): Promise<void> {
   let constraints: Promise<string> | undefined;
   let waiting: readonly string[] = [];
@@ -135,6 +137,11 @@ export async function waitConverged(
     if (phase === 'rolling-back')
       return { text: `${name}: rolling back${quoteHold(service)}${progress.note}`, downloads };
     if (phase === 'still-down') throw specError('', `${name} ${describeFailedRollback(service)}`);
+    if (image !== undefined && service.Spec.TaskTemplate.ContainerSpec.Image !== image)
+      throw specError(
+        '',
+        `${name} was given another image by another command, which superseded this update: see 'shoal service ps ${name}'`,
+      );
     if (phase === 'converged') return { text, result: service };
     if (!progress.isConstrained) return { text, downloads };
     constraints ??= nameConstraints(api, name);

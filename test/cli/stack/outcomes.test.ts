@@ -25,7 +25,12 @@ const COMPLETED = { UpdateStatus: { State: 'completed', Verdict: { State: 'compl
 const RUNNING = task('n1', 'running');
 
 /** Each look at the service gets the next scene, and the last one stays. */
-async function wait(command: 'service' | 'stack', scenes: readonly Scene[], timeoutMs: number) {
+async function wait(
+  command: 'service' | 'stack',
+  scenes: readonly Scene[],
+  timeoutMs: number,
+  image?: string,
+) {
   let looks = 0;
   const scene = () => scenes[Math.min(looks, scenes.length - 1)] as Scene;
   const read = () => ({
@@ -33,7 +38,10 @@ async function wait(command: 'service' | 'stack', scenes: readonly Scene[], time
     Spec: {
       Name: 'web',
       Mode: { Global: {} },
-      TaskTemplate: { ContainerSpec: {}, RestartPolicy: { Condition: 'on-failure' } },
+      TaskTemplate: {
+        ContainerSpec: { Image: 'app:2' },
+        RestartPolicy: { Condition: 'on-failure' },
+      },
       UpdateConfig: { Monitor: 1 },
     },
     ...scene().service,
@@ -57,7 +65,7 @@ async function wait(command: 'service' | 'stack', scenes: readonly Scene[], time
   await watch.add({ name: 'web', where: '', dependsOn: [] } as never, read() as never);
   const error = await (command === 'stack'
     ? watch.wait()
-    : waitConverged(api, 'web', options, 'update')
+    : waitConverged(api, 'web', options, 'update', image)
   ).catch(({ message }: Error) => message);
   return { error, lines, outcome: watch.failure?.result.outcome };
 }
@@ -75,7 +83,7 @@ for (const command of ['service', 'stack'] as const) {
   t.test(`${command}: a replica that was rolled back alone ends the wait`, async (t) => {
     const scene = {
       service: { ...COMPLETED, ...behind('rolled-back', 'exit 1') },
-      tasks: [RUNNING, task('n2', 'failed', 'shutdown')],
+      tasks: [RUNNING, task('n2', 'failed', 'shutdown'), task('n2', 'running')],
     };
     const { error, outcome } = await wait(command, [scene], 60_000);
     t.equal(
@@ -87,7 +95,7 @@ for (const command of ['service', 'stack'] as const) {
 
   t.test(`${command}: a replica that awaits its turn holds the wait`, async (t) => {
     const { error } = await wait(command, [{ service: behind('waiting'), tasks: [RUNNING] }], 0);
-    t.match(error, /^timeout after 0 s: web: 1\/1 running; outdated on shop \(waiting\)/);
+    t.match(error, /^timeout after 0 s: web: 1\/2 running; outdated on shop \(waiting\)/);
   });
 
   t.test(`${command}: a download counts only while it stalls`, async (t) => {
@@ -132,4 +140,10 @@ t.test('repeated messages and new tasks are no progress', async (t) => {
     looks.map(([task, message], at) => clock.observe([{ task, message }], 1000 * at)),
     [0, 1000, 0, 0, 3000, 0],
   );
+});
+
+t.test('an update fails if another command has replaced its image', async (t) => {
+  const scenes = [{ service: COMPLETED, tasks: [RUNNING] }];
+  t.equal((await wait('service', scenes, 0, 'app:2')).error, undefined);
+  t.match((await wait('service', scenes, 0, 'app:1')).error, /superseded this update/);
 });

@@ -18,6 +18,11 @@ import {
   type ServiceSpec,
 } from '../../../model/service-model.js';
 import type { ServiceUpdate } from '../../../model/swarm-requests.js';
+import {
+  type BehindReplica,
+  describeBehind,
+  isRolledBackAlone,
+} from '../../../model/updates/behind.js';
 import { type ApiBackend, requireManager } from '../../core/backend.js';
 import { withStoredForm } from '../../core/equal-spec.js';
 import { parseFilters } from '../../core/filters.js';
@@ -60,6 +65,20 @@ import { updateSpec } from '../spec-update.js';
 /** Generated names tried until one is free. */
 const NAME_ATTEMPTS_MAX = 8;
 
+/** The docker CLI shows nothing but an update's state and message, so the message names the replicas that failed. */
+function withLateRollbacks(
+  service: ServiceObject,
+  behind: readonly BehindReplica[],
+): ServiceObject {
+  const { updateStatus } = service;
+  const note = describeBehind(behind.filter(isRolledBackAlone));
+  if (note === '' || !updateStatus?.state.endsWith('completed')) return service;
+  return {
+    ...service,
+    updateStatus: { ...updateStatus, message: `${updateStatus.message}; ${note}` },
+  };
+}
+
 export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
   const cachedJson = cacheJson(serviceJson);
   const find = (ref: string): ServiceObject => findService(backend, ref);
@@ -81,8 +100,9 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
 
   /** `Behind` depends on tasks and nodes, so it is not cached with the service. */
   function textOf(call: Call, service: ServiceObject): string {
-    const text = storedTextOf(call, service);
-    const behind = requireManager(backend).listBehind(service.id).map(behindJson);
+    const replicas = requireManager(backend).listBehind(service.id);
+    const text = storedTextOf(call, withLateRollbacks(service, replicas));
+    const behind = replicas.map(behindJson);
     return behind.length === 0 ? text : `${text.slice(0, -1)},"Behind":${JSON.stringify(behind)}}`;
   }
 

@@ -73,6 +73,8 @@ function tasksByReferences(backend: ApiBackend, filters: Filters): readonly Task
   if (!filters.has('_up-to-date')) return tasks;
   return tasks.filter((task) => {
     const service = manager.service(task.serviceId);
-    return service !== undefined && manager.isUpToDate(service, task);
+    if (service === undefined) return false;
+    // The docker CLI would otherwise wait for ever for a replica that was rolled back alone.
+    return manager.isUpToDate(service, task) || task.skips?.specVersion === service.specVersion;
   });
 }
