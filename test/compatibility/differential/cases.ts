@@ -33,12 +33,38 @@ const migrateAndDeploy = (version: number, program: string) =>
     ),
   });
 
+/** It runs long enough to be seen running, and ends within the monitor period. */
+const deployOneOff = (version: number) =>
+  deployStack(`v${version} of a one-off service`, {
+    web: {
+      image: 'host',
+      command: ['sh', '-c', `sleep 3; echo ${version}`],
+      deploy: { restart_policy: { condition: 'on-failure' }, update_config: { monitor: '10s' } },
+    },
+  });
+
 const STACK_CASES = toCases({
   'first-crash': [deploy(SITE, 1, 'crash'), observe()],
   'first-500': [deploy(SITE, 1, 500), observe()],
   'always-404': [deploy(SITE, 1, 404), observe(), deploy(SITE, 2, 404), observe()],
   unchanged: [...start(SITE), ...start(SITE), PRINT_DEFAULTS],
   'failed-job': [migrateAndDeploy(1, 'true'), observe(), migrateAndDeploy(2, 'false'), observe()],
+  'repeated-job': [
+    deployOneOff(1),
+    deployOneOff(2),
+    print(
+      "sleep 15; shoal service inspect -f '{{.UpdateStatus.State}} {{.UpdateStatus.Verdict.State}}' $WEB",
+    ),
+  ],
+  'glob-without-label': [
+    deploy(
+      withDeploy(PORT, { placement: { constraints: ['node.labels.site==*'] } }),
+      1,
+      'good',
+      'detach',
+    ),
+    observe(),
+  ],
   'hostname-paths': [
     deployStack('v1 at / and v2 at /api', {
       web: toService(SITE, 1),

@@ -4,4 +4,35 @@ import type { Correction } from './outcomes.js';
  * The only permitted differences from the recorded release. A reason must say why the old result was wrong: a better
  * default is a breaking change, not a correction. Recording the next release makes all entries obsolete.
  */
-export const CORRECTIONS: readonly Correction[] = [];
+export const CORRECTIONS: readonly Correction[] = [
+  {
+    reason:
+      'A task that could not be prepared took the place of one that served. The old task now keeps running.',
+    cases: {
+      'missing-bind-source': { '4. observe web': '200 from v1; spec v1; paused; running v1@node1' },
+    },
+  },
+  {
+    reason:
+      'A crash moved a replica to the version whose update was paused. It now keeps its version.',
+    cases: {
+      'paused-then-replica-crashes': {
+        '6. observe web': '200 from v1; spec v2; paused; running v1@node1',
+      },
+    },
+  },
+  {
+    reason:
+      "A one-off task that had succeeded made the swarm unhealthy. Docker's field is unchanged.",
+    cases: {
+      'repeated-job': {
+        "3. sleep 15; shoal service inspect -f '{{.UpdateStatus.State}} {{.UpdateStatus.Verdict.State}}' $WEB":
+          'exit 0: paused completed',
+      },
+    },
+  },
+  {
+    reason: 'A pattern for the value of a label selected nodes that lack the label.',
+    cases: { 'glob-without-label': { '2. observe web': 'down; spec v1; no update; running none' } },
+  },
+];

@@ -22,6 +22,8 @@ const TURN_TIMEOUT_OFF = [
   observe(),
 ];
 
+const PIDS_OF_V1 = `xargs docker inspect -f '{{if eq (index .Spec.ContainerSpec.Args 2) "1"}}{{.Status.ContainerStatus.PID}}{{end}}'`;
+
 const configure = (app: App, config: object) => withDeploy(app, { update_config: config });
 const onFailure = (app: App, action: string) => configure(app, { failure_action: action });
 const withTimeout = (app: App, value: string) => withLabels(app, { 'shoal.ready-timeout': value });
@@ -77,6 +79,23 @@ export const UPDATE_CASES: readonly Case[] = [
       ...updateDetached(PINNED_SITE, 503),
       ...TURN_TIMEOUT_OFF,
       ...ROLL_BACK,
+    ],
+    'paused-then-replica-crashes': [
+      ...update(withDeploy(PORT, { replicas: 2 }), 'crash'),
+      sh(
+        `kill -9 $(shoal service ps -q -f desired-state=running $WEB | ${PIDS_OF_V1}) && sleep 15`,
+      ),
+      observe(),
+    ],
+    'missing-program': [
+      ...start(PORT),
+      sh('shoal service update --entrypoint /missing/program $WEB'),
+      observe(),
+    ],
+    'missing-bind-source': [
+      ...start(PORT),
+      sh('shoal service update --mount-add type=bind,source=/missing/path,target=/mnt $WEB'),
+      observe(),
     ],
     'paused-then-silent': [...update(PORT, 'crash'), deploy(PORT, 3, 'silent'), observe()],
     'paused-then-fixed': [...update(PORT, 'crash'), deploy(PORT, 3), observe()],
