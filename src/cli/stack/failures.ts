@@ -28,7 +28,10 @@ export function suggestStopFirst(failed: TaskJson | undefined, all: readonly Tas
   const isPredecessor = (task: TaskJson) =>
     (task.Slot ?? task.NodeID) === (failed.Slot ?? failed.NodeID) &&
     Date.parse(task.CreatedAt) < Date.parse(failed.CreatedAt);
-  return all.filter(isRunning).some(isPredecessor)
+  // A predecessor that was stopped first runs again after the rollback.
+  const hasResumed = ({ Status }: TaskJson) =>
+    Date.parse(Status.Timestamp) > Date.parse(failed.Status.Timestamp);
+  return all.some((task) => isRunning(task) && isPredecessor(task) && !hasResumed(task))
     ? "; check the task's log first, and if it shows a conflict with the previous task, such as a held lock, set 'order: stop-first' under deploy.update_config, or use '--update-order stop-first'"
     : '';
 }

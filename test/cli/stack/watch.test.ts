@@ -141,6 +141,14 @@ t.test('only an exit beside the previous task suggests stop-first', async (t) =>
   for (const [what, tasks, expected] of [
     ['start-first', [task('app', 'running'), failed()], true],
     ['stop-first', [task('app', 'shutdown'), failed(), task('app', 'running')], false],
+    [
+      'a predecessor that has resumed',
+      [
+        task('app', 'running', { Timestamp: '2026-01-01T00:00:02Z' }),
+        task('app', 'failed', { Err: EXIT, Timestamp: '2026-01-01T00:00:01Z' }),
+      ],
+      false,
+    ],
     ['another replica', [task('app', 'running', {}, 2), failed()], false],
     ['a known cause', [task('app', 'running'), failed(`${EXIT}: out of memory`)], false],
   ] as const)
