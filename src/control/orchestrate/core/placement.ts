@@ -3,14 +3,14 @@
 import { entryOf } from '../../../base/collections.js';
 import { compareTaskStates, type TaskObject } from '../../../model/service-model.js';
 import { writeNoNode, writeReason } from '../../../model/task-reasons.js';
-import { findReplacedInPlace } from '../../../model/updates/switchover.js';
 import { awaitsSite } from './cut-off.js';
 import type { Draft } from './draft.js';
 import { hostPortsOf, isActive } from './node-load.js';
 import type { PinPlacement, PinScheduler } from './pins.js';
 import { GroupScheduler, type SchedulerScope } from './scheduler.js';
 import { slotsAwaitingStop, stopBlockingTasks } from './start-first.js';
-import { isFinished, isWanted, keyOf, type SlotKey } from './task-state.js';
+import { isWithdrawing } from './switchovers.js';
+import { isFinished, isWanted, keyOf } from './task-state.js';
 
 /** Delay before a service is reconciled again after the store refused a command. */
 export const REFUSED_RETRY_MS = 5_000;
@@ -28,7 +28,9 @@ export function scheduleTasks(
 ): void {
   const schedulers = new Map<number, GroupScheduler>();
   const awaiting = slotsAwaitingStop(draft);
-  const withdrawing = new Set(listWithdrawing(draft));
+  const withdrawing = new Set(
+    [...draft.tasks.values()].filter((task) => isWithdrawing(draft, task)).map(keyOf),
+  );
   const unplaced: TaskObject[] = [];
   for (const task of [...draft.tasks.values()]) if (!isFinished(task)) noteLeaving(draft, task);
   for (const task of [...draft.tasks.values()]) {
@@ -67,16 +69,6 @@ export function scheduleTasks(
   const current = schedulers.get(draft.service.specVersion);
   if (current !== undefined && refusal === undefined && unplaced.length > 0 && !draft.isPinned)
     stopBlockingTasks(draft, unplaced, current);
-}
-
-/** A withdrawn successor holds its replica's place until its node confirms, which takes only a moment. */
-function listWithdrawing(draft: Draft): SlotKey[] {
-  const holdsPlace = (task: TaskObject) =>
-    findReplacedInPlace(task) !== undefined &&
-    task.desiredState === 'remove' &&
-    !isFinished(task) &&
-    draft.nodeOf(task)?.state === 'ready';
-  return [...draft.tasks.values()].filter(holdsPlace).map(keyOf);
 }
 
 /** Returns the task that is stopped before this one starts, and whose place is therefore free for it. */

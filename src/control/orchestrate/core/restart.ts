@@ -6,7 +6,7 @@ import type { Draft } from './draft.js';
 import { keepAfterExit, keepAfterMove, wasServing } from './kept-versions.js';
 import { Outdated } from './outdated.js';
 import { findPredecessor } from './serving.js';
-import { awaitsOrder, repeatSwitchover } from './switchovers.js';
+import { awaitsOrder, awaitsWithdrawal, repeatSwitchover } from './switchovers.js';
 import { isDown, isFinished, isInvalid, isWanted, keyOf, placeOf, slotRows } from './task-state.js';
 
 /**
@@ -23,6 +23,7 @@ const STOP_MARGIN_MS = 10_000;
  */
 export function restart(draft: Draft, task: TaskObject, rows: readonly TaskObject[]): void {
   const { nowMs } = draft;
+  if (awaitsWithdrawal(draft, task)) return;
   if (task.desiredState === 'ready' && isTerminal(task.status.state)) {
     // The task failed before its start time: wait for the restart delay.
     const startsAtMs = startTimeMs(draft, task);

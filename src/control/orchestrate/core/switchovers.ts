@@ -43,6 +43,23 @@ export type Successor = TaskObject & { readonly switchover: Switchover };
 
 export const isSuccessor = (task: TaskObject): task is Successor => task.switchover !== undefined;
 
+/** A withdrawn successor holds its replica's place until its node confirms, which takes only a moment. */
+export const isWithdrawing = (draft: Draft, task: TaskObject): boolean =>
+  findReplacedInPlace(task) !== undefined &&
+  task.desiredState === 'remove' &&
+  !isFinished(task) &&
+  draft.nodeOf(task)?.state === 'ready';
+
+/**
+ * Returns whether an ended task stays desired until its replacement can be assigned in the same step. Otherwise a host
+ * that is shutting down would have neither, if it boots without a manager.
+ */
+export const awaitsWithdrawal = (draft: Draft, task: TaskObject): boolean =>
+  task.status.state === 'failed' &&
+  [...draft.tasks.values()].some(
+    (one) => one.switchover?.from === task.id && isWithdrawing(draft, one),
+  );
+
 /** Returns whether the managers and the task's node can all take part in a switchover. */
 export const supportsSwitchover = (draft: Draft, task: TaskObject): boolean =>
   draft.scope.view.featureLevel >= SWITCHOVER_LEVEL &&

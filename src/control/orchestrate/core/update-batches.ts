@@ -13,7 +13,13 @@ import { PENDING_CHECK_MS } from './moves.js';
 import { hasTakenOver, type Outdated } from './outdated.js';
 import { startTimeMs } from './restart.js';
 import { expectRepair, findPredecessor } from './serving.js';
-import { isSuccessor, orderSwitch, planSwitchover, type Successor } from './switchovers.js';
+import {
+  awaitsWithdrawal,
+  isSuccessor,
+  orderSwitch,
+  planSwitchover,
+  type Successor,
+} from './switchovers.js';
 import type { Slot } from './task-state.js';
 import { placeOf } from './task-state.js';
 import { isRunning, type Progress, type RolloutConfig } from './update-progress.js';
@@ -117,6 +123,7 @@ function isSettled(draft: Draft, slot: Slot): boolean {
     !isRunning(task);
   return (
     !findSuccessor(draft, slot) &&
+    !live.some((task) => awaitsWithdrawal(draft, task)) &&
     !live.some((task) => awaitsNode(task) || isAboutToStart(task) || isMoving(task))
   );
 }
