@@ -24,7 +24,7 @@ berlin1 and berlin2, with fibre and LTE, and paris has paris1. Clients at each s
   --plan          prints the steps without running them
   --build DIR     tests the Shoal of another built checkout
   --keep-going    goes on after a step with findings
-  --logs DIR      gets a directory for each seed, with its commands, the clients' answers and the nodes' journals
+  --logs DIR      gets a directory for each seed, with its commands and answers, and after a failure the nodes' journals
   --verbose       prints each event
   --json          prints the results as JSON
 

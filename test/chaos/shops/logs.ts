@@ -35,8 +35,11 @@ function listChanges(seen: Observations): string[] {
   ).sort();
 }
 
-export async function logFinalState(log: Log, world: World, seen: Observations): Promise<void> {
+export function logAnswers(log: Log, seen: Observations): void {
   log('answers', `changes of each client's answers:\n${listChanges(seen).join('\n')}`);
+}
+
+export async function logNodes(log: Log, world: World): Promise<void> {
   const scripts = { journal: 'journalctl -q -o short-precise', state: SURVEY };
   await Promise.all(
     NODES.map(async (node) => {

@@ -58,7 +58,10 @@ const SCENES: Readonly<Record<string, Scene>> = {
     const release = drawRelease(pick, pick(['till', 'till', 'till', 'menu']));
     const broken = pick(['nowhere', siteOf(release.victim)]);
     const faults = [pick(['days-off', 'days-off', 'cut-link'])];
-    return { ...release, broken, faults, when: 'before', for: 45 };
+    const step = { ...release, broken, faults, when: 'before', for: 45 } as const;
+    // In berlin, the neighbour would fail first, and the release would be over before the node returns.
+    const isLateFailure = broken !== 'nowhere' && release.service === 'till';
+    return isLateFailure ? { ...step, victim: 'paris1', broken: 'paris' } : step;
   },
   restartWhilePaused: (pick) => ({
     ...drawRelease(pick, pick(['till', 'till', 'menu', 'kiosk'])),

@@ -6,7 +6,7 @@ import { progress } from '../../support/command-line.js';
 import { withTeardown } from '../../support/teardown.js';
 import { checkInvariants } from './checkers/index.js';
 import { Driver, Stuck } from './driver.js';
-import { type Log, logFinalState, openLog } from './logs.js';
+import { type Log, logAnswers, logNodes, openLog } from './logs.js';
 import { addressOf, ETCD_PORT, MANAGERS, NODES, SERVICE_NAMES, SITES, siteOf } from './names.js';
 import { type Finding, Observations } from './observations.js';
 import { Operator } from './operator.js';
@@ -71,7 +71,9 @@ export function runShops(plan: readonly Step[], options: RunOptions): Promise<Ru
     const world = await World.boot(t);
     log('steps', 'the hosts have booted');
     const seen = new Observations();
-    t.teardown(() => options.logs && logFinalState(log, world, seen));
+    let hasPassed = false;
+    t.teardown(() => options.logs && !hasPassed && logNodes(log, world));
+    t.teardown(() => logAnswers(log, seen));
     const operator = new Operator(world, seen, log);
     const driver = new Driver(world, seen, operator, log);
     await setUp(world, operator, options.build, log);
@@ -97,6 +99,7 @@ export function runShops(plan: readonly Step[], options: RunOptions): Promise<Ru
     }
     const findings = checkInvariants(seen);
     for (const { checker, text } of findings) log('findings', `${checker}: ${text}`);
+    hasPassed = findings.length === 0;
     const failed = seen.requests.filter(({ answer }) => answer === undefined).length;
     return { findings, steps, requests: seen.requests.length, failed };
   });
