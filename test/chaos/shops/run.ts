@@ -81,16 +81,16 @@ export function runShops(plan: readonly Step[], options: RunOptions): Promise<Ru
     const steps: Step[] = [];
     try {
       await driver.untilServed();
-      let reported = 0;
+      let reported = new Set<string>();
       for (const step of plan) {
         steps.push(step);
         progress(`${steps.length}. ${formatStep(step)}`);
         log('steps', formatStep(step));
         await driver.perform(step);
-        const { length } = checkInvariants(seen);
-        log('steps', `the step has ended with ${length - reported} findings`);
-        reported = length;
-        if (length > 0 && !options.keepsGoing) break;
+        const texts = checkInvariants(seen).map(({ checker, text }) => `${checker}: ${text}`);
+        for (const text of texts) if (!reported.has(text)) log('steps', text);
+        reported = new Set(texts);
+        if (texts.length > 0 && !options.keepsGoing) break;
       }
       seen.stored = await readStoredKeys(world);
     } catch (error) {
