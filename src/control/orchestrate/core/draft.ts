@@ -134,6 +134,8 @@ export class Draft {
   readonly switchovers = new Map<TaskId, TaskObject>();
   /** Maps each failed successor that awaits the update's verdict to its predecessor. */
   readonly undecided = new Map<TaskId, TaskObject>();
+  /** Unplaced successors whose predecessors the update's limits allow to stop. */
+  readonly mayInterrupt = new Set<TaskId>();
   /** The successor of a replica that missed the update has just failed. */
   hasLateFailure = false;
   /** The real rows of dormant tasks, by the IDs of their partners: see `setDormant`. */

@@ -2,7 +2,8 @@
 
 import { entryOf } from '../../../base/collections.js';
 import { compareTaskStates, type TaskObject } from '../../../model/service-model.js';
-import { writeNoNode, writeReason } from '../../../model/task-reasons.js';
+import { hasCause } from '../../../model/task-causes.js';
+import { writeNoNode } from '../../../model/task-reasons.js';
 import { awaitsSite } from './cut-off.js';
 import type { Draft } from './draft.js';
 import { hostPortsOf, isActive } from './node-load.js';
@@ -10,7 +11,7 @@ import type { PinPlacement, PinScheduler } from './pins.js';
 import { GroupScheduler, type SchedulerScope } from './scheduler.js';
 import { slotsAwaitingStop, stopBlockingTasks } from './start-first.js';
 import { isWithdrawing } from './switchovers.js';
-import { isFinished, isWanted, keyOf } from './task-state.js';
+import { isDrained, isFinished, isWanted, keyOf } from './task-state.js';
 
 /** Delay before a service is reconciled again after the store refused a command. */
 export const REFUSED_RETRY_MS = 5_000;
@@ -52,7 +53,9 @@ export function scheduleTasks(
           : find();
     if (assignment === undefined && error === undefined) continue;
     if (error !== undefined && task.specVersion === draft.service.specVersion) unplaced.push(task);
-    if (predecessor && refusal === undefined && isDeadlocked(draft, task, predecessor, error))
+    const mayInterrupt =
+      predecessor && (draft.mayInterrupt.has(task.id) || isDrained(draft.nodeOf(predecessor)));
+    if (mayInterrupt && refusal === undefined && isDeadlocked(draft, task, predecessor, error))
       draft.desire(predecessor, 'shutdown');
     if (error !== undefined && error === task.status.error) continue;
     if (!draft.takeBudget()) break;
@@ -108,7 +111,7 @@ function isDeadlocked(
   predecessor: TaskObject,
   error: string | undefined,
 ): boolean {
-  if (error === undefined) return task.status.message === writeReason('awaitsAddresses');
+  if (error === undefined) return hasCause(task.status, 'noAddress');
   if (predecessor.nodeId === undefined) return false;
   const wanted = hostPortsOf(task);
   if (hostPortsOf(predecessor).every((port) => wanted.includes(port))) return false;

@@ -5,7 +5,7 @@
  * while it is prepared, so without a delay one further batch is prepared ahead, and the update does not wait for it.
  */
 
-import type { TaskObject } from '../../../model/service-model.js';
+import { isTerminal, type TaskObject } from '../../../model/service-model.js';
 import type { Switchover } from '../../../model/updates/switchover.js';
 import type { Draft } from './draft.js';
 import { isRejected, restartsServedVersion } from './kept-versions.js';
@@ -21,7 +21,7 @@ import {
   type Successor,
 } from './switchovers.js';
 import type { Slot } from './task-state.js';
-import { placeOf } from './task-state.js';
+import { isFinished, placeOf } from './task-state.js';
 import { isRunning, type Progress, type RolloutConfig } from './update-progress.js';
 
 interface Replacement {
@@ -60,7 +60,11 @@ export function replaceNextBatch(
     if (mayInterrupt && isPrepared(draft, successor)) {
       orderSwitch(draft, successor, predecessor);
       busy += cost;
-    } else waiting += cost;
+    } else {
+      waiting += cost;
+      if (mayInterrupt && busy + waiting <= limit && !hasPlacedPair(draft))
+        draft.mayInterrupt.add(successor.id);
+    }
   }
 
   const left = progress.filter(({ isOutdated, slot }) => isOutdated && isSettled(draft, slot));
@@ -82,6 +86,18 @@ export function replaceNextBatch(
   const isLast = progress.every((each) => batch.has(each) || !willServe(each));
   for (const replacement of batch.values()) replace(draft, replacement, outdated, isLast);
 }
+
+/** The end of such a switchover frees an address, for which another successor may be waiting. */
+const hasPlacedPair = ({ tasks }: Draft) =>
+  [...tasks.values()].some(({ switchover, status }) => {
+    const predecessor = switchover && tasks.get(switchover.from);
+    return (
+      predecessor &&
+      !isFinished(predecessor) &&
+      status.state !== 'pending' &&
+      !isTerminal(status.state)
+    );
+  });
 
 const findSuccessor = (draft: Draft, { live }: Slot) =>
   live.filter(isSuccessor).find(({ id }) => draft.switchovers.has(id));
