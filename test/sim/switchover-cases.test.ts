@@ -1,5 +1,7 @@
 import t from 'tap';
 import type { ServiceSpec } from '../../src/model/service-model.js';
+import { WORKER_CONFIG } from '../../src/runtime/io/worker.js';
+import { networkId, networkSpec } from '../control/support.js';
 import { Chain, OutageClock, type Shape, siteService } from './shops/chain.js';
 import { imageOf } from './shops/node.js';
 
@@ -300,4 +302,48 @@ t.test('power that fails again right after a restart does not cost the old versi
     chain.pass(90_000);
     t.equal(served(), 'v1@a', reboot);
   }
+});
+
+t.test('a node reverts before its session has timed out', async (t) => {
+  const { chain, served, outage } = start({ paris: ['a'] }, shop('global', 'rollback'), 10_000);
+  chain.update('shop', 'v2:crash');
+  chain.expect('the old task stops', 60_000, () => served() === '');
+  chain.setLink('paris', false);
+  chain.pass(60_000);
+  t.equal(served(), 'v1@a');
+  t.ok(outage.update().longestMs < WORKER_CONFIG.isolatedMs + 5000, `${outage.longestMs} ms`);
+});
+
+t.test('a lack of addresses or host ports does not override the parallelism', async (t) => {
+  const watchUpdate = (chain: Chain, count: number, what: string, update: () => void) => {
+    let fewest = count;
+    for (const node of chain.nodes)
+      node.onProcess = () => (fewest = Math.min(fewest, chain.listServed('shop').length));
+    update();
+    chain.pass(600_000);
+    t.equal(chain.listServed('shop').filter((one) => one.startsWith('v2')).length, count, what);
+    t.equal(fewest, count - 1, what);
+  };
+  // The subnet has four addresses for tasks.
+  for (const count of [3, 4]) {
+    const chain = new Chain(1, { sites: THREE_SITES, downloadMs: 20_000 });
+    const spec = networkSpec('tiny', { ipam: [{ subnet: '10.9.0.0/29' }] });
+    chain.world.commit(() => [{ kind: 'network_create', id: networkId(1), spec }]);
+    const base = withoutPorts(shop('replicated', 'rollback', replicas(count)));
+    chain.deploy({ ...base, task: { ...base.task, networks: [{ target: networkId(1) }] } });
+    chain.pass(60_000);
+    watchUpdate(chain, count, `${count} replicas`, () => chain.update('shop', 'v2'));
+  }
+  const [first, second] = [
+    shop('global', 'pause'),
+    siteService('other', 'global', AT_SITES, 'pause'),
+  ];
+  const { chain } = start(THREE_SITES, first, 20_000);
+  chain.deploy(second);
+  chain.pass(60_000);
+  watchUpdate(chain, 3, 'exchanged ports', () => {
+    const task = { ...first.task, container: { image: 'v2' } };
+    chain.deploy({ ...first, task, endpoint: second.endpoint! });
+    chain.deploy({ ...second, endpoint: first.endpoint! });
+  });
 });

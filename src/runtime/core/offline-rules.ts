@@ -96,9 +96,16 @@ export class OfflineRules {
   }
 
   #decide(entry: TaskEntry): Decision | undefined {
-    if (this.#sinceMs === undefined || entry.presence === 'unknown') return undefined;
+    if (entry.presence === 'unknown') return undefined;
+    if (mayRevert(entry)) {
+      // A leader responds to the failure at once. Its silence shows an outage long before the session times out.
+      const sinceMs = Math.min(this.#sinceMs ?? Infinity, entry.failedAtMs ?? Infinity);
+      return sinceMs === Infinity
+        ? undefined
+        : { kind: 'revert', atMs: sinceMs + this.#isolatedMs };
+    }
+    if (this.#sinceMs === undefined) return undefined;
     const atMs = this.#sinceMs + this.#isolatedMs;
-    if (mayRevert(entry)) return { kind: 'revert', atMs };
     if (
       entry.outcome === 'passed' &&
       !entry.stopsFirst &&

@@ -160,6 +160,8 @@ export class TaskEntry {
   hasStarted = false;
   /** How the task's own switchover has ended. */
   outcome: TaskStatusDraft['switchover'];
+  /** When this agent saw the switchover fail. */
+  failedAtMs: number | undefined;
   /** When the monitor period of the task's switchover ends, once it is running. */
   passesAtMs: number | undefined;
   /** A start-first successor has passed while no manager could stop its predecessor. */

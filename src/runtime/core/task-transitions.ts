@@ -388,7 +388,10 @@ export class TaskTransitions {
     // Compute how long the task ran, for the restart backoff. If it started before this agent did, its start time is
     // unknown, so treat it as long-running instead of crash-looping.
     const ranMs = entry.state === 'running' ? nowMs - (entry.runningAtMs ?? -Infinity) : 0;
-    if (state !== 'shutdown' && isMonitored(entry)) entry.outcome = 'failed';
+    if (state !== 'shutdown' && isMonitored(entry)) {
+      entry.outcome = 'failed';
+      entry.failedAtMs = nowMs;
+    }
     entry.passesAtMs = undefined;
     entry.isYielding = false;
     entry.isSuspended = false;

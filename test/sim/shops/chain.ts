@@ -179,7 +179,7 @@ export class Chain {
     const { world } = this;
     world.detect(node.id);
     // An earlier observation can be committed after the node's return.
-    world.time.after(1000, () => world.detect(node.id));
+    for (const ms of [1000, 30_000]) world.time.after(ms, () => world.detect(node.id));
     if (node.isReachable && world.store.node(node.id)?.state !== 'ready')
       world.commit(() => [
         { kind: 'node_observe', nodeId: node.id, observation: { state: 'ready' } },
