@@ -189,6 +189,7 @@ export function describeService(service: ServiceOverview): string {
   if (running + completed < desired) return 'short of tasks';
   if (running > desired && service.mode !== undefined) return 'stopping tasks';
   if (behind?.some(isUnderWay)) return 'updating';
+  if (service.isMoving) return 'leaving a drained node';
   if (isDeaf) return 'not listening';
   if (running > 0) return 'running';
   return completed > 0 ? 'complete' : 'stopped';

@@ -107,3 +107,12 @@ t.test('the remedy of a refused rollback is not the same rollback', async (t) =>
     t.notMatch(problems[0]?.remedy, 'service rollback');
   }
 });
+
+t.test('a service has not settled while a task waits to leave a drained node', async (t) => {
+  const old = makeTask('running', HOUR, { id: taskId('old'), nodeId: 'n1' as never });
+  for (const availability of ['active', 'drain'] as const) {
+    const base = makeFacts({}, { services: [makeService([old, downloading])] });
+    const facts = { ...base, nodes: base.nodes.map((node) => ({ ...node, availability })) };
+    t.equal(isSettled(buildOverview(facts, []).services[0]!), availability === 'active');
+  }
+});

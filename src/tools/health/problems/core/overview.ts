@@ -1,6 +1,7 @@
 import { addCount, addCounts, withoutUndefined } from '../../../../base/collections.js';
 import { compareNames } from '../../../../base/compare-names.js';
 import { FEATURE_PROBLEMS } from '../../../../features/problems.js';
+import { isLive } from '../../../../model/task-predicates.js';
 import { readUpdateState } from '../../../../model/updates/verdict.js';
 import type { PortCounters, ReportedPath } from '../wire/node-report.js';
 import type {
@@ -85,6 +86,12 @@ export function buildOverview(
       ({ status, nodeId = '' }) => status.state === 'running' && !down.has(nodeId),
     );
     for (const { nodeId = '' } of running) addCount(taskCounts, nodeId);
+    const isMoving = tasks.some(
+      (task) =>
+        isLive(task) &&
+        byId.get(task.switchover?.nodeId ?? '')?.availability === 'drain' &&
+        running.some(({ id }) => id === task.switchover?.from),
+    );
     const requests = requestsOf.get(name);
     const isSuspected = atMs - (stored?.updatedAtMs ?? 0) < SUSPECTED_MS;
     return {
@@ -96,6 +103,7 @@ export function buildOverview(
       ...describeProgress(service, atMs),
       ...(notListening.has(name) && tcpPortsOf(service).length > 0 && { isDeaf: true }),
       ...(isSuspected && pending?.has(`clients ${id}`) && { isLosingClients: true }),
+      ...(isMoving && { isMoving }),
       ...(requests && { requests }),
       ...(update && { update }),
       ...(behind.length > 0 && {

@@ -116,6 +116,8 @@ export interface ServiceOverview {
   readonly update?: UpdateState;
   /** These replicas still run an outdated version. Absent if there are none, and on a worker. */
   readonly behind?: readonly Pick<BehindReplica, 'node' | 'slot' | 'reason'>[];
+  /** A task still runs on a drained node, while its successor is prepared on another. */
+  readonly isMoving?: true;
   /** The last update failed, and its failure action has restored the previous spec. */
   readonly isRolledBack?: true;
   /** The service has just changed, or a task has not yet run for the time of `--update-monitor`. */
