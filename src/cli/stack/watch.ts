@@ -275,6 +275,8 @@ export class DeployWatch {
     const text = progress.isConstrained
       ? progress.text + (await nameConstraints(this.#api, of.name))
       : progress.text;
+    // Note the time at every look: a task is updated again when it passes its monitor period.
+    const sinceMs = this.#findLatestMs(service.JobStatus?.Schedule ? [] : converged);
     if (phase === 'open') {
       of.startup = crashed
         ? { kind: 'looping', attemptMs: this.#attemptMs.get(crashed.ID) ?? 0 }
@@ -283,7 +285,6 @@ export class DeployWatch {
     }
     // A completed task needs no monitoring, and nothing waits for the runs of a schedule.
     const running = converged.filter(({ Status }) => Status.State === 'running');
-    const sinceMs = this.#findLatestMs(service.JobStatus?.Schedule ? [] : converged);
     of.startup = { kind: 'up', sinceMs, isVerified: running.length === 0 || hasCheck(service) };
     const monitorNs = service.Spec.UpdateConfig?.Monitor;
     const monitorMs = monitorNs ? monitorNs / 1e6 : DOCKER_UPDATE.monitorMs;

@@ -60,7 +60,7 @@ async function wait(
   } as never;
   const lines: string[] = [];
   const options = { ...waitingFor(timeoutMs), print: (line: string) => void lines.push(line) };
-  const watch = new DeployWatch(api, 'st');
+  const watch = new DeployWatch(api, 'st', Date.now());
   await watch.begin(options);
   await watch.add({ name: 'web', where: '', dependsOn: [] } as never, read() as never);
   const error = await (command === 'stack'
@@ -146,4 +146,18 @@ t.test('an update fails if another command has replaced its image', async (t) =>
   const scenes = [{ service: COMPLETED, tasks: [RUNNING] }];
   t.equal((await wait('service', scenes, 0, 'app:2')).error, undefined);
   t.match((await wait('service', scenes, 0, 'app:1')).error, /superseded this update/);
+});
+
+t.test('the monitor period of an update is not repeated after it', async (t) => {
+  const Spec = {
+    ...{ Name: 'web', Mode: { Global: {} }, TaskTemplate: { ContainerSpec: {} } },
+    UpdateConfig: { Monitor: 3600e9 },
+  };
+  const seen = (UpdatedAt: string) => [{ ...RUNNING, UpdatedAt }];
+  const scenes = [
+    { service: { Spec, UpdateStatus: { State: 'updating' } }, tasks: seen('2000-01-01T00:00:00Z') },
+    { service: { Spec, ...COMPLETED }, tasks: seen(new Date().toISOString()) },
+  ];
+  const [updating, completed] = scenes as [Scene, Scene];
+  t.equal((await wait('stack', [updating, updating, updating, completed], 5000)).error, undefined);
 });
