@@ -25,6 +25,7 @@ const FOREIGN: Readonly<Record<string, readonly string[]>> = {
   ],
   'runtime/engine/io/engine-client.ts': ['client version', 'is too'],
   'runtime/engine/io/engine-images.ts': ['Not Found'],
+  'runtime/engine/wire/pull-failure.ts': ['no space left', 'too many requests'],
   'tools/faults/core/command-outcome.ts': ['not found', 'syntax error'],
   'tools/setup/package.ts': ['env node'],
 };

@@ -106,3 +106,9 @@ export const readWarnedTask = (warning: string): string | undefined =>
 /** A release before 0.5 says so on stderr when ssh runs `shoal dial-stdio`. */
 export const lacksDialStdio = (stderr: string): boolean =>
   stderr.includes("unknown command 'dial-stdio'");
+
+/** The error of a readiness timeout as release 0.8 wrote it. Its logs replay with these words, so they must not change. */
+const OLDER_TIMEOUT_TEXT = 'not ready after {seconds} s: {lack}; it listens on {ports}: {remedy}';
+
+export const isOlderTimeoutText = (text: string): boolean =>
+  readSentence(OLDER_TIMEOUT_TEXT, text) !== undefined;

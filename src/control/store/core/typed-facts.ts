@@ -1,7 +1,7 @@
 /** From feature level 12 on no rule reads a message. The raise to that level converts what older rows say only in text. */
 
 import { compareText } from '../../../base/collections.js';
-import { readSentence } from '../../../base/sentence.js';
+import { isOlderTimeoutText } from '../../../model/older-texts.js';
 import { hasNodeLeft } from '../../../model/swarm-model.js';
 import type { UpdateFinding } from '../../../model/updates/verdict.js';
 import { change } from './decision.js';
@@ -9,11 +9,8 @@ import type { ReadonlyState, StoreChange } from './state.js';
 
 const byId = (a: { readonly id: string }, b: { readonly id: string }) => compareText(a.id, b.id);
 
-/** The error of a readiness timeout as release 0.8 wrote it. Its logs replay with these words, so they must not change. */
-const OLDER_TIMEOUT_TEXT = 'not ready after {seconds} s: {lack}; it listens on {ports}: {remedy}';
-
 export const isOlderTimeout = (finding: UpdateFinding | undefined): boolean =>
-  readSentence(OLDER_TIMEOUT_TEXT, finding?.evidence ?? '') !== undefined;
+  isOlderTimeoutText(finding?.evidence ?? '');
 
 /** Versions stay as they are, so no client's update is out of sequence. */
 export function addTypedFacts(state: ReadonlyState): StoreChange[] {
