@@ -50,6 +50,7 @@ export function replaceNextBatch(
   const pauseMs = Math.max(config.delayMs, config.overlapMs);
   let busy = progress.filter((each) => isBusy(draft, each, pauseMs)).length;
   let waiting = 0;
+  const freesAddress = draft.switchovers.size > 0 && hasPlacedPair(draft);
   for (const { slot, update } of progress) {
     const successor = findSuccessor(draft, slot);
     const predecessor = successor && draft.switchovers.get(successor.id);
@@ -62,7 +63,7 @@ export function replaceNextBatch(
       busy += cost;
     } else {
       waiting += cost;
-      if (mayInterrupt && busy + waiting <= limit && !hasPlacedPair(draft))
+      if (mayInterrupt && busy + waiting <= limit && !freesAddress)
         draft.mayInterrupt.add(successor.id);
     }
   }
