@@ -154,10 +154,9 @@ t.test('the monitor period of an update is not repeated after it', async (t) => 
     UpdateConfig: { Monitor: 3600e9 },
   };
   const seen = (UpdatedAt: string) => [{ ...RUNNING, UpdatedAt }];
-  const scenes = [
+  const [updating, completed] = [
     { service: { Spec, UpdateStatus: { State: 'updating' } }, tasks: seen('2000-01-01T00:00:00Z') },
     { service: { Spec, ...COMPLETED }, tasks: seen(new Date().toISOString()) },
-  ];
-  const [updating, completed] = scenes as [Scene, Scene];
+  ] as const;
   t.equal((await wait('stack', [updating, updating, updating, completed], 5000)).error, undefined);
 });
