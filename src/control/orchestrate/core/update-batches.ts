@@ -88,7 +88,10 @@ export function replaceNextBatch(
   for (const replacement of batch.values()) replace(draft, replacement, outdated, isLast);
 }
 
-/** The end of such a switchover frees an address, for which another successor may be waiting. */
+/**
+ * Returns whether a replica has both its old task and an assigned successor. When one of the two ends, its address
+ * becomes free, so a successor that lacks an address can wait instead of stopping its own predecessor.
+ */
 const hasPlacedPair = ({ tasks }: Draft) =>
   [...tasks.values()].some(({ switchover, status }) => {
     const predecessor = switchover && tasks.get(switchover.from);

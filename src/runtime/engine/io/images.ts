@@ -51,7 +51,7 @@ export interface ImageOrder {
   readonly isPullInterrupted?: boolean;
 }
 
-/** Pulls an image. After `DownloadInterrupted`, a further call continues it; that call includes the backoff. */
+/** Pulls an image. If it throws `DownloadInterrupted`, the next call waits for the backoff and resumes. */
 export type PullAttempt = (
   signal: AbortSignal,
   onProgress: (progress: string) => void,
