@@ -18,9 +18,9 @@ const PACKAGES = `aardvark-dns acl attr bird2 busybox-static caddy catatonit chr
   dnsmasq-base dnsutils docker-registry docker.io etcd-client etcd-server ethtool faketime fish frr g++ iperf3 iproute2 iptables iputils-ping keepalived
   libclang-rt-dev llvm netavark nftables nginx-light nmap openssh-client openssh-server openssl pebble podman postgresql procps prometheus
   python3 qemu-system-x86 redis-server redis-tools strace sudo systemd tcpdump tshark ufw util-linux wireguard-go wireguard-tools
-  restic slirp4netns zsh zstd`;
+  mosquitto mosquitto-clients restic slirp4netns zsh zstd`;
 const RELEASE_PACKAGES = `celery dbus default-jre-headless firewalld g++-aarch64-linux-gnu galera-4 gunicorn
-  libpostgresql-jdbc-java libzookeeper-java mariadb-server mmdebstrap mosquitto mosquitto-clients php8.2-fpm
+  libpostgresql-jdbc-java libzookeeper-java mariadb-server mmdebstrap php8.2-fpm
   python3-django python3-kazoo python3-psycopg2 python3-pymongo python3-redis qemu-system-arm rabbitmq-server uidmap
   golang-go lego musl-tools sqlite3 tomcat10-user btrfs-progs xfsprogs`;
 
@@ -47,9 +47,9 @@ export const TOOLS = {
     conda: ['runc==1.4.1'],
     unstable: ['docker.io', 'docker-cli', 'containerd', 'tini-static'],
   },
-  restic: { conda: ['restic==0.18.1'], isForRelease: true },
+  restic: { conda: ['restic==0.18.1'] },
   ntfy: { conda: [], unstable: ['ntfy'], isForRelease: true },
-  minio: { conda: ['minio-server==2025.01.20.14.49.07'], isForRelease: true },
+  minio: { conda: ['minio-server==2025.01.20.14.49.07'] },
   mongodb: { conda: ['mongodb==8.3.7'], isForRelease: true },
   'node-22': { conda: ['nodejs==22.22.3'], isForRelease: true },
   'node-24': { conda: ['nodejs==24.16.0'], isForRelease: true },
