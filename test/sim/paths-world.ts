@@ -196,6 +196,11 @@ export class PathsWorld {
     for (const other of this.#nodes.keys()) this.introduce(other, id);
   }
 
+  orderUplinks(id: string, uplinks: readonly string[]): void {
+    const { address, plan } = this.node(id);
+    this.step(id, { kind: 'local', local: { ...localOf(address, plan), uplinks } });
+  }
+
   /** Replaces the node's process. The successor gets `saved` by way of JSON, and the next range of nonces. */
   restart(id: string, saved?: ReturnType<PathsWorld['save']>, plan = this.node(id).plan): void {
     const old = this.node(id);

@@ -155,6 +155,28 @@ t.test('a flapping uplink is held down, but used if the backup fails', async (t)
   t.equal(active(), 'eth0');
 });
 
+t.test('a new order applies without a gap or a hold-down, if its first uplink works', async (t) => {
+  const { world, set, gapMs, report, active } = site(1);
+  world.hasTcp = false;
+  for (const order of [
+    ['wwan0', 'eth0'],
+    ['eth0', 'wwan0'],
+  ]) {
+    world.orderUplinks('shop', order);
+    t.ok(gapMs(1) <= 150 && active() === order[0], order.join());
+  }
+  set('wwan0', SILENT);
+  world.orderUplinks('shop', ['wwan0', 'eth0']);
+  t.ok(gapMs(10) <= 150 && report().switches === 2, 'a dead uplink is not taken');
+  set('wwan0');
+  world.run(10);
+  t.equal(active(), 'eth0', 'and must then prove stable');
+  world.run(20);
+  t.equal(active(), 'wwan0');
+  set('wwan0', SILENT);
+  t.ok(gapMs(6) <= 3000 && active() === 'eth0', 'failover still works');
+});
+
 t.test('a broken standby is reported, and never used', async (t) => {
   const { world, set, report, active } = site(1);
   set('wwan0', SILENT);

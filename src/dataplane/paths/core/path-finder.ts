@@ -231,7 +231,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
   #setLocal(local: LocalNode): void {
     const before = this.local;
     this.local = local;
-    if (local.uplinks?.join() !== before.uplinks?.join()) this.#openUplinks();
+    if (!this.uplinks?.reorder(local.uplinks ?? [])) this.#openUplinks();
     // Each new agent sends the same description again, which must not reset the paths.
     if (isSameLocal(local, before)) {
       if (local.linkMtuBytes !== before.linkMtuBytes)

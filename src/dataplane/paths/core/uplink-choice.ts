@@ -2,34 +2,8 @@ import type { Prng } from '../../../base/prng.js';
 import type { UplinkObstacle, UplinkReport } from '../../../model/uplinks.js';
 import type { PathProbe } from '../wire/messages.js';
 import { Uplink } from './uplink.js';
+import { PROBE_PACE, type UplinkPace } from './uplink-pace.js';
 
-/** Intervals between the checks of one uplink. A check and its reply take about 260 bytes. */
-const INTERVAL_MS = {
-  /** The active uplink. Together with `ACTIVE_FAILURE`, this leaves 0.5 s of the 3 s for the paths to move. */
-  active: 300,
-  /** The active uplink, after `DOUBTFUL_MISSES`. */
-  doubtful: 100,
-  /** The others meanwhile. The first check also wakes an idle radio. */
-  rival: 250,
-  /** An uplink that is recovering, or a standby that has missed a check. */
-  retry: 1000,
-  /** An active backup, while there is nothing to fail over to. */
-  lastResort: 5000,
-  /** The longest backoff of a failed uplink that is needed. */
-  needed: 60_000,
-  /** With the ARP traffic that it causes, a standby takes about 6 MB a month. */
-  standby: 180_000,
-  /** The active uplink of a metered node without traffic. */
-  meteredIdle: 300_000,
-};
-const DOUBTFUL_MISSES = 3;
-/** The time outlasts a stall of 2 s. The count keeps a pause of this process from looking like silence. */
-const ACTIVE_FAILURE = { silenceMs: 2200, misses: 10 };
-const STANDBY_FAILURE = { silenceMs: 5000, misses: 6 };
-/** After another uplink's first reply, the active one must miss this many checks. The witness may just have returned. */
-const CONFIRMING_MISSES = 6;
-/** A reply is evidence for a switch for this long. */
-const FRESH_MS = 1500;
 /** A failed uplink is checked after this share of the time since it failed. */
 const BACKOFF_SHARE = 0.1;
 
@@ -59,9 +33,10 @@ export class UplinkChoice {
   /** Starts at random, and increases with each switch. It tells peers that their route to this node is stale. */
   epoch: number;
   active: Uplink;
-  readonly #uplinks: readonly Uplink[];
+  #uplinks: readonly Uplink[];
   readonly #around: UplinkSurroundings;
   readonly #prng: Prng;
+  readonly #pace: UplinkPace;
   /** The peers that have replied through a backup. Others may be on this side of a cut, behind the site's router. */
   readonly #proven = new Set<string>();
   /** The active uplink's misses when another one first replied during its silence. */
@@ -73,11 +48,12 @@ export class UplinkChoice {
   #faultSinceMs = Number.POSITIVE_INFINITY;
 
   /** @param names At least one, in order of preference. */
-  constructor(names: readonly string[], around: UplinkSurroundings, prng: Prng) {
+  constructor(names: readonly string[], around: UplinkSurroundings, prng: Prng, pace = PROBE_PACE) {
     this.#uplinks = names.map((name) => new Uplink(name));
     this.active = this.#uplinks[0] as Uplink;
     this.#around = around;
     this.#prng = prng;
+    this.#pace = pace;
     this.epoch = this.#newId();
   }
 
@@ -111,6 +87,19 @@ export class UplinkChoice {
     if (uplink !== this.#uplinks[0]) uplink.answeredMs = nowMs;
   }
 
+  /**
+   * Changes the order of preference. The new first uplink is taken at its next reply, without a hold-down.
+   *
+   * @returns Whether these are the same uplinks. Otherwise nothing changes.
+   */
+  reorder(names: readonly string[]): boolean {
+    const uplinks = names.flatMap((name) => this.#uplinks.find((one) => one.name === name) ?? []);
+    if (uplinks.length !== names.length || uplinks.length !== this.#uplinks.length) return false;
+    if (uplinks[0] !== this.#uplinks[0] && uplinks[0] !== this.active) uplinks[0]?.waiveHoldDown();
+    this.#uplinks = uplinks;
+    return true;
+  }
+
   nextDeadlineMs(): number {
     return Math.max(0, Math.min(...this.#uplinks.map((one) => this.#dueMs(one))));
   }
@@ -124,7 +113,11 @@ export class UplinkChoice {
   }
 
   /** @returns Whether it was the reply to a check. */
-  onReply(peer: string, { id, observed }: PathProbe, nowMs: number): boolean {
+  onReply(
+    peer: string,
+    { id, observed }: Pick<PathProbe, 'id' | 'observed'>,
+    nowMs: number,
+  ): boolean {
     const { active } = this;
     const hadFailed = active.state === 'failed';
     const hadRival = this.#findRival(nowMs) !== undefined;
@@ -152,7 +145,7 @@ export class UplinkChoice {
   onTraffic(periodMs: number, nowMs: number): void {
     if (!this.#around.isMetered() || !this.#hasAlternative()) return;
     const sinceMs = nowMs - this.#trafficMs;
-    if (sinceMs < INTERVAL_MS.active) return;
+    if (sinceMs < this.#pace.intervalMs.active) return;
     this.#busyUntilMs = Math.max(this.#busyUntilMs, sinceMs <= periodMs ? nowMs + periodMs : nowMs);
     this.#trafficMs = nowMs;
   }
@@ -181,7 +174,7 @@ export class UplinkChoice {
     const obstacle = this.#around.obstacleOf(uplink.name, this.active.witness);
     if (obstacle !== uplink.obstacle) uplink.reset();
     uplink.obstacle = obstacle;
-    const { silenceMs, misses } = uplink === this.active ? ACTIVE_FAILURE : STANDBY_FAILURE;
+    const { silenceMs, misses } = this.#pace.failure[uplink === this.active ? 'active' : 'standby'];
     if (uplink.misses >= misses && uplink.silenceMs(nowMs) >= silenceMs + uplink.rttMs)
       uplink.failedMs ??= nowMs;
   }
@@ -203,12 +196,15 @@ export class UplinkChoice {
       return usable.find(({ state }) => state === 'working') ?? usable[0];
     if (active.state !== 'failed')
       return usable.find((one) => this.#isPreferred(one) && one.isStable);
-    const isConfirmed = active.misses - (this.#missesAtRival ?? Infinity) >= CONFIRMING_MISSES;
+    const isConfirmed =
+      active.misses - (this.#missesAtRival ?? Infinity) >= this.#pace.confirmingMisses;
     return isConfirmed ? this.#findRival(nowMs) : undefined;
   }
 
   #findRival(nowMs: number): Uplink | undefined {
-    return this.#uplinks.find((one) => one !== this.active && nowMs - one.answeredMs < FRESH_MS);
+    return this.#uplinks.find(
+      (one) => one !== this.active && nowMs - one.answeredMs < this.#pace.freshMs,
+    );
   }
 
   #check(uplink: Uplink, nowMs: number): void {
@@ -232,7 +228,7 @@ export class UplinkChoice {
     const [first, ...backups] = this.#uplinks;
     const needsProof = uplink === first && backups.some(({ state }) => state === 'working');
     const isEligible = (peer: string) => !needsProof || this.#proven.has(peer);
-    const isRoutine = uplink.misses === 0 && this.active.misses <= DOUBTFUL_MISSES + 1;
+    const isRoutine = uplink.misses === 0 && this.active.misses <= this.#pace.doubtfulMisses + 1;
     uplink.turn = isRoutine ? 0 : uplink.turn + 1;
     const { witness, turn } = uplink;
     const isKept = witness !== undefined && isEligible(witness) && around.isWitness(witness);
@@ -247,7 +243,8 @@ export class UplinkChoice {
     const { sentMs, obstacle } = uplink;
     if (!Number.isFinite(sentMs)) return sentMs;
     // These ticks send nothing. They only cover a lost notification from the kernel.
-    if (obstacle !== undefined || !this.#hasWitness) return sentMs + INTERVAL_MS.lastResort;
+    if (obstacle !== undefined || !this.#hasWitness)
+      return sentMs + this.#pace.intervalMs.lastResort;
     return sentMs + (uplink === this.active ? this.#activeMs() : this.#standbyMs(uplink));
   }
 
@@ -255,27 +252,34 @@ export class UplinkChoice {
     const { active } = this;
     if (active.state === 'failed' && this.#findRival(active.sentMs) === undefined)
       return this.#backoffMs(active);
-    if (active.misses >= DOUBTFUL_MISSES) return INTERVAL_MS.doubtful;
-    if (active.misses > 0 || active.sentMs < this.#busyUntilMs) return INTERVAL_MS.active;
-    if (this.#around.isMetered()) return INTERVAL_MS.meteredIdle;
+    if (active.misses >= this.#pace.doubtfulMisses) return this.#pace.intervalMs.doubtful;
+    if (active.misses > 0 || active.sentMs < this.#busyUntilMs) return this.#pace.intervalMs.active;
+    if (this.#around.isMetered()) return this.#pace.intervalMs.meteredIdle;
     const isWatched = active === this.#uplinks[0] || this.#hasAlternative();
-    return isWatched ? INTERVAL_MS.active : INTERVAL_MS.lastResort;
+    return isWatched ? this.#pace.intervalMs.active : this.#pace.intervalMs.lastResort;
   }
 
   #standbyMs(uplink: Uplink): number {
     const { active } = this;
     const areBothDown = active.state === 'failed' && uplink.state === 'failed';
-    if (active.misses > DOUBTFUL_MISSES && !areBothDown) return INTERVAL_MS.rival;
+    if (active.misses > this.#pace.doubtfulMisses && !areBothDown)
+      return this.#pace.intervalMs.rival;
     if (uplink.state === 'failed') return this.#backoffMs(uplink);
-    return uplink.misses > 0 || this.#isPreferred(uplink) ? INTERVAL_MS.retry : INTERVAL_MS.standby;
+    return uplink.misses > 0 || this.#isPreferred(uplink)
+      ? this.#pace.intervalMs.retry
+      : this.#pace.intervalMs.standby;
   }
 
   #backoffMs(uplink: Uplink): number {
     const { sentMs, failedMs = sentMs } = uplink;
-    if (uplink === this.#uplinks[0] && !this.#around.isMetered()) return INTERVAL_MS.retry;
+    if (uplink === this.#uplinks[0] && !this.#around.isMetered())
+      return this.#pace.intervalMs.retry;
     const isNeeded = this.active.state === 'failed' || this.#isPreferred(uplink);
-    const maxMs = isNeeded ? INTERVAL_MS.needed : INTERVAL_MS.standby;
-    return Math.min(maxMs, Math.max(INTERVAL_MS.retry, BACKOFF_SHARE * (sentMs - failedMs)));
+    const maxMs = isNeeded ? this.#pace.intervalMs.needed : this.#pace.intervalMs.standby;
+    return Math.min(
+      maxMs,
+      Math.max(this.#pace.intervalMs.retry, BACKOFF_SHARE * (sentMs - failedMs)),
+    );
   }
 
   #isPreferred(uplink: Uplink): boolean {

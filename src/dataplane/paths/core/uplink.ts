@@ -85,6 +85,12 @@ export class Uplink {
     this.#leftMs = nowMs;
   }
 
+  /** Discards the results, and lets traffic move here at the next reply, unless the uplink fails first. */
+  waiveHoldDown(): void {
+    this.reset();
+    this.#stableSinceMs = NEVER;
+  }
+
   /** Makes a failure since that time not count as flapping. */
   forgive(sinceMs: number): void {
     if (this.#leftMs < sinceMs) return;
