@@ -208,11 +208,16 @@ const CLAIMS: Record<string, () => unknown> = {
     });
     const request = { key: 'stolen', network: 'ingress', addresses: [], name: 'web', aliases: [] };
     const refusal = await session.attach(request).catch(errorCode);
-    session.onReported(() => process.stdout.write(`reported after ${refusal}\n`));
     const data = { versions: [{ name: 'books', id: 'forged', generation: 9, starts: 9 }] };
-    session.reportTasks([
-      { taskId: argument as TaskId, status: { state: 'failed', atMs: 0, message: '', data } },
-    ]);
+    const report = () =>
+      session.reportTasks([
+        { taskId: argument as TaskId, status: { state: 'failed', atMs: 0, message: '', data } },
+      ]);
+    // New assignments make the session discard an unsent report about a foreign task, and send an empty batch.
+    session.onReported(({ length }) =>
+      length === 0 ? report() : process.stdout.write(`reported after ${refusal}\n`),
+    );
+    report();
   },
 };
 
