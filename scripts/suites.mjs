@@ -57,6 +57,7 @@ export const STRUCTURAL_CHECKS = [
   'test/references/references.test.ts',
   'test/scripts/covers.test.ts',
   'test/scripts/suites.test.ts',
+  'test/scripts/tools.test.ts',
   'test/sentences.test.ts',
   'test/tidy.test.ts',
 ];

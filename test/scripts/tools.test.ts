@@ -1,7 +1,9 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { installTool, TOOLS } from '../../scripts/tools.mjs';
+import { testFilesOf } from '../../scripts/suites.mjs';
+import { installTool, RELEASE_PACKAGES, TOOLS } from '../../scripts/tools.mjs';
+import { packageRoot } from '../../src/base/io/package-root.js';
 
 t.test('every conda package has an exact version', async (t) => {
   const specs = Object.values(TOOLS).flatMap(({ conda }) => conda);
@@ -22,4 +24,21 @@ t.test('a tool is reinstalled after a changed pin or a failed installation', asy
   t.throws(() => install('a==404'), /Command failed/);
   install('a==2');
   t.equal(readFileSync(join(cache, 'micromamba.log'), 'utf8'), 'a==1\na==2\na==404\na==2\n');
+});
+
+// A skip fails CI, but only on the commits whose rotation reaches that file.
+t.test('no test outside the release needs a tool that only a release installs', async (t) => {
+  const releaseOnly = [
+    ...Object.keys(TOOLS).filter((name) => TOOLS[name]?.isForRelease),
+    ...RELEASE_PACKAGES.split(/\s+/),
+  ];
+  const found = testFilesOf('test').flatMap((file) => {
+    const text = readFileSync(join(packageRoot(), file), 'utf8');
+    const needs =
+      text.match(/(?:skipUnless\(|toolFolder\(|needsTool\(|TOOLS_CACHE\b)[^);]*/g) ?? [];
+    // Helpers export the path of a tool as a constant with its name in upper case.
+    const words = needs.flatMap((need) => need.toLowerCase().split(/[^\w.+-]+/));
+    return releaseOnly.filter((name) => words.includes(name)).map((name) => `${file}: ${name}`);
+  });
+  t.strictSame(found, []);
 });
