@@ -53,6 +53,7 @@ t.test(
         'address add 172.17.0.1/16 dev docker0',
       );
     }
+    await ip('node2', 'link add vpn0 up type bridge', 'address add 10.99.0.2/24 dev vpn0');
     await Promise.all(MANAGERS.map((node) => lab.lab.startAgent(node)));
     for (const node of MANAGERS)
       await until(

@@ -1,8 +1,11 @@
 import { isDeepStrictEqual } from 'node:util';
+import { attempt } from '../../base/attempt.js';
 import type { Logger } from '../../base/logger.js';
 import { watchAddresses } from '../../dataplane/io/index.js';
 import { followAddresses, type NodeAddresses } from './addresses.js';
-import { hostAddresses } from './interfaces.js';
+import { inferHome, isAtHome, lacksAddress, updateAddresses } from './home-address.js';
+import { hostAddresses, interfacesToward } from './interfaces.js';
+import type { StateFile } from './state-file.js';
 
 /** Time for a DHCP client to add the new address and its routes. */
 const SETTLE_MS = 100;
@@ -43,4 +46,45 @@ export function watchNodeAddresses(
     unwatch();
     clearTimeout(timer);
   };
+}
+
+export interface HomeWait {
+  readonly state: Pick<StateFile, 'swarm' | 'setSwarm'>;
+  readonly log: Logger;
+  readonly uplinks: readonly string[];
+  /** The host lacked the advertised address when the node began to connect. */
+  readonly wasMissing: boolean;
+  /** The addresses of the swarm's nodes. */
+  peers(): readonly string[];
+  onReady(): void;
+}
+
+/**
+ * Calls `onReady` once the host has the address that was missing, or a better one than the advertised.
+ *
+ * @returns A function that stops it.
+ */
+export function awaitHomeAddress(options: HomeWait): () => void {
+  const { state, log, uplinks } = options;
+  let saved = state.swarm;
+  if (saved === undefined) return () => {};
+  const { address } = saved.advertise;
+  const wasMissing = options.wasMissing || lacksAddress(saved, hostAddresses());
+  if (wasMissing) log.warn({ address }, 'advertised address missing: waiting for the network');
+  else if (saved.home === undefined && saved.advertiseGiven !== true) {
+    const exits = interfacesToward(options.peers(), address);
+    saved = inferHome(saved, hostAddresses(), uplinks, exits);
+    state.setSwarm(saved);
+  }
+  if (!wasMissing && isAtHome(saved, uplinks)) return () => {};
+  const timer = setInterval(() => {
+    const [now, host] = [state.swarm, attempt(hostAddresses)];
+    if (now === undefined || host === undefined) return;
+    const next = updateAddresses(now, host, uplinks);
+    if (lacksAddress(next, host)) return;
+    if (!wasMissing && next.advertise.address === now.advertise.address) return;
+    clearInterval(timer);
+    options.onReady();
+  }, POLL_MS).unref();
+  return () => clearInterval(timer);
 }

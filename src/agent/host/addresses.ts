@@ -1,5 +1,4 @@
 import type { InitRequest } from '../../api/index.js';
-import { attempt } from '../../base/attempt.js';
 import { type HostPort, splitHostPort } from '../../base/host-port.js';
 import { canonicalAddress, withoutZone } from '../../base/ip-address.js';
 import { SwarmError } from '../../model/swarm-error.js';
@@ -10,6 +9,8 @@ export interface HostAddress {
   readonly address: string;
   readonly family: 'IPv4' | 'IPv6';
   readonly loopback: boolean;
+  /** The address with its prefix length. */
+  readonly cidr?: string;
 }
 
 const CONTROL_PORT = 2377;
@@ -133,57 +134,35 @@ export function resolveAddresses(
   // 0.0.0.0 does not accept IPv6 connections; :: accepts both.
   const listenAddress =
     isUnspecified(listen.address) && advertise.address.includes(':') ? '::' : listen.address;
-  const own = host.find(({ address }) => address === advertise.address);
-  const others = host.filter((one) => isReachable(one) && one.interfaceName !== own?.interfaceName);
-  const otherInterfaces = [...new Set(others.map(({ interfaceName }) => interfaceName))];
-  return {
-    listen: { ...listen, address: listenAddress },
-    advertise,
-    dataPathAddress,
-    ...(host.length > 0 && own === undefined && { advertiseGiven: true }),
-    ...(own !== undefined && others.length > 0 && { otherInterfaces }),
-  };
+  const addresses = { listen: { ...listen, address: listenAddress }, advertise, dataPathAddress };
+  const isExplicit = options.advertiseAddress !== '' || !isUnspecified(listen.address);
+  const home = findHome(addresses, host, isExplicit);
+  if (home !== undefined) return { ...addresses, home };
+  return { ...addresses, ...(host.length > 0 && { advertiseGiven: true }) };
+}
+
+export function interfaceOf(address: string, host: readonly HostAddress[]): string | undefined {
+  return host.find((one) => one.address === address)?.interfaceName;
+}
+
+/** Describes where the addresses are now. @returns `undefined` if the host lacks the advertised one. */
+export function findHome(
+  { advertise: { address }, dataPathAddress }: NodeAddresses,
+  host: readonly HostAddress[],
+  isExplicit: boolean,
+): NodeAddresses['home'] {
+  const interfaceName = interfaceOf(address, host);
+  if (interfaceName === undefined) return undefined;
+  const dataPathInterface = dataPathAddress !== address && interfaceOf(dataPathAddress, host);
+  return { interfaceName, address, isExplicit, ...(dataPathInterface && { dataPathInterface }) };
 }
 
 /** Bridges of container engines and hypervisors. */
 const LOCAL_BRIDGE = /^(docker\d+|docker_gwbridge|br-[0-9a-f]{12}|(cni-)?podman\d+|virbr\d+)$/;
 
-function isReachable({ loopback, interfaceName, address }: HostAddress): boolean {
+/** Whether other hosts may be able to reach the address. */
+export function isReachable({ loopback, interfaceName, address }: HostAddress): boolean {
   return !loopback && !LOCAL_BRIDGE.test(interfaceName) && !/^(169\.254\.|fe80:)/.test(address);
-}
-
-/** Whether the node advertises an address of this host that is not configured at present. */
-export function lacksAddress(saved: SavedSwarm, host: readonly HostAddress[]): boolean {
-  return (
-    saved.advertiseGiven !== true &&
-    !host.some(({ address }) => address === saved.advertise.address)
-  );
-}
-
-/**
- * Replaces a saved address that this host no longer has, if the new one is unambiguous. At boot, other interfaces and
- * the other address family may be up before the advertised one: they are no replacement.
- */
-export function updateAddresses(saved: SavedSwarm, host: readonly HostAddress[]): SavedSwarm {
-  const isOwn = (address: string) => host.some((own) => own.address === address);
-  const { advertise, dataPathAddress } = saved;
-  if (!lacksAddress(saved, host)) return saved;
-  const family = advertise.address.includes(':') ? 'IPv6' : 'IPv4';
-  const candidates = host.filter(
-    (one) =>
-      isReachable(one) &&
-      one.family === family &&
-      !saved.otherInterfaces?.includes(one.interfaceName),
-  );
-  if (candidates.length === 0) return saved;
-  // Among several candidates only the operator can choose.
-  const address = attempt(() => defaultAdvertiseAddress(saved.listen, candidates));
-  if (address === undefined) return saved;
-  return {
-    ...saved,
-    advertise: { ...advertise, address },
-    dataPathAddress: isOwn(dataPathAddress) ? dataPathAddress : address,
-  };
 }
 
 function isRoutableIpv6(address: string): boolean {

@@ -22,11 +22,12 @@ export function hostAddresses(interfaces = networkInterfaces()): readonly HostAd
   return usable.flatMap(([interfaceName, addresses]) =>
     (addresses ?? [])
       .filter(({ address }) => !floating.includes(address))
-      .map(({ address, family, internal }) => ({
+      .map(({ address, family, internal, cidr }) => ({
         interfaceName,
         address,
         family,
         loopback: internal,
+        ...(cidr !== null && { cidr }),
       })),
   );
 }
@@ -95,6 +96,24 @@ export function underlayMtuBytes(address: string, peers: readonly string[]): num
     // An address with a label is listed under `eth0:label`.
     const link = queryLink(netlink, own.interfaceName.replace(/:.*/, ''));
     return link?.mtuBytes ?? UNDERLAY_MTU_DEFAULT;
+  } finally {
+    netlink.close();
+  }
+}
+
+/** Returns the interfaces by which packets from `source` leave for the peers and the internet. Empty without peers. */
+export function interfacesToward(peers: readonly string[], source: string): string[] {
+  const others = peers.filter((peer) => peer !== source && isIP(peer) === isIP(source));
+  if (others.length === 0) return [];
+  const netlink = new Netlink();
+  try {
+    const links = [...others, ELSEWHERE[ipaddr.parse(source).kind()]].map(
+      // An unreachable peer counts as an interface of its own.
+      (peer) => findRoute(netlink, peer, source)?.links ?? [0],
+    );
+    return [...new Set(links.flat())]
+      .map((index) => (index === 0 ? '' : (queryLink(netlink, index)?.name ?? '')))
+      .filter((name) => !isAgentLink(name));
   } finally {
     netlink.close();
   }

@@ -51,7 +51,19 @@ const schema = z.object({
       manager: z.boolean(),
       /** The advertised address is not one of this host's, such as a NAT address. It is never updated automatically. */
       advertiseGiven: z.boolean().optional(),
-      /** Interfaces that led to other networks when the address was chosen: theirs never replaces it. */
+      /** Where the advertised address belongs. Another address is advertised only while this one has no successor. */
+      home: z
+        .object({
+          interfaceName: z.string(),
+          /** The latest address there. It identifies the interface after a change of names. */
+          address: z.string(),
+          /** The operator chose it. */
+          isExplicit: z.boolean(),
+          /** Set if the data path has an address of its own. */
+          dataPathInterface: z.string().optional(),
+        })
+        .optional(),
+      /** Until 0.8, instead of `home`: the other interfaces that had an address when the node joined. */
       otherInterfaces: z.array(z.string()).optional(),
     })
     .optional(),

@@ -24,7 +24,8 @@ export async function inWorkingFamily(
   for await (const source of managers.map(sourceAddressTo)) {
     if (source === undefined) continue;
     if (isIP(source) === isIP(address)) break;
-    return resolveAddresses({ ...options, advertiseAddress: source }, hostAddresses());
+    const other = resolveAddresses({ ...options, advertiseAddress: source }, hostAddresses());
+    return { ...other, ...(other.home && { home: { ...other.home, isExplicit: false } }) };
   }
   return chosen;
 }

@@ -27,7 +27,9 @@ export function chooseAddresses(
     dataPathAddress:
       dataPathAddress || (saved.dataPathAddress === advertise.address ? '' : saved.dataPathAddress),
   };
-  const chosen = resolveAddresses(options, host);
+  const resolved = resolveAddresses(options, host);
+  const isExplicit = advertiseAddress !== '' || saved.home?.isExplicit !== false;
+  const chosen = { ...resolved, ...(resolved.home && { home: { ...resolved.home, isExplicit } }) };
   if (given?.listenAddress || listen.address !== advertise.address || chosen.advertiseGiven)
     return chosen;
   return { ...chosen, listen: { ...listen, address: chosen.advertise.address } };

@@ -27,16 +27,16 @@ import {
   SwarmError,
 } from '../../model/swarm-error.js';
 import type { NodeAvailability } from '../../model/swarm-model.js';
-import { watchNodeAddresses } from '../host/address-watch.js';
+import { awaitHomeAddress, watchNodeAddresses } from '../host/address-watch.js';
 import {
-  lacksAddress,
+  type AddressOptions,
   localAddressOf,
   type NodeAddresses,
   parseRemote,
   resolveAddresses,
-  updateAddresses,
 } from '../host/addresses.js';
 import type { StaticFacts } from '../host/facts.js';
+import { lacksAddress, updateAddresses } from '../host/home-address.js';
 import { hostAddresses } from '../host/interfaces.js';
 import type { SavedSwarm } from '../host/state-file.js';
 import { inWorkingFamily } from '../host/working-family.js';
@@ -63,7 +63,6 @@ const FIRST_ASSIGNMENTS_MS = 15_000;
 /** `docker swarm join` returns an error after this time; joining continues in the background. */
 const JOIN_WAIT_MS = 20_000;
 const LEAVE_SESSION_MS = 2000;
-const ADDRESS_POLL_MS = 1000;
 /** How long `docker info` shows a warning about the join. It expires because the setup may be intended. */
 const JOIN_WARNING_MS = 600_000;
 
@@ -256,7 +255,7 @@ export class SwarmNode implements OwnNode {
   }
 
   async #reconnect(saved: SavedSwarm): Promise<void> {
-    const { log } = this.#options;
+    const { log, state, config } = this.#options;
     const identity = await this.#local.loadIdentity();
     this.#uplinks?.search();
     // A manager's agent has its session with its own manager, at the address that a copy has saved as its own.
@@ -269,39 +268,39 @@ export class SwarmNode implements OwnNode {
       'restoring the connection to the swarm',
     );
     const host = hostAddresses();
-    const now = updateAddresses(saved, host);
-    if (now !== saved) {
+    const now = updateAddresses(saved, host, config.uplinks);
+    if (now.advertise.address !== saved.advertise.address)
       log.warn(
         { from: saved.advertise.address, to: now.advertise.address },
         'advertised address changed',
       );
-      this.#options.state.setSwarm(now);
-    }
+    if (now !== saved) state.setSwarm(now);
     const renewed = saved.manager ? await this.#local.open(now, identity) : identity;
     await this.#activate(now, renewed);
-    if (lacksAddress(now, host) || lacksAddress(now, hostAddresses())) this.#awaitAddress(now);
+    this.#awaitHome(lacksAddress(now, host));
   }
 
-  /** Connects again when the network is up. An agent that started without it knew neither its address nor its MTU. */
-  #awaitAddress(saved: SavedSwarm): void {
-    const { log, state, onFatal } = this.#options;
+  /** Connects again when the node's own interface is up. An agent that started without it did not know its MTU. */
+  #awaitHome(wasMissing = false): void {
+    const { log, state, config, onFatal } = this.#options;
     const swarm = this.active;
-    log.warn(
-      { address: saved.advertise.address },
-      'advertised address missing: waiting for the network',
+    if (swarm === undefined) return;
+    const peers = () => swarm.assignments.nodes.map(({ address }) => address);
+    const reconnect = async () => {
+      if (this.active !== swarm || state.swarm === undefined) return;
+      await this.#suspend();
+      await this.#reconnect(state.swarm);
+    };
+    swarm.session.onEnd(
+      awaitHomeAddress({
+        state,
+        log,
+        uplinks: config.uplinks,
+        wasMissing,
+        peers,
+        onReady: () => void this.#operations.run(reconnect).catch(onFatal),
+      }),
     );
-    const timer = setInterval(() => {
-      const host = hostAddresses();
-      if (this.active === swarm && lacksAddress(updateAddresses(saved, host), host)) return;
-      clearInterval(timer);
-      this.#operations
-        .run(async () => {
-          if (this.active !== swarm) return;
-          await this.#suspend();
-          await this.#reconnect(state.swarm ?? saved);
-        })
-        .catch(onFatal);
-    }, ADDRESS_POLL_MS).unref();
   }
 
   init(request: InitRequest): Promise<string> {
@@ -310,7 +309,7 @@ export class SwarmNode implements OwnNode {
         return this.#forceNew(request);
       if (request.forceNewCluster && this.#phase.kind === 'locked') throw lockedError();
       this.#refuseIfMember();
-      const addresses = resolveAddresses(request, hostAddresses());
+      const addresses = this.#resolveAddresses(request);
       if (request.forceNewCluster && hasStore(this.#options.config.dataDir))
         return this.#salvage(addresses, request);
       await this.#local.forget();
@@ -332,6 +331,7 @@ export class SwarmNode implements OwnNode {
         throw error;
       }
       this.#options.state.setSwarm(saved);
+      this.#awaitHome();
       return identity.nodeId;
     });
   }
@@ -350,7 +350,7 @@ export class SwarmNode implements OwnNode {
       );
     }
     const remotes = request.remoteAddresses.map(parseRemote);
-    const addresses = resolveAddresses(request, hostAddresses(), this.#options.config.uplinks);
+    const addresses = this.#resolveAddresses(request);
     const cancel = new AbortController();
     this.#phase = { kind: 'pending', cancel, remotes };
     this.#joinReason = `connecting to ${remotes.map(formatHostPort).join(', ')}`;
@@ -484,6 +484,10 @@ export class SwarmNode implements OwnNode {
     );
   }
 
+  #resolveAddresses(options: AddressOptions): NodeAddresses {
+    return resolveAddresses(options, hostAddresses(), this.#options.config.uplinks);
+  }
+
   #registration(addresses: NodeAddresses, availability: NodeAvailability): NodeRegistration {
     const { config, facts, state, runtimes } = this.#options;
     const node = {
@@ -533,6 +537,7 @@ export class SwarmNode implements OwnNode {
       this.#joinReason = 'admitted: waiting for the first assignments';
       await this.#activate(saved, identity);
       state.setSwarm(saved);
+      this.#awaitHome();
       this.#warnOfAdvertiseConflict(saved, identity);
     } catch (error) {
       // `leave` may have reset the phase during the awaits.
@@ -641,7 +646,16 @@ export class SwarmNode implements OwnNode {
     const { state, log } = this.#options;
     const saved = state.swarm;
     if (this.active !== swarm || saved === undefined) return;
-    const moved = { ...saved, listen, advertise, dataPathAddress };
+    const { home } = saved;
+    const moved = {
+      ...saved,
+      ...(home?.address === saved.advertise.address && {
+        home: { ...home, address: advertise.address },
+      }),
+      listen,
+      advertise,
+      dataPathAddress,
+    };
     log.warn(
       { from: saved.advertise.address, to: advertise.address, dataPathAddress },
       'advertised address changed',
@@ -696,7 +710,7 @@ export class SwarmNode implements OwnNode {
       await this.#local.manager?.fresh();
       const { bytes, notes } = prepareRestore(file, this.#local.manager);
       const automatic = { listenAddress: '', advertiseAddress: '', dataPathAddress: '' };
-      const addresses = state.swarm ?? resolveAddresses(automatic, hostAddresses());
+      const addresses = state.swarm ?? this.#resolveAddresses(automatic);
       return { nodeId: await this.#restore(bytes, addresses), notes };
     });
   }
@@ -705,7 +719,7 @@ export class SwarmNode implements OwnNode {
     return this.#operations.run(async () => {
       this.#refuseIfMember();
       const request = { listenAddress: '0.0.0.0', advertiseAddress, dataPathAddress: '' };
-      return this.#restore(bytes, resolveAddresses(request, hostAddresses()), 'pause');
+      return this.#restore(bytes, this.#resolveAddresses(request), 'pause');
     });
   }
 

@@ -7,8 +7,8 @@ import {
   parseRemote,
   resolveAddress,
   resolveAddresses,
-  updateAddresses,
 } from '../../../src/agent/host/addresses.js';
+import { updateAddresses } from '../../../src/agent/host/home-address.js';
 import { formatHostPort } from '../../../src/base/host-port.js';
 
 const HOST: readonly HostAddress[] = [
@@ -95,6 +95,7 @@ const hostWith = (...addresses: readonly string[]): HostAddress[] =>
   addresses.map((address) => ({
     interfaceName: 'eth0',
     address,
+    cidr: `${address}/24`,
     family: address.includes(':') ? 'IPv6' : 'IPv4',
     loopback: false,
   }));
@@ -111,6 +112,7 @@ t.test('chooses the only address of the host by default', async (t) => {
     listen: { address: '0.0.0.0', port: 2377 },
     advertise: { address: '192.0.2.1', port: 2377 },
     dataPathAddress: '192.0.2.1',
+    home: { interfaceName: 'eth0', address: '192.0.2.1', isExplicit: false },
   });
   t.match(resolveAddresses(NO_OPTIONS, hostWith('2001:db8::1')), {
     listen: { address: '::' },

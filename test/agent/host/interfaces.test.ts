@@ -23,8 +23,20 @@ t.test("omits the agent's own interfaces", async (t) => {
     'shoal-out': [at('172.31.0.1')],
   });
   t.same(host, [
-    { interfaceName: 'lo', address: '127.0.0.1', family: 'IPv4', loopback: true },
-    { interfaceName: 'eth0', address: '192.0.2.1', family: 'IPv4', loopback: false },
+    {
+      interfaceName: 'lo',
+      address: '127.0.0.1',
+      family: 'IPv4',
+      loopback: true,
+      cidr: '127.0.0.1/24',
+    },
+    {
+      interfaceName: 'eth0',
+      address: '192.0.2.1',
+      family: 'IPv4',
+      loopback: false,
+      cidr: '192.0.2.1/24',
+    },
   ]);
 });
 
