@@ -3,7 +3,9 @@ import { addCounts, sumOf } from '../base/collections.js';
 import { errorMessage } from '../base/error.js';
 import { readOrEmpty } from '../base/io/read-or-empty.js';
 import type { Logger } from '../base/logger.js';
+import { listBoundSockets } from '../dataplane/io/index.js';
 import {
+  LoopGuard,
   NAME_SERVER_ADDRESS,
   NameServer,
   type NameServerStats,
@@ -93,7 +95,9 @@ export class NameServers {
   setAt(id: string, address: string, namespace: NamespaceNames | undefined): void {
     const key = serverKey(id, address);
     const opening = this.#servers.get(key);
-    if (namespace?.hasUpstreams) this.#withUpstreams.add(key);
+    // An internal network does not confine the host.
+    if (namespace && (namespace.hasUpstreams || namespace.netns === undefined))
+      this.#withUpstreams.add(key);
     else this.#withUpstreams.delete(key);
     if (namespace === undefined) {
       const open = this.#open.get(key);
@@ -172,6 +176,7 @@ export class NameServers {
         names,
         upstreams: this.#upstreamsOf(key),
         requested: requestedIn(netns, requested),
+        loopGuard: netns === undefined ? new LoopGuard(listBoundSockets) : undefined,
         searchDomains: () => search ?? parseSearchDomains(readOrEmpty('/etc/resolv.conf')),
         seed: randomInt(2 ** 32),
         log: this.#log,

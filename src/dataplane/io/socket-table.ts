@@ -41,6 +41,25 @@ function readTable(netns: string | undefined, protocol: 'tcp' | 'udp'): string {
   return inNetnsOrHere(netns, () => read(protocol) + read(`${protocol}6`));
 }
 
+interface BoundSocket {
+  readonly address: string;
+  readonly port: number;
+  readonly inode: number;
+}
+
+/** Matches the local address and port of a socket, and its inode. A socket that no process holds has the inode 0. */
+const INODE_LINE = /^ *\d+: (\w{8,32}):(\w{4})(?: +\S+){7} +([1-9]\d*) /gm;
+
+/** Lists the sockets that processes hold in this namespace. */
+export function listBoundSockets(protocol: 'tcp' | 'udp'): BoundSocket[] {
+  const lines = readTable(undefined, protocol).matchAll(INODE_LINE);
+  return Array.from(lines, ([, own = '', port = '', inode]) => ({
+    address: readAddress(own),
+    port: Number.parseInt(port, 16),
+    inode: Number(inode),
+  }));
+}
+
 /** A kernel without `tcp_diag` runs modprobe for each request, so it is asked only once. */
 let lacksTcpDiag = false;
 

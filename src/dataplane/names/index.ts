@@ -5,6 +5,7 @@ export { NameDirectory, NameView } from './core/name-directory.js';
 export { canonicalName, NameIndex, type Names } from './core/name-table.js';
 export type { NamedEndpoint, NamedService } from './core/service-names.js';
 export { needsForwarder, parseUpstreams, usableUpstreams } from './core/upstreams.js';
+export { LoopGuard } from './io/loop-guard.js';
 export { NameServer, type NameServerSockets, type NameServerStats } from './io/name-server.js';
 export { BYTECODE as NAMES_BYTECODE } from './wire/bytecode.js';
 export { isEncodableName } from './wire/dns.js';

@@ -44,6 +44,8 @@ export type QueryOutcome =
   | {
       readonly kind: 'forward';
       readonly failure: Buffer;
+      /** The reply if no server may be asked. Unlike SERVFAIL, it makes a cache try its other servers immediately. */
+      readonly refuse: () => Buffer;
       readonly name: string;
       /** Set if the name is a task's hostname: the reply to send if the upstream servers do not know the name. */
       readonly fallback?: Buffer;
@@ -171,7 +173,8 @@ export class Resolver {
 function forward(query: DnsQuery, transport: DnsTransport): QueryOutcome & { kind: 'forward' } {
   const failure = reply(query, transport, 'SERVFAIL', []).message;
   const { name, type } = query;
-  const outcome = { kind: 'forward', failure, name: canonicalName(name) } as const;
+  const refuse = () => reply(query, transport, 'REFUSED', []).message;
+  const outcome = { kind: 'forward', failure, refuse, name: canonicalName(name) } as const;
   if (name.includes('.') || (type !== 'A' && type !== 'AAAA')) return outcome;
   const encode = (records: readonly DnsRecord[]) =>
     reply(query, transport, 'NOERROR', records).message;

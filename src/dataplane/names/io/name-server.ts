@@ -7,9 +7,10 @@ import type { Logger } from '../../../base/logger.js';
 import { Prng } from '../../../base/prng.js';
 import { DESTINATIONS_MIN, type OutcomeTable, StrayFilter } from '../../../model/outcomes.js';
 import type { Names } from '../core/name-table.js';
-import { type DnsTransport, type Lookup, type QueryOutcome, Resolver } from '../core/resolver.js';
+import { type Lookup, type QueryOutcome, Resolver } from '../core/resolver.js';
 import { type DnsDrop, hasAnswers, isLameResponse } from '../wire/dns.js';
 import { forwardQuery, type UpstreamSockets } from './forwarder.js';
+import type { LoopGuard, QuerySender } from './loop-guard.js';
 import { OutsideNames } from './outside-names.js';
 import { searchAddresses } from './search-domains.js';
 import { DnsTcpConnections } from './tcp-connections.js';
@@ -47,6 +48,8 @@ export interface NameServerConfig extends NameServerSockets {
   readonly requested?:
     | { readonly servers: readonly string[]; readonly sockets: UpstreamSockets }
     | undefined;
+  /** Set if clients and upstream servers share a namespace, so that a client may be one of the servers. */
+  readonly loopGuard?: Pick<LoopGuard, 'chooseUpstreams'> | undefined;
   /** Returns the search domains of the namespace's clients. */
   readonly searchDomains?: () => readonly string[];
   /** Seeds the order of addresses in replies. */
@@ -71,15 +74,16 @@ export class NameServer {
   readonly #resolver: Resolver;
   readonly #config: Omit<NameServerConfig, 'names'>;
   readonly #strays = new StrayFilter(DESTINATIONS_MIN);
-  readonly #connections = new DnsTcpConnections((query, send) => {
+  readonly #connections = new DnsTcpConnections((query, send, client) => {
     this.#counters.queriesTcp += 1;
-    this.#handle(query, 'tcp', send);
+    const { remoteAddress: address = '', remotePort: port = 0 } = client;
+    this.#handle(query, { address, port, transport: 'tcp' }, send);
   });
   readonly #closing = new AbortController();
   readonly #outsideNames = new OutsideNames({
-    ask: (query) =>
+    ask: (query, upstreams = this.#upstreams) =>
       withTimeLimit(OUTSIDE_CHECK_MS, [this.#closing.signal], (signal) =>
-        forwardQuery(this.#upstreams, query, 'udp', signal, this.#config.requested?.sockets),
+        forwardQuery(upstreams, query, 'udp', signal, this.#config.requested?.sockets),
       ),
     searchDomains: () => this.#config.searchDomains?.() ?? [],
     nowMs: () => performance.now(),
@@ -164,7 +168,8 @@ export class NameServer {
 
   #onDatagram(message: Buffer, client: RemoteInfo): void {
     this.#counters.queriesUdp += 1;
-    this.#handle(message, 'udp', (reply) => {
+    const { address, port } = client;
+    this.#handle(message, { address, port, transport: 'udp' }, (reply) => {
       // `send` throws for port 0.
       if (reply === undefined || client.port === 0 || this.#closing.signal.aborted) return;
       const { redirect } = this.#config;
@@ -179,12 +184,8 @@ export class NameServer {
   }
 
   /** @param send Called once; without a reply if there is none. */
-  #handle(
-    message: Buffer,
-    transport: DnsTransport,
-    send: (reply: Buffer | undefined) => void,
-  ): void {
-    const outcome = this.#resolver.resolve(message, transport);
+  #handle(message: Buffer, sender: QuerySender, send: (reply: Buffer | undefined) => void): void {
+    const outcome = this.#resolver.resolve(message, sender.transport);
     const { lookup } = outcome;
     if (outcome.kind === 'drop') {
       this.#drops[outcome.reason] += 1;
@@ -198,7 +199,7 @@ export class NameServer {
       send(outcome.failure);
     } else {
       // Never rejects: a failure is a reply too.
-      void this.#forward(message, transport, outcome).then((reply) => {
+      void this.#forward(message, sender, outcome).then((reply) => {
         if (lookup && reply && !hasAnswers(reply)) this.#config.onLookup?.(lookup);
         send(reply);
       });
@@ -207,18 +208,25 @@ export class NameServer {
 
   async #forward(
     message: Buffer,
-    transport: DnsTransport,
+    sender: QuerySender,
     query: Forward,
   ): Promise<Buffer | undefined> {
     const { failure, name, fallback } = query;
     this.#counters.forwardsWaiting += 1;
     const { signal } = this.#closing;
     const { sockets } = this.#config.requested ?? {};
-    const isLocal = fallback !== undefined && !(await this.#outsideNames.exists(name));
+    const upstreams =
+      (await this.#config.loopGuard?.chooseUpstreams(this.#upstreams, sender)) ?? this.#upstreams;
+    if (upstreams.length === 0) {
+      this.#counters.forwardsWaiting -= 1;
+      this.#counters.repliesLocal += 1;
+      return fallback ?? query.refuse();
+    }
+    const isLocal = fallback !== undefined && !(await this.#outsideNames.exists(name, upstreams));
     const answer = isLocal
       ? undefined
-      : await forwardQuery(this.#upstreams, message, transport, signal, sockets);
-    const searched = answer && (await this.#search(query, answer));
+      : await forwardQuery(upstreams, message, sender.transport, signal, sockets);
+    const searched = answer && (await this.#search(query, answer, upstreams));
     this.#counters.forwardsWaiting -= 1;
     if (signal.aborted) return undefined;
     if (isLocal) {
@@ -233,7 +241,7 @@ export class NameServer {
       name.includes('.') &&
       (!answer || outcome === 'answered' || this.#strays.addFailure(name, nowMs))
     )
-      this.#config.outcomes?.tally(this.#upstreams.join(', ')).add(outcome, nowMs);
+      this.#config.outcomes?.tally(upstreams.join(', ')).add(outcome, nowMs);
     if (answer === undefined) {
       this.#counters.forwardsFailed += 1;
       return failure;
@@ -243,13 +251,17 @@ export class NameServer {
   }
 
   /** Returns a reply from a search domain, if the upstream `response` leaves a single label unresolved. */
-  async #search({ name, search }: Forward, response: Buffer): Promise<Buffer | undefined> {
+  async #search(
+    { name, search }: Forward,
+    response: Buffer,
+    upstreams: readonly string[],
+  ): Promise<Buffer | undefined> {
     if (search === undefined || hasAnswers(response)) return undefined;
     const { searchDomains, requested } = this.#config;
     const wanted = { name, type: search.type, response, domains: searchDomains?.() ?? [] };
     const records = await withTimeLimit(SEARCH_MS, [this.#closing.signal], (signal) =>
       searchAddresses(wanted, (query, transport) =>
-        forwardQuery(this.#upstreams, query, transport, signal, requested?.sockets),
+        forwardQuery(upstreams, query, transport, signal, requested?.sockets),
       ),
     );
     return records && search.encode(records);

@@ -8,7 +8,7 @@ const CHECKS_MAX = 16;
 
 export interface OutsideNamesDependencies {
   /** Resolves to `undefined` if no upstream server responds in time. Never rejects. */
-  ask(query: Buffer): Promise<Buffer | undefined>;
+  ask(query: Buffer, upstreams?: readonly string[]): Promise<Buffer | undefined>;
   searchDomains(): readonly string[];
   nowMs(): number;
 }
@@ -35,10 +35,11 @@ export class OutsideNames {
     this.#deps = dependencies;
   }
 
-  exists(name: string): Promise<boolean> {
+  /** @param upstreams The servers that this client's queries may go to, if not the usual ones. */
+  exists(name: string, upstreams?: readonly string[]): Promise<boolean> {
     const nowMs = this.#deps.nowMs();
     const verdict = this.#verdicts.get(name) ?? {
-      exists: this.#check(name).then(Boolean),
+      exists: this.#check(name, upstreams).then(Boolean),
       checkedMs: nowMs,
     };
     this.#verdicts.set(name, verdict);
@@ -46,7 +47,7 @@ export class OutsideNames {
     if (this.#verdicts.size > NAMES_MAX) this.#verdicts.delete(oldest);
     if (nowMs - verdict.checkedMs >= REFRESH_MS && this.#checks < CHECKS_MAX) {
       verdict.checkedMs = nowMs;
-      void this.#check(name).then((exists) => {
+      void this.#check(name, upstreams).then((exists) => {
         if (exists !== undefined) verdict.exists = Promise.resolve(exists);
       });
     }
@@ -54,13 +55,13 @@ export class OutsideNames {
   }
 
   /** @returns `undefined` if a server failed, so that the name may or may not exist. */
-  async #check(name: string): Promise<boolean | undefined> {
+  async #check(name: string, upstreams?: readonly string[]): Promise<boolean | undefined> {
     if (++this.#checks > CHECKS_MAX)
       await new Promise<void>((resolve) => this.#queue.push(resolve));
     const queries = [name, ...qualifyName(name, this.#deps.searchDomains())]
       .filter(isEncodableName)
       .flatMap((each) => [encodeAddressQuery(each, 'A'), encodeAddressQuery(each, 'AAAA')]);
-    const responses = await Promise.all(queries.map((query) => this.#deps.ask(query)));
+    const responses = await Promise.all(queries.map((query) => this.#deps.ask(query, upstreams)));
     this.#checks -= 1;
     this.#queue.shift()?.();
     if (responses.some((response) => response && hasAnswers(response))) return true;

@@ -14,6 +14,7 @@ const QUERIES_PER_ITERATION = 32;
 
 /** Must call `send` once, now or later; without a reply if there is none. */
 export type Ask = (query: Buffer, send: (reply: Buffer | undefined) => void) => void;
+type AskFor = (...query: [...Parameters<Ask>, client: Socket]) => void;
 
 /**
  * DNS clients over TCP. Backpressure and limits per connection keep clients that are slow, send partial queries or do
@@ -29,7 +30,7 @@ export class DnsTcpConnections {
     /** Queries with an announced length above the limit; their connections were closed. */
     queriesOversized: 0,
   };
-  readonly #ask: Ask;
+  readonly #ask: AskFor;
   readonly #queryTimeoutMs: number;
   /** Least recently active first. */
   readonly #open = new Set<TcpConnection>();
@@ -37,7 +38,7 @@ export class DnsTcpConnections {
   readonly #ready = new Set<TcpConnection>();
   #iteration: NodeJS.Immediate | undefined;
 
-  constructor(ask: Ask, queryTimeoutMs: number = QUERY_TIMEOUT_MS) {
+  constructor(ask: AskFor, queryTimeoutMs: number = QUERY_TIMEOUT_MS) {
     this.#ask = ask;
     this.#queryTimeoutMs = queryTimeoutMs;
   }
@@ -56,7 +57,7 @@ export class DnsTcpConnections {
       ask: (query, send) => {
         this.#open.delete(connection);
         this.#open.add(connection);
-        this.#ask(query, send);
+        this.#ask(query, send, socket);
       },
       end: (reason) => {
         this.counters[reason] += 1;

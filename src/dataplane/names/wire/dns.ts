@@ -39,7 +39,15 @@ const RECORD_FIXED_BYTES = 12;
 const RECORD_BYTES_MIN = 11;
 
 /** RFC 1035 §4.1.1; BADVERS: RFC 6891, its upper bits are in the OPT record. */
-const RCODES = { NOERROR: 0, FORMERR: 1, SERVFAIL: 2, NXDOMAIN: 3, NOTIMP: 4, BADVERS: 16 };
+const RCODES = {
+  NOERROR: 0,
+  FORMERR: 1,
+  SERVFAIL: 2,
+  NXDOMAIN: 3,
+  NOTIMP: 4,
+  REFUSED: 5,
+  BADVERS: 16,
+};
 export type Rcode = keyof typeof RCODES;
 
 export interface DnsQuery {
