@@ -25,6 +25,8 @@ services:
       ]
     depends_on: [broker]
     deploy:
+      # Its connections to the internet, such as to a payment provider, follow the active uplink too.
+      labels: { shoal.egress: failover }
       placement: { constraints: [node.labels.site == shop] }
 networks:
   default:

@@ -14,7 +14,7 @@ import { GuestGateways } from '../features/guests/io/guest-gateways.js';
 import type { PortOutcomes } from '../model/outcomes.js';
 import { type IngressDriverConfig, openIngressDriver } from './ingress-driver.js';
 import { NameRows } from './name-rows.js';
-import { NameServers } from './name-servers.js';
+import { type EgressWays, NameServers } from './name-servers.js';
 import { currentIdentityOf, identifyNamespace } from './namespaces.js';
 import { decodePorts } from './port-rows.js';
 import type { NotifyAgent, ProcessStats } from './protocol.js';
@@ -100,6 +100,11 @@ export class Listeners {
   setOffload(offload: KernelFlows | undefined): void {
     this.offload = offload;
     this.ingress.setOffload(offload);
+  }
+
+  /** Lets the resolvers use the ways to the internet that their namespaces have. */
+  followEgress(ways: EgressWays): void {
+    this.#servers.egress = ways;
   }
 
   /**

@@ -3,6 +3,7 @@ import { addCounts, sumOf } from '../base/collections.js';
 import { errorMessage } from '../base/error.js';
 import { readOrEmpty } from '../base/io/read-or-empty.js';
 import type { Logger } from '../base/logger.js';
+import type { UplinkExit } from '../dataplane/host/index.js';
 import { listBoundSockets } from '../dataplane/io/index.js';
 import {
   LoopGuard,
@@ -11,14 +12,19 @@ import {
   type NameServerStats,
   type Names,
   parseUpstreams,
+  type ServerGroup,
   usableUpstreams,
 } from '../dataplane/names/index.js';
 import type { Guest } from '../features/guests/model/guest.js';
 import { OutcomeTable } from '../model/outcomes.js';
 import { parseSearchDomains, SECOND_NAME_SERVER_ADDRESS } from '../model/resolv-conf.js';
+import { BackupServers } from './backup-servers.js';
 import { tcpSocketIn, udpSocketIn } from './ingress-driver.js';
 import { currentIdentityOf } from './namespaces.js';
 import type { ResolverSockets } from './resolver-sockets.js';
+
+/** The firewall of a router namespace decides who reaches its resolver. */
+const GATEWAY_ADDRESS = '0.0.0.0';
 
 const serverKey = (netnsId: string, address: string) => `${netnsId} ${address}`;
 
@@ -58,12 +64,23 @@ export interface NamespaceNames {
   /** A resolver also listens at `SECOND_NAME_SERVER_ADDRESS`. */
   readonly hasSecondAddress?: boolean;
   readonly guest?: Guest;
+  /** The resolver serves other endpoints, instead of its own namespace. */
+  readonly isGateway?: boolean;
+}
+
+/** Tells how a namespace reaches the internet, apart from the host's default route. */
+export interface EgressWays {
+  backupExitsOf(netnsId: string): readonly UplinkExit[] | undefined;
+  /** Returns the overlay address of the other node through which the namespace's default route leads. */
+  defaultGatewayOf(netnsId: string): string | undefined;
 }
 
 /** Keeps one resolver at 127.0.0.11 in each attached namespace, from its first attachment to its last. */
 export class NameServers {
   readonly outcomes = new OutcomeTable('resolver');
   readonly lookups = new OutcomeTable('lookup');
+  egress: EgressWays | undefined;
+  readonly #backupServers = new BackupServers();
   readonly #log: Logger;
   readonly #sockets: ResolverSockets;
   /** Maps a `serverKey` to its resolver. The promise resolves to `undefined` if opening failed. */
@@ -83,7 +100,8 @@ export class NameServers {
     const requested =
       namespace?.requested.filter((one) => one !== SECOND_NAME_SERVER_ADDRESS) ?? [];
     const first = namespace && { ...namespace, requested: usableUpstreams(requested) };
-    this.setAt(id, NAME_SERVER_ADDRESS, first);
+    this.setAt(id, NAME_SERVER_ADDRESS, first?.isGateway ? undefined : first);
+    this.setAt(id, GATEWAY_ADDRESS, first?.isGateway ? first : undefined);
     // The resolver at the first address, Docker's or ours, knows the further servers.
     const second =
       first && requested.includes(NAME_SERVER_ADDRESS)
@@ -156,6 +174,17 @@ export class NameServers {
     return this.#withUpstreams.has(key) ? this.#upstreams : [];
   }
 
+  /** The gateway of a default route comes last, so that names resolve as on the host while that works. */
+  #groupsOf(id: string, netns: string | undefined, servers: readonly string[]): ServerGroup[] {
+    const exits = this.egress?.backupExitsOf(id);
+    const gateway = this.egress?.defaultGatewayOf(id);
+    const routed = gateway && requestedIn(netns, [gateway]);
+    return [
+      ...((exits && this.#backupServers.groupsOf(exits)) ?? [{ servers }]),
+      ...(routed ? [{ ...routed, via: 'its route' }] : []),
+    ];
+  }
+
   async #close(server: NameServer | undefined): Promise<void> {
     if (server === undefined) return;
     this.#closedTotals = addCounts(this.#closedTotals, countersOf(server.stats()));
@@ -177,6 +206,8 @@ export class NameServers {
         upstreams: this.#upstreamsOf(key),
         requested: requestedIn(netns, requested),
         loopGuard: netns === undefined ? new LoopGuard(listBoundSockets) : undefined,
+        groupsOf: (servers) =>
+          this.#withUpstreams.has(key) ? this.#groupsOf(id, netns, servers) : [],
         searchDomains: () => search ?? parseSearchDomains(readOrEmpty('/etc/resolv.conf')),
         seed: randomInt(2 ** 32),
         log: this.#log,

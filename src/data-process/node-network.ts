@@ -4,6 +4,7 @@ import {
   acceptReplies,
   DataPortGuard,
   EgressBridge,
+  EgressFailover,
   HostState,
   INGRESS_IFNAME,
   IngressRouting,
@@ -58,6 +59,7 @@ export class NodeNetwork {
   readonly faults: FaultLink;
   readonly egress: EgressBridge;
   readonly reach: ReachFilter;
+  readonly failover: EgressFailover;
   readonly floating: FloatingRows;
   readonly routes: NetworkRoutes;
   readonly revocations: Revocations;
@@ -148,6 +150,18 @@ export class NodeNetwork {
     );
     this.reach = new ReachFilter(host, this.egress, () => [...rows.of('reach').values()]);
     this.#lateEgress = new LateEgress(this.egress, this.reach, log);
+    this.failover = new EgressFailover({
+      host,
+      log,
+      bridge: this.egress,
+      tasks: () => [...rows.of('failover').values()],
+      isComplete: () => rows.one('isComplete') === true,
+      report: () => this.uplinks.report,
+    });
+    options.listeners.followEgress({
+      backupExitsOf: (netnsId) => this.failover.backupExitsOf(netnsId),
+      defaultGatewayOf: (netnsId) => this.routes.defaultGatewayOf(netnsId),
+    });
   }
 
   /**
@@ -179,6 +193,7 @@ export class NodeNetwork {
         onPath: (event) => {
           if (event.kind === 'uplinks' && network !== undefined) {
             network.uplinks.onReport(event.report);
+            network.#steerEgress();
             notify('uplinks', event.report ?? null);
           }
           if (event.kind !== 'control') return network?.paths.onEvent(event);
@@ -208,6 +223,7 @@ export class NodeNetwork {
     this.#isStarted = true;
     if (rows.of('udpServers').size > 0) void this.mapSourcePorts();
     if (rows.of('reach').size > 0) void this.reach.update();
+    if (rows.of('failover').size > 0) this.#steerEgress();
   }
 
   /** The kernel path has the changes on return. */
@@ -228,6 +244,8 @@ export class NodeNetwork {
       void this.reach.update();
     if (!this.#lateEgress.isEmpty && changes.some(({ table }) => table === 'reach'))
       void this.#retryEgress();
+    if (changes.some(({ table }) => table === 'failover' || table === 'isComplete'))
+      this.#steerEgress();
     if (this.#isStarted && affectsPortOwners(rows, changes)) void this.mapSourcePorts();
     this.paths.apply(changes);
     const update = this.#tables.read(changes, rows);
@@ -272,9 +290,10 @@ export class NodeNetwork {
       }
       throw error;
     }
-    // The port may have been that of a UDP server, or of a restricted task.
+    // The port may have been that of a UDP server, or of a task with a restriction or failover.
     await this.mapSourcePorts();
     if (this.#options.rows.of('reach').size > 0) await this.reach.update();
+    await this.failover.update();
   }
 
   restoreEgress(namespaces: readonly string[], avoided: readonly string[]): Promise<void> {
@@ -360,7 +379,7 @@ export class NodeNetwork {
       this.host.stop();
       await this.#lateEgress.close();
       await Promise.all([this.reach.idle(), this.egress.idle(), this.links.idle()]);
-      await this.#sourcePorts.idle();
+      await Promise.all([this.#sourcePorts.idle(), this.failover.close()]);
       await this.host.close(false);
       await this.dataplane.yield();
     })();
@@ -393,6 +412,12 @@ export class NodeNetwork {
     if (this.#yielded !== undefined) return;
     await this.#lateEgress.retry();
     await this.mapSourcePorts();
+    this.#steerEgress();
+  }
+
+  /** Before the start the bridge has no ports, and an earlier process's rules must stay. */
+  #steerEgress(): void {
+    if (this.#isStarted) void this.failover.update();
   }
 
   #findObstacle(): KernelObstacle | undefined {

@@ -173,6 +173,8 @@ export interface ProcessCalls extends LastingCalls {
   restrictEgress(): Promise<string | undefined>;
   /** Resolves when the rows `udpServers` are in force. */
   mapSourcePorts(): Promise<void>;
+  /** Resolves when the rows `failover` are in force. */
+  steerEgress(): Promise<void>;
   /**
    * Calls `acceptOnlyReplies` and then `acceptReplies` for the ingress link. @returns Why the first failed, if it did.
    */
@@ -214,6 +216,7 @@ export const OVERLAPPING_CALLS: readonly (keyof ProcessCalls)[] = [
   'restoreEgress',
   'restrictEgress',
   'mapSourcePorts',
+  'steerEgress',
   'acceptReplies',
   'stopAcceptingReplies',
 ];

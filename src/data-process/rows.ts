@@ -1,7 +1,7 @@
 /** The state of the data process: tables of rows, each of which is JSON. */
 
 import { entryOf, setOrDelete } from '../base/collections.js';
-import type { NamespaceReach, UdpServer } from '../dataplane/host/index.js';
+import type { FailoverTask, NamespaceReach, UdpServer } from '../dataplane/host/index.js';
 import type { NamedEndpoint, NamedService } from '../dataplane/names/index.js';
 import type {
   EndpointIdentity,
@@ -73,6 +73,8 @@ interface AgentRowTypes extends TableRowTypes {
     readonly hasSecondAddress?: boolean;
     /** Set for a virtual machine, whose resolver is at its gateway. The row's key is then the name of its port. */
     readonly guest?: Guest;
+    /** Set for a router namespace, whose resolver serves the clients of its default route. */
+    readonly isGateway?: boolean;
     /** Set for a task without an overlay. Only stored for the next agent. */
     readonly taskId?: string;
   };
@@ -93,6 +95,8 @@ interface AgentRowTypes extends TableRowTypes {
   reach: NamespaceReach;
   /** The key is the task id. */
   udpServers: UdpServer;
+  /** The tasks whose internet traffic follows the active uplink. The key is the task id. */
+  failover: FailoverTask;
   /** `ofNodes` has the floating addresses with which nodes have registered as their own. */
   floating: {
     readonly isDrained: boolean;

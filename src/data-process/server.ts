@@ -130,6 +130,7 @@ export class DataProcess {
     return (
       this.rows.needSockets ||
       this.rows.of('reach').size > 0 ||
+      this.rows.of('failover').size > 0 ||
       links.ids.some((id) => id !== ingress) ||
       performance.now() < this.#relayed.untilMs
     );

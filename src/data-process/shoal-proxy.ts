@@ -118,6 +118,7 @@ const calls = {
   restoreEgress: (...call) => data.network.restoreEgress(...call),
   mapSourcePorts: () => data.network.mapSourcePorts(),
   restrictEgress: () => data.network.reach.update(),
+  steerEgress: () => data.network.failover.update(),
   acceptReplies: (cidr) => data.network.acceptReplies(cidr),
   stopAcceptingReplies: () => data.network.stopAcceptingReplies(),
   askPortUsage: (peer) => data.network.portUsage.ask(peer),

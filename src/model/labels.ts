@@ -602,6 +602,13 @@ export const LABELS = {
     ifInvalid: 'keep-replacement',
     help: 'which task of a replica remains if both run when the node returns',
   },
+  'shoal.egress': {
+    ...STRICT,
+    level: 12,
+    syntax: oneOfSyntax('host', 'failover'),
+    default: 'host',
+    help: "whether the tasks' internet traffic and DNS take the host's route, or follow the node's active uplink",
+  },
   'shoal.secret-storage': {
     ...SITE,
     scopes: ['secret', 'swarm'],

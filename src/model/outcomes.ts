@@ -168,6 +168,9 @@ export class OutcomeTally {
   }
 }
 
+/** The subject of the way `outside` for the tasks that stay on the host's route while others use a backup uplink. */
+export const WITHOUT_FAILOVER = 'without failover';
+
 /** Keeps a tally for each port of each subject. Tallies outlive tasks and listeners, because they remember which ports answer. */
 export class OutcomeTable {
   readonly #way: FlowKind;

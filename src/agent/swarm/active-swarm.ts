@@ -33,6 +33,7 @@ import { PeerClient } from '../peers/peer-client.js';
 import { type NodeDocker, PeerServer } from '../peers/peer-server.js';
 import type { EvidenceExchange } from '../readiness/evidence-exchange.js';
 import { EgressTasks } from '../tasks/egress-tasks.js';
+import { FailoverTasks } from '../tasks/failover-tasks.js';
 import type { NodeTasks } from '../tasks/node-tasks.js';
 import type { AcceptCaller } from '../tasks/role-sockets.js';
 import type { Runtimes } from '../tasks/runtimes.js';
@@ -128,6 +129,7 @@ export class ActiveSwarm implements SwarmParts {
   readonly hostPortLinks: HostPortLinks;
   readonly host: HostClient;
   readonly egressTasks: EgressTasks;
+  readonly #failoverTasks: FailoverTasks | undefined;
   readonly floods: FloodWarnings;
   readonly trust: PeerTrust;
   readonly claims: RejectedClaims;
@@ -330,12 +332,8 @@ export class ActiveSwarm implements SwarmParts {
     this.ownLinks = new OwnLinks([saved.advertise.address, address], () =>
       this.paths.setLinkMtu(readMtuBytes(this.underlay.address, this.assignments)),
     );
-    const udpServers = new UdpServers({
-      data,
-      gossipPort: config.gossipPort,
-      apply: () => this.applyRows(),
-      assignments: () => this.assignments,
-    });
+    const taskRows = { data, apply: () => this.applyRows(), assignments: () => this.assignments };
+    const udpServers = new UdpServers({ ...taskRows, gossipPort: config.gossipPort });
     this.egressTasks = new EgressTasks({
       data,
       hostUpstreams,
@@ -343,6 +341,10 @@ export class ActiveSwarm implements SwarmParts {
       restoreEgress: (namespaces) => this.host.restoreEgress(namespaces),
     });
     this.egressTasks.addHooks(udpServers);
+    if (config.uplinks.length > 0) {
+      this.#failoverTasks = new FailoverTasks(taskRows);
+      this.egressTasks.addHooks(this.#failoverTasks);
+    }
     this.#tables = new TablePublisher({
       self,
       underlay: this.underlay,
@@ -566,6 +568,7 @@ export class ActiveSwarm implements SwarmParts {
       return service && toTargetPorts(service.ports);
     });
     this.hostPortLinks.update();
+    this.#failoverTasks?.update();
     for (const feature of this.features) feature.onAssignments?.();
     this.#tables.schedule();
   }

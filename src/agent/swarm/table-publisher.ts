@@ -539,7 +539,7 @@ export class TablePublisher {
     // The host joins the ingress network only to proxy published ports, so that interface gets no DNS resolver.
     const isHostIngress =
       attachment?.assigned?.purpose === 'ingress' || (isIngress && endpoint?.service === undefined);
-    if (serving) this.#setResolver(serving.netnsId, id, !endpoint?.isGateway && !isHostIngress);
+    if (serving) this.#setResolver(serving.netnsId, id, !isHostIngress);
   }
 
   #setResolver(netnsId: string, id: string, isResolving: boolean): void {
@@ -558,6 +558,7 @@ export class TablePublisher {
         serviceId: first.record.service?.id,
         hasUpstreams: !areInternal(assignments(), networkIds),
         ...nameServersOf(ids[0] ?? '', first.record.service?.taskId),
+        ...(first.record.isGateway && { isGateway: true, networks: [] }),
       },
     );
   }

@@ -29,7 +29,7 @@ export function withEgress(
 ): Runtime {
   /** The sysctls that wait for a container's interfaces, until its start. */
   const lateSysctls = new Map<TaskId, { netns: string; sysctls: Sysctls }>();
-  const lacksUpstream = (id: TaskId) => countOverlays(id) === 0 && tasks.hasLocalUpstream;
+  const lacksUpstream = (id: TaskId) => countOverlays(id) === 0 && tasks.needsResolver(id);
   return {
     kind: inner.kind,
     describe: () => inner.describe(),

@@ -10,6 +10,8 @@ export interface EgressHooks {
   /** Resolves when the task's rules are in force. @throws Error if they cannot be enforced, so that it does not start. */
   confirm(taskId: string): Promise<void>;
   isRestricted(taskId: string): boolean;
+  /** Whether the task must not use the host's name servers directly. */
+  needsResolver?(taskId: string): boolean;
 }
 
 export interface EgressTasksDependencies {
@@ -54,11 +56,16 @@ export class EgressTasks {
   }
 
   /** Whether one of the host's name servers cannot be reached from another namespace. */
-  get hasLocalUpstream(): boolean {
+  get #hasLocalUpstream(): boolean {
     const own = Object.values(networkInterfaces()).flatMap((all = []) =>
       all.map(({ address }) => address),
     );
     return this.#deps.hostUpstreams().some((upstream) => needsForwarder(upstream, own));
+  }
+
+  /** Whether a task without an overlay needs a resolver. */
+  needsResolver(id: string): boolean {
+    return this.#hasLocalUpstream || this.#hooks.some((one) => one.needsResolver?.(id));
   }
 
   /** Returns the namespaces of the running tasks whose flows to the outside are neither denied nor audited. */

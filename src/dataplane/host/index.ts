@@ -1,9 +1,11 @@
 export type { ItemStatus } from '../../model/listings.js';
 export { EGRESS_BRIDGE } from './core/egress-items.js';
+export { DEFAULT_PREFIX_MAX, type UplinkExit } from './core/failover-items.js';
 export { INGRESS_IFNAME } from './core/ingress-items.js';
 export { type HostItem, isPlainName, isShoalLink, itemName } from './core/items.js';
 export { selectOwnedPorts, type UdpServer } from './core/source-ports.js';
 export { EGRESS_OWNER, EgressBridge } from './io/egress-bridge.js';
+export { EgressFailover, type FailoverTask } from './io/egress-failover.js';
 export { firewallFailureLevel, hasFirewallTool } from './io/firewall-tools.js';
 export { DataPortGuard, GUARD_OWNER } from './io/guard.js';
 export { HostState } from './io/host-state.js';

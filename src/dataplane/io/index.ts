@@ -37,6 +37,7 @@ export {
   findRoute,
   INTERNET,
   isLocalAddress,
+  matchRoute,
 } from './netlink/route-lookup.js';
 export * from './netlink/routes.js';
 export { ignoring, NETLINK_NETFILTER, Netlink, withNetlink } from './netlink/socket.js';

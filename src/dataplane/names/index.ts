@@ -7,6 +7,7 @@ export type { NamedEndpoint, NamedService } from './core/service-names.js';
 export { needsForwarder, parseUpstreams, usableUpstreams } from './core/upstreams.js';
 export { LoopGuard } from './io/loop-guard.js';
 export { NameServer, type NameServerSockets, type NameServerStats } from './io/name-server.js';
+export type { ServerGroup } from './io/server-groups.js';
 export { BYTECODE as NAMES_BYTECODE } from './wire/bytecode.js';
 export { isEncodableName } from './wire/dns.js';
 export { DNS_PORT, encodeReplyPacket } from './wire/reply-packet.js';

@@ -4,6 +4,7 @@ import {
   acceptReplies,
   DataPortGuard,
   EgressBridge,
+  EgressFailover,
   HostState,
   LateEgress,
   type NamespaceReach,
@@ -12,11 +13,13 @@ import {
 } from '../../../src/dataplane/host/index.js';
 import { netnsIdentity } from '../../../src/dataplane/io/index.js';
 import { REACH_RULES } from '../../../src/model/policy-rules.js';
+import { decodeUplinks, type UplinkReport } from '../../../src/model/uplinks.js';
 
 /**
  * What an agent does to its host, run inside the host's namespace: `DATA-DIR start|stay [PID…]` or `DATA-DIR leave`.
  * `stay` goes on repairing, and answers each line of input with the items, the problems and the log as JSON.
  * The line `reach MODE RULES` restricts the tasks first, `join PID` adds one, and `reserve PORT` changes the egress rules.
+ * `failover UPLINKS` lets the tasks of the command line follow the active one, in the form of `encodeUplinks`.
  * With `IS_LATE` the tasks wait for a firewall tool, or for the line `retry`.
  */
 const [dataDir = '', command, ...pids] = process.argv.slice(2);
@@ -39,6 +42,18 @@ else {
   const filter = new ReachFilter(host, bridge, () => restricted);
   const late = new LateEgress(bridge, filter, log);
   const guard = new DataPortGuard(host, log, () => void late.retry());
+  let report: UplinkReport | undefined;
+  const failover = new EgressFailover({
+    host,
+    bridge,
+    log,
+    tasks: () =>
+      pids
+        .map((pid) => `/proc/${pid}/ns/net`)
+        .map((netns) => ({ netns, netnsId: netnsIdentity(netns) })),
+    isComplete: () => true,
+    report: () => report,
+  });
   await guard.set(4789, ['overlay0', 'odd"name']);
   await bridge.adopt();
   for (const pid of pids)
@@ -52,6 +67,10 @@ else {
       if (word === 'join') await bridge.join(`/proc/${mode}/ns/net`);
       if (line === 'retry') await late.retry();
       if (word === 'reserve') bridge.reservePorts({ tcp: [Number(mode)], udp: [] });
+      if (word === 'failover') {
+        report = { uplinks: decodeUplinks(mode), switches: 0 };
+        await failover.update();
+      }
       if (word === 'reach') {
         restricted = pids.map((pid) => ({
           netns: `/proc/${pid}/ns/net`,

@@ -83,8 +83,9 @@ export async function makeSite(t: Teardown, { hasNft = true, hasForceForwarding 
     const answer = async () => JSON.parse((await lines.next()).value);
     await answer();
     return {
-      ask: (line: 'list' | 'log' | 'retry' | `${'reach' | 'join' | 'reserve'} ${string}`) =>
-        child.stdin.write(`${line}\n`) && answer(),
+      ask: (
+        line: 'list' | 'log' | 'retry' | `${'reach' | 'join' | 'reserve' | 'failover'} ${string}`,
+      ) => child.stdin.write(`${line}\n`) && answer(),
       kill: () => child.kill('SIGKILL') && once(child, 'exit'),
     };
   };

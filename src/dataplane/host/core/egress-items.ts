@@ -23,7 +23,7 @@ import type { RulePriorities } from './rule-order.js';
 export const EGRESS_BRIDGE = 'shoal-out';
 const BRIDGE = EGRESS_BRIDGE;
 export const EGRESS_TABLE = 'shoal_out';
-/** The sets of `SAMPLE`. Each key begins with the address and the port of the destination. */
+/** The sets of `sampleRules`. Each key begins with the address and the port of the destination. */
 export const TRIED = { name: 'tried', size: 2048, timeoutMs: 60_000 };
 export const REACHED = { name: 'reached', size: 4096, timeoutMs: 3_600_000 };
 const PROTOCOLS = ['tcp', 'udp'] as const;
@@ -168,17 +168,24 @@ const dynamicSet = ({ name, size, timeoutMs }: typeof TRIED, type: string) =>
  * Samples the tasks' connection attempts, and the destinations that accept any. The elements' timeouts date them, so nothing
  * has to poll. Attempts are recorded before routing and filtering, and replies after their source is translated back.
  * `attempts` translates nothing: it has the type `nat` so that only a connection's first packet traverses it.
+ *
+ * @param suffix Ends the names of the sets and chains.
+ * @param tasks Matches the addresses of the sampled tasks. Default: all.
  */
-const SAMPLE = `${dynamicSet(TRIED, 'ipv4_addr . inet_service . inet_service')}
-    ${dynamicSet(REACHED, 'ipv4_addr . inet_service')}
-    chain attempts {
+export function sampleRules(suffix = '', tasks?: string): string {
+  const [tried, reached] = [TRIED.name + suffix, REACHED.name + suffix];
+  const [from, to] = tasks ? [` ip saddr ${tasks}`, ` ip daddr ${tasks}`] : ['', ''];
+  return `${dynamicSet({ ...TRIED, name: tried }, 'ipv4_addr . inet_service . inet_service')}
+    ${dynamicSet({ ...REACHED, name: reached }, 'ipv4_addr . inet_service')}
+    chain attempts${suffix} {
       type nat hook prerouting priority -199
-      iifname "${BRIDGE}" tcp flags & (syn | ack) == syn limit rate 20/second add @${TRIED.name} { ip daddr . tcp dport . tcp sport }
+      iifname "${BRIDGE}"${from} tcp flags & (syn | ack) == syn limit rate 20/second add @${tried} { ip daddr . tcp dport . tcp sport }
     }
-    chain answers {
+    chain answers${suffix} {
       type filter hook postrouting priority 101
-      oifname "${BRIDGE}" tcp flags & (syn | ack) == (syn | ack) update @${REACHED.name} { ip saddr . tcp sport }
+      oifname "${BRIDGE}"${to} tcp flags & (syn | ack) == (syn | ack) update @${reached} { ip saddr . tcp sport }
     }`;
+}
 
 const CLAMP_MSS = 'tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu';
 
@@ -215,7 +222,7 @@ function table(facts: EgressFacts, family: FamilyFacts, subnet: string): HostIte
   );
   const isSampled = facts.hasSampling && !family.isV6;
   const body = `
-    ${isSampled ? SAMPLE : ''}
+    ${isSampled ? sampleRules() : ''}
     chain prerouting {
       type filter hook prerouting priority -150
       ${family.isV6 ? `iifname "${BRIDGE}" icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } accept` : ''}

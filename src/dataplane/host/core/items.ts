@@ -36,6 +36,7 @@ export interface RouteItem {
   readonly table: number;
   /** An on-link gateway, `direct` for a subnet of the link, or `local` to deliver to this host. */
   readonly via: string;
+  readonly mtuBytes?: number | undefined;
   /** The link is not Shoal's, so the route does not disappear with Shoal's links. */
   readonly isOnHostLink?: true;
 }
@@ -50,11 +51,17 @@ export interface RuleItem {
   readonly outputLink?: string;
   /** Matches packets whose mark has all these bits. */
   readonly markBits?: number;
+  /** A single address. */
+  readonly from?: string;
   readonly to?: string;
   /** Matches only packets without a mark. */
   readonly isUnmarked?: boolean;
   /** Without a table, the rule drops the packets. */
   readonly table?: number;
+  /** The sender of a dropped packet gets an ICMP error. */
+  readonly isUnreachable?: boolean;
+  /** The table's routes with a prefix of at most this length are ignored. */
+  readonly suppressPrefixLength?: number;
 }
 
 interface NeighborItem {
@@ -212,15 +219,18 @@ export function describeItem(item: HostItem): string {
 }
 
 export function describeRule(rule: Omit<RuleItem, 'kind'>): string {
-  const { isV6, priority, to, isUnmarked, markBits, inputLink, outputLink, table } = rule;
+  const { isV6, priority, from, to, isUnmarked, markBits, inputLink, outputLink, table } = rule;
+  const drop = rule.isUnreachable ? 'unreachable' : 'blackhole';
   return [
     `${isV6 ? '-6' : '-4'} priority ${priority}`,
+    from && `from ${from}`,
     to && `to ${to}`,
     isUnmarked && 'fwmark 0',
     markBits && `fwmark 0x${markBits.toString(16)}`,
     inputLink && `iif ${inputLink}`,
     outputLink && `oif ${outputLink}`,
-    table === undefined ? 'blackhole' : `lookup ${TABLE_NAMES[table] ?? table}`,
+    table === undefined ? drop : `lookup ${TABLE_NAMES[table] ?? table}`,
+    rule.suppressPrefixLength !== undefined && `suppress_prefixlength ${rule.suppressPrefixLength}`,
   ]
     .filter(Boolean)
     .join(' ');

@@ -53,11 +53,11 @@ import { readSysctl, readSysctl6, setIpv6Forwarding, sysctlPath } from './sysctl
 /** Deleting what does not exist gives these errors. The last two come from a kernel without IPv6. */
 const ABSENT = ['ENOENT', 'ESRCH', 'ENODEV', 'EADDRNOTAVAIL', 'EAFNOSUPPORT', 'ENOTSUP'];
 
-function routeOf({ destination, table, via }: RouteItem, link: number): KernelRoute {
+function routeOf({ destination, table, via, mtuBytes }: RouteItem, link: number): KernelRoute {
   if (via === 'local') return { destination, table, link };
   return via === 'direct'
-    ? { destination, table, link, isDirect: true }
-    : { destination, table, link, gateway: via, isOnLink: true };
+    ? { destination, table, link, mtuBytes, isDirect: true }
+    : { destination, table, link, mtuBytes, gateway: via, isOnLink: true };
 }
 
 /** Holds what lasts from one reconciliation to the next. */

@@ -1,5 +1,6 @@
 import { queryNftSet } from '../../io/index.js';
 import { EGRESS_TABLE, REACHED, TRIED } from '../core/egress-items.js';
+import { FAILOVER_TABLE } from '../core/failover-items.js';
 
 /** The kernel keeps the ages in ticks of up to 10 ms, and the two sets are read one after the other. */
 const SLACK_MS = 200;
@@ -11,28 +12,43 @@ export interface OutsideAttempt {
   readonly ageMs: number;
   /** The destination has accepted a connection `since` the attempt, only `before` it, or `never` within the hour. */
   readonly reached: 'since' | 'before' | 'never';
+  /** The task has stayed on the host's route, while others have moved to the active uplink. */
+  readonly isLeft?: true;
 }
 
-function readSet({ name, timeoutMs }: typeof TRIED) {
-  return (queryNftSet('ip', EGRESS_TABLE, name) ?? []).map(({ key, expiresMs }) => ({
+/** @param suffix Selects a sample of the failover table. */
+function readSet({ name, timeoutMs }: typeof TRIED, suffix = '') {
+  const elements = suffix
+    ? queryNftSet('inet', FAILOVER_TABLE, name + suffix)
+    : queryNftSet('ip', EGRESS_TABLE, name);
+  return elements?.map(({ key, expiresMs }) => ({
     address: key.subarray(0, 4).join('.'),
     port: key.readUInt16BE(4),
     ageMs: timeoutMs - expiresMs,
   }));
 }
 
-/** Reads the sample of the last minute, oldest first. The sets start empty whenever their table is replaced. */
-export function listOutsideAttempts(): OutsideAttempt[] {
-  const tried = readSet(TRIED);
-  const reached = tried.length === 0 ? [] : readSet(REACHED);
+const keyOf = ({ address, port }: { address: string; port: number }) => `${address} ${port}`;
+
+/** Returns `undefined` if the sample does not exist. */
+function readSample(suffix = ''): OutsideAttempt[] | undefined {
+  const tried = readSet(TRIED, suffix);
+  if (tried === undefined || tried.length === 0) return tried && [];
+  const reached = readSet(REACHED, suffix) ?? [];
   // A set that is nearly full may have missed answers, because expired elements keep their places for a while.
   if (reached.length > 0.9 * REACHED.size) return [];
-  const ages = new Map(reached.map(({ address, port, ageMs }) => [`${address} ${port}`, ageMs]));
-  return tried
-    .sort((a, b) => b.ageMs - a.ageMs)
-    .map((attempt) => {
-      const ageMs = ages.get(`${attempt.address} ${attempt.port}`);
-      if (ageMs === undefined) return { ...attempt, reached: 'never' };
-      return { ...attempt, reached: ageMs <= attempt.ageMs + SLACK_MS ? 'since' : 'before' };
-    });
+  const ages = new Map(reached.map((one) => [keyOf(one), one.ageMs]));
+  const known = new Set((suffix ? (readSet(REACHED) ?? []) : reached).map(keyOf));
+  return tried.map((attempt) => {
+    const isAnswered = (ages.get(keyOf(attempt)) ?? Infinity) <= attempt.ageMs + SLACK_MS;
+    if (isAnswered) return { ...attempt, reached: 'since' };
+    return { ...attempt, reached: known.has(keyOf(attempt)) ? 'before' : 'never' };
+  });
+}
+
+/** Reads the sample of the last minute, oldest first. The sets start empty whenever their table is replaced. */
+export function listOutsideAttempts(): OutsideAttempt[] {
+  const left = readSample('_left')?.map((one) => ({ ...one, isLeft: true as const }));
+  const attempts = left ? [...left, ...(readSample('_moved') ?? [])] : (readSample() ?? []);
+  return attempts.sort((a, b) => b.ageMs - a.ageMs);
 }

@@ -8,6 +8,7 @@ const RTMSG_BYTES = 12;
 const RTMSG_TYPE_OFFSET = 7;
 const RTN_UNICAST = 1;
 const RTN_LOCAL = 2;
+const RTM_F_LOOKUP_TABLE = 0x1000;
 const RTM_F_FIB_MATCH = 0x2000;
 const RTA = {
   DST: 1,
@@ -18,6 +19,7 @@ const RTA = {
   PREFSRC: 7,
   METRICS: 8,
   MULTIPATH: 9,
+  TABLE: 15,
   VIA: 18,
   ENCAP: 22,
 };
@@ -107,6 +109,10 @@ export interface MatchedRoute {
   readonly source: Buffer | undefined;
   readonly prefixLength: number;
   readonly hasGateway: boolean;
+  readonly gateway: string | undefined;
+  readonly table: number | undefined;
+  /** `undefined`: that of the link. */
+  readonly mtuBytes: number | undefined;
 }
 
 /**
@@ -129,13 +135,18 @@ export function matchRoute(
   };
   try {
     // Only the first query fails for a bound socket without a route: IPv4 otherwise assumes a neighbour.
-    const prefixLength = query(RTM_F_FIB_MATCH)[0]?.[1] ?? 0;
+    const [body] = query(RTM_F_FIB_MATCH | RTM_F_LOOKUP_TABLE);
+    const entry = decodeAttributes(body, RTMSG_BYTES);
     const chosen = decodeAttributes(query(0)[0], RTMSG_BYTES);
+    const gateway = chosen.get(RTA.GATEWAY);
     return {
       link: chosen.get(RTA.OIF)?.readUInt32LE(),
       source: chosen.get(RTA.PREFSRC),
-      prefixLength,
-      hasGateway: chosen.has(RTA.GATEWAY),
+      prefixLength: body?.[1] ?? 0,
+      hasGateway: gateway !== undefined,
+      gateway: gateway && decodeAddress(gateway),
+      table: entry.get(RTA.TABLE)?.readUInt32LE(),
+      mtuBytes: decodeAttributes(entry.get(RTA.METRICS)).get(RTAX_MTU)?.readUInt32LE(),
     };
   } catch (error) {
     if (isErrno(error, 'EINVAL', 'EACCES')) return 'forbidden';

@@ -43,13 +43,17 @@ const FRA = {
   IP_PROTO: 22,
   SPORT_RANGE: 23,
 };
+/** The attributes TUN_ID, L3MDEV, UID_RANGE, IP_PROTO, both port ranges, DSCP and FLOWLABEL. */
+const OTHER_SELECTORS = [12, 19, 20, 22, 23, 24, 25, 26];
+const FIB_RULE_INVERT = 2;
+const NOT_SUPPRESSED = -1;
 const NDA = { DST: 1, LLADDR: 2, IFINDEX: 8 };
 const RTN = { UNICAST: 1, LOCAL: 2, UNREACHABLE: 7, THROW: 9 };
 const RT_SCOPE = { UNIVERSE: 0, LINK: 253, HOST: 254 };
 const RTPROT_KERNEL = 2;
 const RTPROT_BOOT = 3;
 const RTNH_F_ONLINK = 4;
-const FR_ACT = { TO_TBL: 1, BLACKHOLE: 6 };
+const FR_ACT = { TO_TBL: 1, BLACKHOLE: 6, UNREACHABLE: 7 };
 const NUD_PERMANENT = 0x80;
 const IPPROTO_UDP = 17;
 export const MAIN_TABLE = 254;
@@ -82,9 +86,11 @@ export interface RoutingRule {
   readonly priority: number;
   /** Without a table, the rule drops the packets. */
   readonly table?: number;
+  /** A rule without a table reports the drop to the sender. */
+  readonly isUnreachable?: boolean;
   /** Has the protocol `kernel`, the only one whose foreign rules systemd-networkd keeps. */
   readonly isOwn?: true;
-  /** A single address. */
+  /** An address, or a prefix with its length. */
   readonly from?: string;
   /** The address has its prefix length. */
   readonly to?: string;
@@ -97,6 +103,8 @@ export interface RoutingRule {
   readonly suppressPrefixLength?: number;
   /** Routes through links of this group are ignored. */
   readonly suppressLinkGroup?: number;
+  /** A listed rule is inverted, or has a selector that `listRules` does not decode. */
+  readonly hasOtherSelectors?: true;
 }
 
 const addressBytes = (address: string) => encodeAddress(address).bytes;
@@ -125,16 +133,17 @@ function encodeRoute(route: KernelRoute): Buffer[] {
 
 /** `struct fib_rule_hdr` and attributes. */
 function encodeRule(rule: RoutingRule): Buffer[] {
-  const sourceBits = rule.from === undefined ? 0 : addressBytes(rule.from).length * 8;
+  const [from, fromBits = from ? addressBytes(from).length * 8 : 0] = rule.from?.split('/') ?? [];
   const [to, toBits = 0] = rule.to?.split('/') ?? [];
-  const action = rule.table === undefined ? FR_ACT.BLACKHOLE : FR_ACT.TO_TBL;
+  const drop = rule.isUnreachable ? FR_ACT.UNREACHABLE : FR_ACT.BLACKHOLE;
+  const action = rule.table === undefined ? drop : FR_ACT.TO_TBL;
   return [
-    u8(rule.isV6 ? AF.INET6 : AF.INET, Number(toBits), sourceBits, 0, 0, 0, 0, action),
+    u8(rule.isV6 ? AF.INET6 : AF.INET, Number(toBits), Number(fromBits), 0, 0, 0, 0, action),
     u32(0),
     attribute(FRA.PRIORITY, u32(rule.priority)),
     ...optional(FRA.TABLE, rule.table, u32),
     ...optional(FRA.PROTOCOL, rule.isOwn, () => u8(RTPROT_KERNEL)),
-    ...optional(FRA.SRC, rule.from, addressBytes),
+    ...optional(FRA.SRC, from, addressBytes),
     ...optional(FRA.DST, to, addressBytes),
     ...optional(FRA.FWMARK, rule.markBits, u32),
     ...optional(FRA.FWMASK, rule.isUnmarked ? -1 : rule.markBits, u32),
@@ -197,15 +206,21 @@ export async function listTable(
   table: number,
   link?: number,
 ): Promise<string[]> {
+  return (await listTableEntries(netlink, isV6, table, link)).map(({ destination }) => destination);
+}
+
+async function listTableEntries(netlink: Netlink, isV6: boolean, table: number, link?: number) {
   const filter = [attribute(RTA.TABLE, u32(table)), ...optional(RTA.OIF, link, u32)];
-  return (await listRouteEntries(netlink, isV6, filter))
-    .filter((one) => one.table === table && (link === undefined || one.hops[0]?.link === link))
-    .map(({ destination }) => destination);
+  return (await listRouteEntries(netlink, isV6, filter)).filter(
+    (one) => one.table === table && (link === undefined || one.hops[0]?.link === link),
+  );
 }
 
 export async function hasRoute(netlink: Netlink, route: KernelRoute): Promise<boolean> {
-  const { destination, table, link } = route;
-  return (await listTable(netlink, destination.includes(':'), table, link)).includes(destination);
+  const { destination, table, link, gateway } = route;
+  return (await listTableEntries(netlink, destination.includes(':'), table, link)).some(
+    (one) => one.destination === destination && one.hops[0]?.gateway === gateway,
+  );
 }
 
 /** Returns the rules of both families, with only the selectors that Shoal's rules on the host use. */
@@ -213,9 +228,12 @@ export async function listRules(netlink: Netlink): Promise<RoutingRule[]> {
   const bodies = await netlink.dump('list rules', RTM.GETRULE, [u32(0, 0, 0)]);
   return bodies.flatMap((body) => {
     const values = decodeAttributes(body, HEADER_BYTES);
-    const [family, toBits, , , , , , action] = body;
+    const [family, toBits, fromBits, tos, , , , action] = body;
     if (family !== AF.INET && family !== AF.INET6) return [];
-    const to = values.get(FRA.DST);
+    const [from, to] = [values.get(FRA.SRC), values.get(FRA.DST)];
+    const suppressed = values.get(FRA.SUPPRESS_PREFIXLEN)?.readInt32LE() ?? NOT_SUPPRESSED;
+    const isInverted = (body.readUInt32LE(8) & FIB_RULE_INVERT) !== 0;
+    const hasOthers = isInverted || tos !== 0 || OTHER_SELECTORS.some((type) => values.has(type));
     return {
       isV6: family === AF.INET6,
       priority: values.get(FRA.PRIORITY)?.readUInt32LE() ?? 0,
@@ -224,6 +242,12 @@ export async function listRules(netlink: Netlink): Promise<RoutingRule[]> {
       isUnmarked: values.has(FRA.FWMASK) && !values.has(FRA.FWMARK),
       ...(values.get(FRA.PROTOCOL)?.[0] === RTPROT_KERNEL && { isOwn: true as const }),
       markBits: values.get(FRA.FWMARK)?.readUInt32LE() ?? 0,
+      ...(from && {
+        from: decodeAddress(from) + (fromBits === from.length * 8 ? '' : `/${fromBits}`),
+      }),
+      ...(suppressed !== NOT_SUPPRESSED && { suppressPrefixLength: suppressed }),
+      ...(action === FR_ACT.UNREACHABLE && { isUnreachable: true }),
+      ...(hasOthers && { hasOtherSelectors: true as const }),
       ...(to && { to: `${decodeAddress(to)}/${toBits}` }),
       ...(action === FR_ACT.TO_TBL && { table: values.get(FRA.TABLE)?.readUInt32LE() ?? 0 }),
     };

@@ -13,7 +13,7 @@ const ATTEMPT_TIMEOUT_MS = 1_500;
 /** Passes through the list of upstream servers: datagrams may be lost. */
 const ROUNDS = 2;
 /** Timeout of one query, ms; below the 5 s of the C library. */
-const QUERY_TIMEOUT_MS = 4_500;
+export const QUERY_TIMEOUT_MS = 4_500;
 
 export interface UpstreamResolver {
   readonly address: string;

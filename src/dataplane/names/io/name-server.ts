@@ -9,10 +9,11 @@ import { DESTINATIONS_MIN, type OutcomeTable, StrayFilter } from '../../../model
 import type { Names } from '../core/name-table.js';
 import { type Lookup, type QueryOutcome, Resolver } from '../core/resolver.js';
 import { type DnsDrop, hasAnswers, isLameResponse } from '../wire/dns.js';
-import { forwardQuery, type UpstreamSockets } from './forwarder.js';
+import type { UpstreamSockets } from './forwarder.js';
 import type { LoopGuard, QuerySender } from './loop-guard.js';
 import { OutsideNames } from './outside-names.js';
 import { searchAddresses } from './search-domains.js';
+import { describeGroups, GroupForwarder, type ServerGroup } from './server-groups.js';
 import { DnsTcpConnections } from './tcp-connections.js';
 
 /** Queries waiting for upstream servers; further ones fail at once (`forwardsRefused`). */
@@ -50,6 +51,8 @@ export interface NameServerConfig extends NameServerSockets {
     | undefined;
   /** Set if clients and upstream servers share a namespace, so that a client may be one of the servers. */
   readonly loopGuard?: Pick<LoopGuard, 'chooseUpstreams'> | undefined;
+  /** Returns the servers to ask now, given `upstreams`, if the namespace has more ways to the internet than the host. */
+  readonly groupsOf?: (upstreams: readonly string[]) => readonly ServerGroup[];
   /** Returns the search domains of the namespace's clients. */
   readonly searchDomains?: () => readonly string[];
   /** Seeds the order of addresses in replies. */
@@ -80,10 +83,11 @@ export class NameServer {
     this.#handle(query, { address, port, transport: 'tcp' }, send);
   });
   readonly #closing = new AbortController();
+  readonly #forwarder = new GroupForwarder();
   readonly #outsideNames = new OutsideNames({
     ask: (query, upstreams = this.#upstreams) =>
       withTimeLimit(OUTSIDE_CHECK_MS, [this.#closing.signal], (signal) =>
-        forwardQuery(upstreams, query, 'udp', signal, this.#config.requested?.sockets),
+        this.#forwarder.forward(this.#groupsOf(upstreams), query, 'udp', signal),
       ),
     searchDomains: () => this.#config.searchDomains?.() ?? [],
     nowMs: () => performance.now(),
@@ -166,6 +170,14 @@ export class NameServer {
     ]);
   }
 
+  #groupsOf(upstreams: readonly string[]): readonly ServerGroup[] {
+    const { requested, groupsOf } = this.#config;
+    const groups = (requested ? undefined : groupsOf?.(upstreams)) ?? [
+      { servers: upstreams, sockets: requested?.sockets },
+    ];
+    return groups.filter(({ servers }) => servers.length > 0);
+  }
+
   #onDatagram(message: Buffer, client: RemoteInfo): void {
     this.#counters.queriesUdp += 1;
     const { address, port } = client;
@@ -185,6 +197,8 @@ export class NameServer {
 
   /** @param send Called once; without a reply if there is none. */
   #handle(message: Buffer, sender: QuerySender, send: (reply: Buffer | undefined) => void): void {
+    // A host can lose all its servers with an uplink, while another way remains.
+    if (this.#upstreams.length === 0) this.#resolver.setHasUpstreams(this.#groupsOf([]).length > 0);
     const outcome = this.#resolver.resolve(message, sender.transport);
     const { lookup } = outcome;
     if (outcome.kind === 'drop') {
@@ -214,10 +228,10 @@ export class NameServer {
     const { failure, name, fallback } = query;
     this.#counters.forwardsWaiting += 1;
     const { signal } = this.#closing;
-    const { sockets } = this.#config.requested ?? {};
     const upstreams =
       (await this.#config.loopGuard?.chooseUpstreams(this.#upstreams, sender)) ?? this.#upstreams;
-    if (upstreams.length === 0) {
+    const groups = this.#groupsOf(upstreams);
+    if (groups.length === 0) {
       this.#counters.forwardsWaiting -= 1;
       this.#counters.repliesLocal += 1;
       return fallback ?? query.refuse();
@@ -225,7 +239,7 @@ export class NameServer {
     const isLocal = fallback !== undefined && !(await this.#outsideNames.exists(name, upstreams));
     const answer = isLocal
       ? undefined
-      : await forwardQuery(upstreams, message, sender.transport, signal, sockets);
+      : await this.#forwarder.forward(groups, message, sender.transport, signal);
     const searched = answer && (await this.#search(query, answer, upstreams));
     this.#counters.forwardsWaiting -= 1;
     if (signal.aborted) return undefined;
@@ -241,7 +255,7 @@ export class NameServer {
       name.includes('.') &&
       (!answer || outcome === 'answered' || this.#strays.addFailure(name, nowMs))
     )
-      this.#config.outcomes?.tally(upstreams.join(', ')).add(outcome, nowMs);
+      this.#config.outcomes?.tally(describeGroups(groups)).add(outcome, nowMs);
     if (answer === undefined) {
       this.#counters.forwardsFailed += 1;
       return failure;
@@ -257,11 +271,11 @@ export class NameServer {
     upstreams: readonly string[],
   ): Promise<Buffer | undefined> {
     if (search === undefined || hasAnswers(response)) return undefined;
-    const { searchDomains, requested } = this.#config;
+    const { searchDomains } = this.#config;
     const wanted = { name, type: search.type, response, domains: searchDomains?.() ?? [] };
     const records = await withTimeLimit(SEARCH_MS, [this.#closing.signal], (signal) =>
       searchAddresses(wanted, (query, transport) =>
-        forwardQuery(upstreams, query, transport, signal, requested?.sockets),
+        this.#forwarder.forward(this.#groupsOf(upstreams), query, transport, signal),
       ),
     );
     return records && search.encode(records);

@@ -140,7 +140,7 @@ function isPinnable(subnet: string, isWhole: boolean, exit: Exit, host: HostRout
 const hostBits = (cidr: string) => (familyOf(cidr) === 'ip' ? 32 : 128) - prefixBits(cidr);
 
 /** Returns addresses from both ends of a prefix, because some may be the host's own, or have a narrower route. */
-function sampleAddresses(prefix: string): string[] {
+export function sampleAddresses(prefix: string): string[] {
   if (hostBits(prefix) < 2) return [withoutPrefix(prefix)];
   const family = familyOf(prefix) === 'ip' ? ipaddr.IPv4 : ipaddr.IPv6;
   const first = family.networkAddressFromCIDR(prefix).toByteArray();

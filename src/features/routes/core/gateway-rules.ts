@@ -18,7 +18,7 @@ import {
 import { SUBNET6 } from '../../../model/egress-subnet.js';
 import { METADATA_PREFIXES } from '../../../model/network-route-lookup.js';
 import type { ExitGuard } from './exits.js';
-import { familyOf, type GatewayRow, longestFirst, type RouteRow } from './rows.js';
+import { DNS_ROUTE, familyOf, type GatewayRow, longestFirst, type RouteRow } from './rows.js';
 
 export const OVERLAY_LINK = 'eth0';
 export const GATEWAY_TABLE = 'shoal_gateway';
@@ -89,6 +89,11 @@ export function gatewayRules({ subnets, bridgeSubnet, routes, guards }: GatewayF
       ({ prefix, isLost }) =>
         `${familyOf(prefix)} daddr ${prefix} ${isLost ? 'ct state new reject with icmpx type host-unreachable' : 'accept'}`,
     );
+  const hasResolver = routes.some(({ prefix, isServed }) => isServed && prefix === DNS_ROUTE);
+  const queries = (hasResolver ? subnets : []).map(
+    (one) =>
+      `iifname "${OVERLAY_LINK}" ${familyOf(one)} saddr ${one} meta l4proto { tcp, udp } th dport 53 accept`,
+  );
   const outbound = `iifname "${OVERLAY_LINK}" oifname != "${OVERLAY_LINK}"`;
   return `${REFUSE_CHAIN}
     chain allow {
@@ -114,6 +119,7 @@ export function gatewayRules({ subnets, bridgeSubnet, routes, guards }: GatewayF
       type filter hook input priority 0; policy drop
       meta l4proto { icmp, ipv6-icmp } accept
       ct direction reply accept
+      ${queries.join('\n')}
     }
     chain postrouting {
       type nat hook postrouting priority 100

@@ -91,6 +91,9 @@ export interface RouteFacts {
   readonly failures: readonly ClientFailure[];
 }
 
+/** The gateways of this prefix also resolve outside names for their clients. */
+export const DNS_ROUTE = '0.0.0.0/0';
+
 export const familyOf = (cidr: string) => (cidr.includes(':') ? 'ip6' : 'ip');
 
 export const prefixBits = (cidr: string): number => Number(cidr.split('/')[1]);

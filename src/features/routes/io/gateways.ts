@@ -43,6 +43,7 @@ import { ExitWatch } from './exit-watch.js';
 import { FirewallWatch } from './firewall-watch.js';
 import { holdsAddress } from './host-reachability.js';
 import { LanWatch } from './lan-watch.js';
+import { SourceRouting } from './source-routing.js';
 
 export const SOURCE_NAT_OWNER = 'network routes';
 export const CHECKS_OWNER = 'route checks';
@@ -106,6 +107,7 @@ export class Gateways {
   readonly #outcomes = new Map<string, Outcome>();
   readonly #ports = new WeakMap<GatewayRow, BridgePort | undefined>();
   readonly #exits: ExitWatch;
+  readonly #sourceRouting: SourceRouting;
   readonly #firewall = new FirewallWatch();
   readonly #lans = new LanWatch();
   #gateways: readonly Gateway[] = [];
@@ -117,6 +119,7 @@ export class Gateways {
   constructor(options: GatewaysOptions) {
     this.#options = options;
     this.#exits = new ExitWatch(options.dataDir, options.log);
+    this.#sourceRouting = new SourceRouting(options.host);
   }
 
   /** Call it every few seconds. The next `reconcile` reports the result. */
@@ -221,6 +224,13 @@ export class Gateways {
     for (const [index, row] of unknown.entries()) this.#ports.set(row, ports[index]);
     const served = rows.one('servedRoutes');
     if (served !== undefined) this.#exits.keepOnly(served);
+    // The exits are rated with these rules in place.
+    await this.#sourceRouting.set(
+      found.flatMap(({ row, routes }) => {
+        const port = this.#ports.get(row);
+        return port ? { port, routes } : [];
+      }),
+    );
     const gateways: Gateway[] = [];
     for (const one of found) {
       const port = this.#ports.get(one.row);

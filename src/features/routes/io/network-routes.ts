@@ -1,8 +1,11 @@
 import type { AppliedChange, RowTable } from '../../../data-process/rows.js';
-import type { RouteFacts, RouteGateway } from '../core/rows.js';
+import { DNS_ROUTE, type RouteFacts, type RouteGateway } from '../core/rows.js';
 import { CHECKS_OWNER, SOURCE_NAT_OWNER } from './gateways.js';
 import { type RoutesOptions, RunningRoutes } from './running-routes.js';
+import { SOURCE_RULES_OWNER } from './source-routing.js';
 import type { WatchedClient } from './traffic-watch.js';
+
+const OWNERS = [SOURCE_NAT_OWNER, SOURCE_RULES_OWNER, CHECKS_OWNER];
 
 export interface RouteNextHop {
   readonly prefix: string;
@@ -31,8 +34,7 @@ export class NetworkRoutes {
     // The routes may have been removed while the host was down.
     const isLeftOver =
       has('servedRoutes') ||
-      (has('isComplete') &&
-        host.recorded(SOURCE_NAT_OWNER).length + host.recorded(CHECKS_OWNER).length > 0);
+      (has('isComplete') && OWNERS.some((owner) => host.recorded(owner).length > 0));
     if (this.#isClosed || !(this.#running || isUsed() || isLeftOver)) return;
     this.#running ??= new RunningRoutes(this.#options, this.guests, () => {
       for (const listener of this.onChange) listener();
@@ -59,6 +61,17 @@ export class NetworkRoutes {
       prefix,
       gateway: this.#running?.selector.selected(networkId, prefix)?.endpoint,
     }));
+  }
+
+  /** Returns the overlay address of the gateway of a namespace's IPv4 default route, unless that is this node. */
+  defaultGatewayOf(netnsId: string): string | undefined {
+    const { rows, self } = this.#options;
+    for (const { networkId } of rows.of('routeClients').get(netnsId)?.links ?? []) {
+      const gateway = this.#running?.selector.selected(networkId, DNS_ROUTE);
+      if (gateway !== undefined)
+        return gateway.node === self ? undefined : gateway.endpoint?.address;
+    }
+    return undefined;
   }
 
   receive(node: string, bytes: Uint8Array): void {

@@ -6,6 +6,7 @@ import {
   type FlowKind,
   packPort,
   unpackPort,
+  WITHOUT_FAILOVER,
 } from '../../../../model/outcomes.js';
 import type { DetectedProblem } from '../../../../model/problem-codes.js';
 import type { ReportedOutcomes } from '../wire/node-report.js';
@@ -215,12 +216,18 @@ function evaluateLookup(context: RuleContext, entries: Entries): DetectedProblem
   return evaluateFlowKind(context, service, entries, entries, word, target ? [] : ['denied']);
 }
 
-const failingEgress: Rule = (context) =>
-  groupByPort(listEntries(context), 'outside').map((entries) =>
-    conclude(context, findStreaks(entries), (failing) =>
-      createOutcomeProblem('egress_failing', failing),
-    ),
+const failingEgress: Rule = (context) => {
+  const entries = listEntries(context).filter(({ way }) => way === 'outside');
+  const general = findStreaks(entries.filter(({ subject }) => subject !== WITHOUT_FAILOVER));
+  // The label is no remedy on a node whose backup fails too.
+  const left = findStreaks(entries.filter(({ subject }) => subject === WITHOUT_FAILOVER)).filter(
+    ({ node }) => !general.some((one) => one.node === node),
   );
+  return [
+    conclude(context, general, (failing) => createOutcomeProblem('egress_failing', failing)),
+    conclude(context, left, (failing) => createOutcomeProblem('egress_failing/left', failing)),
+  ];
+};
 
 export const OUTCOME_RULES: Rules = {
   port_failing: failingPorts,

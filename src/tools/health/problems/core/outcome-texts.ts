@@ -160,4 +160,10 @@ export const createOutcomeProblem = defineProblems({
     remedy: `run 'shoal doctor --nodes ${f.nodes.slice(0, 1).map(shellName)}' on a manager: it tests outbound connectivity; if that works, check the router and the destination`,
     causes: conditionsOf(f.streak.outcome === 'denied' ? 'egress' : 'node', f.nodes),
   }),
+  'egress_failing/left': (f: Failing) => ({
+    text: `most outbound connections from tasks without failover on ${listNodes(f.nodes)} fail`,
+    evidence: countFailures(f, 'were not accepted'),
+    remedy: `repair the uplink of the host's default route, or let a service use the backup: 'shoal service update --label-add shoal.egress=failover SERVICE'`,
+    causes: conditionsOf('node', f.nodes),
+  }),
 });

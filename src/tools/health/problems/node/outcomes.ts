@@ -3,7 +3,12 @@ import type { SwarmView } from '../../../../agent/swarm/swarm-view.js';
 import { waitAtMost } from '../../../../base/io/wait-at-most.js';
 import { listOutsideAttempts, listUnlistedFlows } from '../../../../dataplane/host/index.js';
 import { findRouteTo } from '../../../../model/network-route-lookup.js';
-import { DESTINATIONS_MIN, OutcomeTable, type PortOutcomes } from '../../../../model/outcomes.js';
+import {
+  DESTINATIONS_MIN,
+  OutcomeTable,
+  type PortOutcomes,
+  WITHOUT_FAILOVER,
+} from '../../../../model/outcomes.js';
 
 /** A report goes out without the outcomes of a data process that takes longer. */
 const WAIT_MS_MAX = 1000;
@@ -48,9 +53,11 @@ function readOutside({ data }: SwarmView<'data'>): PortOutcomes[] {
     (one) => !own.has(one.address) && !(isDenied(one) && one.reached === 'never'),
   );
   for (const attempt of withoutStrayAttempts(evaluated)) {
-    const { ageMs, reached } = attempt;
+    const { ageMs, reached, isLeft } = attempt;
     const failure = isDenied(attempt) ? 'denied' : 'unreachable';
-    table.tally('').add(reached === 'since' ? 'connected' : failure, nowMs - ageMs);
+    table
+      .tally(isLeft ? WITHOUT_FAILOVER : '')
+      .add(reached === 'since' ? 'connected' : failure, nowMs - ageMs);
   }
   return table.read(nowMs);
 }

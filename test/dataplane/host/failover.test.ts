@@ -1,0 +1,148 @@
+import { once } from 'node:events';
+import t from 'tap';
+import { tcpSocketIn } from '../../../src/data-process/ingress-driver.js';
+import { ask, serve } from '../../e2e/support/route-lab.js';
+import { linkByVeth, makeNetns } from '../../support/netns-fixture.js';
+import { skipUnless } from '../../support/prerequisites.js';
+import { until } from '../../support/until.js';
+import { hold, makeSite, shell } from './site.js';
+
+const skip = skipUnless('root', 'nft');
+const [INTERNET, INTERNET6] = ['198.51.100.9', '2001:db8:99::9'];
+const [FIBRE, FIBRE6] = ['fibre 192.0.2.1', 'fibre 2001:db8:1::1'];
+const [LTE, LTE6] = ['lte 10.1.0.1', 'lte 2001:db8:2::1'];
+const ON_BACKUP = 'failover eth0:no_reply,eth1:working:active';
+const ON_FIBRE = 'failover eth0:working:active,eth1:working';
+
+/** Both of the host's neighbours have the addresses of the internet. Only the first task has failover. */
+async function makeUplinks(t: Parameters<typeof makeSite>[0]) {
+  const site = await makeSite(t);
+  const { host, client, server, task } = site;
+  for (const [name, peer] of Object.entries({ fibre: client, lte: server })) {
+    shell(peer, `ip address add ${INTERNET} dev lo; ip address add ${INTERNET6} dev lo nodad`);
+    serve(t, peer.path, name, [INTERNET, INTERNET6]);
+  }
+  shell(
+    host,
+    `sysctl -qw net.ipv4.conf.all.rp_filter=1 net.ipv6.conf.all.forwarding=1
+    ip route add default via 192.0.2.2 metric 100; ip route add default via 2001:db8:1::2 metric 100
+    ip route add default via 10.1.0.2 metric 700; ip route add default via 2001:db8:2::2 metric 700`,
+  );
+  const sees = (wanted: string, address = INTERNET, from = task) =>
+    until(`${address} gives "${wanted}"`, 30_000, async () => {
+      return (await ask(from.path, address, { timeoutMs: 2500 })) === wanted;
+    });
+  return { ...site, sees };
+}
+
+t.test('a task follows the active uplink, and nothing else does', { skip }, async (t) => {
+  const { host, client, task, sees, startAgent, snapshot, leave } = await makeUplinks(t);
+  const other = makeNetns(t);
+  serve(t, client.path, 'lan', ['192.0.2.2']);
+  const before = snapshot();
+  const agent = await startAgent();
+  await agent.ask(`join ${(await hold(t, other)).pid}`);
+  const open = async (address: string) => {
+    const socket = tcpSocketIn(task.path, address).connect({ host: address, port: 80 });
+    t.teardown(() => void socket.destroy());
+    await once(socket, 'data');
+    return () => socket.write('x') && once(socket, 'data');
+  };
+  await agent.ask(ON_FIBRE);
+  await sees(FIBRE6, INTERNET6);
+  const [toInternet, toInternet6, toLan] = [
+    await open(INTERNET),
+    await open(INTERNET6),
+    await open('192.0.2.2'),
+  ];
+  // The backup must not see segments of the old connections, which a carrier would drop silently.
+  shell(
+    host,
+    `nft 'table inet carrier { chain out { type filter hook postrouting priority 0
+    oifname eth1 ct state new tcp flags & syn == 0 drop; }; }'`,
+  );
+
+  await agent.ask(ON_BACKUP);
+  t.equal(await ask(task.path, INTERNET), LTE);
+  t.equal(await ask(task.path, INTERNET, { protocol: 'udp' }), LTE);
+  await sees(LTE6, INTERNET6);
+  await t.rejects(toInternet() as Promise<unknown>, { code: 'ECONNRESET' });
+  await t.rejects(toInternet6() as Promise<unknown>, { code: 'ECONNRESET' });
+  await t.resolves(toLan() as Promise<unknown>, 'a connection to the LAN survives');
+  await sees(FIBRE, INTERNET, other);
+  await sees(FIBRE6, INTERNET6, other);
+  await sees(FIBRE, INTERNET, host);
+
+  const overLte = await open(INTERNET);
+  await agent.kill();
+  const next = await startAgent();
+  await next.ask('failover ');
+  t.equal(await ask(task.path, INTERNET), LTE, 'a new process waits for its first report');
+  const { problems, log } = await next.ask(ON_BACKUP);
+  t.strictSame([problems, log], [[], []]);
+  await t.resolves(overLte() as Promise<unknown>, 'and keeps the connections');
+  await next.ask(ON_FIBRE);
+  t.equal(await ask(task.path, INTERNET), FIBRE);
+  t.notMatch(shell(host, 'ip rule; ip -6 rule; ip route show table all'), /9476|suppress/);
+  await t.rejects(overLte() as Promise<unknown>, { code: 'ECONNRESET' });
+
+  await next.ask(ON_BACKUP);
+  await next.kill();
+  shell(host, 'nft delete table inet carrier');
+  t.equal(leave(), '');
+  t.equal(snapshot(), before, 'leaving on the backup restores the host');
+});
+
+t.test("failover follows the host's links, routes and rules", { skip }, async (t) => {
+  const { host, client, server, sees, startAgent } = await makeUplinks(t);
+  const agent = await startAgent();
+  shell(client, 'ip link set eth0 down');
+  await agent.ask('failover eth0:no_carrier,eth1:working:active');
+  await sees(LTE);
+  t.pass('the host has kept a route without carrier');
+  shell(client, 'ip link set eth0 up');
+  await agent.ask(ON_BACKUP);
+
+  shell(host, 'ip route flush table 9476; ip rule del priority 32765');
+  await sees(LTE);
+  shell(server, 'ip address add 10.1.0.3/24 dev eth0');
+  shell(host, 'ip route replace default via 10.1.0.3 metric 700 mtu 1400');
+  await until('a new gateway', 30_000, () =>
+    /via 10\.1\.0\.3 .*mtu 1400/.test(shell(host, 'ip route show table 9476')),
+  );
+
+  shell(host, 'ip link del eth1');
+  linkByVeth(host.name, 'eth1', server.name, 'eth0');
+  shell(server, 'ip link set eth0 up; ip route add default dev eth0');
+  shell(
+    host,
+    'ip address add 10.2.0.7/32 dev eth1; ip link set eth1 up; ip route add default dev eth1 metric 700',
+  );
+  await sees('lte 10.2.0.7');
+  t.pass('the modem has returned under a new index and address, without a gateway');
+  await sees('rejected', INTERNET6);
+  t.pass('IPv6 is rejected, because the backup has none');
+
+  shell(
+    host,
+    'ip route del default metric 700; ip route add default dev eth1 table 7; ip rule add from 10.2.0.7 lookup 7 priority 2000',
+  );
+  await agent.ask('list');
+  await sees('lte 10.2.0.7');
+  t.pass("the backup's route is in a table that its address selects");
+  shell(host, 'ip route add default via 192.0.2.2 table 8; ip rule add lookup 8 priority 3000');
+  await agent.ask('list');
+  await sees('lte 10.2.0.7');
+  t.pass("the host's default route is outside the main table");
+  shell(host, `ip route add ${INTERNET} via 192.0.2.2 table 9; ip rule add lookup 9 priority 2500`);
+  await agent.ask('list');
+  await sees(FIBRE);
+  t.pass('a specific route in another table stays');
+
+  shell(host, 'ip rule del priority 2500');
+  await sees('lte 10.2.0.7');
+  await agent.ask('failover wan0:no_reply,eth1:working:active');
+  await sees(FIBRE);
+  t.pass('a default route through a link that is not listed, such as a VPN, stays');
+  t.strictSame((await agent.ask('list')).problems, []);
+});

@@ -1,0 +1,17 @@
+/** Applies a gateway's routing rules in this namespace: `DATA-DIR ['PREFIX [ADDRESS]'…]`. Prints the problems. */
+import { silentLogger } from '../../../src/base/logger.js';
+import { HostState } from '../../../src/dataplane/host/index.js';
+import { SourceRouting } from '../../../src/features/routes/io/source-routing.js';
+
+const [dataDir = '', ...texts] = process.argv.slice(2);
+const host = new HostState(dataDir, silentLogger);
+const routes = texts.map((text, id) => {
+  const [prefix = '', address] = text.split(' ');
+  return { id, prefix, address, gateways: [] };
+});
+const port = { name: 'shoal-o1', addresses: ['172.31.0.2'], address6: 'fd00::2' };
+await new SourceRouting(host).set([{ port, routes }]);
+for (const { problem } of host.problems()) process.stdout.write(problem.text);
+for (const { name, state } of await host.list())
+  if (state !== 'present') process.stdout.write(name);
+await host.close(false);
