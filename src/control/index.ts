@@ -7,9 +7,11 @@ export type { Logger } from '../base/logger.js';
 export type { ClusterFacts, NodeEntry } from './dispatch/index.js';
 export { findOtherAgent, savedDataPathPort, savedTasks } from './dispatch/index.js';
 export {
+  authenticateManager,
   identityPath,
   joinSwarm,
   loadIdentity,
+  type ManagerTrust,
   type NodeIdentity,
   publicKeyOfPeer,
   saveIdentity,

@@ -51,6 +51,7 @@ import { NETWORK_ROUTES_LEVEL } from './network-routes.js';
 import { ACCEPT_RULES, REACH_RULES } from './policy-rules.js';
 import { RELABEL_LIST } from './relabel.js';
 import type { Labels } from './swarm-model.js';
+import { isUplinkName } from './uplinks.js';
 
 /** What can have labels. Those of an `agent` are its node's engine labels; a `container` is a service's template. */
 export type LabelScope =
@@ -572,6 +573,16 @@ export const LABELS = {
     scopes: ['node'],
     syntax: TEXT,
     help: 'lets a worker rename itself to this hostname, although another node has or had it',
+  },
+  'shoal.preferred-uplink': {
+    scopes: ['node'],
+    refusedOn: ['node'],
+    level: 12,
+    syntax: {
+      wanted: 'the name of an interface, such as wwan0',
+      parse: (text) => (isUplinkName(text) ? text : undefined),
+    },
+    help: "which of the agent's --uplinks the node prefers",
   },
   'shoal.restart-grace': {
     scopes: ['node', 'agent'],

@@ -26,6 +26,11 @@ export function activeUplink(report: UplinkReport | undefined): string | undefin
   return report?.uplinks.find(({ isActive }) => isActive)?.name;
 }
 
+/** Moves the uplink that the node's label `shoal.preferred-uplink` names to the front, if it is listed. */
+export function orderUplinks(names: readonly string[], preferred: string | undefined): string[] {
+  return names.toSorted((a, b) => Number(b === preferred) - Number(a === preferred));
+}
+
 /** The kernel allows more characters, but these names are written into labels and firewall rules. */
 export const isUplinkName = (name: string): boolean => /^\w[\w.-]{0,14}$/.test(name);
 

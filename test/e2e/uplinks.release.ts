@@ -8,6 +8,7 @@ import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { CUTS, DualUplinkSite, type SiteOptions, UPLINK_FLAGS } from './support/dual-uplink.js';
 import { shoalArgv } from './support/lab.js';
+import { run, start } from './support/process.js';
 import { startUplinkTraffic } from './support/uplink-traffic.js';
 
 const skip = skipUnless(
@@ -87,6 +88,31 @@ t.test('a node fails over where UDP is blocked', options(), async (t) => {
   await repair();
   await site.untilOn('eth0');
   t.equal(traffic.countMqttSessions(), 2);
+});
+
+t.test('a captive portal does not pass for a manager', options(), async (t) => {
+  const site = await DualUplinkSite.build(t);
+  const { lab } = site;
+  await lab.drop('lte', 'forward', 'ip protocol udp');
+  await lab.drop('fibre', 'forward', 'iifname lan');
+  start(t, lab.argvOn('fibre', ['busybox', 'httpd', '-f', '-p', '8080', '-h', t.testdir()]));
+  await lab.nft(
+    'fibre',
+    'table ip portal { chain in { type nat hook prerouting priority -110; iifname lan ip protocol tcp redirect to :8080; }; }',
+  );
+  const manager = `http://${lab.address('cloud')}:2377/`;
+  await until('the portal responds', 30_000, async () =>
+    /404/.test(
+      (await run(lab.argvOn('shop', ['busybox', 'wget', '-Y', 'off', '-O-', manager]))).stderr,
+    ),
+  );
+  await site.formSwarm();
+  await site.untilOn('wwan0');
+  await lab.lab.stopAgent('shop');
+  await site.startAgent('shop');
+  await site.untilOn('wwan0');
+  await lab.untilReady();
+  t.match(await site.uplinks(), [{ name: 'eth0', state: 'failed' }]);
 });
 
 t.test('an uplink that loses only TCP or UDP is found', options(), async (t) => {

@@ -65,6 +65,23 @@ t.test('a site with two uplinks', { skip, timeout: 900_000 }, async (t) => {
   await site.untilOn('eth0');
   await traffic.untilFlowing();
 
+  const prefer = (name: string) =>
+    shoal('node', 'update', '--label-add', `shoal.preferred-uplink=${name}`, 'shop');
+  await t.rejects(prefer('eth0,wwan0'), /the name of an interface/);
+  await prefer('eth7');
+  await untilProblem('label_ignored', /names eth7, but its agent lists eth0 and wwan0/);
+  await prefer('wwan0');
+  await site.untilOn('wwan0');
+  await traffic.untilFlowing();
+  await Promise.all(['cloud', 'shop'].map((node) => lab.lab.stopAgent(node)));
+  await site.startAgent('shop');
+  await site.untilOn('wwan0');
+  t.match(await site.uplinks(), [{ name: 'wwan0' }], 'the preference needs no manager');
+  await site.startAgent('cloud');
+  await lab.untilReady();
+  await shoal('node', 'update', '--label-rm', 'shoal.preferred-uplink', 'shop');
+  await site.untilOn('eth0');
+
   await Promise.all(['cloud', 'shop'].map((node) => lab.lab.stopAgent(node, 'SIGKILL')));
   await site.cut('eth0', 'silent drop');
   await traffic.untilFlowing();

@@ -15,6 +15,7 @@ import {
 } from '../../dataplane/paths/index.js';
 import type { Gossip } from '../../gossip/index.js';
 import type { PathStatus } from '../../model/path-status.js';
+import { orderUplinks } from '../../model/uplinks.js';
 import type { Log } from '../host/log.js';
 import { EnvelopeStreams } from '../peers/envelope-streams.js';
 import type { PeerClient } from '../peers/peer-client.js';
@@ -210,7 +211,8 @@ export class NodePaths {
   }
 
   #currentLocal(): LocalNode {
-    const { underlay, assignments, isMetered, uplinks = [] } = this.#options;
+    const { self, underlay, assignments, isMetered, uplinks = [] } = this.#options;
+    const readPreferred = () => assignments().nodes.find(({ id }) => id === self)?.preferredUplink;
     const { address, mtuBytes } = underlay();
     return {
       address,
@@ -220,7 +222,7 @@ export class NodePaths {
         linkMtuBytes: this.#linkMtuBytes,
       }),
       isMetered,
-      ...(uplinks.length > 0 && { uplinks }),
+      ...(uplinks.length > 0 && { uplinks: orderUplinks(uplinks, readPreferred()) }),
     };
   }
 

@@ -10,6 +10,7 @@ import {
   type Manager,
   type ManagerFeature,
   ManagerSession,
+  type ManagerTrust,
   type NodeIdentity,
   type NodeRegistration,
   parseSnapshotFile,
@@ -110,6 +111,8 @@ export class SwarmNode implements OwnNode {
   readonly #role: ManagerRole;
   /** The latest session; it exists before the swarm is active. */
   #session: ManagerSession | undefined;
+  /** Identifies the managers until the swarm is active. */
+  #trust: ManagerTrust | undefined;
 
   /** Says what a pending join is waiting for. */
   #joinReason = '';
@@ -124,11 +127,17 @@ export class SwarmNode implements OwnNode {
         names: config.uplinks,
         isMetered: config.linkProfile === 'wan',
         gossipPort: config.gossipPort,
-        hasSession: () => this.#session?.connected === true,
         dataDir: config.dataDir,
         log,
-        managers: () =>
-          'remotes' in this.#phase ? this.#phase.remotes : (this.active?.session.managers() ?? []),
+        managers: {
+          addresses: () =>
+            'remotes' in this.#phase
+              ? this.#phase.remotes
+              : (this.active?.session.managers() ?? []),
+          trust: () => this.active?.identity ?? this.#trust,
+          sessionAddress: () =>
+            this.#session?.connected ? this.#session.remoteAddress : undefined,
+        },
       });
     this.#local = new LocalManager({
       dataDir: config.dataDir,
@@ -257,6 +266,7 @@ export class SwarmNode implements OwnNode {
   async #reconnect(saved: SavedSwarm): Promise<void> {
     const { log, state, config } = this.#options;
     const identity = await this.#local.loadIdentity();
+    this.#trust = identity;
     this.#uplinks?.search();
     // A manager's agent has its session with its own manager, at the address that a copy has saved as its own.
     await this.#clones.check(
@@ -511,6 +521,7 @@ export class SwarmNode implements OwnNode {
     try {
       await this.#local.forget();
       this.#clones.trust();
+      this.#trust = { token: request.joinToken };
       await this.#uplinks?.beforeJoin();
       const { identity, managers } = await joinSwarm({
         token: request.joinToken,
@@ -523,6 +534,7 @@ export class SwarmNode implements OwnNode {
           this.#joinReason = reason;
         },
       });
+      this.#trust = identity;
       const manager = identity.role === 'manager';
       // The given addresses are kept: a name, or one of the other family, may work when the advertised ones do not.
       const known = [

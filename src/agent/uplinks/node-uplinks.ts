@@ -8,7 +8,8 @@ import { UplinkRouting, watchNetwork } from '../../dataplane/io/index.js';
 import { EnvelopeSockets } from '../../dataplane/paths/index.js';
 import type { DatagramSender } from '../../gossip/index.js';
 import { activeUplink, type UplinkReport, type UplinkStatus } from '../../model/uplinks.js';
-import { combineResults, hasReplies } from './tcp-choice.js';
+import { combineResults, hasReplies } from './combine-results.js';
+import { type Managers, reachesManager } from './tcp-check.js';
 import { TcpWatch } from './tcp-watch.js';
 
 export interface NodeUplinksOptions {
@@ -18,9 +19,7 @@ export interface NodeUplinksOptions {
   readonly gossipPort: number;
   readonly dataDir: string;
   readonly log: Logger;
-  /** Empty while the node is in no swarm. */
-  managers(): readonly HostPort[];
-  hasSession(): boolean;
+  readonly managers: Managers;
 }
 
 /** Sends the agent's own connections and gossip through the uplink that the data process has chosen (ADR 99). */
@@ -109,13 +108,14 @@ export class NodeUplinks implements DatagramSender {
 
   /** Takes a report of the data process. One that an earlier agent has configured with other uplinks is ignored. */
   follow(report: UplinkReport | undefined): void {
-    const names = report?.uplinks.map(({ name }) => name);
-    if (report === undefined || !isDeepStrictEqual(names, this.#options.names)) return;
+    const names = report?.uplinks.map(({ name }) => name) ?? [];
+    if (!report || !isDeepStrictEqual(names.toSorted(), this.#options.names.toSorted())) return;
     const before = this.#udp;
     this.#udp = report;
     // Earlier connections say nothing about an uplink that has just failed or recovered.
     if (this.#tcp === undefined || [before, report].some(({ uplinks }) => hasReplies(uplinks)))
       this.#watchTcp();
+    else this.#tcp.reorder(names);
     this.#combine();
   }
 
@@ -150,17 +150,19 @@ export class NodeUplinks implements DatagramSender {
   }
 
   #watchTcp(): void {
-    const { names, hasSession, log } = this.#options;
+    const { managers, isMetered, log } = this.#options;
+    const names = this.#udp.uplinks.map(({ name }) => name);
     const chosen = hasReplies(this.#udp.uplinks) ? activeUplink(this.#udp) : undefined;
     this.#tcp?.close();
     this.#tcpResult = undefined;
     this.#tcp = new TcpWatch({
-      ...this.#options,
       // The agent leaves a choice of the data process only while that uplink carries no TCP.
       names: chosen === undefined ? names : [...new Set([chosen, ...names])],
-      routing: this.#routing,
-      active: () => this.active,
-      isUrgent: () => chosen !== this.active || !hasSession(),
+      active: activeUplink(this.#udp) ?? this.active,
+      isMetered: () => isMetered,
+      obstacleOf: (uplink) => this.#routing.obstacleOf(uplink, undefined),
+      check: (uplink) => reachesManager(managers, this.#routing, uplink, uplink === this.active),
+      isUrgent: () => chosen !== this.active || managers.sessionAddress() === undefined,
       onResult: (uplinks) => {
         const from = this.active;
         this.#tcpResult = uplinks ?? (this.#tcpResult && withoutResults(this.#report).uplinks);

@@ -61,6 +61,8 @@ export interface ConnectOptions {
   readonly certPem?: string;
   readonly timeoutMs: number;
   readonly signal?: AbortSignal;
+  /** Replaces `dialPeer`. */
+  readonly dial?: (signal: AbortSignal) => Promise<Socket>;
 }
 
 /** Opens a TLS 1.3 connection to a manager. Rejects with the cause. */
@@ -73,7 +75,8 @@ export async function connectTls(options: ConnectOptions): Promise<TLSSocket> {
   if (options.signal?.aborted === true) onAbort();
   options.signal?.addEventListener('abort', onAbort);
   try {
-    tcp = await dialPeer(options.remote, { signal: ending.signal });
+    const { remote, dial = (signal) => dialPeer(remote, { signal }) } = options;
+    tcp = await dial(ending.signal);
     return await handshake(tcp, options, ending.signal);
   } catch (error) {
     tcp?.destroy();

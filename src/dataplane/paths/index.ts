@@ -7,6 +7,8 @@ export type { Detour } from './core/path-handler.js';
 export type { LocalNode } from './core/path-inputs.js';
 export type { AllowedRoutes } from './core/route.js';
 export { tcpWindowMs } from './core/tcp-batcher.js';
+export { UplinkChoice } from './core/uplink-choice.js';
+export type { UplinkPace } from './core/uplink-pace.js';
 export { nodeTag } from './io/cipher.js';
 export * from './io/path-plane.js';
 export { EnvelopeSockets } from './io/sockets.js';

@@ -93,6 +93,7 @@ const entries = new WeakMap<NodeObject, NodeEntry>();
 function entryOf(node: NodeObject, before: NodeEntry | undefined): NodeEntry {
   const known = entries.get(node);
   if (known !== undefined) return known;
+  const preferredUplink = readLabel('shoal.preferred-uplink', node.spec.labels);
   const entry: NodeEntry = {
     id: node.id,
     hostname: node.description.hostname,
@@ -110,6 +111,7 @@ function entryOf(node: NodeObject, before: NodeEntry | undefined): NodeEntry {
     ...(isLegacy(node) ? { isLegacy: true } : { hasPairKeys: true }),
     ...(isUntrusted(node) && { isUntrusted: true }),
     ...(node.stateMessage === NODE_LEFT_MESSAGE && { hasLeft: true }),
+    ...(preferredUplink && { preferredUplink }),
   };
   const kept = before !== undefined && same(before, entry) ? before : entry;
   entries.set(node, kept);

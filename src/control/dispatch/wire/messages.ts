@@ -129,6 +129,8 @@ const nodeEntrySchema = z.object({
   isUntrusted: z.boolean().exactOptional(),
   /** The node is down because it ran `swarm leave`. An older manager does not set this. */
   hasLeft: z.boolean().exactOptional(),
+  /** The value of the label `shoal.preferred-uplink`. */
+  preferredUplink: textSchema.exactOptional(),
 });
 
 export type NodeEntry = Parsed<typeof nodeEntrySchema>;

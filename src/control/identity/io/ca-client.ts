@@ -8,7 +8,7 @@ import { SwarmError } from '../../../model/swarm-error.js';
 import { Backoff } from '../../core/backoff.js';
 import { findSkew } from '../../core/clock-skew.js';
 import { digestOf } from '../../transport/certificates.js';
-import { ask, connectTls, describeFailure } from '../../transport/connect.js';
+import { ask, type ConnectOptions, connectTls, describeFailure } from '../../transport/connect.js';
 import { ManagerExpired } from '../../transport/verify-manager.js';
 import type { ControlAddress, NodeRegistration } from '../../wire/model.js';
 import { pemBlocks } from '../../wire/pem.js';
@@ -81,6 +81,23 @@ function throwIfCancelled(signal: AbortSignal | undefined): void {
     throw new SwarmError({ code: 'SWARM_NO_MANAGER' }, 'the join was cancelled');
 }
 
+/** Asks an unverified server for the root CA with this digest. @throws SwarmError SWARM_CA_MISMATCH */
+export async function fetchRoot(
+  options: ConnectOptions,
+  digest: string,
+): Promise<{ readonly caPem: string; readonly first: CaReply }> {
+  const first = await exchange(await connectTls(options), { kind: 'ca_get' }, options.signal);
+  const offered = first.kind === 'ca' ? pemBlocks(first.caPem) : [];
+  // During a rotation there are two root CAs; trust only the one that the token names.
+  const caPem = offered.find((pem) => digestOf(pem) === digest);
+  if (caPem === undefined)
+    throw new SwarmError(
+      { code: 'SWARM_CA_MISMATCH', expected: digest },
+      `remote CA does not match fingerprint. Expected: ${digest}`,
+    );
+  return { caPem, first };
+}
+
 /** Sends the token only to a manager verified with the root CA that the token names. */
 async function joinAt(
   remote: ControlAddress,
@@ -90,15 +107,7 @@ async function joinAt(
 ): Promise<Joined> {
   const signal = options.signal === undefined ? {} : { signal: options.signal };
   const common = { remote, alpn: ALPN_CA, timeoutMs: CONNECT_MS_MAX, ...signal };
-  const first = await exchange(await connectTls(common), { kind: 'ca_get' }, options.signal);
-  const offered = first.kind === 'ca' ? pemBlocks(first.caPem) : [];
-  // During a rotation there are two root CAs; trust only the one that the token names.
-  const caPem = offered.find((pem) => digestOf(pem) === token.caDigest);
-  if (caPem === undefined)
-    throw new SwarmError(
-      { code: 'SWARM_CA_MISMATCH', expected: token.caDigest },
-      `remote CA does not match fingerprint. Expected: ${token.caDigest}`,
-    );
+  const { caPem, first } = await fetchRoot(common, token.caDigest);
   const request: CaRequest = {
     kind: 'join',
     token: options.token.trim(),

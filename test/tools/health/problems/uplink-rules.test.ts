@@ -39,3 +39,13 @@ t.test('a node that is reached only through a relay may have a running agent', a
   });
   t.match(findProblems(facts).problems[0]?.summary, /node4 has lost its link to the managers, or/);
 });
+
+t.test('a preferred uplink that the agent does not list is reported', async (t) => {
+  const find = (preferredUplink: string, label: string) =>
+    findProblems(makeFacts({ 4: { preferredUplink, uplinks: decodeUplinks(label) } })).problems;
+  t.strictSame(find('b', 'b:working:active,a:working'), []);
+  t.match(find('c', 'a:working:active,b:working'), [
+    { code: 'label_ignored', summary: /of node4 names c, but its agent lists a and b/ },
+  ]);
+  t.match(find('c', ''), [{ summary: /lists no uplinks/ }]);
+});

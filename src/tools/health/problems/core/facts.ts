@@ -60,6 +60,7 @@ export interface NodeFacts extends Omit<NodeOverview, 'paths' | 'ports' | 'tasks
   /** Its data process answers, although the node is not ready. */
   readonly isForwarding?: boolean | undefined;
   readonly refusedHostname?: string | undefined;
+  readonly preferredUplink?: string | undefined;
   /** The answering node's gossip connection to it. */
   readonly gossip?: GossipLink | undefined;
   /** The node has left the swarm for good. */

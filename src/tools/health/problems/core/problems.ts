@@ -21,12 +21,12 @@ import { addresslessPorts, hiddenClients, wrongTargetPorts } from './port-rules.
 import { findRootCauses } from './root-causes.js';
 import { type RuleContext, type Rules, SWARM } from './rule.js';
 import { SERVICE_RULES } from './service-rules.js';
-import { UPLINK_RULES } from './uplink-rules.js';
+import { UPLINK_RULES, unlistedPreferences } from './uplink-rules.js';
 
 /** A code without a rule here comes only from the notices of nodes. */
 const RULES: Rules = Object.assign(
   {
-    label_ignored: ignoredLabels,
+    label_ignored: (context) => [...ignoredLabels(context), ...unlistedPreferences(context)],
     port_taken: addresslessPorts,
     wrong_target_port: wrongTargetPorts,
     clients_hidden: hiddenClients,

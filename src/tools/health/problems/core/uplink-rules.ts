@@ -3,6 +3,7 @@ import { defineProblems } from '../../../../model/problem-texts.js';
 import type { UplinkStatus } from '../../../../model/uplinks.js';
 import type { NodeFacts } from './facts.js';
 import { isUnreachable, type Rule, type Rules } from './rule.js';
+import { listWords } from './words.js';
 
 const CAUSES: Record<
   NonNullable<UplinkStatus['cause']>,
@@ -37,6 +38,10 @@ const createProblem = defineProblems({
     remedy:
       'wait 20 s, or up to 11 minutes after repeated failures; beyond that, look for packet loss on the link',
   }),
+  'label_ignored/uplink': ({ name, id, preferredUplink, uplinks = [] }: NodeFacts) => ({
+    text: `the label shoal.preferred-uplink of ${name} names ${preferredUplink}, but its agent lists ${listWords(uplinks.map((one) => one.name)) || 'no uplinks'}`,
+    remedy: `add the interface to the agent option 'uplinks', or run 'shoal node update --label-rm shoal.preferred-uplink ${id}'`,
+  }),
   uplink_down: ({ node, uplink: { name, cause } }: Fields) => {
     const [text, remedy] = CAUSES[cause ?? 'no_reply'] ?? CAUSES.no_reply;
     return { text: `the standby uplink ${name} of ${node} ${text}`, remedy };
@@ -69,5 +74,14 @@ const brokenStandbys: Rule = ({ nodes }) =>
       .filter(({ cause }) => cause !== 'no_reply' || active?.state === 'working')
       .map((uplink) => ({ ...createProblem('uplink_down', { ...fields, uplink }), nodes: [node] }));
   });
+
+/** Only managers know the uplinks of other nodes. */
+export const unlistedPreferences: Rule = ({ nodes, scope, self }) =>
+  (scope === 'swarm' ? nodes : [self])
+    .filter(({ preferredUplink }) => preferredUplink !== undefined)
+    .filter(
+      ({ preferredUplink, uplinks }) => !uplinks?.some(({ name }) => name === preferredUplink),
+    )
+    .map((node) => ({ ...createProblem('label_ignored/uplink', node), nodes: [node] }));
 
 export const UPLINK_RULES: Rules = { uplink_backup: onBackup, uplink_down: brokenStandbys };

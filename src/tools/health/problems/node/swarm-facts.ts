@@ -176,7 +176,7 @@ const toUnixMs = (monotonicMs: number | undefined) =>
 
 function describeNode(
   swarm: SwarmView<'session' | 'timeline'>,
-  { id, hostname: name, role, state, availability, address }: NodeEntry,
+  { id, hostname: name, role, state, availability, address, preferredUplink }: NodeEntry,
   member: GossipMember['state'] | undefined,
   { answer, report, ageMs }: SurveyAnswer = { answer: 'not_asked', ageMs: 0 },
   atMs: number,
@@ -200,6 +200,7 @@ function describeNode(
       ? (stored?.state ?? state)
       : (STATES[member ?? (isStarting ? 'suspect' : 'dead')] ?? state),
     ...(uplinks.length > 0 && { uplinks }),
+    preferredUplink,
     refusedHostname: stored?.refusedHostname,
     hasLeft: stored ? stored.stateMessage === NODE_LEFT_MESSAGE : member === 'left',
     isUnreachableManager: stored?.manager?.reachability === 'unreachable',

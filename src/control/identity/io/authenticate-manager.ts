@@ -1,0 +1,24 @@
+import { discardStream } from '../../transport/channel.js';
+import { type ConnectOptions, connectTls } from '../../transport/connect.js';
+import { ManagerExpired } from '../../transport/verify-manager.js';
+import { ALPN_CA } from '../../wire/protocol.js';
+import { parseJoinToken } from '../wire/token.js';
+import { fetchRoot } from './ca-client.js';
+
+/** What identifies the swarm's managers: its root CAs, or before the join a token, which is never sent. */
+export type ManagerTrust = { readonly caPem: string } | { readonly token: string };
+
+/** Resolves if a manager of the swarm responds, even one whose certificate has expired by this node's clock. */
+export async function authenticateManager(
+  options: Omit<ConnectOptions, 'alpn'>,
+  trust: ManagerTrust,
+): Promise<void> {
+  const common = { ...options, alpn: ALPN_CA };
+  const { caPem } =
+    'caPem' in trust ? trust : await fetchRoot(common, parseJoinToken(trust.token)?.caDigest ?? '');
+  try {
+    discardStream(await connectTls({ ...common, caPem }));
+  } catch (error) {
+    if (!(error instanceof ManagerExpired)) throw error;
+  }
+}
