@@ -10,6 +10,9 @@ export const DATA_PROCESS_LEVEL = 5;
 /** From this level on, all managers understand the heartbeats of a resting Raft leader. */
 export const RAFT_REST_LEVEL = 11;
 
+/** In versions that support this level, two nodes need no key of the ring to talk. */
+export const RINGLESS_LEVEL = 12;
+
 /** Level of a cluster, or the highest one that a node supports. The first release has level 1 and does not state it. */
 export function levelOf(
   subject: { readonly featureLevel?: number | undefined } | undefined,

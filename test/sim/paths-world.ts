@@ -4,7 +4,6 @@ import { entryOf } from '../../src/base/collections.js';
 import { rawPublicKeyOf } from '../../src/base/io/ed25519.js';
 import { Prng } from '../../src/base/prng.js';
 import { NonceCounter } from '../../src/data-process/nonce-counter.js';
-import { loadNative } from '../../src/dataplane/io/native-binding.js';
 import {
   Carrier,
   type CarrierInput,
@@ -12,10 +11,11 @@ import {
   type ReceivedFrame,
 } from '../../src/dataplane/paths/core/carrier.js';
 import { PathCounters } from '../../src/dataplane/paths/core/counters.js';
-import { RingCipher } from '../../src/dataplane/paths/io/cipher.js';
+import type { RingCipher } from '../../src/dataplane/paths/io/cipher.js';
 import { COUNTER_OFFSET } from '../../src/dataplane/paths/wire/envelope.js';
 import type { UdpEndpoint } from '../../src/dataplane/paths/wire/messages.js';
 import type { UplinkObstacle, UplinkReport } from '../../src/model/uplinks.js';
+import { nameKey, openCipher } from './paths-ciphers.js';
 
 export const PORT = 4789;
 /** RFC 3489 §5. */
@@ -96,6 +96,10 @@ export interface NodePlan {
   readonly relayBytesPerSecond?: number;
   /** The node is of release 0.5: it has no sessions, and never raises its counters. */
   readonly isOld?: boolean;
+  /** The node is of release 0.8: all its keys come from the ring. */
+  readonly needsRing?: boolean;
+  /** The only key of its ring. Default: 1. */
+  readonly ringKey?: number;
   /** Default: all other nodes. */
   readonly peers?: readonly string[];
 }
@@ -240,16 +244,14 @@ export class PathsWorld {
   }
 
   #add(id: string, plan: NodePlan, location = this.#location(plan.nat)): void {
-    const cipher = new RingCipher(id, keysOf(id).seed, loadNative());
+    const cipher = openCipher(id, keysOf(id).seed, plan);
     const counters = new PathCounters();
-    cipher.setRing([{ secret: Buffer.alloc(32, 1) }]);
     const nonces = this.#reserveNonces(id);
     cipher.allowNonces(nonces.first, nonces.count);
-    if (plan.isOld) Object.assign(cipher.sessions, { offerTo: () => undefined, accept: () => {} });
     const encrypt = cipher.keys.encrypt.bind(cipher.keys);
     cipher.keys.encrypt = (index: number, envelope: Buffer) => {
       if (!encrypt(index, envelope)) return false;
-      const key = `${id} to ${cipher.peerAt(index)}, ${index % 2 ? cipher.sessions.own : 'pair key'}`;
+      const key = `${id} to ${cipher.peerAt(index)}, ${nameKey(cipher, index)}`;
       this.onNonce(`${key}, ${envelope.readBigUInt64BE(COUNTER_OFFSET)}`);
       return true;
     };

@@ -5,6 +5,7 @@ import { DatagramCipher } from '../../src/dataplane/io/datagram-cipher.js';
 import { deriveEncryptionKeys } from '../../src/dataplane/io/derive-keys.js';
 import { StatsCounter } from '../../src/dataplane/io/stats.js';
 import { PathSessions } from '../../src/dataplane/paths/core/sessions.js';
+import { generateEphemeralKey } from '../../src/dataplane/paths/io/ephemeral-key.js';
 import { VtepKeys } from '../../src/dataplane/paths/io/vtep-keys.js';
 import { seedCount } from '../support/seeds.js';
 import { type NodePlan, PathsWorld } from './paths-world.js';
@@ -98,10 +99,13 @@ t.test('frames have other keys after each start, even with the same counters', a
     cipher.allowNonces(2n ** 63n, 10);
     const [frame, probe] = [false, true].map((isProbe) => cipher.encrypt('b', FRAME, isProbe)!);
     t.ok(world.node('b').cipher.decrypt(frame!), `start ${start}`);
-    return { frame: frame!.toString('hex', 18), probe: probe!.toString('hex', 18) };
+    cipher.sessions.remove('b');
+    const first = cipher.encrypt('b', FRAME, true)!.toString('hex', 18);
+    return { frame: frame!.toString('hex', 18), probe: probe!.toString('hex', 18), first };
   });
   t.equal(new Set(encrypted.map(({ frame }) => frame)).size, 3);
-  t.equal(new Set(encrypted.map(({ probe }) => probe)).size, 1, 'the pair key stays');
+  t.equal(new Set(encrypted.map(({ probe }) => probe)).size, 3);
+  t.equal(new Set(encrypted.map(({ first }) => first)).size, 1, 'the pair key stays');
 });
 
 t.test('a peer that goes back to 0.5 gets frames that it can read', async (t) => {
@@ -116,7 +120,9 @@ t.test('a peer that goes back to 0.5 gets frames that it can read', async (t) =>
 
 /** One start of a node's encrypted networks, always with the same counters. */
 function start(self: string, peer: string, session: string) {
-  const sessions = new PathSessions(session.repeat(32));
+  const sessions = new PathSessions(session.repeat(32), (id) =>
+    generateEphemeralKey(self, id, () => Buffer.alloc(32, 2)),
+  );
   const cipher = new DatagramCipher();
   const stats = new StatsCounter();
   cipher.allow(5n, 100);

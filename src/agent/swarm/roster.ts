@@ -26,6 +26,7 @@ export function rosterOf(
         // A copy, or the whole buffer pool would be cloned for SWIM's thread.
         publicKey: entryOf(publicKeys, node, () => new Uint8Array(publicKeyOfPeer(peerId))),
         hasPairKeys: usesPairKeys(node, cluster),
+        needsNoRing: node.needsNoRing === true,
         isDown: state === 'down',
         isManager: node.role === 'manager',
       };

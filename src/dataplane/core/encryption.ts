@@ -19,7 +19,7 @@ export interface CipherSupport {
   readonly hasChaCha: boolean;
 }
 
-/** A key for one direction between two nodes, derived from a key of the swarm's ring. */
+/** A key for one direction between two nodes, from their handshake or from a key of the swarm's ring. */
 export interface EncryptionKey {
   /** 24 bits, sent with each datagram. Not unique: the receiver tries all keys with this id. */
   readonly id: number;
@@ -34,7 +34,7 @@ export interface EncryptionKey {
 /** Keys for the datagrams exchanged with one VTEP. */
 export interface EncryptionKeys {
   readonly encrypt: EncryptionKey;
-  /** These come from the ring's previous, current and next key: from each a pair key, and a session key per cipher. */
+  /** Each agreement gives a key per cipher. Each key of the ring gives a pair key, and a session key per cipher. */
   readonly decrypt: readonly EncryptionKey[];
 }
 
@@ -46,8 +46,8 @@ export interface ReplayMark {
   readonly counter: string;
 }
 
-/** Nine private keys, and nine shared ones while the peer may run an older release. */
-export const DECRYPTION_KEYS_MAX = 18;
+/** Six agreed keys, nine private ones, and nine shared ones while the peer may run a release up to 0.7. */
+export const DECRYPTION_KEYS_MAX = 24;
 export const KEY_SECRET_BYTES = 32;
 export const KEY_SALT_BYTES = 4;
 

@@ -14,6 +14,7 @@ export interface RingKey {
 
 const LABEL = 'shoal sealed vxlan 1';
 const PRIVATE_LABEL = 'shoal private vxlan 1';
+const AGREED_LABEL = 'shoal agreed key 1';
 /** A label per cipher, so that no key is ever used with both. */
 const SESSION_LABELS: Readonly<Record<CipherName, string>> = {
   'aes-256-gcm': 'shoal session 1',
@@ -55,6 +56,16 @@ export function deriveSessionKey(
   cipher: CipherName = 'aes-256-gcm',
 ): EncryptionKey {
   return { ...expand(secret, Buffer.from(session, 'hex'), SESSION_LABELS[cipher]), cipher };
+}
+
+/** Derives a key from one direction's secret of a handshake (ADR 107). @param secret Hexadecimal. */
+export function deriveAgreedKey(
+  secret: string,
+  use: 'vxlan' | 'envelope' | 'probe',
+  cipher: CipherName = 'aes-256-gcm',
+): EncryptionKey {
+  const info = `${AGREED_LABEL}\0${use}\0${cipher}`;
+  return { ...expand(Buffer.from(secret, 'hex'), new Uint8Array(0), info), cipher };
 }
 
 function derive({ secret }: RingKey, from: string, to: string, label: string): EncryptionKey {

@@ -7,6 +7,7 @@ export { addClientRoutes, CLIENT_TABLE } from './client-routes.js';
 export { NOT_INSTALLED, runCommand } from './command.js';
 export { addDatagramRoutes } from './datagram-routes.js';
 export {
+  deriveAgreedKey,
   deriveEncryptionKeys,
   derivePrivateKey,
   deriveSessionKey,

@@ -72,10 +72,10 @@ export class NativeKeys {
     return this.#native.encrypt(this.handle, index, datagram);
   }
 
-  /** Decrypts in place. @returns Whether the datagram is under a key of either index, unmodified and new. */
-  decrypt(index: number, datagram: Uint8Array, otherIndex = index): boolean {
+  /** Decrypts in place. @returns Whether the datagram is under a key of this range of indexes, unmodified and new. */
+  decrypt(index: number, datagram: Uint8Array, lastIndex = index): boolean {
     const found = this.#native.decrypt(this.handle, datagram);
-    return found === index || found === otherIndex;
+    return found >= index && found <= lastIndex;
   }
 
   #window(index: number, position: number): WindowedKey['window'] {

@@ -23,6 +23,8 @@ export interface RosterEntry {
   readonly publicKey: Uint8Array;
   /** It authenticates its packets, and any others in its name are dropped before they reach the core. */
   readonly hasPairKeys: boolean;
+  /** It reads packets under a key from the pair secret. */
+  readonly needsNoRing?: boolean;
   readonly isDown: boolean;
   readonly isManager: boolean;
 }

@@ -15,23 +15,19 @@ export const GOSSIP_KEYS_MAX = 3;
 export const KEY_BYTES = 32;
 
 /**
- * An encrypted packet: AES-256-GCM with the first two bytes as additional authenticated data.
+ * A packet under the ring: AES-256-GCM with the first two bytes as additional authenticated data.
  *
  *   0        1        2              14                    length - 16
  *  +--------+--------+--------------+---------------------+----------------+
  *  |  0x51  | key id |    nonce     | encrypted packet ...|      tag       |
  *  +--------+--------+--------------+---------------------+----------------+
  *
- * All members share the keys, so nonces must be unique across processes. A nonce is a random 32-bit
- * prefix and a 64-bit counter with a random start, both per process. They repeat only if two processes
- * draw the same prefix and starts closer together than the number of packets they send.
- *
  * There is no replay protection, as repeated messages are harmless: updates are ordered by incarnation,
  * and acks are matched by sequence numbers that are not reused.
  */
 const MAGIC = 0x51;
 const NONCE_OFFSET = 2;
-const NONCE_BYTES = 12;
+export const NONCE_BYTES = 12;
 const HEADER_BYTES = NONCE_OFFSET + NONCE_BYTES;
 
 /** Size of header and tag. */
@@ -39,6 +35,23 @@ export const ENCRYPTION_BYTES = HEADER_BYTES + AEAD_TAG_BYTES;
 
 /** Drop reasons, also the names of their counters. */
 export type DecryptDrop = 'seal_truncated' | 'seal_version' | 'seal_key_unknown' | 'seal_broken';
+
+/**
+ * Several processes use each key, so nonces must be unique across them. A nonce is a random 32-bit prefix and a 64-bit
+ * counter with a random start. They repeat only if two processes draw the same prefix, and starts closer together than
+ * the number of packets that they send.
+ */
+export class NonceSource {
+  readonly #nonce = randomBytes(NONCE_BYTES);
+  #counter = this.#nonce.readBigUInt64BE(NONCE_BYTES - 8);
+
+  /** The result is valid until the next call. */
+  next(): Buffer {
+    this.#counter = BigInt.asUintN(64, this.#counter + 1n);
+    this.#nonce.writeBigUInt64BE(this.#counter, NONCE_BYTES - 8);
+    return this.#nonce;
+  }
+}
 
 interface KeyRing {
   readonly primaryId: number;
@@ -58,11 +71,10 @@ function ringOf(keys: readonly GossipKey[]): KeyRing {
   return { primaryId: first.id, primary: byId.get(first.id) as KeyObject, byId };
 }
 
-/** Encrypts and authenticates gossip datagrams. It accepts several keys, to allow key rotation. */
+/** Encrypts gossip datagrams under the ring, for releases up to 0.8. It accepts several keys, to allow key rotation. */
 export class PacketCipher {
   #ring: KeyRing;
-  readonly #nonce = randomBytes(NONCE_BYTES);
-  #counter = this.#nonce.readBigUInt64BE(NONCE_BYTES - 8);
+  readonly #nonces = new NonceSource();
 
   /** @param keys The first one encrypts, all decrypt. */
   constructor(keys: readonly GossipKey[]) {
@@ -77,11 +89,10 @@ export class PacketCipher {
     const datagram = Buffer.allocUnsafe(plain.length + ENCRYPTION_BYTES);
     datagram.writeUInt8(MAGIC, 0);
     datagram.writeUInt8(this.#ring.primaryId, 1);
-    this.#counter = BigInt.asUintN(64, this.#counter + 1n);
-    this.#nonce.writeBigUInt64BE(this.#counter, NONCE_BYTES - 8);
-    datagram.set(this.#nonce, NONCE_OFFSET);
+    const nonce = this.#nonces.next();
+    datagram.set(nonce, NONCE_OFFSET);
     const aad = datagram.subarray(0, NONCE_OFFSET);
-    encryptAead(datagram, HEADER_BYTES, this.#ring.primary, this.#nonce, aad, [plain]);
+    encryptAead(datagram, HEADER_BYTES, this.#ring.primary, nonce, aad, [plain]);
     return datagram;
   }
 

@@ -18,15 +18,10 @@ import type { Connect, Send } from '../core/outbox.js';
 import type { RoundTrip } from '../core/probe.js';
 import { streamRoute } from '../core/reachability.js';
 import type { MemberEndpoint } from '../wire/endpoint.js';
-import { decodePacket, encodePacket, type PacketDrop } from '../wire/packet.js';
+import type { PacketDrop } from '../wire/packet.js';
 import type { MemberId } from '../wire/update.js';
-import {
-  type DecryptDrop,
-  ENCRYPTION_BYTES,
-  type GossipKey,
-  PacketCipher,
-} from './packet-cipher.js';
-import { PacketTags, TAG_MESSAGE_BYTES } from './packet-tags.js';
+import { MemberCipher, OVERHEAD_BYTES, type SenderDrop } from './member-cipher.js';
+import type { DecryptDrop, GossipKey } from './packet-cipher.js';
 import { probeTcp } from './tcp-probe.js';
 
 /** This must be plain data, because it is passed to a worker thread. */
@@ -64,8 +59,7 @@ export type DropReason =
   | DecryptDrop
   /** The packet is larger than any member sends. */
   | 'packet_oversized'
-  /** The packet does not prove that it comes from the member that it names, and is meant for this one. */
-  | 'sender_unproven'
+  | SenderDrop
   /** The source sent many invalid packets during a flood, see `FloodGuard`. */
   | 'source_throttled';
 
@@ -88,8 +82,7 @@ export class SwimNode {
   readonly #config: SwimNodeConfig;
   readonly #emit: Emit;
   readonly #socket: Socket;
-  readonly #cipher: PacketCipher;
-  readonly #tags: PacketTags;
+  readonly #cipher: MemberCipher;
   readonly #guard = new FloodGuard();
   readonly #core: SwimMembership;
   readonly #driver: CoreDriver<SwimInput, SwimReady>;
@@ -137,12 +130,11 @@ export class SwimNode {
     this.#config = config;
     this.#emit = emit;
     this.#socket = socket;
-    this.#cipher = new PacketCipher(config.keys);
-    this.#tags = new PacketTags(config.self, config.seed);
+    this.#cipher = new MemberCipher(config.self, config.seed, config.keys);
     const swim = PROFILES[config.profile];
     const identity = { id: config.self, endpoint: config.advertise };
     const prng = newPrng();
-    const payloadBytesMax = swim.packetBytesMax - ENCRYPTION_BYTES - TAG_MESSAGE_BYTES;
+    const payloadBytesMax = swim.packetBytesMax - OVERHEAD_BYTES;
     this.#core = new SwimMembership(swim, identity, payloadBytesMax, prng);
     this.#indirect = this.#core.takeReady().indirect;
     this.#driver = new CoreDriver(this.#core, (ready) => this.#perform(ready));
@@ -156,12 +148,12 @@ export class SwimNode {
   }
 
   input(command: SwimCommand): void {
-    if (command.kind === 'roster') this.#tags.setRoster(command.roster);
+    if (command.kind === 'roster') this.#cipher.setRoster(command.roster);
     this.#driver.input(command);
   }
 
   setKeys(keys: readonly GossipKey[]): void {
-    this.#cipher.setKeys(keys);
+    this.#cipher.setRing(keys);
   }
 
   /** Returns counts since the start, except `awareness` and `broadcastsQueued`. */
@@ -206,10 +198,9 @@ export class SwimNode {
       return plain;
     }
     this.#guard.succeeded(sender);
-    const decoded = decodePacket(plain);
+    const decoded = this.#cipher.read(datagram, plain);
     if (typeof decoded === 'string') return decoded;
     const { from: member } = decoded.packet;
-    if (!this.#tags.accepts(plain, member)) return 'sender_unproven';
     this.#counts.messagesUnknown += decoded.messagesUnknown;
     const source =
       remote === undefined
@@ -228,7 +219,9 @@ export class SwimNode {
     if (changes.length > 0) this.#emit({ kind: 'changes', changes });
     if (indirect !== this.#indirect) this.#emit({ kind: 'indirect', members: indirect });
     this.#indirect = indirect;
-    for (const send of ready.sends) this.#send(send);
+    for (const { to, packet } of ready.sends)
+      for (const datagram of this.#cipher.encrypt(packet, to.stream ?? to.member))
+        this.#send(datagram, to);
     for (const connect of ready.connects) this.#connect(connect);
     if (roundTrips.length > 0) this.#emit({ kind: 'roundTrips', roundTrips });
     for (const member of ready.liars) this.#emit({ kind: 'liar', member });
@@ -238,10 +231,7 @@ export class SwimNode {
     this.#hasLeft = undefined;
   }
 
-  #send({ to, packet }: Send): void {
-    const datagram = this.#cipher.encrypt(
-      this.#tags.append(encodePacket(packet), to.stream ?? to.member),
-    );
+  #send(datagram: Buffer, to: Send['to']): void {
     this.#counts.packetsSent += 1;
     this.#counts.bytesSent += datagram.length;
     if (to.stream !== undefined) {

@@ -63,11 +63,15 @@ const TYPE = {
   mapping: 7,
   query: 8,
   tag: 9,
+  pairCipher: 10,
 } as const;
 
 /** `PacketTags` appends and checks the last message of a packet, and the decoder skips it. */
 export const TAG_BYTES = 16;
 export const TAG_HEADER = Uint8Array.of(TYPE.tag, 0, TAG_BYTES);
+
+/** In a packet under the ring, this says that its sender also reads packets under the pair's key. */
+export const PAIR_CIPHER_MESSAGE = Uint8Array.of(TYPE.pairCipher, 0, 0);
 
 const FLAG_WANTS_REPLY = 0x01;
 const FLAG_BUSY = 0x02;
@@ -80,6 +84,8 @@ export interface DecodedPacket {
   readonly packet: Packet;
   /** Messages of unknown types, sent by a newer version and skipped. */
   readonly messagesUnknown: number;
+  /** The packet has a `PAIR_CIPHER_MESSAGE`. */
+  readonly hasPairCipher?: true;
 }
 
 /**
@@ -122,17 +128,20 @@ export function decodePacket(bytes: Buffer): DecodedPacket | PacketDrop {
 
   const messages: SwimMessage[] = [];
   let messagesUnknown = 0;
+  let hasPairCipher = false;
   while (reader.remaining > 0) {
     const type = reader.u8();
     const body = reader.part(reader.u16());
     if (reader.failed) return 'packet_truncated';
-    if (type === TYPE.tag) continue;
+    hasPairCipher ||= type === TYPE.pairCipher;
+    if (type === TYPE.tag || type === TYPE.pairCipher) continue;
     const message = decodeBody(type, body);
     if (message === 'malformed') return 'packet_malformed';
     if (message === 'unknown') messagesUnknown += 1;
     else messages.push(message);
   }
-  return { packet: { from, incarnation, messages }, messagesUnknown };
+  const packet = { from, incarnation, messages };
+  return { packet, messagesUnknown, ...(hasPairCipher && { hasPairCipher }) };
 }
 
 /** Length of the output of `encodePacket`. */

@@ -105,6 +105,29 @@ const MESSAGES: readonly (readonly [PathMessage, string])[] = [
     },
     '00 00 00000007 05 05dc 00 00 03 00000009 04 65746830',
   ],
+  ...(
+    [
+      [{}, '00000000 08'],
+      [{ share: 'ee'.repeat(32) }, `00000000 18 ${'ee'.repeat(32)}`],
+      [{ share: 'ee'.repeat(32), agreement: 'aabbccdd' }, `aabbccdd 38 ${'ee'.repeat(32)}`],
+      [{ agreement: 'aabbccdd' }, 'aabbccdd 28'],
+    ] as const
+  ).map(([handshake, hex]): [PathMessage, string] => [
+    {
+      kind: 'probe',
+      id: 7,
+      isVxlan: false,
+      isSearching: false,
+      isNewRoute: false,
+      isMetered: false,
+      intervalSeconds: 5,
+      mtuBytes: 1500,
+      publicEndpoint: undefined,
+      observed: undefined,
+      session: { own: '000102030405060708090a0b0c0d0e0f', echo: '00000000', handshake },
+    },
+    `00 10 00000007 05 05dc 00 00 000102030405060708090a0b0c0d0e0f ${hex}`,
+  ]),
   [{ kind: 'frame', vni: 0xfedcba, body }, '02 fedcba aabb'],
   [{ kind: 'fragment', id: 9, index: 1, count: 2, body }, '03 00000009 01 02 aabb'],
   [{ kind: 'forward', isProbe: true, target: 0x0102_0304_0506, body }, '04 01 010203040506 aabb'],

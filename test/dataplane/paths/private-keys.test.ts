@@ -39,10 +39,13 @@ function start(self: 'a' | 'b', release: 'old' | 'new', isListed = true, owner: 
     list,
     setRing,
     offer() {
-      const { hasPrivateKeys: _, ...older } = sessions.offerTo(peer);
+      const { hasPrivateKeys: _, handshake: __, ...older } = sessions.offerTo(peer);
       return release === 'old' ? older : sessions.offerTo(peer);
     },
-    hear: (offer: Parameters<typeof sessions.accept>[1]) => sessions.accept(peer, offer),
+    hear(offer: Parameters<typeof sessions.accept>[1]) {
+      const { handshake: _, ...older } = offer ?? { own: '', echo: '' };
+      sessions.accept(peer, offer && release === 'old' ? older : offer);
+    },
     saved: () =>
       cipher.replayMarks().map((one) => (release === 'old' ? { ...one, scope: undefined } : one)),
     endGrace: () => sessions.scopes.advance(SHARED_KEYS_GRACE_MS),

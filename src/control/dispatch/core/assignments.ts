@@ -16,7 +16,7 @@ import { parseHostPort } from '../../../base/host-port.js';
 import { deriveMemberKey } from '../../../model/cluster-members.js';
 import { listNamedDevices, readDevices } from '../../../model/devices.js';
 import type { GrantList } from '../../../model/endpoint-grants.js';
-import { DATA_PROCESS_LEVEL, levelOf } from '../../../model/feature-level.js';
+import { DATA_PROCESS_LEVEL, levelOf, RINGLESS_LEVEL } from '../../../model/feature-level.js';
 import { readLabel } from '../../../model/labels.js';
 import { isMetered } from '../../../model/link-profile.js';
 import { isPolicyLabel } from '../../../model/policy-rules.js';
@@ -109,6 +109,7 @@ function entryOf(node: NodeObject, before: NodeEntry | undefined): NodeEntry {
     ...(isMetered(node.description.engineLabels) && { isMetered: true }),
     ...(levelOf(node.description) >= DATA_PROCESS_LEVEL && { hasDataProcess: true }),
     ...(isLegacy(node) ? { isLegacy: true } : { hasPairKeys: true }),
+    ...(levelOf(node.description) >= RINGLESS_LEVEL && { needsNoRing: true }),
     ...(isUntrusted(node) && { isUntrusted: true }),
     ...(node.stateMessage === NODE_LEFT_MESSAGE && { hasLeft: true }),
     ...(preferredUplink && { preferredUplink }),

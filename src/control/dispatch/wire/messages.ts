@@ -126,6 +126,8 @@ const nodeEntrySchema = z.object({
   isLegacy: z.literal(true).exactOptional(),
   /** The opposite, which protects a node before enforcement starts. An older manager sets neither. */
   hasPairKeys: z.boolean().exactOptional(),
+  /** The node's release gossips under keys from the pair secret. An older manager does not set this. */
+  needsNoRing: z.boolean().exactOptional(),
   isUntrusted: z.boolean().exactOptional(),
   /** The node is down because it ran `swarm leave`. An older manager does not set this. */
   hasLeft: z.boolean().exactOptional(),

@@ -54,6 +54,8 @@ export interface EnvelopeCipher {
   peerOf(tag: number): string | undefined;
   /** Returns `undefined` without a key or nonce. A probe needs no session. */
   encrypt(peer: string, message: Buffer, isProbe: boolean): Buffer | undefined;
+  /** Encrypts a probe under the static key too, if the peer has not been heard and so may lack the ring's keys. */
+  encryptCopy(peer: string, probe: Buffer): Buffer | undefined;
   /** Returns `undefined` unless the envelope is a member's, unmodified and new. The message is a copy. */
   decrypt(envelope: Buffer): { readonly peer: string; readonly message: Buffer } | undefined;
 }
@@ -226,10 +228,14 @@ export class Carrier {
       const paddedBytes = packetBytes && this.#messageBytesMax(path, route, packetBytes);
       this.#counters.add('probesSent');
       const peer = path.peer.id;
+      const wantsAnswer = probe.kind === 'probe' && probe.id !== 0;
+      if (wantsAnswer) cipher.sessions.handshakeWith(peer).onProbeSent(nowMs);
       const session = cipher.sessions.offerTo(peer);
-      this.#send(path, route, encodePathMessage({ ...probe, session }, paddedBytes), true, uplink);
-      const wantsAnswer = probe.kind === 'probe' && probe.id !== 0 && path.peer.isLive;
-      if (wantsAnswer && this.#silence.onProbeSent(peer, nowMs)) raiseCounters();
+      const message = encodePathMessage({ ...probe, session }, paddedBytes);
+      this.#send(path, route, message, true, uplink);
+      this.#transmit(path, route, cipher.encryptCopy(peer, message), true, uplink);
+      if (wantsAnswer && path.peer.isLive && this.#silence.onProbeSent(peer, nowMs))
+        raiseCounters();
     }
     this.#reportUplinks();
     if (input.kind === 'peers') for (const id of input.removed) this.#watchGso(id, nowMs);
@@ -254,8 +260,9 @@ export class Carrier {
     const path = this.#finder.pathTo(peer);
     if (path === undefined) return;
     this.#reportTraffic(path, nowMs);
-    if (!this.#finder.isForbidden(path, path.route))
-      this.#send(path, path.route, encodePathMessage({ kind: 'control', body }), true);
+    if (this.#finder.isForbidden(path, path.route)) return;
+    const message = encodePathMessage({ kind: 'control', body });
+    this.#transmit(path, path.route, this.#options.cipher.encrypt(peer, message, false), true);
   }
 
   /** Sends an Ethernet frame of any size. */
@@ -350,10 +357,12 @@ export class Carrier {
       const route = routeBack(message);
       if (route === undefined) return undefined;
       const { session, ...probe } = message;
-      this.#options.cipher.sessions.accept(peer, session);
+      const isAwaited = this.#options.cipher.sessions.accept(peer, session);
       if (probe.kind === 'answer') this.#silence.onAnswer(peer);
       else if (this.#silence.onProbeReceived(peer, nowMs)) this.#options.raiseCounters();
       this.step({ kind: 'probe', peer, route, probe }, nowMs);
+      // The next step of the handshake travels in the reply to a probe, but a reply gets none.
+      if (isAwaited && probe.kind === 'answer') this.step({ kind: 'ping', peer }, nowMs);
       return undefined;
     }
     if (message.kind === 'control') {
@@ -479,14 +488,25 @@ export class Carrier {
   }
 
   #send(
-    { peer }: Path,
+    path: Path,
     route: PathRoute,
     message: Buffer,
+    isProbe: boolean,
+    uplink?: string,
+  ): undefined {
+    const body = this.#options.cipher.encrypt(path.peer.id, message, isProbe);
+    this.#transmit(path, route, body, isProbe, uplink);
+  }
+
+  /** @param body An envelope for the peer; `undefined` if there was no key. */
+  #transmit(
+    { peer }: Path,
+    route: PathRoute,
+    body: Buffer | undefined,
     isProbe: boolean,
     uplink = this.#finder.uplinks?.active.name,
   ): undefined {
     const { cipher, sendTcp } = this.#options;
-    const body = cipher.encrypt(peer.id, message, isProbe);
     if (body === undefined) return this.#noRoute(isProbe);
     this.#counters.add('envelopesEncrypted');
     if (route.kind === 'tcp') sendTcp(body, peer.id);

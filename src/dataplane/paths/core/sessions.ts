@@ -1,19 +1,22 @@
 /**
- * Agrees with each peer on the keys and the cipher for data frames, without a handshake.
+ * Agrees with each peer on the keys and the cipher for data frames, through fields of the path probes.
  *
- * A node that is restored from a disk image would repeat its nonces, which breaks both ciphers (RFC 5116 §5.1.1). So
- * every data process draws a random *session* value at startup and mixes it into its sending keys (ADR 61). Each path
- * probe and reply carries the sender's session and an echo of the receiver's, so one round trip repairs any lost state.
+ * The keys come from a `Handshake` (ADR 107). Releases up to 0.8 have none, and derive theirs from the ring. A node that
+ * is restored from a disk image would repeat its nonces under those, which breaks both ciphers (RFC 5116 §5.1.1). So
+ * every data process draws a random *session* value at startup and mixes it into its sending keys (ADR 61). Each probe
+ * and reply carries the sender's session and an echo of the receiver's, so one round trip repairs any lost state.
  *
  * The cipher is negotiated in the same authenticated messages (ADR 90). A node without AES instructions sets
  * `wantsChaCha`. If either node of a pair wants it, each installs ChaCha20-Poly1305 receive keys beside its AES ones, and
  * sets `acceptsChaCha`. Releases up to 0.6 ignore both flags, and keep using AES.
  *
  * Invariant: a node sends only under a key that the peer has confirmed. Until then it uses the *pair keys*, which both
- * nodes derive without any message, so no frame waits for the negotiation.
+ * nodes derive from the ring without any message, so no frame waits for the negotiation.
  */
+import { entryOf } from '../../../base/collections.js';
 import { CIPHERS, type CipherName, type CipherSupport } from '../../core/encryption.js';
-import { SESSION_ECHO_BYTES, type SessionOffer } from '../wire/messages.js';
+import { NO_ECHO, SESSION_ECHO_BYTES, type SessionOffer } from '../wire/messages.js';
+import { type AgreedKeys, type EphemeralKey, Handshake, NO_AGREED_KEYS } from './handshake.js';
 import { KeyScopes } from './key-scopes.js';
 
 const ECHO_DIGITS = 2 * SESSION_ECHO_BYTES;
@@ -58,9 +61,16 @@ export class PathSessions {
   lanes = 1;
   readonly #support: CipherSupport;
   readonly #peers = new Map<string, PeerSessions>();
+  readonly #handshakes = new Map<string, Handshake>();
+  readonly #generate: (peer: string) => EphemeralKey;
 
-  constructor(own: string, support: CipherSupport = { lacksAes: false, hasChaCha: true }) {
+  constructor(
+    own: string,
+    generate: (peer: string) => EphemeralKey,
+    support: CipherSupport = { lacksAes: false, hasChaCha: true },
+  ) {
     this.own = own;
+    this.#generate = generate;
     this.#support = support;
   }
 
@@ -68,10 +78,23 @@ export class PathSessions {
     return this.#peers.get(peer) ?? NONE;
   }
 
+  handshakeWith(peer: string): Handshake {
+    return entryOf(this.#handshakes, peer, () => new Handshake(() => this.#generate(peer)));
+  }
+
+  agreedKeys(peer: string): AgreedKeys {
+    return this.#handshakes.get(peer)?.keys ?? NO_AGREED_KEYS;
+  }
+
+  /** Returns whether the peer has confirmed an agreement or this node's session, so that frames need no pair key. */
+  isConfirmed(peer: string): boolean {
+    return this.agreedKeys(peer).sending !== undefined || this.of(peer).sending !== undefined;
+  }
+
   /** The cipher of the frames that are sent to a peer. */
   sendCipher(peer: string): CipherName {
-    const { sending, acceptsChaCha } = this.of(peer);
-    const isAgreed = sending !== undefined && acceptsChaCha && this.#support.hasChaCha;
+    const isAgreed =
+      this.isConfirmed(peer) && this.of(peer).acceptsChaCha && this.#support.hasChaCha;
     return isAgreed ? 'chacha20-poly1305' : 'aes-256-gcm';
   }
 
@@ -82,10 +105,13 @@ export class PathSessions {
 
   offerTo(peer: string): SessionOffer {
     const { lacksAes, hasChaCha } = this.#support;
+    const handshake = this.handshakeWith(peer).fields();
+    const echoed = handshake.agreement === undefined ? this.of(peer).receiving : undefined;
     return {
       own: this.own,
-      echo: this.of(peer).receiving?.slice(0, ECHO_DIGITS) ?? '0'.repeat(ECHO_DIGITS),
+      echo: echoed?.slice(0, ECHO_DIGITS) ?? NO_ECHO,
       hasPrivateKeys: true,
+      handshake,
       ...(this.lanes > 1 && { lanes: this.lanes }),
       ...(lacksAes && hasChaCha && { wantsChaCha: true }),
       ...(this.#acceptsChaCha(peer) && { acceptsChaCha: true }),
@@ -94,9 +120,26 @@ export class PathSessions {
 
   /**
    * Records the key and cipher parameters from a peer's latest message, and notifies listeners if they have changed.
-   * @param offer `undefined` if the peer was removed, or runs an older release that does not negotiate keys.
+   * @param offer `undefined` if the peer runs an older release that does not negotiate keys.
+   * @returns Whether the handshake has advanced, and the peer waits for this node's next step.
    */
-  accept(peer: string, offer: SessionOffer | undefined): void {
+  accept(peer: string, offer: SessionOffer | undefined): boolean {
+    const handshake = this.handshakeWith(peer);
+    const before = handshake.keys;
+    handshake.accept(offer?.handshake, offer?.echo === NO_ECHO);
+    const hasNewKeys = handshake.keys !== before;
+    if (this.#record(peer, offer) || hasNewKeys) this.#notify(peer);
+    return hasNewKeys && offer?.handshake?.share !== undefined;
+  }
+
+  remove(peer: string): void {
+    this.#handshakes.delete(peer);
+    this.scopes.removePeer(peer);
+    if (this.#peers.delete(peer)) this.#notify(peer);
+  }
+
+  /** @returns Whether the parameters have changed. */
+  #record(peer: string, offer: SessionOffer | undefined): boolean {
     const isEchoed = offer !== undefined && this.own.slice(0, ECHO_DIGITS) === offer.echo;
     this.scopes.onProbe(peer, offer?.hasPrivateKeys === true, isEchoed);
     const next: PeerSessions = {
@@ -107,23 +150,31 @@ export class PathSessions {
       acceptsChaCha: offer?.acceptsChaCha,
     };
     const previous = this.of(peer);
-    if (FIELDS.every((field) => next[field] === previous[field])) return;
+    if (FIELDS.every((field) => next[field] === previous[field])) return false;
     if (offer === undefined) this.#peers.delete(peer);
     else this.#peers.set(peer, next);
-    this.#notify(peer);
+    return true;
   }
 
   /**
    * After a restart or upgrade of this process, restores a peer's saved key parameters. The peer keeps sending under
    * the same keys, so its frames can be decrypted without waiting for a new negotiation.
    */
-  restore(peer: string, session: string, lanes?: number, wantsChaCha?: boolean): void {
-    this.accept(peer, {
+  restore(
+    peer: string,
+    session: string,
+    lanes?: number,
+    wantsChaCha?: boolean,
+    agreed = NO_AGREED_KEYS,
+  ): void {
+    this.handshakeWith(peer).restore(agreed);
+    this.#record(peer, {
       own: session,
       echo: '',
       ...(lanes !== undefined && { lanes }),
       ...(wantsChaCha && { wantsChaCha }),
     });
+    this.#notify(peer);
   }
 
   #notify(peer: string): void {

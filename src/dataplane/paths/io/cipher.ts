@@ -3,6 +3,7 @@ import { keyAgreement } from '../../../base/io/ed25519.js';
 import type { CipherSupport, EncryptionKeys, ReplayMark } from '../../core/encryption.js';
 import {
   applyReplayMarks,
+  deriveAgreedKey,
   deriveEncryptionKeys,
   deriveSessionKey,
   type loadNative,
@@ -12,6 +13,7 @@ import {
   type WindowedKey,
 } from '../../io/index.js';
 import type { EnvelopeCipher } from '../core/carrier.js';
+import type { AgreedKeys } from '../core/handshake.js';
 import type { KeyScope } from '../core/key-scopes.js';
 import { PathSessions } from '../core/sessions.js';
 import {
@@ -22,12 +24,22 @@ import {
   SENDER_OFFSET,
 } from '../wire/envelope.js';
 import { SESSION_BYTES } from '../wire/messages.js';
+import { generateEphemeralKey } from './ephemeral-key.js';
+import { deriveFrameKeys } from './frame-keys.js';
 import { messageOf, PortableKeys } from './portable-keys.js';
 
 const LABEL = 'shoal path 1';
+const STATIC_LABEL = 'shoal static path 1';
+
+/**
+ * A peer has one entry in the table of keys for each key that may encrypt. Probes do not share the frames' key, because
+ * a probe on a slow route would fall behind their replay window.
+ */
+const SLOT = { ring: 0, frames: 1, static: 2, agreed: 3 } as const;
+const SLOTS = 4;
 
 interface Peer {
-  /** The table has the peer's pair keys at this even index, and its session keys at the next one. */
+  /** The index of the peer's first `SLOT`. */
   readonly index: number;
   readonly tag: number;
   readonly publicKey: Uint8Array;
@@ -46,6 +58,7 @@ export interface PeerMarks {
   readonly lanes?: number | undefined;
   readonly wantsChaCha?: boolean | undefined;
   readonly scope?: KeyScope | undefined;
+  readonly agreed?: AgreedKeys | undefined;
 }
 
 export function nodeTag(id: string): number {
@@ -53,9 +66,9 @@ export function nodeTag(id: string): number {
 }
 
 /**
- * Derives one key for each pair of nodes, direction and key of the swarm's ring. The key also depends on the private
- * key of either node, so that no relay can derive it. Probes use these pair keys, and frames the session keys that
- * follow from them, once the peer has those.
+ * Holds the keys of envelopes, for each peer and direction. All depend on the pair secret, so that no relay can derive
+ * them. Probes carry a handshake under a static key, and everything else uses the keys that it agrees on (ADR 107). The
+ * swarm's ring gives the keys for older peers, and for frames before the first handshake.
  */
 export class RingCipher implements EnvelopeCipher {
   readonly keys: NativeKeys | PortableKeys;
@@ -64,7 +77,7 @@ export class RingCipher implements EnvelopeCipher {
   readonly #agree: ReturnType<typeof keyAgreement>;
   readonly #peers = new Map<string, Peer>();
   readonly #idsByTag = new Map<number, string>();
-  /** The position is half of the peer's index. */
+  /** The position is the peer's index, divided by `SLOTS`. */
   readonly #idsByIndex: (string | undefined)[] = [];
   #ring: readonly RingKey[] = [];
 
@@ -75,7 +88,11 @@ export class RingCipher implements EnvelopeCipher {
     native?: ReturnType<typeof loadNative>,
     support?: CipherSupport,
   ) {
-    this.sessions = new PathSessions(randomBytes(SESSION_BYTES).toString('hex'), support);
+    this.sessions = new PathSessions(
+      randomBytes(SESSION_BYTES).toString('hex'),
+      (peer) => generateEphemeralKey(self, peer, () => this.pairSecret(peer)),
+      support,
+    );
     const ownTag = encodeTag(nodeTag(self));
     this.keys = native?.canEncrypt() ? new NativeKeys(native, ownTag) : new PortableKeys(ownTag);
     this.#agree = keyAgreement(seed);
@@ -117,7 +134,7 @@ export class RingCipher implements EnvelopeCipher {
     const tag = nodeTag(id);
     const free = this.#idsByIndex.indexOf(undefined);
     const position = free === -1 ? this.#idsByIndex.length : free;
-    this.#peers.set(id, { index: 2 * position, tag, publicKey, hasKeys: false });
+    this.#peers.set(id, { index: SLOTS * position, tag, publicKey, hasKeys: false });
     this.#idsByTag.set(tag, id);
     this.#idsByIndex[position] = id;
   }
@@ -125,13 +142,11 @@ export class RingCipher implements EnvelopeCipher {
   removePeer(id: string): void {
     const peer = this.#peers.get(id);
     if (peer === undefined) return;
-    this.keys.setKeys(peer.index, undefined);
-    this.keys.setKeys(peer.index + 1, undefined);
-    this.#idsByIndex[peer.index / 2] = undefined;
+    for (const slot of Object.values(SLOT)) this.keys.setKeys(peer.index + slot, undefined);
+    this.#idsByIndex[peer.index / SLOTS] = undefined;
     this.#idsByTag.delete(peer.tag);
     this.#peers.delete(id);
-    this.sessions.scopes.removePeer(id);
-    this.sessions.accept(id, undefined);
+    this.sessions.remove(id);
   }
 
   replayMarks(): PeerMarks[] {
@@ -142,14 +157,15 @@ export class RingCipher implements EnvelopeCipher {
       lanes: this.sessions.of(peer).lanes,
       wantsChaCha: this.sessions.of(peer).wantsChaCha,
       scope: this.sessions.scopes.of(peer),
+      agreed: this.sessions.agreedKeys(peer),
     }));
   }
 
   setReplayMarks(all: readonly PeerMarks[]): void {
-    for (const { peer: id, marks, session, lanes, wantsChaCha, scope } of all) {
+    for (const { peer: id, marks, session, lanes, wantsChaCha, scope, agreed } of all) {
       const peer = this.#peers.get(id);
       if (peer === undefined) continue;
-      if (session !== undefined) this.sessions.restore(id, session, lanes, wantsChaCha);
+      if (session !== undefined) this.sessions.restore(id, session, lanes, wantsChaCha, agreed);
       this.sessions.scopes.restore(id, scope);
       if (peer.hasKeys) applyReplayMarks(this.#receiveKeys(peer.index), marks);
       else peer.marks = marks;
@@ -165,18 +181,30 @@ export class RingCipher implements EnvelopeCipher {
   }
 
   peerAt(index: number): string | undefined {
-    return this.#idsByIndex[index >> 1];
+    return this.#idsByIndex[Math.floor(index / SLOTS)];
   }
 
   /** Derives the peer's keys if necessary. @returns The index in `keys` that encrypts the message; -1 if there is none. */
   prepare(id: string, isProbe = false): number {
+    if (isProbe) return this.#indexOf(id, SLOT[this.sessions.handshakeWith(id).probeKey]);
+    return this.#indexOf(id, this.sessions.isConfirmed(id) ? SLOT.frames : SLOT.ring);
+  }
+
+  #indexOf(id: string, slot: number): number {
     const peer = this.#peers.get(id);
-    if (peer === undefined || !(peer.hasKeys || this.#derive(id, peer))) return -1;
-    return isProbe || this.sessions.of(id).sending === undefined ? peer.index : peer.index + 1;
+    return peer !== undefined && (peer.hasKeys || this.#derive(id, peer)) ? peer.index + slot : -1;
   }
 
   encrypt(id: string, message: Buffer, isProbe = false): Buffer | undefined {
-    const index = this.prepare(id, isProbe);
+    return this.#encryptAt(this.prepare(id, isProbe), message);
+  }
+
+  encryptCopy(id: string, probe: Buffer): Buffer | undefined {
+    if (this.sessions.handshakeWith(id).peerRelease !== 'unknown') return undefined;
+    return this.#encryptAt(this.#indexOf(id, SLOT.static), probe);
+  }
+
+  #encryptAt(index: number, message: Buffer): Buffer | undefined {
     if (index === -1) return undefined;
     const envelope = Buffer.allocUnsafe(message.length + ENVELOPE_OVERHEAD_BYTES);
     envelope.set(message, ENVELOPE_HEADER_BYTES);
@@ -187,10 +215,10 @@ export class RingCipher implements EnvelopeCipher {
     if (envelope.length <= ENVELOPE_OVERHEAD_BYTES || envelope[0] !== ENVELOPE_MARKER)
       return undefined;
     const peer = this.peerOf(envelope.readUIntBE(SENDER_OFFSET, NODE_TAG_BYTES));
-    const index = peer === undefined ? -1 : this.prepare(peer, true);
+    const index = peer === undefined ? -1 : this.#indexOf(peer, 0);
     if (peer === undefined || index === -1) return undefined;
     const copy = Buffer.from(envelope);
-    return this.keys.decrypt(index, copy, index + 1)
+    return this.keys.decrypt(index, copy, index + SLOTS - 1)
       ? { peer, message: messageOf(copy) }
       : undefined;
   }
@@ -202,27 +230,34 @@ export class RingCipher implements EnvelopeCipher {
     const ring = this.#ring.map(({ secret }) => ({ secret: Buffer.concat([secret, pairSecret]) }));
     const keys = deriveEncryptionKeys(ring, this.#self, id, LABEL);
     if (keys === undefined) return false;
-    this.keys.setKeys(index, keys, encodeTag(peer.tag));
-    this.keys.setKeys(index + 1, this.#sessionKeys(id, keys), encodeTag(peer.tag));
+    const set = (slot: number, value: EncryptionKeys | undefined) =>
+      this.keys.setKeys(index + slot, value, encodeTag(peer.tag));
+    set(SLOT.ring, keys);
+    const { encrypt, decrypt } = deriveFrameKeys(this.sessions, id, keys, 'envelope');
+    // Each slot has its own counter, so the placeholder must not be the key of another.
+    const sending = encrypt ?? deriveSessionKey(keys.encrypt, this.sessions.own);
+    set(SLOT.frames, { encrypt: sending, decrypt });
+    set(SLOT.static, deriveEncryptionKeys([{ secret: pairSecret }], this.#self, id, STATIC_LABEL));
+    set(SLOT.agreed, this.#agreedProbeKeys(id));
     if (marks !== undefined) applyReplayMarks(this.#receiveKeys(index), marks);
     peer.marks = undefined;
     peer.hasKeys = true;
     return true;
   }
 
-  #sessionKeys(id: string, { encrypt, decrypt }: EncryptionKeys): EncryptionKeys | undefined {
-    const { receiving } = this.sessions.of(id);
-    if (receiving === undefined) return undefined;
-    return {
-      encrypt: deriveSessionKey(encrypt, this.sessions.own, this.sessions.sendCipher(id)),
-      decrypt: this.sessions
-        .receiveCiphers(id)
-        .flatMap((cipher) => decrypt.map((key) => deriveSessionKey(key, receiving, cipher))),
-    };
+  /** Without a confirmed agreement the key that encrypts is a placeholder, which `prepare` never selects. */
+  #agreedProbeKeys(id: string): EncryptionKeys | undefined {
+    const { receiving, sending = receiving[0] } = this.sessions.agreedKeys(id);
+    return (
+      sending && {
+        encrypt: deriveAgreedKey(sending.send, 'probe'),
+        decrypt: receiving.map(({ receive }) => deriveAgreedKey(receive, 'probe')),
+      }
+    );
   }
 
   #receiveKeys(index: number): WindowedKey[] {
-    return [...this.keys.receiveKeys(index), ...this.keys.receiveKeys(index + 1)];
+    return Object.values(SLOT).flatMap((slot) => this.keys.receiveKeys(index + slot));
   }
 }
 

@@ -61,7 +61,7 @@ export type PathEvent =
   /** Carries envelopes as frames of a stream. The main thread answers with `tcp-taken`. */
   | { readonly kind: 'tcp-send'; readonly peer: string; readonly bytes: Uint8Array };
 
-/** The state of the paths for another process. It can be stored as JSON, and contains no secret. */
+/** The state of the paths for another process. It is JSON, and contains keys, so it must stay in memory. */
 export interface SavedPaths {
   readonly routes: SavedRoutes;
   readonly replayMarks: readonly PeerMarks[];

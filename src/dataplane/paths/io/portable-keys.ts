@@ -80,11 +80,9 @@ export class PortableKeys {
     return true;
   }
 
-  decrypt(index: number, envelope: Buffer, otherIndex = index): boolean {
-    return (
-      this.#decrypt(index, envelope) ||
-      (otherIndex !== index && this.#decrypt(otherIndex, envelope))
-    );
+  decrypt(index: number, envelope: Buffer, lastIndex = index): boolean {
+    for (let at = index; at <= lastIndex; at++) if (this.#decrypt(at, envelope)) return true;
+    return false;
   }
 
   #decrypt(index: number, envelope: Buffer): boolean {

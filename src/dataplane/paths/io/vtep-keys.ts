@@ -1,12 +1,8 @@
 import { MultiMap } from '../../../base/collections.js';
-import {
-  derivePrivateKey,
-  deriveSessionKey,
-  type EncryptionKeys,
-  type PacketIo,
-} from '../../io/index.js';
+import { derivePrivateKey, type EncryptionKeys, type PacketIo } from '../../io/index.js';
 import type { PathSessions } from '../core/sessions.js';
 import type { RingCipher } from './cipher.js';
+import { deriveFrameKeys } from './frame-keys.js';
 
 export interface PeerKeysUpdate {
   readonly index: number;
@@ -15,7 +11,7 @@ export interface PeerKeysUpdate {
   readonly keys: EncryptionKeys | undefined;
 }
 
-/** Gives the driver the keys of encrypted networks: each VTEP's pair keys, and the session keys that follow from them. */
+/** Gives the driver the keys of encrypted networks: each VTEP's pair keys, and those that follow from its probes. */
 export class VtepKeys {
   readonly #io: Pick<PacketIo, 'setKeys'>;
   readonly #sessions: PathSessions;
@@ -60,21 +56,17 @@ export class VtepKeys {
   }
 
   #install({ index, peer, keys: shared }: PeerKeysUpdate): void {
-    const keys = shared && this.#pairKeys(peer, shared);
-    const { sending, receiving } = this.#sessions.of(peer);
-    const cipher = this.#sessions.sendCipher(peer);
-    const accepted = this.#sessions.receiveCiphers(peer);
-    this.#io.setKeys(
-      index,
-      keys && {
-        encrypt:
-          sending === undefined ? keys.encrypt : deriveSessionKey(keys.encrypt, sending, cipher),
-        decrypt: keys.decrypt.flatMap((key) =>
-          receiving === undefined
-            ? key
-            : [key, ...accepted.map((one) => deriveSessionKey(key, receiving, one))],
-        ),
-      },
+    const pair = shared && this.#pairKeys(peer, shared);
+    if (pair === undefined) {
+      this.#io.setKeys(index, undefined);
+      return;
+    }
+    const { encrypt = pair.encrypt, decrypt } = deriveFrameKeys(
+      this.#sessions,
+      peer,
+      pair,
+      'vxlan',
     );
+    this.#io.setKeys(index, { encrypt, decrypt: [...decrypt, ...pair.decrypt] });
   }
 }

@@ -10,6 +10,14 @@ export interface UdpEndpoint {
   readonly port: number;
 }
 
+/** The sender's latest step in `Handshake`. Both fields are hexadecimal. */
+export interface HandshakeFields {
+  /** An ephemeral X25519 key, of `SHARE_BYTES`. */
+  readonly share?: string;
+  /** The id of an agreement that the sender can decrypt. On the wire it takes the place of the session's echo. */
+  readonly agreement?: string;
+}
+
 /** Tells the receiver which session keys the sender uses and has. Both fields are hexadecimal. */
 export interface SessionOffer {
   /** The sender's session, of `SESSION_BYTES`. */
@@ -24,10 +32,14 @@ export interface SessionOffer {
   readonly acceptsChaCha?: true;
   /** The sender decrypts encrypted networks under keys that only the two nodes have (ADR 101). */
   readonly hasPrivateKeys?: true;
+  /** Releases up to 0.8 send none, and take it for padding (ADR 107). */
+  readonly handshake?: HandshakeFields;
 }
 
 export const SESSION_BYTES = 16;
 export const SESSION_ECHO_BYTES = 4;
+export const NO_ECHO = '00'.repeat(SESSION_ECHO_BYTES);
+export const SHARE_BYTES = 32;
 
 /** The uplink that the sender uses. */
 export interface AnnouncedUplink {
@@ -106,7 +118,14 @@ const FLAG = {
   acceptsChaCha: 128,
 };
 /** A second byte of flags may follow the fields of the first. Padding is zero, and so reads as no flags. */
-const MORE_FLAGS = { uplinkCheck: 1, uplink: 2, privateKeys: 4 };
+const MORE_FLAGS = {
+  uplinkCheck: 1,
+  uplink: 2,
+  privateKeys: 4,
+  handshake: 8,
+  share: 16,
+  agreement: 32,
+};
 
 /** @param paddedBytes Smallest size of a probe. */
 export function encodePathMessage(message: PathMessage, paddedBytes = 0): Buffer {
@@ -207,14 +226,20 @@ function writeProbe(writer: ByteWriter, probe: PathProbe): void {
   writer.u16(probe.mtuBytes);
   writeEndpoint(writer, probe.publicEndpoint);
   writeEndpoint(writer, probe.observed);
-  if (probe.session) writer.bytes(Buffer.from(probe.session.own + probe.session.echo, 'hex'));
+  const { share, agreement } = probe.session?.handshake ?? {};
+  if (probe.session)
+    writer.bytes(Buffer.from(probe.session.own + (agreement ?? probe.session.echo), 'hex'));
   if (probe.session?.lanes) writer.u8(probe.session.lanes);
   const more =
     (probe.isUplinkCheck ? MORE_FLAGS.uplinkCheck : 0) |
     (probe.uplink ? MORE_FLAGS.uplink : 0) |
+    (probe.session?.handshake ? MORE_FLAGS.handshake : 0) |
+    (share ? MORE_FLAGS.share : 0) |
+    (agreement ? MORE_FLAGS.agreement : 0) |
     (probe.session?.hasPrivateKeys ? MORE_FLAGS.privateKeys : 0);
   if (more !== 0) writer.u8(more);
   if (probe.uplink) writeUplink(writer, probe.uplink);
+  if (share) writer.bytes(Buffer.from(share, 'hex'));
 }
 
 function readProbe(reader: ByteReader, kind: PathProbe['kind']): PathProbe {
@@ -248,9 +273,19 @@ function readMoreFields(reader: ByteReader, { session }: PathProbe): Partial<Pat
   return {
     ...((flags & MORE_FLAGS.uplinkCheck) !== 0 && { isUplinkCheck: true }),
     ...((flags & MORE_FLAGS.uplink) !== 0 && { uplink: readUplink(reader) }),
-    ...((flags & MORE_FLAGS.privateKeys) !== 0 &&
-      session && { session: { ...session, hasPrivateKeys: true } }),
+    ...(session && { session: readKeyFields(reader, flags, session) }),
   };
+}
+
+function readKeyFields(reader: ByteReader, flags: number, session: SessionOffer): SessionOffer {
+  const offer: SessionOffer =
+    (flags & MORE_FLAGS.privateKeys) === 0 ? session : { ...session, hasPrivateKeys: true };
+  if ((flags & MORE_FLAGS.handshake) === 0) return offer;
+  const handshake =
+    (flags & MORE_FLAGS.share) === 0 ? {} : { share: reader.bytes(SHARE_BYTES).toString('hex') };
+  return (flags & MORE_FLAGS.agreement) === 0
+    ? { ...offer, handshake }
+    : { ...offer, echo: NO_ECHO, handshake: { ...handshake, agreement: session.echo } };
 }
 
 function writeUplink(writer: ByteWriter, { name, epoch }: AnnouncedUplink): void {

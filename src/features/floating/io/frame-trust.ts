@@ -1,5 +1,6 @@
 import { dropOldest, entryOf } from '../../../base/collections.js';
 import { type Signer, signerOf, verifierOf } from '../../../base/io/ed25519.js';
+import { TokenBucket } from '../../../dataplane/core/token-bucket.js';
 import type { ClaimKind } from '../../../model/trust.js';
 import { type AddressGrants, exceedsGrant, type OwnPosition } from '../core/address-grants.js';
 import type { AddressEntry } from '../wire/messages.js';
@@ -10,6 +11,8 @@ const LABEL = Buffer.from('shoal floating addresses 2');
 const REMEMBERED_MAX = 64;
 /** Nodes hear from the managers at different moments, so only rejections that go on for this long are reported. */
 const SETTLE_MS = 5000;
+/** Any host on the link can send frames without a valid tag, so only this many of their signatures are verified. */
+const UNTAGGED_PER_SECOND = 100;
 
 export interface FrameTrustOptions {
   readonly seed: Uint8Array;
@@ -27,6 +30,7 @@ export class FrameTrust {
   readonly #sign: Signer;
   readonly #signatures = new Map<string, Buffer>();
   readonly #verdicts = new Map<string, boolean>();
+  readonly #untagged = new TokenBucket(UNTAGGED_PER_SECOND, UNTAGGED_PER_SECOND, 0);
   readonly #firstRejectedMs = new Map<string, number>();
 
   constructor(options: FrameTrustOptions) {
@@ -45,13 +49,24 @@ export class FrameTrust {
     if (grants === undefined || grants.unsigned.includes(node)) return true;
     const key = this.#options.publicKeyOf(node);
     if (key === undefined) return false;
-    const isValid = remember(
-      this.#verdicts,
-      frame.toString('latin1') + signature.toString('latin1'),
-      () => verifierOf(Buffer.from(key, 'base64'))(Buffer.concat([LABEL, frame]), signature),
+    const isValid = remember(this.#verdicts, verdictKey(frame, signature), () =>
+      verify(key, frame, signature),
     );
     if (!isValid) this.#reject('address_signature', node);
     return isValid;
+  }
+
+  /**
+   * Checks a frame whose tag is under no key of this node's ring, as when one of the two nodes has been off. Only the
+   * signature of a listed node counts. A failure is not reported or remembered, because anybody can cause one.
+   */
+  isSignedBy(node: string, frame: Buffer, signature: Buffer): boolean {
+    const key = this.#options.publicKeyOf(node);
+    if (key === undefined) return false;
+    const known = this.#verdicts.get(verdictKey(frame, signature));
+    if (known !== undefined) return known;
+    if (!this.#untagged.take(this.#options.nowMs()) || !verify(key, frame, signature)) return false;
+    return remember(this.#verdicts, verdictKey(frame, signature), () => true);
   }
 
   allows(node: string, entry: AddressEntry, own: OwnPosition): boolean {
@@ -69,6 +84,13 @@ export class FrameTrust {
     this.#firstRejectedMs.set(key, nowMs());
     if (elapsedMs < 2 * SETTLE_MS) onRejected(kind, node);
   }
+}
+
+const verdictKey = (frame: Buffer, signature: Buffer) =>
+  frame.toString('latin1') + signature.toString('latin1');
+
+function verify(publicKey: string, frame: Buffer, signature: Buffer): boolean {
+  return verifierOf(Buffer.from(publicKey, 'base64'))(Buffer.concat([LABEL, frame]), signature);
 }
 
 function remember<Value>(cache: Map<string, Value>, key: string, compute: () => Value): Value {

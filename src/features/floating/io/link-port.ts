@@ -35,7 +35,7 @@ const BUFFER_BYTES = 256 << 10;
 
 export interface LinkPortOptions {
   readonly self: string;
-  readonly trust: Pick<FrameTrust, 'sign' | 'isFrom'>;
+  readonly trust: Pick<FrameTrust, 'sign' | 'isFrom' | 'isSignedBy'>;
   /** The first key signs, and all verify. */
   keys(): readonly Uint8Array[];
   onInput(input: Extract<ElectionInput, { mac: number }>): void;
@@ -122,7 +122,6 @@ export class LinkPort {
       header,
       encodeFloatingMessage({ node: this.#options.self, entries }),
     ]);
-    // The signature covers the tag, so a recorded frame is useless after the swarm's keys have rotated.
     const tagged = Buffer.concat([frame, tagOf(key, frame)]);
     this.#messages.send(Buffer.concat([tagged, this.#options.trust.sign(tagged)]));
   }
@@ -145,12 +144,16 @@ export class LinkPort {
     const end = ETHERNET_HEADER_BYTES + floatingMessageBytes(body);
     if (end + TAG_BYTES > frame.length) return;
     const tag = frame.subarray(end, end + TAG_BYTES);
-    const isSigned = (key: Uint8Array) => timingSafeEqual(tag, tagOf(key, frame.subarray(0, end)));
-    const message = this.#options.keys().some(isSigned) ? decodeFloatingMessage(body) : undefined;
+    const isTagged = (key: Uint8Array) => timingSafeEqual(tag, tagOf(key, frame.subarray(0, end)));
+    const message = decodeFloatingMessage(body);
     if (message === undefined) return;
     const tagged = frame.subarray(0, end + TAG_BYTES);
     const signature = frame.subarray(tagged.length, tagged.length + SIGNATURE_BYTES);
-    if (!this.#options.trust.isFrom(message.node, tagged, signature)) return;
+    const { keys, trust } = this.#options;
+    const isProven = keys().some(isTagged)
+      ? trust.isFrom(message.node, tagged, signature)
+      : trust.isSignedBy(message.node, tagged, signature);
+    if (!isProven) return;
     const mac = readMac(new DataView(frame.buffer, frame.byteOffset), ETHERNET_SOURCE_OFFSET);
     this.#options.onInput({ kind: 'message', link: this.#link.name, mac, message });
   }

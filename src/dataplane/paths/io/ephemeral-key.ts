@@ -1,0 +1,56 @@
+import {
+  createPublicKey,
+  diffieHellman,
+  generateKeyPairSync,
+  hkdfSync,
+  type KeyObject,
+} from 'node:crypto';
+import { KEY_SECRET_BYTES } from '../../core/encryption.js';
+import type { EphemeralKey } from '../core/handshake.js';
+import { SESSION_ECHO_BYTES, SHARE_BYTES } from '../wire/messages.js';
+
+const LABEL = 'shoal agreement 1';
+/** The prefix of SubjectPublicKeyInfo for X25519 (RFC 8410). */
+const PUBLIC_PREFIX = '302a300506032b656e032100';
+
+/**
+ * Creates one side of the Full Unified Model (NIST SP 800-56A §6.1.1.2). The ephemeral secret makes the keys fresh, and
+ * the pair secret authenticates them. Both nodes order the parties by id, so neither needs a role.
+ */
+export function generateEphemeralKey(
+  self: string,
+  peer: string,
+  pairSecret: () => Buffer | undefined,
+): EphemeralKey {
+  const { privateKey, publicKey } = generateKeyPairSync('x25519');
+  const spki = publicKey.export({ format: 'der', type: 'spki' });
+  const share = spki.subarray(-SHARE_BYTES).toString('hex');
+  return {
+    share,
+    agree(peerShare) {
+      const [ephemeral, fixed] = [x25519(privateKey, peerShare), pairSecret()];
+      if (ephemeral === undefined || fixed === undefined) return undefined;
+      const parties = [`${self}\0${share}`, `${peer}\0${peerShare}`].sort().join('\0');
+      const input = Buffer.concat([ephemeral, fixed]);
+      const derive = (use: string, bytes: number) =>
+        Buffer.from(hkdfSync('sha256', input, '', `${LABEL}\0${parties}\0${use}`, bytes));
+      return {
+        id: derive('id', SESSION_ECHO_BYTES).toString('hex'),
+        peerShare,
+        send: derive(`from ${self}`, KEY_SECRET_BYTES).toString('hex'),
+        receive: derive(`from ${peer}`, KEY_SECRET_BYTES).toString('hex'),
+      };
+    },
+  };
+}
+
+function x25519(privateKey: KeyObject, share: string): Buffer | undefined {
+  const key = Buffer.from(PUBLIC_PREFIX + share, 'hex');
+  try {
+    const publicKey = createPublicKey({ key, format: 'der', type: 'spki' });
+    return diffieHellman({ privateKey, publicKey });
+  } catch {
+    // OpenSSL refuses points of small order.
+    return undefined;
+  }
+}
