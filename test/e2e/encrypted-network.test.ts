@@ -122,14 +122,18 @@ t.test('encrypts traffic between nodes', { skip: skipUnless('lab') }, async (t) 
 
     const keys = async () => new Set(payloadsOf(await capture()).flatMap(keyIdOf));
     const known = await keys();
+    const leaked = lab.savedRing('node3');
     const { node: removed } = await lab.status('node3');
     await lab.call('node1', 'DELETE', `/nodes/${removed}?force=1`);
     await until('the keys are replaced', 10_000, async () => {
       const status = await lab.call('node1', 'GET', '/shoal/v1/encryption');
       return !(status as EncryptionStatus).rotatingKeys;
     });
-    const used = [...(await keys())];
-    t.ok(known.size > 0 && used.length > 0 && !used.some((id) => known.has(id)), 'keys are new');
+    await until('the ring is new', 10_000, () =>
+      lab.savedRing('node2').every((key) => !leaked.includes(key)),
+    );
+    t.ok(known.size > 0 && leaked.length > 0);
+    t.strictSame(await keys(), known, 'the keys of the pair do not depend on the ring');
 
     t.strictSame(pings.lost, [], 'every ping is answered');
   });

@@ -1,4 +1,4 @@
-import { rmSync } from 'node:fs';
+import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { builtProgram } from '../../../src/base/io/package-root.js';
 import { AgentClient } from '../../../src/cli/client/agent-client.js';
@@ -172,6 +172,12 @@ export class TestLab {
 
   call(node: string, method: 'GET' | 'POST' | 'DELETE', path: string, body?: unknown) {
     return new AgentClient(this.lab.node(node).socket, 30_000).call(method, path, body);
+  }
+
+  /** The secrets of the key ring that a node has on its disk. */
+  savedRing(node: string): string[] {
+    const saved = readFileSync(join(this.lab.node(node).dataDir, 'assignments.json'), 'utf8');
+    return JSON.parse(saved).gossipKeys.map(({ secret }: { secret: string }) => secret);
   }
 
   async status(node: string): Promise<Status> {
