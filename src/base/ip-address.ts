@@ -63,6 +63,16 @@ export function isInSubnet(address: string, cidr: string): boolean {
   return parsed.kind() === subnet[0].kind() && parsed.match(subnet);
 }
 
+/** Returns the number of leading bits that two addresses share; 0 unless both are valid and of one family. */
+export function commonPrefixBits(a: string, b: string): number {
+  if (!ipaddr.isValid(a) || !ipaddr.isValid(b)) return 0;
+  const [first, second] = [ipaddr.parse(a).toByteArray(), ipaddr.parse(b).toByteArray()];
+  if (first.length !== second.length) return 0;
+  const at = first.findIndex((byte, i) => byte !== second[i]);
+  if (at === -1) return 8 * first.length;
+  return 8 * at + Math.clz32((first[at] as number) ^ (second[at] as number)) - 24;
+}
+
 /** Converts IPv4-mapped IPv6 addresses to IPv4. */
 export function plainAddress(address: string | undefined): string {
   return (address ?? '').replace(/^::ffff:(?=\d+\.)/, '');

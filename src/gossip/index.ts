@@ -12,6 +12,7 @@ import { PROFILES, type SwimProfile } from './core/config.js';
 import type { Roster } from './core/hearsay.js';
 import type { LinkFailure } from './core/link-failures.js';
 import { type MeteredLinks, meteredMembers } from './core/metered.js';
+import type { Neighbour } from './core/neighbour-search.js';
 import type { GossipRoute } from './core/reachability.js';
 import type { RecordAuthenticator } from './core/record-table.js';
 import type { ExpectedMember } from './core/restarts.js';
@@ -281,6 +282,11 @@ export class Gossip {
         ...(member && { member }),
       })),
     });
+  }
+
+  /** Sets the members on this host's links, which are looked for even while others are active. */
+  setNeighbours(neighbours: readonly Neighbour[]): void {
+    this.#swim.input({ kind: 'neighbours', neighbours });
   }
 
   /** One to three keys. The first encrypts, all decrypt. */

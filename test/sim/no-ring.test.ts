@@ -1,4 +1,4 @@
-// Nodes whose rings have no key in common find their paths, relay and exchange frames (ADR 107).
+// Nodes whose rings have no key in common find their paths, relay and exchange frames (ADR 108).
 import assert from 'node:assert/strict';
 import t from 'tap';
 import { REKEY_MS } from '../../src/dataplane/paths/core/handshake.js';

@@ -304,6 +304,15 @@ t.test('claims of a floating address', async (t) => {
     t.notOk(isFrom('office', 'shop'), "in another node's name");
     t.notOk(allows('shop', 'hold', 5), 'as if it were not drained');
   }
+  const isSignedBy = (node: string, signer: string, bytes = frame) =>
+    holder.isSignedBy(node, bytes, open(signer).sign(bytes));
+  const underOtherRing = Buffer.from('another tag');
+  t.ok(isSignedBy('office', 'office', underOtherRing));
+  t.notOk(isSignedBy('removed', 'removed') || isSignedBy('shop', 'office', Buffer.of(1)));
+  t.notOk(holder.isSignedBy('old', frame, Buffer.of()), 'only the ring vouches for an older node');
+  for (let i = 0; i < 200; i++) holder.isSignedBy('shop', Buffer.of(i), Buffer.of());
+  t.notOk(isSignedBy('shop', 'shop', Buffer.of(2)), 'a flood is not verified');
+  t.ok(isSignedBy('office', 'office', underOtherRing), 'and displaces no heartbeat');
   t.same(reports, ['address_signature office', 'address_grant shop']);
   grants = { unsigned: [], drained: [] };
   t.ok(allows('office', 'claim', 7), 'a holder without a manager may not know all services');

@@ -221,3 +221,42 @@ t.test('links within a site are not metered', async (t) => {
   t.strictSame([...meteredMembers('self', members, links)], ['self', 'same-subnet', 'far', 'hub']);
   t.strictSame(meteredMembers('hub', members, links), metered);
 });
+
+t.test('nodes that return together find the rest of their site without a manager', async (t) => {
+  for (const seed of seeds) {
+    const world = new SwimWorld({ ...QUIET, seed });
+    const site = ['n1', 'n2', 'n3', 'n4'];
+    // Each half has found a member, and so contacts no more seeds.
+    for (const [i, id] of site.entries()) world.start(id, i % 2 ? [site[i - 1]!] : []);
+    world.run(60_000);
+    t.notOk(world.isConverged());
+    const here = ['n1', 'n2'].map((member) => ({ ...world.node(member).endpoint, member }));
+    const elsewhere = Array.from({ length: 300 }, (_, i) => ({
+      address: '10.0.0.0',
+      port: 7946,
+      member: `shop${i}`,
+    }));
+    world.input('n3', { kind: 'neighbours', neighbours: [...elsewhere, ...here] });
+    t.ok(
+      within(world, 20_000, () => world.isConverged()),
+      `seed ${seed}`,
+    );
+  }
+});
+
+t.test('the search for a neighbour that is off backs off, and none is sought twice', async (t) => {
+  const packetsWith = (members: readonly string[]) => {
+    const world = worldOf(1, [{}]);
+    const { endpoint } = world.node(HUB);
+    const neighbours = members.map((member) =>
+      member === HUB ? { ...endpoint, member } : { address: '10.9.9.9', port: 7946, member },
+    );
+    world.input('n2', { kind: 'neighbours', neighbours });
+    world.run(3_600_000);
+    return world.packets;
+  };
+  const idle = packetsWith([]);
+  t.equal(packetsWith([HUB]), idle);
+  const extra = packetsWith([HUB, 'off']) - idle;
+  t.ok(extra > 0 && extra < 20, `${extra} packets in an hour`);
+});

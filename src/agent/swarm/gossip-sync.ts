@@ -1,4 +1,5 @@
 import { compareText } from '../../base/collections.js';
+import { commonPrefixBits } from '../../base/ip-address.js';
 import type { Assignments, ManagerSession } from '../../control/index.js';
 import type { Gossip, GossipMemberChange } from '../../gossip/index.js';
 import { readLabel } from '../../model/labels.js';
@@ -58,15 +59,7 @@ export class GossipSync {
     );
     this.#setHubs(assignments.nodes);
     this.#setMetered(assignments.nodes);
-    this.#gossip.join(
-      peers
-        .filter(({ gossipAddress }) => gossipAddress !== '')
-        .map(({ id, gossipAddress, gossipPort }) => ({
-          address: gossipAddress,
-          port: gossipPort,
-          member: id,
-        })),
-    );
+    this.#join(assignments.nodes);
   }
 
   /** Gossip notices before the session's heartbeats that a manager has moved or failed. */
@@ -87,6 +80,27 @@ export class GossipSync {
         role === 'manager' && (id === this.#self || gossipAddress === remoteAddress),
     );
     return isKnown ? undefined : remoteAddress;
+  }
+
+  /** Gossip keeps only the first seeds. So the managers lead, and then the nodes that are most likely at this site. */
+  #join(nodes: Assignments['nodes']): void {
+    const ownAddress = nodes.find(({ id }) => id === this.#self)?.gossipAddress ?? '';
+    const peers = nodes
+      .filter(({ id, gossipAddress }) => id !== this.#self && gossipAddress !== '')
+      .map((node) => ({
+        node,
+        route: { address: node.gossipAddress, port: node.gossipPort, member: node.id },
+        rank: node.role === 'manager' ? Infinity : commonPrefixBits(ownAddress, node.gossipAddress),
+      }))
+      .sort((a, b) => b.rank - a.rank || 0);
+    this.#gossip.join(peers.map(({ route }) => route));
+    const isOnLink = onLinkTest();
+    // A metered node may share a VPN's subnet with the cloud.
+    const neighbours = peers.filter(
+      ({ node, route }) =>
+        !node.hasLeft && (node.isMetered || !this.#isMetered) && isOnLink(route.address),
+    );
+    this.#gossip.setNeighbours(neighbours.map(({ route }) => route));
   }
 
   #setHubs(nodes: Assignments['nodes']): void {

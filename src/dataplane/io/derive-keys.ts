@@ -58,7 +58,7 @@ export function deriveSessionKey(
   return { ...expand(secret, Buffer.from(session, 'hex'), SESSION_LABELS[cipher]), cipher };
 }
 
-/** Derives a key from one direction's secret of a handshake (ADR 107). @param secret Hexadecimal. */
+/** Derives a key from one direction's secret of a handshake (ADR 108). @param secret Hexadecimal. */
 export function deriveAgreedKey(
   secret: string,
   use: 'vxlan' | 'envelope' | 'probe',

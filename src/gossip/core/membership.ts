@@ -46,6 +46,7 @@ import {
   MemberTable,
 } from './member-table.js';
 import { correctEndpoint, forwardMove, requestMoves } from './moves.js';
+import { type Neighbour, NeighbourSearch } from './neighbour-search.js';
 import { type Connect, type Self, type Send, SwimOutbox, updateMessage } from './outbox.js';
 import { type ConnectResult, type ProbeFailure, Prober, type RoundTrip } from './probe.js';
 import { type GossipRoute, streamRoute } from './reachability.js';
@@ -59,6 +60,8 @@ export type SwimInput =
   | { readonly kind: 'connect'; readonly id: number; readonly result: ConnectResult }
   /** Contacts the seeds until a member answers, and again whenever no other member is active. */
   | { readonly kind: 'join'; readonly seeds: readonly GossipRoute[] }
+  /** The listed members on this host's links. They are contacted while the table lacks them. */
+  | { readonly kind: 'neighbours'; readonly neighbours: readonly Neighbour[] }
   | { readonly kind: 'roster'; readonly roster: Roster }
   /** Hint that the member may have failed, such as a broken connection: checks it immediately. */
   | { readonly kind: 'check'; readonly member: MemberId }
@@ -139,6 +142,7 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
   readonly #prober: Prober;
   readonly #stateSync: StateSync;
   readonly #hearsay: Hearsay;
+  readonly #neighbours: NeighbourSearch;
 
   #seeds: readonly GossipRoute[] = [];
   readonly #changes: MembershipChange[] = [];
@@ -201,6 +205,7 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     const own = () => this.#ownUpdate();
     this.#stateSync = new StateSync(config, this.#table, this.#out, prng, own);
     this.#hearsay = new Hearsay(config, this.#table, this.#out);
+    this.#neighbours = new NeighbourSearch(this.#table, this.#out);
   }
 
   updates(): MemberUpdate[] {
@@ -253,6 +258,9 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
         // over a metered (pay-per-byte) link, so lift that limit for the next sync.
         this.#nextMeteredSyncMs = nowMs;
         this.#onTimeout(nowMs);
+        break;
+      case 'neighbours':
+        this.#neighbours.set(input.neighbours, nowMs);
         break;
       case 'roster':
         this.#hearsay.setRoster(input.roster);
@@ -315,6 +323,7 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     for (const claim of this.#hearsay.onTimeout(nowMs)) this.#onUpdate(claim, nowMs);
     this.#expireSuspicions(nowMs);
     this.#stateSync.onTimeout(nowMs);
+    this.#neighbours.onTimeout(nowMs);
     if (this.#nextJoinMs !== undefined && nowMs >= this.#nextJoinMs) this.#contactSeeds(nowMs);
     if (this.#nextSyncMs !== undefined && nowMs >= this.#nextSyncMs) this.#syncWithRandom(nowMs);
     if (this.#nextReconnectMs !== undefined && nowMs >= this.#nextReconnectMs) {
@@ -910,6 +919,7 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
       this.#prober.nextDeadlineMs(),
       this.#stateSync.nextDeadlineMs(),
       this.#hearsay.nextDeadlineMs(),
+      this.#neighbours.nextDeadlineMs(),
     );
     for (const { suspicion } of this.#table.suspects) {
       deadlineMs = Math.min(deadlineMs, suspicion?.deadlineMs() ?? deadlineMs);

@@ -33,6 +33,8 @@ const MAGIC = 0x52;
 const NONCE_OFFSET = 7;
 const HEADER_BYTES = NONCE_OFFSET + NONCE_BYTES;
 const LABEL = 'shoal swim pair 1';
+/** The messages with which a member makes contact. */
+const REQUESTS = ['ping', 'digest', 'query'];
 
 /** The most that encryption adds to a packet, which is under the ring. */
 export const OVERHEAD_BYTES = ENCRYPTION_BYTES + PAIR_CIPHER_MESSAGE.length + TAG_MESSAGE_BYTES;
@@ -45,7 +47,7 @@ const prefixOf = (member: string) =>
 const nameOf = (datagram: Buffer) => datagram.readUIntBE(1, NONCE_OFFSET - 1);
 
 /**
- * Encrypts each SWIM packet for its recipient, under a key from their pair secret (ADR 107).
+ * Encrypts each SWIM packet for its recipient, under a key from their pair secret (ADR 108).
  *
  * Releases up to 0.8 read only packets under the ring. The managers' list says which members those are, but it may be out
  * of date, so a member's latest packet overrides it. A member that is listed as older and has not been heard may have
@@ -102,7 +104,7 @@ export class MemberCipher {
     if (entry === undefined) return this.#admitsUnlisted ? [this.#underRing(plain, to)] : [];
     const heard = this.#heard.get(to);
     if (heard ?? entry.needsNoRing) return this.#underPairKey(plain, to);
-    const isRequest = packet.messages.some(({ kind }) => kind === 'ping' || kind === 'digest');
+    const isRequest = packet.messages.some(({ kind }) => REQUESTS.includes(kind));
     const copies = heard === undefined && isRequest ? this.#underPairKey(plain, to) : [];
     return [this.#underRing(plain, to), ...copies];
   }

@@ -1,5 +1,5 @@
 /**
- * Agrees on fresh keys with one peer, through fields of the path probes (ADR 107).
+ * Agrees on fresh keys with one peer, through fields of the path probes (ADR 108).
  *
  *   offer         share of A          ──►
  *   response                          ◄──  share of B, id of the agreement

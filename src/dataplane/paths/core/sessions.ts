@@ -1,7 +1,7 @@
 /**
  * Agrees with each peer on the keys and the cipher for data frames, through fields of the path probes.
  *
- * The keys come from a `Handshake` (ADR 107). Releases up to 0.8 have none, and derive theirs from the ring. A node that
+ * The keys come from a `Handshake` (ADR 108). Releases up to 0.8 have none, and derive theirs from the ring. A node that
  * is restored from a disk image would repeat its nonces under those, which breaks both ciphers (RFC 5116 §5.1.1). So
  * every data process draws a random *session* value at startup and mixes it into its sending keys (ADR 61). Each probe
  * and reply carries the sender's session and an echo of the receiver's, so one round trip repairs any lost state.

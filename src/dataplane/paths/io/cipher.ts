@@ -67,7 +67,7 @@ export function nodeTag(id: string): number {
 
 /**
  * Holds the keys of envelopes, for each peer and direction. All depend on the pair secret, so that no relay can derive
- * them. Probes carry a handshake under a static key, and everything else uses the keys that it agrees on (ADR 107). The
+ * them. Probes carry a handshake under a static key, and everything else uses the keys that it agrees on (ADR 108). The
  * swarm's ring gives the keys for older peers, and for frames before the first handshake.
  */
 export class RingCipher implements EnvelopeCipher {

@@ -32,7 +32,7 @@ export interface SessionOffer {
   readonly acceptsChaCha?: true;
   /** The sender decrypts encrypted networks under keys that only the two nodes have (ADR 101). */
   readonly hasPrivateKeys?: true;
-  /** Releases up to 0.8 send none, and take it for padding (ADR 107). */
+  /** Releases up to 0.8 send none, and take it for padding (ADR 108). */
   readonly handshake?: HandshakeFields;
 }
 
