@@ -10,7 +10,7 @@ import {
   rmSync,
   writeFileSync,
 } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { TOOLS_CACHE } from './tool-paths.mjs';
 
@@ -29,6 +29,8 @@ export const RELEASE_PACKAGES = `celery dbus default-jre-headless firewalld g++-
  * @property {string[]} conda Packages of conda-forge, with exact versions.
  * @property {string[]} [unstable] Packages of Debian's unstable, of which only the programs are taken. They cannot be
  * pinned, because Debian's mirrors drop superseded versions.
+ * @property {string[]} [unpacked] Packages of Debian 12 that must not be installed, because they would take over the
+ * machine's resolver or announce it on its network. `bin` gets a wrapper for each program, which finds the libraries.
  * @property {boolean} [isForRelease]
  */
 
@@ -46,6 +48,16 @@ export const TOOLS = {
   'docker-current': {
     conda: ['runc==1.4.1'],
     unstable: ['docker.io', 'docker-cli', 'containerd', 'tini-static'],
+  },
+  avahi: {
+    conda: [],
+    unpacked: 'avahi-daemon libavahi-common3 libavahi-core7 libdaemon0 libdbus-1-3 libexpat1'.split(
+      ' ',
+    ),
+  },
+  'systemd-resolved': {
+    conda: [],
+    unpacked: 'systemd-resolved libsystemd-shared dbus-daemon libdbus-1-3 libexpat1'.split(' '),
   },
   restic: { conda: ['restic==0.18.1'] },
   ntfy: { conda: [], unstable: ['ntfy'], isForRelease: true },
@@ -117,13 +129,35 @@ export function openApt(work, suite, architecture) {
   return options;
 }
 
+/** @param {string[]} names @param {string} suite @param {string} work @param {string} target */
+function extractPackages(names, suite, work, target) {
+  const options = openApt(work, suite);
+  run('apt-get', [...options, 'download', ...names], work);
+  for (const archive of readdirSync(work).filter((name) => name.endsWith('.deb')))
+    run('dpkg-deb', ['--extract', archive, target], work);
+}
+
+/** @param {string[]} names @param {string} folder */
+function unpackWithLibraries(names, folder) {
+  const [work, tree] = [join(folder, 'apt'), join(folder, 'tree')];
+  extractPackages(names, 'bookworm', work, tree);
+  rmSync(work, { recursive: true });
+  const find = (/** @type {string[]} */ ...tests) =>
+    run('find', [tree, '-type', 'f', ...tests])
+      .trim()
+      .split('\n');
+  const libraries = [...new Set(find('-name', '*.so*').map(dirname))].join(':');
+  mkdirSync(join(folder, 'bin'), { recursive: true });
+  for (const path of find('-executable', '!', '-path', '*/etc/*')) {
+    const script = `#!/bin/sh\nLD_LIBRARY_PATH='${libraries}' exec '${path}' "$@"\n`;
+    writeFileSync(join(folder, 'bin', basename(path)), script, { mode: 0o755 });
+  }
+}
+
 /** @param {string[]} names @param {string} folder */
 function unpackUnstable(names, folder) {
   const work = join(folder, 'apt');
-  const options = openApt(work, 'unstable');
-  run('apt-get', [...options, 'download', ...names], work);
-  for (const archive of readdirSync(work).filter((name) => name.endsWith('.deb')))
-    run('dpkg-deb', ['--extract', archive, '.'], work);
+  extractPackages(names, 'unstable', work, '.');
   mkdirSync(join(work, 'usr/sbin'), { recursive: true });
   mkdirSync(join(folder, 'bin'), { recursive: true });
   run('cp', ['-al', 'usr/bin/.', 'usr/sbin/.', '../bin'], work);
@@ -136,15 +170,16 @@ function unpackUnstable(names, folder) {
  * @param {string} name
  * @param {Tool} tool
  */
-export function installTool(name, { conda, unstable }, cache = TOOLS_CACHE) {
+export function installTool(name, { conda, unstable, unpacked }, cache = TOOLS_CACHE) {
   const folder = join(cache, name);
   // conda writes the folder's path into programs, so a complete folder cannot be renamed into place.
   const stamp = join(folder, '.complete');
-  const pins = JSON.stringify({ conda, unstable });
+  const pins = JSON.stringify({ conda, unstable, unpacked });
   if (existsSync(stamp) && readFileSync(stamp, 'utf8') === pins) return;
   process.stderr.write(`installing ${name} in ${folder}\n`);
   rmSync(folder, { recursive: true, force: true });
-  run('micromamba', ['create', '-y', '-q', '-p', folder, '-c', 'conda-forge', ...conda]);
+  if (unpacked) unpackWithLibraries(unpacked, folder);
+  else run('micromamba', ['create', '-y', '-q', '-p', folder, '-c', 'conda-forge', ...conda]);
   if (unstable) unpackUnstable(unstable, folder);
   writeFileSync(stamp, pins);
 }

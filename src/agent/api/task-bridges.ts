@@ -13,7 +13,7 @@ import { readFile } from 'node:fs/promises';
 import { conflict, forbidden, notSupported } from '../../api/index.js';
 import { errorMessage } from '../../base/error.js';
 import type { Assignments } from '../../control/index.js';
-import { hasNftTable, replaceNftTable } from '../../dataplane/io/index.js';
+import { hasNftTable, replaceNftTable, routeMulticast } from '../../dataplane/io/index.js';
 import { findReachMode } from '../../model/policy-modes.js';
 import { NAME_SERVER_ADDRESS, SECOND_NAME_SERVER_ADDRESS } from '../../model/resolv-conf.js';
 import type { UserContainers } from '../../runtime/index.js';
@@ -79,7 +79,10 @@ export async function prepareTaskBridge(engine: UserContainers, name: string): P
  */
 export async function followBridges(engine: UserContainers, name: string): Promise<void> {
   const sandbox = await engine.find(name);
-  if (!sandbox?.isAlive || (await engine.isPodman())) return;
+  if (!sandbox?.isAlive) return;
+  // Best effort, as when the overlay was attached.
+  await routeMulticast(`/proc/${sandbox.pid}/ns/net`).catch(() => {});
+  if (await engine.isPodman()) return;
   const isConnected = (await engine.networkNames(name)).some((network) => network !== 'none');
   if (sandbox.nameServers.includes(SECOND_NAME_SERVER_ADDRESS)) {
     const netns = `/proc/${sandbox.pid}/ns/net`;

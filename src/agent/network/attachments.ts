@@ -16,7 +16,7 @@ import { untilAborted } from '../../base/io/until-aborted.js';
 import type { ManagerSession } from '../../control/index.js';
 import { configureInterface } from '../../data-process/configure-interface.js';
 import { currentIdentityOf, identifyNamespace } from '../../data-process/namespaces.js';
-import { freeLinkName, type TargetPorts } from '../../dataplane/io/index.js';
+import { freeLinkName, linkNames, type TargetPorts } from '../../dataplane/io/index.js';
 import type { EndpointRecord } from '../../dataplane/overlay/index.js';
 import { invalidRequest, networkNotFound, SwarmError } from '../../model/swarm-error.js';
 import type { AttachmentId, AttachmentObject, NetworkId } from '../../model/swarm-model.js';
@@ -26,6 +26,7 @@ import type { SavedAttachment, StateFile } from '../host/state-file.js';
 import { type Assigned, type Attachment, matches, netnsOf, viewAttachment } from './attachment.js';
 import { assertHostAddress } from './attachment-checks.js';
 import { checkGuestRequest, guestFieldsOf } from './attachment-guests.js';
+import { followMulticast } from './attachment-multicast.js';
 import { CompletionBarrier } from './completion-barrier.js';
 import type { HostClient } from './host-client.js';
 import { linkOf, type PortLinks } from './port-links.js';
@@ -234,7 +235,13 @@ export class Attachments {
 
   /** Gives an interface its routes again, after the data process has created it anew. */
   onRecreated(id: string): void {
-    void this.#queue(() => this.#applyPorts(id), id);
+    const restore = async () => {
+      const attachment = this.#attachments.get(id);
+      if (attachment && this.#deps.network(attachment.saved.networkId)?.isIngress === false)
+        await followMulticast(attachment, 'added', this.#deps.log);
+      await this.#applyPorts(id);
+    };
+    void this.#queue(restore, id);
   }
 
   /** Gives the interfaces on the ingress network the filters that could not be loaded when they were created. */
@@ -407,6 +414,8 @@ export class Attachments {
       ...(assigned !== undefined && { assigned }),
     };
     const link = linkOf(waiting, isIngress);
+    // The sockets of a task that an older release started have joined their groups on the egress link.
+    const isNew = netns !== undefined && !linkNames(netns).includes(saved.ifname);
     await this.#barriers.opening.join(this.#deps.links.open(saved.id, link));
     this.#attachments.set(saved.id, waiting);
     try {
@@ -418,6 +427,8 @@ export class Attachments {
       await this.#deps.links.delete(waiting);
       throw error;
     }
+    if (!isIngress && (isNew || assigned?.endpointState === 'starting'))
+      await followMulticast(waiting, 'added', this.#deps.log);
     const transparent = isIngress ? await enableTransparentProxy(waiting, network, this.#deps) : {};
     // `setEndpointState` may have replaced the entry during the awaits.
     const latest = this.#attachments.get(saved.id) ?? waiting;
@@ -433,6 +444,8 @@ export class Attachments {
     this.#deps.removePort(attachment);
     if (attachment.assigned === undefined) this.#save();
     await this.#deps.links.delete(attachment);
+    if (attachment.assigned === undefined && !hasLostNamespace(attachment))
+      await followMulticast(attachment, 'removed', this.#deps.log);
     // The managers release the addresses of assigned attachments themselves.
     if (attachment.assigned === undefined) await this.#release(attachment.saved.id as AttachmentId);
   }

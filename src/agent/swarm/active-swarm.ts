@@ -27,6 +27,7 @@ import { HostClient } from '../network/host-client.js';
 import { HostPortLinks } from '../network/host-port-links.js';
 import { NodeIngress } from '../network/ingress.js';
 import { PortLinks } from '../network/port-links.js';
+import { ResolvedLinks } from '../network/resolved-links.js';
 import { NodeAcknowledgements } from '../peers/acknowledgements.js';
 import type { ReadTaskLog } from '../peers/local-logs.js';
 import { PeerClient } from '../peers/peer-client.js';
@@ -148,6 +149,7 @@ export class ActiveSwarm implements SwarmParts {
   readonly #peerServer: PeerServer;
   readonly #view: InheritedView;
   readonly #gossipSync: GossipSync;
+  readonly #resolvedLinks: ResolvedLinks;
   readonly #ownRecords: OwnRecords;
   readonly #lostAttachments: LostAttachments;
   readonly #subscriptions: Subscriptions;
@@ -277,6 +279,7 @@ export class ActiveSwarm implements SwarmParts {
       changed: (attachment) => this.#onAttachmentChanged(attachment),
       removePort: (attachment) => this.#removePort(attachment),
     });
+    this.#resolvedLinks = new ResolvedLinks(() => this.attachments.list(), log);
     this.#ownRecords = new OwnRecords({
       dataDir: config.dataDir,
       records: gossip.records,
@@ -407,6 +410,7 @@ export class ActiveSwarm implements SwarmParts {
     if (request.egress === true) await this.#addEgress(attachment);
     if (this.gossip.members().length > 1) await delay(RECORD_HEAD_START_MS);
     await this.usable([attachment.networkId]);
+    if (request.target.kind === 'host') await this.#resolvedLinks.update();
     return attachment;
   }
 
@@ -500,6 +504,7 @@ export class ActiveSwarm implements SwarmParts {
     this.peers.close();
     this.#peerServer.close();
     this.ingress.close();
+    this.#resolvedLinks.close();
     await this.attachments.close(forget);
     if (forget) this.#ownRecords.close(true);
     this.#isClosed = true;

@@ -30,8 +30,11 @@ export function egressMacOf(cidr: string): string {
 }
 
 /** The link is recognized by its MAC, because its name varies, and older kernels have no alternative names. */
-export async function findEgressLink(netlink: Netlink): Promise<Link | undefined> {
-  const links = await listLinks(netlink);
+export async function findEgressLink(
+  netlink: Netlink,
+  listed?: readonly Link[],
+): Promise<Link | undefined> {
+  const links = listed ?? (await listLinks(netlink));
   return links.find(({ name, mac }) => name === ALTERNATIVE_NAME || mac?.startsWith(MAC_PREFIX));
 }
 

@@ -19,6 +19,7 @@ export { type TracedDrop, traceDrops } from './firewall-trace.js';
 export { filterIngressLink, type TargetPorts } from './ingress-filter.js';
 export { LaneDrivers, type LaneSetup } from './lane-drivers.js';
 export { configureLink, deleteLink } from './link.js';
+export { addMulticastLink, routeMulticast } from './multicast-routes.js';
 export { lockNamespace } from './namespace-lock.js';
 export { NativePacketIo } from './native.js';
 export { loadNative, nativeUnavailableReason } from './native-binding.js';

@@ -25,6 +25,7 @@ import {
   netnsPathOfPid,
   omitLinkLocal,
   removeLinks,
+  routeMulticast,
   runCommand,
   SysError,
   secondAddressOf,
@@ -446,6 +447,8 @@ export class EgressBridge {
       configureEgressLink(netlink, name, cidr, gateway, this.#mtus.get(gateway)),
     );
     if (this.#hasIpv6) await this.#addIpv6(number, member);
+    // Best effort: after a failure, the namespace's multicast takes this link.
+    await routeMulticast(netns).catch(() => {});
   }
 
   /** Ignores errors, because the task may have disabled IPv6, or ended. */

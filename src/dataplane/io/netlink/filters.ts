@@ -25,6 +25,8 @@ const TC_U32_TERMINAL = 1;
 const TCA_MIRRED_PARMS = 2;
 const TCA_EGRESS_REDIR = 1;
 const TCA_INGRESS_REDIR = 3;
+const TCA_INGRESS_MIRROR = 4;
+const TC_ACT_PIPE = 3;
 const TC_ACT_STOLEN = 4;
 const CLSACT = {
   handle: 0xffff_0000,
@@ -141,7 +143,8 @@ export async function setFilter(
 const encodeKind = (name: string) => attribute(TCA_KIND, netlinkText(name));
 
 function encodeMirred(direction: number, to: number): Buffer {
-  const mirred = attribute(TCA_MIRRED_PARMS, u32(0, 0, TC_ACT_STOLEN, 0, 0, direction, to));
+  const verdict = direction === TCA_INGRESS_MIRROR ? TC_ACT_PIPE : TC_ACT_STOLEN;
+  const mirred = attribute(TCA_MIRRED_PARMS, u32(0, 0, verdict, 0, 0, direction, to));
   return attribute(1, encodeKind('mirred'), attribute(TCA_OPTIONS, mirred));
 }
 
@@ -155,12 +158,34 @@ const redirectOf = (index: number, rank: number) =>
  * Transmits on the link `to` the frames that arrive on `from` and match a classic BPF filter. Replaces a redirect of the
  * same rank atomically. If `to` is deleted, the frames are dropped.
  */
-export async function setRedirect(
+export function setRedirect(
   netlink: Netlink,
   from: number,
   rank: number,
   filter: readonly Instruction[],
   to: number,
+): Promise<void> {
+  return setMirred(netlink, from, rank, filter, encodeMirred(TCA_EGRESS_REDIR, to));
+}
+
+/** Makes the frames that arrive on `from` and match a filter arrive on `to` as well. Without `to`, that ends. */
+export function setMirror(
+  netlink: Netlink,
+  from: number,
+  rank: number,
+  filter: readonly Instruction[],
+  to: number | undefined,
+): Promise<void> {
+  if (to === undefined) return removeRedirect(netlink, from, rank);
+  return setMirred(netlink, from, rank, filter, encodeMirred(TCA_INGRESS_MIRROR, to));
+}
+
+async function setMirred(
+  netlink: Netlink,
+  from: number,
+  rank: number,
+  filter: readonly Instruction[],
+  action: Buffer,
 ): Promise<void> {
   await netlink
     .create('add the qdisc clsact (module sch_ingress)', RTM.NEWQDISC, [
@@ -172,7 +197,7 @@ export async function setRedirect(
     TCA_OPTIONS,
     attribute(TCA_BPF.OPS_LEN, u32(filter.length).subarray(0, 2)),
     attribute(TCA_BPF.OPS, encodeInstructions(filter)),
-    attribute(TCA_BPF.ACT, encodeMirred(TCA_EGRESS_REDIR, to)),
+    attribute(TCA_BPF.ACT, action),
   );
   const what = 'add a tc filter (modules cls_bpf and act_mirred)';
   await netlink.change(what, RTM.NEWTFILTER, [...redirectOf(from, rank), options], NLM_F_CREATE);

@@ -79,6 +79,7 @@ export interface Link {
   /** Index of the bridge or bond whose port it is. */
   readonly master: number | undefined;
   readonly alias: string;
+  readonly group: number;
   /** Only a vxlan device has a UDP port. */
   readonly udpPort: number | undefined;
 }
@@ -137,6 +138,7 @@ function decodeLink(body: Buffer): Link {
     peerIndex: kind === 'veth' ? values.get(IFLA.LINK)?.readUInt32LE() : undefined,
     master: values.get(IFLA.MASTER)?.readUInt32LE(),
     alias: readNetlinkText(values.get(IFLA.IFALIAS)),
+    group: values.get(IFLA.GROUP)?.readUInt32LE() ?? 0,
     udpPort: vxlan.get(IFLA_VXLAN.PORT)?.readUInt16BE(),
   };
 }
