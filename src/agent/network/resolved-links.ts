@@ -1,5 +1,5 @@
 /**
- * Tells systemd-resolved to send the names below an attached network's name to the host's resolver.
+ * Tells systemd-resolved to send the names below an attached network's name to the host's resolver (ADR 109).
  *
  * The settings belong to the attachment's link. systemd-resolved keeps them over its own restarts and forgets them with
  * the link, so detaching needs no call, and a crash leaves nothing behind.

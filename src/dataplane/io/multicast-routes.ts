@@ -1,5 +1,5 @@
 /**
- * Gives an overlay the multicasts and broadcasts of programs that name no interface.
+ * Gives an overlay the multicasts and broadcasts of programs that name no interface (ADR 109).
  *
  * Linux joins and sends on one interface, the one that its routes give. Without these routes that is the egress link,
  * on which tasks cannot reach each other. Everything here is derived from the namespace alone, because its links come
