@@ -45,6 +45,14 @@ function ask(
   return { values, summary: `${values[53]} ${message.subarray(16, 20).join('.')} ${to}` };
 }
 
+t.test("BusyBox's client, which ignores the renewal time, gets a short lease", async (t) => {
+  const leaseOf = (vendor: string) =>
+    Buffer.from(
+      ask([...DISCOVER, 60, vendor.length, ...Buffer.from(vendor)])?.values[51] ?? [],
+    ).readUInt32BE();
+  t.strictSame(['udhcp 1.35.0', 'MSFT 5.0', ''].map(leaseOf), [240, 86_400, 86_400]);
+});
+
 t.test('DHCP replies in each state of the client', async (t) => {
   const client = [10, 9, 0, 5];
   for (const [name, reply, expected] of [

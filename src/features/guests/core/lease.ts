@@ -17,6 +17,8 @@ import {
 /** The lease outlasts an outage of the server, while frequent renewals deliver new routes and a new MTU. */
 const LEASE_SECONDS = 86_400;
 const RENEWAL_SECONDS = 60;
+/** BusyBox's client ignores the renewal time, and renews after half of the lease. The other half covers an outage. */
+const BUSYBOX = { vendorClass: 'udhcp', leaseSeconds: 240 };
 const BROADCAST = '255.255.255.255';
 
 /** Clients pass names to shell scripts, and some reject a lease with an invalid one. */
@@ -45,8 +47,9 @@ export function answerDhcp(
     to: clientAddress === address && replyType === DHCP_TYPE.ACK ? address : BROADCAST,
   });
   const settings = listSettings(guest, gateway, prefixes);
+  const isBusyBox = request.vendorClass?.startsWith(BUSYBOX.vendorClass);
   const lease: DhcpOption[] = [
-    [DHCP_OPTION.LEASE_TIME, encodeNumber(LEASE_SECONDS, 4)],
+    [DHCP_OPTION.LEASE_TIME, encodeNumber(isBusyBox ? BUSYBOX.leaseSeconds : LEASE_SECONDS, 4)],
     [DHCP_OPTION.RENEWAL_TIME, encodeNumber(RENEWAL_SECONDS, 4)],
     ...settings,
   ];

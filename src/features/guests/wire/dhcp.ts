@@ -16,6 +16,7 @@ export const DHCP_OPTION = {
   TYPE: 53,
   SERVER: 54,
   RENEWAL_TIME: 58,
+  VENDOR_CLASS: 60,
   CLIENT_ID: 61,
   ROUTES: 121,
   END: 255,
@@ -50,6 +51,8 @@ export interface DhcpRequest {
   readonly clientAddress: string;
   readonly requestedAddress: string | undefined;
   readonly server: string | undefined;
+  /** Names the client's program. */
+  readonly vendorClass: string | undefined;
   readonly clientId: Buffer | undefined;
 }
 
@@ -74,6 +77,7 @@ export function decodeDhcpRequest(bytes: Buffer): DhcpRequest | undefined {
     clientAddress: bytes.subarray(AT.ciaddr, AT.yiaddr).join('.'),
     requestedAddress: options.get(DHCP_OPTION.REQUESTED_ADDRESS)?.join('.'),
     server: options.get(DHCP_OPTION.SERVER)?.join('.'),
+    vendorClass: options.get(DHCP_OPTION.VENDOR_CLASS)?.toString('latin1'),
     clientId: options.get(DHCP_OPTION.CLIENT_ID),
   };
 }
