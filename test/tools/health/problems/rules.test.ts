@@ -627,6 +627,16 @@ t.test('a small MTU is blamed on the link that has it', async (t) => {
     remedy: "run 'ip link set eth0 mtu 1500' on node3",
   });
   t.match(find(makeFacts({ 1: end(1200, 3, 1200) }))[0]?.summary, 'it had 1500 when the agent');
+  const raised = (pathBytes: number) =>
+    makeFacts({ 1: end(1500, 3, pathBytes), 3: end(9000, 1, pathBytes) });
+  t.strictSame(brief(raised(900)), ['note path_mtu node1-node3']);
+  const jumbo = reporting({
+    link: { name: 'eth0', mtuBytes: 9000, startMtuBytes: 9000 },
+    paths: [makePath(3, { cause: 'small_mtu', mtuBytes: 1500 })],
+  });
+  const late = reporting({ link: { name: 'eth0', mtuBytes: 9000, startMtuBytes: 1500 } });
+  t.strictSame(brief(makeFacts({ 1: jumbo, 3: late })), ['note link_mtu node3 < path_mtu']);
+  t.match(find(makeFacts({ 1: jumbo, 3: late }))[0]?.remedy, 'systemctl restart shoal');
   t.strictSame(brief(makeFacts({ 1: end(1500, 3, 900), 3: end(1200, 1, 900) })), [
     'note path_mtu node1-node3',
   ]);

@@ -41,7 +41,8 @@ export const isCut = ({ state, cause }: ReportedPath) =>
   state === 'unreachable' || (state === 'unknown' && cause === 'port_blocked');
 
 export const isLimitedBy = ({ report }: NodeFacts, { mtuBytes = 0 }: ReportedPath) =>
-  report?.link !== undefined && mtuBytes >= report.link.mtuBytes;
+  report?.link !== undefined &&
+  mtuBytes >= Math.min(report.link.mtuBytes, report.link.startMtuBytes);
 
 export const causesOfPath = ({ from, to, path }: Path): Condition[] => [
   `node ${from.id}`,

@@ -59,6 +59,8 @@ export interface NodeFacts extends Omit<NodeOverview, 'paths' | 'ports' | 'tasks
   readonly unreachableSinceMs?: number | undefined;
   /** Its data process answers, although the node is not ready. */
   readonly isForwarding?: boolean | undefined;
+  /** Gossip has its agent as alive. */
+  readonly isGossiping?: boolean | undefined;
   readonly refusedHostname?: string | undefined;
   readonly preferredUplink?: string | undefined;
   /** The answering node's gossip connection to it. */

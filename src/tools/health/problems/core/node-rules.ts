@@ -143,9 +143,14 @@ const isRelayed = ({ self }: RuleContext, { id, isForwarding }: NodeFacts) =>
   isForwarding &&
   self.report?.paths.some(({ node, transport }) => node === id && transport === 'relay');
 
+function chooseAgentCase(context: RuleContext, node: NodeFacts) {
+  if (node.isGossiping) return 'agent_down/no_session';
+  return isRelayed(context, node) ? 'agent_down/relayed' : 'agent_down';
+}
+
 const lostAgents: Rule = (context) =>
   context.nodes.filter(hasLostAgent).map((node) => ({
-    ...createSwarmProblem(isRelayed(context, node) ? 'agent_down/relayed' : 'agent_down', {
+    ...createSwarmProblem(chooseAgentCase(context, node), {
       ...context,
       node,
       margin: findMargin(context, [node]),

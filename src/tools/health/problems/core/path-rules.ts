@@ -87,7 +87,7 @@ const relayedForNat = pathRule({
   ageOf: (path) => (path.cause === 'nat' && path.state === 'relayed' ? path.since : undefined),
 });
 
-/** Finds the nodes whose own link limits a path: its MTU has fallen, or is below that of most nodes. */
+/** Finds the nodes whose own link limits a path: its MTU has changed, or is below that of most nodes. */
 const narrowLinks: Rule = ({ nodes, isPublic }) => {
   const mtus = nodes.flatMap(({ report }) => report?.link?.mtuBytes ?? []).sort((a, b) => a - b);
   const usualBytes = mtus[mtus.length >> 1] ?? 0;
@@ -98,11 +98,13 @@ const narrowLinks: Rule = ({ nodes, isPublic }) => {
   );
   return nodes.flatMap((node) => {
     const link = node.report?.link;
-    if (link === undefined || link.mtuBytes >= Math.max(usualBytes, link.startMtuBytes)) return [];
+    if (link === undefined) return [];
+    if (link.mtuBytes === link.startMtuBytes && link.mtuBytes >= usualBytes) return [];
     const limits = ({ from, path }: (typeof narrow)[number]) =>
       (from === node || path.node === node.id) && isLimitedBy(node, path);
     if (!narrow.some(limits)) return [];
-    const problem = createSwarmProblem('link_mtu', { node, link, usualBytes, isPublic });
+    const key = link.mtuBytes > link.startMtuBytes ? 'link_mtu/raised' : 'link_mtu';
+    const problem = createSwarmProblem(key, { node, link, usualBytes, isPublic });
     return { ...problem, nodes: [node] };
   });
 };

@@ -312,6 +312,13 @@ export const createSwarmProblem = defineProblems({
     causes: [`lost ${node.id}`],
     explains: [`node ${node.id}`],
   }),
+  'agent_down/no_session': ({ node, ...f }: Agentless) => ({
+    text: `${node.name} has no session with the managers, although its agent responds to gossip`,
+    evidence: describeMargin(f),
+    remedy: `check the uplink of ${node.name}, and that it reaches the managers' control port; 'shoal status' there shows the last error`,
+    causes: [`lost ${node.id}`],
+    explains: [`node ${node.id}`],
+  }),
   'agent_down/relayed': ({ node }: Agentless) => ({
     text: `${node.name} has lost its link to the managers, or its agent is down; its data process still forwards through a relay`,
     remedy: `run 'shoal status' on ${node.name}: if the agent responds, check the site's uplink; otherwise run 'systemctl restart shoal'`,
@@ -405,6 +412,11 @@ export const createSwarmProblem = defineProblems({
       explains: [`mtu ${node.id}`],
     };
   },
+  'link_mtu/raised': ({ node, link, isPublic }: Reader & Link) => ({
+    text: `${node.name}: the MTU of ${!isPublic && isPlainWord(link.name) ? link.name : 'its link'} has risen to ${link.mtuBytes}, but overlays still use the ${link.startMtuBytes} that it had when the agent started`,
+    remedy: `run 'systemctl restart shoal' on ${node.name}; its tasks keep running, and new ones get the larger MTU`,
+    explains: [`mtu ${node.id}`],
+  }),
   path_mtu(f: Paths) {
     const { mtuBytes } = greatest(f, (path) => -(path.mtuBytes ?? 0));
     return {

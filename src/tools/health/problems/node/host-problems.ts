@@ -4,6 +4,7 @@ import { NATIVE_PARTS, nativePart } from '../../../../base/io/package-root.js';
 import { labelWarnings } from '../../../../model/label-problems.js';
 import type { DetectedProblem } from '../../../../model/problem-codes.js';
 import { createProblem } from '../../../../model/problem-texts.js';
+import type { UplinkReport } from '../../../../model/uplinks.js';
 import { findPastEndOfLife } from '../../../setup/core/node-support.js';
 import { engineProblems, nativeProblems, SLOW_FLUSH_MS } from '../../diagnose/index.js';
 import { isPlainWord } from '../index.js';
@@ -63,6 +64,23 @@ function checkState({ node, config }: ReportSources): DetectedProblem | undefine
   if (state === 'inactive') return createProblem('swarm_state/inactive', config);
   if (state === 'locked') return createProblem('swarm_state/locked');
   return node.failure?.problem ?? createProblem('swarm_state/pending', { error });
+}
+
+/**
+ * A node that has failed over from the link is online, and `uplink_backup` reports that. A manager still gets a warning,
+ * because other nodes connect only to its advertised address.
+ */
+export function checkOwnLink(
+  link: AddressLink,
+  report: UplinkReport | undefined,
+  isManager: boolean,
+): DetectedProblem[] {
+  const { uplinks = [] } = report ?? {};
+  const hasFailedOver =
+    uplinks.some(({ name, isActive }) => name === link.name && !isActive) &&
+    uplinks.some(({ isActive, state }) => isActive && state === 'working');
+  if (!hasFailedOver) return checkLink(link);
+  return isManager ? checkLink(link).map((one) => ({ ...one, severity: 'warning' })) : [];
 }
 
 /** Says why the link with one of this node's addresses carries no packet. */

@@ -21,7 +21,7 @@ import {
 } from '../index.js';
 import { DiskWatch } from './disk-watch.js';
 import { findHostLimits } from './host-limits.js';
-import { checkLink, findHostProblems } from './host-problems.js';
+import { checkOwnLink, findHostProblems } from './host-problems.js';
 import { ListenWatch } from './listen-watch.js';
 import { OomWatch } from './oom-watch.js';
 import { gatherOutcomes } from './outcomes.js';
@@ -99,7 +99,9 @@ export class NodeReporter {
       ...common,
       ...ofFeatures.reduce((all, part) => Object.assign(all, part), {}),
       notices: toNotices([
-        ...links.filter(({ name }) => !hasOtherUplink(swarm, name)).flatMap(checkLink),
+        ...links.flatMap((one) =>
+          checkOwnLink(one, swarm.uplinks?.report, swarm.manager !== undefined),
+        ),
         ...mergePausedWrites(ofHost, ofSwarm),
         ...limits,
         ...ofFeatures.flatMap(({ notices = [] }) => notices),
@@ -132,16 +134,6 @@ export class NodeReporter {
         .map(reportPort),
     };
   }
-}
-
-/** The loss of such a link leaves a worker online, and is reported as a problem of its uplinks. */
-function hasOtherUplink(swarm: SwarmView<'uplinks'>, link: string): boolean {
-  const { uplinks = [] } = swarm.uplinks?.report ?? {};
-  return (
-    swarm.manager === undefined &&
-    uplinks.some(({ name, isActive }) => name === link && !isActive) &&
-    uplinks.some(({ isActive, state }) => isActive && state === 'working')
-  );
 }
 
 /** A manager's paused writes and its full disks are one problem, which still names the largest consumer. */

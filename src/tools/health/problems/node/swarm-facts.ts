@@ -200,6 +200,7 @@ function describeNode(
       ? (stored?.state ?? state)
       : (STATES[member ?? (isStarting ? 'suspect' : 'dead')] ?? state),
     ...(uplinks.length > 0 && { uplinks }),
+    isGossiping: member === 'alive',
     preferredUplink,
     refusedHostname: stored?.refusedHostname,
     hasLeft: stored ? stored.stateMessage === NODE_LEFT_MESSAGE : member === 'left',
