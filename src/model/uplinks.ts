@@ -11,8 +11,11 @@ export interface UplinkStatus {
   readonly isActive: boolean;
   /** `working`: a node outside the site has replied to a probe through it. `unknown`: there is no result yet. */
   readonly state: 'working' | 'failed' | 'unknown';
-  /** `no_tcp`: probes get replies, but no manager accepts a connection. */
-  readonly cause?: UplinkObstacle | 'no_reply' | 'no_tcp';
+  /**
+   * `no_tcp`: probes get replies, but no manager accepts a connection.
+   * `reverse_path`: there is no reply, and a rule of the host's firewall would drop one.
+   */
+  readonly cause?: UplinkObstacle | 'no_reply' | 'reverse_path' | 'no_tcp';
 }
 
 export interface UplinkReport {
@@ -36,7 +39,15 @@ export const isUplinkName = (name: string): boolean => /^\w[\w.-]{0,14}$/.test(n
 
 /** Managers do not poll metered nodes, so a node publishes its uplinks in this engine label. */
 export const UPLINKS_LABEL = 'shoal.uplinks';
-const CAUSES = ['missing', 'no_carrier', 'no_address', 'no_route', 'no_reply', 'no_tcp'] as const;
+const CAUSES = [
+  'missing',
+  'no_carrier',
+  'no_address',
+  'no_route',
+  'no_reply',
+  'reverse_path',
+  'no_tcp',
+] as const;
 
 /** Returns a value such as `eth0:no_reply,wwan0:working:active`. */
 export function encodeUplinks(uplinks: readonly UplinkStatus[]): string {

@@ -52,6 +52,15 @@ t.test('a site with two uplinks', { skip, timeout: 900_000 }, async (t) => {
   await untilProblem('uplink_down', /standby uplink wwan0 of shop has no default route/);
   await repairStandby();
 
+  await lab.nft(
+    'shop',
+    'table inet wall { chain in { type filter hook prerouting priority mangle; fib saddr . iif oif missing drop; }; }',
+  );
+  await lab.shoal('cloud', 'doctor');
+  await untilProblem('uplink_down', /wwan0 of shop .* firewall has a strict reverse-path rule/);
+  // The remedy stays in place for the failovers below.
+  await lab.nft('shop', 'insert rule inet wall in ct state established,related accept');
+
   await t.rejects(shoal('fault', 'add', 'uplink-down', 'eth7', 'shop'), /use eth0 or wwan0/);
   await t.rejects(shoal('fault', 'add', 'uplink-down', 'eth0', 'cloud'), /lists no uplinks/);
   await shoal('fault', 'add', 'uplink-down', 'eth0', 'shop', '--for', '10m');

@@ -9,6 +9,7 @@ import { EnvelopeSockets } from '../../dataplane/paths/index.js';
 import type { DatagramSender } from '../../gossip/index.js';
 import { activeUplink, type UplinkReport, type UplinkStatus } from '../../model/uplinks.js';
 import { combineResults, hasReplies } from './combine-results.js';
+import { FilteredReplies } from './filtered-replies.js';
 import { type Managers, reachesManager } from './tcp-check.js';
 import { TcpWatch } from './tcp-watch.js';
 
@@ -28,6 +29,7 @@ export class NodeUplinks implements DatagramSender {
   readonly #routing: UplinkRouting;
   readonly #datagrams: EnvelopeSockets;
   readonly #unwatch: () => void;
+  readonly #filtered: FilteredReplies;
   readonly #changed = new Emitter<[hasSwitched: boolean]>();
   readonly onChange = this.#changed.on;
   readonly #routesChanged = new Emitter();
@@ -43,6 +45,11 @@ export class NodeUplinks implements DatagramSender {
     this.#options = options;
     this.#routing = new UplinkRouting(names);
     this.#datagrams = new EnvelopeSockets(options.gossipPort);
+    this.#filtered = new FilteredReplies(
+      this.#routing,
+      () => options.managers.addresses().map(({ address }) => address),
+      () => this.#combine(),
+    );
     const first = names.find((name) => !this.#routing.obstacleOf(name, undefined)) ?? names[0];
     const uplinks = names.map(
       (name): UplinkStatus => ({ name, isActive: name === first, state: 'unknown' }),
@@ -89,6 +96,8 @@ export class NodeUplinks implements DatagramSender {
   /** Connects to the managers through each uplink now. */
   async checkTcp(): Promise<void> {
     await this.#tcp?.runNow();
+    if (this.#report.uplinks.some(({ state }) => state === 'failed'))
+      await this.#filtered.refresh();
   }
 
   onSessionLost(): void {
@@ -146,7 +155,8 @@ export class NodeUplinks implements DatagramSender {
 
   #combine(): void {
     const tcp = this.#tcpResult;
-    this.#set(tcp ? { ...this.#udp, uplinks: combineResults(this.#udp.uplinks, tcp) } : this.#udp);
+    const uplinks = tcp ? combineResults(this.#udp.uplinks, tcp) : this.#udp.uplinks;
+    this.#set({ ...this.#udp, uplinks: this.#filtered.explain(uplinks) });
   }
 
   #watchTcp(): void {

@@ -16,6 +16,7 @@ export { listOutsideAttempts } from './io/outside-attempts.js';
 export { acceptOnlyReplies, acceptReplies, stopAcceptingReplies } from './io/proxy-replies.js';
 export { type NamespaceReach, ReachFilter } from './io/reach-filter.js';
 export { removeHostState } from './io/removal.js';
+export { checksPathOfReplies } from './io/reverse-path-rules.js';
 export { SourcePortNat } from './io/source-port-nat.js';
 export { listUnlistedFlows } from './io/unlisted-flows.js';
 export { acceptUplinkReplies } from './io/uplink-replies.js';

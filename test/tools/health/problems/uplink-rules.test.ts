@@ -1,6 +1,8 @@
 import t from 'tap';
+import { severityOf } from '../../../../src/model/problem-codes.js';
 import { decodeUplinks } from '../../../../src/model/uplinks.js';
 import { findProblems } from '../../../../src/tools/health/problems/index.js';
+import { checkOwnLink } from '../../../../src/tools/health/problems/node/host-problems.js';
 import { makeFacts, makePath, reporting } from './facts.js';
 
 const CASES = {
@@ -8,6 +10,7 @@ const CASES = {
   'a:unknown:active,b:unknown': [],
   'a:no_reply:active,b:no_reply': [],
   'a:working:active,b:no_reply': [/standby uplink b of node4 gets no replies/],
+  'a:no_reply:active,b:reverse_path': [/b of node4 gets no replies, because the host's firewall/],
   'a:unknown:active,b:missing': [/standby uplink b of node4 does not exist/],
   'a:no_route,b:working:active': [/backup uplink b, because a has no default route/],
   'a:working,b:working:active': [/backup uplink b until a is stable/],
@@ -48,4 +51,27 @@ t.test('a preferred uplink that the agent does not list is reported', async (t) 
     { code: 'label_ignored', summary: /of node4 names c, but its agent lists a and b/ },
   ]);
   t.match(find('c', ''), [{ summary: /lists no uplinks/ }]);
+});
+
+t.test('an agent that responds to gossip is not called down', async (t) => {
+  const node = {
+    state: 'disconnected',
+    unreachableSinceMs: 0,
+    answer: 'none',
+    report: undefined,
+  } as const;
+  const find = (isGossiping: boolean) =>
+    findProblems(makeFacts({ 4: { ...node, isGossiping } })).problems;
+  t.match(find(true), [{ summary: /node4 has no session/, remedy: /check the uplink/ }]);
+  t.match(find(false), [{ summary: /the agent of node4 is down/ }]);
+});
+
+t.test('a lost link is a failure only without a failover', async (t) => {
+  const link = { address: '192.0.2.1', name: 'a', link: undefined };
+  const check = (label: string, isManager: boolean) =>
+    checkOwnLink(link, { uplinks: decodeUplinks(label), switches: 0 }, isManager).map(severityOf);
+  t.strictSame(check('a:missing,b:working:active', false), []);
+  t.strictSame(check('a:missing,b:working:active', true), ['warning']);
+  for (const isManager of [false, true])
+    t.strictSame(check('a:missing,b:no_reply:active', isManager), ['failure']);
 });

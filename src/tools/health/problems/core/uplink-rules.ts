@@ -17,6 +17,10 @@ const CAUSES: Record<
     'carries no TCP connection to the managers',
     'admit its public address to 2377/tcp and 7946/tcp in the firewalls',
   ],
+  reverse_path: [
+    "gets no replies, because the host's firewall has a strict reverse-path rule",
+    "find 'fib saddr . iif' or '-m rpfilter' in the firewall, and accept established connections before it, in a chain that follows connection tracking (mangle, not raw); for firewalld's IPv6 rule, set IPv6_rpfilter=loose, or no before version 2.2",
+  ],
   no_reply: [
     'gets no replies from other nodes',
     'check its router, provider and data plan, and that firewalls at both ends admit its traffic',
