@@ -58,6 +58,8 @@ const FLAGS = {
     'lan, or wan for a worker on a metered link: little idle traffic, slow failure detection (default: lan)',
   '--uplinks <list>':
     "interfaces through which to reach other sites, in order of preference, such as eth0,wwan0; traffic between nodes fails over between them (default: follow the host's routing)",
+  '--metered-uplinks <list>':
+    'those of --uplinks that are paid by the byte, such as wwan0; the node has the link profile wan only while one of them is active (default: none)',
   '--transfer-bytes-per-second <n>':
     'bandwidth limit for logs, exec, copies and images between nodes, shared with pulls through --pull-proxy-port (default: none)',
   '--pull-proxy-port <port>':
@@ -65,7 +67,7 @@ const FLAGS = {
   '--busy-poll-micros <n>':
     'busy-poll time after the last packet (default: 50); the native driver extends it up to 5 times if packets keep arriving shortly after',
   '--relay-limit-mbit <n>':
-    'bandwidth limit in Mbit/s for relaying between other nodes; 0 disables relaying (default: 100, 0 with --link-profile wan)',
+    'bandwidth limit in Mbit/s for relaying between other nodes; 0 disables relaying (default: 100, 0 with --link-profile wan and on a metered uplink)',
   '--source-ports <n>': 'outer UDP source ports over which flows are distributed (default: 4)',
   '--receive-buffer-bytes <n>': 'receive buffer size of the VXLAN socket (default: 16777216)',
 };

@@ -58,6 +58,14 @@ export interface DatagramSender {
   send(datagram: Uint8Array, to: HostPort): void;
 }
 
+/** What the data path has found out about a member. */
+export interface MemberHint {
+  /** It replies at this one of its other addresses. */
+  readonly address?: string;
+  /** Neither end pays for the path, although one of them may be on a metered uplink. */
+  readonly isUnmetered?: true;
+}
+
 export interface GossipLink {
   /** Every member should be connected to every hub. Other connections exist only while they are needed. */
   readonly isHub: boolean;
@@ -83,6 +91,8 @@ export class Gossip {
   #hasSources = false;
   #sender: DatagramSender | undefined;
   readonly #multihomed = new Set<string>();
+  #otherAddresses: ReadonlyMap<string, readonly string[]> = new Map();
+  readonly #hints = new Map<string, MemberHint>();
   #isClosed = false;
   /** Passes the members to the record plane, once per event loop iteration. */
   readonly #scheduleUpdate = oncePerTick(() => this.#update(), setImmediate);
@@ -173,6 +183,21 @@ export class Gossip {
   setMultihomed(member: string, isMultihomed: boolean): void {
     this.#multihomed[isMultihomed ? 'add' : 'delete'](member);
     this.#shareMultihomed();
+  }
+
+  setHint(member: string, hint: MemberHint): void {
+    const before = this.#hints.get(member) ?? {};
+    if (hint.address === undefined && !hint.isUnmetered) this.#hints.delete(member);
+    else this.#hints.set(member, hint);
+    const hasNewCost = hint.isUnmetered !== before.isUnmetered && this.#links.metered.size > 0;
+    if (hasNewCost || hint.address !== before.address) this.#scheduleUpdate();
+  }
+
+  /** Sets where members may be reached if their advertised address does not reply. */
+  setOtherAddresses(addresses: ReadonlyMap<string, readonly string[]>): void {
+    this.#otherAddresses = addresses;
+    this.#swim.input({ kind: 'other-addresses', addresses });
+    this.#scheduleUpdate();
   }
 
   /** Call it again whenever the results of `handles` may have changed. */
@@ -358,22 +383,35 @@ export class Gossip {
 
   /** While any member needs the sender, so may the NAT mappings, which only SWIM's thread knows. */
   #shareSteering(sender: DatagramSender, members: readonly GossipMember[]): void {
-    const direct = members.flatMap(({ address }) => (sender.handles(address) ? [] : address));
-    const except = direct.length < members.length ? new Set(direct) : undefined;
+    const all = [
+      ...members.map(({ address }) => address),
+      ...[...this.#otherAddresses.values()].flat(),
+    ];
+    const direct = all.filter((address) => !sender.handles(address));
+    const except = direct.length < all.length ? new Set(direct) : undefined;
     this.#swim.input({ kind: 'steer', except });
   }
 
   #update(): void {
     if (this.#isClosed) return;
     const members = this.#members.all();
-    const metered = meteredMembers(this.#config.self, members, this.#links);
+    const metered = meteredMembers(
+      this.#config.self,
+      members,
+      this.#links,
+      (id) => this.#hints.get(id)?.isUnmetered === true,
+    );
     if (metered.size + this.#metered.size > 0)
       this.#swim.input({ kind: 'metered', members: metered });
     this.#metered = metered;
     if (this.#sender !== undefined) this.#shareSteering(this.#sender, members);
     this.#shareSources(members);
     this.#plane.setMembers(
-      members.map((member) => ({ ...member, isMetered: metered.has(member.id) })),
+      members.map((member) => ({
+        ...member,
+        isMetered: metered.has(member.id),
+        otherAddress: this.#hints.get(member.id)?.address,
+      })),
     );
   }
 }

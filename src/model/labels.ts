@@ -646,6 +646,11 @@ export const LABELS = {
     scopes: ['agent'],
     help: "the state of each of the agent's --uplinks",
   },
+  'shoal.other-addresses': {
+    ...INTERNAL,
+    scopes: ['agent'],
+    help: 'addresses at which other nodes try this one if the advertised address does not reply',
+  },
   'shoal.paths.unreachable': {
     ...INTERNAL,
     scopes: ['agent'],

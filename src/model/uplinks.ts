@@ -14,8 +14,9 @@ export interface UplinkStatus {
   /**
    * `no_tcp`: probes get replies, but no manager accepts a connection.
    * `reverse_path`: there is no reply, and a rule of the host's firewall would drop one.
+   * `lossy`: the node has left it for an uplink that loses far fewer packets.
    */
-  readonly cause?: UplinkObstacle | 'no_reply' | 'reverse_path' | 'no_tcp';
+  readonly cause?: UplinkObstacle | 'no_reply' | 'reverse_path' | 'no_tcp' | 'lossy';
 }
 
 export interface UplinkReport {
@@ -47,6 +48,7 @@ const CAUSES = [
   'no_reply',
   'reverse_path',
   'no_tcp',
+  'lossy',
 ] as const;
 
 /** Returns a value such as `eth0:no_reply,wwan0:working:active`. */

@@ -22,6 +22,7 @@ export const PORT = 4789;
 export const NAT_KINDS = ['full-cone', 'restricted', 'port-restricted', 'symmetric'] as const;
 export type NatKind = (typeof NAT_KINDS)[number];
 
+const FRAME = Buffer.alloc(1400, 'sold ');
 const NAT_TIMEOUT_MS = 30_000;
 const IP_UDP_BYTES = 28;
 const ETHERNET_BYTES = 14;
@@ -85,6 +86,8 @@ export interface SimUplink {
   dropsIn?: boolean;
   dropsOut?: boolean;
   loses?: (peer: string) => boolean;
+  /** The share of packets that it loses in each direction. */
+  loss?: number;
   bytes: number;
 }
 
@@ -93,6 +96,15 @@ export interface NodePlan {
   readonly backup?: NatKind;
   readonly nat?: NatKind | undefined;
   readonly isMetered?: boolean;
+  readonly meteredUplinks?: readonly string[];
+  /**
+   * The address of `eth0` in a VLAN of the one site, whose router connects it to the others even while the uplink drops
+   * everything. The node advertises it, unless it has `advertises`.
+   */
+  readonly vlan?: string;
+  readonly advertises?: string;
+  /** The host's routing prefers this uplink to `eth0`, so no VXLAN can be sent. */
+  readonly hostRoute?: 'wwan0';
   readonly relayBytesPerSecond?: number;
   /** The node is of release 0.5: it has no sessions, and never raises its counters. */
   readonly isOld?: boolean;
@@ -180,10 +192,13 @@ export class PathsWorld {
   introduce(to: string, id: string, isLive = true): void {
     if (id === to) return;
     const { publicKey } = keysOf(id);
+    const { address, plan } = this.node(id);
+    const otherAddresses =
+      plan.vlan && plan.advertises ? [{ address: plan.vlan, isOnLink: false }] : [];
     this.node(to).cipher.addPeer(id, publicKey);
     this.step(to, {
       kind: 'peers',
-      set: [{ id, address: this.node(id).address, isLive, publicKey }],
+      set: [{ id, address, isLive, publicKey, otherAddresses }],
       removed: [],
     });
   }
@@ -222,6 +237,22 @@ export class PathsWorld {
     return { routes: carrier.save(this.nowMs), marks: cipher.replayMarks() };
   }
 
+  /** Sends frames both ways. @returns The longest time in which one direction delivered none. */
+  gapMs(a: string, b: string, seconds: number): number {
+    const lastMs = new Map([a, b].map((id) => [id, this.nowMs]));
+    let gapMs = 0;
+    for (let step = 0; step < seconds * 20; step++) {
+      this.send(a, b, FRAME);
+      this.send(b, a, FRAME);
+      this.run(0.05);
+      for (const [id, atMs] of lastMs) {
+        gapMs = Math.max(gapMs, this.nowMs - atMs);
+        if (this.node(id).frames.splice(0).length > 0) lastMs.set(id, this.nowMs);
+      }
+    }
+    return Math.round(gapMs);
+  }
+
   send(from: string, to: string, frame: Buffer): void {
     this.node(from).carrier.sendFrame(to, 7, frame, this.nowMs);
     this.#arm(this.node(from));
@@ -237,13 +268,17 @@ export class PathsWorld {
     this.nowMs = endMs;
   }
 
-  #location(nat: NatKind | undefined) {
+  #location(nat: NatKind | undefined, inside = '192.168.1.10') {
     const number = ++this.#addresses;
     const outside = `198.18.${number >> 8}.${number & 0xff}`;
-    return { outside, address: nat ? '192.168.1.10' : outside, nat: nat && new Nat(nat) };
+    return { outside, address: nat ? inside : outside, nat: nat && new Nat(nat) };
   }
 
-  #add(id: string, plan: NodePlan, location = this.#location(plan.nat)): void {
+  #add(
+    id: string,
+    plan: NodePlan,
+    location = this.#location(plan.nat, plan.advertises ?? plan.vlan),
+  ): void {
     const cipher = openCipher(id, keysOf(id).seed, plan);
     const counters = new PathCounters();
     const nonces = this.#reserveNonces(id);
@@ -271,7 +306,7 @@ export class PathsWorld {
       uplinkHost: {
         isRemote: (address) => !address.startsWith('192.168.'),
         obstacleOf: (name) => linkOf(node, name)?.obstacle,
-        carriesVxlan: (name) => name === 'eth0',
+        carriesVxlan: (name) => name === 'eth0' && plan.hostRoute === undefined,
       },
       reportUplinks: (report) => {
         node.uplinkReport = report;
@@ -285,11 +320,11 @@ export class PathsWorld {
         setOff: (endpoints) => {
           node.gsoOff = endpoints;
         },
-        sendTrial: ({ to, isFromDataPort }, batch, singles) => {
-          const port = isFromDataPort ? PORT : 40_000;
+        sendTrial: ({ to, isFromDataPort, uplink }, batch, singles) => {
+          const [port, via] = isFromDataPort ? [PORT, uplink] : [40_000];
           node.gsoTrials += 1;
-          for (const one of node.segment(batch)) this.#sendUdp(node, one, to, port, true);
-          for (const one of singles) this.#sendUdp(node, one, to, port);
+          for (const one of node.segment(batch)) this.#sendUdp(node, one, to, port, true, via);
+          for (const one of singles) this.#sendUdp(node, one, to, port, false, via);
         },
       },
       raiseCounters: () => {
@@ -339,6 +374,7 @@ export class PathsWorld {
     uplink = 'eth0',
   ): boolean {
     const bytes = IP_UDP_BYTES + envelope.length;
+    if (uplink === 'eth0' && this.#sendInSite(from, envelope, to, port)) return true;
     const target = this.#byOutside.get(to.address);
     const exit = to.address.startsWith('192.168.') ? undefined : linkOf(from, uplink);
     const entry = target && linkOf(target, to.address === target.outside ? 'eth0' : 'wwan0');
@@ -354,6 +390,7 @@ export class PathsWorld {
     if (target === undefined || bytes > Math.min(from.mtuBytes, target.mtuBytes)) return true;
     if (this.blocks(from.id, target.id) || this.prng.chance(this.loss)) return true;
     if (exit?.loses?.(target.id) || entry?.loses?.(from.id)) return true;
+    if ([exit, entry].some((link) => link?.loss && this.prng.chance(link.loss))) return true;
     this.onDatagram(envelope, target.id);
     const delayMs = this.delayMs + (exit?.delayMs ?? 0) + (entry?.delayMs ?? 0);
     this.#at(this.nowMs + delayMs * (1 + this.prng.nextFloat() / 10), () => {
@@ -363,6 +400,20 @@ export class PathsWorld {
       if ((nat ? nat.inbound(to.port, source, this.nowMs) : to.port) === PORT)
         this.#receive(this.node(target.id), envelope, () => seen);
     });
+    return true;
+  }
+
+  /** @returns Whether the destination is in the sender's site. */
+  #sendInSite(from: SimNode, envelope: Buffer, to: UdpEndpoint, port: number): boolean {
+    const address = from.plan.vlan;
+    const target =
+      address && [...this.#nodes.values()].find(({ plan }) => plan.vlan === to.address);
+    if (!target) return false;
+    const isCut = [from, target].some(({ uplinks }) => uplinks?.eth0.obstacle !== undefined);
+    if (!isCut && !this.blocks(from.id, target.id))
+      this.#at(this.nowMs + 1, () =>
+        this.#receive(this.node(target.id), envelope, () => ({ address, port })),
+      );
     return true;
   }
 
@@ -399,13 +450,14 @@ export class PathsWorld {
 
 const linkOf = ({ uplinks }: SimNode, name: string) => uplinks?.[name as 'eth0' | 'wwan0'];
 
-function localOf(address: string, { isMetered = false, backup }: NodePlan) {
+function localOf(address: string, { isMetered = false, backup, meteredUplinks }: NodePlan) {
   return {
     address,
     port: PORT,
     mtuBytes: 1500,
     isMetered,
     ...(backup && { uplinks: ['eth0', 'wwan0'] }),
+    ...(meteredUplinks && { meteredUplinks }),
   };
 }
 

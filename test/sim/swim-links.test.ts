@@ -220,6 +220,18 @@ t.test('links within a site are not metered', async (t) => {
   const links = { metered, nearby: new Set(['neighbour', 'same-subnet']) };
   t.strictSame([...meteredMembers('self', members, links)], ['self', 'same-subnet', 'far', 'hub']);
   t.strictSame(meteredMembers('hub', members, links), metered);
+  const inSite =
+    (...ids: string[]) =>
+    (id: string) =>
+      ids.includes(id);
+  t.strictSame(
+    [...meteredMembers('self', members, links, inSite('far', 'hub'))],
+    ['self', 'same-subnet'],
+  );
+  t.notOk(
+    meteredMembers('hub', members, links, inSite('self')).has('self'),
+    'nor is a path inside the site',
+  );
 });
 
 t.test('nodes that return together find the rest of their site without a manager', async (t) => {

@@ -3,7 +3,6 @@ import { activeUplink, encodeUplinks } from '../../src/model/uplinks.js';
 import { seedCount } from '../support/seeds.js';
 import { type NodePlan, PathsWorld, type SimUplink } from './paths-world.js';
 
-const FRAME = Buffer.alloc(1400, 'sold ');
 const MONTH_SECONDS = 30 * 86_400;
 const seeds = (runs: number) => Array.from({ length: seedCount(runs) }, (_, i) => i + 1);
 
@@ -36,21 +35,7 @@ function site(
       Object.assign(links[name], state);
       if (obstacle !== links[name].obstacle) world.step('shop', { kind: 'host-changed' });
     },
-    /** Sends frames both ways. @returns The longest time in which one direction delivered none. */
-    gapMs(seconds: number, peer = 'cloud'): number {
-      const lastMs = new Map(['shop', peer].map((id) => [id, world.nowMs]));
-      let gapMs = 0;
-      for (let step = 0; step < seconds * 20; step++) {
-        world.send('shop', peer, FRAME);
-        world.send(peer, 'shop', FRAME);
-        world.run(0.05);
-        for (const [id, atMs] of lastMs) {
-          gapMs = Math.max(gapMs, world.nowMs - atMs);
-          if (world.node(id).frames.splice(0).length > 0) lastMs.set(id, world.nowMs);
-        }
-      }
-      return Math.round(gapMs);
-    },
+    gapMs: (seconds: number, peer = 'cloud') => world.gapMs('shop', peer, seconds),
   };
 }
 
@@ -177,6 +162,19 @@ t.test('a new order applies without a gap or a hold-down, if its first uplink wo
   t.ok(gapMs(6) <= 3000 && active() === 'eth0', 'failover still works');
 });
 
+t.test('a path that finds the held-down uplink first does not delay the switch', async (t) => {
+  for (let phase = 0; phase < 12; phase++) {
+    const { world, set, active } = site(1);
+    set('eth0', SILENT);
+    world.run(5);
+    set('eth0');
+    world.run(3 + phase / 2);
+    set('wwan0', SILENT);
+    world.run(3);
+    t.equal(active(), 'eth0');
+  }
+});
+
 t.test('a broken standby is reported, and never used', async (t) => {
   const { world, set, report, active } = site(1);
   set('wwan0', SILENT);
@@ -248,4 +246,87 @@ t.test('random cuts always end on a working uplink', async (t) => {
     world.run(25);
     t.ok(gapMs(2) <= 250 && gapMs(2, 'depot') <= 250, `seed ${seed}`);
   }
+});
+
+t.test(
+  'a lossy uplink is left for a clean standby, and taken again when it recovers',
+  async (t) => {
+    for (const plan of [{}, { nat: 'port-restricted' }] as const)
+      for (const seed of seeds(3)) {
+        const { world, links, report, gapMs } = site(seed, plan);
+        const label = `${JSON.stringify(plan)}, seed ${seed}`;
+        world.hasTcp = false;
+        links.eth0.loss = 0.3;
+        gapMs(55);
+        t.equal(encodeUplinks(report().uplinks), 'eth0:lossy,wwan0:working:active', label);
+        const { bytes } = links.eth0;
+        t.ok(
+          gapMs(30) <= 100 && links.eth0.bytes - bytes < 30_000,
+          'no frame takes the lossy uplink',
+        );
+        world.run(600);
+        t.equal(report().switches, 1);
+        links.eth0.loss = 0;
+        t.ok(gapMs(70) <= 150);
+        t.equal(encodeUplinks(report().uplinks), 'eth0:working:active,wwan0:working', label);
+      }
+  },
+);
+
+t.test('a lossy uplink stays if the standby is no better, and trials cost little', async (t) => {
+  for (const seed of seeds(2)) {
+    const { world, links, report } = site(seed);
+    [links.eth0.loss, links.wwan0.loss] = [0.2, 0.15];
+    world.run(3600);
+    t.equal(report().switches, 0);
+    t.ok(links.wwan0.bytes < 150_000, `${links.wwan0.bytes} bytes in an hour`);
+  }
+});
+
+t.test('a lossy uplink is still used when the backup fails', async (t) => {
+  const { world, links, set, active, gapMs } = site(1);
+  links.eth0.loss = 0.3;
+  world.run(60);
+  set('wwan0', SILENT);
+  gapMs(15);
+  t.equal(active(), 'eth0');
+});
+
+t.test('a DHCP renewal is no outage, but a route that stays away is', async (t) => {
+  for (const obstacle of ['no_route', 'no_address'] as const) {
+    const { world, set, report, gapMs, links } = site(1);
+    world.hasTcp = false;
+    const before = report();
+    for (let renewal = 0; renewal < 5; renewal++) {
+      set('eth0', { obstacle, dropsOut: true });
+      t.ok(gapMs(0.8) <= 250);
+      t.same(report(), before);
+      set('eth0');
+      t.ok(gapMs(2) <= 150);
+      const { bytes } = links.wwan0;
+      gapMs(1);
+      t.same([report(), links.wwan0.bytes], [before, bytes], obstacle);
+    }
+    set('eth0', { obstacle, dropsOut: true });
+    world.run(1.1);
+    t.equal(encodeUplinks(report().uplinks), `eth0:${obstacle},wwan0:working:active`);
+    set('eth0');
+    world.run(23);
+    t.same([report().switches, activeUplink(report())], [2, 'eth0'], 'with the first hold-down');
+  }
+});
+
+t.test('a metered backup does not slow the checks of the fibre', async (t) => {
+  const { world, links, set, active } = site(1, { nat: 'symmetric', meteredUplinks: ['wwan0'] });
+  set('eth0', SILENT);
+  world.run(3);
+  t.equal(active(), 'wwan0', 'an idle node fails over');
+  world.run(3600);
+  links.wwan0.bytes = 0;
+  world.run(21_600);
+  const megabytes = ((links.wwan0.bytes / 21_600) * MONTH_SECONDS) / 1e6;
+  t.ok(megabytes < 5, `${megabytes} MB a month`);
+  set('eth0');
+  world.run(25);
+  t.equal(active(), 'eth0');
 });

@@ -126,6 +126,7 @@ const schema = z.strictObject({
   'link-profile': z.enum(LINK_PROFILES).default('lan'),
   /** Absent or empty: the host's routing applies. */
   uplinks: uplinkNames.optional(),
+  'metered-uplinks': uplinkNames.optional(),
   'transfer-bytes-per-second': numeric(z.number().int().min(4096)).optional(),
   'pull-proxy-port': whole(1, 65_535).optional(),
   /** Traffic relayed between other nodes; absent: 100, or 0 with the link profile `wan`. */
@@ -364,10 +365,12 @@ function fromKeys(keys: Parsed, configFile: string) {
     gossipProfile: keys['gossip-profile'],
     linkProfile: keys['link-profile'],
     uplinks: keys.uplinks ?? [],
+    meteredUplinks: meteredUplinksOf(keys),
     /** Limit of logs, exec, copies and image pulls together. */
     transfers: transfersOf(keys),
     relayBytesPerSecond:
       ((keys['relay-limit-mbit'] ?? (keys['link-profile'] === 'wan' ? 0 : 100)) * 1e6) / 8,
+    relaysWhenMetered: keys['relay-limit-mbit'] !== undefined,
     busyPollMicros: keys['busy-poll-micros'],
     sourcePorts: keys['source-ports'],
     receiveBufferBytes: keys['receive-buffer-bytes'],
@@ -376,6 +379,22 @@ function fromKeys(keys: Parsed, configFile: string) {
     cdiFolders: keys['cdi-spec-dir'],
     staticVteps: keys['static-vteps'],
   };
+}
+
+function meteredUplinksOf(keys: Parsed): readonly string[] {
+  const { uplinks = [], 'metered-uplinks': metered = [] } = keys;
+  const unlisted = metered.find((name) => !uplinks.includes(name));
+  if (unlisted !== undefined)
+    throw invalidConfig(
+      'metered-uplinks',
+      `metered-uplinks names '${unlisted}', which is not in uplinks: add it there, or use link-profile wan for a node with one link`,
+    );
+  if (metered.length > 0 && keys['link-profile'] === 'wan')
+    throw invalidConfig(
+      'metered-uplinks',
+      'link-profile wan makes every uplink metered: remove it, or remove metered-uplinks',
+    );
+  return metered;
 }
 
 function transfersOf(keys: Parsed) {

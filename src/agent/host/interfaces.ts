@@ -50,10 +50,14 @@ export function ownAddresses(): readonly string[] {
     .filter((address) => !address.startsWith('fe80:'));
 }
 
+/** Tunnels have no hardware address. */
+const NO_MAC = '00:00:00:00:00:00';
+
 /** @returns A test whether an address is in one of the present subnets of this host. */
-export function onLinkTest(): (address: string) => boolean {
+export function onLinkTest({ withTunnels = true } = {}): (address: string) => boolean {
   const subnets = Object.values(networkInterfaces())
     .flatMap((addresses) => addresses ?? [])
+    .filter(({ mac }) => withTunnels || mac !== NO_MAC)
     .flatMap(({ cidr }) => (cidr === null ? [] : [ipaddr.parseCIDR(cidr)]));
   return (address) =>
     ipaddr.isValid(address) && ipaddr.subnetMatch(ipaddr.parse(address), { subnets }) === 'subnets';

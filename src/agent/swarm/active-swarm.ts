@@ -313,6 +313,7 @@ export class ActiveSwarm implements SwarmParts {
       assignments: () => this.assignments,
       onChange: () => {
         session.refreshRegistration();
+        this.paths.schedule();
         void this.ingress.checkAttachment();
       },
     });
@@ -321,6 +322,8 @@ export class ActiveSwarm implements SwarmParts {
       self,
       isMetered: config.linkProfile === 'wan',
       uplinks: config.uplinks,
+      meteredUplinks: config.meteredUplinks,
+      relaysWhenMetered: config.relaysWhenMetered,
       log,
       gossip,
       peers: this.peers,
@@ -331,6 +334,7 @@ export class ActiveSwarm implements SwarmParts {
       ownAddresses,
       onRecordsAffected: (owner) => this.#tables.pathChanged(owner),
       onLabels: () => session.refreshRegistration(),
+      onExit: this.uplinks && ((...change) => this.uplinks?.setExit(...change)),
     });
     this.ownLinks = new OwnLinks([saved.advertise.address, address], () =>
       this.paths.setLinkMtu(readMtuBytes(this.underlay.address, this.assignments)),

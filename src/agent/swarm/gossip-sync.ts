@@ -60,6 +60,11 @@ export class GossipSync {
     this.#setHubs(assignments.nodes);
     this.#setMetered(assignments.nodes);
     this.#join(assignments.nodes);
+    this.#gossip.setOtherAddresses(
+      new Map(
+        peers.flatMap(({ id, otherAddresses }) => (otherAddresses ? [[id, otherAddresses]] : [])),
+      ),
+    );
   }
 
   /** Gossip notices before the session's heartbeats that a manager has moved or failed. */
@@ -84,14 +89,23 @@ export class GossipSync {
 
   /** Gossip keeps only the first seeds. So the managers lead, and then the nodes that are most likely at this site. */
   #join(nodes: Assignments['nodes']): void {
-    const ownAddress = nodes.find(({ id }) => id === this.#self)?.gossipAddress ?? '';
+    const addressesOf = (node: Assignments['nodes'][number]) => [
+      node.gossipAddress,
+      ...(node.otherAddresses ?? []),
+    ];
+    const own = nodes.filter(({ id }) => id === this.#self).flatMap(addressesOf);
     const peers = nodes
       .filter(({ id, gossipAddress }) => id !== this.#self && gossipAddress !== '')
-      .map((node) => ({
-        node,
-        route: { address: node.gossipAddress, port: node.gossipPort, member: node.id },
-        rank: node.role === 'manager' ? Infinity : commonPrefixBits(ownAddress, node.gossipAddress),
-      }))
+      .flatMap((node) =>
+        addressesOf(node).map((address, index) => ({
+          node,
+          route: { address, port: node.gossipPort, member: node.id },
+          rank:
+            node.role === 'manager' && index === 0
+              ? Infinity
+              : Math.max(0, ...own.map((one) => commonPrefixBits(one, address))),
+        })),
+      )
       .sort((a, b) => b.rank - a.rank || 0);
     this.#gossip.join(peers.map(({ route }) => route));
     const isOnLink = onLinkTest();

@@ -28,7 +28,7 @@ const REMOTE_POLL_MS = 3_600_000;
 const PEERS_MAX = 256;
 
 /** Host attachments lead to overlays. */
-function overlayLinks({ attachments }: StateFile): Set<string> {
+export function overlayLinks({ attachments }: StateFile): Set<string> {
   const own = attachments.flatMap(({ target, ifname }) => (target.kind === 'host' ? ifname : []));
   return new Set([INGRESS_IFNAME, EGRESS_BRIDGE, ...own]);
 }

@@ -12,15 +12,19 @@ import {
   needsDetour,
   nodeTag,
   type PathReport,
+  type PeerEntry,
 } from '../../dataplane/paths/index.js';
 import type { Gossip } from '../../gossip/index.js';
 import type { PathStatus } from '../../model/path-status.js';
 import { orderUplinks } from '../../model/uplinks.js';
+import { onLinkTest } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';
 import { EnvelopeStreams } from '../peers/envelope-streams.js';
 import type { PeerClient } from '../peers/peer-client.js';
+import type { PeerExit } from '../uplinks/peer-exits.js';
 import { type AddressClaim, chooseHolders } from './address-holders.js';
 import type { Underlay } from './networks.js';
+import { exitOf, hintOf } from './path-hints.js';
 import { describePath, labelsOfPaths, type PathFacts } from './path-reasons.js';
 import { PathTrend } from './path-trend.js';
 import { usesPairKeys } from './roster.js';
@@ -35,8 +39,10 @@ export interface NodePathsOptions {
   readonly self: string;
   readonly isMetered: boolean;
   readonly uplinks?: readonly string[];
+  readonly meteredUplinks?: readonly string[];
+  readonly relaysWhenMetered?: boolean;
   readonly log: Log;
-  readonly gossip: Pick<Gossip, 'check' | 'verify' | 'setBehindNat' | 'setMultihomed'>;
+  readonly gossip: Pick<Gossip, 'check' | 'verify' | 'setBehindNat' | 'setMultihomed' | 'setHint'>;
   readonly peers: Pick<PeerClient, 'open'>;
   readonly data: Pick<DataClient, 'set' | 'flushChanges' | 'notify' | 'events' | 'firstPaths'>;
   /** Gossip's, completed by those of the previous agent. */
@@ -47,6 +53,8 @@ export interface NodePathsOptions {
   /** `adapt` has a new result for this node's records. */
   onRecordsAffected(owner: string): void;
   onLabels(): void;
+  /** Absent unless the node lists uplinks. @param exit `undefined` for a peer that was removed. */
+  readonly onExit?: ((peer: string, exit: PeerExit | undefined) => void) | undefined;
 }
 
 interface Peer {
@@ -58,11 +66,13 @@ interface Peer {
   assignedAddress: string;
   /** This address comes from the managers or from the peer's records, whichever changed last. */
   address: string;
+  gossipAddress: string;
+  otherAddresses: readonly string[];
   /** `address` has changed, so some of the peer's records may name another one. */
   hasMoved?: true;
   memberState?: OwnerState | undefined;
   /** The data process was last given this entry. */
-  entry?: { readonly address: string; readonly isLive: boolean; readonly hasPairKeys: boolean };
+  entry?: Omit<PeerEntry, 'id' | 'publicKey'>;
   report?: PathReport;
   trend?: PathTrend | undefined;
   detour?: Detour | undefined;
@@ -213,6 +223,7 @@ export class NodePaths {
   #currentLocal(): LocalNode {
     const { self, underlay, assignments, isMetered, uplinks = [] } = this.#options;
     const readPreferred = () => assignments().nodes.find(({ id }) => id === self)?.preferredUplink;
+    const { meteredUplinks = [], relaysWhenMetered = false } = this.#options;
     const { address, mtuBytes } = underlay();
     return {
       address,
@@ -223,6 +234,7 @@ export class NodePaths {
       }),
       isMetered,
       ...(uplinks.length > 0 && { uplinks: orderUplinks(uplinks, readPreferred()) }),
+      ...(meteredUplinks.length > 0 && { meteredUplinks, relaysWhenMetered }),
     };
   }
 
@@ -243,6 +255,7 @@ export class NodePaths {
     if (isMultihomed(path) !== isMultihomed(peer.report))
       this.#options.gossip.setMultihomed(path.peer.id, isMultihomed(path));
     peer.report = path;
+    this.#shareHints(path.peer.id, peer);
     if (path.state === 'working') this.#options.gossip.setBehindNat(path.peer.id, path.isBehindNat);
     // The next search opens a new stream instead of waiting for a broken one.
     if (path.state === 'unreachable' && !peer.isAvoided) this.#streams.close(path.peer.id);
@@ -263,8 +276,11 @@ export class NodePaths {
       data.set('pathPeers', id, undefined);
       data.set('detours', id, undefined);
       this.#options.gossip.setBehindNat(id, false);
+      this.#options.gossip.setHint(id, {});
+      this.#options.onExit?.(id, undefined);
       this.#labelSoon();
     }
+    let isOnLink: ((address: string) => boolean) | undefined;
     for (const [id, peer] of this.#peers) {
       const { address, memberState, entry, hasPairKeys } = peer;
       const isLive =
@@ -273,14 +289,30 @@ export class NodePaths {
         (memberState === 'restarting' && peer.hasDataProcess);
       this.#noteChange(id, peer);
       const isSamePath = entry?.address === address && entry.isLive === isLive;
-      if (isSamePath && entry.hasPairKeys === hasPairKeys) continue;
+      const others = peer.otherAddresses.map((other) => {
+        isOnLink ??= onLinkTest({ withTunnels: false });
+        return { address: other, isOnLink: isOnLink(other) };
+      });
+      const next = {
+        address,
+        isLive,
+        hasPairKeys,
+        ...(others.length > 0 && { otherAddresses: others }),
+      };
+      if (isDeepStrictEqual(next, entry)) continue;
+      this.#shareHints(id, peer);
       if (entry !== undefined && !isSamePath) this.#streams.close(id);
-      peer.entry = { address, isLive, hasPairKeys };
+      peer.entry = next;
       const publicKey = Buffer.from(publicKeyOfPeer(peer.peerId)).toString('base64');
-      data.set('pathPeers', id, { id, address, isLive, publicKey, hasPairKeys });
+      data.set('pathPeers', id, { id, publicKey, ...next });
     }
     this.#decideDetours();
     data.flushChanges();
+  }
+
+  #shareHints(id: string, peer: Peer): void {
+    this.#options.onExit?.(id, exitOf(peer, isDown(peer)));
+    this.#options.gossip.setHint(id, hintOf(peer));
   }
 
   /** @returns The nodes that were removed. */
@@ -305,6 +337,8 @@ export class NodePaths {
         hasPairKeys: usesPairKeys(node, assignments().cluster),
         address,
         assignedAddress: dataPathAddress,
+        gossipAddress: node.gossipAddress,
+        otherAddresses: node.otherAddresses ?? [],
         memberState: states.get(id),
       };
       Object.assign(
@@ -381,7 +415,10 @@ export class NodePaths {
     peer.facts = facts;
     peer.changedAtMs = Date.now();
     if (isSame || !(isNotable(facts) || isNotable(before))) return true;
-    const { log, isMetered, gossip } = this.#options;
+    const { log, gossip } = this.#options;
+    const isMetered =
+      this.#options.isMetered ||
+      this.#local.meteredUplinks?.includes(facts.uplink ?? before?.uplink ?? '');
     // Gossip does not poll across a metered link, and the peer may have moved.
     if (isMetered && before?.state === 'direct' && state !== 'direct') gossip.verify(node);
     const fields = { peer: node, hostname: peer.hostname, state, transport, reason };

@@ -1,7 +1,7 @@
 /** Puts the measurements of paths into words. */
 
 import { formatHostPort } from '../../base/host-port.js';
-import type { LocalNode, PathReport } from '../../dataplane/paths/index.js';
+import { isOffered, type LocalNode, type PathReport } from '../../dataplane/paths/index.js';
 import { PATH_LABELS, type PathStatus } from '../../model/path-status.js';
 
 /** One label names at most this many nodes. */
@@ -73,6 +73,13 @@ function describeWorking(
   const direct = { state: 'direct', endpoint, ...measured } as const;
   if (route.kind === 'udp') {
     const { address } = route.endpoint;
+    if (isOffered(route, peer))
+      return {
+        ...direct,
+        ...obstacle(
+          `connected through its address ${address}, because ${peer.address} does not reply`,
+        ),
+      };
     const source =
       address === peer.address ? '' : `; it sends from ${address}, but advertises ${peer.address}`;
     return { ...direct, ...obstacle(`connected by hole punching${source}`) };

@@ -3,16 +3,19 @@ import type { NodeRegistration } from '../../control/index.js';
 import { SUPPORTED_LEVEL } from '../../model/feature-level.js';
 import { RUNTIME_PLUGIN } from '../../model/host-image.js';
 import { LINK_PROFILE_LABEL } from '../../model/link-profile.js';
+import { OTHER_ADDRESSES_LABEL } from '../../model/other-addresses.js';
 import type { NodeAvailability } from '../../model/swarm-model.js';
 import { encodeUplinks, UPLINKS_LABEL } from '../../model/uplinks.js';
 import { discoveryLabel } from '../../tools/classic/index.js';
 import type { NodeAddresses } from '../host/addresses.js';
 import type { AgentConfig } from '../host/config.js';
 import type { StaticFacts } from '../host/facts.js';
+import { hostAddresses } from '../host/interfaces.js';
+import { chooseOfferedAddresses } from '../host/offered-addresses.js';
 import type { StateFile } from '../host/state-file.js';
 import type { Runtimes } from '../tasks/runtimes.js';
 import type { ActiveSwarm } from './active-swarm.js';
-import { describeUnderlay } from './local-routes.js';
+import { describeUnderlay, overlayLinks } from './local-routes.js';
 
 const NANO = 1e9;
 
@@ -33,6 +36,10 @@ export function registrationOf(
 ): NodeRegistration {
   const { genericResources = [] } = facts;
   const encryption = active?.encryption.value;
+  const excluded = [...overlayLinks(state), ...config.uplinks.slice(1), ...config.meteredUplinks];
+  const offered = chooseOfferedAddresses(addresses, hostAddresses(), new Set(excluded));
+  const isMetered =
+    config.linkProfile === 'wan' || config.meteredUplinks.includes(uplinks?.active ?? '');
   return {
     description: {
       hostname: config.hostname,
@@ -53,7 +60,8 @@ export function registrationOf(
         ...Object.entries(state.discovery).map(([token, at]) => ({ [discoveryLabel(token)]: at })),
         active?.paths.labels,
         uplinks && { [UPLINKS_LABEL]: encodeUplinks(uplinks.report.uplinks) },
-        config.linkProfile === 'wan' && { [LINK_PROFILE_LABEL]: config.linkProfile },
+        isMetered && { [LINK_PROFILE_LABEL]: 'wan' },
+        offered.length > 0 && { [OTHER_ADDRESSES_LABEL]: offered.join() },
       ),
       plugins: pluginsOf(runtimes),
     },

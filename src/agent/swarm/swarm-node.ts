@@ -125,7 +125,8 @@ export class SwarmNode implements OwnNode {
     if (config.uplinks.length > 0)
       this.#uplinks = new NodeUplinks({
         names: config.uplinks,
-        isMetered: config.linkProfile === 'wan',
+        isMetered: (uplink) =>
+          config.linkProfile === 'wan' || config.meteredUplinks.includes(uplink),
         gossipPort: config.gossipPort,
         dataDir: config.dataDir,
         log,

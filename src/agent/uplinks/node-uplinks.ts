@@ -10,13 +10,14 @@ import type { DatagramSender } from '../../gossip/index.js';
 import { activeUplink, type UplinkReport, type UplinkStatus } from '../../model/uplinks.js';
 import { combineResults, hasReplies } from './combine-results.js';
 import { FilteredReplies } from './filtered-replies.js';
+import { type PeerExit, PeerExits } from './peer-exits.js';
 import { type Managers, reachesManager } from './tcp-check.js';
 import { TcpWatch } from './tcp-watch.js';
 
 export interface NodeUplinksOptions {
   /** At least one, in order of preference. */
   readonly names: readonly string[];
-  readonly isMetered: boolean;
+  isMetered(uplink: string): boolean;
   readonly gossipPort: number;
   readonly dataDir: string;
   readonly log: Logger;
@@ -27,6 +28,8 @@ export interface NodeUplinksOptions {
 export class NodeUplinks implements DatagramSender {
   readonly #options: NodeUplinksOptions;
   readonly #routing: UplinkRouting;
+  readonly #exits: PeerExits;
+  #exitsChanged: NodeJS.Immediate | undefined;
   readonly #datagrams: EnvelopeSockets;
   readonly #unwatch: () => void;
   readonly #filtered: FilteredReplies;
@@ -44,6 +47,7 @@ export class NodeUplinks implements DatagramSender {
     const { names } = options;
     this.#options = options;
     this.#routing = new UplinkRouting(names);
+    this.#exits = new PeerExits(this.#routing, () => this.#report);
     this.#datagrams = new EnvelopeSockets(options.gossipPort);
     this.#filtered = new FilteredReplies(
       this.#routing,
@@ -61,7 +65,7 @@ export class NodeUplinks implements DatagramSender {
       this.#datagrams.close();
       this.#routesChanged.emit();
     });
-    setSourceChooser((address) => this.#routing.bindingTo(this.active, address));
+    setSourceChooser((address) => this.#exits.sourceTo(address));
   }
 
   get report(): UplinkReport {
@@ -78,12 +82,21 @@ export class NodeUplinks implements DatagramSender {
   }
 
   handles(address: string): boolean {
-    return this.#routing.overrideTo(this.active, address) !== undefined;
+    return this.#exits.isSteered(address);
   }
 
   send(datagram: Uint8Array, to: HostPort): void {
-    const via = this.#routing.bindingTo(this.active, to.address);
-    this.#datagrams.send(Buffer.from(datagram), to, true, via);
+    for (const via of this.#exits.bindingsTo(to.address))
+      this.#datagrams.send(Buffer.from(datagram), to, true, via);
+  }
+
+  setExit(peer: string, exit: PeerExit | undefined): void {
+    if (!this.#exits.set(peer, exit)) return;
+    this.#exitsChanged ??= setImmediate(() => {
+      this.#exitsChanged = undefined;
+      recheck();
+      this.#routesChanged.emit();
+    });
   }
 
   /** Finds an uplink that reaches the managers. Call it before connecting to them without a data process. */
@@ -130,6 +143,7 @@ export class NodeUplinks implements DatagramSender {
 
   close(): void {
     this.#tcp?.close();
+    clearImmediate(this.#exitsChanged);
     setSourceChooser(undefined);
     this.#unwatch();
     this.#datagrams.close();
@@ -169,7 +183,7 @@ export class NodeUplinks implements DatagramSender {
       // The agent leaves a choice of the data process only while that uplink carries no TCP.
       names: chosen === undefined ? names : [...new Set([chosen, ...names])],
       active: activeUplink(this.#udp) ?? this.active,
-      isMetered: () => isMetered,
+      isMetered,
       obstacleOf: (uplink) => this.#routing.obstacleOf(uplink, undefined),
       check: (uplink) => reachesManager(managers, this.#routing, uplink, uplink === this.active),
       isUrgent: () => chosen !== this.active || managers.sessionAddress() === undefined,

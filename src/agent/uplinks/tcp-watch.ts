@@ -72,7 +72,7 @@ export class TcpWatch {
     this.#choice = new UplinkChoice(
       options.names,
       {
-        isMetered: () => options.isMetered(this.#choice.active.name),
+        isMetered: options.isMetered,
         obstacleOf: (uplink) => options.obstacleOf(uplink),
         witnesses: () => [WITNESS],
         isWitness: () => true,

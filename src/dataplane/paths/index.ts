@@ -6,6 +6,8 @@ export type { PeerEntry } from './core/path.js';
 export type { Detour } from './core/path-handler.js';
 export type { LocalNode } from './core/path-inputs.js';
 export type { AllowedRoutes } from './core/route.js';
+export { pinOf } from './core/route.js';
+export { isOffered } from './core/route-ranks.js';
 export { tcpWindowMs } from './core/tcp-batcher.js';
 export { UplinkChoice } from './core/uplink-choice.js';
 export type { UplinkPace } from './core/uplink-pace.js';

@@ -35,6 +35,8 @@ export class MemberTable {
   readonly #inactive = new Set<KnownMember>();
   readonly #suspects = new Set<KnownMember>();
   readonly #buckets: number[] = new Array(DIGEST_BUCKETS).fill(0);
+  /** Where members may be reached if their advertised address does not reply. */
+  otherAddresses: ReadonlyMap<string, readonly string[]> = new Map();
   #metered: ReadonlySet<string> = new Set();
   /** Incremented when the ring's membership changes. */
   #ringVersion = 0;

@@ -79,6 +79,7 @@ export type SwimInput =
   | { readonly kind: 'metered'; readonly members: ReadonlySet<string> }
   /** Sets the members whose path can move to another uplink, which takes up to 3 s. */
   | { readonly kind: 'multihomed'; readonly members: ReadonlySet<string> }
+  | { readonly kind: 'other-addresses'; readonly addresses: MemberTable['otherAddresses'] }
   | { readonly kind: 'move'; readonly endpoint: MemberEndpoint }
   /** Announces that this member is leaving: temporarily if `isRestart` is set, otherwise permanently. */
   | { readonly kind: 'leave'; readonly isRestart?: boolean };
@@ -283,6 +284,9 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
         break;
       case 'multihomed':
         this.#multihomed = input.members;
+        break;
+      case 'other-addresses':
+        this.#table.otherAddresses = input.addresses;
         break;
       case 'move':
         this.#move(input.endpoint);

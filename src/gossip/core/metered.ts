@@ -7,15 +7,21 @@ export interface MeteredLinks {
   readonly nearby: ReadonlySet<string>;
 }
 
-/** The members that `self` reaches across a metered link, and `self` if it is behind one. */
+/**
+ * The members that `self` reaches across a metered link, and `self` if it is behind one.
+ *
+ * @param isUnmetered The data path avoids the metered uplink of either end.
+ */
 export function meteredMembers(
   self: string,
   members: readonly Pick<DialTarget, 'id' | 'isIndirect'>[],
   { metered, nearby }: MeteredLinks,
+  isUnmetered: (id: string) => boolean = () => false,
 ): ReadonlySet<string> {
-  if (!metered.has(self)) return metered;
+  if (!metered.has(self)) return new Set([...metered].filter((id) => !isUnmetered(id)));
   const elsewhere = members.filter(
-    ({ id, isIndirect }) => isIndirect === true || !metered.has(id) || !nearby.has(id),
+    ({ id, isIndirect }) =>
+      !isUnmetered(id) && (isIndirect === true || !metered.has(id) || !nearby.has(id)),
   );
   return new Set([self, ...elsewhere.map(({ id }) => id)]);
 }

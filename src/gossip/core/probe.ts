@@ -595,6 +595,16 @@ export class Prober {
     if (isIndirect || !isAlive(member)) this.#out.sendBare(directRoute(member.update), ping);
     else this.#out.send(directRoute(member.update), ping);
     if (isIndirect || triesDetours) this.#pingDetours(member, seq, nowMs);
+    else if (!isAlive(member)) this.#pingOtherAddresses(member, seq, nowMs);
+  }
+
+  /** An answer makes its source the member's mapping, so an indirect member that is alive needs none of these. */
+  #pingOtherAddresses(member: KnownMember, seq: number, nowMs: number): void {
+    const { member: id, endpoint } = member.update;
+    for (const address of this.#table.otherAddresses.get(id) ?? []) {
+      const route = { address, port: endpoint.port, member: id };
+      this.#out.sendBare(route, this.#ping(member, seq + DETOUR, nowMs));
+    }
   }
 
   #pingDetours(member: KnownMember, seq: number, nowMs: number): void {
@@ -603,6 +613,8 @@ export class Prober {
     if (member.reachability.isIndirect)
       this.#out.sendCopies(routes, [...ping, ...this.#mappings(member)]);
     else for (const route of routes) this.#out.sendBare(route, ping);
+    if (!member.reachability.isIndirect || !isAlive(member))
+      this.#pingOtherAddresses(member, seq, nowMs);
   }
 
   #mappings({ update, reachability }: KnownMember): SwimMessage[] {

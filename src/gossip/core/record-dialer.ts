@@ -32,6 +32,8 @@ export interface DialTarget {
   readonly isMetered?: boolean;
   /** UDP does not reach the member at its address. */
   readonly isIndirect?: boolean;
+  /** The data path reaches the member at this address instead. */
+  readonly otherAddress?: string | undefined;
 }
 
 export interface RecordMember extends DialTarget {

@@ -83,9 +83,10 @@ interface Dial {
  *
  * A dial tries these ways in order, until one connects:
  *
- * 1. a circuit through a relay, if SWIM reaches the member only by detours or across a metered link
- * 2. a hub's alternate address, and then the advertised address
- * 3. a circuit, if that was not tried and no host has answered
+ * 1. another address of the member, if the data path uses that
+ * 2. a circuit through a relay, if SWIM reaches the member only by detours or across a metered link
+ * 3. a hub's alternate address, and then the advertised address
+ * 4. a circuit, if that was not tried and no host has answered
  *
  * Connections with hubs are always direct. Every dial ends with `connected` or `disconnected` for the core. A periodic
  * review closes a connection of the wrong kind, so that the next dial opens the right one.
@@ -342,12 +343,17 @@ export class Connections {
   }
 
   #onMember(
-    { id, address, isIndirect, isMetered }: RecordMember,
+    { id, address, isIndirect, isMetered, otherAddress }: RecordMember,
     was: RecordMember | undefined,
   ): void {
     if (isMetered !== was?.isMetered)
       for (const connection of this.to(id)) this.#keepAlive(id, connection);
     if (was === undefined) return;
+    // The advertised address has stopped replying, and a relay may be outside the site.
+    if (otherAddress !== undefined && otherAddress !== was.otherAddress && !this.#mustRelay(id)) {
+      const isThere = this.to(id).some((one) => hostOf(one) === otherAddress);
+      if (!isThere) this.disconnect(id);
+    }
     if (address !== was.address || (isIndirect && !was.isIndirect && this.#mayRelay(id)))
       this.#skipConnect(id);
     if (address === was.address) return;
@@ -384,6 +390,9 @@ export class Connections {
 
   async #dial(target: DialTarget, dial: Dial): Promise<void> {
     const { id } = target;
+    const { otherAddress } = this.#targets.get(id) ?? {};
+    if (otherAddress !== undefined && !this.#mustRelay(id))
+      await this.#dialDirect({ ...target, address: otherAddress }, dial);
     const isRelayFirst = this.#prefersRelay(id);
     if (isRelayFirst) await this.#dialRelayed(id, dial);
     if (this.#mustRelay(id)) return;

@@ -65,6 +65,7 @@ async function open(t: Test, isMetered = false, hasDataProcess = false, first: P
       check: (id) => seen.checked.push(id),
       verify: (id) => seen.verified.push(id),
       setMultihomed: () => {},
+      setHint: () => {},
       setBehindNat: (id, isBehindNat) => seen.behindNat.set(id, isBehindNat),
     },
     members: () => nodes as never,

@@ -22,3 +22,18 @@ t.test('any label is read, and written back with the same meaning', async (t) =>
   });
   t.doesNotThrow(() => fc.assert(property));
 });
+
+t.test('only a listed uplink can be metered', async (t) => {
+  const uplinks = 'eth0,wwan0';
+  t.has(loadConfig({ uplinks, 'metered-uplinks': ' wwan0\r\n' }), {
+    meteredUplinks: ['wwan0'],
+    linkProfile: 'lan',
+    relaysWhenMetered: false,
+  });
+  for (const keys of [{ uplinks: 'eth0' }, {}])
+    t.throws(() => loadConfig({ ...keys, 'metered-uplinks': 'wwan0' }), /not in uplinks: add it/);
+  t.throws(
+    () => loadConfig({ uplinks, 'metered-uplinks': 'wwan0', 'link-profile': 'wan' }),
+    /makes every uplink metered/,
+  );
+});

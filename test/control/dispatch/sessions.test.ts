@@ -5,7 +5,7 @@ import type { AttachmentId } from '../../../src/model/swarm-model.js';
 import { NODE_SHUT_DOWN_MESSAGE } from '../../../src/model/swarm-model.js';
 import { until } from '../../support/until.js';
 import { useVirtualClock } from '../../support/virtual-clock.js';
-import { attachmentId, networkId, networkSpec, nodeId } from '../support.js';
+import { attachmentId, networkId, networkSpec, nodeId, REGISTRATION } from '../support.js';
 import { Cluster, DISPATCH_WAIT, HOST } from './cluster-support.js';
 
 const a = nodeId('a');
@@ -386,5 +386,34 @@ t.test('assignments survive the loss of all managers and a restart of the agent'
       t.equal(back.tables?.attachments.size, 1);
     },
     300,
+  );
+});
+
+t.test('a node that leaves a metered uplink within a session stays ready', async (t) => {
+  useVirtualClock(t, { hasRealIo: true });
+  await Cluster.run(
+    1,
+    async (cluster) => {
+      cluster.join(a);
+      let engineLabels: Record<string, string> = { 'shoal.link-profile': 'wan' };
+      const session = await cluster.agent(a, {
+        registration: () => ({
+          ...REGISTRATION,
+          description: { ...REGISTRATION.description, engineLabels },
+        }),
+      });
+      const row = () => cluster.log.state.row('node', a);
+      await until('the node is ready', DISPATCH_WAIT, () => row()?.state === 'ready');
+      await sleep(1_000);
+      const before = row()?.session;
+      engineLabels = {};
+      session.refreshRegistration();
+      await sleep(4_000);
+      t.strictSame(
+        [row()?.description.engineLabels, row()?.state, row()?.session],
+        [{}, 'ready', before],
+      );
+    },
+    500,
   );
 });

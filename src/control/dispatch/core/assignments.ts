@@ -19,6 +19,7 @@ import type { GrantList } from '../../../model/endpoint-grants.js';
 import { DATA_PROCESS_LEVEL, levelOf, RINGLESS_LEVEL } from '../../../model/feature-level.js';
 import { readLabel } from '../../../model/labels.js';
 import { isMetered } from '../../../model/link-profile.js';
+import { decodeOtherAddresses } from '../../../model/other-addresses.js';
 import { isPolicyLabel } from '../../../model/policy-rules.js';
 import { withTaskPorts } from '../../../model/readiness.js';
 import {
@@ -94,6 +95,7 @@ function entryOf(node: NodeObject, before: NodeEntry | undefined): NodeEntry {
   const known = entries.get(node);
   if (known !== undefined) return known;
   const preferredUplink = readLabel('shoal.preferred-uplink', node.spec.labels);
+  const otherAddresses = decodeOtherAddresses(node.description.engineLabels);
   const entry: NodeEntry = {
     id: node.id,
     hostname: node.description.hostname,
@@ -105,6 +107,7 @@ function entryOf(node: NodeObject, before: NodeEntry | undefined): NodeEntry {
     dataPathAddress: node.dataPathAddress,
     gossipAddress: node.gossipAddress,
     gossipPort: node.gossipPort,
+    ...(otherAddresses.length > 0 && { otherAddresses }),
     restartGraceMs: restartGraceMsOf(node),
     ...(isMetered(node.description.engineLabels) && { isMetered: true }),
     ...(levelOf(node.description) >= DATA_PROCESS_LEVEL && { hasDataProcess: true }),

@@ -444,8 +444,12 @@ export class Dispatcher {
   #heartbeatOf(session: AgentSession): Heartbeat {
     const stale = !session.isRegistered || this.#backend.stale?.() === true;
     const time = session.timeIfDue(this.#backend.nowMs?.() ?? Date.now());
-    const labels = this.#backend.node(session.nodeId)?.description.engineLabels;
-    return { heartbeatMs: heartbeatMsOf(labels, this.#shared.cluster.heartbeatMs), stale, ...time };
+    return { heartbeatMs: this.#heartbeatMsOf(session), stale, ...time };
+  }
+
+  #heartbeatMsOf({ nodeId }: AgentSession): number {
+    const labels = this.#backend.node(nodeId)?.description.engineLabels;
+    return heartbeatMsOf(labels, this.#shared.cluster.heartbeatMs);
   }
 
   async #onHello(session: AgentSession, hello: Hello): Promise<void> {
@@ -515,8 +519,12 @@ export class Dispatcher {
     while (session.registration !== undefined && !channel.closed && !this.#closed) {
       const registration = session.registration;
       const opens = session.isRegistered ? undefined : { manager: this.#backend.self, number };
+      const heartbeatMs = this.#heartbeatMsOf(session);
       try {
         await this.#backend.register(nodeId, registration, remoteAddress, opens, peer);
+        // A node that has left a metered uplink would time out before its next heartbeat.
+        if (session.isRegistered && this.#heartbeatMsOf(session) !== heartbeatMs)
+          session.send({ kind: 'heartbeat', ...this.#heartbeatOf(session) });
         if (session.registration === registration) session.registration = undefined;
         this.#onRegistered(session);
       } catch (error) {

@@ -549,6 +549,7 @@ export class Session {
   }
 
   #onHeartbeat({ heartbeatMs, stale }: { heartbeatMs: number; stale: boolean }): void {
+    const isSooner = heartbeatMs < this.#heartbeatMs && this.#isOpen;
     this.#heartbeatMs = heartbeatMs;
     const isChange = stale !== this.#isStale && this.#isOpen;
     this.#isStale = stale;
@@ -557,10 +558,10 @@ export class Session {
       this.#staleTimeoutMs = STALE_FIRST_MS;
       this.#leftStale = false;
     } else this.#staleSinceMs ??= performance.now();
-    if (!isChange) return;
+    if (!isChange && !isSooner) return;
     clearTimeout(this.#timer);
     this.#beat();
-    this.#changed.emit();
+    if (isChange) this.#changed.emit();
   }
 
   #onWelcome(): void {

@@ -116,6 +116,8 @@ const nodeEntrySchema = z.object({
   dataPathAddress: textSchema,
   gossipAddress: textSchema,
   gossipPort: portSchema,
+  /** Where the node may be reached if the addresses above do not reply. */
+  otherAddresses: z.array(textSchema).exactOptional(),
   /** Absent if the manager is older than this field. */
   restartGraceMs: z.number().min(0).exactOptional(),
   /** The node has the link profile `wan`: other nodes must not poll it. */

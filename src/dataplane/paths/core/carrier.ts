@@ -26,7 +26,7 @@ import { type GsoRequest, GsoWatch } from './gso-watch.js';
 import type { Path } from './path.js';
 import { PathFinder } from './path-finder.js';
 import type { LocalNode, PathInput, SavedRoutes } from './path-inputs.js';
-import { isDirect, type PathRoute, TCP, VXLAN } from './route.js';
+import { isDirect, type PathRoute, pinOf, TCP, VXLAN } from './route.js';
 import { roundMs } from './schedule.js';
 import type { PathSessions } from './sessions.js';
 import { SilenceWatch } from './silence-watch.js';
@@ -73,6 +73,8 @@ export interface PathReport
   readonly isGsoOff?: true;
   /** Frames to the peer are encrypted with ChaCha20-Poly1305 instead of AES-256-GCM. */
   readonly usesChaCha?: true;
+  /** Either end pays for the path's traffic. */
+  readonly isMetered?: boolean;
   /** The listed uplinks of this node and of the peer that the path uses. */
   readonly uplink?: string;
   readonly peerUplink?: string;
@@ -114,7 +116,7 @@ export interface Hop {
   readonly relay: string | undefined;
   readonly to: UdpEndpoint;
   readonly isFromDataPort: boolean;
-  /** The active uplink, which applies if `to` is remote. */
+  /** The uplink, which applies if `to` is remote. */
   readonly uplink?: string | undefined;
   /** Larger frames need fragments. */
   readonly frameBytesMax: number;
@@ -224,7 +226,7 @@ export class Carrier {
     this.#hops.clear();
     this.#finder.step(input, nowMs);
     const { probes, updated } = this.#finder.takeReady();
-    for (const { path, route, probe, packetBytes, uplink } of probes) {
+    for (const { path, route, probe, packetBytes } of probes) {
       const paddedBytes = packetBytes && this.#messageBytesMax(path, route, packetBytes);
       this.#counters.add('probesSent');
       const peer = path.peer.id;
@@ -232,12 +234,11 @@ export class Carrier {
       if (wantsAnswer) cipher.sessions.handshakeWith(peer).onProbeSent(nowMs);
       const session = cipher.sessions.offerTo(peer);
       const message = encodePathMessage({ ...probe, session }, paddedBytes);
-      this.#send(path, route, message, true, uplink);
-      this.#transmit(path, route, cipher.encryptCopy(peer, message), true, uplink);
+      this.#send(path, route, message, true);
+      this.#transmit(path, route, cipher.encryptCopy(peer, message), true);
       if (wantsAnswer && path.peer.isLive && this.#silence.onProbeSent(peer, nowMs))
         raiseCounters();
     }
-    this.#reportUplinks();
     if (input.kind === 'peers') for (const id of input.removed) this.#watchGso(id, nowMs);
     for (const path of updated) {
       this.#watchGso(path.peer.id, nowMs);
@@ -246,6 +247,8 @@ export class Carrier {
         if (!this.#dropsForFault(path)) this.#sendData(path, message, nowMs);
       this.#held.delete(path.peer.id);
     }
+    // After the paths, so that the agent knows which connections stay on the previous uplink.
+    this.#reportUplinks();
   }
 
   #reportUplinks(): void {
@@ -340,7 +343,8 @@ export class Carrier {
         nowMs,
       );
     if (from === undefined) return this.#counters.add('rejectedDrops');
-    if (message.target !== this.ownTag) return this.#relay(message, nowMs);
+    if (message.target !== this.ownTag)
+      return this.#mayRelayOn(path) ? this.#relay(message, nowMs) : this.#noRoute(message.isProbe);
     const inner = this.#options.cipher.decrypt(message.body);
     if (inner === undefined) return this.#counters.add('rejectedDrops');
     return this.receiveMessage(inner.peer, inner.message, peer, nowMs);
@@ -391,12 +395,17 @@ export class Carrier {
   #admitForward(target: number, isProbe: boolean, bytes: number, nowMs: number): Path | undefined {
     const { cipher, relayBytesPerSecond } = this.#options;
     const path = this.#directPath(cipher.peerOf(target));
-    if (path === undefined || relayBytesPerSecond === 0) return this.#noRoute(isProbe);
+    if (path === undefined || relayBytesPerSecond === 0 || !this.#mayRelayOn(path))
+      return this.#noRoute(isProbe);
     if (!(isProbe ? this.#relayedProbes : this.#relayedFrames).take(nowMs, bytes))
       return this.#counters.add('limitDrops');
     if (!isProbe) this.#counters.add('bytesRelayed', bytes);
     if (!isProbe || path.route.kind === 'udp') this.#reportTraffic(path, nowMs);
     return path;
+  }
+
+  #mayRelayOn(path: Path): boolean {
+    return this.#finder.local.relaysWhenMetered === true || !this.#finder.usesMeteredUplink(path);
   }
 
   #hop(path: Path): Hop | undefined {
@@ -411,7 +420,7 @@ export class Carrier {
       relay: next === path ? undefined : next.peer.id,
       to,
       isFromDataPort: next.route.kind === 'udp',
-      uplink: this.#finder.uplinks?.active.name,
+      uplink: this.#uplinkOf(next.route),
       frameBytesMax: this.#messageBytesMax(path, route, mtuBytes) - FRAME_MESSAGE_HEADER_BYTES,
     };
     this.#hops.set(path, hop);
@@ -423,7 +432,7 @@ export class Carrier {
     if (this.#options.gso === undefined) return;
     const direct = this.#directPath(peer);
     const to = direct?.peer.isLive && this.#endpointOf(direct.route, direct.peer.address);
-    const isMetered = this.#finder.local.isMetered || direct?.remote?.isMetered === true;
+    const isMetered = direct !== undefined && this.#finder.isMetered(direct);
     const path =
       direct && to
         ? { endpoint: endpointKey(to), timeoutMs: roundMs(direct, 0), isMetered }
@@ -487,15 +496,9 @@ export class Carrier {
       this.#send(path, route, encodePathMessage(fragment), false);
   }
 
-  #send(
-    path: Path,
-    route: PathRoute,
-    message: Buffer,
-    isProbe: boolean,
-    uplink?: string,
-  ): undefined {
+  #send(path: Path, route: PathRoute, message: Buffer, isProbe: boolean): undefined {
     const body = this.#options.cipher.encrypt(path.peer.id, message, isProbe);
-    this.#transmit(path, route, body, isProbe, uplink);
+    this.#transmit(path, route, body, isProbe);
   }
 
   /** @param body An envelope for the peer; `undefined` if there was no key. */
@@ -504,7 +507,6 @@ export class Carrier {
     route: PathRoute,
     body: Buffer | undefined,
     isProbe: boolean,
-    uplink = this.#finder.uplinks?.active.name,
   ): undefined {
     const { cipher, sendTcp } = this.#options;
     if (body === undefined) return this.#noRoute(isProbe);
@@ -520,13 +522,18 @@ export class Carrier {
         encodePathMessage({ kind: 'forward', isProbe, target, body }),
         isProbe,
       );
-    } else if (!this.#sendUdp(body, route, peer.address, uplink) && !isProbe)
+    } else if (!this.#sendUdp(body, route, peer.address) && !isProbe)
       this.#counters.add('sendDrops');
   }
 
-  #sendUdp(envelope: Buffer, route: PathRoute, advertised: string, uplink?: string): boolean {
+  #sendUdp(envelope: Buffer, route: PathRoute, advertised: string): boolean {
+    const uplink = this.#uplinkOf(route);
     const to = this.#endpointOf(route, advertised);
     return to !== undefined && this.#options.sendUdp(envelope, to, route.kind === 'udp', uplink);
+  }
+
+  #uplinkOf(route: PathRoute): string | undefined {
+    return pinOf(route) ?? this.#finder.uplinks?.active.name;
   }
 
   /** Returns `undefined` for this node's own endpoint: nodes behind different NATs may have the same address. */
@@ -574,6 +581,7 @@ export class Carrier {
     return {
       ...report,
       isBehindNat,
+      isMetered: this.#finder.isMetered(path),
       ...(uplink !== undefined && { uplink }),
       ...(path.peerUplink && { peerUplink: path.peerUplink.name }),
       ...(usesChaCha && { usesChaCha }),

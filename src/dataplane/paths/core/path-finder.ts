@@ -10,12 +10,15 @@ import {
   type AllowedRoutes,
   compareRoutes,
   isDirect,
+  isPinned,
   isSameRoute,
   type PathRoute,
   type RouteAttempt,
-  VXLAN,
+  unpinned,
 } from './route.js';
-import { type Candidates, RouteSearch } from './route-search.js';
+import { RouteCandidates } from './route-candidates.js';
+import { isOffered } from './route-ranks.js';
+import { RouteSearch } from './route-search.js';
 import {
   countFollowUps,
   delayMs,
@@ -28,7 +31,7 @@ import {
   searchMode,
   UNMETERED,
 } from './schedule.js';
-import type { UplinkChoice } from './uplink-choice.js';
+import type { SavedUplink, UplinkChoice } from './uplink-choice.js';
 import { type UplinkHost, UplinkPaths } from './uplink-paths.js';
 
 const SEARCHES_MAX = 64;
@@ -64,8 +67,8 @@ interface Job {
  * A search starts early if frames are sent on a path that was not checked lately, if the peer announces a new route, or
  * if another path has just failed or recovered. The MTU is measured again when that of a link at either end has changed.
  *
- * On a node with several uplinks, `UplinkChoice` selects one for all remote paths. When it changes, both ends of each
- * such path run a `MoveSearch`.
+ * On a node with several uplinks, `UplinkChoice` selects the active one. When it changes, both ends of each remote path
+ * run a `MoveSearch`, which leaves a path that only another uplink carries pinned to that uplink.
  */
 export class PathFinder implements Core<PathInput, PathReady> {
   readonly #prng: Prng;
@@ -74,8 +77,8 @@ export class PathFinder implements Core<PathInput, PathReady> {
   readonly #host: UplinkHost | undefined;
   local: LocalNode;
   #uplinks: UplinkPaths | undefined;
-  /** The paths have been moved to the uplink with this epoch. */
-  #epoch: number | undefined;
+  /** The paths have been moved to this uplink. */
+  #active: SavedUplink | undefined;
   #publicEndpoint: UdpEndpoint | undefined;
   #allowed: ReadonlyMap<string, AllowedRoutes> = new Map();
   #rankedRelays: readonly Path[] | undefined;
@@ -88,16 +91,25 @@ export class PathFinder implements Core<PathInput, PathReady> {
     this.#prng = prng;
     this.#host = host;
     this.#openUplinks();
-    this.#epoch = this.uplinks?.epoch;
+    this.#active = this.uplinks?.save();
   }
 
   get uplinks(): UplinkChoice | undefined {
     return this.#uplinks?.choice;
   }
 
-  /** Returns the listed uplink that a path uses, if it leaves the site. */
   uplinkOf(path: Path): string | undefined {
-    return this.#uplinks?.isRemote(path, path.route) ? this.uplinks?.active.name : undefined;
+    return this.#uplinks?.uplinkOf(path);
+  }
+
+  /** Returns whether either end pays for a path's traffic. */
+  isMetered(path: Path): boolean {
+    return this.local.isMetered || this.usesMeteredUplink(path) || path.remote?.isMetered === true;
+  }
+
+  usesMeteredUplink(path: Path): boolean {
+    const { meteredUplinks } = this.local;
+    return meteredUplinks?.includes(this.uplinkOf(path) ?? '') === true;
   }
 
   get isBehindNat(): boolean {
@@ -176,8 +188,8 @@ export class PathFinder implements Core<PathInput, PathReady> {
     this.#uplinks =
       this.#host === undefined || names.length === 0
         ? undefined
-        : new UplinkPaths(names, this, this.#host, this.#prng, (path, route, uplink, id) =>
-            this.#send(path, { route, uplink }, { id, isUplinkCheck: true }),
+        : new UplinkPaths(names, this, this.#host, this.#prng, (path, route, id) =>
+            this.#send(path, { route }, { id, isUplinkCheck: true }),
           );
   }
 
@@ -189,17 +201,19 @@ export class PathFinder implements Core<PathInput, PathReady> {
     else if (input.kind === 'roll-back') choice.onFaultEnded();
     else if (input.kind === 'check-uplinks') choice.checkNow();
     else if (input.kind === 'timeout' || input.kind === 'host-changed') choice.tick(nowMs);
-    if (choice.epoch !== this.#epoch) {
+    if (choice.epoch !== this.#active?.epoch) {
       const { observed } = choice.active;
-      this.#epoch = choice.epoch;
+      const previous = this.#active?.name;
+      this.#active = choice.save();
       this.#publicEndpoint = observed?.address === this.local.address ? undefined : observed;
-      this.#move(uplinks.movePaths(nowMs));
+      this.#move(uplinks.movePaths(previous, nowMs));
     } else if (input.kind === 'host-changed') this.#move(uplinks.moveStrayPaths());
   }
 
   /** Replaces the jobs of moved paths. Gossip's opinion is ignored, because it has just lost the same link. */
   #move(paths: readonly Path[]): void {
     for (const path of paths) this.#jobs.delete(path);
+    for (const path of paths) if (isPinned(path.route)) this.#ready.updated.add(path);
     for (const path of paths)
       if (this.#jobs.size < SEARCHES_MAX) this.#searchRoute(path, true);
       else this.#setDue(path, 0);
@@ -207,7 +221,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
 
   #restore({ local, publicEndpoint, paths, uplink }: SavedRoutes): void {
     if (uplink !== undefined) this.uplinks?.restore(uplink, this.#nowMs);
-    this.#epoch = this.uplinks?.epoch;
+    this.#active = this.uplinks?.save();
     if (!isSameLocal(local, this.local)) return;
     this.#publicEndpoint = publicEndpoint;
     for (const saved of paths) {
@@ -305,9 +319,12 @@ export class PathFinder implements Core<PathInput, PathReady> {
     }
   }
 
-  #answer(path: Path, route: PathRoute, { id }: PathProbe): void {
+  #answer(path: Path, route: PathRoute, probe: PathProbe): void {
+    const { id } = probe;
+    if (id === 0) return;
     const observed = route.kind === 'udp' ? route.endpoint : undefined;
-    if (id !== 0) this.#send(path, { route }, { kind: 'answer', id, observed });
+    for (const back of this.#uplinks?.answerRoutes(path, route, probe) ?? [route])
+      this.#send(path, { route: back }, { kind: 'answer', id, observed });
   }
 
   #onPathMessage(path: Path, route: PathRoute, probe: PathProbe): void {
@@ -319,13 +336,13 @@ export class PathFinder implements Core<PathInput, PathReady> {
     if (isBehindNat !== path.isBehindNat) this.#rankedRelays = undefined;
     if (route.kind === 'udp') path.source = route.endpoint;
     if (probe.kind === 'answer') {
-      this.#onAnswer(path, probe);
+      this.#onAnswer(path, route, probe);
       return;
     }
     this.#answer(path, route, probe);
     // Hole punching: these probes open this node's NAT for those of the peer.
     if (probe.isSearching && !isDirect(route))
-      for (const direct of this.#udpRoutes(path))
+      for (const direct of this.#candidates(path).mappings())
         this.#send(path, { route: direct, isSearching: true }, {});
     const hasMoved =
       route.kind === 'udp' &&
@@ -344,8 +361,8 @@ export class PathFinder implements Core<PathInput, PathReady> {
       this.#searchNow(path, false);
     } else if (path.state !== 'working') {
       if (!isSearching) this.#searchNow(path, false);
-    } else if (isNewRoute && !isSameRoute(route, path.route)) {
-      if (compareRoutes(route, path.route) < 0) {
+    } else if (isNewRoute && !isSameRoute(route, unpinned(path.route))) {
+      if (compareRoutes(route, path.route) < 0 || isOffered(route, path.peer)) {
         path.improvedMs = Number.NEGATIVE_INFINITY;
         path.fruitless = 0;
       }
@@ -354,14 +371,16 @@ export class PathFinder implements Core<PathInput, PathReady> {
     }
   }
 
-  #onAnswer(path: Path, { id, observed }: PathProbe): void {
+  #onAnswer(path: Path, from: PathRoute, { id, observed }: PathProbe): void {
     const job = this.#jobs.get(path);
     const attempt = job?.unanswered.get(id);
     if (job === undefined || attempt === undefined) return;
     // Probes still travel on forbidden routes: they open NATs, and the peer needs answers for its own direction.
     if (this.isForbidden(path, attempt.route)) return;
+    if (isAsymmetric(path, attempt.route, from)) return;
     job.unanswered.delete(id);
-    if (observed !== undefined && observed.address !== this.local.address)
+    const isOutside = !isPinned(attempt.route) && !isOffered(attempt.route, path.peer);
+    if (isOutside && observed !== undefined && observed.address !== this.local.address)
       this.#publicEndpoint = observed;
     const { search } = job;
     if (isSameRoute(attempt.route, path.route)) {
@@ -384,11 +403,9 @@ export class PathFinder implements Core<PathInput, PathReady> {
   }
 
   #searchRoute(path: Path, hasTraffic: boolean): void {
-    const mode = searchMode(path, this.#pace(path), this.#nowMs);
-    const candidates: Candidates = {
-      direct: () => [VXLAN, ...this.#udpRoutes(path)],
-      relays: (includesRandom) => this.#relayRoutes(path, includesRandom),
-    };
+    const candidates = this.#candidates(path);
+    const due = searchMode(path, this.#pace(path), this.#nowMs);
+    const mode = due === 'improve' && !candidates.mayImprove ? 'verify' : due;
     const search = path.isMoved
       ? new MoveSearch(candidates)
       : new RouteSearch(mode, path.route, path.state === 'working' ? path.loss : 0, candidates);
@@ -424,6 +441,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
     path.searchedMs = this.#nowMs;
     path.isMoved = false;
     this.#rankedRelays = undefined;
+    this.#noteResult(path, result);
     if (result === undefined) path.fail();
     else path.move(result, this.#nowMs);
     this.#schedule(path, false);
@@ -441,6 +459,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
     const { state, route } = path;
     const pace = this.#pace(path);
     path.searchedMs = nowMs;
+    this.#noteResult(path, result);
     if (result === undefined) path.fail();
     else if (path.succeed(result, mode, nowMs) && (state !== 'new' || result.kind !== 'vxlan'))
       for (let copy = 0; copy < 2; copy++)
@@ -456,12 +475,20 @@ export class PathFinder implements Core<PathInput, PathReady> {
     else if (result.kind !== 'tcp') this.#searchMtu(path, hasTraffic);
   }
 
+  /** Ends a pin that a search has not confirmed. A new epoch makes a peer that relies on the pin move too. */
+  #noteResult(path: Path, result: PathRoute | undefined): void {
+    if (result !== undefined && isPinned(result)) return;
+    if (path.hasAnsweredPinned) path.epochOffset += 1;
+    path.hasAnsweredPinned = false;
+    if (result === undefined) path.route = unpinned(path.route);
+  }
+
   #schedule(path: Path, isFirst: boolean): void {
     const isPlain = path.state === 'working' && path.route.kind === 'vxlan';
     const intervalMs = Math.max(
-      this.#intervalMs(),
+      this.#intervalMs(path),
       1000 * (path.remote?.intervalSeconds ?? 0),
-      isPlain ? this.#pace().directSpacingMs * (this.#paths.size - 1) : 0,
+      isPlain ? this.#ownPace(path).directSpacingMs * (this.#paths.size - 1) : 0,
     );
     const isHome =
       path.route.kind === 'udp' &&
@@ -561,18 +588,12 @@ export class PathFinder implements Core<PathInput, PathReady> {
       .slice(0, count);
   }
 
-  #udpRoutes({ peer, source, remote }: Path): PathRoute[] {
-    const endpoints = [
-      source,
-      remote?.publicEndpoint,
-      { address: peer.address, port: this.local.port },
-    ];
-    const routes = endpoints.flatMap((endpoint): PathRoute[] =>
-      endpoint ? [{ kind: 'udp', endpoint }] : [],
-    );
-    return routes.filter(
-      (route, i) => routes.findIndex((other) => isSameRoute(other, route)) === i,
-    );
+  #candidates(path: Path): RouteCandidates {
+    return new RouteCandidates(path, {
+      port: this.local.port,
+      uplinks: this.#uplinks,
+      relays: (includesRandom) => this.#relayRoutes(path, includesRandom),
+    });
   }
 
   #relayRoutes(target: Path, includesRandom: boolean): PathRoute[] {
@@ -592,12 +613,16 @@ export class PathFinder implements Core<PathInput, PathReady> {
     return this.#rankedRelays;
   }
 
-  #pace(path?: Path): Pace {
-    return this.local.isMetered || path?.remote?.isMetered ? METERED : UNMETERED;
+  #pace(path: Path): Pace {
+    return this.isMetered(path) ? METERED : UNMETERED;
   }
 
-  #intervalMs(): number {
-    const { busyMs, spacingMs } = this.#pace();
+  #ownPace(path: Path): Pace {
+    return this.local.isMetered || this.usesMeteredUplink(path) ? METERED : UNMETERED;
+  }
+
+  #intervalMs(path: Path): number {
+    const { busyMs, spacingMs } = this.#ownPace(path);
     return Math.max(busyMs, spacingMs * this.#paths.size);
   }
 
@@ -614,8 +639,8 @@ export class PathFinder implements Core<PathInput, PathReady> {
       isVxlan: attempt.route.kind === 'vxlan',
       isSearching: attempt.isSearching === true,
       isNewRoute: false,
-      isMetered: this.local.isMetered,
-      intervalSeconds: Math.floor(this.#intervalMs() / 1000),
+      isMetered: this.local.isMetered || this.usesMeteredUplink(path),
+      intervalSeconds: Math.floor(this.#intervalMs(path) / 1000),
       mtuBytes: this.#linkMtuBytes,
       publicEndpoint: this.#publicEndpoint,
       observed: undefined,
@@ -623,6 +648,16 @@ export class PathFinder implements Core<PathInput, PathReady> {
       ...fields,
     };
   }
+}
+
+/**
+ * Returns whether an answer has come from another address than the one that was probed (RFC 8445 §7.2.5.2.1). A peer with
+ * several links has then received the probe on one that it does not use, such as a standby or a lossy uplink.
+ */
+function isAsymmetric(path: Path, probed: PathRoute, from: PathRoute): boolean {
+  if (probed.kind !== 'udp' || from.kind !== 'udp') return false;
+  const hasSeveralLinks = path.peerUplink !== undefined || isOffered(probed, path.peer);
+  return hasSeveralLinks && probed.endpoint.address !== from.endpoint.address;
 }
 
 const isSameLocal = (a: LocalNode, b: LocalNode) =>

@@ -16,6 +16,10 @@ export interface LocalNode {
   readonly isMetered: boolean;
   /** The interfaces of the agent option `uplinks`. Without it, the host's routing applies. */
   readonly uplinks?: readonly string[];
+  /** The node is also metered while one of these is active. */
+  readonly meteredUplinks?: readonly string[];
+  /** The node relays for others through those too. */
+  readonly relaysWhenMetered?: boolean;
 }
 
 export interface SavedRoutes {

@@ -1,6 +1,6 @@
 import type { AnnouncedUplink, PathProbe, UdpEndpoint } from '../wire/messages.js';
-import { compareRoutes, isSameRoute, type PathRoute, VXLAN } from './route.js';
-import type { SearchMode } from './route-search.js';
+import type { SearchMode } from './route.js';
+import { compareRoutes, isSameRoute, type PathRoute, pinOf, VXLAN } from './route.js';
 
 /** NATs forget idle UDP flows after 30 s or more. */
 export const NAT_MEMORY_MS = 28_000;
@@ -21,6 +21,8 @@ export interface PeerEntry {
   readonly publicKey: Uint8Array;
   /** The advertised data path address, in canonical form. */
   readonly address: string;
+  /** The peer's other addresses. `isOnLink`: this host is in the same subnet. */
+  readonly otherAddresses?: readonly { readonly address: string; readonly isOnLink: boolean }[];
   /** Gossip considers the peer's agent running. Other peers keep their route and are not probed. */
   readonly isLive: boolean;
   /** See `NodeEntry.hasPairKeys`. */
@@ -33,6 +35,8 @@ export interface SavedPath
   readonly peer: string;
   readonly address: string;
   readonly isAsleep: boolean;
+  /** Releases up to 0.8 save none. */
+  readonly epochOffset?: number;
 }
 
 /** A path's damping and measurements from before an injected fault. */
@@ -68,6 +72,10 @@ export class Path {
   peerUplink: AnnouncedUplink | undefined;
   /** Either node has changed its uplink since the route was chosen. */
   isMoved = false;
+  /** The peer was answered through the uplink to which the route is pinned, and so may rely on that uplink. */
+  hasAnsweredPinned = false;
+  /** Added to the node's epoch in messages to this peer. It increases when only this path changes its uplink. */
+  epochOffset = 0;
 
   /** The peer's last probe or answer arrived then. */
   heardMs = NEVER;
@@ -145,15 +153,15 @@ export class Path {
   }
 
   save(nowMs: number): SavedPath {
-    const { peer, state, route, mtuBytes, remote, source, fruitless, rttMs } = this;
-    const facts = { state, route, mtuBytes, remote, source, fruitless, rttMs };
+    const { peer, state, route, mtuBytes, remote, source, fruitless, rttMs, epochOffset } = this;
+    const facts = { state, route, mtuBytes, remote, source, fruitless, rttMs, epochOffset };
     return { peer: peer.id, address: peer.address, isAsleep: this.isAsleep(nowMs), ...facts };
   }
 
   /** Takes the saved facts as just confirmed. The next probe checks the route, and searches no other. */
   restore(saved: SavedPath, nowMs: number): void {
-    const { state, route, mtuBytes, remote, source, fruitless, rttMs } = saved;
-    Object.assign(this, { state, route, mtuBytes, remote, source, fruitless });
+    const { state, route, mtuBytes, remote, source, fruitless, rttMs, epochOffset = 0 } = saved;
+    Object.assign(this, { state, route, mtuBytes, remote, source, fruitless, epochOffset });
     this.peerUplink = remote?.uplink;
     if (rttMs !== undefined) this.addRtt(rttMs);
     this.confirmedMs = saved.isAsleep ? NEVER : nowMs;
@@ -230,10 +238,10 @@ export class Path {
     return 'new';
   }
 
-  /** Records the first route through a new uplink. The old one's measurements and hold-down do not apply to it. */
+  /** Records the result of a `MoveSearch`. The old uplink's measurements and hold-down do not apply to a new one. */
   move(route: PathRoute, nowMs: number): void {
+    if (pinOf(route) === undefined || !isSameRoute(route, this.route)) this.#forgetMeasurements();
     this.route = route;
-    this.#forgetMeasurements();
     this.state = 'working';
     this.confirmedMs = nowMs;
     this.improvedMs = nowMs;
@@ -257,7 +265,8 @@ export class Path {
     const isRebound =
       route.kind === 'udp' &&
       this.route.kind === 'udp' &&
-      route.endpoint.address === this.route.endpoint.address;
+      route.endpoint.address === this.route.endpoint.address &&
+      route.uplink === this.route.uplink;
     this.route = route;
     if (!isRebound) this.#forgetMeasurements();
   }

@@ -1,30 +1,23 @@
 import { entryOf } from '../../../base/collections.js';
 import {
-  compareRoutes,
   isSameRoute,
   type PathRoute,
   type RouteAttempt,
   routeKey,
+  type SearchMode,
   TCP,
 } from './route.js';
+import type { RouteCandidates } from './route-candidates.js';
 
 /**
- * - `verify` tries other routes only if the current one does not answer.
- * - `improve` also tries better routes.
- * - `wake` asks the peer to open an idle route, which NATs may have forgotten.
- * - `retry` follows a search that has failed.
- */
-export type SearchMode = 'verify' | 'improve' | 'wake' | 'retry';
-
-/**
- * Gives the first round that tries other routes, random relays and TCP. A search gives up after `rounds` without any
+ * Gives the first round that tries other routes, random relays, TCP and the last resorts. A search gives up after `rounds` without any
  * answer.
  */
 const SCHEDULES = {
-  verify: { others: 2, anyRelay: 5, tcp: 8, rounds: 20 },
-  improve: { others: 2, anyRelay: 5, tcp: 8, rounds: 20 },
-  wake: { others: 0, anyRelay: 6, tcp: 1, rounds: 20 },
-  retry: { others: 0, anyRelay: 0, tcp: 0, rounds: 3 },
+  verify: { others: 2, anyRelay: 5, tcp: 8, lastResort: 14, rounds: 20 },
+  improve: { others: 2, anyRelay: 5, tcp: 8, lastResort: 14, rounds: 20 },
+  wake: { others: 0, anyRelay: 6, tcp: 1, lastResort: 14, rounds: 20 },
+  retry: { others: 0, anyRelay: 0, tcp: 0, lastResort: 2, rounds: 3 },
 } as const;
 /** This many rounds suffice to exchange public endpoints and open both NATs. */
 const IMPROVE_ROUNDS = 4;
@@ -38,11 +31,6 @@ const WINS = { vxlan: 3, udp: 3, relay: 4, tcp: 8 } as const;
 /** A lossy route is left when chance would explain its silence less often than this. */
 const CHANCE_MAX = 1e-6;
 
-export interface Candidates {
-  direct(): readonly PathRoute[];
-  relays(includesRandom: boolean): readonly PathRoute[];
-}
-
 interface Score {
   readonly route: PathRoute;
   wins: number;
@@ -53,7 +41,7 @@ interface Score {
  * Decides, in rounds of probes, which route to one peer is used.
  *
  * Each round probes the current route, and from `SCHEDULES` on also its rivals: the direct routes, then relays, then
- * TCP. A rival replaces the current route when it has answered in `WINS` rounds, and either is of a better kind, or the
+ * TCP, then the other uplinks. A rival replaces the current route when it has answered in `WINS` rounds, and either ranks better, or the
  * current route has missed more probes than its usual loss explains. If no route answers, the current one stays, so
  * silence alone changes nothing.
  */
@@ -64,14 +52,14 @@ export class RouteSearch {
   /** The current route has answered. */
   isConfirmed = false;
   readonly #current: PathRoute;
-  readonly #candidates: Candidates;
+  readonly #candidates: RouteCandidates;
   readonly #missesMin: number;
   /** Scores the routes other than the current one, in the order of their first answers. */
   readonly #scores = new Map<string, Score>();
   #round = 0;
   #misses = 0;
 
-  constructor(mode: SearchMode, current: PathRoute, loss: number, candidates: Candidates) {
+  constructor(mode: SearchMode, current: PathRoute, loss: number, candidates: RouteCandidates) {
     this.mode = mode;
     this.#current = current;
     this.#candidates = candidates;
@@ -95,10 +83,10 @@ export class RouteSearch {
   nextRound(): readonly RouteAttempt[] {
     const rivals = [...this.#scores.values()]
       .filter(({ route, lastRound }) => this.#isWanted(route) && this.#round - lastRound < 3)
-      .sort((a, b) => compareRoutes(a.route, b.route) || b.wins - a.wins);
+      .sort((a, b) => this.#compare(a.route, b.route) || b.wins - a.wins);
     const [best] = rivals;
     const mayLeave = this.isConfirmed || this.#misses >= this.#missesMin;
-    if (mayLeave && best !== undefined && best.wins >= WINS[best.route.kind]) {
+    if (mayLeave && best !== undefined && best.wins >= this.#winsNeeded(best.route)) {
       this.result = best.route;
       return [];
     }
@@ -118,23 +106,32 @@ export class RouteSearch {
 
   #isWanted(route: PathRoute): boolean {
     if (!this.isConfirmed) return !isSameRoute(route, this.#current);
-    return this.mode === 'improve' && compareRoutes(route, this.#current) < 0;
+    return this.mode === 'improve' && this.#compare(route, this.#current) < 0;
+  }
+
+  #compare(a: PathRoute, b: PathRoute): number {
+    return this.#candidates.rank(a) - this.#candidates.rank(b);
+  }
+
+  #winsNeeded(route: PathRoute): number {
+    return WINS[this.#compare(route, TCP) > 0 ? 'tcp' : route.kind];
   }
 
   #attempts(rivals: readonly PathRoute[]): readonly RouteAttempt[] {
-    const { others, anyRelay, tcp } = SCHEDULES[this.mode];
+    const { others, anyRelay, tcp, lastResort } = SCHEDULES[this.mode];
     const round = this.#round;
     const isSearching = this.isConfirmed || round >= others;
     const copies = !this.isConfirmed && rivals.length > 0 ? 3 : 1;
     const routes = new Array<PathRoute>(copies).fill(this.#current);
     this.#misses += copies;
     if (isSearching) {
-      const hasUdpRival = rivals.some(({ kind }) => kind !== 'tcp');
+      const hasUdpRival = rivals.some((route) => this.#compare(route, TCP) < 0);
       const all = [
         ...rivals,
         ...this.#candidates.direct(),
         ...(hasUdpRival ? [] : this.#candidates.relays(this.isConfirmed || round >= anyRelay)),
         ...(hasUdpRival || round < tcp ? [] : [TCP]),
+        ...(rivals.length > 0 || round < lastResort ? [] : this.#candidates.lastResorts()),
       ].filter((route) => this.#isWanted(route));
       routes.push(...new Map(all.map((route) => [routeKey(route), route])).values());
     }

@@ -1,6 +1,7 @@
 /** Decides when paths are probed. The cost at rest does not grow with the swarm: the interval per peer does. */
 import { NAT_MEMORY_MS, type Path } from './path.js';
-import type { SearchMode } from './route-search.js';
+import type { SearchMode } from './route.js';
+import { isPinned } from './route.js';
 
 export interface Pace {
   /** This time lies between two routine probes of one node, over all its peers. */
@@ -48,7 +49,7 @@ export const JITTER = 0.2;
 const KEEPALIVE_MS = NAT_MEMORY_MS * 0.75;
 const BACKOFF_FIRST_MS = 2000;
 /** After a change, better routes are sought this often even on an idle path: relays may not have been ready. */
-const EAGER_SEARCHES = 3;
+export const EAGER_SEARCHES = 3;
 /** So many answers show that a loss of 10 % has ended. */
 const FOLLOW_UPS = 45;
 
@@ -90,7 +91,7 @@ export function searchMode(path: Path, pace: Pace, nowMs: number): SearchMode {
 }
 
 export function mayImprove(path: Path, pace: Pace, nowMs: number): boolean {
-  return path.route.kind !== 'vxlan' && nowMs >= improveAtMs(path, pace);
+  return (path.route.kind !== 'vxlan' || isPinned(path.route)) && nowMs >= improveAtMs(path, pace);
 }
 
 /** A fall of the MTU is often brief, so the pause between searches for a larger one starts short and doubles. */

@@ -1,14 +1,15 @@
 import type { Prng } from '../../../base/prng.js';
-import type { UplinkObstacle, UplinkReport } from '../../../model/uplinks.js';
+import type { UplinkObstacle, UplinkReport, UplinkStatus } from '../../../model/uplinks.js';
 import type { PathProbe } from '../wire/messages.js';
 import { Uplink } from './uplink.js';
+import { LossTrials } from './uplink-loss.js';
 import { PROBE_PACE, type UplinkPace } from './uplink-pace.js';
 
 /** A failed uplink is checked after this share of the time since it failed. */
 const BACKOFF_SHARE = 0.1;
 
 export interface UplinkSurroundings {
-  isMetered(): boolean;
+  isMetered(uplink: string): boolean;
   /** Returns the peers outside the site, those that are most likely to reply first. */
   witnesses(): readonly string[];
   isWitness(peer: string): boolean;
@@ -27,7 +28,11 @@ export interface SavedUplink {
  *
  * A *check* is a probe through one uplink to such a peer, the *witness*. Its reply returns the same way, so it proves
  * both directions. The active uplink is left if the host shows an obstacle, or if it stays silent while another one
- * gets replies. Silence on all uplinks changes nothing, because the witnesses may be down.
+ * gets replies, or if it loses many checks and another one clearly does not. Silence on all uplinks changes nothing,
+ * because the witnesses may be down.
+ *
+ * A DHCP client may remove and restore an address or route. Frames take a backup meanwhile, which is cheap to undo, but
+ * the switch is reported and counted only if the gap lasts.
  */
 export class UplinkChoice {
   /** Starts at random, and increases with each switch. It tells peers that their route to this node is stale. */
@@ -41,6 +46,11 @@ export class UplinkChoice {
   readonly #proven = new Set<string>();
   /** The active uplink's misses when another one first replied during its silence. */
   #missesAtRival: number | undefined;
+  readonly #trials = new LossTrials<Uplink>();
+  /** Set while a renewal may be in progress on an uplink that was active. */
+  #renewal:
+    | { readonly uplink: Uplink; readonly report: UplinkReport; readonly endMs: number }
+    | undefined;
   #switches = 0;
   #hasWitness = true;
   #trafficMs = Number.NEGATIVE_INFINITY;
@@ -64,14 +74,22 @@ export class UplinkChoice {
     );
   }
 
+  get others(): readonly Uplink[] {
+    return this.#uplinks.filter((one) => one !== this.active);
+  }
+
+  /** Returns whether the node would rather use this uplink than the active one. */
+  hasLeft(name: string): boolean {
+    return this.#uplinks.some((one) => one.name === name && this.#isPreferred(one));
+  }
+
   report(): UplinkReport {
-    const uplinks = this.#uplinks.map(({ name, state, obstacle }) => ({
-      name,
-      isActive: name === this.active.name,
-      state,
-      ...(state === 'failed' && { cause: obstacle ?? ('no_reply' as const) }),
-    }));
-    return { uplinks, switches: this.#switches };
+    const uplinks = this.#uplinks.map(({ name, state, obstacle, isLossy }): UplinkStatus => {
+      const cause = state === 'failed' ? (obstacle ?? 'no_reply') : isLossy && 'lossy';
+      const isActive = name === this.active.name;
+      return cause ? { name, isActive, state: 'failed', cause } : { name, isActive, state };
+    });
+    return this.#renewal?.report ?? { uplinks, switches: this.#switches };
   }
 
   save(): SavedUplink {
@@ -101,7 +119,8 @@ export class UplinkChoice {
   }
 
   nextDeadlineMs(): number {
-    return Math.max(0, Math.min(...this.#uplinks.map((one) => this.#dueMs(one))));
+    const dueMs = this.#uplinks.map((one) => this.#dueMs(one));
+    return Math.max(0, Math.min(...dueMs, this.#renewal?.endMs ?? Infinity));
   }
 
   /** Call it at the deadline, and when the host's links or routes have changed. */
@@ -143,7 +162,7 @@ export class UplinkChoice {
    * @param periodMs Continuous traffic is reported at least this often.
    */
   onTraffic(periodMs: number, nowMs: number): void {
-    if (!this.#around.isMetered() || !this.#hasAlternative()) return;
+    if (!this.#around.isMetered(this.active.name) || !this.#hasAlternative()) return;
     const sinceMs = nowMs - this.#trafficMs;
     if (sinceMs < this.#pace.intervalMs.active) return;
     this.#busyUntilMs = Math.max(this.#busyUntilMs, sinceMs <= periodMs ? nowMs + periodMs : nowMs);
@@ -172,6 +191,9 @@ export class UplinkChoice {
 
   #evaluate(uplink: Uplink, nowMs: number): void {
     const obstacle = this.#around.obstacleOf(uplink.name, this.active.witness);
+    const { renewalMs } = this.#pace;
+    if (renewalMs && uplink === this.active && uplink.state === 'working' && mayBeRenewal(obstacle))
+      this.#renewal ??= { uplink, report: this.report(), endMs: nowMs + renewalMs };
     if (obstacle !== uplink.obstacle) uplink.reset();
     uplink.obstacle = obstacle;
     const { silenceMs, misses } = this.#pace.failure[uplink === this.active ? 'active' : 'standby'];
@@ -180,13 +202,37 @@ export class UplinkChoice {
   }
 
   #choose(nowMs: number): void {
-    const next = this.#findBetter(nowMs);
-    if (next === undefined || next === this.active) return;
-    if (this.active.state === 'failed') this.active.holdDown(nowMs);
-    this.active = next;
-    this.#missesAtRival = undefined;
+    this.#endRenewal(nowMs);
+    const { active } = this;
+    const hasTrials = this.#pace.lossTrialMs !== undefined;
+    const winner = hasTrials ? this.#trials.step(active, this.others, nowMs) : undefined;
+    const next = this.#findBetter(nowMs) ?? winner;
+    if (next === undefined || next === active) return;
+    active.isLossy = next === winner;
+    this.#switchTo(next);
+    if (active === this.#renewal?.uplink) return;
+    if (active.state === 'failed' || active.isLossy) active.holdDown(nowMs);
     this.#switches += 1;
+  }
+
+  #switchTo(uplink: Uplink): void {
+    this.active = uplink;
+    uplink.isLossy = false;
+    this.#missesAtRival = undefined;
     this.epoch = (this.epoch + 1) >>> 0;
+  }
+
+  #endRenewal(nowMs: number): void {
+    if (this.#renewal === undefined) return;
+    const { uplink, endMs } = this.#renewal;
+    if (mayBeRenewal(uplink.obstacle) && nowMs < endMs) return;
+    this.#renewal = undefined;
+    if (uplink === this.active) return;
+    if (uplink.obstacle === undefined) this.#switchTo(uplink);
+    else {
+      uplink.holdDown(nowMs);
+      this.#switches += 1;
+    }
   }
 
   #findBetter(nowMs: number): Uplink | undefined {
@@ -254,16 +300,19 @@ export class UplinkChoice {
       return this.#backoffMs(active);
     if (active.misses >= this.#pace.doubtfulMisses) return this.#pace.intervalMs.doubtful;
     if (active.misses > 0 || active.sentMs < this.#busyUntilMs) return this.#pace.intervalMs.active;
-    if (this.#around.isMetered()) return this.#pace.intervalMs.meteredIdle;
+    if (this.#around.isMetered(this.active.name)) return this.#pace.intervalMs.meteredIdle;
     const isWatched = active === this.#uplinks[0] || this.#hasAlternative();
     return isWatched ? this.#pace.intervalMs.active : this.#pace.intervalMs.lastResort;
   }
 
   #standbyMs(uplink: Uplink): number {
     const { active } = this;
+    const { lossTrialMs } = this.#pace;
+    if (lossTrialMs !== undefined && this.#trials.isTesting(uplink)) return lossTrialMs;
     const areBothDown = active.state === 'failed' && uplink.state === 'failed';
-    if (active.misses > this.#pace.doubtfulMisses && !areBothDown)
-      return this.#pace.intervalMs.rival;
+    // On a lossy uplink, short runs of misses are common, and each would cost the standby several checks.
+    const doubtfulMisses = this.#pace.doubtfulMisses * (active.loss.isHigh ? 3 : 1);
+    if (active.misses > doubtfulMisses && !areBothDown) return this.#pace.intervalMs.rival;
     if (uplink.state === 'failed') return this.#backoffMs(uplink);
     return uplink.misses > 0 || this.#isPreferred(uplink)
       ? this.#pace.intervalMs.retry
@@ -272,7 +321,7 @@ export class UplinkChoice {
 
   #backoffMs(uplink: Uplink): number {
     const { sentMs, failedMs = sentMs } = uplink;
-    if (uplink === this.#uplinks[0] && !this.#around.isMetered())
+    if (uplink === this.#uplinks[0] && !this.#around.isMetered(uplink.name))
       return this.#pace.intervalMs.retry;
     const isNeeded = this.active.state === 'failed' || this.#isPreferred(uplink);
     const maxMs = isNeeded ? this.#pace.intervalMs.needed : this.#pace.intervalMs.standby;
@@ -287,10 +336,15 @@ export class UplinkChoice {
   }
 
   #hasAlternative(): boolean {
-    return this.#uplinks.some((one) => one !== this.active && one.state !== 'failed');
+    return this.#uplinks.some(
+      (one) => one !== this.active && one.state !== 'failed' && !one.isLossy,
+    );
   }
 
   #newId(): number {
     return this.#prng.nextUint32() || 1;
   }
 }
+
+const mayBeRenewal = (obstacle: UplinkObstacle | undefined): boolean =>
+  obstacle === 'no_route' || obstacle === 'no_address';

@@ -30,6 +30,10 @@ export interface UplinkPace {
   readonly confirmingMisses: number;
   /** A reply is evidence for a switch for this long. */
   readonly freshMs: number;
+  /** The interval of a standby's checks while its loss is compared with the active uplink's. Absent: loss is ignored. */
+  readonly lossTrialMs?: number;
+  /** An address or route that is missing for less than this is a DHCP renewal, and not a failure. */
+  readonly renewalMs?: number;
 }
 
 /**
@@ -51,4 +55,6 @@ export const PROBE_PACE: UplinkPace = {
   failure: { active: { silenceMs: 2200, misses: 10 }, standby: { silenceMs: 5000, misses: 6 } },
   confirmingMisses: 6,
   freshMs: 1500,
+  lossTrialMs: 200,
+  renewalMs: 1000,
 };

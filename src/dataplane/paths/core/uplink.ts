@@ -1,5 +1,6 @@
 import type { UplinkObstacle, UplinkStatus } from '../../../model/uplinks.js';
 import type { UdpEndpoint } from '../wire/messages.js';
+import { LossWindow } from './uplink-loss.js';
 
 const NEVER = Number.NEGATIVE_INFINITY;
 /** An uplink that has failed must work for this long before traffic returns. Each further failure doubles the time. */
@@ -27,6 +28,9 @@ export class Uplink {
   failedMs: number | undefined;
   /** The shorter of the last two round trips, so that a stall is not taken for distance. */
   rttMs = 0;
+  readonly loss = new LossWindow();
+  /** Traffic has left this uplink because of its loss, which has not ended. */
+  isLossy = false;
   #lastRttMs = 0;
   #firstMissMs = NEVER;
   #stableSinceMs: number | undefined;
@@ -44,9 +48,10 @@ export class Uplink {
     return this.answeredMs === NEVER ? 'unknown' : 'working';
   }
 
-  /** Whether replies have arrived for the whole hold-down time. */
+  /** Whether replies have arrived for the whole hold-down time, and with little loss. */
   get isStable(): boolean {
     const sinceMs = this.#stableSinceMs;
+    if (this.isLossy) return false;
     return this.misses === 0 && sinceMs !== undefined && this.answeredMs - sinceMs >= this.#holdMs;
   }
 
@@ -56,7 +61,10 @@ export class Uplink {
   }
 
   onSent(id: number, peer: string, nowMs: number): void {
-    if (this.misses++ === 0) this.#firstMissMs = nowMs;
+    if (this.misses++ === 0) {
+      this.#firstMissMs = nowMs;
+      this.loss.onSent(id, nowMs);
+    }
     if (this.misses > STABLE_MISSES_MAX) this.#stableSinceMs = undefined;
     this.#pending.set(id, { peer, sentMs: nowMs });
     const [oldest = id] = this.#pending.keys();
@@ -68,6 +76,8 @@ export class Uplink {
     const check = this.#pending.get(id);
     if (check?.peer !== peer) return false;
     this.#pending.delete(id);
+    this.loss.onReply(id, check.sentMs);
+    this.isLossy &&= !this.loss.isLow;
     this.rttMs = Math.min(nowMs - check.sentMs, this.#lastRttMs);
     this.#lastRttMs = nowMs - check.sentMs;
     this.witness = peer;
@@ -106,5 +116,7 @@ export class Uplink {
     this.failedMs = undefined;
     this.#stableSinceMs = undefined;
     this.#pending.clear();
+    this.loss.clear();
+    this.isLossy = false;
   }
 }

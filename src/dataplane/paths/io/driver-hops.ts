@@ -37,11 +37,8 @@ export class DriverHops implements EnvelopeOffload {
   /** The driver's numbers of the UDP sockets, by descriptor, and of the raw sockets. */
   readonly #senders = new Map<number, number>();
   readonly #rawSenders = new Map<SocketFamily, number>();
-  /** Raw sockets for an uplink that the host's routing would not choose. The driver has a copy of each descriptor. */
-  readonly #boundSenders = new Map<
-    SocketFamily,
-    { readonly fd: number; readonly sender: number }
-  >();
+  /** Raw sockets by uplink and family, where the host's routing would choose another. The driver has a copy of each. */
+  readonly #boundSenders = new Map<string, { readonly fd: number; readonly sender: number }>();
   readonly #steering: UplinkSteering | undefined;
   #source = NO_SOURCE;
 
@@ -123,12 +120,13 @@ export class DriverHops implements EnvelopeOffload {
     });
   }
 
-  /** Only one uplink is active at a time, so one socket for each family is bound to them in turn. */
+  /** The socket is bound again each time, because a modem can return under a new index. */
   #senderThrough(device: string, to: UdpEndpoint): number {
     const family = familyOf(to.address);
-    const fd = this.#boundSenders.get(family)?.fd ?? openEnvelopeSocket(family, SOCK.RAW);
+    const key = `${device} ${family.index}`;
+    const fd = this.#boundSenders.get(key)?.fd ?? openEnvelopeSocket(family, SOCK.RAW);
     if (fd === -1) return -1;
-    const { sender } = entryOf(this.#boundSenders, family, () => ({
+    const { sender } = entryOf(this.#boundSenders, key, () => ({
       fd,
       sender: this.#io.addSender(fd, this.#dataPort),
     }));

@@ -74,6 +74,8 @@ export interface PathProbe {
   readonly isUplinkCheck?: true;
   /** Releases up to 0.7 take this and the previous field for padding. */
   readonly uplink?: AnnouncedUplink;
+  /** Sent through another uplink than the active one, in search of a route inside the site. 0.8 ignores it. */
+  readonly isPinned?: true;
 }
 
 export interface Fragment {
@@ -125,6 +127,7 @@ const MORE_FLAGS = {
   handshake: 8,
   share: 16,
   agreement: 32,
+  pinned: 64,
 };
 
 /** @param paddedBytes Smallest size of a probe. */
@@ -234,6 +237,7 @@ function writeProbe(writer: ByteWriter, probe: PathProbe): void {
     (probe.isUplinkCheck ? MORE_FLAGS.uplinkCheck : 0) |
     (probe.uplink ? MORE_FLAGS.uplink : 0) |
     (probe.session?.handshake ? MORE_FLAGS.handshake : 0) |
+    (probe.isPinned ? MORE_FLAGS.pinned : 0) |
     (share ? MORE_FLAGS.share : 0) |
     (agreement ? MORE_FLAGS.agreement : 0) |
     (probe.session?.hasPrivateKeys ? MORE_FLAGS.privateKeys : 0);
@@ -273,6 +277,7 @@ function readMoreFields(reader: ByteReader, { session }: PathProbe): Partial<Pat
   return {
     ...((flags & MORE_FLAGS.uplinkCheck) !== 0 && { isUplinkCheck: true }),
     ...((flags & MORE_FLAGS.uplink) !== 0 && { uplink: readUplink(reader) }),
+    ...((flags & MORE_FLAGS.pinned) !== 0 && { isPinned: true }),
     ...(session && { session: readKeyFields(reader, flags, session) }),
   };
 }

@@ -149,6 +149,12 @@ function targetsOf(
       .list()
       .map(({ node, endpoint }) => [node, endpoint ? parseRemote(endpoint) : undefined]),
   );
+  // A private address may also be that of a node at another site, which the fault must spare.
+  const isShared = (other: string, owner: string) =>
+    nodes.some(
+      ({ id, address, otherAddresses }) =>
+        id !== owner && !peers.has(id) && (address === other || otherAddresses?.includes(other)),
+    );
   const ownGossipPort = members.get(swarm.identity.nodeId)?.port;
   return nodes
     .filter(({ id }) => peers.has(id))
@@ -169,6 +175,7 @@ function targetsOf(
         node.address,
         node.dataPathAddress,
         node.gossipAddress,
+        ...(node.otherAddresses ?? []).filter((other) => !isShared(other, node.id)),
         member?.address,
         endpoint?.address,
       ];

@@ -21,6 +21,7 @@ const CAUSES: Record<
     "gets no replies, because the host's firewall has a strict reverse-path rule",
     "find 'fib saddr . iif' or '-m rpfilter' in the firewall, and accept established connections before it, in a chain that follows connection tracking (mangle, not raw); for firewalld's IPv6 rule, set IPv6_rpfilter=loose, or no before version 2.2",
   ],
+  lossy: ['loses many packets', 'check its cable or radio signal, its router and its provider'],
   no_reply: [
     'gets no replies from other nodes',
     'check its router, provider and data plan, and that firewalls at both ends admit its traffic',

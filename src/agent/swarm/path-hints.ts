@@ -1,0 +1,34 @@
+/** Derives from a path what the agent's own traffic to that peer needs to know (ADR 110). */
+import { isOffered, type PathReport, pinOf } from '../../dataplane/paths/index.js';
+import type { MemberHint } from '../../gossip/index.js';
+import type { PeerExit } from '../uplinks/peer-exits.js';
+
+export interface HintedPeer {
+  readonly address: string;
+  readonly gossipAddress: string;
+  readonly otherAddresses: readonly string[];
+  readonly report?: PathReport;
+}
+
+export function exitOf(
+  { address, gossipAddress, otherAddresses, report }: HintedPeer,
+  isDown: boolean,
+): PeerExit {
+  const all = [...new Set([address, gossipAddress, ...otherAddresses])];
+  if (report?.state !== 'working' || isDown) return { unknown: all };
+  const { route } = report;
+  const uplink = pinOf(route);
+  if (uplink === undefined) return { unknown: [] };
+  const used = route.kind === 'udp' ? route.endpoint.address : address;
+  return { pinned: { address: used, uplink }, unknown: all.filter((one) => one !== used) };
+}
+
+export function hintOf({ report }: HintedPeer): MemberHint {
+  if (report?.state !== 'working') return {};
+  const { route, peer, isMetered } = report;
+  return {
+    ...(route.kind === 'udp' && isOffered(route, peer) && { address: route.endpoint.address }),
+    // The data process of 0.8 does not say.
+    ...(isMetered === false && { isUnmetered: true }),
+  };
+}
