@@ -170,6 +170,12 @@ t.test('a till reaches its provider during an outage', { skip, timeout: 900_000 
     );
   });
   t.notMatch(problems, /from tasks on shop fail|via wwan0/, 'the till is not among them');
+  t.match(problems, 'only services with the label shoal.egress=failover ask');
+  const doctor = await run(lab.lab.commandIn('cloud', [...shoalArgv, 'doctor']), {
+    env: lab.lab.envOf('cloud'),
+    timeoutMs: WAIT_MS,
+  });
+  t.notMatch(doctor.stdout, 'rules for forwarding', 'the doctor does not blame the firewall');
 
   await shoal('service', 'update', '-d', '--label-add', 'shoal.egress=failover', 'other');
   await untilReply(other, PARTNER, BY_LTE);

@@ -12,6 +12,6 @@ const routes = texts.map((text, id) => {
 const port = { name: 'shoal-o1', addresses: ['172.31.0.2'], address6: 'fd00::2' };
 await new SourceRouting(host).set([{ port, routes }]);
 for (const { problem } of host.problems()) process.stdout.write(problem.text);
-for (const { name, state } of await host.list())
-  if (state !== 'present') process.stdout.write(name);
+for (const { name, state, repairs } of await host.list())
+  if (state !== 'present' || repairs > 0) process.stdout.write(name);
 await host.close(false);

@@ -44,6 +44,8 @@ t.test("a route's source address leaves as the host's own packets do", { skip },
   t.equal(exitOf('10.9.0.1'), first, 'a narrower route with another address');
   t.equal(exitOf('10.7.0.1'), first, "the operator's exception");
   t.equal(exitOf('10.1.0.1', '172.31.0.3'), first, 'an ordinary task');
+  t.equal(apply('0.0.0.0/0 192.0.2.5'), '');
+  t.equal(exitOf('198.51.100.1'), second, 'the narrower routes are gone');
   apply('192.0.2.0/24 192.0.2.5');
   t.equal(exitOf('192.0.2.77'), 'dev eth1', 'the LAN of the address is not sent to its router');
   apply(...routes);

@@ -43,7 +43,7 @@ export interface FailoverFacts {
  * - `host`: the host's route stays in charge, although it avoids the active uplink.
  * - `same`: the host uses the active uplink anyway.
  * - `moved`: the tasks leave the host's route.
- * - `rejected`: only failed uplinks have this family. An immediate error makes programs try the other one.
+ * - `rejected`: only failed uplinks have this family. An error makes programs try the other one.
  */
 export type Steering = 'host' | 'same' | 'moved' | 'rejected';
 

@@ -9,7 +9,6 @@ import { isInSubnet } from '../../../base/ip-address.js';
 import { EGRESS_BRIDGE } from '../../../dataplane/host/core/egress-items.js';
 import type { HostItem, RuleItem } from '../../../dataplane/host/core/items.js';
 import { isPrefixWithin } from '../../../model/network-route-syntax.js';
-import { prefixBits } from './rows.js';
 
 export interface SourceRoute {
   /** The router namespace's address on the egress bridge. */
@@ -40,8 +39,7 @@ export function sourceRuleItems(
           priority,
           from: router,
           inputLink: EGRESS_BRIDGE,
-          // The kernel lists no destination for a rule that matches all.
-          ...(prefixBits(part) > 0 && { to: part }),
+          to: part,
           table,
           ...(suppressPrefixLength !== undefined && { suppressPrefixLength }),
         }),
@@ -58,12 +56,15 @@ function selectsBySource(rule: HostRule, address: string): boolean {
   return from.includes('/') ? isInSubnet(address, from) : from === address;
 }
 
-/** Returns the prefixes that cover `prefix` without the holes. */
+/**
+ * Returns the prefixes that cover `prefix` without the holes. A default prefix is always split: when it adds or deletes
+ * a rule without a destination, the kernel takes any other destination for the same rule.
+ */
 function subtract(prefix: string, holes: readonly string[]): string[] {
   if (holes.some((hole) => isPrefixWithin(prefix, hole))) return [];
   const inner = holes.filter((hole) => isPrefixWithin(hole, prefix));
-  if (inner.length === 0) return [prefix];
   const [first, bits] = ipaddr.parseCIDR(prefix);
+  if (inner.length === 0 && bits > 0) return [prefix];
   const upper = first
     .toByteArray()
     .map((byte, i) => (i === bits >> 3 ? byte | (0x80 >> (bits & 7)) : byte));

@@ -71,6 +71,9 @@ const AFTER_PROBES: Partial<Record<ProblemCode, string>> = {
     "the node that holds the address must receive traffic on its interface, have the ports open, and reach a task: see 'shoal address ls', and check that the tasks accept connections",
 };
 
+const EGRESS_ON_BACKUP =
+  "repair the failed uplink, or give the service the label shoal.egress=failover; if it has that, check the backup's data plan and the destination";
+
 /** A node that cannot give tasks IPv6 knows the cause and the remedy, so probes add nothing. */
 const isEgressLimitation = ({ code, severity }: Pick<Problem, 'code' | 'severity'>) =>
   code === 'egress_failing' && severity !== 'failure';
@@ -146,10 +149,14 @@ export function joinFindings(
     code === 'no_manager'
       ? names.includes(self)
       : scope === 'swarm' && severity !== 'note' && !(code === 'no_leader' && away.size > 0);
+  const onBackup = problems.flatMap(({ code, nodes }) => (code === 'uplink_backup' ? nodes : []));
+  const nextStepOf = ({ code, nodes: names }: Problem) =>
+    code === 'egress_failing' && names.every((name) => onBackup.includes(name))
+      ? EGRESS_ON_BACKUP
+      : AFTER_PROBES[code];
   const entries = listed.map((problem) => {
     const remedy =
-      (isProbed(problem) && !isEgressLimitation(problem) && AFTER_PROBES[problem.code]) ||
-      problem.remedy;
+      (isProbed(problem) && !isEgressLimitation(problem) && nextStepOf(problem)) || problem.remedy;
     const evidence = [...describeLosses(problem, losses), ...problem.evidence];
     return toEntry({ ...problem, remedy, evidence }, self, added.get(problem) ?? []);
   });

@@ -83,6 +83,8 @@ function relate(
   return { explains, symptom: isOfProgram ? symptomOf(service) : undefined };
 }
 
+const isOnBackup = ({ uplinks = [] }: NodeFacts) => uplinks.findIndex((one) => one.isActive) > 0;
+
 export const createOutcomeProblem = defineProblems({
   port_failing: (
     f: OfPort & { mismatch: { targetPort: number; where: string; remedy: string } | undefined },
@@ -116,7 +118,7 @@ export const createOutcomeProblem = defineProblems({
   names_failing: (f: Failing & { servers: string | undefined }) => ({
     text: `tasks on ${listNodes(f.nodes)} cannot resolve most outside names`,
     evidence: countFailures(f, `got no usable response from ${f.servers ?? 'the name servers'}`),
-    remedy: `check the name servers in /etc/resolv.conf of ${listNodes(f.nodes)}, or those of the service's --dns, and the route to them`,
+    remedy: `check the name servers in /etc/resolv.conf of ${listNodes(f.nodes)}, or those of the service's --dns, and the route to them${f.nodes.some(isOnBackup) ? '; only services with the label shoal.egress=failover ask through the backup uplink' : ''}`,
     causes: conditionsOf('node', f.nodes),
   }),
   'names_failing/service': (f: OfService & { name: string; target: ServiceFacts | undefined }) => ({
