@@ -55,6 +55,13 @@ t.test('a task follows the active uplink, and nothing else does', { skip }, asyn
     await open(INTERNET6),
     await open('192.0.2.2'),
   ];
+  shell(
+    host,
+    `ip address del 192.0.2.1/24 dev eth0; ip address add 192.0.2.1/24 dev eth0
+    ip route add default via 192.0.2.2 metric 100`,
+  );
+  await t.resolves(toInternet() as Promise<unknown>, 'a DHCP renewal resets nothing');
+  await toLan();
   // The backup must not see segments of the old connections, which a carrier would drop silently.
   shell(
     host,

@@ -25,6 +25,11 @@ import type { HostReader } from './kernel-items.js';
 import { hasNftables, hasNftSampling } from './nftables.js';
 
 const OWNER = 'egress failover';
+/**
+ * Connections without a conntrack entry are reset on a backup, and for this long after a switch. At other times they
+ * can continue, as after a DHCP client has removed and added the same address.
+ */
+const RESET_MS = 600_000;
 
 /** The namespace of a task whose internet traffic follows the active uplink. */
 export interface FailoverTask {
@@ -54,7 +59,10 @@ export class EgressFailover {
   #backupExits: readonly UplinkExit[] = [];
   /** The active uplink and the moved ports at the last cleanup of conntrack. */
   #cleaned: string | undefined;
-  #isDeclared = false;
+  /** `undefined` until this process has declared its items. */
+  #active: string | undefined;
+  /** Runs for `RESET_MS` after a switch. */
+  #resetTimer: NodeJS.Timeout | undefined;
   #isClosed = false;
 
   constructor(options: EgressFailoverOptions) {
@@ -74,6 +82,7 @@ export class EgressFailover {
   /** The items stay in the kernel for the next process. */
   close(): Promise<void> {
     this.#isClosed = true;
+    clearTimeout(this.#resetTimer);
     return this.update();
   }
 
@@ -86,7 +95,7 @@ export class EgressFailover {
     this.#namespaces = new Set(tasks.map(({ netnsId }) => netnsId));
     if (joined.length === 0) {
       this.#backupExits = [];
-      const isKnown = this.#isDeclared || this.#options.isComplete();
+      const isKnown = this.#active !== undefined || this.#options.isComplete();
       if (host.recorded(OWNER).length === 0) host.release(OWNER);
       else if (isKnown) await host.want(OWNER, []);
       return;
@@ -95,7 +104,8 @@ export class EgressFailover {
     const report = this.#options.report();
     const active = activeUplink(report);
     if (report === undefined || active === undefined) return;
-    this.#isDeclared = true;
+    if (active !== (this.#active ?? active)) this.#onSwitch();
+    this.#active = active;
     await host.follow(OWNER, ['links', 'routes', 'rules'], (kernel) =>
       this.#derive(kernel, report, active, joined),
     );
@@ -103,6 +113,14 @@ export class EgressFailover {
     // Best effort: without nf_conntrack_netlink, masquerading drops the entry together with the flow's next packet.
     if (state !== this.#cleaned) await forgetMovedFlows(report, joined).catch(() => {});
     this.#cleaned = state;
+  }
+
+  #onSwitch(): void {
+    clearTimeout(this.#resetTimer);
+    this.#resetTimer = setTimeout(() => {
+      this.#resetTimer = undefined;
+      void this.update();
+    }, RESET_MS).unref();
   }
 
   async #derive(
@@ -126,9 +144,9 @@ export class EgressFailover {
     );
     if (JSON.stringify(exits) !== JSON.stringify(this.#backupExits)) this.#backupExits = exits;
     const items = families.flatMap(({ facts, steering }) => steeringItems(facts, steering, ports));
-    if (!(await hasNftables())) return items;
+    if (!(isOnBackup || this.#resetTimer) || !(await hasNftables())) return items;
     const isSampled = moved.some(({ facts }) => !facts.isV6) && (await hasNftSampling());
-    return [...items, failoverTable(ports, isSampled)];
+    return [failoverTable(ports, isSampled), ...items];
   }
 }
 
