@@ -102,8 +102,11 @@ t.test('several threads encrypt', { skip }, async (t) => {
   const underlay = new PacketSocket(t, lab.lab.node('node2').netns, 'eth0');
   const flows = startFlows(t, a.netns, b.address);
   await flows('the flows of several lanes keep their order');
-  const captured = underlay.received().map((frame) => frame.subarray(42));
-  const samples = [0x61, 0x62].map((marker) => captured.find(([first]) => first === marker));
+  const takeSamples = (socket: PacketSocket) => {
+    const captured = socket.received().map((frame) => frame.subarray(42));
+    return [0x61, 0x62].map((marker) => captured.find(([first]) => first === marker));
+  };
+  let samples = takeSamples(underlay);
   const replay = async (what: string) => {
     const read = async () => (await lab.status('node2')).counters.io['openReplayedDrops'] ?? 0;
     const before = await read();
@@ -149,9 +152,18 @@ t.test('several threads encrypt', { skip }, async (t) => {
   await until('the TAP is repaired', WAIT_MS, async () => (await readLanes('node1')).length === 3);
   await untilLanes([1, 2]);
 
+  // Each start renews the keys, and only the last three decrypt.
+  await t.test('samples under the present keys', async (t) => {
+    const recent = new PacketSocket(t, lab.lab.node('node2').netns, 'eth0');
+    await startFlows(t, a.netns, b.address)('new flows use the repaired lane');
+    samples = takeSamples(recent);
+  });
   await upgrade('node2', 2, 3);
   await untilLanes([1]);
-  await startFlows(t, a.netns, b.address)('the peer follows a node with fewer threads');
+  // A subtest ends its flows. Those of several clients together can overflow the server's socket.
+  await t.test('fewer threads', (t) =>
+    startFlows(t, a.netns, b.address)('the peer follows a node with fewer threads'),
+  );
   await upgrade('node2', 4, 3);
   await untilLanes([1, 2, 3]);
   await replay('a lane that has returned refuses the replay');
@@ -171,6 +183,10 @@ t.test('several threads encrypt', { skip }, async (t) => {
     const status = await lab.call('node1', 'GET', '/shoal/v1/encryption');
     return !(status as EncryptionStatus).rotatingKeys;
   });
-  const used = await captureKeyIds('a rotation of the keys loses nothing');
-  t.ok(known.size > 0 && used.length > 0 && !used.some((id) => known.has(id)), 'keys are new');
+  await rotated('a new ring loses nothing');
+  await upgrade('node1', 4, 3);
+  await until('keys are new', WAIT_MS, async () => {
+    const used = await captureKeyIds('a renewal of the keys loses nothing');
+    return known.size > 0 && used.length > 0 && !used.some((id) => known.has(id));
+  });
 });

@@ -65,7 +65,8 @@ t.test('a site works after a year without a manager, and a missed removal', { sk
   await lab.lab.startAgent(TILL, { command, driver: 'portable' });
   await untilReached(TILL, SERVER);
   await untilReached(SERVER, TILL);
-  t.pass('names and traffic work in both directions, with expired certificates');
+  t.pass('names and traffic work in both directions');
+  t.match((await lab.shoal(TILL, 'status', '--brief')).stdout, /certificate\s+expired/);
 
   await until('the standby hears the holder of the floating address', WAIT_MS, async () => {
     const reports = [SERVER, TILL].map((node) => lab.call(node, 'GET', '/shoal/v1/node-report'));
