@@ -7,9 +7,9 @@ import { skipUnless } from '../support/prerequisites.js';
 import { requireRoot } from '../support/require-tools.js';
 import { Results, seedsOf } from './cases.js';
 import { FAULT_NAMES } from './shops/faults.js';
-import { SERVICE_NAMES } from './shops/names.js';
+import { LAYOUTS, SERVICE_NAMES } from './shops/names.js';
 import { OPERATION_NAMES } from './shops/operations.js';
-import { planSteps, SCENE_COUNT } from './shops/plan.js';
+import { planLayout, planSteps, SCENE_COUNT } from './shops/plan.js';
 import { runShops } from './shops/run.js';
 import { formatStep, parseStep, type Step } from './shops/step.js';
 
@@ -17,8 +17,10 @@ const HELP = `npm run chaos -- life --world shops: releases to shops behind slow
 
 The managers cloud1 to cloud3 run etcd under write load. Two shops are behind NAT and 1 Mbit/s: berlin has the nodes
 berlin1 and berlin2, with fibre and LTE, and paris has paris1. Clients at each site call its services twice a second.
+Tasks on berlin's nodes also call each other.
 
   --seed N        chooses the steps (default 1); FIRST-LAST runs several in turn
+  --layout NAME   berlin's nodes share a lan, or are in two vlans of its router (default: vlans for odd seeds)
   --length N      steps of each seed (default ${SCENE_COUNT})
   --steps 'A B'   runs these steps instead, such as 'release+cut-link,service=ledger,change=image,when=download'
   --plan          prints the steps without running them
@@ -40,11 +42,13 @@ A step is OPERATION[+FAULT...][,SETTING=VALUE...]. These are the defaults:
                     its download or switch
   after=0           seconds from that moment to the faults
   for=30            seconds that the faults last; with when=before, at most until the operation has ended
+  apart=0           the faults end in the order in which they began, this many seconds apart; 0: in the opposite order
 
 Operations: ${OPERATION_NAMES.join(', ')}
 Faults: ${FAULT_NAMES.join(', ')}
 
-reboot and kill-... are single events. days-off also steps all clocks by three days.
+reboot and kill-... are single events. days-off and month-off also step all clocks. modem-first and lan-first cut the
+power of a whole site, and its agents then start before the other interface has an address.
 
 Exit code 1: a checker has found something; 2: wrong arguments or a missing tool; 130: a signal.
 `;
@@ -52,6 +56,7 @@ Exit code 1: a checker has found something; 2: wrong arguments or a missing tool
 const OPTIONS = {
   world: { type: 'string', default: 'shops' },
   seed: { type: 'string', default: '1' },
+  layout: { type: 'string' },
   length: { type: 'string', default: `${SCENE_COUNT}` },
   steps: { type: 'string' },
   plan: { type: 'boolean', default: false },
@@ -83,6 +88,7 @@ const formatSteps = (steps: readonly Step[]) => steps.map(formatStep).join(' ');
 export async function shops(args: string[]): Promise<void> {
   const flags = readOptions(HELP, OPTIONS, args);
   namesOf('world', flags.world, ['shops']);
+  if (flags.layout !== undefined) namesOf('layout', flags.layout, LAYOUTS);
   const { firstSeed, lastSeed } = seedsOf(flags.seed);
   const length = countOf('length', flags.length);
   const given = flags.steps === undefined ? undefined : readSteps(flags.steps);
@@ -91,14 +97,21 @@ export async function shops(args: string[]): Promise<void> {
   const results = new Results(flags.json);
   for (let seed = firstSeed; seed <= lastSeed; seed++) {
     const plan = given ?? planSteps(seed, length);
-    const name = `seed ${seed}`;
+    const layout = LAYOUTS.find((one) => one === flags.layout) ?? planLayout(seed);
+    const name = `seed ${seed}, ${layout}`;
     if (flags.plan) {
       results.add({ name, isGood: true, text: ['', ...plan.map(formatStep)].join('\n       ') });
       continue;
     }
     const logs = flags.logs && join(flags.logs, `shops-${seed}-${process.pid}`);
     if (logs) mkdirSync(logs, { recursive: true });
-    const options = { build, logs, isVerbose: flags.verbose, keepsGoing: flags['keep-going'] };
+    const options = {
+      build,
+      layout,
+      logs,
+      isVerbose: flags.verbose,
+      keepsGoing: flags['keep-going'],
+    };
     const { findings, steps, requests, failed } = await runShops(plan, options);
     const isGood = findings.length === 0;
     const lines = [
@@ -106,7 +119,9 @@ export async function shops(args: string[]): Promise<void> {
       ...findings.map(({ checker, text }) => `${checker}: ${text}`),
     ];
     if (!isGood)
-      lines.push(`to repeat: npm run chaos -- life --world shops --steps '${formatSteps(steps)}'`);
+      lines.push(
+        `to repeat: npm run chaos -- life --world shops --layout ${layout} --steps '${formatSteps(steps)}'`,
+      );
     results.add({ name, isGood, text: lines.join('\n       '), findings });
   }
   results.finish();

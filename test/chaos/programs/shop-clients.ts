@@ -1,4 +1,4 @@
-/** The clients at one site of the chain of shops. Prints a JSON line for each request and each acknowledged write. */
+/** The clients at one site of the chain of shops. Prints a JSON line for each request, visit and acknowledged write. */
 import { request } from 'node:http';
 import { text } from 'node:stream/consumers';
 import {
@@ -6,12 +6,14 @@ import {
   ETCD_PORT,
   findService,
   MANAGERS,
+  NEIGHBOURS,
   type NodeName,
   PROBE_EVERY_MS,
   PROBES,
   type Probe,
   REQUEST_MS_MAX,
   siteOf,
+  VISIT_EVERY_MS,
 } from '../shops/names.js';
 
 const site = process.argv[2];
@@ -37,14 +39,22 @@ function parseAnswer(page: string) {
   return { version, node, instance, writers };
 }
 
+const describe = ({ code, message }: NodeJS.ErrnoException) =>
+  code === 'ABORT_ERR' ? 'timeout' : (code ?? message);
+
 async function ask(probe: Probe): Promise<void> {
   const fromMs = Date.now();
   const outcome = await call(probe.via, findService(probe.service).port, '/')
     .then((page) => ({ answer: parseAnswer(page) }))
-    .catch(({ code, message }) => ({
-      error: code === 'ABORT_ERR' ? 'timeout' : (code ?? message),
-    }));
+    .catch((error) => ({ error: describe(error) }));
   print({ ...probe, fromMs, untilMs: Date.now(), ...outcome });
+}
+
+async function visit({ node, port }: (typeof NEIGHBOURS)[number]): Promise<void> {
+  const fromMs = Date.now();
+  const page = await call(node, port, '/cgi-bin/visit').catch(describe);
+  const error = page === 'done\n' ? undefined : page.trim().replaceAll('\n', '; ') || 'no page';
+  print({ from: node, fromMs, untilMs: Date.now(), error });
 }
 
 let lastKey = 0;
@@ -60,3 +70,6 @@ setInterval(() => {
   for (const probe of PROBES) if (siteOf(probe.via) === site) void ask(probe);
   if (site === 'cloud') for (const member of MANAGERS) write(member);
 }, PROBE_EVERY_MS);
+setInterval(() => {
+  for (const one of NEIGHBOURS) if (siteOf(one.node) === site) void visit(one);
+}, VISIT_EVERY_MS);

@@ -7,6 +7,7 @@ import { type FaultContext, findFault, listAffected } from './faults.js';
 import type { Log } from './logs.js';
 import {
   CONSOLE,
+  NEIGHBOURS,
   NODES,
   type NodeName,
   PROBE_EVERY_MS,
@@ -72,8 +73,13 @@ export class Driver {
         const own = recent.filter((one) => one.service === service && one.via === via);
         return own.length === 0 || own.some(({ answer }) => answer?.version !== version);
       });
+      const apart = NEIGHBOURS.filter(({ node }) => {
+        const last = this.#seen.visits.findLast(({ from }) => from === node);
+        return last === undefined || last.error !== undefined;
+      });
       const ready = (await this.#operator.listNodes('ready')) ?? [];
       return [
+        ...apart.map(({ node, peer }) => `${node} does not reach ${peer}`),
         ...NODES.filter((node) => !ready.includes(node)).map((node) => `${node} is not ready`),
         ...unserved.map(({ service, via }) => `${service} on ${via} lacks its last good version`),
       ];
@@ -137,7 +143,7 @@ export class Driver {
 
   /** @returns The function that ends the faults. */
   async #beginFaults(step: Step): Promise<() => Promise<void>> {
-    const { faults, when } = step;
+    const { faults, when, apart } = step;
     const victim = this.#findVictim(step);
     const isDown = async () => (await this.#operator.listNodes('down'))?.includes(victim) ?? false;
     const untilDown = async () => void (await holdsWithin(DOWN_MS_MAX, isDown));
@@ -145,9 +151,9 @@ export class Driver {
     const endings: (() => Promise<void>)[] = [];
     for (const name of faults) {
       const fault = findFault(name);
-      const { kind } = fault;
+      const { kind, lacksLan } = fault;
       const records = listAffected(fault, victim).flatMap((node) =>
-        kind ? [{ kind, node, fromMs: Date.now(), untilMs: Infinity }] : [],
+        kind ? [{ kind, node, lacksLan, fromMs: Date.now(), untilMs: Infinity }] : [],
       );
       this.#seen.disturbances.push(...records);
       const end = async () => {
@@ -162,7 +168,10 @@ export class Driver {
       if (when === 'before' && fault.end && kind) await untilDown();
     }
     return async () => {
-      for (const end of endings) await end();
+      for (const [index, end] of (apart > 0 ? endings.toReversed() : endings).entries()) {
+        if (index > 0) await delay(apart * 1000);
+        await end();
+      }
     };
   }
 

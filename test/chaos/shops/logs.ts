@@ -37,6 +37,14 @@ function listChanges(seen: Observations): string[] {
 
 export function logAnswers(log: Log, seen: Observations): void {
   log('answers', `changes of each client's answers:\n${listChanges(seen).join('\n')}`);
+  const visits = seen.visits.flatMap(({ from, fromMs, error }) =>
+    error === undefined ? [] : `${formatTime(fromMs)} from ${from}: ${error}`,
+  );
+  log('answers', `failed of ${seen.visits.length} visits to a neighbour:\n${visits.join('\n')}`);
+  const readings = seen.meter.map(
+    (one) => `${formatTime(one.atMs)} ${one.markedPackets} ${one.tunnelBytes}`,
+  );
+  log('meter', `marked packets and bytes of the tunnel's port on LTE:\n${readings.join('\n')}`);
 }
 
 export async function logNodes(log: Log, world: World): Promise<void> {

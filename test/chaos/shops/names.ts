@@ -15,7 +15,22 @@ export const nodesAt = (site: Site) => NODES.filter((node) => siteOf(node) === s
 
 /** The first three bytes of each site's addresses. The cloud's are public. */
 export const SUBNETS = { cloud: '192.0.2', berlin: '192.168.1', paris: '192.168.2' } as const;
-export const addressOf = (node: NodeName) => `${SUBNETS[siteOf(node)]}.${node.at(-1)}`;
+/** berlin2 is in the upper half of its subnet, which can be a VLAN of its own. */
+export const addressOf = (node: NodeName) =>
+  `${SUBNETS[siteOf(node)]}.${node === 'berlin2' ? 130 : node.at(-1)}`;
+
+/** Berlin's nodes share one LAN, or are in two VLANs of its router. */
+export const LAYOUTS = ['lan', 'vlans'] as const;
+export type Layout = (typeof LAYOUTS)[number];
+
+/** When called at its port, a task on each of these nodes downloads from its peer by name, on two overlays. */
+export const NEIGHBOURS = [
+  { node: 'berlin1', peer: 'berlin2', port: 9011 },
+  { node: 'berlin2', peer: 'berlin1', port: 9012 },
+] as const;
+export const VISIT_EVERY_MS = 1_000;
+/** Only the neighbours' overlays have this MTU, so their packets can be recognized even if they are encrypted. */
+export const NEIGHBOUR_MTU_BYTES = 700;
 
 export interface Service {
   readonly sites: readonly Site[];

@@ -2,7 +2,14 @@
 import type { NodeName, Probe, ServiceName, Site } from './names.js';
 
 export interface Finding {
-  readonly checker: 'service' | 'quorum' | 'writer' | 'truth' | 'recovery';
+  readonly checker:
+    | 'service'
+    | 'quorum'
+    | 'writer'
+    | 'truth'
+    | 'neighbours'
+    | 'metered'
+    | 'recovery';
   readonly text: string;
 }
 
@@ -27,6 +34,21 @@ export interface Request extends Probe, Period {
   readonly error?: string;
 }
 
+/** A task on the node `from` has downloaded from its neighbour's, on both overlays. */
+export interface Visit extends Period {
+  readonly from: NodeName;
+  readonly error?: string;
+}
+
+/** The totals of berlin's LTE link, in both directions. */
+export interface MeterReading {
+  readonly atMs: number;
+  /** Datagrams of the data plane with the size that the neighbours' packets have. */
+  readonly markedPackets: number;
+  /** TCP on the gossip port, which can carry a tunnel. */
+  readonly tunnelBytes: number;
+}
+
 /** A write that an etcd member has acknowledged. */
 export interface Write {
   readonly key: string;
@@ -47,6 +69,8 @@ export interface Release {
 export interface Disturbance extends Period {
   readonly kind: 'power' | 'tasks' | 'agent' | 'link';
   readonly node: NodeName;
+  /** The node had only its modem at the end. */
+  readonly lacksLan?: boolean | undefined;
 }
 
 /** What one of Shoal's reports said about a service. The answers during the period are compared with it. */
@@ -67,6 +91,8 @@ export interface Claim extends Period {
 
 export class Observations {
   readonly requests: Request[] = [];
+  readonly visits: Visit[] = [];
+  readonly meter: MeterReading[] = [];
   readonly writes: Write[] = [];
   readonly releases: Release[] = [];
   readonly disturbances: Disturbance[] = [];

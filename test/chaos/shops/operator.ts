@@ -5,7 +5,13 @@ import { claimOfHistory, claimOfService, claimOfStatus, claimOfWait } from './cl
 import type { Log } from './logs.js';
 import { CONSOLE, fullNameOf, type NodeName, type ServiceName } from './names.js';
 import type { Claim, Observations } from './observations.js';
-import { type Deployment, FIRST_VERSION, formatStack, pushImage } from './stacks.js';
+import {
+  type Deployment,
+  FIRST_VERSION,
+  formatNeighbourStack,
+  formatStack,
+  pushImage,
+} from './stacks.js';
 import type { World } from './world.js';
 
 /** The answers of this long after a command's exit are compared with what it said. */
@@ -62,6 +68,12 @@ export class Operator {
     if (code !== 0) throw new Error(`cannot deploy ${service}: ${output}`);
   }
 
+  /** Throws if it fails. */
+  async installNeighbours(): Promise<void> {
+    const { code, output } = await this.#deployFile('neighbours', formatNeighbourStack());
+    if (code !== 0) throw new Error(`cannot deploy the neighbours: ${output}`);
+  }
+
   async deploy(deployment: Deployment): Promise<void> {
     const { service, version, brokenAt } = deployment;
     const atMs = Date.now();
@@ -81,8 +93,12 @@ export class Operator {
     const { service, brokenAt } = deployment;
     this.#latest.set(service, deployment);
     if (brokenAt.length === 0) this.#good.set(service, deployment);
-    const words = `stack deploy -c - --wait --wait-timeout ${WAIT_SECONDS}s ${service}`;
-    return this.run(`shoal ${words} <<'END'\n${formatStack(deployment)}\nEND`);
+    return this.#deployFile(service, formatStack(deployment));
+  }
+
+  #deployFile(stack: string, text: string) {
+    const words = `stack deploy -c - --wait --wait-timeout ${WAIT_SECONDS}s ${stack}`;
+    return this.run(`shoal ${words} <<'END'\n${text}\nEND`);
   }
 
   /** Returns what the reports say about a service now. Throws if one of them cannot be read. */

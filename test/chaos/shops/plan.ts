@@ -2,14 +2,14 @@
  * Chooses a seed's steps. A run has time for only a few, so it deals them from a shuffled deck of scenes, each of which
  * draws its own details. To extend the plan, add a scene.
  *
- * No scene updates etcd while a member is missing, or lets a node return from its days off to a site without a link.
- * `--steps` can do both.
+ * No scene updates etcd while a member is missing. `--steps` can.
  */
 import { Prng } from '../../../src/base/prng.js';
 import type { FaultName } from './faults.js';
 import {
   type CONSOLE,
   findService,
+  type Layout,
   type NodeName,
   nodesAt,
   type ServiceName,
@@ -71,6 +71,25 @@ const SCENES: Readonly<Record<string, Scene>> = {
     victim: 'spared',
     when: 'end',
   }),
+  badUplink: (pick) => ({
+    ...drawRelease(pick, pick(['till', 'menu', 'stock'])),
+    victim: 'berlin1',
+    faults: pick([['lossy-fibre'], ['lossy-fibre'], ['cut-fibre']]),
+    for: 45,
+  }),
+  powerFailure: (pick) => ({
+    operation: 'idle',
+    victim: 'berlin1',
+    faults: [pick(['modem-first', 'lan-first'])],
+    for: pick([5, 30]),
+  }),
+  offlineReturn: (pick) => ({
+    operation: 'idle',
+    victim: pick(['berlin1', 'berlin2']),
+    faults: ['month-off', 'cut-link'],
+    for: 5,
+    apart: 50,
+  }),
   cloud(pick) {
     const victim = pick(['cloud2', 'cloud3']);
     const during = { victim, after: pick([1, 4, 9]), for: 15 };
@@ -84,6 +103,8 @@ const SCENES: Readonly<Record<string, Scene>> = {
 
 /** A run of this length has each scene once. */
 export const SCENE_COUNT = Object.keys(SCENES).length;
+
+export const planLayout = (seed: number): Layout => (seed % 2 === 1 ? 'vlans' : 'lan');
 
 export function planSteps(seed: number, length: number): Step[] {
   const prng = new Prng(seed);

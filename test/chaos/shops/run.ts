@@ -1,5 +1,6 @@
 /** One run: boots the world, installs Shoal and the stacks, performs the steps, and removes everything. */
 import { createInterface } from 'node:readline';
+import { setTimeout as delay } from 'node:timers/promises';
 import { builtProgram } from '../../../src/base/io/package-root.js';
 import { quoteWords } from '../../../src/base/shell-words.js';
 import { progress } from '../../support/command-line.js';
@@ -7,16 +8,28 @@ import { withTeardown } from '../../support/teardown.js';
 import { checkInvariants } from './checkers/index.js';
 import { Driver, Stuck } from './driver.js';
 import { type Log, logAnswers, logNodes, openLog } from './logs.js';
-import { addressOf, ETCD_PORT, MANAGERS, NODES, SERVICE_NAMES, SITES, siteOf } from './names.js';
+import {
+  addressOf,
+  ETCD_PORT,
+  type Layout,
+  MANAGERS,
+  NODES,
+  SERVICE_NAMES,
+  SITES,
+  siteOf,
+} from './names.js';
 import { type Finding, Observations } from './observations.js';
 import { Operator } from './operator.js';
 import { pushFirstImages } from './stacks.js';
 import { formatStep, type Step } from './step.js';
 import { World } from './world.js';
 
+const METER_EVERY_MS = 5_000;
+
 export interface RunOptions {
   /** The built checkout whose Shoal the nodes get. */
   readonly build: string;
+  readonly layout: Layout;
   readonly logs: string | undefined;
   readonly isVerbose: boolean;
   readonly keepsGoing: boolean;
@@ -42,7 +55,10 @@ async function setUp(world: World, operator: Operator, build: string, log: Log):
   log('steps', 'the swarm is formed');
   for (const node of NODES)
     await operator.run(`shoal node update --label-add site=${siteOf(node)} ${node}`);
-  await Promise.all(SERVICE_NAMES.map((service) => operator.install(service)));
+  await Promise.all([
+    ...SERVICE_NAMES.map((service) => operator.install(service)),
+    operator.installNeighbours(),
+  ]);
   await world.limitRates();
   log('steps', 'the stacks are deployed');
 }
@@ -53,9 +69,24 @@ function startClients(world: World, seen: Observations): void {
     const { stdout } = world.start(site, [process.execPath, program, site]).child;
     createInterface({ input: stdout as NodeJS.ReadableStream }).on('line', (line) => {
       const event = JSON.parse(line);
-      ('key' in event ? seen.writes : seen.requests).push(event);
+      if ('from' in event) seen.visits.push(event);
+      else ('key' in event ? seen.writes : seen.requests).push(event);
     });
   }
+}
+
+/** @returns The function that stops the readings. */
+function watchMeter(world: World, seen: Observations): () => Promise<void> {
+  let isStopped = false;
+  const watching = (async () => {
+    for (; !isStopped; await delay(METER_EVERY_MS)) seen.meter.push(await world.readMeter());
+  })().catch((error) => {
+    seen.findings.push({ checker: 'metered', text: `the meter cannot be read: ${error}` });
+  });
+  return () => {
+    isStopped = true;
+    return watching;
+  };
 }
 
 async function readStoredKeys(world: World): Promise<NonNullable<Observations['stored']>> {
@@ -68,7 +99,7 @@ async function readStoredKeys(world: World): Promise<NonNullable<Observations['s
 export function runShops(plan: readonly Step[], options: RunOptions): Promise<RunResult> {
   return withTeardown(async (t) => {
     const log = openLog(options.logs, options.isVerbose);
-    const world = await World.boot(t);
+    const world = await World.boot(t, options.layout);
     log('steps', 'the hosts have booted');
     const seen = new Observations();
     let hasPassed = false;
@@ -78,6 +109,7 @@ export function runShops(plan: readonly Step[], options: RunOptions): Promise<Ru
     const driver = new Driver(world, seen, operator, log);
     await setUp(world, operator, options.build, log);
     startClients(world, seen);
+    t.teardown(watchMeter(world, seen));
     const steps: Step[] = [];
     try {
       await driver.untilServed();

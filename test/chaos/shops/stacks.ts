@@ -2,7 +2,14 @@
 import { importImage } from '../../support/image.js';
 import { until } from '../../support/until.js';
 import { REGISTRY } from '../life/names.js';
-import { CONSOLE, ETCD_PORT, findService, type ServiceName } from './names.js';
+import {
+  CONSOLE,
+  ETCD_PORT,
+  findService,
+  NEIGHBOUR_MTU_BYTES,
+  NEIGHBOURS,
+  type ServiceName,
+} from './names.js';
 import { LINK_BYTES_PER_SECOND } from './network.js';
 import type { Release } from './observations.js';
 import type { World } from './world.js';
@@ -86,6 +93,42 @@ export function formatStack({ service, version, image, brokenAt, action }: Deplo
     },
   };
   return JSON.stringify({ services: { app }, volumes: isPinned && { data: {} } });
+}
+
+const NEIGHBOUR_NETWORKS = { plain: {}, secret: { encrypted: '' } };
+
+/** The page `/cgi-bin/visit` is `done`, after a line for each failed download. */
+const neighbourProgram = (peer: string) => `mkdir -p /www/cgi-bin; head -c 16384 /dev/zero >/www/data
+cat >/www/cgi-bin/visit <<'EOF'
+#!/bin/sh
+printf 'Content-Type: text/plain\\r\\n\\r\\n'
+${Object.keys(NEIGHBOUR_NETWORKS)
+  .map((name) => `timeout 3 wget -qO /dev/null ${peer}-${name}/data 2>&1 || echo failed on ${name}`)
+  .join('\n')}
+echo done
+EOF
+chmod +x /www/cgi-bin/visit; exec httpd -f -p 80 -h /www`;
+
+/** Returns the compose file of `NEIGHBOURS`, which no step releases. */
+export function formatNeighbourStack(): string {
+  const mapNetworks = (map: (name: string, options: object) => object) =>
+    Object.fromEntries(
+      Object.entries(NEIGHBOUR_NETWORKS).map(([name, options]) => [name, map(name, options)]),
+    );
+  const services = NEIGHBOURS.map(({ node, peer, port }) => [
+    node,
+    {
+      image: imageOf('till', FIRST_VERSION),
+      command: ['sh', '-ec', neighbourProgram(peer)],
+      networks: mapNetworks((name) => ({ aliases: [`${node}-${name}`] })),
+      ports: [{ target: 80, published: port, mode: 'host' }],
+      stop_signal: 'SIGKILL',
+      deploy: { mode: 'global', placement: { constraints: [`node.hostname==${node}`] } },
+    },
+  ]);
+  const mtu = { 'com.docker.network.driver.mtu': `${NEIGHBOUR_MTU_BYTES}` };
+  const networks = mapNetworks((_, options) => ({ driver_opts: { ...mtu, ...options } }));
+  return JSON.stringify({ services: Object.fromEntries(services), networks });
 }
 
 export async function pushFirstImages(world: World): Promise<void> {

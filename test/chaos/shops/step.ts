@@ -13,7 +13,7 @@ const CHOICES = {
   victim: [...NODES.filter((node) => node !== CONSOLE).toReversed(), 'spared'],
   when: ['start', 'before', 'download', 'switch', 'end'],
 } as const;
-const SECONDS = { after: 0, for: 30 };
+const SECONDS = { after: 0, for: 30, apart: 0 };
 
 type Settings = { readonly [Key in keyof typeof CHOICES]: (typeof CHOICES)[Key][number] } & {
   readonly [Key in keyof typeof SECONDS]: number;
@@ -21,7 +21,7 @@ type Settings = { readonly [Key in keyof typeof CHOICES]: (typeof CHOICES)[Key][
 
 export interface Step extends Settings {
   readonly operation: OperationName;
-  /** They begin in this order, and end in the opposite one. */
+  /** They begin in this order, and end in the opposite one; with `apart`, in the same one. */
   readonly faults: readonly FaultName[];
 }
 
@@ -59,7 +59,8 @@ export function parseStep(text: string): Step {
   for (const [name = '', value = ''] of settings.map((setting) => setting.split('='))) {
     const key = among(name, KEYS);
     if (values.has(key)) reject(`has ${key} twice`);
-    if (key !== 'after' && key !== 'for') values.set(key, among(value, CHOICES[key]));
+    if (key !== 'after' && key !== 'for' && key !== 'apart')
+      values.set(key, among(value, CHOICES[key]));
     else if (/^\d{1,3}$/.test(value)) values.set(key, Number(value));
     else reject(`has '${value}' instead of a number of seconds from 0 to 999`);
   }

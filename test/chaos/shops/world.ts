@@ -17,19 +17,34 @@ import {
   startRegistry,
 } from '../life/fixtures.js';
 import { LAPTOP, REGISTRY } from '../life/names.js';
-import { addressOf, CONSOLE, NODES, type NodeName, type Site, siteOf } from './names.js';
+import {
+  addressOf,
+  CONSOLE,
+  type Layout,
+  NODES,
+  type NodeName,
+  type Site,
+  siteOf,
+} from './names.js';
 import {
   addRouter,
   atSite,
   configureInterfaces,
+  LATE_DEVICE_FILE,
   limitRate,
   PREPARE_INTERNET,
   plugIntoRouter,
-  setOutage,
+  READ_METER,
+  setLoss,
   UPLINKS,
   type Uplink,
   uplinksOf,
 } from './network.js';
+import type { MeterReading } from './observations.js';
+
+interface NftObject {
+  readonly counter?: { readonly name: string; readonly packets: number; readonly bytes: number };
+}
 
 const ALL_UPLINKS = Object.values(UPLINKS).flat();
 const CLOCK_LIBRARY = '/opt/clock-offset.so';
@@ -45,10 +60,10 @@ function configureAgent(node: NodeName): string {
 }
 
 /** A host that is off cannot be told the time, so it boots with the offset that it was given beforehand. */
-const prepareHost = (node: NodeName) => `
+const prepareHost = (node: NodeName, layout: Layout) => `
   cat >/etc/boot.sh <<'END'
 hostname ${node}
-${configureInterfaces(node)}
+${configureInterfaces(node, layout)}
 [ ! -e /etc/clock-offset.next ] || mv /etc/clock-offset.next /etc/clock-offset
 END
   sh -e /etc/boot.sh
@@ -69,21 +84,24 @@ const SSH_CONFIG = NODES.map(
 
 export class World {
   readonly #ssh: SshHosts;
+  readonly #layout: Layout;
   readonly #hosts = new Map<NodeName, SshHost>();
   readonly #off = new Set<NodeName>();
   /** How far the clocks of Shoal's processes are ahead. */
   #offsetSeconds = 0;
 
-  private constructor(ssh: SshHosts) {
+  private constructor(ssh: SshHosts, layout: Layout) {
     this.#ssh = ssh;
+    this.#layout = layout;
   }
 
-  static async boot(t: Teardown): Promise<World> {
+  static async boot(t: Teardown, layout: Layout): Promise<World> {
     const folder = scratch(t);
     await compileClockLibrary(folder);
     await createRegistryCertificate(folder);
-    const world = new World(await SshHosts.boot(t));
-    await world.#ssh.laptop.sh(`${PREPARE_INTERNET}; ${ALL_UPLINKS.map(addRouter).join('\n')}
+    const world = new World(await SshHosts.boot(t), layout);
+    const routers = ALL_UPLINKS.map((uplink) => addRouter(uplink, layout));
+    await world.#ssh.laptop.sh(`${PREPARE_INTERNET}; ${routers.join('\n')}
       echo '${SSH_CONFIG}' >/run/.ssh/config`);
     world.start('cloud', ['sh', '-ec', startRegistry(folder)]);
     await Promise.all(NODES.map((node) => world.#addHost(node, folder)));
@@ -122,8 +140,22 @@ export class World {
     await this.onLaptop(ALL_UPLINKS.map(limitRate).join('\n'));
   }
 
-  async setOutage(uplinks: readonly Uplink[], isDown: boolean): Promise<void> {
-    await this.onLaptop(uplinks.map((uplink) => setOutage(uplink, isDown)).join('\n'));
+  async setLoss(uplinks: readonly Uplink[], percent: number): Promise<void> {
+    await this.onLaptop(uplinks.map((uplink) => setLoss(uplink, percent)).join('\n'));
+  }
+
+  /** Returns the totals of berlin's LTE link. */
+  async readMeter(): Promise<MeterReading> {
+    const { nftables } = JSON.parse(await this.onLaptop(READ_METER)) as { nftables: NftObject[] };
+    const find = (name: string) => nftables.find(({ counter }) => counter?.name === name)?.counter;
+    const [marked, tunnel] = [find('marked'), find('tunnelled')];
+    if (!marked || !tunnel) throw new Error('the LTE router has no counters');
+    return { atMs: Date.now(), markedPackets: marked.packets, tunnelBytes: tunnel.bytes };
+  }
+
+  /** Makes a node boot without the address of this interface, the next time only. */
+  delayLease(node: NodeName, device: string): void {
+    writeFileSync(this.pathOn(node, LATE_DEVICE_FILE), device);
   }
 
   /** Returns the bytes that the internet has sent to a site. */
@@ -170,7 +202,7 @@ export class World {
     this.#hosts.set(node, await this.#ssh.add(node, { hasEngine: true }));
     const files = ['clock-offset.so', 'registry.pem'].map((name) => `${folder}/${name}`);
     await must(['cp', ...files, this.pathOn(node, '/opt')]);
-    await this.on(node, prepareHost(node));
+    await this.on(node, prepareHost(node, this.#layout));
     await this.#plug(node);
   }
 
@@ -185,11 +217,12 @@ export class World {
   async #plug(node: NodeName): Promise<void> {
     const [first, ...others] = uplinksOf(siteOf(node));
     const wire = wireOf(node);
-    await this.onLaptop(first ? plugIntoRouter(first, wire) : `ip link set ${wire} master lan up`);
+    const plug = (uplink: Uplink, end: string) => plugIntoRouter(node, uplink, this.#layout, end);
+    await this.onLaptop(first ? plug(first, wire) : `ip link set ${wire} master lan up`);
     for (const uplink of others) {
       const end = `${uplink.cable}${node.at(-1)}`;
       await this.#takeCable(node, uplink.cable, end);
-      await this.onLaptop(plugIntoRouter(uplink, end));
+      await this.onLaptop(plug(uplink, end));
     }
   }
 }

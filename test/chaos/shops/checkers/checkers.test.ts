@@ -3,6 +3,7 @@ import { type NodeName, PROBE_EVERY_MS, type ServiceName } from '../names.js';
 import { type Claim, type Disturbance, Observations, type Release } from '../observations.js';
 import { checkQuorum, checkWriters } from './data.js';
 import { checkInvariants } from './index.js';
+import { checkMetered, checkNeighbours } from './neighbours.js';
 import { checkService } from './service.js';
 import { checkTruth } from './truth.js';
 
@@ -36,6 +37,31 @@ class Story {
 
   fault(kind: Disturbance['kind'], node: NodeName, from: number, until = from): this {
     this.seen.disturbances.push({ kind, node, fromMs: from * 1000, untilMs: until * 1000 });
+    return this;
+  }
+
+  /** Each phase is `SECONDS:+`, or `SECONDS:-` for failures. */
+  visits(from: NodeName, phases: string): this {
+    const results = phases
+      .split(' ')
+      .flatMap((phase) => Array(Number.parseInt(phase, 10)).fill(phase.at(-1)));
+    for (const [at, result] of results.entries()) {
+      const period = { fromMs: at * 1000, untilMs: at * 1000 + 5 };
+      this.seen.visits.push({ from, ...period, ...(result === '-' && { error: 'timeout' }) });
+    }
+    return this;
+  }
+
+  /** The readings are 10 s apart. */
+  meter(packets: readonly number[], bytes: readonly number[] = []): this {
+    for (const [i, markedPackets] of packets.entries())
+      this.seen.meter.push({ atMs: i * 10_000, markedPackets, tunnelBytes: bytes[i] ?? 0 });
+    return this;
+  }
+
+  withoutLan(from: number, until: number): this {
+    const period = { fromMs: from * 1000, untilMs: until * 1000 };
+    this.seen.disturbances.push({ kind: 'power', node: 'berlin1', lacksLan: true, ...period });
     return this;
   }
 
@@ -227,3 +253,24 @@ t.test("all checkers and the driver's findings count", async (t) => {
     ['service', 'quorum', 'writer', 'truth', 'recovery'],
   );
 });
+
+const visits = (phases: string) => story().visits('berlin1', phases);
+
+runCases('neighbours', checkNeighbours, [
+  ['an outage outside', visits('60:+').fault('link', 'berlin1', 10, 40)],
+  ['a gap without a link', visits('10:+ 5:- 9:+').fault('link', 'berlin1', 5, 40), /for 4\.0 s/],
+  ['a gap without an agent', visits('10:+ 1:- 9:+').fault('agent', 'berlin2', 9), /berlin2/],
+  ["the neighbour's boot", visits('10:+ 35:- 9:+').fault('power', 'berlin2', 10, 20)],
+  ['a slow return', visits('10:+ 50:- 9:+').fault('power', 'berlin2', 10, 20), /did not reach/],
+  ['a second gap', visits('10:+ 12:- 3:+ 2:- 9:+').fault('power', 'berlin2', 10, 20), /1\.0 s/],
+  ["another site's boot", visits('10:+ 5:- 9:+').fault('power', 'paris1', 10, 20), /timeout/],
+]);
+
+runCases('metered', checkMetered, [
+  ['probes and records', story().meter([7, 9, 12], [0, 30_000, 60_000])],
+  ['relayed downloads', story().meter([0, 0, 40, 100, 100]), /carried 100 packets/],
+  ['a TCP tunnel', story().meter([0, 0], [0, 600_000]), /600000 bytes/],
+  ['a detour after a reboot', story().meter([0, 40]).fault('power', 'berlin1', 0, 5), /40/],
+  ['a detour without the LAN', story().meter([0, 40, 80]).withoutLan(0, 5)],
+  ['a detour that lasts', story().meter([0, 40, 80, 120, 160, 200]).withoutLan(0, 5), /40 packets/],
+]);

@@ -1,10 +1,20 @@
 /** The checkers are pure, and import nothing of the product. */
 import type { Finding, Observations } from '../observations.js';
 import { checkQuorum, checkWriters } from './data.js';
+import { checkMetered, checkNeighbours } from './neighbours.js';
 import { checkService } from './service.js';
 import { checkTruth } from './truth.js';
 
+const CHECKERS = [
+  checkService,
+  checkQuorum,
+  checkWriters,
+  checkTruth,
+  checkNeighbours,
+  checkMetered,
+];
+
 export const checkInvariants = (seen: Observations): Finding[] => [
-  ...[checkService, checkQuorum, checkWriters, checkTruth].flatMap((check) => check(seen)),
+  ...CHECKERS.flatMap((check) => check(seen)),
   ...seen.findings,
 ];
