@@ -148,5 +148,19 @@ t.test(
     t.equal(await status('web.app'), 'NXDOMAIN', 'detaching removes the names');
     await checkOthers('after detaching');
     await cli('swarm leave --force');
+
+    // Like a lab's node, this agent sees the bus, but has its own links.
+    const countCalls = () => sh('grep -c "Bus client" resolved.log');
+    const callsBefore = await countCalls();
+    const ownLink = `ip link add wire type veth peer name end; ip link set end up; ${plug(1)}`;
+    const second = `${shoal} agent --data-dir ${folder}/second --socket /run/second.sock ${flags}`;
+    await daemon('second', quoteWords(['unshare', '--net', 'sh', '-ec', `${ownLink}; ${second}`]));
+    const atSecond = `SHOAL_SOCKET=/run/second.sock ${shoal}`;
+    await untilPasses(`${atSecond} swarm init --advertise-addr 192.0.2.1`);
+    await sh(`${atSecond} network create --attachable app`);
+    await untilPasses(`${atSecond} network attach app --host`);
+    t.equal(await countCalls(), callsBefore, 'an agent in another namespace changes nothing');
+    t.notMatch(await sh('cat second.log'), 'systemd-resolved', 'and makes no attempt');
+    await sh(`${atSecond} swarm leave --force`);
   },
 );
