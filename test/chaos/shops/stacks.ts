@@ -98,7 +98,9 @@ export function formatStack({ service, version, image, brokenAt, action }: Deplo
 const NEIGHBOUR_NETWORKS = { plain: {}, secret: { encrypted: '' } };
 
 /** The page `/cgi-bin/visit` is `done`, after a line for each failed download. */
-const neighbourProgram = (peer: string) => `mkdir -p /www/cgi-bin; head -c 16384 /dev/zero >/www/data
+const neighbourProgram = (
+  peer: string,
+) => `mkdir -p /www/cgi-bin; head -c 16384 /dev/zero >/www/data
 cat >/www/cgi-bin/visit <<'EOF'
 #!/bin/sh
 printf 'Content-Type: text/plain\\r\\n\\r\\n'

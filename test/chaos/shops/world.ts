@@ -56,7 +56,8 @@ const wireOf = (node: NodeName) => `wire${NODES.indexOf(node) + 1}`;
 function configureAgent(node: NodeName): string {
   const uplinks = uplinksOf(siteOf(node)).map(({ device }) => device);
   if (uplinks.length < 2) return '';
-  return `mkdir -p /etc/shoal; echo '${JSON.stringify({ uplinks })}' >/etc/shoal/agent.json`;
+  const config = { uplinks, 'metered-uplinks': uplinks.slice(1) };
+  return `mkdir -p /etc/shoal; echo '${JSON.stringify(config)}' >/etc/shoal/agent.json`;
 }
 
 /** A host that is off cannot be told the time, so it boots with the offset that it was given beforehand. */
