@@ -1,5 +1,7 @@
 // @covers src/agent/host src/agent/swarm
+import { join } from 'node:path';
 import t from 'tap';
+import { STATE_FILE, StateFile } from '../../src/agent/host/state-file.js';
 import { endTasks } from '../../src/tools/lab/agent.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
@@ -53,7 +55,12 @@ t.test(
         'address add 172.17.0.1/16 dev docker0',
       );
     }
-    await ip('node2', 'link add vpn0 up type bridge', 'address add 10.99.0.2/24 dev vpn0');
+    for (const node of ['node1', 'node2'])
+      await ip(node, 'link add vpn0 up type bridge', 'address add 10.99.0.2/24 dev vpn0');
+    // The lab names each node's address. Without that, the VPN stands in.
+    const stateOf = (node: string) => new StateFile(join(lab.lab.node(node).dataDir, STATE_FILE));
+    const saved = stateOf('node2').swarm!;
+    stateOf('node2').setSwarm({ ...saved, home: { ...saved.home!, isExplicit: false } });
     await Promise.all(MANAGERS.map((node) => lab.lab.startAgent(node)));
     for (const node of MANAGERS)
       await until(
@@ -61,6 +68,11 @@ t.test(
         60_000,
         async () => (await lab.status(node)).state === 'active',
       );
+
+    t.strictSame(
+      MANAGERS.map((node) => stateOf(node).swarm?.advertise.address),
+      ['10.213.0.11', '10.99.0.2', '10.213.0.13'],
+    );
 
     // node3 gets a new lease.
     const addresses = ['10.213.0.11', '10.213.0.12', '10.213.0.99'];

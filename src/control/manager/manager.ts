@@ -4,6 +4,7 @@ import * as z from 'zod';
 import { assert } from '../../base/assert.js';
 import { entryOf } from '../../base/collections.js';
 import { formatHostPort } from '../../base/host-port.js';
+import { coalesce } from '../../base/io/coalesce.js';
 import { addHousekeeping } from '../../base/io/housekeeping.js';
 import { newId } from '../../base/io/ids.js';
 import { waitAtMost } from '../../base/io/wait-at-most.js';
@@ -154,6 +155,7 @@ export class Manager {
   /** Cached per service version: each waiting CLI asks five times a second. */
   readonly #outdated = new WeakMap<ServiceObject, Outdated>();
   readonly #endListeners = new Set<() => void>();
+  readonly #publishAddress = coalesce(() => this.#writeAddress());
   readonly #unsubscribe: readonly (() => void)[];
   #freshAtMs = performance.now();
   #reachable: ReadonlySet<NodeId> = new Set();
@@ -195,12 +197,14 @@ export class Manager {
     this.#unsubscribe = [
       replica.store.watch((changes) => {
         this.#dispatcher.changed(changes);
+        if (changes.some(({ key }) => key === group.nodeId)) this.#correctAddress();
         if (changes.some(({ table }) => table === 'secrets')) this.#lock.update();
         for (const { table, key, after } of changes)
           if (table === 'node' && after === undefined) this.#dispatcher.remove(key as NodeId);
       }),
       // A snapshot has no list of changes, so agents get all assignments again.
       replica.onRestored(() => this.#dispatcher.changed()),
+      replica.onRestored(() => this.#correctAddress()),
       replica.onStatus(() => this.#check()),
       addHousekeeping(() => this.#check()),
       addHousekeeping(() => void this.eras.check(this.#reachable, () => this.#end())),
@@ -920,8 +924,14 @@ export class Manager {
     void this.#publishAddress();
   }
 
+  /** The row may have looked right at the start only because this replica lacked a write of an earlier address. */
+  #correctAddress(): void {
+    const own = this.#state.row('node', this.group.nodeId)?.manager;
+    if (own?.raftId === this.group.member.raftId) void this.#publishAddress();
+  }
+
   /** Updates this manager's row if its address has changed. */
-  async #publishAddress(): Promise<void> {
+  async #writeAddress(): Promise<void> {
     const { nodeId } = this.group;
     const { raftId } = this.group.member;
     while (!this.#closed) {

@@ -253,7 +253,8 @@ function toEntry(problem: Problem, self: string, probed: readonly DoctorEntry[])
     text: text ?? summary,
     remedy,
     ...(text === undefined && { namesObject: true }),
-    evidence: [...problem.evidence, ...new Set(probed.map(describe))],
+    // A probe cannot tell a node's own MTU from the path's, and blames the path.
+    evidence: [...problem.evidence, ...new Set(code === 'link_mtu' ? [] : probed.map(describe))],
     effects,
   };
 }
