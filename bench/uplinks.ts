@@ -10,6 +10,7 @@ import { countOf, namesOf, progress, readOptions } from '../test/support/command
 import { requireRoot, requireTools } from '../test/support/require-tools.js';
 import { withTeardown } from '../test/support/teardown.js';
 import { until } from '../test/support/until.js';
+import { mainOf, readBuild } from './support/other-build.js';
 import { machineInfo, printTable, writeReport } from './support/report.js';
 
 const HELP = `shoal bench uplinks: the outage after each kind of cut, with and without the option 'uplinks', and idle traffic
@@ -17,6 +18,7 @@ const HELP = `shoal bench uplinks: the outage after each kind of cut, with and w
   --parts LIST   cuts,idle (default: all)
   --rounds N     cuts of each kind; the longest outage is reported (default 3)
   --seconds S    duration of 'idle' (default 3600)
+  --other DIR    compare with a built checkout of another version, instead of a node without the option
   --json FILE    write the results as JSON
 `;
 
@@ -26,14 +28,20 @@ const CUT_MS = 15_000;
 const SETTLE_MS = 90_000;
 const MONTH_SECONDS = 30 * 86_400;
 
+interface Variant {
+  readonly name: string;
+  readonly flags: readonly string[];
+  readonly command?: readonly string[];
+}
+
 const results: Record<string, number> = {};
 const keepLongest = (name: string, ms: number) => {
   results[name] = Math.max(results[name] ?? 0, Math.min(ms, CUT_MS) / 1000);
 };
 
 /** Each cut gets a new site with one node, so that no hold-down applies, and no neighbour relays. */
-async function measureCut(t: Teardown, how: (typeof CUTS)[number], hasOption: boolean) {
-  const site = await DualUplinkSite.build(t, { nodes: { shop: hasOption ? UPLINK_FLAGS : [] } });
+async function measureCut(t: Teardown, how: (typeof CUTS)[number], variant: Variant) {
+  const site = await DualUplinkSite.build(t, { ...variant, nodes: { shop: variant.flags } });
   const { lab } = site;
   await site.formSwarm();
   await lab.createNetwork('app');
@@ -45,7 +53,7 @@ async function measureCut(t: Teardown, how: (typeof CUTS)[number], hasOption: bo
   const { recordsDigest } = await lab.network('shop', 'app');
   await site.cut('eth0', how);
   const startMs = Date.now();
-  const label = (what: string) => `${how}, ${hasOption ? 'with' : 'without'} uplinks: ${what}, s`;
+  const label = (what: string) => `${how}, ${variant.name}: ${what}, s`;
   const time = async (
     what: string,
     change: Promise<unknown>,
@@ -81,16 +89,21 @@ async function measureCut(t: Teardown, how: (typeof CUTS)[number], hasOption: bo
   );
 }
 
-async function measureIdle(t: Teardown, profile: string, seconds: number): Promise<void> {
-  const nodes = { shop: [...UPLINK_FLAGS, '--link-profile', profile] };
-  const site = await DualUplinkSite.build(t, { nodes });
+async function measureIdle(
+  t: Teardown,
+  variant: Variant,
+  profile: string,
+  seconds: number,
+): Promise<void> {
+  const nodes = { shop: [...variant.flags, '--link-profile', profile] };
+  const site = await DualUplinkSite.build(t, { ...variant, nodes });
   await site.formSwarm();
   await delay(SETTLE_MS);
   const read = () => Promise.all(UPLINK_NAMES.map((name) => site.bytesOn(name)));
   const before = await read();
   await delay(1000 * seconds);
   for (const [i, bytes] of (await read()).entries())
-    results[`idle, profile ${profile}: ${UPLINK_NAMES[i]}, MB a month`] =
+    results[`idle, profile ${profile}, ${variant.name}: ${UPLINK_NAMES[i]}, MB a month`] =
       (((bytes - (before[i] ?? 0)) / seconds) * MONTH_SECONDS) / 1e6;
 }
 
@@ -99,23 +112,34 @@ async function main(): Promise<void> {
     parts: { type: 'string', default: PARTS.join(',') },
     rounds: { type: 'string', default: '3' },
     seconds: { type: 'string', default: '3600' },
+    other: { type: 'string' },
     json: { type: 'string' },
   });
   const parts = namesOf('parts', values.parts, PARTS);
   const rounds = countOf('rounds', values.rounds, { min: 1, max: 250 });
   const seconds = countOf('seconds', values.seconds);
+  const own = { name: 'with uplinks', flags: UPLINK_FLAGS };
+  const other = values.other !== undefined && {
+    ...own,
+    name: 'other build',
+    command: [process.execPath, mainOf(readBuild('other', values.other))],
+  };
   requireRoot();
   requireTools(['ip', 'nsenter', 'nft', 'ping', 'sysctl']);
   for (const how of parts.includes('cuts') ? CUTS : [])
     for (let round = 1; round <= rounds; round++)
-      for (const hasOption of [true, false]) {
-        progress(`${how}, round ${round}, ${hasOption ? 'with' : 'without'} uplinks`);
-        await withTeardown((t) => measureCut(t, how, hasOption));
+      for (const variant of [own, other || { name: 'without uplinks', flags: [] }]) {
+        progress(`${how}, round ${round}, ${variant.name}`);
+        await withTeardown((t) => measureCut(t, how, variant));
       }
   if (parts.includes('idle')) {
     progress(`idle for ${seconds} s`);
     await withTeardown((t) =>
-      Promise.all(['lan', 'wan'].map((one) => measureIdle(t, one, seconds))),
+      Promise.all(
+        (other ? [own, other] : [own]).flatMap((variant) =>
+          ['lan', 'wan'].map((one) => measureIdle(t, variant, one, seconds)),
+        ),
+      ),
     );
   }
   const format = (value: number) => (value === CUT_MS / 1000 ? 'offline' : value.toFixed(1));

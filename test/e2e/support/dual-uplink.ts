@@ -34,6 +34,8 @@ export interface SiteOptions {
   /** The swarm uses IPv6, which no router translates. */
   readonly ipv6?: boolean;
   readonly driver?: typeof driver;
+  /** Starts another build of Shoal on all nodes. */
+  readonly command?: readonly string[];
 }
 
 export class DualUplinkSite {
@@ -103,7 +105,12 @@ export class DualUplinkSite {
 
   startAgent(node: string, ...more: readonly string[]): Promise<void> {
     const extraFlags = [...(this.#flags[node] ?? []), ...more];
-    return this.lab.lab.startAgent(node, { driver: this.#options.driver ?? driver, extraFlags });
+    const { command } = this.#options;
+    return this.lab.lab.startAgent(node, {
+      driver: this.#options.driver ?? driver,
+      extraFlags,
+      ...(command && { command }),
+    });
   }
 
   async formSwarm(): Promise<void> {
