@@ -81,7 +81,7 @@ export interface SimUplink {
   readonly outside: string;
   readonly nat: Nat | undefined;
   /** Added in each direction. */
-  readonly delayMs: number;
+  delayMs: number;
   obstacle?: UplinkObstacle | undefined;
   dropsIn?: boolean;
   dropsOut?: boolean;

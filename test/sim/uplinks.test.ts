@@ -283,6 +283,29 @@ t.test('a lossy uplink stays if the standby is no better, and trials cost little
   }
 });
 
+t.test('a line with a full queue is slow, but has neither failed nor become lossy', async (t) => {
+  for (const seed of seeds(2)) {
+    const { world, links, set, report, active } = site(seed);
+    for (; links.eth0.delayMs < 1500; links.eth0.delayMs += 250) world.run(1);
+    for (let overflow = 0; overflow < 10; overflow++) {
+      links.eth0.loss = 0.3;
+      world.run(10);
+      set('eth0', SILENT);
+      world.run(6);
+      set('eth0');
+    }
+    links.eth0.loss = 0;
+    for (const delayMs of [1500, 0, 1500]) {
+      links.eth0.delayMs = delayMs;
+      world.run(10);
+    }
+    t.equal(report().switches, 0);
+    set('eth0', SILENT);
+    world.run(18);
+    t.equal(active(), 'wwan0', 'a real failure is still found');
+  }
+});
+
 t.test('a lossy uplink is still used when the backup fails', async (t) => {
   const { world, links, set, active, gapMs } = site(1);
   links.eth0.loss = 0.3;

@@ -185,7 +185,12 @@ export class NodeUplinks implements DatagramSender {
       active: activeUplink(this.#udp) ?? this.active,
       isMetered,
       obstacleOf: (uplink) => this.#routing.obstacleOf(uplink, undefined),
-      check: (uplink) => reachesManager(managers, this.#routing, uplink, uplink === this.active),
+      check: async (uplink) => {
+        const isActive = uplink === this.active;
+        // On a congested line a new connection can time out, although probes and the session get through.
+        if (isActive && uplink === chosen && managers.sessionAddress() !== undefined) return true;
+        return reachesManager(managers, this.#routing, uplink, isActive);
+      },
       isUrgent: () => chosen !== this.active || managers.sessionAddress() === undefined,
       onResult: (uplinks) => {
         const from = this.active;

@@ -197,7 +197,7 @@ export class UplinkChoice {
     if (obstacle !== uplink.obstacle) uplink.reset();
     uplink.obstacle = obstacle;
     const { silenceMs, misses } = this.#pace.failure[uplink === this.active ? 'active' : 'standby'];
-    if (uplink.misses >= misses && uplink.silenceMs(nowMs) >= silenceMs + uplink.rttMs)
+    if (uplink.misses >= misses && uplink.silenceMs(nowMs) >= silenceMs + uplink.delayMs)
       uplink.failedMs ??= nowMs;
   }
 

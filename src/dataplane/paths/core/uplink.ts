@@ -8,7 +8,13 @@ const HOLD_MS = { first: 20_000, max: 640_000, forgotten: 1_800_000 };
 /** More checks in a row without a reply restart that time. */
 const STABLE_MISSES_MAX = 3;
 /** Replies to this many checks are still accepted, because a saturated link can queue them for seconds. */
-const PENDING_MAX = 64;
+const PENDING_MAX = 128;
+/** Round trips this much above the shortest show a full queue, whose drops the node's own traffic may cause. */
+const QUEUED_MS = 300;
+/** A queue that has drained can fill again in one burst, so it counts as full for this long. */
+const QUEUE_MEMORY_MS = 30_000;
+/** TCP overfills a queue for a round trip, and again after its retransmissions. */
+const QUEUED_ROUND_TRIPS = 3;
 
 /** What the checks have shown about one uplink. Times are monotonic milliseconds. */
 export class Uplink {
@@ -32,6 +38,9 @@ export class Uplink {
   /** Traffic has left this uplink because of its loss, which has not ended. */
   isLossy = false;
   #lastRttMs = 0;
+  #shortestRttMs = Number.POSITIVE_INFINITY;
+  /** The longest recent round trip through a full queue. */
+  #queue: { readonly rttMs: number; readonly atMs: number } | undefined;
   #firstMissMs = NEVER;
   #stableSinceMs: number | undefined;
   #holdMs = HOLD_MS.first;
@@ -55,6 +64,11 @@ export class Uplink {
     return this.misses === 0 && sinceMs !== undefined && this.answeredMs - sinceMs >= this.#holdMs;
   }
 
+  /** Replies may be missing for this long without any failure. */
+  get delayMs(): number {
+    return this.#queue === undefined ? this.rttMs : QUEUED_ROUND_TRIPS * this.#queue.rttMs;
+  }
+
   /** Returns the time since the first check that has no reply. */
   silenceMs(nowMs: number): number {
     return this.misses === 0 ? 0 : nowMs - this.#firstMissMs;
@@ -63,7 +77,7 @@ export class Uplink {
   onSent(id: number, peer: string, nowMs: number): void {
     if (this.misses++ === 0) {
       this.#firstMissMs = nowMs;
-      this.loss.onSent(id, nowMs);
+      if (this.#queue === undefined) this.loss.onSent(id, nowMs);
     }
     if (this.misses > STABLE_MISSES_MAX) this.#stableSinceMs = undefined;
     this.#pending.set(id, { peer, sentMs: nowMs });
@@ -80,6 +94,7 @@ export class Uplink {
     this.isLossy &&= !this.loss.isLow;
     this.rttMs = Math.min(nowMs - check.sentMs, this.#lastRttMs);
     this.#lastRttMs = nowMs - check.sentMs;
+    this.#noteQueue(nowMs);
     this.witness = peer;
     this.misses = 0;
     this.answeredMs = nowMs;
@@ -116,7 +131,17 @@ export class Uplink {
     this.failedMs = undefined;
     this.#stableSinceMs = undefined;
     this.#pending.clear();
+    this.#shortestRttMs = Number.POSITIVE_INFINITY;
+    this.#queue = undefined;
     this.loss.clear();
     this.isLossy = false;
+  }
+
+  #noteQueue(nowMs: number): void {
+    const { rttMs } = this;
+    this.#shortestRttMs = Math.min(this.#lastRttMs, this.#shortestRttMs);
+    if (this.#queue && nowMs - this.#queue.atMs > QUEUE_MEMORY_MS) this.#queue = undefined;
+    if (rttMs - this.#shortestRttMs > QUEUED_MS && rttMs >= (this.#queue?.rttMs ?? 0))
+      this.#queue = { rttMs, atMs: nowMs };
   }
 }
