@@ -19,3 +19,6 @@ export function levelOf(
 ): number {
   return subject?.featureLevel ?? 1;
 }
+
+/** Networks that are created from this level on get their tasks' multicast routes. */
+export const MULTICAST_DEFAULT_LEVEL = 12;

@@ -46,6 +46,8 @@ export const networkSchema = z.object({
   mtuBytes: z.int().exactOptional(),
   /** Encrypted on the underlay. */
   isSealed: z.literal(true).exactOptional(),
+  /** Multicasts of programs that name no interface take this network. Older networks must not start to flood them. */
+  isMulticastDefault: z.literal(true).exactOptional(),
   /** Only a network that began without encryption has this. The last phase comes with `isSealed`. */
   encryptionPhase: z.enum(ENCRYPTION_PHASES).exactOptional(),
   /** The routes in effect; see `NetworkRoute`. Absent if there are none. */

@@ -52,6 +52,7 @@ export interface AttachableNetwork {
   readonly mtuBytes: number;
   readonly subnets: readonly { readonly subnet: string; readonly gateway: string }[];
   readonly isIngress: boolean;
+  readonly isMulticastDefault?: boolean;
 }
 
 export interface AttachmentDependencies {
@@ -237,7 +238,7 @@ export class Attachments {
   onRecreated(id: string): void {
     const restore = async () => {
       const attachment = this.#attachments.get(id);
-      if (attachment && this.#deps.network(attachment.saved.networkId)?.isIngress === false)
+      if (attachment && this.#deps.network(attachment.saved.networkId)?.isMulticastDefault)
         await followMulticast(attachment, 'added', this.#deps.log);
       await this.#applyPorts(id);
     };
@@ -414,7 +415,7 @@ export class Attachments {
       ...(assigned !== undefined && { assigned }),
     };
     const link = linkOf(waiting, isIngress);
-    // The sockets of a task that an older release started have joined their groups on the egress link.
+    // The sockets of a task that an older node started have joined their groups on the egress link.
     const isNew = netns !== undefined && !linkNames(netns).includes(saved.ifname);
     await this.#barriers.opening.join(this.#deps.links.open(saved.id, link));
     this.#attachments.set(saved.id, waiting);
@@ -427,7 +428,7 @@ export class Attachments {
       await this.#deps.links.delete(waiting);
       throw error;
     }
-    if (!isIngress && (isNew || assigned?.endpointState === 'starting'))
+    if (network.isMulticastDefault && (isNew || assigned?.endpointState === 'starting'))
       await followMulticast(waiting, 'added', this.#deps.log);
     const transparent = isIngress ? await enableTransparentProxy(waiting, network, this.#deps) : {};
     // `setEndpointState` may have replaced the entry during the awaits.

@@ -55,7 +55,8 @@ export function attachableNetwork(
     );
   }
   const { name, attachable, ingress: isIngress } = spec;
-  return { id, name, vni, subnets, attachable, mtuBytes, isIngress };
+  const isMulticastDefault = network.isMulticastDefault === true;
+  return { id, name, vni, subnets, attachable, mtuBytes, isIngress, isMulticastDefault };
 }
 
 /**

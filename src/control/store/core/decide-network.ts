@@ -1,3 +1,4 @@
+import { MULTICAST_DEFAULT_LEVEL } from '../../../model/feature-level.js';
 import { taskIdOfRouteKey } from '../../../model/https/http-routes.js';
 import { OPTION_ENCRYPTED } from '../../../model/network-options.js';
 import { isPrefixWithin } from '../../../model/network-route-syntax.js';
@@ -75,6 +76,8 @@ export function createNetwork(
     ),
     ...(mtuBytes === undefined ? {} : { mtuBytes }),
     ...((isEncrypted || requiresEncryption) && { isSealed: true }),
+    ...(!spec.ingress &&
+      clusterLevel(state) >= MULTICAST_DEFAULT_LEVEL && { isMulticastDefault: true }),
   };
   if (spec.ingress) checkIngressAgainstRoutes(state, network);
   if (routes.length > 0) return setRoutes(state, network, routes, command.atMs);

@@ -232,3 +232,11 @@ t.test('a moved ingress network keeps its size, and gets a new VNI and new VIPs'
   ]);
   t.strictSame(store.do(move('new')), { id: 'new', changes: [] }, 'a repeated command');
 });
+
+t.test('only a network that is created at level 12 is the default for multicast', async (t) => {
+  const store = new SeededStore(11);
+  store.network('old');
+  store.do({ kind: 'cluster_level', level: 12 });
+  t.equal([...store.state.rows('network')].filter((one) => one.isMulticastDefault).length, 0);
+  t.equal(store.network('new').isMulticastDefault, true);
+});
