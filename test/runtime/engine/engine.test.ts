@@ -1,9 +1,11 @@
-import { existsSync, readlinkSync, rmSync } from 'node:fs';
+import { existsSync, readlinkSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import t from 'tap';
 import { silentLogger } from '../../../src/base/logger.js';
 import type { ContainerSpec } from '../../../src/model/service-model.js';
 import type { TaskId } from '../../../src/model/swarm-model.js';
 import { EngineRuntime } from '../../../src/runtime/engine/index.js';
+import { sandboxName } from '../../../src/runtime/engine/wire/container-json.js';
 import type { RuntimeEvent, RuntimeTask } from '../../../src/runtime/index.js';
 import { itemsOf } from '../../support/blocks.js';
 import { makeTempDir } from '../../support/cleanup/index.js';
@@ -141,6 +143,15 @@ t.test('runs tasks in a real engine', { skip, timeout: 180_000 }, async (t) => {
     await runtime.remove(second.id);
     t.match(engine.docker('ps', '-aq', '--no-trunc'), containerId);
     await runtime.remove(first.id);
+  });
+
+  await t.test('a task whose name files were not written yet is not prepared', async (t) => {
+    const task = taskOf('halfway', {});
+    await runtime.prepare(task, never);
+    for (const file of ['hosts', 'resolv.conf'])
+      writeFileSync(join(config.namesDir, sandboxName(task.id), file), '');
+    t.match(await runtime.list(), [{ id: task.id, state: 'exited' }]);
+    await runtime.remove(task.id);
   });
 
   await t.test('prepares, starts, restarts and removes a task', async (t) => {

@@ -358,6 +358,9 @@ export class EngineRuntime implements Runtime {
         // running. Report such a task as only partly created, so that the caller removes it.
         if (state === 'prepared' && found === undefined && !containerUsesHostNetwork(inspected))
           return [orphanTask(id, containerId)];
+        // The same applies if its preparation was interrupted at the last step, because it would run without DNS.
+        if (state === 'prepared' && (await this.#names.isUnwritten(sandboxName(id))))
+          return [orphanTask(id, containerId)];
         const task = { ...knownTask(inspected, id, found?.netns), ...exit };
         return [found === undefined && state === 'exited' ? { ...task, isReleased: true } : task];
       });

@@ -1,5 +1,14 @@
 import { existsSync } from 'node:fs';
-import { appendFile, chmod, copyFile, mkdir, readFile, rm, writeFile } from 'node:fs/promises';
+import {
+  appendFile,
+  chmod,
+  copyFile,
+  mkdir,
+  readFile,
+  rm,
+  stat,
+  writeFile,
+} from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { entryOf } from '../../../base/collections.js';
 import { labelForContainers } from '../../../base/io/selinux.js';
@@ -50,8 +59,13 @@ export class NameFiles {
     const own = ownNames(sandbox.hostname).join(' ');
     const hostConf = await readOptional('/etc/resolv.conf');
     const folder = join(this.root, name);
-    await writeFile(join(folder, 'hosts'), hostsTextOf({ ...settings, container: { hosts } }, own));
     await writeFile(join(folder, 'resolv.conf'), resolvConfOf(settings, hostConf));
+    await writeFile(join(folder, 'hosts'), hostsTextOf({ ...settings, container: { hosts } }, own));
+  }
+
+  /** Returns whether the files were created, but `write` has not finished. It writes `hosts` last, and never empty. */
+  async isUnwritten(name: string): Promise<boolean> {
+    return (await stat(join(this.root, name, 'hosts')).catch(() => undefined))?.size === 0;
   }
 
   /** Overwrites a sandbox's `resolv.conf`, and saves the original once. If `text` is `undefined`, restores that original. */
