@@ -3,7 +3,7 @@ import { addCounts, sumOf } from '../base/collections.js';
 import { errorMessage } from '../base/error.js';
 import { readOrEmpty } from '../base/io/read-or-empty.js';
 import type { Logger } from '../base/logger.js';
-import type { UplinkExit } from '../dataplane/host/index.js';
+import type { BackupExit } from '../dataplane/host/index.js';
 import { listBoundSockets } from '../dataplane/io/index.js';
 import {
   LoopGuard,
@@ -70,7 +70,7 @@ export interface NamespaceNames {
 
 /** Tells how a namespace reaches the internet, apart from the host's default route. */
 export interface EgressWays {
-  backupExitsOf(netnsId: string): readonly UplinkExit[] | undefined;
+  backupExitsOf(netnsId: string): readonly BackupExit[] | undefined;
   /** Returns the overlay address of the other node through which the namespace's default route leads. */
   defaultGatewayOf(netnsId: string): string | undefined;
 }

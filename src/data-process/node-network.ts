@@ -157,6 +157,10 @@ export class NodeNetwork {
       tasks: () => [...rows.of('failover').values()],
       isComplete: () => rows.one('isComplete') === true,
       report: () => this.uplinks.report,
+      isMetered: (uplink) => {
+        const local = rows.one('pathLocal');
+        return local?.isMetered === true || local?.meteredUplinks?.includes(uplink) === true;
+      },
     });
     options.listeners.followEgress({
       backupExitsOf: (netnsId) => this.failover.backupExitsOf(netnsId),

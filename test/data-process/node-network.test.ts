@@ -35,7 +35,7 @@ function openNetwork(t: Test) {
     log: silentLogger,
     save: ignore,
     notify: ignore,
-    listeners: { ingress: {}, guests: { followRoutes: ignore } },
+    listeners: { ingress: {}, guests: { followRoutes: ignore }, followEgress: ignore },
   };
   const network: NodeNetwork = Reflect.construct(NodeNetwork, [options, {}, dataplane]);
   /** Applies a row, and returns the attachments that were connected since the last call. */

@@ -1,49 +1,33 @@
 // @covers src/dataplane/host src/dataplane/names src/features/routes src/agent/tasks
-import { createSocket } from 'node:dgram';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import dns from 'dns-packet';
 import t from 'tap';
-import { openUdpInNetns } from '../../src/dataplane/io/index.js';
 import type { ProblemList } from '../../src/tools/health/problems/index.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { DualUplinkSite, UPLINK_FLAGS } from './support/dual-uplink.js';
 import { driver, scratch, shoalArgv } from './support/lab.js';
-import { run, type Teardown } from './support/process.js';
+import { serveNames } from './support/name-server.js';
+import { run } from './support/process.js';
 import { ask, serve, untilReply, WAIT_MS } from './support/route-lab.js';
 
 const skip = skipUnless('lab', 'nft', 'dig');
 const PARTNER = '203.0.113.254';
 const [BY_FIBRE, BY_LTE] = ['partner 203.0.113.101', 'partner 203.0.113.102'];
 /** Each name server replies with its own value, which shows who has resolved a name. */
-const ANSWERS = { stub: '192.0.2.1', carrier: '192.0.2.2', modem: '192.0.2.3', cloud: '192.0.2.4' };
+const ANSWERS = {
+  stub: '192.0.2.1',
+  carrier: '192.0.2.2',
+  modem: '192.0.2.3',
+  cloud: '192.0.2.4',
+  site: '192.0.2.5',
+  apn: '192.0.2.6',
+};
+/** Private servers: one in another VLAN of the site, and one that only the modem reaches. */
+const [SITE_DNS, APN_DNS] = ['192.168.2.12', '10.177.0.34'];
 /** Gives an agent its own /etc/resolv.conf, and its own files of systemd-resolved. */
 const MOUNTS = `mount --bind "$0/stub.conf" /etc/resolv.conf; mkdir -p /run/systemd; mount -t tmpfs tmpfs /run/systemd
   ln -s "$0" /run/systemd/resolve; exec "$@"`;
-
-/** @param answer Returns `undefined` to stay silent. */
-function serveNames(
-  t: Teardown,
-  netns: string,
-  address: string,
-  answer: (name: string) => string | undefined,
-) {
-  const socket = createSocket('udp4', (query, client) => {
-    const { id, questions = [] } = dns.decode(query);
-    const name = questions[0]?.name ?? '';
-    const data = answer(name);
-    if (data === undefined) return;
-    const answers = [{ type: 'A' as const, name, data }];
-    socket.send(
-      dns.encode({ type: 'response', id, questions, answers }),
-      client.port,
-      client.address,
-    );
-  });
-  socket.bind({ fd: openUdpInNetns(netns, address, 53) });
-  t.teardown(() => void socket.close());
-}
 
 async function resolve(netns: string, name = 'pay.example.com', server = '127.0.0.11') {
   const dig = ['dig', '+short', '+tries=1', '+time=5', `@${server}`, name];
@@ -99,9 +83,18 @@ t.test('a till reaches its provider during an outage', { skip, timeout: 900_000 
   );
   serveNames(t, lab.netnsPathOf('cloud'), '127.0.0.53', () => ANSWERS.cloud);
   serveNames(t, lab.netnsPathOf('backbone'), PARTNER, () => ANSWERS.carrier);
-  serveNames(t, lab.netnsPathOf('lte'), '100.64.0.254', () => ANSWERS.modem);
+  let hasModemDns = true;
+  serveNames(t, lab.netnsPathOf('lte'), '100.64.0.254', () =>
+    hasModemDns ? ANSWERS.modem : undefined,
+  );
+  await lab.ip('fibre', `address add ${SITE_DNS} dev lo`);
+  await lab.ip('lte', `address add ${APN_DNS} dev lo`);
+  serveNames(t, lab.netnsPathOf('fibre'), SITE_DNS, (name) =>
+    name.endsWith('.com') ? undefined : ANSWERS.site,
+  );
+  serveNames(t, lab.netnsPathOf('lte'), APN_DNS, () => ANSWERS.apn);
   serve(t, lab.netnsPathOf('backbone'), 'partner', [PARTNER]);
-  serve(t, lab.netnsPathOf('fibre'), 'router', ['192.168.1.254']);
+  serve(t, lab.netnsPathOf('fibre'), 'router', ['192.168.1.254', SITE_DNS]);
   for (const host of ['cloud', 'shop']) await lab.ip(host, 'link set lo up');
   setLinkServers('192.168.1.254', PARTNER);
   await Promise.all([startAgent('cloud'), startAgent('shop')]);
@@ -152,6 +145,27 @@ t.test('a till reaches its provider during an outage', { skip, timeout: 900_000 
   t.equal(await resolve(other), '', 'and so do their queries');
   setLinkServers('192.168.1.254');
   await untilResolved(till, 'modem');
+
+  const setHostServers = (...servers: string[]) =>
+    writeFileSync(
+      join(dirs.shop, 'stub.conf'),
+      servers.map((one) => `nameserver ${one}\n`).join(''),
+    );
+  setHostServers(APN_DNS, SITE_DNS);
+  await untilResolved(till, 'site', 'plc.corp');
+  await lab.nft(
+    'shop',
+    `table ip count { chain out { type filter hook postrouting priority 200; oifname wwan0 ip daddr ${SITE_DNS} counter; }; }`,
+  );
+  t.equal(await ask(till, SITE_DNS), 'router 192.168.1.1', 'another VLAN stays');
+  hasModemDns = false;
+  await untilResolved(till, 'apn');
+  hasModemDns = true;
+  t.match(
+    await lab.on('shop', 'nft', 'list table ip count'),
+    'packets 0 ',
+    'nothing for the site takes the modem',
+  );
 
   await Promise.all([startAgent('cloud'), startAgent('shop')]);
   const alone = await addTask('alone', 'shop', ...label);

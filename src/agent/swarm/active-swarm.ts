@@ -349,7 +349,10 @@ export class ActiveSwarm implements SwarmParts {
     });
     this.egressTasks.addHooks(udpServers);
     if (config.uplinks.length > 0) {
-      this.#failoverTasks = new FailoverTasks(taskRows);
+      this.#failoverTasks = new FailoverTasks({
+        ...taskRows,
+        addResolver: (id) => this.egressTasks.addResolver(id),
+      });
       this.egressTasks.addHooks(this.#failoverTasks);
     }
     this.#tables = new TablePublisher({

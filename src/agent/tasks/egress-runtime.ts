@@ -30,6 +30,15 @@ export function withEgress(
   /** The sysctls that wait for a container's interfaces, until its start. */
   const lateSysctls = new Map<TaskId, { netns: string; sysctls: Sysctls }>();
   const lacksUpstream = (id: TaskId) => countOverlays(id) === 0 && tasks.needsResolver(id);
+  const useResolverOf = (id: TaskId) =>
+    countOverlays(id) === 0
+      ? async () =>
+          inner
+            .useResolver?.(id)
+            .catch((error) =>
+              log.warn({ task: id, error: errorMessage(error) }, 'resolv.conf not updated'),
+            )
+      : undefined;
   return {
     kind: inner.kind,
     describe: () => inner.describe(),
@@ -56,7 +65,11 @@ export function withEgress(
       }
       const overlayCount = countOverlays(task.id);
       if (prepared.netns === undefined || overlayCount === undefined) return prepared;
-      tasks.add(task.id, { netns: prepared.netns, needsResolver });
+      tasks.add(task.id, {
+        netns: prepared.netns,
+        needsResolver,
+        useResolver: useResolverOf(task.id),
+      });
       try {
         await egress.joinEgress(prepared.netns, overlayCount);
       } catch (error) {
@@ -97,7 +110,7 @@ export function withEgress(
       for (const { id, netns, state, isReleased } of known) {
         if (netns === undefined || isReleased || tasks.has(id)) continue;
         if (countOverlays(id) === undefined) continue;
-        tasks.add(id, { netns, needsResolver: lacksUpstream(id) });
+        tasks.add(id, { netns, needsResolver: lacksUpstream(id), useResolver: useResolverOf(id) });
         if (state === 'running') void tasks.started(id);
         hasAdopted = true;
       }

@@ -26,6 +26,8 @@ export interface EgressTasksDependencies {
 interface EgressTask {
   readonly netns: string;
   readonly needsResolver: boolean;
+  /** Adds the resolver to the resolv.conf of a task without an overlay. Never rejects. Cleared once it is called. */
+  readonly useResolver?: (() => Promise<void>) | undefined;
 }
 
 /**
@@ -81,9 +83,18 @@ export class EgressTasks {
   }
 
   /** A task whose resolver is open keeps it, because its resolv.conf names it. */
-  add(id: string, { netns, needsResolver }: EgressTask): void {
-    this.#tasks.set(id, { netns, needsResolver: needsResolver || this.#resolvers.has(id) });
-    for (const hooks of this.#hooks) hooks.add(id, netns);
+  add(id: string, task: EgressTask): void {
+    this.#tasks.set(id, { ...task, needsResolver: task.needsResolver || this.#resolvers.has(id) });
+    for (const hooks of this.#hooks) hooks.add(id, task.netns);
+  }
+
+  /** Gives the resolver to a task that may have been prepared without it. */
+  async addResolver(id: string): Promise<void> {
+    const task = this.#tasks.get(id);
+    if (task?.useResolver === undefined) return;
+    this.#tasks.set(id, { netns: task.netns, needsResolver: true });
+    if (this.#running.has(id)) await this.started(id);
+    await task.useResolver();
   }
 
   /**

@@ -11,9 +11,12 @@ interface FailoverTasksDependencies {
   /** Resolves when the data process has the rows. */
   apply(): Promise<void>;
   assignments(): Pick<Assignments, 'services' | 'tasks'>;
+  addResolver(taskId: string): Promise<void>;
 }
 
 const hasFailover = (labels: Labels) => readLabel('shoal.egress', labels) === 'failover';
+const hasOwnServers = ({ spec }: Assignments['tasks'][number]) =>
+  Boolean(spec.container?.dns?.nameservers?.length);
 
 /** Writes the rows `failover` from the label `shoal.egress`, on a node with uplinks (ADR 107). */
 export class FailoverTasks implements EgressHooks {
@@ -59,6 +62,9 @@ export class FailoverTasks implements EgressHooks {
     });
     for (const { id, row } of changes) data.set('failover', id, row);
     if (changes.length > 0) void apply();
+    for (const task of tasks)
+      if (data.rows.of('failover').has(task.id) && !hasOwnServers(task))
+        void this.#deps.addResolver(task.id);
   }
 
   /** Waits for the rules, so that they cover the first connection. Best effort: the task also runs without them. */
@@ -73,7 +79,7 @@ export class FailoverTasks implements EgressHooks {
   needsResolver(id: string): boolean {
     const { services, tasks } = this.#deps.assignments();
     const task = tasks.find((one) => one.id === id);
-    if (task === undefined) return false;
+    if (task === undefined || hasOwnServers(task)) return false;
     const service = services.find((one) => one.id === task.serviceId);
     return hasFailover(task.serviceLabels) || hasFailover(service?.labels ?? {});
   }

@@ -1,6 +1,11 @@
 export type { ItemStatus } from '../../model/listings.js';
 export { EGRESS_BRIDGE } from './core/egress-items.js';
-export { DEFAULT_PREFIX_MAX, type UplinkExit } from './core/failover-items.js';
+export {
+  type BackupExit,
+  DEFAULT_PREFIX_MAX,
+  FAILOVER_ROUTES,
+  isOffInternet,
+} from './core/failover-items.js';
 export { INGRESS_IFNAME } from './core/ingress-items.js';
 export { type HostItem, isPlainName, isShoalLink, itemName } from './core/items.js';
 export { selectOwnedPorts, type UdpServer } from './core/source-ports.js';

@@ -5,6 +5,7 @@ export { NameDirectory, NameView } from './core/name-directory.js';
 export { canonicalName, NameIndex, type Names } from './core/name-table.js';
 export type { NamedEndpoint, NamedService } from './core/service-names.js';
 export { needsForwarder, parseUpstreams, usableUpstreams } from './core/upstreams.js';
+export { isResponding } from './io/forwarder.js';
 export { LoopGuard } from './io/loop-guard.js';
 export { NameServer, type NameServerSockets, type NameServerStats } from './io/name-server.js';
 export type { ServerGroup } from './io/server-groups.js';

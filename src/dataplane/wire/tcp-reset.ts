@@ -92,3 +92,35 @@ export function writeReset(
 function isIpv4(words: Int32Array, at: number): boolean {
   return words[at] === 0 && words[at + 1] === 0 && words[at + 2] === 0xffff;
 }
+
+export interface End {
+  readonly mac: number;
+  /** 4 or 16 bytes. */
+  readonly address: Buffer;
+  readonly port: number;
+}
+
+export function encodeSegment(
+  from: End,
+  to: End,
+  fields: Omit<Reset, 'words' | 'from' | 'to' | 'ports'>,
+): Buffer {
+  const words = Int32Array.from(
+    [from, to].flatMap(({ address }) =>
+      address.length === 4
+        ? [0, 0, 0xffff, address.readInt32BE()]
+        : [0, 4, 8, 12].map((at) => address.readInt32BE(at)),
+    ),
+  );
+  const reset = { ...fields, words, from: 0, to: 4, ports: (from.port << 16) | to.port };
+  const view = new DataView(new ArrayBuffer(resetFrameBytes(reset)));
+  writeReset({ view, reserve: () => 0 }, to.mac, from.mac, reset);
+  return Buffer.from(view.buffer);
+}
+
+/**
+ * A reset needs the connection's exact sequence numbers (RFC 5961 §3). This segment is outside the window, so an idle
+ * socket responds with an acknowledgment that reveals them.
+ */
+export const encodeProbe = (from: End, to: End): Buffer =>
+  encodeSegment(from, to, { sequence: 0, acknowledgment: 0, isAck: true, isProbe: true });

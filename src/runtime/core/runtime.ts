@@ -61,6 +61,8 @@ export interface Runtime extends Partial<TaskInsight> {
   onEvent(listener: (event: RuntimeEvent) => void): () => void;
   /** Blocks of records, oldest first. A block may be empty. */
   logs(id: TaskId, query: LogRange, signal: AbortSignal): AsyncIterable<readonly LogRecord[]>;
+  /** Makes a prepared task with the network `isolated` ask the resolver first. Idempotent. */
+  useResolver?(id: TaskId): Promise<void>;
   exposedPorts?(id: TaskId): Promise<readonly number[]>;
   /** Ends the processes that keep the namespaces of stopped tasks, before a shutdown. Files and logs stay. */
   release?(): Promise<void>;

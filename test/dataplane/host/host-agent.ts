@@ -19,7 +19,7 @@ import { decodeUplinks, type UplinkReport } from '../../../src/model/uplinks.js'
  * What an agent does to its host, run inside the host's namespace: `DATA-DIR start|stay [PID…]` or `DATA-DIR leave`.
  * `stay` goes on repairing, and answers each line of input with the items, the problems and the log as JSON.
  * The line `reach MODE RULES` restricts the tasks first, `join PID` adds one, and `reserve PORT` changes the egress rules.
- * `failover UPLINKS` lets the tasks of the command line follow the active one, in the form of `encodeUplinks`.
+ * `failover UPLINKS [METERED]` lets the tasks of the command line follow the active one, in the form of `encodeUplinks`.
  * With `IS_LATE` the tasks wait for a firewall tool, or for the line `retry`.
  */
 const [dataDir = '', command, ...pids] = process.argv.slice(2);
@@ -43,6 +43,7 @@ else {
   const late = new LateEgress(bridge, filter, log);
   const guard = new DataPortGuard(host, log, () => void late.retry());
   let report: UplinkReport | undefined;
+  let metered: string | undefined;
   const failover = new EgressFailover({
     host,
     bridge,
@@ -53,6 +54,7 @@ else {
         .map((netns) => ({ netns, netnsId: netnsIdentity(netns) })),
     isComplete: () => true,
     report: () => report,
+    isMetered: (uplink) => metered === uplink,
   });
   await guard.set(4789, ['overlay0', 'odd"name']);
   await bridge.adopt();
@@ -69,6 +71,7 @@ else {
       if (word === 'reserve') bridge.reservePorts({ tcp: [Number(mode)], udp: [] });
       if (word === 'failover') {
         report = { uplinks: decodeUplinks(mode), switches: 0 };
+        metered = text;
         await failover.update();
       }
       if (word === 'reach') {

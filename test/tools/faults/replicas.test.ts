@@ -1,5 +1,6 @@
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
+import { encodeProbe } from '../../../src/dataplane/wire/tcp-reset.js';
 import { SwarmError } from '../../../src/model/swarm-error.js';
 import { Classifier } from '../../../src/tools/faults/core/classifier.js';
 import { affectedNothing, describeAffected } from '../../../src/tools/faults/core/describe.js';
@@ -18,7 +19,7 @@ import {
   partSchema,
 } from '../../../src/tools/faults/wire/messages.js';
 import { faultHost, readDestination } from '../../../src/tools/faults/wire/packet.js';
-import { encodeProbe, encodeResets } from '../../../src/tools/faults/wire/resets.js';
+import { encodeResets } from '../../../src/tools/faults/wire/resets.js';
 import { fuzzRuns } from '../../support/fuzz.js';
 import { fc } from '../../support/properties.js';
 

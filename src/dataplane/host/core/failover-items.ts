@@ -6,18 +6,28 @@
  *   from TASK iif shoal-out lookup main suppress_prefixlength 1    the host's specific routes still apply
  *   from TASK iif shoal-out lookup 9476                            a copy of the active uplink's default route
  *
- * So these rules replace only that default route, and all earlier rules of the operator keep their effect. The reverse
- * path filter looks up replies with the same source and input link, so they pass it.
+ * That table throws the private ranges back to the host's default route, because they are the site's other VLANs. So these
+ * rules replace only that route's public part, and all earlier rules of the operator keep their effect. The reverse path
+ * filter looks up replies with the same source and input link, so they pass it.
  */
+import { isInSubnet } from '../../../base/ip-address.js';
+import { isPrefixWithin } from '../../../model/network-route-syntax.js';
+import { NOT_INTERNET } from '../../../model/policy-rules.js';
 import type { UplinkStatus } from '../../../model/uplinks.js';
 import { EGRESS_BRIDGE, sampleRules } from './egress-items.js';
 import type { HostItem } from './items.js';
 import type { BridgePort } from './reach-items.js';
 
 export const FAILOVER_TABLE = 'shoal_failover';
-const ROUTING_TABLE = 9476;
+export const FAILOVER_ROUTES = 9476;
 /** VPNs override the default route with two /1 routes. */
 export const DEFAULT_PREFIX_MAX = 1;
+
+/** The IPv6 ranges are the unique local and the former site-local addresses. */
+const PRIVATE_RANGES = [...NOT_INTERNET, 'fc00::/7', 'fec0::/10'];
+
+export const isOffInternet = (address: string): boolean =>
+  PRIVATE_RANGES.some((range) => isInSubnet(address, range));
 
 /** The default route of an uplink. */
 export interface UplinkExit {
@@ -26,6 +36,11 @@ export interface UplinkExit {
   /** `undefined` on a point-to-point link. */
   readonly gateway: string | undefined;
   readonly mtuBytes: number | undefined;
+}
+
+export interface BackupExit extends UplinkExit {
+  /** The result of `movesPrivateRanges`. */
+  readonly takesPrivateRanges?: boolean;
 }
 
 /** Describes the host's routing for one address family. */
@@ -37,6 +52,11 @@ export interface FailoverFacts {
   readonly hostRule: { readonly table: number; readonly priority: number };
   /** `undefined` if the active uplink has no default route in this family. */
   readonly exit: UplinkExit | undefined;
+  /** The active uplink's specific routes, if it has a table of its own. */
+  readonly exitRoutes: readonly {
+    readonly destination: string;
+    readonly gateway: string | undefined;
+  }[];
 }
 
 /**
@@ -59,15 +79,35 @@ export function chooseSteering(
   return used.length > 0 && used.every((one) => one?.state === 'failed') ? 'rejected' : 'host';
 }
 
+/**
+ * The private ranges follow the active uplink only if the host's route is no way into the site: it has no carrier, or is
+ * metered. A metered uplink never gets them, because a stream to a local device would use up its data plan.
+ */
+export function movesPrivateRanges(
+  { hostLinks, exit }: FailoverFacts,
+  uplinks: readonly UplinkStatus[],
+  isMetered: (uplink: string) => boolean,
+): boolean {
+  const isDead = (link: string) =>
+    uplinks.some(({ name, cause }) => name === link && cause === 'no_carrier');
+  return (
+    exit !== undefined &&
+    !isMetered(exit.link) &&
+    hostLinks.every((link) => isDead(link) || isMetered(link))
+  );
+}
+
 export const addressesOf = (ports: readonly BridgePort[], isV6: boolean): string[] =>
   ports.flatMap((port) => (isV6 ? port.address6 : port.addresses));
 
 export function steeringItems(
-  { isV6, hostRule, exit }: FailoverFacts,
+  facts: FailoverFacts,
   steering: Steering,
   ports: readonly BridgePort[],
+  movesPrivate: boolean,
 ): HostItem[] {
   if (steering === 'host' || steering === 'same') return [];
+  const { isV6, hostRule } = facts;
   const rules = addressesOf(ports, isV6).flatMap((from): HostItem[] => {
     const rule = { kind: 'rule', isV6, from, inputLink: EGRESS_BRIDGE } as const;
     return [
@@ -77,18 +117,33 @@ export function steeringItems(
         table: hostRule.table,
         suppressPrefixLength: DEFAULT_PREFIX_MAX,
       },
-      {
-        ...rule,
-        priority: Math.max(hostRule.priority - 1, 0),
-        ...(exit ? { table: ROUTING_TABLE } : { isUnreachable: true }),
-      },
+      { ...rule, priority: Math.max(hostRule.priority - 1, 0), table: FAILOVER_ROUTES },
     ];
   });
-  if (exit === undefined) return rules;
-  const { link, gateway = 'direct', mtuBytes } = exit;
-  const destination = isV6 ? '::/0' : '0.0.0.0/0';
-  const route = { link, destination, table: ROUTING_TABLE, via: gateway, mtuBytes };
-  return [{ kind: 'route', ...route, isOnHostLink: true }, ...rules];
+  return [...routeItems(facts, movesPrivate), ...rules];
+}
+
+function routeItems({ isV6, exit, exitRoutes }: FailoverFacts, movesPrivate: boolean): HostItem[] {
+  const route = { kind: 'route', table: FAILOVER_ROUTES } as const;
+  const everything = isV6 ? '::/0' : '0.0.0.0/0';
+  const kept = (movesPrivate ? [] : PRIVATE_RANGES)
+    .filter((range) => range.includes(':') === isV6)
+    .filter((range) => !exitRoutes.some(({ destination }) => isPrefixWithin(range, destination)))
+    .map((destination) => ({ ...route, destination, link: 'lo', via: 'throw' }));
+  if (exit === undefined)
+    return [...kept, { ...route, destination: everything, link: 'lo', via: 'unreachable' }];
+  const { link, mtuBytes } = exit;
+  const copies = [...exitRoutes, { destination: everything, gateway: exit.gateway }].map(
+    ({ destination, gateway = 'direct' }): HostItem => ({
+      ...route,
+      destination,
+      link,
+      via: gateway,
+      mtuBytes,
+      isOnHostLink: true,
+    }),
+  );
+  return [...kept, ...copies];
 }
 
 /**
@@ -110,4 +165,21 @@ export function failoverTable(ports: readonly BridgePort[], isSampled: boolean):
       iifname "${EGRESS_BRIDGE}" ip6 saddr ${tasks6} ${reset}
     }`;
   return { kind: 'table', family: 'inet', name: FAILOVER_TABLE, body };
+}
+
+/** Returns the resets of `failoverTable`, for a host without nftables. */
+export function failoverChain(ports: readonly BridgePort[], isV6: boolean): HostItem {
+  const reset =
+    '-p tcp -m conntrack --ctstate NEW -m tcp ! --tcp-flags SYN,ACK SYN -j REJECT --reject-with tcp-reset';
+  return {
+    kind: 'chain',
+    program: isV6 ? 'ip6tables' : 'iptables',
+    table: 'filter',
+    parent: 'FORWARD',
+    name: 'SHOAL-FAILOVER',
+    position: 'first',
+    rules: addressesOf(ports, isV6).map(
+      (one) => `-s ${one}/${isV6 ? 128 : 32} -i ${EGRESS_BRIDGE} ${reset}`,
+    ),
+  };
 }

@@ -34,7 +34,10 @@ export interface RouteItem {
   readonly link: string;
   readonly destination: string;
   readonly table: number;
-  /** An on-link gateway, `direct` for a subnet of the link, or `local` to deliver to this host. */
+  /**
+   * An on-link gateway, `direct` for a subnet of the link, or `local` to deliver to this host. On the link `lo` also
+   * `unreachable`, or `throw` to continue with the next rule.
+   */
   readonly via: string;
   readonly mtuBytes?: number | undefined;
   /** The link is not Shoal's, so the route does not disappear with Shoal's links. */
@@ -58,8 +61,6 @@ export interface RuleItem {
   readonly isUnmarked?: boolean;
   /** Without a table, the rule drops the packets. */
   readonly table?: number;
-  /** The sender of a dropped packet gets an ICMP error. */
-  readonly isUnreachable?: boolean;
   /** The table's routes with a prefix of at most this length are ignored. */
   readonly suppressPrefixLength?: number;
 }
@@ -179,6 +180,8 @@ export const MAIN = 254;
 export const LOCAL = 255;
 const TABLE_NAMES: Partial<Record<number, string>> = { [MAIN]: 'main', [LOCAL]: 'local' };
 
+export const hasNoHop = ({ via }: RouteItem) => via === 'throw' || via === 'unreachable';
+
 /** Identifies an item, and shows it in the words of `ip`, `nft` and `sysctl`. */
 export function itemName(item: HostItem): string {
   return `${item.kind} ${describeItem(item)}`;
@@ -197,8 +200,11 @@ export function describeItem(item: HostItem): string {
       return item.name;
     case 'address':
       return `${item.cidr} dev ${item.link}`;
-    case 'route':
-      return `${item.destination} dev ${item.link} table ${TABLE_NAMES[item.table] ?? item.table}`;
+    case 'route': {
+      const { destination, link, table, via } = item;
+      const route = hasNoHop(item) ? `${via} ${destination}` : `${destination} dev ${link}`;
+      return `${route} table ${TABLE_NAMES[table] ?? table}`;
+    }
     case 'rule':
       return describeRule(item);
     case 'neighbor':
@@ -220,7 +226,6 @@ export function describeItem(item: HostItem): string {
 
 export function describeRule(rule: Omit<RuleItem, 'kind'>): string {
   const { isV6, priority, from, to, isUnmarked, markBits, inputLink, outputLink, table } = rule;
-  const drop = rule.isUnreachable ? 'unreachable' : 'blackhole';
   return [
     `${isV6 ? '-6' : '-4'} priority ${priority}`,
     from && `from ${from}`,
@@ -229,7 +234,7 @@ export function describeRule(rule: Omit<RuleItem, 'kind'>): string {
     markBits && `fwmark 0x${markBits.toString(16)}`,
     inputLink && `iif ${inputLink}`,
     outputLink && `oif ${outputLink}`,
-    table === undefined ? drop : `lookup ${TABLE_NAMES[table] ?? table}`,
+    table === undefined ? 'blackhole' : `lookup ${TABLE_NAMES[table] ?? table}`,
     rule.suppressPrefixLength !== undefined && `suppress_prefixlength ${rule.suppressPrefixLength}`,
   ]
     .filter(Boolean)

@@ -11,6 +11,7 @@ import {
   forwardingSetting,
   type Uplink,
 } from '../core/egress-items.js';
+import { FAILOVER_ROUTES } from '../core/failover-items.js';
 import type { Ipv6Facts } from '../core/ipv6-egress.js';
 import {
   type HostItem,
@@ -185,7 +186,7 @@ export async function reachedByHost(): Promise<string[]> {
   const routes = await withNetlink(undefined, async (netlink) => {
     const bridge = linkNames(undefined).includes(EGRESS_BRIDGE) && netlink.indexOf(EGRESS_BRIDGE);
     return (await listRouteEntries(netlink, false))
-      .filter(({ hops }) => hops[0]?.link !== bridge)
+      .filter(({ hops, table }) => hops[0]?.link !== bridge && table !== FAILOVER_ROUTES)
       .flatMap(({ destination, hops }) => [
         destination,
         ...hops.flatMap(({ gateway }) => gateway ?? []),

@@ -11,16 +11,21 @@ import {
 import { EGRESS_BRIDGE } from '../core/egress-items.js';
 import {
   addressesOf,
+  type BackupExit,
   chooseSteering,
+  type FailoverFacts,
+  failoverChain,
   failoverTable,
+  movesPrivateRanges,
   steeringItems,
-  type UplinkExit,
 } from '../core/failover-items.js';
 import type { HostItem } from '../core/items.js';
 import type { BridgePort } from '../core/reach-items.js';
+import { probeConnections } from './connection-probes.js';
 import type { EgressBridge } from './egress-bridge.js';
 import { readFailoverFacts } from './failover-facts.js';
 import type { HostState } from './host-state.js';
+import { hasIp6tablesNat } from './iptables.js';
 import type { HostReader } from './kernel-items.js';
 import { hasNftables, hasNftSampling } from './nftables.js';
 
@@ -30,6 +35,8 @@ const OWNER = 'egress failover';
  * can continue, as after a DHCP client has removed and added the same address.
  */
 const RESET_MS = 600_000;
+/** A socket answers at most one probe in 500 ms (`tcp_invalid_ratelimit`), so the probes are repeated once after this time. */
+const PROBE_AGAIN_MS = 1000;
 
 /** The namespace of a task whose internet traffic follows the active uplink. */
 export interface FailoverTask {
@@ -47,6 +54,7 @@ export interface EgressFailoverOptions {
   isComplete(): boolean;
   /** Returns `undefined` until this process knows the active uplink. */
   report(): UplinkReport | undefined;
+  isMetered(uplink: string): boolean;
 }
 
 /** Keeps the items of `failover-items.ts` in step with the tasks, the active uplink and the host's routes. */
@@ -56,13 +64,17 @@ export class EgressFailover {
   readonly #options: EgressFailoverOptions;
   #namespaces = new Set<string>();
   /** Empty unless the node is on a backup. */
-  #backupExits: readonly UplinkExit[] = [];
-  /** The active uplink and the moved ports at the last cleanup of conntrack. */
-  #cleaned: string | undefined;
+  #backupExits: readonly BackupExit[] = [];
+  /** Describes where the declared items lead. Connections break when it changes. */
+  #ways: string | undefined;
+  /** The ways, and the moved ports, at the last cleanup of connections. */
+  #cleaned: { ways: string | undefined; ports: string } | undefined;
+  #probeTimer: NodeJS.Timeout | undefined;
   /** `undefined` until this process has declared its items. */
   #active: string | undefined;
   /** Runs for `RESET_MS` after a switch. */
   #resetTimer: NodeJS.Timeout | undefined;
+  #isOnBackup = false;
   #isClosed = false;
 
   constructor(options: EgressFailoverOptions) {
@@ -74,7 +86,7 @@ export class EgressFailover {
   }
 
   /** Returns the backup's default routes while a namespace uses them. The result is the same object until they change. */
-  backupExitsOf(netnsId: string): readonly UplinkExit[] | undefined {
+  backupExitsOf(netnsId: string): readonly BackupExit[] | undefined {
     const isUsed = this.#backupExits.length > 0 && this.#namespaces.has(netnsId);
     return isUsed ? this.#backupExits : undefined;
   }
@@ -83,6 +95,7 @@ export class EgressFailover {
   close(): Promise<void> {
     this.#isClosed = true;
     clearTimeout(this.#resetTimer);
+    clearTimeout(this.#probeTimer);
     return this.update();
   }
 
@@ -109,10 +122,37 @@ export class EgressFailover {
     await host.follow(OWNER, ['links', 'routes', 'rules'], (kernel) =>
       this.#derive(kernel, report, active, joined),
     );
-    const state = JSON.stringify([active, this.#backupExits.length > 0 && joined]);
+    const now = { ways: this.#ways, ports: JSON.stringify(this.#backupExits.length > 0 && joined) };
+    const before = this.#cleaned;
+    this.#cleaned = now;
+    if (now.ways === before?.ways && now.ports === before?.ports) return;
+    const hasSwitched = before !== undefined && now.ways !== before.ways;
     // Best effort: without nf_conntrack_netlink, masquerading drops the entry together with the flow's next packet.
-    if (state !== this.#cleaned) await forgetMovedFlows(report, joined).catch(() => {});
-    this.#cleaned = state;
+    await forgetMovedFlows(report, joined, hasSwitched).catch(() => {});
+    if (this.#resetsConnections) await this.#probe(tasks, ports);
+  }
+
+  get #resetsConnections(): boolean {
+    return this.#isOnBackup || this.#resetTimer !== undefined;
+  }
+
+  /** Best effort: a connection that is not probed is reset when its task next sends. */
+  async #probe(
+    tasks: readonly FailoverTask[],
+    ports: readonly (BridgePort | undefined)[],
+  ): Promise<void> {
+    const probeAll = async () => {
+      for (const [index, { netns }] of tasks.entries()) {
+        const port = ports[index];
+        if (port && !this.#isClosed)
+          await probeConnections(netns, port).catch((err) =>
+            this.#options.log.debug({ err }, 'connections not probed'),
+          );
+      }
+    };
+    clearTimeout(this.#probeTimer);
+    await probeAll();
+    this.#probeTimer = setTimeout(probeAll, PROBE_AGAIN_MS).unref();
   }
 
   #onSwitch(): void {
@@ -139,27 +179,52 @@ export class EgressFailover {
     const moved = families.filter(({ steering }) => steering === 'moved');
     // A host that has followed to the backup may still list the name servers of the failed uplink.
     const isOnBackup = moved.length > 0 || active !== uplinks[0]?.name;
+    const movesPrivate = (facts: FailoverFacts) =>
+      movesPrivateRanges(facts, uplinks, this.#options.isMetered);
     const exits = families.flatMap(({ facts, steering }) =>
-      isOnBackup && steering !== 'host' ? (facts.exit ?? []) : [],
+      isOnBackup && steering !== 'host' && facts.exit
+        ? { ...facts.exit, takesPrivateRanges: movesPrivate(facts) }
+        : [],
     );
     if (JSON.stringify(exits) !== JSON.stringify(this.#backupExits)) this.#backupExits = exits;
-    const items = families.flatMap(({ facts, steering }) => steeringItems(facts, steering, ports));
-    if (!(isOnBackup || this.#resetTimer) || !(await hasNftables())) return items;
+    this.#isOnBackup = isOnBackup;
+    const items = families.flatMap(({ facts, steering }) =>
+      steeringItems(facts, steering, ports, movesPrivate(facts)),
+    );
+    const ways = JSON.stringify([active, exits]);
+    // The host's events cause derivations too, as when the backup gets a new address.
+    if (ways !== (this.#ways ?? ways)) void this.update();
+    this.#ways = ways;
+    if (!this.#resetsConnections) return items;
+    if (!(await hasNftables())) {
+      const chain6 = (await hasIp6tablesNat()) ? [failoverChain(ports, true)] : [];
+      return [failoverChain(ports, false), ...chain6, ...items];
+    }
     const isSampled = moved.some(({ facts }) => !facts.isV6) && (await hasNftSampling());
     return [failoverTable(ports, isSampled), ...items];
   }
 }
 
-/** Deletes the conntrack entries of the tasks' flows that have the address of an uplink which they no longer take. */
-function forgetMovedFlows({ uplinks }: UplinkReport, ports: readonly BridgePort[]): Promise<void> {
+/**
+ * Deletes the conntrack entries of the tasks' flows that have the address of an uplink which they no longer take.
+ *
+ * @param hasSwitched Also deletes unanswered ones. If the host's route has moved first, conntrack has picked up broken
+ * connections on the new uplink.
+ */
+function forgetMovedFlows(
+  { uplinks }: UplinkReport,
+  ports: readonly BridgePort[],
+  hasSwitched: boolean,
+): Promise<void> {
   const sources = new Set([...addressesOf(ports, false), ...addressesOf(ports, true)]);
   return withNetlink(undefined, (netlink) => {
     const bridge = netlink.indexOf(EGRESS_BRIDGE);
     const indexes = uplinks.map(({ name }) => queryLink(netlink, name)?.index);
     const addresses = queryAddresses(netlink).filter(({ index }) => indexes.includes(index));
-    return forgetTranslated(({ source, destination, translated }) => {
+    return forgetTranslated(({ source, destination, translated, isUnanswered }) => {
       const holders = addresses.filter(({ address }) => address === translated);
       if (!sources.has(source) || holders.length === 0) return false;
+      if (hasSwitched && isUnanswered) return true;
       const hops = findForwardingRoute(netlink, destination, source, bridge)?.hops ?? [];
       return !hops.some(({ link }) => holders.some(({ index }) => index === link));
     });

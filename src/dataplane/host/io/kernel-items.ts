@@ -41,6 +41,7 @@ import {
   describeItem,
   describeRule,
   type HostItem,
+  hasNoHop,
   type LinkItem,
   type RouteItem,
 } from '../core/items.js';
@@ -53,7 +54,13 @@ import { readSysctl, readSysctl6, setIpv6Forwarding, sysctlPath } from './sysctl
 /** Deleting what does not exist gives these errors. The last two come from a kernel without IPv6. */
 const ABSENT = ['ENOENT', 'ESRCH', 'ENODEV', 'EADDRNOTAVAIL', 'EAFNOSUPPORT', 'ENOTSUP'];
 
-function routeOf({ destination, table, via, mtuBytes }: RouteItem, link: number): KernelRoute {
+function routeOf(item: RouteItem, link: number): KernelRoute {
+  const { destination, table, via, mtuBytes } = item;
+  if (hasNoHop(item)) {
+    const type = via === 'throw' ? { isThrow: true as const } : { isUnreachable: true as const };
+    // IPv4 refuses a link here. IPv6 needs it, or a deletion would match any route to the destination.
+    return { destination, table, link: destination.includes(':') ? link : 0, ...type };
+  }
   if (via === 'local') return { destination, table, link };
   return via === 'direct'
     ? { destination, table, link, mtuBytes, isDirect: true }

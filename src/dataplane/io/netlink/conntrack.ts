@@ -1,6 +1,6 @@
 /** The kernel's table of tracked connections; linux/netfilter/nfnetlink_conntrack.h. */
 import ipaddr from 'ipaddr.js';
-import { PROTOCOL_UDP } from '../../wire/ipv4.js';
+import { PROTOCOL_TCP, PROTOCOL_UDP } from '../../wire/ipv4.js';
 import { AF } from '../sockets.js';
 import { decodeAddress } from './addresses.js';
 import { attribute, decodeAttributes, NFGENMSG_BYTES, NLA_F_NESTED, u8, u32 } from './message.js';
@@ -110,6 +110,8 @@ export interface TranslatedFlow {
   readonly destination: string;
   /** The source address after NAT. */
   readonly translated: string;
+  /** The flow is TCP, and its peer has never replied. */
+  readonly isUnanswered: boolean;
 }
 
 function decodeAddresses(tuple: Buffer | undefined): string[] {
@@ -132,7 +134,11 @@ export async function forgetTranslated(isStale: (flow: TranslatedFlow) => boolea
         const [source, destination] = decodeAddresses(original);
         const [, translated] = decodeAddresses(entry.get(CTA.TUPLE_REPLY));
         if (!original || !source || !destination || !translated || source === translated) continue;
-        if (isStale({ source, destination, translated }))
+        const transport = decodeAttributes(decodeAttributes(original).get(CTA_TUPLE.PROTO));
+        const isUnanswered =
+          transport.get(CTA_PROTO.NUM)?.[0] === PROTOCOL_TCP &&
+          ((entry.get(CTA.STATUS)?.readUInt32BE() ?? 0) & IPS_SEEN_REPLY) === 0;
+        if (isStale({ source, destination, translated, isUnanswered }))
           await deleteEntry(netlink, identityOf(header, original, entry));
       }
   };

@@ -53,7 +53,7 @@ const RT_SCOPE = { UNIVERSE: 0, LINK: 253, HOST: 254 };
 const RTPROT_KERNEL = 2;
 const RTPROT_BOOT = 3;
 const RTNH_F_ONLINK = 4;
-const FR_ACT = { TO_TBL: 1, BLACKHOLE: 6, UNREACHABLE: 7 };
+const FR_ACT = { TO_TBL: 1, BLACKHOLE: 6 };
 const NUD_PERMANENT = 0x80;
 const IPPROTO_UDP = 17;
 export const MAIN_TABLE = 254;
@@ -86,8 +86,6 @@ export interface RoutingRule {
   readonly priority: number;
   /** Without a table, the rule drops the packets. */
   readonly table?: number;
-  /** A rule without a table reports the drop to the sender. */
-  readonly isUnreachable?: boolean;
   /** Has the protocol `kernel`, the only one whose foreign rules systemd-networkd keeps. */
   readonly isOwn?: true;
   /** An address, or a prefix with its length. */
@@ -135,8 +133,7 @@ function encodeRoute(route: KernelRoute): Buffer[] {
 function encodeRule(rule: RoutingRule): Buffer[] {
   const [from, fromBits = from ? addressBytes(from).length * 8 : 0] = rule.from?.split('/') ?? [];
   const [to, toBits = 0] = rule.to?.split('/') ?? [];
-  const drop = rule.isUnreachable ? FR_ACT.UNREACHABLE : FR_ACT.BLACKHOLE;
-  const action = rule.table === undefined ? drop : FR_ACT.TO_TBL;
+  const action = rule.table === undefined ? FR_ACT.BLACKHOLE : FR_ACT.TO_TBL;
   return [
     u8(rule.isV6 ? AF.INET6 : AF.INET, Number(toBits), Number(fromBits), 0, 0, 0, 0, action),
     u32(0),
@@ -209,7 +206,12 @@ export async function listTable(
   return (await listTableEntries(netlink, isV6, table, link)).map(({ destination }) => destination);
 }
 
-async function listTableEntries(netlink: Netlink, isV6: boolean, table: number, link?: number) {
+export async function listTableEntries(
+  netlink: Netlink,
+  isV6: boolean,
+  table: number,
+  link?: number,
+): Promise<RouteEntry[]> {
   const filter = [attribute(RTA.TABLE, u32(table)), ...optional(RTA.OIF, link, u32)];
   return (await listRouteEntries(netlink, isV6, filter)).filter(
     (one) => one.table === table && (link === undefined || one.hops[0]?.link === link),
@@ -218,8 +220,13 @@ async function listTableEntries(netlink: Netlink, isV6: boolean, table: number, 
 
 export async function hasRoute(netlink: Netlink, route: KernelRoute): Promise<boolean> {
   const { destination, table, link, gateway } = route;
-  return (await listTableEntries(netlink, destination.includes(':'), table, link)).some(
-    (one) => one.destination === destination && one.hops[0]?.gateway === gateway,
+  return (
+    await listTableEntries(netlink, destination.includes(':'), table, link || undefined)
+  ).some(
+    (one) =>
+      one.destination === destination &&
+      (one.hops[0]?.link ?? 0) === link &&
+      one.hops[0]?.gateway === gateway,
   );
 }
 
@@ -246,7 +253,6 @@ export async function listRules(netlink: Netlink): Promise<RoutingRule[]> {
         from: decodeAddress(from) + (fromBits === from.length * 8 ? '' : `/${fromBits}`),
       }),
       ...(suppressed !== NOT_SUPPRESSED && { suppressPrefixLength: suppressed }),
-      ...(action === FR_ACT.UNREACHABLE && { isUnreachable: true }),
       ...(hasOthers && { hasOtherSelectors: true as const }),
       ...(to && { to: `${decodeAddress(to)}/${toBits}` }),
       ...(action === FR_ACT.TO_TBL && { table: values.get(FRA.TABLE)?.readUInt32LE() ?? 0 }),

@@ -7,7 +7,7 @@ import { Netlink } from './socket.js';
 const NETLINK_SOCK_DIAG = 4;
 const SOCK_DIAG_BY_FAMILY = 20;
 const IPPROTO_TCP = 6;
-const TCP = { ESTABLISHED: 1, SYN_SENT: 2, FIN_WAIT1: 4, LAST_ACK: 9, LISTEN: 10 };
+const TCP = { ESTABLISHED: 1, SYN_SENT: 2, FIN_WAIT1: 4, FIN_WAIT2: 5, LAST_ACK: 9, LISTEN: 10 };
 const INET_DIAG_INFO = 2;
 const IPV4_MAPPED = Buffer.from('00000000000000000000ffff', 'hex');
 const SOCKID_BYTES = 48;
@@ -53,11 +53,13 @@ export function listTcpPeers(netns: string, state: 'connecting' | 'connected'): 
   );
 }
 
-/** Returns both ends of each established connection. @throws SysError as above. */
+/** Returns both ends of each connection. `receiving` includes those that have closed their sending side. @throws SysError as above. */
 export function listTcpSockets(
   netns: string | undefined,
+  state: 'established' | 'receiving' = 'established',
 ): Record<'local' | 'remote', { address: Buffer; port: number }>[] {
-  return dumpSockets(netns, [TCP.ESTABLISHED]).map((body) => {
+  const states = state === 'receiving' ? [TCP.ESTABLISHED, TCP.FIN_WAIT2] : [TCP.ESTABLISHED];
+  return dumpSockets(netns, states).map((body) => {
     const endAt = (address: number, port: number) => ({
       address: wireAddressAt(body, address),
       port: body.readUInt16BE(port),

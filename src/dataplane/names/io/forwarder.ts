@@ -5,7 +5,13 @@ import { networkInterfaces } from 'node:os';
 import { withTimeLimit } from '../../../base/io/abort-with.js';
 import { untilAborted } from '../../../base/io/until-aborted.js';
 import type { DnsTransport } from '../core/resolver.js';
-import { isLameResponse, isResponseTo, messageId, withMessageId } from '../wire/dns.js';
+import {
+  encodeAddressQuery,
+  isLameResponse,
+  isResponseTo,
+  messageId,
+  withMessageId,
+} from '../wire/dns.js';
 import { DNS_PORT } from '../wire/reply-packet.js';
 import { frameMessage, MessageSplitter } from './stream-messages.js';
 
@@ -70,6 +76,12 @@ export async function forwardQuery(
   return withTimeLimit(QUERY_TIMEOUT_MS, [signal], (deadline) =>
     askEach(upstreams, message, attempt, deadline),
   );
+}
+
+/** Returns whether a server responds by the host's route. It needs no internet for `localhost` (RFC 6761 §6.3). */
+export async function isResponding(upstream: string): Promise<boolean> {
+  const query = encodeAddressQuery('localhost', 'A');
+  return (await forwardQuery([upstream], query, 'udp', new AbortController().signal)) !== undefined;
 }
 
 async function askEach(

@@ -1,5 +1,5 @@
 import { subnetOfCidr } from '../../../base/ip-address.js';
-import { EGRESS_BRIDGE, isShoalLink } from '../../../dataplane/host/index.js';
+import { EGRESS_BRIDGE, FAILOVER_ROUTES, isShoalLink } from '../../../dataplane/host/index.js';
 import {
   findForwardingRoute,
   INTERNET,
@@ -54,7 +54,7 @@ export class RoutingReader {
     const cached = this.#listings.get(source);
     if (cached?.prefixes === prefixes.join() && performance.now() < cached.expiresMs) return cached;
     const all = prefixes.length === 0 ? [] : await listRouteEntries(netlink, source.includes(':'));
-    const routes = all.filter(({ table }) => table !== LOCAL_TABLE);
+    const routes = all.filter(({ table }) => table !== LOCAL_TABLE && table !== FAILOVER_ROUTES);
     const uplinks = routes
       .flatMap(({ destination, hops }) => (isDefaultPrefix(destination) ? hops : []))
       .flatMap(({ link }) => (link && queryLink(netlink, link)?.name) || []);

@@ -286,6 +286,10 @@ export class EngineRuntime implements Runtime {
     });
   }
 
+  useResolver(id: TaskId): Promise<void> {
+    return this.#names.useResolver(sandboxName(id));
+  }
+
   async releaseTask(id: TaskId): Promise<void> {
     await withRuntimeErrors(() => this.#killSandboxes(`${SANDBOX_LABEL}=${id}`));
   }

@@ -14,6 +14,7 @@ import { entryOf } from '../../../base/collections.js';
 import { labelForContainers } from '../../../base/io/selinux.js';
 import { hostsTextOf, type NameSettings, resolvConfOf } from '../../core/name-files.js';
 import { rejected } from '../../core/runtime-error.js';
+import { prependResolver } from '../../io/resolv-conf.js';
 import { ownNames, type TaskFile } from '../wire/container-json.js';
 import type { Sandbox } from './sandbox.js';
 
@@ -66,6 +67,10 @@ export class NameFiles {
   /** Returns whether the files were created, but `write` has not finished. It writes `hosts` last, and never empty. */
   async isUnwritten(name: string): Promise<boolean> {
     return (await stat(join(this.root, name, 'hosts')).catch(() => undefined))?.size === 0;
+  }
+
+  useResolver(name: string): Promise<void> {
+    return prependResolver(join(this.root, name, 'resolv.conf'));
   }
 
   /** Overwrites a sandbox's `resolv.conf`, and saves the original once. If `text` is `undefined`, restores that original. */

@@ -28,6 +28,7 @@ import type {
   TaskStats,
 } from '../../core/runtime.js';
 import { failed, rejected, taskNotFound } from '../../core/runtime-error.js';
+import { prependResolver } from '../../io/resolv-conf.js';
 import { CGROUP_PARENT, cgroupPlanOf } from '../core/cgroups.js';
 import { signalOf } from '../core/linux.js';
 import { taskPlanOf } from '../core/task-plan.js';
@@ -205,6 +206,11 @@ class HostRuntime implements Runtime {
     const number = signalOf(how.signal ?? `${task.record.stopSignal}`, constants.signals);
     if (number === undefined) throw rejected(`invalid signal: ${how.signal}`);
     await task.stop(number, how.graceMs);
+  }
+
+  async useResolver(id: TaskId): Promise<void> {
+    const task = this.#tasks.get(id);
+    if (task !== undefined) await prependResolver(task.folder.file('resolv.conf'));
   }
 
   async releaseTask(id: TaskId): Promise<void> {

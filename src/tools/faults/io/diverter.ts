@@ -15,10 +15,11 @@ import {
   withNetlink,
 } from '../../../dataplane/io/index.js';
 import { parseMac } from '../../../dataplane/wire/ethernet.js';
+import { encodeProbe } from '../../../dataplane/wire/tcp-reset.js';
 import { Shaper } from '../core/shaper.js';
 import type { FaultTarget, LocalPart, OwnPorts, TaskLink } from '../wire/messages.js';
 import { isMulticast, isOwnPacket, readDestination } from '../wire/packet.js';
-import { encodeProbe, encodeResets } from '../wire/resets.js';
+import { encodeResets } from '../wire/resets.js';
 import { type Attach, BpfCapture } from './bpf-capture.js';
 import { type Capture, UNDERLAY } from './capture.js';
 import { LinkTap } from './link-tap.js';

@@ -2,32 +2,7 @@
 
 import { ETHERNET_HEADER_BYTES } from '../../../dataplane/wire/ethernet.js';
 import { TCP_ACK, TCP_FLAGS_OFFSET } from '../../../dataplane/wire/tcp.js';
-import { type Reset, resetFrameBytes, writeReset } from '../../../dataplane/wire/tcp-reset.js';
-
-interface End {
-  readonly mac: number;
-  /** 4 or 16 bytes. */
-  readonly address: Buffer;
-  readonly port: number;
-}
-
-function encode(
-  from: End,
-  to: End,
-  fields: Omit<Reset, 'words' | 'from' | 'to' | 'ports'>,
-): Buffer {
-  const words = Int32Array.from(
-    [from, to].flatMap(({ address }) =>
-      address.length === 4
-        ? [0, 0, 0xffff, address.readInt32BE()]
-        : [0, 4, 8, 12].map((at) => address.readInt32BE(at)),
-    ),
-  );
-  const reset = { ...fields, words, from: 0, to: 4, ports: (from.port << 16) | to.port };
-  const view = new DataView(new ArrayBuffer(resetFrameBytes(reset)));
-  writeReset({ view, reserve: () => 0 }, to.mac, from.mac, reset);
-  return Buffer.from(view.buffer);
-}
+import { type End, encodeSegment } from '../../../dataplane/wire/tcp-reset.js';
 
 /** Returns the resets that replace a segment. The receiver of a first SYN has no connection yet, and gets none. */
 export function encodeResets(
@@ -44,7 +19,7 @@ export function encodeResets(
   const sequence = frame.readInt32BE(tcpAt + 4);
   if (!(frame.readUInt8(tcpAt + TCP_FLAGS_OFFSET) & TCP_ACK))
     return {
-      toSender: encode(receiver, sender, {
+      toSender: encodeSegment(receiver, sender, {
         sequence: 0,
         acknowledgment: sequence + 1,
         isAck: true,
@@ -52,14 +27,7 @@ export function encodeResets(
     };
   const plain = { acknowledgment: 0, isAck: false };
   return {
-    toSender: encode(receiver, sender, { ...plain, sequence: frame.readInt32BE(tcpAt + 8) }),
-    toReceiver: encode(sender, receiver, { ...plain, sequence }),
+    toSender: encodeSegment(receiver, sender, { ...plain, sequence: frame.readInt32BE(tcpAt + 8) }),
+    toReceiver: encodeSegment(sender, receiver, { ...plain, sequence }),
   };
 }
-
-/**
- * A reset needs the connection's exact sequence numbers (RFC 5961 §3). This segment is outside the window, so an idle
- * socket responds with an acknowledgment that reveals them.
- */
-export const encodeProbe = (from: End, to: End): Buffer =>
-  encode(from, to, { sequence: 0, acknowledgment: 0, isAck: true, isProbe: true });

@@ -63,6 +63,8 @@ t.test('the servers of a node on its backup', async (t) => {
     '127.0.0.53': 'local',
     '192.168.1.1': 'local',
     '192.168.8.1': 'backup',
+    '10.177.0.34': 'private',
+    '192.168.2.12': 'unchecked',
   };
   const exit = {
     link: 'wwan0',
@@ -95,5 +97,15 @@ t.test('the servers of a node on its backup', async (t) => {
     plan('2001:db8::9', '2001:db8::9', [exit]),
     '2001:db8::9 | 192.168.8.1',
     'a family that the backup lacks',
+  );
+  t.equal(
+    plan('10.177.0.34 192.168.1.1', '192.0.2.9', [exit]),
+    '192.168.1.1 10.177.0.34 | 192.0.2.9 192.168.8.1 10.177.0.34',
+    'a silent private server comes last on both ways',
+  );
+  t.equal(
+    plan('192.168.2.12', '192.168.2.12', [exit]),
+    ' | 192.168.8.1 192.168.2.12',
+    "the host's route is the backup",
   );
 });
