@@ -186,11 +186,15 @@ export class Gossip {
   }
 
   setHint(member: string, hint: MemberHint): void {
-    const before = this.#hints.get(member) ?? {};
+    const before = this.hintOf(member);
     if (hint.address === undefined && !hint.isUnmetered) this.#hints.delete(member);
     else this.#hints.set(member, hint);
     const hasNewCost = hint.isUnmetered !== before.isUnmetered && this.#links.metered.size > 0;
     if (hasNewCost || hint.address !== before.address) this.#scheduleUpdate();
+  }
+
+  hintOf(member: string): MemberHint {
+    return this.#hints.get(member) ?? {};
   }
 
   /** Sets where members may be reached if their advertised address does not reply. */

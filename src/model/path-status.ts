@@ -38,6 +38,7 @@ export interface PathStatus {
     | 'older_agent'
     | 'node_down'
     | 'nat'
+    | 'other_address'
     | 'port_blocked'
     | 'small_mtu';
   /** The cause as a sentence, with the remedy if there is one. */

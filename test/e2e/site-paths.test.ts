@@ -53,6 +53,15 @@ async function connect(t: Test, lab: Topology) {
   };
 }
 
+/** Plugs nodes into the switch of the site `vpn`. */
+async function addVpn(lab: Topology, nodes: readonly string[]) {
+  for (const [index, node] of nodes.entries()) {
+    const { netns } = lab.lab.node(node);
+    await lab.ip('vpn', `link add p-${node} up master lan type veth peer name vpn0 netns ${netns}`);
+    await lab.ip(node, 'link set vpn0 up', `address add 10.99.0.${index + 1}/24 dev vpn0`);
+  }
+}
+
 t.test('two VLANs of one router, and a metered modem on each node', options(), async (t) => {
   const flags = [...UPLINK_FLAGS, '--metered-uplinks', 'wwan0'];
   const site = await DualUplinkSite.build(t, { nodes: { server: flags, till: flags } });
@@ -110,11 +119,7 @@ t.test('neighbours that advertise a VPN use their LAN while it is down', options
     nodes: ['cloud'],
     sites: { fibre: { nodes: NODES, nat: 'symmetric' }, vpn: { nodes: [], lan: '10.99.0' } },
   });
-  for (const [index, node] of NODES.entries()) {
-    const { netns } = lab.lab.node(node);
-    await lab.ip('vpn', `link add p-${node} up master lan type veth peer name vpn0 netns ${netns}`);
-    await lab.ip(node, 'link set vpn0 up', `address add 10.99.0.${index + 1}/24 dev vpn0`);
-  }
+  await addVpn(lab, NODES);
   await lab.startAgents();
   await lab.init();
   for (const node of NODES) await lab.join(node, { AdvertiseAddr: 'vpn0' });
@@ -140,4 +145,43 @@ t.test('neighbours that advertise a VPN use their LAN while it is down', options
   await until('the till has returned to the advertised address', WAIT_MS, async () => {
     return (await pair.pathOf('till', 'server'))?.transport === 'vxlan';
   });
+});
+
+t.test('a worker reaches a manager whose advertised address is down', options(), async (t) => {
+  const lab = await Topology.build(t, {
+    nodes: ['cloud', 'till'],
+    sites: { vpn: { nodes: [], lan: '10.99.0' } },
+  });
+  await addVpn(lab, ['cloud', 'till']);
+  await lab.startAgents();
+  await lab.init({ AdvertiseAddr: 'vpn0' });
+  await lab.join('till', { AdvertiseAddr: 'vpn0', RemoteAddrs: ['10.99.0.1:2377'] });
+  await lab.untilReady();
+  await lab.ip('vpn', 'link set p-till nomaster');
+  await lab.call('cloud', 'POST', '/networks/create', { Name: 'new', Driver: 'overlay' });
+  await until('the worker has the new network', WAIT_MS, async () =>
+    (await lab.status('till')).networks.some(({ name }) => name === 'new'),
+  );
+  t.equal((await lab.nodeStates()).get('till'), 'ready');
+});
+
+t.test('neighbours that both get new leases find each other', options(), async (t) => {
+  const lab = await Topology.swarm(t, {
+    nodes: ['cloud'],
+    sites: { fibre: { nodes: NODES, nat: 'symmetric' } },
+  });
+  const pair = await connect(t, lab);
+  await lab.drop('fibre', 'forward', 'iifname wan', 'oifname wan');
+  for (const [index, node] of NODES.entries()) {
+    await lab.lab.stopAgent(node);
+    await lab.ip(
+      node,
+      'address flush dev eth0',
+      `address add 192.168.1.${101 + index}/24 dev eth0`,
+      'route add default via 192.168.1.254',
+    );
+  }
+  for (const node of NODES) await lab.lab.startAgent(node);
+  await pair.untilConnected();
+  t.has(await pair.pathOf('till', 'server'), { endpoint: '192.168.1.101:4789' });
 });

@@ -1,6 +1,7 @@
 import { isIP } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import ipaddr from 'ipaddr.js';
+import { isInSubnet } from '../../base/ip-address.js';
 import { EGRESS_BRIDGE, INGRESS_IFNAME } from '../../dataplane/host/index.js';
 import { findRoute, Netlink, queryAddresses, queryLink } from '../../dataplane/io/index.js';
 import type { HostAddress } from './addresses.js';
@@ -61,6 +62,17 @@ export function onLinkTest({ withTunnels = true } = {}): (address: string) => bo
     .flatMap(({ cidr }) => (cidr === null ? [] : [ipaddr.parseCIDR(cidr)]));
   return (address) =>
     ipaddr.isValid(address) && ipaddr.subnetMatch(ipaddr.parse(address), { subnets }) === 'subnets';
+}
+
+/** @returns A function that gives the broadcast address of this host's IPv4 subnet in which an address lies. */
+export function broadcastFinder(): (address: string) => string | undefined {
+  const subnets = Object.values(networkInterfaces())
+    .flatMap((addresses) => addresses ?? [])
+    .flatMap(({ family, mac, cidr }) => (family === 'IPv4' && mac !== NO_MAC && cidr) || []);
+  return (address) => {
+    const subnet = subnets.find((one) => isInSubnet(address, one));
+    return subnet && ipaddr.IPv4.broadcastAddressFromCIDR(subnet).toString();
+  };
 }
 
 const UNDERLAY_MTU_DEFAULT = 1500;

@@ -3,7 +3,7 @@ import { commonPrefixBits } from '../../base/ip-address.js';
 import type { Assignments, ManagerSession } from '../../control/index.js';
 import type { Gossip, GossipMemberChange } from '../../gossip/index.js';
 import { readLabel } from '../../model/labels.js';
-import { onLinkTest } from '../host/interfaces.js';
+import { broadcastFinder, onLinkTest } from '../host/interfaces.js';
 import { rosterOf } from './roster.js';
 
 /** Managers that relay gossip. Each node keeps a connection to each of them. */
@@ -114,7 +114,10 @@ export class GossipSync {
       ({ node, route }) =>
         !node.hasLeft && (node.isMetered || !this.#isMetered) && isOnLink(route.address),
     );
-    this.#gossip.setNeighbours(neighbours.map(({ route }) => route));
+    const broadcastOf = broadcastFinder();
+    this.#gossip.setNeighbours(
+      neighbours.map(({ route }) => ({ ...route, broadcast: broadcastOf(route.address) })),
+    );
   }
 
   #setHubs(nodes: Assignments['nodes']): void {

@@ -12,7 +12,8 @@ export function gossipAddress({ gossip }: SwarmView<'gossip'>, nodeId: string): 
 /**
  * Looks for managers that the assignments do not list, until the session ends.
  *
- * @returns A function that lists those that were found, and the listed ones at their addresses in gossip.
+ * @returns A function that lists those that were found, and the listed ones at the addresses that gossip and
+ * the data path have for them.
  */
 export function watchManagers(
   swarm: SwarmParts,
@@ -36,8 +37,10 @@ function gossipedManagers(swarm: SwarmView<'gossip'>): readonly ControlAddress[]
   return nodes
     .filter(({ role }) => role === 'manager')
     .flatMap(({ id }) => {
-      const address = gossipAddress(swarm, id);
-      return address === undefined ? [] : [...ports].map((port) => ({ address, port }));
+      const addresses = [swarm.gossip.hintOf(id).address, gossipAddress(swarm, id)];
+      return addresses.flatMap((address) =>
+        address ? [...ports].map((port) => ({ address, port })) : [],
+      );
     });
 }
 

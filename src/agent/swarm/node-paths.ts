@@ -467,7 +467,7 @@ function claimOf(node: string, peer: Peer, detour: Detour | undefined): AddressC
 }
 
 function isNotable(facts: PathFacts | undefined): boolean {
-  return facts?.cause === 'nat' || facts?.cause === 'port_blocked' || facts?.cause === 'small_mtu';
+  return ['nat', 'other_address', 'port_blocked', 'small_mtu'].includes(facts?.cause ?? '');
 }
 
 /** @param isShared Another node has the same address, behind another NAT. */

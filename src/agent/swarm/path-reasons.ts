@@ -76,9 +76,8 @@ function describeWorking(
     if (isOffered(route, peer))
       return {
         ...direct,
-        ...obstacle(
-          `connected through its address ${address}, because ${peer.address} does not reply`,
-        ),
+        cause: 'other_address',
+        reason: `connected through its address ${address}, because ${peer.address} does not reply on ${port}/udp`,
       };
     const source =
       address === peer.address ? '' : `; it sends from ${address}, but advertises ${peer.address}`;
@@ -99,6 +98,7 @@ export function labelsOfPaths(paths: readonly PathStatus[]): Readonly<Record<str
   const entries = paths.flatMap(
     ({ hostname, state, transport, via = '', cause, mtuBytes }): [string, string][] => {
       if (cause === 'small_mtu') return [[PATH_LABELS.mtu, `${hostname} ${mtuBytes}`]];
+      if (cause === 'other_address') return [[PATH_LABELS.punched, `${hostname} (other address)`]];
       if (cause !== 'nat' && cause !== 'port_blocked') return [];
       const why = cause === 'nat' ? 'NAT' : 'data port blocked';
       if (state === 'direct') return [[PATH_LABELS.punched, `${hostname} (${why})`]];

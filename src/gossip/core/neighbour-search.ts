@@ -10,13 +10,20 @@ const STEP_MS = 1_000;
 /** The sites of a chain may all have the same subnet, so many members can be listed at one address. */
 const STEP_MAX = { addresses: 3, queries: 32 };
 
-export type Neighbour = GossipRoute & { readonly member: string };
+export type Neighbour = GossipRoute & {
+  readonly member: string;
+  /** The broadcast address of the subnet that it shares with this host. */
+  readonly broadcast?: string | undefined;
+};
 
 /**
  * Looks for the members that the managers list on this host's links, and that the member table lacks.
  *
  * Seeds do not find them all. They are a sample of a large swarm, and are contacted only until one member answers. Two
  * nodes that return together would find each other, but never the rest of their site, which has forgotten them.
+ *
+ * A router that loses its leases in a power failure gives all nodes new addresses. A node that is still alone therefore
+ * also broadcasts its queries, in passes 2, 4, 8 and so on. Only the member that a query is meant for can decrypt it.
  */
 export class NeighbourSearch {
   readonly #table: MemberTable;
@@ -24,6 +31,7 @@ export class NeighbourSearch {
   #neighbours: readonly Neighbour[] = [];
   /** The rest of the current pass. */
   #queue: Neighbour[] = [];
+  #passes = 0;
   #pauseMs = PAUSE_MS.first;
   #dueMs = Number.POSITIVE_INFINITY;
 
@@ -44,10 +52,7 @@ export class NeighbourSearch {
 
   onTimeout(nowMs: number): void {
     if (nowMs < this.#dueMs) return;
-    if (this.#queue.length === 0)
-      this.#queue = this.#neighbours
-        .filter((one) => this.#isMissing(one))
-        .sort((a, b) => compareText(a.address, b.address));
+    if (this.#queue.length === 0) this.#queue = this.#planPass();
     const addresses = new Set<string>();
     const step = this.#queue
       .slice(0, STEP_MAX.queries)
@@ -61,6 +66,19 @@ export class NeighbourSearch {
       this.#pauseMs = Math.min(2 * this.#pauseMs, limitMs);
       this.#dueMs = nowMs + this.#pauseMs;
     }
+  }
+
+  #planPass(): Neighbour[] {
+    const missing = this.#neighbours
+      .filter((one) => this.#isMissing(one))
+      .sort((a, b) => compareText(a.address, b.address));
+    const pass = ++this.#passes;
+    if (this.#table.activeCount > 0 || pass < 2 || !Number.isInteger(Math.log2(pass)))
+      return missing;
+    const broadcasts = missing.flatMap((one) =>
+      one.broadcast ? { ...one, address: one.broadcast } : [],
+    );
+    return [...missing, ...broadcasts];
   }
 
   #isMissing({ member }: Neighbour): boolean {

@@ -118,6 +118,8 @@ export class SwimNode {
       lookup: lookupLiteral,
     });
     await bindUdp(socket, { address: config.bindAddress, port: config.port });
+    // For `NeighbourSearch`.
+    socket.setBroadcast(true);
     try {
       socket.setRecvBufferSize(RECEIVE_BUFFER_BYTES);
     } catch {
