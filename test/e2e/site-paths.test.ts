@@ -1,5 +1,6 @@
 // @covers src/agent/uplinks src/dataplane/paths src/gossip/core src/agent/swarm/path-hints.ts src/model/other-addresses.ts
 /** Neighbours keep the overlay, gossip and records between them, whatever fails outside. sim/site-paths has the variants. */
+import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import type { PathStatus } from '../../src/model/path-status.js';
 import { skipUnless } from '../support/prerequisites.js';
@@ -12,7 +13,7 @@ const options = () => ({ skip: skipUnless('lab', 'nft', 'ping'), timeout: 900_00
 const WAIT_MS = 120_000;
 const NODES = ['server', 'till'] as const;
 
-async function connect(t: Test, lab: Topology) {
+async function connect(t: Test, lab: Topology, state = 'direct') {
   await lab.createNetwork('app');
   const db = await lab.addEndpoint(t, 'server', 'app', { name: 'db' });
   const pos = await lab.addEndpoint(t, 'till', 'app', { name: 'pos' });
@@ -27,7 +28,7 @@ async function connect(t: Test, lab: Topology) {
     until('the neighbours are connected', WAIT_MS, async () => {
       const paths = [await pathOf('server', 'till'), await pathOf('till', 'server')];
       return (
-        paths.every((path) => path?.state === 'direct') &&
+        paths.every((path) => path?.state === state) &&
         new Set(await digests()).size === 1 &&
         (await pos.netns.ping(db.address)) === 1
       );
@@ -184,4 +185,33 @@ t.test('neighbours that both get new leases find each other', options(), async (
   for (const node of NODES) await lab.lab.startAgent(node);
   await pair.untilConnected();
   t.has(await pair.pathOf('till', 'server'), { endpoint: '192.168.1.101:4789' });
+});
+
+t.test('two sites whose modems share a subnet stay on their fixed lines', options(), async (t) => {
+  const lab = await Topology.build(t, {
+    nodes: ['cloud'],
+    sites: {
+      fibre: { nodes: ['server'], nat: 'symmetric' },
+      dsl: { nodes: ['till'], lan: '192.168.7', nat: 'symmetric' },
+      vpn: { nodes: [], lan: '10.99.0' },
+    },
+  });
+  await addVpn(lab, NODES);
+  await lab.startAgents();
+  await lab.init();
+  for (const node of NODES) await lab.join(node, { AdvertiseAddr: 'eth0' });
+  await lab.untilReady();
+  const pair = await connect(t, lab, 'relayed');
+  const countPackets = async () => {
+    const [{ stats64 }] = JSON.parse(
+      await lab.on('till', 'ip', '-s', '-j', 'link', 'show', 'vpn0'),
+    );
+    return stats64.rx.packets + stats64.tx.packets;
+  };
+  await until('the modems are idle for 10 s, while data flows', WAIT_MS, async () => {
+    const before = await countPackets();
+    await Promise.all([pair.transfer(), delay(10_000)]);
+    return (await countPackets()) === before;
+  });
+  t.has(await pair.pathOf('till', 'server'), { transport: 'relay' });
 });

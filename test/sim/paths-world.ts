@@ -23,6 +23,7 @@ export const NAT_KINDS = ['full-cone', 'restricted', 'port-restricted', 'symmetr
 export type NatKind = (typeof NAT_KINDS)[number];
 
 const FRAME = Buffer.alloc(1400, 'sold ');
+const SHARED_PORTS = { first: 61_000, count: 4000 };
 const NAT_TIMEOUT_MS = 30_000;
 const IP_UDP_BYTES = 28;
 const ETHERNET_BYTES = 14;
@@ -40,9 +41,11 @@ interface Mapping {
 class Nat {
   readonly #kind: NatKind;
   readonly #mappings = new Map<string, Mapping>();
+  readonly #range: typeof SHARED_PORTS;
   #ports = 0;
 
-  constructor(kind: NatKind) {
+  constructor(kind: NatKind, range = { first: 10_000, count: 50_000 }) {
+    this.#range = range;
     this.#kind = kind;
   }
 
@@ -53,7 +56,7 @@ class Nat {
       this.#mappings.delete(key);
     const mapping = entryOf(this.#mappings, key, () => ({
       insidePort,
-      port: 10_000 + (this.#ports++ % 50_000),
+      port: this.#range.first + (this.#ports++ % this.#range.count),
       usedMs: 0,
       permitted: new Map(),
     }));
@@ -103,6 +106,8 @@ export interface NodePlan {
    */
   readonly vlan?: string;
   readonly advertises?: string;
+  /** The node has that one's public address, and the ports from `SHARED_PORTS`. */
+  readonly sharesNatOf?: string;
   /** The host's routing prefers this uplink to `eth0`, so no VXLAN can be sent. */
   readonly hostRoute?: 'wwan0';
   readonly relayBytesPerSecond?: number;
@@ -193,8 +198,7 @@ export class PathsWorld {
     if (id === to) return;
     const { publicKey } = keysOf(id);
     const { address, plan } = this.node(id);
-    const otherAddresses =
-      plan.vlan && plan.advertises ? [{ address: plan.vlan, isOnLink: false }] : [];
+    const otherAddresses = plan.vlan && plan.advertises ? [plan.vlan] : [];
     this.node(to).cipher.addPeer(id, publicKey);
     this.step(to, {
       kind: 'peers',
@@ -268,17 +272,23 @@ export class PathsWorld {
     this.nowMs = endMs;
   }
 
+  #firstLocation({ nat, vlan, advertises, sharesNatOf }: NodePlan) {
+    const location = this.#location(nat, advertises ?? vlan);
+    if (nat === undefined || sharesNatOf === undefined) return location;
+    return {
+      ...location,
+      outside: this.node(sharesNatOf).outside,
+      nat: new Nat(nat, SHARED_PORTS),
+    };
+  }
+
   #location(nat: NatKind | undefined, inside = '192.168.1.10') {
     const number = ++this.#addresses;
     const outside = `198.18.${number >> 8}.${number & 0xff}`;
     return { outside, address: nat ? inside : outside, nat: nat && new Nat(nat) };
   }
 
-  #add(
-    id: string,
-    plan: NodePlan,
-    location = this.#location(plan.nat, plan.advertises ?? plan.vlan),
-  ): void {
+  #add(id: string, plan: NodePlan, location = this.#firstLocation(plan)): void {
     const cipher = openCipher(id, keysOf(id).seed, plan);
     const counters = new PathCounters();
     const nonces = this.#reserveNonces(id);
@@ -353,7 +363,7 @@ export class PathsWorld {
     };
     this.#nodes.set(id, node);
     if (uplinks) this.#byOutside.set(uplinks.wwan0.outside, node);
-    this.#byOutside.set(node.outside, node);
+    this.#byOutside.set(plan.sharesNatOf ? `${node.outside} shared` : node.outside, node);
   }
 
   #reserveNonces(id: string): NonceCounter {
@@ -375,7 +385,9 @@ export class PathsWorld {
   ): boolean {
     const bytes = IP_UDP_BYTES + envelope.length;
     if (uplink === 'eth0' && this.#sendInSite(from, envelope, to, port)) return true;
-    const target = this.#byOutside.get(to.address);
+    const target = this.#byOutside.get(
+      to.port < SHARED_PORTS.first ? to.address : `${to.address} shared`,
+    );
     const exit = to.address.startsWith('192.168.') ? undefined : linkOf(from, uplink);
     const entry = target && linkOf(target, to.address === target.outside ? 'eth0' : 'wwan0');
     const source = {

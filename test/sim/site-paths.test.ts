@@ -106,18 +106,53 @@ t.test('nodes that start or meet during an outage find the local path', async (t
     }
 });
 
+t.test(
+  'a neighbour is found as soon as the LAN is up, after a boot with only the modem',
+  async (t) => {
+    for (const seed of seeds(3)) {
+      const { world, active, exchange } = site(seed);
+      const setLan = (obstacle: 'no_carrier' | undefined) => {
+        Object.assign(
+          world.node('server').uplinks!.eth0,
+          { obstacle },
+          obstacle ? SILENT : REPAIRED,
+        );
+        world.step('server', { kind: 'host-changed' });
+      };
+      setLan('no_carrier');
+      world.gapMs('server', 'till', 70);
+      setLan(undefined);
+      t.ok(world.gapMs('server', 'till', 3) <= 150);
+      t.same([exchange(5), active()], [LOCAL, 'wwan0'], `seed ${seed}`);
+    }
+  },
+);
+
+const VPN = [1, 2].map((n) => ({ nat: 'symmetric', advertises: `100.100.0.${n}` }) as const);
+
 t.test('neighbours use their other addresses if the advertised ones do not reply', async (t) => {
   for (const seed of seeds(2)) {
-    const { world, set, exchange } = site(
-      seed,
-      { nat: 'symmetric', advertises: '100.100.0.1' },
-      { nat: 'symmetric', advertises: '100.100.0.2' },
-    );
+    const { world, set, exchange } = site(seed, VPN[0], { ...VPN[1], sharesNatOf: 'server' });
     t.match(world.report('server', 'till').route, { endpoint: { address: '10.2.0.12' } });
     set('eth0', SILENT);
-    t.same(exchange(20), LOCAL);
+    t.same(exchange(60), LOCAL);
     set('wwan0', SILENT);
     t.same(exchange(20), LOCAL);
+  }
+});
+
+t.test('nodes behind different NATs use them only while no relay works', async (t) => {
+  for (const seed of seeds(2)) {
+    const { world } = site(seed, VPN[0], VPN[1]);
+    const kinds = () => [world.kind('server', 'till'), world.kind('till', 'server')];
+    world.gapMs('server', 'till', 30);
+    t.same(kinds(), ['relay', 'relay']);
+    world.blocks = (...ends) => ends.includes('cloud');
+    world.gapMs('server', 'till', 30);
+    t.same(kinds(), ['udp', 'udp']);
+    world.blocks = () => false;
+    world.gapMs('server', 'till', 90);
+    t.same(kinds(), ['relay', 'relay']);
   }
 });
 

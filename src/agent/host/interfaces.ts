@@ -54,11 +54,13 @@ export function ownAddresses(): readonly string[] {
 /** Tunnels have no hardware address. */
 const NO_MAC = '00:00:00:00:00:00';
 
-/** @returns A test whether an address is in one of the present subnets of this host. */
-export function onLinkTest({ withTunnels = true } = {}): (address: string) => boolean {
-  const subnets = Object.values(networkInterfaces())
-    .flatMap((addresses) => addresses ?? [])
-    .filter(({ mac }) => withTunnels || mac !== NO_MAC)
+/**
+ * @param interfaces Default: all.
+ * @returns A test whether an address is in one of the present subnets of this host.
+ */
+export function onLinkTest(interfaces?: readonly string[]): (address: string) => boolean {
+  const subnets = Object.entries(networkInterfaces())
+    .flatMap(([name, addresses = []]) => (interfaces?.includes(name) === false ? [] : addresses))
     .flatMap(({ cidr }) => (cidr === null ? [] : [ipaddr.parseCIDR(cidr)]));
   return (address) =>
     ipaddr.isValid(address) && ipaddr.subnetMatch(ipaddr.parse(address), { subnets }) === 'subnets';

@@ -1,5 +1,11 @@
 import { OTHER_ADDRESSES_MAX } from '../../model/other-addresses.js';
 import { type HostAddress, interfaceOf, isReachable, type NodeAddresses } from './addresses.js';
+import { onLinkTest } from './interfaces.js';
+
+export interface ListedUplinks {
+  readonly uplinks?: readonly string[];
+  readonly meteredUplinks?: readonly string[];
+}
 
 /**
  * Returns the addresses at which peers may try this node if the advertised one does not reply.
@@ -28,4 +34,21 @@ export function chooseOfferedAddresses(
   return (isV6 ? usable.filter(isOldest) : usable)
     .map(({ address }) => address)
     .slice(0, OTHER_ADDRESSES_MAX);
+}
+
+/** Returns the uplinks that carry nothing while the first one works, or that cost money. */
+export function backupsOf({ uplinks = [], meteredUplinks = [] }: ListedUplinks): string[] {
+  return [...uplinks.slice(1), ...meteredUplinks];
+}
+
+/**
+ * @returns A function that lists the addresses of a peer that this node may try. The SIMs of one private APN share a
+ *   subnet, which the host would reach through its backup whichever uplink is active.
+ */
+export function usableAddressFinder(
+  listed: ListedUplinks,
+): (peer: { readonly otherAddresses?: readonly string[] }) => string[] {
+  const backups = backupsOf(listed);
+  const isOnBackup = backups.length > 0 ? onLinkTest(backups) : () => false;
+  return ({ otherAddresses = [] }) => otherAddresses.filter((address) => !isOnBackup(address));
 }

@@ -289,7 +289,7 @@ export class ActiveSwarm implements SwarmParts {
       confirmedAssignments: () => (session.isConfirmed ? this.assignments : undefined),
     });
     this.endpoints = new Endpoints(this.#view, this.#ownRecords);
-    this.#gossipSync = new GossipSync(gossip, self, session);
+    this.#gossipSync = new GossipSync(gossip, self, session, config);
     this.#subscriptions = new Subscriptions({
       records: gossip.records,
       assignments: () => this.assignments,

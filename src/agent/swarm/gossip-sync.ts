@@ -4,6 +4,7 @@ import type { Assignments, ManagerSession } from '../../control/index.js';
 import type { Gossip, GossipMemberChange } from '../../gossip/index.js';
 import { readLabel } from '../../model/labels.js';
 import { broadcastFinder, onLinkTest } from '../host/interfaces.js';
+import { type ListedUplinks, usableAddressFinder } from '../host/offered-addresses.js';
 import { rosterOf } from './roster.js';
 
 /** Managers that relay gossip. Each node keeps a connection to each of them. */
@@ -16,12 +17,14 @@ export class GossipSync {
   readonly #gossip: Gossip;
   readonly #self: string;
   readonly #session: Session;
+  readonly #uplinks: ListedUplinks;
   #alternateAddress: string | undefined;
   #isMetered = false;
   #enforcesTrust = false;
   #nodes: Assignments['nodes'] | undefined;
 
-  constructor(gossip: Gossip, self: string, session: Session) {
+  constructor(gossip: Gossip, self: string, session: Session, uplinks: ListedUplinks = {}) {
+    this.#uplinks = uplinks;
     this.#session = session;
     this.#gossip = gossip;
     this.#self = self;
@@ -59,12 +62,14 @@ export class GossipSync {
     );
     this.#setHubs(assignments.nodes);
     this.#setMetered(assignments.nodes);
-    this.#join(assignments.nodes);
-    this.#gossip.setOtherAddresses(
-      new Map(
-        peers.flatMap(({ id, otherAddresses }) => (otherAddresses ? [[id, otherAddresses]] : [])),
-      ),
+    const otherAddressesOf = usableAddressFinder(this.#uplinks);
+    const others = new Map<string, readonly string[]>(
+      assignments.nodes
+        .filter((node) => node.otherAddresses)
+        .map((node) => [node.id, otherAddressesOf(node)]),
     );
+    this.#gossip.setOtherAddresses(others);
+    this.#join(assignments.nodes, others);
   }
 
   /** Gossip notices before the session's heartbeats that a manager has moved or failed. */
@@ -88,10 +93,10 @@ export class GossipSync {
   }
 
   /** Gossip keeps only the first seeds. So the managers lead, and then the nodes that are most likely at this site. */
-  #join(nodes: Assignments['nodes']): void {
+  #join(nodes: Assignments['nodes'], others: ReadonlyMap<string, readonly string[]>): void {
     const addressesOf = (node: Assignments['nodes'][number]) => [
       node.gossipAddress,
-      ...(node.otherAddresses ?? []),
+      ...(others.get(node.id) ?? []),
     ];
     const own = nodes.filter(({ id }) => id === this.#self).flatMap(addressesOf);
     const peers = nodes

@@ -17,8 +17,8 @@ import {
 import type { Gossip } from '../../gossip/index.js';
 import type { PathStatus } from '../../model/path-status.js';
 import { orderUplinks } from '../../model/uplinks.js';
-import { onLinkTest } from '../host/interfaces.js';
 import type { Log } from '../host/log.js';
+import { usableAddressFinder } from '../host/offered-addresses.js';
 import { EnvelopeStreams } from '../peers/envelope-streams.js';
 import type { PeerClient } from '../peers/peer-client.js';
 import type { PeerExit } from '../uplinks/peer-exits.js';
@@ -280,7 +280,6 @@ export class NodePaths {
       this.#options.onExit?.(id, undefined);
       this.#labelSoon();
     }
-    let isOnLink: ((address: string) => boolean) | undefined;
     for (const [id, peer] of this.#peers) {
       const { address, memberState, entry, hasPairKeys } = peer;
       const isLive =
@@ -289,10 +288,7 @@ export class NodePaths {
         (memberState === 'restarting' && peer.hasDataProcess);
       this.#noteChange(id, peer);
       const isSamePath = entry?.address === address && entry.isLive === isLive;
-      const others = peer.otherAddresses.map((other) => {
-        isOnLink ??= onLinkTest({ withTunnels: false });
-        return { address: other, isOnLink: isOnLink(other) };
-      });
+      const others = peer.otherAddresses;
       const next = {
         address,
         isLive,
@@ -320,6 +316,7 @@ export class NodePaths {
     const { self, assignments, members } = this.#options;
     const states = new Map(members().map(({ id, state }) => [id, state]));
     const removed = new Set(this.#peers.keys());
+    const otherAddressesOf = usableAddressFinder(this.#options);
     for (const node of assignments().nodes) {
       const { id, hostname, peerId, dataPathAddress, hasDataProcess = false } = node;
       const known = this.#peers.get(id);
@@ -338,7 +335,7 @@ export class NodePaths {
         address,
         assignedAddress: dataPathAddress,
         gossipAddress: node.gossipAddress,
-        otherAddresses: node.otherAddresses ?? [],
+        otherAddresses: otherAddressesOf(node),
         memberState: states.get(id),
       };
       Object.assign(

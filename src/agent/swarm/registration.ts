@@ -11,7 +11,7 @@ import type { NodeAddresses } from '../host/addresses.js';
 import type { AgentConfig } from '../host/config.js';
 import type { StaticFacts } from '../host/facts.js';
 import { hostAddresses } from '../host/interfaces.js';
-import { chooseOfferedAddresses } from '../host/offered-addresses.js';
+import { backupsOf, chooseOfferedAddresses } from '../host/offered-addresses.js';
 import type { StateFile } from '../host/state-file.js';
 import type { Runtimes } from '../tasks/runtimes.js';
 import type { ActiveSwarm } from './active-swarm.js';
@@ -36,7 +36,7 @@ export function registrationOf(
 ): NodeRegistration {
   const { genericResources = [] } = facts;
   const encryption = active?.encryption.value;
-  const excluded = [...overlayLinks(state), ...config.uplinks.slice(1), ...config.meteredUplinks];
+  const excluded = [...overlayLinks(state), ...backupsOf(config)];
   const offered = chooseOfferedAddresses(addresses, hostAddresses(), new Set(excluded));
   const isMetered =
     config.linkProfile === 'wan' || config.meteredUplinks.includes(uplinks?.active ?? '');

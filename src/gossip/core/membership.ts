@@ -385,7 +385,9 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
     for (const message of packet.messages) this.#onMessage(source, packet, message, nowMs);
     if (this.#asksAboutSelf(packet)) this.#out.sendBare(source, [updateMessage(this.#ownUpdate())]);
     this.#correctSender(source, packet, nowMs);
-    this.#table.get(packet.from)?.reachability.onPacket(source);
+    // Another address may be a modem's, so routine packets go there only in streams, if the data path has chosen it.
+    if (!this.#table.otherAddresses.get(packet.from)?.includes(source.address))
+      this.#table.get(packet.from)?.reachability.onPacket(source);
     this.#prober.onPacket(packet, nowMs);
     this.#updateIndirect(packet.from);
     if (isFirstContact) this.#queue.put(this.#ownUpdate());

@@ -598,7 +598,7 @@ export class Prober {
     else if (!isAlive(member)) this.#pingOtherAddresses(member, seq, nowMs);
   }
 
-  /** An answer makes its source the member's mapping, so an indirect member that is alive needs none of these. */
+  /** Keeps a member alive until the data path has found it, and its stream has moved. */
   #pingOtherAddresses(member: KnownMember, seq: number, nowMs: number): void {
     const { member: id, endpoint } = member.update;
     for (const address of this.#table.otherAddresses.get(id) ?? []) {

@@ -353,6 +353,13 @@ export class Connections {
     if (otherAddress !== undefined && otherAddress !== was.otherAddress && !this.#mustRelay(id)) {
       const isThere = this.to(id).some((one) => hostOf(one) === otherAddress);
       if (!isThere) this.disconnect(id);
+    } else if (
+      otherAddress === undefined &&
+      was.otherAddress !== undefined &&
+      !this.#pins.has(id)
+    ) {
+      // The data path has left that address, which may be a modem's.
+      if (this.to(id).some((one) => hostOf(one) === was.otherAddress)) this.disconnect(id);
     }
     if (address !== was.address || (isIndirect && !was.isIndirect && this.#mayRelay(id)))
       this.#skipConnect(id);

@@ -196,6 +196,10 @@ export class PathFinder implements Core<PathInput, PathReady> {
   #stepUplinks(uplinks: UplinkPaths, input: PathInput): void {
     const { choice } = uplinks;
     const nowMs = this.#nowMs;
+    const blocked =
+      input.kind === 'timeout' || input.kind === 'host-changed'
+        ? choice.others.filter(({ obstacle }) => obstacle !== undefined)
+        : [];
     if (input.kind === 'peers') choice.onPeers(input.removed);
     else if (input.kind === 'checkpoint') choice.onFaultStarted(nowMs);
     else if (input.kind === 'roll-back') choice.onFaultEnded();
@@ -208,6 +212,17 @@ export class PathFinder implements Core<PathInput, PathReady> {
       this.#publicEndpoint = observed?.address === this.local.address ? undefined : observed;
       this.#move(uplinks.movePaths(previous, nowMs));
     } else if (input.kind === 'host-changed') this.#move(uplinks.moveStrayPaths());
+    if (blocked.some(({ obstacle }) => obstacle === undefined)) this.#seekNeighbours();
+  }
+
+  /** An uplink that has returned reaches the site's nodes long before its hold-down ends. */
+  #seekNeighbours(): void {
+    for (const path of this.paths) {
+      if (path.route.kind === 'vxlan' || path.isAsleep(this.#nowMs)) continue;
+      path.improvedMs = path.heldUntilMs = Number.NEGATIVE_INFINITY;
+      path.fruitless = 0;
+      this.#setDue(path, 0);
+    }
   }
 
   /** Replaces the jobs of moved paths. Gossip's opinion is ignored, because it has just lost the same link. */
@@ -331,6 +346,9 @@ export class PathFinder implements Core<PathInput, PathReady> {
     const { isBehindNat, source } = path;
     const hasNewMtu = path.remote !== undefined && probe.mtuBytes !== path.remote.mtuBytes;
     path.remote = probe;
+    const publicAddress = this.#publicEndpoint?.address;
+    path.isInSite ||=
+      publicAddress !== undefined && publicAddress === probe.publicEndpoint?.address;
     if (hasNewMtu) this.#measureMtu(path);
     path.heardMs = this.#nowMs;
     if (isBehindNat !== path.isBehindNat) this.#rankedRelays = undefined;

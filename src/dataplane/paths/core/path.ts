@@ -21,8 +21,8 @@ export interface PeerEntry {
   readonly publicKey: Uint8Array;
   /** The advertised data path address, in canonical form. */
   readonly address: string;
-  /** The peer's other addresses. `isOnLink`: this host is in the same subnet. */
-  readonly otherAddresses?: readonly { readonly address: string; readonly isOnLink: boolean }[];
+  /** The peer offers these besides. */
+  readonly otherAddresses?: readonly string[];
   /** Gossip considers the peer's agent running. Other peers keep their route and are not probed. */
   readonly isLive: boolean;
   /** See `NodeEntry.hasPairKeys`. */
@@ -37,6 +37,7 @@ export interface SavedPath
   readonly isAsleep: boolean;
   /** Releases up to 0.8 save none. */
   readonly epochOffset?: number;
+  readonly isInSite?: boolean;
 }
 
 /** A path's damping and measurements from before an injected fault. */
@@ -72,6 +73,8 @@ export class Path {
   peerUplink: AnnouncedUplink | undefined;
   /** Either node has changed its uplink since the route was chosen. */
   isMoved = false;
+  /** The two nodes have had the same public address. That stays true while they use their own modems. */
+  isInSite = false;
   /** The peer was answered through the uplink to which the route is pinned, and so may rely on that uplink. */
   hasAnsweredPinned = false;
   /** Added to the node's epoch in messages to this peer. It increases when only this path changes its uplink. */
@@ -155,7 +158,13 @@ export class Path {
   save(nowMs: number): SavedPath {
     const { peer, state, route, mtuBytes, remote, source, fruitless, rttMs, epochOffset } = this;
     const facts = { state, route, mtuBytes, remote, source, fruitless, rttMs, epochOffset };
-    return { peer: peer.id, address: peer.address, isAsleep: this.isAsleep(nowMs), ...facts };
+    return {
+      peer: peer.id,
+      address: peer.address,
+      isAsleep: this.isAsleep(nowMs),
+      isInSite: this.isInSite,
+      ...facts,
+    };
   }
 
   /** Takes the saved facts as just confirmed. The next probe checks the route, and searches no other. */
@@ -163,6 +172,7 @@ export class Path {
     const { state, route, mtuBytes, remote, source, fruitless, rttMs, epochOffset = 0 } = saved;
     Object.assign(this, { state, route, mtuBytes, remote, source, fruitless, epochOffset });
     this.peerUplink = remote?.uplink;
+    this.isInSite = saved.isInSite ?? false;
     if (rttMs !== undefined) this.addRtt(rttMs);
     this.confirmedMs = saved.isAsleep ? NEVER : nowMs;
     this.improvedMs = nowMs;

@@ -4,7 +4,7 @@ import { classifyRoute, rankRoute } from './route-ranks.js';
 import { EAGER_SEARCHES } from './schedule.js';
 import type { UplinkPaths } from './uplink-paths.js';
 
-/** After the first few searches, only one in this many tries the routes that rarely work and may cost money. */
+/** After the first few searches, only one in this many tries the standbys, which may cost money. */
 const THOROUGH_SEARCH_PERIOD = 16;
 
 export interface CandidateSources {
@@ -24,7 +24,7 @@ export class RouteCandidates {
   }
 
   rank(route: PathRoute): number {
-    return rankRoute(route, this.#path.peer);
+    return rankRoute(route, this.#path);
   }
 
   /** Returns the routes to the peer's NAT mappings and advertised address, through the active uplink. */
@@ -33,7 +33,9 @@ export class RouteCandidates {
     const advertised = { address: peer.address, port: this.#sources.port };
     return unique(
       [source, remote?.publicEndpoint, advertised].flatMap((endpoint): DirectRoute[] =>
-        endpoint ? [{ kind: 'udp', endpoint }] : [],
+        endpoint && !peer.otherAddresses?.includes(endpoint.address)
+          ? [{ kind: 'udp', endpoint }]
+          : [],
       ),
     );
   }
@@ -58,8 +60,8 @@ export class RouteCandidates {
 
   /** Each probe for a better route than a pinned one crosses the backup, and for a peer in the site there is none. */
   get mayImprove(): boolean {
-    const { route, peer, fruitless, isDoubtful } = this.#path;
-    if (!isPinned(route) || classifyRoute(route, peer) === 'last resort') return true;
+    const { route, fruitless, isDoubtful } = this.#path;
+    if (!isPinned(route) || classifyRoute(route, this.#path) === 'last resort') return true;
     return fruitless < EAGER_SEARCHES || isDoubtful;
   }
 
@@ -70,9 +72,9 @@ export class RouteCandidates {
 
   #following(): DirectRoute[] {
     const { port } = this.#sources;
-    const offered = (this.#path.peer.otherAddresses ?? [])
-      .filter(({ isOnLink }) => isOnLink || this.#isThorough)
-      .map(({ address }): DirectRoute => ({ kind: 'udp', endpoint: { address, port } }));
+    const offered = (this.#path.peer.otherAddresses ?? []).map(
+      (address): DirectRoute => ({ kind: 'udp', endpoint: { address, port } }),
+    );
     return unique([VXLAN, ...this.mappings(), ...offered]);
   }
 }

@@ -183,8 +183,8 @@ export class UplinkPaths {
   }
 
   /** Returns whether a route is pinned, and leads to an address of the peer itself. */
-  #isLocal({ peer }: Path, route: PathRoute): boolean {
-    return isPinned(route) && classifyRoute(route, peer) !== 'last resort';
+  #isLocal(path: Path, route: PathRoute): boolean {
+    return isPinned(route) && classifyRoute(route, path) !== 'last resort';
   }
 
   #mayLeadInside(path: Path, route: DirectRoute): boolean {
