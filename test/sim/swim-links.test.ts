@@ -209,6 +209,73 @@ t.test('a metered member is silent until its failure is suspected', async (t) =>
   t.ok(within(world, 30_000, () => isDead(world, 'n2')));
 });
 
+/** n2 is behind a metered link, and shares a site with `neighbours`. */
+function meterSite(world: SwimWorld, neighbours: readonly string[]): void {
+  const members = names(world.nodes.size).map((id) => ({ id }));
+  const links = { metered: new Set(['n2']), nearby: new Set<string>() };
+  const site = ['n2', ...neighbours];
+  for (const { id } of members) {
+    const isInSite = (other: string) => site.includes(id) && site.includes(other);
+    world.input(id, { kind: 'metered', members: meteredMembers(id, members, links, isInSite) });
+  }
+}
+
+t.test('neighbours without an uplink leave a metered link idle, and return', async (t) => {
+  const cases = [
+    { count: 3, neighbours: ['n3'] },
+    { count: 8, neighbours: ['n3', 'n4', 'n5'] },
+  ];
+  for (const seed of seeds)
+    for (const { count, neighbours } of cases) {
+      const name = `seed ${seed}, ${count} members`;
+      const site = ['n2', ...neighbours];
+      const world = worldOf(seed, new Array(count - 1).fill({}));
+      world.bridges.add('n2');
+      world.partition([neighbours]);
+      // The link counts as metered only some time after the failure.
+      world.run(world.nowMs + 10_000);
+      meterSite(world, neighbours);
+      world.run(world.nowMs + 60_000);
+      world.seen.length = 0;
+      let bytes = 0;
+      world.onDelivery = (from, to, size) => {
+        if (site.includes(from) !== site.includes(to)) bytes += size;
+      };
+      world.run(world.nowMs + 3_700_000);
+      t.ok(bytes / 3_700 < 4, `${name}: ${(bytes / 3_700).toFixed(1)} B/s`);
+      t.strictSame(accusations(world).slice(0, 3), [], `${name}: nothing flaps`);
+      const alive = names(count).filter((id) => world.view('n2', id)?.state === 'alive');
+      t.strictSame(alive, names(count), `${name}: the metered member sees both sides`);
+      t.equal(world.view('n3', 'n2')?.state, 'alive');
+      t.equal(world.view(HUB, 'n3')?.state, 'dead');
+
+      world.heal();
+      for (const id of names(count)) world.input(id, { kind: 'metered', members: new Set() });
+      t.ok(
+        within(world, 30_000, () => world.isConverged()),
+        `${name}: healed`,
+      );
+      t.strictSame([world.violations, [...world.liars]], [[], []]);
+    }
+});
+
+t.test('a metered member learns of failures on both sides of its link', async (t) => {
+  for (const seed of seeds)
+    for (const isCut of [false, true])
+      for (const lost of ['n3', 'n5']) {
+        const world = worldOf(seed, [{}, {}, {}, {}, {}]);
+        meterSite(world, ['n3', 'n4']);
+        world.bridges.add('n2');
+        if (isCut) world.partition([['n3', 'n4']]);
+        world.run(world.nowMs + 120_000);
+        world.powerOff(lost);
+        t.ok(
+          within(world, 40_000, () => isDead(world, lost)),
+          `seed ${seed}: ${lost}, neighbours ${isCut ? 'cut off' : 'connected'}`,
+        );
+      }
+});
+
 t.test('links within a site are not metered', async (t) => {
   const members = [
     { id: 'neighbour' },

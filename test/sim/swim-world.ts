@@ -100,6 +100,10 @@ export class SwimWorld {
   readonly links = new Map<string, Link>();
   /** Relays streams; without one, they carry nothing. */
   hub: string | undefined;
+  /** These nodes reach every partition. */
+  readonly bridges = new Set<string>();
+  /** Called for each packet that arrives. */
+  onDelivery: ((from: string, to: string, bytes: number) => void) | undefined;
   /** These nodes receive nothing. */
   readonly deaf = new Set<string>();
   readonly #withoutStreams = new Set<string>();
@@ -342,6 +346,7 @@ export class SwimWorld {
       const decoded = this.#config.observer ? { packet } : decodePacket(encodePacket(packet));
       if (typeof decoded === 'string') throw new Error(`${from.id} sent what is ${decoded}`);
       this.#count(target, bytes);
+      this.onDelivery?.(from.id, target.id, bytes);
       const deliver = () => this.#step(target, { kind: 'packet', source, packet: decoded.packet });
       this.#at(this.nowMs + this.#delayMs(from, target), deliver);
     });
@@ -401,6 +406,7 @@ export class SwimWorld {
   }
 
   #reaches(a: Node, b: Node): boolean {
+    if (this.bridges.has(a.id) || this.bridges.has(b.id)) return true;
     return (this.#group.get(a.id) ?? 0) === (this.#group.get(b.id) ?? 0);
   }
 

@@ -144,6 +144,8 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
   readonly #stateSync: StateSync;
   readonly #hearsay: Hearsay;
   readonly #neighbours: NeighbourSearch;
+  /** The incarnation in which `#divertAccusation` last had each member probed. */
+  readonly #doubted = new WeakMap<KnownMember, Incarnation>();
 
   #seeds: readonly GossipRoute[] = [];
   readonly #changes: MembershipChange[] = [];
@@ -486,10 +488,30 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
       this.#onUpdateAboutSelf(claim.update, nowMs);
       return;
     }
+    if (this.#divertAccusation(claim, nowMs)) return;
     const update = this.#hearsay.screen(claim, nowMs);
     if (update === undefined) this.#checkHeldExit(claim, nowMs);
     else if (this.#hearsay.takeOwnMove(claim, nowMs)) this.#apply(update, undefined, nowMs, true);
     else this.#onUpdate({ ...claim, update }, nowMs);
+  }
+
+  /**
+   * A member behind a metered link may be the only one that reaches both its site and the rest of the swarm. If it
+   * passed on what one side says about the silence of the other, it would carry accusations and refutations for as long
+   * as that lasts. It probes the accused instead, once per incarnation.
+   *
+   * @returns Whether the claim is such an accusation.
+   */
+  #divertAccusation({ update, from }: Claim, nowMs: number): boolean {
+    const { metered } = this.#table;
+    if (!metered.has(this.#self.id) || metered.has(from) === metered.has(update.member))
+      return false;
+    if (update.state === 'alive' || update.state === 'left' || update.exited) return false;
+    const member = this.#table.get(update.member);
+    if (member === undefined || !isAlive(member) || !overrides(update, member.update)) return false;
+    if (this.#doubted.get(member) !== member.update.incarnation) this.#verify(update.member, nowMs);
+    this.#doubted.set(member, member.update.incarnation);
+    return true;
   }
 
   /** The reporter of an exit needs a second witness, which need not wait for the queries. */

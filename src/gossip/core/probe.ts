@@ -241,6 +241,8 @@ export class Prober {
       nackAtMs: nowMs + nackAtShare * probeTimeoutMs,
       endMs: nowMs + probeIntervalMs,
     });
+    // A neighbour that has lost its uplink would ask for each of its probes. It gets only the nack.
+    if (this.#table.metered.has(this.#self.id) && this.#table.metered.has(target)) return;
     this.stats.relays += 1;
     const known = this.#table.get(target);
     if (known !== undefined && sameEndpoint(at, known.update.endpoint)) {
