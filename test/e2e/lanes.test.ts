@@ -107,8 +107,13 @@ t.test('several threads encrypt', { skip }, async (t) => {
     return [0x61, 0x62].map((marker) => captured.find(([first]) => first === marker));
   };
   let samples = takeSamples(underlay);
+  /** @returns Whether the samples were refused as replays, and not because their key has been retired. */
   const replay = async (what: string) => {
-    const read = async () => (await lab.status('node2')).counters.io['openReplayedDrops'] ?? 0;
+    const read = async () => {
+      const { io } = (await lab.status('node2')).counters;
+      const replayed = io['openReplayedDrops'] ?? 0;
+      return { replayed, refused: replayed + (io['openUnknownKeyDrops'] ?? 0) };
+    };
     const before = await read();
     const script = `
       const socket = require('node:dgram').createSocket('udp4').unref();
@@ -116,9 +121,14 @@ t.test('several threads encrypt', { skip }, async (t) => {
         socket.send(Buffer.from(hex, 'hex'), 4789, '${lab.lab.node('node2').address}');`;
     const texts = samples.map((sample) => sample?.toString('hex') ?? '');
     await must(lab.lab.commandIn('node1', [process.execPath, '-e', script, ...texts]));
-    await until(what, WAIT_MS, async () => (await read()) === before + samples.length);
+    await until(
+      what,
+      WAIT_MS,
+      async () => (await read()).refused === before.refused + samples.length,
+    );
+    return (await read()).replayed === before.replayed + samples.length;
   };
-  await replay('the lanes refuse replays from another port');
+  t.ok(await replay('the lanes refuse replays from another port'));
 
   const readTotals = async () => (await lab.status('node2')).counters;
   const transfer = async (what: string) => {
@@ -134,7 +144,7 @@ t.test('several threads encrypt', { skip }, async (t) => {
 
   await upgrade('node2', 3, 3);
   await flows('an upgrade loses nothing, and keeps the order');
-  await replay('the next process refuses the replays');
+  t.ok(await replay('the next process refuses the replays'));
   await toSingle('the flows of the packet thread go on');
   await transfer('TCP passes');
 
@@ -152,21 +162,26 @@ t.test('several threads encrypt', { skip }, async (t) => {
   await until('the TAP is repaired', WAIT_MS, async () => (await readLanes('node1')).length === 3);
   await untilLanes([1, 2]);
 
-  // Each start renews the keys, and only the last three decrypt.
-  await t.test('samples under the present keys', async (t) => {
-    const recent = new PacketSocket(t, lab.lab.node('node2').netns, 'eth0');
-    await startFlows(t, a.netns, b.address)('new flows use the repaired lane');
-    samples = takeSamples(recent);
-  });
-  await upgrade('node2', 2, 3);
-  await untilLanes([1]);
-  // A subtest ends its flows. Those of several clients together can overflow the server's socket.
-  await t.test('fewer threads', (t) =>
-    startFlows(t, a.netns, b.address)('the peer follows a node with fewer threads'),
-  );
-  await upgrade('node2', 4, 3);
-  await untilLanes([1, 2, 3]);
-  await replay('a lane that has returned refuses the replay');
+  // Each start renews the keys, and only the last three decrypt. If a handshake was repeated, the samples' key is gone,
+  // and their refusal says nothing about the lane's replay window.
+  let isReplay = false;
+  for (let attempt = 0; attempt < 4 && !isReplay; attempt++) {
+    await t.test('samples under the present keys', async (t) => {
+      const recent = new PacketSocket(t, lab.lab.node('node2').netns, 'eth0');
+      await startFlows(t, a.netns, b.address)('new flows use the repaired lane');
+      samples = takeSamples(recent);
+    });
+    await upgrade('node2', 2, 3);
+    await untilLanes([1]);
+    // A subtest ends its flows. Those of several clients together can overflow the server's socket.
+    await t.test('fewer threads', (t) =>
+      startFlows(t, a.netns, b.address)('the peer follows a node with fewer threads'),
+    );
+    await upgrade('node2', 4, 3);
+    await untilLanes([1, 2, 3]);
+    isReplay = await replay('a lane that has returned refuses the replay');
+  }
+  t.ok(isReplay, 'by its replay window');
 
   const rotated = startFlows(t, a.netns, b.address);
   const captureKeyIds = async (what: string) => {
