@@ -102,7 +102,7 @@ export class Listeners {
     this.ingress.setOffload(offload);
   }
 
-  /** Lets the resolvers use the ways to the internet that their namespaces have. */
+  /** Tells the resolvers which namespaces have another egress path than the host, so that their queries can use it. */
   followEgress(ways: EgressWays): void {
     this.#servers.egress = ways;
   }

@@ -51,7 +51,7 @@ export interface NameServerConfig extends NameServerSockets {
     | undefined;
   /** Set if clients and upstream servers share a namespace, so that a client may be one of the servers. */
   readonly loopGuard?: Pick<LoopGuard, 'chooseUpstreams'> | undefined;
-  /** Returns the servers to ask now, given `upstreams`, if the namespace has more ways to the internet than the host. */
+  /** Returns the servers to ask now, given `upstreams`, if the namespace has an egress path that the host lacks. */
   readonly groupsOf?: (upstreams: readonly string[]) => readonly ServerGroup[];
   /** Returns the search domains of the namespace's clients. */
   readonly searchDomains?: () => readonly string[];
