@@ -50,6 +50,7 @@ import { NETWORK_ROUTES } from './network-route-syntax.js';
 import { NETWORK_ROUTES_LEVEL } from './network-routes.js';
 import { ACCEPT_RULES, REACH_RULES } from './policy-rules.js';
 import { RELABEL_LIST } from './relabel.js';
+import { SITE_SYNTAX, SITES_LEVEL } from './sites.js';
 import type { Labels } from './swarm-model.js';
 import { isUplinkName } from './uplinks.js';
 
@@ -101,7 +102,7 @@ const STRICT = { scopes: ['service'], refusedOn: ['service'] } as const;
 /** The eBPF programs enforce no limits. */
 const ACCESS = { ...STRICT, needsProxy: true } as const;
 /** About nodes that are cut off. */
-const SITE = { refusedOn: ['service', 'swarm', 'secret'] } as const;
+const OFFLINE = { refusedOn: ['service', 'swarm', 'secret'] } as const;
 const POLICY = {
   scopes: ['service', 'network', 'swarm'],
   refusedOn: ['service', 'network', 'swarm'],
@@ -593,8 +594,26 @@ export const LABELS = {
     help: 'time that a node keeps its tasks while its host is up and its agent is down or unresponsive',
   },
 
+  'shoal.site': {
+    ...STRICT,
+    level: SITES_LEVEL,
+    isAppliedByNode: true,
+    syntax: SITE_SYNTAX,
+    help: 'the site that has the service; only its nodes run the tasks and publish the ports',
+  },
+  'shoal.hold': {
+    scopes: ['node'],
+    syntax: NAMES,
+    help: "fleets whose rollouts skip this node's site",
+  },
+  'shoal.fleet': {
+    ...INTERNAL,
+    scopes: ['service'],
+    help: "the fleet of which the service's stack is an instance",
+  },
+
   'shoal.replace-after': {
-    ...SITE,
+    ...OFFLINE,
     scopes: ['service', 'swarm'],
     // Timers cannot be longer than 24 days.
     syntax: orWord(
@@ -606,7 +625,7 @@ export const LABELS = {
     help: 'time that a node may be unreachable before its tasks are replaced',
   },
   'shoal.on-return': {
-    ...SITE,
+    ...OFFLINE,
     scopes: ['service', 'swarm'],
     syntax: oneOfSyntax('keep-replacement', 'keep-original'),
     default: 'keep-replacement',
@@ -621,14 +640,14 @@ export const LABELS = {
     help: "whether the tasks' internet traffic and DNS take the host's route, or follow the node's active uplink",
   },
   'shoal.secret-storage': {
-    ...SITE,
+    ...OFFLINE,
     scopes: ['secret', 'swarm'],
     syntax: oneOfSyntax('memory', 'disk'),
     ifInvalid: 'memory',
     help: 'where nodes keep a secret',
   },
   'shoal.reserved-subnets': {
-    ...SITE,
+    ...OFFLINE,
     scopes: ['swarm'],
     syntax: IPV4_SUBNETS,
     help: 'subnets that new networks and the egress bridge avoid',

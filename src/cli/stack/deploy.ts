@@ -1,41 +1,25 @@
-import {
-  hasReleaseFailed,
-  type ReleaseOrigin,
-  type ReleaseResult,
-  type StackHistory,
-} from '../../model/releases.js';
-import type { BlobCollection, Json } from '../client/docker-json.js';
+import { hasReleaseFailed, type ReleaseResult, type StackHistory } from '../../model/releases.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import type { Stack } from '../compose/convert.js';
-import type { Variables } from '../compose/interpolate.js';
 import { about, CliError, ignoreCliError } from '../error.js';
-import { keepAnonymousVolumes } from './anonymous-volumes.js';
-import {
-  type BlobId,
-  deployBlob,
-  matchBlob,
-  planBlobs,
-  removeOldBlobs,
-  versionName,
-  withBlobIds,
-} from './blobs.js';
-import { planStack } from './check.js';
+import { deployBlob, removeOldBlobs } from './blobs.js';
 import { whenReady } from './dependencies.js';
 import { awaitFreeStack, DeployLock } from './deploy-lock.js';
 import { checkGrants } from './grants.js';
 import { type ImageOptions, imageResolver } from './images.js';
 import { describeRouteUpdate } from './network-routes.js';
-import { indexSharers } from './sharers.js';
-import type { DeployStep } from './step.js';
-import { decideService, deployService, isOnlyScaled, type ResolvedService } from './update.js';
+import {
+  type Deployment,
+  type PlanOptions,
+  planDeployment,
+  type WantedStack,
+  withVersions,
+} from './plan.js';
+import { deployService } from './update.js';
 import { awaitStopped, type WaitOptions } from './wait.js';
 import { DeployWatch } from './watch.js';
 
-export interface DeployOptions extends ImageOptions {
-  readonly steps: readonly DeployStep[];
-  readonly variablesOf: (where: string) => Variables;
-  /** Remove services that are no longer in the compose file. */
-  readonly prune: boolean;
+export interface DeployOptions extends ImageOptions, PlanOptions {
   /** Accept this deployment's tasks even if they are not ready or respond with errors. */
   readonly continueAnyway?: boolean;
   /** Wait until this deployment runs and is served, or has failed. */
@@ -45,12 +29,7 @@ export interface DeployOptions extends ImageOptions {
 }
 
 /** Returns what to deploy. It is asked again if the stack has changed before the deploy lock was taken. */
-type StackSource = (
-  history: StackHistory | undefined,
-) => Promise<{ readonly stack: Stack; readonly origin: ReleaseOrigin }>;
-
-type Deployment = Awaited<ReturnType<typeof planDeployment>>;
-type BlobIds = Readonly<Record<BlobCollection, Map<string, BlobId>>>;
+type StackSource = (history: StackHistory | undefined) => Promise<WantedStack>;
 
 export async function deployStack(api: SwarmApi, stack: Stack, options: DeployOptions) {
   if (options.continueAnyway) await api.requireContinue();
@@ -101,62 +80,6 @@ export async function changeStack(
     await runDeployment(lock?.api ?? api, deployment, lock, watch, options);
     return deployment.hasChanges;
   }
-}
-
-/** Finds out what a deployment would change, and changes nothing. */
-async function planDeployment(
-  api: SwarmApi,
-  { stack, origin }: Awaited<ReturnType<StackSource>>,
-  hasReleases: boolean,
-  resolveImage: ReturnType<typeof imageResolver>,
-  { prune, steps, variablesOf }: DeployOptions,
-) {
-  const plan = await planStack(api, stack, prune, steps);
-  const planned = await planBlobs(api, stack, variablesOf);
-  const secrets = planned.filter(({ kind }) => kind === 'secrets');
-  for (const step of steps)
-    await step.check?.(api, plan, new Map(secrets.map(({ name, data }) => [name, data])));
-  // Registries that do not answer delay the deployment once, not once for each image.
-  const resolved = await Promise.all(
-    plan.services.map(async (service) => ({
-      ...service,
-      ...(await about(`${service.where}.image`, resolveImage(service))),
-    })),
-  );
-  const ids: BlobIds = { secrets: new Map(), configs: new Map() };
-  const blobs = [];
-  for (const one of planned) {
-    const blob = await about(one.where, matchBlob(api, one));
-    // A new version has no id yet, so its name stands in.
-    const name = versionName(blob);
-    ids[blob.kind].set(blob.name, { id: blob.match?.ID ?? name, name });
-    blobs.push(blob);
-  }
-  const services: ResolvedService[] = [];
-  // A release is not a file: it may have a renamed service together with its predecessor.
-  const sharersOf = indexSharers(origin.kind === 'deploy' ? resolved : []);
-  const warnings = [...plan.warnings];
-  for (const wanted of resolved) {
-    const kept = await keepAnonymousVolumes(api, stack, wanted, async (one) =>
-      isOnlyScaled({ ...wanted, spec: await withVersions(one, ids, steps) }, plan.networkIds),
-    );
-    if (kept) warnings.push(kept.warning);
-    const service = kept ? { ...wanted, spec: kept.spec } : wanted;
-    const spec = await withVersions(service.spec, ids, steps);
-    const decision = await decideService(api, { ...service, spec }, plan.networkIds, hasReleases);
-    services.push({ ...service, ...decision, sharers: sharersOf(wanted) });
-  }
-  const hasChanges =
-    plan.newNetworks.length + plan.routeUpdates.length + plan.pruned.length > 0 ||
-    [...blobs, ...services].some(({ isKept }) => !isKept);
-  return { ...plan, stack, blobs, ids, services, warnings, hasChanges };
-}
-
-function withVersions(spec: Json, ids: BlobIds, steps: readonly DeployStep[]): Promise<Json> {
-  return withBlobIds(
-    steps.reduce((one, step) => step.withSecrets?.(one, ids.secrets) ?? one, spec),
-    async (kind, name) => ids[kind].get(name),
-  );
 }
 
 /** Writes the stack, waits for it, and tells the managers how its release has ended. */

@@ -1,0 +1,88 @@
+import type { ReleaseOrigin } from '../../model/releases.js';
+import type { BlobCollection, Json } from '../client/docker-json.js';
+import type { SwarmApi } from '../client/swarm-api.js';
+import type { Stack } from '../compose/convert.js';
+import type { Variables } from '../compose/interpolate.js';
+import { about } from '../error.js';
+import { keepAnonymousVolumes } from './anonymous-volumes.js';
+import { type BlobId, matchBlob, planBlobs, versionName, withBlobIds } from './blobs.js';
+import { planStack } from './check.js';
+import type { imageResolver } from './images.js';
+import { indexSharers } from './sharers.js';
+import type { DeployStep } from './step.js';
+import { decideService, isOnlyScaled, type ResolvedService } from './update.js';
+
+export interface PlanOptions {
+  readonly steps: readonly DeployStep[];
+  readonly variablesOf: (where: string) => Variables;
+  /** Remove services that are no longer in the compose file. */
+  readonly prune: boolean;
+}
+
+export interface WantedStack {
+  readonly stack: Stack;
+  readonly origin: ReleaseOrigin;
+}
+
+export type Deployment = Awaited<ReturnType<typeof planDeployment>>;
+type BlobIds = Readonly<Record<BlobCollection, Map<string, BlobId>>>;
+
+/** Finds out what a deployment would change, and changes nothing. */
+export async function planDeployment(
+  api: SwarmApi,
+  { stack, origin }: WantedStack,
+  hasReleases: boolean,
+  resolveImage: ReturnType<typeof imageResolver>,
+  { prune, steps, variablesOf }: PlanOptions,
+) {
+  const plan = await planStack(api, stack, prune, steps);
+  const planned = await planBlobs(api, stack, variablesOf);
+  const secrets = planned.filter(({ kind }) => kind === 'secrets');
+  for (const step of steps)
+    await step.check?.(api, plan, new Map(secrets.map(({ name, data }) => [name, data])));
+  // Registries that do not answer delay the deployment once, not once for each image.
+  const resolved = await Promise.all(
+    plan.services.map(async (service) => ({
+      ...service,
+      ...(await about(`${service.where}.image`, resolveImage(service))),
+    })),
+  );
+  const ids: BlobIds = { secrets: new Map(), configs: new Map() };
+  const blobs = [];
+  for (const one of planned) {
+    const blob = await about(one.where, matchBlob(api, one));
+    // A new version has no id yet, so its name stands in.
+    const name = versionName(blob);
+    ids[blob.kind].set(blob.name, { id: blob.match?.ID ?? name, name });
+    blobs.push(blob);
+  }
+  const services: ResolvedService[] = [];
+  // A release is not a file: it may have a renamed service together with its predecessor.
+  const sharersOf = indexSharers(origin.kind === 'deploy' ? resolved : []);
+  const warnings = [...plan.warnings];
+  for (const wanted of resolved) {
+    const kept = await keepAnonymousVolumes(api, stack, wanted, async (one) =>
+      isOnlyScaled({ ...wanted, spec: await withVersions(one, ids, steps) }, plan.networkIds),
+    );
+    if (kept) warnings.push(kept.warning);
+    const service = kept ? { ...wanted, spec: kept.spec } : wanted;
+    const spec = await withVersions(service.spec, ids, steps);
+    const decision = await decideService(api, { ...service, spec }, plan.networkIds, hasReleases);
+    services.push({ ...service, ...decision, sharers: sharersOf(wanted) });
+  }
+  const hasChanges =
+    plan.newNetworks.length + plan.routeUpdates.length + plan.pruned.length > 0 ||
+    [...blobs, ...services].some(({ isKept }) => !isKept);
+  return { ...plan, stack, blobs, ids, services, warnings, hasChanges };
+}
+
+export function withVersions(
+  spec: Json,
+  ids: BlobIds,
+  steps: readonly DeployStep[],
+): Promise<Json> {
+  return withBlobIds(
+    steps.reduce((one, step) => step.withSecrets?.(one, ids.secrets) ?? one, spec),
+    async (kind, name) => ids[kind].get(name),
+  );
+}
