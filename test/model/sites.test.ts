@@ -14,11 +14,16 @@ const VALUES = [
   'é'.repeat(SITE_CHARS_MAX),
 ];
 
-const nodeAt = (value) => ({
+const nodeAt = (value: string | undefined) => ({
   id: 'n',
   address: '',
   spec: { role: 'worker', labels: value === undefined ? {} : { site: value } },
-  description: { hostname: 'n', engineLabels: { site: 'berlin' } },
+  description: {
+    hostname: 'n',
+    os: 'linux',
+    architecture: 'arm64',
+    engineLabels: { site: 'berlin' },
+  },
 });
 
 t.test('the constraint of a site selects exactly its nodes, whatever its value', async (t) => {
@@ -26,7 +31,7 @@ t.test('the constraint of a site selects exactly its nodes, whatever its value',
     const site = { key: 'site', value };
     t.strictSame(SITE_SYNTAX.parse(`site=${value}`), site);
     const constraint = parseConstraint(constraintOfSite(site));
-    t.equal(typeof constraint, 'object', `${value}: ${constraint}`);
+    if (typeof constraint === 'string') throw new Error(`${value}: ${constraint}`);
     for (const other of [...VALUES, undefined, '', `${value}x`]) {
       const isSame = other?.toLowerCase() === value.toLowerCase();
       const node = nodeAt(other);
