@@ -51,6 +51,7 @@ import { NETWORK_ROUTES_LEVEL } from './network-routes.js';
 import { ACCEPT_RULES, REACH_RULES } from './policy-rules.js';
 import { RELABEL_LIST } from './relabel.js';
 import { SITE_SYNTAX, SITES_LEVEL } from './sites.js';
+import { PREREQUISITES } from './start-order.js';
 import type { Labels } from './swarm-model.js';
 import { isUplinkName } from './uplinks.js';
 
@@ -694,6 +695,13 @@ export const LABELS = {
     ...INTERNAL,
     scopes: ['service'],
     help: 'the constraint by which shoal import keeps a service on the node with its data',
+  },
+  'shoal.stack.after': {
+    ...INTERNAL,
+    ...STRICT,
+    level: SITES_LEVEL,
+    syntax: PREREQUISITES,
+    help: "the depends_on of a fleet's service, which the leader enforces for sites that were offline",
   },
   'shoal.stack.spec-hash': {
     ...INTERNAL,
