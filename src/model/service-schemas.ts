@@ -219,8 +219,13 @@ export const serviceEntrySchema = z.object({
   reserveVersion: z.int().min(0).exactOptional(),
   /** Equal for the members of one cluster: see `deriveMemberKey`. */
   memberKey: text.exactOptional(),
-  /** Ports published in ingress mode. */
+  /** Ports published in ingress mode. On a node, those that it opens: see `sitePorts`. */
   ports: z.array(openPortSchema),
+  /**
+   * The ports of a service with `shoal.site`. Managers leave `ports` empty, so that older releases open none, and the
+   * site's nodes fill it in.
+   */
+  sitePorts: z.array(openPortSchema).exactOptional(),
   /** Networks of the service, with its DNS aliases. */
   networks: z.array(networkTargetSchema),
 });

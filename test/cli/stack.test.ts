@@ -960,3 +960,16 @@ t.test('secrets and configs of an included file see its own .env', async (t) => 
   t.strictSame(contents('secrets'), { st_deep: 'deep', st_sub: 'sub' });
   t.strictSame(contents('configs'), { st_deep: 'other', st_sub: 'outer' });
 });
+
+t.test('stacks of different sites publish the same port', async (t) => {
+  const { api } = await fakeApi(t);
+  const at = (name: string, site: string, port = '"80:80"') =>
+    `${name}: {image: x, ports: [${port}], deploy: {labels: {${site && `shoal.site: ${site}`}}}}`;
+  const inHostMode = '{published: 80, target: 80, mode: host}';
+  const two = `${at('a', 'site=a', inHostMode)}, ${at('b', 'site=b')}`;
+  for (const [site = '', port] of [['site=A'], ['site=b', inHostMode], ['zone=c'], ['']])
+    await t.rejects(deploy(api, stackOf(`${two}, ${at('c', site, port)}`), []), {
+      message: /^services\.c\.ports: port 80\/tcp is published by service st_[ab]/,
+    });
+  await t.resolves(deploy(api, stackOf(`${two}, ${at('c', 'site=c')}`), []));
+});

@@ -126,11 +126,13 @@ export function namedServiceOf(service: ServiceEntry, networkId: string): NamedS
   const network = service.networks.find(({ target }) => target === networkId);
   if (network === undefined) return undefined;
   const { id, name, labels, memberKey } = service;
-  const ports = service.ports.map(({ name, protocol, targetPort: port }) => ({
-    name,
-    protocol,
-    port,
-  }));
+  const ports = (service.sitePorts ?? service.ports).map(
+    ({ name, protocol, targetPort: port }) => ({
+      name,
+      protocol,
+      port,
+    }),
+  );
   const aliases = network.aliases ?? [];
   const ceiling = readLabel('shoal.outlier.ceiling', labels);
   const stack = labels[NAMESPACE_LABEL];

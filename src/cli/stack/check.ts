@@ -8,6 +8,7 @@ import {
   PREDEFINED_NETWORKS,
   type ServiceSpec,
 } from '../../model/service-model.js';
+import { areDisjointSites, type Site } from '../../model/sites.js';
 import type { Labels } from '../../model/swarm-model.js';
 import type { NetworkJson, ServiceJson } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
@@ -156,6 +157,7 @@ interface PortUse {
   readonly port: string;
   readonly isIngress: boolean;
   readonly addresses: readonly string[] | undefined;
+  readonly site: Site | undefined;
 }
 
 function portUse(
@@ -166,8 +168,9 @@ function portUse(
   mode: string | undefined,
 ): readonly PortUse[] {
   const addresses = readLabel('shoal.address', labels);
+  const site = readLabel('shoal.site', labels);
   return number
-    ? [{ service, port: `${number}/${protocol}`, isIngress: mode !== 'host', addresses }]
+    ? [{ service, port: `${number}/${protocol}`, isIngress: mode !== 'host', addresses, site }]
     : [];
 }
 
@@ -179,23 +182,28 @@ function portsInUse({ Spec, Endpoint }: ServiceJson): readonly PortUse[] {
 
 /** The services that publish each port. */
 class PortTable {
-  readonly #uses = new Map<string, PortUse[]>();
+  readonly #ingress = new Map<string, PortUse[]>();
+  readonly #host = new Map<string, PortUse[]>();
 
   constructor(uses: readonly PortUse[]) {
     this.add(uses);
   }
 
   add(uses: readonly PortUse[]): void {
-    for (const use of uses) entryOf(this.#uses, use.port, () => []).push(use);
+    for (const use of uses)
+      entryOf(use.isIngress ? this.#ingress : this.#host, use.port, () => []).push(use);
   }
 
-  /** Services that share a port have it in the same mode, so the first use of a port tells the mode of all. */
+  /** Ports in host mode do not conflict with each other: the scheduler puts them on different nodes. */
   conflicts(wanted: readonly PortUse[]): readonly PortUse[] {
-    return wanted.flatMap(({ service, port, isIngress, addresses }) => {
-      const uses = this.#uses.get(port) ?? [];
-      if (!isIngress && !uses[0]?.isIngress) return [];
+    return wanted.flatMap(({ service, port, isIngress, addresses, site }) => {
+      const tables = isIngress ? [this.#ingress, this.#host] : [this.#ingress];
+      const uses = tables.flatMap((table) => table.get(port) ?? []);
       return uses.filter(
-        (use) => use.service !== service && !canSharePort(addresses, use.addresses),
+        (use) =>
+          use.service !== service &&
+          !canSharePort(addresses, use.addresses) &&
+          !areDisjointSites(site, use.site),
       );
     });
   }

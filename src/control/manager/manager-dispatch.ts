@@ -68,6 +68,7 @@ export function dispatchBackend(
       services: state.rows('service'),
     }),
     own: (nodeId) => ({
+      nodeLabels: state.row('node', nodeId)?.spec.labels,
       attachments: [...state.attachmentsOf(nodeId)].map((id) => grants.withGrant(row(id))),
       tasks: [...state.tasksOnNode(nodeId)].flatMap((id) => state.row('task', id) ?? []),
       service: (id) => state.row('service', id),

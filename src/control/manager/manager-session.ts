@@ -1,13 +1,20 @@
 import { entryOf } from '../../base/collections.js';
 import { waitUntil } from '../../base/io/wait-until.js';
+import { readLabel } from '../../model/labels.js';
 import type { ServiceEntry } from '../../model/service-model.js';
-import type { ConfigId, NetworkObject, SecretId, Templating } from '../../model/swarm-model.js';
+import { isAtSite } from '../../model/sites.js';
+import type {
+  ConfigId,
+  Labels,
+  NetworkObject,
+  SecretId,
+  Templating,
+} from '../../model/swarm-model.js';
 import {
   type AssignmentTables,
   type NodeEntry,
   Session,
   type SessionConfig,
-  type SharedAssignments,
 } from '../dispatch/index.js';
 import type { NodeIdentity, SaveOptions } from '../identity/index.js';
 import type { AssignedCertificate } from '../wire/certificate-model.js';
@@ -17,12 +24,12 @@ import { Renewal } from './renewal.js';
 
 /** Everything an agent needs to run its node, also while no manager is reachable. */
 export interface Assignments
-  extends Pick<SharedAssignments, 'era' | 'version' | 'cluster' | 'grantLists'> {
+  extends Pick<AssignmentTables, 'era' | 'version' | 'cluster' | 'grantLists' | 'nodeLabels'> {
   /** The first key encrypts, all keys decrypt. */
   readonly gossipKeys: readonly { readonly id: number; readonly secret: Uint8Array }[];
   readonly networks: readonly NetworkObject[];
   readonly nodes: readonly NodeEntry[];
-  /** Without services that are being removed. */
+  /** Without services that are being removed. A service of another site has no `ports`. */
   readonly services: readonly ServiceEntry[];
   /** Attachments of this node. */
   readonly attachments: readonly KeyedAttachment[];
@@ -143,7 +150,8 @@ function decode(tables: AssignmentTables): Assignments {
     gossipKeys: tables.gossipKeys.map(({ id, secret }) => ({ id, secret: fromBase64(secret) })),
     networks: rowsOf(tables.networks),
     nodes: rowsOf(tables.nodes),
-    services: rowsOf(tables.services),
+    ...(tables.nodeLabels && { nodeLabels: tables.nodeLabels }),
+    services: servicesOf(tables),
     attachments: rowsOf(tables.attachments),
     tasks: rowsOf(tables.tasks),
     secrets: decodeBlobs(tables.secrets),
@@ -157,6 +165,23 @@ const rowLists = new WeakMap<object, readonly unknown[]>();
 /** An unchanged table yields the same array, so that listeners can skip it. */
 function rowsOf<Row>(table: ReadonlyMap<string, Row>): readonly Row[] {
   return entryOf(rowLists, table, () => [...table.values()]) as readonly Row[];
+}
+
+const NO_LABELS: Labels = {};
+const serviceLists = new WeakMap<Labels, WeakMap<object, readonly ServiceEntry[]>>();
+const openedEntries = new WeakMap<ServiceEntry, ServiceEntry>();
+
+/** Gives the services of this node's sites their ports. Unchanged lists and entries keep their identity. */
+function servicesOf({ services, nodeLabels = NO_LABELS }: AssignmentTables) {
+  const withLocalPorts = (service: ServiceEntry) => {
+    const { sitePorts: ports, labels } = service;
+    const site = ports && readLabel('shoal.site', labels);
+    return site && isAtSite(nodeLabels, site)
+      ? entryOf(openedEntries, service, () => ({ ...service, ports }))
+      : service;
+  };
+  const lists = entryOf(serviceLists, nodeLabels, () => new WeakMap());
+  return entryOf(lists, services, () => [...services.values()].map(withLocalPorts));
 }
 
 /** Data of secrets and configs never changes, so each is decoded once. */

@@ -52,6 +52,7 @@ const sourceOf = (bench: Bench) => ({
 
 function ownSourceOf({ state }: Bench): OwnSource {
   return {
+    nodeLabels: state.row('node', nodeId(1))?.spec.labels,
     attachments: [...state.attachmentsOf(nodeId(1))].flatMap(
       (id) => state.row('attachment', id) ?? [],
     ),

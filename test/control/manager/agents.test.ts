@@ -1,7 +1,11 @@
+import assert from 'node:assert/strict';
 import t from 'tap';
-import type { NodeIdentity } from '../../../src/control/index.js';
+import type { ManagerSession, NodeIdentity } from '../../../src/control/index.js';
+import { SITES_LEVEL } from '../../../src/model/sites.js';
 import { until } from '../../support/until.js';
 import { useVirtualClock } from '../../support/virtual-clock.js';
+import { serviceSpec } from '../store/core/commands.js';
+import { portOf, publishing } from '../store/core/seeded-store.js';
 import { networkSpec } from '../support.js';
 import { attachRequest, MANAGER_WAIT, World } from './managers.js';
 
@@ -164,5 +168,57 @@ t.test('gossip keys rotate after 12 hours', async (t) => {
     await until('connected again', MANAGER_WAIT, () => session.connected);
     t.strictSame(ids(), [1, 0, 2]);
     t.equal(world.manager.node(node.id)?.spec.availability, 'drain');
+  });
+});
+
+t.test("a node has its site's ports, also after a relabelling and without a manager", async (t) => {
+  await World.run({ featureLevel: SITES_LEVEL }, async (world) => {
+    const { identity, session, dataDir } = await world.worker();
+    const { manager, remote } = world.first;
+    const moveTo = async (site: string) => {
+      const { id, version, spec } = manager.node(identity.nodeId) ?? assert.fail();
+      await manager.updateNode(id, version, { ...spec, labels: { site } });
+    };
+    const publishers = (of: ManagerSession) =>
+      of
+        .assignments()
+        ?.services.flatMap(({ name, ports }) => ports.map(() => name))
+        .sort()
+        .join();
+    await until('the level', MANAGER_WAIT, () => manager.cluster().featureLevel === SITES_LEVEL);
+    await until('ingress exists', MANAGER_WAIT, () => manager.networks().length > 0);
+    for (const site of ['berlin', 'paris'])
+      await manager.createService(
+        serviceSpec(site, {
+          labels: { 'shoal.site': `site=${site}` },
+          task: {
+            container: { image: 'host' },
+            placement: { constraints: [`node.labels.site==${site}`] },
+          },
+          mode: { kind: 'replicated', replicas: 0 },
+          ...publishing(portOf(80, 8080)),
+        }),
+        {},
+      );
+    await manager.createService(
+      serviceSpec('all', {
+        mode: { kind: 'replicated', replicas: 0 },
+        ...publishing(portOf(80, 81)),
+      }),
+      {},
+    );
+    await until('no site', MANAGER_WAIT, () => publishers(session) === 'all');
+    await moveTo('Berlin');
+    await until('at berlin', MANAGER_WAIT, () => publishers(session) === 'all,berlin');
+    const sent = [...(session.tables?.services.values() ?? [])].flatMap(({ ports }) => ports);
+    t.strictSame(sent, [portOf(80, 81)], 'what an older release reads');
+
+    await session.close();
+    await moveTo('paris');
+    const again = await world.session(identity, dataDir, [remote]);
+    await until('caught up', MANAGER_WAIT, () => publishers(again) === 'all,paris');
+    await again.close();
+    await world.first.close();
+    t.equal(publishers(await world.session(identity, dataDir, [remote])), 'all,paris');
   });
 });

@@ -134,6 +134,8 @@ function serviceEntryOf(service: ServiceObject, before: ServiceEntry | undefined
   const { id, version, spec, endpoint } = service;
   const labels = withBindOfFloating(withTaskPorts(service));
   const memberKey = deriveMemberKey(spec);
+  const ports = endpoint.ports.filter(({ publishMode }) => publishMode === 'ingress');
+  const hasSitePorts = ports.length > 0 && readLabel('shoal.site', labels) !== undefined;
   const entry: ServiceEntry = {
     id,
     version,
@@ -147,7 +149,7 @@ function serviceEntryOf(service: ServiceObject, before: ServiceEntry | undefined
     ...(memberKey && { memberKey }),
     endpointMode: endpoint.spec.mode,
     virtualIps: endpoint.virtualIps,
-    ports: endpoint.ports.filter(({ publishMode }) => publishMode === 'ingress'),
+    ...(hasSitePorts ? { ports: [], sitePorts: ports } : { ports }),
     networks: listNetworks(spec),
   };
   const kept = before !== undefined && same({ ...entry, version: before.version }, before);
@@ -298,7 +300,7 @@ export function diffShared(
 /** Changes to the tables that are specific to one node. */
 type OwnChange = Pick<
   AssignmentsChange,
-  'attachments' | 'tasks' | 'secrets' | 'configs' | 'certificates'
+  'nodeLabels' | 'attachments' | 'tasks' | 'secrets' | 'configs' | 'certificates'
 >;
 
 /** Diffs one node's tables. Omits removals of secrets and configs: the node drops those that no task uses. */
@@ -308,8 +310,11 @@ export function diffOwn(before: OwnAssignments, after: OwnAssignments): OwnChang
   const secrets = additions(before.secrets, after.secrets);
   const configs = additions(before.configs, after.configs);
   const certificates = diffTable(before.certificates, after.certificates);
-  if (!attachments && !tasks && !secrets && !configs && !certificates) return undefined;
+  const nodeLabels = same(before.nodeLabels, after.nodeLabels) ? undefined : after.nodeLabels;
+  if (!nodeLabels && !attachments && !tasks && !secrets && !configs && !certificates)
+    return undefined;
   return {
+    ...(nodeLabels && { nodeLabels }),
     ...(attachments && { attachments }),
     ...(tasks && { tasks }),
     ...(secrets && { secrets }),
@@ -356,6 +361,7 @@ export function fullChange(assignments: AssignmentTables): AssignmentsChange {
 
 export function fullOwnChange(own: OwnAssignments): OwnChange {
   return {
+    ...(own.nodeLabels && { nodeLabels: own.nodeLabels }),
     attachments: putAll(own.attachments),
     tasks: putAll(own.tasks),
     secrets: putAll(own.secrets),
@@ -443,6 +449,7 @@ function ownSince(
   const tasks = [...own.tasks.values()].filter((row) => row.version > version);
   const { secretIds, configIds } = referencesOf(tasks);
   return {
+    ...(own.nodeLabels && { nodeLabels: own.nodeLabels }),
     attachments: {
       // A grant also changes with the managers' keys, which the row's version does not show.
       put: [...own.attachments.values()].filter((row) => row.version > version || row.grant),
@@ -539,7 +546,11 @@ export function applyAssignmentChange(
 
 function applyOwn(before: OwnAssignments | undefined, change: OwnChange): OwnAssignments {
   const tasks = applyTable(before?.tasks, change.tasks);
+  // Unchanged labels keep their identity, so that a reconnection causes no write to the disk.
+  const isRelabelled = change.nodeLabels && !same(change.nodeLabels, before?.nodeLabels);
+  const nodeLabels = isRelabelled ? change.nodeLabels : before?.nodeLabels;
   const after = {
+    ...(nodeLabels && { nodeLabels }),
     attachments: applyTable(before?.attachments, change.attachments),
     tasks,
     secrets: applyTable(before?.secrets, change.secrets),

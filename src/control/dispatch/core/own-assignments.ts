@@ -8,6 +8,7 @@ import {
 import type {
   AttachmentId,
   ConfigId,
+  Labels,
   SecretId,
   SecretSpec,
   TaskId,
@@ -24,6 +25,8 @@ import type {
 
 /** Assignments of one node. Unchanged entries keep their identity, which makes comparisons cheap. */
 export interface OwnAssignments {
+  /** The node's labels, which decide its sites. An older manager sends none. */
+  readonly nodeLabels?: Labels;
   readonly attachments: ReadonlyMap<AttachmentId, KeyedAttachment>;
   /** `status` may be out of date: it alone does not cause an update, since the node reports it. */
   readonly tasks: ReadonlyMap<TaskId, AssignedTask>;
@@ -49,6 +52,7 @@ interface BlobRow {
 }
 
 export interface OwnSource {
+  readonly nodeLabels?: Labels | undefined;
   readonly attachments: Iterable<KeyedAttachment>;
   /** All tasks with this node id, including those that are not assigned yet. */
   readonly tasks: Iterable<TaskObject>;
@@ -71,6 +75,7 @@ export function projectOwn(source: OwnSource, before: OwnAssignments): OwnAssign
   }
   const { secretIds, configIds } = referencesOf(tasks.values());
   return {
+    ...(source.nodeLabels && { nodeLabels: source.nodeLabels }),
     attachments: new Map([...source.attachments].map((row) => [row.id, row])),
     tasks,
     secrets: blobsOf(secretIds, (id) => secretOf(id, source.secret(id), before.secrets.get(id))),

@@ -193,6 +193,8 @@ const changeSchema = z.object({
   nodes: tableSchema(nodeEntrySchema, nodeIdSchema),
   services: tableSchema(serviceEntrySchema, serviceIdSchema),
   grantLists: tableSchema(grantListSchema, nodeIdSchema),
+  /** The labels that managers have given the receiving node. */
+  nodeLabels: z.record(z.string(), z.string()).exactOptional(),
   attachments: tableSchema(attachmentSchema, attachmentIdSchema),
   tasks: tableSchema(assignedTaskSchema, taskIdSchema),
   /** Agents drop secrets and configs that no task uses. */

@@ -1,4 +1,4 @@
-import { addCount, sumOf } from '../../../base/collections.js';
+import { addCount } from '../../../base/collections.js';
 import {
   isTerminal,
   type PortConfig,
@@ -8,12 +8,14 @@ import {
   usesHostNetwork,
 } from '../../../model/service-model.js';
 import type { NetworkObject, NodeId } from '../../../model/swarm-model.js';
+import { isSame } from '../../../model/updates/outdated.js';
 import { parsedSubnet } from './addresses.js';
 import { countReplicas } from './indexes.js';
 import { clusterLevel } from './level.js';
 import { TASKS_MAX } from './limits.js';
 import { exhausted, invalid } from './refuse.js';
 import { networksOf } from './service-spec.js';
+import { siteOf, sumOnOneNode } from './sites.js';
 import type { ReadonlyState } from './state.js';
 
 // What services share: the task table, the nodes' ports and the networks' addresses.
@@ -51,7 +53,10 @@ export function checkCapacity(
     throw invalid(
       `${countReplicas(spec)} replicas of this spec take more than ${REPLICATED_CHARS_MAX >> 20} MiB: use fewer replicas, or move its environment and labels to a config`,
     );
-  if (grows(countIngressPorts) || grows(countHostPorts)) checkPorts(state, spec, others());
+  const movesPorts =
+    countIngressPorts(spec) > 0 && !isSame(siteOf(state, spec), siteOf(state, before?.spec));
+  if (grows(countIngressPorts) || grows(countHostPorts) || movesPorts)
+    checkPorts(state, spec, others());
 }
 
 function checkReplicas(spec: ServiceSpec, taken: number): void {
@@ -79,7 +84,9 @@ function checkPorts(
       if (nodeId !== undefined && !isTerminal(status.state))
         hostPortsMax = Math.max(hostPortsMax, addCount(hostPorts, nodeId, count));
   }
-  const total = sumOf([...others, { spec }], (one) => countIngressPorts(one.spec)) + hostPortsMax;
+  const specs = [...others.map((other) => other.spec), spec];
+  const total =
+    sumOnOneNode(specs.map((one) => [siteOf(state, one), countIngressPorts(one)])) + hostPortsMax;
   if (total > PUBLISHED_PORTS_MAX)
     throw exhausted(
       'port',

@@ -2,8 +2,10 @@ import { canonicalAddress } from '../../../base/ip-address.js';
 import { SWARM_ADDRESSES_MAX } from '../../../model/floating-addresses.js';
 import { LABELS, readLabel } from '../../../model/labels.js';
 import type { ServiceObject, ServiceSpec } from '../../../model/service-model.js';
+import { areDisjointSites, formatSite, type Site } from '../../../model/sites.js';
 import { clusterLevel } from './level.js';
 import { exhausted, invalid } from './refuse.js';
+import { siteOf, sumOnOneNode } from './sites.js';
 import type { ReadonlyState } from './state.js';
 
 /** Below the label's level the store ignores it, as older managers do. */
@@ -36,14 +38,20 @@ export function checkFloatingAddresses(
     addresses.filter((address) => !known.includes(address)),
   );
   const mode = readLabel('shoal.address.mode', spec.labels);
-  const all = new Set(addresses);
+  const site = siteOf(state, spec);
+  // Services of one site that share an address count once.
+  const all = new Map<string, readonly [Site | undefined, number]>();
+  const count = (at: Site | undefined, address: string) =>
+    all.set(`${address} ${at ? formatSite(at) : ''}`, [at, 1]);
+  for (const address of addresses) count(site, address);
   const conflicts: string[] = [];
   for (const other of state.rows('service')) {
     if (other.id === before?.id || other.pendingDelete === true) continue;
     for (const address of floatingAddressesOf(state, other.spec) ?? []) {
-      all.add(address);
+      const otherSite = siteOf(state, other.spec);
+      count(otherSite, address);
       const otherMode = readLabel('shoal.address.mode', other.spec.labels);
-      if (addresses.includes(address) && otherMode !== mode)
+      if (addresses.includes(address) && otherMode !== mode && !areDisjointSites(site, otherSite))
         conflicts.push(
           `service ${other.spec.name} has the address ${address} in ${otherMode} mode`,
         );
@@ -52,7 +60,7 @@ export function checkFloatingAddresses(
   const [conflict] = conflicts.sort();
   if (conflict !== undefined)
     throw invalid(`${conflict}: set the same shoal.address.mode, or choose another address`);
-  if (all.size > SWARM_ADDRESSES_MAX)
+  if (sumOnOneNode(all.values()) > SWARM_ADDRESSES_MAX)
     throw exhausted(
       'service',
       `a swarm has at most ${SWARM_ADDRESSES_MAX} floating addresses: let services with different ports share one`,

@@ -20,7 +20,7 @@ import type { KeyedAttachment } from '../../wire/model.js';
 import type { StoreRows, TableName } from './rows.js';
 
 export interface Publishers {
-  /** Several services may publish the same port on different floating addresses. */
+  /** Several services may publish the same port on different floating addresses, or at different sites. */
   readonly ingress: ReadonlySet<ServiceId>;
   /** Several services may publish the same port in host mode, on different nodes. */
   readonly host: ReadonlySet<ServiceId>;

@@ -1,9 +1,11 @@
 import { groupBy } from '../../../base/collections.js';
 import { canSharePort } from '../../../model/floating-addresses.js';
 import type { PortConfig, ServiceObject, ServiceSpec } from '../../../model/service-model.js';
+import { areDisjointSites, type Site } from '../../../model/sites.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import { checkFloatingAddresses, floatingAddressesOf } from './floating.js';
 import { exhausted, invalid } from './refuse.js';
+import { checkSite, siteOf } from './sites.js';
 import type { ReadonlyState } from './state.js';
 
 /** Range of automatically assigned published ports, as in swarmkit. */
@@ -24,9 +26,14 @@ export function allocatePorts(
   before: ServiceObject | undefined,
 ): readonly Port[] {
   const wanted = spec.endpoint?.ports ?? [];
+  checkSite(state, spec, before?.spec);
   checkFloatingAddresses(state, spec, before);
   const addresses = floatingAddressesOf(state, spec);
-  for (const port of wanted) checkConflict(state, port, addresses, before?.id);
+  const rivalsOf = (port: Port) => findRivals(state, port, siteOf(state, spec), before?.id);
+  for (const port of wanted.filter(isNumbered))
+    checkConflict(state, port, addresses, rivalsOf(port));
+  // A port that others have on their floating addresses is not kept, because the service's own addresses may change.
+  const isShared = (port: Port) => Object.values(rivalsOf(port)).some((ids) => ids.length > 0);
   // Ports that must not be assigned: those the user chose, and those kept from before.
   const reserved = new Set(wanted.map(keyOf));
   // Reversed, so that `pop` returns them in their order.
@@ -36,7 +43,7 @@ export function allocatePorts(
       return { ...port, publishedPort: port.publishedPort ?? 0 };
     const same = previous.get(targetOf(port));
     let again = same?.pop();
-    while (again !== undefined && (reserved.has(keyOf(again)) || isShared(state, again)))
+    while (again !== undefined && (reserved.has(keyOf(again)) || isShared(again)))
       again = same?.pop();
     if (again !== undefined) reserved.add(keyOf(again));
     return again && { ...port, publishedPort: again.publishedPort };
@@ -68,9 +75,22 @@ function isDynamic({ publishMode, publishedPort }: Port): boolean {
   );
 }
 
-/** A port that others have on their floating addresses is not kept, because the service's own addresses may change. */
-function isShared(state: ReadonlyState, { protocol, publishedPort }: Port): boolean {
-  return state.publishersOf(protocol, publishedPort).ingress.size > 1;
+interface Rivals {
+  readonly ingress: readonly string[];
+  readonly host: readonly string[];
+}
+
+/** Returns the other services that may have the port on a node of this site, sorted by id. */
+function findRivals(
+  state: ReadonlyState,
+  { protocol, publishedPort }: Port,
+  site: Site | undefined,
+  self: string | undefined,
+): Rivals {
+  const { ingress, host } = state.publishersOf(protocol, publishedPort);
+  const isRival = (id: string) =>
+    id !== self && !areDisjointSites(site, siteOf(state, state.row('service', id)?.spec));
+  return { ingress: [...ingress].filter(isRival).sort(), host: [...host].filter(isRival).sort() };
 }
 
 /** Identifies a port without a number across updates. */
@@ -84,19 +104,16 @@ function targetOf({ protocol, targetPort, name = '' }: PortConfig): string {
  */
 function checkConflict(
   state: ReadonlyState,
-  port: PortConfig,
+  port: Port,
   addresses: readonly string[] | undefined,
-  self: string | undefined,
+  { ingress, host: [other] }: Rivals,
 ): void {
-  if (!isNumbered(port)) return;
-  const { ingress, host } = state.publishersOf(port.protocol, port.publishedPort);
-  for (const id of [...ingress].filter((one) => one !== self).sort()) {
+  for (const id of ingress) {
     const others = floatingAddressesOf(state, state.row('service', id)?.spec);
     if (canSharePort(addresses, others)) continue;
     const remedy = (addresses ?? others) ? ': give each its own shoal.address' : '';
     throw inUse(state, port, id, `an ingress port${remedy}`);
   }
-  const [other] = [...host].filter((id) => id !== self).sort();
   if (port.publishMode === 'ingress' && other !== undefined)
     throw inUse(state, port, other, 'a host-published port');
 }

@@ -91,6 +91,7 @@ const anyServiceSpec = fc
       { kind: 'global-job' },
     ),
     endpointMode: fc.constantFrom('vip' as const, 'vip' as const, 'dnsrr' as const),
+    site: fc.constantFrom(...Array<string>(9).fill(''), 'site=a', 'site=b', 'zone=a'),
     schedule: fc.constantFrom({}, { 'shoal.schedule': '@daily' }),
     floating: fc.constantFrom<ServiceSpec['labels']>(
       ...[{}, {}, {}, {}],
@@ -104,10 +105,14 @@ const anyServiceSpec = fc
       { 'shoal.address': '192.0.2.11,2001:db8::11' },
     ),
   })
-  .map(({ n, floating, schedule, secrets, configs, networks, ports, mode, endpointMode }) =>
+  .map(({ n, site, floating, schedule, secrets, configs, networks, ports, mode, endpointMode }) =>
     serviceSpec(`web${n}`, {
-      labels: mode.kind === 'global-job' ? schedule : floating,
+      labels: {
+        ...(mode.kind === 'global-job' ? schedule : floating),
+        ...(site && { 'shoal.site': site }),
+      },
       task: {
+        ...(site && { placement: { constraints: [`node.labels.${site.replace('=', '==')}`] } }),
         container: {
           image: 'host',
           secrets: secrets.map((s, at) => ({
