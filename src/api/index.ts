@@ -1,5 +1,5 @@
 export * from './core/backend.js';
-export { isSameRequest } from './core/equal-spec.js';
+export { isSameRequest, toStoredSpec } from './core/equal-spec.js';
 export { resolve as resolveReference } from './core/references.js';
 export { countTasks } from './core/selection.js';
 export { checkServiceSpec } from './core/service-spec.js';

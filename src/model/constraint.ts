@@ -110,7 +110,7 @@ export function parseEachConstraint(
 }
 
 /** Constraints read only these fields of a node. */
-interface ConstrainedNode extends Pick<NodeObject, 'observedRole' | 'address'> {
+export interface ConstrainedNode extends Pick<NodeObject, 'observedRole' | 'address'> {
   readonly id: string;
   readonly spec: { readonly role: string; readonly labels: NodeObject['spec']['labels'] };
   readonly description: Pick<

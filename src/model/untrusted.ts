@@ -1,5 +1,11 @@
 /** What the node label `shoal.untrusted` means (ADR 100). The store's rules use this, so results must not change. */
-import { type Constraint, labelOf, parsePlacement, satisfies } from './constraint.js';
+import {
+  type ConstrainedNode,
+  type Constraint,
+  labelOf,
+  parsePlacement,
+  satisfies,
+} from './constraint.js';
 import { levelOf } from './feature-level.js';
 import {
   deriveSites,
@@ -23,7 +29,7 @@ export const isUntrusted = (node: Pick<NodeObject, 'spec'> | undefined) =>
   node?.spec.role === 'worker' && hasUntrustedMark(node.spec.labels);
 
 /** A node chooses its own engine labels, address and platform, so those cannot select it. */
-function selects(node: Node, { key, isEqual }: Constraint): boolean {
+function selects(node: ConstrainedNode, { key, isEqual }: Constraint): boolean {
   const name = key.toLowerCase();
   if (!isEqual) return false;
   // In an older spec, a pattern also matches a missing label.
@@ -32,7 +38,7 @@ function selects(node: Node, { key, isEqual }: Constraint): boolean {
 }
 
 /** Returns whether the node satisfies all hard constraints, and one of them selects it by id, hostname or node label. */
-export function isPlacedOn(node: Node, { placement }: ServiceSpec['task']): boolean {
+export function isPlacedOn(node: ConstrainedNode, { placement }: ServiceSpec['task']): boolean {
   const constraints = parsePlacement(placement);
   if (typeof constraints === 'string') return false;
   const hard = constraints.filter(({ isSoft }) => !isSoft);

@@ -8,12 +8,13 @@ import { silentLogger } from '../../src/base/logger.js';
 import { AgentClient } from '../../src/cli/client/agent-client.js';
 import { SwarmApi } from '../../src/cli/client/swarm-api.js';
 import { deployStack } from '../../src/cli/stack/deploy.js';
+import { previewStack } from '../../src/cli/stack/dry-run.js';
 import { convertShop, deployer, ORDINARY_FILE, SharedSwarm } from './deployer-swarm.js';
 import { temporaryFolder } from './harness.js';
 
 t.setTimeout(180_000);
 
-async function openSwarm(t: Test) {
+async function openSwarm(t: Test, run = deployStack) {
   const [backend, folder] = [await SharedSwarm.create(), temporaryFolder(t)];
   const api = await ApiServer.listen(
     { socketPath: join(folder, 'api'), closeGraceMs: 50 },
@@ -26,7 +27,7 @@ async function openSwarm(t: Test) {
   return async (file: string, ...grants: string[]) => {
     caller = deployer(...grants);
     const [before, ignore] = [backend.asked.length, () => undefined];
-    const error = await deployStack(
+    const error = await run(
       new SwarmApi(new AgentClient(join(folder, 'ci')), { isQuiet: true }),
       convertShop(folder, file),
       {
@@ -68,6 +69,16 @@ configs: {named: {name: page, file: content}}`;
     t.strictSame([result.needed, result.writes], [[grant], []]);
   }
   t.equal((await deploy(file, ...needed)).error, '');
+});
+
+t.test('a dry run needs the same grants, but no upload', async (t) => {
+  const [deploy, preview] = [await openSwarm(t), await openSwarm(t, previewStack)];
+  const file = "services: {mail: {image: 'private:1', ports: ['25:25']}}";
+  t.match(await preview(file), { needed: { length: 2 } });
+  t.strictSame(await preview(file), await deploy(file));
+  const built = `services: {web: {image: 'shoal.invalid/shop_web:${'a'.repeat(64)}'}}`;
+  t.match((await deploy(built)).error, 'it has not sent to this manager');
+  t.strictSame(await preview(built), { error: '', needed: [], writes: [] });
 });
 
 t.test('an ordinary file needs no grant', async (t) => {

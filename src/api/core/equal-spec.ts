@@ -26,6 +26,10 @@ export function withStoredForm(
   };
 }
 
+/** Returns the spec that an update would store. Networks must be ids. */
+export const toStoredSpec: typeof withStoredForm = (wanted, service) =>
+  withStoredForm(withScheduleDefaults(wanted), service);
+
 /** Returns whether an update would store the spec that a service has already. Networks must be ids. */
 export const isSameRequest = (wanted: ServiceSpec, stored: ServiceSpec): boolean =>
-  isSameSpec(withStoredForm(withScheduleDefaults(wanted), { spec: stored }), stored);
+  isSameSpec(toStoredSpec(wanted, { spec: stored }), stored);

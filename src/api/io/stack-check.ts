@@ -7,6 +7,7 @@ import { groupBy } from '../../base/collections.js';
 import { listSome } from '../../base/list-some.js';
 import { quoteWord } from '../../base/shell-words.js';
 import type { Caller } from '../../model/access.js';
+import { isBuiltImage } from '../../model/image-name.js';
 import type { ServiceObject, ServiceSpec } from '../../model/service-model.js';
 import type { ApiBackend } from '../core/backend.js';
 import { blobViolations, networkViolations } from '../core/deployer/objects.js';
@@ -40,11 +41,15 @@ type ServiceWrite = StackWrites['services'][number] & {
 const locate = (object: string, violations: readonly ScopeViolation[]) =>
   violations.map((one) => ({ ...one, what: `${one.what} (${object})` }));
 
-/** @throws ApiError API_FORBIDDEN, which lists all missing grants. */
+/**
+ * @param isUnsent A dry run has not uploaded the images that it has built, so these are not checked.
+ * @throws ApiError API_FORBIDDEN, which lists all missing grants.
+ */
 export async function admitStack(
   backend: ApiBackend,
   caller: Caller,
   writes: StackWrites,
+  isUnsent = false,
 ): Promise<void> {
   if (caller.role === 'admin') return;
   const before = openScope(backend, caller);
@@ -72,7 +77,10 @@ export async function admitStack(
     // Each check scans the swarm's services, so a large stack must not block the event loop.
     await nextTurn();
   }
-  found.push(await checkImages(backend, caller, scope, services));
+  const checked = services.filter(
+    ({ spec }) => !isUnsent || !isBuiltImage(spec.task.container.image),
+  );
+  found.push(await checkImages(backend, caller, scope, checked));
   const missing = scope.listUngranted(found.flat());
   if (missing.length > 0) throw describeRefusal(caller, missing);
 }

@@ -1,5 +1,6 @@
 // The objects of Docker's API. Most are derived from the agent's writers, of which only the types are imported.
 import type { behindJson, clusterJson, nodeJson, serviceJson, taskJson } from '../../api/index.js';
+import type { ConstrainedNode } from '../../model/constraint.js';
 
 /** A JSON object of Docker's API. */
 export type Json = { readonly [key: string]: unknown };
@@ -63,6 +64,23 @@ type InNode =
   | 'Reachability';
 export type NodeJson = StoredJson &
   Received<ReturnType<typeof nodeJson>, InNode | keyof PlatformJson>;
+
+export const toConstrainedNode = ({
+  ID,
+  Spec,
+  Status,
+  Description,
+}: NodeJson): ConstrainedNode => ({
+  id: ID,
+  address: Status.Addr ?? '',
+  spec: { role: Spec.Role, labels: Spec.Labels ?? {} },
+  description: {
+    hostname: Description.Hostname ?? '',
+    os: Description.Platform?.OS ?? '',
+    architecture: Description.Platform?.Architecture ?? '',
+    engineLabels: Description.Engine?.Labels ?? {},
+  },
+});
 
 type InTask =
   | 'ID'

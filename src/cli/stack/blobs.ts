@@ -1,5 +1,6 @@
 import { entryOf } from '../../base/collections.js';
 import { errorMessage } from '../../base/error.js';
+import { NAMESPACE_LABEL } from '../../model/service-model.js';
 import { canonicalJson } from '../../model/spec-changes.js';
 import { readReason } from '../../model/task-reasons.js';
 import {
@@ -45,6 +46,8 @@ export interface MatchedBlob extends PlannedBlob {
   /** The version that has the content already. */
   readonly match: BlobJson | undefined;
   readonly isKept: boolean;
+  /** A dry run could not compare the content, and assumes that it is unchanged. */
+  readonly isUncompared?: true;
 }
 
 /**
@@ -112,6 +115,20 @@ export async function matchBlob(api: SwarmApi, blob: PlannedBlob): Promise<Match
     }
   }
   return { ...blob, match: undefined, isKept: false };
+}
+
+/**
+ * Like `matchBlob`, but never causes a Raft write. Only managers that keep releases answer a probe without one, and only
+ * for an object that has a stack's label.
+ */
+export async function matchBlobReadOnly(
+  api: SwarmApi,
+  blob: PlannedBlob,
+  hasReleases: boolean,
+): Promise<MatchedBlob> {
+  const isFree = ({ Spec }: BlobJson) => hasReleases && NAMESPACE_LABEL in (Spec.Labels ?? {});
+  if (blob.external || blob.versions.every(isFree)) return matchBlob(api, blob);
+  return { ...blob, match: blob.versions[0], isKept: true, isUncompared: true };
 }
 
 /** The name of the version that the deployment will use. */

@@ -39,6 +39,7 @@ import { CONTINUE_FLAG } from '../service/flags.js';
 import { planBlobs } from './blobs.js';
 import { planStack } from './check.js';
 import { type DeployOptions, deployStack } from './deploy.js';
+import { previewStack } from './dry-run.js';
 import { type ImageOptions, RESOLVE_MODES } from './images.js';
 import { findMissingImages } from './missing-images.js';
 import { routedLast } from './network-routes.js';
@@ -67,6 +68,7 @@ interface StackFlags
   extends FileFlags,
     SocketFlags<'continueAnyway' | 'detach' | 'prune' | 'pushImages' | 'wait' | 'quiet'> {
   readonly 'detach=false'?: boolean;
+  readonly dryRun?: boolean;
   readonly withRegistryAuth?: boolean;
   readonly resolveImage: ImageOptions['resolveImage'];
   readonly waitTimeout: string;
@@ -159,6 +161,7 @@ async function runInterruptibly(
     });
   } catch (error) {
     if (!interrupted.signal.aborted) throw error;
+    if (flags.dryRun) throw interruptedBy('SIGINT', 'interrupted: nothing was changed');
     throw interruptedBy(
       'SIGINT',
       `interrupted: ${name} is partly deployed; run the command again to continue`,
@@ -175,9 +178,11 @@ async function deploy(name: string, flags: StackFlags, loadSteps: LoadSteps): Pr
   const stack = await prepare(name, loaded, flags, await loadSteps());
   const { variablesOf, locations } = loaded;
   await runInterruptibly(name, flags, loadSteps, (api, options) =>
-    deployStack(api, stack, { ...options, variablesOf }).catch((error) => {
-      throw withLocation(error, locations);
-    }),
+    (flags.dryRun ? previewStack : deployStack)(api, stack, { ...options, variablesOf }).catch(
+      (error) => {
+        throw withLocation(error, locations);
+      },
+    ),
   );
 }
 
@@ -300,6 +305,7 @@ export function addStackCommands(program: ShoalCommand, loadSteps: LoadSteps): v
     .argument('<stack>', 'name of the stack')
     .description('Deploy a new stack or update an existing stack')
     .option('--prune', 'remove services that are no longer in the compose file')
+    .option('--dry-run', 'show what would change and which tasks would restart, and change nothing')
     .option(...CONTINUE_FLAG)
     .option('--push-images', 'send the images that the engine on this machine has to the swarm')
     .option('--wait', 'wait until this deployment is running and serving requests, or has failed')

@@ -61,15 +61,7 @@ export async function changeStack(
       resolveImage,
       options,
     );
-    if (history?.checksGrants) {
-      const services = await Promise.all(
-        deployment.services.map(async (one) => ({
-          ...one,
-          spec: await withVersions(one.spec, deployment.ids, options.steps),
-        })),
-      );
-      await checkGrants(api, { ...deployment, services }, options.warn);
-    }
+    if (history?.checksGrants) await checkGrants(api, deployment, options);
     options.waiting.signal.throwIfAborted();
     const needsLock = history !== undefined && deployment.hasChanges;
     const lock = needsLock

@@ -1,29 +1,25 @@
 import { STACK_CHECK_OBJECTS_MAX } from '../../model/releases.js';
 import type { BlobCollection } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
-import type { Stack, StackNetwork } from '../compose/convert.js';
 import { about } from '../error.js';
-import { type MatchedBlob, previewBlob } from './blobs.js';
-import { isSent, previewService, type ResolvedService } from './update.js';
+import { previewBlob } from './blobs.js';
+import { type Deployment, type PlanOptions, withVersions } from './plan.js';
+import { isSent, previewService } from './update.js';
 
 /** The API's limit for a request body. */
 const REQUEST_BYTES_MAX = 4 << 20;
 
-interface Writes {
-  readonly stack: Stack;
-  readonly newNetworks: readonly StackNetwork[];
-  readonly networkIds: ReadonlyMap<string, string>;
-  readonly blobs: readonly MatchedBlob[];
-  /** Their secrets and configs have ids. */
-  readonly services: readonly ResolvedService[];
-}
-
 /** Asks the manager whether a deployer may make all these writes. @throws CliError CLI_SPEC with the missing grants. */
 export async function checkGrants(
   api: SwarmApi,
-  { stack, newNetworks, networkIds, blobs, services }: Writes,
-  warn: (message: string) => void,
+  { stack, newNetworks, networkIds, blobs, services, ids }: Deployment,
+  { steps, isDryRun, warn }: PlanOptions & { readonly warn: (message: string) => void },
 ): Promise<void> {
+  const sent = await Promise.all(
+    services
+      .filter(isSent)
+      .map(async (one) => ({ ...one, spec: await withVersions(one.spec, ids, steps) })),
+  );
   const changed = (kind: BlobCollection) =>
     blobs
       .filter((one) => one.kind === kind && !one.isKept)
@@ -32,9 +28,7 @@ export async function checkGrants(
     networks: newNetworks.map(({ body }) => ({ spec: body })),
     secrets: changed('secrets'),
     configs: changed('configs'),
-    services: services
-      .filter(isSent)
-      .map((one) => ({ spec: previewService(one, networkIds), auth: one.auth })),
+    services: sent.map((one) => ({ spec: previewService(one, networkIds), auth: one.auth })),
   };
   const count = Math.max(...Object.values(request).map(({ length }) => length));
   if (count === 0) return;
@@ -43,8 +37,9 @@ export async function checkGrants(
     Buffer.byteLength(JSON.stringify(request)) > REQUEST_BYTES_MAX
   )
     return warn('the stack is too large to check its grants in advance: split it');
+  const query = isDryRun ? '?unsent=true' : '';
   await about(
     'nothing was deployed',
-    api.client.call('POST', `/shoal/v1/stacks/${stack.name}/check`, request),
+    api.client.call('POST', `/shoal/v1/stacks/${stack.name}/check${query}`, request),
   );
 }

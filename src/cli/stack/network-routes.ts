@@ -57,10 +57,11 @@ export function planRoutes(stack: Stack, present: readonly NetworkJson[]) {
   return { updates, warnings };
 }
 
-export function describeRouteUpdate({ name, added, removed }: RouteUpdate): string {
-  const changes = [...removed.map((one) => `remove ${one}`), ...added.map((one) => `add ${one}`)];
-  return `Updating routes of network ${name} (${changes.join('; ')})`;
-}
+export const listRouteChanges = ({ added, removed }: RouteUpdate) =>
+  [...removed.map((one) => `remove ${one}`), ...added.map((one) => `add ${one}`)].join('; ');
+
+export const describeRouteUpdate = (update: RouteUpdate) =>
+  `Updating routes of network ${update.name} (${listRouteChanges(update)})`;
 
 /** Finds the conflicts within the file before anything changes. The managers check the others. */
 export function checkDeclaredRoutes(stack: Stack, services: PlannedServices['services']): void {

@@ -5,7 +5,14 @@ import type { Stack } from '../compose/convert.js';
 import type { Variables } from '../compose/interpolate.js';
 import { about } from '../error.js';
 import { keepAnonymousVolumes } from './anonymous-volumes.js';
-import { type BlobId, matchBlob, planBlobs, versionName, withBlobIds } from './blobs.js';
+import {
+  type BlobId,
+  matchBlob,
+  matchBlobReadOnly,
+  planBlobs,
+  versionName,
+  withBlobIds,
+} from './blobs.js';
 import { planStack } from './check.js';
 import type { imageResolver } from './images.js';
 import { indexSharers } from './sharers.js';
@@ -17,6 +24,7 @@ export interface PlanOptions {
   readonly variablesOf: (where: string) => Variables;
   /** Remove services that are no longer in the compose file. */
   readonly prune: boolean;
+  readonly isDryRun?: boolean;
 }
 
 export interface WantedStack {
@@ -33,7 +41,7 @@ export async function planDeployment(
   { stack, origin }: WantedStack,
   hasReleases: boolean,
   resolveImage: ReturnType<typeof imageResolver>,
-  { prune, steps, variablesOf }: PlanOptions,
+  { prune, steps, variablesOf, isDryRun }: PlanOptions,
 ) {
   const plan = await planStack(api, stack, prune, steps);
   const planned = await planBlobs(api, stack, variablesOf);
@@ -50,7 +58,10 @@ export async function planDeployment(
   const ids: BlobIds = { secrets: new Map(), configs: new Map() };
   const blobs = [];
   for (const one of planned) {
-    const blob = await about(one.where, matchBlob(api, one));
+    const blob = await about(
+      one.where,
+      isDryRun ? matchBlobReadOnly(api, one, hasReleases) : matchBlob(api, one),
+    );
     // A new version has no id yet, so its name stands in.
     const name = versionName(blob);
     ids[blob.kind].set(blob.name, { id: blob.match?.ID ?? name, name });

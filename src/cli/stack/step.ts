@@ -21,7 +21,12 @@ export interface PlannedServices {
 
 export interface DeployPreparation {
   readonly client: AgentClient;
-  readonly flags: { readonly pushImages?: boolean; readonly quiet?: boolean };
+  /** With `dryRun`, a step must change nothing in the swarm. */
+  readonly flags: {
+    readonly dryRun?: boolean;
+    readonly pushImages?: boolean;
+    readonly quiet?: boolean;
+  };
   readonly variablesOf: (where: string) => Variables;
   /** Checks the whole stack against the swarm. The deployment checks it again, because a step can take long. */
   check(): Promise<readonly PlannedService[]>;

@@ -116,6 +116,13 @@ export function previewService(service: ResolvedService, networkIds: ReadonlyMap
   );
 }
 
+/** The spec that `deployService` sends first. */
+export const previewUpdate = (service: ResolvedService, networkIds: ReadonlyMap<string, string>) =>
+  withNetworkIds(
+    toRequest(service, service.hasFailed, () => {}),
+    networkIds,
+  );
+
 export async function deployService(
   api: SwarmApi,
   service: ResolvedService,

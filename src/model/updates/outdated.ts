@@ -2,12 +2,16 @@
 import { entryOf } from '../../base/collections.js';
 import { fitsPlacement } from '../constraint.js';
 import { isUnplugged } from '../devices.js';
-import type { ServiceObject, TaskObject } from '../service-model.js';
+import type { PortConfig, ServiceObject, TaskObject } from '../service-model.js';
 import type { NodeObject } from '../swarm-model.js';
 import { readSocketRights } from '../task-socket.js';
 import { isTrustedWith } from '../untrusted.js';
 
 type Difference = 'none' | 'placement' | 'task';
+
+interface TaskVersion extends Pick<TaskObject, 'spec' | 'serviceLabels'> {
+  readonly ports: readonly PortConfig[];
+}
 
 interface Subject {
   readonly service: ServiceObject;
@@ -34,14 +38,19 @@ export class Outdated {
   #compare(task: TaskObject): Difference {
     const { service } = this.#subject;
     if (task.specVersion === service.specVersion) return 'none';
-    const { placement: before, ...old } = task.spec;
-    const { placement: after, ...now } = service.spec.task;
-    if (!isSame(old, now) || !isSame(task.ports, service.endpoint.ports)) return 'task';
-    // A task keeps the socket with which it has started, and the connections on it.
-    if (!isSame(readSocketRights(task.serviceLabels), readSocketRights(service.spec.labels)))
-      return 'task';
-    return isSame(before, after) ? 'none' : 'placement';
+    const { task: spec, labels: serviceLabels } = service.spec;
+    return compareVersions(task, { spec, ports: service.endpoint.ports, serviceLabels });
   }
+}
+
+export function compareVersions(task: TaskVersion, wanted: TaskVersion): Difference {
+  const { placement: before, ...old } = task.spec;
+  const { placement: after, ...now } = wanted.spec;
+  if (!isSame(old, now) || !isSame(task.ports, wanted.ports)) return 'task';
+  // A task keeps the socket with which it has started, and the connections on it.
+  if (!isSame(readSocketRights(task.serviceLabels), readSocketRights(wanted.serviceLabels)))
+    return 'task';
+  return isSame(before, after) ? 'none' : 'placement';
 }
 
 /** Returns whether the node satisfies the service's present constraints, is trusted with it, and has not lost one of its devices. */

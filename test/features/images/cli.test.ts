@@ -19,6 +19,7 @@ import { ImageSender } from '../../../src/features/images/cli/send.js';
 import type { ImageSession } from '../../../src/features/images/cli/session.js';
 import { supplyImages } from '../../../src/features/images/cli/stack-builds.js';
 import { choosePlatform, countPlatforms } from '../../../src/features/images/core/platform.js';
+import { formatBuiltImage } from '../../../src/model/images.js';
 import { fakeAgent, scratch } from '../../cli/shoal.js';
 import { fc } from '../../support/properties.js';
 
@@ -295,6 +296,27 @@ esac`,
     0: /--platform=linux\/arm64 --tag=shoal.invalid\/st_b:latest/,
     1: /--build-context=b=docker-image:..shoal.invalid\/st_b /,
   });
+});
+
+t.test('a dry run reports what the manager lacks, and sends nothing', async (t) => {
+  const [stored, absent] = [digestOf(Buffer.from('a')), digestOf(Buffer.from('b'))];
+  const { socket, calls } = await fakeAgent(t, ({ body }) => {
+    const { digests } = body as { digests: string[] };
+    const missing = digests
+      .filter((one) => one !== stored)
+      .map((digest) => ({ digest, offset: 0 }));
+    return { status: 200, body: { missing } };
+  });
+  const printed: string[] = [];
+  const print = (line: string) => printed.push(line);
+  const options = { signal, print, warn: print, terminal: undefined, isDryRun: true };
+  const sender = new ImageSender(new AgentClient(socket), options);
+  const blobs = new Map([stored, absent, 'layer'].map((one) => [one, { path: '', bytes: 100 }]));
+  await sender.send({ configDigest: absent, layers: [], blobs, platform: '' }, 'image', 'web');
+  t.match(printed, { length: 1, 0: 'web: would send 1 of 2 layers, 200' });
+  t.equal(await sender.has(formatBuiltImage('web', stored)), true);
+  t.equal(await sender.has(formatBuiltImage('web', absent)), false);
+  t.strictSame([...new Set(calls.map(({ path }) => path.split('/').at(-1)))], ['missing']);
 });
 
 t.test('an upload that cannot succeed ends with a remedy', async (t) => {

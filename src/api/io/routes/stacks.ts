@@ -30,7 +30,8 @@ export function stackRoutes(backend: ApiBackend): Route[] {
       return json({ specs: specs.map((spec) => showSpec(call.caller, spec)) });
     }),
     plainRoute('POST', '/shoal/v1/stacks/:stack/check', async (call) => {
-      await admitStack(backend, call.caller, readStackWrites(await call.body()));
+      const writes = readStackWrites(await call.body());
+      await admitStack(backend, call.caller, writes, call.query.get('unsent') === 'true');
       return empty(204);
     }),
     plainRoute('POST', '/shoal/v1/stacks/:stack/turns/:id', async (call) => {

@@ -11,7 +11,7 @@ import { withImageSession } from './session.js';
 type PushFlags = SocketFlags<'quiet', 'platform'>;
 
 function push(name: string, flags: PushFlags): Promise<void> {
-  return withImageSession(createAgentClient(flags), flags.quiet === true, async (session) => {
+  return withImageSession(createAgentClient(flags), flags, async (session) => {
     const { engine, sender, nodes, warn } = session;
     const local = await engine.inspect(name);
     if (local === undefined) throw engine.failure(`has no image ${name}: pull or build it first`);

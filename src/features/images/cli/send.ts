@@ -7,7 +7,12 @@ import { errorMessage } from '../../../base/error.js';
 import { AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
 import { CliError, refusedWith, unfinished } from '../../../cli/error.js';
 import { formatBytes } from '../../../cli/terminal/units.js';
-import { type CommittedImage, type MissingBlobs, UPLOAD_PATHS } from '../../../model/images.js';
+import {
+  type CommittedImage,
+  type MissingBlobs,
+  parseBuiltImage,
+  UPLOAD_PATHS,
+} from '../../../model/images.js';
 import { readOutcome } from '../../../model/operation-outcome.js';
 import { type BlobFile, FILE_CHUNK_BYTES, type SavedImage } from '../io/saved-image.js';
 
@@ -33,6 +38,8 @@ export interface SendOptions {
   readonly warn: (message: string) => void;
   /** Progress rewrites one line of this terminal. */
   readonly terminal: { write(text: string): unknown } | undefined;
+  /** Only reports what the manager lacks. */
+  readonly isDryRun?: boolean;
   readonly pausesMs?: readonly number[];
 }
 
@@ -62,6 +69,9 @@ export class ImageSender {
 
   /** Returns whether the manager still has all of an image that it got earlier. */
   async has(image: string): Promise<boolean> {
+    // A commit would copy the image to a second node, so a dry run only asks for the image's config.
+    if (this.#options.isDryRun)
+      return (await this.#findMissing([parseBuiltImage(image) ?? ''])).size === 0;
     return this.#commit(image).then(
       () => true,
       (error) => (error?.code === 'CLI_REFUSED' ? false : Promise.reject(error)),
@@ -79,6 +89,7 @@ export class ImageSender {
     for (let attempt = 0; ; attempt++) {
       try {
         await this.#sendMissing(saved, name);
+        if (this.#options.isDryRun) return;
         const { nodes } = await this.#commit(image);
         return print(`${name}: stored on ${nodes.join(', ')}`);
       } catch (error) {
@@ -96,7 +107,7 @@ export class ImageSender {
   }
 
   async #sendMissing({ blobs, configDigest }: SavedImage, name: string): Promise<void> {
-    const { print, terminal } = this.#options;
+    const { print, terminal, isDryRun } = this.#options;
     const offsets = await this.#findMissing([...blobs.keys()]);
     const missing = [...blobs].flatMap(([digest, blob]) => {
       const offset = offsets.get(digest);
@@ -105,7 +116,9 @@ export class ImageSender {
     if (missing.length === 0) return;
     const total = missing.reduce((sum, { bytes, offset }) => sum + bytes - offset, 0);
     const layers = missing.filter(({ digest }) => digest !== configDigest).length;
-    print(`${name}: sending ${layers} of ${blobs.size - 1} layers, ${formatBytes(total)}`);
+    const amount = `${layers} of ${blobs.size - 1} layers, ${formatBytes(total)}`;
+    if (isDryRun) return print(`${name}: would send ${amount}`);
+    print(`${name}: sending ${amount}`);
     let [done, shownMs] = [0, performance.now()];
     const count = (bytes: number) => {
       done += bytes;

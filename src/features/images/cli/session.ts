@@ -20,7 +20,10 @@ export interface ImageSession {
 /** A signal ends the builder and the upload, and lets `work` remove its temporary files. */
 export async function withImageSession<Result>(
   client: AgentClient,
-  isQuiet: boolean,
+  {
+    quiet: isQuiet = false,
+    dryRun: isDryRun = false,
+  }: { readonly quiet?: boolean; readonly dryRun?: boolean },
   work: (session: ImageSession) => Promise<Result>,
 ): Promise<Result> {
   const interrupted = new AbortController();
@@ -30,7 +33,7 @@ export async function withImageSession<Result>(
   const warn = (message: string) => console.error(`warning: ${printable(message)}`);
   const terminal = process.stderr.isTTY && !isQuiet ? process.stderr : undefined;
   const nodes = await client.get('/nodes');
-  const sender = new ImageSender(client, { signal, print, warn, terminal });
+  const sender = new ImageSender(client, { signal, print, warn, terminal, isDryRun });
   await sender.check();
   for (const name of SIGNALS) process.once(name, onSignal);
   try {

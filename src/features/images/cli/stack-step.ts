@@ -8,7 +8,7 @@ export const buildsStep: DeployStep = {
     const { withImageSession } = await import('./session.js');
     const { supplyImages } = await import('./stack-builds.js');
     const services = await check();
-    return withImageSession(client, flags.quiet === true, (session) =>
+    return withImageSession(client, flags, (session) =>
       supplyImages(new SwarmApi(client), session, stack, services, { variablesOf, pushesImages }),
     );
   },

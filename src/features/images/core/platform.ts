@@ -1,7 +1,7 @@
 // A service pins one image, and an image has one platform. These functions choose it.
 
 import { addCount } from '../../../base/collections.js';
-import type { NodeJson } from '../../../cli/client/docker-json.js';
+import { type NodeJson, toConstrainedNode } from '../../../cli/client/docker-json.js';
 import { specError } from '../../../cli/error.js';
 import { architectures, parsePlacement, satisfies } from '../../../model/constraint.js';
 
@@ -24,20 +24,9 @@ export function countPlatforms(
   const required = typeof parsed === 'string' ? [] : parsed.filter(({ isSoft }) => !isSoft);
   // A node that has not connected yet has no platform.
   const known = nodes.filter(({ Description }) => Description.Platform?.Architecture);
-  const eligible = known.filter(({ ID, Spec, Status, Description }) => {
-    const node = {
-      id: ID,
-      address: Status.Addr ?? '',
-      spec: { role: Spec.Role, labels: Spec.Labels ?? {} },
-      description: {
-        hostname: Description.Hostname ?? '',
-        os: Description.Platform?.OS ?? '',
-        architecture: Description.Platform?.Architecture ?? '',
-        engineLabels: Description.Engine?.Labels ?? {},
-      },
-    };
-    return required.every((constraint) => satisfies(node, constraint));
-  });
+  const eligible = known.filter((node) =>
+    required.every((constraint) => satisfies(toConstrainedNode(node), constraint)),
+  );
   const counts = new Map<string, number>();
   for (const node of eligible.length > 0 ? eligible : known) addCount(counts, platformOfNode(node));
   return counts;
