@@ -119,3 +119,6 @@ export interface LogRecord {
   /** What log options such as `env` add to the line: URL-encoded pairs `KEY=VALUE`, separated by commas. */
   readonly attributes?: string;
 }
+
+/** One log stream merges at most this many services, whose ids must fit into a request line. */
+export const LOG_SERVICES_MAX = 256;

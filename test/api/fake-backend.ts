@@ -374,7 +374,7 @@ export class FakeBackend implements ApiBackend, SwarmManager {
   async *logs(query: TaskLogQuery, signal: AbortSignal): AsyncGenerator<readonly TaskLogRecord[]> {
     this.asked.push(['logs', query]);
     for (const line of this.logLines) {
-      const isAsked = line.serviceId === query.serviceId || line.taskId === query.taskId;
+      const isAsked = query.serviceIds?.includes(line.serviceId) || line.taskId === query.taskId;
       if (isAsked && query[line.stream]) yield [line];
     }
     if (query.follow && !this.followsEnd && !signal.aborted)

@@ -275,7 +275,7 @@ t.test(
     t.strictSame(backend.asked[0], [
       'logs',
       {
-        serviceId: service.id,
+        serviceIds: [service.id],
         stdout: true,
         stderr: false,
         follow: false,
@@ -295,6 +295,16 @@ t.test(
     t.equal(old.headers['content-type'], 'application/vnd.docker.raw-stream');
   },
 );
+
+t.test('merges the logs of a bounded list of services', async (t) => {
+  const { call, backend } = await withWeb(t);
+  const ask = (ids: string) => call('GET', `/shoal/v1/service-logs?stdout=1&services=${ids}`);
+  const list = (length: number) => Array.from({ length }, (_, n) => `${n}`.padEnd(25, 'x')).join();
+  for (const ids of ['', ',', list(257)]) t.match(await ask(ids), { status: 400 });
+  t.match(await ask(list(256)), { status: 200 });
+  await ask('a,b,a');
+  t.match(backend.asked.at(-1), ['logs', { serviceIds: { length: 2, 0: 'a', 1: 'b' } }]);
+});
 
 t.test('stops reading logs when a follower disconnects', async (t) => {
   const { backend, socketPath } = await withWeb(t);

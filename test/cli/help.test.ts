@@ -30,9 +30,9 @@ t.test('help has groups, and agrees with the man page and the package', async (t
 t.test('advises commands that exist', async (t) => {
   const shoal = startRunner(t, '/nowhere');
   for (const [line, advice] of [
-    ['logs web', "did you mean 'shoal service logs'?"],
-    ['logs --help', "did you mean 'shoal service logs'?"],
-    ['help logs', "did you mean 'shoal service logs'?"],
+    ['logs web', "did you mean 'shoal service logs' or 'shoal stack logs'?"],
+    ['logs --help', "did you mean 'shoal service logs' or 'shoal stack logs'?"],
+    ['help logs', "did you mean 'shoal service logs' or 'shoal stack logs'?"],
     ['ps', "did you mean 'shoal service ps' or 'shoal stack ps' or 'shoal node ps'?"],
     ['ls node', "did you mean 'shoal node ls'?"],
     ['services', "did you mean 'shoal service'?"],

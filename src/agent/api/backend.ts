@@ -159,9 +159,10 @@ function logsOf(
   query: TaskLogQuery,
   signal: AbortSignal,
 ): AsyncIterable<readonly TaskLogRecord[]> {
-  const tasks = ({ serviceId, taskId }: Pick<TaskLogQuery, 'serviceId' | 'taskId'>) => {
+  const tasks = ({ serviceIds, taskId }: Pick<TaskLogQuery, 'serviceIds' | 'taskId'>) => {
     const { manager } = swarm;
-    if (serviceId !== undefined) return manager?.tasksOfService(serviceId) ?? [];
+    if (serviceIds !== undefined)
+      return serviceIds.flatMap((id) => manager?.tasksOfService(id) ?? []);
     const task = taskId === undefined ? undefined : manager?.task(taskId);
     return task === undefined ? [] : [task];
   };

@@ -23,8 +23,8 @@ const RETRY_MS = 2_000;
 const NODE_WAIT_MS = 600;
 
 export interface TaskLogSources {
-  /** Current tasks of the service, or the one task. */
-  tasks(of: Pick<TaskLogQuery, 'serviceId' | 'taskId'>): readonly TaskObject[];
+  /** Current tasks of the services, or the one task. */
+  tasks(of: Pick<TaskLogQuery, 'serviceIds' | 'taskId'>): readonly TaskObject[];
   /** Calls `listener` when tasks may have changed. @returns Unsubscribes. */
   onTasks(listener: () => void): () => void;
   readonly logs: PeerClient['logs'];
@@ -45,7 +45,7 @@ interface Reading {
 }
 
 /**
- * Merges the logs of a service's tasks from all nodes by time. If a node fails, a warning line replaces its output,
+ * Merges the logs of services' tasks from all nodes by time. If a node fails, a warning line replaces its output,
  * and following retries.
  */
 export async function* taskLogs(

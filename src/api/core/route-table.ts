@@ -100,6 +100,7 @@ export const AGENT_RULES = {
   'GET /shoal/v1/node-report': forManagers(admin),
   'GET /shoal/v1/log': forManagers(admin),
   'GET /shoal/v1/history': viewer,
+  'GET /shoal/v1/service-logs': viewer,
   'GET /shoal/v1/ui': viewer,
   'GET /shoal/v1/ui/view': forManagers(viewer),
   'GET /shoal/v1/ui/load': forManagers(admin),

@@ -17,14 +17,14 @@ export const LOG_STREAMS_MAX = 256;
 const RAW = 'application/vnd.docker.raw-stream';
 const MULTIPLEXED = 'application/vnd.docker.multiplexed-stream';
 
-/** Serves `GET /services/{id}/logs` and `GET /tasks/{id}/logs`. */
+/** Serves the logs of services and tasks. */
 export function logStreams(backend: ApiBackend) {
   const takeShare = shareLimit('log streams', LOG_STREAMS_MAX);
   let streams = 0;
 
   return (
     call: Call,
-    source: Pick<TaskLogQuery, 'serviceId' | 'taskId'>,
+    source: Pick<TaskLogQuery, 'serviceIds' | 'taskId'>,
     isTty: boolean,
   ): Reply => {
     const details = flagOf(call.query, 'details');

@@ -203,9 +203,9 @@ export interface LocalAttachment extends Omit<AttachmentObject, keyof ObjectMeta
   readonly container?: string;
 }
 
-/** Selects a service or a task. */
+/** Selects services or a task. */
 export interface TaskLogQuery extends Omit<LogRange, 'untilMs'> {
-  readonly serviceId?: string;
+  readonly serviceIds?: readonly string[];
   readonly taskId?: string;
 }
 

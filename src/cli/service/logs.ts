@@ -10,7 +10,7 @@ import {
   isAgentUnreachable,
   isNotFound,
 } from '../client/agent-client.js';
-import type { TaskJson } from '../client/docker-json.js';
+import type { ServiceJson, TaskJson } from '../client/docker-json.js';
 import { SwarmApi } from '../client/swarm-api.js';
 import { CliError, ignoreCliError, usage } from '../error.js';
 import { createAgentClient, type FlagValues } from '../flags.js';
@@ -87,14 +87,43 @@ export async function readLastLines(socketPath: string, { ID, Spec }: TaskJson, 
   return text.split(/\r?\n/).filter(Boolean).slice(-count);
 }
 
-/** `service logs`: prints log lines, each prefixed with the name and node of its task. */
-export async function followLogs(ref: string, flags: FlagValues<typeof LOG_FLAGS>): Promise<void> {
-  if (flags.tail !== 'all' && !/^\d{1,9}$/.test(flags.tail))
-    throw usage(`--tail must be a number of lines or 'all', not '${flags.tail}'`);
+type LogFlags = FlagValues<typeof LOG_FLAGS>;
+
+export function checkLogFlags({ tail }: LogFlags): void {
+  if (tail !== 'all' && !/^\d{1,9}$/.test(tail))
+    throw usage(`--tail must be a number of lines or 'all', not '${tail}'`);
+}
+
+export async function followLogs(ref: string, flags: LogFlags): Promise<void> {
+  checkLogFlags(flags);
   const api = new SwarmApi(createAgentClient(flags));
   const isService = (await api.service(ref).catch(ignoreNotFound)) !== undefined;
+  const services = await api.allServices();
+  const path = `/${isService ? 'services' : 'tasks'}/${encodeURIComponent(ref)}/logs?`;
+  await printLogs(api, path, services, flags).catch((error) => {
+    if (isService || !isNotFound(error)) throw error;
+    const remedy = suggestName(
+      'service',
+      ref,
+      services.map(({ Spec }) => Spec.Name),
+    );
+    throw new CliError(error.detail, `no service or task is named ${ref}: ${remedy}`);
+  });
+}
+
+/**
+ * Prints log lines, each prefixed with the name and node of its task.
+ *
+ * @param path The route, up to the query parameters that come from the flags.
+ */
+export async function printLogs(
+  api: SwarmApi,
+  path: string,
+  known: readonly ServiceJson[],
+  flags: LogFlags,
+): Promise<void> {
   const nodes = await api.nodeNames();
-  const services = new Map((await api.allServices()).map(({ ID, Spec }) => [ID, Spec.Name]));
+  const services = new Map(known.map(({ ID, Spec }) => [ID, Spec.Name]));
   const taskNames = new Map<string, Promise<string>>();
   const nameTask = async (taskId: string, serviceId: string, nodeId: string) => {
     const [task] = await api.tasks({ id: [taskId] });
@@ -127,13 +156,10 @@ export async function followLogs(ref: string, flags: FlagValues<typeof LOG_FLAGS
     return write(process[stream], `${name} | ${extra}${line.endsWith('\n') ? line : `${line}\n`}`);
   });
   const reader = createAgentClient(flags, flags.follow ? FOLLOW_MS : READ_MS);
-  const path = `/${isService ? 'services' : 'tasks'}/${encodeURIComponent(ref)}/logs?${query}`;
-  await reader.download(path, sink).catch(async (error) => {
+  await reader.download(`${path}${query}`, sink).catch(async (error) => {
     if (isReaderGone(error)) return;
     if (isAgentUnreachable(error)) await reader.throwIfRevoked();
-    if (isService || !isNotFound(error)) throw error;
-    const remedy = suggestName('service', ref, [...services.values()]);
-    throw new CliError(error.detail, `no service or task is named ${ref}: ${remedy}`);
+    throw error;
   });
 }
 

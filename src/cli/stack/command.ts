@@ -41,6 +41,7 @@ import { planStack } from './check.js';
 import { type DeployOptions, deployStack } from './deploy.js';
 import { previewStack } from './dry-run.js';
 import { type ImageOptions, RESOLVE_MODES } from './images.js';
+import { addStackLogsCommand } from './logs.js';
 import { findMissingImages } from './missing-images.js';
 import { routedLast } from './network-routes.js';
 import { formatReleases, requireReleases, rollBackStack } from './releases.js';
@@ -361,6 +362,7 @@ other services that run once do not run again.`)
     .argument('<stack>')
     .description('List the tasks of a stack')
     .action(ps);
+  addStackLogsCommand(stack);
   stack
     .command('rm')
     .aliases(['down', 'remove'])

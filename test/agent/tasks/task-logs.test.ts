@@ -36,7 +36,7 @@ const line = (taskId: string, at: number, text = `${taskId}@${at}`): NodeLogItem
   record: { stream: 'stdout', atNs: BigInt(at) * 1_000_000n, data: Buffer.from(`${text}\n`) },
 });
 
-const QUERY: TaskLogQuery = { serviceId: 's1', stdout: true, stderr: true, follow: false };
+const QUERY: TaskLogQuery = { serviceIds: ['s1'], stdout: true, stderr: true, follow: false };
 
 /** Each node has a list of logs, one for each request. */
 class FakeNodes implements TaskLogSources {

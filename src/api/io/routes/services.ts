@@ -18,6 +18,7 @@ import {
   type ServiceSpec,
 } from '../../../model/service-model.js';
 import type { ServiceUpdate } from '../../../model/swarm-requests.js';
+import { LOG_SERVICES_MAX } from '../../../model/task-process.js';
 import {
   type BehindReplica,
   describeBehind,
@@ -252,7 +253,14 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
     readingRoute('GET', '/services/:id/logs', (call) => {
       const service = find(call.param('id'));
       const isTty = service.spec.task.container.tty === true;
-      return logs(call, { serviceId: service.id }, isTty);
+      return logs(call, { serviceIds: [service.id] }, isTty);
+    }),
+    readingRoute('GET', '/shoal/v1/service-logs', (call) => {
+      requireManager(backend);
+      const serviceIds = [...new Set(call.query.get('services')?.split(',').filter(Boolean))];
+      if (serviceIds.length === 0 || serviceIds.length > LOG_SERVICES_MAX)
+        throw badRequest(`services must list 1 to ${LOG_SERVICES_MAX} ids, separated by commas`);
+      return logs(call, { serviceIds }, false);
     }),
   ];
 }

@@ -1,0 +1,61 @@
+// @covers src/cli/stack/logs.ts src/cli/service/logs.ts src/agent/tasks/task-logs.ts src/api/io/logs.ts
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import t from 'tap';
+import { startShoal } from '../cli/shoal.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { succeeded } from './support/assertions.js';
+import { scratch, TestLab } from './support/lab.js';
+
+const WAIT_MS = 60_000;
+
+t.test('the logs of a stack', { skip: skipUnless('lab'), timeout: 240_000 }, async (t) => {
+  const lab = await TestLab.up(t, { nodes: 2 });
+  const folder = scratch(t);
+  const shoal = (...args: string[]) => lab.shoal('node1', ...args);
+  /** The services take turns: each prints its numbers when the file of that number appears. */
+  const talker = (node: string, numbers: string) => ({
+    image: 'host',
+    command: [
+      ...['sh', '-c'],
+      `for n in ${numbers}; do until test -e ${folder}/$$n; do sleep 0.1; done; echo line$$n; done; exec sleep 1000`,
+    ],
+    stop_signal: 'SIGKILL',
+    deploy: { placement: { constraints: [`node.hostname==${node}`] } },
+  });
+  const file = join(folder, 'compose.yml');
+  const services = { odd: talker('node1', '1 3 5'), even: talker('node2', '2 4') };
+  writeFileSync(file, JSON.stringify({ services }));
+  succeeded(t, await shoal('stack', 'deploy', '-c', file, 'shop'));
+
+  const socket = ['--socket', lab.lab.node('node1').socket];
+  const follower = startShoal(['stack', 'logs', ...socket, '-f', '--raw', 'shop']);
+  t.teardown(() => follower.child.kill());
+  let followed = '';
+  follower.child.stdout?.on('data', (text) => {
+    followed += text;
+  });
+  const say = (n: number) => {
+    writeFileSync(join(folder, `${n}`), '');
+    return until(`line ${n} is followed`, WAIT_MS, () => followed.includes(`line${n}\n`));
+  };
+  for (const n of [1, 2, 3, 4]) await say(n);
+
+  const logs = async (...args: string[]) =>
+    succeeded(t, await shoal('stack', 'logs', '--no-task-ids', ...args))
+      .trim()
+      .split('\n');
+  const [one, two, three, four] = [1, 2, 3, 4].map(
+    (n) => `${n % 2 ? 'shop_odd.1@node1' : 'shop_even.1@node2'} | line${n}`,
+  );
+  t.strictSame(await logs('shop'), [one, two, three, four], 'merged by time');
+  t.strictSame(await logs('--tail', '1', 'shop'), [three, four]);
+  t.strictSame(await logs('shop', 'even'), [two, four]);
+
+  succeeded(t, await shoal('lab', 'partition', '--dir', lab.dir, 'node2'));
+  await say(5);
+  const { code, stdout, stderr } = await shoal('stack', 'logs', '--raw', 'shop');
+  t.strictSame([code, stdout], [0, 'line1\nline3\nline5\n'], 'an offline node blocks nothing');
+  t.match(stderr, /incomplete log of shop_even\.1/);
+});
