@@ -596,11 +596,12 @@ export const LABELS = {
   },
 
   'shoal.site': {
-    ...STRICT,
+    scopes: ['service', 'network'],
+    refusedOn: ['service', 'network'],
     level: SITES_LEVEL,
     isAppliedByNode: true,
     syntax: SITE_SYNTAX,
-    help: 'the site that has the service; only its nodes run the tasks and publish the ports',
+    help: 'the site that owns it; only its nodes run the tasks and publish the ports',
   },
   'shoal.hold': {
     scopes: ['node'],

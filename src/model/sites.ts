@@ -35,6 +35,9 @@ export const formatSite = ({ key, value }: Site): string => `${key}=${value}`;
 /** Values are compared without case, as constraints compare them. */
 export const foldSiteValue = (value: string): string => value.toLowerCase();
 
+/** Returns a string that is equal for equal sites. */
+export const foldSite = ({ key, value }: Site): string => `${key}=${foldSiteValue(value)}`;
+
 /** @param labels The labels that the managers have given the node, not its engine labels. */
 export const isAtSite = (labels: Labels, { key, value }: Site): boolean =>
   Object.hasOwn(labels, key) && foldSiteValue(labels[key] ?? '') === foldSiteValue(value);

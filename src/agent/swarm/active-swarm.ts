@@ -61,6 +61,7 @@ import type { AgentHooks, SwarmHooks } from './node-feature.js';
 import { NodePaths } from './node-paths.js';
 import { openPlanes, type PlaneOptions } from './open-planes.js';
 import { OwnRecords } from './own-records.js';
+import { mergeTopics, networkOfTopic, SiteTopics } from './site-topics.js';
 import { Subscriptions } from './subscriptions.js';
 import { openChecks, openEvidence, openTasks } from './swarm-tasks.js';
 import type { SwarmParts } from './swarm-view.js';
@@ -144,6 +145,7 @@ export class ActiveSwarm implements SwarmParts {
   readonly ownLinks: OwnLinks;
   readonly timeline: Timeline;
   readonly endpoints: Endpoints;
+  readonly siteTopics = new SiteTopics();
   readonly #options: ActiveSwarmOptions;
   readonly #links: PortLinks;
   readonly #peerServer: PeerServer;
@@ -174,6 +176,7 @@ export class ActiveSwarm implements SwarmParts {
     this.data = data;
     this.#links = new PortLinks(data);
     this.assignments = options.assignments;
+    this.siteTopics.update(options.assignments);
     this.dataplane.move(address);
     this.trust = new PeerTrust(options.assignments);
     this.claims = new RejectedClaims({
@@ -244,7 +247,11 @@ export class ActiveSwarm implements SwarmParts {
     this.granted = new GrantedRecords({
       self,
       seed: identity.seed,
-      gossip,
+      gossip: {
+        records: mergeTopics(gossip.records),
+        members: () => gossip.members(),
+        setAuthenticator: (authenticator) => gossip.setAuthenticator(authenticator),
+      },
       trust: this.trust,
       suspicions: new Suspicions((...claim) => this.claims.reject(...claim)),
       onChange: (...change) => this.#tables.recordsChanged(...change),
@@ -286,6 +293,7 @@ export class ActiveSwarm implements SwarmParts {
       log,
       identityOf: currentIdentityOf,
       isIngress: (id) => findNetwork(this.assignments.networks, id)?.spec.ingress === true,
+      topicOf: (...endpoint) => this.siteTopics.topicOf(...endpoint),
       confirmedAssignments: () => (session.isConfirmed ? this.assignments : undefined),
     });
     this.endpoints = new Endpoints(this.#view, this.#ownRecords);
@@ -293,6 +301,7 @@ export class ActiveSwarm implements SwarmParts {
     this.#subscriptions = new Subscriptions({
       records: gossip.records,
       assignments: () => this.assignments,
+      siteTopics: this.siteTopics,
       attachments: this.attachments,
       acknowledgements: this.acknowledgements,
       onExpired: () => this.#tables.schedule(),
@@ -541,7 +550,7 @@ export class ActiveSwarm implements SwarmParts {
       this.session.onQuorum((hasQuorum) => this.timeline.onQuorum(hasQuorum)),
       this.gossip.onMembers((change) => this.timeline.onMember(change)),
       this.gossip.onMembers((change) => this.#gossipSync.onMember(change)),
-      this.gossip.records.onChange((...change) => this.#tables.recordsChanged(...change)),
+      this.granted.records.onChange((...change) => this.#tables.recordsChanged(...change)),
     );
     if (this.uplinks !== undefined) this.#unsubscribe.push(connectUplinks(this.uplinks, this));
     // Catch up on changes missed during startup, which takes seconds on a busy host. Apply the managers' cluster state
@@ -564,6 +573,8 @@ export class ActiveSwarm implements SwarmParts {
     this.#gossipSync.update(assignments);
     if (nodes !== assignments.nodes || cluster.enforcesTrust !== assignments.cluster.enforcesTrust)
       this.paths.schedule();
+    this.siteTopics.update(assignments);
+    this.#ownRecords.updateTopics();
     this.#subscriptions.update();
     this.#ownRecords.setGrants(assignments.attachments);
     this.#lostAttachments.update();
@@ -649,12 +660,12 @@ export class ActiveSwarm implements SwarmParts {
     await this.data.applied();
   }
 
-  async usable(networkIds: readonly string[]): Promise<void> {
-    await this.#subscriptions.joined(networkIds);
+  async usable(topics: readonly string[]): Promise<void> {
+    await this.#subscriptions.joined(topics);
     if (!this.#tables.isCurrent) this.#tables.publish();
     // Addresses are reused. Wait until peers have the new endpoint record, or they would apply the network policy of
     // the address's previous owner.
-    const guarded = networkIds.filter((id) => this.#tables.hasPolicyOn(id));
+    const guarded = topics.filter((topic) => this.#tables.hasPolicyOn(networkOfTopic(topic)));
     if (guarded.length > 0) await this.acknowledgements.published(guarded, IDENTITY_MS_MAX);
     await Promise.all([this.data.applied(), this.endpoints.followed()]);
   }

@@ -53,6 +53,7 @@ export interface OwnRecordsOptions {
   /** Identity of the namespace that is at this path now; `undefined` if there is none. */
   identityOf(netns: string | undefined): string | undefined;
   isIngress(networkId: string): boolean;
+  topicOf(networkId: string, serviceId: string | undefined): string;
   /** `undefined` until a manager has sent them. */
   confirmedAssignments(): Pick<Assignments, 'attachments' | 'tasks'> | undefined;
 }
@@ -71,6 +72,8 @@ export class OwnRecords {
   readonly #inherited = new Map<string, OwnEndpoint>();
   readonly #attached = new Map<string, OwnEndpoint>();
   readonly #published = new Map<string, EndpointRecord>();
+  /** The gossip topic of each published record. */
+  readonly #topics = new Map<string, string>();
   /** The managers' rows, by the ids of the endpoints. */
   #granted = new Map<string, AttachmentRow>();
   /**
@@ -134,6 +137,12 @@ export class OwnRecords {
       if (!this.#granted.has(id)) dropOldest(this.#released.set(id, row), RELEASED_ROWS_MAX);
   }
 
+  /** Moves the records whose service has changed its site. */
+  updateTopics(): void {
+    for (const [id, record] of this.#isClosed ? [] : this.#published)
+      if (this.#topics.get(id) !== this.#topicOf(record)) this.#send(id, record);
+  }
+
   /** Publishes all records with a new address. The saved ones get it in `restore`. */
   move(vtepAddress: string): void {
     for (const [id, record] of this.#published) this.#send(id, { ...record, vtepAddress });
@@ -147,7 +156,8 @@ export class OwnRecords {
     const mayWait = this.#isUnused(this.#published.get(id));
     this.#published.delete(id);
     if (record === undefined || !isHostPortLink(record))
-      this.#options.records.publish(networkId, id, undefined, mayWait);
+      this.#options.records.publish(this.#topics.get(id) ?? networkId, id, undefined, mayWait);
+    this.#topics.delete(id);
     this.#delete(id);
   }
 
@@ -188,7 +198,15 @@ export class OwnRecords {
       !this.#published.has(id) && record.state === 'starting' && this.#isUnused(record);
     this.#published.set(id, record);
     const value = encodeEndpointRecord(this.#withGrant(id, record));
-    this.#options.records.publish(record.networkId, id, value, mayWait);
+    const [former, topic] = [this.#topics.get(id), this.#topicOf(record)];
+    this.#topics.set(id, topic);
+    this.#options.records.publish(topic, id, value, mayWait);
+    if (former !== undefined && former !== topic)
+      this.#options.records.publish(former, id, undefined);
+  }
+
+  #topicOf({ networkId, service }: EndpointRecord): string {
+    return this.#options.topicOf(networkId, service?.id);
   }
 
   #withGrant(id: string, record: EndpointRecord): EndpointRecord {

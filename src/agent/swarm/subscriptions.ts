@@ -6,6 +6,7 @@ import type { Records } from '../../gossip/index.js';
 import { compareTaskStates } from '../../model/service-model.js';
 import type { Attachments } from '../network/attachments.js';
 import type { NodeAcknowledgements } from '../peers/acknowledgements.js';
+import { networkOfTopic, type SiteTopics } from './site-topics.js';
 
 /** Networks that one node takes part in. Must not exceed gossip's own limit of topics. */
 const TOPICS_MAX = 500;
@@ -18,6 +19,7 @@ const JOIN_POLL_MS = 20;
 export interface SubscriptionsOptions {
   readonly records: Pick<Records, 'topics' | 'subscribe' | 'unsubscribe' | 'version' | 'sync'>;
   readonly assignments: () => Pick<Assignments, 'networks' | 'attachments' | 'tasks'>;
+  readonly siteTopics: Pick<SiteTopics, 'needed'>;
   readonly attachments: Pick<Attachments, 'list'>;
   readonly acknowledgements: Pick<NodeAcknowledgements, 'published' | 'peersOn'>;
   /** Called after idle subscriptions were ended. */
@@ -31,7 +33,7 @@ export interface SubscriptionsOptions {
  */
 export class Subscriptions {
   readonly #options: SubscriptionsOptions;
-  /** The key is the network id. */
+  /** The key is the topic. */
   readonly #joins = new Map<string, Promise<unknown>>();
   /** Subscriptions that were not needed in the current period. */
   #idle = new Set<string>();
@@ -50,7 +52,7 @@ export class Subscriptions {
     const subscribed = new Set(records.topics());
     for (const id of needed) this.#idle.delete(id);
     const lingering = [...subscribed].filter(
-      (id) => existing.has(id) && !(endsIdle && this.#idle.has(id)),
+      (id) => existing.has(networkOfTopic(id)) && !(endsIdle && this.#idle.has(id)),
     );
     const wanted = new Set([...new Set([...needed, ...lingering])].slice(0, TOPICS_MAX));
     for (const id of subscribed) {
@@ -62,21 +64,21 @@ export class Subscriptions {
   }
 
   /**
-   * Resolves when this node and the others on these networks have each other's records, or after a timeout.
+   * Resolves when this node and the others on these topics have each other's records, or after a timeout.
    * Waits once per subscription.
    */
-  async joined(networkIds: readonly string[]): Promise<void> {
+  async joined(topics: readonly string[]): Promise<void> {
     const { acknowledgements } = this.#options;
     const join = (id: string) =>
       Promise.all([this.#received(id), acknowledgements.published([id], JOIN_MS_MAX)]);
-    await Promise.all(networkIds.map((id) => entryOf(this.#joins, id, () => join(id))));
+    await Promise.all(topics.map((id) => entryOf(this.#joins, id, () => join(id))));
   }
 
   close(): void {
     clearInterval(this.#timer);
   }
 
-  /** Returns the networks that this node needs, in the order of priority. */
+  /** Returns the topics that this node needs, in the order of priority. */
   #needed(): ReadonlySet<string> {
     const { networks, attachments, tasks } = this.#options.assignments();
     const endpoints = [
@@ -87,7 +89,8 @@ export class Subscriptions {
       ),
     ];
     const ingress = networks.filter(({ spec }) => spec.ingress).map(({ id }) => id);
-    return new Set([...ingress, ...endpoints.map(({ networkId }) => networkId)]);
+    const { needed } = this.#options.siteTopics;
+    return new Set([...ingress, ...needed, ...endpoints.map(({ networkId }) => networkId)]);
   }
 
   #expire(): void {

@@ -44,6 +44,7 @@ import { NodeChecks } from '../tasks/task-checks.js';
 import { discoverWhile, findHostname } from '../tasks/task-discovery.js';
 import { TaskInterfaces } from '../tasks/task-interfaces.js';
 import type { SwarmHooks } from './node-feature.js';
+import type { SiteTopics } from './site-topics.js';
 import type { SwarmView } from './swarm-view.js';
 
 interface TaskSwarm
@@ -61,6 +62,7 @@ interface TaskSwarm
   > {
   readonly attachments: Attachments;
   readonly acknowledgements: NodeAcknowledgements;
+  readonly siteTopics: Pick<SiteTopics, 'topicOf'>;
   readonly hostPortLinks: HostPortLinks;
   readonly checks: NodeChecks;
   readonly egressTasks: EgressTasks;
@@ -177,6 +179,7 @@ export function openTasks(
       }),
     hasOthers: () => swarm.gossip.members().length > 1,
     acknowledgements: swarm.acknowledgements,
+    topicOf: (...endpoint) => swarm.siteTopics.topicOf(...endpoint),
     portsOf: (serviceId) => findService(swarm, serviceId)?.ports ?? [],
     countClients,
     onUnwire,
@@ -200,6 +203,7 @@ export function openTasks(
   });
   const handover: HandoverDependencies = {
     acknowledgements: swarm.acknowledgements,
+    topicOf: (...endpoint) => swarm.siteTopics.topicOf(...endpoint),
     hasPredecessor: (id) => swarm.hasPredecessor(id),
     awaitsNodes: (serviceId) => findService(swarm, serviceId)?.awaitsNodes === true,
     pause: (ms, signal) => delay(ms, undefined, { signal, ref: false }),

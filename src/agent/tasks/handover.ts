@@ -8,6 +8,7 @@ const VERDICT_MS = 6000;
 
 export interface HandoverDependencies {
   readonly acknowledgements: Pick<NodeAcknowledgements, 'published' | 'hasLostPeer'>;
+  topicOf(networkId: string, serviceId: string): string;
   hasPredecessor(attachmentId: string): boolean;
   /** Whether the leader is holding the service's update for a node. */
   awaitsNodes(serviceId: string): boolean;
@@ -22,11 +23,11 @@ export interface HandoverDependencies {
 export async function awaitHandover(
   { serviceId, networks }: Pick<TaskObject, 'serviceId' | 'networks'>,
   signal: AbortSignal,
-  { acknowledgements, hasPredecessor, awaitsNodes, pause }: HandoverDependencies,
+  { acknowledgements, topicOf, hasPredecessor, awaitsNodes, pause }: HandoverDependencies,
 ): Promise<void> {
   const isSuccessor = () => networks.some(({ attachmentId }) => hasPredecessor(attachmentId));
   if (!isSuccessor()) return;
-  const topics = networks.map(({ networkId }) => networkId);
+  const topics = networks.map(({ networkId }) => topicOf(networkId, serviceId));
   // This round finds a frozen agent sooner than the failure detector does.
   await acknowledgements.published(topics, CONFIRM_MS_MAX);
   for (let waitedMs = 0; isSuccessor(); waitedMs += POLL_MS) {

@@ -51,8 +51,10 @@ export interface TaskInterfacesDependencies {
   readonly checks: Pick<NodeChecks, 'add' | 'remove'>;
   /** `onUnwire` is also called for a task that only the previous agent had attached. */
   onUnwire?(taskId: string): void;
-  /** Resolves when resolvers are open and the records of these networks have arrived. */
-  usable(networkIds: readonly string[]): Promise<void>;
+  /** The gossip topic of a task's endpoint on a network. */
+  topicOf(networkId: string, serviceId: string): string;
+  /** Resolves when resolvers are open and the records of these topics have arrived. */
+  usable(topics: readonly string[]): Promise<void>;
 }
 
 interface Wired {
@@ -114,7 +116,7 @@ export class TaskInterfaces implements TaskNetworks {
     // Tables and names are published at the end of the event loop turn.
     await setImmediate();
     if (this.#deps.hasOthers()) await delay(RECORD_HEAD_START_MS);
-    await this.#deps.usable(wired.networks);
+    await this.#deps.usable(this.#topicsOf(wired));
     if (endpoint === 'ready') this.#startChecks(task.id);
   }
 
@@ -143,7 +145,7 @@ export class TaskInterfaces implements TaskNetworks {
     this.#setEndpoint(id, 'ready');
     this.#startChecks(id);
     await afterOtherTasks();
-    await this.#deps.acknowledgements.published(wired.networks, ACKNOWLEDGED_MS_MAX);
+    await this.#deps.acknowledgements.published(this.#topicsOf(wired), ACKNOWLEDGED_MS_MAX);
   }
 
   /** Takes an announced task out of load balancing while `work` runs. Its open connections stay. */
@@ -154,7 +156,7 @@ export class TaskInterfaces implements TaskNetworks {
     this.#setEndpoint(id, 'starting');
     try {
       await afterOtherTasks();
-      await this.#deps.acknowledgements.published(wired.networks, ACKNOWLEDGED_MS_MAX);
+      await this.#deps.acknowledgements.published(this.#topicsOf(wired), ACKNOWLEDGED_MS_MAX);
       return await work();
     } finally {
       if (this.#wired.get(id) === wired) await this.announce(id);
@@ -177,7 +179,7 @@ export class TaskInterfaces implements TaskNetworks {
     const endMs = performance.now() + drainMs;
     await this.#deps.acknowledgements.drained({
       taskId: id,
-      topics: wired?.networks ?? [],
+      topics: wired ? this.#topicsOf(wired) : [],
       confirmMs: ACKNOWLEDGED_MS_MAX,
       drainMs,
       hasClients: this.#watchClients(wired?.netns ?? ''),
@@ -186,6 +188,10 @@ export class TaskInterfaces implements TaskNetworks {
     // The namespace is gone if the task has exited.
     const isBusy = () => attempt(() => this.#deps.countClients(wired.netns).open > 0);
     while (performance.now() < endMs && isBusy()) await delay(CLIENTS_POLL_MS);
+  }
+
+  #topicsOf({ networks, serviceId }: Wired): readonly string[] {
+    return networks.map((id) => this.#deps.topicOf(id, serviceId));
   }
 
   /** Returns whether a further task is likely to be ready soon. Another service's program may take long to start. */

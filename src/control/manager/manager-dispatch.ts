@@ -63,6 +63,7 @@ export function dispatchBackend(
       acmeThumbprint: state.row('acme', ONLY_ROW)?.thumbprint,
       grantKeys: grants.publicKeys,
       grantLists: grants.lists?.rows,
+      siteLists: grants.lists?.bySite,
       networks: state.rows('network'),
       nodes: state.rows('node'),
       services: state.rows('service'),

@@ -33,6 +33,7 @@ function start(dataDir: string, more: Partial<OwnRecordsOptions> = {}) {
     log: silentLogger,
     identityOf: (netns) => netns,
     isIngress: (networkId) => networkId === 'ingress',
+    topicOf: (networkId) => networkId,
     confirmedAssignments: () => undefined,
     records: {
       publish(_topic, key, value) {
@@ -56,6 +57,20 @@ t.test('the next agent starts with the records of the endpoints that still exist
   const { states } = start(dir, { identityOf: (netns) => (netns === 'gone' ? 'other' : netns) });
   t.strictSame(states, { kept: 'draining', served: 'ready' });
   t.strictSame(readdirSync(join(dir, 'endpoints')), ['kept', 'served']);
+});
+
+t.test('a record follows its service to another topic, and is withdrawn from there', async (t) => {
+  const writes: string[] = [];
+  const publish = (topic: string, _: string, value?: Uint8Array) =>
+    void writes.push(`${value ? '+' : '-'}${topic}`);
+  let topic = 'net';
+  const { own } = start(t.testdir(), { records: { publish }, topicOf: () => topic });
+  own.publish('web', endpoint('web'));
+  own.updateTopics();
+  topic = 'net/site';
+  own.updateTopics();
+  own.withdraw('net', 'web');
+  t.strictSame(writes, ['+net', '+net/site', '-net', '-net/site']);
 });
 
 t.test(

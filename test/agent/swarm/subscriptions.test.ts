@@ -15,6 +15,7 @@ function open(t: Test, lingerMs: number) {
     })),
     attachments: [{ networkId: 'allocated' }],
     tasks: [task('task', 'running'), task('ended', 'shutdown')],
+    needed: [] as string[],
     topics: new Set<string>(),
     received: new Set<string>(),
     calls: [] as string[],
@@ -28,6 +29,7 @@ function open(t: Test, lingerMs: number) {
       sync: (owner) => node.calls.push(`sync ${owner}`),
     },
     assignments: () => node as never,
+    siteTopics: node,
     attachments: { list: () => [{ saved: { networkId: 'attached' } } as never] },
     acknowledgements: {
       peersOn: () => ['b', 'c'],
@@ -55,6 +57,17 @@ t.test('subscribes to the networks that the node takes part in', async (t) => {
   );
   await until(() => node.calls.includes('expired'));
   t.strictSame([...node.topics], ['ingress', 'attached']);
+});
+
+t.test("a site's topic lingers like that of a network", async (t) => {
+  const { node, subscriptions } = open(t, 5);
+  for (const needed of [['ingress/site'], []]) {
+    node.needed = needed;
+    subscriptions.update();
+    t.ok(node.topics.has('ingress/site'));
+  }
+  await until(() => node.calls.includes('expired'));
+  t.notOk(node.topics.has('ingress/site'));
 });
 
 t.test('waits once for the records of all nodes on a network', async (t) => {

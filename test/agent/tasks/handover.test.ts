@@ -20,6 +20,7 @@ for (const [name, predecessorMs, lostPeerMs, awaitedMs, expected] of [
         published: async () => ++seen.rounds > 0,
         hasLostPeer: () => seen.nowMs < lostPeerMs,
       },
+      topicOf: (networkId) => networkId,
       hasPredecessor: () => seen.nowMs < predecessorMs,
       awaitsNodes: () => seen.nowMs < awaitedMs,
       pause: async (ms) => {

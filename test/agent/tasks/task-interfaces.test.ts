@@ -44,6 +44,7 @@ function interfaces(more: Partial<TaskInterfacesDependencies> = {}) {
     portsOf: () => [{ protocol: 'tcp', targetPort: 80 }],
     countClients: () => ({ open: 0, closed: 0 }),
     drainMs: () => 7,
+    topicOf: (networkId) => networkId,
     usable: async () => undefined,
     ...more,
   });

@@ -231,6 +231,7 @@ function checkNodeFiles(t: Test, dataDir: string): void {
     // As if only the task with the host-mode port were still running.
     identityOf: () => '7:4026533373',
     isIngress: () => true,
+    topicOf: (networkId) => networkId,
     confirmedAssignments: () => undefined,
   });
   const ingressId = '20zvzx00spml75ykfx5anwe36';

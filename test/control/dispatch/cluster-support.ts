@@ -177,6 +177,7 @@ export class TestManager {
         services: state.rows('service'),
       }),
       own: (id) => ({
+        nodeLabels: state.row('node', id)?.spec.labels,
         attachments: [...state.attachmentsOf(id)].map(row),
         tasks: [...state.tasksOnNode(id)].flatMap((task) => state.row('task', task) ?? []),
         service: (service) => state.row('service', service),

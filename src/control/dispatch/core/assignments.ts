@@ -4,6 +4,7 @@
  * Sending everything on each change would not scale. Assignments are therefore split into a shared part (networks,
  * nodes, services, keys), which is diffed once for all agents, and a per-node part (tasks, attachments, secrets,
  * configs, certificates). An agent gets a full copy or a catch-up from its saved version, and then only diffs.
+ * `site-assignments.ts` moves the services and networks of sites from the first part to the second.
  *
  * Invariants:
  * - Entries are immutable, and keep their object identity until a field that agents receive changes. Diffs compare by
@@ -81,6 +82,8 @@ export interface AssignmentsSource {
   readonly acmeThumbprint?: string | undefined;
   readonly grantKeys?: readonly string[] | undefined;
   readonly grantLists?: ReadonlyMap<NodeId, GrantList> | undefined;
+  /** The grant lists that are newer than `grantLists`, by the sites that need them. */
+  readonly siteLists?: ReadonlyMap<string, ReadonlyMap<NodeId, GrantList>> | undefined;
   readonly networks: Iterable<NetworkObject>;
   readonly nodes: Iterable<NodeObject>;
   readonly services: Iterable<ServiceObject>;
@@ -261,7 +264,7 @@ export function projectShared(
   };
 }
 
-function diffTable<Id, Row>(
+export function diffTable<Id, Row>(
   before: ReadonlyMap<Id, Row>,
   after: ReadonlyMap<Id, Row>,
 ): TableChange<Id, Row> | undefined {

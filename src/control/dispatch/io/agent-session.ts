@@ -18,6 +18,12 @@ import {
 } from '../core/assignments.js';
 import { NO_OWN_ASSIGNMENTS, type OwnAssignments } from '../core/own-assignments.js';
 import { QUERY_PROBE_MS } from '../core/session-timers.js';
+import {
+  diffSiteViews,
+  type HeldSiteRows,
+  NO_SITE_VIEW,
+  type SiteView,
+} from '../core/site-assignments.js';
 import type { AssignmentsChange, ManagerMessage } from '../wire/messages.js';
 
 /** Issuer of the certificate that authenticated the connection. */
@@ -31,6 +37,12 @@ const PROBE_POLL_MS = 50;
 
 /** Encoded shared assignments, for all agents that need them in full. */
 const sharedFrames = new WeakMap<SharedAssignments, readonly Uint8Array[]>();
+
+/** What one node gets in addition to the shared assignments. */
+export interface NodeAssignments {
+  readonly own: OwnAssignments;
+  readonly sites: SiteView;
+}
 
 /** A change of the shared assignments, encoded once for all agents. */
 export class SharedChange {
@@ -77,6 +89,7 @@ export class AgentSession {
   sentShared: SharedAssignments | undefined;
   /** The node's own assignments sent last. */
   sentOwn: OwnAssignments = NO_OWN_ASSIGNMENTS;
+  sentSites: SiteView = NO_SITE_VIEW;
   /** Unanswered requests. */
   requests = 0;
   /** Registration that is not committed yet. */
@@ -128,49 +141,59 @@ export class AgentSession {
   }
 
   /** @param version Version of the state for `own`; `shared` may be older. */
-  sendAll(version: number, shared: SharedAssignments, own: OwnAssignments): void {
-    this.sentShared = shared;
-    this.sentOwn = own;
+  sendAll(version: number, shared: SharedAssignments, { own, sites }: NodeAssignments): void {
+    this.#setSent(shared, { own, sites });
     const encode = () => framesOf(fullChange({ ...shared, ...NO_OWN_ASSIGNMENTS }), true, false);
     this.#sendFrames(entryOf(sharedFrames, shared, encode));
-    this.#sendFrames(framesOf({ era: shared.era, version, ...fullOwnChange(own) }, false));
+    const change = { ...diffSiteViews(NO_SITE_VIEW, sites, shared), ...fullOwnChange(own) };
+    this.#sendFrames(framesOf({ era: shared.era, version, ...change }, false));
   }
 
-  /** Sends the delta that `changeSince` has computed. */
+  /** Sends the delta that `changeSince` has computed, and all rows of sites that the node needs. */
   sendSince(
-    since: AssignmentsSince,
+    since: AssignmentsSince & { readonly siteRows: HeldSiteRows | undefined },
     version: number,
     shared: SharedAssignments,
-    own: OwnAssignments,
+    { own, sites }: NodeAssignments,
     source: AssignmentsSource,
   ): void {
-    this.sentShared = shared;
-    this.sentOwn = own;
-    this.#sendFrames(framesOf(changeSince(since, { ...shared, ...own, version }, source), false));
+    this.#setSent(shared, { own, sites });
+    const change = changeSince(since, { ...shared, ...own, version }, source);
+    const rest = diffSiteViews(NO_SITE_VIEW, sites, shared, since.siteRows);
+    this.#sendFrames(framesOf(change, false, rest === undefined));
+    if (rest) this.#sendFrames(framesOf({ era: shared.era, version, ...rest }, false));
   }
 
   /**
    * Sends a change from `before`, or everything if the agent does not have `before`.
    *
-   * @param own Absent if unchanged.
+   * @param next Absent if unchanged.
    */
   sendChange(
     version: number,
     before: SharedAssignments,
     shared: SharedChange,
-    own: OwnAssignments | undefined,
+    next: NodeAssignments | undefined,
   ): void {
     const { after } = shared;
+    const { own, sites } = next ?? { own: this.sentOwn, sites: this.sentSites };
     if (this.sentShared !== before || before.era !== after.era) {
-      this.sendAll(version, after, own ?? this.sentOwn);
+      this.sendAll(version, after, { own, sites });
       return;
     }
-    const change = own && diffOwn(this.sentOwn, own);
-    this.sentShared = after;
-    this.sentOwn = own ?? this.sentOwn;
+    const ofSites = next && diffSiteViews(this.sentSites, sites, after);
+    const ofNode = next && diffOwn(this.sentOwn, own);
+    const change = (ofSites || ofNode) && { ...ofSites, ...ofNode };
+    this.#setSent(after, { own, sites });
     this.#sendFrames(shared.frames(change === undefined));
     if (change !== undefined)
       this.#sendFrames(framesOf({ era: after.era, version, ...change }, false));
+  }
+
+  #setSent(shared: SharedAssignments, { own, sites }: NodeAssignments): void {
+    this.sentShared = shared;
+    this.sentOwn = own;
+    this.sentSites = sites;
   }
 
   #sendFrames(frames: readonly Uint8Array[]): void {

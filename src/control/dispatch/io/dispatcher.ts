@@ -28,6 +28,7 @@ import {
 } from '../../../model/service-model.js';
 import {
   type AttachmentId,
+  type NetworkObject,
   NODE_SHUT_DOWN_MESSAGE,
   type NodeId,
   type NodeObject,
@@ -63,13 +64,19 @@ import {
 } from '../core/own-assignments.js';
 import { Removals } from '../core/removals.js';
 import { CATCH_UP_MS_MAX, PROVISIONAL_AFTER_MS } from '../core/session-timers.js';
+import { SiteAssignments } from '../core/site-assignments.js';
 import {
   type AgentMessage,
   type GoodbyeReason,
   type Heartbeat,
   parseAgentMessage,
 } from '../wire/messages.js';
-import { AgentSession, type PeerFacts, SharedChange } from './agent-session.js';
+import {
+  AgentSession,
+  type NodeAssignments,
+  type PeerFacts,
+  SharedChange,
+} from './agent-session.js';
 
 const HELLO_MS_MAX = 5_000;
 /** Maximum requests in flight per agent. An agent that exceeds it is disconnected. */
@@ -161,6 +168,9 @@ export class Dispatcher {
   readonly #removals: Removals;
   /** Fires when the store changes or the dispatcher closes, to wake handshakes that wait for a store version. */
   readonly #changed = new Emitter();
+  readonly #sites = new SiteAssignments();
+  /** All rows, and those that every node gets. */
+  #whole: SharedAssignments;
   #shared: SharedAssignments;
   /** The store version that was last published to agents. */
   #version: number;
@@ -189,7 +199,8 @@ export class Dispatcher {
   constructor(backend: DispatchBackend) {
     this.#backend = backend;
     const source = backend.source();
-    this.#shared = projectShared(source);
+    this.#whole = projectShared(source);
+    this.#shared = this.#sites.divide(this.#whole, source.siteLists);
     this.#version = source.version;
     this.#removals = new Removals(source.version);
     this.#liveness = new CoreDriver(
@@ -318,7 +329,7 @@ export class Dispatcher {
   }
 
   #publishDelayMs(): number {
-    const rows = this.#shared.nodes.size + this.#shared.services.size;
+    const rows = this.#whole.nodes.size + this.#whole.services.size;
     return (
       PUBLISH_DELAY_MS + this.#sessions.size / SESSIONS_PER_DELAY_MS + rows / ROWS_PER_DELAY_MS
     );
@@ -327,6 +338,9 @@ export class Dispatcher {
   #recordRemoval({ table, key, before, after }: StoreRowChange, version: number): void {
     if (table === 'service' && isHidden(after) && !isHidden(before))
       this.#removals.add({ table, id: key as ServiceId }, version);
+    // Most nodes lose a row that a site takes over.
+    if ((table === 'service' || table === 'network') && before && siteOf(after) && !siteOf(before))
+      this.#removals.add({ table, id: key as never }, version);
     if (after !== undefined || before === undefined) return;
     if (table === 'network' || table === 'node')
       this.#removals.add({ table, id: key as never }, version);
@@ -550,7 +564,8 @@ export class Dispatcher {
       session.send({ kind: 'welcome', ...this.#heartbeatOf(session) });
   }
 
-  #open(session: AgentSession, { era, version, listsVersion = 0 }: Hello): void {
+  #open(session: AgentSession, hello: Hello): void {
+    const { era, version } = hello;
     const { nodeId, number, channel } = session;
     if (session.sentShared !== undefined || this.#closed || channel.closed) return;
     // Check again: a node that was removed during the handshake must not receive the cluster's encryption keys.
@@ -567,7 +582,7 @@ export class Dispatcher {
     this.#sendFirst(
       session,
       era === this.#shared.era && !session.hasNewVersion ? version : 0,
-      listsVersion,
+      hello,
     );
     this.#liveness.input({ kind: 'session_open', nodeId, number });
   }
@@ -575,16 +590,20 @@ export class Dispatcher {
   /**
    * Sends a new session's initial state, as a diff if possible. @param version What the agent has saved; 0 for nothing.
    */
-  #sendFirst(session: AgentSession, version: number, listsVersion: number): void {
+  #sendFirst(session: AgentSession, version: number, hello: Hello): void {
     const { nodeId: self, lacksSecrets } = session;
-    const own = projectOwn(this.#backend.own(self), NO_OWN_ASSIGNMENTS);
-    const removals = version === 0 ? undefined : this.#removals.since(version, self);
+    const { siteRows } = hello;
+    const { hasSites } = this.#sites;
+    const own = this.#withSites(self, projectOwn(this.#backend.own(self), NO_OWN_ASSIGNMENTS));
+    const isKnown = version > 0 && (siteRows !== undefined || !hasSites);
+    const removals = isKnown ? this.#removals.since(version, self) : undefined;
     if (removals === undefined) {
       this.#counts.fullSends++;
       session.sendAll(this.#version, this.#shared, own);
     } else {
       this.#counts.partialSends++;
-      const since = { version, removals, lacksSecrets, listsVersion };
+      const listsVersion = hasSites ? 0 : (hello.listsVersion ?? 0);
+      const since = { version, removals, lacksSecrets, listsVersion, siteRows };
       session.sendSince(since, this.#version, this.#shared, own, this.#backend.source());
     }
   }
@@ -640,11 +659,12 @@ export class Dispatcher {
       ? this.#updateShared(source)
       : new SharedChange(before, undefined);
     const concernsAll = !change.isEmpty || change.after !== before;
+    const interests = this.#sites.takeChanged();
     for (const nodeId of concernsAll ? this.#sessions.keys() : this.#outdatedOwn) {
       const session = this.#sessions.get(nodeId);
       if (session?.sentShared === undefined) continue;
       if (!change.after.nodes.has(nodeId)) this.#end(session, 'removed');
-      else session.sendChange(this.#version, before, change, this.#changedOwn(session));
+      else session.sendChange(this.#version, before, change, this.#changedFor(session, interests));
     }
     this.#outdatedOwn.clear();
   }
@@ -664,15 +684,27 @@ export class Dispatcher {
     }, WITHDRAWAL_DELAY_MS).unref();
   }
 
-  #changedOwn({ nodeId, sentOwn }: AgentSession): OwnAssignments | undefined {
-    return this.#outdatedOwn.has(nodeId)
-      ? projectOwn(this.#backend.own(nodeId), sentOwn)
-      : undefined;
+  /** @param interests Those whose rows have changed: see `SiteView`. */
+  #changedFor(
+    { nodeId, sentOwn, sentSites }: AgentSession,
+    interests: ReadonlySet<string>,
+  ): NodeAssignments | undefined {
+    if (this.#outdatedOwn.has(nodeId))
+      return this.#withSites(nodeId, projectOwn(this.#backend.own(nodeId), sentOwn));
+    const isAffected =
+      interests.size > 0 && [...sentSites.interests].some((one) => interests.has(one));
+    return isAffected ? this.#withSites(nodeId, sentOwn) : undefined;
+  }
+
+  #withSites(nodeId: NodeId, own: OwnAssignments): NodeAssignments {
+    const isManager = this.#backend.node(nodeId)?.spec.role === 'manager';
+    return { own, sites: this.#sites.viewOf(own, isManager) };
   }
 
   #updateShared(source: AssignmentsSource): SharedChange {
     const before = this.#shared;
-    const after = projectShared(source, before, this.#serviceChanges);
+    this.#whole = projectShared(source, this.#whole, this.#serviceChanges);
+    const after = this.#sites.divide(this.#whole, source.siteLists);
     this.#serviceChanges = [];
     this.#shared = after;
     this.#isSharedOutdated = false;
@@ -731,6 +763,9 @@ function routingOf(row: unknown): string | undefined {
 }
 
 const specOf = (row: unknown) => (row as NodeObject | ServiceObject | undefined)?.spec;
+
+const siteOf = (row: unknown) =>
+  (row as ServiceObject | NetworkObject | undefined)?.spec.labels['shoal.site'];
 
 const siteSpecOf = (row: unknown) =>
   !isHidden(row) && specOf(row)?.labels['shoal.http.host'] !== undefined && specOf(row);

@@ -38,6 +38,7 @@ import {
   staleMsMax,
   WELCOME_MS_MAX,
 } from '../core/session-timers.js';
+import { listSiteRows } from '../core/site-assignments.js';
 import { type AgentMessage, type ManagerMessage, parseManagerMessage } from '../wire/messages.js';
 import { AssignmentsFile } from './assignments-file.js';
 import { ManagerClock } from './manager-clock.js';
@@ -452,6 +453,7 @@ export class Session {
       // Secrets from an older manager do not say whether they may be saved.
       bare: this.#lacksSecrets || secrets.some(({ storage }) => storage === undefined),
       ...(lists.length > 0 && { listsVersion: Math.max(...lists.map((list) => list.version)) }),
+      siteRows: listSiteRows(this.#tables),
     });
     this.#timer = setTimeout(() => this.#timeOut(), WELCOME_MS_MAX);
   }

@@ -60,6 +60,10 @@ const agentMessageSchema = z.discriminatedUnion('kind', [
     bare: z.boolean().default(false),
     /** The highest version among the agent's grant lists, which lag behind its other assignments. */
     listsVersion: versionSchema.exactOptional(),
+    /** The agent's rows with the label `shoal.site`, of which it may no longer need some. An older agent omits this. */
+    siteRows: z
+      .object({ networks: z.array(networkIdSchema), services: z.array(serviceIdSchema) })
+      .exactOptional(),
   }),
   /** An agent sends this in place of `hello`, to ask whether its node has a live session. The answer is `session_state`. */
   z.object({ kind: z.literal('session_query'), request: requestSchema }),

@@ -1,8 +1,10 @@
 import { MultiMap, setOrDelete } from '../../../base/collections.js';
 import { type GrantList, type GrantTerms, shortDigest } from '../../../model/endpoint-grants.js';
 import type { TaskObject } from '../../../model/service-model.js';
+import { siteOfNetwork, siteOfService } from '../../../model/site-rows.js';
 import {
   hasNodeLeft,
+  type NetworkId,
   type NodeId,
   type NodeObject,
   type ServiceId,
@@ -16,16 +18,28 @@ import type { ReadonlyState, StoreChange } from './state.js';
  * Maintains the grant list of each node, and decides how soon a change must reach the other nodes.
  *
  * Invariant: `refresh` updates all outdated lists together. The highest version among an agent's lists therefore tells
- * any manager which ones it lacks.
+ * any manager which ones it lacks. That does not hold in a swarm with sites, where a reconnecting agent gets all lists.
+ *
+ * A change that concerns only one site's endpoints goes to that site's nodes alone. The others would accept a replayed
+ * record of such an endpoint on the ingress network. That is harmless while they do not publish its service's ports and
+ * nothing else has its address, so they get the change as soon as one of these conditions ends.
  */
 export class GrantLists {
-  /** Replaced, never modified. */
+  /** The lists that all nodes get. Replaced, never modified. */
   rows: ReadonlyMap<NodeId, GrantList> = new Map();
+  /** The lists that are newer than `rows`, by the sites whose nodes need them. Replaced, never modified. */
+  bySite: ReadonlyMap<string, ReadonlyMap<NodeId, GrantList>> = new Map();
   /** A change cannot wait to be batched with others. */
   isUrgent = false;
   readonly #state: ReadonlyState;
   readonly #termsOf: (row: KeyedAttachment) => GrantTerms;
   readonly #outdated = new Set<NodeId>();
+  /** Those of `#outdated` that have changed for all nodes. */
+  readonly #outdatedForAll = new Set<NodeId>();
+  /** The sites for which a node's list has changed since it was last put into `rows`. */
+  readonly #sitesOf = new MultiMap<NodeId, string>();
+  /** Ingress addresses that tasks of sites have released, and that `rows` may still grant. */
+  readonly #releasedAtSites = new Set<string>();
   /** Addresses that the store has released, but that `rows` still grants. */
   readonly #released = new Set<string>();
   /** The nodes on which a stopped task keeps its grants until a replacement runs. */
@@ -34,7 +48,7 @@ export class GrantLists {
   constructor(state: ReadonlyState, termsOf: (row: KeyedAttachment) => GrantTerms) {
     this.#state = state;
     this.#termsOf = termsOf;
-    for (const { id } of state.rows('node')) this.#outdated.add(id);
+    for (const { id } of state.rows('node')) this.#mark(id);
     this.refresh();
   }
 
@@ -47,40 +61,74 @@ export class GrantLists {
     if (table === 'attachment') this.#noteAttachment(before, after);
     else if (table === 'task' && before) this.#noteTask(before, after);
     else if (table === 'node') this.#noteNode(before, after);
-    else if (table === 'service')
-      for (const { networkId, address } of after?.endpoint.virtualIps ?? [])
-        this.isUrgent ||= this.#released.has(`${networkId} ${address}`);
+    else if (table === 'service' && after) {
+      for (const { networkId, address } of after.endpoint.virtualIps)
+        this.#noteUse(`${networkId} ${address}`);
+      if (before && siteOfService(before.spec) !== siteOfService(after.spec)) this.#shareAll();
+    } else if (table === 'network' && before && after)
+      if (siteOfNetwork(before) !== siteOfNetwork(after)) this.#shareAll();
   }
 
   refresh(): void {
-    const rows = new Map(this.rows);
+    const [rows, bySite] = [new Map(this.rows), new Map(this.bySite)];
     const judge = judgeTasks(this.#state);
     for (const id of this.#outdated) {
       const node = this.#state.row('node', id);
-      setOrDelete(rows, id, node && this.#listOf(node, judge));
+      const list = node && this.#listOf(node, judge);
+      const isForAll = this.#outdatedForAll.has(id);
+      if (isForAll) setOrDelete(rows, id, list);
+      for (const site of [...this.#sitesOf.get(id)]) {
+        const lists = new Map(bySite.get(site));
+        setOrDelete(lists, id, isForAll ? undefined : list);
+        setOrDelete(bySite, site, lists.size === 0 ? undefined : lists);
+        this.#sitesOf.set(id, site, !isForAll);
+      }
     }
     this.rows = rows;
+    this.bySite = bySite;
     this.isUrgent = false;
     this.#outdated.clear();
+    this.#outdatedForAll.clear();
     this.#released.clear();
   }
 
   #noteAttachment(before: KeyedAttachment | undefined, after: KeyedAttachment | undefined): void {
     if (before !== undefined) {
-      this.#mark(before.nodeId);
-      for (const address of before.addresses) this.#released.add(`${before.networkId} ${address}`);
+      const { nodeId, networkId, addresses } = before;
+      const site = this.#siteOf(networkId, taskOf(this.#state, before));
+      const isIngress = this.#state.row('network', networkId)?.spec.ingress;
+      const released = site !== undefined && isIngress ? this.#releasedAtSites : this.#released;
+      this.#mark(nodeId, false, site);
+      for (const address of addresses) released.add(`${networkId} ${address}`);
     }
     if (after === undefined) return;
-    // The former holder's grant is older, and would win the conflict.
-    this.isUrgent ||= after.addresses.some((one) =>
-      this.#released.has(`${after.networkId} ${one}`),
-    );
+    for (const address of after.addresses) this.#noteUse(`${after.networkId} ${address}`);
     if (this.rows.get(after.nodeId)?.vouched) this.#mark(after.nodeId, true);
   }
 
+  /** The grant of an address's former holder is older, and would win the conflict. */
+  #noteUse(address: string): void {
+    this.isUrgent ||= this.#released.has(address);
+    if (this.#releasedAtSites.has(address)) this.#shareAll();
+  }
+
+  #shareAll(): void {
+    for (const id of this.#sitesOf.keys()) this.#mark(id, true);
+    this.#releasedAtSites.clear();
+  }
+
+  /** Returns the site whose nodes alone read the record of an endpoint, if there is one. */
+  #siteOf(networkId: NetworkId, task: TaskObject | undefined): string | undefined {
+    const network = this.#state.row('network', networkId);
+    if (!network?.spec.ingress) return network && siteOfNetwork(network);
+    const service = task && this.#state.row('service', task.serviceId);
+    return service && siteOfService(service.spec);
+  }
+
   #noteTask(before: TaskObject, after: TaskObject | undefined): void {
-    if (after?.nodeId && after.networks.length > 0 && isStopped(after) && !isStopped(before))
-      this.#mark(after.nodeId);
+    if (after?.nodeId && isStopped(after) && !isStopped(before))
+      for (const { networkId } of after.networks)
+        this.#mark(after.nodeId, false, this.#siteOf(networkId, after));
     if (!isStarting(before) || (after && isStarting(after))) return;
     for (const id of [...this.#awaiting.get(before.serviceId)]) {
       this.#awaiting.set(before.serviceId, id, false);
@@ -101,9 +149,11 @@ export class GrantLists {
   }
 
   /** A node that is down cannot be told to delete its records. One that leaves does so after it has drained its tasks. */
-  #mark(id: NodeId, isUrgent = false): void {
+  #mark(id: NodeId, isUrgent = false, site?: string): void {
     const node = this.#state.row('node', id);
     this.#outdated.add(id);
+    if (site === undefined || !node || isLegacy(node)) this.#outdatedForAll.add(id);
+    else this.#sitesOf.set(id, site);
     this.isUrgent ||= isUrgent || (node?.state === 'down' && !hasNodeLeft(node));
   }
 

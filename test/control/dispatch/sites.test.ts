@@ -1,0 +1,240 @@
+/** Which rows of sites a node gets, and that their number does not depend on the number of sites. */
+import { stat } from 'node:fs/promises';
+import { join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import t from 'tap';
+import { Prng } from '../../../src/base/prng.js';
+import { ASSIGNMENTS_NAME, type Session } from '../../../src/control/dispatch/index.js';
+import { GrantIssuer } from '../../../src/control/manager/grant-issuer.js';
+import type { CommandBody } from '../../../src/control/store/core/command.js';
+import type { ServiceSpec } from '../../../src/model/service-model.js';
+import { constraintOfSite, SITES_LEVEL } from '../../../src/model/sites.js';
+import type {
+  NetworkSpec,
+  NodeId,
+  NodeSpec,
+  ServiceId,
+  TaskId,
+} from '../../../src/model/swarm-model.js';
+import { until } from '../../support/until.js';
+import { serviceSpec } from '../store/core/commands.js';
+import {
+  createService,
+  INGRESS,
+  portOf,
+  publishing,
+  SeededStore,
+} from '../store/core/seeded-store.js';
+import { attachmentId, networkId, networkSpec, node, nodeId } from '../support.js';
+import { Cluster, DISPATCH_WAIT, type Log } from './cluster-support.js';
+
+const SELF = nodeId('a');
+const serviceId = (name: string) => name.padStart(25, '0') as ServiceId;
+const labelsOf = (site?: string) => (site === undefined ? {} : { 'shoal.site': `site=${site}` });
+
+function specAt(site: string | undefined, networks: readonly string[]): Partial<ServiceSpec> {
+  const constraints = site === undefined ? [] : [constraintOfSite({ key: 'site', value: site })];
+  const task = {
+    container: { image: 'host' },
+    placement: { constraints },
+    networks: networks.map((target) => ({ target: target as never })),
+  };
+  return { labels: labelsOf(site), task };
+}
+
+function addNetwork(log: Log, name: string, site?: string, more: Partial<NetworkSpec> = {}): void {
+  const spec = networkSpec(name, { labels: labelsOf(site), attachable: false, ...more });
+  log.commit({ kind: 'network_create', id: networkId(name), spec });
+}
+
+function putService(log: Log, name: string, site: string | undefined, ...networks: string[]): void {
+  const [id, spec] = [serviceId(name), serviceSpec(name, specAt(site, networks.map(networkId)))];
+  const { version } = log.state.row('service', id) ?? {};
+  if (version === undefined) log.commit({ kind: 'service_create', id, spec });
+  else log.commit({ kind: 'service_update', id, version, spec, authFrom: 'spec' });
+}
+
+function changeNode(log: Log, more: Partial<NodeSpec>): void {
+  const { version, spec } = log.state.row('node', SELF) ?? { ...node(SELF), version: 0 };
+  log.commit({ kind: 'node_update', nodeId: SELF, version, spec: { ...spec, ...more } });
+}
+
+function namesOf({ tables }: Session): string[] {
+  const networks = [...(tables?.networks.values() ?? [])].map(({ spec }) => spec.name);
+  return [...networks, ...[...(tables?.services.values() ?? [])].map(({ name }) => name)].sort();
+}
+
+/** Renames the node, which comes after all earlier changes in its assignments. */
+async function settle(log: Log, session: Session): Promise<void> {
+  const { description } = node(SELF);
+  const hostname = `h${String(log.length).padStart(4, '0')}`;
+  await until('connected', DISPATCH_WAIT, () => session.connected);
+  const observation = { description: { ...description, hostname } };
+  log.commit({ kind: 'node_observe', nodeId: SELF, observation });
+  await until(
+    'settled',
+    DISPATCH_WAIT,
+    () => session.tables?.nodes.get(SELF)?.hostname === hostname,
+  );
+}
+
+const inBerlin = (work: (cluster: Cluster) => Promise<void>) =>
+  Cluster.run(1, async (cluster) => {
+    cluster.join(SELF);
+    changeNode(cluster.log, { labels: { site: 'Berlin' } });
+    await work(cluster);
+  });
+
+t.test("a node gets its own site's rows, and the services on its networks", (t) =>
+  inBerlin(async (cluster) => {
+    const { log } = cluster;
+    const session = await cluster.agent(SELF);
+    addNetwork(log, 'shared', undefined, { attachable: true });
+    addNetwork(log, 'open', 'paris', { attachable: true });
+    putService(log, 'central', undefined);
+    for (const site of ['berlin', 'paris']) {
+      addNetwork(log, `${site}net`, site);
+      putService(log, `${site}web`, site, `${site}net`);
+      putService(log, `${site}sync`, site, `${site}net`, 'shared');
+    }
+    const expect = async (what: string, ...names: string[]) => {
+      await settle(log, session);
+      t.strictSame(namesOf(session), ['central', 'open', 'shared', ...names].sort(), what);
+    };
+    const [berlin = [], paris = []] = ['berlin', 'paris'].map((site) =>
+      ['net', 'sync', 'web'].map((name) => site + name),
+    );
+    await expect('at its site', ...berlin);
+    const request = { key: 'k', network: 'shared', addresses: [], name: 'n', aliases: [] };
+    log.commit({ kind: 'attachment_create', id: attachmentId(1), nodeId: SELF, request });
+    await expect('on a shared network', ...berlin, 'parissync');
+    log.commit({ kind: 'attachment_remove', id: attachmentId(1) });
+    changeNode(log, { labels: {} });
+    await expect('at no site');
+    changeNode(log, { role: 'manager' });
+    await expect('as a manager', ...berlin, ...paris);
+    changeNode(log, { role: 'worker' });
+    const status = { state: 'assigned', atMs: 1, message: '' } as const;
+    const { id, specVersion } = log.state.row('service', serviceId('berlinweb'))!;
+    const task = { id: 't'.repeat(25) as TaskId, serviceId: id, specVersion, slot: 1, status };
+    log.commit({ kind: 'task_create', task: { ...task, nodeId: SELF, desiredState: 'running' } });
+    changeNode(log, { labels: { site: 'paris' } });
+    await expect('moved, with a task of its former site', ...berlin, ...paris);
+  }),
+);
+
+t.test('other sites cost a node no stored byte and no message', (t) =>
+  inBerlin(async (cluster) => {
+    const { log } = cluster;
+    const dataDir = t.testdir();
+    const session = await cluster.agent(SELF, { dataDir });
+    const deploy = (site: string) => {
+      addNetwork(log, `${site}net`, site);
+      for (let n = 0; n < 5; n++) putService(log, `${site}x${n}`, site, `${site}net`);
+    };
+    const measure = async () => {
+      await settle(log, session);
+      await session.saved();
+      return (await stat(join(dataDir, ASSIGNMENTS_NAME))).size;
+    };
+    deploy('berlin');
+    const before = await measure();
+    let messages = 0;
+    session.onChange(() => messages++);
+    for (let n = 0; n < 30; n++) deploy(`s${n}`);
+    const after = await measure();
+    t.ok(after - before < 8, `${before} and ${after} bytes, with longer version numbers`);
+    t.equal(messages, 1, "that of the node's new name");
+  }),
+);
+
+t.test('a node has the right rows after any changes, whether it was connected or not', (t) =>
+  inBerlin(async (cluster) => {
+    const { log } = cluster;
+    const prng = new Prng(1);
+    const pickSite = () => ['berlin', 'paris', undefined][prng.nextBelow(3)];
+    const sites = new Map<string, string | undefined>();
+    let own: string | undefined = 'berlin';
+    let session = await cluster.agent(SELF);
+    for (let round = 0; round < 24; round++) {
+      const isOffline = round % 2 === 1;
+      if (isOffline) await session.close();
+      for (let step = 0; step < 3; step++) {
+        const [name, site] = [
+          [...sites.keys(), `s${round}x${step}`].at(-1 - prng.nextBelow(3)),
+          pickSite(),
+        ];
+        if (name === undefined || prng.nextBelow(4) === 0) {
+          own = site;
+          changeNode(log, { labels: site === undefined ? {} : { site } });
+        } else if (sites.has(name) && prng.nextBelow(3) === 0) {
+          log.commit({ kind: 'service_remove', id: serviceId(name) });
+          sites.delete(name);
+        } else {
+          putService(log, name, site);
+          sites.set(name, site);
+        }
+      }
+      if (isOffline) session = await cluster.agent(SELF);
+      await settle(log, session);
+      const wanted = [...sites].filter(([, site]) => site === undefined || site === own);
+      t.strictSame(namesOf(session), wanted.map(([name]) => name).sort());
+    }
+    t.equal(cluster.managers[0]?.dispatcher.stats().fullSends, 1);
+  }),
+);
+
+/** A task of `web`, a service of Berlin on the ingress network and on `network`, has just ended. */
+function endTask(network: 'own' | 'shared') {
+  const store = new SeededStore(SITES_LEVEL);
+  store.node('a', { featureLevel: SITES_LEVEL });
+  store.network('ingress', { ...INGRESS, ipam: [{ subnet: '10.9.0.0/29' }] });
+  store.network('own', { labels: labelsOf('berlin'), attachable: false });
+  store.network('shared');
+  const web = { ...specAt('berlin', [network]), ...publishing(portOf(80, 80)) };
+  const { id: serviceId, specVersion } = store.service('web', web);
+  store.do({ kind: 'trust_enforce' });
+  const status = { state: 'assigned', atMs: 0, message: '' } as const;
+  const task = {
+    id: 't' as TaskId,
+    serviceId,
+    slot: 1,
+    nodeId: 'a' as NodeId,
+    specVersion,
+    status,
+  };
+  store.do({ kind: 'task_create', task: { ...task, desiredState: 'running' } });
+  const issuer = new GrantIssuer({ state: store.state, era: () => 0, rootKeyPems: () => ['root'] });
+  const lists = issuer.lists!;
+  const commit = (command: CommandBody) => issuer.changed(store.do(command).changes);
+  const before = lists.rows;
+  commit({
+    kind: 'task_status',
+    reports: [{ taskId: task.id, status: { ...status, state: 'failed' } }],
+  });
+  lists.refresh();
+  const isShared = () => {
+    if (lists.isUrgent) lists.refresh();
+    return !isDeepStrictEqual(lists.rows, before);
+  };
+  return { store, lists, commit, isShared, web };
+}
+
+t.test("a withdrawal goes to all nodes only if they could use the endpoint's record", async (t) => {
+  t.ok(endTask('shared').isShared(), 'on a shared network');
+  const local = endTask('own');
+  t.notOk(local.isShared());
+  t.strictSame(local.lists.bySite.get('site=berlin')?.get('a' as NodeId)?.active, []);
+
+  const publish = (n: number) =>
+    local.commit(createService(`s${n}`, publishing(portOf(80, 81 + n))));
+  for (const n of [0, 1, 2]) publish(n);
+  t.notOk(local.isShared(), 'other addresses were allocated');
+  publish(3);
+  t.ok(local.isShared(), 'its ingress address was reused');
+  t.equal(local.lists.bySite.size, 0);
+
+  const moved = endTask('own');
+  moved.commit(moved.store.updateOf('web', { ...moved.web, labels: {} }));
+  t.ok(moved.isShared(), 'all nodes publish its port now');
+});
