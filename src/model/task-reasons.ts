@@ -254,6 +254,10 @@ export const CAUSES = {
     shown: 'the port is in use on this node',
   },
   portUnopened: { foreign: /cannot be opened/i, shown: 'the port cannot be opened' },
+  awaitsDependency: {
+    text: 'waiting for a dependency: {lack}',
+    shown: 'waiting for a dependency',
+  },
   awaitsNodes: {
     text: 'update waiting for the agent on {nodes}, which is not responding',
     shown: 'update waiting for an agent that is not responding',

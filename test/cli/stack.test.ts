@@ -622,6 +622,7 @@ t.test('a rollback returns servers, and runs no old migration', async (t) => {
     [never, never, ['failed'], 'new'],
     [onFailure, onFailure, ['complete'], 'new'],
     ['', 'deploy: {labels: {shoal.stack.spec-hash: x}}', [], 'new'],
+    ['', 'deploy: {labels: {shoal.stack.spec-hash: x, shoal.site: site=a}}', [], 'old'],
   ] as const)
     t.match(
       await rollBack(t, first, second, states),

@@ -15,6 +15,7 @@ import { refusedWith } from '../error.js';
 import { ago } from '../format/units.js';
 import { formatTable } from '../output.js';
 import { changeStack, type DeployOptions } from './deploy.js';
+import { replaceMissedRun } from './missed-runs.js';
 import { runsOnlyOnce } from './update.js';
 
 /** @throws CliError if the swarm keeps no releases, or the stack has none. */
@@ -64,8 +65,9 @@ export async function rollBackStack(
 ): Promise<void> {
   let number = 0;
   const source = async (history: StackHistory | undefined) => {
-    ({ number } = chooseRelease(requireReleases(name, history), to));
-    const stack = await readRelease(api, name, number);
+    const kept = requireReleases(name, history);
+    ({ number } = chooseRelease(kept, to));
+    const stack = await readRelease(api, kept, number);
     options.print(`Returning ${name} to release ${number}`);
     for (const one of stack.untouched ?? []) options.print(`Skipping ${one}: it runs once`);
     return { stack, origin: { kind: 'rollback', to: number } as const };
@@ -93,7 +95,8 @@ function chooseRelease({ stack, releases }: StackHistory, to: number | undefined
  *
  * Services that run once stay as they are: an old migration may fail or do harm on the present data.
  */
-async function readRelease(api: SwarmApi, name: string, number: number): Promise<Stack> {
+async function readRelease(api: SwarmApi, history: StackHistory, number: number): Promise<Stack> {
+  const name = history.stack;
   const specs = await api.releaseSpecs(name, number);
   const present = new Map((await api.services(name)).map((one) => [one.Spec.Name, one]));
   const all = [...specs, ...[...present.values()].map(({ Spec }) => Spec)];
@@ -105,12 +108,18 @@ async function readRelease(api: SwarmApi, name: string, number: number): Promise
     );
   const where = `release ${number}`;
   const tasks = await api.stackTasks(name);
-  const untouched = specs.filter((spec) => {
-    const { ID, Spec = spec } = present.get(spec.Name) ?? {};
-    const own = tasks.filter(({ ServiceID }) => ServiceID === ID);
-    return runsOnlyOnce(spec, own) || runsOnlyOnce(Spec, own);
-  });
-  const wanted = specs.filter((spec) => !untouched.includes(spec));
+  const wanted: ServiceSpecJson[] = [];
+  const untouched: string[] = [];
+  for (const spec of specs) {
+    const service = present.get(spec.Name);
+    const own = tasks.filter(({ ServiceID }) => ServiceID === service?.ID);
+    const runsOnce = runsOnlyOnce(spec, own) || runsOnlyOnce(service?.Spec ?? spec, own);
+    const chosen = runsOnce
+      ? service && (await replaceMissedRun(api, service, history, number))
+      : spec;
+    if (chosen) wanted.push(chosen);
+    else untouched.push(spec.Name);
+  }
   const existing = (
     names: (spec: ServiceSpecJson['TaskTemplate']) => readonly string[] | undefined,
   ) =>
@@ -135,7 +144,7 @@ async function readRelease(api: SwarmApi, name: string, number: number): Promise
         runsOnce: false,
         spec,
       })),
-    untouched: untouched.map(({ Name }) => Name),
+    untouched,
   };
 }
 

@@ -25,6 +25,7 @@ export const storeView = (state: ReadonlyState): View => ({
   node: (id) => state.row('node', id),
   nodes: () => state.rows('node'),
   service: (id) => state.row('service', id),
+  serviceByName: (name) => state.row('service', state.serviceByName(name) ?? ''),
   services: () => state.rows('service'),
   task: (id) => state.row('task', id),
   tasks: () => state.rows('task'),

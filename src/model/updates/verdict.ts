@@ -9,6 +9,7 @@ export type UpdateCause =
   | 'task-unplaced'
   | 'server-errors'
   | 'agent-down'
+  | 'dependency'
   | 'not-serving'
   | 'rollback-refused';
 
@@ -18,6 +19,7 @@ export interface UpdateFinding {
   readonly cause: UpdateCause;
   /** What was observed, for people. */
   readonly evidence: string;
+  /** With the cause `dependency`, a task of that service, and only if it has failed. */
   readonly task?: string;
   /** The typed causes of a failed task's error (feature level 12). */
   readonly taskCauses?: readonly string[];

@@ -231,6 +231,7 @@ export function buildState(sketch: Sketch) {
     node: (id) => nodes.get(id),
     nodes: () => nodes.values(),
     service: (id) => services.get(id),
+    serviceByName: (name) => [...services.values()].find(({ spec }) => spec.name === name),
     services: () => services.values(),
     task: (id) => tasks.get(id),
     tasks: () => tasks.values(),

@@ -1,4 +1,5 @@
 import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.js';
+import type { CommandBody } from '../../../src/control/store/core/command.js';
 import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
 import type { ServiceObject, ServiceSpec } from '../../../src/model/service-model.js';
 import type { NodeId, ServiceId } from '../../../src/model/swarm-model.js';
@@ -83,19 +84,43 @@ export class Chain {
   }
 
   deploy(spec: ServiceSpec): void {
+    this.#commit(() => [this.#write(spec)]);
+  }
+
+  /** Writes all specs under the stack's deploy lock, as `stack deploy` and `stack rollback` do. */
+  deployStack(
+    stack: string,
+    specs: readonly ServiceSpec[],
+    kind: 'deploy' | 'rollback' = 'deploy',
+  ) {
+    const turn = { stack, id: `${this.nowMs}` };
+    const origin = kind === 'deploy' ? { kind } : { kind, to: 1 };
+    this.#commit(() => [
+      {
+        kind: 'stack_turn',
+        turn,
+        action: 'take',
+        origin,
+        version: this.world.store.stackVersion(stack),
+      },
+      ...specs.map((spec) => ({ ...this.#write(spec), turn })),
+      { kind: 'stack_turn', turn, action: 'end', result: { outcome: 'deployed' } },
+    ]);
+  }
+
+  #write(spec: ServiceSpec) {
     this.world.trace(`- deploy ${spec.name} ${spec.task.container.image}`);
     const id = spec.name.padEnd(25, '0') as ServiceId;
-    this.world.commit(
-      () => {
-        const version = this.world.store.service(id)?.version;
-        return version === undefined
-          ? [{ kind: 'service_create', id, spec }]
-          : [{ kind: 'service_update', id, version, spec, authFrom: 'spec' }];
-      },
-      (refusal) => {
-        if (refusal !== undefined) throw new Error(refusal);
-      },
-    );
+    const version = this.world.store.service(id)?.version;
+    return version === undefined
+      ? ({ kind: 'service_create', id, spec } as const)
+      : ({ kind: 'service_update', id, version, spec, authFrom: 'spec' } as const);
+  }
+
+  #commit(make: () => readonly CommandBody[]): void {
+    this.world.commit(make, (refusal) => {
+      if (refusal !== undefined) throw new Error(refusal);
+    });
   }
 
   update(name: string, image: string, more: Partial<ServiceSpec['task']> = {}): void {
@@ -124,12 +149,14 @@ export class Chain {
   }
 
   setLink(site: string, isUp: boolean): void {
-    for (const node of this.nodesOf(site)) {
-      if (node.isPartitioned !== isUp) continue;
-      this.world.trace(`- the link of ${node.id} is ${isUp ? 'up' : 'down'}`);
-      node.isPartitioned = !isUp;
-      this.#observe(node);
-    }
+    for (const node of this.nodesOf(site)) this.setNodeLink(node, isUp);
+  }
+
+  setNodeLink(node: ShopNode, isUp: boolean): void {
+    if (node.isPartitioned !== isUp) return;
+    this.world.trace(`- the link of ${node.id} is ${isUp ? 'up' : 'down'}`);
+    node.isPartitioned = !isUp;
+    this.#observe(node);
   }
 
   powerCycle(node: ShopNode, offMs = 0): void {

@@ -18,6 +18,8 @@ const SESSION_MS = 15_000;
 /** A registry that has never answered fails the pull after this time. */
 const REGISTRY_MS = 20_000;
 const READY_TIMEOUT_MS = 120_000;
+/** A task that is never restarted, such as a migration, exits with 0 after this time. */
+const WORK_MS = 20_000;
 export const BOOT_MS = 20_000;
 
 /** How an image behaves. Its name is `VERSION`, `VERSION:FLAW` or `VERSION:FLAW-NODE`. */
@@ -291,6 +293,8 @@ export class ShopNode extends SimNode {
     container.state = 'running';
     const run = ++container.runs;
     this.onProcess();
+    if (task.spec.restart?.condition === 'none' && this.flawOf(task) === undefined)
+      this.#world.time.after(WORK_MS, () => this.kill(task.id, 0));
     if (this.flawOf(task) !== 'crash') return;
     this.#world.time.after(this.#world.within([10, 2000]), () => {
       if (this.engine.get(task.id)?.runs === run) this.kill(task.id, 1);

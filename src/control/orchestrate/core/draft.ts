@@ -35,6 +35,15 @@ export interface StaleNode {
 /** A stale node that can exchange traffic with a service. It is idle if it is known not to have done so. */
 export type LinkedNode = StaleNode & { readonly isIdle: boolean };
 
+/** The dependencies that a service waits for: see `prerequisites.ts`. */
+export interface UnmetPrerequisite {
+  readonly awaited: readonly ServiceId[];
+  /** For people, such as `shop_migrate has failed`. It names one that has failed, or else the first. */
+  readonly text: string;
+  /** Set if that dependency has failed, so that waiting will not help. */
+  readonly failedTask?: TaskId;
+}
+
 export interface DraftScope {
   readonly view: View;
   readonly nowMs: number;
@@ -138,6 +147,10 @@ export class Draft {
   readonly mayInterrupt = new Set<TaskId>();
   /** The successor of a replica that missed the update has just failed. */
   hasLateFailure = false;
+  /** A replica that has ended gets its update once a node of its site is back. */
+  awaitsReturn = false;
+  /** What the current version waits for before its first task gets a node. */
+  unmet: UnmetPrerequisite | undefined;
   /** The real rows of dormant tasks, by the IDs of their partners: see `setDormant`. */
   readonly #dormant = new Map<TaskId, TaskObject>();
   readonly #creations = new Map<TaskId, Creation>();

@@ -2,16 +2,14 @@
  * A replica keeps its version until an update reaches it (ADR 106). Otherwise a crash, a reboot or a drain would bypass
  * the update's parallelism, its failure action and its preparation.
  */
-import { findPin } from '../../../model/pins.js';
 import { PREDEFINED_NETWORKS, type TaskObject } from '../../../model/service-model.js';
 import type { NetworkId } from '../../../model/swarm-model.js';
 import { isInterruption } from '../../../model/task-causes.js';
 import { isRolledOut, resolveUpdate } from '../../../model/update-config.js';
 import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.js';
 import type { Draft } from './draft.js';
-import { isAllowed, isSame, Outdated } from './outdated.js';
-import type { Slot } from './task-state.js';
-import { hasEndedByItself, hasFailedEarly, isDown, isWanted } from './task-state.js';
+import { isSame, Outdated } from './outdated.js';
+import { hasEndedByItself, hasFailedEarly, isWanted } from './task-state.js';
 import { isPaused } from './update-waits.js';
 
 /** Returns whether the current spec has failed on the task's replica, which was then rolled back alone. */
@@ -25,7 +23,7 @@ export const isRejected = ({ service }: Draft, task: TaskObject): boolean =>
 /** Returns the task whose version the replacement of an ended task gets, unless that is the service's version. */
 export function keepAfterExit(draft: Draft, task: TaskObject): TaskObject | undefined {
   if (!mayCopy(draft, task)) return undefined;
-  if (skipsUpdate(draft, task)) return task;
+  if (skipsUpdate(draft, task) || draft.unmet) return task;
   // A replica that was already failing has nothing to lose, and its peers may need the fix to start at all.
   const hasServed = task.keptAt === draft.service.specVersion || wasServing(draft, task);
   return hasServed && !isRejected(draft, task) ? task : undefined;
@@ -55,9 +53,9 @@ export function keepInVacantSlots(
     const last = rows.findLast(({ runningAtMs }) => runningAtMs !== undefined);
     // A host that was shut down serves its old version again while it downloads the new one.
     const wasInterrupted = last?.slot === 0 && hasEndedByItself(last);
-    if (last && (wasInterrupted || skipsUpdate(draft, last)) && keepAfterExit(draft, last))
-      return last;
-    if (!isOpen && !isPaused(draft.service)) return undefined;
+    const mayStay = last && (wasInterrupted || skipsUpdate(draft, last) || draft.unmet);
+    if (mayStay && keepAfterExit(draft, last)) return last;
+    if (!isOpen && !draft.unmet && !isPaused(draft.service)) return undefined;
     if (unreached === null)
       unreached = [...draft.tasks.values()].find((task) => !task.skips && isUnreached(task));
     return unreached;
@@ -74,29 +72,6 @@ export function wasServing(draft: Draft, task: TaskObject): boolean {
   if (task.runningAtMs === undefined && !hasEndedByItself(task)) return restartsServedVersion(task);
   if (restartsServedVersion(task) && isInterruption(task.status)) return true;
   return !hasFailedEarly(task, resolveUpdate(draft.service.spec).monitorMs);
-}
-
-/**
- * Returns a test for replicas that can run only on nodes that are down. An update leaves them for later, because their
- * nodes can serve the present version while they download the new one.
- */
-export function findOfflineReplicas(draft: Draft): (slot: Slot) => boolean {
-  const { view } = draft.scope;
-  let areAllDown: boolean | undefined;
-  const lacksNode = ({ key }: Slot) => {
-    const pin = draft.isPinned ? findPin(draft.pins, Number(key)) : undefined;
-    if (pin !== undefined) return view.node(pin.nodeId)?.state === 'down';
-    if (areAllDown === undefined) {
-      const allowed = [...view.nodes()].filter((node) => isAllowed(draft, node));
-      areAllDown = allowed.length > 0 && allowed.every(isDown);
-    }
-    return areAllDown;
-  };
-  const isWaiting = (task: TaskObject, { key }: Slot) =>
-    task.nodeId === undefined &&
-    ((task.standsInFor !== undefined && draft.standby.has(key)) ||
-      (mayCopy(draft, task) && restartsServedVersion(task)));
-  return (slot) => slot.live.every((task) => isWaiting(task, slot)) && lacksNode(slot);
 }
 
 /** Returns whether the task is outdated, and another one with its spec could still be placed and started. */

@@ -38,12 +38,14 @@ import { settleDrains } from './drains.js';
 import { noncompliantTasks } from './enforcer.js';
 import { settleMoves } from './moves.js';
 import { NodeLoads } from './node-load.js';
+import { withdrawUntried } from './offline-sites.js';
 import { isSame } from './outdated.js';
 import { OwnTimes } from './own-times.js';
 import { PinHolds } from './pin-holds.js';
 import type { ReplicaPin } from './pin-places.js';
 import { PinScheduler } from './pins.js';
 import { isPending, REFUSED_RETRY_MS, scheduleTasks } from './placement.js';
+import { findUnmetPrerequisite } from './prerequisites.js';
 import { reap } from './reaper.js';
 import { startReady } from './restart.js';
 import { reconcileRuns } from './runs.js';
@@ -136,6 +138,10 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
    * end at the same moment, so the services are then reconciled through the rate-limited queue.
    */
   readonly #withKept = new Set<ServiceId>();
+  /** The services that wait for a dependency, by that dependency. Its next change reconciles them. */
+  readonly #dependants = new Map<ServiceId, Set<ServiceId>>();
+  /** Services without a desired task, whose update begins when a node of their site returns. */
+  readonly #awaitingReturn = new Set<ServiceId>();
   /** Services whose last commands the store rejected, with the reason and the time to retry. */
   readonly #refused = new Map<ServiceId, { readonly untilMs: number; readonly reason: string }>();
   #shouldSchedule = true;
@@ -221,6 +227,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
         const id = (change.after ?? change.before)?.id;
         if (id === undefined) return;
         this.#trackService(id, change.after);
+        this.#wakeDependants(id, nowMs);
         if (
           change.before?.specVersion !== change.after?.specVersion ||
           !isUpdating(change.after?.updateStatus)
@@ -267,6 +274,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
       for (const task of this.#view.tasksOnNode(id))
         if (!hasReturned || isWanted(task)) this.#affected.add(task.serviceId);
     }
+    if (!isDown(after)) for (const service of this.#awaitingReturn) this.#affected.add(service);
     this.#shouldSchedule = true;
     for (const service of this.#global) this.#dirty.add(service);
     this.#schedulePass(nowMs);
@@ -296,6 +304,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     this.#loads.change(before, after, nowMs);
     const task = after ?? before;
     if (task === undefined) return;
+    this.#wakeDependants(task.serviceId, nowMs);
     if (after !== undefined) this.#trackTask(after, nowMs);
     else {
       this.#pending.delete(task.id);
@@ -387,6 +396,11 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     );
   }
 
+  #wakeDependants(id: ServiceId, nowMs: number): void {
+    for (const dependant of this.#dependants.get(id) ?? []) this.#markDirty(dependant, nowMs);
+    this.#dependants.delete(id);
+  }
+
   #markDirty(id: ServiceId, nowMs: number): void {
     this.#dirty.add(id);
     this.#schedulePass(nowMs);
@@ -448,7 +462,11 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     );
     const wake = (id: ServiceId, atMs: number) =>
       this.#wakes.set(id, Math.min(atMs, this.#wakes.get(id) ?? atMs));
-    for (const [id, { wakeAtMs }] of pass.drafts) if (wakeAtMs !== undefined) wake(id, wakeAtMs);
+    for (const [id, { wakeAtMs, unmet }] of pass.drafts) {
+      if (wakeAtMs !== undefined) wake(id, wakeAtMs);
+      for (const one of unmet?.awaited ?? [])
+        entryOf(this.#dependants, one, () => new Set()).add(id);
+    }
     for (const [id, { untilMs }] of this.#refused) wake(id, untilMs);
     this.#loads.prune((id) => this.#view.node(id) !== undefined);
     this.#isBusy = this.#groups.length > 0;
@@ -486,12 +504,14 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     this.#wakes.delete(id);
     this.#withStandby.delete(id);
     this.#withKept.delete(id);
+    this.#awaitingReturn.delete(id);
     if ((this.#refused.get(id)?.untilMs ?? 0) <= nowMs) this.#refused.delete(id);
     const draft = pass.draft(id);
     if (draft === undefined) return undefined;
     reconcile(draft);
     if (draft.standby.size > 0) this.#withStandby.add(id);
     if (draft.kept.size > 0) this.#withKept.add(id);
+    if (draft.awaitsReturn) this.#awaitingReturn.add(id);
     return draft;
   }
 
@@ -550,7 +570,12 @@ class Pass {
 
   draft(id: ServiceId): Draft | undefined {
     const service = this.scope.view.service(id);
-    return service && entryOf(this.drafts, id, () => new Draft(service, this.scope, this.loads));
+    if (service === undefined) return undefined;
+    return entryOf(this.drafts, id, () => {
+      const draft = new Draft(service, this.scope, this.loads);
+      draft.unmet = findUnmetPrerequisite(draft);
+      return draft;
+    });
   }
 }
 
@@ -578,6 +603,7 @@ function reconcile(draft: Draft): void {
   else {
     settleSwitchovers(draft);
     withdrawStranded(draft);
+    withdrawUntried(draft);
     settleMoves(draft);
     settleDrains(draft);
     settleCutOff(draft);

@@ -3,7 +3,7 @@
 import { entryOf } from '../../../base/collections.js';
 import { compareTaskStates, type TaskObject } from '../../../model/service-model.js';
 import { hasCause } from '../../../model/task-causes.js';
-import { writeNoNode } from '../../../model/task-reasons.js';
+import { writeNoNode, writeReason } from '../../../model/task-reasons.js';
 import { awaitsSite } from './cut-off.js';
 import type { Draft } from './draft.js';
 import { hostPortsOf, isActive } from './node-load.js';
@@ -11,7 +11,7 @@ import type { PinPlacement, PinScheduler } from './pins.js';
 import { GroupScheduler, type SchedulerScope } from './scheduler.js';
 import { slotsAwaitingStop, stopBlockingTasks } from './start-first.js';
 import { isWithdrawing } from './switchovers.js';
-import { isDrained, isFinished, isWanted, keyOf } from './task-state.js';
+import { isDrained, isFinished, isUntried, isWanted, keyOf } from './task-state.js';
 
 /** Delay before a service is reconciled again after the store refused a command. */
 export const REFUSED_RETRY_MS = 5_000;
@@ -32,6 +32,7 @@ export function scheduleTasks(
   const withdrawing = new Set(
     [...draft.tasks.values()].filter((task) => isWithdrawing(draft, task)).map(keyOf),
   );
+  const order = draft.unmet && writeReason('awaitsDependency', { lack: draft.unmet.text });
   const unplaced: TaskObject[] = [];
   for (const task of [...draft.tasks.values()]) if (!isFinished(task)) noteLeaving(draft, task);
   for (const task of [...draft.tasks.values()]) {
@@ -45,17 +46,19 @@ export function scheduleTasks(
     const scheduler = entryOf(schedulers, task.specVersion, () => new GroupScheduler(task, scope));
     const predecessor = findPredecessor(draft, task);
     const find = () => pins?.place(task, scheduler) ?? place(task, scheduler, predecessor);
+    const wait = refusal ?? (isUntried(task) ? order : undefined);
     const { assignment, error }: PinPlacement =
-      refusal !== undefined
-        ? { error: refusal }
+      wait !== undefined
+        ? { error: wait }
         : predecessor
           ? scheduler.without(predecessor, find)
           : find();
     if (assignment === undefined && error === undefined) continue;
-    if (error !== undefined && task.specVersion === draft.service.specVersion) unplaced.push(task);
+    const isCurrent = task.specVersion === draft.service.specVersion;
+    if (error !== undefined && wait === undefined && isCurrent) unplaced.push(task);
     const mayInterrupt =
       predecessor && (draft.mayInterrupt.has(task.id) || isDrained(draft.nodeOf(predecessor)));
-    if (mayInterrupt && refusal === undefined && isDeadlocked(draft, task, predecessor, error))
+    if (mayInterrupt && wait === undefined && isDeadlocked(draft, task, predecessor, error))
       draft.desire(predecessor, 'shutdown');
     if (error !== undefined && error === task.status.error) continue;
     if (!draft.takeBudget()) break;
@@ -70,7 +73,7 @@ export function scheduleTasks(
       draft.setStatus(task, { ...task.status, state: 'pending', atMs: draft.nowMs, error });
   }
   const current = schedulers.get(draft.service.specVersion);
-  if (current !== undefined && refusal === undefined && unplaced.length > 0 && !draft.isPinned)
+  if (current !== undefined && unplaced.length > 0 && !draft.isPinned)
     stopBlockingTasks(draft, unplaced, current);
 }
 

@@ -48,6 +48,13 @@ export function isFinished(task: TaskObject): boolean {
   return isTerminal(task.status.state) || compareTaskStates(task.status.state, 'assigned') < 0;
 }
 
+/** The task has never had a node, and neither restarts nor moves another one. */
+export function isUntried(task: TaskObject): boolean {
+  const { status, startsAtMs, keptAt, movedFrom } = task;
+  const continues = startsAtMs !== undefined || keptAt !== undefined || movedFrom !== undefined;
+  return compareTaskStates(status.state, 'assigned') < 0 && !continues;
+}
+
 /** Tasks must not run on this node (swarmkit's `InvalidNode`). */
 export function isInvalid(node: NodeObject | undefined): boolean {
   return isDown(node) || isDrained(node);

@@ -80,6 +80,8 @@ function describe(draft: Draft, stored: UpdateStatus, decision: UpdateDecision):
     case 'server-errors':
       if (decision.cause === undefined) return { ...stored, verdict: readVerdict(stored) };
       return describeErrors(draft, status, decision.cause);
+    case 'dependency':
+      return describeDependency(draft, status, decision);
     case 'agent-down':
       return describeWait(draft, status, decision.nodes);
     case 'task-overdue':
@@ -126,7 +128,8 @@ function describe(draft: Draft, stored: UpdateStatus, decision: UpdateDecision):
 
 function withoutHold({ hold, ...status }: UpdateStatus): UpdateStatus {
   const cause = status.verdict?.finding?.cause;
-  if (hold === undefined && cause !== 'task-overdue' && cause !== 'not-serving') return status;
+  const isInMessage = cause === 'task-overdue' || cause === 'not-serving' || cause === 'dependency';
+  if (hold === undefined && !isInMessage) return status;
   return {
     ...status,
     message: writeReason(status.state === 'updating' ? 'updating' : 'rollingBack'),
@@ -220,6 +223,24 @@ function describeErrors(
     hold: cause === 'trial' ? 'trial' : 'wait',
     message: writeReason('held', { what, finding: evidence, remedy: advice.remedy }),
     verdict: { state: 'held', finding: { cause: 'server-errors', evidence }, ...advice },
+  };
+}
+
+function describeDependency(
+  draft: Draft,
+  status: UpdateStatus,
+  { unmet: { text: evidence, failedTask: task } }: DecisionOf<'dependency'>,
+): Described {
+  const end = task ? 'correct the dependency, and deploy again' : 'it resumes when that changes';
+  return {
+    ...status,
+    message: writeReason('awaitsDependency', { lack: evidence }),
+    verdict: {
+      state: 'held',
+      finding: { cause: 'dependency', evidence, ...(task && { task }) },
+      steps: [task ? 'redeploy' : 'wait', 'continue'],
+      remedy: `${end}; to continue anyway, run ${continueCommand(draft.service.spec.name, true)}`,
+    },
   };
 }
 

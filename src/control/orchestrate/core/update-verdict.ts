@@ -22,7 +22,7 @@ import {
   type TrafficFinding,
   VERDICT_LEVEL,
 } from '../../../model/updates/verdict.js';
-import type { Draft, StaleNode } from './draft.js';
+import type { Draft, StaleNode, UnmetPrerequisite } from './draft.js';
 import { hasFailedEarly, isUpdating, isWanted } from './task-state.js';
 import { isDone, isRunning, type Progress, type RolloutConfig } from './update-progress.js';
 
@@ -48,6 +48,7 @@ export type UpdateDecision =
     }
   /** `cause` is absent while a new leader keeps the hold of its predecessor. */
   | { readonly kind: 'server-errors'; readonly cause?: HoldCause }
+  | { readonly kind: 'dependency'; readonly unmet: UnmetPrerequisite }
   | { readonly kind: 'agent-down'; readonly nodes: readonly StaleNode[] }
   | { readonly kind: 'task-overdue'; readonly task: TaskObject; readonly text: OverdueText }
   | { readonly kind: 'task-unplaced'; readonly task: TaskObject }
@@ -73,6 +74,7 @@ export function decideUpdate(draft: Draft, rollout: Rollout): UpdateDecision {
   const isStarted = draft.service.updateStatus !== undefined;
   return (
     (isStarted ? findFailure(draft, rollout) : undefined) ??
+    (draft.unmet && { kind: 'dependency', unmet: draft.unmet }) ??
     evaluateTraffic(draft) ??
     (nodes.length > 0 ? { kind: 'agent-down', nodes } : undefined) ??
     findStuckTask(draft, progress) ??

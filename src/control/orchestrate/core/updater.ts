@@ -113,7 +113,7 @@ function advance(
     : draft.hasLateFailure && findFailure(draft, rollout);
   if (decision) storeDecision(draft, rollout, decision);
   if (decision && decision.kind === 'task-failed') return true;
-  if (evaluateTraffic(draft)) return false;
+  if (draft.unmet || evaluateTraffic(draft)) return false;
   // A node whose agent is down cannot learn of new tasks, and keeps sending traffic to the old ones. So an update waits
   // for such nodes before replacing running tasks. A rollback is urgent, so it replaces them anyway, and waits only
   // before reporting that it has completed.

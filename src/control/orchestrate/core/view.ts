@@ -23,6 +23,8 @@ export interface View {
   nodes(): Iterable<NodeObject>;
   /** Includes services marked for removal. */
   service(id: ServiceId): ServiceObject | undefined;
+  /** Excludes services marked for removal. */
+  serviceByName(name: string): ServiceObject | undefined;
   services(): Iterable<ServiceObject>;
   task(id: TaskId): TaskObject | undefined;
   tasks(): Iterable<TaskObject>;

@@ -260,6 +260,20 @@ t.test('services that are short of tasks or crash', async (t) => {
       },
     ],
     [
+      [makeTask('running', 900, { specVersion: 0 })],
+      ...([1, 'warning update_paused web', /^web keeps its old version, because m has/] as const),
+      {
+        updateStatus: {
+          state: 'updating',
+          message: '',
+          verdict: {
+            state: 'held',
+            finding: { cause: 'dependency', evidence: 'm has failed', task: 'of m' },
+          },
+        },
+      },
+    ],
+    [
       [makeTask('running', 900)],
       ...([1, 'warning update_paused web', /^the rollback of web is held/] as const),
       { updateStatus: { state: 'rollback_started', message: '', hold: 'wait' } },

@@ -553,6 +553,10 @@ export const createSwarmProblem = defineProblems({
     evidence: [verdict.finding?.evidence ?? []].flat(),
     remedy: verdict.remedy ?? `run 'shoal service inspect --pretty ${stored.spec.name}'`,
   }),
+  'update_paused/dependency': (f: OfService & { verdict: UpdateVerdict }) => ({
+    text: `${f.service.name} keeps its old version, because ${f.verdict.finding?.evidence}`,
+    remedy: `correct that service and deploy again, or run ${continueCommand(f.service.name, true)}`,
+  }),
   'update_paused/unplaced': (f: Unplaced) => ({
     text: `the update of ${f.service.name} waits: ${quote(f, f.task.status.error)}`,
     remedy: joinAdvice(adviseOnPlacement(f, f.obstacles), adviseOnRollback(f)),

@@ -58,6 +58,9 @@ function describeVerdict(
     const fields = { ...f, status, verdict, undone };
     return { ...createSwarmProblem('update_paused/failed', fields), since };
   }
+  // A dependency that is only slow has its own problem, if any.
+  if (cause === 'dependency' && taskId !== undefined)
+    return { ...createSwarmProblem('update_paused/dependency', { ...f, verdict }), since };
   if (status.hold || (verdict.state === 'held' && cause === 'not-serving'))
     return {
       ...createSwarmProblem('update_paused/held', { stored, verdict }),

@@ -1,0 +1,133 @@
+/**
+ * Enforces `shoal.stack.after`: a version of a service starts only once its dependencies have come far enough.
+ *
+ * The CLI enforces `depends_on` by writing each service in its turn, but cannot wait for a site that is offline. The
+ * conditions here are never stricter than the CLI's, so they delay no deployment that it has let proceed. They apply
+ * only until the version's first task has a node, so they never delay a restart or a move.
+ */
+import { readLabel } from '../../../model/labels.js';
+import {
+  NAMESPACE_LABEL,
+  type ServiceObject,
+  type TaskObject,
+} from '../../../model/service-model.js';
+import { SITES_LEVEL } from '../../../model/sites.js';
+import type { Prerequisite } from '../../../model/start-order.js';
+import type { TaskId } from '../../../model/swarm-model.js';
+import { isRolledOut } from '../../../model/update-config.js';
+import { readVerdict } from '../../../model/updates/older-verdict.js';
+import type { Draft, UnmetPrerequisite } from './draft.js';
+import { Outdated } from './outdated.js';
+import { hasEndedByItself, hasStarted, isUntried, isWanted, keyOf } from './task-state.js';
+import { isPaused } from './update-waits.js';
+import type { View } from './view.js';
+
+type Lack = Omit<UnmetPrerequisite, 'awaited'>;
+
+const LACKS = {
+  started: 'has not started yet',
+  healthy: 'is not healthy yet',
+  completed: 'has not completed yet',
+} as const;
+
+/** Returns what the service's current version waits for. The rules read it from `Draft.unmet`. */
+export function findUnmetPrerequisite(draft: Draft): UnmetPrerequisite | undefined {
+  const { service, scope } = draft;
+  const prerequisites = readLabel('shoal.stack.after', service.spec.labels);
+  if (prerequisites === undefined || !isOrdered(draft)) return undefined;
+  const unmet = prerequisites.flatMap(({ service: name, condition }) => {
+    const dependency = scope.view.serviceByName(name);
+    if (dependency === undefined || !isAwaited(service, dependency, condition)) return [];
+    const tasks = listCurrentTasks(scope.view, dependency);
+    if (service.isReturning && hasEndedBefore(draft, tasks)) return [];
+    const lack = evaluate(dependency, tasks, condition);
+    return lack ? { id: dependency.id, lack } : [];
+  });
+  const first = unmet.find(({ lack }) => lack.failedTask) ?? unmet[0];
+  return first && { ...first.lack, awaited: unmet.map(({ id }) => id) };
+}
+
+/** Returns whether the current version has yet to begin, and nothing exempts it from the order. */
+function isOrdered(draft: Draft): boolean {
+  const { service, scope } = draft;
+  const status = service.updateStatus;
+  if (scope.view.featureLevel < SITES_LEVEL || draft.isScheduled) return false;
+  if (status?.isUnchecked || status?.state.startsWith('rollback') || isRolledOut(service))
+    return false;
+  const outdated = new Outdated(draft);
+  // The draft shows some desired tasks as stopped, so this reads the stored rows.
+  const tasks = [...scope.view.tasksOfService(service.id)];
+  const runsOther = tasks.some((task) => isWanted(task) && outdated.has(task));
+  const isHistory = (task: TaskObject) =>
+    runsOther && !isWanted(task) && task.specVersion !== service.specVersion;
+  return tasks.every((task) => outdated.has(task) || isUntried(task) || isHistory(task));
+}
+
+function isAwaited(
+  service: ServiceObject,
+  { id, spec, job, isReturning }: ServiceObject,
+  condition: Prerequisite['condition'],
+): boolean {
+  if (id === service.id || spec.labels[NAMESPACE_LABEL] !== service.spec.labels[NAMESPACE_LABEL])
+    return false;
+  if (countReplicas(spec.mode) === 0 || job?.schedule !== undefined) return false;
+  // A stack's rollback ignores the order. It writes a migration only for a site that has missed it.
+  return !service.isReturning || (isReturning === true && condition === 'completed');
+}
+
+/** A migration that an earlier rollback wrote, and that has failed, must not block this one. */
+function hasEndedBefore({ service, scope }: Draft, tasks: readonly TaskObject[]): boolean {
+  const { startedAtMs = Infinity } = service.updateStatus ?? {};
+  return tasks.some(
+    (task) => (scope.times.translateTask(task).endedAtMs ?? Infinity) < startedAtMs,
+  );
+}
+
+const countReplicas = (mode: ServiceObject['spec']['mode']) =>
+  mode.kind === 'replicated'
+    ? mode.replicas
+    : mode.kind === 'replicated-job'
+      ? mode.totalCompletions
+      : undefined;
+
+function listCurrentTasks(view: View, service: ServiceObject): TaskObject[] {
+  const outdated = new Outdated({ service, nodeOf: ({ nodeId }) => nodeId && view.node(nodeId) });
+  return [...view.tasksOfService(service.id)].filter(
+    (task) => !outdated.has(task) && task.jobIteration === service.job?.iteration,
+  );
+}
+
+function evaluate(
+  dependency: ServiceObject,
+  tasks: readonly TaskObject[],
+  condition: Prerequisite['condition'],
+): Lack | undefined {
+  const { spec, updateStatus: status } = dependency;
+  const completed = tasks.filter((task) => task.status.state === 'complete');
+  const countSlots = (all: readonly TaskObject[]) => new Set(all.map(keyOf)).size;
+  const hasCompleted =
+    countSlots(completed) >= (countReplicas(spec.mode) ?? Math.max(1, countSlots(tasks)));
+  const isUndone = status?.state.startsWith('rollback') === true;
+  if (status && (isUndone || (isPaused(dependency) && !hasCompleted))) {
+    const { rolledBackFor, finding = rolledBackFor } = readVerdict(status);
+    const text = `the update of ${spec.name} ${isUndone ? 'was rolled back' : 'has failed'}`;
+    return { text, ...(finding?.task && { failedTask: finding.task as TaskId }) };
+  }
+  const isMet =
+    condition === 'completed'
+      ? hasCompleted
+      : completed.length > 0 || tasks.some(condition === 'healthy' ? isReady : hasBeenStarted);
+  if (isMet) return undefined;
+  const failed = tasks.some(isWanted)
+    ? undefined
+    : tasks.find((task) => hasEndedByItself(task) && !completed.includes(task));
+  return failed
+    ? { text: `${spec.name} has failed`, failedTask: failed.id }
+    : { text: `${spec.name} ${LACKS[condition]}` };
+}
+
+const isReady = (task: TaskObject) => task.status.state === 'running' && isWanted(task);
+
+/** A restart does not undo a start. */
+const hasBeenStarted = (task: TaskObject) =>
+  hasStarted(task) || task.runningAtMs !== undefined || task.status.state === 'failed';
