@@ -5,7 +5,7 @@ import { code, formatTable } from './tables.js';
 
 /** A label belongs to the first subject whose pattern matches the part of its name after `shoal.`. */
 const SUBJECTS: readonly (readonly [title: string, names: RegExp, page: string])[] = [
-  ['HTTPS', /^http\./, '[Serve a site by HTTPS](../https.md)'],
+  ['HTTPS', /^http\./, '[Serve a website over HTTPS](../https.md)'],
   ['Certificates', /^acme\./, '[Certificates](certificates.md)'],
   [
     'Published ports',

@@ -36,7 +36,7 @@ export interface HttpFacts {
     string,
     { readonly hosts: ReadonlySet<string>; readonly digest: readonly string[] }
   >;
-  /** The nodes behind NAT that have the key of a site, but none of its tasks. */
+  /** The nodes behind NAT that have the key of a hostname, but none of its tasks. */
   readonly natHolders?: readonly string[];
   /** What keeps the leader from creating the proxy. */
   readonly obstacle: string | undefined;
@@ -109,7 +109,7 @@ export const createHttpProblem = defineProblems({
     explains: [`clients ${f.serviceId}`],
   }),
   key_behind_nat: (f: { nodes: readonly NodeFacts[] }) => ({
-    text: `the HTTP proxy on ${listNodes(f.nodes)}, behind NAT, has the TLS keys of sites that have no task there`,
+    text: `the HTTP proxy on ${listNodes(f.nodes)}, behind NAT, has the TLS keys of hostnames that have no task there`,
     remedy:
       "if a node could be stolen, run 'shoal node update --label-add shoal.untrusted=true NODE'; the value false dismisses this note",
   }),
