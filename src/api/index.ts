@@ -29,6 +29,7 @@ export type { clusterJson } from './wire/cluster-json.js';
 export * from './wire/errors.js';
 export { read as readBody } from './wire/fields.js';
 export type { HostContainer } from './wire/host-container-json.js';
+export { readNetworkSpec } from './wire/network-requests.js';
 export type { nodeJson } from './wire/node-json.js';
 export type * from './wire/records.js';
 export type { behindJson, serviceJson } from './wire/service-json.js';

@@ -106,6 +106,7 @@ t.test('a stack with build', { skip, timeout: 240_000 }, async (t) => {
     const id = () => local.docker('images', '-q', 'shoal.invalid/shop_web');
     const cached = id();
     t.match(await source.deploy(['--wait']).finished, { code: 0, stderr: /shop_web: unchanged/ });
+    t.match(await source.deploy(['--dry-run']).finished, { stdout: /^shop is up to date\n$/ });
     source.write({ 'compose.yml': compose(', no_cache: true') });
     utimesSync(join(source.path, 'version'), 1, 1);
     t.match(await source.deploy(['--wait']).finished, { code: 0, stderr: /shop_web: unchanged/ });
@@ -128,6 +129,12 @@ t.test('a stack with build', { skip, timeout: 240_000 }, async (t) => {
     source.write({ 'compose.yml': compose() });
     t.equal((await source.deploy().finished).code, 0);
     source.write({ version: '3' });
+    // The deployment below still has that layer to send.
+    t.match(await source.deploy(['--dry-run']).finished, {
+      code: 0,
+      stdout: /^Would update service shop_web\n {2}image: restarts shop_web\.1 on node1$/m,
+      stderr: /shop_web: would send 1 of 3 layers/,
+    });
     const link = await relay(t, socket, Number.POSITIVE_INFINITY, 'cut');
     t.match(await source.deploy(['--socket', link.socket, '--wait']).finished, {
       code: 0,

@@ -1,7 +1,7 @@
 // @covers src/cli/stack src/model/updates/outdated.ts src/api/core/equal-spec.ts
 /** What `stack deploy --dry-run` predicts is what the deployment then does. */
 import { writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import t from 'tap';
 import type { NodeJson, TaskJson } from '../../src/cli/client/docker-json.js';
 import { skipUnless } from '../support/prerequisites.js';
@@ -210,9 +210,19 @@ t.test('a dry run', { skip: skipUnless('lab'), timeout: 300_000 }, async (t) => 
   });
 
   await t.test('it fails like the deployment', async (t) => {
+    writeFileSync(join(dirname(path), 'large'), 'x'.repeat(500 * 1024));
     for (const file of [
       { services: { a: { ...IDLE, ports: ['9:9'] }, b: { ...IDLE, ports: ['9:9'] } } },
       { services: { a: { ...IDLE, networks: ['n'] } }, networks: { n: { external: true } } },
+      {
+        services: { a: { ...IDLE, networks: ['n'] } },
+        networks: { n: { driver_opts: { encrypted: 'perhaps' } } },
+      },
+      {
+        services: { a: { ...IDLE, secrets: ['s'] } },
+        secrets: { s: { name: 's'.repeat(65), content: 'x' } },
+      },
+      { services: { a: { ...IDLE, secrets: ['s'] } }, secrets: { s: { file: 'large' } } },
       { services: { env: merge({ deploy: GLOBAL }) } },
       { services: { a: merge({ deploy: on('nonsense') }) } },
     ]) {
@@ -220,5 +230,23 @@ t.test('a dry run', { skip: skipUnless('lab'), timeout: 300_000 }, async (t) => 
       t.not(result.code, 0);
       t.strictSame(result, await deploy(file));
     }
+  });
+
+  await t.test('after a paused update, it names the tasks that are left', async (t) => {
+    const file = (version: string) => {
+      const command = ['sh', '-c', `test ${version} = 1 && exec sleep 1000`];
+      const update_config = { monitor: '2s', order: 'stop-first', failure_action: 'pause' };
+      return { services: { a: merge({ command, deploy: { replicas: 2, update_config } }) } };
+    };
+    succeeded(t, await deploy(file('1'), '--wait'));
+    t.match(await deploy(file('2'), '--wait'), { code: 1, stderr: /\bpaused/ });
+    const tasks = await get<TaskJson[]>('/tasks');
+    const spared = tasks.find(
+      ({ Spec, Status }) => Status.State === 'running' && /test 1 = 1/.test(JSON.stringify(Spec)),
+    );
+    t.match(
+      succeeded(t, await preview(file('2'))),
+      new RegExp(`^Would update service shop_a\n  restarts shop_a.${spared?.Slot} on node1\n`),
+    );
   });
 });

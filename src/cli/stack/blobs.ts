@@ -100,7 +100,10 @@ function toBody({ name, data, labels, templating }: PlannedBlob, version: string
   };
 }
 
-/** Finds the version with the blob's content, by updates that change nothing. After a rollback that is not the newest. */
+/**
+ * Finds the version with the blob's content, by updates that change nothing. After a rollback that is not the newest.
+ * Without one, it checks that the managers would accept a new version.
+ */
 export async function matchBlob(api: SwarmApi, blob: PlannedBlob): Promise<MatchedBlob> {
   if (blob.external) return { ...blob, match: blob.versions[0], isKept: true };
   for (const match of blob.versions) {
@@ -114,7 +117,11 @@ export async function matchBlob(api: SwarmApi, blob: PlannedBlob): Promise<Match
       if (!isContentChange(error)) throw error;
     }
   }
-  return { ...blob, match: undefined, isKept: false };
+  const created = { ...blob, match: undefined, isKept: false };
+  const { checkBlob } = await import('../../control/store/index.js');
+  const { Name: name, Labels: labels } = toBody(blob, versionName(created));
+  checkBlob(blob.kind === 'secrets' ? 'secret' : 'config', { name, labels }, blob.data);
+  return created;
 }
 
 /**

@@ -151,6 +151,12 @@ async function checkSpec(
   return spec;
 }
 
+async function checkNetwork({ body }: StackNetwork): Promise<void> {
+  const api = await import('../../api/index.js');
+  const store = await import('../../control/store/index.js');
+  store.checkNetworkSpec(api.readNetworkSpec(body));
+}
+
 interface PortUse {
   readonly service: string;
   /** Such as `80/tcp`. */
@@ -239,6 +245,7 @@ async function planNetworks(
     if (!external) {
       if (present?.Name === name)
         throw specError(where, `network ${name} exists outside this stack: set external: true`);
+      await about(where, checkNetwork(network));
       missing.set(name, network);
     } else if (present === undefined)
       throw specError(where, `external network ${name} does not exist: create it first`);

@@ -3,6 +3,7 @@
 export { addressShortage, countAddresses, isTaskTableFull } from './core/capacity.js';
 export type { Command, CommandBody, Transaction } from './core/command.js';
 export { decide, isCommand } from './core/decide.js';
+export { checkBlob } from './core/decide-blob.js';
 export { checkClusterSpec } from './core/decide-cluster.js';
 export * from './core/decide-encryption.js';
 export { attachProxies } from './core/decide-http.js';
@@ -25,6 +26,7 @@ export {
 } from './core/level.js';
 export * from './core/machine.js';
 export { shouldMoveIngress } from './core/move-ingress.js';
+export { checkNetworkSpec } from './core/network-spec.js';
 export { constraintsInTheWay, serviceProblem, withNodeProblem } from './core/problems.js';
 export { blocksOfNode, serverBlocks, subnetConflict, underlayBlocks } from './core/routes.js';
 export type { ClusterSecrets, SecretRow } from './core/rows.js';

@@ -37,8 +37,7 @@ const BASE64 = /^(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$
 
 export function createBlob(state: ReadonlyState, kind: BlobKind, command: Create): Decision {
   const { id, spec, data } = command;
-  checkSpec(spec);
-  checkData(kind, data);
+  checkBlob(kind, spec, data);
   if (state[`${kind}ByName`](spec.name) !== undefined)
     throw refuse(
       { code: 'SWARM_NAME_TAKEN', kind, name: spec.name },
@@ -47,6 +46,11 @@ export function createBlob(state: ReadonlyState, kind: BlobKind, command: Create
   checkCapacity(state, kind, data.length);
   const row = { id, ...newMeta(state, command.atMs), spec, data } as StoreRows[BlobKind];
   return { id, changes: [change(state, kind, id, row)] };
+}
+
+export function checkBlob(kind: BlobKind, spec: SecretSpec, data: string): void {
+  checkSpec(spec);
+  checkData(kind, data);
 }
 
 function checkSpec(spec: SecretSpec): void {
