@@ -18,6 +18,7 @@ export const FEATURE_COMMANDS: CommandModules = {
 };
 
 const DEPLOY_STEPS: readonly (() => Promise<DeployStep>)[] = [
+  async () => (await import('./fleets/cli/stack-step.js')).fleetsStep,
   async () => (await import('./https/cli/stack-routes.js')).routesStep,
   async () => (await import('./images/cli/stack-step.js')).buildsStep,
 ];

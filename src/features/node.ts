@@ -3,6 +3,7 @@ import { alertsOnNode } from './alerts/node.js';
 import { backupOnNode } from './backup/node.js';
 import { devicesOnNode } from './devices/node.js';
 import { exposureOnNode } from './exposure/node.js';
+import { fleetsOnNode } from './fleets/node.js';
 import { floatingOnNode } from './floating/node.js';
 import { httpsOnNode } from './https/node.js';
 import { imagesOnNode } from './images/node.js';
@@ -25,4 +26,5 @@ export const NODE_FEATURES: readonly NodeFeature[] = [
   alertsOnNode,
   routesOnNode,
   exposureOnNode,
+  fleetsOnNode,
 ];

@@ -25,6 +25,8 @@ export type ReleaseOrigin = (
 ) & {
   /** The store sets the authenticated caller, as `NAME@ADDRESS` or `NAME@NODE`. */
   readonly by?: string;
+  /** In an instance of a fleet: the number that this release has at all sites (feature level 12). */
+  readonly fleetRelease?: number;
 };
 
 /**
@@ -159,8 +161,9 @@ export function describeOutcome(release: ReleaseSummary): string {
 
 export function describeOrigin(origin: ReleaseOrigin): string {
   const by = origin.by === undefined ? '' : ` by ${origin.by}`;
-  if (origin.kind === 'rollback') return `rollback to ${origin.to}${by}`;
-  return `${origin.kind === 'deploy' ? 'deployment' : 'other commands'}${by}`;
+  const fleet = origin.fleetRelease === undefined ? '' : ` (fleet release ${origin.fleetRelease})`;
+  if (origin.kind === 'rollback') return `rollback to ${origin.to}${by}${fleet}`;
+  return `${origin.kind === 'deploy' ? 'deployment' : 'other commands'}${by}${fleet}`;
 }
 
 export function describeChange({ service, action, fields }: ReleaseChange): string {

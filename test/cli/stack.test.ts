@@ -61,7 +61,12 @@ class FakeSwarm {
     }
     if (kind === 'shoal' && this.release) {
       this.outcome = (body['result'] as Json | undefined)?.['outcome'] ?? this.outcome;
-      const releases = [1, 2].map((number) => ({ number, outcome: 'deployed', images: {} }));
+      const releases = [1, 2].map((number) => ({
+        number,
+        outcome: 'deployed',
+        origin: { kind: 'deploy' },
+        images: {},
+      }));
       const history = { stack: 'st', isKept: true, version: 1, nowMs: 0, releases };
       return { status: 200, value: { ...history, specs: this.release } };
     }

@@ -52,13 +52,14 @@ export const pathSegment = z
   .string()
   .regex(/^[\w.-]{1,64}$/, 'expected letters, digits, . - and _');
 const serviceName = z.string().max(255);
+const fleetRelease = z.int().min(1).max(1e12).exactOptional();
 export const deployLockBody = z.discriminatedUnion('action', [
   z.object({
     action: z.literal('take'),
     version: z.int().min(0),
     origin: z.discriminatedUnion('kind', [
-      z.object({ kind: z.literal('deploy') }),
-      z.object({ kind: z.literal('rollback'), to: z.int().min(1) }),
+      z.object({ kind: z.literal('deploy'), fleetRelease }),
+      z.object({ kind: z.literal('rollback'), to: z.int().min(1), fleetRelease }),
     ]),
     dependsOn: z
       .array(z.tuple([serviceName, serviceName]))

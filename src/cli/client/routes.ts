@@ -12,6 +12,7 @@ import type { CheckAnswer } from '../../features/policy/core/check.js';
 import type { SwarmFlows } from '../../features/policy/wire/flows.js';
 import type { Credential, IssuedCredential } from '../../model/access.js';
 import type { EncryptionStatus } from '../../model/encryption.js';
+import type { Fleet } from '../../model/fleets/fleet.js';
 import type { HistoryItem } from '../../model/history.js';
 import type { PathStatus } from '../../model/path-status.js';
 import type { RebalancePlan } from '../../model/rebalance.js';
@@ -60,6 +61,7 @@ export interface ShoalAnswers {
   [route: `GET tasks/${string}/ports`]: { readonly listening: number[] };
   [route: `POST services/${string}/run`]: { readonly iteration: number };
   [route: `GET stacks/${string}/releases`]: StackHistory;
+  'GET fleets': readonly Fleet[];
 
   'GET policy/check': CheckAnswer;
   'GET swarm-flows': SwarmFlows;

@@ -33,21 +33,37 @@ function ofStack(stack: string): RequestFilters {
   return { label: [`${NAMESPACE_LABEL}=${stack}`] };
 }
 
+interface SwarmApiOptions {
+  /** Prints no warnings about services: for those of Shoal itself, which the user cannot change. */
+  readonly isQuiet?: boolean;
+  /** All writes belong to this deploy lock, as `STACK/ID`. */
+  readonly turn?: string;
+  /** Gets the managers' warnings, instead of standard error. */
+  readonly warn?: (message: string) => void;
+  /** Replaces `allServices`, for a caller that has most of the list already. */
+  readonly listAll?: () => Promise<readonly ServiceJson[]>;
+}
+
 /** Typed wrappers around the API calls for a swarm's objects. */
 export class SwarmApi {
   /** A feature calls its own routes through it. */
   readonly client: AgentClient;
-  readonly #isQuiet: boolean;
+  readonly #options: SwarmApiOptions;
   readonly #writeHeaders: Readonly<Record<string, string>>;
 
-  /**
-   * @param isQuiet Prints no warnings about services: for those of Shoal itself, which the user cannot change.
-   * @param turn All writes belong to this turn of a stack, as `STACK/ID`.
-   */
-  constructor(client: AgentClient, { isQuiet = false, turn = '' } = {}) {
+  constructor(client: AgentClient, options: SwarmApiOptions = {}) {
     this.client = client;
-    this.#isQuiet = isQuiet;
-    this.#writeHeaders = turn === '' ? {} : { [DEPLOY_LOCK_HEADER]: turn };
+    this.#options = options;
+    this.#writeHeaders = options.turn ? { [DEPLOY_LOCK_HEADER]: options.turn } : {};
+  }
+
+  with(options: SwarmApiOptions): SwarmApi {
+    return new SwarmApi(this.client, { ...this.#options, ...options });
+  }
+
+  #warn(message: string): void {
+    if (this.#options.warn) this.#options.warn(message);
+    else console.error(`WARNING: ${printable(message)}`);
   }
 
   /** Returns the problems, nodes, services and ports of the swarm; on a worker, those that it knows. */
@@ -83,7 +99,7 @@ export class SwarmApi {
   }
 
   allServices(): Promise<readonly ServiceJson[]> {
-    return this.client.get('/services?status=true');
+    return this.#options.listAll?.() ?? this.client.get('/services?status=true');
   }
 
   /** @param id Id, name or unique id prefix. */
@@ -115,14 +131,14 @@ export class SwarmApi {
 
   async createNetwork(body: unknown): Promise<string> {
     const made = await this.#write<{ Id: string; Warning?: string }>('/networks/create', body);
-    if (made.Warning) console.error(`WARNING: ${printable(made.Warning)}`);
+    if (made.Warning) this.#warn(made.Warning);
     return made.Id;
   }
 
   async updateRoutes(network: string, changes: RouteChanges): Promise<void> {
     const path = `/shoal/v1/networks/${encodeURIComponent(network)}/routes`;
     const { warnings } = await this.#write<{ warnings: string[] }>(path, changes);
-    for (const warning of warnings) console.error(`WARNING: ${printable(warning)}`);
+    for (const warning of warnings) this.#warn(warning);
   }
 
   blobs(kind: BlobCollection, stack: string): Promise<readonly BlobJson[]> {
@@ -205,8 +221,7 @@ export class SwarmApi {
       spec,
       headers,
     );
-    if (!this.#isQuiet)
-      for (const warning of answer?.Warnings ?? []) console.error(`WARNING: ${printable(warning)}`);
+    if (!this.#options.isQuiet) for (const warning of answer?.Warnings ?? []) this.#warn(warning);
     return answer;
   }
 

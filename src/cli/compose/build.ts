@@ -52,6 +52,8 @@ export interface StackBuild {
   readonly platforms: readonly string[];
   /** The image gets these names in the local engine. */
   readonly tags: readonly string[];
+  /** The image's name in the swarm, if that is not the service's. */
+  readonly imageName?: string;
 }
 
 /** A service that also has an `image` is built only on request, or if `findMissingImages` asks for it. */

@@ -99,6 +99,18 @@ interface EnvFile {
  *
  * @returns Names for which `docker stack deploy` reads another value.
  */
+/** Reads an env file whose values take precedence over `fallback`, also where the file itself uses them. */
+export function readEnvValues(
+  path: string,
+  fallback: Variables,
+  reading: EnvFileReading,
+): ReadonlyMap<string, string> {
+  const values = new Map<string, string>();
+  const outer: Variables = (name) => values.get(name) ?? fallback(name);
+  addEnvFile(values, { path, required: true }, outer, reading);
+  return values;
+}
+
 function addEnvFile(
   values: Map<string, string>,
   file: EnvFile,

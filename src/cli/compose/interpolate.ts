@@ -1,7 +1,8 @@
 import { specError } from '../error.js';
 import type { Budget } from './budget.js';
 
-export type Warn = (message: string) => void;
+/** @param unset The variable's name, if the warning is about one that is not set. */
+export type Warn = (message: string, unset?: string) => void;
 
 /** Looks up a variable; `undefined` if it is not set. */
 export type Variables = (name: string) => string | undefined;
@@ -82,7 +83,7 @@ function plain(text: string, context: Context): Interpolated {
 
 function valueOfVariable(name: string, { variables, warn }: Context): string {
   const value = variables(name);
-  if (value === undefined) warn(`variable ${name} is not set: using an empty string`);
+  if (value === undefined) warn(`variable ${name} is not set: using an empty string`, name);
   return value ?? '';
 }
 

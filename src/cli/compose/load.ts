@@ -106,10 +106,10 @@ const normalProjectName = (name: string) =>
 /** Passes each warning on once, up to a limit. */
 export function withoutRepeats(warn: Warn): Warn {
   const shown = new Set<string>();
-  return (message) => {
+  return (message, unset) => {
     if (shown.size > WARNINGS_MAX || shown.has(message)) return;
     shown.add(message);
-    warn(shown.size > WARNINGS_MAX ? 'further warnings are not shown' : message);
+    warn(shown.size > WARNINGS_MAX ? 'further warnings are not shown' : message, unset);
   };
 }
 

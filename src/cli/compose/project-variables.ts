@@ -4,6 +4,8 @@ import type { Variables } from './interpolate.js';
 
 export interface VariableSources {
   readonly env: NodeJS.ProcessEnv;
+  /** These take precedence over `env`. */
+  readonly overrides?: Variables;
   /** `--env-file`. Default: those of `COMPOSE_ENV_FILES`, or else `.env`. */
   readonly envFiles?: readonly string[] | undefined;
 }
@@ -11,10 +13,11 @@ export interface VariableSources {
 /** @param directories Where to look for `.env`. Earlier ones take precedence, and the shell over all. */
 export function readProjectVariables(
   directories: readonly string[],
-  { env, envFiles }: VariableSources,
+  { env, envFiles, overrides }: VariableSources,
   reading: EnvFileReading,
 ): Variables {
-  const shell: Variables = (name) => (Object.hasOwn(env, name) ? env[name] : undefined);
+  const shell: Variables = (name) =>
+    overrides?.(name) ?? (Object.hasOwn(env, name) ? env[name] : undefined);
   const listed = envFiles ?? shell('COMPOSE_ENV_FILES')?.split(',').filter(Boolean) ?? [];
   if (listed.length > 0) return readVariables('.', listed, shell, reading);
   if (disablesEnvFile(shell, reading)) return shell;

@@ -2,6 +2,12 @@ import { Option } from 'commander';
 import { groupBy } from '../../base/collections.js';
 import { compareNames } from '../../base/compare-names.js';
 import { printable } from '../../base/printable.js';
+import {
+  checkNoFleetFlags,
+  FLEET_FLAGS,
+  type FleetFlags,
+  SITE_FLAG,
+} from '../../features/fleets/cli/flags.js';
 import { NAMESPACE_LABEL } from '../../model/service-model.js';
 import { query, SwarmApi } from '../client/swarm-api.js';
 import type { ShoalCommand } from '../command-tree.js';
@@ -10,6 +16,7 @@ import { findComposeFiles } from '../compose/default-files.js';
 import {
   formatCompose,
   type LoadedCompose,
+  type LoadOptions,
   loadCompose,
   toStack,
   withBuilds,
@@ -43,8 +50,8 @@ import { previewStack } from './dry-run.js';
 import { type ImageOptions, RESOLVE_MODES } from './images.js';
 import { addStackLogsCommand } from './logs.js';
 import { findMissingImages } from './missing-images.js';
-import { routedLast } from './network-routes.js';
 import { formatReleases, requireReleases, rollBackStack } from './releases.js';
+import { removeStack } from './remove.js';
 import type { DeployStep } from './step.js';
 import { awaitStopped, waitingFor } from './wait.js';
 
@@ -67,8 +74,10 @@ type FileFlags = FlagValues<typeof FILE_FLAGS> & { readonly skipInterpolation?: 
 
 interface StackFlags
   extends FileFlags,
+    FleetFlags,
     SocketFlags<'continueAnyway' | 'detach' | 'prune' | 'pushImages' | 'wait' | 'quiet'> {
   readonly 'detach=false'?: boolean;
+  readonly 'detach=true'?: boolean;
   readonly dryRun?: boolean;
   readonly withRegistryAuth?: boolean;
   readonly resolveImage: ImageOptions['resolveImage'];
@@ -77,22 +86,16 @@ interface StackFlags
 
 const warn = (message: string) => console.error(`warning: ${printable(message)}`);
 
-function load(flags: FileFlags, stack?: string): LoadedCompose {
+const loadFleets = () => import('../../features/fleets/cli/index.js');
+
+function toLoadOptions(flags: FileFlags, stack?: string): LoadOptions {
   const options = { env: process.env, warn, envFiles: flags.envFile };
   const paths = flags.composeFile ?? findComposeFiles(process.cwd(), options);
   // An override often has settings for development, so the user must see that it is used.
   if (flags.composeFile === undefined) console.error(printable(`Using ${paths.join(' and ')}`));
   const { profile: profiles, skipInterpolation, build: buildsAll } = flags;
   const discoveredFrom = flags.composeFile ? undefined : process.cwd();
-  return loadCompose({
-    ...options,
-    paths,
-    discoveredFrom,
-    stack,
-    profiles,
-    skipInterpolation,
-    buildsAll,
-  });
+  return { ...options, paths, discoveredFrom, stack, profiles, skipInterpolation, buildsAll };
 }
 
 function checkStackName(name: string): void {
@@ -175,7 +178,10 @@ async function runInterruptibly(
 async function deploy(name: string, flags: StackFlags, loadSteps: LoadSteps): Promise<void> {
   checkStackName(name);
   parseWaitTimeout(flags.waitTimeout);
-  const loaded = await withMissingImages(name, load(flags, name), flags);
+  if (flags.per !== undefined) return deployPerSite(name, flags, loadSteps);
+  checkNoFleetFlags(flags);
+  const file = loadCompose(toLoadOptions(flags, name));
+  const loaded = withBuilds(file, await findMissing(name, file, flags));
   const stack = await prepare(name, loaded, flags, await loadSteps());
   const { variablesOf, locations } = loaded;
   await runInterruptibly(name, flags, loadSteps, (api, options) =>
@@ -187,13 +193,28 @@ async function deploy(name: string, flags: StackFlags, loadSteps: LoadSteps): Pr
   );
 }
 
-async function withMissingImages(name: string, loaded: LoadedCompose, flags: StackFlags) {
-  if (flags.build || flags.pushImages || flags.resolveImage === 'never') return loaded;
+async function deployPerSite(name: string, flags: StackFlags, loadSteps: LoadSteps) {
+  if (flags.detach || flags['detach=true'])
+    throw usage('--per cannot be combined with --detach, because this command drives the rollout');
+  const { deployFleet } = await loadFleets();
+  const source = {
+    load: toLoadOptions(flags),
+    siteDir: flags.siteDir,
+    findMissing: (stack: string, loaded: LoadedCompose) => findMissing(stack, loaded, flags),
+  };
+  await runInterruptibly(name, flags, loadSteps, (api, options) =>
+    deployFleet(api, name, flags, source, options),
+  );
+}
+
+/** Returns the services that must be built, because their images cannot be pulled. */
+async function findMissing(name: string, { file }: LoadedCompose, flags: StackFlags) {
+  if (flags.build || flags.pushImages || flags.resolveImage === 'never') return [];
   const api = new SwarmApi(createAgentClient(flags));
-  const missing = await findMissingImages(api, name, loaded.file, credentialsOf(flags));
+  const missing = await findMissingImages(api, name, file, credentialsOf(flags));
   for (const one of missing)
     console.error(printable(`The image of ${one} cannot be pulled, so it is built`));
-  return withBuilds(loaded, missing);
+  return missing;
 }
 
 async function rollBack(
@@ -207,15 +228,25 @@ async function rollBack(
       `--to must be a release number from 'shoal stack history ${name}', not '${flags.to}'`,
     );
   const to = flags.to === undefined ? undefined : Number(flags.to);
-  await runInterruptibly(name, flags, loadSteps, (api, options) =>
-    rollBackStack(api, name, to, options),
-  );
+  await runInterruptibly(name, flags, loadSteps, async (api, options) => {
+    const { isFleet, rollBackFleet } = await loadFleets();
+    if (flags.site || (await isFleet(api, name)))
+      await rollBackFleet(api, name, to, flags.site, options);
+    else await rollBackStack(api, name, to, options);
+  });
 }
 
 async function showHistory(name: string, flags: SocketFlags<'json'>): Promise<void> {
   checkStackName(name);
   const client = createAgentClient(flags);
-  const history = requireReleases(name, await new SwarmApi(client).stackHistory(name));
+  const api = new SwarmApi(client);
+  const found = await api.stackHistory(name);
+  if (
+    found?.releases.length === 0 &&
+    (await (await loadFleets()).showFleetHistory(api, name, flags))
+  )
+    return;
+  const history = requireReleases(name, found);
   if (flags.json) printJson(history.releases);
   else {
     console.log(formatReleases(history));
@@ -229,7 +260,11 @@ function nothingFound(name: string): CliError {
   return refusedWith(404, `nothing found in stack: ${name}`);
 }
 
-const labelOf = (stack: string) => `${NAMESPACE_LABEL}=${stack}`;
+/** Lists the objects of a stack, or else those of all instances of the fleet with that name. */
+async function listOwn<Item>(name: string, list: (label: string) => Promise<readonly Item[]>) {
+  const own = await list(`${NAMESPACE_LABEL}=${name}`);
+  return own.length > 0 ? own : list(`shoal.fleet=${name}`);
+}
 
 async function list(flags: ListFlags): Promise<void> {
   const client = createAgentClient(flags);
@@ -243,16 +278,18 @@ async function list(flags: ListFlags): Promise<void> {
 async function services(name: string, flags: ListFlags): Promise<void> {
   const client = createAgentClient(flags);
   const { label = [], ...others } = parseFilterFlags(flags);
-  const filters = { ...others, label: [...label, labelOf(name)] };
-  const all = await client.get(`/services?${query(filters, { status: 'true' })}`);
+  const all = await listOwn(name, (own) =>
+    client.get(`/services?${query({ ...others, label: [...label, own] }, { status: 'true' })}`),
+  );
   if (all.length === 0 && flags.filter === undefined) throw nothingFound(name);
   printServices(client, all, flags);
 }
 
 async function ps(name: string, flags: ListFlags): Promise<void> {
   const client = createAgentClient(flags);
-  const filters = await taskFilters(client, flags, { label: [labelOf(name)] });
-  const tasks = await new SwarmApi(client).tasks(filters);
+  const tasks = await listOwn(name, async (own) =>
+    new SwarmApi(client).tasks(await taskFilters(client, flags, { label: [own] })),
+  );
   if (tasks.length === 0 && flags.filter === undefined) throw nothingFound(name);
   await printTasks(client, tasks, flags);
 }
@@ -261,19 +298,11 @@ async function remove(names: readonly string[], flags: StackFlags): Promise<void
   const api = new SwarmApi(createAgentClient(flags));
   const removed: string[] = [];
   await forEachArgument(names, async (name) => {
-    const parts = {
-      services: (await api.services(name)).map(({ ID, Spec }) => [ID, Spec.Name] as const),
-      secrets: (await api.blobs('secrets', name)).map(({ ID, Spec }) => [ID, Spec.Name] as const),
-      configs: (await api.blobs('configs', name)).map(({ ID, Spec }) => [ID, Spec.Name] as const),
-      networks: routedLast(await api.networks(name)).map(({ Id, Name }) => [Id, Name] as const),
-    };
-    if (Object.values(parts).every((part) => part.length === 0)) throw nothingFound(name);
-    for (const [kind, objects] of Object.entries(parts))
-      for (const [id, object] of objects) {
-        console.log(`Removing ${kind.slice(0, -1)} ${printable(object)}`);
-        await api.remove(kind as keyof typeof parts, id);
-      }
-    removed.push(name);
+    if (flags.site === undefined && (await removeStack(api, name, console.log)))
+      return void removed.push(name);
+    const { isFleet, removeFleet } = await loadFleets();
+    if (flags.site === undefined && !(await isFleet(api, name))) throw nothingFound(name);
+    removed.push(...(await removeFleet(api, name, flags.site, waitingFor(WAIT_SECONDS * 1000))));
   }).finally(async () => {
     if (flags.detach !== false) return;
     for (const name of removed) await awaitStopped(api, name, waitingFor(WAIT_SECONDS * 1000));
@@ -281,7 +310,7 @@ async function remove(names: readonly string[], flags: StackFlags): Promise<void
 }
 
 function showConfig(flags: FileFlags): void {
-  const loaded = load(flags);
+  const loaded = loadCompose(toLoadOptions(flags));
   if (!flags.skipInterpolation) warnAsDeployment(loaded);
   process.stdout.write(formatCompose(loaded.file, !flags.skipInterpolation));
 }
@@ -298,10 +327,10 @@ function warnAsDeployment(loaded: LoadedCompose): void {
 
 export function addStackCommands(program: ShoalCommand, loadSteps: LoadSteps): void {
   const stack = program.command('stack').description('Manage stacks defined by compose files');
-  addOptions(
-    stack.command('deploy').acceptsDash('text-input', '--compose-file', '--env-file'),
-    FILE_FLAGS,
-  )
+  addOptions(stack.command('deploy').acceptsDash('text-input', '--compose-file', '--env-file'), [
+    ...FILE_FLAGS,
+    ...FLEET_FLAGS,
+  ])
     .alias('up')
     .argument('<stack>', 'name of the stack')
     .description('Deploy a new stack or update an existing stack')
@@ -325,10 +354,15 @@ export function addStackCommands(program: ShoalCommand, loadSteps: LoadSteps): v
     .option('-q, --quiet', 'suppress progress output')
     .notes(`The whole file is checked first. Each service starts when its depends_on conditions are met. If a secret or
 config has changed, a new version is created and the services that use it are updated. A service with 'build'
-and no 'image' is built on this machine, and its image is sent to the swarm.`)
+and no 'image' is built on this machine, and its image is sent to the swarm.
+
+With --per, each site gets the stack STACK-SITE, and the command always waits. Canaries go first, and the other
+sites follow in waves. A site that fails is rolled back, and one that is offline updates when it returns.
+Repeat the command to continue an interrupted rollout.`)
     .examples(
       'shoal stack deploy --wait shop',
       'shoal stack deploy -c compose.yml -c compose.prod.yml --prune --wait shop',
+      'shoal stack deploy --per site --canary berlin shop',
     )
     .agentAction((name, flags) => deploy(name, flags, loadSteps));
   stack
@@ -345,14 +379,24 @@ and no 'image' is built on this machine, and its image is sent to the swarm.`)
       '--to <release>',
       'number of the release (default: the last earlier one that did not fail)',
     )
+    .option(...SITE_FLAG)
     .option('--wait', 'wait until the release is running and serving requests, or has failed')
     .option('--wait-timeout <duration>', 'timeout for each service', `${WAIT_SECONDS}s`)
     .option(...REGISTRY_AUTH_FLAG)
     .option('-q, --quiet', 'suppress progress output')
     .notes(`Services that were added since are removed, and removed ones return. Volumes are not touched, and migrations and
-other services that run once do not run again.`)
+other services that run once do not run again. In a fleet, the default is to withdraw its newest release.`)
     .examples('shoal stack rollback --wait shop', 'shoal stack rollback --to 7 shop')
     .agentAction((name, flags) => rollBack(name, flags, loadSteps));
+  stack
+    .command('sites')
+    .argument('<stack>')
+    .description("List a fleet's sites with their releases and states, exceptions first")
+    .option('-a, --all', 'list every site, even in a large fleet')
+    .option('--json', 'print JSON')
+    .agentAction(async (name, flags) =>
+      (await loadFleets()).showSites(new SwarmApi(createAgentClient(flags)), name, flags),
+    );
   addListFlags(stack.command('ls').alias('list')).description('List stacks').action(list);
   addListFlags(stack.command('services'), 'service')
     .argument('<stack>')
@@ -369,6 +413,7 @@ other services that run once do not run again.`)
     .argument('<stack...>')
     .description('Remove stacks with their services, secrets, configs and networks')
     .option('-d, --detach', 'do not wait for the tasks to end (default); --detach=false waits')
+    .option(...SITE_FLAG)
     .agentAction(remove);
   addOptions(
     stack.command('config').acceptsDash('text-input', '--compose-file', '--env-file'),

@@ -12,7 +12,7 @@ import {
   type ReleaseResult,
   type StackHistory,
 } from '../../model/releases.js';
-import { SwarmApi } from '../client/swarm-api.js';
+import type { SwarmApi } from '../client/swarm-api.js';
 import type { StackService } from '../compose/convert.js';
 import { CliError, ignoreCliError } from '../error.js';
 import { fixedVipsOf } from './vips.js';
@@ -47,7 +47,7 @@ export class DeployLock {
 
   private constructor(api: SwarmApi, stack: string) {
     const id: string = newId();
-    this.api = new SwarmApi(api.client, { turn: `${stack}/${id}` });
+    this.api = api.with({ turn: `${stack}/${id}` });
     this.#path = `/shoal/v1/stacks/${stack}/turns/${id}`;
   }
 
@@ -85,6 +85,14 @@ export class DeployLock {
     return this.#send({ action: 'renew', result: { outcome: 'unconfirmed' } });
   }
 
+  /** @throws CliError if the deploy lock is lost, which also aborts `signal`. */
+  async renew(): Promise<void> {
+    await this.#send({ action: 'renew' }).catch((error) => {
+      if (isRefused(error, 'SWARM_PRECONDITION')) this.#lost.abort(error);
+      throw error;
+    });
+  }
+
   /** A deploy lock that cannot be ended expires. */
   async end(given: ReleaseResult | undefined): Promise<void> {
     clearInterval(this.#timer);
@@ -95,11 +103,7 @@ export class DeployLock {
   }
 
   #keep(): void {
-    const renew = () =>
-      this.#send({ action: 'renew' }).catch((error) => {
-        if (isRefused(error, 'SWARM_PRECONDITION')) this.#lost.abort(error);
-      });
-    this.#timer = setInterval(renew, RENEW_MS).unref();
+    this.#timer = setInterval(() => this.renew().catch(() => {}), RENEW_MS).unref();
   }
 
   async #send(request: DeployLockRequest): Promise<void> {

@@ -24,6 +24,12 @@ export interface DeployOptions extends ImageOptions, PlanOptions {
   readonly continueAnyway?: boolean;
   /** Wait until this deployment runs and is served, or has failed. */
   readonly wait: boolean;
+  /** The stack's nodes are offline, so nothing can be waited for. The managers order the services instead. */
+  readonly isOffline?: boolean;
+  /** The release has failed if any wait ends in an error, even a timeout, because the caller will roll it back. */
+  readonly isStrict?: boolean;
+  /** Several stacks that share this get the same digest for each image. */
+  readonly resolver?: ReturnType<typeof imageResolver>;
   readonly waiting: WaitOptions;
   readonly print: (line: string) => void;
 }
@@ -49,7 +55,7 @@ export async function changeStack(
   source: StackSource,
   options: DeployOptions,
 ): Promise<boolean> {
-  const resolveImage = imageResolver(api, options, options.waiting.signal);
+  const resolveImage = options.resolver ?? imageResolver(api, options, options.waiting.signal);
   for (;;) {
     const history = await awaitFreeStack(api, name, options.waiting);
     const watch = options.wait ? new DeployWatch(api, name, history?.nowMs) : undefined;
@@ -109,7 +115,7 @@ async function runDeployment(
     if (isVerdict) await watch?.check().catch(ignoreCliError);
     if (isVerdict)
       result = watch?.failure?.result ?? {
-        outcome: result?.outcome ?? 'failed',
+        outcome: options.isStrict ? 'failed' : (result?.outcome ?? 'failed'),
         cause: error.message,
       };
     throw watch?.failure?.error ?? error;
@@ -131,7 +137,7 @@ async function writeStack(
   { stack, newNetworks, routeUpdates, blobs, ids, pruned, services }: Deployment,
   watch: DeployWatch | undefined,
   createdBlobs: Set<string>,
-  { print, waiting, steps, continueAnyway }: DeployOptions,
+  { print, waiting, steps, continueAnyway, isOffline }: DeployOptions,
 ): Promise<void> {
   const createdNetworks: string[] = [];
   try {
@@ -155,10 +161,11 @@ async function writeStack(
       await about('', api.remove('services', ID));
     }
     // A renamed database must not start on its files while the old one still writes them.
-    for (const { ID, Spec } of pruned)
+    for (const { ID, Spec } of isOffline ? [] : pruned)
       if (Spec.TaskTemplate.ContainerSpec.Mounts?.some((one) => one.Source && !one.ReadOnly))
         await awaitStopped(api, stack.name, waiting, ID);
-    for await (const service of whenReady(api, services, waiting)) {
+    const ordered = isOffline ? services.map((one) => ({ ...one, dependsOn: [] })) : services;
+    for await (const service of whenReady(api, ordered, waiting)) {
       const spec = await withVersions(service.spec, ids, steps);
       await about(service.where, deployService(api, { ...service, spec }, print));
       if (continueAnyway) await about(service.where, api.continueUpdate(service.name));

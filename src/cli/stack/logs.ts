@@ -91,7 +91,7 @@ async function showLogs(stack: string, names: readonly string[], flags: FlagValu
 export function addStackLogsCommand(stack: ShoalCommand): void {
   addOptions(stack.command('logs'), FLAGS)
     .argument('<stack>', 'name of a stack or a fleet')
-    .argument('[service...]', 'names in the compose file (default: all services)')
+    .argument('[service...]', "names without the stack's prefix (default: all services)")
     .description('Fetch the logs of the services of a stack')
     .examples('shoal stack logs --tail 20 shop', 'shoal stack logs -f --site berlin shop web')
     .agentAction(showLogs);

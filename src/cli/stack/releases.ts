@@ -1,3 +1,4 @@
+import { findFleetRelease } from '../../model/fleets/releases.js';
 import { IMPORT_PENDING_LABEL } from '../../model/import-pin.js';
 import {
   describeChange,
@@ -66,11 +67,16 @@ export async function rollBackStack(
   let number = 0;
   const source = async (history: StackHistory | undefined) => {
     const kept = requireReleases(name, history);
-    ({ number } = chooseRelease(kept, to));
+    const release = chooseRelease(kept, to);
+    const fleetRelease = findFleetRelease(kept.releases, release);
+    ({ number } = release);
     const stack = await readRelease(api, kept, number);
     options.print(`Returning ${name} to release ${number}`);
     for (const one of stack.untouched ?? []) options.print(`Skipping ${one}: it runs once`);
-    return { stack, origin: { kind: 'rollback', to: number } as const };
+    return {
+      stack,
+      origin: { kind: 'rollback', to: number, ...(fleetRelease && { fleetRelease }) } as const,
+    };
   };
   if (!(await changeStack(api, name, source, { ...options, prune: true, resolveImage: 'never' })))
     options.print(`${name} already matches release ${number}: select another with --to`);

@@ -17,6 +17,8 @@ export interface PlannedServices {
   readonly services: readonly (PlannedService & { readonly parsed: ServiceSpec })[];
   /** The deployment leaves these services as they are. */
   readonly others: readonly ServiceJson[];
+  /** The specs come from a release, and not from a file. */
+  readonly isRollback?: boolean;
 }
 
 export interface DeployPreparation {

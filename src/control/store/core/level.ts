@@ -14,6 +14,7 @@ import { DEPENDS_ON_LEVEL, RELEASES_LEVEL } from '../../../model/releases.js';
 import { REQUESTED_MAC_LEVEL } from '../../../model/requested-mac.js';
 import { SPANS_LEVEL } from '../../../model/run-spans.js';
 import type { ServiceSpec, UpdateStatus } from '../../../model/service-model.js';
+import { SITES_LEVEL } from '../../../model/sites.js';
 import type { SwarmError } from '../../../model/swarm-error.js';
 import type { NodeDescription, NodeObject } from '../../../model/swarm-model.js';
 import { containerUsesFullSyntax, TEMPLATES_LEVEL } from '../../../model/template-level.js';
@@ -93,6 +94,7 @@ const LEVELS: { readonly [Body in CommandBody as Body['kind']]: LevelRule<Body> 
     Math.max(
       'dependsOn' in command ? DEPENDS_ON_LEVEL : RELEASES_LEVEL,
       'vips' in command ? STABLE_VIP_LEVEL : RELEASES_LEVEL,
+      'origin' in command && command.origin.fleetRelease ? SITES_LEVEL : RELEASES_LEVEL,
     ),
   service_purge: 1,
   service_status: ({ updateStatus }) =>

@@ -157,7 +157,7 @@ class LocalImages {
     return local;
   }
 
-  async #run(service: StackService, { recipe, where }: StackBuild, platform: string) {
+  async #run(service: StackService, { recipe, where, imageName }: StackBuild, platform: string) {
     const { engine, print, isQuiet } = this.#session;
     const { flags, env } = secretArguments(recipe.secrets, this.#options.variablesOf);
     const contexts: string[] = [];
@@ -168,7 +168,7 @@ class LocalImages {
       await engine.tag(image, repositoryOf(name));
       contexts.push(`--build-context=${context}=docker-image://${repositoryOf(name)}`);
     }
-    const name = toComponent(service.name);
+    const name = toComponent(imageName ?? service.name);
     print(`Building ${name} for ${platform} with ${engine.name}`);
     const repository = repositoryOf(name);
     const options = { platform, repository, flags: [...flags, ...contexts], env, isQuiet };

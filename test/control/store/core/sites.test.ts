@@ -72,7 +72,7 @@ t.test('an update or a rollback cannot bring a port to a site that has it', asyn
   store.do({ kind: 'service_rollback', id, specVersion, updateStatus });
   t.match(store.row('service', 'web'), {
     spec: { labels: { 'shoal.site': 'site=berlin' } },
-    updateStatus: { state: 'paused' },
+    updateStatus: { state: /^paused$/ },
   });
 });
 

@@ -1,0 +1,98 @@
+/** Watches a canary after its update, while it still holds its deploy lock, so that a failure marks its release. */
+import { spanText } from '../../../base/docker-units.js';
+import type { TaskJson } from '../../../cli/client/docker-json.js';
+import type { SwarmApi } from '../../../cli/client/swarm-api.js';
+import type { Stack } from '../../../cli/compose/convert.js';
+import { specError } from '../../../cli/error.js';
+import { describeEnd } from '../../../cli/stack/failures.js';
+import type { DeployStep } from '../../../cli/stack/step.js';
+import { poll } from '../../../cli/stack/wait.js';
+import { portKeyOf } from '../../../model/floating-addresses.js';
+import type { ProblemCode } from '../../../model/problem-codes.js';
+import { isFailedState } from '../../../model/task-predicates.js';
+
+/** Gathering the problems asks every node, so it is done rarely. */
+const PROBLEMS_EVERY_MS = 15_000;
+/** These say that a service's clients are not served. Others, such as a failed backup, say nothing about a release. */
+const CLIENT_PROBLEMS: ReadonlySet<ProblemCode> = new Set<ProblemCode>([
+  'service_failing',
+  'port_failing',
+  'wrong_target_port',
+  'tasks_unhealthy',
+]);
+
+/** A scheduled job fails and succeeds on its own schedule. */
+const hasCrashed = (task: TaskJson) =>
+  isFailedState(task.Status.State) && task.JobIteration === undefined;
+
+interface Soak {
+  readonly durationMs: number;
+  /** The hostnames of the site's nodes. */
+  readonly nodes: readonly string[];
+  /** A site cannot pass while it is offline. The caller ends the wait if it stays so. */
+  isOnline(): Promise<boolean>;
+  say(line: string): void;
+}
+
+export const soakStep = ({ durationMs, nodes, isOnline, say }: Soak): DeployStep => ({
+  async wait(api, stack, options) {
+    if (durationMs <= 0) return;
+    say(`canary is serving; watching it for ${spanText(durationMs).toLowerCase()}`);
+    const earlier = new Set(
+      (await api.stackTasks(stack.name)).filter(hasCrashed).map(({ ID }) => ID),
+    );
+    const endMs = performance.now() + durationMs;
+    let problemsAtMs = performance.now() + PROBLEMS_EVERY_MS;
+    await poll({ ...options, timeoutMs: Infinity, onStalled: undefined }, async () => {
+      const isOver = performance.now() >= endMs;
+      const crashed = (await api.stackTasks(stack.name)).find(
+        (one) => hasCrashed(one) && !earlier.has(one.ID),
+      );
+      if (crashed !== undefined) {
+        const { Spec } = await api.service(crashed.ServiceID);
+        throw specError(
+          '',
+          `${Spec.Name}: a task failed while the canary was watched: ${describeEnd(crashed)}`,
+        );
+      }
+      if (isOver || performance.now() >= problemsAtMs) {
+        if (!(await isOnline())) return { text: '' };
+        await checkClients(api, stack, nodes, isOver);
+        problemsAtMs = performance.now() + PROBLEMS_EVERY_MS;
+      }
+      return isOver ? { text: '', result: true } : { text: '' };
+    });
+  },
+});
+
+async function checkClients(
+  api: SwarmApi,
+  stack: Stack,
+  nodes: readonly string[],
+  isLast: boolean,
+): Promise<void> {
+  const names = new Set(stack.services.map(({ name }) => name));
+  const ports = new Set(
+    (await api.services(stack.name)).flatMap(({ Endpoint }) =>
+      (Endpoint?.Ports ?? []).map(({ Protocol, PublishedPort = 0 }) =>
+        portKeyOf(Protocol, PublishedPort),
+      ),
+    ),
+  );
+  const { problems, services } = await api.overview();
+  const problem = problems.find(({ code, effects, object, affected = [], nodes: where }) => {
+    const isHere = where.some((one) => nodes.includes(one));
+    const isOwn = ({ kind, name }: typeof object) =>
+      kind === 'port'
+        ? isHere && ports.has(name.split('@')[0] ?? '')
+        : kind === 'service' && names.has(name);
+    return (
+      [code, ...effects].some((one) => CLIENT_PROBLEMS.has(one)) &&
+      [object, ...affected].some(isOwn)
+    );
+  });
+  if (problem !== undefined) throw specError('', problem.summary);
+  const losing =
+    isLast && services.find(({ name, isLosingClients }) => names.has(name) && isLosingClients);
+  if (losing) throw specError('', `most clients of ${losing.name} fail`);
+}

@@ -1,0 +1,39 @@
+import { printable } from '../../../base/printable.js';
+import type { SwarmApi } from '../../../cli/client/swarm-api.js';
+import type { DeployOptions } from '../../../cli/stack/deploy.js';
+import type { DeployLock } from '../../../cli/stack/deploy-lock.js';
+import type { Fleet } from '../../../model/fleets/fleet.js';
+import type { SwarmSnapshot } from './plan.js';
+
+/** What the deployments of a fleet's sites share. */
+export interface SiteContext {
+  readonly api: SwarmApi;
+  readonly fleet: Pick<Fleet, 'name' | 'key'>;
+  readonly snapshot: SwarmSnapshot;
+  readonly lock: DeployLock | undefined;
+  readonly options: DeployOptions;
+  /** Prints a line of progress about a site. */
+  readonly say: (site: string, line: string) => void;
+}
+
+/** Many sites are deployed at a time, so each prints only its failures and what keeps it waiting. */
+export function createContext(
+  api: SwarmApi,
+  fleet: SiteContext['fleet'],
+  snapshot: SwarmSnapshot,
+  lock: DeployLock | undefined,
+  options: DeployOptions,
+): SiteContext {
+  const { waiting } = options;
+  const signal = AbortSignal.any([waiting.signal, ...(lock ? [lock.signal] : [])]);
+  const notify = (line: string) => waiting.notify?.(printable(line));
+  const quiet = { ...waiting, signal, print: () => {}, notify, onStalled: notify };
+  return {
+    api,
+    fleet,
+    snapshot,
+    lock,
+    options: { ...options, waiting: quiet, print: () => {} },
+    say: (site, line) => waiting.print(printable(`${site}: ${line}`)),
+  };
+}

@@ -1,0 +1,273 @@
+/** `stack deploy --per`: plans all sites, and rolls the changes out. The rollout keeps no state, so repeating it continues it. */
+import { listSome } from '../../../base/list-some.js';
+import { printable } from '../../../base/printable.js';
+import type { NodeJson } from '../../../cli/client/docker-json.js';
+import type { SwarmApi } from '../../../cli/client/swarm-api.js';
+import { withoutRepeats } from '../../../cli/compose/load.js';
+import { refusedWith, specError, unfinished, usage } from '../../../cli/error.js';
+import type { DeployOptions } from '../../../cli/stack/deploy.js';
+import type { DeployLock } from '../../../cli/stack/deploy-lock.js';
+import { imageResolver } from '../../../cli/stack/images.js';
+import type { DeployPreparation } from '../../../cli/stack/step.js';
+import { isSent } from '../../../cli/stack/update.js';
+import type { Fleet, FleetSite } from '../../../model/fleets/fleet.js';
+import { isGoodRelease } from '../../../model/releases.js';
+import { SITES_LEVEL } from '../../../model/sites.js';
+import { chooseFleetRelease, findNewestRelease } from '../core/numbering.js';
+import { checkSiteValues } from './conflicts.js';
+import { createContext } from './context.js';
+import { type FleetFlags, parseFleetFlags } from './flags.js';
+import { NAMED_SITES_MAX, readFleet, selectSites, withFleetLock } from './fleet-api.js';
+import {
+  type FleetSource,
+  loadInstances,
+  type PlannedInstance,
+  planInstances,
+  prepareInstances,
+  SiteErrors,
+  SwarmSnapshot,
+} from './plan.js';
+import { previewSites } from './preview.js';
+import { drain, type RolloutResult, rollOut } from './rollout.js';
+import { createSiteEffects, type RolloutInstance } from './site-deployer.js';
+import { formatSites } from './table.js';
+
+type Flags = FleetFlags & DeployPreparation['flags'];
+type Settings = ReturnType<typeof parseFleetFlags>;
+
+const nameSites = (sites: readonly { readonly site: string }[]) =>
+  listSome(
+    sites.map(({ site }) => site),
+    NAMED_SITES_MAX,
+  );
+
+export async function deployFleet(
+  given: SwarmApi,
+  name: string,
+  flags: Flags,
+  source: FleetSource,
+  all: DeployOptions,
+): Promise<void> {
+  const settings = parseFleetFlags(flags);
+  const warn = withoutRepeats(all.warn);
+  const api = given.with({
+    warn: withoutRepeats((line) => console.error(`WARNING: ${printable(line)}`)),
+  });
+  const resolver = imageResolver(api, { ...all, warn }, all.waiting.signal);
+  const options = { ...all, warn, resolver, isDryRun: flags.dryRun === true };
+  const read = () => readSwarm(api, name, settings.key);
+  try {
+    const first = await read();
+    const { selected, canaries } = chooseSites(first.fleet, flags);
+    const loaded = await loadInstances(first.fleet, selected, first.nodes, {
+      ...source,
+      load: { ...source.load, warn },
+    });
+    const instances = await prepareInstances(api, name, loaded, first.snapshot, flags, options);
+    const plan = async ({ fleet, snapshot }: typeof first) => {
+      const planned = await planInstances(api, fleet, instances, snapshot, options);
+      return { fleet, snapshot, planned, work: listWork(fleet, planned, canaries, settings) };
+    };
+    // A build may have taken long.
+    const before = await plan(
+      instances.some(({ stack }) => stack.services.some((one) => one.build)) ? await read() : first,
+    );
+    if (flags.dryRun)
+      return await previewSites(api, before.fleet, before.planned, first.nodes, options);
+    const run = (current: typeof before, lock?: DeployLock) =>
+      runRollout(api, current, lock, settings, options);
+    const result =
+      before.work.length === 0
+        ? await run(before)
+        : await withFleetLock(api, name, { kind: 'deploy' }, options.waiting, async (lock) => {
+            const now = await read();
+            return run(
+              versionOf(now.fleet) === versionOf(before.fleet) ? before : await plan(now),
+              lock,
+            );
+          });
+    const fleet = (await readFleet(api, name, { per: settings.key })) ?? before.fleet;
+    options.print(formatSites(fleet, false, canaries));
+    judge(fleet, result, new Set(selected.map(({ site }) => site)), canaries);
+  } catch (error) {
+    if (error instanceof SiteErrors)
+      for (const line of error.lines) console.error(`shoal: ${printable(line)}`);
+    throw error;
+  }
+}
+
+const versionOf = ({ sites }: Fleet) =>
+  sites
+    .map(({ site, version }) => `${version} ${site}`)
+    .sort()
+    .join();
+
+async function readSwarm(api: SwarmApi, name: string, key: string) {
+  const { featureLevel } = await api.client.call('GET', '/shoal/v1/status');
+  const fleet = await readFleet(api, name, { per: key });
+  if (fleet === undefined || (featureLevel?.current ?? SITES_LEVEL) < SITES_LEVEL)
+    throw refusedWith(501, `fleets need feature level ${SITES_LEVEL}: upgrade all managers`);
+  if (fleet.key !== key)
+    throw refusedWith(
+      409,
+      `the sites of ${name} are the values of ${fleet.key}: pass --per ${fleet.key}, or give this fleet another name`,
+    );
+  const snapshot = new SwarmSnapshot(api, name, await api.allServices());
+  if (snapshot.servicesOf(name).length > 0)
+    throw refusedWith(
+      409,
+      `${name} is an ordinary stack: give the fleet another name, or run 'shoal stack rm ${name}' first`,
+    );
+  const hostnames = new Set(fleet.sites.flatMap(({ nodes }) => nodes));
+  const nodes = (await api.client.get('/nodes')).filter(
+    ({ Spec, Description }) =>
+      Object.hasOwn(Spec.Labels ?? {}, key) && hostnames.has(Description.Hostname ?? ''),
+  );
+  checkSiteValues(
+    key,
+    nodes.flatMap((node: NodeJson) => node.Spec.Labels?.[key] || []),
+  );
+  return { fleet, snapshot, nodes };
+}
+
+function chooseSites(fleet: Fleet, flags: Flags) {
+  const { key, name } = fleet;
+  const present = fleet.sites.filter(({ nodes }) => nodes.length > 0);
+  if (present.length === 0)
+    throw refusedWith(
+      404,
+      `no node has the label ${key}: add it with 'shoal node update --label-add ${key}=VALUE NODE'`,
+    );
+  const ofFlag = (flag: string, names: readonly string[] = []) => {
+    const sites = selectSites({ ...fleet, sites: present }, flag, names);
+    const held = sites.find(({ isHeld }) => isHeld);
+    if (held === undefined) return sites;
+    throw refusedWith(
+      409,
+      `${flag}: site ${held.site} is held: remove ${name} from the label shoal.hold of its nodes first`,
+    );
+  };
+  const canaries = ofFlag('--canary', flags.canary);
+  const selected = flags.site
+    ? ofFlag('--site', flags.site)
+    : present.filter(({ isHeld }) => !isHeld);
+  const stranger = canaries.find((one) => !selected.includes(one));
+  if (stranger !== undefined)
+    throw usage(`--canary: ${stranger.site} is not among the sites of --site`);
+  return { selected, canaries: new Set(canaries.map(({ site }) => site)) };
+}
+
+/** A site that matches the file is still watched if an earlier command has not seen the end of its update. */
+function isUnverified({ status, history }: PlannedInstance): boolean {
+  const newest = history?.releases.at(-1);
+  if (status.state === 'updating') return true;
+  return (
+    (status.state === 'degraded' || status.state === 'failed') &&
+    newest !== undefined &&
+    !isGoodRelease(newest)
+  );
+}
+
+/** Returns the sites that the rollout deploys or watches, in their order. */
+function listWork(
+  fleet: Fleet,
+  planned: readonly PlannedInstance[],
+  canaries: ReadonlySet<string>,
+  { canaryMs }: Settings,
+): RolloutInstance[] {
+  const open = planned.filter(
+    (one) => !one.status.isHeld && (one.deployment.hasChanges || isUnverified(one)),
+  );
+  const sites = planned.map((one) => {
+    const isCanary = canaries.has(one.name);
+    const { servingSinceMs = fleet.nowMs } = one.deployment.hasChanges ? {} : one.status;
+    return {
+      ...one,
+      isCanary,
+      soakMs: isCanary ? canaryMs - Math.max(0, fleet.nowMs - servingSinceMs) : 0,
+    };
+  });
+  const names = new Set(open.map(({ name }) => name));
+  if (names.size === 0) return [];
+  // A site that has failed before must not keep a release from the others.
+  const rank = ({ status }: PlannedInstance) =>
+    Number(['failed', 'degraded', 'rolled-back'].includes(status.state));
+  return sites
+    .filter(({ name, isCanary }) => isCanary || names.has(name))
+    .sort((a, b) => rank(a) - rank(b));
+}
+
+interface Plan {
+  readonly fleet: Fleet;
+  readonly snapshot: SwarmSnapshot;
+  readonly planned: readonly PlannedInstance[];
+  readonly work: readonly RolloutInstance[];
+}
+
+async function runRollout(
+  api: SwarmApi,
+  { fleet, snapshot, planned, work }: Plan,
+  lock: DeployLock | undefined,
+  { parallel, failuresMaxOf }: Settings,
+  options: DeployOptions,
+): Promise<RolloutResult> {
+  if (options.continueAnyway) await api.requireContinue();
+  const sites = planned.map(({ status, deployment: { hasChanges }, history }) => ({
+    status,
+    hasChanges,
+    isInterrupted: history?.releases.at(-1)?.outcome === 'interrupted',
+  }));
+  const context = createContext(api, fleet, snapshot, lock, options);
+  const effects = createSiteEffects(context, chooseFleetRelease(findNewestRelease(fleet), sites));
+  const result = await rollOut(
+    work,
+    { parallel, failuresMax: failuresMaxOf(planned.length) },
+    effects,
+  );
+  if (result.stoppedBy !== undefined) return result;
+  // Only the managers can tell whether an unchanged service's registry credentials are new.
+  const names = new Set(work.map(({ name }) => name));
+  const resent = planned.filter(
+    (one) => !names.has(one.name) && !one.status.isHeld && one.deployment.services.some(isSent),
+  );
+  const failures = [...result.failures];
+  await drain(resent, parallel, async (one) => {
+    const cause = await effects.assign({ ...one, isCanary: false, soakMs: 0 });
+    if (cause !== undefined) failures.push({ site: one.name, cause });
+  });
+  return { failures };
+}
+
+/** @throws CliError unless every selected site serves, or is offline. */
+function judge(
+  fleet: Fleet,
+  { failures, stoppedBy }: RolloutResult,
+  selected: ReadonlySet<string>,
+  canaries: ReadonlySet<string>,
+): void {
+  const [first] = failures;
+  const failed =
+    first &&
+    `${failures.length > 1 ? `${nameSites(failures)} failed; ` : ''}${first.site}: ${first.cause}`;
+  if (stoppedBy === 'canary-offline')
+    throw unfinished(
+      `no other site was changed, because the canary ${[...canaries].join(', ')} is offline and has proved nothing: try again later, or choose another`,
+    );
+  if (stoppedBy === 'canary-failed')
+    throw specError('', `no other site was changed, because a canary failed: ${failed}`);
+  const undo = `'shoal stack rollback ${fleet.name}' withdraws the release from the other sites`;
+  if (stoppedBy === 'failures')
+    throw specError(
+      '',
+      `the rollout has stopped: ${failed}; ${undo}, and --max-failures lets it continue`,
+    );
+  if (failed) throw specError('', `the rollout has finished with failures: ${failed}`);
+  const isDown = ({ site, state, awaitsNodes }: FleetSite) =>
+    selected.has(site) && !awaitsNodes && (state === 'failed' || state === 'degraded');
+  const down = fleet.sites.filter(isDown);
+  if (down.length > 0)
+    throw specError(
+      '',
+      `${nameSites(down)} ${down.length > 1 ? 'are' : 'is'} up to date, but not serving: see 'shoal status'`,
+    );
+}

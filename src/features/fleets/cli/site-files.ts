@@ -1,0 +1,120 @@
+/** Finds what a site has of its own: variables, an override file, and the content of secrets and configs. */
+import { existsSync, readdirSync, statSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import { groupBy } from '../../../base/collections.js';
+import type { Variables, Warn } from '../../../cli/compose/interpolate.js';
+import type { ComposeBlob, ComposeFile } from '../../../cli/compose/model.js';
+import { nameOfFile } from '../../../cli/compose/yaml-file.js';
+import { specError, usage } from '../../../cli/error.js';
+import { slugOf } from '../../../model/fleets/names.js';
+import type { Labels } from '../../../model/swarm-model.js';
+
+const OVERRIDE = /^(?:docker-)?compose(?:\.override)?\.ya?ml$/;
+const BLOB_KINDS = ['secrets', 'configs'] as const;
+
+export interface SiteFiles {
+  readonly directory?: string;
+  readonly envFile?: string;
+  readonly override?: string;
+}
+
+const isDirectory = (path: string) =>
+  statSync(path, { throwIfNoEntry: false })?.isDirectory() === true;
+const listEntries = (directory: string) =>
+  isDirectory(directory) ? readdirSync(directory).sort() : [];
+
+/**
+ * Returns each site's files. A label's value never becomes part of a path: the directory's entries are matched with it.
+ *
+ * @param sites All sites, so that a directory without one can be reported.
+ * @param isExplicit The user has named `root`, so it must exist.
+ */
+export function findSiteFiles(
+  root: string,
+  sites: readonly string[],
+  isExplicit: boolean,
+  warn: Warn,
+) {
+  if (isExplicit && !isDirectory(root)) throw usage(`--site-dir: ${root} is not a directory`);
+  const entries = listEntries(root).filter((name) => !name.startsWith('.'));
+  const bySlug = groupBy(
+    entries.filter((name) => isDirectory(join(root, name))),
+    slugOf,
+  );
+  const slugs = new Set(sites.map(slugOf));
+  for (const [slug, [name]] of bySlug)
+    if (!slugs.has(slug)) warn(`${nameOfFile(join(root, name))} is ignored: no node has that site`);
+  for (const name of entries) {
+    const stem = name.replace(/\.(?:env|ya?ml)$/, '');
+    if (stem !== name && slugs.has(slugOf(stem)) && !isDirectory(join(root, name)))
+      throw specError(
+        nameOfFile(join(root, name)),
+        `a site's files belong in its directory: move it to ${stem}/${name.endsWith('.env') ? '.env' : 'compose.yml'}`,
+      );
+  }
+  return (site: string): SiteFiles => {
+    const [name, twin] = bySlug.get(slugOf(site)) ?? [];
+    if (name === undefined) return {};
+    if (twin !== undefined)
+      throw specError(nameOfFile(root), `both ${name} and ${twin} match the site: remove one`);
+    const directory = join(root, name);
+    const [override, second] = listEntries(directory).filter((one) => OVERRIDE.test(one));
+    if (second !== undefined)
+      throw specError(nameOfFile(directory), `both ${override} and ${second} exist: remove one`);
+    const envFile = join(directory, '.env');
+    return {
+      directory,
+      ...(existsSync(envFile) && { envFile }),
+      ...(override !== undefined && { override: join(directory, override) }),
+    };
+  };
+}
+
+/** Gives each secret and config the site's file of the same name, or of the name that its `file` has. */
+export function withSiteBlobs(
+  file: ComposeFile,
+  { directory }: SiteFiles,
+  warn: Warn,
+): ComposeFile {
+  if (directory === undefined) return file;
+  const [secrets, configs] = BLOB_KINDS.map((kind) => {
+    const names = listEntries(join(directory, kind));
+    const unused = new Set(names.filter((name) => !name.startsWith('.')));
+    const blobs = Object.entries(file[kind]).map(([key, blob]) => {
+      const name = [key, basename(blob?.file ?? '')].find((one) => names.includes(one));
+      if (name === undefined) return [key, blob] as const;
+      unused.delete(name);
+      const { external, environment: _, content: __, name: shared, ...rest } = blob ?? {};
+      const own = {
+        ...rest,
+        ...(!external && shared && { name: shared }),
+        file: join(directory, kind, name),
+      };
+      return [key, own as ComposeBlob] as const;
+    });
+    for (const name of unused)
+      warn(
+        `${nameOfFile(join(directory, kind, name))} is ignored: the file defines no such entry under ${kind}`,
+      );
+    return Object.fromEntries(blobs);
+  });
+  return { ...file, secrets: secrets ?? {}, configs: configs ?? {} };
+}
+
+/** Returns `SITE`, and `SITE_TILL_COUNT` for the node label `till-count`. A label on which the nodes differ is an error. */
+export function variablesOfSite(site: string, nodeLabels: readonly Labels[]): Variables {
+  const labels = groupBy(
+    nodeLabels.flatMap((one) => Object.entries(one)),
+    ([key]) => `SITE_${key.toUpperCase().replaceAll(/[^A-Z0-9]/g, '_')}`,
+  );
+  return (name) => {
+    if (name === 'SITE') return site;
+    const [[key, value] = [], ...others] = labels.get(name) ?? [];
+    const other = others.find((one) => one[1] !== value);
+    if (other === undefined) return value;
+    throw specError(
+      '',
+      `variable ${name} is ambiguous: the site's nodes have both ${key}=${value} and ${other.join('=')}`,
+    );
+  };
+}

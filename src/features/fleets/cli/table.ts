@@ -1,0 +1,65 @@
+import { groupBy } from '../../../base/collections.js';
+import { ago } from '../../../cli/format/units.js';
+import { formatTable } from '../../../cli/output.js';
+import {
+  describeSiteRelease,
+  describeSiteState,
+  type Fleet,
+  type FleetSite,
+  findUsualRelease,
+  isUsualSite,
+} from '../../../model/fleets/fleet.js';
+
+/** A table of this many rows fits a terminal. */
+const ROWS_MAX = 20;
+/** In a longer table, this many sites stand for all that have the same state and release. */
+const ALIKE_MAX = 5;
+
+/** Exceptions come first. Unless `listsAll` is set, a long table counts the sites that are alike instead of listing them. */
+export function formatSites(
+  fleet: Fleet,
+  listsAll: boolean,
+  canaries: ReadonlySet<string> = new Set(),
+): string {
+  const toRow = (one: FleetSite) => [
+    one.site,
+    describeSiteRelease(one),
+    describeSiteState(one, fleet.nowMs).replace(/^[a-z ]*[a-z]/, (state) =>
+      canaries.has(one.site) ? `${state} (canary)` : state,
+    ),
+  ];
+  const header = ['SITE', 'RELEASE', 'STATE'];
+  if (listsAll || fleet.sites.length <= ROWS_MAX)
+    return formatTable(header, fleet.sites.map(toRow));
+  const usual = findUsualRelease(fleet);
+  const groups = groupBy(fleet.sites, (one) =>
+    [
+      one.state,
+      describeSiteRelease(one),
+      one.isHeld,
+      isUsualSite(one, usual),
+      canaries.has(one.site),
+    ].join(),
+  );
+  const rows = [...groups.values()].flatMap((alike) => {
+    const [first] = alike;
+    const shown = isUsualSite(first, usual) && !canaries.has(first.site) ? 0 : ALIKE_MAX;
+    if (alike.length <= shown + 1) return alike.map(toRow);
+    const rest = `(${alike.length - shown} ${shown === 0 ? 'sites' : 'more'})`;
+    const state = `${first.state.replace('-', ' ')}${first.isHeld ? ' (held)' : ''}`;
+    return [...alike.slice(0, shown).map(toRow), [rest, describeSiteRelease(first), state]];
+  });
+  return `${formatTable(header, rows)}\n'shoal stack sites --all ${fleet.name}' lists all ${fleet.sites.length} sites.`;
+}
+
+export function formatFleetReleases({ releases, nowMs }: Fleet): string {
+  const rows = releases.map(({ number, atMs, by = '', sites, images, cause = '' }) => [
+    `${number}`,
+    ago(new Date(atMs).toISOString(), nowMs),
+    by,
+    `${sites}`,
+    images.map((one) => one.replace(/([0-9a-f]{12})[0-9a-f]{52}$/, '$1')).join(', '),
+    cause,
+  ]);
+  return formatTable(['RELEASE', 'CREATED', 'MADE BY', 'SITES', 'IMAGES', 'CAUSE'], rows);
+}

@@ -1,0 +1,29 @@
+import type { NodeFeature } from '../../agent/swarm/node-feature.js';
+import { json, readingRoute } from '../../api/index.js';
+import { type FleetQuery, listFleets } from '../../model/fleets/list.js';
+import { readHistory } from '../../tools/health/problems/core/history-facts.js';
+
+/** Serves the state of each fleet's sites. */
+export const fleetsOnNode: NodeFeature = {
+  open({ node }) {
+    const list = (query: FleetQuery) => {
+      const { manager } = node;
+      let lossesMs: ReadonlyMap<string, number> | undefined;
+      const findLossMs = (id: string) => {
+        lossesMs ??= readHistory(manager.history()).unreachableAtMs;
+        return lossesMs.get(id);
+      };
+      return listFleets(manager, { ...query, findLossMs });
+    };
+    return {
+      routes: [
+        readingRoute('GET', '/shoal/v1/fleets', ({ nowMs, query }) => {
+          const [name, key, site] = ['name', 'per', 'site'].map(
+            (one) => query.get(one) ?? undefined,
+          );
+          return json(list({ nowMs, name, key, site }));
+        }),
+      ],
+    };
+  },
+};

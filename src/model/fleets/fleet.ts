@@ -1,0 +1,110 @@
+/** A fleet is a set of stacks, one for each site, that come from one compose file. Only its services' labels store it. */
+
+import { spanText } from '../../base/docker-units.js';
+import { listSome } from '../../base/list-some.js';
+
+/** What needs a person comes first. docs/reference/fleets.md explains each state. */
+export const SITE_STATES = [
+  'failed',
+  'degraded',
+  'rolled-back',
+  'orphaned',
+  'absent',
+  'updating',
+  'pending',
+  'offline',
+  'serving',
+] as const;
+export type SiteState = (typeof SITE_STATES)[number];
+
+export interface FleetSite {
+  /** The value of the node label. */
+  readonly site: string;
+  /** The name of the site's instance. Absent if it has none. */
+  readonly stack?: string;
+  readonly state: SiteState;
+  /** For people: why the site has this state. */
+  readonly detail?: string;
+  /** The fleet release that the site runs. Absent if it has run none. */
+  readonly release?: number;
+  /** The fleet release that the site has been given, and does not run yet. */
+  readonly nextRelease?: number;
+  /** Another command has changed the instance since that release. */
+  readonly isModified: boolean;
+  readonly isHeld: boolean;
+  /** Hostnames, sorted. */
+  readonly nodes: readonly string[];
+  readonly offlineNodes: readonly string[];
+  /** An update cannot finish until a node returns, or is made active. */
+  readonly awaitsNodes: boolean;
+  /** When the last of the offline nodes was lost, by the managers' clock. */
+  readonly offlineSinceMs?: number;
+  /** In the state `serving`: no release was written, and no task has started, since this time. */
+  readonly servingSinceMs?: number;
+  /** Changes with each release and deploy lock of the instance. */
+  readonly version: number;
+}
+
+export interface FleetRelease {
+  readonly number: number;
+  /** When it was first written, and by whom. */
+  readonly atMs: number;
+  readonly by?: string;
+  /** This many sites run it now. */
+  readonly sites: number;
+  /** Why it has failed at a site, if it has. */
+  readonly cause?: string;
+  readonly images: readonly string[];
+}
+
+/** `GET /shoal/v1/fleets` returns a list of these. */
+export interface Fleet {
+  readonly name: string;
+  /** The node label whose values are the sites. */
+  readonly key: string;
+  readonly nowMs: number;
+  /** Exceptions come first. */
+  readonly sites: readonly FleetSite[];
+  /** Those that an instance still keeps, the oldest first. */
+  readonly releases: readonly FleetRelease[];
+}
+
+const NAMED_MAX = 3;
+
+/** Returns the release as a table shows it: `7`, `7 (modified)` or `-`. */
+export const describeSiteRelease = ({ release, isModified }: FleetSite): string =>
+  `${release ?? '-'}${isModified ? ' (modified)' : ''}`;
+
+/** Returns the state with its reason, such as `pending: offline for 3 hours; gets release 7 when it returns`. */
+export function describeSiteState(site: FleetSite, nowMs: number): string {
+  const { state, detail, nextRelease, isHeld } = site;
+  const next = nextRelease === undefined ? 'its update' : `release ${nextRelease}`;
+  const parts = [
+    detail ?? describeOffline(site, nowMs),
+    state === 'pending' && `gets ${next} on return`,
+    state === 'updating' && detail === undefined && nextRelease !== undefined && `to ${next}`,
+  ].filter(Boolean);
+  const text = `${state.replace('-', ' ')}${isHeld ? ' (held)' : ''}`;
+  return parts.length === 0 ? text : `${text}: ${parts.join('; ')}`;
+}
+
+function describeOffline({ state, nodes, offlineNodes, offlineSinceMs }: FleetSite, nowMs: number) {
+  if (offlineSinceMs === undefined) return undefined;
+  const span = `for ${spanText(nowMs - offlineSinceMs).toLowerCase()}`;
+  if (offlineNodes.length < nodes.length)
+    return `${listSome(offlineNodes, NAMED_MAX)} offline ${span}`;
+  return state === 'offline' ? span : `offline ${span}`;
+}
+
+/** Returns the release that most sites run; the newer one in a tie. */
+export const findUsualRelease = ({ releases }: Pick<Fleet, 'releases'>): number | undefined =>
+  releases.toSorted((a, b) => b.sites - a.sites || b.number - a.number)[0]?.number;
+
+/** Returns whether a short table may leave the site out. */
+export const isUsualSite = (site: FleetSite, usualRelease: number | undefined): boolean =>
+  site.state === 'serving' &&
+  site.release === usualRelease &&
+  site.detail === undefined &&
+  !site.isHeld &&
+  !site.isModified &&
+  site.offlineNodes.length === 0;

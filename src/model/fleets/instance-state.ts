@@ -1,0 +1,234 @@
+/** Derives the state of one site from the services, tasks and releases of its instance. */
+import { hasReleaseFailed, type Release } from '../releases.js';
+import type { ServiceObject, TaskObject } from '../service-model.js';
+import { isSameSpec } from '../spec-changes.js';
+import type { NodeObject } from '../swarm-model.js';
+import { isFailedState, isLive } from '../task-predicates.js';
+import { type BehindReplica, isRolledBackAlone } from '../updates/behind.js';
+import { isSame } from '../updates/outdated.js';
+import { readUpdateState } from '../updates/verdict.js';
+import type { FleetSite, SiteState } from './fleet.js';
+import { findFleetRelease } from './releases.js';
+
+export type SiteNode = Omit<NodeObject, 'manager'>;
+
+export interface TaskSource {
+  tasksOfService(id: string): readonly TaskObject[];
+  isUpToDate(service: ServiceObject, task: TaskObject): boolean;
+  listBehind(serviceId: string): readonly BehindReplica[];
+}
+
+interface Instance {
+  readonly nodes: readonly SiteNode[];
+  readonly services: readonly ServiceObject[];
+  readonly releases: readonly Release[];
+}
+
+interface ServiceState {
+  readonly state: SiteState;
+  readonly detail?: string;
+  readonly awaitsNodes?: boolean;
+}
+
+type InstanceState = Pick<
+  FleetSite,
+  'state' | 'detail' | 'release' | 'nextRelease' | 'isModified' | 'awaitsNodes' | 'servingSinceMs'
+>;
+
+/** A site has the first of these states that one of its services has. */
+const PRECEDENCE: readonly SiteState[] = ['failed', 'degraded', 'updating', 'pending', 'offline'];
+
+/** The managers call a task `orphaned` after a day without its node, although it may still run. */
+const STARTED_STATES: ReadonlySet<string> = new Set(['running', 'complete', 'orphaned']);
+
+export const canTakeTasks = ({ state, spec }: SiteNode): boolean =>
+  state === 'ready' && spec.availability === 'active';
+
+const runsOnce = ({ job, spec }: ServiceObject) =>
+  job !== undefined || 'shoal.stack.spec-hash' in spec.labels;
+
+/** A rollback leaves out the services that run once, and scaling makes no release. */
+const hasSpecs = ({ services: kept }: Release, services: readonly ServiceObject[]) =>
+  services.every(
+    (one) =>
+      runsOnce(one) ||
+      kept.some(({ spec }) => isSameSpec({ ...spec, mode: one.spec.mode }, one.spec)),
+  );
+
+export function describeInstance(source: TaskSource, instance: Instance): InstanceState {
+  const { nodes, services, releases } = instance;
+  const newest = releases.at(-1);
+  // When the failure actions have restored every service, an earlier release is in effect without a new entry.
+  const current =
+    newest && hasReleaseFailed(newest)
+      ? (releases.findLast((one) => !hasReleaseFailed(one) && hasSpecs(one, services)) ?? newest)
+      : newest;
+  const hasReturned = current !== newest || current?.origin.kind === 'rollback';
+  const states = services
+    .filter((one) => !one.job?.schedule && !(hasReturned && runsOnce(one)))
+    .map((one) => describeService(source, one, nodes));
+  const worst = PRECEDENCE.flatMap((state) => states.filter((one) => one.state === state))[0];
+  const numberOf = (one: Release | undefined) => one && findFleetRelease(releases, one);
+  const failure = hasReturned && current === newest ? releases.at(-2) : newest;
+  const cause =
+    failure && hasReleaseFailed(failure)
+      ? `release ${numberOf(failure) ?? failure.number}: ${failure.cause ?? failure.outcome}`
+      : undefined;
+  const { state, detail } = chooseState(worst, nodes, cause, hasReturned);
+  const isBehind = state === 'pending' || state === 'updating';
+  const running = isBehind ? findRunningRelease(source, instance, current) : current;
+  const [release, next] = [numberOf(running), numberOf(current)];
+  return {
+    state,
+    ...(detail !== undefined && { detail }),
+    ...(release !== undefined && { release }),
+    ...(next !== undefined && next !== release && { nextRelease: next }),
+    isModified: release !== undefined && running?.origin.fleetRelease === undefined,
+    awaitsNodes: !nodes.some(canTakeTasks) || states.some((one) => one.awaitsNodes),
+    ...(state === 'serving' && { servingSinceMs: findLastChangeMs(source, instance) }),
+  };
+}
+
+function chooseState(
+  worst: ServiceState | undefined,
+  nodes: readonly SiteNode[],
+  cause: string | undefined,
+  hasReturned: boolean,
+): ServiceState {
+  if (nodes.length === 0) return { state: 'orphaned', detail: 'no node has this site' };
+  if (
+    cause !== undefined &&
+    !hasReturned &&
+    (worst?.state === 'failed' || worst?.state === 'degraded')
+  )
+    return { state: 'failed', detail: cause };
+  const state =
+    worst?.state ?? (nodes.some(({ state }) => state === 'ready') ? 'serving' : 'offline');
+  if (state === 'serving' && cause !== undefined)
+    return { state: hasReturned ? 'rolled-back' : state, detail: cause };
+  const isInactive = nodes.every(
+    ({ state, spec }) => state === 'ready' && spec.availability !== 'active',
+  );
+  if (isInactive && (state === 'pending' || state === 'offline'))
+    return { state, detail: 'its nodes are paused or drained' };
+  return { ...worst, state };
+}
+
+function describeService(
+  source: TaskSource,
+  service: ServiceObject,
+  nodes: readonly SiteNode[],
+): ServiceState {
+  const { name } = service.spec;
+  const behind = source.listBehind(service.id);
+  const { finding, state: verdict } = service.updateStatus?.verdict ?? {};
+  const evidence = `${name}: ${finding?.evidence}`;
+  const alone = behind.find(isRolledBackAlone);
+  if (alone) return { state: 'failed', detail: `${name} on ${alone.node}: ${alone.detail}` };
+  const hasFailedDependency = finding?.cause === 'dependency' && finding.task !== undefined;
+  if (verdict === 'paused' || hasFailedDependency) return { state: 'failed', detail: evidence };
+
+  const replicas = countReplicas(source, service, nodes);
+  const isShort = replicas.serving < replicas.wanted;
+  const isPending = behind.length > 0 || !replicas.hasStarted;
+  if (!nodes.some(canTakeTasks))
+    return {
+      state: isPending ? 'pending' : isShort || !replicas.isReachable ? 'offline' : 'serving',
+    };
+  const isWorking =
+    replicas.isStarting || behind.some(({ reason }) => ['preparing', 'switching'].includes(reason));
+  const progress = `${name}: ${replicas.serving}/${replicas.wanted} running`;
+  // Nothing has failed and nothing is starting, so the missing replicas are bound to the node that is away.
+  if (
+    isShort &&
+    !isWorking &&
+    !replicas.failure &&
+    !nodes.every(canTakeTasks) &&
+    !isGlobal(service)
+  )
+    return {
+      awaitsNodes: true,
+      ...(isPending ? { state: 'pending' } : { state: 'degraded', detail: progress }),
+    };
+  const update = readUpdateState(service.updateStatus);
+  if (update === 'updating' || update === 'rollback_started')
+    return { state: 'updating', ...(verdict === 'held' && { detail: evidence }) };
+  const error = replicas.failure ?? replicas.obstacle;
+  if (isShort && error) return { state: 'degraded', detail: `${progress}: ${error}` };
+  if (isShort || isWorking) return { state: 'updating' };
+  return { state: behind.length > 0 ? 'pending' : 'serving' };
+}
+
+/** Counts only the tasks of the current spec. A global service is wanted on the online nodes that have its task. */
+function countReplicas(source: TaskSource, service: ServiceObject, nodes: readonly SiteNode[]) {
+  const online = new Set(nodes.flatMap(({ id, state }) => (state === 'ready' ? id : [])));
+  const tasks = source
+    .tasksOfService(service.id)
+    .filter((one) => one.jobIteration === service.job?.iteration && source.isUpToDate(service, one))
+    .sort((a, b) => b.createdAtMs - a.createdAtMs);
+  const placed = tasks.filter((one) => isLive(one) && one.nodeId && online.has(one.nodeId));
+  const running = placed.filter(({ status }) => status.state === 'running');
+  const complete = mayComplete(service)
+    ? tasks.filter(({ status }) => status.state === 'complete')
+    : [];
+  const count = (some: readonly TaskObject[]) =>
+    new Set(some.map((one) => one.slot || one.nodeId)).size;
+  const wanted = isGlobal(service) ? count([...placed, ...complete]) || 1 : countWanted(service);
+  return {
+    wanted,
+    serving: count([...running, ...complete]),
+    isReachable: online.size > 0,
+    isStarting: running.length < placed.length,
+    hasStarted: wanted === 0 || tasks.some(({ status }) => STARTED_STATES.has(status.state)),
+    failure: tasks.find(({ status }) => isFailedState(status.state))?.status.error,
+    obstacle: tasks.find((one) => isLive(one) && one.status.error)?.status.error,
+  };
+}
+
+const isGlobal = ({ spec: { mode } }: ServiceObject) =>
+  mode.kind === 'global' || mode.kind === 'global-job';
+
+const mayComplete = ({ job, spec }: ServiceObject) =>
+  job !== undefined || (spec.task.restart?.condition ?? 'any') !== 'any';
+
+function countWanted({ spec: { mode } }: ServiceObject): number {
+  if (mode.kind === 'replicated') return mode.replicas;
+  return mode.kind === 'replicated-job' ? mode.totalCompletions : 0;
+}
+
+/** Returns the release that the site's outdated tasks came from, or `undefined` if the site has never run a task. */
+function findRunningRelease(
+  source: TaskSource,
+  { services, releases }: Instance,
+  current: Release | undefined,
+): Release | undefined {
+  const running = services
+    .filter((one) => !runsOnce(one))
+    .flatMap(({ id }) => source.tasksOfService(id))
+    .filter(({ status }) => status.state === 'running' || status.state === 'orphaned');
+  if (running.length === 0) return undefined;
+  const countTasks = (release: Release) =>
+    running.filter((task) =>
+      release.services.some(
+        ({ spec }) => spec.name === task.serviceName && isSame(spec.task, task.spec),
+      ),
+    ).length;
+  const earlier = releases.filter(
+    (one) => one.number < (current?.number ?? 0) && !hasReleaseFailed(one),
+  );
+  const [best] = earlier
+    .map((release) => ({ release, count: countTasks(release) }))
+    .sort((a, b) => b.count - a.count || b.release.number - a.release.number);
+  return best?.count ? best.release : earlier.length === 0 ? undefined : current;
+}
+
+function findLastChangeMs(source: TaskSource, { services, releases }: Instance): number {
+  return services
+    .filter(({ job }) => job === undefined)
+    .flatMap(({ id }) => source.tasksOfService(id))
+    .filter(isLive)
+    .reduce(
+      (latest, { status }) => Math.max(latest, status.atMs),
+      releases.at(-1)?.changedAtMs ?? 0,
+    );
+}

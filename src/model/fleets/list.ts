@@ -1,0 +1,142 @@
+/** Finds the fleets in the swarm's objects. The CLI, the status page and the list of problems all show this result. */
+import { entryOf, groupBy } from '../../base/collections.js';
+import { compareNames } from '../../base/compare-names.js';
+import { readLabel } from '../labels.js';
+import { hasReleaseFailed, type StackRow } from '../releases.js';
+import { NAMESPACE_LABEL, type ServiceObject } from '../service-model.js';
+import { foldSiteValue } from '../sites.js';
+import {
+  type Fleet,
+  type FleetRelease,
+  type FleetSite,
+  findUsualRelease,
+  isUsualSite,
+  SITE_STATES,
+} from './fleet.js';
+import {
+  canTakeTasks,
+  describeInstance,
+  type SiteNode,
+  type TaskSource,
+} from './instance-state.js';
+
+/** A manager has this interface. */
+export interface FleetSource extends TaskSource {
+  nodes(): readonly SiteNode[];
+  services(): readonly ServiceObject[];
+  stacks(): readonly StackRow[];
+}
+
+export interface FleetQuery {
+  readonly nowMs: number;
+  /** Only this fleet. */
+  readonly name?: string | undefined;
+  /** With `name`: lists the values of this node label as absent sites, if the fleet has no instance yet. */
+  readonly key?: string | undefined;
+  /** Only this site. */
+  readonly site?: string | undefined;
+  /** Returns when an offline node was lost, if that is known more exactly than by its last change. */
+  findLossMs?(nodeId: string): number | undefined;
+}
+
+const siteOf = (service: ServiceObject | undefined) =>
+  service && readLabel('shoal.site', service.spec.labels);
+
+/** Sorted by name. */
+export function listFleets(source: FleetSource, query: FleetQuery): Fleet[] {
+  const members = source.services().filter((one) => {
+    const { 'shoal.fleet': name, [NAMESPACE_LABEL]: stack } = one.spec.labels;
+    return name && stack && (query.name ?? name) === name;
+  });
+  const fleets: Map<string, ServiceObject[]> = groupBy(
+    members,
+    ({ spec }) => spec.labels['shoal.fleet'] ?? '',
+  );
+  if (query.name !== undefined) entryOf(fleets, query.name, () => []);
+  if (fleets.size === 0) return [];
+  const rows = new Map(source.stacks().map((row) => [row.name, row]));
+  return [...fleets]
+    .flatMap(([name, services]) => {
+      const key = siteOf(services.find(siteOf))?.key ?? query.key;
+      return key === undefined ? [] : describeFleet(source, { name, key, services, rows }, query);
+    })
+    .sort((a, b) => compareNames(a.name, b.name));
+}
+
+interface Members {
+  readonly name: string;
+  readonly key: string;
+  readonly services: readonly ServiceObject[];
+  readonly rows: ReadonlyMap<string, StackRow>;
+}
+
+function describeFleet(source: FleetSource, members: Members, query: FleetQuery): Fleet {
+  const { name, key, rows } = members;
+  const valueAt = ({ spec: { labels } }: SiteNode) =>
+    (Object.hasOwn(labels, key) && labels[key]) || '';
+  const nodes = groupBy(
+    source.nodes().filter(({ hasLeft }) => !hasLeft),
+    (node) => foldSiteValue(valueAt(node)),
+  );
+  const instances = groupBy(members.services, (one) => foldSiteValue(siteOf(one)?.value ?? ''));
+  const wanted =
+    query.site === undefined ? [...nodes.keys(), ...instances.keys()] : [foldSiteValue(query.site)];
+  const sites = [...new Set(wanted)].flatMap((folded): FleetSite | [] => {
+    const [own, services] = [nodes.get(folded) ?? [], instances.get(folded) ?? []];
+    const site = own[0] ? valueAt(own[0]) : siteOf(services[0])?.value;
+    if (!site) return [];
+    const stack = services[0]?.spec.labels[NAMESPACE_LABEL];
+    const { releases = [], version = 0 } = rows.get(stack ?? '') ?? {};
+    const state =
+      stack === undefined
+        ? { state: 'absent' as const, isModified: false, awaitsNodes: !own.some(canTakeTasks) }
+        : { stack, ...describeInstance(source, { nodes: own, services, releases }) };
+    return { site, ...state, ...describeNodes(own, name, query), version };
+  });
+  const releases = listReleases(sites, rows);
+  const usual = findUsualRelease({ releases });
+  const rank = (one: FleetSite) => SITE_STATES.indexOf(one.state) + Number(isUsualSite(one, usual));
+  sites.sort((a, b) => rank(a) - rank(b) || compareNames(a.site, b.site));
+  return { name, key, nowMs: query.nowMs, sites, releases };
+}
+
+function describeNodes(nodes: readonly SiteNode[], fleet: string, { findLossMs }: FleetQuery) {
+  const names = (some: readonly SiteNode[]) =>
+    some.map(({ description }) => description.hostname).sort(compareNames);
+  const offline = nodes.filter(({ state }) => state !== 'ready');
+  const lossesMs = offline.map(({ id, updatedAtMs }) => findLossMs?.(id) ?? updatedAtMs);
+  return {
+    isHeld: nodes.some(({ spec }) => readLabel('shoal.hold', spec.labels)?.includes(fleet)),
+    nodes: names(nodes),
+    offlineNodes: names(offline),
+    ...(offline.length > 0 && { offlineSinceMs: Math.max(...lossesMs) }),
+  };
+}
+
+function listReleases(sites: readonly FleetSite[], rows: Members['rows']): FleetRelease[] {
+  const running = groupBy(sites, ({ release }) => release);
+  const made = sites
+    .flatMap(({ stack = '' }) => rows.get(stack)?.releases ?? [])
+    .filter(({ origin }) => origin.fleetRelease !== undefined)
+    .sort((a, b) => a.atMs - b.atMs);
+  return [...groupBy(made, ({ origin }) => origin.fleetRelease ?? 0)]
+    .flatMap(([number, all]) => {
+      const [first] = all;
+      if (first === undefined) return [];
+      const { cause } = all.findLast(hasReleaseFailed) ?? {};
+      const { by } = first.origin;
+      // A release that has failed or was interrupted has only the services that were written until then.
+      const { services } = all.find(({ outcome }) => outcome === 'succeeded') ?? first;
+      const images = [...new Set(services.map(({ spec }) => spec.task.container.image))];
+      const count = running.get(number)?.length ?? 0;
+      return {
+        number,
+        atMs: first.atMs,
+        ...(by && { by }),
+        sites: count,
+        ...(cause && { cause }),
+        images,
+      };
+    })
+    .sort((a, b) => a.number - b.number);
+}

@@ -1,0 +1,236 @@
+// @covers src/features/fleets src/model/fleets src/cli/stack
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import t from 'tap';
+import type { Fleet } from '../../src/model/fleets/fleet.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { until } from '../support/until.js';
+import { succeeded } from './support/assertions.js';
+import { scratch, shoalArgv, TestLab } from './support/lab.js';
+import { start } from './support/process.js';
+
+const WAIT_MS = 90_000;
+const SITES = { node2: 'berlin', node3: 'paris', node4: 'São Paulo' };
+
+/** Each start is a line in `runs`. `broken` exits at once, and `late` after its update has completed. */
+const compose = (runs: string) => `
+services:
+  migrate:
+    image: host
+    command: [sh, -c, 'sleep 0.5; echo "$$SITE migrate $$VERSION" >>${runs}']
+    environment: {SITE: "\${SITE}", VERSION: "\${VERSION}"}
+  web:
+    image: host
+    stop_signal: SIGKILL
+    command:
+      - sh
+      - -c
+      - |
+        echo "$$SITE web $$VERSION $$TILLS $$(cat /run/secrets/key)" >>${runs}
+        case "$$VERSION $$SITE" in broken*|"local paris") exit 3;; late*) sleep 4; exit 4;; esac
+        exec sleep 1000
+    environment: {SITE: "\${SITE}", VERSION: "\${VERSION}", TILLS: "\${SITE_TILLS:-1}"}
+    secrets: [key]
+    depends_on: {migrate: {condition: service_completed_successfully}}
+    deploy:
+      update_config: {monitor: 1s}
+      rollback_config: {monitor: 200ms}
+secrets:
+  key: {file: ./key}
+`;
+
+t.test('a fleet of three sites', { skip: skipUnless('lab'), timeout: 600_000 }, async (t) => {
+  const lab = await TestLab.up(t, { nodes: 4 });
+  const folder = scratch(t);
+  const runs = join(folder, 'runs');
+  const put = (path: string, text: string) => {
+    mkdirSync(dirname(join(folder, path)), { recursive: true });
+    writeFileSync(join(folder, path), text);
+  };
+  const shoal = (...args: string[]) => lab.shoal('node1', ...args);
+  const deployArgs = (version: string, ...more: string[]) => {
+    put('.env', `VERSION=${version}\n`);
+    return ['stack', 'deploy', '-c', join(folder, 'compose.yml'), '--per', 'site', ...more, 'shop'];
+  };
+  const deploy = (version: string, ...more: string[]) => shoal(...deployArgs(version, ...more));
+  const readFleet = async () =>
+    ((await lab.call('node1', 'GET', '/shoal/v1/fleets')) as Fleet[])[0];
+  const states = async () =>
+    Object.fromEntries(
+      (await readFleet())?.sites.map((one) => [one.site, `${one.release} ${one.state}`]) ?? [],
+    );
+  const untilState = async (site: string, state: string) => {
+    let seen = '';
+    const wait = { timeoutMs: WAIT_MS, explain: () => seen };
+    await until(`${site} is ${state}`, wait, async () => {
+      seen = JSON.stringify(await readFleet());
+      return (await states())[site] === state;
+    });
+  };
+  const starts = (pattern: RegExp) =>
+    (existsSync(runs) ? readFileSync(runs, 'utf8') : '')
+      .split('\n')
+      .filter((line) => pattern.test(line));
+  const sitesThatRan = (version: string) =>
+    [
+      ...new Set(
+        starts(new RegExp(` (web|migrate) ${version}\\b`)).map((one) =>
+          one.replace(/ (web|migrate) .*/, ''),
+        ),
+      ),
+    ].sort();
+  const all = (state: string) => ({ berlin: state, paris: state, 'São Paulo': state });
+
+  for (const [node, site] of Object.entries(SITES))
+    succeeded(t, await shoal('node', 'update', '--label-add', `site=${site}`, node));
+  succeeded(t, await shoal('node', 'update', '--label-add', 'tills=4', 'node2'));
+  put('compose.yml', compose(runs));
+  put('sites/berlin/secrets/key', 'key-b');
+  put('sites/sao-paulo/secrets/key', 'key-s');
+
+  await t.test('a missing value names its site, and nothing is deployed', async (t) => {
+    const { code, stderr } = await deploy('1');
+    t.equal(code, 1);
+    t.match(stderr, /site paris: .*secrets\.key\.file: cannot read/);
+    t.equal(await readFleet(), undefined);
+  });
+
+  await t.test('each site gets its own values', async (t) => {
+    put('sites/paris/secrets/key', 'key-p');
+    t.match(succeeded(t, await deploy('1')), /^SITE +RELEASE +STATE\nberlin +1 +serving\n/);
+    t.strictSame(starts(/ web /).sort(), [
+      'São Paulo web 1 1 key-s',
+      'berlin web 1 4 key-b',
+      'paris web 1 1 key-p',
+    ]);
+    t.strictSame(await states(), all('1 serving'));
+    const stacks = await lab.dockerMust('node1', 'stack', 'ls', '--format', '{{.Name}}');
+    t.strictSame(stacks.split('\n'), ['shop-berlin', 'shop-paris', 'shop-sao-paulo']);
+  });
+
+  await t.test('an unchanged deployment and a dry run write nothing', async (t) => {
+    const read = async () => [
+      await lab.call('node1', 'GET', '/shoal/v1/history'),
+      (await readFleet())?.sites,
+    ];
+    const before = await read();
+    succeeded(t, await deploy('1', '--canary', 'berlin'));
+    t.match(
+      succeeded(t, await deploy('2', '--dry-run')),
+      /^berlin, paris(,| and) São Paulo \(shown for berlin\):\n {2}Would update/,
+    );
+    t.strictSame(await read(), before);
+  });
+
+  await t.test('a deployment without --per is refused', async (t) => {
+    put('plain.yml', 'services: {web: {image: host, command: [sleep, "1000"]}}');
+    for (const [name, text] of [
+      ['shop', /shop is a fleet: add --per site/],
+      ['shop-paris', /is an instance of a fleet/],
+    ] as const)
+      t.match(await shoal('stack', 'deploy', '-c', join(folder, 'plain.yml'), name), {
+        code: 1,
+        stderr: text,
+      });
+  });
+
+  await t.test('a broken release reaches only the canary, even if it fails late', async (t) => {
+    for (const version of ['broken', 'late']) {
+      const { code, stderr } = await deploy(version, '--canary', 'paris', '--canary-time', '30s');
+      t.equal(code, 1);
+      t.match(stderr, /no other site was changed, because a canary failed: paris: .*exit \([34]\)/);
+      t.strictSame(sitesThatRan(version), ['paris']);
+      t.strictSame(await states(), { ...all('1 serving'), paris: '1 rolled-back' });
+    }
+  });
+
+  await t.test('a rollout continues after Ctrl-C, and skips a held site', async (t) => {
+    succeeded(t, await shoal('node', 'update', '--label-add', 'shoal.hold=shop', 'node4'));
+    const args = deployArgs('4', '--canary', 'berlin', '--canary-time', '1h');
+    const first = start(t, lab.lab.commandIn('node1', [...shoalArgv, ...args]), {
+      env: lab.lab.envOf('node1'),
+    });
+    await untilState('berlin', '4 serving');
+    t.match(await deploy('other', '--wait-timeout', '1s'), {
+      code: 1,
+      stderr: /waiting for the deployment/,
+    });
+    await first.stop('SIGINT');
+    t.equal((await first.finished).code, 130);
+    t.strictSame(sitesThatRan('4'), ['berlin']);
+    t.match(
+      succeeded(t, await deploy('4', '--canary', 'berlin', '--canary-time', '2s')),
+      /São Paulo +1 +serving \(held\)/,
+    );
+    t.strictSame(await states(), { ...all('4 serving'), 'São Paulo': '1 serving' });
+    t.equal(starts(/^berlin web 4/).length, 1);
+    succeeded(t, await shoal('node', 'update', '--label-rm', 'shoal.hold', 'node4'));
+    succeeded(t, await deploy('4'));
+    t.strictSame(await states(), all('4 serving'));
+  });
+
+  await t.test('a failure within the limit rolls back only its site', async (t) => {
+    t.match(await deploy('local', '--max-failures', '1'), {
+      code: 1,
+      stderr: /finished with failures: paris/,
+    });
+    t.strictSame(await states(), { ...all('5 serving'), paris: '4 rolled-back' });
+    succeeded(t, await shoal('stack', 'rollback', '--wait', 'shop'));
+    t.match(
+      succeeded(t, await shoal('stack', 'rollback', '--wait', 'shop')),
+      /No site was rolled back/,
+    );
+    t.strictSame(await states(), { ...all('4 serving'), paris: '4 rolled-back' });
+  });
+
+  await t.test('an offline site is pending, and never runs a withdrawn release', async (t) => {
+    await lab.lab.partition(['node3']);
+    await untilState('paris', '4 offline');
+    t.match(await deploy('6', '--canary', 'paris'), {
+      code: 1,
+      stderr: /canary paris is offline and has proved nothing/,
+    });
+    t.strictSame(sitesThatRan('6'), []);
+    t.match(
+      succeeded(t, await deploy('6')),
+      /\nparis +4 +pending: offline for .*; gets release 6 on return\n/,
+    );
+    succeeded(t, await shoal('stack', 'rollback', '--wait', 'shop'));
+    const before = starts(/^paris/);
+    await lab.lab.heal();
+    await untilState('paris', '4 serving');
+    t.strictSame(
+      starts(/^paris web/),
+      before.filter((one) => one.includes(' web ')),
+    );
+    t.strictSame(sitesThatRan('6'), ['São Paulo', 'berlin']);
+  });
+
+  await t.test(
+    'a site that is lost just before its update gets it on return, in order',
+    async (t) => {
+      await lab.lab.partition(['node3']);
+      succeeded(t, await deploy('7'));
+      t.strictSame(await states(), { ...all('7 serving'), paris: '4 pending' });
+      await lab.lab.heal();
+      await untilState('paris', '7 serving');
+      t.strictSame(starts(/^paris \w+ 7/), ['paris migrate 7', 'paris web 7 1 key-p']);
+    },
+  );
+
+  await t.test('one site is rolled back or removed alone', async (t) => {
+    succeeded(
+      t,
+      await shoal('stack', 'rollback', '--site', 'sao-paulo', '--to', '5', '--wait', 'shop'),
+    );
+    succeeded(t, await shoal('stack', 'rm', '--site', 'Berlin', 'shop'));
+    t.strictSame(await states(), {
+      berlin: 'undefined absent',
+      paris: '7 serving',
+      'São Paulo': '5 serving',
+    });
+    succeeded(t, await shoal('stack', 'rm', 'shop'));
+    t.equal(await readFleet(), undefined);
+    t.strictSame(await lab.call('node1', 'GET', '/secrets'), []);
+  });
+});
