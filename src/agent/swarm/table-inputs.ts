@@ -136,12 +136,14 @@ export function namedServiceOf(service: ServiceEntry, networkId: string): NamedS
   const aliases = network.aliases ?? [];
   const ceiling = readLabel('shoal.outlier.ceiling', labels);
   const stack = labels[NAMESPACE_LABEL];
+  const site = readLabel('shoal.site', labels);
   const isProbed = 'shoal.check' in labels || 'shoal.http.host' in labels;
   const vips = vipsOn(service, networkId);
   return {
     id,
     name,
     stack,
+    ...(site && { site }),
     aliases,
     vips,
     ports,

@@ -15,11 +15,13 @@ import {
 import {
   type ClientService,
   fitness,
+  isAtOtherSite,
   isWaitingTask,
   type NamedEndpoint,
   type NamedService,
   ownAliases,
   serviceNames,
+  shortNameOf,
 } from './service-names.js';
 
 /** Labels that can precede the name of a service, as in `_http._tcp.tasks.web`. */
@@ -59,8 +61,8 @@ export class NameDirectory {
     return this.#services.size + this.#endpoints.size;
   }
 
-  stackOf(serviceId: string): string | undefined {
-    return this.#services.get(serviceId)?.stack;
+  findService(id: string): NamedService | undefined {
+    return this.#services.get(id);
   }
 
   hasWaitingTask(serviceId: string): boolean {
@@ -84,7 +86,14 @@ export class NameDirectory {
     const tasks = [...this.#tasks.get(id)];
     const index = (isPresent: boolean) => {
       const known = this.#services.get(id);
-      if (known) this.#index(this.#servicesByTerm, known, known.aliases, known.vips, isPresent);
+      if (known)
+        this.#index(
+          this.#servicesByTerm,
+          known,
+          [...known.aliases, ...shortNameOf(known)],
+          known.vips,
+          isPresent,
+        );
       if (known?.memberKey) this.#serviceIdsByMemberKey.set(known.memberKey, id, isPresent);
       for (const task of tasks) this.#indexEndpoint(task, isPresent);
     };
@@ -195,6 +204,8 @@ export class NameView implements Names {
     this.#directories = directories;
     this.#client = {
       id: serviceId,
+      describe: () =>
+        directories.map((one) => one.findService(serviceId)).find((one) => one?.stack ?? one?.site),
       isWaiting: () => directories.some((directory) => directory.hasWaitingTask(serviceId)),
       sharesCluster: (id) => directories.some((one) => one.areInOneCluster(serviceId, id)),
     };
@@ -218,11 +229,13 @@ export class NameView implements Names {
    */
   lookupHostname(text: string): HostnameHit | undefined {
     const name = canonicalName(text);
-    const stack = this.#findStack();
+    const stack = this.#client.describe()?.stack;
     const matches = this.#directories.flatMap((directory, network) =>
-      directory.findByHostname(name).map((task) => {
+      directory.findByHostname(name).flatMap((task) => {
         const { id = '' } = task.service ?? {};
-        const isInStack = stack !== undefined && directory.stackOf(id) === stack;
+        const service = directory.findService(id);
+        if (isAtOtherSite(service, this.#client)) return [];
+        const isInStack = stack !== undefined && service?.stack === stack;
         return { task, network, isInStack, isPeer: !task.isUntrusted && id === this.#client.id };
       }),
     );
@@ -267,11 +280,7 @@ export class NameView implements Names {
   }
 
   #index(namesOf: (directory: NameDirectory) => NetworkNames): NameIndex {
-    return new NameIndex(this.#directories.map(namesOf), this.#findStack());
-  }
-
-  #findStack(): string | undefined {
-    return this.#directories.flatMap((directory) => directory.stackOf(this.#client.id) ?? [])[0];
+    return new NameIndex(this.#directories.map(namesOf), this.#client.describe()?.stack);
   }
 
   #sum(field: 'version' | 'size' | 'invalidCount'): number {

@@ -1,4 +1,5 @@
 import { groupBy } from '../../../base/collections.js';
+import { areDisjointSites, type Site } from '../../../model/sites.js';
 import { hashText } from '../../core/hash.js';
 import { canonicalName, type NamedPort, type NameEntry, type NetworkNames } from './name-table.js';
 
@@ -6,6 +7,7 @@ export interface NamedService {
   readonly id: string;
   readonly name: string;
   readonly stack?: string | undefined;
+  readonly site?: Site;
   readonly aliases: readonly string[];
   /** VIPs on this network; none: the name resolves to the tasks (`dnsrr`). */
   readonly vips: readonly string[];
@@ -40,6 +42,8 @@ export interface NamedEndpoint {
 /** The service whose task sends a query. */
 export interface ClientService {
   readonly id: string;
+  /** Its stack and its site, if it is known. */
+  describe(): Pick<NamedService, 'stack' | 'site'> | undefined;
   /** Whether `isWaitingTask` holds for one of its tasks. */
   isWaiting(): boolean;
   /** Whether it and this service are members of one cluster. */
@@ -49,6 +53,20 @@ export interface ClientService {
 /** The task runs and has passed its health check, so Docker would list it, but it is not ready yet. */
 export const isWaitingTask = ({ state, isWaiting }: NamedEndpoint): boolean =>
   state === 'starting' && isWaiting === true;
+
+/** Returns the name of a site's service within its stack. A fleet does not register it as an alias on a shared network. */
+export const shortNameOf = ({ name, stack, site }: NamedService): string[] =>
+  site && name.startsWith(`${stack}_`) ? [name.slice(`${stack}_`.length)] : [];
+
+/** All sites have the same aliases and hostnames, so a client knows a service of another site only by its full name. */
+export const isAtOtherSite = (service: NamedService | undefined, client?: ClientService) =>
+  service?.site !== undefined && areDisjointSites(service.site, client?.describe()?.site);
+
+function listVisibleAliases(service: NamedService, client: ClientService | undefined) {
+  if (isAtOtherSite(service, client)) return [];
+  const isInStack = service.site !== undefined && client?.describe()?.stack === service.stack;
+  return isInStack ? [...service.aliases, ...shortNameOf(service)] : service.aliases;
+}
 
 /**
  * Derives the names of one network:
@@ -75,7 +93,8 @@ export function serviceNames(
   const tasks = groupBy(endpoints, ({ service }) => service?.id);
   const entries = endpoints.map(({ name, aliases, addresses, service }): NameEntry => {
     const known = service && byId.get(service.id);
-    return { name, addresses, aliases: ownAliases(aliases, service?.name, known) };
+    const visible = isAtOtherSite(known, client) ? [] : aliases;
+    return { name, addresses, aliases: ownAliases(visible, service?.name, known) };
   });
   for (const service of services)
     entries.push(...entriesOf(service, tasks.get(service.id) ?? [], orderSeed, client));
@@ -99,7 +118,8 @@ function entriesOf(
   orderSeed: number,
   client: ClientService | undefined,
 ): NameEntry[] {
-  const { name, aliases, vips, ports, stack } = service;
+  const { name, vips, ports, stack } = service;
+  const aliases = listVisibleAliases(service, client);
   const healthy = healthyTasks(service, tasks, orderSeed);
   const listed = [...healthy, ...listDiscoverable(service, tasks, healthy.length > 0, client)];
   const addresses = listed.flatMap((task) => task.addresses);
@@ -118,7 +138,7 @@ function entriesOf(
           : starting.flatMap((task) => task.addresses),
       ...shared,
     },
-    ...slotEntries(service, tasks),
+    ...slotEntries({ ...service, aliases }, tasks),
   ];
 }
 

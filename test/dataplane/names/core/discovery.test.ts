@@ -149,3 +149,53 @@ t.test('services of one cluster find each other before they are healthy', async 
   ] as const)
     t.equal(ask([mesh], client, query), expected, `${client} asks ${query}`);
 });
+
+t.test('on a shared network, another site is known only by its full names', async (t) => {
+  const shared = new NameDirectory('n', 0);
+  const add = (id: string, byte: number, aliases: string[], hostname?: string) => {
+    const [stack = ''] = id.split('_');
+    const site = stack !== 'hq' && { site: { key: 'site', value: stack.replace(/\d/, '') } };
+    const ports = [{ protocol: 'tcp', port: 80 }];
+    shared.setService(id, { id, name: id, stack, ...site, aliases, vips: [], ports, ceiling: 0 });
+    if (byte === 0) return;
+    const task = { name: `${id}.1.t`, addresses: [`10.0.0.${byte}`], state: 'ready' } as const;
+    const service = { id, name: id, slot: 1 };
+    shared.setEndpoint(id, {
+      ...task,
+      aliases: [...aliases, `old${byte}`],
+      service,
+      ...(hostname && { hostname }),
+    });
+  };
+  add('hq_web', 1, ['web', 'ledger']);
+  add('berlin_web', 2, []);
+  add('paris_web', 3, []);
+  add('paris_db', 4, ['store'], 'pg');
+  add('berlin_db', 0, [], 'pg');
+  add('berlin2_broker', 5, ['mqtt']);
+  add('paris2_broker', 6, ['mqtt']);
+  // An unknown name with a dot would be forwarded, and there is no upstream server.
+  const [none, outside] = ['NXDOMAIN', 'SERVFAIL'];
+  for (const [query, inBerlin, inParis, atCentre] of [
+    ['web', '2', '3', '1'],
+    ['tasks.web', '2', '3', '1'],
+    ['web.1', '2', '3', '1'],
+    ['web.n', '2', '3', '1'],
+    ['ledger', '1', '1', '1'],
+    ['db', 'NOERROR', '4', none],
+    ['store', none, '4', '4'],
+    ['tasks.store', outside, '4', '4'],
+    ['store.1', outside, '4', '4'],
+    ['old4', none, '4', '4'],
+    ['pg', none, '4', '4'],
+    ['mqtt', '5', '6', '5,6'],
+    ['paris_db', '4', '4', '4'],
+    ['tasks.paris_db', '4', '4', '4'],
+  ] as const)
+    t.strictSame(
+      ['berlin_web', 'paris_web', 'hq_web'].map((client) => ask([shared], client, query)),
+      [inBerlin, inParis, atCentre],
+      query,
+    );
+  t.equal(ask([shared], 'berlin_web', '_80._tcp.store SRV'), outside);
+});
