@@ -135,6 +135,13 @@ t.test("tasks on an active node must meet their service's present constraints", 
   t.equal(listRejected({ tasks: [task('t@a running', { spec })] }), '', 'a dropped constraint');
 });
 
+t.test('a paused node loses only the tasks of a site that it has left', async (t) => {
+  const sketch = { labels: { 'shoal.site': 'site=berlin' }, tasks: ['q@a running', 's@a failed'] };
+  const at = (site: string) => ({ ...sketch, nodes: { a: { ...PAUSED, labels: { site } } } });
+  t.equal(listRejected(at('Berlin')), '');
+  t.equal(listRejected(at('paris')), 'q');
+});
+
 t.test('a task is rejected when its device is unplugged', async (t) => {
   const sketch = { ...NEEDS_DEVICE, tasks: ['t@a running'] };
   t.equal(listRejected({ ...sketch, nodes: { a: PLUGGED } }), '');

@@ -1,7 +1,9 @@
 import { addCount } from '../../../base/collections.js';
 import { fitsPlacement } from '../../../model/constraint.js';
 import { isUnplugged, listReservedUnits } from '../../../model/devices.js';
+import { readLabel } from '../../../model/labels.js';
 import { compareTaskStates, isTerminal, type TaskObject } from '../../../model/service-model.js';
+import { isAtSite } from '../../../model/sites.js';
 import type { GenericResource, NodeObject, TaskId } from '../../../model/swarm-model.js';
 import { isTrustedWith } from '../../../model/untrusted.js';
 import { findReplacedInPlace } from '../../../model/updates/switchover.js';
@@ -13,7 +15,12 @@ import type { View } from './view.js';
  * tasks are rejected first.
  */
 export function noncompliantTasks(view: View, node: NodeObject): readonly TaskId[] {
-  // Draining stops all tasks anyway, and tasks on a paused node keep running.
+  // Tasks on a paused node keep running, unless it has left their site: they would keep that site's secrets there.
+  if (node.spec.availability === 'pause')
+    return [...view.tasksOnNode(node.id)].flatMap((task) =>
+      isOnNode(task) && hasLeftSite(view, node, task) ? task.id : [],
+    );
+  // Draining stops all tasks anyway.
   if (node.spec.availability !== 'active') return [];
   const { description } = node;
   let { nanoCpus, memoryBytes } = description;
@@ -49,6 +56,11 @@ export function noncompliantTasks(view: View, node: NodeObject): readonly TaskId
     for (const [key, amount] of wanted) addCount(free, key, -amount);
   }
   return rejected;
+}
+
+function hasLeftSite(view: View, node: NodeObject, { serviceId }: TaskObject): boolean {
+  const site = readLabel('shoal.site', view.service(serviceId)?.spec.labels ?? {});
+  return site !== undefined && !isAtSite(node.spec.labels, site);
 }
 
 function isOnNode(task: TaskObject): boolean {
