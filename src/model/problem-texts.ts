@@ -54,7 +54,8 @@ type Certificate = { use: keyof typeof CERTIFICATES; span: string };
 /** A counter has grown by `amount` within `span`. */
 type Growth = { amount: number; span: string };
 /** `key` has the form `tcp/80`. */
-type Published = { key: string; serviceName: string };
+/** `namePort` returns the `name`. */
+type Published = { key: string; name: string; serviceName: string };
 /** `address` is given for a port that is bound to certain addresses. */
 type Listener = { protocol: string; port: number; address: string | undefined };
 /** Where a firewall has dropped the traffic, and the command that allows it. */
@@ -533,7 +534,7 @@ export const createProblem = defineProblems({
   }),
   'table_full/backends': (f: Published & { refusedBackends: number }) => ({
     severity: 'warning',
-    object: { kind: 'port', name: f.key },
+    object: { kind: 'port', name: f.name },
     text: `${f.refusedBackends} tasks of ${f.serviceName} exceed the load balancer's backend limit for ${f.key}, and receive no traffic`,
     remedy: `run fewer tasks with 'shoal service scale ${f.serviceName}=N'`,
   }),
@@ -565,7 +566,7 @@ export const createProblem = defineProblems({
   }),
   /** The list of problems names the service with one of the two cases above. */
   'port_taken/published': (f: Published & { cause: string }) => ({
-    object: { kind: 'port', name: f.key },
+    object: { kind: 'port', name: f.name },
     text: `${f.key} of ${f.serviceName} is not open: ${f.cause}`,
     remedy: `free the port, or publish another with 'shoal service update --publish-rm TARGET --publish-add PORT:TARGET ${f.serviceName}'`,
   }),

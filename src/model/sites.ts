@@ -52,3 +52,10 @@ export function constraintOfSite({ key, value }: Site): string {
   const escapeUnit = (unit: string) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`;
   return `node.labels.${key}==/(?i)^${value.replaceAll(/[^\w -]/g, escapeUnit)}$/`;
 }
+
+/** Returns the name of a published port in a problem. Sites share a key such as `tcp/80`, so theirs includes the service. */
+export const namePort = (key: string, service: { name: string; labels: Labels } | undefined) =>
+  service !== undefined && 'shoal.site' in service.labels ? `${key} of ${service.name}` : key;
+
+/** Returns what `namePort` may have returned for a service whose labels are unknown. */
+export const listPortNames = (key: string, service: string) => [key, `${key} of ${service}`];

@@ -9,6 +9,7 @@ t.test('the list of services says where their ports listen', async (t) => {
     [undefined, '*:80->8080/tcp'],
     [{ 'shoal.address': '192.0.2.10,2001:db8::10' }, '192.0.2.10:80->8080/tcp'],
     [{ 'shoal.address': '2001:db8::10' }, '[2001:db8::10]:80->8080/tcp'],
+    [{ 'shoal.site': 'site=berlin' }, 'berlin:80->8080/tcp'],
     [{ 'shoal.address': 'stored by an older release' }, '*:80->8080/tcp'],
   ] as const) {
     const service = { Spec: { Labels }, Endpoint: { Ports } } as unknown as ServiceJson;

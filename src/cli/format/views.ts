@@ -68,7 +68,9 @@ function replicasOf({ ServiceStatus, Spec: { Mode, TaskTemplate } }: ServiceJson
 /** Lists the ports of the ingress mode, with neighbours joined: `*:8080-8081->80-81/tcp`. */
 function portRanges({ Endpoint, Spec }: ServiceJson): string {
   // The first floating address stands for all, as it does in `shoal status`.
-  const [address = '*'] = readLabel('shoal.address', Spec.Labels ?? {}) ?? [];
+  const [address] = readLabel('shoal.address', Spec.Labels ?? {}) ?? [];
+  const site = readLabel('shoal.site', Spec.Labels ?? {});
+  const where = address === undefined ? (site?.value ?? '*') : formatHost(address);
   const sorted = (Endpoint?.Ports ?? [])
     .filter(({ PublishMode, PublishedPort }) => PublishMode !== 'host' && PublishedPort)
     .map((port) => ({ ...port, PublishedPort: port.PublishedPort ?? 0 }))
@@ -88,7 +90,7 @@ function portRanges({ Endpoint, Spec }: ServiceJson): string {
   return ranges
     .map(({ first, last }) => {
       const published = span(first.PublishedPort, last.PublishedPort);
-      return `${formatHost(address)}:${published}->${span(first.TargetPort, last.TargetPort)}/${first.Protocol}`;
+      return `${where}:${published}->${span(first.TargetPort, last.TargetPort)}/${first.Protocol}`;
     })
     .join(', ');
 }

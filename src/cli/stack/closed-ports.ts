@@ -1,6 +1,8 @@
 /** Reports published ports that a node could not open, usually because another program listens on them. */
+
 import { portKeyOf } from '../../model/floating-addresses.js';
 import { readLabel } from '../../model/labels.js';
+import { namePort } from '../../model/sites.js';
 import type { ServiceJson } from '../client/docker-json.js';
 import type { SwarmApi } from '../client/swarm-api.js';
 import { ignoreCliError } from '../error.js';
@@ -22,8 +24,9 @@ export async function describeClosedPorts(
 }
 
 function listPortKeys({ Spec, Endpoint }: ServiceJson): string[] {
-  const addresses = readLabel('shoal.address', Spec.Labels ?? {});
+  const { Name: name, Labels: labels = {} } = Spec;
+  const addresses = readLabel('shoal.address', labels);
   return (Endpoint?.Ports ?? []).map(({ Protocol = 'tcp', PublishedPort = 0 }) =>
-    portKeyOf(Protocol, PublishedPort, addresses),
+    namePort(portKeyOf(Protocol, PublishedPort, addresses), { name, labels }),
   );
 }

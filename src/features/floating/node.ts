@@ -38,10 +38,10 @@ export const floatingOnNode: NodeFeature = {
 
 type FloatingSwarm = SwarmView<'data' | 'identity' | 'session' | 'trust'>;
 
-/** Returns the number of services on each floating address. */
+/** Returns the number of services on each floating address. Those of other sites have no ports. */
 function countServices({ services }: Assignments): Map<string, number> {
   const counts = new Map<string, number>();
-  for (const { labels } of services)
+  for (const { labels } of services.filter(({ ports }) => ports.length > 0))
     for (const address of readLabel('shoal.address', labels) ?? []) addCount(counts, address);
   return counts;
 }

@@ -3,6 +3,7 @@
 import { ROUTE_LEVEL, readLabel } from '../labels.js';
 import { findRouteNetwork } from '../route-networks.js';
 import { listNetworks, type ServiceSpec } from '../service-model.js';
+import type { Site } from '../sites.js';
 import type { Labels } from '../swarm-model.js';
 import { isProxy, isWildcard, listClaimedHosts, mapRedirects, PROXY_PORTS } from './http-routes.js';
 
@@ -41,6 +42,12 @@ function findNameFault(labels: Labels, hosts: readonly string[]): string | undef
       return `label shoal.http.port-by-name has ${host}, which the service does not serve: add it to shoal.http.host`;
   return undefined;
 }
+
+/** Every proxy serves every name, so a name cannot lead to another service at each site. */
+export const adviseOnTakenRoute = (site: Site | undefined) =>
+  site
+    ? 'host names are the same at all sites, so give each site its own, or publish a port'
+    : 'choose another name, or another shoal.http.path';
 
 type Port = { readonly protocol: string; readonly publishedPort?: number | undefined };
 

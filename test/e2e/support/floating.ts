@@ -37,9 +37,14 @@ process.once('SIGTERM', end);
 setTimeout(end, 60000)`;
 
 /** Returns docker's arguments for a service whose tasks answer with its name on port 7000. */
-export function echoService(name: string, addresses: string, ...more: readonly string[]): string[] {
+export function echoService(
+  name: string,
+  addresses: string | undefined,
+  ...more: readonly string[]
+): string[] {
   return [
-    ...['service', 'create', '--detach', '--name', name, '--label', `shoal.address=${addresses}`],
+    ...['service', 'create', '--detach', '--name', name],
+    ...(addresses === undefined ? [] : ['--label', `shoal.address=${addresses}`]),
     ...['--stop-grace-period', '1s', '--publish', '7000:80', '--publish', '7000:80/udp', ...more],
     ...['host', process.execPath, '-e', SERVER, name],
   ];
@@ -80,8 +85,13 @@ export const inNode = (lab: TestLab, node: string, ...command: readonly string[]
   must(lab.lab.commandIn(node, command));
 
 /** Asks the kernels which nodes have the address on this link. */
-export async function findHolders(lab: TestLab, address: string, link = 'eth0'): Promise<string[]> {
-  const found = lab.lab.nodes.map(async ({ name }) =>
+export async function findHolders(
+  lab: TestLab,
+  address: string,
+  link = 'eth0',
+  nodes = lab.lab.nodes.map(({ name }) => name),
+): Promise<string[]> {
+  const found = nodes.map(async (name) =>
     (await inNode(lab, name, 'ip', '-o', 'address', 'show', 'dev', link, 'to', address))
       ? name
       : [],

@@ -51,3 +51,13 @@ t.test('the label follows a new version of its secret', async (t) => {
   t.strictSame(withSecretVersions(specOf('None'), secrets), specOf('None'));
   t.strictSame(listSecretNames(specOf('crt')), ['crt', 'shop_crt']);
 });
+
+t.test('two sites cannot have the same name', async (t) => {
+  const { spec, ...rest } = wanted('paris', 'a.example');
+  const Labels = { ...(spec['Labels'] as object), 'shoal.site': 'site=paris' };
+  const claim = planRoutes([stored('berlin', 'a.example')], [], []);
+  t.throws(
+    () => claim({ ...rest, spec: { Labels } }),
+    /to service berlin: .* give each site its own/,
+  );
+});

@@ -1,6 +1,7 @@
 /** This file has the store's rules for the labels `shoal.http.*` (ADR 58). */
 
 import {
+  adviseOnTakenRoute,
   findPortConflict,
   findProxyPort,
   findSpecFault,
@@ -38,6 +39,7 @@ import { clusterLevel } from './level.js';
 import { ATTACHMENTS_PER_NODE_MAX } from './limits.js';
 import { exhausted, invalid } from './refuse.js';
 import { networksOf } from './service-spec.js';
+import { siteOf } from './sites.js';
 import type { ReadonlyState, StoreChange } from './state.js';
 import { newAttachment } from './task-attachments.js';
 
@@ -140,7 +142,7 @@ function checkOtherRoutes(
     .map(({ host, serviceName }) => `${host}${path} is already routed to service ${serviceName}`)
     .sort();
   if (conflict !== undefined)
-    throw invalid(`${conflict}: choose another name, or another shoal.http.path`);
+    throw invalid(`${conflict}: ${adviseOnTakenRoute(siteOf(state, spec))}`);
   if (others.length + hosts.length > ROUTES_MAX)
     throw exhausted('service', `a swarm has at most ${ROUTES_MAX} routes: use a wildcard name`);
   const networkIds = [findRouteNetwork(networksOf(spec)), ...others.map((one) => one.networkId)];

@@ -1,11 +1,16 @@
 /** These rules compare what the nodes report about each floating address. */
+
 import { entryOf, groupBy } from '../../../base/collections.js';
 import { compareNames } from '../../../base/compare-names.js';
 import { readLabel } from '../../../model/labels.js';
 import type { DetectedProblem } from '../../../model/problem-codes.js';
 import { defineProblems } from '../../../model/problem-texts.js';
+import { foldSiteValue, type Site } from '../../../model/sites.js';
 import type { Facts, NodeFacts, ServiceFacts } from '../../../tools/health/problems/core/facts.js';
-import { groupNonListeningTasks } from '../../../tools/health/problems/core/port-rules.js';
+import {
+  groupNonListeningTasks,
+  listSiteNodes,
+} from '../../../tools/health/problems/core/port-rules.js';
 import {
   conditionsOf,
   linkBetween,
@@ -22,6 +27,9 @@ const SETTLE_MS = 5000;
 
 interface FloatingAddress {
   readonly address: string;
+  readonly site: Site | undefined;
+  /** These nodes may hold it. */
+  readonly nodes: readonly NodeFacts[];
   readonly mode: AddressOverview['mode'];
   readonly services: readonly ServiceFacts[];
   readonly reports: readonly (ReportedAddress & { readonly node: NodeFacts })[];
@@ -31,32 +39,48 @@ interface FloatingAddress {
   readonly knownHolders: readonly NodeFacts[];
 }
 
+/** Each site elects its own holder, unless a service of the address is not confined to one of them. */
+function splitBySite(users: readonly ServiceFacts[]) {
+  const siteOf = ({ labels }: ServiceFacts) => readLabel('shoal.site', labels);
+  const keys = new Set(users.map((one) => siteOf(one)?.key));
+  if (keys.size !== 1 || keys.has(undefined)) return [{ site: undefined, services: users }];
+  const groups = groupBy(users, (one) => foldSiteValue(siteOf(one)?.value ?? ''));
+  return Array.from(groups.values(), (services) => ({ site: siteOf(services[0]), services }));
+}
+
 /** @param others Addresses to include although no service has them. */
-function gather({ services, nodes }: Facts, others: Iterable<string> = []): FloatingAddress[] {
-  const uses = services.flatMap((service) =>
+function gather(facts: Facts, others: Iterable<string> = []): FloatingAddress[] {
+  const uses = facts.services.flatMap((service) =>
     (service.ports.length > 0 ? (readLabel('shoal.address', service.labels) ?? []) : []).map(
       (address) => ({ address, service }),
     ),
   );
   const reported = groupBy(
-    nodes.flatMap((node) => (node.report?.addresses ?? []).map((one) => ({ ...one, node }))),
+    facts.nodes.flatMap((node) => (node.report?.addresses ?? []).map((one) => ({ ...one, node }))),
     ({ address }) => address,
   );
   const byAddress = groupBy(uses, ({ address }) => address);
-  return Array.from(new Set([...byAddress.keys(), ...others]), (address) => {
-    const users = byAddress.get(address)?.map(({ service }) => service) ?? [];
-    const reports = reported.get(address) ?? [];
-    const holders = reports.flatMap(({ state, node }) => (state === 'holder' ? node : []));
-    const heard = new Set(reports.map(({ holder }) => holder));
-    return {
-      address,
-      reports,
-      holders,
-      mode: readLabel('shoal.address.mode', users[0]?.labels ?? {}),
-      services: users,
-      knownHolders: [...holders, ...nodes.filter(({ id, report }) => !report && heard.has(id))],
-    };
-  });
+  return [...new Set([...byAddress.keys(), ...others])].flatMap((address) =>
+    splitBySite(byAddress.get(address)?.map(({ service }) => service) ?? []).map(
+      ({ site, services }) => {
+        const nodes = listSiteNodes(facts, site);
+        const members = new Set(nodes);
+        const reports = reported.get(address)?.filter(({ node }) => members.has(node)) ?? [];
+        const holders = reports.flatMap(({ state, node }) => (state === 'holder' ? node : []));
+        const heard = new Set(reports.map(({ holder }) => holder));
+        return {
+          address,
+          site,
+          nodes,
+          reports,
+          holders,
+          mode: readLabel('shoal.address.mode', services[0]?.labels ?? {}),
+          services,
+          knownHolders: [...holders, ...nodes.filter(({ id, report }) => !report && heard.has(id))],
+        };
+      },
+    ),
+  );
 }
 
 const inState = ({ reports }: FloatingAddress, wanted: string) =>
@@ -108,6 +132,10 @@ function explainObstacles({ isPublic, reports }: Fields): string[] {
 }
 
 const createProblem = defineProblems({
+  'address_conflict/site': (f: Fields & { stranger: NodeFacts }) => ({
+    text: `no node can claim ${subject(f)}: ${f.stranger.name} holds it for another site on the same LAN`,
+    remedy: `separate the sites' LANs, or ${change(f)}`,
+  }),
   address_conflict: (f: Fields & { isOwn: boolean; mac: string | undefined }) => ({
     text: `no node can claim ${subject(f)}: ${f.isOwn ? 'a node has it as its own address' : `${f.isPublic ? 'another host' : `the host with the MAC ${f.mac}`} answers for it`}`,
     remedy: `remove the address from that host, so that a node can claim it; or ${change(f)}`,
@@ -136,7 +164,7 @@ const createProblem = defineProblems({
       'connect their links, and let the switches pass broadcasts of EtherType 0x88b5; if the links are separate networks with the same subnet, use shoal.address.mode=routed',
     causes: [linkBetween(f.first.id, f.second.id)],
   }),
-  address_no_standby: (f: Fields & Pick<Facts, 'nodes'>) => ({
+  address_no_standby: (f: Fields) => ({
     text: `only ${listNodes(f.holders)} can hold ${subject(f)}, so it cannot fail over`,
     evidence: explainObstacles(f),
     remedy: 'connect another node of release 0.5 or later to that subnet',
@@ -145,24 +173,33 @@ const createProblem = defineProblems({
 });
 
 /** A node that was not asked, or that forwards without its agent, may hold the address. */
-const knowsAllNodes = ({ scope, nodes }: RuleContext) =>
+const knowsAllNodes = ({ nodes }: FloatingAddress, { scope }: RuleContext) =>
   scope === 'swarm' &&
   nodes.every(({ report, state, isForwarding }) => report || (state === 'down' && !isForwarding));
 
 const findConflicts = ({ reports }: FloatingAddress) =>
   reports.filter(({ obstacle, foreignMac }) => obstacle === 'own_address' || foreignMac);
 
+/** Returns a node of another site whose heartbeats for the address reach this one. */
+const findStranger = ({ nodes, reports }: FloatingAddress, { nodeById }: RuleContext) =>
+  reports.map(({ holder = '' }) => nodeById.get(holder)).find((one) => one && !nodes.includes(one));
+
 const addressRule =
   (check: (one: Fields, context: RuleContext) => DetectedProblem | undefined): Rule =>
   (context) =>
     gather(context).map((one) => {
       const found = check({ ...one, isPublic: context.isPublic }, context);
-      const name = context.isPublic ? owners(one) : one.address;
+      const name = context.isPublic
+        ? owners(one)
+        : one.address + (one.site ? ` at ${one.site.value}` : '');
       return found && { object: { kind: 'address', name }, durationMsMin: SETTLE_MS, ...found };
     });
 
 export const ADDRESS_RULES: Rules = {
-  address_conflict: addressRule((one) => {
+  address_conflict: addressRule((one, context) => {
+    const stranger = findStranger(one, context);
+    if (stranger !== undefined)
+      return { ...createProblem('address_conflict/site', { ...one, stranger }), nodes: one.nodes };
     const found = findConflicts(one);
     if (found.length === 0) return undefined;
     const mac = found.find(({ foreignMac }) => foreignMac)?.foreignMac;
@@ -177,7 +214,9 @@ export const ADDRESS_RULES: Rules = {
 
   address_unheld: addressRule((one, context) => {
     if (one.knownHolders.length > 0 || findConflicts(one).length > 0) return undefined;
-    if (!knowsAllNodes(context)) return undefined;
+    if (!knowsAllNodes(one, context) || findStranger(one, context)) return undefined;
+    // A site without a running node has a problem of its own.
+    if (one.nodes.every(({ state }) => state === 'down')) return undefined;
     if (one.reports.length > 0 && one.reports.every(({ state }) => state === 'unable'))
       return { ...createProblem('address_unheld/unable', one), durationMsMin: 0 };
     if (one.services.every(({ desired }) => desired === 0)) return undefined;
@@ -211,9 +250,9 @@ export const ADDRESS_RULES: Rules = {
   address_no_standby: addressRule((one, context) => {
     const able = one.reports.filter(({ state }) => state !== 'unable');
     if (one.mode === 'routed' || one.holders.length !== 1 || able.length !== 1) return undefined;
-    if (context.nodes.length < 2 || !knowsAllNodes(context)) return undefined;
+    if (one.nodes.length < 2 || !knowsAllNodes(one, context)) return undefined;
     return {
-      ...createProblem('address_no_standby', { ...one, nodes: context.nodes }),
+      ...createProblem('address_no_standby', one),
       nodes: one.holders,
     };
   }),

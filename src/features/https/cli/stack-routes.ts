@@ -8,6 +8,7 @@ import { specError } from '../../../cli/error.js';
 import type { DeployStep, PlannedServices } from '../../../cli/stack/step.js';
 import { poll, type WaitOptions } from '../../../cli/stack/wait.js';
 import {
+  adviseOnTakenRoute,
   findPortConflict,
   findProxyPort,
   findSpecFault,
@@ -77,7 +78,7 @@ export function planRoutes(
       if (final.has(route))
         throw specError(
           `${where}.deploy.labels`,
-          `${route} is already routed to service ${final.get(route)}: choose another name, or another shoal.http.path`,
+          `${route} is already routed to service ${final.get(route)}: ${adviseOnTakenRoute(readLabel('shoal.site', labelsOf(spec)))}`,
         );
       final.set(route, name);
       return [present.get(route) ?? name, ...first].filter((holder) => holder !== name);

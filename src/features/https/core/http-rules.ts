@@ -1,9 +1,11 @@
 /** These rules evaluate whether host names are served. Only managers have their facts. */
+
 import { groupBy } from '../../../base/collections.js';
 import { isProxy, MANAGED_PROXY_NAME } from '../../../model/https/http-routes.js';
 import { readLabel } from '../../../model/labels.js';
 import type { DetectedProblem } from '../../../model/problem-codes.js';
 import { defineProblems } from '../../../model/problem-texts.js';
+import { namePort } from '../../../model/sites.js';
 import type { Facts, NodeFacts, ServiceFacts } from '../../../tools/health/problems/core/facts.js';
 import {
   findAddressless,
@@ -291,7 +293,9 @@ function describeProxies(facts: Facts, http: HttpFacts): string | undefined {
   const fault = findProxyFault(facts, http) ?? findUnconfigured(facts, false)[0];
   if (fault !== undefined) return fault.text;
   const proxies = listProxies(facts);
-  const keys = new Set(proxies.flatMap((one) => one.ports.map((port) => keyOfPort(one, port))));
+  const keys = new Set(
+    proxies.flatMap((one) => one.ports.map((port) => namePort(keyOfPort(one, port), one))),
+  );
   for (const { name, report } of facts.nodes)
     for (const { code, object, text } of report?.notices ?? [])
       if (code === 'port_taken' && keys.has(object?.name ?? '')) return `${name}: ${text}`;

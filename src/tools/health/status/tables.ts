@@ -9,6 +9,7 @@ import {
   toned,
 } from '../../../cli/terminal/lines.js';
 import { formatBytes, formatCount, formatPercent } from '../../../cli/terminal/units.js';
+import { listPortNames } from '../../../model/sites.js';
 import { describeBehind, isUnderWay } from '../../../model/updates/behind.js';
 import {
   counted,
@@ -66,7 +67,14 @@ export function buildTables(overview: Overview) {
     .map((one) => serviceRow(one, tones.get(`service ${one.name}`)));
   const ports = overview.ports
     .toSorted((a, b) => b.openFlows - a.openFlows)
-    .map((port) => portRow(port, tones.get(`port ${port.port}`)));
+    .map((port) =>
+      portRow(
+        port,
+        listPortNames(port.port, port.service)
+          .map((name) => tones.get(`port ${name}`))
+          .find(Boolean),
+      ),
+    );
   const routes = (overview.routes ?? []).map((route) =>
     routeRow(route, overview.atMs, tones.get(`service ${route.service}`)),
   );

@@ -1,3 +1,4 @@
+import { listPortNames } from '../../../model/sites.js';
 import {
   describeCertificate,
   describeRouteState,
@@ -123,7 +124,12 @@ export function portTable({ overview }: Sources, ports: readonly PortCounters[])
     serviceLink(port.service, port.service),
     numberCell(port.openFlows),
     numberCell(port.flows),
-    { text: numberCell(port.failures), tone: failing.has(port.port) ? 'bad' : undefined },
+    {
+      text: numberCell(port.failures),
+      tone: listPortNames(port.port, port.service).some((name) => failing.has(name))
+        ? 'bad'
+        : undefined,
+    },
     numberCell(port.refused),
     formatPageBytes(port.bytesUp + port.bytesDown),
     { text: numberCell(port.readyTasks), tone: port.readyTasks === 0 ? 'bad' : undefined },

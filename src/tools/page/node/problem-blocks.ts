@@ -2,6 +2,7 @@
 
 import { entryOf } from '../../../base/collections.js';
 import { titleCase } from '../../../cli/format/units.js';
+import { listPortNames } from '../../../model/sites.js';
 import {
   countProblems,
   evaluateHealth,
@@ -29,7 +30,11 @@ export function namesIn({ object, affected = [] }: Problem, kind: ProblemObjectK
 
 /** Returns the problems of each service and its ports, by the service's name. */
 export function problemsByService({ problems, ports }: Overview): Map<string, Problem[]> {
-  const owners = new Map(ports.map(({ port, service }) => [port, service]));
+  const owners = new Map(
+    ports.flatMap(({ port, service }) =>
+      listPortNames(port, service).map((name) => [name, service] as const),
+    ),
+  );
   const found = new Map<string, Problem[]>();
   for (const problem of problems) {
     const ofPorts = namesIn(problem, 'port').flatMap((port) => owners.get(port) ?? []);

@@ -154,6 +154,8 @@ export function taskCells(
 const formatPort = ({ publishedPort, targetPort, protocol }: ServiceEntry['ports'][number]) =>
   `${publishedPort || '*'}:${targetPort}/${protocol}`;
 
+const portsOf = (entry: ServiceEntry | undefined) => entry?.sitePorts ?? entry?.ports ?? [];
+
 export const tasksTitle = ({ swarm }: Sources) => (swarm.manager ? 'Tasks' : 'Tasks here');
 
 export const servicesView = (sources: Sources) => serviceTable(sources, sources.overview.services);
@@ -167,7 +169,7 @@ export function serviceTable(sources: Sources, services: readonly ServiceOvervie
     countCell(service),
     service.mode ?? '',
     imageOf(sources, service.id),
-    (entries.get(service.id)?.ports ?? []).map(formatPort).join(', '),
+    portsOf(entries.get(service.id)).map(formatPort).join(', '),
     updateCell(service),
     problemCell(problems.get(service.name)),
   ]);
@@ -214,7 +216,8 @@ export async function serviceView(
   const { swarm, nameOf, overview } = sources;
   const stored = swarm.manager?.service(service.id);
   const entry = swarm.assignments.services.find(({ id }) => id === service.id);
-  const { virtualIps = [], ports = [], labels = {} } = entry ?? {};
+  const { virtualIps = [], labels = {} } = entry ?? {};
+  const ports = portsOf(entry);
   const constraints = stored?.spec.task.placement?.constraints ?? [];
   const problems = problemsByService(overview).get(service.name) ?? [];
   const tasks = tasksOf(sources, service.id);

@@ -4,7 +4,14 @@ import type { PortConfig, ServiceSpec } from '../../../../src/model/service-mode
 import { constraintOfSite, SITE_SYNTAX, SITES_LEVEL } from '../../../../src/model/sites.js';
 import type { ServiceId } from '../../../../src/model/swarm-model.js';
 import { serviceSpec } from './commands.js';
-import { createService, INGRESS, portOf, publishing, SeededStore } from './seeded-store.js';
+import {
+  createService,
+  INGRESS,
+  onNetworks,
+  portOf,
+  publishing,
+  SeededStore,
+} from './seeded-store.js';
 
 const WEB = portOf(80, 8080);
 const HOST_WEB = portOf(80, 8080, 'host');
@@ -147,4 +154,19 @@ t.test('sites have their own floating addresses', async (t) => {
   for (let n = 20; n < 35; n++) store.service(`s${n}`, floating('', sixteen(n)));
   t.equal(refusalOf(floating('site=x', '192.0.2.1')), undefined);
   t.match(refusalOf(floating('site=s0', '192.0.2.1')), /^SWARM_EXHAUSTED: .* 256 /);
+});
+
+t.test('a host name leads to one site', async (t) => {
+  const store = open();
+  store.network('mesh');
+  const named = (site: string, host: string) => {
+    const spec = serviceSpec(site, at(`site=${site}`, [], { 'shoal.http.host': host }));
+    return { ...spec, task: { ...spec.task, ...onNetworks('mesh').task } };
+  };
+  store.service('berlin', named('berlin', 'shop.example'));
+  t.match(
+    store.refusal(createService('paris', named('paris', 'shop.example'))),
+    /routed to service berlin: .* give each site its own/,
+  );
+  t.equal(store.refusal(createService('paris', named('paris', 'paris.shop.example'))), undefined);
 });

@@ -8,6 +8,7 @@ import {
   withoutNodeName,
 } from '../../../../model/older-texts.js';
 import { createProblem, LOSSY_LINKS } from '../../../../model/problem-texts.js';
+import { listPortNames } from '../../../../model/sites.js';
 import {
   listWords,
   type Overview,
@@ -197,12 +198,15 @@ function explains(problem: Problem, finding: DoctorEntry, away: ReadonlySet<stri
   );
 }
 
-/** Returns the published ports that a finding names, in the form `tcp/80`. */
-const portsIn = ({ published = [] }: DoctorEntry) => published.map(({ port }) => `tcp/${port}`);
+/** Returns the published ports that a finding names, as problems name them. */
+const portsIn = ({ published = [] }: DoctorEntry) =>
+  published.flatMap(({ port, service }) => listPortNames(`tcp/${port}`, service));
 
 function isOfPort({ code, object }: Problem, finding: DoctorEntry, all: readonly DoctorEntry[]) {
   if (object.kind !== 'port' || finding.published?.length !== 1) return false;
-  const ofPort = all.filter((one) => portsIn(one).join() === object.name);
+  const ofPort = all.filter(
+    (one) => one.published?.length === 1 && portsIn(one).includes(object.name),
+  );
   const serviceOf = ({ published }: DoctorEntry) => published?.[0]?.service;
   // The problem names one port, but the tasks listen on no target port of their service.
   if (code === 'wrong_target_port')

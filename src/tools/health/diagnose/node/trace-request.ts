@@ -141,7 +141,7 @@ async function throughPort(
   if (published === undefined) {
     const which = request.port === undefined ? '' : ` ${request.port}`;
     throw invalidRequest(
-      `service ${service.name} publishes no TCP port${which} on this node: see 'shoal service ls', and for a port in host mode choose a node of 'shoal service ps ${service.name}' with --from`,
+      `service ${service.name} publishes no TCP port${which} on this node: see 'shoal service ls', and for a port ${service.sitePorts ? 'of a site' : 'in host mode'} choose a node of 'shoal service ps ${service.name}' with --from`,
     );
   }
   const { publishedPort: port, targetPort } = published;

@@ -61,6 +61,8 @@ export interface NodeFacts extends Omit<NodeOverview, 'paths' | 'ports' | 'tasks
   readonly isForwarding?: boolean | undefined;
   /** Gossip has its agent as alive. */
   readonly isGossiping?: boolean | undefined;
+  /** Only managers know them. */
+  readonly labels?: Labels | undefined;
   readonly refusedHostname?: string | undefined;
   readonly preferredUplink?: string | undefined;
   /** The answering node's gossip connection to it. */

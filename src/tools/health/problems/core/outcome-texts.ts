@@ -3,6 +3,7 @@
 import type { FailedOutcome } from '../../../../model/outcomes.js';
 import type { Condition, DetectedProblem } from '../../../../model/problem-codes.js';
 import { defineProblems } from '../../../../model/problem-texts.js';
+import { namePort } from '../../../../model/sites.js';
 import type { StaleAddress } from '../wire/node-report.js';
 import { causesOfFlows } from './conditions.js';
 import type { NodeFacts, ServiceFacts } from './facts.js';
@@ -89,7 +90,7 @@ export const createOutcomeProblem = defineProblems({
   port_failing: (
     f: OfPort & { mismatch: { targetPort: number; where: string; remedy: string } | undefined },
   ) => ({
-    object: { kind: 'port', name: f.key },
+    object: { kind: 'port', name: namePort(f.key, f.service) },
     text: `connections to ${f.key} of ${f.service.name} fail on ${listNodes(f.nodes)}${f.mismatch ? `: it leads to port ${f.mismatch.targetPort}, and the tasks listen ${f.mismatch.where}` : ''}`,
     evidence: countFailures(f),
     remedy:

@@ -5,6 +5,7 @@ import { portKeyOf } from '../../../../model/floating-addresses.js';
 import { readLabel } from '../../../../model/labels.js';
 import { packPort } from '../../../../model/outcomes.js';
 import type { DetectedProblem } from '../../../../model/problem-codes.js';
+import { isAtSite, namePort, type Site } from '../../../../model/sites.js';
 import { type Age, LISTED_MAX } from '../wire/node-report.js';
 import type { Facts, ServiceFacts } from './facts.js';
 import { earliest, type Rule, serviceRule, sinceAge } from './rule.js';
@@ -24,6 +25,10 @@ type Port = ServiceFacts['ports'][number];
 
 export const keyOfPort = ({ labels }: ServiceFacts, { protocol, publishedPort }: Port) =>
   portKeyOf(protocol, publishedPort, readLabel('shoal.address', labels));
+
+/** Returns the nodes that may open a site's ports; all of them if there is no site. */
+export const listSiteNodes = ({ nodes }: Facts, site: Site | undefined) =>
+  site === undefined ? nodes : nodes.filter(({ labels }) => !labels || isAtSite(labels, site));
 
 export const tcpPortsOf = ({ ports }: ServiceFacts) =>
   ports.filter(({ protocol, publishMode }) => protocol === 'tcp' && publishMode === 'ingress');
@@ -56,7 +61,9 @@ export function findAddressless(facts: Facts, service: ServiceFacts): DetectedPr
   const [port] = service.ports;
   if (facts.scope !== 'swarm' || port === undefined || service.desired === 0) return undefined;
   const nodes = service.ports.some(({ publishMode }) => publishMode === 'ingress')
-    ? facts.nodes.filter(({ state }) => state !== 'down')
+    ? listSiteNodes(facts, readLabel('shoal.site', service.labels)).filter(
+        ({ state }) => state !== 'down',
+      )
     : listTaskNodes(facts, service);
   const isClosed = nodes.every(({ report }) => report?.addresslessServices?.includes(service.name));
   if (nodes.length === 0 || !isClosed) return undefined;
@@ -104,7 +111,7 @@ const wrongTcpPorts: Rule = (context) => {
     const since = earliest(found.map(({ node, task }) => sinceAge(context, node, task.since)));
     return {
       ...createSwarmProblem('wrong_target_port', { service, name, port, task }),
-      object: { kind: 'port', name: keyOfPort(service, port) },
+      object: { kind: 'port', name: namePort(keyOfPort(service, port), service) },
       severity: mayBeStarting && task.since.ageMs < LISTEN_MS.failure ? 'warning' : 'failure',
       nodes: found.map(({ node }) => node),
       since: limitToUpdate(context, service, since),
@@ -150,7 +157,7 @@ const wrongUdpPorts: Rule = (context) => {
         port,
         task: { ...found[0].task, listensOn },
       }),
-      object: { kind: 'port', name: keyOfPort(service, port) },
+      object: { kind: 'port', name: namePort(keyOfPort(service, port), service) },
       nodes: found.map(({ node }) => node),
       since: limitToUpdate(context, service, since),
       durationMsMin: LISTEN_MS.none,

@@ -3,6 +3,7 @@
 import { type DetectedProblem, PROBLEMS } from '../../../../model/problem-codes.js';
 import { defineProblems } from '../../../../model/problem-texts.js';
 import { slotName, type TaskObject, type UpdateStatus } from '../../../../model/service-model.js';
+import { namePort } from '../../../../model/sites.js';
 import { hasCause, readCauses } from '../../../../model/task-causes.js';
 import { type ObstacleCode, readUnready } from '../../../../model/task-reasons.js';
 import { isRollingBack, resolveUpdate } from '../../../../model/update-config.js';
@@ -629,7 +630,7 @@ export const createSwarmProblem = defineProblems({
 
   // Ports, networks and labels
   'port_taken/no_address': (f: { service: ServiceFacts; key: string; hasLabel: boolean }) => ({
-    object: { kind: 'port', name: f.key },
+    object: { kind: 'port', name: namePort(f.key, f.service) },
     text: `${f.key} of ${f.service.name} is open on no node, because ${f.hasLabel ? 'its label shoal.bind' : 'the agent option ingress-bind'} matches no interface or address`,
     remedy: f.hasLabel
       ? 'correct the label shoal.bind, or bring up the interface that it names'

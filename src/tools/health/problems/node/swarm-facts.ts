@@ -202,6 +202,7 @@ function describeNode(
     ...(uplinks.length > 0 && { uplinks }),
     isGossiping: member === 'alive',
     preferredUplink,
+    labels: stored?.spec.labels,
     refusedHostname: stored?.refusedHostname,
     hasLeft: stored ? stored.stateMessage === NODE_LEFT_MESSAGE : member === 'left',
     isUnreachableManager: stored?.manager?.reachability === 'unreachable',

@@ -6,6 +6,7 @@ import { waitAtMost } from '../../../../base/io/wait-at-most.js';
 import type { PortStats } from '../../../../dataplane/services/index.js';
 import type { DetectedProblem } from '../../../../model/problem-codes.js';
 import { createProblem } from '../../../../model/problem-texts.js';
+import { namePort } from '../../../../model/sites.js';
 import { SLOW_FLUSH_MS } from '../../diagnose/index.js';
 import { measureDisk } from '../../diagnose/node/disk.js';
 import { formatSpan, GrowthWatch } from '../index.js';
@@ -86,8 +87,13 @@ export class SwarmProblems {
       addressConflicts + macConflicts === 0 ? [] : createProblem('duplicate_address/endpoints'),
       findWarnings(swarm),
       findTrustGaps(swarm),
-      ingress.problems().map((port) => createProblem('port_taken/published', port)),
+      ingress.problems().map((port) => createProblem('port_taken/published', this.#named(port))),
     ].flat();
+  }
+
+  #named<Port extends { readonly key: string; readonly serviceId: string }>(port: Port) {
+    const service = this.#swarm.assignments.services.find(({ id }) => id === port.serviceId);
+    return { ...port, name: namePort(port.key, service) };
   }
 
   #checkDataProcess(): DetectedProblem | undefined {
@@ -123,7 +129,7 @@ export class SwarmProblems {
       refused === 0 ? [] : createProblem('table_full/records', { count: refused }),
       ports
         .filter(({ refusedBackends }) => refusedBackends > 0)
-        .map((port) => createProblem('table_full/backends', port)),
+        .map((port) => createProblem('table_full/backends', this.#named(port))),
       checkKernelTables(),
     ].flat();
   }
