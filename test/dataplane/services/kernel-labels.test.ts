@@ -20,6 +20,7 @@ const SAMPLES = [
   'true',
   '0 3 * * *',
   'UTC',
+  'db:started',
   'none',
   'ops@example.org',
   '-----BEGIN CERTIFICATE----- -----END CERTIFICATE-----',
