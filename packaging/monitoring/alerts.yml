@@ -15,7 +15,7 @@ groups:
       - alert: ShoalWarning
         expr: >-
           max by (job, code) (shoal_problems{severity="warning", scope="swarm"}
-          or shoal_problems{severity="note", scope="swarm", code=~"update_rolled_back|tasks_unstable"}
+          or shoal_problems{severity="note", scope="swarm", code=~"site_offline|update_rolled_back|tasks_unstable"}
           or (shoal_problems{severity="warning"} unless on (job) shoal_problems_unanswered_nodes{scope="swarm"}))
         for: 5m
         labels: { severity: warning }

@@ -4,6 +4,7 @@ export type Severity = (typeof SEVERITIES)[number];
 
 export type ProblemObjectKind =
   | 'swarm'
+  | 'site'
   | 'node'
   | 'path'
   | 'network'
@@ -30,6 +31,7 @@ export const PROBLEMS = {
   fault_active: { severity: 'warning', title: 'an injected fault is active' },
   no_leader: { severity: 'failure', title: 'the managers have no quorum' },
   no_manager: { severity: 'failure', title: 'the node cannot reach a manager' },
+  site_offline: { severity: 'note', title: 'all nodes of a site are down or cut off' },
   partition: { severity: 'failure', title: 'several nodes became unreachable together' },
   node_unreachable: { severity: 'failure', title: 'a node is down or cut off' },
   agent_down: { severity: 'warning', title: "a node's agent is down" },
@@ -221,6 +223,11 @@ export interface DetectedProblem {
   /** The problem is an effect of an earlier one that explains one of these. */
   readonly causes?: readonly Condition[];
   readonly explains?: readonly Condition[];
+  /** Each later problem of these services is an effect, even an older one. Expected effects add no severity or evidence. */
+  readonly absorbs?: {
+    readonly services: readonly string[];
+    isExpected(effect: DetectedProblem): boolean;
+  };
   /** The program of this service fails, perhaps because of another problem. `nextStep` follows that one's remedy. */
   readonly symptom?: { readonly serviceId: string; readonly nextStep: string } | undefined;
 }

@@ -263,6 +263,20 @@ async function createPinned(bed: Bed, name: string, flags = '') {
   return remove;
 }
 
+/** Makes node4 the site `lyon` of the fleet `shop`. @returns Undoes that. */
+async function createInstance(bed: Bed) {
+  await bed.sh('node1', 'shoal node update --label-add site=lyon node4');
+  const labels = [
+    'shoal.fleet=shop',
+    'shoal.site=site=lyon',
+    'com.docker.stack.namespace=shop-lyon',
+  ];
+  const flags = `--label ${labels.join(' --label ')} --constraint node.labels.site==lyon`;
+  const remove = await bed.create('shop-lyon_till', `${flags} host sleep 600`);
+  await bed.untilRunning('shop-lyon_till');
+  return () => remove().then(() => bed.sh('node1', 'shoal node update --label-rm site node4'));
+}
+
 export const CASES: Readonly<Record<string, Case>> = {
   'an impossible constraint': {
     code: 'tasks_missing',
@@ -777,6 +791,19 @@ export const CASES: Readonly<Record<string, Case>> = {
     summary: /^node4 is down or cut off/,
     effects: ['path_cut', 'tasks_missing'],
     cause: (bed) => bed.partition('node4'),
+  },
+  'an offline site, which also runs a service outside its fleet': {
+    code: 'site_offline',
+    severity: 'failure',
+    object: 'site=lyon',
+    hasStart: true,
+    summary: /^site lyon is offline: node4 is down/,
+    effects: ['path_cut', 'tasks_missing'],
+    async cause(bed) {
+      const remove = await createInstance(bed);
+      const heal = await bed.partition('node4');
+      return () => heal().then(remove);
+    },
   },
   'a worker that is cut off, in its own view': {
     code: 'no_manager',

@@ -32,16 +32,23 @@ const FAMILIES: Readonly<Record<string, string>> = {
 };
 
 /**
- * These are sent as warnings. In the problem list they are notes, because clients are served, and a warning would fail
+ * These are sent as warnings. In the problem list they are notes, because clients can be served, and a warning would fail
  * `shoal status --check`.
  */
-export const ALERTED_NOTES: readonly ProblemCode[] = ['update_rolled_back', 'tasks_unstable'];
+export const ALERTED_NOTES: readonly ProblemCode[] = [
+  'site_offline',
+  'update_rolled_back',
+  'tasks_unstable',
+];
 
 /** An event is over when it is listed, so it need not last. Its `sinceMs` tells it from the next one. */
 export const isEvent = ({ code }: Pick<OpenAlert, 'code'>) => code === 'update_rolled_back';
 
 const alertSeverityOf = ({ code, severity }: Problem) =>
   severity === 'note' && ALERTED_NOTES.includes(code) ? 'warning' : severity;
+
+/** An offline site hides the problems of its services, also if it sends no alert itself. */
+const isOfSite = ({ code }: Problem) => code === 'site_offline';
 
 /** The list drops a rollback after an hour, but its alert stays open until a later change of the service has worked. */
 const awaitsGoodUpdate = (service: ServiceFacts) =>
@@ -73,7 +80,7 @@ export function observeAsLeader(
     .filter((one) => !isEvent(one) || one.sinceMs < facts.atMs);
   const unrepaired = new Set(facts.services.filter(awaitsGoodUpdate).map(({ name }) => name));
   const planned = findPlanned(facts, all, maintained);
-  const covered = new Set(listed.flatMap(listCoveredKeys));
+  const covered = new Set([...listed, ...all.filter(isOfSite)].flatMap(listCoveredKeys));
   const silent = new Set(
     facts.nodes
       .filter((node) => node.answer === 'none' || isUnreachable(node))

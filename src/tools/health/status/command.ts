@@ -86,7 +86,7 @@ export function findObstacle(overview: Overview, ignoresWarnings: boolean): stri
     return `service ${busy.name}: ${describeService(busy)} (${busy.running}/${busy.desired})`;
   const losing = overview.services.find(({ isLosingClients }) => isLosingClients);
   if (losing !== undefined) return `service ${losing.name}: most of its clients fail`;
-  const fresh = overview.services.find(({ isMonitored }) => isMonitored);
+  const fresh = overview.services.find((one) => one.isMonitored && !one.isSiteOffline);
   return (
     fresh && `service ${fresh.name}: its tasks have not yet run for the time of --update-monitor`
   );

@@ -52,9 +52,11 @@ export function layOutVerdict(overview: Overview): Span[] {
   const self = nodes.find(({ name }) => name === node);
   const count = (wanted: string) => nodes.filter((one) => describeNodeState(one) === wanted).length;
   const silent = count('silent') > 0 ? `, ${count('silent')} more silent` : '';
+  const { length: sites } = problems.filter(({ object }) => object.kind === 'site');
+  const offline = sites > 0 ? `; ${counted(sites, 'site')} offline` : '';
   const ofNodes =
     scope === 'swarm'
-      ? `; ${count('ready')} of ${counted(nodes.length, 'node')} ready${silent}`
+      ? `; ${count('ready')} of ${counted(nodes.length, 'node')} ready${silent}${offline}`
       : '';
   return [
     toned(`${scope === 'swarm' ? 'Swarm' : 'Node'} is ${health}`, HEALTH_TONES[health]),

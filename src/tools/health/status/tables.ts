@@ -128,14 +128,17 @@ function nodeRow(
 ): Row {
   const isSelf = node.name === overview.node;
   const state = describeNodeState(node);
-  const stateTone = node.state === 'down' ? 'bad' : state === 'ready' ? undefined : 'warning';
+  const awayTone = node.isSiteOffline ? 'muted' : node.state === 'down' ? 'bad' : 'warning';
+  const stateTone = state === 'ready' ? undefined : awayTone;
   // A node that has not answered is shown with the answering node's path to it.
   const isRemote = !isSelf && node.paths.length === 0;
-  const paths = isRemote
-    ? overview.nodes
-        .find(({ name }) => name === overview.node)
-        ?.paths.filter(({ to }) => to === node.id)
-    : node.paths.filter(({ to }) => !down.has(to));
+  const paths = node.isSiteOffline
+    ? []
+    : isRemote
+      ? overview.nodes
+          .find(({ name }) => name === overview.node)
+          ?.paths.filter(({ to }) => to === node.id)
+      : node.paths.filter(({ to }) => !down.has(to));
   const described = describePaths(paths ?? [], names, isRemote);
   const tone = worse(stateTone, problemTone);
   const uplink = node.uplinks?.find(({ isActive }) => isActive);
@@ -187,9 +190,12 @@ function describeLatency(paths: readonly PathOverview[]): string {
   return ` (${least === most ? most : `${least}-${most}`} ms)`;
 }
 
+const OFFLINE = 'site offline';
+
 /** Says what a service is doing. */
 export function describeService(service: ServiceOverview): string {
   const { running, desired, completed = 0, update, job, isDeaf, behind } = service;
+  if (service.isSiteOffline) return OFFLINE;
   if (update === 'updating') return 'updating';
   if (update === 'rollback_started') return 'rolling back';
   if (update === 'paused' || update === 'rollback_paused') return 'update paused';
@@ -205,13 +211,16 @@ export function describeService(service: ServiceOverview): string {
 
 /** The service has nothing more to do. A job may take any time. */
 export const isSettled = (service: ServiceOverview) =>
-  ['running', 'complete', 'failed', 'scheduled', 'stopped'].includes(describeService(service));
+  ['running', 'complete', 'failed', 'scheduled', 'stopped', OFFLINE].includes(
+    describeService(service),
+  );
 
 function serviceRow(service: ServiceOverview, problemTone: Color | undefined): Row {
   const { name, running, desired, completed, job, isRolledBack, behind = [] } = service;
   const state = describeService(service);
   const isWell = isSettled(service) && state !== 'failed';
   const tone = problemTone ?? (isWell && !isRolledBack ? undefined : 'warning');
+  const isOutdated = behind.length > 0 && state !== OFFLINE;
   const hasProblems = isWell && problemTone !== undefined;
   const remarks = [isRolledBack && 'update rolled back', hasProblems && 'with problems'].filter(
     (remark) => remark !== false && remark !== undefined,
@@ -223,13 +232,13 @@ function serviceRow(service: ServiceOverview, problemTone: Color | undefined): R
   return {
     cells: [
       toned(name, tone),
-      ['complete', 'failed', 'scheduled'].includes(state) ? '-' : `${running}/${desired}`,
+      ['complete', 'failed', 'scheduled', OFFLINE].includes(state) ? '-' : `${running}/${desired}`,
       toned(
         [state, ...remarks, describeBehind(behind)].filter(Boolean).join(', ') + count,
-        tone ?? 'good',
+        tone ?? (state === OFFLINE ? 'muted' : 'good'),
       ),
     ],
-    condition: remarks.at(-1) ?? (isWell && behind.length > 0 ? 'partly outdated' : state),
+    condition: remarks.at(-1) ?? (isWell && isOutdated ? 'partly outdated' : state),
     tone,
   };
 }

@@ -10,6 +10,7 @@ export function makeContext(
   return {
     ...facts,
     nodeById: new Map(facts.nodes.map((node) => [node.id, node])),
+    offlineSites: [],
     isPublic: false,
     quote: (error) => error,
     dependenciesOf: () => [],

@@ -83,6 +83,7 @@ function simulate(
     const context = {
       ...facts,
       nodeById: new Map(),
+      offlineSites: [],
       isPublic: false,
       quote: String,
       findCause,

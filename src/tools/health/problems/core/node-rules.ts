@@ -20,7 +20,7 @@ import { createSwarmProblem } from './rule-texts.js';
 /** A node needs less than this to move its session to another manager. */
 const RECONNECT_MS = 5000;
 /** Nodes that are lost within this time of each other have one cause. */
-const TOGETHER_MS = 30_000;
+export const TOGETHER_MS = 30_000;
 /** A busy node may miss one request. */
 const SILENT_MS = 10_000;
 /** A node on a metered link waits up to 30 s between dials. */
@@ -85,9 +85,15 @@ const noManager: Rule = (context) => {
   ];
 };
 
+/** `site_offline` stands for the nodes of its site. */
+function listSingleNodes({ nodes, offlineSites }: RuleContext): NodeFacts[] {
+  const covered = new Set(offlineSites.flatMap((site) => site.nodes));
+  return nodes.filter((node) => !covered.has(node));
+}
+
 /** Groups the lost nodes by when they were lost. Those that have left, were superseded or were drained each stand alone. */
-function groupLost({ nodes }: RuleContext): NodeFacts[][] {
-  const lost = nodes
+function groupLost(context: RuleContext): NodeFacts[][] {
+  const lost = listSingleNodes(context)
     .filter(isLost)
     .sort((a, b) => (a.unreachableSinceMs ?? 0) - (b.unreachableSinceMs ?? 0));
   const groups: NodeFacts[][] = [];
@@ -149,16 +155,18 @@ function chooseAgentCase(context: RuleContext, node: NodeFacts) {
 }
 
 const lostAgents: Rule = (context) =>
-  context.nodes.filter(hasLostAgent).map((node) => ({
-    ...createSwarmProblem(chooseAgentCase(context, node), {
-      ...context,
-      node,
-      margin: findMargin(context, [node]),
-      guarded: listProtectedOn(context, node),
-    }),
-    ...outageFields(context, [node]),
-    severity: node.state === 'down' && !isRetired(node) ? 'failure' : 'warning',
-  }));
+  listSingleNodes(context)
+    .filter(hasLostAgent)
+    .map((node) => ({
+      ...createSwarmProblem(chooseAgentCase(context, node), {
+        ...context,
+        node,
+        margin: findMargin(context, [node]),
+        guarded: listProtectedOn(context, node),
+      }),
+      ...outageFields(context, [node]),
+      severity: node.state === 'down' && !isRetired(node) ? 'failure' : 'warning',
+    }));
 
 /** Returns for how long the gossip connections to all of these nodes have been failing, if that is known. */
 function sinceGossipFailed(nodes: readonly NodeFacts[]) {

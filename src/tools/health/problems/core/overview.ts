@@ -15,6 +15,7 @@ import type {
 } from '../wire/overview.js';
 import { isCut } from './conditions.js';
 import type { Facts, NodeFacts } from './facts.js';
+import { listOfflineSites } from './offline-sites.js';
 import { isGivenUp } from './path-rules.js';
 import { groupNonListeningTasks, keyOfPort, tcpPortsOf } from './port-rules.js';
 import { sumRequests } from './requests.js';
@@ -48,7 +49,7 @@ export function findUnreadyNodes({ problems, nodes, scope, node }: HealthInput):
   const named = new Set(problems.flatMap((one) => (one.severity === 'note' ? [] : one.nodes)));
   return nodes
     .filter(({ name }) => (scope === 'swarm' || name === node) && !named.has(name))
-    .filter((one) => describeNodeState(one) !== 'ready');
+    .filter((one) => describeNodeState(one) !== 'ready' && !one.isSiteOffline);
 }
 
 /** The swarm is `healthy` if it has no warning or failure, and all nodes are ready and have answered. */
@@ -76,6 +77,9 @@ export function buildOverview(
   const { scope, state, atMs, staleMs, sampled, self } = facts;
   const down = new Set(facts.nodes.flatMap((node) => (node.state === 'down' ? node.id : [])));
   const byId = new Map(facts.nodes.map((node) => [node.id, node]));
+  const offline = listOfflineSites(facts);
+  const offlineNodes = new Set(offline.flatMap((site) => site.nodes.map(({ id }) => id)));
+  const offlineServices = new Set(offline.flatMap((site) => site.services));
   const taskCounts = new Map<string, number>();
   const notListening = groupNonListeningTasks(facts);
   const requestsOf = sumRequests(facts);
@@ -103,6 +107,7 @@ export function buildOverview(
       ...describeProgress(service, atMs),
       ...(notListening.has(name) && tcpPortsOf(service).length > 0 && { isDeaf: true }),
       ...(isSuspected && pending?.has(`clients ${id}`) && { isLosingClients: true }),
+      ...(offlineServices.has(service) && { isSiteOffline: true }),
       ...(isMoving && { isMoving }),
       ...(requests && { requests }),
       ...(update && { update }),
@@ -121,6 +126,7 @@ export function buildOverview(
         availability,
         address,
         answer,
+        ...(offlineNodes.has(id) && { isSiteOffline: true as const }),
         ...(report && { version: report.version }),
         ...((scope === 'swarm' || id === self.id) && { tasks: taskCounts.get(id) ?? 0 }),
         ...(uplinks && state === 'ready' && { uplinks }),

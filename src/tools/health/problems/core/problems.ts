@@ -15,18 +15,21 @@ import { indexDependencies } from './dependencies.js';
 import type { Facts } from './facts.js';
 import { NODE_RULES } from './node-rules.js';
 import { findNotices, ignoredLabels } from './notice-rules.js';
+import { listOfflineSites } from './offline-sites.js';
 import { OUTCOME_RULES } from './outcome-rules.js';
 import { PATH_RULES } from './path-rules.js';
 import { addresslessPorts, hiddenClients, wrongTargetPorts } from './port-rules.js';
 import { findRootCauses } from './root-causes.js';
 import { type RuleContext, type Rules, SWARM } from './rule.js';
 import { SERVICE_RULES } from './service-rules.js';
+import { offlineSites } from './site-rules.js';
 import { UPLINK_RULES, unlistedPreferences } from './uplink-rules.js';
 
 /** A code without a rule here comes only from the notices of nodes. */
 const RULES: Rules = Object.assign(
   {
     label_ignored: (context) => [...ignoredLabels(context), ...unlistedPreferences(context)],
+    site_offline: offlineSites,
     port_taken: addresslessPorts,
     wrong_target_port: wrongTargetPorts,
     clients_hidden: hiddenClients,
@@ -58,6 +61,7 @@ export function findProblems(
   const firstSeen = new Map<string, number>();
   const effectsOf = new Map<DetectedProblem, DetectedProblem[]>();
   const explained = new Map<Condition, DetectedProblem>();
+  const absorbed = new Map<string, DetectedProblem>();
   const pending = new Set<Condition>();
   const findCause = (conditions: readonly Condition[], since?: Age) =>
     conditions
@@ -66,6 +70,7 @@ export function findProblems(
   const context: RuleContext = {
     ...facts,
     nodeById: new Map(facts.nodes.map((node) => [node.id, node])),
+    offlineSites: listOfflineSites(facts),
     isPublic: disclose !== undefined,
     quote: disclose ?? ((error) => error),
     findCause,
@@ -79,13 +84,17 @@ export function findProblems(
       const since = date(found.since, facts.atMs - (before.get(key) ?? facts.atMs));
       firstSeen.set(key, Math.min(facts.atMs - since.ageMs, firstSeen.get(key) ?? facts.atMs));
       const problem = { ...found, since };
-      const cause = findCause(problem.causes ?? [], since);
+      const cause =
+        (kind === 'service' ? absorbed.get(name) : undefined) ??
+        findCause(problem.causes ?? [], since);
       if (cause !== undefined) effectsOf.get(cause)?.push(problem);
       else if (isDue(problem)) effectsOf.set(problem, []);
       else {
         for (const condition of problem.explains ?? []) pending.add(condition);
         continue;
       }
+      for (const service of problem.absorbs?.services ?? [])
+        absorbed.set(service, cause ?? problem);
       for (const condition of problem.explains ?? [])
         if (!explained.has(condition)) explained.set(condition, cause ?? problem);
     }
@@ -147,14 +156,15 @@ const precedes = (effect: Age | undefined, cause: Age | undefined) =>
   effect && cause && !cause.isFirstSeen && effect.ageMs > cause.ageMs + NOTICE_LAG_MS;
 
 function finish(cause: DetectedProblem, effects: DetectedProblem[], atMs: number): Problem {
-  const all = [...new Set([...effects.map(({ text }) => text), ...(cause.evidence ?? [])])];
+  const notable = effects.filter((effect) => !cause.absorbs?.isExpected(effect));
+  const all = [...new Set([...notable.map(({ text }) => text), ...(cause.evidence ?? [])])];
   // The cause's own evidence is last, and stays when a long list of effects is cut.
   const own = Math.min(cause.evidence?.length ?? 0, EVIDENCE_MAX / 2);
   const cut = all.length - EVIDENCE_MAX + 1;
   const evidence =
     cut > 1 ? all.toSpliced(EVIDENCE_MAX - own - 1, cut, `${cut} more are left out`) : all;
-  const nodes = [cause, ...effects].flatMap(({ nodes = [] }) => nodes);
-  const severities = [cause, ...effects.filter(isDue)].map(severityOf);
+  const nodes = [cause, ...notable].flatMap(({ nodes = [] }) => nodes);
+  const severities = [cause, ...notable.filter(isDue)].map(severityOf);
   return {
     code: cause.code as ProblemCode,
     severity: SEVERITIES.find((one) => severities.includes(one)) ?? 'failure',

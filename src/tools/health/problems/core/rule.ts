@@ -7,6 +7,7 @@ import type {
 import type { Age } from '../wire/node-report.js';
 import type { Overview } from '../wire/overview.js';
 import type { Facts, NodeFacts, ServiceFacts } from './facts.js';
+import type { OfflineSite } from './offline-sites.js';
 
 export const linkBetween = (a: string, b: string): Condition =>
   a < b ? `link ${a} ${b}` : `link ${b} ${a}`;
@@ -16,6 +17,7 @@ export const conditionsOf = (kind: ConditionKind, objects: readonly { readonly i
 
 export interface RuleContext extends Facts {
   readonly nodeById: ReadonlyMap<string, NodeFacts>;
+  readonly offlineSites: readonly OfflineSite[];
   /** The reader has no login, and gets no path, label value or other text that users or hosts have supplied. */
   readonly isPublic: boolean;
   /** Returns an error of a task or an update as the reader may see it. */

@@ -10,7 +10,7 @@ import type { PortCounters, ServiceRequests } from './node-report.js';
 export interface Problem {
   readonly code: ProblemCode;
   readonly severity: Severity;
-  /** A port is named `tcp/80`, a path `node1-node2`, a fault by its id. */
+  /** A port is named `tcp/80`, a path `node1-node2`, a fault by its id, a site `site=berlin`. */
   readonly object: { readonly kind: ProblemObjectKind; readonly name: string };
   /** This sentence says what is wrong, and names the object. */
   readonly summary: string;
@@ -75,6 +75,8 @@ export interface NodeOverview {
   readonly version?: string;
   /** An `older` agent reports only its paths, ports and warnings. Workers ask no node, and managers no metered one. */
   readonly answer: 'full' | 'older' | 'none' | 'not_asked';
+  /** All nodes of its site are down, and a fleet runs there. */
+  readonly isSiteOffline?: true;
   /** This many tasks run on it. A worker knows only its own. */
   readonly tasks?: number;
   /** Absent unless the node lists uplinks. A worker knows only its own. */
@@ -116,6 +118,8 @@ export interface ServiceOverview {
   readonly update?: UpdateState;
   /** These replicas still run an outdated version. Absent if there are none, and on a worker. */
   readonly behind?: readonly Pick<BehindReplica, 'node' | 'slot' | 'reason'>[];
+  /** It belongs to a fleet, and all nodes of its site are down. Its tasks may still serve there. */
+  readonly isSiteOffline?: true;
   /** A task still runs on a drained node, while its successor is prepared on another. */
   readonly isMoving?: true;
   /** The last update failed, and its failure action has restored the previous spec. */
