@@ -3,8 +3,10 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { readTextIfAny } from '../../src/base/io/read-or-empty.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
+import { succeeded } from './support/assertions.js';
 import {
   askEcho,
   findDataProcesses,
@@ -36,6 +38,28 @@ async function addLan(t: Teardown, lab: TestLab, ...nodes: string[]): Promise<Ne
   }
   return client;
 }
+
+/** Both services are only on the shared network. `till` keeps writing one line of addresses for each name. */
+const sharedCompose = (folder: string) => `
+x-task: &task {image: host, stop_signal: SIGKILL, deploy: {update_config: {monitor: 200ms}}}
+services:
+  db: {<<: *task, command: [sleep, '1000'], networks: [shared]}
+  till:
+    <<: *task
+    networks: [shared]
+    command:
+      - sh
+      - -c
+      - |
+        while sleep 0.2; do
+          for name in shop-\${SITE}_db db tasks.db shop-paris_db; do
+            echo $$(getent hosts $$name | cut -d ' ' -f 1)
+          done >${folder}/\${SITE}.new
+          mv ${folder}/\${SITE}.new ${folder}/\${SITE}
+        done
+networks:
+  shared: {external: true}
+`;
 
 t.test('each site has the port to itself', { skip, timeout: 300_000 }, async (t) => {
   const lab = await TestLab.up(t, { nodes: 4, managers: 1 });
@@ -114,6 +138,27 @@ t.test('each site has the port to itself', { skip, timeout: 300_000 }, async (t)
     t.strictSame(await answersAt('node3'), new Set(['']));
     await docker('service', 'rm', 'vault');
     await moveToSite(lab, 'node3', 'berlin');
+  });
+
+  await t.test("on a shared network, a site's names lead to its own tasks", async (t) => {
+    const folder = scratch(t);
+    const compose = join(folder, 'compose.yml');
+    writeFileSync(compose, sharedCompose(folder));
+    await lab.createNetwork('shared');
+    succeeded(
+      t,
+      await lab.shoal('node1', 'stack', 'deploy', '-c', compose, '--per', 'site', 'shop'),
+    );
+    const resolve = (site: string) =>
+      until(`${site} has resolved its names`, EVENT_TIMEOUT_MS, () => {
+        const lines = readTextIfAny(join(folder, site))?.split('\n') ?? [];
+        return lines.length === 5 && !lines.slice(0, 4).includes('') && lines;
+      });
+    const [berlin, paris] = [await resolve('berlin'), await resolve('paris')];
+    for (const [full, short] of [berlin, paris]) t.equal(short, full);
+    t.not(berlin[2], paris[2], 'tasks.db');
+    t.not(berlin[0], paris[0]);
+    t.equal(berlin[3], paris[0], "the other site's full name");
   });
 
   const inParis = await addLan(t, lab, 'node4');
