@@ -23,8 +23,21 @@ export function isSameRights(a: Rights, b: Rights): boolean {
   return a.role === b.role && isSame('stacks') && isSame('grants');
 }
 
-export const mayChangeStack = ({ role, stacks }: Rights, stack: string | undefined): boolean =>
-  role === 'admin' || (role === 'deployer' && stack !== undefined && stacks.includes(stack));
+/** Returns whether one of the stacks, as a fleet, could have an instance of this name. */
+export const isInstanceName = (stacks: readonly string[], name: string): boolean =>
+  stacks.some(
+    (one) => name.startsWith(`${one}-`) && /^[a-z0-9-]+$/.test(name.slice(one.length + 1)),
+  );
+
+export const ownsStack = (
+  { stacks, grants }: Omit<Rights, 'role'>,
+  stack: string | undefined,
+): boolean =>
+  stack !== undefined &&
+  (stacks.includes(stack) || (grants.includes('sites') && isInstanceName(stacks, stack)));
+
+export const mayChangeStack = (rights: Rights, stack: string | undefined): boolean =>
+  rights.role === 'admin' || (rights.role === 'deployer' && ownsStack(rights, stack));
 
 /** The client of a connection. The agent that accepted the connection says who it is, never the client. */
 export interface Caller extends Rights {

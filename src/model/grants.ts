@@ -23,6 +23,7 @@ const GRANT_KINDS = {
   sysctl: 'NAME',
   ulimit: 'NAME',
   label: 'NAME',
+  sites: '',
   policy: '',
   privileged: '',
   host: '',

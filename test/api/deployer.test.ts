@@ -384,3 +384,32 @@ t.test('each route checks its body, and answers 403', async (t) => {
   backend.taskObjects[0] = { ...task, spec: bound.task };
   t.match(await exec(), { status: 403, text: /the grant bind=\/srv/ });
 });
+
+t.test(
+  'the grant sites gives a deployer the instances of its stacks, and no other stack',
+  async (t) => {
+    const base = await specOf('network_mode: none');
+    const inStack = (stack: string, name = `${stack}_a`) =>
+      create({
+        ...base,
+        name,
+        labels: { [STACK]: stack },
+        task: { ...base.task, networks: [], container: { ...base.task.container, labels: {} } },
+      });
+    for (const stack of ['shop-berlin', 'shop-sao-paulo-2']) {
+      t.not(await refusalOf(inStack(stack)), '', stack);
+      t.equal(await refusalOf(inStack(stack), 'sites'), '', stack);
+    }
+    for (const stack of [
+      'blog',
+      'blog-berlin',
+      'shop-',
+      'shopping',
+      'shop-a_b',
+      'shop-A',
+      'my-shop-a',
+    ])
+      t.not(await refusalOf(inStack(stack), 'sites'), '', stack);
+    t.not(await refusalOf(inStack('shop-berlin', 'blog_a'), 'sites'), '');
+  },
+);

@@ -1,7 +1,7 @@
 /** Decides whether the object in a deployer's request belongs to one of its stacks (ADR 66). */
 
 import { errorCode } from '../../base/error.js';
-import { type Caller, mayChangeStack } from '../../model/access.js';
+import { type Caller, isInstanceName, mayChangeStack } from '../../model/access.js';
 import { NAMESPACE_LABEL, type TaskObject, taskName } from '../../model/service-model.js';
 import { SwarmError } from '../../model/swarm-error.js';
 import type { Labels } from '../../model/swarm-model.js';
@@ -27,8 +27,9 @@ interface StackObject {
 
 /** @throws ApiError API_FORBIDDEN */
 export function requireOwnStack(caller: Caller, stack: string): void {
-  if (!mayChangeStack(caller, stack))
-    throw roleRefusal(caller, `change stack ${stack}`, `the role deployer of ${stack}`);
+  if (mayChangeStack(caller, stack)) return;
+  const other = isInstanceName(caller.stacks, stack) ? ', or in a fleet the grant sites' : '';
+  throw roleRefusal(caller, `change stack ${stack}`, `the role deployer of ${stack}${other}`);
 }
 
 /**

@@ -19,6 +19,7 @@ import {
   type SiteNode,
   type TaskSource,
 } from './instance-state.js';
+import { nameInstance } from './names.js';
 
 /** A manager has this interface. */
 export interface FleetSource extends TaskSource {
@@ -44,9 +45,19 @@ const siteOf = (service: ServiceObject | undefined) =>
 
 /** Sorted by name. */
 export function listFleets(source: FleetSource, query: FleetQuery): Fleet[] {
+  const names = new Map<string, string | undefined>();
   const members = source.services().filter((one) => {
     const { 'shoal.fleet': name, [NAMESPACE_LABEL]: stack } = one.spec.labels;
-    return name && stack && (query.name ?? name) === name;
+    if (!name || (query.name ?? name) !== name) return false;
+    // Any deployer can set the labels, but only in its own stacks.
+    const instanceOf = () => {
+      const site = siteOf(one);
+      return site && nameInstance(name, site.value);
+    };
+    return (
+      stack !== undefined &&
+      stack === entryOf(names, `${name} ${one.spec.labels['shoal.site']}`, instanceOf)
+    );
   });
   const fleets: Map<string, ServiceObject[]> = groupBy(
     members,
@@ -57,7 +68,7 @@ export function listFleets(source: FleetSource, query: FleetQuery): Fleet[] {
   const rows = new Map(source.stacks().map((row) => [row.name, row]));
   return [...fleets]
     .flatMap(([name, services]) => {
-      const key = siteOf(services.find(siteOf))?.key ?? query.key;
+      const key = siteOf(services[0])?.key ?? query.key;
       return key === undefined ? [] : describeFleet(source, { name, key, services, rows }, query);
     })
     .sort((a, b) => compareNames(a.name, b.name));

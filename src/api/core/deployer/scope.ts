@@ -1,5 +1,5 @@
 /** What belongs to a deployer, and how a spec is compared with a list of what it may contain. */
-import type { Rights } from '../../../model/access.js';
+import { ownsStack, type Rights } from '../../../model/access.js';
 import type { Grant } from '../../../model/grants.js';
 import type { StackRow } from '../../../model/releases.js';
 import { NAMESPACE_LABEL, type ServiceObject } from '../../../model/service-model.js';
@@ -44,9 +44,9 @@ export const stackOf = (labels: Labels = {}) => labels[NAMESPACE_LABEL];
 
 type StackNames = ReadonlySet<string | undefined>;
 
-function findPrefix(name: string, stacks: StackNames): string | undefined {
+function findPrefix(name: string, isStack: (prefix: string) => boolean): string | undefined {
   for (let end = Math.min(name.length, NAME_CHARS_MAX); end > 0; end--)
-    if (name[end] === '_' && stacks.has(name.slice(0, end))) return name.slice(0, end);
+    if (name[end] === '_' && isStack(name.slice(0, end))) return name.slice(0, end);
   return undefined;
 }
 
@@ -63,19 +63,21 @@ export class DeployerScope {
   }
 
   isOwn(stack: string | undefined): boolean {
-    return stack !== undefined && this.rights.stacks.includes(stack);
+    return ownsStack(this.rights, stack);
   }
 
   /** A name belongs to the longest known stack with which it begins: `shop_x_db` to `shop_x` rather than to `shop`. */
   ownerOf(name: string): string | undefined {
-    return findPrefix(name, this.#listStacks());
+    // A fleet's new instance is not known yet.
+    return findPrefix(name, (one) => this.#listStacks().has(one) || this.isOwn(one));
   }
 
   /** DNS ignores case, so `shop_db` also belongs to the stack `Shop`. @param name In lower case. */
   isForeignDnsName(name: string): boolean {
     this.#lowerStacks ??= new Set([...this.#listStacks()].map((one) => one?.toLowerCase()));
-    const owner = findPrefix(name, this.#lowerStacks);
-    return owner !== undefined && !this.rights.stacks.some((one) => one.toLowerCase() === owner);
+    const owner = findPrefix(name, (one) => this.#lowerStacks?.has(one) === true);
+    const stacks = this.rights.stacks.map((one) => one.toLowerCase());
+    return owner !== undefined && !ownsStack({ ...this.rights, stacks }, owner);
   }
 
   #listStacks(): StackNames {

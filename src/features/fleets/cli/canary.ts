@@ -8,7 +8,9 @@ import { describeEnd } from '../../../cli/stack/failures.js';
 import type { DeployStep } from '../../../cli/stack/step.js';
 import { poll } from '../../../cli/stack/wait.js';
 import { portKeyOf } from '../../../model/floating-addresses.js';
+import { readLabel } from '../../../model/labels.js';
 import type { ProblemCode } from '../../../model/problem-codes.js';
+import { namePort } from '../../../model/sites.js';
 import { isFailedState } from '../../../model/task-predicates.js';
 
 /** Gathering the problems asks every node, so it is done rarely. */
@@ -27,14 +29,12 @@ const hasCrashed = (task: TaskJson) =>
 
 interface Soak {
   readonly durationMs: number;
-  /** The hostnames of the site's nodes. */
-  readonly nodes: readonly string[];
   /** A site cannot pass while it is offline. The caller ends the wait if it stays so. */
   isOnline(): Promise<boolean>;
   say(line: string): void;
 }
 
-export const soakStep = ({ durationMs, nodes, isOnline, say }: Soak): DeployStep => ({
+export const soakStep = ({ durationMs, isOnline, say }: Soak): DeployStep => ({
   async wait(api, stack, options) {
     if (durationMs <= 0) return;
     say(`canary is serving; watching it for ${spanText(durationMs).toLowerCase()}`);
@@ -57,7 +57,7 @@ export const soakStep = ({ durationMs, nodes, isOnline, say }: Soak): DeployStep
       }
       if (isOver || performance.now() >= problemsAtMs) {
         if (!(await isOnline())) return { text: '' };
-        await checkClients(api, stack, nodes, isOver);
+        await checkClients(api, stack, isOver);
         problemsAtMs = performance.now() + PROBLEMS_EVERY_MS;
       }
       return isOver ? { text: '', result: true } : { text: '' };
@@ -65,32 +65,25 @@ export const soakStep = ({ durationMs, nodes, isOnline, say }: Soak): DeployStep
   },
 });
 
-async function checkClients(
-  api: SwarmApi,
-  stack: Stack,
-  nodes: readonly string[],
-  isLast: boolean,
-): Promise<void> {
+async function checkClients(api: SwarmApi, stack: Stack, isLast: boolean): Promise<void> {
   const names = new Set(stack.services.map(({ name }) => name));
   const ports = new Set(
-    (await api.services(stack.name)).flatMap(({ Endpoint }) =>
-      (Endpoint?.Ports ?? []).map(({ Protocol, PublishedPort = 0 }) =>
-        portKeyOf(Protocol, PublishedPort),
-      ),
-    ),
+    (await api.services(stack.name)).flatMap(({ Spec, Endpoint }) => {
+      const service = { name: Spec.Name, labels: Spec.Labels ?? {} };
+      const addresses = readLabel('shoal.address', service.labels);
+      return (Endpoint?.Ports ?? []).map(({ Protocol, PublishedPort = 0 }) =>
+        namePort(portKeyOf(Protocol, PublishedPort, addresses), service),
+      );
+    }),
   );
   const { problems, services } = await api.overview();
-  const problem = problems.find(({ code, effects, object, affected = [], nodes: where }) => {
-    const isHere = where.some((one) => nodes.includes(one));
-    const isOwn = ({ kind, name }: typeof object) =>
-      kind === 'port'
-        ? isHere && ports.has(name.split('@')[0] ?? '')
-        : kind === 'service' && names.has(name);
-    return (
+  const problem = problems.find(
+    ({ code, effects, object, affected = [] }) =>
       [code, ...effects].some((one) => CLIENT_PROBLEMS.has(one)) &&
-      [object, ...affected].some(isOwn)
-    );
-  });
+      [object, ...affected].some(({ kind, name }) =>
+        kind === 'port' ? ports.has(name) : kind === 'service' && names.has(name),
+      ),
+  );
   if (problem !== undefined) throw specError('', problem.summary);
   const losing =
     isLast && services.find(({ name, isLosingClients }) => names.has(name) && isLosingClients);

@@ -13,9 +13,8 @@ import {
 } from '../../../cli/compose/load.js';
 import type { ComposeFile, ComposeService } from '../../../cli/compose/model.js';
 import { readProjectVariables } from '../../../cli/compose/project-variables.js';
-import { nameOfFile } from '../../../cli/compose/yaml-file.js';
 import { specError } from '../../../cli/error.js';
-import { nameInstance, slugOf } from '../../../model/fleets/names.js';
+import { nameInstance } from '../../../model/fleets/names.js';
 import { PREDEFINED_NETWORKS } from '../../../model/service-model.js';
 import { constraintOfSite, formatSite, type Site } from '../../../model/sites.js';
 import type { Labels } from '../../../model/swarm-model.js';
@@ -43,15 +42,12 @@ export function loadInstance(options: LoadOptions, source: InstanceSource): Load
   // An empty value is harmless where the user sees its effect, but not at one site among a hundred.
   const warn: Warn = (message, unset) => {
     if (unset === undefined) return options.warn(message);
-    const place = files.directory
-      ? nameOfFile(`${files.directory}/.env`)
-      : `sites/${slugOf(site.value)}/.env`;
     const label = unset.startsWith('SITE_')
       ? `add the node label ${unset.slice(5).toLowerCase()}, `
       : '';
     throw specError(
       '',
-      `variable ${unset} is not set: ${label}set it in ${place} or for all sites, or give it a default, as in \${${unset}:-}`,
+      `variable ${unset} is not set: ${label}set it in the site's .env or for all sites, or give it a default, as in \${${unset}:-}`,
     );
   };
   const facts = variablesOfSite(site.value, source.nodeLabels);
@@ -116,7 +112,6 @@ export function toInstance(
       external && !PREDEFINED_NETWORKS.has(name) ? name : [],
     ),
   );
-  warnOfLostNames(stack, shared, warn);
   const ofSite = { 'shoal.site': formatSite(site) };
   const services = stack.services.map((service) => {
     const { Placement, Networks } = (service.spec as ServiceSpecJson).TaskTemplate;
@@ -156,18 +151,3 @@ export function toInstance(
 }
 
 const shortNameOf = (stack: Stack, { name }: StackService) => name.slice(stack.name.length + 1);
-
-const networksOf = ({ spec }: StackService) =>
-  ((spec as ServiceSpecJson).TaskTemplate.Networks ?? []).map(({ Target }) => Target);
-
-function warnOfLostNames(stack: Stack, shared: ReadonlySet<string>, warn: Warn): void {
-  const isolated = stack.services.filter((one) => {
-    const networks = networksOf(one);
-    return networks.length > 0 && networks.every((name) => shared.has(name));
-  });
-  if (stack.services.length < 2) return;
-  for (const service of isolated)
-    warn(
-      `${service.where} is only on a network that all sites share, so the site's other services cannot reach it as '${shortNameOf(stack, service)}': add the network default to them`,
-    );
-}

@@ -106,7 +106,6 @@ export function createSiteEffects(
       ...options.steps,
       soakStep({
         durationMs: soakMs,
-        nodes: site.status.nodes,
         isOnline,
         say: (line) => say(name, line),
       }),

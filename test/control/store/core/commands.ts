@@ -303,6 +303,7 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
         { action: 'take', version: 0, origin: { kind: 'deploy' } },
         { action: 'take', version: 0, origin: { kind: 'deploy' }, dependsOn: [['a_web', 'a_db']] },
         { action: 'take', version: 0, origin: { kind: 'deploy' }, vips: ['10.0.1.2'] },
+        { action: 'take', version: 0, origin: { kind: 'deploy', fleetRelease: 7 } },
         { action: 'renew' },
         { action: 'end', result: { outcome: 'succeeded' } },
       ),

@@ -1,0 +1,180 @@
+import t from 'tap';
+import { listFleets } from '../../../src/model/fleets/list.js';
+import { listBehind } from '../../../src/model/updates/behind.js';
+
+const STACK = 'shop-a';
+const labelsOf = (stack: string) => ({
+  'com.docker.stack.namespace': stack,
+  'shoal.fleet': 'shop',
+  'shoal.site': 'site=a',
+});
+const specOf = (
+  version: number,
+  mode: object = { kind: 'replicated', replicas: 1 },
+  stack = STACK,
+) => ({
+  ...{ name: 'web', labels: labelsOf(stack), mode },
+  task: { container: { image: `app:${version}` } },
+});
+const GLOBAL = { kind: 'global' };
+const node = (
+  id: string,
+  state = 'ready',
+  availability = 'active',
+  labels: object = { site: 'a' },
+) => ({
+  ...{ id, state, updatedAtMs: 5, description: { hostname: id } },
+  spec: { availability, labels },
+});
+const task = (version: number, state: string, nodeId?: string, more = {}) => ({
+  ...{
+    id: `${version}${nodeId}`,
+    serviceName: 'web',
+    slot: 1,
+    nodeId,
+    specVersion: version,
+    createdAtMs: version,
+  },
+  ...{
+    spec: specOf(version).task,
+    serviceLabels: {},
+    desiredState: state === 'failed' ? 'shutdown' : 'running',
+  },
+  status: { state, atMs: 9, ...(state === 'failed' && { error: 'exit 1' }) },
+  ...more,
+});
+const release = (
+  number: number,
+  version: number,
+  outcome = 'succeeded',
+  origin: object = { kind: 'deploy', fleetRelease: version },
+) => ({
+  ...{
+    number,
+    outcome,
+    origin,
+    atMs: number,
+    changedAtMs: number,
+    services: [{ spec: specOf(version) }],
+  },
+  ...(outcome === 'failed' && { cause: 'web: exit 1' }),
+});
+
+interface Scene {
+  readonly nodes?: readonly object[];
+  readonly tasks: readonly object[];
+  readonly releases?: readonly object[];
+  readonly version?: number;
+  readonly mode?: object;
+  readonly status?: object;
+  readonly stack?: string;
+}
+
+function describe({
+  nodes = [node('n1')],
+  tasks,
+  releases = [release(1, 6), release(2, 7)],
+  version = 7,
+  mode,
+  status,
+  stack,
+}: Scene) {
+  const service = {
+    id: 's',
+    spec: specOf(version, mode, stack),
+    specVersion: version,
+    endpoint: {},
+    updateStatus: status,
+  };
+  const nodeOf = ({ nodeId }: { nodeId?: string }) =>
+    (nodes as { id: string }[]).find(({ id }) => id === nodeId);
+  const source = {
+    nodes: () => nodes,
+    services: () => [service],
+    stacks: () => [{ name: STACK, version: 1, releases }],
+    tasksOfService: () => tasks,
+    isUpToDate: (_: unknown, one: { specVersion: number }) => one.specVersion === version,
+    listBehind: () => listBehind(service as never, tasks as never, nodeOf as never),
+  };
+  const site = listFleets(source as never, { nowMs: 10 })[0]?.sites[0];
+  if (site === undefined) return undefined;
+  const next = site.nextRelease ? `>${site.nextRelease}` : '';
+  return `${site.state} ${site.release ?? '-'}${next}${site.isModified ? ' modified' : ''}${site.awaitsNodes ? ' awaits' : ''}`;
+}
+
+const [UP, DOWN] = [node('n1'), node('n2', 'down')];
+const FAILED = [release(1, 6), release(2, 7, 'failed')];
+const UPDATING = { state: 'updating' };
+const SCENES: readonly (readonly [string | undefined, Scene])[] = [
+  ['serving 7', { tasks: [task(7, 'running', 'n1'), task(7, 'failed', 'n1')] }],
+  ['serving 7', { tasks: [], mode: { kind: 'replicated', replicas: 0 } }],
+  [
+    'serving 7 modified',
+    {
+      tasks: [task(8, 'running', 'n1')],
+      version: 8,
+      releases: [release(1, 7), release(2, 8, 'deployed', { kind: 'other' })],
+    },
+  ],
+  [
+    'serving 7 awaits',
+    { nodes: [node('n1', 'ready', 'pause')], tasks: [task(7, 'running', 'n1')] },
+  ],
+  [
+    'updating 6>7',
+    { tasks: [task(6, 'running', 'n1'), task(7, 'preparing', 'n1')], status: UPDATING },
+  ],
+  ['updating ->7', { tasks: [task(7, 'starting', 'n1')], releases: [release(1, 7)] }],
+  ['degraded 7', { tasks: [task(7, 'failed', 'n1'), task(7, 'starting', 'n1')] }],
+  ['offline 7 awaits', { nodes: [DOWN], tasks: [task(7, 'running', 'n2')] }],
+  ['offline 7 awaits', { nodes: [DOWN], tasks: [task(7, 'orphaned', 'n2'), task(7, 'pending')] }],
+  ['pending 6>7 awaits', { nodes: [DOWN], tasks: [task(6, 'running', 'n2')], status: UPDATING }],
+  ['pending 6>7 awaits', { nodes: [DOWN], tasks: [task(6, 'orphaned', 'n2'), task(7, 'pending')] }],
+  ['pending ->7 awaits', { nodes: [DOWN], tasks: [task(7, 'pending')], releases: [release(1, 7)] }],
+  [
+    'pending 5>7 awaits',
+    {
+      nodes: [DOWN],
+      tasks: [task(5, 'running', 'n2')],
+      releases: [release(1, 5), release(2, 6), release(3, 7)],
+    },
+  ],
+  // One of the site's two nodes is offline.
+  ['serving 7', { nodes: [UP, DOWN], tasks: [task(7, 'running', 'n1')] }],
+  [
+    'pending 6>7 awaits',
+    { nodes: [UP, DOWN], tasks: [task(6, 'running', 'n2')], status: UPDATING },
+  ],
+  ['degraded 7 awaits', { nodes: [UP, DOWN], tasks: [task(7, 'running', 'n2')] }],
+  ['degraded 7', { nodes: [UP, DOWN], tasks: [task(7, 'failed', 'n1')] }],
+  [
+    'pending 6>7',
+    {
+      nodes: [UP, DOWN],
+      mode: GLOBAL,
+      tasks: [task(7, 'running', 'n1', { slot: 0 }), task(6, 'running', 'n2', { slot: 0 })],
+    },
+  ],
+  // The release has failed.
+  ['failed 7', { tasks: [task(7, 'failed', 'n1')], releases: FAILED }],
+  ['rolled-back 6', { tasks: [task(6, 'running', 'n1')], version: 6, releases: FAILED }],
+  [
+    'rolled-back 6',
+    {
+      tasks: [task(6, 'running', 'n1')],
+      version: 6,
+      releases: [...FAILED, release(3, 6, 'succeeded', { kind: 'rollback', fleetRelease: 6 })],
+    },
+  ],
+  [
+    'failed 7',
+    { tasks: [task(6, 'running', 'n1', { skips: { specVersion: 7, evidence: 'exit 1' } })] },
+  ],
+  ['orphaned 7 awaits', { nodes: [node('n1', 'ready', 'active', {})], tasks: [] }],
+  [undefined, { tasks: [task(7, 'running', 'n1')], stack: 'blog' }],
+];
+
+t.test('the state of a site', async (t) => {
+  for (const [at, [expected, scene]] of SCENES.entries())
+    t.equal(describe(scene), expected, `scene ${at}`);
+});
