@@ -258,6 +258,7 @@ export const CAUSES = {
     text: 'waiting for a dependency: {lack}',
     shown: 'waiting for a dependency',
   },
+  siteHeld: { text: 'the site is held: {lack}', shown: 'the site is held' },
   awaitsNodes: {
     text: 'update waiting for the agent on {nodes}, which is not responding',
     shown: 'update waiting for an agent that is not responding',

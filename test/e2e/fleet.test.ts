@@ -91,7 +91,10 @@ t.test('a fleet of three sites', { skip: skipUnless('lab'), timeout: 600_000 }, 
   await t.test('a missing value names its site, and nothing is deployed', async (t) => {
     const { code, stderr } = await deploy('1');
     t.equal(code, 1);
-    t.match(stderr, /site paris: .*secrets\.key\.file: cannot read/);
+    t.match(
+      stderr,
+      /site paris: secrets\.key: no content: create .*sites\/paris\/secrets\/key, or/,
+    );
     t.equal(await readFleet(), undefined);
   });
 
@@ -212,7 +215,17 @@ t.test('a fleet of three sites', { skip: skipUnless('lab'), timeout: 600_000 }, 
       await lab.lab.partition(['node3']);
       succeeded(t, await deploy('7'));
       t.strictSame(await states(), { ...all('7 serving'), paris: '4 pending' });
+      succeeded(t, await shoal('node', 'update', '--label-add', 'shoal.hold=shop', 'node3'));
       await lab.lab.heal();
+      await until('paris is back', WAIT_MS, async () =>
+        (await readFleet())?.sites.every(({ offlineNodes }) => offlineNodes.length === 0),
+      );
+      t.match(
+        succeeded(t, await deploy('7')),
+        /paris +4 +pending \(held\): gets release 7 after the hold/,
+      );
+      t.strictSame(starts(/^paris \w+ 7/), []);
+      succeeded(t, await shoal('node', 'update', '--label-rm', 'shoal.hold', 'node3'));
       await untilState('paris', '7 serving');
       t.strictSame(starts(/^paris \w+ 7/), ['paris migrate 7', 'paris web 7 1 key-p']);
     },

@@ -233,3 +233,32 @@ t.test('what the CLI does not wait for holds nothing', async (t) => {
   for (const [name, specs] of Object.entries(cases)) t.equal(open(specs).served(), 'w1@a', name);
   t.equal(open([db('d1:hang'), dependant('web', 'w1', 'db:healthy')]).served(), '');
 });
+
+t.test('a site that returns while it is held keeps its release until the hold ends', async (t) => {
+  const inFleet = (specs: readonly ServiceSpec[]) =>
+    specs.map((spec) => ({ ...spec, labels: { ...spec.labels, 'shoal.fleet': 'shop' } }));
+  for (const [kind, mode] of Object.entries(MIGRATIONS))
+    for (const shape of SHAPES) {
+      const release = (n: number) => inFleet([migration(`m${n}`, mode), web(`w${n}`, shape)]);
+      const { chain, deploy, events, whileOffline, verdict, served } = open(release(1));
+      const node = chain.nodesOf('paris')[0]!;
+      const hold = (fleets: string) => chain.setLabel(node, 'shoal.hold', fleets);
+      whileOffline(() => {
+        deploy(release(2));
+        hold('till,shop');
+      });
+      t.strictSame(events, [], `${shape}, ${kind}`);
+      t.has(verdict(), { state: 'held', finding: { cause: 'site-held' } });
+      chain.world.changeLeader();
+      chain.powerCycle(node);
+      chain.pass(SETTLE_MS);
+      t.equal(served(), 'w1@a', 'the held version is restarted');
+      hold('till');
+      chain.pass(SETTLE_MS);
+      t.equal(served(), 'w2@a', "another fleet's hold does not count");
+      t.equal(events.filter((one) => one === '+m2').length, 1);
+      hold('shop');
+      deploy(inFleet([web('w1', shape)]), 'rollback', SETTLE_MS);
+      t.equal(served(), 'w1@a', 'a rollback does not wait');
+    }
+});

@@ -2,6 +2,8 @@
 
 import { spanText } from '../../base/docker-units.js';
 import { listSome } from '../../base/list-some.js';
+import { readLabel } from '../labels.js';
+import type { Labels } from '../swarm-model.js';
 
 /** What needs a person comes first. docs/reference/fleets.md explains each state. */
 export const SITE_STATES = [
@@ -29,17 +31,19 @@ export interface FleetSite {
   readonly release?: number;
   /** The fleet release that the site has been given, and does not run yet. */
   readonly nextRelease?: number;
+  /** The last release that was tried here, if it has failed. */
+  readonly failure?: { readonly release: number; readonly atMs: number };
   /** Another command has changed the instance since that release. */
   readonly isModified: boolean;
   readonly isHeld: boolean;
   /** Hostnames, sorted. */
   readonly nodes: readonly string[];
   readonly offlineNodes: readonly string[];
-  /** An update cannot finish until a node returns, or is made active. */
+  /** An update cannot finish until a node returns, is made active, or loses its hold. */
   readonly awaitsNodes: boolean;
   /** When the last of the offline nodes was lost, by the managers' clock. */
   readonly offlineSinceMs?: number;
-  /** In the state `serving`: no release was written, and no task has started, since this time. */
+  /** While it serves: no release was written, and no task has started, since this time. */
   readonly servingSinceMs?: number;
   /** Changes with each release and deploy lock of the instance. */
   readonly version: number;
@@ -71,6 +75,9 @@ export interface Fleet {
 
 const NAMED_MAX = 3;
 
+export const holdsFleet = (nodeLabels: Labels, fleet: string): boolean =>
+  'shoal.hold' in nodeLabels && readLabel('shoal.hold', nodeLabels)?.includes(fleet) === true;
+
 /** Returns the release as a table shows it: `7`, `7 (modified)` or `-`. */
 export const describeSiteRelease = ({ release, isModified }: FleetSite): string =>
   `${release ?? '-'}${isModified ? ' (modified)' : ''}`;
@@ -81,7 +88,7 @@ export function describeSiteState(site: FleetSite, nowMs: number): string {
   const next = nextRelease === undefined ? 'its update' : `release ${nextRelease}`;
   const parts = [
     detail ?? describeOffline(site, nowMs),
-    state === 'pending' && `gets ${next} on return`,
+    state === 'pending' && `gets ${next} ${isHeld ? 'after the hold' : 'on return'}`,
     state === 'updating' && detail === undefined && nextRelease !== undefined && `to ${next}`,
   ].filter(Boolean);
   const text = `${state.replace('-', ' ')}${isHeld ? ' (held)' : ''}`;

@@ -3,6 +3,7 @@ import { hasReleaseFailed, type Release } from '../releases.js';
 import type { ServiceObject, TaskObject } from '../service-model.js';
 import { isSameSpec } from '../spec-changes.js';
 import type { NodeObject } from '../swarm-model.js';
+import { hasCause } from '../task-causes.js';
 import { isFailedState, isLive } from '../task-predicates.js';
 import { type BehindReplica, isRolledBackAlone } from '../updates/behind.js';
 import { isSame } from '../updates/outdated.js';
@@ -32,7 +33,14 @@ interface ServiceState {
 
 type InstanceState = Pick<
   FleetSite,
-  'state' | 'detail' | 'release' | 'nextRelease' | 'isModified' | 'awaitsNodes' | 'servingSinceMs'
+  | 'state'
+  | 'detail'
+  | 'failure'
+  | 'release'
+  | 'nextRelease'
+  | 'isModified'
+  | 'awaitsNodes'
+  | 'servingSinceMs'
 >;
 
 /** A site has the first of these states that one of its services has. */
@@ -83,9 +91,15 @@ export function describeInstance(source: TaskSource, instance: Instance): Instan
     ...(detail !== undefined && { detail }),
     ...(release !== undefined && { release }),
     ...(next !== undefined && next !== release && { nextRelease: next }),
+    ...(failure &&
+      cause !== undefined && {
+        failure: { release: numberOf(failure) ?? 0, atMs: failure.changedAtMs },
+      }),
     isModified: release !== undefined && running?.origin.fleetRelease === undefined,
     awaitsNodes: !nodes.some(canTakeTasks) || states.some((one) => one.awaitsNodes),
-    ...(state === 'serving' && { servingSinceMs: findLastChangeMs(source, instance) }),
+    ...((state === 'serving' || state === 'rolled-back') && {
+      servingSinceMs: findLastChangeMs(source, instance),
+    }),
   };
 }
 
@@ -130,6 +144,8 @@ function describeService(
 
   const replicas = countReplicas(source, service, nodes);
   const isShort = replicas.serving < replicas.wanted;
+  if (replicas.isHeld || finding?.cause === 'site-held')
+    return { state: 'pending', awaitsNodes: true };
   const isPending = behind.length > 0 || !replicas.hasStarted;
   if (!nodes.some(canTakeTasks))
     return {
@@ -178,6 +194,7 @@ function countReplicas(source: TaskSource, service: ServiceObject, nodes: readon
     wanted,
     serving: count([...running, ...complete]),
     isReachable: online.size > 0,
+    isHeld: tasks.some((one) => isLive(one) && hasCause(one.status, 'siteHeld')),
     isStarting: running.length < placed.length,
     hasStarted: wanted === 0 || tasks.some(({ status }) => STARTED_STATES.has(status.state)),
     failure: tasks.find(({ status }) => isFailedState(status.state))?.status.error,

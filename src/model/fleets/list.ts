@@ -10,6 +10,7 @@ import {
   type FleetRelease,
   type FleetSite,
   findUsualRelease,
+  holdsFleet,
   isUsualSite,
   SITE_STATES,
 } from './fleet.js';
@@ -39,6 +40,8 @@ export interface FleetQuery {
   /** Returns when an offline node was lost, if that is known more exactly than by its last change. */
   findLossMs?(nodeId: string): number | undefined;
 }
+
+const FAILURE_SHOWN_MS = 3_600_000;
 
 const siteOf = (service: ServiceObject | undefined) =>
   service && readLabel('shoal.site', service.spec.labels);
@@ -92,7 +95,7 @@ function describeFleet(source: FleetSource, members: Members, query: FleetQuery)
   const instances = groupBy(members.services, (one) => foldSiteValue(siteOf(one)?.value ?? ''));
   const wanted =
     query.site === undefined ? [...nodes.keys(), ...instances.keys()] : [foldSiteValue(query.site)];
-  const sites = [...new Set(wanted)].flatMap((folded): FleetSite | [] => {
+  const found = [...new Set(wanted)].flatMap((folded): FleetSite | [] => {
     const [own, services] = [nodes.get(folded) ?? [], instances.get(folded) ?? []];
     const site = own[0] ? valueAt(own[0]) : siteOf(services[0])?.value;
     if (!site) return [];
@@ -103,6 +106,17 @@ function describeFleet(source: FleetSource, members: Members, query: FleetQuery)
         ? { state: 'absent' as const, isModified: false, awaitsNodes: !own.some(canTakeTasks) }
         : { stack, ...describeInstance(source, { nodes: own, services, releases }) };
     return { site, ...state, ...describeNodes(own, name, query), version };
+  });
+  const newest = found.reduce((most, { release = 0 }) => Math.max(most, release), 0);
+  const sites = found.map((one) => {
+    // A site that serves what the others do is no exception, once its failure is no longer news.
+    const { detail: _, ...rest } = one;
+    const isOver =
+      one.servingSinceMs !== undefined &&
+      one.failure !== undefined &&
+      (one.release ?? 0) >= newest &&
+      query.nowMs - one.failure.atMs > FAILURE_SHOWN_MS;
+    return isOver ? { ...rest, state: 'serving' as const } : one;
   });
   const releases = listReleases(sites, rows);
   const usual = findUsualRelease({ releases });
@@ -117,7 +131,7 @@ function describeNodes(nodes: readonly SiteNode[], fleet: string, { findLossMs }
   const offline = nodes.filter(({ state }) => state !== 'ready');
   const lossesMs = offline.map(({ id, updatedAtMs }) => findLossMs?.(id) ?? updatedAtMs);
   return {
-    isHeld: nodes.some(({ spec }) => readLabel('shoal.hold', spec.labels)?.includes(fleet)),
+    isHeld: nodes.some(({ spec }) => holdsFleet(spec.labels, fleet)),
     nodes: names(nodes),
     offlineNodes: names(offline),
     ...(offline.length > 0 && { offlineSinceMs: Math.max(...lossesMs) }),

@@ -10,6 +10,7 @@ export type UpdateCause =
   | 'server-errors'
   | 'agent-down'
   | 'dependency'
+  | 'site-held'
   | 'not-serving'
   | 'rollback-refused';
 

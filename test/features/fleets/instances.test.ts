@@ -100,6 +100,7 @@ t.test(
         [`sites/${directory}/secrets/token`]: 'b',
         [`sites/${directory}/secrets/tokne`]: 'c',
         'sites/berlni/.env': '',
+        'key.txt': 'd',
       });
       const secrets = (site: string) =>
         stackOf(site)?.secrets.map(

@@ -68,6 +68,7 @@ interface Scene {
   readonly mode?: object;
   readonly status?: object;
   readonly stack?: string;
+  readonly nowMs?: number;
 }
 
 function describe({
@@ -78,6 +79,7 @@ function describe({
   mode,
   status,
   stack,
+  nowMs = 10,
 }: Scene) {
   const service = {
     id: 's',
@@ -96,7 +98,7 @@ function describe({
     isUpToDate: (_: unknown, one: { specVersion: number }) => one.specVersion === version,
     listBehind: () => listBehind(service as never, tasks as never, nodeOf as never),
   };
-  const site = listFleets(source as never, { nowMs: 10 })[0]?.sites[0];
+  const site = listFleets(source as never, { nowMs })[0]?.sites[0];
   if (site === undefined) return undefined;
   const next = site.nextRelease ? `>${site.nextRelease}` : '';
   return `${site.state} ${site.release ?? '-'}${next}${site.isModified ? ' modified' : ''}${site.awaitsNodes ? ' awaits' : ''}`;
@@ -170,6 +172,7 @@ const SCENES: readonly (readonly [string | undefined, Scene])[] = [
     'failed 7',
     { tasks: [task(6, 'running', 'n1', { skips: { specVersion: 7, evidence: 'exit 1' } })] },
   ],
+  ['serving 6', { tasks: [task(6, 'running', 'n1')], version: 6, releases: FAILED, nowMs: 4e6 }],
   ['orphaned 7 awaits', { nodes: [node('n1', 'ready', 'active', {})], tasks: [] }],
   [undefined, { tasks: [task(7, 'running', 'n1')], stack: 'blog' }],
 ];

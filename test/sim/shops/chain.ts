@@ -139,6 +139,14 @@ export class Chain {
     });
   }
 
+  setLabel({ id: nodeId }: { readonly id: NodeId }, key: string, value: string): void {
+    this.world.commit(() => {
+      const { version, spec } = this.world.store.node(nodeId)!;
+      const labels = { ...spec.labels, [key]: value };
+      return [{ kind: 'node_update', nodeId, version, spec: { ...spec, labels } }];
+    });
+  }
+
   setAvailability(name: string, availability: 'active' | 'drain'): void {
     this.world.trace(`- ${name} is ${availability}`);
     const nodeId = name as NodeId;

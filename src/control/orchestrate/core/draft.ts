@@ -42,6 +42,8 @@ export interface UnmetPrerequisite {
   readonly text: string;
   /** Set if that dependency has failed, so that waiting will not help. */
   readonly failedTask?: TaskId;
+  /** It waits for no service, but for the end of its site's hold. */
+  readonly isHold?: true;
 }
 
 export interface DraftScope {

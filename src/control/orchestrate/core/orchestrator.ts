@@ -140,7 +140,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
   readonly #withKept = new Set<ServiceId>();
   /** The services that wait for a dependency, by that dependency. Its next change reconciles them. */
   readonly #dependants = new Map<ServiceId, Set<ServiceId>>();
-  /** Services without a desired task, whose update begins when a node of their site returns. */
+  /** Services whose update begins when a node of their site returns, or loses its hold. */
   readonly #awaitingReturn = new Set<ServiceId>();
   /** Services whose last commands the store rejected, with the reason and the time to retry. */
   readonly #refused = new Map<ServiceId, { readonly untilMs: number; readonly reason: string }>();
@@ -274,7 +274,8 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
       for (const task of this.#view.tasksOnNode(id))
         if (!hasReturned || isWanted(task)) this.#affected.add(task.serviceId);
     }
-    if (!isDown(after)) for (const service of this.#awaitingReturn) this.#affected.add(service);
+    if (!isDown(after) || !isSameHost)
+      for (const service of this.#awaitingReturn) this.#affected.add(service);
     this.#shouldSchedule = true;
     for (const service of this.#global) this.#dirty.add(service);
     this.#schedulePass(nowMs);
@@ -511,7 +512,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     reconcile(draft);
     if (draft.standby.size > 0) this.#withStandby.add(id);
     if (draft.kept.size > 0) this.#withKept.add(id);
-    if (draft.awaitsReturn) this.#awaitingReturn.add(id);
+    if (draft.awaitsReturn || draft.unmet?.isHold) this.#awaitingReturn.add(id);
     return draft;
   }
 

@@ -3,11 +3,12 @@
 import { entryOf } from '../../../base/collections.js';
 import { compareTaskStates, type TaskObject } from '../../../model/service-model.js';
 import { hasCause } from '../../../model/task-causes.js';
-import { writeNoNode, writeReason } from '../../../model/task-reasons.js';
+import { writeNoNode } from '../../../model/task-reasons.js';
 import { awaitsSite } from './cut-off.js';
 import type { Draft } from './draft.js';
 import { hostPortsOf, isActive } from './node-load.js';
 import type { PinPlacement, PinScheduler } from './pins.js';
+import { describeUnmet } from './prerequisites.js';
 import { GroupScheduler, type SchedulerScope } from './scheduler.js';
 import { slotsAwaitingStop, stopBlockingTasks } from './start-first.js';
 import { isWithdrawing } from './switchovers.js';
@@ -32,7 +33,7 @@ export function scheduleTasks(
   const withdrawing = new Set(
     [...draft.tasks.values()].filter((task) => isWithdrawing(draft, task)).map(keyOf),
   );
-  const order = draft.unmet && writeReason('awaitsDependency', { lack: draft.unmet.text });
+  const order = draft.unmet && describeUnmet(draft.unmet);
   const unplaced: TaskObject[] = [];
   for (const task of [...draft.tasks.values()]) if (!isFinished(task)) noteLeaving(draft, task);
   for (const task of [...draft.tasks.values()]) {

@@ -1,19 +1,22 @@
 /**
- * Enforces `shoal.stack.after`: a version of a service starts only once its dependencies have come far enough.
+ * Enforces `shoal.stack.after` and `shoal.hold`: a version of a service starts only once its dependencies have come far
+ * enough, and its site is not held.
  *
  * The CLI enforces `depends_on` by writing each service in its turn, but cannot wait for a site that is offline. The
  * conditions here are never stricter than the CLI's, so they delay no deployment that it has let proceed. They apply
  * only until the version's first task has a node, so they never delay a restart or a move.
  */
+import { holdsFleet } from '../../../model/fleets/fleet.js';
 import { readLabel } from '../../../model/labels.js';
 import {
   NAMESPACE_LABEL,
   type ServiceObject,
   type TaskObject,
 } from '../../../model/service-model.js';
-import { SITES_LEVEL } from '../../../model/sites.js';
+import { isAtSite, SITES_LEVEL } from '../../../model/sites.js';
 import type { Prerequisite } from '../../../model/start-order.js';
 import type { TaskId } from '../../../model/swarm-model.js';
+import { writeReason } from '../../../model/task-reasons.js';
 import { isRolledOut } from '../../../model/update-config.js';
 import { readVerdict } from '../../../model/updates/older-verdict.js';
 import type { Draft, UnmetPrerequisite } from './draft.js';
@@ -33,8 +36,12 @@ const LACKS = {
 /** Returns what the service's current version waits for. The rules read it from `Draft.unmet`. */
 export function findUnmetPrerequisite(draft: Draft): UnmetPrerequisite | undefined {
   const { service, scope } = draft;
-  const prerequisites = readLabel('shoal.stack.after', service.spec.labels);
-  if (prerequisites === undefined || !isOrdered(draft)) return undefined;
+  const { labels } = service.spec;
+  if (!('shoal.stack.after' in labels || 'shoal.fleet' in labels) || !isOrdered(draft))
+    return undefined;
+  const hold = findHold(draft);
+  if (hold !== undefined) return hold;
+  const prerequisites = readLabel('shoal.stack.after', labels) ?? [];
   const unmet = prerequisites.flatMap(({ service: name, condition }) => {
     const dependency = scope.view.serviceByName(name);
     if (dependency === undefined || !isAwaited(service, dependency, condition)) return [];
@@ -45,6 +52,24 @@ export function findUnmetPrerequisite(draft: Draft): UnmetPrerequisite | undefin
   });
   const first = unmet.find(({ lack }) => lack.failedTask) ?? unmet[0];
   return first && { ...first.lack, awaited: unmet.map(({ id }) => id) };
+}
+
+export const describeUnmet = ({ isHold, text }: UnmetPrerequisite): string =>
+  writeReason(isHold ? 'siteHeld' : 'awaitsDependency', { lack: text });
+
+/** A site that was offline during a rollout may return while it is held. A rollback is a recovery, and never waits. */
+function findHold({ service, scope }: Draft): UnmetPrerequisite | undefined {
+  const fleet = readLabel('shoal.fleet', service.spec.labels);
+  const site = readLabel('shoal.site', service.spec.labels);
+  if (fleet === undefined || site === undefined || service.isReturning) return undefined;
+  for (const { spec, description, hasLeft } of scope.view.nodes())
+    if (!hasLeft && isAtSite(spec.labels, site) && holdsFleet(spec.labels, fleet))
+      return {
+        awaited: [],
+        isHold: true,
+        text: `node ${description.hostname} has the label shoal.hold`,
+      };
+  return undefined;
 }
 
 /** Returns whether the current version has yet to begin, and nothing exempts it from the order. */

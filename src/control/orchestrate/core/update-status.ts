@@ -16,6 +16,7 @@ import {
 import type { NextStep, UpdateFinding, UpdateVerdict } from '../../../model/updates/verdict.js';
 import type { Draft } from './draft.js';
 import { isSame } from './outdated.js';
+import { describeUnmet } from './prerequisites.js';
 import {
   findOutage,
   hasSwitchovers,
@@ -128,7 +129,9 @@ function describe(draft: Draft, stored: UpdateStatus, decision: UpdateDecision):
 
 function withoutHold({ hold, ...status }: UpdateStatus): UpdateStatus {
   const cause = status.verdict?.finding?.cause;
-  const isInMessage = cause === 'task-overdue' || cause === 'not-serving' || cause === 'dependency';
+  const isInMessage = ['task-overdue', 'not-serving', 'dependency', 'site-held'].includes(
+    cause ?? '',
+  );
   if (hold === undefined && !isInMessage) return status;
   return {
     ...status,
@@ -229,15 +232,16 @@ function describeErrors(
 function describeDependency(
   draft: Draft,
   status: UpdateStatus,
-  { unmet: { text: evidence, failedTask: task } }: DecisionOf<'dependency'>,
+  { unmet }: DecisionOf<'dependency'>,
 ): Described {
+  const { text: evidence, failedTask: task, isHold } = unmet;
   const end = task ? 'correct the dependency, and deploy again' : 'it resumes when that changes';
   return {
     ...status,
-    message: writeReason('awaitsDependency', { lack: evidence }),
+    message: describeUnmet(unmet),
     verdict: {
       state: 'held',
-      finding: { cause: 'dependency', evidence, ...(task && { task }) },
+      finding: { cause: isHold ? 'site-held' : 'dependency', evidence, ...(task && { task }) },
       steps: [task ? 'redeploy' : 'wait', 'continue'],
       remedy: `${end}; to continue anyway, run ${continueCommand(draft.service.spec.name, true)}`,
     },

@@ -15,6 +15,8 @@ export interface RolloutSite {
 
 export type SiteOutcome =
   | { readonly kind: 'passed' }
+  /** It has been held since the rollout began. */
+  | { readonly kind: 'held' }
   | { readonly kind: 'failed'; readonly cause: string }
   /** `isWritten`: it was lost during its update, and may have received the release. */
   | { readonly kind: 'offline'; readonly isWritten: boolean };

@@ -100,7 +100,9 @@ export function createSiteEffects(
   const attempt = async (site: RolloutInstance): Promise<SiteOutcome> => {
     const { name, deployment, soakMs } = site;
     const isOnline = async () => !isAway(await readSite(context, name));
-    if (!(await isOnline())) return { kind: 'offline', isWritten: false };
+    const before = await readSite(context, name);
+    if (before?.isHeld) return { kind: 'held' };
+    if (isAway(before)) return { kind: 'offline', isWritten: false };
     say(name, deployment.hasChanges ? `deploying release ${fleetRelease}` : 'checking');
     const steps = [
       ...options.steps,
@@ -120,15 +122,24 @@ export function createSiteEffects(
     } catch (error) {
       const cause = readSiteError(error, context);
       const status = await readSite(context, name);
-      return isAway(status) && status?.state === 'pending' ? offline : { kind: 'failed', cause };
+      if (isAway(status) && status?.state === 'pending') return offline;
+      // The release's cause lacks the advice to roll back, which happens next.
+      const newest = (await context.api.stackHistory(site.stack.name))?.releases.at(-1);
+      const isOwn =
+        newest?.origin.fleetRelease === fleetRelease && newest.outcome === 'rolled-back';
+      return { kind: 'failed', cause: (isOwn && newest.cause) || cause };
     }
   };
   return {
     async deploy(site) {
       const outcome = await attempt(site);
       if (outcome.kind === 'passed') say(site.name, 'serving');
+      if (outcome.kind === 'held') say(site.name, 'held');
+      // A canary's failure ends the command, which then prints the cause.
       if (outcome.kind === 'failed')
-        options.waiting.notify?.(`${site.name}: failed: ${outcome.cause}`);
+        options.waiting.notify?.(
+          `${site.name}: failed${site.isCanary ? '' : `: ${outcome.cause}`}`,
+        );
       if (outcome.kind === 'offline' && outcome.isWritten) say(site.name, 'went offline');
       return outcome;
     },

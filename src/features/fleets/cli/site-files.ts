@@ -13,7 +13,8 @@ const OVERRIDE = /^(?:docker-)?compose(?:\.override)?\.ya?ml$/;
 const BLOB_KINDS = ['secrets', 'configs'] as const;
 
 export interface SiteFiles {
-  readonly directory?: string;
+  /** It need not exist. */
+  readonly directory: string;
   readonly envFile?: string;
   readonly override?: string;
 }
@@ -54,7 +55,7 @@ export function findSiteFiles(
   }
   return (site: string): SiteFiles => {
     const [name, twin] = bySlug.get(slugOf(site)) ?? [];
-    if (name === undefined) return {};
+    if (name === undefined) return { directory: join(root, slugOf(site)) };
     if (twin !== undefined)
       throw specError(nameOfFile(root), `both ${name} and ${twin} match the site: remove one`);
     const directory = join(root, name);
@@ -76,25 +77,35 @@ export function withSiteBlobs(
   { directory }: SiteFiles,
   warn: Warn,
 ): ComposeFile {
-  if (directory === undefined) return file;
   const [secrets, configs] = BLOB_KINDS.map((kind) => {
-    const names = listEntries(join(directory, kind));
+    const folder = join(directory, kind);
+    const names = listEntries(folder);
     const unused = new Set(names.filter((name) => !name.startsWith('.')));
     const blobs = Object.entries(file[kind]).map(([key, blob]) => {
       const name = [key, basename(blob?.file ?? '')].find((one) => names.includes(one));
-      if (name === undefined) return [key, blob] as const;
+      if (name === undefined) {
+        const isUsed = Object.values(file.services).some((service) =>
+          service[kind]?.some((one) => (typeof one === 'string' ? one : one.source) === key),
+        );
+        if (!isUsed || blob?.external || !blob?.file || existsSync(blob.file))
+          return [key, blob] as const;
+        throw specError(
+          `${kind}.${key}`,
+          `no content: create ${nameOfFile(join(folder, key))}, or ${nameOfFile(blob.file)} for all sites`,
+        );
+      }
       unused.delete(name);
       const { external, environment: _, content: __, name: shared, ...rest } = blob ?? {};
       const own = {
         ...rest,
         ...(!external && shared && { name: shared }),
-        file: join(directory, kind, name),
+        file: join(folder, name),
       };
       return [key, own as ComposeBlob] as const;
     });
     for (const name of unused)
       warn(
-        `${nameOfFile(join(directory, kind, name))} is ignored: the file defines no such entry under ${kind}`,
+        `${nameOfFile(join(folder, name))} is ignored: the file defines no such entry under ${kind}`,
       );
     return Object.fromEntries(blobs);
   });
