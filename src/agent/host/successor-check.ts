@@ -46,7 +46,9 @@ export async function checkSuccessor(config: AgentConfig): Promise<void> {
       `${problem}; the running agent was not replaced`,
     );
   const canInspect = Boolean(attempt(() => listSocketInodes(pid).length));
-  if (canInspect && !listensOn(pid, config.socket)) {
+  // The kernel lists sockets page by page, and can skip one while others close. A second reading then finds it.
+  const isListening = () => listensOn(pid, config.socket);
+  if (canInspect && !isListening() && !isListening()) {
     const server = createServer();
     await listenOnSocket(server, config.socket, 'root', silentLogger);
     server.close().closeAllConnections();
