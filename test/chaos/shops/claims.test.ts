@@ -1,5 +1,12 @@
 import t from 'tap';
-import { claimOfHistory, claimOfService, claimOfStatus, claimOfWait } from './claims.js';
+import {
+  claimOfHistory,
+  claimOfRollout,
+  claimOfService,
+  claimOfSite,
+  claimOfStatus,
+  claimOfWait,
+} from './claims.js';
 
 const deployed = { service: 'till', version: 'v2' } as const;
 
@@ -14,8 +21,12 @@ t.test('--wait names a node only with its last word on the service', async (t) =
 t.test('a service runs its spec, apart from the replicas that are behind', async (t) => {
   const Spec = { TaskTemplate: { ContainerSpec: { Env: ['IMAGE=v0', 'VERSION=v2'] } } };
   const claim = { source: 'service inspect', service: 'till', runs: 'v2' };
-  t.strictSame(claimOfService('till', { Spec }), { ...claim, exceptions: [], behind: [] });
-  t.strictSame(claimOfService('till', { Spec, Behind: [{ Node: 'paris1' }] }), {
+  t.strictSame(claimOfService({ service: 'till' }, { Spec }), {
+    ...claim,
+    exceptions: [],
+    behind: [],
+  });
+  t.strictSame(claimOfService({ service: 'till' }, { Spec, Behind: [{ Node: 'paris1' }] }), {
     ...claim,
     exceptions: ['paris1'],
     behind: ['paris1'],
@@ -24,7 +35,7 @@ t.test('a service runs its spec, apart from the replicas that are behind', async
 
 t.test('status names a node only beside the service', async (t) => {
   const read = (code: number, stdout: string) => {
-    const { isServed, exceptions } = claimOfStatus('till', 'v2', { code, stdout });
+    const { isServed, exceptions } = claimOfStatus({ service: 'till' }, 'v2', { code, stdout });
     return [isServed, exceptions];
   };
   t.strictSame(read(0, 'berlin1 ready\ntill_app 3/3 running'), [true, []]);
@@ -43,4 +54,25 @@ t.test('the history speaks through its newest release', async (t) => {
   t.strictSame(read('succeeded'), ['v0', undefined]);
   t.strictSame(read('rolled-back'), [undefined, 'v2']);
   t.strictSame(read('failed'), [undefined, undefined]);
+});
+
+t.test('a rollout speaks through its table', async (t) => {
+  const named = (...rows: string[]) =>
+    claimOfRollout(
+      deployed,
+      ['paris: paris1 is starting', 'SITE   RELEASE   STATE', ...rows].join('\n'),
+    ).exceptions;
+  t.strictSame(named('berlin   2   serving (canary)', 'paris    2   serving'), []);
+  t.strictSame(named('berlin   1   pending: offline for 1 minute'), ['berlin1', 'berlin2']);
+  t.strictSame(named('berlin   1   pending: berlin2 offline for 1 minute'), ['berlin2']);
+});
+
+t.test('a serving site runs its spec, and says nothing about other sites', async (t) => {
+  const read = (state: string) =>
+    claimOfSite({ service: 'till', site: 'berlin' }, 'v2', [
+      { site: 'berlin', state, offlineNodes: ['berlin2'] },
+    ]);
+  t.match(read('serving'), { runs: 'v2', isServed: true });
+  t.strictSame(read('serving').exceptions, ['cloud1', 'cloud2', 'cloud3', 'paris1', 'berlin2']);
+  t.equal(read('pending').runs, undefined);
 });

@@ -42,11 +42,13 @@ export interface Service {
   /** Each replica has a pinned volume, and records there every process that writes to it. */
   readonly isPinned?: true;
   readonly startsFirst?: true;
+  /** Each shop has its own instance of the stack. */
+  readonly isFleet?: true;
 }
 
-/** Each service is the only one of a stack with the same name, so that a release concerns one service. */
+/** Each service is the only one of a stack or fleet with the same name, so that a release concerns one service. */
 const SERVICES = {
-  till: { sites: SHOPS, port: 9001, portMode: 'host' },
+  till: { sites: SHOPS, port: 9001, portMode: 'host', isFleet: true },
   menu: { sites: ['berlin'], replicas: 2, port: 9002, portMode: 'ingress' },
   stock: { sites: ['berlin'], replicas: 1, port: 9003, portMode: 'ingress', isPinned: true },
   kiosk: { sites: ['paris'], replicas: 1, port: 9004, portMode: 'ingress', startsFirst: true },
@@ -57,7 +59,21 @@ const SERVICES = {
 export type ServiceName = keyof typeof SERVICES;
 export const SERVICE_NAMES = Object.keys(SERVICES) as ServiceName[];
 export const findService = (name: ServiceName): Service => SERVICES[name];
-export const fullNameOf = (name: ServiceName) => `${name}_app`;
+/** The managers have a site too, so the fleet needs a label that only the shops' nodes have. */
+export const FLEET_LABEL = 'shop';
+
+export interface Stack {
+  readonly service: ServiceName;
+  /** Only an instance of a fleet has this. */
+  readonly site?: Site;
+}
+
+export function listStacks(service: ServiceName): Stack[] {
+  const { isFleet, sites } = findService(service);
+  return isFleet ? sites.map((site) => ({ service, site })) : [{ service }];
+}
+
+export const fullNameOf = ({ service, site }: Stack) => `${service}${site ? `-${site}` : ''}_app`;
 export const ETCD_PORT = 2379;
 
 /** A client at the site of `via`, which calls the service's port on that node. */

@@ -4,6 +4,7 @@ import type { NodeName, Probe, ServiceName, Site } from './names.js';
 export interface Finding {
   readonly checker:
     | 'service'
+    | 'canary'
     | 'quorum'
     | 'writer'
     | 'truth'
@@ -62,7 +63,11 @@ export interface Release {
   readonly atMs: number;
   /** The version crashes at these sites. */
   readonly brokenAt: readonly Site[];
+  /** There it serves first, and crashes only after its update has succeeded. */
+  readonly crashesLate?: boolean;
   readonly action: 'rollback' | 'pause';
+  /** A fleet's release goes to this shop first. */
+  readonly canary?: Site | undefined;
 }
 
 /** A fault on one node: it had no power, its tasks or its agent were killed, or it could not reach the managers. */

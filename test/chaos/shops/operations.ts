@@ -17,7 +17,13 @@ const OPERATIONS = {
   release: {
     async prepare(operator, step) {
       const next = await operator.prepareVersion(step.service, step.change === 'image');
-      const deployment = { ...next, brokenAt: listBrokenSites(step), action: step.action };
+      const deployment = {
+        ...next,
+        brokenAt: listBrokenSites(step),
+        crashesLate: step.crash === 'late',
+        action: step.action,
+        canary: step.canary === 'none' ? undefined : step.canary,
+      };
       return () => operator.deploy(deployment);
     },
   },

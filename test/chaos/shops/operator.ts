@@ -1,15 +1,31 @@
 /** Deploys releases and reads Shoal's reports, with the commands that a user has. */
 import { get } from 'node:http';
 import { json } from 'node:stream/consumers';
-import { claimOfHistory, claimOfService, claimOfStatus, claimOfWait } from './claims.js';
+import {
+  claimOfHistory,
+  claimOfRollout,
+  claimOfService,
+  claimOfSite,
+  claimOfStatus,
+  claimOfWait,
+} from './claims.js';
 import type { Log } from './logs.js';
-import { CONSOLE, fullNameOf, type NodeName, type ServiceName } from './names.js';
+import {
+  CONSOLE,
+  FLEET_LABEL,
+  findService,
+  fullNameOf,
+  listStacks,
+  type NodeName,
+  type ServiceName,
+} from './names.js';
 import type { Claim, Observations } from './observations.js';
 import {
   type Deployment,
   FIRST_VERSION,
   formatNeighbourStack,
   formatStack,
+  LATE_CRASH_SECONDS,
   pushImage,
 } from './stacks.js';
 import type { World } from './world.js';
@@ -17,6 +33,7 @@ import type { World } from './world.js';
 /** The answers of this long after a command's exit are compared with what it said. */
 export const CLAIM_MS = 2_000;
 const WAIT_SECONDS = 150;
+const CANARY_SECONDS = LATE_CRASH_SECONDS + 10;
 const API_MS_MAX = 10_000;
 /** The summary omits what does not fit, so it gets a large terminal. */
 const STATUS = `script -qec 'stty cols 200 rows 100; shoal status --brief --check' /dev/null`;
@@ -81,7 +98,8 @@ export class Operator {
     const { code, output } = await this.#deployStack(deployment);
     this.#log('steps', `the deployment of ${service} ${version} has exited with ${code}`);
     const period = { fromMs: Date.now(), untilMs: Date.now() + CLAIM_MS };
-    if (code === 0) this.#seen.claims.push({ ...claimOfWait(deployment, output), ...period });
+    const readClaim = findService(service).isFleet ? claimOfRollout : claimOfWait;
+    if (code === 0) this.#seen.claims.push({ ...readClaim(deployment, output), ...period });
     const isDisturbed = this.#seen.disturbances.some(({ untilMs }) => untilMs >= atMs);
     if (code !== 0 && brokenAt.length === 0 && !isDisturbed) {
       const text = `--wait has failed the working ${service} ${version}: ${output.trim().split('\n').at(-1)}`;
@@ -90,14 +108,18 @@ export class Operator {
   }
 
   #deployStack(deployment: Deployment) {
-    const { service, brokenAt } = deployment;
+    const { service, brokenAt, canary } = deployment;
     this.#latest.set(service, deployment);
     if (brokenAt.length === 0) this.#good.set(service, deployment);
-    return this.#deployFile(service, formatStack(deployment));
+    const flags = [
+      findService(service).isFleet ? `--per ${FLEET_LABEL}` : '--wait',
+      ...(canary ? [`--canary ${canary} --canary-time ${CANARY_SECONDS}s`] : []),
+    ];
+    return this.#deployFile(service, formatStack(deployment), flags.join(' '));
   }
 
-  #deployFile(stack: string, text: string) {
-    const words = `stack deploy -c - --wait --wait-timeout ${WAIT_SECONDS}s ${stack}`;
+  #deployFile(stack: string, text: string, flags = '--wait') {
+    const words = `stack deploy -c - ${flags} --wait-timeout ${WAIT_SECONDS}s ${stack}`;
     return this.run(`shoal ${words} <<'END'\n${text}\nEND`);
   }
 
@@ -105,17 +127,23 @@ export class Operator {
   async readClaims(service: ServiceName): Promise<Claim[]> {
     const fromMs = Date.now();
     const read = async (words: string) => JSON.parse((await this.run(`shoal ${words}`)).stdout);
-    const [[inspected], history, status] = await Promise.all([
-      read(`service inspect ${fullNameOf(service)}`),
-      read(`stack history --json ${service}`),
+    const stacks = listStacks(service);
+    const { isFleet } = findService(service);
+    const [inspected, overview, status] = await Promise.all([
+      read(`service inspect ${stacks.map(fullNameOf).join(' ')}`),
+      read(`stack ${isFleet ? 'sites' : 'history'} --json ${service}`),
       this.run(STATUS),
     ]);
-    const ofService = claimOfService(service, inspected);
-    const claims = [
-      ofService,
-      claimOfStatus(service, ofService.runs, status),
-      claimOfHistory(service, this.#listVersions(service), history),
-    ];
+    const claims = stacks.flatMap((stack, index) => {
+      const ofService = claimOfService(stack, inspected[index]);
+      return [
+        ofService,
+        claimOfStatus(stack, ofService.runs, status),
+        isFleet
+          ? claimOfSite(stack, ofService.runs, overview)
+          : claimOfHistory(service, this.#listVersions(service), overview),
+      ];
+    });
     return claims.map((claim) => ({ ...claim, fromMs, untilMs: Date.now() + CLAIM_MS }));
   }
 

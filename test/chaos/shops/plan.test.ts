@@ -36,6 +36,8 @@ t.test('a wrong step is rejected with its cause', async (t) => {
     'release,colour=red': /'colour' instead of one of service/,
     'release,victim=cloud1': /'cloud1' instead of one of paris1/,
     'release,victim=spared': /needs when=end/,
+    'release,service=menu,canary=berlin': /not a fleet/,
+    'release,crash=late,canary=berlin,broken=paris': /needs a canary at which/,
     'release,for=-1': /number of seconds/,
     'release,for=1,for=2': /has for twice/,
     'release+cut-fibre,victim=paris1': /no such link/,

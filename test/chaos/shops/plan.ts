@@ -13,6 +13,7 @@ import {
   type NodeName,
   nodesAt,
   type ServiceName,
+  SHOPS,
   type Shop,
   siteOf,
 } from './names.js';
@@ -70,6 +71,14 @@ const SCENES: Readonly<Record<string, Scene>> = {
     faults: [pick(['reboot', 'kill-tasks'])],
     victim: 'spared',
     when: 'end',
+  }),
+  brokenAtCanary: (pick) => ({
+    service: 'till',
+    change: pick(['settings', 'image']),
+    broken: 'everywhere',
+    crash: pick(['at-start', 'late', 'late']),
+    canary: pick(SHOPS),
+    action: pick(['rollback', 'pause']),
   }),
   badUplink: (pick) => ({
     ...drawRelease(pick, pick(['till', 'menu', 'stock'])),

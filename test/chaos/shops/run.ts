@@ -11,6 +11,7 @@ import { type Log, logAnswers, logNodes, openLog } from './logs.js';
 import {
   addressOf,
   ETCD_PORT,
+  FLEET_LABEL,
   type Layout,
   MANAGERS,
   NODES,
@@ -54,7 +55,8 @@ async function setUp(world: World, operator: Operator, build: string, log: Log):
   log('commands', await world.onLaptop(`${shoal} -H ssh://root@${MANAGERS[0]} ${add(workers)}`));
   log('steps', 'the swarm is formed');
   for (const node of NODES)
-    await operator.run(`shoal node update --label-add site=${siteOf(node)} ${node}`);
+    for (const key of workers.includes(node) ? ['site', FLEET_LABEL] : ['site'])
+      await operator.run(`shoal node update --label-add ${key}=${siteOf(node)} ${node}`);
   await Promise.all([
     ...SERVICE_NAMES.map((service) => operator.install(service)),
     operator.installNeighbours(),

@@ -17,13 +17,20 @@ import type { World } from './world.js';
 export const FIRST_VERSION = 'v0';
 /** A download must take clearly longer than any restart, or the checker could not tell them apart. */
 const DOWNLOAD_SECONDS = 22;
+/** A late crash comes after the update of a shop, so that only watching the canary can detect it. */
+export const LATE_CRASH_SECONDS = 25;
 
 /**
  * The page is `VERSION NODE INSTANCE WRITERS…`. The arguments are a server to run beside it. Stopping takes 2 s, so that
  * a fault can fall between the old task's last answer and the new task's start.
  */
 const PROGRAM = `
-case " $BROKEN_AT " in *" \${NODE%?} "*) echo "$VERSION is broken on $NODE" >&2; exit 1;; esac
+pause=1000
+case " $BROKEN_AT " in *" \${NODE%?} "*)
+  echo "$VERSION is broken on $NODE" >&2
+  [ -n "$CRASH_AFTER" ] || exit 1
+  set -- sleep $CRASH_AFTER; pause=1;;
+esac
 [ "$(cat /image)" = "$IMAGE" ] || VERSION=$VERSION-on-another-image
 instance=$(cut -c1-8 /proc/sys/kernel/random/uuid)
 publish() { echo "$VERSION $NODE $instance" $(cat /data/writers 2>/dev/null) >/www/next; mv /www/next /www/index.html; }
@@ -32,7 +39,7 @@ write() {
   [ "$last" = "$instance" ] || { echo "$instance" >/data/writer; echo "$instance" >>/data/writers; publish; }
 }
 publish
-if [ -d /data ]; then write; pause=1; else pause=1000; fi
+if [ -d /data ]; then write; pause=1; fi
 [ $# -gt 0 ] || set -- sleep 1000000
 "$@" & server=$!
 httpd -f -p 80 -h /www & web=$!
@@ -64,8 +71,9 @@ const imageOf = (service: ServiceName, tag: string) =>
   `${REGISTRY}/${service === 'etcd' ? 'etcd' : 'shop'}:${tag}`;
 
 /** Returns a compose file, as JSON. */
-export function formatStack({ service, version, image, brokenAt, action }: Deployment): string {
-  const { sites, replicas, port, portMode, isPinned, startsFirst } = findService(service);
+export function formatStack(deployment: Deployment): string {
+  const { service, version, image, brokenAt, crashesLate, action } = deployment;
+  const { sites, replicas, port, portMode, isPinned, startsFirst, isFleet } = findService(service);
   const etcd = service === 'etcd' ? ETCD : undefined;
   const order = startsFirst ? 'start-first' : 'stop-first';
   const app = {
@@ -76,6 +84,7 @@ export function formatStack({ service, version, image, brokenAt, action }: Deplo
       VERSION: version,
       IMAGE: image,
       BROKEN_AT: brokenAt.join(' '),
+      ...(crashesLate && { CRASH_AFTER: LATE_CRASH_SECONDS }),
       NODE: '{{.Node.Hostname}}',
       ...etcd?.environment,
     },
@@ -85,7 +94,7 @@ export function formatStack({ service, version, image, brokenAt, action }: Deplo
       ...(replicas === undefined ? { mode: 'global' } : { replicas }),
       labels: isPinned && { 'shoal.volumes': 'pinned' },
       placement: {
-        constraints: [sites.length > 1 ? 'node.role==worker' : `node.labels.site==${sites[0]}`],
+        constraints: isFleet ? [] : [`node.labels.site==${sites[0]}`],
         ...((replicas ?? 1) > 1 && { max_replicas_per_node: 1 }),
       },
       update_config: { order, failure_action: action, ...etcd?.update },

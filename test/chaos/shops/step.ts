@@ -1,6 +1,6 @@
 /** A step is one operation and the faults that meet it, written as `OPERATION[+FAULT...][,SETTING=VALUE...]`. */
 import { FAULT_NAMES, type FaultName, findFault } from './faults.js';
-import { CONSOLE, NODES, SERVICE_NAMES, SITES, siteOf } from './names.js';
+import { CONSOLE, findService, NODES, SERVICE_NAMES, SHOPS, SITES, siteOf } from './names.js';
 import { uplinksOf } from './network.js';
 import { OPERATION_NAMES, type OperationName } from './operations.js';
 
@@ -9,6 +9,8 @@ const CHOICES = {
   service: SERVICE_NAMES,
   change: ['settings', 'image'],
   broken: ['nowhere', 'everywhere', ...SITES],
+  crash: ['at-start', 'late'],
+  canary: ['none', ...SHOPS],
   action: ['rollback', 'pause'],
   victim: [...NODES.filter((node) => node !== CONSOLE).toReversed(), 'spared'],
   when: ['start', 'before', 'download', 'switch', 'end'],
@@ -69,6 +71,13 @@ export function parseStep(text: string): Step {
     operation: among(operation, OPERATION_NAMES),
     faults: faults.map((fault) => among(fault, FAULT_NAMES)),
   });
+  if (step.canary !== 'none' && !findService(step.service).isFleet)
+    reject(`has a canary, but ${step.service} is not a fleet`);
+  if (
+    step.crash === 'late' &&
+    (step.canary === 'none' || ![step.canary, 'everywhere'].includes(step.broken))
+  )
+    reject('has crash=late, which needs a canary at which the version is broken');
   const isSpared = step.victim === 'spared';
   if (isSpared && step.when !== 'end') reject('has victim=spared, which needs when=end');
   const uplinks = isSpared ? 0 : uplinksOf(siteOf(step.victim)).length;

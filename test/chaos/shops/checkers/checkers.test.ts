@@ -1,6 +1,7 @@
 import t from 'tap';
 import { type NodeName, PROBE_EVERY_MS, type ServiceName } from '../names.js';
 import { type Claim, type Disturbance, Observations, type Release } from '../observations.js';
+import { checkCanary } from './canary.js';
 import { checkQuorum, checkWriters } from './data.js';
 import { checkInvariants } from './index.js';
 import { checkMetered, checkNeighbours } from './neighbours.js';
@@ -96,6 +97,53 @@ const story = () => new Story();
 const paris = (phases: string, service: ServiceName = 'till') =>
   story().client(service, 'paris1', phases);
 
+const BROKEN_CANARY = { canary: 'berlin', brokenAt: ['berlin', 'paris'] } as const;
+
+runCases('only the clients of the canary notice a broken release', checkCanary, [
+  [
+    'errors at the canary',
+    paris('60:v0')
+      .client('till', 'berlin1', '10:v0 3:- 9:v1 9:- 9:v0b')
+      .release('till', BROKEN_CANARY),
+  ],
+  [
+    'one error elsewhere',
+    paris('20:v0 0.5:- 20:v0').release('till', BROKEN_CANARY),
+    /till on paris1 failed at 00:00:20/,
+  ],
+  [
+    'an error of another service',
+    paris('20:v0 1:- 20:v0', 'kiosk').release('till', BROKEN_CANARY),
+    /kiosk on paris1 failed/,
+  ],
+  [
+    'the version elsewhere',
+    paris('20:v0 20:v1').release('till', BROKEN_CANARY),
+    /on paris1 got that version/,
+  ],
+  [
+    'the version after a later release',
+    paris('40:v0 20:v1')
+      .release('till', BROKEN_CANARY)
+      .release('till', { version: 'v2', atMs: 30_000 }),
+    /got that version/,
+  ],
+  [
+    'the restart of a later release',
+    paris('40:v0 3:- 20:v2')
+      .release('till', BROKEN_CANARY)
+      .release('till', { version: 'v2', atMs: 30_000 }),
+  ],
+  [
+    'a power failure elsewhere',
+    paris('20:v0 9:- 20:v0b').release('till', BROKEN_CANARY).fault('power', 'paris1', 19, 25),
+  ],
+  [
+    'a release that works at the canary',
+    paris('20:v0 9:- 20:v0b').release('till', { canary: 'berlin', brokenAt: ['paris'] }),
+  ],
+]);
+
 runCases('a site is served except during a requested restart', checkService, [
   ['a site that is served while it is cut off', paris('60:v0').fault('link', 'paris1', 5, 50)],
   [
@@ -104,6 +152,13 @@ runCases('a site is served except during a requested restart', checkService, [
     /^till on paris1 failed from 00:00:10.0 for 0.0 s \(refused\): no restart was requested/,
   ],
   ['a short restart', paris('10:v0 5:- 10:v1').release('till')],
+  [
+    'a late crash',
+    paris('10:v0 5:- 20:v1 9:- 2:v1b 9:- 9:v0b').release('till', {
+      brokenAt: ['paris'],
+      crashesLate: true,
+    }),
+  ],
   ['a late restart', paris('500:v0 5:- 10:v1').release('till')],
   ['a restart that waits for a download', paris('10:v0 22:- 10:v1').release('till'), /10 s/],
   ['a restart that never ends', paris('10:v0 60:-').release('till'), /10 s/],

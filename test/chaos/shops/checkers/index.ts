@@ -1,5 +1,6 @@
 /** The checkers are pure, and import nothing of the product. */
 import type { Finding, Observations } from '../observations.js';
+import { checkCanary } from './canary.js';
 import { checkQuorum, checkWriters } from './data.js';
 import { checkMetered, checkNeighbours } from './neighbours.js';
 import { checkService } from './service.js';
@@ -7,6 +8,7 @@ import { checkTruth } from './truth.js';
 
 const CHECKERS = [
   checkService,
+  checkCanary,
   checkQuorum,
   checkWriters,
   checkTruth,

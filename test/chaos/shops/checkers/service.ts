@@ -55,7 +55,7 @@ function isPausedCasualty(
     .every((earlier) => isCutOff(nodeOf(earlier)) || isCutOff(nodeOf(outage)));
 }
 
-/** A broken release may be followed by its rollback, and a killed agent has to start again first. */
+/** A broken release may be followed by a late crash and by its rollback, and a killed agent has to start again first. */
 function allowanceMsOf(seen: Observations, outage: Outage, release: Release): number {
   const kills = seen.disturbances.filter(
     ({ kind, node, fromMs }) =>
@@ -64,7 +64,8 @@ function allowanceMsOf(seen: Observations, outage: Outage, release: Release): nu
       fromMs >= release.atMs &&
       fromMs <= outage.untilMs,
   );
-  return RESTART_MS_MAX * (release.brokenAt.length > 0 ? 2 : 1) + AGENT_START_MS_MAX * kills.length;
+  const restarts = 1 + Number(release.brokenAt.length > 0) + Number(release.crashesLate === true);
+  return RESTART_MS_MAX * restarts + AGENT_START_MS_MAX * kills.length;
 }
 
 /** Returns why the user has not asked for the outage, or nothing if they have. */
@@ -77,8 +78,10 @@ function findObjection(
   if (release === undefined) return 'no restart was requested';
   if (outage.after !== undefined && outage.after.instance === outage.before?.instance)
     return 'its task did not restart';
-  if ([outage.before, outage.after].every((answer) => answer?.version === release.version))
-    return `it already ran ${release.version}`;
+  const hadRelease = [outage.before, outage.after].every(
+    (answer) => answer?.version === release.version,
+  );
+  if (hadRelease && !release.crashesLate) return `it already ran ${release.version}`;
   if (!needsGap(seen, outage)) return 'another task should have served';
   const siblings = all.filter((one) => findRelease(seen, one) === release);
   if (isPausedCasualty(seen, outage, release, siblings)) return undefined;
