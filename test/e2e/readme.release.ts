@@ -4,93 +4,24 @@
  * are covered by first-stack.release.ts and tutorial.test.ts.
  */
 
-import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
-import { stripVTControlCharacters } from 'node:util';
-import t, { type Test } from 'tap';
-import { packageRoot } from '../../src/base/io/package-root.js';
+import t from 'tap';
 import { selectApps } from '../apps/catalog.js';
 import { importStandIn, listImages, listNeeds } from '../apps/images.js';
 import { TestEngine } from '../support/engine.js';
 import { skipUnless } from '../support/prerequisites.js';
-import { labFolder } from './support/lab.js';
-import { run } from './support/process.js';
-
-const README = readFileSync(join(packageRoot(), 'README.md'), 'utf8');
-const OUTPUT_LINES_MAX = 60;
-
-interface Step {
-  readonly command: string;
-  readonly shown: readonly string[];
-}
-
-function readSteps(heading: string): Step[] {
-  const block = /```console\n([^`]+)```/.exec(README.split(`\n## ${heading}\n`)[1] ?? '')?.[1];
-  if (block === undefined) throw new Error(`the README has no commands under '${heading}'`);
-  return block
-    .split(/^# /m)
-    .slice(1)
-    .map((step) => {
-      const [command = '', ...shown] = step.trimEnd().split('\n');
-      // The npm script builds first, which the test runner has already done.
-      return { command: command.replace('npm run lab --', 'bin/shoal lab'), shown };
-    });
-}
-
-/** Measurements, their units, task placement and column widths vary between runs. */
-const normalize = (line: string) =>
-  line
-    .replace(/\d[\d.,]*/g, '0')
-    .replace(/[kMG]bit/g, 'bit')
-    .replace(/[\s…]+/g, ' ')
-    .trim();
-
-/** `…` stands for omitted text. */
-function matches(line: string, shown: string): boolean {
-  const [start = '', end = ''] = shown.split('…').map(normalize);
-  return line.startsWith(start) && line.endsWith(end);
-}
-
-/** Simulates one shell in a checkout: exported variables persist in a file between commands. */
-async function runSteps(t: Test, steps: readonly Step[], env: Record<string, string> = {}) {
-  const lab = labFolder(t);
-  const checkout = dirname(lab);
-  for (const name of ['bin', 'examples'])
-    symlinkSync(join(packageRoot(), name), join(checkout, name));
-  mkdirSync(lab);
-  mkdirSync(join(checkout, '.shoal'));
-  symlinkSync(lab, join(checkout, '.shoal/lab'));
-  writeFileSync(join(checkout, 'env'), '');
-  for (const { command, shown } of steps) {
-    // The benchmark prints its summary only to a terminal.
-    const line = command.startsWith('shoal bench') ? `script -qec '${command}' /dev/null` : command;
-    const script = `cd ${checkout}; . ./env; exec 2>&1\n${line}\ncode=$?; export -p >env; exit $code`;
-    const { code, stdout } = await run(['sh', '-c', script], { env, timeoutMs: 600_000 });
-    // Keeps what a terminal would show. A carriage return in a comment would also stall tap's parser.
-    const screen = stripVTControlCharacters(stdout)
-      .split(/\r?\n/)
-      .map((one) => one.slice(one.lastIndexOf('\r') + 1));
-    t.comment([command, ...screen].join('\n'));
-    if (!t.equal(code, shown[0]?.startsWith('FAILED') ? 1 : 0, command)) return;
-    const lines = screen.map(normalize);
-    const missing = shown.filter((one) => !lines.some((line) => matches(line, one)));
-    t.strictSame(missing, [], 'prints what the README shows');
-    t.ok(lines.length <= OUTPUT_LINES_MAX, `prints ${lines.length} lines`);
-  }
-}
+import { openShell, readSteps } from './support/readme.js';
 
 t.test(
-  'the lab, the overlay and the benchmark',
+  'the lab, the fleet and the overlay',
   { skip: skipUnless('lab', 'curl', 'script') },
-  (t) =>
-    runSteps(
-      t,
-      [
-        'Try it on one machine',
-        'Create and attach an overlay network',
-        'Benchmark the mesh',
-      ].flatMap(readSteps),
-    ),
+  async (t) => {
+    const headings = [
+      'Try it on one machine',
+      'Deploy one file to many sites',
+      'Attach and benchmark an overlay network',
+    ];
+    await openShell(t).runSteps(headings.flatMap(readSteps));
+  },
 );
 
 const apps = selectApps(['redis-sentinel']);
@@ -102,5 +33,5 @@ t.test('the partition test', { skip: skipUnless(...listNeeds(apps)) }, async (t)
   const image = pull?.command.replace('docker pull ', '') ?? '';
   t.ok(listImages(apps).includes(image), 'the example uses the image that the README pulls');
   await importStandIn([engine.socket], image, { isSelfContained: true });
-  await runSteps(t, steps, { SHOAL_BUILDER: `unix://${engine.socket}` });
+  await openShell(t, { SHOAL_BUILDER: `unix://${engine.socket}` }).runSteps(steps);
 });

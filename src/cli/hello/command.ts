@@ -9,7 +9,7 @@ export function addHelloCommand(program: ShoalCommand): void {
     )
     .argument('[port]', 'port to listen on', `${HELLO_PORT}`)
     .notes(
-      "As the command of a task of the image 'host', it runs on every node and as any user, wherever Shoal is installed.",
+      "As the command of a task of the image 'host', it runs on every node and as any user, wherever Shoal is installed.\nThe variable GREETING replaces the word Hello.",
     )
     .examples(
       'shoal service create --name hi --replicas 3 --user nobody -p 8080:8080 host shoal hello',

@@ -20,14 +20,14 @@ export async function serveHello(args: readonly string[]): Promise<void> {
   const port = Number(text);
   if (args.length > 1 || !/^\d{1,5}$/.test(text) || port < 1 || port > 65_535)
     throw usage(`the only argument of hello is a port from 1 to 65535, not '${args.join(' ')}'`);
-  // The agent sets both for a task.
-  const { SHOAL_TASK: task, SHOAL_NODE: node } = process.env;
+  // The agent sets the first two for a task.
+  const { SHOAL_TASK: task, SHOAL_NODE: node, GREETING: greeting = 'Hello' } = process.env;
   const sender = task === undefined ? hostname() : `task ${task} on ${node}`;
   const server = createServer(({ socket }, response) => {
     const client = socket.remoteAddress?.replace(/^::ffff:/, '');
     // Without keep-alive, each reload in a browser is a new flow and may reach another task.
     response.writeHead(200, { 'Content-Type': 'text/plain; charset=utf-8', Connection: 'close' });
-    response.end(`Hello from ${sender}. Your address is ${client}.\n`);
+    response.end(`${greeting} from ${sender}. Your address is ${client}.\n`);
   });
   server.maxConnections = CONNECTIONS_MAX;
   server.on('connection', (socket) => {
