@@ -2,6 +2,7 @@ import type { FeatureProblems } from '../tools/health/problems/core/rule.js';
 import { alertsProblems } from './alerts/problems.js';
 import { backupProblems } from './backup/problems.js';
 import { exposureProblems } from './exposure/problems.js';
+import { fleetsProblems } from './fleets/problems.js';
 import { floatingProblems } from './floating/problems.js';
 import { httpsProblems } from './https/problems.js';
 import { jobsProblems } from './jobs/problems.js';
@@ -20,4 +21,5 @@ export const FEATURE_PROBLEMS: readonly FeatureProblems[] = [
   policyProblems,
   routesProblems,
   exposureProblems,
+  fleetsProblems,
 ];

@@ -5,6 +5,7 @@ export type Severity = (typeof SEVERITIES)[number];
 export type ProblemObjectKind =
   | 'swarm'
   | 'site'
+  | 'fleet'
   | 'node'
   | 'path'
   | 'network'
@@ -135,6 +136,7 @@ export const PROBLEMS = {
   encryption_slow: { severity: 'note', title: 'the CPU has no AES instructions' },
   memory_limit_ignored: { severity: 'note', title: 'the host cannot enforce memory limits' },
   image_copy: { severity: 'warning', title: 'a copy of an image is missing' },
+  site_absent: { severity: 'note', title: 'a fleet is not deployed at one of its sites' },
   network_filling: { severity: 'note', title: 'a network has few free addresses' },
   volume_unpinned: { severity: 'note', title: 'a replica could start without its data' },
   backup_failed: { severity: 'warning', title: 'the last backup failed' },

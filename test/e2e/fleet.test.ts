@@ -3,6 +3,7 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import t from 'tap';
 import type { Fleet } from '../../src/model/fleets/fleet.js';
+import type { ProblemList } from '../../src/tools/health/problems/index.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { succeeded } from './support/assertions.js';
@@ -79,6 +80,22 @@ t.test('a fleet of three sites', { skip: skipUnless('lab'), timeout: 600_000 }, 
         ),
       ),
     ].sort();
+  /** The machine's own disk and engine are beside the point. */
+  const untilProblems = (...expected: string[]) => {
+    let seen = '';
+    return until(
+      'the problems are listed',
+      { timeoutMs: WAIT_MS, explain: () => seen },
+      async () => {
+        const { problems } = (await lab.call('node1', 'GET', '/shoal/v1/problems')) as ProblemList;
+        seen = problems
+          .filter(({ code }) => !/^(?:disk_|engine_|update_rolled_back)/.test(code))
+          .map(({ severity, summary }) => `${severity}: ${summary}`)
+          .join('\n');
+        return seen === expected.join('\n');
+      },
+    );
+  };
   const all = (state: string) => ({ berlin: state, paris: state, 'São Paulo': state });
 
   for (const [node, site] of Object.entries(SITES))
@@ -198,6 +215,15 @@ t.test('a fleet of three sites', { skip: skipUnless('lab'), timeout: 600_000 }, 
       succeeded(t, await deploy('6')),
       /\nparis +4 +pending: offline for .*; gets release 6 on return\n/,
     );
+    await untilProblems('note: site paris is offline: node3 is down or cut off');
+    t.match(
+      JSON.stringify(await lab.call('node1', 'GET', '/shoal/v1/ui/view?view=fleets/shop')),
+      /"paris".{0,60}"pending: offline for /,
+    );
+    t.notMatch(
+      JSON.stringify(await lab.call('node1', 'GET', '/shoal/v1/public-overview')),
+      'São Paulo',
+    );
     succeeded(t, await shoal('stack', 'rollback', '--wait', 'shop'));
     const before = starts(/^paris/);
     await lab.lab.heal();
@@ -242,6 +268,7 @@ t.test('a fleet of three sites', { skip: skipUnless('lab'), timeout: 600_000 }, 
       paris: '7 serving',
       'São Paulo': '5 serving',
     });
+    await untilProblems('note: shop is not deployed at site berlin');
     succeeded(t, await shoal('stack', 'rm', 'shop'));
     t.equal(await readFleet(), undefined);
     t.strictSame(await lab.call('node1', 'GET', '/secrets'), []);

@@ -3,7 +3,7 @@ import { json, readingRoute } from '../../api/index.js';
 import { type FleetQuery, listFleets } from '../../model/fleets/list.js';
 import { readHistory } from '../../tools/health/problems/core/history-facts.js';
 
-/** Serves the state of each fleet's sites. */
+/** Serves the state of each fleet's sites, and adds it to the facts of the list of problems. */
 export const fleetsOnNode: NodeFeature = {
   open({ node }) {
     const list = (query: FleetQuery) => {
@@ -24,6 +24,9 @@ export const fleetsOnNode: NodeFeature = {
           return json(list({ nowMs, name, key, site }));
         }),
       ],
+      join: () => ({
+        facts: async () => ({ fleets: node.active?.manager && list({ nowMs: Date.now() }) }),
+      }),
     };
   },
 };

@@ -9,6 +9,7 @@ import { viewPage } from '../../../src/tools/page/node/views.js';
 import { changeAt, makeOverview, makeProblem, NOW_MS } from '../../cli/overviews.js';
 import { makeEdge } from '../../features/policy/edges.js';
 import { fc } from '../../support/properties.js';
+import { showFleet } from './fleets.js';
 import { drawSwarm } from './flow-graphs.js';
 
 const arrowsOf = ({ graph: { nodes, edges } }: ReturnType<typeof drawSwarm>) =>
@@ -214,4 +215,34 @@ t.test('a service has its host names and requests, and a path needs a login', as
     t.match(text, 'https://shop.example/…');
     t.notMatch(text, 'hunter2');
   }
+});
+
+t.test('a fleet lists its exceptions, and only some of the other sites', async (t) => {
+  const page = await showFleet('fleets/shop', 200);
+  const rows = rowsOf(page);
+  t.strictSame(rows.slice(0, 3), [
+    ['Town 1', '7', 'failed: web: non-zero exit (1): hunter2'],
+    ['Town 2', '-', 'absent'],
+    ['Town 3', '6', 'pending: offline for 3 hours; gets release 7 on return'],
+  ]);
+  t.equal(rows.length, 32);
+  t.match(JSON.stringify(page), '168 more sites with release 7');
+  t.strictSame(rowsOf(await showFleet('fleets/shop', 200, 'town 200')), [
+    ['Town 200', '7', 'serving'],
+  ]);
+});
+
+t.test('the instances of a large fleet are listed only with a problem or a filter', async (t) => {
+  const names = async (...query: Parameters<typeof showFleet>) =>
+    rowsOf(await showFleet(...query)).map(([first]) => first);
+  t.strictSame(rowsOf(await showFleet('stacks', 200))[0], [
+    'shop',
+    '7',
+    '1 failed, 1 absent, 20 pending, 178 serving',
+  ]);
+  t.strictSame(await names('stacks', 200), ['shop', 'blog', 'shop-1']);
+  t.strictSame(await names('services', 200), ['service1', 'service2']);
+  t.strictSame(await names('overview', 200), ['shop', 'tcp/8001', 'tcp/8002']);
+  t.strictSame(await names('services', 200, 'service200'), ['service200']);
+  t.equal((await names('services', 10)).length, 10, 'a small fleet');
 });

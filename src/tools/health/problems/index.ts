@@ -9,6 +9,7 @@ export { listFailingPorts, reportOutcomes } from './core/outcome-report.js';
 export * from './core/overview.js';
 export { type FirstSeen, findProblems } from './core/problems.js';
 export { REQUEST_COLUMNS } from './core/requests.js';
+export * from './core/site-states.js';
 export * from './core/words.js';
 export * from './wire/node-report.js';
 export { readOlderStatus } from './wire/older-status.js';

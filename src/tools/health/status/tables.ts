@@ -16,6 +16,10 @@ import {
   describeCertificate,
   describeNodeState,
   describeRouteState,
+  type FleetOverview,
+  findFleetTone,
+  groupSites,
+  listWords,
   type NetworkRouteOverview,
   type NodeOverview,
   type Overview,
@@ -84,6 +88,7 @@ export function buildTables(overview: Overview) {
   const table = (noun: string, header: string[], numbers: string[], rows: Row[]) =>
     rows.length > 0 ? { noun, header, numbers, rows: worstFirst(rows) } : [];
   return [
+    table('fleet', ['FLEET', 'RELEASE', 'SITES'], [], (overview.fleets ?? []).map(fleetRow)),
     table('node', ['NODE', 'ROLE', 'STATE', 'TASKS', 'PATHS'], ['TASKS'], nodes),
     table('service', ['SERVICE', tasks, 'STATE'], [tasks], services),
     table('port', ['PORT', 'SERVICE', ...counters], counters, ports),
@@ -117,6 +122,18 @@ function countConditions(rows: readonly Row[]): Span[] {
     at === 0 ? '' : ', ',
     toned(`${group.length} ${condition}`, group.map((row) => row.tone).reduce(worse, undefined)),
   ]);
+}
+
+function fleetRow({ name, release, sites }: FleetOverview): Row {
+  const tone = findFleetTone(sites);
+  const states = groupSites(sites).map(({ state, text, sites: alike }) =>
+    state === 'serving' ? text : `${text} (${listWords(alike.map(({ site }) => site))})`,
+  );
+  return {
+    cells: [toned(name, tone), `${release ?? '-'}`, toned(states.join(', '), tone ?? 'good')],
+    condition: tone === undefined ? 'deployed' : 'with exceptions',
+    tone,
+  };
 }
 
 function nodeRow(

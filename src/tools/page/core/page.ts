@@ -185,7 +185,7 @@ export function formatNumber(value: number): string {
   return Math.round(value).toLocaleString('en-US');
 }
 
-/** Views of the status page, by name. A service's view is `services/ID`, a node's `nodes/ID`, and a stack's `stacks/NAME`. */
+/** Views of the status page, by name. A service's view is `services/ID`, a node's `nodes/ID`, a stack's `stacks/NAME`, and a fleet's `fleets/NAME`. */
 export const VIEWS = {
   overview: 'Overview',
   nodes: 'Nodes',

@@ -27,6 +27,8 @@ export interface Sources {
   readonly events: readonly SwarmEvent[];
   /** From `excludedTasks`. */
   readonly excluded: ReadonlyMap<string, string>;
+  /** From `findFoldedStacks`. */
+  readonly foldedStacks: ReadonlySet<string>;
   /** The client has the whole API. Others get names, states and numbers, and of other text only `reasonFor` and `valueFor`. */
   readonly isAdministrator: boolean;
   readonly nowMs: number;
@@ -82,6 +84,7 @@ export const nodeLink = (id: string, text: string): Cell => ({ text, view: `node
 /** A label can give a stack any name. Unlike `encodeURIComponent`, this encoding throws for none. */
 const encodeName = (name: string) => new URLSearchParams({ '': name }).toString().slice(1);
 export const stackLink = (text: string) => ({ text, view: `stacks/${encodeName(text)}` });
+export const fleetLink = (text: string) => ({ text, view: `fleets/${encodeName(text)}` });
 export const flowsLink = (kind: 'stacks' | 'services', name: string, text: string) => ({
   text,
   view: `flows/${kind}/${encodeName(name)}`,

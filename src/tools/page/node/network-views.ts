@@ -1,3 +1,4 @@
+import { NAMESPACE_LABEL } from '../../../model/service-model.js';
 import { listPortNames } from '../../../model/sites.js';
 import {
   describeCertificate,
@@ -24,9 +25,12 @@ import { DROP_REASONS, ORDINARY_DROPS } from './drop-reasons.js';
 import { portPlots } from './plots.js';
 import { namesIn, problemBlocks, problemCell, problemsByService } from './problem-blocks.js';
 
-export function networksView({ swarm }: Sources): Block[] {
+export function networksView({ swarm, foldedStacks }: Sources): Block[] {
   const { assignments, dataplane, attachments } = swarm;
-  const networks = assignments.networks.map(({ spec, subnets, vni, isSealed }) => {
+  const listed = assignments.networks.filter(
+    ({ spec }) => !foldedStacks.has(spec.labels[NAMESPACE_LABEL] ?? ''),
+  );
+  const networks = listed.map(({ spec, subnets, vni, isSealed }) => {
     const { ingress, attachable, internal } = spec;
     const options = Object.entries({ ingress, attachable, internal, encrypted: isSealed });
     return [

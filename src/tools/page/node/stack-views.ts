@@ -23,6 +23,7 @@ import {
   tasksCell,
   titledTable,
 } from './blocks.js';
+import { fleetBlocks, foldedNote } from './fleet-views.js';
 import { routeBlocks } from './network-views.js';
 import { problemBlocks, problemCell, problemsByService } from './problem-blocks.js';
 import { serviceTable, tasksTitle } from './service-views.js';
@@ -72,7 +73,10 @@ function releaseRow(sources: Sources, release: ReleaseSummary): Cell[] {
 }
 
 export function stacksView(sources: Sources): Block[] {
-  const rows = listStacks(sources).map(({ name, services, tasks, problems }): Cell[] => {
+  const listed = listStacks(sources).filter(
+    ({ name, problems }) => !sources.foldedStacks.has(name) || problemCell(problems).text !== '',
+  );
+  const rows = listed.map(({ name, services, tasks, problems }): Cell[] => {
     const [last] = listReleases(sources, name);
     const release = last ? releaseRow(sources, last).slice(0, 3) : ['', '', ''];
     return [stackLink(name), numberCell(services.length), tasks, ...release, problemCell(problems)];
@@ -86,7 +90,9 @@ export function stacksView(sources: Sources): Block[] {
     'Outcome',
     'Problem',
   ];
-  return [table(header, sortByName(rows), 'No stacks.')];
+  const fleets = fleetBlocks(sources);
+  if (fleets.length === 0) return [table(header, sortByName(rows), 'No stacks.')];
+  return [...fleets, heading('Stacks'), ...foldedNote(sources), table(header, sortByName(rows))];
 }
 
 export function stackView(sources: Sources, { name, services, tasks, problems }: Stack): Block[] {

@@ -11,6 +11,7 @@ import { publicTaskNote } from '../core/disclosure.js';
 import { type Block, type Cell, type Page, VIEWS } from '../index.js';
 import {
   facts,
+  fleetLink,
   heading,
   limitRows,
   nodeLink,
@@ -24,6 +25,13 @@ import {
   table,
   tasksCell,
 } from './blocks.js';
+import {
+  findFoldedStacks,
+  fleetBlocks,
+  fleetView,
+  foldedNote,
+  withoutFolded,
+} from './fleet-views.js';
 import { flowsView } from './flow-views.js';
 import { networksView, portBlocks, portsView, routeBlocks } from './network-views.js';
 import { mapBlock, nodesView, nodeView } from './node-views.js';
@@ -50,11 +58,11 @@ const BLOCKS: Readonly<
 > = {
   overview: overviewView,
   nodes: nodesView,
-  networks: networksView,
+  networks: (sources) => [...foldedNote(sources), ...networksView(sources)],
   stacks: stacksView,
-  services: servicesView,
+  services: (sources) => [...foldedNote(sources), ...servicesView(withoutFolded(sources))],
   flows: flowsView,
-  ports: portsView,
+  ports: (sources) => [...foldedNote(sources), ...portsView(withoutFolded(sources))],
   events: (sources) => eventBlocks(sources, EVENTS_MAX),
   control: controlView,
 };
@@ -71,9 +79,10 @@ export function inactivePage(overview: Overview): Page {
 export async function viewPage(
   view: string,
   filter: string,
-  given: Omit<Sources, 'excluded'>,
+  given: Omit<Sources, 'excluded' | 'foldedStacks'>,
 ): Promise<Page> {
-  const sources = { ...given, excluded: excludedTasks(given.swarm) };
+  const foldedStacks = findFoldedStacks(given.overview, filter);
+  const sources = { ...given, excluded: excludedTasks(given.swarm), foldedStacks };
   const { overview, swarm } = sources;
   const sample = describeSample(overview);
   const page = (title: string, blocks: Block[]): Page => ({
@@ -97,6 +106,8 @@ export async function viewPage(
   if (service) return page(service.name, await serviceView(sources, service, taskId));
   const node = folder === 'nodes' && find(overview.nodes);
   if (node) return page(node.name, await nodeView(sources, node));
+  const fleet = overview.fleets?.find(({ name }) => fleetLink(name).view === view);
+  if (fleet) return page(fleet.name, fleetView(sources, fleet));
   const stack = listStacks(sources).find(({ name }) => stackLink(name).view === view);
   if (stack) return page(stack.name, stackView(sources, stack));
   return page('Not found', [
@@ -136,6 +147,7 @@ async function problemsWithLogs(sources: Sources): Promise<Block[]> {
 async function overviewView(sources: Sources): Promise<Block[]> {
   const { nodes, services, scope } = sources.overview;
   const { assignments, data } = sources.swarm;
+  const listed = withoutFolded(sources);
   const ready = nodes.filter(({ state }) => state === 'ready');
   return [
     ...(await problemsWithLogs(sources)),
@@ -151,10 +163,12 @@ async function overviewView(sources: Sources): Promise<Block[]> {
           '–',
       ],
     ]),
+    ...fleetBlocks(sources),
     mapBlock(sources),
     heading('Ports'),
-    ...portBlocks(sources),
-    ...routeBlocks(sources),
+    ...foldedNote(sources),
+    ...portBlocks(listed),
+    ...routeBlocks(listed),
     heading('Latest events'),
     ...eventBlocks(sources, OVERVIEW_EVENTS, true),
   ];

@@ -73,6 +73,7 @@ export function buildOverview(
   facts: Facts,
   problems: readonly Problem[],
   pending?: ReadonlySet<string>,
+  isPublic = false,
 ): Overview {
   const { scope, state, atMs, staleMs, sampled, self } = facts;
   const down = new Set(facts.nodes.flatMap((node) => (node.state === 'down' ? node.id : [])));
@@ -147,7 +148,7 @@ export function buildOverview(
     nodes,
     services: services.sort(byName),
     ports: sumPorts(facts),
-    ...Object.assign({}, ...FEATURE_PROBLEMS.map((feature) => feature.overview?.(facts))),
+    ...Object.assign({}, ...FEATURE_PROBLEMS.map((feature) => feature.overview?.(facts, isPublic))),
   };
 }
 

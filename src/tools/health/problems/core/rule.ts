@@ -34,7 +34,7 @@ export type Rules = { [Code in ProblemCode]?: Rule };
 export interface FeatureProblems {
   readonly rules: Rules;
   /** Returns the feature's fields of the overview. */
-  overview?(facts: Facts): Partial<Overview>;
+  overview?(facts: Facts, isPublic: boolean): Partial<Overview>;
 }
 
 export const SWARM = { kind: 'swarm', name: 'swarm' } as const;

@@ -51,7 +51,7 @@ export class HealthEvaluator {
     if (chosen !== undefined) return this.#answerFor(chosen, facts);
     const { problems, firstSeen, pending } = findProblems(facts, this.#firstSeen, disclose);
     this.#firstSeen = firstSeen;
-    return buildOverview(facts, problems, pending);
+    return buildOverview(facts, problems, pending, disclose !== undefined);
   }
 
   /** The facts are never older than the call. */

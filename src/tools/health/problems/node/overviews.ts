@@ -64,7 +64,16 @@ export class Overviews {
 
   async #list(): Promise<ProblemList> {
     const overview = await this.#answer({ isBrief: true });
-    const { state: _, nodes, services, ports, addresses, networkRoutes, ...list } = overview;
+    const {
+      state: _,
+      nodes,
+      services,
+      ports,
+      addresses,
+      networkRoutes,
+      fleets,
+      ...list
+    } = overview;
     this.#last = { list, atMs: performance.now() };
     return list;
   }

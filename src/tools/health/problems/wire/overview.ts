@@ -1,5 +1,6 @@
 /** The answers of `GET /shoal/v1/overview` and `/shoal/v1/problems`. Their texts may hold users' control characters. */
 
+import type { FleetSite } from '../../../../model/fleets/fleet.js';
 import type { ProblemCode, ProblemObjectKind, Severity } from '../../../../model/problem-codes.js';
 import type { ServiceMode, UpdateState } from '../../../../model/service-model.js';
 import type { NodeAvailability, NodeState } from '../../../../model/swarm-model.js';
@@ -61,6 +62,16 @@ export interface Overview extends ProblemList {
   readonly routes?: readonly RouteOverview[];
   /** `networkRoutes` is absent if no network has a route. */
   readonly networkRoutes?: readonly NetworkRouteOverview[];
+  /** `fleets` is absent on a worker, and if there is none. */
+  readonly fleets?: readonly FleetOverview[];
+}
+
+export interface FleetOverview {
+  readonly name: string;
+  /** The release that most sites run. */
+  readonly release?: number;
+  /** Exceptions come first. Without a login, a site is named by its stack or its nodes, and has no detail. */
+  readonly sites: readonly FleetSite[];
 }
 
 export interface NodeOverview {

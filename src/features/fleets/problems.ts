@@ -1,0 +1,7 @@
+import type { FeatureProblems } from '../../tools/health/problems/core/rule.js';
+import { absentSites, describeFleets } from './core/site-rules.js';
+
+export const fleetsProblems: FeatureProblems = {
+  rules: { site_absent: absentSites },
+  overview: describeFleets,
+};

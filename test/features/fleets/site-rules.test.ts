@@ -1,0 +1,46 @@
+import t from 'tap';
+import type { FleetSite } from '../../../src/model/fleets/fleet.js';
+import { buildOverview, findProblems } from '../../../src/tools/health/problems/index.js';
+import { buildTables } from '../../../src/tools/health/status/tables.js';
+import { makeFacts } from '../../tools/health/problems/facts.js';
+import { makeFleetOverview } from '../../tools/page/fleets.js';
+
+function list(changes: readonly Partial<FleetSite>[], disclose?: () => string) {
+  const sites = changes.map((one) => ({ state: 'absent', nodes: ['node4'], ...one }) as FleetSite);
+  const fleets = [{ name: 'shop', key: 'site', nowMs: 0, sites, releases: [] }];
+  return findProblems(makeFacts({}, { fleets }), undefined, disclose).problems;
+}
+
+t.test('the sites that lack a fleet are one note', async (t) => {
+  const [one] = list([{ site: 'lyon' }, { site: 'nice', state: 'serving' }]);
+  t.has(one, { severity: 'note', summary: 'shop is not deployed at site lyon' });
+  t.match(one?.remedy, "'shoal stack deploy --per site --site lyon shop'");
+  t.strictSame(
+    list([{ site: 'lyon' }, { site: 'nice' }]).map(({ summary }) => summary),
+    ['shop is not deployed at sites lyon and nice'],
+  );
+  t.match(list([{ site: 'São Paulo' }])[0]?.remedy, '--site SITE shop');
+  t.notMatch(JSON.stringify(list([{ site: 'lyon' }], () => '')), 'lyon', 'in public');
+  t.strictSame(list([{ site: 'lyon', isHeld: true }]), []);
+});
+
+t.test('the public overview has no value of a label, and no error', async (t) => {
+  const { sites = [] } = makeFleetOverview(3).fleets?.[0] ?? {};
+  const facts = makeFacts(
+    {},
+    { fleets: [{ name: 'shop', key: 'k', nowMs: 0, sites, releases: [] }] },
+  );
+  t.match(JSON.stringify(buildOverview(facts, [])), /Town.*hunter2/);
+  const open = buildOverview(facts, [], undefined, true);
+  t.notMatch(JSON.stringify(open), /Town|hunter2/);
+  t.strictSame(
+    open.fleets?.[0]?.sites.map(({ site }) => site),
+    ['shop-1', 'the site of node2', 'shop-3'],
+  );
+});
+
+t.test('the status has one row for a fleet', async (t) => {
+  t.has(buildTables(makeFleetOverview(200))[0]?.rows[0]?.cells[2], {
+    text: '1 failed (Town 1), 1 absent (Town 2), 20 pending (Town 3, Town 4, Town 5 and 17 more), 178 serving',
+  });
+});
