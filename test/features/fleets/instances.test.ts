@@ -5,7 +5,7 @@ import type { ServiceSpecJson } from '../../../src/cli/client/docker-json.js';
 import { checkSiteValues } from '../../../src/features/fleets/cli/conflicts.js';
 import { parseFleetFlags } from '../../../src/features/fleets/cli/flags.js';
 import { selectSites } from '../../../src/features/fleets/cli/fleet-api.js';
-import { loadInstances } from '../../../src/features/fleets/cli/plan.js';
+import { loadInstances } from '../../../src/features/fleets/cli/load.js';
 import { formatSites } from '../../../src/features/fleets/cli/table.js';
 import type { Fleet, FleetSite } from '../../../src/model/fleets/fleet.js';
 import { slugOf } from '../../../src/model/fleets/names.js';

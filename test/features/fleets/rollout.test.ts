@@ -2,7 +2,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 
 import t from 'tap';
 import { rollOut, type SiteOutcome } from '../../../src/features/fleets/cli/rollout.js';
-import { chooseFleetRelease } from '../../../src/features/fleets/core/numbering.js';
+import { planWork } from '../../../src/features/fleets/core/work.js';
 import { findReturnTarget } from '../../../src/model/fleets/releases.js';
 import { fc } from '../../support/properties.js';
 
@@ -141,24 +141,86 @@ t.test(
   },
 );
 
+const site = (release: number | undefined, hasChanges: boolean, more = {}) => ({
+  status: {
+    state: 'serving' as const,
+    isModified: false,
+    isHeld: false,
+    servingSinceMs: 0,
+    ...(release && { release }),
+    ...more,
+  },
+  deployment: { hasChanges },
+  history: { releases: [{ outcome: 'succeeded' as const, ...more }] },
+});
+const plan = (newest: number, sites: readonly ReturnType<typeof site>[], canaries: string[] = []) =>
+  planWork(
+    { releases: [{ number: newest, atMs: 0, sites: 0, images: [] }], nowMs: 40 },
+    sites.map((one, at) => ({ ...one, name: 'abc'[at] ?? '' })),
+    new Set(canaries),
+    60,
+  );
+
+t.test(
+  'a repeated rollout does only what is left, and blames the release only where it is new',
+  async (t) => {
+    const [down, unconfirmed] = [
+      { state: 'degraded', servingSinceMs: undefined },
+      { outcome: 'unconfirmed' },
+    ];
+    for (const [title, sites, expected] of [
+      ['nothing has changed', [site(7, false), site(7, false, down)], ''],
+      ['a new release', [site(7, true), site(7, true, down), site(7, true)], 'a canary 60, c, b'],
+      ['Ctrl-C at the canary', [site(7, false, unconfirmed), site(6, true)], 'a canary 20, b'],
+      [
+        'Ctrl-C at a broken site',
+        [site(7, false), site(7, false), site(7, false, { ...down, ...unconfirmed })],
+        'c',
+      ],
+      [
+        'a new site while the canary is down',
+        [site(7, false, down), site(7, false), site(undefined, true)],
+        'c',
+      ],
+      [
+        'an old canary that is down is not rolled back',
+        [site(7, false, down), site(6, true)],
+        'a canary 60 kept, b',
+      ],
+      [
+        'another site had it first',
+        [site(6, true), site(7, false), site(6, true)],
+        'a canary 60, c',
+      ],
+      ['a held site', [site(7, false), site(6, true, { isHeld: true })], ''],
+    ] as const) {
+      const texts = plan(7, sites, ['a']).work.map(
+        ({ name, isCanary, soakMs, isOnTrial }) =>
+          `${name}${isCanary ? ` canary ${soakMs}` : ''}${isOnTrial ? '' : ' kept'}`,
+      );
+      t.equal(texts.join(', '), expected, title);
+    }
+  },
+);
+
 t.test('a repeated rollout keeps its number, and a changed file gets the next', async (t) => {
-  const site = (release: number | undefined, hasChanges: boolean, more = {}) => ({
-    status: { state: 'serving' as const, isModified: false, ...(release && { release }), ...more },
-    hasChanges,
-    isInterrupted: 'isInterrupted' in more,
-  });
   for (const [title, newest, sites, number] of [
     ['the first', 0, [site(undefined, true)], 1],
     ['a changed file', 7, [site(7, true), site(7, true)], 8],
     ['a change at one site', 7, [site(7, false), site(7, true)], 8],
     ['after Ctrl-C', 7, [site(7, false), site(6, true)], 7],
-    ['after Ctrl-C within a site', 7, [site(7, false), site(7, true, { isInterrupted: true })], 7],
+    [
+      'after Ctrl-C within a site',
+      7,
+      [site(7, false), site(7, true, { outcome: 'interrupted' })],
+      7,
+    ],
     ['a new site', 7, [site(7, false), site(undefined, true)], 7],
     ['only an offline site has it', 7, [site(6, false, { nextRelease: 7 }), site(6, true)], 7],
     ['undoing a manual change', 7, [site(7, false), site(7, true, { isModified: true })], 7],
     ['after a withdrawal', 7, [site(6, true), site(6, false)], 8],
   ] as const)
-    t.equal(chooseFleetRelease(newest, sites), number, title);
+    t.equal(plan(newest, sites).release, number, title);
 });
 
 t.test('a site returns to what it ran, never to a failed or withdrawn release', async (t) => {

@@ -3,7 +3,7 @@ import type { SwarmApi } from '../../../cli/client/swarm-api.js';
 import type { DeployOptions } from '../../../cli/stack/deploy.js';
 import type { DeployLock } from '../../../cli/stack/deploy-lock.js';
 import type { Fleet } from '../../../model/fleets/fleet.js';
-import type { SwarmSnapshot } from './plan.js';
+import type { SwarmSnapshot } from './snapshot.js';
 
 /** What the deployments of a fleet's sites share. */
 export interface SiteContext {

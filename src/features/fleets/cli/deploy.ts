@@ -11,25 +11,19 @@ import { imageResolver } from '../../../cli/stack/images.js';
 import type { DeployPreparation } from '../../../cli/stack/step.js';
 import { isSent } from '../../../cli/stack/update.js';
 import type { Fleet, FleetSite } from '../../../model/fleets/fleet.js';
-import { isGoodRelease } from '../../../model/releases.js';
 import { SITES_LEVEL } from '../../../model/sites.js';
-import { chooseFleetRelease, findNewestRelease } from '../core/numbering.js';
+import { planWork } from '../core/work.js';
 import { checkSiteValues } from './conflicts.js';
 import { createContext } from './context.js';
+import { SiteErrors } from './each-site.js';
 import { type FleetFlags, parseFleetFlags } from './flags.js';
 import { NAMED_SITES_MAX, readFleet, selectSites, withFleetLock } from './fleet-api.js';
-import {
-  type FleetSource,
-  loadInstances,
-  type PlannedInstance,
-  planInstances,
-  prepareInstances,
-  SiteErrors,
-  SwarmSnapshot,
-} from './plan.js';
+import { type FleetSource, loadInstances } from './load.js';
+import { type PlannedInstance, planInstances, prepareInstances } from './plan.js';
 import { previewSites } from './preview.js';
 import { drain, type RolloutResult, rollOut } from './rollout.js';
 import { createSiteEffects, type RolloutInstance } from './site-deployer.js';
+import { SwarmSnapshot } from './snapshot.js';
 import { formatSites } from './table.js';
 
 type Flags = FleetFlags & DeployPreparation['flags'];
@@ -55,7 +49,7 @@ export async function deployFleet(
   });
   const resolver = imageResolver(api, { ...all, warn }, all.waiting.signal);
   const options = { ...all, warn, resolver, isDryRun: flags.dryRun === true };
-  const read = () => readSwarm(api, name, settings.key);
+  const read = () => readSwarm(api, name, settings.key, warn);
   try {
     const first = await read();
     const { selected, canaries } = chooseSites(first.fleet, flags);
@@ -66,7 +60,7 @@ export async function deployFleet(
     const instances = await prepareInstances(api, name, loaded, first.snapshot, flags, options);
     const plan = async ({ fleet, snapshot }: typeof first) => {
       const planned = await planInstances(api, fleet, instances, snapshot, options);
-      return { fleet, snapshot, planned, work: listWork(fleet, planned, canaries, settings) };
+      return { fleet, snapshot, planned, ...planWork(fleet, planned, canaries, settings.canaryMs) };
     };
     // A build may have taken long.
     const before = await plan(
@@ -102,7 +96,7 @@ const versionOf = ({ sites }: Fleet) =>
     .sort()
     .join();
 
-async function readSwarm(api: SwarmApi, name: string, key: string) {
+async function readSwarm(api: SwarmApi, name: string, key: string, warn: DeployOptions['warn']) {
   const { featureLevel } = await api.client.call('GET', '/shoal/v1/status');
   const fleet = await readFleet(api, name, { per: key });
   if (fleet === undefined || (featureLevel?.current ?? SITES_LEVEL) < SITES_LEVEL)
@@ -121,8 +115,14 @@ async function readSwarm(api: SwarmApi, name: string, key: string) {
   const hostnames = new Set(fleet.sites.flatMap(({ nodes }) => nodes));
   const nodes = (await api.client.get('/nodes')).filter(
     ({ Spec, Description }) =>
-      Object.hasOwn(Spec.Labels ?? {}, key) && hostnames.has(Description.Hostname ?? ''),
+      Object.hasOwn(Spec.Labels ?? {}, key) &&
+      (Spec.Labels?.[key] === '' || hostnames.has(Description.Hostname ?? '')),
   );
+  const unnamed = nodes
+    .filter(({ Spec }) => Spec.Labels?.[key] === '')
+    .map(({ Description }) => Description.Hostname ?? '');
+  if (unnamed.length > 0)
+    warn(`the label ${key} of ${listSome(unnamed, NAMED_SITES_MAX)} is empty, so it names no site`);
   checkSiteValues(
     key,
     nodes.flatMap((node: NodeJson) => node.Spec.Labels?.[key] || []),
@@ -157,68 +157,24 @@ function chooseSites(fleet: Fleet, flags: Flags) {
   return { selected, canaries: new Set(canaries.map(({ site }) => site)) };
 }
 
-/** A site that matches the file is still watched if an earlier command has not seen the end of its update. */
-function isUnverified({ status, history }: PlannedInstance): boolean {
-  const newest = history?.releases.at(-1);
-  if (status.state === 'updating') return true;
-  return (
-    (status.state === 'degraded' || status.state === 'failed') &&
-    newest !== undefined &&
-    !isGoodRelease(newest)
-  );
-}
-
-/** Returns the sites that the rollout deploys or watches, in their order. */
-function listWork(
-  fleet: Fleet,
-  planned: readonly PlannedInstance[],
-  canaries: ReadonlySet<string>,
-  { canaryMs }: Settings,
-): RolloutInstance[] {
-  const open = planned.filter(
-    (one) => !one.status.isHeld && (one.deployment.hasChanges || isUnverified(one)),
-  );
-  const sites = planned.map((one) => {
-    const isCanary = canaries.has(one.name);
-    const { servingSinceMs = fleet.nowMs } = one.deployment.hasChanges ? {} : one.status;
-    return {
-      ...one,
-      isCanary,
-      soakMs: isCanary ? canaryMs - Math.max(0, fleet.nowMs - servingSinceMs) : 0,
-    };
-  });
-  const names = new Set(open.map(({ name }) => name));
-  if (names.size === 0) return [];
-  // A site that has failed before must not keep a release from the others.
-  const rank = ({ status }: PlannedInstance) =>
-    Number(['failed', 'degraded', 'rolled-back'].includes(status.state));
-  return sites
-    .filter(({ name, isCanary }) => isCanary || names.has(name))
-    .sort((a, b) => rank(a) - rank(b));
-}
-
 interface Plan {
   readonly fleet: Fleet;
   readonly snapshot: SwarmSnapshot;
   readonly planned: readonly PlannedInstance[];
+  readonly release: number;
   readonly work: readonly RolloutInstance[];
 }
 
 async function runRollout(
   api: SwarmApi,
-  { fleet, snapshot, planned, work }: Plan,
+  { fleet, snapshot, planned, release, work }: Plan,
   lock: DeployLock | undefined,
   { parallel, failuresMaxOf }: Settings,
   options: DeployOptions,
 ): Promise<RolloutResult> {
   if (options.continueAnyway) await api.requireContinue();
-  const sites = planned.map(({ status, deployment: { hasChanges }, history }) => ({
-    status,
-    hasChanges,
-    isInterrupted: history?.releases.at(-1)?.outcome === 'interrupted',
-  }));
   const context = createContext(api, fleet, snapshot, lock, options);
-  const effects = createSiteEffects(context, chooseFleetRelease(findNewestRelease(fleet), sites));
+  const effects = createSiteEffects(context, release);
   const result = await rollOut(
     work,
     { parallel, failuresMax: failuresMaxOf(planned.length) },
@@ -232,7 +188,7 @@ async function runRollout(
   );
   const failures = [...result.failures];
   await drain(resent, parallel, async (one) => {
-    const cause = await effects.assign({ ...one, isCanary: false, soakMs: 0 });
+    const cause = await effects.assign({ ...one, isCanary: false, soakMs: 0, isOnTrial: false });
     if (cause !== undefined) failures.push({ site: one.name, cause });
   });
   return { failures };

@@ -8,7 +8,7 @@ import type { DeployOptions } from '../../../cli/stack/deploy.js';
 import { removeStack } from '../../../cli/stack/remove.js';
 import type { WaitOptions } from '../../../cli/stack/wait.js';
 import type { Fleet, FleetSite } from '../../../model/fleets/fleet.js';
-import { findNewestRelease } from '../core/numbering.js';
+import { findNewestRelease } from '../core/work.js';
 import { createContext } from './context.js';
 import { PARALLEL_DEFAULT } from './flags.js';
 import {
@@ -18,9 +18,9 @@ import {
   selectSites,
   withFleetLock,
 } from './fleet-api.js';
-import { SwarmSnapshot } from './plan.js';
 import { drain } from './rollout.js';
 import { withdrawRelease } from './site-deployer.js';
+import { SwarmSnapshot } from './snapshot.js';
 import { formatFleetReleases, formatSites } from './table.js';
 
 export async function showSites(

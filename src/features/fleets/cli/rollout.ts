@@ -5,7 +5,7 @@
  * - If there are canaries, no other site is written before one has passed and none has failed.
  * - An offline site is written last, because nobody will be watching when it returns. A rollout that stops leaves
  *   nothing for it to run.
- * - Every site that has failed is rolled back.
+ * - Every site that has failed is handed to `withdraw`.
  */
 
 export interface RolloutSite {

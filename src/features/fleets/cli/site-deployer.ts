@@ -13,6 +13,7 @@ import {
   findReturnTarget,
   type ReturnGoal,
 } from '../../../model/fleets/releases.js';
+import type { SiteWork } from '../core/work.js';
 import { soakStep } from './canary.js';
 import type { SiteContext } from './context.js';
 import { readFleet } from './fleet-api.js';
@@ -23,11 +24,7 @@ const WATCH_EVERY_MS = 1_000;
 /** All nodes are unknown for a moment after the managers' election, which must not end a site's wait. */
 const OFFLINE_GRACE_MS = 10_000;
 
-export interface RolloutInstance extends PlannedInstance {
-  readonly isCanary: boolean;
-  /** How long it must still be watched after its update. */
-  readonly soakMs: number;
-}
+export type RolloutInstance = PlannedInstance & SiteWork;
 
 /** Returns the error's message if it is about the site. Any other error, such as a lost connection, ends the command. */
 export function readSiteError(error: unknown, { options }: SiteContext): string {
@@ -152,7 +149,8 @@ export function createSiteEffects(
         (error) => readSiteError(error, context),
       );
     },
-    async withdraw({ name, stack }, outcome) {
+    async withdraw({ name, stack, isOnTrial }, outcome) {
+      if (!isOnTrial) return;
       const error = await withdrawRelease(
         context,
         name,

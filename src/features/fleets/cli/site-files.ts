@@ -9,7 +9,7 @@ import { specError, usage } from '../../../cli/error.js';
 import { slugOf } from '../../../model/fleets/names.js';
 import type { Labels } from '../../../model/swarm-model.js';
 
-const OVERRIDE = /^(?:docker-)?compose(?:\.override)?\.ya?ml$/;
+const OVERRIDE = /^(?:docker-)?compose(?:\.override)?\.ya?ml$/i;
 const BLOB_KINDS = ['secrets', 'configs'] as const;
 
 export interface SiteFiles {

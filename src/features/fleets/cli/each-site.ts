@@ -1,0 +1,47 @@
+import { groupBy } from '../../../base/collections.js';
+import { compareNames } from '../../../base/compare-names.js';
+import { mapConcurrently } from '../../../base/io/map-concurrently.js';
+import { listSome } from '../../../base/list-some.js';
+import { CliError, specError } from '../../../cli/error.js';
+import { NAMED_SITES_MAX } from './fleet-api.js';
+
+/** Sites that are checked at a time. This hides the latency of a remote manager. */
+const CHECKS_MAX = 8;
+const ERRORS_SHOWN_MAX = 5;
+
+/** Runs `work` for all sites, and reports their errors together, so that one run shows what each site lacks. */
+export async function forEachSite<Site extends { readonly name: string }, Result>(
+  sites: readonly Site[],
+  work: (site: Site) => Promise<Result>,
+): Promise<Result[]> {
+  const failures: { site: string; message: string }[] = [];
+  const results = await mapConcurrently(sites, CHECKS_MAX, (site) =>
+    work(site).catch((error) => {
+      if (!(error instanceof CliError) || !['CLI_SPEC', 'CLI_REFUSED'].includes(error.code))
+        throw error;
+      failures.push({ site: site.name, message: error.message });
+    }),
+  );
+  if (failures.length === 0) return results as Result[];
+  failures.sort((a, b) => compareNames(a.site, b.site));
+  const lines = [...groupBy(failures, ({ message }) => message)].map(([message, group]) => {
+    const names = listSome(
+      group.map(({ site }) => site),
+      NAMED_SITES_MAX,
+    );
+    return `${group.length > 1 ? 'sites' : 'site'} ${names}: ${message}`;
+  });
+  const shown = lines.slice(0, ERRORS_SHOWN_MAX);
+  if (failures.length === 1 || lines.length === 1) throw specError('', `${shown[0]}`);
+  throw new SiteErrors(shown, failures.length);
+}
+
+/** Has a line for each of the first errors, which the command prints before this summary. */
+export class SiteErrors extends CliError {
+  readonly lines: readonly string[];
+
+  constructor(lines: readonly string[], count: number) {
+    super({ code: 'CLI_SPEC' }, `nothing was deployed, because ${count} sites have errors`);
+    this.lines = lines;
+  }
+}
