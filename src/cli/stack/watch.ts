@@ -75,7 +75,7 @@ const describeLoop = (last: TaskJson) =>
   `${wasNotReady(last) ? 'has failed' : 'keeps failing'}, and the swarm keeps restarting it: ${describeEnd(last)}`;
 
 /** Returns whether a task of the service counts as running only after it has passed a check. */
-function hasCheck({ Spec }: ServiceJson): boolean {
+export function hasCheck({ Spec }: Pick<ServiceJson, 'Spec'>): boolean {
   const [kind = 'NONE'] = Spec.TaskTemplate.ContainerSpec.Healthcheck?.Test ?? [];
   return kind !== 'NONE' || Spec.Labels?.['shoal.check'] !== undefined;
 }

@@ -2,6 +2,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import t, { type Test } from 'tap';
 import type { ServiceSpecJson } from '../../../src/cli/client/docker-json.js';
+import { listBlindSpots } from '../../../src/features/fleets/cli/canary.js';
 import { checkSiteValues } from '../../../src/features/fleets/cli/conflicts.js';
 import { parseFleetFlags } from '../../../src/features/fleets/cli/flags.js';
 import { selectSites } from '../../../src/features/fleets/cli/fleet-api.js';
@@ -290,4 +291,17 @@ t.test('the table of 200 sites fits a terminal, and names the exceptions', async
   );
   t.ok(lines.every(({ length }) => length <= 80));
   t.equal(formatSites(fleet, true).split('\n').length, 201);
+});
+
+t.test('a canary names each published service whose responses nothing checks', async (t) => {
+  for (const [keys, count] of [
+    ['ports: ["80:80"]', 1],
+    ['ports: ["80:80"], healthcheck: {disable: true}', 1],
+    ['ports: ["80:80"], healthcheck: {test: [CMD, "true"]}', 0],
+    ['ports: ["80:80"], deploy: {labels: {shoal.check: http}}', 0],
+    ['user: a', 0],
+  ] as const) {
+    const stack = (await load(t, { 'compose.yml': web(keys) })).stackOf('berlin');
+    t.equal(stack && listBlindSpots(stack).length, count, keys);
+  }
 });

@@ -185,7 +185,7 @@ t.test(
       [
         'an old canary that is down is not rolled back',
         [site(7, false, down), site(6, true)],
-        'a canary 60 kept, b',
+        'b, a canary 60 kept',
       ],
       [
         'another site had it first',

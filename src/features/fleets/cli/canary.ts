@@ -1,12 +1,13 @@
 /** Watches a canary after its update, while it still holds its deploy lock, so that a failure marks its release. */
 import { spanText } from '../../../base/docker-units.js';
-import type { TaskJson } from '../../../cli/client/docker-json.js';
+import type { ServiceSpecJson, TaskJson } from '../../../cli/client/docker-json.js';
 import type { SwarmApi } from '../../../cli/client/swarm-api.js';
 import type { Stack } from '../../../cli/compose/convert.js';
 import { specError } from '../../../cli/error.js';
 import { describeEnd } from '../../../cli/stack/failures.js';
 import type { DeployStep } from '../../../cli/stack/step.js';
 import { poll } from '../../../cli/stack/wait.js';
+import { hasCheck } from '../../../cli/stack/watch.js';
 import { portKeyOf } from '../../../model/floating-addresses.js';
 import { readLabel } from '../../../model/labels.js';
 import type { ProblemCode } from '../../../model/problem-codes.js';
@@ -88,4 +89,15 @@ async function checkClients(api: SwarmApi, stack: Stack, isLast: boolean): Promi
   const losing =
     isLast && services.find(({ name, isLosingClients }) => names.has(name) && isLosingClients);
   if (losing) throw specError('', `most clients of ${losing.name} fail`);
+}
+
+/** Shoal forwards a published port without reading its responses, so a canary would pass with nothing but errors. */
+export function listBlindSpots({ services }: Stack): string[] {
+  return services.flatMap(({ where, spec }) => {
+    const Spec = spec as ServiceSpecJson;
+    const { Ports = [] } = (spec['EndpointSpec'] ?? {}) as { Ports?: readonly unknown[] };
+    if (Ports.length === 0 || hasCheck({ Spec }) || 'shoal.http.host' in (Spec.Labels ?? {}))
+      return [];
+    return `${where} has no health check in the file, so the canary detects crashes and failed connections, but not error responses such as HTTP 500: add a healthcheck, or the label shoal.check=http`;
+  });
 }

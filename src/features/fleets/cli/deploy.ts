@@ -13,6 +13,7 @@ import { isSent } from '../../../cli/stack/update.js';
 import type { Fleet, FleetSite } from '../../../model/fleets/fleet.js';
 import { SITES_LEVEL } from '../../../model/sites.js';
 import { planWork } from '../core/work.js';
+import { listBlindSpots } from './canary.js';
 import { checkSiteValues } from './conflicts.js';
 import { createContext } from './context.js';
 import { SiteErrors } from './each-site.js';
@@ -173,6 +174,8 @@ async function runRollout(
   options: DeployOptions,
 ): Promise<RolloutResult> {
   if (options.continueAnyway) await api.requireContinue();
+  for (const { stack } of work.filter(({ isCanary }) => isCanary))
+    for (const line of listBlindSpots(stack)) options.warn(line);
   const context = createContext(api, fleet, snapshot, lock, options);
   const effects = createSiteEffects(context, release);
   const result = await rollOut(
