@@ -139,6 +139,14 @@ export class FakeBackend implements ApiBackend, SwarmManager {
     return this.local.controlAvailable ? this : undefined;
   }
 
+  network(id: string): NetworkObject | undefined {
+    return this.networkObjects.find((one) => one.id === id);
+  }
+
+  serviceNamed(name: string): ServiceObject | undefined {
+    return this.services().find(({ spec }) => spec.name === name);
+  }
+
   facts(): HostFacts {
     return {
       id: 'c38d2e0e-053e-468c-92cd-7b5ca1d3fa05',

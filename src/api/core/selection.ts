@@ -2,6 +2,7 @@ import { compareText } from '../../base/collections.js';
 import { listedPortsJson } from '../../model/container-ports.js';
 import type { HistoryItem } from '../../model/history.js';
 import {
+  NAMESPACE_LABEL,
   type ServiceObject,
   TASK_STATES,
   type TaskObject,
@@ -24,6 +25,15 @@ import {
   matchesValue,
   requireValues,
 } from './filters.js';
+
+/** Returns the stack that the filters ask for, so that a list need not look at the objects of all others. */
+export function stackOfFilters(filters: Filters): string | undefined {
+  const prefix = `${NAMESPACE_LABEL}=`;
+  return filters
+    .get('label')
+    ?.find((one) => one.startsWith(prefix))
+    ?.slice(prefix.length);
+}
 
 export const NODE_FILTERS = ['id', 'label', 'membership', 'name', 'node.label', 'role'];
 

@@ -61,6 +61,7 @@ export interface SwarmManager {
   updateNode(id: string, version: number, spec: NodeSpec): Promise<void>;
   removeNode(id: string, force: boolean): Promise<void>;
 
+  network(id: string): NetworkObject | undefined;
   createNetwork(spec: NetworkSpec): Promise<NetworkObject>;
   updateRoutes(id: NetworkObject['id'], changes: RouteChanges): Promise<NetworkObject>;
   subnetConflicts(networks: readonly NetworkObject[]): readonly DetectedProblem[];
@@ -71,20 +72,22 @@ export interface SwarmManager {
   /** Resolves when the switch has begun. */
   updateEncryption(request: EncryptionRequest): Promise<void>;
 
-  secrets(): readonly SecretObject[];
+  /** @param stack Here and below: objects without this stack's label may be left out. */
+  secrets(stack?: string): readonly SecretObject[];
   /** @param data Base64. @returns The id. */
   createSecret(spec: SecretSpec, data: string): Promise<string>;
   updateSecret(id: string, version: number, update: BlobUpdate): Promise<void>;
   removeSecret(id: string): Promise<void>;
-  configs(): readonly ConfigObject[];
+  configs(stack?: string): readonly ConfigObject[];
   /** @param data Base64. @returns The id. */
   createConfig(spec: ConfigSpec, data: string): Promise<string>;
   updateConfig(id: string, version: number, update: BlobUpdate): Promise<void>;
   removeConfig(id: string): Promise<void>;
 
   /** Omits services that are being removed. */
-  services(): readonly ServiceObject[];
+  services(stack?: string): readonly ServiceObject[];
   service(id: string): ServiceObject | undefined;
+  serviceNamed(name: string): ServiceObject | undefined;
   /** Networks in `spec` are ids. */
   createService(
     spec: ServiceSpec,
@@ -108,7 +111,7 @@ export interface SwarmManager {
   /** Throws if the deployment has lost its deploy lock. */
   checkDeployLock(turn: DeployLockRef): void;
 
-  tasks(): readonly TaskObject[];
+  tasks(stack?: string): readonly TaskObject[];
   task(id: string): TaskObject | undefined;
   tasksOfService(id: string): readonly TaskObject[];
   /** Returns true if replacing the task by the service's current spec would change nothing that matters to it. */

@@ -97,6 +97,7 @@ import {
   constraintsInTheWay,
   countAddresses,
   describeEncryption,
+  describeRoom,
   describeStack,
   findEncryptionWaits,
   findStoredNetwork,
@@ -104,6 +105,7 @@ import {
   listNewSharers,
   movedVipWarnings,
   ONLY_ROW,
+  type StackTable,
   serviceProblem,
   subnetConflict,
   type Transaction,
@@ -276,17 +278,17 @@ export class Manager {
   }
 
   /** Returns the secrets without their data. */
-  secrets(): SecretObject[] {
-    return [...this.#state.rows('secret')].map(({ data: _, ...secret }) => secret);
+  secrets(stack?: string): SecretObject[] {
+    return this.#rowsOf('secret', stack).map(({ data: _, ...secret }) => secret);
   }
 
-  configs(): ConfigObject[] {
-    return [...this.#state.rows('config')];
+  configs(stack?: string): ConfigObject[] {
+    return this.#rowsOf('config', stack);
   }
 
   /** Without services that are being removed. */
-  services(): ServiceObject[] {
-    return [...this.#state.rows('service')].filter((service) => service.pendingDelete !== true);
+  services(stack?: string): ServiceObject[] {
+    return this.#rowsOf('service', stack).filter((service) => service.pendingDelete !== true);
   }
 
   service(id: string): ServiceObject | undefined {
@@ -294,8 +296,12 @@ export class Manager {
     return service?.pendingDelete === true ? undefined : service;
   }
 
-  tasks(): TaskObject[] {
-    return [...this.#state.rows('task')].map((task) =>
+  serviceNamed(name: string): ServiceObject | undefined {
+    return this.service(this.#state.serviceByName(name) ?? '');
+  }
+
+  tasks(stack?: string): TaskObject[] {
+    return this.#rowsOf('task', stack).map((task) =>
       withNodeProblem(this.#state, task, this.group.nowMs()),
     );
   }
@@ -308,6 +314,13 @@ export class Manager {
   tasksOfService(id: string): TaskObject[] {
     const ids = this.#state.tasksOfService(id as ServiceId);
     return [...ids].flatMap((taskId) => this.task(taskId) ?? []);
+  }
+
+  /** Returns the rows of a stack, oldest first, or all rows. */
+  #rowsOf<Table extends StackTable>(table: Table, stack: string | undefined) {
+    if (stack === undefined) return [...this.#state.rows(table)];
+    const rows = this.#state.pick(table, this.#state.membersOf(table, stack));
+    return rows.sort((a, b) => a.createdAtMs - b.createdAtMs);
   }
 
   /** One sentence for each service whose tasks do not all run, by its name. */
@@ -323,6 +336,10 @@ export class Manager {
   /** Returns the constraints that keep the service's tasks off the available nodes. */
   blockingConstraints({ spec }: ServiceObject): string[] {
     return constraintsInTheWay(this.#state, spec.task);
+  }
+
+  room(): ReturnType<typeof describeRoom> {
+    return describeRoom(this.#state);
   }
 
   countAddresses(network: NetworkObject): ReturnType<typeof countAddresses> {

@@ -17,6 +17,7 @@ export { clusterOf, secretsOf } from './core/decision.js';
 export { attachGateways } from './core/gateways.js';
 export { GrantLists } from './core/grant-lists.js';
 export { describeEndpoint, optionalTermsOf } from './core/grant-terms.js';
+export type { StackTable } from './core/indexes.js';
 export {
   checkManagerLevel,
   clusterLevel,
@@ -28,6 +29,7 @@ export * from './core/machine.js';
 export { shouldMoveIngress } from './core/move-ingress.js';
 export { checkNetworkSpec } from './core/network-spec.js';
 export { constraintsInTheWay, serviceProblem, withNodeProblem } from './core/problems.js';
+export { describeRoom } from './core/room.js';
 export { blocksOfNode, serverBlocks, subnetConflict, underlayBlocks } from './core/routes.js';
 export type { ClusterSecrets, SecretRow } from './core/rows.js';
 export { checkStoredSpec } from './core/service-spec.js';

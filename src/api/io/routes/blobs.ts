@@ -5,7 +5,12 @@ import { blobViolations } from '../../core/deployer/objects.js';
 import { parseFilters } from '../../core/filters.js';
 import { requestedVersion } from '../../core/parameters.js';
 import { resolve } from '../../core/references.js';
-import { CONFIG_FILTERS, SECRET_FILTERS, selectBlobs } from '../../core/selection.js';
+import {
+  CONFIG_FILTERS,
+  SECRET_FILTERS,
+  selectBlobs,
+  stackOfFilters,
+} from '../../core/selection.js';
 import type { SwarmManager } from '../../core/swarm-manager.js';
 import { configJson, secretJson } from '../../wire/blob-json.js';
 import { readBlob, readBlobUpdate } from '../../wire/blob-requests.js';
@@ -25,7 +30,7 @@ import { assertWithinScope } from '../deployer.js';
 interface Kind<Blob extends SecretObject | ConfigObject> {
   readonly name: 'secret' | 'config';
   readonly filters: readonly string[];
-  list(): readonly Blob[];
+  list(stack?: string): readonly Blob[];
   show(blob: Blob, call: Call): object;
   readonly create: SwarmManager['createSecret'];
   readonly update: SwarmManager['updateSecret'];
@@ -38,7 +43,7 @@ export function blobRoutes(backend: ApiBackend): Route[] {
     ...routesOf<SecretObject>(backend, {
       name: 'secret',
       filters: SECRET_FILTERS,
-      list: () => manager().secrets(),
+      list: (stack) => manager().secrets(stack),
       show: secretJson,
       create: (spec, data) => manager().createSecret(spec, data),
       update: (id, version, update) => manager().updateSecret(id, version, update),
@@ -47,7 +52,7 @@ export function blobRoutes(backend: ApiBackend): Route[] {
     ...routesOf<ConfigObject>(backend, {
       name: 'config',
       filters: CONFIG_FILTERS,
-      list: () => manager().configs(),
+      list: (stack) => manager().configs(stack),
       show: (config, { caller }) =>
         configJson(isOwnObject(caller, config.spec.labels) ? config : { ...config, data: '' }),
       create: (spec, data) => manager().createConfig(spec, data),
@@ -77,7 +82,8 @@ function routesOf<Blob extends SecretObject | ConfigObject>(
     }),
     readingRoute('GET', root, (call) => {
       const filters = parseFilters(call.query.get('filters'), kind.filters);
-      return json(selectBlobs(kind.list(), filters).map((blob) => kind.show(blob, call)));
+      const blobs = selectBlobs(kind.list(stackOfFilters(filters)), filters);
+      return json(blobs.map((blob) => kind.show(blob, call)));
     }),
     readingRoute('GET', `${root}/:id`, (call) => json(kind.show(find(call.param('id')), call))),
     changingRoute('POST', `${root}/:id/update`, async (call) => {

@@ -145,7 +145,8 @@ export function networkRoutes(backend: ApiBackend): Route[] {
     readingRoute('GET', '/shoal/v1/encryption', () => json(requireManager(backend).encryption())),
     readingRoute('GET', '/networks', (call) => {
       const filters = parseFilters(call.query.get('filters'), NETWORK_FILTERS);
-      return json(selectNetworks(visible(), usedIds(), filters).map(networkJson));
+      const used = filters.has('dangling') ? usedIds() : new Set<string>();
+      return json(selectNetworks(visible(), used, filters).map(networkJson));
     }),
     readingRoute('GET', '/networks/:id', inspect),
     readingRoute('DELETE', '/networks/:id', async (call) => {

@@ -33,7 +33,12 @@ import { flagOf, requestedVersion } from '../../core/parameters.js';
 import { lostPolicyWarnings, refuseUnenforceable } from '../../core/policy-refusal.js';
 import { resolve } from '../../core/references.js';
 import { lostScheduleWarnings, withScheduleDefaults } from '../../core/schedule-spec.js';
-import { countTasks, SERVICE_FILTERS, selectServices } from '../../core/selection.js';
+import {
+  countTasks,
+  SERVICE_FILTERS,
+  selectServices,
+  stackOfFilters,
+} from '../../core/selection.js';
 import {
   adjustForVersion,
   checkServiceSpec,
@@ -121,7 +126,7 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
     const filters = parseFilters(call.query.get('filters'), SERVICE_FILTERS);
     files.onRead(call.connection, filters.get('label'));
     const manager = requireManager(backend);
-    const services = selectServices(manager.services(), filters, (one) =>
+    const services = selectServices(manager.services(stackOfFilters(filters)), filters, (one) =>
       showLabels(call.caller, one),
     );
     if (!flagOf(call.query, 'status'))
@@ -305,7 +310,9 @@ function importWarnings(before: ServiceSpec, after: ServiceSpec): readonly strin
 export function findService(backend: ApiBackend, ref: string): ServiceObject {
   const manager = requireManager(backend);
   return (
-    manager.service(ref) ?? resolve('service', ref, manager.services(), ({ spec }) => [spec.name])
+    manager.service(ref) ??
+    manager.serviceNamed(ref) ??
+    resolve('service', ref, manager.services(), ({ spec }) => [spec.name])
   );
 }
 

@@ -1,9 +1,8 @@
 import { type TaskObject, taskName } from '../../../model/service-model.js';
-import type { NetworkObject } from '../../../model/swarm-model.js';
 import { type ApiBackend, requireManager } from '../../core/backend.js';
 import { type Filters, parseFilters } from '../../core/filters.js';
 import { resolve } from '../../core/references.js';
-import { selectTasks, TASK_FILTERS } from '../../core/selection.js';
+import { selectTasks, stackOfFilters, TASK_FILTERS } from '../../core/selection.js';
 import { isOwnObject, redact, showLabels } from '../../wire/redact.js';
 import { taskJson } from '../../wire/task-json.js';
 import { type Call, type Reply, type Route, readingRoute } from '../call.js';
@@ -13,8 +12,7 @@ import { findSwarmNode } from './nodes.js';
 import { findService } from './services.js';
 
 export function taskRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
-  let networks: ReadonlyMap<string, NetworkObject> = new Map();
-  const networkOf = (id: string) => networks.get(id);
+  const networkOf = (id: string) => backend.manager?.network(id);
   const cachedJson = cacheJson<TaskObject>((task) => taskJson(task, networkOf));
   /** The cache has only whole answers. */
   const textOf = ({ caller }: Call, task: TaskObject) => {
@@ -22,9 +20,6 @@ export function taskRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
     if (isOwnObject(caller, task.serviceLabels)) return cachedJson(task, attached);
     const whole = taskJson(task, networkOf);
     return JSON.stringify({ ...whole, Spec: redact(whole.Spec) });
-  };
-  const refreshNetworks = () => {
-    networks = new Map(backend.networks().map((network) => [network.id, network]));
   };
 
   const find = (ref: string): TaskObject => {
@@ -34,8 +29,6 @@ export function taskRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
 
   function list(call: Call): Reply {
     const filters = parseFilters(call.query.get('filters'), TASK_FILTERS);
-    requireManager(backend);
-    refreshNetworks();
     const tasks = selectTasks(tasksByReferences(backend, filters), filters, (one) =>
       showLabels(call.caller, one),
     );
@@ -45,7 +38,6 @@ export function taskRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
   return [
     readingRoute('GET', '/tasks', list),
     readingRoute('GET', '/tasks/:id', (call) => {
-      refreshNetworks();
       return { kind: 'json-text', text: textOf(call, find(call.param('id'))) };
     }),
     readingRoute('GET', '/tasks/:id/logs', (call) => {
@@ -66,7 +58,7 @@ function tasksByReferences(backend: ApiBackend, filters: Filters): readonly Task
   const nodes = filters.get('node')?.map((ref) => findSwarmNode(backend, ref).id as string);
   let tasks =
     services === undefined
-      ? manager.tasks()
+      ? manager.tasks(stackOfFilters(filters))
       : [...new Set<string>(services)].flatMap((id) => manager.tasksOfService(id));
   if (nodes !== undefined)
     tasks = tasks.filter(({ nodeId }) => nodeId !== undefined && nodes.includes(nodeId));

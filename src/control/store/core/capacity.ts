@@ -94,9 +94,12 @@ function checkPorts(
     );
 }
 
+export const servicesMaxOf = (state: ReadonlyState): number =>
+  clusterLevel(state) < 8 ? 4_096 : 8_192;
+
 /** @throws SwarmError `SWARM_EXHAUSTED`. */
 export function checkRoomForService(state: ReadonlyState): void {
-  const countMax = clusterLevel(state) < 8 ? 4_096 : 8_192;
+  const countMax = servicesMaxOf(state);
   if (state.size('service') >= countMax)
     throw exhausted('service', `the swarm has ${countMax} services, and no room for more`);
 }

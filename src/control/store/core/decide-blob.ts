@@ -28,7 +28,7 @@ const DATA_BYTES_MAX: Readonly<Record<BlobKind, number>> = {
   config: 1000 * 1024,
 };
 /** Limit per kind. */
-const BLOBS_MAX = 4_096;
+export const BLOBS_MAX = 4_096;
 /** Total base64 characters per kind: every manager keeps all contents in memory. */
 const DATA_CHARS_MAX = 128 * 1_048_576;
 const NAME = /^[a-zA-Z0-9](?:[a-zA-Z0-9-_.]*[a-zA-Z0-9])?$/;

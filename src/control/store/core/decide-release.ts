@@ -37,6 +37,7 @@ import {
   type ServiceObject,
   type ServiceSpec,
 } from '../../../model/service-model.js';
+import { SITES_LEVEL } from '../../../model/sites.js';
 import { isSameSpec, listChangedSettings } from '../../../model/spec-changes.js';
 import { isWanted } from '../../../model/task-predicates.js';
 import type { BehindReplica } from '../../../model/updates/behind.js';
@@ -75,7 +76,8 @@ function signed(origin: ReleaseOrigin, { actor }: Pick<SingleCommand, 'actor'>):
 }
 
 function listServices(state: ReadonlyState, stack: string): ServiceObject[] {
-  return [...state.rows('service')]
+  return state
+    .pick('service', state.membersOf('service', stack))
     .filter((row) => stackOf(row) === stack)
     .sort((a, b) => compareText(a.spec.name, b.spec.name));
 }
@@ -303,8 +305,7 @@ function withNewRelease(
 }
 
 function withinLimits(state: ReadonlyState, row: StackRow, all: readonly Release[]): StackRow {
-  let room = SWARM_CHARS_MAX + row.chars;
-  for (const { chars } of state.rows('stack')) room -= chars;
+  const room = SWARM_CHARS_MAX + row.chars - state.releaseChars;
   // Rank the releases to keep within the size limit: first the newest, then the last successful one before it, which a
   // rollback would need, and then the rest from newest to oldest.
   const good = all.slice(0, -1).findLast(isGoodRelease) ?? [];
@@ -313,7 +314,10 @@ function withinLimits(state: ReadonlyState, row: StackRow, all: readonly Release
   let chars = 0;
   for (const release of [...ranked].slice(0, RELEASES_MAX)) {
     const size = release.services.reduce((sum, one) => sum + one.chars, 0);
-    if (releases.length > 0 && chars + size > Math.min(STACK_CHARS_MAX, room)) break;
+    // Other stacks' history must not cost a stack its rollback. They give up old releases when they are next deployed.
+    const isExempt = release === good && clusterLevel(state) >= SITES_LEVEL;
+    const charsMax = isExempt ? STACK_CHARS_MAX : Math.min(STACK_CHARS_MAX, room);
+    if (releases.length > 0 && chars + size > charsMax) break;
     releases.push(release);
     chars += size;
   }

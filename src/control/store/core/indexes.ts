@@ -1,10 +1,11 @@
 import { entryOf, MultiMap, setOrDelete } from '../../../base/collections.js';
 import { withoutPrefix } from '../../../base/ip-address.js';
-import type {
-  PortConfig,
-  ServiceObject,
-  ServiceSpec,
-  TaskObject,
+import {
+  NAMESPACE_LABEL,
+  type PortConfig,
+  type ServiceObject,
+  type ServiceSpec,
+  type TaskObject,
 } from '../../../model/service-model.js';
 import type {
   AttachmentId,
@@ -36,6 +37,8 @@ export function countReplicas({ mode }: ServiceSpec): number {
   return mode.kind === 'replicated-job' ? mode.totalCompletions : 0;
 }
 
+export type StackTable = 'service' | 'task' | 'secret' | 'config';
+
 export type AddressUser = AttachmentId | ServiceId;
 
 const NO_ADDRESSES: ReadonlyMap<string, AddressUser> = new Map();
@@ -50,6 +53,9 @@ export abstract class Indexes {
   readonly #services = new Map<string, ServiceId>();
   /** Sums up the replicas of the services that are not marked for removal. */
   replicas = 0;
+  /** Sums up the sizes of all stacks' releases. */
+  releaseChars = 0;
+  readonly #membersByStack = new MultiMap<string, string>();
   readonly #nodesByPeerId = new Map<string, NodeId>();
   readonly #addresses = new Map<NetworkId, Map<string, AddressUser>>();
   /** The further users of an address that a switchover shares. `#addresses` has the user with the lowest ID. */
@@ -111,6 +117,11 @@ export abstract class Indexes {
     return this.#tasksByNode.get(node);
   }
 
+  /** The keys of the rows that have the stack's label. Includes services marked for removal. */
+  membersOf(table: StackTable, stack: string): ReadonlySet<string> {
+    return this.#membersByStack.get(`${table} ${stack}`);
+  }
+
   /** Excludes services marked for removal. */
   publishersOf(protocol: PortConfig['protocol'], port: number): Publishers {
     const key = portKey(protocol, port);
@@ -124,15 +135,23 @@ export abstract class Indexes {
     if (table === 'secret') setName(this.#secrets, row as StoreRows['secret'], present);
     if (table === 'config') setName(this.#configs, row as StoreRows['config'], present);
     if (table === 'service') this.#putService(row as ServiceObject, present);
+    if (table === 'service' || table === 'task' || table === 'secret' || table === 'config')
+      this.#putMember(table, row as StoreRows[StackTable], present);
     if (table === 'pin') this.#putPins(row as StoreRows['pin'], present);
     if (table === 'stack') {
-      const { name, turn } = row as StoreRows['stack'];
+      const { name, turn, chars } = row as StoreRows['stack'];
+      this.releaseChars += present ? chars : -chars;
       for (const address of turn?.vips ?? []) this.#stacksByVip.set(address, name, present);
     }
     if (table === 'node') {
       const node = row as NodeObject;
       setEntry(this.#nodesByPeerId, node.peerId, node.id, present);
     }
+  }
+
+  #putMember(table: StackTable, row: StoreRows[StackTable], present: boolean): void {
+    const stack = ('serviceLabels' in row ? row.serviceLabels : row.spec.labels)[NAMESPACE_LABEL];
+    if (stack !== undefined) this.#membersByStack.set(`${table} ${stack}`, row.id, present);
   }
 
   #putPins({ service, pins }: StoreRows['pin'], present: boolean): void {

@@ -317,6 +317,21 @@ t.test('all stacks share 32 MiB of releases, but each keeps its newest', async (
   }
 });
 
+t.test("from level 12 on, other stacks' releases leave a stack one to roll back to", async (t) => {
+  const store = new StackStore(12);
+  store.write(member('other', 'v1', inStack('big')));
+  store.put('stack', 'big', { ...store.state.row('stack', 'big')!, chars: 32 << 20 });
+  for (const outcome of ['succeeded', 'succeeded', 'failed', 'failed'] as const) {
+    const turn = store.take();
+    store.write(member('web', turn.id), turn);
+    store.end(turn, { outcome });
+  }
+  t.strictSame(
+    store.history().releases.map(({ number }) => number),
+    [2, 4],
+  );
+});
+
 t.test('a stack keeps at most 4 MiB of releases', async (t) => {
   for (const [excess, count] of [
     [0, 2],
