@@ -121,6 +121,7 @@ export const AGENT_RULES = {
   'GET /shoal/v1/stacks/:stack/releases': viewer,
   'GET /shoal/v1/stacks/:stack/releases/:number': viewer,
   'GET /shoal/v1/fleets': viewer,
+  'GET /shoal/v1/capacity': viewer,
   'POST /shoal/v1/stacks/:stack/check': owner('stack'),
   'POST /shoal/v1/stacks/:stack/turns/:id': owner('stack'),
   'POST /shoal/v1/services/:id/continue': owner('plain service'),

@@ -17,6 +17,7 @@ import type { HistoryItem } from '../../model/history.js';
 import type { PathStatus } from '../../model/path-status.js';
 import type { RebalancePlan } from '../../model/rebalance.js';
 import type { StackHistory } from '../../model/releases.js';
+import type { SwarmRoom } from '../../model/swarm-room.js';
 import type { FaultList, FaultNode, ListedFault, PartState } from '../../tools/faults/index.js';
 import type { Overview, ProblemList } from '../../tools/health/problems/index.js';
 
@@ -61,6 +62,7 @@ export interface ShoalAnswers {
   [route: `GET tasks/${string}/ports`]: { readonly listening: number[] };
   [route: `POST services/${string}/run`]: { readonly iteration: number };
   [route: `GET stacks/${string}/releases`]: StackHistory;
+  'GET capacity': SwarmRoom;
   'GET fleets': readonly Fleet[];
 
   'GET policy/check': CheckAnswer;

@@ -51,6 +51,8 @@ export interface WaitOptions {
   readonly onTimeout?: () => void;
   /** The wait goes on while the agent restarts. */
   readonly awaitsAgent?: boolean;
+  /** The caller looks for closed ports itself, once for many stacks, because that queries the nodes. */
+  readonly ignoresClosedPorts?: boolean;
   /** The error of a timeout ends with this. */
   readonly remedy?: string;
 }

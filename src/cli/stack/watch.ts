@@ -215,7 +215,8 @@ export class DeployWatch {
     }
     const listTasks = () => this.#api.stackTasks(this.#stack);
     await awaitReplaced(this.#api, this.#services, listTasks, this.#options);
-    for (const line of await describeClosedPorts(this.#api, this.#services)) this.#notify(line);
+    if (!this.#options.ignoresClosedPorts)
+      for (const line of await describeClosedPorts(this.#api, this.#services)) this.#notify(line);
     this.#checkRolledBackAlone();
   }
 

@@ -17,6 +17,7 @@ export const fleetsOnNode: NodeFeature = {
     };
     return {
       routes: [
+        readingRoute('GET', '/shoal/v1/capacity', () => json(node.manager.room())),
         readingRoute('GET', '/shoal/v1/fleets', ({ nowMs, query }) => {
           const [name, key, site] = ['name', 'per', 'site'].map(
             (one) => query.get(one) ?? undefined,

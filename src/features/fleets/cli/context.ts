@@ -27,7 +27,14 @@ export function createContext(
   const { waiting } = options;
   const signal = AbortSignal.any([waiting.signal, ...(lock ? [lock.signal] : [])]);
   const notify = (line: string) => waiting.notify?.(printable(line));
-  const quiet = { ...waiting, signal, print: () => {}, notify, onStalled: notify };
+  const quiet = {
+    ...waiting,
+    signal,
+    print: () => {},
+    notify,
+    onStalled: notify,
+    ignoresClosedPorts: true,
+  };
   return {
     api,
     fleet,

@@ -5,15 +5,18 @@ import type { NodeJson } from '../../../cli/client/docker-json.js';
 import type { SwarmApi } from '../../../cli/client/swarm-api.js';
 import { withoutRepeats } from '../../../cli/compose/load.js';
 import { refusedWith, specError, unfinished, usage } from '../../../cli/error.js';
+import { describeClosedPorts } from '../../../cli/stack/closed-ports.js';
 import type { DeployOptions } from '../../../cli/stack/deploy.js';
 import type { DeployLock } from '../../../cli/stack/deploy-lock.js';
 import { imageResolver } from '../../../cli/stack/images.js';
 import type { DeployPreparation } from '../../../cli/stack/step.js';
 import { isSent } from '../../../cli/stack/update.js';
 import type { Fleet, FleetSite } from '../../../model/fleets/fleet.js';
+import { NAMESPACE_LABEL } from '../../../model/service-model.js';
 import { SITES_LEVEL } from '../../../model/sites.js';
 import { planWork } from '../core/work.js';
 import { listBlindSpots } from './canary.js';
+import { checkFleetCapacity } from './capacity.js';
 import { checkSiteValues } from './conflicts.js';
 import { createContext } from './context.js';
 import { SiteErrors } from './each-site.js';
@@ -61,6 +64,8 @@ export async function deployFleet(
     const instances = await prepareInstances(api, name, loaded, first.snapshot, flags, options);
     const plan = async ({ fleet, snapshot }: typeof first) => {
       const planned = await planInstances(api, fleet, instances, snapshot, options);
+      const room = await api.client.call('GET', '/shoal/v1/capacity');
+      for (const line of checkFleetCapacity(room, planned, settings.parallel)) warn(line);
       return { fleet, snapshot, planned, ...planWork(fleet, planned, canaries, settings.canaryMs) };
     };
     // A build may have taken long.
@@ -82,6 +87,7 @@ export async function deployFleet(
             );
           });
     const fleet = (await readFleet(api, name, { per: settings.key })) ?? before.fleet;
+    await reportClosedPorts(api, before.work, options);
     options.print(formatSites(fleet, false, canaries));
     judge(fleet, result, new Set(selected.map(({ site }) => site)), canaries);
   } catch (error) {
@@ -89,6 +95,19 @@ export async function deployFleet(
       for (const line of error.lines) console.error(`shoal: ${printable(line)}`);
     throw error;
   }
+}
+
+async function reportClosedPorts(
+  api: SwarmApi,
+  work: readonly RolloutInstance[],
+  { waiting }: DeployOptions,
+): Promise<void> {
+  if (work.length === 0) return;
+  const stacks = new Set(work.map(({ stack }) => stack.name));
+  const services = (await api.allServices()).filter(({ Spec }) =>
+    stacks.has(Spec.Labels?.[NAMESPACE_LABEL] ?? ''),
+  );
+  for (const line of await describeClosedPorts(api, services)) waiting.notify?.(printable(line));
 }
 
 const versionOf = ({ sites }: Fleet) =>
