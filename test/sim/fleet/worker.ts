@@ -1,5 +1,4 @@
 import { FRAME_HEADER_BYTES } from '../../../src/base/frames.js';
-import { CoreDriver } from '../../../src/base/io/driver.js';
 import type { Prng } from '../../../src/base/prng.js';
 import {
   type AssignmentTables,
@@ -11,33 +10,17 @@ import { decodeJson, encodeControlFrame } from '../../../src/control/wire/frame.
 import type { NodeRegistration } from '../../../src/control/wire/model.js';
 import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
 import type { NodeId } from '../../../src/model/swarm-model.js';
-import { TaskCore } from '../../../src/runtime/core/task-core.js';
-import type {
-  ActionOutcome,
-  TaskAction,
-  TaskInput,
-  TaskReady,
-} from '../../../src/runtime/core/task-input.js';
 import { pluginsWith } from '../../control/orchestrate/objects.js';
 import { REGISTRATION } from '../../control/support.js';
 import { addressOf, Counts, idOf } from './counts.js';
 import { type Host, LATENCY_MS, LinkEnd } from './link.js';
 import type { FleetManager } from './manager.js';
+import { SimulatedTasks } from './tasks.js';
 import { uncounted } from './thread-time.js';
 import type { VirtualTime } from './virtual-time.js';
 
 const HEARTBEAT_MS = 5_000;
 const RETRY_MS = 2_000;
-/** A task of the host runtime takes about this long for each action, with the confirmations of other nodes. */
-const ACTION_MS: Partial<Record<TaskAction['kind'], number>> = {
-  prepare: 100,
-  wire: 100,
-  start: 50,
-  announce: 200,
-  drain: 350,
-  stop: 50,
-  remove: 20,
-};
 
 /** Managers send one buffer to all their sessions, which is parsed once. */
 const parsed = new WeakMap<Buffer, ManagerMessage>();
@@ -50,7 +33,7 @@ function parse(frame: Buffer): ManagerMessage {
 }
 
 /**
- * A node's session and its real `TaskCore`, on a runtime that only takes time. It counts the tables that all nodes share
+ * A node's session and its tasks. It counts the tables that all nodes share
  * but does not keep them: a thousand copies would not fit into one process.
  */
 export class FleetWorker implements Host {
@@ -66,7 +49,7 @@ export class FleetWorker implements Host {
   readonly #time: VirtualTime;
   readonly #prng: Prng;
   readonly #choose: () => FleetManager;
-  readonly #tasks: CoreDriver<TaskInput, TaskReady>;
+  readonly #tasks: SimulatedTasks;
   readonly #reports: TaskReports;
   #tables: AssignmentTables | undefined;
   #link: LinkEnd | undefined;
@@ -89,25 +72,22 @@ export class FleetWorker implements Host {
     this.#time = time;
     this.#prng = prng;
     this.#choose = choose;
-    const core = new TaskCore(
-      { preparesMax: 8, prepareSlotMs: 5_000, isolatedMs: 60_000 },
-      new Map(),
-    );
-    this.#tasks = new CoreDriver(
-      core,
-      (ready) => this.#perform(ready),
-      () => time.nowMs,
-    );
     this.#reports = new TaskReports({
       send: (reports) =>
         new Promise((resolve, reject) => {
           this.#pending = { resolve, reject };
           this.#send({ kind: 'status', request: 1, reports });
         }),
-      committed: (reports) =>
-        this.#tasks.input({ kind: 'acknowledged', ids: reports.map(({ taskId }) => taskId) }),
+      committed: (reports) => this.#tasks.onCommitted(reports),
     });
-    this.#tasks.input({ kind: 'found', runtime: 'host', tasks: [] });
+    this.#tasks = new SimulatedTasks({
+      prng,
+      after: (delayMs, act) => time.after(delayMs, this, act),
+      report: (reports) => {
+        this.counts.steps += 1;
+        this.#reports.add(reports);
+      },
+    });
   }
 
   start(): void {
@@ -152,7 +132,7 @@ export class FleetWorker implements Host {
     this.#link = undefined;
     this.#reports.pause();
     this.#pending?.reject();
-    this.#tasks.input({ kind: 'managers', isReachable: false });
+    this.#tasks.setReachable(false);
     setTimeout(() => this.#connect(), this.#prng.nextBelow(200));
   }
 
@@ -184,7 +164,7 @@ export class FleetWorker implements Host {
     if (message.kind === 'welcome') {
       this.#isBare = false;
       this.#reports.resume();
-      this.#tasks.input({ kind: 'managers', isReachable: true });
+      this.#tasks.setReachable(true);
     } else if (message.kind === 'probe') this.#send({ kind: 'heartbeat' });
     else if (message.kind === 'answer') this.#pending?.resolve();
     else if (message.kind === 'refused') this.#pending?.reject();
@@ -194,34 +174,7 @@ export class FleetWorker implements Host {
       this.#tables = applyAssignmentChange(message.reset ? undefined : this.#tables, own);
       if (own.tasks === undefined || this.#tables === undefined) return;
       this.#reports.keep(this.#tables.tasks);
-      const tasks = [...this.#tables.tasks.values()].map((task) => ({
-        task,
-        runtime: 'host' as const,
-      }));
-      this.#tasks.input({ kind: 'assignments', tasks, isConfirmed: true });
+      this.#tasks.assign(this.#tables.tasks.values());
     }
-  }
-
-  #perform({ actions, reports }: TaskReady): void {
-    this.counts.steps += 1;
-    for (const one of actions) {
-      if (one.kind === 'unwire' || one.kind === 'cancel') continue;
-      const { id, action, kind } = one;
-      const outcome: ActionOutcome =
-        kind === 'prepare'
-          ? { kind: 'prepared', containerId: id, netns: id }
-          : kind === 'start'
-            ? { kind: 'started', containerId: id, pid: 1, health: 'none' }
-            : { kind: 'done' };
-      const tookMs = (ACTION_MS[kind] ?? 0) * (0.75 + this.#prng.nextFloat() / 2);
-      this.#time.after(tookMs, this, () => {
-        if (kind === 'stop') this.#tasks.input({ kind: 'exited', id, exitCode: 0 });
-        this.#tasks.input({ kind: 'done', id, action, outcome });
-      });
-    }
-    const atMs = Date.now();
-    this.#reports.add(
-      reports.map(({ id, status }) => ({ taskId: id, status: { ...status, atMs } })),
-    );
   }
 }

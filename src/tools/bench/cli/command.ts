@@ -15,6 +15,7 @@ const PROGRAMS: Readonly<Record<string, string>> = {
   services: 'Compare creating, scaling, updating and healing services with Docker Swarm',
   updates: 'Measure the outage and duration of updates, on a LAN and behind a slow link',
   scale: 'Measure the cost of changes in large swarms, and of an idle agent',
+  fleet: 'Measure the cost of deploying to 20 and 200 simulated sites',
   gossip: 'Compare failure detection and propagation with serf and memberlist',
   join: 'Measure the cost of an endpoint record, and the time to join a swarm and a network',
   raft: 'Compare writes, failover and snapshot installation of the raft log with etcd',

@@ -1,0 +1,67 @@
+/** A real manager behind the real API, in this process, without the agent's gossip and data plane. */
+import { join } from 'node:path';
+import type { OwnNode } from '../../src/agent/swarm/swarm-view.js';
+import { type ApiBackend, ApiServer } from '../../src/api/index.js';
+import { silentLogger as log } from '../../src/base/logger.js';
+import { createManager, ManagerSession, type NodeRegistration } from '../../src/control/index.js';
+import { fleetsOnNode } from '../../src/features/fleets/node.js';
+import { MANAGER_FEATURES } from '../../src/features/manager.js';
+import { levelOf, SUPPORTED_LEVEL } from '../../src/model/feature-level.js';
+import { FakeBackend } from '../../test/api/fake-backend.js';
+import { REGISTRATION } from '../../test/control/support.js';
+import { freePort } from '../../test/support/free-port.js';
+
+export const registrationOf = (hostname: string): NodeRegistration => ({
+  ...REGISTRATION,
+  description: { ...REGISTRATION.description, hostname, featureLevel: SUPPORTED_LEVEL },
+});
+
+export async function openSwarm(dir: string) {
+  const dataDir = join(dir, 'manager');
+  const address = { address: '127.0.0.1', port: await freePort() };
+  const node = { ...registrationOf('manager'), availability: 'drain' } as const;
+  const { manager, identity } = await createManager({
+    dataDir,
+    listen: address,
+    advertise: address,
+    log,
+    onFatal: (error) => {
+      throw error;
+    },
+    features: MANAGER_FEATURES,
+    clusterSpec: {},
+    node,
+  });
+  const session = await ManagerSession.open({
+    identity,
+    managers: [address],
+    localManager: () => address,
+    registration: () => node,
+    dataDir,
+    log,
+  });
+  const fake = FakeBackend.manager();
+  const real: Partial<ApiBackend> = {
+    manager,
+    swarm: () => ({ ...fake.local, nodeId: identity.nodeId, cluster: manager.cluster() }),
+    freshen: () => manager.fresh().then(() => ({})),
+    networks: () => manager.networks(),
+    attachments: () => manager.attachments(),
+    status: async () => ({ featureLevel: { current: levelOf(manager.cluster()) } }),
+  };
+  const backend = new Proxy(fake, {
+    get: (target, key: keyof ApiBackend) => real[key] ?? bind(target, Reflect.get(target, key)),
+  });
+  const socketPath = join(dir, 'api.sock');
+  const { routes = [] } = fleetsOnNode.open({ node: { manager } as OwnNode } as never);
+  const api = await ApiServer.listen({ socketPath }, { backend, log, routes });
+  const close = async () => {
+    await api.close();
+    await session.close();
+    await manager.close();
+  };
+  return { manager, address, socketPath, close };
+}
+
+const bind = (target: object, value: unknown) =>
+  typeof value === 'function' ? value.bind(target) : value;
