@@ -25,7 +25,8 @@ import { nameInstance } from './names.js';
 /** A manager has this interface. */
 export interface FleetSource extends TaskSource {
   nodes(): readonly SiteNode[];
-  services(): readonly ServiceObject[];
+  /** @param stack The services of other stacks may be left out. */
+  services(stack?: string): readonly ServiceObject[];
   stacks(): readonly StackRow[];
 }
 
@@ -49,7 +50,9 @@ const siteOf = (service: ServiceObject | undefined) =>
 /** Sorted by name. */
 export function listFleets(source: FleetSource, query: FleetQuery): Fleet[] {
   const names = new Map<string, string | undefined>();
-  const members = source.services().filter((one) => {
+  // A rollout asks for each of its sites many times.
+  const instance = query.name && query.key && query.site && nameInstance(query.name, query.site);
+  const members = source.services(instance || undefined).filter((one) => {
     const { 'shoal.fleet': name, [NAMESPACE_LABEL]: stack } = one.spec.labels;
     if (!name || (query.name ?? name) !== name) return false;
     // Any deployer can set the labels, but only in its own stacks.

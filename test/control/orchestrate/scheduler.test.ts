@@ -328,3 +328,31 @@ t.test('spreads over as many preferences as a stored spec can have', async (t) =
   const spreadOver = Array.from({ length: 4_096 }, (_, i) => `node.labels.l${i}`);
   t.equal(cluster.schedule(4, placement({ spreadOver })), 'a b a b');
 });
+
+t.test("a site's task is matched against that site's nodes only", async (t) => {
+  const at = (name: string, site: string, state: NodeObject['state'] = 'ready'): NodeObject => {
+    const node = nodeOf(name);
+    const description = { ...node.description, featureLevel: 12 };
+    return { ...node, description, state, spec: { ...node.spec, labels: { site } } };
+  };
+  const cluster = new TestCluster([at('a', 'Berlin', 'down'), at('b', 'paris'), at('c', 'lyon')]);
+  const groupAt = (site: string, constraints = [`node.labels.site==${site}`]) => {
+    const task = taskOf('one');
+    const spec = { ...task.spec, placement: { constraints } };
+    const scope = { loads: cluster.loads, view: new TestView(), prng: new Prng(7), nowMs: 0 };
+    return new GroupScheduler(
+      { ...task, spec, serviceLabels: { 'shoal.site': `site=${site}` } },
+      scope,
+    );
+  };
+  t.equal(groupAt('berlin').explain(), '1 node not available for new tasks');
+  t.match(
+    groupAt('rome').explain(),
+    /constraints not satisfied on 2 nodes/,
+    'a site without nodes',
+  );
+  t.equal(groupAt('berlin', []).next()?.nodeId, 'b', 'a task from before the constraint');
+  const moved = at('c', 'berlin');
+  cluster.loads.setNode(moved.id, moved);
+  t.equal(groupAt('berlin').next()?.nodeId, 'c');
+});

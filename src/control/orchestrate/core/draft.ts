@@ -104,6 +104,10 @@ export class AssumedLoads {
     this.#loads = loads;
   }
 
+  candidates({ spec }: ServiceObject): NodeObject[] {
+    return Array.from(this.#loads.candidates(spec.labels, spec.task.placement), ({ node }) => node);
+  }
+
   move(before: TaskObject | undefined, after: TaskObject | undefined): void {
     this.#loads.move(before, after);
     this.#moves.push([before, after]);
@@ -366,6 +370,14 @@ export class Draft {
     if (creation !== undefined) creation.task = { ...creation.task, status };
     else this.push({ kind: 'task_status', id: task.id, status });
     this.#set(task, { ...task, status });
+  }
+
+  /** Returns all nodes that the service's constraints may allow, and perhaps others. */
+  candidates(): NodeObject[] {
+    const { service, scope } = this;
+    return 'shoal.site' in service.spec.labels
+      ? this.#loads.candidates(service)
+      : [...scope.view.nodes()];
   }
 
   remove(task: TaskObject): void {

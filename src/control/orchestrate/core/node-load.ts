@@ -1,7 +1,11 @@
 import { addCount, entryOf, setOrDelete } from '../../../base/collections.js';
+import { type Placement, parseConstraint, satisfies } from '../../../model/constraint.js';
+import { readLabel } from '../../../model/labels.js';
 import { compareTaskStates, isTerminal, type TaskObject } from '../../../model/service-model.js';
+import { constraintOfSite } from '../../../model/sites.js';
 import type {
   GenericResource,
+  Labels,
   NodeId,
   NodeObject,
   ServiceId,
@@ -158,6 +162,8 @@ function findOverlap(a: TaskObject, b: TaskObject): TaskObject {
 export class NodeLoads {
   readonly #loads = new Map<NodeId, NodeLoad>();
   readonly #active: ActiveTasks = new Map();
+  /** The nodes that satisfy each site's constraint. Cleared when any node changes. */
+  readonly #bySite = new Map<string, readonly (NodeLoad & { readonly node: NodeObject })[]>();
 
   get(id: NodeId): NodeLoad | undefined {
     return this.#loads.get(id);
@@ -169,6 +175,24 @@ export class NodeLoads {
       if (load.node !== undefined) yield load as NodeLoad & { readonly node: NodeObject };
   }
 
+  /**
+   * Returns the nodes of a service's site if its placement requires one, and else all. The tasks of an offline site are
+   * tried again after most changes, which must not cost time for every other site.
+   */
+  candidates(labels: Labels, placement: Placement | undefined) {
+    const site = readLabel('shoal.site', labels);
+    const text = site && constraintOfSite(site);
+    if (text === undefined || !placement?.constraints?.includes(text)) return this.all();
+    const loads = entryOf(this.#bySite, text, () => {
+      const parsed = parseConstraint(text);
+      return [...this.all()].filter(
+        ({ node }) => typeof parsed === 'string' || satisfies(node, parsed),
+      );
+    });
+    // Without a node, the constraint is what explains a pending task.
+    return loads.length === 0 ? this.all() : loads.values();
+  }
+
   /** Drops removed nodes without active tasks. */
   prune(isNode: (id: NodeId) => boolean): void {
     for (const [id, load] of this.#loads)
@@ -177,6 +201,7 @@ export class NodeLoads {
 
   setNode(id: NodeId, node: NodeObject | undefined): void {
     this.#of(id).node = node;
+    this.#bySite.clear();
   }
 
   move(before: TaskObject | undefined, after: TaskObject | undefined): void {

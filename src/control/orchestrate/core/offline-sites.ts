@@ -13,7 +13,7 @@ import { isAllowed, Outdated } from './outdated.js';
 import { isDown, isUntried, isWanted, type Slot, slotRows } from './task-state.js';
 
 function areAllNodesDown(draft: Draft): boolean {
-  const allowed = [...draft.scope.view.nodes()].filter((node) => isAllowed(draft, node));
+  const allowed = draft.candidates().filter((node) => isAllowed(draft, node));
   return allowed.length > 0 && allowed.every(isDown);
 }
 

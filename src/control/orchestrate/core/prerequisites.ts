@@ -58,11 +58,12 @@ export const describeUnmet = ({ isHold, text }: UnmetPrerequisite): string =>
   writeReason(isHold ? 'siteHeld' : 'awaitsDependency', { lack: text });
 
 /** A site that was offline during a rollout may return while it is held. A rollback is a recovery, and never waits. */
-function findHold({ service, scope }: Draft): UnmetPrerequisite | undefined {
+function findHold(draft: Draft): UnmetPrerequisite | undefined {
+  const { service } = draft;
   const fleet = readLabel('shoal.fleet', service.spec.labels);
   const site = readLabel('shoal.site', service.spec.labels);
   if (fleet === undefined || site === undefined || service.isReturning) return undefined;
-  for (const { spec, description, hasLeft } of scope.view.nodes())
+  for (const { spec, description, hasLeft } of draft.candidates())
     if (!hasLeft && isAtSite(spec.labels, site) && holdsFleet(spec.labels, fleet))
       return {
         awaited: [],

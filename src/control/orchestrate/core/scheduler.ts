@@ -160,7 +160,8 @@ export class GroupScheduler {
   explain(id?: NodeId): string {
     if (id === undefined && this.#explanation !== undefined) return this.#explanation;
     const only = id === undefined ? undefined : this.#scope.loads.get(id);
-    const loads = id === undefined ? this.#scope.loads.all() : only?.node ? [only] : [];
+    const loads =
+      id === undefined ? candidatesOf(this.#task, this.#scope) : only?.node ? [only] : [];
     const explanation = explainMisfits(this.#filters, loads as Iterable<KnownNodeLoad>);
     // Cache the explanation: all tasks of this service version have the same requirements.
     if (id === undefined) this.#explanation = explanation;
@@ -180,7 +181,7 @@ export class GroupScheduler {
       isVacated: scope.isVacated,
     });
     const keys = spec.placement?.spreadOver?.slice(0, PREFERENCES_MAX) ?? [];
-    for (const load of this.#scope.loads.all()) {
+    for (const load of candidatesOf(this.#task, scope)) {
       const path =
         keys.length === 0 ? keys : keys.flatMap((key) => labelOf(load.node, key)?.value ?? []);
       root.add(load, path);
@@ -188,6 +189,9 @@ export class GroupScheduler {
     return root;
   }
 }
+
+const candidatesOf = ({ serviceLabels, spec }: TaskObject, { loads }: SchedulerScope) =>
+  loads.candidates(serviceLabels, spec.placement);
 
 function levelNeedsOf(task: TaskObject, view: SchedulerScope['view']): LevelNeed[] {
   // Prefer the service's current labels: a label change does not replace tasks, so the task's copy may be stale.
@@ -228,7 +232,7 @@ type Ranking = ((a: KnownNodeLoad, b: KnownNodeLoad) => number) | Prng;
 function rankingOf(strategy: Strategy, task: TaskObject, scope: SchedulerScope): Ranking {
   if (strategy === 'random') return scope.prng;
   const failures = new Map<KnownNodeLoad, number>();
-  for (const load of scope.loads.all()) {
+  for (const load of candidatesOf(task, scope)) {
     const recent = load.recentFailures(task, scope.nowMs);
     if (recent >= FAILURES_TOLERATED) failures.set(load, recent);
   }

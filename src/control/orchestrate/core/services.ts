@@ -81,7 +81,6 @@ function needsTask(draft: Draft, node: NodeObject): boolean {
 
 /** Runs one task on each node that satisfies the constraints. */
 export function reconcileGlobal(draft: Draft): ReadonlySet<TaskId> {
-  const { view } = draft.scope;
   for (const rows of slotRows(draft).values())
     for (const { id } of rows) {
       // Stopping one task of a switchover can stop the other.
@@ -102,7 +101,7 @@ export function reconcileGlobal(draft: Draft): ReadonlySet<TaskId> {
   const frozen: Slot[] = [];
   const isUnfit = findUnfitNodes(draft);
   const findKept = keepInVacantSlots(draft);
-  for (const node of view.nodes()) {
+  for (const node of draft.candidates()) {
     if (!needsTask(draft, node)) continue;
     const slot = slots.get(node.id);
     if (slot !== undefined && awaitsRuntime(draft, node, slot)) {
