@@ -6,6 +6,7 @@ import {
   checkNoFleetFlags,
   FLEET_FLAGS,
   type FleetFlags,
+  PARALLEL_FLAG,
   SITE_FLAG,
 } from '../../features/fleets/cli/flags.js';
 import { NAMESPACE_LABEL } from '../../model/service-model.js';
@@ -230,8 +231,8 @@ async function rollBack(
   const to = flags.to === undefined ? undefined : Number(flags.to);
   await runInterruptibly(name, flags, loadSteps, async (api, options) => {
     const { isFleet, rollBackFleet } = await loadFleets();
-    if (flags.site || (await isFleet(api, name)))
-      await rollBackFleet(api, name, to, flags.site, options);
+    if (flags.site || flags.parallel || (await isFleet(api, name)))
+      await rollBackFleet(api, name, to, flags, options);
     else await rollBackStack(api, name, to, options);
   });
 }
@@ -380,12 +381,13 @@ Repeat the command to continue an interrupted rollout.`)
       'number of the release (default: the last earlier one that did not fail)',
     )
     .option(...SITE_FLAG)
+    .option(...PARALLEL_FLAG)
     .option('--wait', 'wait until the release is running and serving requests, or has failed')
     .option('--wait-timeout <duration>', 'timeout for each service', `${WAIT_SECONDS}s`)
     .option(...REGISTRY_AUTH_FLAG)
     .option('-q, --quiet', 'suppress progress output')
     .notes(`Services that were added since are removed, and removed ones return. Volumes are not touched, and migrations and
-other services that run once do not run again. In a fleet, the default is to withdraw its newest release.`)
+other services that run once do not run again. A fleet's rollback withdraws its newest release, and always waits.`)
     .examples('shoal stack rollback --wait shop', 'shoal stack rollback --to 7 shop')
     .agentAction((name, flags) => rollBack(name, flags, loadSteps));
   stack

@@ -24,8 +24,10 @@ export interface DeployOptions extends ImageOptions, PlanOptions {
   readonly continueAnyway?: boolean;
   /** Wait until this deployment runs and is served, or has failed. */
   readonly wait: boolean;
-  /** The stack's nodes are offline, so nothing can be waited for. The managers order the services instead. */
-  readonly isOffline?: boolean;
+  /** These services wait for offline nodes, so nothing waits for them. The managers order them instead. */
+  readonly unreachable?: ReadonlySet<string> | 'all';
+  /** Recorded as the release's cause, unless it fails itself: why a rollback was made. */
+  readonly reason?: string | undefined;
   /** The release has failed if any wait ends in an error, even a timeout, because the caller will roll it back. */
   readonly isStrict?: boolean;
   /** Several stacks that share this get the same digest for each image. */
@@ -127,7 +129,7 @@ async function runDeployment(
         : !isNewest || (isWritten && ids[kind].has(name));
     if (hasChanges)
       await removeOldBlobs(api, stack.name, options.steps, isUnwanted).catch(ignoreCliError);
-    await lock?.end(result);
+    await lock?.end(result && { ...(options.reason && { cause: options.reason }), ...result });
   }
 }
 
@@ -137,8 +139,9 @@ async function writeStack(
   { stack, newNetworks, routeUpdates, blobs, ids, pruned, services }: Deployment,
   watch: DeployWatch | undefined,
   createdBlobs: Set<string>,
-  { print, waiting, steps, continueAnyway, isOffline }: DeployOptions,
+  { print, waiting, steps, continueAnyway, unreachable }: DeployOptions,
 ): Promise<void> {
+  const isReachable = (name: string) => unreachable !== 'all' && !unreachable?.has(name);
   const createdNetworks: string[] = [];
   try {
     // First, so that nothing has changed if the caller may not change routes.
@@ -161,15 +164,18 @@ async function writeStack(
       await about('', api.remove('services', ID));
     }
     // A renamed database must not start on its files while the old one still writes them.
-    for (const { ID, Spec } of isOffline ? [] : pruned)
+    for (const { ID, Spec } of pruned.filter(({ Spec }) => isReachable(Spec.Name)))
       if (Spec.TaskTemplate.ContainerSpec.Mounts?.some((one) => one.Source && !one.ReadOnly))
         await awaitStopped(api, stack.name, waiting, ID);
-    const ordered = isOffline ? services.map((one) => ({ ...one, dependsOn: [] })) : services;
+    const ordered = services.map((one) =>
+      isReachable(one.name) ? one : { ...one, dependsOn: [] },
+    );
     for await (const service of whenReady(api, ordered, waiting)) {
       const spec = await withVersions(service.spec, ids, steps);
       await about(service.where, deployService(api, { ...service, spec }, print));
       if (continueAnyway) await about(service.where, api.continueUpdate(service.name));
-      await watch?.add(service, service.isKept ? service.present : undefined);
+      if (isReachable(service.name))
+        await watch?.add(service, service.isKept ? service.present : undefined);
     }
   } catch (error) {
     for (const id of createdNetworks) await api.removeIfUnused('networks', id);

@@ -131,12 +131,16 @@ async function describeUpdate(
 }
 
 function nameTasks(service: string, tasks: readonly PresentTask[]): string {
-  const names = tasks.map(({ slot, node }) => {
-    const name = slot > 0 ? `${service}.${slot}` : service;
-    if (node === undefined) return name;
-    const state = node.Status.State === 'ready' ? '' : ' (offline)';
-    return `${name} on ${node.Description.Hostname}${state}`;
-  });
+  // A replica on an offline node also has a task that waits for another node.
+  const placed = new Set(tasks.flatMap(({ slot, node }) => (node ? slot : [])));
+  const names = tasks
+    .filter(({ slot, node }) => node || !placed.has(slot))
+    .map(({ slot, node }) => {
+      const name = slot > 0 ? `${service}.${slot}` : service;
+      if (node === undefined) return name;
+      const state = node.Status.State === 'ready' ? '' : ' (offline)';
+      return `${name} on ${node.Description.Hostname}${state}`;
+    });
   // During an update, a replica has two tasks.
   return listSome([...new Set(names)].sort(compareNames), TASKS_NAMED_MAX);
 }

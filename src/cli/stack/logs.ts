@@ -1,9 +1,9 @@
 /** `stack logs`: the logs of a stack's or a fleet's services, which the manager merges into one stream. */
 import { compareNames } from '../../base/compare-names.js';
 import { listSome } from '../../base/list-some.js';
+import { slugOf } from '../../model/fleets/names.js';
 import { readLabel } from '../../model/labels.js';
 import { NAMESPACE_LABEL } from '../../model/service-model.js';
-import { foldSiteValue } from '../../model/sites.js';
 import { LOG_SERVICES_MAX } from '../../model/task-process.js';
 import { isNotFound } from '../client/agent-client.js';
 import type { ServiceJson } from '../client/docker-json.js';
@@ -48,7 +48,7 @@ export function selectServices<One extends Service>(
   const known = own.flatMap((one) => siteOf(one) ?? []);
   if (sites.length > 0 && known.length === 0)
     throw usage(`${stack} is not a fleet, so it has no sites: omit --site`);
-  const isAt = (one: One, site: string) => foldSiteValue(siteOf(one) ?? '') === foldSiteValue(site);
+  const isAt = (one: One, site: string) => slugOf(siteOf(one) ?? '') === slugOf(site);
   for (const site of sites)
     if (!own.some((one) => isAt(one, site)))
       throw refusedWith(404, `${stack} has no site ${site}: its sites are ${listOnce(known)}`);

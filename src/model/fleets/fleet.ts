@@ -3,6 +3,7 @@
 import { spanText } from '../../base/docker-units.js';
 import { listSome } from '../../base/list-some.js';
 import { readLabel } from '../labels.js';
+import type { ReleaseResult } from '../releases.js';
 import type { Labels } from '../swarm-model.js';
 
 /** What needs a person comes first. docs/reference/fleets.md explains each state. */
@@ -41,6 +42,10 @@ export interface FleetSite {
   readonly offlineNodes: readonly string[];
   /** An update cannot finish until a node returns, is made active, or loses its hold. */
   readonly awaitsNodes: boolean;
+  /** The services that this is true of. Absent if it is true of all, or of none. */
+  readonly blockedServices?: readonly string[];
+  /** The last crash of a task that this release had started, and that had outlasted its monitor period. */
+  readonly crash?: { readonly atMs: number; readonly text: string };
   /** When the last of the offline nodes was lost, by the managers' clock. */
   readonly offlineSinceMs?: number;
   /** While it serves: no release was written, and no task has started, since this time. */
@@ -58,6 +63,9 @@ export interface FleetRelease {
   readonly sites: number;
   /** Why it has failed at a site, if it has. */
   readonly cause?: string;
+  readonly outcome: ReleaseResult['outcome'] | 'withdrawn';
+  /** The settings that it changed at the first site, such as `web: image`. */
+  readonly changes: readonly string[];
   readonly images: readonly string[];
 }
 

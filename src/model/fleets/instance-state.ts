@@ -3,8 +3,9 @@ import { hasReleaseFailed, type Release } from '../releases.js';
 import type { ServiceObject, TaskObject } from '../service-model.js';
 import { isSameSpec } from '../spec-changes.js';
 import type { NodeObject } from '../swarm-model.js';
-import { hasCause } from '../task-causes.js';
+import { hasCause, isInterruption } from '../task-causes.js';
 import { isFailedState, isLive } from '../task-predicates.js';
+import { resolveUpdate } from '../update-config.js';
 import { type BehindReplica, isRolledBackAlone } from '../updates/behind.js';
 import { isSame } from '../updates/outdated.js';
 import { readUpdateState } from '../updates/verdict.js';
@@ -40,6 +41,8 @@ type InstanceState = Pick<
   | 'nextRelease'
   | 'isModified'
   | 'awaitsNodes'
+  | 'blockedServices'
+  | 'crash'
   | 'servingSinceMs'
 >;
 
@@ -74,16 +77,25 @@ export function describeInstance(source: TaskSource, instance: Instance): Instan
   const hasReturned = current !== newest || current?.origin.kind === 'rollback';
   const states = services
     .filter((one) => !one.job?.schedule && !(hasReturned && runsOnce(one)))
-    .map((one) => describeService(source, one, nodes));
+    .map((one) => ({ name: one.spec.name, ...describeService(source, one, nodes) }));
+  const blocked = states.flatMap(({ name, awaitsNodes }) => (awaitsNodes ? name : []));
   const worst = PRECEDENCE.flatMap((state) => states.filter((one) => one.state === state))[0];
   const numberOf = (one: Release | undefined) => one && findFleetRelease(releases, one);
   const failure = hasReturned && current === newest ? releases.at(-2) : newest;
-  const cause =
+  // A release that had succeeded, and was rolled back for a later failure, has its cause in the rollback.
+  const reason =
     failure && hasReleaseFailed(failure)
-      ? `release ${numberOf(failure) ?? failure.number}: ${failure.cause ?? failure.outcome}`
-      : undefined;
+      ? (failure.cause ?? failure.outcome)
+      : hasReturned
+        ? newest?.cause
+        : undefined;
+  const cause = failure && reason && `release ${numberOf(failure) ?? failure.number}: ${reason}`;
   const { state, detail } = chooseState(worst, nodes, cause, hasReturned);
-  const isBehind = state === 'pending' || state === 'updating';
+  const crash = findCrash(source, services, current?.atMs ?? 0);
+  const isBehind =
+    state === 'pending' ||
+    state === 'updating' ||
+    (state === 'failed' && services.some(({ id }) => source.listBehind(id).length > 0));
   const running = isBehind ? findRunningRelease(source, instance, current) : current;
   const [release, next] = [numberOf(running), numberOf(current)];
   return {
@@ -96,7 +108,9 @@ export function describeInstance(source: TaskSource, instance: Instance): Instan
         failure: { release: numberOf(failure) ?? 0, atMs: failure.changedAtMs },
       }),
     isModified: release !== undefined && running?.origin.fleetRelease === undefined,
-    awaitsNodes: !nodes.some(canTakeTasks) || states.some((one) => one.awaitsNodes),
+    awaitsNodes: !nodes.some(canTakeTasks) || blocked.length > 0,
+    ...(blocked.length > 0 && { blockedServices: blocked }),
+    ...(crash && { crash }),
     ...((state === 'serving' || state === 'rolled-back') && {
       servingSinceMs: findLastChangeMs(source, instance),
     }),
@@ -237,6 +251,26 @@ function findRunningRelease(
     .map((release) => ({ release, count: countTasks(release) }))
     .sort((a, b) => b.count - a.count || b.release.number - a.release.number);
   return best?.count ? best.release : earlier.length === 0 ? undefined : current;
+}
+
+function findCrash(
+  source: TaskSource,
+  services: readonly ServiceObject[],
+  sinceMs: number,
+): FleetSite['crash'] {
+  const crashes = services
+    .filter((one) => !runsOnce(one))
+    .flatMap((service) =>
+      source.tasksOfService(service.id).flatMap((task) => {
+        const { status, createdAtMs, runningAtMs = Infinity, endedAtMs = status.atMs } = task;
+        const isLate = () => endedAtMs - runningAtMs >= resolveUpdate(service.spec).monitorMs;
+        const hasCrashed =
+          status.state === 'failed' && createdAtMs >= sinceMs && !isInterruption(status);
+        if (!hasCrashed || !isLate() || !source.isUpToDate(service, task)) return [];
+        return { atMs: endedAtMs, text: `${service.spec.name}: ${status.error}` };
+      }),
+    );
+  return crashes.sort((a, b) => b.atMs - a.atMs)[0];
 }
 
 function findLastChangeMs(source: TaskSource, { services, releases }: Instance): number {

@@ -2,7 +2,7 @@
 import { entryOf, groupBy } from '../../base/collections.js';
 import { compareNames } from '../../base/compare-names.js';
 import { readLabel } from '../labels.js';
-import { hasReleaseFailed, type StackRow } from '../releases.js';
+import { describeChange, hasReleaseFailed, type StackRow } from '../releases.js';
 import { NAMESPACE_LABEL, type ServiceObject } from '../service-model.js';
 import { foldSiteValue } from '../sites.js';
 import {
@@ -43,6 +43,7 @@ export interface FleetQuery {
 }
 
 const FAILURE_SHOWN_MS = 3_600_000;
+const CRASH_SHOWN_MS = 600_000;
 
 const siteOf = (service: ServiceObject | undefined) =>
   service && readLabel('shoal.site', service.spec.labels);
@@ -112,6 +113,9 @@ function describeFleet(source: FleetSource, members: Members, query: FleetQuery)
   });
   const newest = found.reduce((most, { release = 0 }) => Math.max(most, release), 0);
   const sites = found.map((one) => {
+    const { crash, state } = one;
+    if (state === 'serving' && crash && query.nowMs - crash.atMs < CRASH_SHOWN_MS)
+      return { ...one, detail: `restarted after a crash: ${crash.text}` };
     // A site that serves what the others do is no exception, once its failure is no longer news.
     const { detail: _, ...rest } = one;
     const isOver =
@@ -144,26 +148,37 @@ function describeNodes(nodes: readonly SiteNode[], fleet: string, { findLossMs }
 function listReleases(sites: readonly FleetSite[], rows: Members['rows']): FleetRelease[] {
   const running = groupBy(sites, ({ release }) => release);
   const made = sites
-    .flatMap(({ stack = '' }) => rows.get(stack)?.releases ?? [])
-    .filter(({ origin }) => origin.fleetRelease !== undefined)
-    .sort((a, b) => a.atMs - b.atMs);
-  return [...groupBy(made, ({ origin }) => origin.fleetRelease ?? 0)]
-    .flatMap(([number, all]) => {
-      const [first] = all;
-      if (first === undefined) return [];
-      const { cause } = all.findLast(hasReleaseFailed) ?? {};
-      const { by } = first.origin;
+    .flatMap(({ stack = '' }) =>
+      (rows.get(stack)?.releases ?? []).map((release, at, all) => {
+        const next = all[at + 1];
+        return { stack, release, undoneBy: next?.origin.kind === 'rollback' ? next : undefined };
+      }),
+    )
+    .filter(({ release }) => release.origin.fleetRelease !== undefined)
+    .sort((a, b) => a.release.atMs - b.release.atMs);
+  return [...groupBy(made, ({ release }) => release.origin.fleetRelease ?? 0)]
+    .map(([number, all]): FleetRelease => {
+      const [{ stack, release: first }] = all;
+      const causes = all.flatMap(
+        ({ release, undoneBy }) => (hasReleaseFailed(release) ? release : undoneBy)?.cause ?? [],
+      );
+      const [cause] = causes.slice(-1);
       // A release that has failed or was interrupted has only the services that were written until then.
-      const { services } = all.find(({ outcome }) => outcome === 'succeeded') ?? first;
-      const images = [...new Set(services.map(({ spec }) => spec.task.container.image))];
+      const { services, outcome } =
+        all.find(({ release }) => release.outcome === 'succeeded')?.release ?? first;
       const count = running.get(number)?.length ?? 0;
+      const isUndone = count === 0 && all.some(({ undoneBy }) => undoneBy !== undefined);
       return {
         number,
         atMs: first.atMs,
-        ...(by && { by }),
+        ...(first.origin.by && { by: first.origin.by }),
         sites: count,
+        outcome: isUndone ? (cause ? 'rolled-back' : 'withdrawn') : outcome,
         ...(cause && { cause }),
-        images,
+        changes: first.changes.map((one) =>
+          describeChange({ ...one, service: one.service.slice(stack.length + 1) }),
+        ),
+        images: [...new Set(services.map(({ spec }) => spec.task.container.image))],
       };
     })
     .sort((a, b) => a.number - b.number);

@@ -19,7 +19,9 @@ const siteOf = (site: string, more: Partial<FleetSite> = {}): FleetSite => ({
 });
 const fleetOf = (sites: readonly FleetSite[]): Fleet => ({
   ...{ name: 'shop', key: 'site', nowMs: 3 * 3_600_000, sites },
-  releases: [{ number: 7, atMs: 0, sites: sites.length, images: [] }],
+  releases: [
+    { number: 7, atMs: 0, sites: sites.length, images: [], changes: [], outcome: 'succeeded' },
+  ],
 });
 const NODES = [
   { site: 'berlin', 'till-count': '4' },

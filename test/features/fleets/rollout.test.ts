@@ -6,7 +6,7 @@ import { planWork } from '../../../src/features/fleets/core/work.js';
 import { findReturnTarget } from '../../../src/model/fleets/releases.js';
 import { fc } from '../../support/properties.js';
 
-const BEHAVIOURS = ['passes', 'fails', 'offline', 'lost', 'returns'] as const;
+const BEHAVIOURS = ['passes', 'fails', 'offline', 'lost', 'returns', 'relapses'] as const;
 type Behaviour = (typeof BEHAVIOURS)[number];
 type Site = { name: string; isCanary: boolean; behaviour: Behaviour; turns: number };
 
@@ -26,6 +26,7 @@ async function run(sites: readonly Site[], parallel: number, failuresMax: number
         const outcome: SiteOutcome = (
           {
             passes: { kind: 'passed' },
+            relapses: { kind: 'passed' },
             fails: { kind: 'failed', cause: 'exit 1' },
             offline: { kind: 'offline', isWritten: false },
             lost: { kind: 'offline', isWritten: isFirst },
@@ -36,6 +37,19 @@ async function run(sites: readonly Site[], parallel: number, failuresMax: number
         )[site.behaviour];
         events.push({ site, what: outcome.kind });
         return outcome;
+      },
+      async findRelapses(passed) {
+        const found = passed.filter(
+          (site) =>
+            site.behaviour === 'relapses' &&
+            !events.some((one) => one.site === site && one.what === 'failed'),
+        );
+        await nextTurn();
+        const news = found.filter(
+          (site) => !events.some((one) => one.site === site && one.what === 'failed'),
+        );
+        events.push(...news.map((site) => ({ site, what: 'failed' as const })));
+        return news.map((site) => ({ site, cause: 'exit 1' }));
       },
       assign: async (site) => void events.push({ site, what: 'assign' }),
       withdraw: async (site) => void events.push({ site, what: 'withdraw' }),
@@ -94,9 +108,18 @@ t.test('the invariants of a rollout hold for any mix of sites', async (t) => {
           sitesWith('failed').every((one) => withdrawn.includes(one)),
           'failed sites are rolled back',
         );
-        holds(!sitesWith('passed').some((one) => withdrawn.includes(one)), 'good sites stay');
+        holds(
+          sitesWith('passed').every(
+            (one) => withdrawn.includes(one) === (one.behaviour === 'relapses'),
+          ) || stoppedBy === 'canary-failed',
+          'good sites stay',
+        );
         if (stoppedBy === undefined) {
-          const done = [...sitesWith('passed'), ...sitesWith('failed'), ...sitesWith('assign')];
+          const done = [
+            ...sitesWith('passed').filter(({ behaviour }) => behaviour !== 'relapses'),
+            ...sitesWith('failed'),
+            ...sitesWith('assign'),
+          ];
           holds(
             done.length === sites.length && new Set(done).size === sites.length,
             'each site once',
@@ -155,7 +178,12 @@ const site = (release: number | undefined, hasChanges: boolean, more = {}) => ({
 });
 const plan = (newest: number, sites: readonly ReturnType<typeof site>[], canaries: string[] = []) =>
   planWork(
-    { releases: [{ number: newest, atMs: 0, sites: 0, images: [] }], nowMs: 40 },
+    {
+      releases: [
+        { number: newest, atMs: 0, sites: 0, images: [], changes: [], outcome: 'succeeded' },
+      ],
+      nowMs: 40,
+    },
     sites.map((one, at) => ({ ...one, name: 'abc'[at] ?? '' })),
     new Set(canaries),
     60,
@@ -218,6 +246,8 @@ t.test('a repeated rollout keeps its number, and a changed file gets the next', 
     ['a new site', 7, [site(7, false), site(undefined, true)], 7],
     ['only an offline site has it', 7, [site(6, false, { nextRelease: 7 }), site(6, true)], 7],
     ['undoing a manual change', 7, [site(7, false), site(7, true, { isModified: true })], 7],
+    ['a new site after a failed canary', 7, [site(6, false), site(undefined, true)], 6],
+    ['an older file', 7, [site(6, false), site(7, true)], 8],
     ['after a withdrawal', 7, [site(6, true), site(6, false)], 8],
   ] as const)
     t.equal(plan(newest, sites).release, number, title);
@@ -241,6 +271,7 @@ t.test('a site returns to what it ran, never to a failed or withdrawn release', 
   const target = (goal: Parameters<typeof findReturnTarget>[1], count = history.length) =>
     findReturnTarget(history.slice(0, count), goal)?.number;
   t.equal(target({ before: 6 }, 3), 2, 'the manual fix is kept');
+  t.equal(target({ before: 4, keeps: 2 }, 2), 2, 'undoing the manual fix has failed');
   t.equal(target({ before: 7 }), 4);
   t.equal(target({ before: 9 }), 4);
   t.equal(target({ before: 4 }), undefined);

@@ -56,6 +56,7 @@ const release = (
     atMs: number,
     changedAtMs: number,
     services: [{ spec: specOf(version) }],
+    changes: [],
   },
   ...(outcome === 'failed' && { cause: 'web: exit 1' }),
 });
@@ -101,7 +102,7 @@ function describe({
   const site = listFleets(source as never, { nowMs })[0]?.sites[0];
   if (site === undefined) return undefined;
   const next = site.nextRelease ? `>${site.nextRelease}` : '';
-  return `${site.state} ${site.release ?? '-'}${next}${site.isModified ? ' modified' : ''}${site.awaitsNodes ? ' awaits' : ''}`;
+  return `${site.state} ${site.release ?? '-'}${next}${site.crash ? ' crashed' : ''}${site.isModified ? ' modified' : ''}${site.awaitsNodes ? ' awaits' : ''}`;
 }
 
 const [UP, DOWN] = [node('n1'), node('n2', 'down')];
@@ -169,10 +170,31 @@ const SCENES: readonly (readonly [string | undefined, Scene])[] = [
     },
   ],
   [
-    'failed 7',
+    'failed 6>7',
     { tasks: [task(6, 'running', 'n1', { skips: { specVersion: 7, evidence: 'exit 1' } })] },
   ],
   ['serving 6', { tasks: [task(6, 'running', 'n1')], version: 6, releases: FAILED, nowMs: 4e6 }],
+  [
+    'serving 7 crashed',
+    {
+      tasks: [
+        task(7, 'running', 'n1'),
+        task(7, 'failed', 'n1', { runningAtMs: 0, endedAtMs: 6000 }),
+      ],
+    },
+  ],
+  [
+    'rolled-back 6',
+    {
+      tasks: [task(6, 'running', 'n1')],
+      version: 6,
+      releases: [
+        release(1, 6),
+        release(2, 7),
+        { ...release(3, 6, 'succeeded', { kind: 'rollback', fleetRelease: 6 }), cause: 'exit 1' },
+      ],
+    },
+  ],
   ['orphaned 7 awaits', { nodes: [node('n1', 'ready', 'active', {})], tasks: [] }],
   [undefined, { tasks: [task(7, 'running', 'n1')], stack: 'blog' }],
 ];

@@ -14,7 +14,7 @@ import { isSent } from '../../../cli/stack/update.js';
 import type { Fleet, FleetSite } from '../../../model/fleets/fleet.js';
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
 import { SITES_LEVEL } from '../../../model/sites.js';
-import { planWork } from '../core/work.js';
+import { findNewestRelease, planWork } from '../core/work.js';
 import { listBlindSpots } from './canary.js';
 import { checkFleetCapacity } from './capacity.js';
 import { checkSiteValues } from './conflicts.js';
@@ -48,9 +48,10 @@ export async function deployFleet(
 ): Promise<void> {
   const settings = parseFleetFlags(flags);
   const warn = withoutRepeats(all.warn);
-  const api = given.with({
-    warn: withoutRepeats((line) => console.error(`WARNING: ${printable(line)}`)),
-  });
+  // The managers' warnings about a service are the same at every site.
+  const ofInstance = new RegExp(`\\b${name.replaceAll('.', '\\.')}-[a-z0-9-]+_`, 'g');
+  const warnOnce = withoutRepeats((line) => console.error(`WARNING: ${printable(line)}`));
+  const api = given.with({ warn: (line) => warnOnce(line.replace(ofInstance, `${name}-*_`)) });
   const resolver = imageResolver(api, { ...all, warn }, all.waiting.signal);
   const options = { ...all, warn, resolver, isDryRun: flags.dryRun === true };
   const read = () => readSwarm(api, name, settings.key, warn);
@@ -233,11 +234,12 @@ function judge(
     );
   if (stoppedBy === 'canary-failed')
     throw specError('', `no other site was changed, because a canary failed: ${failed}`);
-  const undo = `'shoal stack rollback ${fleet.name}' withdraws the release from the other sites`;
+  const hasSpread = fleet.sites.some(({ state, release }) => state === 'serving' && release === findNewestRelease(fleet));
+  const undo = hasSpread ? `; 'shoal stack rollback ${fleet.name}' withdraws the release from the other sites` : '';
   if (stoppedBy === 'failures')
     throw specError(
       '',
-      `the rollout has stopped: ${failed}; ${undo}, and --max-failures lets it continue`,
+      `the rollout has stopped: ${failed}${undo}; --max-failures lets it continue`,
     );
   if (failed) throw specError('', `the rollout has finished with failures: ${failed}`);
   const isDown = ({ site, state, awaitsNodes }: FleetSite) =>

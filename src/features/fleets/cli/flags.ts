@@ -4,6 +4,11 @@ import { isSiteKey } from '../../../model/sites.js';
 
 export const SITE_FLAG = repeatable('--site <site>', 'in a fleet: only this site');
 
+export const PARALLEL_FLAG = [
+  '--parallel <count>',
+  'in a fleet: sites to update at a time (default: 10)',
+] as const;
+
 export const FLEET_FLAGS = [
   ['--per <label>', 'deploy a fleet: one instance of the stack for each value of this node label'],
   SITE_FLAG,
@@ -13,7 +18,7 @@ export const FLEET_FLAGS = [
   ],
   repeatable('--canary <site>', 'site that is updated and watched before all others'),
   ['--canary-time <duration>', 'time for which canaries must stay healthy (default: 1m)'],
-  ['--parallel <count>', 'sites to update at a time (default: 10)'],
+  PARALLEL_FLAG,
   [
     '--max-failures <count>',
     'sites that may fail before the rollout stops, or a share such as 5% (default: 0)',
@@ -38,20 +43,19 @@ export function checkNoFleetFlags(flags: FleetFlags): void {
     throw usage(`${flagOfKey(key)} needs --per, which names the node label of the sites`);
 }
 
+export function parseParallel({ parallel = `${PARALLEL_DEFAULT}` }: FleetFlags): number {
+  if (!/^[1-9]\d{0,2}$/.test(parallel) || Number(parallel) > PARALLEL_MAX)
+    throw usage(`--parallel must be a number from 1 to ${PARALLEL_MAX}, not '${parallel}'`);
+  return Number(parallel);
+}
+
 export function parseFleetFlags(flags: FleetFlags) {
-  const {
-    per = '',
-    canaryTime = '1m',
-    parallel = `${PARALLEL_DEFAULT}`,
-    maxFailures = '0',
-  } = flags;
+  const { per = '', canaryTime = '1m', maxFailures = '0' } = flags;
   const key = per.replace(/^node\.labels\./i, '');
   if (!isSiteKey(key))
     throw usage(`--per must be the name of a node label, such as site, not '${per}'`);
   if (flags.canaryTime !== undefined && flags.canary === undefined)
     throw usage('--canary-time needs --canary');
-  if (!/^[1-9]\d{0,2}$/.test(parallel) || Number(parallel) > PARALLEL_MAX)
-    throw usage(`--parallel must be a number from 1 to ${PARALLEL_MAX}, not '${parallel}'`);
   const [, amount, percent] = /^(\d{1,6}) ?(%)?$/.exec(maxFailures) ?? [];
   if (amount === undefined || (percent && Number(amount) > 100))
     throw usage(
@@ -60,7 +64,7 @@ export function parseFleetFlags(flags: FleetFlags) {
   return {
     key,
     canaryMs: parseDurationFlag('--canary-time', canaryTime, '0s', '168h'),
-    parallel: Number(parallel),
+    parallel: parseParallel(flags),
     failuresMaxOf: (sites: number) =>
       percent ? Math.floor((sites * Number(amount)) / 100) : Number(amount),
   };

@@ -10,7 +10,7 @@ import type { WaitOptions } from '../../../cli/stack/wait.js';
 import type { Fleet, FleetSite } from '../../../model/fleets/fleet.js';
 import { findNewestRelease } from '../core/work.js';
 import { createContext } from './context.js';
-import { PARALLEL_DEFAULT } from './flags.js';
+import { type FleetFlags, PARALLEL_DEFAULT, parseParallel } from './flags.js';
 import {
   NAMED_SITES_MAX,
   readFleet,
@@ -67,9 +67,11 @@ export async function rollBackFleet(
   api: SwarmApi,
   name: string,
   to: number | undefined,
-  names: readonly string[] | undefined,
+  flags: FleetFlags,
   options: DeployOptions,
 ): Promise<void> {
+  const names = flags.site;
+  const parallel = parseParallel(flags);
   const failures: { site: string; cause: string }[] = [];
   const newestOf = async (site?: string) =>
     findNewestRelease(
@@ -104,8 +106,8 @@ export async function rollBackFleet(
       lock,
       options,
     );
-    await drain([...work], PARALLEL_DEFAULT, async ({ site, stack, goal }) => {
-      const cause = await withdrawRelease(context, site, stack, goal, options.wait);
+    await drain([...work], parallel, async ({ site, stack, goal }) => {
+      const cause = await withdrawRelease(context, site, stack, goal);
       if (cause !== undefined) failures.push({ site, cause });
     });
     return work.length;

@@ -6,9 +6,14 @@ import type { NodeJson } from '../../../cli/client/docker-json.js';
 import type { SwarmApi } from '../../../cli/client/swarm-api.js';
 import type { DeployOptions } from '../../../cli/stack/deploy.js';
 import { describeDeployment } from '../../../cli/stack/dry-run.js';
-import type { Fleet } from '../../../model/fleets/fleet.js';
+import type { Fleet, FleetSite } from '../../../model/fleets/fleet.js';
 import { NAMED_SITES_MAX } from './fleet-api.js';
 import type { PlannedInstance } from './plan.js';
+
+function describeAbsence({ awaitsNodes, nodes, offlineNodes }: FleetSite): string {
+  if (offlineNodes.length === nodes.length) return 'offline, so on return';
+  return awaitsNodes ? 'partly when its nodes are available' : '';
+}
 
 /** Prints the changes of one site for all sites that get the same ones. */
 export async function previewSites(
@@ -30,7 +35,7 @@ export async function previewSites(
         .split(/[ ,;]/)
         .map((word) => (own.has(word) ? '' : word.replace(/-\d+$/, ''))),
     );
-    previews.push({ name, lines, isOffline: status.awaitsNodes, shape: shape.join(' ') });
+    previews.push({ name, lines, absence: describeAbsence(status), shape: shape.join(' ') });
   }
   const say = (line: string) => print(printable(line));
   const nameAll = (sites: readonly { readonly name: string }[]) =>
@@ -40,13 +45,10 @@ export async function previewSites(
     );
   for (const alike of groupBy(
     previews,
-    ({ shape, isOffline }) => `${isOffline && shape !== ''} ${shape}`,
+    ({ shape, absence }) => `${shape && absence} ${shape}`,
   ).values()) {
-    const [{ name, lines, isOffline }] = alike;
-    const notes = [
-      isOffline && 'offline, so on return',
-      alike.length > 1 && `shown for ${name}`,
-    ].filter(Boolean);
+    const [{ name, lines, absence }] = alike;
+    const notes = [absence, alike.length > 1 && `shown for ${name}`].filter(Boolean);
     if (lines.length === 0) say(`${nameAll(alike)}: up to date`);
     else say(`${nameAll(alike)}${notes.length > 0 ? ` (${notes.join('; ')})` : ''}:`);
     for (const line of lines) print(`  ${line}`);

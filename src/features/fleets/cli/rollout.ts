@@ -25,8 +25,13 @@ export type SiteOutcome =
 export interface RolloutEffects<Site> {
   /** Deploys the site and waits for the outcome, unless the site is offline. */
   deploy(site: Site): Promise<SiteOutcome>;
-  /** Writes the release without waiting. Returns why that has failed, if it has. */
+  /** Writes the release, and waits only for what can update now. Returns why that has failed, if it has. */
   assign(site: Site): Promise<string | undefined>;
+  /** Returns those of the sites that have failed since they passed. Unless `isLast`, it need not look every time. */
+  findRelapses(
+    passed: readonly Site[],
+    isLast: boolean,
+  ): Promise<readonly { readonly site: Site; readonly cause: string }[]>;
   withdraw(site: Site, outcome: SiteOutcome): Promise<void>;
 }
 
@@ -49,16 +54,29 @@ export async function rollOut<Site extends RolloutSite>(
   const failures: { site: string; cause: string }[] = [];
   /** The value says whether the site may have received the release. */
   const offline = new Map<Site, boolean>();
-  let passed = 0;
+  const passed = new Set<Site>();
+  let hasCanaryFailed = false;
+  const fail = async (site: Site, cause: string) => {
+    failures.push({ site: site.name, cause });
+    hasCanaryFailed ||= site.isCanary;
+    await effects.withdraw(site, { kind: 'failed', cause });
+  };
+  const hasFailed = () => hasCanaryFailed || failures.length > failuresMax;
+  const review = async (isLast: boolean) => {
+    const relapses = passed.size > 0 ? await effects.findRelapses([...passed], isLast) : [];
+    const news = relapses.filter(({ site }) => passed.delete(site));
+    // All are counted before any is awaited, so that no other site starts meanwhile.
+    await drain(news, news.length, ({ site, cause }) => fail(site, cause));
+  };
   const deploy = async (site: Site) => {
+    await review(false);
+    if (hasFailed()) return;
     const outcome = await effects.deploy(site);
     const wasWritten = offline.get(site) === true;
     offline.delete(site);
-    if (outcome.kind === 'passed') passed++;
+    if (outcome.kind === 'passed') passed.add(site);
     if (outcome.kind === 'offline') offline.set(site, wasWritten || outcome.isWritten);
-    if (outcome.kind !== 'failed') return;
-    failures.push({ site: site.name, cause: outcome.cause });
-    await effects.withdraw(site, outcome);
+    if (outcome.kind === 'failed') await fail(site, outcome.cause);
   };
   const stop = async (stoppedBy: NonNullable<RolloutResult['stoppedBy']>) => {
     for (const [site, isWritten] of offline)
@@ -67,25 +85,24 @@ export async function rollOut<Site extends RolloutSite>(
   };
 
   const canaries = sites.filter(({ isCanary }) => isCanary);
-  await drain([...canaries], parallel, deploy, () => failures.length > 0);
-  if (failures.length > 0) return stop('canary-failed');
-  if (canaries.length > 0 && passed === 0) return stop('canary-offline');
+  await drain([...canaries], parallel, deploy, hasFailed);
+  if (hasCanaryFailed) return stop('canary-failed');
+  if (canaries.length > 0 && passed.size === 0) return stop('canary-offline');
 
-  const hasFailed = () => failures.length > failuresMax;
   const others = sites.filter(({ isCanary }) => !isCanary);
   // Until one site has passed, sites go one at a time, so that a broken release reaches as few as the limit allows.
-  await drain(others, 1, deploy, () => passed > 0 || hasFailed());
+  await drain(others, 1, deploy, () => passed.size > 0 || hasFailed());
   await drain(others, parallel, deploy, hasFailed);
   // Some may have returned meanwhile.
   await drain([...offline.keys()], parallel, deploy, hasFailed);
-  if (hasFailed()) return stop('failures');
+  await review(true);
+  // If every site that was tried has failed, the release is not known to work anywhere.
+  if (hasFailed() || (passed.size === 0 && failures.length > 0)) return stop('failures');
   const assign = async (site: Site) => {
     const cause = await effects.assign(site);
-    if (cause !== undefined) failures.push({ site: site.name, cause });
+    if (cause !== undefined) await fail(site, cause);
   };
-  // If every site that was tried has failed, the release is not known to work anywhere.
-  if (passed === 0 && failures.length > 0) return stop('failures');
-  await drain([...offline.keys()], parallel, assign, () => false);
+  await drain([...offline.keys()], parallel, assign);
   return { failures };
 }
 

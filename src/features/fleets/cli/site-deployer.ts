@@ -1,6 +1,7 @@
 /** Deploys single sites for a rollout, each as an ordinary stack. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ServiceSpecJson } from '../../../cli/client/docker-json.js';
+import type { Stack } from '../../../cli/compose/convert.js';
 import { withLocation } from '../../../cli/compose/locations.js';
 import { CliError, ignoreCliError } from '../../../cli/error.js';
 import { changeStack, type DeployOptions } from '../../../cli/stack/deploy.js';
@@ -13,13 +14,16 @@ import {
   findReturnTarget,
   type ReturnGoal,
 } from '../../../model/fleets/releases.js';
-import type { SiteWork } from '../core/work.js';
+import { isGoodRelease } from '../../../model/releases.js';
+import { describeRelapse, type SiteWork } from '../core/work.js';
 import { soakStep } from './canary.js';
 import type { SiteContext } from './context.js';
 import { readFleet } from './fleet-api.js';
 import type { PlannedInstance } from './plan.js';
 import type { RolloutEffects, SiteOutcome } from './rollout.js';
 
+/** Reading all sites takes time in their number, so larger fleets are reviewed less often. */
+const REVIEW_MS_PER_SITE = 25;
 const WATCH_EVERY_MS = 1_000;
 /** All nodes are unknown for a moment after the managers' election, which must not end a site's wait. */
 const OFFLINE_GRACE_MS = 10_000;
@@ -94,12 +98,25 @@ export function createSiteEffects(
       throw withLocation(error, locations);
     });
   };
+  /** The time of each passed site's last crash, by the managers' clock. */
+  const crashesMs = new Map<RolloutInstance, number | undefined>();
+  let reviewAtMs = 0;
+  /** Returns the cause that the managers have recorded for this release. It lacks the advice to roll back. */
+  const readFailure = async ({ stack }: RolloutInstance) => {
+    const newest = (await context.api.stackHistory(stack.name))?.releases.at(-1);
+    return newest?.origin.fleetRelease === fleetRelease && newest.outcome === 'rolled-back'
+      ? newest.cause
+      : undefined;
+  };
   const attempt = async (site: RolloutInstance): Promise<SiteOutcome> => {
     const { name, deployment, soakMs } = site;
     const isOnline = async () => !isAway(await readSite(context, name));
     const before = await readSite(context, name);
     if (before?.isHeld) return { kind: 'held' };
     if (isAway(before)) return { kind: 'offline', isWritten: false };
+    // The canary's task has crashed while an interrupted command was not watching it.
+    if (site.isCanary && site.isOnTrial && !deployment.hasChanges && before?.crash)
+      return { kind: 'failed', cause: before.crash.text };
     say(name, deployment.hasChanges ? `deploying release ${fleetRelease}` : 'checking');
     const steps = [
       ...options.steps,
@@ -115,16 +132,14 @@ export function createSiteEffects(
         write(site, { ...own, steps, wait: true, isStrict: true }),
       );
       // The wait for a global service ignores offline nodes, even if no other is left.
-      return hasStayed && (await isOnline()) ? { kind: 'passed' } : offline;
+      const after = await readSite(context, name);
+      crashesMs.set(site, after?.crash?.atMs);
+      return hasStayed && !isAway(after) ? { kind: 'passed' } : offline;
     } catch (error) {
       const cause = readSiteError(error, context);
       const status = await readSite(context, name);
       if (isAway(status) && status?.state === 'pending') return offline;
-      // The release's cause lacks the advice to roll back, which happens next.
-      const newest = (await context.api.stackHistory(site.stack.name))?.releases.at(-1);
-      const isOwn =
-        newest?.origin.fleetRelease === fleetRelease && newest.outcome === 'rolled-back';
-      return { kind: 'failed', cause: (isOwn && newest.cause) || cause };
+      return { kind: 'failed', cause: (await readFailure(site)) ?? cause };
     }
   };
   return {
@@ -144,23 +159,60 @@ export function createSiteEffects(
       const handover = findVolumeHandover(site.deployment);
       if (handover !== undefined)
         return `it is offline, and ${handover}: deploy again when it is back, or without --prune`;
-      return write(site, { ...options, wait: false, isOffline: true }).then(
-        () => undefined,
-        (error) => readSiteError(error, context),
-      );
+      const blocked = (await readSite(context, site.name))?.blockedServices;
+      // A site with a node left updates its other services now, so those are judged.
+      const own: Partial<DeployOptions> =
+        blocked && site.deployment.hasChanges
+          ? {
+              wait: true,
+              isStrict: true,
+              unreachable: withDependants(site.stack, blocked),
+              steps: options.steps.map(({ wait: _, ...step }) => step),
+            }
+          : { wait: false, unreachable: 'all' };
+      try {
+        await write(site, { ...options, ...own });
+        return undefined;
+      } catch (error) {
+        const cause = readSiteError(error, context);
+        const { state, awaitsNodes } = (own.wait && (await readSite(context, site.name))) || {};
+        return awaitsNodes && state === 'pending' && !(await readFailure(site)) ? undefined : cause;
+      }
     },
-    async withdraw({ name, stack, isOnTrial }, outcome) {
+    async findRelapses(passed, isLast) {
+      if (!isLast && performance.now() < reviewAtMs) return [];
+      const { sites = [] } = (await readFleet(context.api, context.fleet.name)) ?? {};
+      reviewAtMs = performance.now() + REVIEW_MS_PER_SITE * sites.length;
+      const statuses = new Map(sites.map((one) => [one.site, one]));
+      return passed.flatMap((site) => {
+        const cause =
+          site.isOnTrial && describeRelapse(statuses.get(site.name), crashesMs.get(site));
+        if (cause) options.waiting.notify?.(`${site.name}: failed after its update: ${cause}`);
+        return cause ? { site, cause } : [];
+      });
+    },
+    async withdraw({ name, stack, isOnTrial, deployment, history }, outcome) {
       if (!isOnTrial) return;
+      // A site may get a release that it had before a manual change, and must not go further back than that.
+      const keeps = deployment.hasChanges ? history?.releases.findLast(isGoodRelease)?.number : undefined;
+      const reason = outcome.kind === 'failed' ? outcome.cause : undefined;
       const error = await withdrawRelease(
-        context,
+        { ...context, options: { ...options, reason } },
         name,
         stack.name,
-        { before: fleetRelease },
-        outcome.kind === 'failed',
+        { before: fleetRelease, keeps },
       );
       if (error !== undefined) options.waiting.notify?.(`${name}: not rolled back: ${error}`);
     },
   };
+}
+
+/** The managers hold a service until its dependencies are ready. @param names Of services in the stack. */
+function withDependants({ services }: Stack, names: readonly string[]): ReadonlySet<string> {
+  const all = new Set(names);
+  for (const { name, dependsOn } of services)
+    if (dependsOn.some(({ service }) => all.has(service))) all.add(name);
+  return all;
 }
 
 /** An offline node would start the new service while the pruned one still writes to the same files. */
@@ -187,7 +239,6 @@ export async function withdrawRelease(
   site: string,
   stack: string,
   goal: ReturnGoal,
-  waits: boolean,
 ): Promise<string | undefined> {
   const { snapshot, lock, options, say } = context;
   const api = snapshot.apiFor(stack, true);
@@ -212,8 +263,8 @@ export async function withdrawRelease(
     const rollBack = (own: DeployOptions) => rollBackStack(api, stack, target.number, own);
     const isDone =
       !isAway(status) &&
-      (await whileOnline(context, site, (own) => rollBack({ ...own, wait: waits })));
-    if (!isDone) await rollBack({ ...options, wait: false, isOffline: true });
+      (await whileOnline(context, site, (own) => rollBack({ ...own, wait: true })));
+    if (!isDone) await rollBack({ ...options, wait: false, unreachable: 'all' });
     return undefined;
   } catch (error) {
     return readSiteError(error, context);

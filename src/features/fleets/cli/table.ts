@@ -52,14 +52,27 @@ export function formatSites(
   return `${formatTable(header, rows)}\n'shoal stack sites --all ${fleet.name}' lists all ${fleet.sites.length} sites.`;
 }
 
+/** A release takes one line for each change or image. */
 export function formatFleetReleases({ releases, nowMs }: Fleet): string {
-  const rows = releases.map(({ number, atMs, by = '', sites, images, cause = '' }) => [
-    `${number}`,
-    ago(new Date(atMs).toISOString(), nowMs),
-    by,
-    `${sites}`,
-    images.map((one) => one.replace(/([0-9a-f]{12})[0-9a-f]{52}$/, '$1')).join(', '),
-    cause,
-  ]);
-  return formatTable(['RELEASE', 'CREATED', 'MADE BY', 'SITES', 'IMAGES', 'CAUSE'], rows);
+  const rows = releases.flatMap(
+    ({ number, atMs, by = '', outcome, sites, changes, images, cause = '' }) => {
+      const head = [
+        `${number}`,
+        ago(new Date(atMs).toISOString(), nowMs),
+        by,
+        outcome.replace('-', ' '),
+        `${sites}`,
+      ];
+      return Array.from({ length: Math.max(1, changes.length, images.length) }, (_, at) => [
+        ...head.map((cell) => (at === 0 ? cell : '')),
+        changes[at] ?? '',
+        images[at]?.replace(/([0-9a-f]{12})[0-9a-f]{52}$/, '$1') ?? '',
+        at === 0 ? cause : '',
+      ]);
+    },
+  );
+  return formatTable(
+    ['RELEASE', 'CREATED', 'MADE BY', 'OUTCOME', 'SITES', 'CHANGES', 'IMAGES', 'CAUSE'],
+    rows,
+  );
 }

@@ -25,8 +25,7 @@ export const findNewestRelease = ({ releases }: Pick<Fleet, 'releases'>): number
 
 const hasChanges = ({ deployment }: PlannedSite) => deployment.hasChanges;
 const lastOutcome = ({ history }: PlannedSite) => history?.releases.at(-1);
-const hasRelease = ({ status }: PlannedSite, number: number) =>
-  (status.nextRelease ?? status.release) === number;
+const releaseOf = ({ status }: PlannedSite) => status.nextRelease ?? status.release ?? 0;
 
 /** No command has seen the site's last release work. */
 function isUnconfirmed(site: PlannedSite): boolean {
@@ -35,19 +34,15 @@ function isUnconfirmed(site: PlannedSite): boolean {
 }
 
 /**
- * Continues the newest release if some site has it and needs no change, unless another site has all of it and does
- * need one.
+ * The sites that need no change tell which release the file is. It is a new one if there are none, or if a site that
+ * does need a change has all of that release, or a later one.
  */
 function chooseRelease(newest: number, sites: readonly PlannedSite[]): number {
-  const holders = sites.filter((one) => hasRelease(one, newest));
+  const known = sites.reduce((most, one) => (hasChanges(one) ? most : Math.max(most, releaseOf(one))), 0);
   const isIncomplete = (one: PlannedSite) =>
-    lastOutcome(one)?.outcome === 'interrupted' ||
-    one.status.isModified ||
-    one.status.state === 'failed';
-  const continues =
-    holders.some((one) => !hasChanges(one)) &&
-    holders.every((one) => !hasChanges(one) || isIncomplete(one));
-  return continues ? newest : newest + 1;
+    lastOutcome(one)?.outcome === 'interrupted' || one.status.isModified || one.status.state === 'failed';
+  const isBehind = (one: PlannedSite) => releaseOf(one) < known || (releaseOf(one) === known && isIncomplete(one));
+  return known > 0 && sites.filter(hasChanges).every(isBehind) ? known : newest + 1;
 }
 
 /** A site that matches the file is still watched if an earlier command has not seen the end of its update. */
@@ -71,7 +66,7 @@ export function planWork<Site extends PlannedSite>(
     sites.every((one) => !canaries.has(one.name) || !isOpen(one)) &&
     sites.some(
       (one) =>
-        !canaries.has(one.name) && one.status.state === 'serving' && hasRelease(one, release),
+        !canaries.has(one.name) && one.status.state === 'serving' && releaseOf(one) === release,
     );
   const work = sites.flatMap((site) => {
     const isCanary = canaries.has(site.name) && !isProven;
@@ -86,4 +81,14 @@ export function planWork<Site extends PlannedSite>(
   const rank = ({ status }: PlannedSite) =>
     Number(['failed', 'degraded', 'rolled-back'].includes(status.state));
   return { release, work: work.sort((a, b) => rank(a) - rank(b)) };
+}
+
+/** Returns why a site that has passed counts as failed after all. @param knownCrashMs Its last crash at that time. */
+export function describeRelapse(
+  status: Pick<FleetSite, 'state' | 'detail' | 'crash'> | undefined,
+  knownCrashMs: number | undefined,
+): string | undefined {
+  const { state, detail = state, crash } = status ?? {};
+  if (crash !== undefined && crash.atMs !== knownCrashMs) return crash.text;
+  return state === 'failed' || state === 'rolled-back' ? detail : undefined;
 }
