@@ -413,3 +413,10 @@ t.test(
     t.not(await refusalOf(inStack('shop-berlin', 'blog_a'), 'sites'), '');
   },
 );
+
+t.test('a deployer can name only its own stack as a fleet', async (t) => {
+  const inFleet = async (fleet: string) =>
+    create(await specOf(`deploy: {labels: {shoal.fleet: ${fleet}}}`));
+  t.equal(await refusalOf(await inFleet('shop')), '');
+  await expectNeeds(await inFleet('blog'), '', 'another fleet');
+});

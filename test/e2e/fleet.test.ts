@@ -257,7 +257,28 @@ t.test('a fleet of three sites', { skip: skipUnless('lab'), timeout: 600_000 }, 
     },
   );
 
+  await t.test('a site that crashes after it has passed stops the rollout', async (t) => {
+    put(
+      'slow.yml',
+      `services: {migrate: {command: [sh, -c, 'test "$$SITE" = berlin || sleep 6']}}`,
+    );
+    const { code, stderr } = await deploy(
+      'late2',
+      '-c',
+      join(folder, 'slow.yml'),
+      '--parallel',
+      '1',
+    );
+    t.equal(code, 1);
+    t.match(stderr, /berlin: failed after its update: shop-berlin_web: .*exit \(4\)/);
+    t.notOk(sitesThatRan('late2').includes('São Paulo'));
+    t.equal((await states())['berlin'], '7 rolled-back');
+  });
+
   await t.test('one site is rolled back or removed alone', async (t) => {
+    succeeded(t, await shoal('stack', 'rollback', 'shop'));
+    const { paris } = await states();
+    t.match(paris, /^7 /);
     succeeded(
       t,
       await shoal('stack', 'rollback', '--site', 'sao-paulo', '--to', '5', '--wait', 'shop'),
@@ -265,7 +286,7 @@ t.test('a fleet of three sites', { skip: skipUnless('lab'), timeout: 600_000 }, 
     succeeded(t, await shoal('stack', 'rm', '--site', 'Berlin', 'shop'));
     t.strictSame(await states(), {
       berlin: 'undefined absent',
-      paris: '7 serving',
+      paris,
       'São Paulo': '5 serving',
     });
     await untilProblems('note: shop is not deployed at site berlin');

@@ -56,7 +56,7 @@ export function listFleets(source: FleetSource, query: FleetQuery): Fleet[] {
   const members = source.services(instance || undefined).filter((one) => {
     const { 'shoal.fleet': name, [NAMESPACE_LABEL]: stack } = one.spec.labels;
     if (!name || (query.name ?? name) !== name) return false;
-    // Any deployer can set the labels, but only in its own stacks.
+    // Commands act on an instance's whole stack, so a stray label must not make one.
     const instanceOf = () => {
       const site = siteOf(one);
       return site && nameInstance(name, site.value);

@@ -25,7 +25,7 @@ const FREE_LABELS: ReadonlySet<string> = new Set<LabelName>([
   ...(['shoal.backup.dump', 'shoal.backup.restore', 'shoal.backup.per-node'] as const),
   ...(['shoal.backup.files', 'shoal.backup.exclude', 'shoal.backup.in-place'] as const),
   ...(['shoal.stack.spec-hash', 'shoal.stack.image-hash', 'shoal.import.constraint'] as const),
-  ...(['shoal.site', 'shoal.fleet', 'shoal.stack.after'] as const),
+  ...(['shoal.site', 'shoal.stack.after'] as const),
 ]);
 
 /** Agents and engines act on these labels. The exception is set by `shoal stack deploy`. */
@@ -44,6 +44,9 @@ export function labelViolations(scope: DeployerScope, stack: string | undefined)
     switch (name) {
       case NAMESPACE_LABEL:
         return labels[name] === stack ? [] : violation(`${what}, which names another stack`);
+      case 'shoal.fleet':
+        // Rules of policy admit a service by this label.
+        return scope.isOwn(labels[name]) ? [] : violation(`${what}, which names another stack`);
       case 'shoal.policy':
         return weakens(
           Object.keys(ofSwarm).some(isPolicyLabel) && strictness(labels) < strictness(ofSwarm),

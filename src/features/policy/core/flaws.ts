@@ -5,7 +5,7 @@ import { readLabel } from '../../../model/labels.js';
 import { formatAcceptRule, isPolicyLabel } from '../../../model/policy-rules.js';
 import { NAMESPACE_LABEL } from '../../../model/service-model.js';
 import type { Labels } from '../../../model/swarm-model.js';
-import { resolveSource } from './policy.js';
+import { listFleetSources, resolveSource } from './policy.js';
 
 const FLAWS_MAX = 64;
 
@@ -36,6 +36,7 @@ export function findPolicyFlaws(
 ): PolicyFlaw[] {
   const byName = new Map(services.map((service) => [service.name, service]));
   const stacks = new Set(services.flatMap(({ labels }) => labels[NAMESPACE_LABEL] ?? []));
+  const ofFleets = new Set(services.flatMap(({ name, labels }) => listFleetSources(name, labels)));
   const flaws: PolicyFlaw[] = services.flatMap(({ name, containerLabels }) =>
     Object.keys(containerLabels)
       .filter(isPolicyLabel)
@@ -62,6 +63,7 @@ export function findPolicyFlaws(
       const stack = labels[NAMESPACE_LABEL];
       const source = resolveSource({ ...rule, scope, stack }, (one) => byName.get(one)?.labels);
       if (source.kind !== 'service' && source.kind !== 'stack') continue;
+      if (ofFleets.has(`${source.kind}:${source.name}`)) continue;
       const about = (text: string) => ({
         scope,
         name,

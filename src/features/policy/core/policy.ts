@@ -93,9 +93,22 @@ export function resolveSource({ source, stack }: ScopedRule, find: FindService):
   return { kind: 'service', name: isInStack ? inStack : source.name };
 }
 
+/**
+ * Returns the sources, as `KIND:NAME`, that name a fleet's service at all sites: `stack:shop` and `service:shop_web` for
+ * `shop-berlin_web`. Only those who may deploy `shop` itself can set the label.
+ */
+export function listFleetSources(name: string, labels: Labels | undefined): string[] {
+  const { 'shoal.fleet': fleet, [NAMESPACE_LABEL]: stack } = labels ?? {};
+  if (!fleet || !name.startsWith(`${stack}_`)) return [];
+  return [`stack:${fleet}`, `service:${fleet}${name.slice(stack?.length)}`];
+}
+
 function namesSource(rule: ScopedRule, identity: Identity, find: FindService): boolean {
   const source = resolveSource(rule, find);
   if (source.kind === 'any') return true;
+  const ofFleet =
+    identity.kind === 'service' ? listFleetSources(identity.name, find(identity.name)) : [];
+  if (ofFleet.includes(`${source.kind}:${source.name}`)) return true;
   if (source.kind === 'stack')
     return identity.kind === 'service' && find(identity.name)?.[NAMESPACE_LABEL] === source.name;
   return identity.kind === source.kind && identity.name === source.name;

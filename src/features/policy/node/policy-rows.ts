@@ -17,6 +17,7 @@ import {
   type Identity,
   type IdentityKey,
   identifyEndpoint,
+  listFleetSources,
   type Policy,
   parsePolicyIdentity,
   readIngressPolicy,
@@ -45,6 +46,8 @@ interface Written {
   readonly lookups: ReadonlySet<string>;
 }
 
+type ListMembers = (source: string) => readonly string[];
+
 const serviceKey = (name: string) => formatIdentity({ kind: 'service', name });
 const macKey = ({ vni, mac }: Place) => `${vni} ${mac}`;
 
@@ -64,7 +67,10 @@ export class PolicyRows implements TableFollower {
   readonly #claimsByIdentity = new MultiMap<IdentityKey, Claim>();
   readonly #localByIdentity = new MultiMap<IdentityKey, Claim>();
   readonly #written = new Map<IdentityKey, Written>();
-  /** Lists the identities whose rules have looked up a service's name. */
+  /** The services of fleets by the sources that name them at all sites, and the reverse. */
+  readonly #members = new MultiMap<string, string>();
+  readonly #fleetSources = new Map<string, readonly string[]>();
+  /** Lists the identities whose rules have looked up a service's name, or the members of a source. */
   readonly #readers = new MultiMap<string, IdentityKey>();
   readonly #rowsByNetwork = new MultiMap<string, string>();
   readonly #changedMacs = new Map<string, Place>();
@@ -100,6 +106,18 @@ export class PolicyRows implements TableFollower {
     this.#changedIdentities.add(serviceKey(name));
     if (known?.[NAMESPACE_LABEL] !== this.#find(name)?.[NAMESPACE_LABEL])
       this.#onStackChanged(name);
+    this.#syncMember(name);
+  }
+
+  #syncMember(name: string): void {
+    const before = this.#fleetSources.get(name) ?? [];
+    const after = listFleetSources(name, this.#find(name));
+    if (before.join() === after.join()) return;
+    setOrDelete(this.#fleetSources, name, after.length > 0 ? after : undefined);
+    for (const source of before) this.#members.set(source, name, false);
+    for (const source of after) this.#members.set(source, name);
+    for (const source of [...before, ...after])
+      for (const reader of this.#readers.get(source)) this.#changedIdentities.add(reader);
   }
 
   networksChanged(): void {
@@ -148,6 +166,7 @@ export class PolicyRows implements TableFollower {
   }
 
   #onStackChanged(name: string): void {
+    this.#syncMember(name);
     for (const reader of this.#readers.get(name)) this.#changedIdentities.add(reader);
     for (const claim of this.#claimsByIdentity.get(serviceKey(name)))
       this.#changedMacs.set(macKey(claim), claim);
@@ -184,8 +203,12 @@ export class PolicyRows implements TableFollower {
       lookups.add(name);
       return this.#find(name);
     };
+    const listMembers: ListMembers = (source) => {
+      lookups.add(source);
+      return [...this.#members.get(source)].sort();
+    };
     const rows = new Map<string, { networkId: string; json: string }>();
-    for (const [networkId, row] of this.#derive(identity, find)) {
+    for (const [networkId, row] of this.#derive(identity, find, listMembers)) {
       const key = `${row.vni} ${identity}`;
       const json = JSON.stringify(row);
       rows.set(key, { networkId, json });
@@ -202,7 +225,11 @@ export class PolicyRows implements TableFollower {
   }
 
   /** A service has a policy on each of its networks that this node takes part in, because its clients may run here. */
-  *#derive(key: IdentityKey, find: FindService): Generator<[networkId: string, IdentityPolicy]> {
+  *#derive(
+    key: IdentityKey,
+    find: FindService,
+    listMembers: ListMembers,
+  ): Generator<[networkId: string, IdentityPolicy]> {
     const identity = parsePolicyIdentity(key);
     if (identity.kind === 'ingress' || identity.kind === 'gateway') return;
     const service = identity.kind === 'service' ? this.#services.get(identity.name) : undefined;
@@ -220,7 +247,10 @@ export class PolicyRows implements TableFollower {
         : readPolicy({ ...labels, network: spec.labels });
       if (policy === undefined) continue;
       const vips = service === undefined || spec.ingress ? [] : vipsOn(service, id);
-      yield [id, { vni, identity: key, mode: policy.mode, rules: rulesOf(policy, find), vips }];
+      yield [
+        id,
+        { vni, identity: key, mode: policy.mode, rules: rulesOf(policy, find, listMembers), vips },
+      ];
     }
   }
 
@@ -235,11 +265,19 @@ export class PolicyRows implements TableFollower {
   }
 }
 
-function rulesOf({ rules, isIngressNetwork }: Policy, find: FindService): PolicyRule[] {
+function rulesOf(
+  { rules, isIngressNetwork }: Policy,
+  find: FindService,
+  listMembers: ListMembers,
+): PolicyRule[] {
   if (isIngressNetwork) return [{ source: formatIdentity({ kind: 'ingress' }) }];
-  return rules.map((rule) => {
+  return rules.flatMap((rule) => {
     const source = resolveSource(rule, find);
     const key = source.kind === 'any' ? ANY_SOURCE : `${source.kind}:${source.name}`;
-    return { source: key, ports: rule.ports };
+    // An identity has only one group, so a fleet's services are listed one by one.
+    return [key, ...listMembers(key).map(serviceKey)].map((one) => ({
+      source: one,
+      ports: rule.ports,
+    }));
   });
 }

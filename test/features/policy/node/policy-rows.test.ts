@@ -103,11 +103,13 @@ t.test('the rows decide as the reference function does, after any changes', asyn
   const pick = <Item>(...items: Item[]) => items[prng.nextBelow(items.length)] as Item;
   const names = ['shop_api', 'shop_db', 'api', 'db'];
   const rule = () =>
-    pick('api', 'db', 'service:api', 'shop_db', 'stack:shop', 'any') + pick('', ':80', ':udp');
+    pick('api', 'db', 'service:api', 'shop_db', 'stack:shop', 'stack:all', 'all_db', 'any') +
+    pick('', ':80', ':udp');
   const labels = (chance: number): Labels => ({
     ...(prng.chance(chance) && { 'shoal.accept': `${rule()},${rule()}` }),
     ...(prng.chance(chance / 2) && { 'shoal.policy': pick('audit', 'enforce', 'off') }),
     ...(prng.chance(0.7) && { [NAMESPACE_LABEL]: 'shop' }),
+    ...(prng.chance(0.5) && { 'shoal.fleet': 'all' }),
   });
   const node = new TestNode();
   const tasks = new Map<number, string>();
@@ -217,3 +219,23 @@ t.test('on the ingress network a protected task accepts only the nodes', async (
   t.hasStrict(node.policyOf('db'), { rules: [{ source: 'ingress' }] });
   t.strictSame(node.policyOf('db')?.vips, []);
 });
+
+t.test(
+  "a fleet's name admits its services at all sites, and no stack with a similar name",
+  async (t) => {
+    const services: Record<string, Labels> = {
+      'shop-a_web': { [NAMESPACE_LABEL]: 'shop-a', 'shoal.fleet': 'shop' },
+      'shop-a_db': { [NAMESPACE_LABEL]: 'shop-a', 'shoal.fleet': 'shop' },
+      'shop-dev_web': { [NAMESPACE_LABEL]: 'shop-dev' },
+    };
+    const admitted = (rule: string) =>
+      Object.keys(services).filter((name) => {
+        const policy = readPolicy({ service: { 'shoal.accept': rule }, network: {}, swarm: {} });
+        const attempt = { source: { kind: 'service', name }, protocol: 'tcp', port: 80 } as const;
+        return evaluatePolicy(policy, attempt, (one) => services[one]).verdict === 'allowed';
+      });
+    t.strictSame(admitted('stack:shop'), ['shop-a_web', 'shop-a_db']);
+    t.strictSame(admitted('service:shop_web'), ['shop-a_web']);
+    t.strictSame(admitted('stack:shop-dev'), ['shop-dev_web']);
+  },
+);
