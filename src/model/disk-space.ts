@@ -33,7 +33,7 @@ export function findScarceResource(
 
 /** What each bulk writer must leave free: 10 % of the disk, capped at `bytesMax`, and a percentage of the inodes. */
 const RESERVES = {
-  /** A backup's temporary copy and a staged restore, which duplicate a tree beside the live data. */
+  /** A backup's temporary copy and a restore drill, which duplicate a tree beside the live data. */
   copy: { bytesMax: 4 * GIB, inodePercent: 5 },
   /** Image blobs and spooled dumps, which are few files. */
   blob: { bytesMax: 2 * GIB, inodePercent: 0 },

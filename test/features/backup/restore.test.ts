@@ -79,10 +79,6 @@ t.test('incomplete data is never installed', async (t) => {
     workspace.stage(async () => {}, signal),
     /the backup lacks a/,
   );
-  await t.rejects(
-    new Workspace(store, { ...JOB, bytes: 2 ** 60 }).stage(extract, signal),
-    /free some space/,
-  );
   await workspace.stage(extract, signal);
   await store.remove(nameStaged(JOB, 'a'));
   await t.rejects(workspace.install(), /removed by a prune/);

@@ -62,7 +62,12 @@ export async function extractSnapshot(
     return [];
   } catch (error) {
     if (!isResticError(error, 'other')) throw error;
-    if (errors.failure !== undefined) throw new Error(`restic cannot restore ${errors.failure}`);
+    if (errors.failure !== undefined) {
+      const upgrade =
+        version < SINCE.sparse ? ', or use restic 0.15 or later if files are sparse' : '';
+      const remedy = /no space left/.test(errors.failure) ? `: free some space${upgrade}` : '';
+      throw new Error(`restic cannot restore ${errors.failure}${remedy}`);
+    }
     if (!errors.isOnlyMetadata) throw error;
   }
   // restic skips `--verify` after any error. A dry run compares the same hashes.

@@ -70,6 +70,7 @@ export class Transit {
     parts: TransitParts,
     signal: AbortSignal,
     work: (transit: Transit) => Promise<Result>,
+    isRecovery = false,
   ): Promise<Result> {
     const { description } = parts.node;
     if (levelOf(description) < UNTRUSTED_LEVEL)
@@ -85,12 +86,10 @@ export class Transit {
     };
     await withScratch(parts.host.config.dataDir, 'disk', (path) =>
       withTimeLimit(TRANSFER_MS_MAX, [signal], (timed) =>
-        keepReserve(
-          [path],
-          timed,
-          (limited) => run(path, limited),
-          "the manager's copy for an untrusted node",
-        ),
+        keepReserve([path], timed, (limited) => run(path, limited), {
+          isRecovery,
+          subject: "the manager's copy for an untrusted node",
+        }),
       ),
     ).catch((error) => {
       // A disk that runs low afterwards does not undo a finished backup or restore.

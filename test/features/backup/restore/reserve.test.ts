@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import fs, { mkdirSync } from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import { nameStaged } from '../../../../src/features/backup/restore/core/staging.js';
 import { Workspace } from '../../../../src/features/backup/restore/node/workspace.js';
@@ -38,32 +39,42 @@ function openDisks(t: Test) {
 
 const extract = async (directory: string) => mkdirSync(join(directory, 'a'));
 
-t.test('a restore or drill starts only if the backup fits beside the reserve', async (t) => {
-  const { store, disk } = openDisks(t);
-  for (const isDrill of [false, true]) {
-    const stage = (bytes: number) =>
-      new Workspace(store, { ...JOB, isDrill, bytes }).stage(extract, signal);
-    await t.resolves(stage(700));
-    await t.rejects(stage(701), /needs 701 B, and must leave 100 B.* has 800 B/);
+const DRILL = { ...JOB, isDrill: true };
+
+t.test('no margin refuses a restore, and no apparent size refuses a drill', async (t) => {
+  const { store, disk, bindDisk, dir } = openDisks(t);
+  await t.resolves(new Workspace(store, { ...DRILL, bytes: 5_000 }).stage(extract, signal));
+  for (const scarce of [{ bavail: 5 }, { bavail: 800, ffree: 4 }]) {
+    for (const one of [disk, bindDisk]) Object.assign(one, scarce);
+    for (const source of ['a', join(dir, 'bind')])
+      for (const bytes of [5, 5_000]) {
+        const job = { ...JOB, bytes, sources: [{ name: 'a', source }] };
+        await t.resolves(new Workspace(store, job).stage(extract, signal));
+      }
+    await t.rejects(new Workspace(store, DRILL).stage(extract, signal), SHORTAGE);
   }
-  disk.ffree = 4;
-  await t.rejects(new Workspace(store, JOB).stage(extract, signal), / 4 inodes free/);
 });
 
-t.test('a download or a load is cancelled when the disk reaches the reserve', async (t) => {
+t.test('a drill is cancelled at the reserve, and a restore before the disk is full', async (t) => {
   const { store, disk } = openDisks(t);
-  const fill = async (_path: string, limited: AbortSignal) => {
-    disk.bavail = 99;
-    await once(limited, 'abort');
-    throw new Error('killed');
-  };
-  await t.rejects(new Workspace(store, JOB).stage(fill, signal), SHORTAGE);
-
+  for (const [base, bavail, error] of [
+    [DRILL, 99, SHORTAGE],
+    [JOB, 7, /needs more than the 800 B that are free.*free some space/],
+  ] as const) {
+    const job = { ...base, bytes: 801 };
+    const fill = async (_path: string, limited: AbortSignal) => {
+      disk.bavail = bavail;
+      await once(limited, 'abort');
+      throw new Error('killed');
+    };
+    disk.bavail = 800;
+    await t.rejects(new Workspace(store, job).stage(fill, signal), error);
+    disk.bavail = 800;
+    await store.create(nameStaged(job, 'a'), {});
+    await t.rejects(new Workspace(store, { ...job, isDump: true }).load(fill, signal), error);
+  }
   disk.bavail = 800;
-  await store.create(nameStaged(JOB, 'a'), {});
-  const workspace = new Workspace(store, { ...JOB, isDump: true });
-  await t.rejects(workspace.load(fill, signal), SHORTAGE);
-  disk.bavail = 800;
+  const workspace = new Workspace(store, { ...DRILL, isDump: true });
   await t.rejects(
     workspace.load(() => Promise.reject(new Error('bad dump')), signal),
     /bad dump/,
@@ -72,10 +83,12 @@ t.test('a download or a load is cancelled when the disk reaches the reserve', as
   await t.rejects(workspace.load(fillQuickly, signal), SHORTAGE, 'also between two polls');
 });
 
-t.test("a bind mount's own disk keeps its reserve", async (t) => {
-  const { store, bindDisk, dir } = openDisks(t);
-  const job = { ...JOB, sources: [{ name: 'a', source: join(dir, 'bind') }] };
-  await t.resolves(new Workspace(store, job).stage(extract, signal));
-  bindDisk.bavail = 99;
-  await t.rejects(new Workspace(store, job).stage(extract, signal), SHORTAGE);
+t.test('a restore that is known to fit may use the last byte', async (t) => {
+  const { store, disk } = openDisks(t);
+  const fill = async (path: string, limited: AbortSignal) => {
+    disk.bavail = 0;
+    await delay(300, undefined, { signal: limited });
+    await extract(path);
+  };
+  await t.resolves(new Workspace(store, { ...JOB, bytes: 800 }).stage(fill, signal));
 });

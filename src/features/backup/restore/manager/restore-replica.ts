@@ -66,7 +66,7 @@ async function restore(
   const { backup, job } = plan;
   const node = chooseNode(agent.node.manager, job, request);
   if (!isUntrusted(node)) return restoreOn(agent, node, plan, signal);
-  return Transit.open(gatherParts(agent, node, job.access), signal, async (transit) => {
+  const relay = async (transit: Transit) => {
     await transit.fetch(backup);
     const { dataSnapshot, filesSnapshot } = (await findBackup(transit.local, backup.id)) ?? {};
     if (dataSnapshot === undefined)
@@ -79,7 +79,8 @@ async function restore(
         signal,
       ),
     );
-  });
+  };
+  return Transit.open(gatherParts(agent, node, job.access), signal, relay, !job.isDrill);
 }
 
 async function restoreOn(

@@ -1,42 +1,58 @@
-/** A restore writes to the disk of the live data, so it leaves the same reserve free as a backup's temporary copy. */
+/**
+ * Keeps a restore from filling the disk of the live data. The space that it needs is not known in advance: a backup's
+ * size counts the holes of sparse files and each hard link, and a dump grows when it is loaded. So the disk is watched.
+ */
 import { sizeText } from '../../../../base/docker-units.js';
 import { abortWith } from '../../../../base/io/abort-with.js';
-import { findReserveBreach, reserveBytesOf } from '../../../../model/disk-space.js';
+import { type DiskSpace, findReserveBreach, reserveBytesOf } from '../../../../model/disk-space.js';
 import { measureSpace } from '../../../../model/io/measure-space.js';
 
 const POLL_MS = 250;
+const FLOOR_BYTES_MAX = 64 << 20;
 
-/** Rejects if writing `bytes` would use up the reserve. */
-export async function checkReserve(
-  path: string,
-  bytes: number,
-  subject = 'the restore',
-): Promise<void> {
-  const disk = await measureSpace(path);
-  if (findReserveBreach(disk, 'copy', bytes) === undefined) return;
-  const needs = bytes > 0 ? `needs ${sizeText(bytes)}, and ` : '';
-  throw new Error(
-    `${subject} ${needs}must leave ${sizeText(reserveBytesOf(disk, 'copy'))} and 5 % of the inodes free, but the disk of ${path} has ${sizeText(disk.freeBytes)} and ${disk.freeInodes} inodes free: free some space`,
-  );
+export interface Writing {
+  /** A drill or a backup is optional, and leaves the usual reserve free. A recovery may use it. */
+  readonly isRecovery: boolean;
+  /** An upper bound for what is written. */
+  readonly bytesMax?: number;
+  readonly subject?: string;
 }
 
-/**
- * Cancels `work` when one of the disks reaches its reserve. A check in advance is not enough: the size of a loaded dump
- * is unknown, and the running services write too.
- */
+/** Returns a check that throws once the writing has to stop. A recovery that is known to fit is never stopped. */
+function chooseLimit(start: DiskSpace, writing: Writing): (disk: DiskSpace) => void {
+  const { isRecovery, bytesMax = Infinity, subject = 'the restore' } = writing;
+  const floorBytes =
+    bytesMax <= start.freeBytes ? 0 : Math.min(FLOOR_BYTES_MAX, start.freeBytes / 100);
+  return (disk) => {
+    if (isRecovery && disk.freeBytes < floorBytes)
+      throw new Error(
+        `${subject} needs more than the ${sizeText(start.freeBytes)} that are free on the disk of ${start.path}: free some space`,
+      );
+    if (!isRecovery && findReserveBreach(disk, 'copy'))
+      throw new Error(
+        `${subject} must leave ${sizeText(reserveBytesOf(disk, 'copy'))} and 5 % of the inodes free, but the disk of ${start.path} has ${sizeText(disk.freeBytes)} and ${disk.freeInodes} inodes free: free some space`,
+      );
+  };
+}
+
+/** Cancels `work` when one of the disks reaches its limit. */
 export async function keepReserve(
   paths: readonly string[],
   signal: AbortSignal,
   work: (signal: AbortSignal) => Promise<void>,
-  subject?: string,
+  writing: Writing,
 ): Promise<void> {
-  const check = () => Promise.all(paths.map((path) => checkReserve(path, 0, subject)));
+  const limits = await Promise.all(
+    paths.map(async (path) => ({ path, enforce: chooseLimit(await measureSpace(path), writing) })),
+  );
+  const check = () =>
+    Promise.all(limits.map(async ({ path, enforce }) => enforce(await measureSpace(path))));
   await check();
   const own = new AbortController();
   const timer = setInterval(() => check().catch((error) => own.abort(error)), POLL_MS);
   try {
     await work(abortWith(own, signal));
-    await check();
+    if (!writing.isRecovery) await check();
   } catch (error) {
     own.signal.throwIfAborted();
     throw error;

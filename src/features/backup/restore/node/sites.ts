@@ -47,9 +47,10 @@ export async function locateSite(source: string): Promise<Site> {
 
 /** Across mounts, this is a copy. */
 export async function moveTree(from: string, to: string, signal: AbortSignal): Promise<void> {
-  await keepReserve([dirname(to)], signal, async (limited) => {
+  const move = async (limited: AbortSignal) => {
     await promisify(execFile)('mv', ['-T', '--', from, to], { signal: limited });
-  });
+  };
+  await keepReserve([dirname(to)], signal, move, { isRecovery: true });
   await (await loadSys()).syncFileSystem(dirname(to));
 }
 

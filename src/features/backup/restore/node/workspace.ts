@@ -18,7 +18,7 @@ import {
   nameScratch,
 } from './destinations.js';
 import { findDumpCopies, hasData, rewriteDumpCopies } from './loaded-files.js';
-import { checkReserve, keepReserve } from './reserve.js';
+import { keepReserve } from './reserve.js';
 import { addSavedPaths } from './saved-paths.js';
 import { inspect, moveTree } from './sites.js';
 import { Swaps } from './swaps.js';
@@ -90,6 +90,11 @@ export class Workspace {
     return directories;
   }
 
+  #download(extract: Extractor, path: string, signal: AbortSignal, names?: readonly string[]) {
+    const writing = { isRecovery: !this.#job.isDrill, bytesMax: this.#job.bytes };
+    return keepReserve([path], signal, (limited) => extract(path, limited, names), writing);
+  }
+
   /** @param extract Fills the given directory. */
   async stage(extract: Extractor, signal: AbortSignal): Promise<void> {
     const job = this.#job;
@@ -98,15 +103,9 @@ export class Workspace {
     const download = await this.#openDownload();
     const all = await this.#locateDestinations();
     const sources = all.filter(({ isDeferred }) => !isDeferred);
-    for (const { site, isDeferred } of all)
-      if (site && isDeferred)
-        await checkReserve(site.path, job.sources.length === 1 ? job.bytes : 0);
     const elsewhere = await this.#openOtherDisks(download, sources);
-    const fill = async (path: string, names?: readonly string[]) => {
-      // Only the size of the whole backup is known.
-      await checkReserve(path, names === undefined ? job.bytes : 0);
-      await keepReserve([path], signal, (limited) => extract(path, limited, names));
-    };
+    const fill = (path: string, names?: readonly string[]) =>
+      this.#download(extract, path, signal, names);
     const rest = sources.flatMap(({ name }) => (elsewhere.has(name) ? [] : name));
     await fill(download, rest.length < job.sources.length ? [DUMP_FILE, ...rest] : undefined);
     for (const [name, path] of elsewhere) await fill(path, [name]);
@@ -183,7 +182,9 @@ export class Workspace {
   /** Runs `load` with the path of the dump. Returns the files that then equal the dump. */
   async load(load: Writer, signal: AbortSignal): Promise<string[]> {
     const [dump, loaded] = [await this.#locateDump(), await this.#locateLoaded()];
-    await keepReserve(loaded, signal, (limited) => load(dump, limited));
+    await keepReserve(loaded, signal, (limited) => load(dump, limited), {
+      isRecovery: !this.#job.isDrill,
+    });
     return findDumpCopies(dump, loaded);
   }
 
@@ -242,7 +243,7 @@ export class Workspace {
       assert(extract, 'a mount point needs a download');
       const scratch = join(one.site.path, nameScratch(this.#job));
       await mkdir(scratch, 0o700);
-      await keepReserve([scratch], signal, (limited) => extract(scratch, limited, [one.name]));
+      await this.#download(extract, scratch, signal, [one.name]);
       await (await loadSys()).syncFileSystem(scratch);
       const path = join(scratch, one.name);
       if (!inspect(path)) throw explainMissing(one.source);
