@@ -97,7 +97,11 @@ t.test("a dump runs only in the replica's own task on the pin's node", async (t)
   const mounts = [mount('data', '/d')];
   const dumpIn = (...tasks: TaskObject[]) => plan({ mounts, labels: DUMP, tasks })?.dump;
   const others = [running('sibling', 2), running('stray', 1, 'b')];
-  t.strictSame(dumpIn(...others, running('own')), { containerId: 'own', command: 'pg_dump' });
+  t.strictSame(dumpIn(...others, running('own')), {
+    containerId: 'own',
+    command: 'pg_dump',
+    taskId: running('own').id,
+  });
   t.equal(dumpIn(...others), undefined);
   const status = { state: 'running', atMs: 0, message: '' } as const;
   t.equal(dumpIn({ ...running('own'), status }), undefined, 'its container is unknown');

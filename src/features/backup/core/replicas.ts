@@ -73,7 +73,7 @@ function listSources(spec: ServiceSpec, pin: Pin) {
 function planDump(state: PinnedState, service: ServiceObject, pin: Pin): ReplicaPlan['dump'] {
   const command = readLabel('shoal.backup.dump', service.spec.labels);
   if (command === undefined) return undefined;
-  const containerId = state
+  const running = state
     .tasksOfService(service.id)
     .filter(
       ({ slot, nodeId, status }) =>
@@ -83,8 +83,9 @@ function planDump(state: PinnedState, service: ServiceObject, pin: Pin): Replica
       (task) =>
         state.isUpToDate(service, task) ||
         readLabel('shoal.backup.dump', task.serviceLabels) === command,
-    )?.status.container?.id;
-  return containerId ? { containerId, command } : undefined;
+    );
+  const containerId = running?.status.container?.id;
+  return containerId ? { containerId, command, taskId: running.id } : undefined;
 }
 
 function describeReplica(spec: ServiceSpec, pin: Pin, owned: ReadonlySet<string>) {

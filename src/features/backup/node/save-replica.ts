@@ -19,6 +19,7 @@ import { keepCopiedPaths, reportDump } from './dump-report.js';
 import { InPlaceRead, type LiveSource } from './in-place.js';
 import { withScratch } from './scratch.js';
 import { surveySources } from './survey-sources.js';
+import { isListening } from './task-ports.js';
 
 type Sources = readonly ReplicaSource[];
 
@@ -201,7 +202,7 @@ async function withFiles<Result>(
 
 const describeManifest = (
   { config, node }: AgentParts,
-  { replica, filled }: ReplicaRequest,
+  { replica, filled, dump: command }: ReplicaRequest,
   sources: Sources,
   { changes, dump }: Partial<Success>,
 ) => ({
@@ -211,6 +212,7 @@ const describeManifest = (
   changes,
   dump,
   filled,
+  isServer: command?.taskId ? isListening({ node }, command.taskId) : undefined,
 });
 
 async function describeDump(

@@ -78,12 +78,13 @@ function rebuildManifest({ node }: TransitParts, { replica }: Order, claimed: Ma
       claimed.replica?.sources.find(({ name }) => name === source.name) ?? {};
     return { ...source, labels, paths: paths?.filter((path) => source.paths?.includes(path)) };
   });
-  const { schema, changes, dump, filled } = claimed;
+  const { schema, changes, dump, filled, isServer } = claimed;
   return {
     schema,
     changes,
     dump,
     filled,
+    isServer,
     hostname: node.description.hostname,
     nodeId: node.id,
     replica: { ...replica, sources },

@@ -80,6 +80,8 @@ export const manifestSchema = z.object({
   replica: replicaSchema.optional(),
   changes: changesSchema.optional(),
   readBack: readBackSchema.optional(),
+  /** Whether the task that wrote the dump had a TCP port. Releases before 0.9 omit it. */
+  isServer: z.boolean().optional(),
   /** These two let a restored state recover the run's result: see `leader/inherited.ts`. */
   dump: dumpReportSchema.optional(),
   filled: filledSchema.optional(),

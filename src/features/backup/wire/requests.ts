@@ -30,7 +30,9 @@ export const replicaRequest = runSchema.extend({
   /** What earlier backups of the item have found. */
   filled: filledSchema.optional(),
   claims: taskClaimsSchema.shape.volumes,
-  dump: z.object({ containerId: z.string(), command: z.string() }).optional(),
+  dump: z
+    .object({ containerId: z.string(), command: z.string(), taskId: z.string().optional() })
+    .optional(),
 });
 export type ReplicaRequest = Parsed<typeof replicaRequest>;
 

@@ -1,10 +1,16 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import t from 'tap';
-import { awaitIdle, isTaskBusy } from '../../../../src/features/backup/restore/node/idle.js';
+import { planListenWait } from '../../../../src/features/backup/restore/core/listen-wait.js';
+import {
+  awaitIdle,
+  awaitPort,
+  isTaskBusy,
+} from '../../../../src/features/backup/restore/node/idle.js';
 import { skipUnless } from '../../../support/prerequisites.js';
 import { until } from '../../../support/until.js';
 import { useVirtualClock } from '../../../support/virtual-clock.js';
+import { runningTask } from '../support/swarm.js';
 
 t.test('a dump waits until its server has settled, but not for ever', async (t) => {
   useVirtualClock(t);
@@ -32,4 +38,33 @@ t.test('a task is busy while any of its processes is', { skip: skipUnless('lab')
   task.stdin.end();
   await once(task, 'exit');
   t.equal(isTaskBusy(task.pid!), false);
+});
+
+t.test('a server gets as long as it works to open its port', async (t) => {
+  useVirtualClock(t);
+  const countPolls = async (isBusy: boolean) => {
+    let polls = 0;
+    await awaitPort(
+      () => ++polls === 100,
+      () => isBusy,
+      5_000,
+      new AbortController().signal,
+    );
+    return polls;
+  };
+  t.equal(await countPolls(true), 100);
+  t.equal(await countPolls(false), 10);
+});
+
+t.test('the backup tells whether a port is awaited, whatever the statuses omit', async (t) => {
+  const [own, far] = [runningTask('a'), runningTask('b', 2)];
+  const plan = (tasks: (typeof own)[], wasServer?: boolean, labels = {}) =>
+    planListenWait({ labels }, tasks, 'a', wasServer);
+  for (const tasks of [[], [own]]) {
+    t.has(plan(tasks, true), { isServer: true, idleMsMax: 600_000 });
+    t.has(plan(tasks, false), { isServer: false, listenMsMax: 3_000 });
+  }
+  t.equal(plan([]).listenMsMax, 120_000);
+  t.strictSame(plan([own, far]).peerIds, [own.id], 'the node looks for itself');
+  t.equal(plan([], true, { 'shoal.ready-timeout': '30m' }).idleMsMax, 1_800_000);
 });

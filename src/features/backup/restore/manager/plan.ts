@@ -66,7 +66,7 @@ export async function planRestore(agent: AgentParts, request: RestoreRequest, si
         ? `${item} has no backup ${request.backup}: see 'shoal backup ls --all'`
         : `${item} has no backup: if it had another name, pass --backup with one from 'shoal backup ls --all'`,
     );
-  const { replica, changes } = await repository.readManifest(backup);
+  const { replica, changes, isServer } = await repository.readManifest(backup);
   if (replica === undefined)
     throw new Error(
       `backup ${backup.id} has the item ${backup.item}, not the data of a service: see 'shoal backup ls --all'`,
@@ -106,7 +106,7 @@ export async function planRestore(agent: AgentParts, request: RestoreRequest, si
     changes,
     job,
     slot: pin.slot,
-    dump: isDump && service && command ? { service, command } : undefined,
+    dump: isDump && service && command ? { service, command, isServer } : undefined,
   };
 }
 

@@ -13,6 +13,7 @@ import { planReplicas } from '../../core/replicas.js';
 import { callNode, ownApi, post } from '../../node/call-node.js';
 import { holdBackups, requireBackups } from '../../node/state.js';
 import { findBackup, gatherParts, NO_ACCESS, Transit } from '../../transit/transit.js';
+import { planListenWait } from '../core/listen-wait.js';
 import { planPinChanges, splitItem } from '../core/pin-changes.js';
 import { describeLoader, nameWorkspace } from '../core/staging.js';
 import {
@@ -28,7 +29,6 @@ import { removeLoader, replaceReaders, stopUsers, withLoader } from './tasks.js'
 
 /** The hold is a lease, so backups resume by themselves if this manager dies. */
 const HOLD_MS = 600_000;
-const LISTEN_MS_MAX = { server: 600_000, unknown: 120_000, other: 3_000 };
 
 /** Without a signal, the step outlives a client that disconnects. */
 export async function callStep(
@@ -96,8 +96,13 @@ async function restoreOn(
     const staged = await callStep(agent, node.id, { ...job, step: 'stage' }, signal);
     unrestored.push(...(staged.unrestored ?? []));
     if (dump === undefined) return [];
-    const { service, command } = dump;
-    const listenMsMax = chooseListenWait(manager.tasksOfService(service.id));
+    const { service, command, isServer } = dump;
+    const wait = planListenWait(
+      service.spec,
+      manager.tasksOfService(service.id),
+      node.id,
+      isServer,
+    );
     const { dumpCopies } = await withLoader(
       agent.node,
       describeLoader(service.spec, slot, node.id, job),
@@ -107,7 +112,7 @@ async function restoreOn(
         callStep(
           agent,
           node.id,
-          { ...job, step: 'load', loader: { taskId, command, listenMsMax } },
+          { ...job, step: 'load', loader: { taskId, command, ...wait } },
           signal,
         ),
     );
@@ -144,13 +149,6 @@ async function restoreOn(
       agent.log.warn({ output: errorMessage(error) }, 'staged restore data not removed'),
     );
   }
-}
-
-/** The service's own tasks show whether the loader will open a port. */
-function chooseListenWait(tasks: readonly TaskObject[]): number {
-  if (tasks.some(({ status }) => status.serving?.tcp.length)) return LISTEN_MS_MAX.server;
-  const hasNoPorts = tasks.some(({ status }) => status.state === 'running' && !status.serving);
-  return LISTEN_MS_MAX[hasNoPorts ? 'other' : 'unknown'];
 }
 
 async function replaceData(agent: AgentParts, nodeId: string, job: RestoreJob) {

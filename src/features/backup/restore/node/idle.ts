@@ -6,12 +6,27 @@ const POLL_MS = 500;
 const IDLE_POLLS = 5;
 /** Some servers never rest. */
 const POLLS_MAX = 120;
+const INITIALIZE_MS_MAX = 24 * 3_600_000;
 
 /** Returns whether a thread in the process's mount namespace runs, or waits for a CPU or for the disk. */
 export function isTaskBusy(pid: number): boolean {
   return listNamespaceMembers(pid, 'mnt')
     .flatMap(listThreads)
     .some((thread) => ['R', 'D'].includes(statOf(thread)[0] ?? ''));
+}
+
+/** Waits until a server has initialized and opens its port. The time in which it is busy does not count. */
+export async function awaitPort(
+  isOpen: () => boolean,
+  isBusy: () => boolean,
+  idleMsMax: number,
+  signal: AbortSignal,
+): Promise<void> {
+  for (let ms = 0, idleMs = 0; ms < INITIALIZE_MS_MAX && idleMs < idleMsMax; ms += POLL_MS) {
+    if (isOpen()) return;
+    if (!isBusy()) idleMs += POLL_MS;
+    await delay(POLL_MS, undefined, { signal });
+  }
 }
 
 /**

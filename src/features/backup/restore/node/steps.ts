@@ -1,24 +1,21 @@
 /** The steps of a restore on the node that receives the data. */
 import { createReadStream, existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import type { AgentParts } from '../../../../agent/swarm/node-feature.js';
 import { errorMessage } from '../../../../base/error.js';
-import { listeningPorts } from '../../../../dataplane/io/index.js';
 import type { TaskId } from '../../../../model/swarm-model.js';
 import { openEngineStore, openHostStore } from '../../../volumes/storage/stores.js';
 import { runInTask } from '../../node/task-command.js';
+import { isListening } from '../../node/task-ports.js';
 import { Repository } from '../../restic/repository.js';
 import { withRelay } from '../../transit/relay.js';
 import { listDataNames } from '../core/data-users.js';
 import type { StepRequest } from '../wire/requests.js';
 import { findAliases, isOwnTask, watchUsers } from './data-users.js';
 import { locateFence, writeFences } from './fences.js';
-import { awaitIdle, isTaskBusy } from './idle.js';
+import { awaitIdle, awaitPort, isTaskBusy } from './idle.js';
 import { Switch } from './switch.js';
 import { type Extractor, Workspace } from './workspace.js';
-
-const POLL_MS = 500;
 
 /** The last switch of each replica, until its attempt is discarded. */
 const switches = new Map<string, Switch>();
@@ -123,11 +120,13 @@ async function loadDump(
       `the service failed to start on empty volumes without a network (${status?.error ?? 'it exited'})`,
     );
   };
-  for (let waitedMs = 0; waitedMs < loader.listenMsMax; waitedMs += POLL_MS) {
-    if (listeningPorts(`/proc/${findContainer().pid}/ns/net`, 'tcp').size > 0) break;
-    await delay(POLL_MS, undefined, { signal });
-  }
-  await awaitIdle(() => isTaskBusy(findContainer().pid ?? 0), signal);
+  const isBusy = () => isTaskBusy(findContainer().pid ?? 0);
+  const isOpen = () => Boolean(findContainer() && isListening(agent, loader.taskId));
+  const { listenMsMax, idleMsMax = listenMsMax } = loader;
+  if (loader.isServer || loader.peerIds?.some((id) => isListening(agent, id)))
+    await awaitPort(isOpen, isBusy, idleMsMax, signal);
+  else await awaitPort(isOpen, () => false, listenMsMax, signal);
+  await awaitIdle(isBusy, signal);
   async function* read() {
     yield* createReadStream(file);
   }

@@ -72,7 +72,18 @@ export const stepRequest = z.object({
   isLeased: z.boolean().optional(),
   /** For `settle`: the files that equaled the dump after `load`. */
   dumpCopies: z.array(z.string()).optional(),
-  loader: z.object({ taskId: reference, command: z.string(), listenMsMax: z.number() }).optional(),
+  loader: z
+    .object({
+      taskId: reference,
+      command: z.string(),
+      listenMsMax: z.number(),
+      /** If the service has a port, the loader may be idle for this long before it opens one. */
+      idleMsMax: z.number().optional(),
+      isServer: z.boolean().optional(),
+      /** The service's own tasks. Any of them that listens on this node proves that it has a port. */
+      peerIds: z.array(reference).optional(),
+    })
+    .optional(),
 });
 export type StepRequest = Parsed<typeof stepRequest>;
 export type RestoreJob = Omit<StepRequest, 'step'>;
