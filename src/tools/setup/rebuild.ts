@@ -118,9 +118,10 @@ export class Rebuild {
     // A node that has just joined may not respond yet.
     const { lost, globals = [] } = await activate().catch(activate).catch(activate);
     const restored: Replica[] = [];
-    const attempt = async (replica: Replica, restoring: Promise<void>) => {
+    const attempt = async (replica: Replica, restoring: Promise<string | undefined>) => {
       try {
-        await restoring;
+        const incomplete = await restoring;
+        if (incomplete) rollout.object(nameItem(replica), [incomplete]);
         restored.push(replica);
       } catch (error) {
         if (!(error instanceof CliError)) throw error;
@@ -155,20 +156,24 @@ export class Rebuild {
     for (const line of `note: ${ROTATION_ADVICE}`.split('\n')) rollout.progress.event(line);
   }
 
-  async #restore(replica: LostReplica, successorId: string | undefined): Promise<void> {
+  async #restore(
+    replica: LostReplica,
+    successorId: string | undefined,
+  ): Promise<string | undefined> {
     const { client } = this.swarm;
     const { service, slot, isCovered } = replica;
     const item = nameItem(replica);
     if (!isCovered) {
       await client.call('POST', '/shoal/v1/pins', [{ service, slot }]);
-      return this.#parts.rollout.progress.event(
+      this.#parts.rollout.progress.event(
         `warning: ${item} is excluded from backups, and starts without data`,
       );
+      return undefined;
     }
     const backup = this.#former.items[item];
     if (backup === undefined)
       throw unfinished(`it has no backup; 'shoal volume release ${item}' starts it without data`);
-    await restoreItem(client, { item, backup, successorId });
+    return restoreItem(client, { item, backup, successorId });
   }
 
   async #findStarting(): Promise<string | undefined> {

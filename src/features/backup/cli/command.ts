@@ -1,6 +1,6 @@
 import { type Command, Option } from 'commander';
 import type { ShoalCommand } from '../../../cli/command-tree.js';
-import { createAgentClient } from '../../../cli/flags.js';
+import { collect, createAgentClient } from '../../../cli/flags.js';
 import { ROTATION_PARTS } from '../../../model/backup/rotation.js';
 import { DEFAULT_SETTINGS, VERIFY_MODES } from '../../../model/backup/settings.js';
 import { formatRetention } from '../core/retention.js';
@@ -64,6 +64,11 @@ export function addBackupCommands(program: ShoalCommand): void {
     .option(
       '--node <node>',
       "node to restore on (default: the replica's, or another if that is lost)",
+    )
+    .option(
+      '--exclude <mount>',
+      'volume, host path or target to leave as it is; repeatable',
+      collect,
     )
     .option('--scratch', 'restore into new volumes as a test, without changing the service')
     .examples('shoal backup restore shop_db', 'shoal backup restore --scratch shop_db')

@@ -124,7 +124,7 @@ t.test('each disk below a source gets its own files', needs(), async (t) => {
     kept.map((path) => sh('grep -rh . .', path)),
     ['old', 'old', 'old'],
   );
-  t.strictSame(unrestored, [`${host}/app/ro (a mount that is read-only, or a file)`]);
+  t.strictSame(unrestored, [`${host}/app/ro`]);
 });
 
 t.test(

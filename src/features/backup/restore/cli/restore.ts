@@ -8,8 +8,14 @@ import type { SwarmVolumes } from '../../../../model/volumes.js';
 import { findAnswering, findPins } from '../../../volumes/cli/inventory.js';
 import { operate } from '../../cli/client.js';
 import { describeChanges } from '../../core/changes.js';
+import { describeOmission, explainIncomplete } from '../core/omissions.js';
 import { nameItem, type Replica } from '../core/pin-changes.js';
-import type { RestoreRequest, RestoreResult } from '../wire/requests.js';
+import {
+  type Omission,
+  PARTIAL_RESTORE_LEVEL,
+  type RestoreRequest,
+  type RestoreResult,
+} from '../wire/requests.js';
 
 const START_MS_MAX = 300_000;
 const POLL_MS = 500;
@@ -18,6 +24,7 @@ interface RestoreFlags {
   readonly backup?: string;
   readonly node?: string;
   readonly scratch?: boolean;
+  readonly exclude?: readonly string[];
 }
 
 const say = (line: string) => process.stdout.write(`${printable(line)}\n`);
@@ -39,14 +46,18 @@ export async function restoreService(
     throw usage(
       `a backup belongs to one replica, so --backup cannot restore several: name one of ${pins.map(nameItem).join(', ')}`,
     );
-  for (const pin of pins)
-    await restoreItem(client, {
-      item: nameItem(pin),
-      backup: flags.backup,
-      nodeId,
-      isDrill: flags.scratch,
-    });
-  if (!flags.scratch) for (const pin of pins) await awaitRunning(client, pin);
+  const { backup, exclude, scratch: isDrill } = flags;
+  const level = exclude && (await new SwarmApi(client).status())?.featureLevel?.current;
+  if (exclude && (level ?? 0) < PARTIAL_RESTORE_LEVEL)
+    throw usage(`--exclude needs feature level ${PARTIAL_RESTORE_LEVEL}: upgrade all managers`);
+  const errors = [];
+  for (const pin of pins) {
+    const item = nameItem(pin);
+    const incomplete = await restoreItem(client, { item, backup, nodeId, isDrill, exclude });
+    if (incomplete) errors.push(`${item} ${incomplete}`);
+  }
+  if (!isDrill) for (const pin of pins) await awaitRunning(client, pin);
+  if (errors.length > 0) throw unfinished(printable(errors.join('; ')));
 }
 
 /** A global service has no pins. Given its name, `--node` selects the replica on that node. */
@@ -69,22 +80,25 @@ async function findGlobalReplicas(
   return isSaved ? [{ service: reference, slot: 0, nodeId: wanted }] : [];
 }
 
-export async function restoreItem(client: AgentClient, request: RestoreRequest): Promise<void> {
+/** Returns an error's text if data was left out that the user has not excluded. */
+export async function restoreItem(
+  client: AgentClient,
+  request: RestoreRequest,
+): Promise<string | undefined> {
   const { item, isDrill } = request;
   say(`${item}: restoring`);
-  const { backup, atMs, hostname, kept, unfilled, unrestored, changes, restarted } =
+  const { backup, atMs, hostname, kept, unfilled, omitted, unrestored, changes, restarted } =
     await operate<RestoreResult>(client, '/shoal/v1/backup/restore', request);
   say(`${item}: restored backup ${backup} of ${new Date(atMs).toISOString()} on ${hostname}`);
   for (const what of unrestored ?? []) say(`${item}: warning: could not restore ${what}`);
   if (changes?.count) say(`${item}: warning: ${printable(describeChanges(changes))}`);
-  for (const name of unfilled)
-    say(
-      `${item}: ${name} was not restored, because the dump has no data for it; its files are unchanged. To back it up, list its target in the label shoal.backup.files`,
-    );
+  const omissions = omitted ?? unfilled.map((source): Omission => ({ source, cause: 'empty' }));
+  for (const one of omissions) say(`${item}: ${describeOmission(one)}`);
   for (const name of restarted ?? [])
     say(`${item}: ${name} mounts some of this data too, and restarts on the restored files`);
   for (const name of kept)
     say(`${item}: ${isDrill ? 'the scratch volume is' : 'the replaced data is kept as'} ${name}`);
+  return explainIncomplete(omissions);
 }
 
 export async function awaitRunning(client: AgentClient, pin: Replica): Promise<void> {

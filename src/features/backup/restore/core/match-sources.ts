@@ -3,6 +3,7 @@ import { findBoundDirectory } from '../../../../model/bound-volumes.js';
 import { isVolumeName, listDataMounts } from '../../../../model/pins.js';
 import type { ServiceSpec } from '../../../../model/service-model.js';
 import type { RestoreSource } from '../wire/requests.js';
+import { isNamed } from './omissions.js';
 import { nameItem, type ServicePin } from './pin-changes.js';
 import { isBind } from './staging.js';
 
@@ -15,11 +16,15 @@ export interface SavedMounts {
   readonly sources: readonly RestoreSource[];
 }
 
-/** @param spec Absent if the service was removed. */
+/**
+ * @param spec Absent if the service was removed.
+ * @param excluded The mounts with these names need no match.
+ */
 export function matchSources(
   saved: SavedMounts,
   pin: ServicePin,
   spec: ServiceSpec | undefined,
+  excluded: readonly string[] = [],
 ): RestoreSource[] {
   const item = nameItem(pin);
   const isOwn = saved.item === item;
@@ -27,15 +32,17 @@ export function matchSources(
     spec === undefined
       ? saved.sources.map((one) => [one, pin.data.includes(one.source) ? one : undefined])
       : (isOwn ? pairOwn : pairForeign)(saved, listDataMounts(spec, pin.slot));
-  const [unmatched] = pairs.find(([, mount]) => mount === undefined) ?? [];
+  const isExcluded = (one: RestoreSource) => excluded.some((name) => isNamed(name, one));
+  const [unmatched] = pairs.find(([one, mount]) => mount === undefined && !isExcluded(one)) ?? [];
   // A partial match suggests that the wrong backup was chosen.
   if (!isOwn && unmatched !== undefined)
     throw new Error(
-      `the backup is of ${saved.item}, and ${item} has no mount for its ${unmatched.target ?? unmatched.source}: add one, or choose another backup`,
+      `the backup is of ${saved.item}, and ${item} has no mount for its ${unmatched.target ?? unmatched.source}: add one, pass --exclude, or choose another backup`,
     );
   return pairs.flatMap(([one, mount]) => {
     if (mount === undefined) return [];
     const { source, volume } = mount;
+    if (isExcluded(one)) return { ...one, source };
     if (
       (Object.keys(volume?.driver?.options ?? {}).length > 0 &&
         !findBoundDirectory(volume?.driver)) ||

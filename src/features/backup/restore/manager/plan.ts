@@ -15,8 +15,14 @@ import { deriveNodeAccess } from '../../restic/keys.js';
 import { Repository } from '../../restic/repository.js';
 import { chooseLatest } from '../core/latest-backup.js';
 import { listBindings, matchSources } from '../core/match-sources.js';
+import { selectSources } from '../core/omissions.js';
 import { listSharing, nameItem, type ServicePin, splitItem } from '../core/pin-changes.js';
-import type { RestoreJob, RestoreRequest } from '../wire/requests.js';
+import {
+  PARTIAL_RESTORE_LEVEL,
+  type RestoreJob,
+  type RestoreRequest,
+  type RestoreSource,
+} from '../wire/requests.js';
 import { findService } from './tasks.js';
 
 export const listPins = (manager: Manager): ServicePin[] =>
@@ -66,7 +72,7 @@ export async function planRestore(agent: AgentParts, request: RestoreRequest, si
         ? `${item} has no backup ${request.backup}: see 'shoal backup ls --all'`
         : `${item} has no backup: if it had another name, pass --backup with one from 'shoal backup ls --all'`,
     );
-  const { replica, changes, isServer } = await repository.readManifest(backup);
+  const { replica, changes, isServer, filled = [] } = await repository.readManifest(backup);
   if (replica === undefined)
     throw new Error(
       `backup ${backup.id} has the item ${backup.item}, not the data of a service: see 'shoal backup ls --all'`,
@@ -75,14 +81,24 @@ export async function planRestore(agent: AgentParts, request: RestoreRequest, si
   const global = findGlobalReplica(manager, item);
   const service = global?.service ?? findService(manager, pin.service);
   // If every mount was copied too, the files are complete, and loading the dump would duplicate their data.
-  const isDump = backup.method === 'dump' && replica.sources.some(({ isCopied }) => !isCopied);
+  const needsDump = (sources: readonly RestoreSource[]) =>
+    backup.method === 'dump' && sources.some(({ isCopied }) => !isCopied);
+  const saved = { item: backup.item, isDump: needsDump(replica.sources), sources: replica.sources };
+  const matched = matchSources(saved, pin, service?.spec, request.exclude);
+  const { sources, excludedMounts, optional, omitted } = selectSources(
+    replica.sources,
+    matched,
+    request.exclude ?? [],
+    service && readLabel('shoal.backup.exclude', service.spec.labels),
+  );
+  const isDump = needsDump(sources);
   const command = service && readLabel('shoal.backup.restore', service.spec.labels);
   if (isDump && command === undefined)
     throw new Error(
       `backup ${backup.id} is a dump: deploy ${pin.service} with the label shoal.backup.restore${service ? '' : `, or restore another service with --backup ${backup.id}`}`,
     );
-  const saved = { item: backup.item, isDump, sources: replica.sources };
-  const sources = matchSources(saved, pin, service?.spec);
+  if (matched.length > 0 && sources.length === 0)
+    throw new Error(`--exclude leaves nothing of backup ${backup.id} to restore: exclude less`);
   if (sources.length === 0)
     throw new Error(
       `${item} has none of the mounts in backup ${backup.id}: deploy it with them, or extract the backup with restic`,
@@ -93,6 +109,8 @@ export async function planRestore(agent: AgentParts, request: RestoreRequest, si
     isDump,
     access,
     sources,
+    isPartial: omitted.length > 0,
+    excludedMounts,
     bindings: service && listBindings(service.spec, pin.slot, sources),
     templates: global?.templates,
     attempt: randomBytes(4).toString('hex'),
@@ -104,6 +122,13 @@ export async function planRestore(agent: AgentParts, request: RestoreRequest, si
   return {
     backup,
     changes,
+    omitted,
+    /** The sources that had files at the backup, and that the user expects back. */
+    expected: sources.flatMap(({ name, source }) =>
+      filled.some((one) => one.name === name && !one.backup) && !optional.includes(name)
+        ? source
+        : [],
+    ),
     job,
     slot: pin.slot,
     dump: isDump && service && command ? { service, command, isServer } : undefined,
@@ -134,8 +159,9 @@ export function chooseNode(
     return !job.isDrill && isWanted;
   });
   // An older node would ignore these fields.
-  const level =
-    job.filesSnapshot || job.templates?.length || job.bindings?.length
+  const level = job.excludedMounts?.length
+    ? PARTIAL_RESTORE_LEVEL
+    : job.filesSnapshot || job.templates?.length || job.bindings?.length
       ? SPLIT_DUMP_LEVEL
       : BACKUP_LEVEL;
   const findObstacle = (node: NodeObject) => {

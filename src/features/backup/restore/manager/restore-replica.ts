@@ -17,6 +17,8 @@ import { planListenWait } from '../core/listen-wait.js';
 import { planPinChanges, splitItem } from '../core/pin-changes.js';
 import { describeLoader, nameWorkspace } from '../core/staging.js';
 import {
+  describeSkipped,
+  type Omission,
   type RestoreJob,
   type RestoreRequest,
   type RestoreResult,
@@ -86,7 +88,7 @@ async function restore(
 async function restoreOn(
   agent: AgentParts,
   node: NodeObject,
-  { backup, changes, job, slot, dump }: Awaited<ReturnType<typeof planRestore>>,
+  { backup, changes, job, slot, dump, omitted, expected }: Awaited<ReturnType<typeof planRestore>>,
   signal: AbortSignal,
 ): Promise<RestoreResult> {
   const { manager } = agent.node;
@@ -131,7 +133,7 @@ async function restoreOn(
     const outcome = job.isDrill
       ? { ...(await callStep(agent, node.id, { ...job, step: 'keep' })), restarted: [] }
       : await replaceData(agent, node.id, job);
-    const { kept = [], restarted } = outcome;
+    const { kept = [], skipped = [], restarted } = outcome;
     unrestored.push(...(outcome.unrestored ?? []));
     return {
       backup: backup.id,
@@ -140,7 +142,22 @@ async function restoreOn(
       kept,
       restarted,
       unfilled,
-      unrestored,
+      omitted: [
+        ...omitted,
+        ...unfilled.map(
+          (source): Omission => ({
+            source,
+            cause: expected.includes(source) ? 'undumped' : 'empty',
+          }),
+        ),
+        ...skipped.map(
+          (source): Omission => ({
+            source,
+            cause: job.excludedMounts?.includes(source) ? 'excluded' : 'unwritable',
+          }),
+        ),
+      ],
+      unrestored: unrestored.filter((text) => !skipped.map(describeSkipped).includes(text)),
       changes,
     };
   } finally {
@@ -155,6 +172,7 @@ async function replaceData(agent: AgentParts, nodeId: string, job: RestoreJob) {
   const { manager } = agent.node;
   const replaced: TaskObject[] = [];
   const unrestored: string[] = [];
+  const skipped: string[] = [];
   let aliases: readonly string[] | undefined;
   const kept = await switchOver({
     item: job.item,
@@ -163,6 +181,7 @@ async function replaceData(agent: AgentParts, nodeId: string, job: RestoreJob) {
       const response = await callStep(agent, nodeId, { ...job, step, isLeased: true });
       aliases ??= response.aliases;
       unrestored.push(...(response.unrestored ?? []));
+      skipped.push(...(response.skipped ?? []));
       return response;
     },
     async stopUsers() {
@@ -186,7 +205,7 @@ async function replaceData(agent: AgentParts, nodeId: string, job: RestoreJob) {
   });
   const restarted = new Set([...replaced, ...readers].map(({ serviceName }) => serviceName));
   restarted.delete(splitItem(job.item).name);
-  return { kept, unrestored, restarted: [...restarted] };
+  return { kept, unrestored, skipped, restarted: [...restarted] };
 }
 
 const extendHold = async (manager: Manager) =>

@@ -46,7 +46,7 @@ export async function locateDestinations(
   const located: (RestoreSource & Pick<Destination, 'site'>)[] = [];
   for (const one of job.sources) {
     const path = job.isDrill ? undefined : findHostPath(job, one.source, volumes);
-    const site = path === undefined ? undefined : await locateSite(path);
+    const site = path === undefined ? undefined : await locateSite(path, job.excludedMounts);
     const isRepeated = site && located.some((other) => other.site?.path === site.path);
     if (job.isDump || !isRepeated) located.push({ ...one, site });
   }

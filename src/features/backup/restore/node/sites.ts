@@ -33,7 +33,8 @@ async function resolveLinks(path: string): Promise<string> {
   return join(await resolveLinks(dirname(path)), basename(path));
 }
 
-export async function locateSite(source: string): Promise<Site> {
+/** @param excluded These mount points count as read-only. */
+export async function locateSite(source: string, excluded: readonly string[] = []): Promise<Site> {
   const path = await resolveLinks(cleanPath(source));
   const found = inspect(path);
   const mounts = new Map<string, boolean>();
@@ -41,7 +42,7 @@ export async function locateSite(source: string): Promise<Site> {
   // A Btrfs subvolume has its own device number, but no entry in the mount table.
   if (found.dev !== inspect(dirname(path))?.dev) mounts.set(path, true);
   for (const [target, { isWritable }] of await readHostMounts())
-    if (isBelow(target, path)) mounts.set(target, isWritable);
+    if (isBelow(target, path)) mounts.set(target, isWritable && !excluded.includes(target));
   return { path, mounts };
 }
 
@@ -79,7 +80,7 @@ interface Names {
  * Moves each part of the staged tree to its disk. That is inside the live data, where a task could redirect the writes
  * with a symbolic link, so the tasks must have stopped. A disk for which the backup has nothing stays as it is.
  *
- * @returns The swaps, parents first, and what cannot be restored.
+ * @returns The swaps, parents first, and the mount points that cannot be restored.
  */
 export async function spreadOverDisks(site: Site, tree: string, names: Names, signal: AbortSignal) {
   const swaps: EntrySwap[] = [];
@@ -105,7 +106,7 @@ export async function spreadOverDisks(site: Site, tree: string, names: Names, si
       const areDirectories = [saved, live].every((one) => inspect(one)?.isDirectory());
       if (areDirectories && site.mounts.get(live) !== false)
         await visit(saved, live, join(kept, name));
-      else if (inspect(saved)) unrestored.push(`${live} (a mount that is read-only, or a file)`);
+      else if (inspect(saved)) unrestored.push(live);
     }
   };
   if (!inspect(tree)?.isDirectory())

@@ -10,7 +10,7 @@ import { isListening } from '../../node/task-ports.js';
 import { Repository } from '../../restic/repository.js';
 import { withRelay } from '../../transit/relay.js';
 import { listDataNames } from '../core/data-users.js';
-import type { StepRequest } from '../wire/requests.js';
+import { describeSkipped, type StepRequest } from '../wire/requests.js';
 import { findAliases, isOwnTask, watchUsers } from './data-users.js';
 import { locateFence, writeFences } from './fences.js';
 import { awaitIdle, awaitPort, isTaskBusy } from './idle.js';
@@ -84,7 +84,8 @@ export async function runStep(
     }
     case 'install': {
       const installed = await requireSwitch().install(extract, signal);
-      return { kept: installed.kept, unrestored: [...unrestored, ...installed.unrestored] };
+      const { kept, unrestored: skipped } = installed;
+      return { kept, skipped, unrestored: [...unrestored, ...skipped.map(describeSkipped)] };
     }
     case 'undo':
       await requireSwitch().undo();

@@ -102,12 +102,16 @@ export class Workspace {
     await this.discard(nameWorkspace(job));
     const download = await this.#openDownload();
     const all = await this.#locateDestinations();
+    for (const path of job.excludedMounts ?? [])
+      if (!all.some(({ site }) => site?.mounts.has(path)))
+        throw new Error(`--exclude ${path} is no mount point of the restore: name a whole mount`);
     const sources = all.filter(({ isDeferred }) => !isDeferred);
     const elsewhere = await this.#openOtherDisks(download, sources);
     const fill = (path: string, names?: readonly string[]) =>
       this.#download(extract, path, signal, names);
     const rest = sources.flatMap(({ name }) => (elsewhere.has(name) ? [] : name));
-    await fill(download, rest.length < job.sources.length ? [DUMP_FILE, ...rest] : undefined);
+    const isPartial = job.isPartial || rest.length < job.sources.length;
+    await fill(download, isPartial ? [DUMP_FILE, ...rest] : undefined);
     for (const [name, path] of elsewhere) await fill(path, [name]);
     for (const { name, source, staged, site, isCopied } of sources) {
       if (job.isDump && !isCopied) {

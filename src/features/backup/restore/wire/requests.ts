@@ -5,6 +5,8 @@ import { VOLUME_RUNTIMES } from '../../../../model/data-values.js';
 import { isVolumeName } from '../../../../model/pins.js';
 import { type Changes, replicaSchema } from '../../wire/manifest.js';
 
+export const PARTIAL_RESTORE_LEVEL = 12;
+
 const reference = z.string().min(1).max(128);
 
 export const restoreRequest = z.object({
@@ -14,8 +16,16 @@ export const restoreRequest = z.object({
   /** The first choice if the replica's own node is lost. */
   successorId: reference.optional(),
   isDrill: z.boolean().optional(),
+  /** An older manager would ignore it, so a client checks for `PARTIAL_RESTORE_LEVEL`. */
+  exclude: z.array(z.string().min(1)).optional(),
 });
 export type RestoreRequest = Parsed<typeof restoreRequest>;
+
+export interface Omission {
+  readonly source: string;
+  /** `undumped`: the dump put nothing there, although it had files. `empty`: it is not known to have had any. */
+  readonly cause: 'excluded' | 'unmounted' | 'unwritable' | 'undumped' | 'empty';
+}
 
 export interface RestoreResult {
   readonly backup: string;
@@ -25,6 +35,8 @@ export interface RestoreResult {
   readonly kept: readonly string[];
   /** The sources into which the dump loaded no data. They were not restored. */
   readonly unfilled: readonly string[];
+  /** Everything that was not restored, including those. An older manager omits it. */
+  readonly omitted?: readonly Omission[];
   /** The metadata that could not be restored, with its files and causes. An older manager omits it. */
   readonly unrestored?: readonly string[];
   /** The other services whose tasks were replaced, because they mount some of the data. */
@@ -64,6 +76,10 @@ export const stepRequest = z.object({
   sources: replicaSchema.shape.sources.refine((all) =>
     all.every(({ source }) => isVolumeName(source) || /^\/./.test(source)),
   ),
+  /** The backup has more than `sources`. */
+  isPartial: z.boolean().optional(),
+  /** Mount points within the bind mounts, which stay as they are. */
+  excludedMounts: z.array(z.string()).optional(),
   /** The mounts of a global service that depend on the node. Its tasks' specs have these instead of the sources. */
   templates: z.array(z.string()).optional(),
   /** The directories to which the spec binds volumes. The engine ignores that for a volume that exists. */
@@ -89,10 +105,14 @@ export type StepRequest = Parsed<typeof stepRequest>;
 export type RestoreJob = Omit<StepRequest, 'step'>;
 export type RestoreSource = RestoreJob['sources'][number];
 
+export const describeSkipped = (path: string) => `${path} (a mount that is read-only, or a file)`;
+
 export const stepResponse = z.object({
   /** From `settle`. A node of release 0.7 ignores the `paths` of a source. */
   knowsPaths: z.boolean().optional(),
   unrestored: z.array(z.string()).optional(),
+  /** From `install`: the mount points that were left as they are. `unrestored` has them too, for older managers. */
+  skipped: z.array(z.string()).optional(),
   kept: z.array(z.string()).optional(),
   /** From `fence`: see `ReplacedData`. */
   aliases: z.array(z.string()).optional(),
