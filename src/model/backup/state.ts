@@ -12,6 +12,14 @@ export const BACKUP_LEVEL = 10;
 export const DUMP_REPORT_LEVEL = 11;
 export const ADOPTION_LEVEL = 11;
 export const SPLIT_DUMP_LEVEL = 11;
+const DOUBT_LEVEL = 12;
+
+/**
+ * Why a complete backup may be of no use. `crashing`: the program kept exiting on these files. `undumped`: the files
+ * were copied because no task could run the service's dump command.
+ */
+export const DOUBTS = ['crashing', 'undumped'] as const;
+export type Doubt = (typeof DOUBTS)[number];
 
 export const METHODS = ['state', 'images', 'files', 'dump'] as const;
 export type BackupMethod = (typeof METHODS)[number];
@@ -63,6 +71,8 @@ export interface Success {
   readonly readBack?: ReadBack | undefined;
   /** Stored from the same level. */
   readonly filled?: readonly Filled[] | undefined;
+  /** Stored from `DOUBT_LEVEL` on. The snapshots' tags have it at any level. */
+  readonly doubt?: Doubt | undefined;
 }
 
 export interface ItemState {
@@ -137,7 +147,9 @@ export function levelOfConfiguration(given: BackupConfiguration | undefined): nu
 }
 
 export function levelOfEvent(event: BackupEvent | undefined): number {
-  if (event?.type === 'adopt') return ADOPTION_LEVEL;
+  if (event?.type === 'adopt')
+    return event.results?.some(({ success }) => success?.doubt) ? DOUBT_LEVEL : ADOPTION_LEVEL;
+  if (event && 'success' in event && event.success.doubt) return DOUBT_LEVEL;
   if (event?.type === 'end' && event.check) return ROTATION_LEVEL;
   return event &&
     'success' in event &&
@@ -148,8 +160,10 @@ export function levelOfEvent(event: BackupEvent | undefined): number {
 
 /** Omits what a swarm of this level cannot store. */
 export function fitToLevel(success: Success, level: number): Success {
-  const { dump: _, changes: __, readBack: ___, filled: ____, ...rest } = success;
-  return level < DUMP_REPORT_LEVEL ? rest : success;
+  if (level >= DOUBT_LEVEL) return success;
+  const { doubt: _doubt, ...reported } = success;
+  const { dump: _, changes: __, readBack: ___, filled: ____, ...rest } = reported;
+  return level < DUMP_REPORT_LEVEL ? rest : reported;
 }
 
 /** Results belong to a repository, so a different one starts with none, and cancels the current run. */

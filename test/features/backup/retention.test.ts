@@ -57,6 +57,16 @@ t.test('each rule keeps the newest backup of its periods', async (t) => {
     t.equal(parseRetention(text), undefined, text);
 });
 
+t.test('doubtful backups displace no better one, and expire after a good one', async (t) => {
+  const doubts = [undefined, undefined, 'undumped', 'undumped', 'crashing', 'crashing'] as const;
+  const all = doubts.flatMap((doubt, run) => backup(`b${run}`, { run, atMs: run, doubt }));
+  const list = (snapshots: Snapshot[]) => listGood(retain(snapshots, 'last=1')).map(({ id }) => id);
+  t.strictSame(list(all), ['b5', 'b3', 'b1']);
+  t.strictSame(list([...all, ...backup('new', { run: 9 })]), ['new']);
+  const tags = formatTags({ ...HEADER, id: 'b', doubt: 'crashing' }, 'data');
+  t.equal(parseSnapshots(JSON.stringify([{ id: 'a'.repeat(64), tags }]))?.[0]?.doubt, 'crashing');
+});
+
 t.test('a retained state keeps its images', async (t) => {
   const all = [
     ...backup('a', { item: 'swarm', run: 1 }),

@@ -35,6 +35,7 @@ export function formatSettings({
 function describeState({ success, failure, isOverdue }: ItemStatus): string {
   if (failure) return `failed: ${failure.error}`;
   if (isOverdue) return 'overdue';
+  if (success?.doubt) return `doubtful: ${success.doubt}`;
   return success ? 'ok' : 'no backup';
 }
 
@@ -49,7 +50,7 @@ export async function listBackups(
       one.id,
       one.item,
       formatUtc(one.atMs),
-      one.method,
+      one.doubt ? `${one.method} (${one.doubt})` : one.method,
       formatBytes(one.bytes),
       one.dataSnapshot.slice(0, 8),
     ]);

@@ -6,7 +6,7 @@
  */
 import * as z from 'zod';
 import { parseJson } from '../../../base/json.js';
-import { METHODS } from '../../../model/backup/state.js';
+import { DOUBTS, METHODS } from '../../../model/backup/state.js';
 
 const count = z
   .string()
@@ -25,6 +25,7 @@ const tagsSchema = z.object({
   part: z.enum(['data', 'files', 'manifest']),
   /** On the manifest of a backup that has the part `files`. */
   needs: z.literal('files').optional(),
+  doubt: z.enum(DOUBTS).optional(),
 });
 const snapshotsSchema = z
   .array(z.object({ id: z.string().regex(/^[\da-f]{64}$/), tags: z.array(z.string()).nullish() }))
@@ -48,7 +49,7 @@ export interface Backup extends BackupHeader {
 }
 
 export function formatTags(header: BackupHeader, part: Tags['part']): string[] {
-  const { id, swarm, era, item, run, atMs, method, bytes, needs } = header;
+  const { id, swarm, era, item, run, atMs, method, bytes, needs, doubt } = header;
   const tags: Tags = {
     backup: id,
     swarm,
@@ -60,6 +61,7 @@ export function formatTags(header: BackupHeader, part: Tags['part']): string[] {
     bytes,
     part,
     ...(needs && { needs }),
+    ...(doubt && { doubt }),
   };
   return ['shoal', ...Object.entries(tags).map(([key, value]) => `${key}=${value}`)];
 }
@@ -76,6 +78,9 @@ export function parseSnapshots(text: string): Snapshot[] | undefined {
     return { ...rest, id: backup, atMs: at, snapshot: id };
   });
 }
+
+/** A restore takes a backup of a crashing program only on request, or if there is no other. */
+export const isUsable = ({ doubt }: Pick<BackupHeader, 'doubt'>) => doubt !== 'crashing';
 
 /** Returns the good backups, newest first. */
 export function listGood(snapshots: readonly Snapshot[]): Backup[] {

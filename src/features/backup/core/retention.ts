@@ -1,7 +1,7 @@
 import { entryOf } from '../../../base/collections.js';
 import { KEEP_RULES, type Retention } from '../../../model/backup/settings.js';
 import { formatUtc } from '../../../model/cron.js';
-import { type Backup, listGood, type Snapshot } from './catalog.js';
+import { type Backup, isUsable, listGood, type Snapshot } from './catalog.js';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
@@ -57,7 +57,10 @@ export function selectExpired(
   const own = snapshots.filter(({ swarm, era }) => swarm === current.swarm && era === current.era);
   const byItem = new Map<string, Backup[]>();
   for (const backup of listGood(own)) entryOf(byItem, backup.item, () => []).push(backup);
-  const kept = [...byItem.values()].flatMap((backups) => selectKept(backups, keep));
+  // Doubtful backups do not count against better ones, but expire once those follow them.
+  const kept = [...byItem.values()]
+    .flatMap((all) => [all, all.filter(isUsable), all.filter(({ doubt }) => !doubt)])
+    .flatMap((backups) => selectKept(backups, keep));
   // A run that was resumed can have saved an item twice, and the status may name either backup.
   const runs = new Set(kept.map(({ item, run }) => `${item} ${run}`));
   for (const { item, run } of kept) if (item === 'swarm') runs.add(`images ${run}`);

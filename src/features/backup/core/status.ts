@@ -1,6 +1,7 @@
 import type { BackupSettings } from '../../../model/backup/settings.js';
 import type { BackupRow, ItemState } from '../../../model/backup/state.js';
 import { listBuiltImages, type SwarmState } from '../../images/core/directory.js';
+import { listDoubtWarnings } from './doubts.js';
 import { listDumpWarnings } from './dump-warnings.js';
 import { listMounts, type MountStatus } from './inventory.js';
 import { type PinnedState, planReplicas } from './replicas.js';
@@ -45,6 +46,7 @@ export function describeBackups(
     ...plans.map(({ item, nodeId, hostname, replica }) => {
       const success = known.get(item)?.success;
       const warnings = [
+        ...listDoubtWarnings(success?.doubt),
         ...listEmptyWarnings(replica.sources, success),
         ...listDumpWarnings(replica.sources, success),
       ];

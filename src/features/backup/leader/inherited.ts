@@ -4,7 +4,8 @@
  */
 import type { AgentParts } from '../../../agent/swarm/node-feature.js';
 import type { Manager } from '../../../control/index.js';
-import type { BackupRow, Success } from '../../../model/backup/state.js';
+import { type BackupRow, fitToLevel, type Success } from '../../../model/backup/state.js';
+import { levelOf } from '../../../model/feature-level.js';
 import { describeBackups } from '../core/status.js';
 import { Repository } from '../restic/repository.js';
 import { chooseBackups } from '../restore/core/rebuild-plan.js';
@@ -30,7 +31,7 @@ export async function findInheritedResults(
     // An unreadable backup is not a good one.
     const manifest = await repository.readManifest(backup).catch(() => undefined);
     if (manifest === undefined) continue;
-    const { id, atMs, method, bytes } = backup;
+    const { id, atMs, method, bytes, doubt } = backup;
     const sources = manifest.replica?.sources.map(({ source }) => source);
     const { readBack, dump, changes, filled } = manifest;
     const details = {
@@ -39,6 +40,7 @@ export async function findInheritedResults(
       ...(dump && { dump }),
       ...(changes && { changes }),
       ...(filled && { filled }),
+      ...(doubt && { doubt }),
     };
     results.push({ item, success: { id, atMs, method, bytes, ...details } });
   }
@@ -53,7 +55,9 @@ export async function adoptResults(
 ): Promise<void> {
   const repository = new Repository(agent, row.settings.access, signal);
   const items = describeBackups(manager, row, 0).items.map(({ item }) => item);
-  const results = await findInheritedResults(repository, row, manager.cluster().id, items);
+  const found = await findInheritedResults(repository, row, manager.cluster().id, items);
+  const level = levelOf(manager.cluster());
+  const results = found.map(({ item, success }) => ({ item, success: fitToLevel(success, level) }));
   signal.throwIfAborted();
   if (results.length === 0) return;
   const event = { type: 'adopt', lastRun: row.run, results } as const;

@@ -18,6 +18,7 @@ import { levelOf } from '../../../model/feature-level.js';
 import { isUntrusted } from '../../../model/untrusted.js';
 import { recordRepository } from '../../exposure/manager.js';
 import { listBuiltImages } from '../../images/core/directory.js';
+import { findDoubt } from '../core/doubts.js';
 import { planReplicas, type ReplicaPlan } from '../core/replicas.js';
 import {
   hasFailed,
@@ -159,7 +160,8 @@ export class BackupRun {
     });
   }
 
-  async #saveReplica({ nodeId, hostname, ...plan }: ReplicaPlan): Promise<Success> {
+  async #saveReplica(planned: ReplicaPlan): Promise<Success> {
+    const { nodeId, hostname, ...plan } = planned;
     const node = this.#manager.node(nodeId);
     if (node === undefined || node.state === 'down')
       throw new Error(
@@ -169,7 +171,14 @@ export class BackupRun {
       throw new Error(`node ${hostname} runs a release without backups: upgrade it`);
     const { splitsDumps, items, settings, repositoryId } = this.#row;
     const previous = items.find(({ item }) => item === plan.item)?.success;
-    const order = { ...this.#context, ...plan, splitsDumps, filled: listLastFilled(previous) };
+    const doubt = findDoubt(this.#manager, planned, Date.now());
+    const order = {
+      ...this.#context,
+      ...plan,
+      doubt,
+      splitsDumps,
+      filled: listLastFilled(previous),
+    };
     const save = (request: ReplicaRequest, signal: AbortSignal) =>
       callNode(this.#agent, nodeId, '/shoal/v1/backup/replica', request, replicaResponse, signal);
     const saveDirectly = async () => {

@@ -149,6 +149,7 @@ function saveFiles(
       method: dump ? 'dump' : 'files',
       atMs: dump?.atMs ?? Math.floor(copy.takenAtMs),
       bytes: copy.bytes + dumpBytes,
+      ...(request.doubt && { doubt: request.doubt }),
     } as const;
     let details: Partial<Success> = {};
     const repository = new Repository(agent, request.access, copy.signal);

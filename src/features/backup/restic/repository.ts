@@ -41,7 +41,7 @@ const BACKUP_JSON_BYTES_MAX = 128 << 10;
 /** Keeps the command line short. */
 const FORGET_BATCH = 1_000;
 
-type Content = Pick<BackupHeader, 'item' | 'method' | 'atMs' | 'bytes'>;
+type Content = Pick<BackupHeader, 'item' | 'method' | 'atMs' | 'bytes' | 'doubt'>;
 
 /** A directory to save. */
 export interface Tree extends Pick<ResticCommand, 'views' | 'onErrorLine' | 'checkSkipped'> {

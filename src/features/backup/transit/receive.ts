@@ -35,7 +35,11 @@ export function receiveBackup(
     const atMs = Date.now();
     // The node rehearses the restore, because a manager must not extract its files. The manager does the full read.
     const rehearses = order.rehearses === true || order.verify === 'full';
-    const { readBack: rehearsed, ...reported } = await transit.offer('append', (access) =>
+    const {
+      readBack: rehearsed,
+      doubt: _,
+      ...reported
+    } = await transit.offer('append', (access) =>
       save({ ...order, access, verify: 'sample', rehearses }, transit.signal),
     );
     const upload = /^\w+$/.test(reported.id)
@@ -50,6 +54,7 @@ export function receiveBackup(
       atMs,
       method: order.dump ? 'dump' : 'files',
       bytes: upload.bytes,
+      ...(order.doubt && { doubt: order.doubt }),
     } as const;
     const header = { ...content, swarm, era, run, item };
     const stored = await importSnapshots(transit, upload, header);

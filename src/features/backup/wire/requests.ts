@@ -2,7 +2,7 @@
 import * as z from 'zod';
 import type { Parsed } from '../../../base/parsed.js';
 import { nodeAccessSchema, VERIFY_MODES } from '../../../model/backup/settings.js';
-import { METHODS } from '../../../model/backup/state.js';
+import { DOUBTS, METHODS } from '../../../model/backup/state.js';
 import { taskClaimsSchema } from '../../../model/data-schemas.js';
 import {
   changesSchema,
@@ -25,6 +25,7 @@ export type RunContext = Omit<Parsed<typeof runSchema>, 'access'>;
 
 export const replicaRequest = runSchema.extend({
   item: z.string(),
+  doubt: z.enum(DOUBTS).optional(),
   splitsDumps: z.boolean().optional(),
   replica: replicaSchema,
   /** What earlier backups of the item have found. */
@@ -41,6 +42,7 @@ export const replicaResponse = z.object({
   atMs: z.int().min(0).max(8e15),
   method: z.enum(METHODS),
   bytes: z.number(),
+  doubt: z.enum(DOUBTS).optional(),
   pauseMs: z.number().optional(),
   changes: changesSchema.optional(),
   filled: filledSchema.optional(),

@@ -84,3 +84,19 @@ t.test('the mounts that have files are stored only from level 11', async (t) => 
   t.equal(refuse(11, event), undefined);
   t.strictSame([fitToLevel(success, 10), fitToLevel(success, 11)], [PLAIN, success]);
 });
+
+t.test('the mark on a doubtful backup is stored only from level 12', async (t) => {
+  const success = { ...PLAIN, doubt: 'crashing' } as const;
+  const results = [{ item: 'db.1', success }];
+  for (const event of [
+    { type: 'item', run: 1, item: 'db.1', success },
+    { type: 'adopt', lastRun: 1, results },
+  ] as const) {
+    t.match(refuse(11, event), { message: /needs feature level 12/ });
+    t.equal(refuse(12, event), undefined);
+  }
+  t.strictSame(
+    [10, 11, 12].map((level) => fitToLevel(success, level)),
+    [PLAIN, PLAIN, success],
+  );
+});

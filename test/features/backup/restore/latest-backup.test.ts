@@ -3,6 +3,7 @@ import type { Backup } from '../../../../src/features/backup/core/catalog.js';
 import {
   chooseLatest,
   sortBackups,
+  warnOfDoubts,
 } from '../../../../src/features/backup/restore/core/latest-backup.js';
 import { chooseBackups } from '../../../../src/features/backup/restore/core/rebuild-plan.js';
 
@@ -80,4 +81,21 @@ t.test('a rebuild chooses by run, whatever the clocks say', async (t) => {
   t.strictSame([chosen.id, items.get('db.1')?.id], ['second', 'tuesday']);
   const copy = [state('copy', 500, 3, 600), data('own', 500, 3), state('later', 500, 4, 700)];
   t.equal(chooseBackups([...states, ...SKEWED, ...copy], 'copy').items.get('db.1')?.id, 'own');
+});
+
+t.test("a crashing program's backup is the default only if there is no other", async (t) => {
+  const good = data('good', 0, 1);
+  const broken: Backup = { ...data('broken', 0, 2), doubt: 'crashing' };
+  const stopped: Backup = { ...data('stopped', 0, 2), doubt: 'undumped' };
+  for (const [backups, id] of [
+    [[good, broken], 'good'],
+    [[broken], 'broken'],
+    [[good, stopped], 'stopped'],
+  ] as const) {
+    t.equal(choose([...backups], 0, backups.at(-1)?.id, 2), id);
+    t.equal(chooseBackups([state('s', 0, 2), ...backups], undefined).items.get('db.1')?.id, id);
+  }
+  t.match(warnOfDoubts([good, broken], good, 0), [/newer .* crashing: --backup broken/]);
+  t.match(warnOfDoubts([good, stopped], stopped, 0), [/instead of a dump.*--backup good/]);
+  t.strictSame(warnOfDoubts([good], good, 0), []);
 });

@@ -87,10 +87,21 @@ export async function restoreItem(
 ): Promise<string | undefined> {
   const { item, isDrill } = request;
   say(`${item}: restoring`);
-  const { backup, atMs, hostname, kept, unfilled, omitted, unrestored, changes, restarted } =
-    await operate<RestoreResult>(client, '/shoal/v1/backup/restore', request);
+  const {
+    backup,
+    atMs,
+    hostname,
+    kept,
+    unfilled,
+    omitted,
+    unrestored,
+    changes,
+    restarted,
+    warnings,
+  } = await operate<RestoreResult>(client, '/shoal/v1/backup/restore', request);
   say(`${item}: restored backup ${backup} of ${new Date(atMs).toISOString()} on ${hostname}`);
   for (const what of unrestored ?? []) say(`${item}: warning: could not restore ${what}`);
+  for (const text of warnings ?? []) say(`${item}: warning: ${text}`);
   if (changes?.count) say(`${item}: warning: ${printable(describeChanges(changes))}`);
   const omissions = omitted ?? unfilled.map((source): Omission => ({ source, cause: 'empty' }));
   for (const one of omissions) say(`${item}: ${describeOmission(one)}`);

@@ -3,7 +3,8 @@
  * only what the managers assigned is compared: the era, the run, and the time of a state.
  */
 import type { ItemState } from '../../../../model/backup/state.js';
-import type { Backup } from '../../core/catalog.js';
+import { type Backup, isUsable } from '../../core/catalog.js';
+import { DOUBT_TEXTS } from '../../core/doubts.js';
 
 /**
  * Returns the backups, latest first. Runs are comparable only within an era. Eras can overlap, as when a second copy of
@@ -35,7 +36,7 @@ export function sortBackups(backups: readonly Backup[], ownEra?: number): Backup
  * @param backups Those of this swarm.
  * @throws If the recorded backup is gone, and no later one is known.
  */
-export function chooseLatest(
+function findRecorded(
   backups: readonly Backup[],
   item: string,
   era: number,
@@ -55,4 +56,35 @@ export function chooseLatest(
   throw new Error(
     `the latest backup of ${item}, ${id}, is not in the repository: pass --backup with one from 'shoal backup ls --all'`,
   );
+}
+
+/** Returns the default of a restore: the latest backup, unless that is of a crashing program and another is not. */
+export function chooseLatest(
+  backups: readonly Backup[],
+  item: string,
+  era: number,
+  record: ItemState | undefined,
+): Backup | undefined {
+  const latest = findRecorded(backups, item, era, record);
+  if (latest === undefined || isUsable(latest)) return latest;
+  return sortBackups(backups, era).find((one) => one.item === item && isUsable(one)) ?? latest;
+}
+
+/** Returns what the user must know about the marks on the chosen backup, and on the item's latest. */
+export function warnOfDoubts(backups: readonly Backup[], chosen: Backup, era: number): string[] {
+  const all = sortBackups(backups, era).filter(
+    ({ item, swarm }) => item === chosen.item && swarm === chosen.swarm,
+  );
+  const [latest] = all;
+  const good = all.find(({ doubt }) => !doubt);
+  const warnings = [];
+  if (chosen.doubt)
+    warnings.push(
+      `this backup ${DOUBT_TEXTS[chosen.doubt]}${good ? `: --backup ${good.id} restores the last good one` : ''}`,
+    );
+  if (latest?.doubt && latest.id !== chosen.id)
+    warnings.push(
+      `a newer backup ${DOUBT_TEXTS[latest.doubt]}: --backup ${latest.id} restores that`,
+    );
+  return warnings;
 }

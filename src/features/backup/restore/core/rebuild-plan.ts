@@ -1,7 +1,7 @@
 import { compareNames } from '../../../../base/compare-names.js';
 import { formatUtc } from '../../../../model/cron.js';
 import { hasUntrustedMark } from '../../../../model/untrusted.js';
-import type { Backup } from '../../core/catalog.js';
+import { type Backup, isUsable } from '../../core/catalog.js';
 import type { FormerNode, FormerReplica, FormerSwarm } from '../wire/requests.js';
 import { sortBackups } from './latest-backup.js';
 import { splitItem } from './pin-changes.js';
@@ -28,7 +28,11 @@ export function chooseBackups(all: readonly Backup[], wanted: string | undefined
   const isNoLater = ({ era, run }: Backup) =>
     era === state.era ? run <= state.run : era < state.era;
   const eligible = latest.includes(state) ? own : sortBackups(own, state.era).filter(isNoLater);
-  const items = new Map(eligible.toReversed().map((one) => [one.item, one]));
+  const items = new Map(
+    [...eligible.filter(isUsable), ...eligible.filter((one) => !isUsable(one))]
+      .toReversed()
+      .map((one) => [one.item, one]),
+  );
   const images = own.find(({ method, atMs }) => method === 'images' && atMs === state.atMs);
   return { state, items, images: images ?? items.get('images') };
 }

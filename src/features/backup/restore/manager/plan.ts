@@ -13,7 +13,7 @@ import { describeGlobalReplica, isSavedPerNode } from '../../core/global-replica
 import { requireBackups } from '../../node/state.js';
 import { deriveNodeAccess } from '../../restic/keys.js';
 import { Repository } from '../../restic/repository.js';
-import { chooseLatest } from '../core/latest-backup.js';
+import { chooseLatest, warnOfDoubts } from '../core/latest-backup.js';
 import { listBindings, matchSources } from '../core/match-sources.js';
 import { selectSources } from '../core/omissions.js';
 import { listSharing, nameItem, type ServicePin, splitItem } from '../core/pin-changes.js';
@@ -122,6 +122,7 @@ export async function planRestore(agent: AgentParts, request: RestoreRequest, si
   return {
     backup,
     changes,
+    warnings: warnOfDoubts(backups, backup, manager.group.member.era),
     omitted,
     /** The sources that had files at the backup, and that the user expects back. */
     expected: sources.flatMap(({ name, source }) =>

@@ -88,7 +88,16 @@ async function restore(
 async function restoreOn(
   agent: AgentParts,
   node: NodeObject,
-  { backup, changes, job, slot, dump, omitted, expected }: Awaited<ReturnType<typeof planRestore>>,
+  {
+    backup,
+    changes,
+    warnings,
+    job,
+    slot,
+    dump,
+    omitted,
+    expected,
+  }: Awaited<ReturnType<typeof planRestore>>,
   signal: AbortSignal,
 ): Promise<RestoreResult> {
   const { manager } = agent.node;
@@ -159,6 +168,7 @@ async function restoreOn(
       ],
       unrestored: unrestored.filter((text) => !skipped.map(describeSkipped).includes(text)),
       changes,
+      warnings,
     };
   } finally {
     // The next attempt removes what is left.

@@ -41,6 +41,7 @@ export interface RestoreResult {
   readonly unrestored?: readonly string[];
   /** The other services whose tasks were replaced, because they mount some of the data. */
   readonly restarted?: readonly string[];
+  readonly warnings?: readonly string[];
   /** Present if the backup was read in place. */
   readonly changes?: Changes | undefined;
 }
