@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { abortWith } from '../../base/io/abort-with.js';
+import { OperationError } from '../../model/operation-outcome.js';
 import type { Reply } from './call.js';
 
 /** A long operation sends an empty line this often, so that its client can tell it from a lost node. */
@@ -26,7 +27,10 @@ export function longOperation(
       const heartbeat = setInterval(() => response.write('\n'), HEARTBEAT_MS);
       const outcome = await work(signal, request).then(
         (result) => ({ result }),
-        ({ message }: Error) => ({ error: message }),
+        (error: Error) => ({
+          error: error.message,
+          ...(error instanceof OperationError && { code: error.code }),
+        }),
       );
       clearInterval(heartbeat);
       response.write(`${JSON.stringify(outcome)}\n`);

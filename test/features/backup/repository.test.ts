@@ -95,3 +95,12 @@ t.test(
     await pruning;
   },
 );
+
+t.test('a forget that deletes nothing fails', options(), async (t) => {
+  const { repository, save, source, wrapRestic } = setUp(t);
+  await save('sample');
+  const all = (await repository.listSnapshots()).map(({ snapshot }) => snapshot);
+  wrapRestic(`case "$*" in *forget*) mkdir ${source}/refused && exit; esac; exec ${RESTIC} "$@"`);
+  await t.rejects(repository.forget(all), /did not delete 2 of 2/);
+  await t.resolves(repository.forget(all));
+});

@@ -1,10 +1,12 @@
 import t from 'tap';
 import {
+  classifyResticError,
   describeAccess,
   explainResticError,
   findRetriedError,
   isFutileRetry,
 } from '../../../src/features/backup/core/restic-script.js';
+import { checkRepository, DamageError } from '../../../src/features/backup/restic/check.js';
 import type { RepositoryAccess } from '../../../src/model/backup/settings.js';
 
 const S3 = { accessKeyId: 'id', secretAccessKey: "it's secret" };
@@ -122,4 +124,33 @@ t.test('the cause of a retry is the rest of its line', async (t) => {
     'Load(<config/0>) returned error, retrying after 552.3ms: connection refused\nhint';
   t.equal(findRetriedError(errors), 'connection refused');
   t.equal(findRetriedError('Fatal: connection refused'), undefined);
+});
+
+t.test("restic's exit code decides, and a file's name does not", async (t) => {
+  t.strictSame(
+    [10, 11, 12].map((code) => classifyResticError('', code)),
+    ['missing', 'locked', 'password'],
+  );
+  t.match(explainResticError('cat', 12, ''), /different password/);
+  const errors = 'error: open /wrong password/repository is already locked: permission denied';
+  for (const code of [1, 3]) {
+    t.equal(classifyResticError(errors, code), 'other');
+    t.match(explainResticError('backup', code, errors), /permission denied/);
+  }
+});
+
+t.test('a check that cannot download a file has found no damage', async (t) => {
+  const isDamage = (...lines: string[]) =>
+    checkRepository(async (_, options) => {
+      for (const line of [...lines, 'Fatal: repository contains errors'])
+        options?.onErrorLine?.(line);
+      throw new Error('damaged');
+    }, '1/20').catch((error) => error instanceof DamageError);
+  const outage = 'download error: Get "http://s3/data/ab": dial tcp: connection refused';
+  const corruption = 'pack ab contains 1 errors: [ciphertext verification failed]';
+  t.equal(await isDamage(outage), false);
+  t.equal(await isDamage('pack ab failed to download: connection lost'), false);
+  t.equal(await isDamage(outage, corruption), true);
+  t.equal(await isDamage('download error: read /r/data/ab: input/output error'), true);
+  t.equal(await isDamage(), true);
 });

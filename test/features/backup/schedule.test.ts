@@ -11,7 +11,7 @@ import {
   isCheckDue,
   isOverdue,
   isPending,
-  isPruneUrgent,
+  isPruneDeferred,
   planEvent,
 } from '../../../src/features/backup/core/schedule.js';
 import { describeBackups } from '../../../src/features/backup/core/status.js';
@@ -274,11 +274,12 @@ t.test('new settings make a check due, unless a wrong clock has dated them', asy
   t.ok(hasNewSettings(configuredAt(30 * HOUR_MS + 1)));
 });
 
-t.test('a run with a failed item prunes, and its retries do not', async (t) => {
+t.test('a prune spares an interrupted upload, but not for ever', async (t) => {
   const items = [{ item: 'db.1', run: 1, failure: { error: 'x', sinceMs: 0 } }];
-  t.ok(isPruneUrgent(rowOf({ items })));
-  t.notOk(isPruneUrgent(rowOf({ items, retry: 1 })));
-  t.notOk(isPruneUrgent(rowOf({ items: [{ item: 'db.1', run: 1 }] })));
+  const [checkedAtMs, limitMs] = [HOUR_MS, 14 * 24 * HOUR_MS];
+  t.ok(isPruneDeferred(rowOf({ items, checkedAtMs }), limitMs));
+  t.notOk(isPruneDeferred(rowOf({ items, checkedAtMs }), checkedAtMs + limitMs));
+  t.notOk(isPruneDeferred(rowOf({ items: [{ item: 'db.1', run: 1 }] }), 0));
 });
 
 t.test(

@@ -100,9 +100,10 @@ ServerAliveCountMax 8
 
 const ERROR_CHARS_MAX = 300;
 
-const WRONG_PASSWORD = /wrong password/;
+/** These two start a message, so that a file's name does not match. */
+const WRONG_PASSWORD = /(?:^|: |"message":")wrong password/m;
+const LOCKED = /(?:^|: |"message":")repository is already locked/m;
 const PROXY_LOGIN = /Proxy Authentication Required/;
-const LOCKED = /already locked/;
 const UNTRUSTED = /certificate signed by unknown authority/;
 
 /** Matches the out-of-space errors of Linux, MinIO and Backblaze B2, and Ceph's S3 error code. */
@@ -125,12 +126,14 @@ const KEY_REJECTED =
 const FULL_REMEDY =
   "the repository is full: add space, or shorten the retention with 'shoal backup setup --keep'";
 
+const PASSWORD_REMEDY =
+  "the repository has a different password: check --password-file, and repeat 'shoal backup setup' after changing its keys";
+const LOCK_REMEDY =
+  'another restic process has locked the repository: retry later; the lock of a dead process expires after 30 minutes';
+
 /** restic 0.14 exits with 1 for all of these. */
 const EXPLANATIONS: readonly (readonly [RegExp, string])[] = [
-  [
-    WRONG_PASSWORD,
-    "the repository has a different password: check --password-file, and repeat 'shoal backup setup' after changing its keys",
-  ],
+  [WRONG_PASSWORD, PASSWORD_REMEDY],
   [
     UNTRUSTED,
     "the S3 server's CA is not trusted: add AWS_CA_BUNDLE=FILE to the file of --s3-credentials",
@@ -147,10 +150,7 @@ const EXPLANATIONS: readonly (readonly [RegExp, string])[] = [
     /Permission denied \(/,
     'the SFTP server rejected the key: check the user, and that --ssh-key is authorized and has no passphrase',
   ],
-  [
-    LOCKED,
-    'another restic process has locked the repository: retry later; the lock of a dead process expires after 30 minutes',
-  ],
+  [LOCKED, LOCK_REMEDY],
   [
     /repository contains errors/,
     "the repository is damaged: run 'restic check --read-data', and follow its advice",
@@ -185,7 +185,18 @@ function explain(errors: string): string | undefined {
 
 export type ResticErrorKind = 'missing' | 'password' | 'locked' | 'full' | 'other';
 
-export function classifyResticError(errors: string): ResticErrorKind {
+/** Since restic 0.17. Earlier versions exit with 1. */
+const EXIT_KINDS: Readonly<Record<number, ResticErrorKind>> = {
+  10: 'missing',
+  11: 'locked',
+  12: 'password',
+};
+
+export function classifyResticError(errors: string, exitCode = 1): ResticErrorKind {
+  const kind = EXIT_KINDS[exitCode];
+  if (kind !== undefined) return kind;
+  // The snapshot was saved, and the errors name the user's files.
+  if (exitCode === 3) return 'other';
   if (isRepositoryMissing(errors)) return 'missing';
   if (WRONG_PASSWORD.test(errors)) return 'password';
   if (LOCKED.test(errors)) return 'locked';
@@ -205,6 +216,8 @@ export function explainResticError(command: string, exitCode: number, errors: st
   if (exitCode === 127)
     return 'restic is not installed: install restic 0.14 or later, or choose an image with --image';
   if (exitCode === 137) return "restic was killed: check the node's free memory";
+  if (EXIT_KINDS[exitCode] === 'password') return PASSWORD_REMEDY;
+  if (EXIT_KINDS[exitCode] === 'locked') return LOCK_REMEDY;
   const known = explain(errors);
   if (known !== undefined) return known;
   const lines = errors

@@ -9,6 +9,7 @@ const NEW_ERA_HOLD_MS = 60 * MINUTE_MS;
 /** Time for a run and its retries. */
 const OVERDUE_GRACE_MS = 360 * MINUTE_MS;
 const CHECK_INTERVAL_MS = 20 * 60 * MINUTE_MS;
+const PRUNE_DELAY_MS_MAX = 14 * 24 * 60 * MINUTE_MS;
 
 const findDueMs = ({ settings }: BackupRow, afterMs: number) =>
   findNextDueMs({ pattern: settings.schedule, timezone: settings.timezone }, afterMs);
@@ -55,10 +56,12 @@ export const hasFailed = ({ maintenanceError, items }: BackupRow) =>
   maintenanceError !== undefined || items.some(({ failure }) => failure);
 
 /**
- * Returns whether a run prunes even if no check is due, because its items may have failed for lack of space. Retries do not:
- * a prune discards the data of an interrupted upload, which the next retry would reuse.
+ * Returns whether a prune has to wait, because it would discard the data of an interrupted upload, which the next attempt
+ * reuses. The wait is bounded, or an item that always fails would let the repository grow for ever.
  */
-export const isPruneUrgent = (row: BackupRow) => row.retry === 0 && hasFailed(row);
+export const isPruneDeferred = (row: BackupRow, nowMs: number) =>
+  row.items.some(({ failure }) => failure) &&
+  Math.abs(nowMs - Math.max(row.checkedAtMs, row.configuredAtMs)) < PRUNE_DELAY_MS_MAX;
 
 /** Evaluates by the last success, because a run may hang or never start. */
 export function isOverdue(row: BackupRow, state: ItemState | undefined, nowMs: number): boolean {

@@ -25,7 +25,7 @@ import {
   hasNewSettings,
   isCheckDue,
   isPending,
-  isPruneUrgent,
+  isPruneDeferred,
 } from '../core/schedule.js';
 import { describeBackups } from '../core/status.js';
 import { listHeldBackups, listLastFilled } from '../core/vanished-data.js';
@@ -34,6 +34,7 @@ import { callNode } from '../node/call-node.js';
 import { withScratch } from '../node/scratch.js';
 import { requireBackups } from '../node/state.js';
 import { deriveNodeAccess, encryptState } from '../restic/keys.js';
+import { isResticError } from '../restic/process.js';
 import { Repository } from '../restic/repository.js';
 import { receiveBackup } from '../transit/receive.js';
 import { gatherParts } from '../transit/transit.js';
@@ -57,6 +58,8 @@ export class BackupRun {
   readonly #signal: AbortSignal;
   readonly #context: RunContext;
   readonly #repository: Repository;
+  /** An item has failed for lack of space in the repository. */
+  #isFull = false;
 
   constructor(agent: AgentParts, manager: Manager, row: BackupRow, signal: AbortSignal) {
     this.#agent = agent;
@@ -77,6 +80,7 @@ export class BackupRun {
     let error = await this.#repository.awaitUnlocked().then(() => undefined, describeError);
     const needsCheck = isCheckDue(this.#row, Date.now());
     let check: PartCheck | undefined;
+    let isDeferred = false;
     if (error === undefined) {
       const readRow = () => requireBackups(this.#manager);
       const readRetention = () => readRow().settings.keep;
@@ -92,15 +96,18 @@ export class BackupRun {
       await this.#freeSpaceFirst(maintenance).catch(() => {});
       if (pending.has('swarm') || pending.has('images')) await this.#saveSwarm();
       await this.#saveReplicas(pending);
-      const needsPrune = needsCheck || isPruneUrgent(readRow());
-      error = await maintenance.perform(needsPrune).then(() => undefined, describeError);
+      isDeferred = !this.#isFull && isPruneDeferred(readRow(), Date.now());
+      const needsPrune = !isDeferred && (needsCheck || this.#isFull);
+      // The check stays due until the prune has followed it, but a retry that fails again need not repeat it.
+      if (!isDeferred || this.#row.retry === 0 || this.#row.maintenanceError !== undefined)
+        error = await maintenance.perform(needsPrune).then(() => undefined, describeError);
       check = maintenance.partCheck;
     } else for (const item of pending) await this.#record(item, { error });
     await this.#propose({
       type: 'end',
       run: this.#row.run,
       items: this.#listItems(),
-      isChecked: needsCheck && error === undefined,
+      isChecked: needsCheck && !isDeferred && error === undefined,
       ...(check && { check }),
       ...(error !== undefined && { error }),
     });
@@ -207,7 +214,10 @@ export class BackupRun {
   async #attempt(item: string, saving: Promise<Success>): Promise<void> {
     const outcome = await saving.then(
       (success) => ({ success: fitToLevel(success, levelOf(this.#manager.cluster())) }),
-      (error) => ({ error: describeError(error) }),
+      (error) => {
+        this.#isFull ||= isResticError(error, 'full');
+        return { error: describeError(error) };
+      },
     );
     await this.#record(item, outcome);
   }

@@ -3,7 +3,7 @@ import { connectUnix } from '../../../agent/host/engine.js';
 import type { AgentParts } from '../../../agent/swarm/node-feature.js';
 import { API_VERSION, requestJson, requestOperation, type Upstream } from '../../../api/index.js';
 import { errorMessage } from '../../../base/error.js';
-import type { OperationOutcome } from '../../../model/operation-outcome.js';
+import { OperationError, type OperationOutcome } from '../../../model/operation-outcome.js';
 
 /** This agent's own API, which serves both runtimes. */
 export const ownApi = ({ config }: Pick<AgentParts, 'config'>): Upstream => ({
@@ -43,8 +43,8 @@ export async function callNode<Result>(
       `the connection to node ${hostname} failed (${errorMessage(error)}): check its agent`,
     );
   }
-  const { result, error } = outcome;
+  const { result, error, code } = outcome;
   const parsed = schema.safeParse(result);
   if (error === undefined && parsed.success) return parsed.data;
-  throw new Error(`on ${hostname}: ${error ?? 'the response is malformed'}`);
+  throw new OperationError(`on ${hostname}: ${error ?? 'the response is malformed'}`, code);
 }

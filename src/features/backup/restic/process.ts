@@ -13,6 +13,7 @@ import { readBounded } from '../../../base/io/read-bounded.js';
 import { untilAborted } from '../../../base/io/until-aborted.js';
 import { parseLocation, type RepositoryAccess } from '../../../model/backup/settings.js';
 import { isHostImage } from '../../../model/host-image.js';
+import { OperationError } from '../../../model/operation-outcome.js';
 import { Subprocess } from '../copy/io/subprocess.js';
 import { ErrorLog } from '../core/error-log.js';
 import { describeProxy, findEndpoint, NO_RESTIC_PROXY } from '../core/restic-proxy.js';
@@ -70,18 +71,19 @@ export interface ResticCommand {
   };
 }
 
-export class ResticError extends Error {
+export class ResticError extends OperationError {
   /** `slow`: restic ran out of time without reporting an error. */
   readonly kind: ResticErrorKind | 'slow';
 
   constructor(message: string, kind: ResticError['kind']) {
-    super(message);
+    super(message, `restic_${kind}`);
     this.kind = kind;
   }
 }
 
+/** It also recognizes the error of another node, from release 0.9 on. */
 export const isResticError = (error: unknown, kind: ResticError['kind']) =>
-  error instanceof ResticError && error.kind === kind;
+  error instanceof OperationError && error.code === `restic_${kind}`;
 
 type Launcher = (launch: Launch, signal: AbortSignal) => Promise<unknown>;
 
@@ -252,7 +254,7 @@ export async function runRestic(
       const line = String(futile.signal.reason);
       throw new ResticError(explainResticError(name, 1, line), classifyResticError(line));
     }
-    const kind = classifyResticError(errors);
+    const kind = classifyResticError(errors, Number(exit));
     if (limited.aborted) {
       const cause = findRetriedError(errors);
       const late = `restic ${name} did not finish within ${formatSpan(timeoutMs)}`;

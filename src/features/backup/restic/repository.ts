@@ -246,6 +246,14 @@ export class Repository {
   async forget(snapshots: readonly string[]): Promise<void> {
     for (let at = 0; at < snapshots.length; at += FORGET_BATCH)
       await this.run(['forget', ...snapshots.slice(at, at + FORGET_BATCH)]);
+    if (snapshots.length === 0) return;
+    // Before 0.19, restic exits with 0 even if it has deleted nothing.
+    const wanted = new Set(snapshots);
+    const left = (await this.listSnapshots()).filter(({ snapshot }) => wanted.has(snapshot));
+    if (left.length > 0)
+      throw new Error(
+        `restic did not delete ${left.length} of ${wanted.size} expired snapshots: check that the repository's credentials may delete files`,
+      );
   }
 
   /** @param repackLimit A size such as `32M`, which bounds the additional space that the prune needs. */
