@@ -67,6 +67,9 @@ interface ServiceProgress {
   readonly crashed?: TaskJson | undefined;
 }
 
+/** The reads through which a watch sees its services. */
+export type WatchSource = Pick<SwarmApi, 'stackTasks' | 'services' | 'service'>;
+
 /** Scaling does not make a service that of another deployment. */
 const identify = ({ ID, Spec }: ServiceJson) => JSON.stringify({ ID, ...Spec, Mode: undefined });
 
@@ -102,6 +105,7 @@ export class DeployWatch {
   /** Set once the deployment is known to have failed. */
   failure: { readonly error: CliError; readonly result: ReleaseResult } | undefined;
   readonly #api: SwarmApi;
+  readonly #source: WatchSource;
   readonly #stack: string;
   #options = waitingFor(0);
   readonly #managerNowMs: () => number;
@@ -117,9 +121,10 @@ export class DeployWatch {
   readonly #attemptMs = new Map<string, number>();
 
   /** @param nowMs The managers' time. Without it, the monitor period of a task begins when it is first seen here. */
-  constructor(api: SwarmApi, stack: string, nowMs = -Infinity) {
+  constructor(api: SwarmApi, stack: string, nowMs = -Infinity, source: WatchSource = api) {
     const createdMs = performance.now();
     this.#api = api;
+    this.#source = source;
     this.#stack = stack;
     this.#managerNowMs = () => nowMs + performance.now() - createdMs;
   }
@@ -127,7 +132,7 @@ export class DeployWatch {
   /** Must be called before the first write. */
   async begin(options: WaitOptions): Promise<void> {
     this.#options = options;
-    for (const { ID, Status } of await this.#api.stackTasks(this.#stack)) {
+    for (const { ID, Status } of await this.#source.stackTasks(this.#stack)) {
       this.#earlier.add(ID);
       if (isTerminal(Status.State as TaskState)) this.#old.add(ID);
     }
@@ -135,10 +140,15 @@ export class DeployWatch {
 
   /** @param kept The present service, if the deployment has not written it. */
   async add(
-    { name, where, runsOnce, dependsOn }: StackService,
+    {
+      name,
+      where,
+      runsOnce,
+      dependsOn,
+    }: Pick<StackService, 'name' | 'where' | 'runsOnce' | 'dependsOn'>,
     kept: ServiceJson | undefined,
   ): Promise<void> {
-    const identity = identify(kept ?? (await this.#api.service(name)));
+    const identity = identify(kept ?? (await this.#source.service(name)));
     const progress = { failed: new Map<string, TaskJson>(), shown: '', peak: 0 };
     // Services are added in the order of their dependencies.
     const direct = this.#watched.filter((one) =>
@@ -162,7 +172,7 @@ export class DeployWatch {
     if (this.failure) throw this.failure.error;
     if (this.#watched.length === 0) return [];
     // Read the tasks first: the status of an update is written before its first task runs.
-    const current = await this.#api.stackTasks(this.#stack, { '_up-to-date': ['true'] });
+    const current = await this.#source.stackTasks(this.#stack, { '_up-to-date': ['true'] });
     const tasks = groupBy(current, (one) => one.ServiceID);
     const services = await this.#readServices();
     this.#services = this.#watched.flatMap(({ name }) => services.get(name) ?? []);
@@ -213,7 +223,7 @@ export class DeployWatch {
       });
       open = await about(where, next);
     }
-    const listTasks = () => this.#api.stackTasks(this.#stack);
+    const listTasks = () => this.#source.stackTasks(this.#stack);
     await awaitReplaced(this.#api, this.#services, listTasks, this.#options);
     if (!this.#options.ignoresClosedPorts)
       for (const line of await describeClosedPorts(this.#api, this.#services)) this.#notify(line);
@@ -395,7 +405,7 @@ export class DeployWatch {
       );
       const text = `${of.name}: update failed, and its rollback has not finished: ${cause}${quoteHold(services.get(of.name))}`;
       if (![...result.values()].includes('rollback_started')) return { text, result };
-      return { text, downloads: listDownloads(await this.#api.stackTasks(this.#stack)) };
+      return { text, downloads: listDownloads(await this.#source.stackTasks(this.#stack)) };
     }).catch((error) => {
       this.failure = { error, result: { outcome: 'failed', cause: `${of.name}: ${cause}` } };
       throw error;
@@ -456,6 +466,6 @@ export class DeployWatch {
   }
 
   async #readServices(): Promise<ReadonlyMap<string, ServiceJson>> {
-    return new Map((await this.#api.services(this.#stack)).map((one) => [one.Spec.Name, one]));
+    return new Map((await this.#source.services(this.#stack)).map((one) => [one.Spec.Name, one]));
   }
 }

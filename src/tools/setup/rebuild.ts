@@ -3,7 +3,8 @@ import { parseManagerUrl, readKnownSwarms } from '../../cli/client/known-swarms.
 import { CliError, ignoreCliError, unfinished, usage } from '../../cli/error.js';
 import { type AccessFlags, readAccess } from '../../features/backup/cli/access-flags.js';
 import { operate } from '../../features/backup/cli/client.js';
-import { awaitRunning, restoreItem } from '../../features/backup/restore/cli/restore.js';
+import { awaitStart } from '../../features/backup/restore/cli/await-start.js';
+import { restoreItem } from '../../features/backup/restore/cli/restore.js';
 import { nameItem, type Replica } from '../../features/backup/restore/core/pin-changes.js';
 import { listFormerGlobals, matchHosts } from '../../features/backup/restore/core/rebuild-plan.js';
 import type {
@@ -145,7 +146,7 @@ export class Rebuild {
           `warning: a replica of ${service} was not restored, because no host that can run it replaces its node: add one, and run ${command}`,
         );
     }
-    await rollout.each(restored, (replica) => awaitRunning(first.client, replica));
+    await rollout.each(restored, (replica) => awaitStart(first.client, replica, true));
     rollout.stopAtObstacles(
       'the rest of the swarm is restored; correct that, and repeat the command',
     );

@@ -1,4 +1,4 @@
-import { setTimeout as delay } from 'node:timers/promises';
+import { errorMessage } from '../../../../base/error.js';
 import { printable } from '../../../../base/printable.js';
 import type { AgentClient } from '../../../../cli/client/agent-client.js';
 import { SwarmApi } from '../../../../cli/client/swarm-api.js';
@@ -16,9 +16,7 @@ import {
   type RestoreRequest,
   type RestoreResult,
 } from '../wire/requests.js';
-
-const START_MS_MAX = 300_000;
-const POLL_MS = 500;
+import { awaitStart } from './await-start.js';
 
 interface RestoreFlags {
   readonly backup?: string;
@@ -56,7 +54,10 @@ export async function restoreService(
     const incomplete = await restoreItem(client, { item, backup, nodeId, isDrill, exclude });
     if (incomplete) errors.push(`${item} ${incomplete}`);
   }
-  if (!isDrill) for (const pin of pins) await awaitRunning(client, pin);
+  if (!isDrill) {
+    const starts = await Promise.allSettled(pins.map((pin) => awaitStart(client, pin)));
+    for (const one of starts) if (one.status === 'rejected') errors.push(errorMessage(one.reason));
+  }
   if (errors.length > 0) throw unfinished(printable(errors.join('; ')));
 }
 
@@ -110,24 +111,4 @@ export async function restoreItem(
   for (const name of kept)
     say(`${item}: ${isDrill ? 'the scratch volume is' : 'the replaced data is kept as'} ${name}`);
   return explainIncomplete(omissions);
-}
-
-export async function awaitRunning(client: AgentClient, pin: Replica): Promise<void> {
-  const service = await client.find(`/services/${pin.service}`);
-  const { Replicated, Global } = service?.Spec.Mode ?? {};
-  if (pin.slot === 0 ? !Global : (Replicated?.Replicas ?? 0) < pin.slot) return;
-  const endMs = performance.now() + START_MS_MAX;
-  for (;;) {
-    const tasks = await new SwarmApi(client).tasks({
-      service: [pin.service],
-      'desired-state': ['running'],
-    });
-    const status = tasks.find(({ Slot, NodeID }) =>
-      pin.slot === 0 ? NodeID === pin.nodeId : Slot === pin.slot,
-    )?.Status;
-    if (status?.State === 'running') return void say(`${nameItem(pin)}: running`);
-    if (performance.now() > endMs)
-      throw unfinished(`${nameItem(pin)} was restored, but is not running yet: see 'shoal status'`);
-    await delay(POLL_MS);
-  }
 }
