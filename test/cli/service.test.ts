@@ -6,7 +6,7 @@ import type { ServiceFlags, UpdateFlags } from '../../src/cli/service/flags.js';
 import { LogDemultiplexer, splitDetails } from '../../src/cli/service/logs.js';
 import { serviceSpec } from '../../src/cli/service/spec.js';
 import { isSame, removalWarnings, updatedSpec } from '../../src/cli/service/update.js';
-import { parseFields } from '../../src/cli/service/values.js';
+import { mountOf, parseFields } from '../../src/cli/service/values.js';
 import { exactly } from '../support/exactly.js';
 import { fc } from '../support/properties.js';
 
@@ -87,6 +87,14 @@ t.test('converts the service mode', async (t) => {
     message: /replicas cannot be used with mode global/,
   });
   t.throws(() => created({ mode: 'some' }), { message: /invalid mode 'some'/ });
+});
+
+t.test('--mount takes the options of a volume driver', async (t) => {
+  const nfs = 'src=a,dst=/a,volume-opt=type=nfs,volume-opt=device=:/x,"volume-opt=o=addr=nas,rw"';
+  t.strictSame(mountOf(nfs)['VolumeOptions'], {
+    DriverConfig: { Options: { type: 'nfs', device: ':/x', o: 'addr=nas,rw' } },
+  });
+  t.equal(mountOf('src=a,dst=/a')['VolumeOptions'], undefined);
 });
 
 t.test('names the flag of an invalid value', async (t) => {

@@ -60,6 +60,7 @@ const MOUNT_FIELDS = [
   'bind-propagation',
   'volume-nocopy',
   'volume-driver',
+  'volume-opt',
   'tmpfs-size',
   'tmpfs-mode',
 ] as const;
@@ -78,9 +79,15 @@ export function mountOf(value: string): Json {
     Mode: mode === undefined ? undefined : Number.parseInt(mode, 8),
   });
   const { 'bind-propagation': propagation, 'volume-driver': driver } = fields;
-  const volume = withoutUndefined({
+  const options = parseFields(value, where).flatMap(([key, text]) =>
+    key === 'volume-opt' ? text : [],
+  );
+  const volume = fieldsIfAny({
     NoCopy: fields['volume-nocopy'] === 'true' || undefined,
-    DriverConfig: fieldsIfAny({ Name: driver }),
+    DriverConfig: fieldsIfAny({
+      Name: driver,
+      Options: options.length > 0 ? mappingOf(options) : undefined,
+    }),
   });
   return withoutUndefined({
     Type: type,
@@ -88,7 +95,7 @@ export function mountOf(value: string): Json {
     Target: target,
     ReadOnly: readOnly === 'true' || readOnly === '1' || undefined,
     BindOptions: fieldsIfAny({ Propagation: propagation }),
-    VolumeOptions: (driver ?? fields['volume-nocopy']) === undefined ? undefined : volume,
+    VolumeOptions: volume ?? (fields['volume-nocopy'] === undefined ? undefined : {}),
     TmpfsOptions: tmpfs,
   });
 }
