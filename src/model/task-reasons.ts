@@ -267,6 +267,10 @@ export const CAUSES = {
     text: 'update paused: the agent on {nodes} is not responding, so clients there could not reach new tasks; restart that agent and the update resumes, or set the service label shoal.ready-timeout=off to update without it',
     shown: 'update paused until an agent responds again',
   },
+  pausedWithRemedy: {
+    text: 'update paused: the agent on {nodes} is not responding, so clients there could not reach new tasks; restart that agent and the update resumes, or run {command} to update without it',
+    shown: 'update paused until an agent responds again',
+  },
   updatePaused: afterFailure('update paused'),
   updateRolledBack: afterFailure('update rolled back'),
   serverErrors: {

@@ -43,7 +43,7 @@ export function readShownVerdict(service: ServiceJson | undefined): ShownVerdict
   const { finding, remedy, isRollback } = verdict;
   if (verdict.state !== 'held' || finding?.cause === 'task-unplaced') return verdict;
   const isPausedForAgent = state === 'paused';
-  // Docker's message is for the docker CLI, whose users have no --continue-anyway.
+  // The message of a rollback has only its cause, and that of a 0.8 manager advises a permanent label.
   const holdText =
     finding?.cause === 'agent-down' && remedy && (isPausedForAgent || isRollback)
       ? `${isRollback ? 'rollback held' : 'update paused'}: ${finding.evidence}; ${remedy}`

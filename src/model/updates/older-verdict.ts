@@ -10,7 +10,11 @@ export function deriveVerdict(state: string, message: string): UpdateVerdict {
     const finding = { cause: 'server-errors', evidence: held.finding } as const;
     return { state: 'held', ...kind, finding, remedy: held.remedy };
   }
-  if (readReason('awaitsNodes', message) ?? readReason('pausedForNodes', message))
+  if (
+    readReason('awaitsNodes', message) ??
+    readReason('pausedForNodes', message) ??
+    readReason('pausedWithRemedy', message)
+  )
     return { state: 'held', ...kind, finding: { cause: 'agent-down', evidence: message } };
   const failure = readFailure(message);
   if (state.endsWith('paused'))

@@ -4,7 +4,7 @@ import { compareText } from '../../../base/collections.js';
 import type { ServiceObject, UpdateStatus } from '../../../model/service-model.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import { continueCommand } from '../../../model/updates/texts.js';
-import type { UpdateVerdict } from '../../../model/updates/verdict.js';
+import { type UpdateVerdict, VERDICT_LEVEL } from '../../../model/updates/verdict.js';
 import type { Draft, StaleNode } from './draft.js';
 
 /** An agent that has been down this long is not merely restarting. The update is then paused, so that clients stop waiting. */
@@ -24,7 +24,7 @@ export const isPaused = ({ updateStatus }: ServiceObject): boolean =>
   withoutWait(updateStatus)?.state.endsWith('paused') === true;
 
 export function describeWait(
-  { nowMs, service }: Draft,
+  { nowMs, service, scope }: Draft,
   status: UpdateStatus,
   stale: readonly StaleNode[],
 ): UpdateStatus & { readonly verdict: UpdateVerdict } {
@@ -33,6 +33,7 @@ export function describeWait(
     .sort((a, b) => compareText(a.id, b.id))
     .slice(0, NAMED_NODES_MAX);
   const nodes = named.map(({ description }) => description.hostname).join(', ');
+  const command = continueCommand(service.spec.name, true);
   const verdict: UpdateVerdict = {
     state: 'held',
     finding: {
@@ -40,12 +41,16 @@ export function describeWait(
       evidence: `the agent on ${nodes} is not responding, so clients there could not reach new tasks`,
     },
     steps: ['start-agent', 'continue'],
-    remedy: `restart that agent and the update resumes, or run ${continueCommand(service.spec.name, true)} to update without it`,
+    remedy: `restart that agent and the update resumes, or run ${command} to update without it`,
   };
   const waiting = { ...status, verdict, awaitedNodes: named.map(({ id }) => id) };
   // The message of a rollback has its cause.
   if (status.state === 'rollback_started') return waiting;
+  const message =
+    scope.view.featureLevel >= VERDICT_LEVEL
+      ? writeReason('pausedWithRemedy', { nodes, command })
+      : writeReason('pausedForNodes', { nodes });
   return stale.some(({ sinceMs }) => nowMs - sinceMs >= PAUSE_AFTER_MS)
-    ? { ...waiting, state: 'paused', message: writeReason('pausedForNodes', { nodes }) }
+    ? { ...waiting, state: 'paused', message }
     : { ...waiting, message: writeReason('awaitsNodes', { nodes }) };
 }
