@@ -79,6 +79,15 @@ t.test('restoring a dump loses no data', { skip, timeout }, async (t) => {
     '7\nsaved\nlive\n',
   );
 
+  await shoal('backup run');
+  await t.rejects(shoal('backup restore s_app'), /restored without s_other/, 'it had files by now');
+  await inApp('sqlite3 /mnt/db "delete from t"; echo newer >/srv/p');
+  t.match(
+    await shoal('backup restore --exclude s_other --exclude /srv s_app'),
+    /dump was not restored, because it is excluded/,
+  );
+  t.equal(await inApp('sqlite3 /mnt/db "select * from t"; cat /srv/p'), '7\nnewer\n');
+
   await shoal('service update --detach --label-rm shoal.backup.dump s_app');
   t.match(await shoal('backup run'), /s_app\.1: saved/, 'all three volumes are valid afterwards');
 });

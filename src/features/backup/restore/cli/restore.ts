@@ -1,7 +1,6 @@
 import { errorMessage } from '../../../../base/error.js';
 import { printable } from '../../../../base/printable.js';
 import type { AgentClient } from '../../../../cli/client/agent-client.js';
-import { SwarmApi } from '../../../../cli/client/swarm-api.js';
 import { unfinished, usage } from '../../../../cli/error.js';
 import { readLabel } from '../../../../model/labels.js';
 import type { SwarmVolumes } from '../../../../model/volumes.js';
@@ -45,7 +44,7 @@ export async function restoreService(
       `a backup belongs to one replica, so --backup cannot restore several: name one of ${pins.map(nameItem).join(', ')}`,
     );
   const { backup, exclude, scratch: isDrill } = flags;
-  const level = exclude && (await new SwarmApi(client).status())?.featureLevel?.current;
+  const level = exclude && (await client.call('GET', '/shoal/v1/status')).featureLevel?.current;
   if (exclude && (level ?? 0) < PARTIAL_RESTORE_LEVEL)
     throw usage(`--exclude needs feature level ${PARTIAL_RESTORE_LEVEL}: upgrade all managers`);
   const errors = [];
