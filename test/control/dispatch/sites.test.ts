@@ -1,12 +1,15 @@
 /** Which rows of sites a node gets, and that their number does not depend on the number of sites. */
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { Duplex, PassThrough } from 'node:stream';
 import { isDeepStrictEqual } from 'node:util';
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
 import { ASSIGNMENTS_NAME, type Session } from '../../../src/control/dispatch/index.js';
+import type { ManagerMessage } from '../../../src/control/dispatch/wire/messages.js';
 import { GrantIssuer } from '../../../src/control/manager/grant-issuer.js';
 import type { CommandBody } from '../../../src/control/store/core/command.js';
+import { Channel } from '../../../src/control/transport/channel.js';
 import type { ServiceSpec } from '../../../src/model/service-model.js';
 import { constraintOfSite, SITES_LEVEL } from '../../../src/model/sites.js';
 import type {
@@ -25,8 +28,8 @@ import {
   publishing,
   SeededStore,
 } from '../store/core/seeded-store.js';
-import { attachmentId, networkId, networkSpec, node, nodeId } from '../support.js';
-import { Cluster, DISPATCH_WAIT, type Log } from './cluster-support.js';
+import { attachmentId, networkId, networkSpec, node, nodeId, REGISTRATION } from '../support.js';
+import { Cluster, DISPATCH_WAIT, HOST, type Log } from './cluster-support.js';
 
 const SELF = nodeId('a');
 const serviceId = (name: string) => name.padStart(25, '0') as ServiceId;
@@ -181,6 +184,36 @@ t.test('a node has the right rows after any changes, whether it was connected or
       t.strictSame(namesOf(session), wanted.map(([name]) => name).sort());
     }
     t.equal(cluster.managers[0]?.dispatcher.stats().fullSends, 1);
+  }),
+);
+
+t.test('an older agent, which cannot list its rows, gets all anew once there are sites', (t) =>
+  inBerlin(async ({ log, managers: [manager] }) => {
+    let session = 0;
+    const isReset = async () => {
+      const [up, down] = [new PassThrough(), new PassThrough()];
+      const messages: ManagerMessage[] = [];
+      const channel = new Channel(Duplex.from({ readable: down, writable: up }), {
+        onMessage: (message) => void messages.push(message as ManagerMessage),
+        onClose: () => {},
+      });
+      manager?.dispatcher.accept(Duplex.from({ readable: up, writable: down }), SELF, HOST);
+      const { version } = log.state;
+      channel.send({
+        kind: 'hello',
+        registration: REGISTRATION,
+        session: ++session,
+        era: 0,
+        version,
+      });
+      const find = () => messages.find((one) => one.kind === 'assignments');
+      const { reset } = await until('assignments', DISPATCH_WAIT, find);
+      channel.destroy();
+      return reset;
+    };
+    t.notOk(await isReset());
+    putService(log, 'web', 'paris');
+    t.ok(await isReset());
   }),
 );
 
