@@ -205,7 +205,7 @@ export async function measureRollouts(
     );
     note('a site: stored assignments [kB]', storedBytes / 1000);
     const heapBytes = (await nodes.call('readHeapBytes')) - emptyHeapBytes;
-    note('a site: heap of its session and tasks [kB]', heapBytes / count / 1000);
+    note("a site: share of the nodes' heap, with their code [kB]", heapBytes / count / 1000);
     await measure('offline sites return', async () => {
       await nodes.call('setOnline', offline, true);
       await until(
