@@ -12,8 +12,8 @@ export interface MountEntry {
   readonly superOptions: readonly string[];
 }
 
-/** Decodes the octal escapes of a mount table or of fstab(5), such as `\040` for a space. */
-export const decodePath = (text: string) =>
+/** Decodes the octal escapes of a mount table, such as `\040` for a space. */
+const decodePath = (text: string) =>
   text.replace(/\\([0-7]{3})/g, (_, octal) => String.fromCharCode(Number.parseInt(octal, 8)));
 
 /** Skips malformed lines. */

@@ -21,6 +21,7 @@ export type TaskClaim = TaskClaims['volumes'][number];
 export type TaskClaims = Parsed<typeof schemas.taskClaimsSchema>;
 /** What a node reports about the data of a task. */
 export type TaskData = Parsed<typeof schemas.taskDataSchema>;
+export type MountDisk = Parsed<typeof schemas.mountDiskSchema>;
 export type DataWait = NonNullable<TaskData['wait']>;
 
 export interface PinClaim extends Omit<DataClaim, 'runtime'> {
@@ -97,10 +98,17 @@ export function describeWait({ reason, volume, other }: DataWait): string {
     swapped: `would take the place of volume ${other}, which has the replica's data`,
     writer: `is also written by ${other}`,
     restoring: 'is being replaced by a restore',
+    unmounted: `was on the disk at ${other}, which is not mounted`,
     unknown: `cannot be checked (${other})`,
   };
   return `${subject} ${predicates[reason]}`;
 }
+
+export const toDiskWait = ({ source, disk }: MountDisk): DataWait => ({
+  reason: 'unmounted',
+  volume: source,
+  other: disk,
+});
 
 export interface DataUse {
   readonly taskId: string;

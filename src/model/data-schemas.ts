@@ -5,7 +5,7 @@ import { CLAIMS_MAX, VOLUME_RUNTIMES } from './data-values.js';
 export const WAIT_CHARS_MAX = 1_024;
 const WAIT_REASONS = [
   ...['missing', 'superseded', 'emptied', 'foreign', 'older', 'damaged'],
-  ...['swapped', 'writer', 'restoring', 'unknown'],
+  ...['swapped', 'writer', 'restoring', 'unmounted', 'unknown'],
 ] as const;
 
 const count = z.int().min(0);
@@ -39,7 +39,7 @@ export const taskDataSchema = z.object({
       reason: z.enum(WAIT_REASONS).catch('unknown'),
       /** The name of the volume, or the path of the bind mount. */
       volume: name,
-      /** The node of the newer copy, the volume that was replaced, the other writer, or the error, by the reason. */
+      /** The node of the newer copy, the volume that was replaced, the other writer, the disk, or the error, by the reason. */
       other: name.exactOptional(),
       /** The writer's service, or its container if it is no task: the name that `shoal.volumes.shared-with` needs. */
       sharer: name.exactOptional(),
@@ -65,6 +65,13 @@ export const taskClaimsSchema = z.object({
   sharedWith: z.array(z.string()).exactOptional(),
 });
 
+export const mountDiskSchema = z.object({
+  /** The path of a bind mount, or the name of a volume. */
+  source: z.string(),
+  /** The mount point of its filesystem. */
+  disk: z.string(),
+});
+
 export const nodeVolumesSchema = z.object({
   volumes: z.array(
     z.object({
@@ -81,6 +88,8 @@ export const nodeVolumesSchema = z.object({
   ),
   /** Volumes of pinned replicas that are missing or empty although their disk is present. */
   deleted: z.array(z.object({ name: z.string(), runtime: z.enum(VOLUME_RUNTIMES) })).optional(),
+  /** Mounts whose recorded disk is not mounted. */
+  lostDisks: z.array(mountDiskSchema).optional(),
   runtimes: z.array(z.enum(VOLUME_RUNTIMES)),
   /** The node has a container engine that does not answer, so its volumes are unknown. */
   isEngineAway: z.boolean().optional(),

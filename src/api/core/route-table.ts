@@ -174,6 +174,7 @@ export const AGENT_RULES = {
   'GET /shoal/v1/pins': viewer,
   'POST /shoal/v1/pins': deployer,
   'GET /shoal/v1/node-volumes': forManagers(viewer),
+  'POST /shoal/v1/node-volumes/forget-disks': forManagers(admin),
   'POST /shoal/v1/node-volumes/:runtime/:name/mark': forManagers(admin),
   'POST /shoal/v1/node-volumes/:runtime/:name/summary': forManagers(owner('volume')),
   'GET /shoal/v1/node-volumes/:runtime/:name/archive': forManagers(owner('volume')),

@@ -9,7 +9,7 @@ import { DataGuard } from './storage/data-guard.js';
 export const volumesOnNode: NodeFeature = {
   open(agent) {
     const { config, node, log } = agent;
-    const { routes, local, survey } = openVolumes(agent);
+    const { routes, local, disks, survey } = openVolumes(agent);
     const recent = shareSurvey(survey);
     return {
       routes,
@@ -23,12 +23,14 @@ export const volumesOnNode: NodeFeature = {
       },
       join({ identity }) {
         const self = { id: identity.nodeId, hostname: config.hostname };
-        const guard = new DataGuard({ volumes: local, node: self, log });
+        const guard = new DataGuard({ volumes: local, disks, node: self, log });
         return {
-          async facts({ services }) {
+          async facts({ services, nodes }) {
             const { waitsForData } = await import('./core/volume-rules.js');
             const isNeeded = services.some(
-              ({ stored, tasks }) => stored && tasks.some(waitsForData),
+              ({ stored, tasks, volumesAtRisk = [] }) =>
+                stored &&
+                (tasks.some(waitsForData) || (volumesAtRisk.length > 0 && nodes.length > 1)),
             );
             return isNeeded ? { volumes: await recent() } : {};
           },

@@ -7,17 +7,15 @@ import {
   listHeldBackups,
   listLastFilled,
 } from '../../../src/features/backup/core/vanished-data.js';
-import { surveySources } from '../../../src/features/backup/node/survey-sources.js';
+import { checkDisks, surveySources } from '../../../src/features/backup/node/survey-sources.js';
+import { MountDisks } from '../../../src/features/volumes/storage/mount-disks.js';
 import type { Success } from '../../../src/model/backup/state.js';
 import { makeTempDir } from '../../support/cleanup/index.js';
 import { skipUnless } from '../../support/prerequisites.js';
 import { run } from '../../support/run.js';
 
 const SOURCE = { name: '_a', source: '/mnt/a' };
-const disks = (mounted: string[] = [], configured: string[] = []) => ({
-  mounted: new Set(mounted),
-  configured: new Set(configured),
-});
+const disks = (...mounted: string[]) => new Set(mounted);
 
 t.test('the last backup with files is named and held while a mount is empty', async (t) => {
   let success: Success | undefined;
@@ -38,27 +36,35 @@ t.test('the last backup with files is named and held while a mount is empty', as
   }
 });
 
-t.test('a missing disk fails the backup, but data may move off a disk', async (t) => {
+t.test('an empty mount without the disk of its last backup fails', async (t) => {
   const compare = (isEmpty: boolean, facts = disks()) =>
     compareSources([{ ...SOURCE, isEmpty }], [{ name: '_a', disk: '/mnt', backup: 'b' }], facts);
   t.throws(() => compare(true), /disk at \/mnt, which is not mounted.*create a file/);
-  t.throws(() => compare(false, disks([], ['/mnt'])), /not mounted.*fstab/);
   t.strictSame(compare(false), [{ name: '_a' }]);
-  t.match(compare(true, disks(['/mnt'], ['/mnt'])), [{ backup: 'b' }]);
+  t.match(compare(true, disks('/mnt')), [{ backup: 'b' }]);
 });
 
 t.test('a node notices that a disk was unmounted', { skip: skipUnless('root') }, async (t) => {
   const path = makeTempDir('shoal-disk-');
   const sources = [{ ...SOURCE, path }];
   const filled = [{ name: '_a', disk: path }];
+  const config = { dataDir: makeTempDir('shoal-disk-'), hostname: 'a' };
+  const check = (claims: { name: string }[] = []) =>
+    checkDisks(config, { item: 'db.1', claims: claims as never }, sources);
   run('mount', '-t', 'tmpfs', 'tmpfs', path);
   try {
     mkdirSync(join(path, 'lost+found'));
     t.strictSame(await surveySources(sources, []), []);
     writeFileSync(join(path, 'rows'), '');
     t.strictSame(await surveySources(sources, []), filled);
+    await check();
   } finally {
     run('umount', '-l', path);
   }
   await t.rejects(surveySources(sources, filled), /is not mounted/);
+  writeFileSync(join(path, 'new database'), '');
+  await t.rejects(check(), /is not mounted: mount it; .* 'shoal volume pin db\.1 a'/);
+  await t.resolves(check([{ name: SOURCE.source }]), 'a mark proves more than a disk');
+  await new MountDisks(config.dataDir).forget([SOURCE.source]);
+  await t.resolves(check());
 });

@@ -13,7 +13,7 @@ import type { RuleContext } from '../../../src/tools/health/problems/core/rule.j
 import type { TaskOverrides } from '../../support/tasks.js';
 import { makeContext } from '../../tools/health/problems/context.js';
 import { ago, down, makeService, makeTask } from '../../tools/health/problems/facts.js';
-import { makeMark, makeVolume, makeVolumeNode } from './builders.js';
+import { makeMark, makePin, makeVolume, makeVolumeNode } from './builders.js';
 
 const ON_NODE4 = { node: 'node4' };
 const NODE_DOWN = writeReason('dataNodeDown', ON_NODE4);
@@ -102,6 +102,7 @@ t.test("the remedy fits the node's reason for refusing the data", async (t) => {
     [{ reason: 'writer', sharer: 'old' }, share('old')],
     [{ reason: 'writer' }, share('NAME')],
     [{ reason: 'restoring' }, /^wait for the restore; .* repeat 'shoal backup restore SERVICE'$/],
+    [{ reason: 'unmounted' }, `mount that disk on node4; if it is gone for good, ${accept}`],
     [{ reason: 'unknown' }, /^start the container engine of node4,/],
     [
       { reason: 'swapped', other: 'old' },
@@ -349,3 +350,47 @@ t.test('a volume that lost its name in 0.7 is reported, unlike other volumes', a
   t.match(find({ volume })?.text, 'whose name was empty');
   t.strictSame([find({}), find({ volume, source: 'shop_data' })], [undefined, undefined]);
 });
+
+t.test(
+  'a replica that has left data is not advised to pin the copy on which it runs',
+  async (t) => {
+    const ran = { ...MOUNTS, runningAtMs: ago(99) };
+    const now = makeTask('running', 9, { ...ran, node: 5 });
+    const before = makeTask('shutdown', 60, { ...ran, desiredState: 'shutdown' });
+    const check = (tasks: TaskObject[], more: Partial<RuleContext> = {}) => {
+      const services = [{ ...makeService(tasks), volumesAtRisk: ['data'] }];
+      const { text, remedy } = unpinnedVolumes(makeContext({ services, ...more }))[0]!;
+      return `${text}: ${remedy}`;
+    };
+    const listed = (old: Parameters<typeof makeVolume>[1], more = {}) =>
+      survey(
+        makeVolumeNode('n4', [makeVolume('data', old)], more),
+        makeVolumeNode('n5', [makeVolume('data')]),
+      );
+    for (const [why, said] of Object.entries({
+      'the node lists it': check([now, before], listed({})),
+      'the history has expired': check([now], listed({})),
+      'the node is down': check([now, before], listed({ name: 'other' }, { error: 'it is down' })),
+      'the survey is late': check([now, before]),
+    })) {
+      t.match(said, /is in volume data on node4.*'shoal volume pin web\.1 node4'/, why);
+      t.notMatch(said, /=pinned|node5/, why);
+    }
+    const pinned = { volumes: { ...listed({}).volumes, pins: [makePin(undefined, 'n4')] } };
+    for (const [why, said] of Object.entries({
+      'it has not moved': check([now]),
+      'the copy was deleted': check([now, before], listed({ name: 'other' })),
+      'the copy is empty': check([now, before], listed({ isEmpty: true })),
+      'another task uses the copy': check([now, before], listed({ users: ['other.1'] })),
+      'a pin holds the copy': check([now, before], pinned),
+      'the copy is of another runtime': check([now], listed({ runtime: 'host' })),
+      'another replica runs there': check([
+        now,
+        before,
+        makeTask('running', 9, { ...ran, slot: 2 }),
+      ]),
+    }))
+      t.match(said, /--label-add shoal\.volumes=pinned web/, why);
+    t.notMatch(check([now, before], { isPublic: true }), /volume data|volume logs/);
+  },
+);

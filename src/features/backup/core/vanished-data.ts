@@ -11,12 +11,6 @@ export interface SourceFacts extends Pick<ReplicaSource, 'name' | 'source'> {
   readonly disk?: string | undefined;
 }
 
-export interface DiskFacts {
-  readonly mounted: ReadonlySet<string>;
-  /** The mount points in /etc/fstab. */
-  readonly configured: ReadonlySet<string>;
-}
-
 /** Returns, for each source that has had files, the last backup with them. */
 export const listLastFilled = (success: Success | undefined): Filled[] =>
   success?.filled?.map((one) => ({ ...one, backup: one.backup ?? success.id })) ?? [];
@@ -25,15 +19,15 @@ export const listLastFilled = (success: Success | undefined): Filled[] =>
 export function compareSources(
   sources: readonly SourceFacts[],
   earlier: readonly Filled[],
-  { mounted, configured }: DiskFacts,
+  mounted: ReadonlySet<string>,
 ): Filled[] {
   return sources.flatMap(({ name, source, isEmpty, disk }): Filled | [] => {
     const before = earlier.find((one) => one.name === name);
     const lost = before?.disk;
-    // A database fills an empty directory when it starts, so files do not prove that the data was moved.
-    if (lost !== undefined && !mounted.has(lost) && (isEmpty || configured.has(lost)))
+    // The earlier backup may be from another node, so a mount with files is left to the node's own record of its disk.
+    if (lost !== undefined && !mounted.has(lost) && isEmpty)
       throw new Error(
-        `${source} was on the disk at ${lost}, which is not mounted: mount it; if it is gone for good, ${isEmpty ? 'restore the data or create a file there' : 'remove it from /etc/fstab'}`,
+        `${source} was on the disk at ${lost}, which is not mounted: mount it; if it is gone for good, restore the data or create a file there`,
       );
     return isEmpty ? (before ?? []) : { name, ...(disk && { disk }) };
   });

@@ -18,7 +18,7 @@ import { runDump, spoolDump } from './dump.js';
 import { keepCopiedPaths, reportDump } from './dump-report.js';
 import { InPlaceRead, type LiveSource } from './in-place.js';
 import { withScratch } from './scratch.js';
-import { surveySources } from './survey-sources.js';
+import { checkDisks, surveySources } from './survey-sources.js';
 import { isListening } from './task-ports.js';
 
 type Sources = readonly ReplicaSource[];
@@ -54,6 +54,7 @@ export async function saveReplica(
     labels: volumes.get(one.source)?.labels,
   }));
   const located = sources.map((one) => ({ ...one, path: findPath(one.source, volumes) }));
+  await checkDisks(agent.config, request, located);
   const filled = await surveySources(located, request.filled ?? []);
   // The manifest records this survey, not the earlier one.
   return { ...(await saveSources(agent, { ...request, filled }, sources, signal)), filled };

@@ -1,10 +1,12 @@
 /** Gathers the facts for `core/vanished-data.ts`. */
-import { opendir, readFile, realpath, stat } from 'node:fs/promises';
-import { decodePath } from '../../../base/mountinfo.js';
-import { cleanPath, parentOf } from '../../../base/paths.js';
+import { opendir, realpath, stat } from 'node:fs/promises';
+import { parentOf } from '../../../base/paths.js';
 import type { Filled } from '../../../model/backup/state.js';
+import { describeWait, toDiskWait } from '../../../model/data-identity.js';
+import { MountDisks } from '../../volumes/storage/mount-disks.js';
 import { compareSources, type SourceFacts } from '../core/vanished-data.js';
 import { REPORT_LIMITS, type ReplicaSource } from '../wire/manifest.js';
+import type { ReplicaRequest } from '../wire/requests.js';
 import { LOST_AND_FOUND, readHostMounts } from './host-mounts.js';
 
 async function isEmpty(path: string): Promise<boolean> {
@@ -14,12 +16,25 @@ async function isEmpty(path: string): Promise<boolean> {
   return true;
 }
 
-async function readConfigured(): Promise<string[]> {
-  const text = await readFile('/etc/fstab', 'utf8').catch(() => '');
-  return text.split('\n').flatMap((line) => {
-    const [device = '', target = ''] = line.trim().split(/\s+/);
-    return device.startsWith('#') || !target.startsWith('/') ? [] : cleanPath(decodePath(target));
-  });
+/** Throws if a source without an identity marker has lost its disk. Otherwise records the disks. */
+export async function checkDisks(
+  { dataDir, hostname }: { readonly dataDir: string; readonly hostname: string },
+  { item, claims }: Pick<ReplicaRequest, 'item' | 'claims'>,
+  sources: readonly { readonly source: string; readonly path: string | undefined }[],
+): Promise<void> {
+  const disks = new MountDisks(dataDir);
+  const unmarked = sources.filter(({ source }) => !claims.some(({ name }) => name === source));
+  if (unmarked.length === 0) return;
+  const lost = (await disks.listLost()).find((one) =>
+    unmarked.some(({ source }) => source === one.source),
+  );
+  if (lost !== undefined)
+    throw new Error(
+      `${describeWait(toDiskWait(lost))}: mount it; if it is gone for good, run 'shoal volume pin ${item} ${hostname}'`,
+    );
+  // Best effort: a full disk must not keep the data from being saved.
+  for (const { source, path } of unmarked)
+    if (path) await disks.record(source, path).catch(() => {});
 }
 
 export async function surveySources(
@@ -37,5 +52,5 @@ export async function surveySources(
     const isRecorded = disk !== '/' && disk.length <= REPORT_LIMITS.pathChars;
     facts.push({ name, source, isEmpty: await isEmpty(real), ...(isRecorded && { disk }) });
   }
-  return compareSources(facts, earlier, { mounted, configured: new Set(await readConfigured()) });
+  return compareSources(facts, earlier, mounted);
 }

@@ -1,7 +1,12 @@
 import type { AgentClient } from '../../../cli/client/agent-client.js';
 import { usage } from '../../../cli/error.js';
 import { askUser } from '../../../cli/prompt.js';
-import { compareVersions, describeWait, readMark } from '../../../model/data-identity.js';
+import {
+  compareVersions,
+  describeWait,
+  readMark,
+  toDiskWait,
+} from '../../../model/data-identity.js';
 import { isClaimOf, isVolumeName } from '../../../model/pins.js';
 import type { SwarmVolumes } from '../../../model/volumes.js';
 import { checkNodeData } from '../core/data-copies.js';
@@ -60,6 +65,7 @@ export async function setPins(
 ): Promise<void> {
   const node = findAnswering(all, target);
   const group = findPins(all, reference).length > 0 ? findGroup(all, reference) : [];
+  if (group.length === 0 && (await acceptGlobal(client, reference, node, options))) return;
   const replicas = group.length > 0 ? group : [parseReplica(reference)];
   const names = [...new Set(group.flatMap(({ data }) => data))].filter(isVolumeName);
   if (group[0]?.nodeId !== node.id) {
@@ -78,6 +84,12 @@ export async function setPins(
   // Scripts that import a backup and pin the replica there need no flag.
   if (doubt !== undefined && (loss || process.stdin.isTTY)) await confirm(doubt, options);
   else if (doubt !== undefined) console.error(`warning: ${doubt}`);
+  await acceptLostDisks(
+    client,
+    group.flatMap(({ data }) => data),
+    node,
+    options,
+  );
   const changes = replicas.map(({ service, slot }) => ({ service, slot, nodeId: node.id }));
   await client.call('POST', '/shoal/v1/pins', changes);
   console.log(`Pinned ${replicas.map(nameReplica).join(', ')} to ${node.hostname}.`);
@@ -86,6 +98,40 @@ export async function setPins(
     console.error(
       `warning: service ${service} does not exist yet; the pin applies once it is created`,
     );
+}
+
+/** Makes the node forget the unmounted disks of these mounts. Returns whether there were any. */
+async function acceptLostDisks(
+  client: AgentClient,
+  sources: readonly string[],
+  node: VolumeNode,
+  options: Forced,
+): Promise<boolean> {
+  const lost = node.lostDisks?.filter(({ source }) => sources.includes(source)) ?? [];
+  if (lost.length === 0) return false;
+  const facts = lost.map((one) => describeWait(toDiskWait(one))).join('; ');
+  await confirm(`on ${node.hostname} ${facts}, so what is there now becomes the data`, options);
+  const path = `/shoal/v1/nodes/${node.id}/node-volumes/forget-disks`;
+  await client.call(
+    'POST',
+    path,
+    lost.map(({ source }) => source),
+  );
+  return true;
+}
+
+/** A global service has no pins, but its backups fail for a lost disk too. */
+async function acceptGlobal(client: AgentClient, item: string, node: VolumeNode, options: Forced) {
+  if (node.lostDisks === undefined) return false;
+  const [name = ''] = item.split('.');
+  const { Spec } = (await client.find(`/services/${encodeURIComponent(name)}`)) ?? {};
+  if (Spec?.Mode?.Global === undefined) return false;
+  const sources = (Spec.TaskTemplate.ContainerSpec?.Mounts ?? []).flatMap(
+    ({ Source }) => Source ?? [],
+  );
+  if (!(await acceptLostDisks(client, sources, node, options))) return false;
+  console.log(`Accepted the data of ${name} on ${node.hostname}.`);
+  return true;
 }
 
 /** Returns what the replicas would lack on the node. Data that a user has put there, as by an import, needs no confirmation. */

@@ -21,10 +21,11 @@ import {
 } from '../../../tools/health/problems/core/rule.js';
 import { formatSpan, shellName } from '../../../tools/health/problems/core/words.js';
 import { listCopies } from './data-copies.js';
+import { adviseOnReturn, describeLeftData, findLeftData } from './left-data.js';
 
 declare module '../../../tools/health/problems/core/facts.js' {
   interface Facts {
-    /** The volumes of all nodes. A manager asks for them while a replica waits for its data. */
+    /** The volumes of all nodes. A manager asks for them while a replica waits for its data, or may have left some. */
     readonly volumes?: SwarmVolumes | undefined;
   }
 }
@@ -85,6 +86,16 @@ const createProblem = defineProblems({
     remedy:
       "before any update, run 'shoal stack deploy STACK' with the unchanged file, which prints the command that saves the data",
   }),
+  'volume_unpinned/left': (f: {
+    name: string;
+    slot: number;
+    where: string;
+    node: string;
+    volume: string;
+  }) => ({
+    text: `${f.name} is not pinned, and runs without data that it may need: ${f.where}`,
+    remedy: `${adviseOnReturn(f.name, f.slot, f.node)}; if it is obsolete, run 'shoal volume rm --node ${f.node} ${f.volume}'; shoal.volumes=free says that the data may be lost`,
+  }),
   'volume_unpinned/free': (f: { name: string; volumes: readonly string[]; isPublic: boolean }) => ({
     text: `on another node ${f.name} would start without the data of ${f.isPublic ? 'its volumes' : `volume ${f.volumes.join(', ')}`}`,
     remedy: `run 'shoal service update --label-add shoal.volumes=pinned ${f.name}', and add the label to the stack file; shoal.volumes=free says that the data may be lost`,
@@ -132,7 +143,13 @@ function describeCopies(
   task: TaskObject,
   wait?: DataWait,
 ) {
-  if (volumes === undefined || isPublic || wait?.reason === 'writer') return [];
+  if (
+    volumes === undefined ||
+    isPublic ||
+    wait?.reason === 'writer' ||
+    wait?.reason === 'unmounted'
+  )
+    return [];
   const mounted = listData(toMounting(task), task.slot).filter(isVolumeName);
   const replaced = wait?.reason === 'swapped' ? (wait.other ?? []) : [];
   // A wait names only the first volume that is wrong, and `volume pin` chooses all of them.
@@ -172,6 +189,8 @@ function adviseOnData(
       return `stop the other writer; if both may write, run 'shoal service update --label-add shoal.volumes.shared-with=${sharer ?? 'NAME'} ${task.serviceName}'`;
     case 'restoring':
       return "wait for the restore; if it was interrupted, repeat 'shoal backup restore SERVICE'";
+    case 'unmounted':
+      return `mount that disk on ${node}; if it is gone for good, ${accept}${restore ? `, and ${restore} restores its backup` : ''}`;
     case 'unknown':
       return `start the container engine of ${node}, or read its agent's log`;
     case 'swapped':
@@ -245,10 +264,24 @@ const hasUnnamedVolume = ({ spec, status }: TaskObject) =>
   status.state === 'running' &&
   spec.container.mounts?.some(({ source, volume }) => !source && volume?.labels?.[NAMESPACE_LABEL]);
 
-export const unpinnedVolumes = serviceRule(({ name, tasks, volumesAtRisk }, { isPublic }) => {
+export const unpinnedVolumes = serviceRule(({ name, tasks, volumesAtRisk }, context) => {
+  const { isPublic, nodeById } = context;
   if (tasks.some(hasUnnamedVolume)) return createProblem('volume_unpinned/unnamed', { name });
   const paths = tasks.find(({ status }) => status.state === 'running')?.status.data?.anonymous;
   if (paths) return createProblem('volume_unpinned/anonymous', { name, paths, isPublic });
   if (!volumesAtRisk?.length) return undefined;
+  const left = findLeftData(tasks, context.volumes).filter(({ nodeId }) => nodeById.has(nodeId));
+  const [first] = left;
+  const node = nodeById.get(first?.nodeId ?? '');
+  if (first !== undefined && node !== undefined) {
+    const shown = isPublic ? [{ ...first, volume: 'VOLUME' }] : left;
+    return createProblem('volume_unpinned/left', {
+      name,
+      slot: first.slot,
+      where: describeLeftData(shown, (id) => nodeById.get(id)?.name ?? id),
+      node: shellName(node),
+      volume: isPublic ? 'VOLUME' : first.volume,
+    });
+  }
   return createProblem('volume_unpinned/free', { name, volumes: volumesAtRisk, isPublic });
 });

@@ -21,9 +21,16 @@ type Store = Pick<Manager, 'cluster' | 'services' | 'pins' | 'pinsOf' | 'isAllow
 
 const MOUNT_WARNINGS_MAX = 16;
 
-export function listWarnings(spec: ServiceSpec, store: Store, file?: FileServices): string[] {
+/** @param left The warning about data on other nodes. It replaces the advice to pin the replicas where they are. */
+export function listWarnings(
+  spec: ServiceSpec,
+  store: Store,
+  file?: FileServices,
+  left?: string,
+): string[] {
   return [
-    ...warnOfLoss(spec, store),
+    ...(left === undefined ? [] : [left]),
+    ...warnOfLoss(spec, store, left !== undefined),
     ...warnOfStrayJob(spec, store),
     ...warnOfMounts(spec, store),
     ...warnOfSeparation(spec, store, file),
@@ -31,7 +38,7 @@ export function listWarnings(spec: ServiceSpec, store: Store, file?: FileService
   ].map((warning) => `service ${spec.name}: ${warning}`);
 }
 
-function warnOfLoss(spec: ServiceSpec, store: Store): string[] {
+function warnOfLoss(spec: ServiceSpec, store: Store, hasLeftData: boolean): string[] {
   const pins = store.pinsOf(spec.name);
   if (isPinned(spec, pins))
     return (spec.task.container.mounts ?? [])
@@ -41,7 +48,7 @@ function warnOfLoss(spec: ServiceSpec, store: Store): string[] {
           `the volume at ${target} has no name, so each task gets a new one despite the pin: give it a name`,
       );
   const volumes = listVolumesAtRisk(spec, pins, () => store.pins());
-  if (volumes.length === 0) return [];
+  if (volumes.length === 0 || hasLeftData) return [];
   return [
     `on another node it would start without the data of volume ${volumes.join(', ')}: set the label shoal.volumes=pinned (under deploy.labels in a compose file), or shoal.volumes=free if the data may be lost`,
   ];

@@ -10,12 +10,14 @@ import {
   isVolumeName,
   listData,
   listHeldData,
+  listVolumesAtRisk,
   PINS_LEVEL,
   type PinChange,
 } from '../../../model/pins.js';
 import type { ServiceSpec } from '../../../model/service-model.js';
 import type { NodeId } from '../../../model/swarm-model.js';
 import type { SwarmVolumes } from '../../../model/volumes.js';
+import { adviseOnReturn, describeLeftData, findLeftData } from '../core/left-data.js';
 import { listWarnings } from '../core/warnings.js';
 import { prepareChangedData } from './changed-data.js';
 
@@ -37,7 +39,7 @@ export async function prepareService(
   const { name, task } = spec;
   const stored = manager.pinsOf(name);
   const warnings = [
-    ...listWarnings(spec, manager, file),
+    ...listWarnings(spec, manager, file, await warnOfLeftData(manager, spec, survey)),
     ...(await prepareChangedData(manager, spec, survey)),
   ];
   if (!isPinned(spec, stored) || levelOf(manager.cluster()) < PINS_LEVEL) return warnings;
@@ -97,6 +99,32 @@ export async function prepareService(
   }
   if (changes.length > 0) await manager.changePins(changes);
   return [...new Set(warnings)];
+}
+
+/** Names the earlier data of a service that has run unpinned, also in the update that pins it where it runs now. */
+async function warnOfLeftData(
+  manager: Manager,
+  spec: ServiceSpec,
+  survey: () => Promise<SwarmVolumes>,
+) {
+  const { name } = spec;
+  const pins = manager.pinsOf(name);
+  const isAtRisk = (one: ServiceSpec) =>
+    listVolumesAtRisk(one, pins, () => manager.pins()).length > 0;
+  const isPinning = isPinned(spec, pins);
+  if (!isPinning && !isAtRisk(spec)) return undefined;
+  const service = manager.services().find((one) => one.spec.name === name);
+  if (service === undefined || !isAtRisk(service.spec)) return undefined;
+  const tasks = manager.tasksOfService(service.id);
+  // An ordinary update does not wait for all nodes unless the task history shows a move.
+  if (!isPinning && findLeftData(tasks).length === 0) return undefined;
+  const all = await survey();
+  const left = findLeftData(tasks, all);
+  const [first] = left;
+  if (first === undefined) return undefined;
+  const nameOf = (id: string) => all.nodes.find((node) => node.id === id)?.hostname ?? id;
+  const state = isPinning ? 'it is pinned where it runs now, but' : 'it is not pinned, and';
+  return `${state} ${describeLeftData(left, nameOf)}: ${adviseOnReturn(name, first.slot, nameOf(first.nodeId))}`;
 }
 
 const listNames = (nodes: readonly { readonly hostname: string }[]) =>

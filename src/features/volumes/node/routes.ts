@@ -29,6 +29,7 @@ import { expandContainer } from '../../../model/templates.js';
 import { DiskRecords } from '../storage/disk-records.js';
 import { LocalVolumes, type VolumeId } from '../storage/local-volumes.js';
 import { markAnswer, markRequest } from '../storage/marks.js';
+import { MountDisks } from '../storage/mount-disks.js';
 import { openEngineStore, openHostStore } from '../storage/stores.js';
 import { Handover, SUPERSEDE_MS } from './handover.js';
 import { NODE_VOLUMES_PATH, surveyPins, surveyVolumes } from './survey.js';
@@ -79,7 +80,16 @@ export function openVolumes({ config, node, nodes, engine, log }: AgentParts) {
     findTasks: (volume) => findTasks(node, volume),
     disks: new DiskRecords(join(config.dataDir, 'volume-disks.json')),
   });
-  const list = async () => ({ isEngineAway: engine?.isUnreachable, ...(await local.list()) });
+  const disks = new MountDisks(config.dataDir);
+  const list = async () => {
+    // A replica that waits because the records are corrupt reports that itself.
+    const lostDisks = await disks.listLost().catch(() => []);
+    return {
+      isEngineAway: engine?.isUnreachable,
+      ...(await local.list()),
+      ...(lostDisks.length > 0 && { lostDisks }),
+    };
+  };
   const survey = () => surveyVolumes(node.manager, nodes, list);
   const handover = new Handover(async (nodeId, volume, json) => {
     if (nodeId === node.manager.group.nodeId) return local.mark(volume, json);
@@ -128,6 +138,10 @@ export function openVolumes({ config, node, nodes, engine, log }: AgentParts) {
       return json({});
     }),
     plainRoute('GET', NODE_VOLUMES_PATH, async () => json(await list())),
+    plainRoute('POST', `${NODE_VOLUMES_PATH}/forget-disks`, async (call) => {
+      await disks.forget(readBody(z.array(z.string()), await call.body()));
+      return json({});
+    }),
     ofVolume('POST', `${VOLUME_PATH}/mark`, async (id, call) =>
       json(await local.mark(id, readBody(markRequest, await call.body()))),
     ),
@@ -174,7 +188,7 @@ export function openVolumes({ config, node, nodes, engine, log }: AgentParts) {
       }),
     ),
   ];
-  return { routes, local, survey };
+  return { routes, local, disks, survey };
 }
 
 /** A task that waits for its data is checked again before it starts. */

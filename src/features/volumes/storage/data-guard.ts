@@ -20,6 +20,7 @@ import { entryOf } from '../../../base/collections.js';
 import { errorMessage } from '../../../base/error.js';
 import { newId } from '../../../base/io/ids.js';
 import { listPids } from '../../../base/io/processes.js';
+import { waitAtMost } from '../../../base/io/wait-at-most.js';
 import {
   checkDataCopy,
   type DataWait,
@@ -28,6 +29,7 @@ import {
   stampVersion,
   type TaskClaim,
   type TaskData,
+  toDiskWait,
 } from '../../../model/data-identity.js';
 import { WAIT_CHARS_MAX } from '../../../model/data-schemas.js';
 import { CLAIMS_MAX } from '../../../model/data-values.js';
@@ -37,15 +39,20 @@ import type { TemplateNode } from '../../../model/templates.js';
 import type { DataCheck } from '../../../runtime/index.js';
 import type { LocalVolumes } from './local-volumes.js';
 import { type Marks, readStoredMark, type StoredMark } from './marks.js';
+import type { MountDisks } from './mount-disks.js';
 import type { StoredVolume } from './stores.js';
 
 /**
  * How often to check whether a volume in use has become empty or non-empty, and to record that in its metadata file.
  */
 const WATCH_MS = 10_000;
+/** Resolving a path blocks while its network filesystem hangs. */
+const RECORD_MS_MAX = 2_000;
 
 export interface DataGuardOptions {
   readonly volumes: Pick<LocalVolumes, 'listStored' | 'isImporting' | 'recordDisk' | 'marks'>;
+  /** Without it, mounts that have no mark are not checked. */
+  readonly disks?: Pick<MountDisks, 'listLost' | 'record'>;
   readonly node: Pick<TemplateNode, 'id' | 'hostname'>;
   readonly log: Pick<Log, 'warn'>;
 }
@@ -67,7 +74,8 @@ export class DataGuard {
     const { use, phase, predecessor } = check;
     const others = check.others.filter(({ taskId }) => taskId !== predecessor);
     const writer = phase === 'adopt' ? undefined : findOtherWriter(use, others);
-    const data = writer ? { wait: writer } : await this.#checkVolumes(check);
+    const obstacle = writer ?? (await this.#checkDisks(check));
+    const data = obstacle ? { wait: obstacle } : await this.#checkVolumes(check);
     if (data.wait === undefined) return { data };
     const cut = (text: string) => text.slice(0, WAIT_CHARS_MAX);
     const { volume, other } = data.wait;
@@ -89,6 +97,34 @@ export class DataGuard {
   close(): void {
     clearInterval(this.#timer);
     this.#timer = undefined;
+  }
+
+  /** Bind mounts and volumes with mount options have no mark, so only their disks are checked. */
+  async #checkDisks({ use, phase }: DataCheck): Promise<DataWait | undefined> {
+    const { disks, volumes, log } = this.#options;
+    const sources = use.writes.filter((one) => !use.volumes.some(({ name }) => name === one));
+    const [first] = sources;
+    if (!disks || !use.isPinned || use.slot === 0 || first === undefined) return undefined;
+    if (phase !== 'adopt')
+      try {
+        const lost = (await disks.listLost()).find(({ source }) => sources.includes(source));
+        if (lost !== undefined) return toDiskWait(lost);
+      } catch (error) {
+        return { reason: 'unknown', volume: first, other: errorMessage(error) };
+      }
+    if (phase === 'prepare') return undefined;
+    const record = async () => {
+      const isPath = (source: string) => source.startsWith('/');
+      const stored = sources.every(isPath) ? [] : await volumes.listStored(use.runtime);
+      for (const source of sources) {
+        const path = isPath(source) ? source : stored.find(({ name }) => name === source)?.boundTo;
+        if (path !== undefined) await disks.record(source, path);
+      }
+    };
+    const warn = (error: unknown) =>
+      log.warn({ output: errorMessage(error) }, 'disk of a mount not recorded');
+    await waitAtMost(RECORD_MS_MAX, record().catch(warn));
+    return undefined;
   }
 
   async #checkVolumes(check: DataCheck): Promise<TaskData> {

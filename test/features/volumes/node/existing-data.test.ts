@@ -5,6 +5,8 @@ import type { PinChange } from '../../../../src/model/pins.js';
 import type { ServiceSpec } from '../../../../src/model/service-model.js';
 import type { SwarmVolumes } from '../../../../src/model/volumes.js';
 import { serviceSpec } from '../../../control/store/core/commands.js';
+import { makeTask } from '../../../tools/health/problems/facts.js';
+import { makeVolume, makeVolumeNode } from '../builders.js';
 
 interface Case {
   readonly source?: string;
@@ -63,4 +65,46 @@ t.test('doubt gives a refusal or a warning', async (t) => {
   t.match(await prepare({ a: [], b: undefined }), /those of b are unknown/);
   t.match(await prepare({ a: [] }, { image: 'postgres' }), /those of a are unknown/);
   t.match(await prepare({ a: [] }, { source: '' }), /the volume at \/d has no name/);
+});
+
+t.test('an update names the node on which an unpinned replica has left its data', async (t) => {
+  const container = {
+    image: 'host',
+    mounts: [{ type: 'volume' as const, source: 'data', target: '/d' }],
+  };
+  const stored = serviceSpec('db', { task: { container } });
+  const ran = { container, runningAtMs: 1 };
+  const update = async (label: string | undefined, old: string[]) => {
+    const manager = {
+      pinsOf: () => undefined,
+      pins: () => [],
+      cluster: () => ({ featureLevel: 7 }),
+      services: () => [{ id: 's', spec: stored }],
+      tasksOfService: () => [
+        makeTask('shutdown', 60, { ...ran, desiredState: 'shutdown' }),
+        makeTask('running', 9, { ...ran, node: 5 }),
+      ],
+    } as unknown as Manager;
+    const nodes = [
+      makeVolumeNode(
+        'n4',
+        old.map((name) => makeVolume(name, { runtime: 'host' })),
+      ),
+    ];
+    const labels = label === undefined ? {} : { 'shoal.volumes': label };
+    return (
+      await prepareService(manager, { ...stored, labels }, async () => ({ nodes, pins: [] }))
+    ).join('\n');
+  };
+  t.match(
+    await update('pinned', ['data']),
+    /pinned where it runs now, but .* data on n4: .*pin db\.1 n4/,
+  );
+  t.match(
+    await update(undefined, ['data']),
+    /^service db: it is not pinned, and .* data on n4: [^\n]*$/,
+  );
+  t.match(await update(undefined, []), /set the label shoal\.volumes=pinned/);
+  t.equal(await update('pinned', []), '');
+  t.equal(await update('free', ['data']), '');
 });

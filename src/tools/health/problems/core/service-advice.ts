@@ -34,7 +34,7 @@ const namesOf = (services: readonly ServiceFacts[]) => listWords(services.map(({
 /** Suggests new tasks, unless they could start on a node without their data. */
 export function adviseOnRestart({ context, service: { name, volumesAtRisk = [] } }: OfService) {
   return volumesAtRisk.length > 0 && context.nodes.length > 1
-    ? `keep its tasks with their data by 'shoal service update --label-add shoal.volumes=pinned ${name}', and then replace them with --force`
+    ? `keep its tasks with their data, as the note volume_unpinned advises, and then run 'shoal service update --force ${name}'`
     : `'shoal service update --force ${name}' replaces its tasks`;
 }
 
