@@ -95,9 +95,14 @@ t.test('PostgreSQL keeps its rows', { skip, timeout: 900_000 }, async (t) => {
   t.equal(await read(), rows);
   t.equal(await untilRuns(), home);
 
-  // The target of a move loses its agent.
+  // The stopped replica's volume survives a prune. The target of a move loses its agent.
   await shoal('service scale --detach shop_db=0');
   await untilStopped();
+  const engine = engines[home === 'node2' ? 0 : 1]!;
+  await until('the volume has a keeper', 60_000, () =>
+    engine.docker('ps', '-q', '--filter', 'name=shoal-keeper.shop_data'),
+  );
+  engine.docker('system', 'prune', '--force', '--volumes');
   await shoal(`volume export shop_data ${dir}/backup.tar`);
   const argv = [...shoalArgv, 'volume', 'move', 'shop_db', other];
   const moving = start(t, argv, { env: lab.lab.envOf('node1') });

@@ -35,7 +35,7 @@ export async function removeTasks(
     await runtime.stop(id, { graceMs: graceMsOf(id) });
     await runtime.remove(id);
   });
-  await Promise.all(removals);
+  await Promise.all([...removals, runtime.keepVolumes?.([])]);
 }
 
 export async function removeNetworking(

@@ -48,6 +48,7 @@ export function withEgress(
     exposedPorts: async (id) => (await inner.exposedPorts?.(id)) ?? [],
     ...(inner.exec && { exec: inner.exec.bind(inner) }),
     ...(inner.stats && { stats: inner.stats.bind(inner) }),
+    ...(inner.keepVolumes && { keepVolumes: inner.keepVolumes.bind(inner) }),
     ...(inner.top && { top: inner.top.bind(inner) }),
 
     async prepare(task, signal, onPull) {

@@ -1,4 +1,5 @@
 import { join } from 'node:path';
+import { waitAtMost } from '../../base/io/wait-at-most.js';
 import type { Assignments, ManagerSession } from '../../control/index.js';
 import type { DataUse, TaskData } from '../../model/data-identity.js';
 import { levelOf } from '../../model/feature-level.js';
@@ -24,6 +25,7 @@ import {
 } from '../../runtime/index.js';
 import type { Log } from '../host/log.js';
 import { withHello } from './hello-task.js';
+import { KeptVolumes } from './kept-volumes.js';
 import { missingBlobOf, runtimeTaskOf } from './runtime-task.js';
 import { SocketMounts, type SocketPaths } from './socket-mounts.js';
 import { isTaskWorking } from './task-activity.js';
@@ -83,6 +85,7 @@ export class NodeTasks {
   readonly #options: NodeTasksOptions;
   readonly worker: TaskWorker;
   readonly #socketMounts: SocketMounts;
+  readonly #keptVolumes: KeptVolumes;
   readonly #kinds: ReadonlySet<Runtime['kind']>;
   readonly #unsubscribe: readonly (() => void)[];
   #assignments: Assignments;
@@ -93,6 +96,7 @@ export class NodeTasks {
     const { runtimes, session, networks, publish, watch, node, log, dataDir, hooks } = options;
     this.#kinds = new Set(runtimes.map(({ kind }) => kind));
     this.#socketMounts = new SocketMounts(options.sockets, node, log);
+    this.#keptVolumes = new KeptVolumes(runtimes, log);
     this.worker = TaskWorker.open(
       { ...WORKER_CONFIG, journalPath: taskJournalPath(dataDir) },
       {
@@ -116,6 +120,9 @@ export class NodeTasks {
           for (const { taskId, status } of reports)
             if (isTerminal(status.state) || isSuspended(status))
               for (const one of hooks) one.onEnded?.(taskId);
+          // A task may have started on a volume that was missing at the last repair.
+          if (reports.some(({ status }) => status.state === 'running' && status.data?.versions))
+            this.#keptVolumes.repair();
           session.reportTasks(reports);
         },
       },
@@ -153,6 +160,7 @@ export class NodeTasks {
   async close(): Promise<void> {
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
     for (const hooks of this.#options.hooks) hooks.close?.();
+    this.#keptVolumes.close();
     await this.worker.close();
     this.#socketMounts.roles.update([]);
   }
@@ -174,7 +182,10 @@ export class NodeTasks {
   /** Stops all tasks; kills those that still run after `timeoutMs`. */
   async leave(timeoutMs: number): Promise<void> {
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
-    await this.worker.leave(timeoutMs);
+    await Promise.all([
+      this.worker.leave(timeoutMs),
+      waitAtMost(timeoutMs, this.#keptVolumes.release()),
+    ]);
     this.#socketMounts.roles.update([]);
     for (const hooks of this.#options.hooks) hooks.close?.();
   }
@@ -192,6 +203,7 @@ export class NodeTasks {
     if (before < READINESS_LEVEL && after >= READINESS_LEVEL) this.#reportServing(assignments);
     this.#assignments = assignments;
     this.#socketMounts.roles.update(assignments.tasks);
+    this.#keptVolumes.set(assignments.keptVolumes);
     const { isConfirmed } = this.#options.session;
     const tasks = assignments.tasks.map((task) => {
       // Tasks that need a secret that was not saved wait for a manager.

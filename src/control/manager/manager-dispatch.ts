@@ -14,6 +14,7 @@ import type { KeyedAttachment } from '../wire/model.js';
 import { refuseFloatingClaim } from './claimed-addresses.js';
 import { claimsServiceName } from './claimed-names.js';
 import { GrantIssuer } from './grant-issuer.js';
+import { KeptVolumeIndex } from './kept-volumes.js';
 import { addressesOf, trustOf } from './manager-ca.js';
 import type { ManagerHooks } from './manager-feature.js';
 import type { ManagerGroup } from './manager-group.js';
@@ -47,6 +48,7 @@ export function dispatchBackend(
     era: () => group.member.era,
     rootKeyPems: () => [group.ca, group.ca.rotation ?? []].flat().map((root) => root.rootKeyPem),
   });
+  const keptVolumes = new KeptVolumeIndex(state);
   return {
     log,
     grants,
@@ -70,6 +72,7 @@ export function dispatchBackend(
     }),
     own: (nodeId) => ({
       nodeLabels: state.row('node', nodeId)?.spec.labels,
+      keptVolumes: keptVolumes.of(nodeId),
       attachments: [...state.attachmentsOf(nodeId)].map((id) => grants.withGrant(row(id))),
       tasks: [...state.tasksOnNode(nodeId)].flatMap((id) => state.row('task', id) ?? []),
       service: (id) => state.row('service', id),
@@ -77,6 +80,7 @@ export function dispatchBackend(
       config: (id) => state.row('config', id),
       certificates: (tasks) => features.flatMap((one) => one.assignCertificates?.(tasks) ?? []),
     }),
+    updateKeptVolumes: (changes) => keptVolumes.update(changes),
     node: (id) => state.row('node', id),
     isRemoved: (id) => state.row('removed', id) !== undefined,
     current: () => replica.raft.read(),

@@ -24,7 +24,10 @@ import { Renewal } from './renewal.js';
 
 /** Everything an agent needs to run its node, also while no manager is reachable. */
 export interface Assignments
-  extends Pick<AssignmentTables, 'era' | 'version' | 'cluster' | 'grantLists' | 'nodeLabels'> {
+  extends Pick<
+    AssignmentTables,
+    'era' | 'version' | 'cluster' | 'grantLists' | 'nodeLabels' | 'keptVolumes'
+  > {
   /** The first key encrypts, all keys decrypt. */
   readonly gossipKeys: readonly { readonly id: number; readonly secret: Uint8Array }[];
   readonly networks: readonly NetworkObject[];
@@ -151,6 +154,7 @@ function decode(tables: AssignmentTables): Assignments {
     networks: rowsOf(tables.networks),
     nodes: rowsOf(tables.nodes),
     ...(tables.nodeLabels && { nodeLabels: tables.nodeLabels }),
+    ...(tables.keptVolumes && { keptVolumes: tables.keptVolumes }),
     services: servicesOf(tables),
     attachments: rowsOf(tables.attachments),
     tasks: rowsOf(tables.tasks),

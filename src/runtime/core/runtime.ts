@@ -64,6 +64,8 @@ export interface Runtime extends Partial<TaskInsight> {
   /** Makes a prepared task with the network `isolated` ask the resolver first. Idempotent. */
   useResolver?(id: TaskId): Promise<void>;
   exposedPorts?(id: TaskId): Promise<readonly number[]>;
+  /** Keeps exactly these volumes from being pruned, also while no task mounts them. */
+  keepVolumes?(names: readonly string[]): Promise<void>;
   /** Ends the processes that keep the namespaces of stopped tasks, before a shutdown. Files and logs stay. */
   release?(): Promise<void>;
   /** Releases all resources except the tasks, which continue. */

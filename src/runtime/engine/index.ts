@@ -7,7 +7,13 @@ export type { ImageOrder, ImagePeers, ImageSource, NewImage } from './io/images.
 export { SANDBOX_IMAGE } from './io/images.js';
 export { imageParts, pullImage, TransientPullError } from './io/pull.js';
 export { type UserContainer, UserContainers } from './io/user-containers.js';
-export { OWNER_LABEL, requestedOfSandbox, sandboxName, TASK_LABEL } from './wire/container-json.js';
+export {
+  KEEPER_LABEL,
+  OWNER_LABEL,
+  requestedOfSandbox,
+  sandboxName,
+  TASK_LABEL,
+} from './wire/container-json.js';
 export {
   SHORT_ID_CHARS,
   type ShownContainer,

@@ -53,6 +53,8 @@ const sourceOf = (bench: Bench) => ({
 function ownSourceOf({ state }: Bench): OwnSource {
   return {
     nodeLabels: state.row('node', nodeId(1))?.spec.labels,
+    // Any list that changes with the actions will do.
+    keptVolumes: [...state.rows('service')].map(({ spec }) => spec.name).sort(),
     attachments: [...state.attachmentsOf(nodeId(1))].flatMap(
       (id) => state.row('attachment', id) ?? [],
     ),

@@ -7,7 +7,7 @@ t.test('a state of a node that was not saved is not confirmed', async (t) => {
   const error = new Error('no quorum');
   const group = {
     log: silentLogger,
-    replica: { state: { row: () => undefined } },
+    replica: { state: { row: () => undefined, rows: () => [] } },
     propose: () => Promise.reject(error),
   };
   const backend = dispatchBackend(group as never, () => undefined);

@@ -354,7 +354,7 @@ t.test('a volume that lost its name in 0.7 is reported, unlike other volumes', a
 t.test(
   'a replica that has left data is not advised to pin the copy on which it runs',
   async (t) => {
-    const ran = { ...MOUNTS, runningAtMs: ago(99) };
+    const ran = { container: { ...MOUNTS.container, image: 'postgres' }, runningAtMs: ago(99) };
     const now = makeTask('running', 9, { ...ran, node: 5 });
     const before = makeTask('shutdown', 60, { ...ran, desiredState: 'shutdown' });
     const check = (tasks: TaskObject[], more: Partial<RuleContext> = {}) => {

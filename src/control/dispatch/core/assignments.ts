@@ -303,7 +303,7 @@ export function diffShared(
 /** Changes to the tables that are specific to one node. */
 type OwnChange = Pick<
   AssignmentsChange,
-  'nodeLabels' | 'attachments' | 'tasks' | 'secrets' | 'configs' | 'certificates'
+  'nodeLabels' | 'keptVolumes' | 'attachments' | 'tasks' | 'secrets' | 'configs' | 'certificates'
 >;
 
 /** Diffs one node's tables. Omits removals of secrets and configs: the node drops those that no task uses. */
@@ -314,10 +314,20 @@ export function diffOwn(before: OwnAssignments, after: OwnAssignments): OwnChang
   const configs = additions(before.configs, after.configs);
   const certificates = diffTable(before.certificates, after.certificates);
   const nodeLabels = same(before.nodeLabels, after.nodeLabels) ? undefined : after.nodeLabels;
-  if (!nodeLabels && !attachments && !tasks && !secrets && !configs && !certificates)
+  const keptVolumes = same(before.keptVolumes, after.keptVolumes) ? undefined : after.keptVolumes;
+  if (
+    !nodeLabels &&
+    !keptVolumes &&
+    !attachments &&
+    !tasks &&
+    !secrets &&
+    !configs &&
+    !certificates
+  )
     return undefined;
   return {
     ...(nodeLabels && { nodeLabels }),
+    ...(keptVolumes && { keptVolumes }),
     ...(attachments && { attachments }),
     ...(tasks && { tasks }),
     ...(secrets && { secrets }),
@@ -365,6 +375,7 @@ export function fullChange(assignments: AssignmentTables): AssignmentsChange {
 export function fullOwnChange(own: OwnAssignments): OwnChange {
   return {
     ...(own.nodeLabels && { nodeLabels: own.nodeLabels }),
+    ...(own.keptVolumes && { keptVolumes: own.keptVolumes }),
     attachments: putAll(own.attachments),
     tasks: putAll(own.tasks),
     secrets: putAll(own.secrets),
@@ -453,6 +464,7 @@ function ownSince(
   const { secretIds, configIds } = referencesOf(tasks);
   return {
     ...(own.nodeLabels && { nodeLabels: own.nodeLabels }),
+    ...(own.keptVolumes && { keptVolumes: own.keptVolumes }),
     attachments: {
       // A grant also changes with the managers' keys, which the row's version does not show.
       put: [...own.attachments.values()].filter((row) => row.version > version || row.grant),
@@ -549,11 +561,14 @@ export function applyAssignmentChange(
 
 function applyOwn(before: OwnAssignments | undefined, change: OwnChange): OwnAssignments {
   const tasks = applyTable(before?.tasks, change.tasks);
-  // Unchanged labels keep their identity, so that a reconnection causes no write to the disk.
+  // Unchanged labels and volumes keep their identity, so that a reconnection causes no write to the disk.
   const isRelabelled = change.nodeLabels && !same(change.nodeLabels, before?.nodeLabels);
   const nodeLabels = isRelabelled ? change.nodeLabels : before?.nodeLabels;
+  const hasNewVolumes = change.keptVolumes && !same(change.keptVolumes, before?.keptVolumes);
+  const keptVolumes = hasNewVolumes ? change.keptVolumes : before?.keptVolumes;
   const after = {
     ...(nodeLabels && { nodeLabels }),
+    ...(keptVolumes && { keptVolumes }),
     attachments: applyTable(before?.attachments, change.attachments),
     tasks,
     secrets: applyTable(before?.secrets, change.secrets),

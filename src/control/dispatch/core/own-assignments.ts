@@ -27,6 +27,8 @@ import type {
 export interface OwnAssignments {
   /** The node's labels, which decide its sites. An older manager sends none. */
   readonly nodeLabels?: Labels;
+  /** The engine's volumes that hold the data of pinned replicas, running or not. An older manager sends none. */
+  readonly keptVolumes?: readonly string[];
   readonly attachments: ReadonlyMap<AttachmentId, KeyedAttachment>;
   /** `status` may be out of date: it alone does not cause an update, since the node reports it. */
   readonly tasks: ReadonlyMap<TaskId, AssignedTask>;
@@ -53,6 +55,7 @@ interface BlobRow {
 
 export interface OwnSource {
   readonly nodeLabels?: Labels | undefined;
+  readonly keptVolumes?: readonly string[];
   readonly attachments: Iterable<KeyedAttachment>;
   /** All tasks with this node id, including those that are not assigned yet. */
   readonly tasks: Iterable<TaskObject>;
@@ -76,6 +79,7 @@ export function projectOwn(source: OwnSource, before: OwnAssignments): OwnAssign
   const { secretIds, configIds } = referencesOf(tasks.values());
   return {
     ...(source.nodeLabels && { nodeLabels: source.nodeLabels }),
+    ...(source.keptVolumes && { keptVolumes: source.keptVolumes }),
     attachments: new Map([...source.attachments].map((row) => [row.id, row])),
     tasks,
     secrets: blobsOf(secretIds, (id) => secretOf(id, source.secret(id), before.secrets.get(id))),

@@ -110,6 +110,8 @@ export interface DispatchBackend {
   nowMs?(): number;
   source(): AssignmentsSource;
   own(node: NodeId): OwnSource;
+  /** Returns the nodes whose `keptVolumes` these changes have altered. `undefined` stands for any change. */
+  updateKeptVolumes?(changes: readonly StoreRowChange[] | undefined): Iterable<NodeId>;
   /** Looks up a node. `undefined` if it is not in the swarm, or if this manager has not applied its join yet. */
   node(id: NodeId): NodeObject | undefined;
   /** Returns true if the node was removed. A new node may be missing from `node` without being removed. */
@@ -294,6 +296,8 @@ export class Dispatcher {
   changed(changes?: readonly StoreRowChange[]): void {
     if (this.#backend.grants?.changed(changes))
       for (const nodeId of this.#sessions.keys()) this.#outdatedOwn.add(nodeId);
+    for (const nodeId of this.#backend.updateKeptVolumes?.(changes) ?? [])
+      this.#outdatedOwn.add(nodeId);
     const { version } = this.#backend.source();
     if (changes === undefined) {
       this.#removals.reset(version);

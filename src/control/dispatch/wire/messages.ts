@@ -199,6 +199,8 @@ const changeSchema = z.object({
   grantLists: tableSchema(grantListSchema, nodeIdSchema),
   /** The labels that managers have given the receiving node. */
   nodeLabels: z.record(z.string(), z.string()).exactOptional(),
+  /** The engine's volumes that hold the data of pinned replicas on the receiving node. */
+  keptVolumes: z.array(z.string()).readonly().exactOptional(),
   attachments: tableSchema(attachmentSchema, attachmentIdSchema),
   tasks: tableSchema(assignedTaskSchema, taskIdSchema),
   /** Agents drop secrets and configs that no task uses. */

@@ -15,7 +15,7 @@ import type { VolumeRuntime } from '../../../model/data-identity.js';
 import { isVolumeName } from '../../../model/pins.js';
 import type { Labels } from '../../../model/swarm-model.js';
 import { isAnonymous } from '../../../model/volumes.js';
-import { OWNER_LABEL } from '../../../runtime/index.js';
+import { KEEPER_LABEL, OWNER_LABEL } from '../../../runtime/index.js';
 
 export interface StoredVolume {
   readonly name: string;
@@ -123,6 +123,10 @@ const REMOVING_POLL_MS = 200;
 const REMOVING_MS_MAX = 300_000;
 const TASK_LABEL = 'com.docker.swarm.task.id';
 
+type Container = z.infer<typeof containersJson>[number];
+/** It only keeps the volume from being pruned, and does not use it. */
+const isKeeper = ({ Labels }: Container) => Labels?.[KEEPER_LABEL] !== undefined;
+
 /**
  * Podman 4 resets the owner and mode of a volume's top directory at the first mount, even if the volume has data.
  * It skips volumes that were created with an explicit owner, and applies that owner only at creation.
@@ -151,7 +155,7 @@ export function openEngineStore(engine: Upstream): VolumeStore {
     const all = containersJson.parse(await call({ path: '/containers/json?all=1' }));
     // Docker lists a container as running for ever if a full disk kept it from saving the exit. An inspection is right.
     const running = all.filter(
-      ({ State, Mounts }) => State === 'running' && Mounts?.some(({ Name }) => Name),
+      (one) => one.State === 'running' && !isKeeper(one) && one.Mounts?.some(({ Name }) => Name),
     );
     await mapConcurrently(running, INSPECTS_MAX, async (container) => {
       const request = { path: `/containers/${container.Id}/json`, timeoutMs: INSPECT_MS_MAX };
@@ -190,7 +194,7 @@ export function openEngineStore(engine: Upstream): VolumeStore {
         boundTo: findBoundDirectory({ name: Driver, options: Options ?? {} }),
         anonymousIn: isAnonymous(Name) ? findMount(usersOf(Name), Name) : undefined,
         containers: usersOf(Name)
-          .filter(({ State }) => !STOPPED_STATES.includes(State))
+          .filter((one) => !STOPPED_STATES.includes(one.State) && !isKeeper(one))
           .map(({ Id, Names, Mounts, Labels }) => ({
             name: Names?.[0]?.replace(/^\//, '') ?? Id,
             isWriter: Mounts?.some((mount) => mount.Name === Name && mount.RW !== false) === true,
@@ -206,10 +210,13 @@ export function openEngineStore(engine: Upstream): VolumeStore {
     },
     async remove(name) {
       // The containers of ended tasks remain for their logs, and the engine keeps their volumes.
-      for (const { Id, State, Labels } of (await readContainers())(name))
-        if (State === 'exited' && Labels?.[OWNER_LABEL] !== undefined)
+      for (const one of (await readContainers())(name))
+        if (isKeeper(one) || (one.State === 'exited' && one.Labels?.[OWNER_LABEL] !== undefined))
           // The task worker may be removing it too. If it stays, the removal of the volume fails.
-          await call({ method: 'DELETE', path: `/containers/${Id}` }).catch(() => {});
+          await call({
+            method: 'DELETE',
+            path: `/containers/${one.Id}${isKeeper(one) ? '?force=1' : ''}`,
+          }).catch(() => {});
       const endMs = performance.now() + REMOVING_MS_MAX;
       while (
         performance.now() < endMs &&

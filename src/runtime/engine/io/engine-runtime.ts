@@ -89,6 +89,7 @@ import { handleMissingFields } from './old-engine.js';
 import { relabelMounts, relabelPrivateMounts } from './relabel.js';
 import { findSandbox, type Sandbox, startSandbox } from './sandbox.js';
 import { TaskFiles } from './task-files.js';
+import { VolumeKeepers } from './volume-keepers.js';
 import { checkVolumeOwners } from './volume-owner.js';
 import { deferSeeding, seedVolumes } from './volume-seeding.js';
 
@@ -154,6 +155,7 @@ export class EngineRuntime implements Runtime {
   readonly #client: EngineClient;
   readonly #images: Images;
   readonly #logDefaults: LogDefaults;
+  readonly #keepers: VolumeKeepers;
   readonly #files: TaskFiles;
   readonly #names: NameFiles;
   readonly #events: EngineEvents;
@@ -178,6 +180,7 @@ export class EngineRuntime implements Runtime {
     this.#client = new EngineClient(config.socketPath);
     this.#images = new Images(this.#client, config, log);
     this.#logDefaults = new LogDefaults(this.#client, this.#images, config.owner, log);
+    this.#keepers = new VolumeKeepers(this.#client, this.#images, config.owner);
     this.#files = new TaskFiles(config.filesDir);
     this.#names = new NameFiles(config.namesDir);
     this.#events = new EngineEvents(this.#client, {
@@ -420,8 +423,12 @@ export class EngineRuntime implements Runtime {
     });
   }
 
-  release(): Promise<void> {
-    return this.#killSandboxes(SANDBOX_LABEL);
+  keepVolumes(names: readonly string[]): Promise<void> {
+    return withRuntimeErrors(() => this.#keepers.keep(names));
+  }
+
+  async release(): Promise<void> {
+    await Promise.all([this.#killSandboxes(SANDBOX_LABEL), this.#keepers.stop()]);
   }
 
   /**

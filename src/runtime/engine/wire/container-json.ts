@@ -346,3 +346,33 @@ function securityOptions(privileges: ContainerSpec['privileges']): string[] | un
   if (privileges['NoNewPrivileges'] === true) options.push('no-new-privileges=true');
   return options.length === 0 ? undefined : options;
 }
+
+/** Marks a container that keeps a volume from being pruned. The value is its agent's id. */
+export const KEEPER_LABEL = 'com.docker.shoal.volume-keeper';
+
+export const keeperName = (owner: string, volume: string) => `shoal-keeper.${volume}.${owner}`;
+
+export const keeperJson = (owner: string, image: string, volume: string): Json => ({
+  Image: image,
+  // The first label hides it from users. Without `OWNER_LABEL`, it is not mistaken for part of a task.
+  Labels: { [SANDBOX_LABEL]: 'volume-keeper', [KEEPER_LABEL]: owner },
+  // The pause program ignores SIGTERM, which would delay the engine's shutdown.
+  StopSignal: 'SIGKILL',
+  HostConfig: {
+    NetworkMode: 'none',
+    Mounts: [
+      {
+        Type: 'volume',
+        Source: volume,
+        Target: '/volume',
+        ReadOnly: true,
+        VolumeOptions: { NoCopy: true },
+      },
+    ],
+    RestartPolicy: { Name: 'always' },
+    ReadonlyRootfs: true,
+    CapDrop: ['ALL'],
+    SecurityOpt: ['no-new-privileges'],
+    LogConfig: { Type: 'none', Config: {} },
+  },
+});
