@@ -33,6 +33,7 @@ export const PROBLEMS = {
   no_leader: { severity: 'failure', title: 'the managers have no quorum' },
   no_manager: { severity: 'failure', title: 'the node cannot reach a manager' },
   site_offline: { severity: 'note', title: 'all nodes of a site are down or cut off' },
+  site_orphaned: { severity: 'warning', title: "a fleet's instance has no node left" },
   partition: { severity: 'failure', title: 'several nodes became unreachable together' },
   node_unreachable: { severity: 'failure', title: 'a node is down or cut off' },
   agent_down: { severity: 'warning', title: "a node's agent is down" },

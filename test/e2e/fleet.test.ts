@@ -28,7 +28,8 @@ services:
       - -c
       - |
         echo "$$SITE web $$VERSION $$TILLS $$(cat /run/secrets/key)" >>${runs}
-        case "$$VERSION $$SITE" in broken*|"local paris") exit 3;; late*) sleep 4; exit 4;; esac
+        case "$$VERSION $$SITE" in broken*|"local paris") exit 3;; late*) sleep 4; exit 4;;
+          "relapse berlin") until test -e ${runs}.gate; do sleep 0.1; done; exit 4;; esac
         exec sleep 1000
     environment: {SITE: "\${SITE}", VERSION: "\${VERSION}", TILLS: "\${SITE_TILLS:-1}"}
     secrets: [key]
@@ -143,7 +144,10 @@ t.test('a fleet of three sites', { skip: skipUnless('lab'), timeout: 600_000 }, 
   });
 
   await t.test('a deployment without --per is refused', async (t) => {
-    put('plain.yml', 'services: {web: {image: host, command: [sleep, "1000"]}}');
+    put(
+      'plain.yml',
+      'services: {web: {image: host, command: [sleep, "1000"], deploy: {mode: global}}}',
+    );
     for (const [name, text] of [
       ['shop', /shop is a fleet: add --per site/],
       ['shop-paris', /is an instance of a fleet/],
@@ -260,10 +264,10 @@ t.test('a fleet of three sites', { skip: skipUnless('lab'), timeout: 600_000 }, 
   await t.test('a site that crashes after it has passed stops the rollout', async (t) => {
     put(
       'slow.yml',
-      `services: {migrate: {command: [sh, -c, 'test "$$SITE" = berlin || sleep 6']}}`,
+      `services: {migrate: {command: [sh, -c, 'test "$$SITE" = berlin || (touch ${runs}.gate; sleep 2)']}}`,
     );
     const { code, stderr } = await deploy(
-      'late2',
+      'relapse',
       '-c',
       join(folder, 'slow.yml'),
       '--parallel',
@@ -271,7 +275,7 @@ t.test('a fleet of three sites', { skip: skipUnless('lab'), timeout: 600_000 }, 
     );
     t.equal(code, 1);
     t.match(stderr, /berlin: failed after its update: shop-berlin_web: .*exit \(4\)/);
-    t.notOk(sitesThatRan('late2').includes('São Paulo'));
+    t.notOk(sitesThatRan('relapse').includes('São Paulo'));
     t.equal((await states())['berlin'], '7 rolled-back');
   });
 
@@ -290,6 +294,11 @@ t.test('a fleet of three sites', { skip: skipUnless('lab'), timeout: 600_000 }, 
       'São Paulo': '5 serving',
     });
     await untilProblems('note: shop is not deployed at site berlin');
+    succeeded(t, await shoal('node', 'update', '--label-rm', 'site', 'node3'));
+    const { problems } = (await lab.call('node1', 'GET', '/shoal/v1/problems')) as {
+      problems: { code: string }[];
+    };
+    t.ok(problems.some(({ code }) => code === 'site_orphaned'));
     succeeded(t, await shoal('stack', 'rm', 'shop'));
     t.equal(await readFleet(), undefined);
     t.strictSame(await lab.call('node1', 'GET', '/secrets'), []);

@@ -53,6 +53,7 @@ export async function planStack(
       `none is defined or enabled, so pruning would remove every service: if you intend that, use 'shoal stack rm ${stack.name}'`,
     );
   const all = await api.allServices();
+  for (const step of steps) step.admit?.(stack, all);
   const byName = new Map(all.map((one) => [one.Spec.Name, one]));
   const wanted = new Set(stack.services.map(({ name }) => name));
   const untouched = new Set(stack.untouched);

@@ -47,11 +47,7 @@ export async function planDeployment(
   const planned = await planBlobs(api, stack, variablesOf);
   const secrets = planned.filter(({ kind }) => kind === 'secrets');
   for (const step of steps)
-    await step.check?.(
-      api,
-      { ...plan, isRollback: origin.kind === 'rollback' },
-      new Map(secrets.map(({ name, data }) => [name, data])),
-    );
+    await step.check?.(api, plan, new Map(secrets.map(({ name, data }) => [name, data])));
   // Registries that do not answer delay the deployment once, not once for each image.
   const resolved = await Promise.all(
     plan.services.map(async (service) => ({

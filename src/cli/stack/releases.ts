@@ -138,6 +138,7 @@ async function readRelease(api: SwarmApi, history: StackHistory, number: number)
     }));
   return {
     name,
+    isRelease: true,
     networks: existing(({ Networks }) => Networks?.map(({ Target }) => Target)),
     secrets: existing(({ ContainerSpec }) => ContainerSpec.Secrets?.map((one) => one.SecretName)),
     configs: existing(({ ContainerSpec }) => ContainerSpec.Configs?.map((one) => one.ConfigName)),

@@ -17,8 +17,6 @@ export interface PlannedServices {
   readonly services: readonly (PlannedService & { readonly parsed: ServiceSpec })[];
   /** The deployment leaves these services as they are. */
   readonly others: readonly ServiceJson[];
-  /** The specs come from a release, and not from a file. */
-  readonly isRollback?: boolean;
 }
 
 export interface DeployPreparation {
@@ -38,6 +36,8 @@ export interface DeployPreparation {
 export interface DeployStep {
   /** Returns the stack to deploy. Must not change any service. */
   prepare?(stack: Stack, preparation: DeployPreparation): Promise<Stack>;
+  /** Refuses a stack that must not be deployed at all, before any of its parts is checked. */
+  admit?(stack: Stack, all: readonly ServiceJson[]): void;
   /** Returns whether the managers remove another stack's service when they get this stack. */
   replaces?(stack: Stack, present: ServiceJson): boolean;
   /**

@@ -211,7 +211,7 @@ export class DeployWatch {
       const { where } = open[0].of;
       const started = countStarted();
       const onTimeout = () => this.explainTimeout();
-      const options = { ...this.#options, timeoutMs, onTimeout, remedy: CONTINUES };
+      const options = { remedy: CONTINUES, ...this.#options, timeoutMs, onTimeout };
       const next = poll({ ...options, print: () => {} }, async () => {
         const now = await this.#listOpen();
         const texts = now.map((one) => one.text);

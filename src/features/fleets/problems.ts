@@ -1,7 +1,7 @@
 import type { FeatureProblems } from '../../tools/health/problems/core/rule.js';
-import { absentSites, describeFleets } from './core/site-rules.js';
+import { absentSites, describeFleets, orphanedSites } from './core/site-rules.js';
 
 export const fleetsProblems: FeatureProblems = {
-  rules: { site_absent: absentSites },
+  rules: { site_absent: absentSites, site_orphaned: orphanedSites },
   overview: describeFleets,
 };

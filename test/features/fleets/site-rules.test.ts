@@ -2,7 +2,7 @@ import t from 'tap';
 import type { FleetSite } from '../../../src/model/fleets/fleet.js';
 import { buildOverview, findProblems } from '../../../src/tools/health/problems/index.js';
 import { buildTables } from '../../../src/tools/health/status/tables.js';
-import { makeFacts } from '../../tools/health/problems/facts.js';
+import { ago, makeFacts, makeService } from '../../tools/health/problems/facts.js';
 import { makeFleetOverview } from '../../tools/page/fleets.js';
 
 function list(changes: readonly Partial<FleetSite>[], disclose?: () => string) {
@@ -43,4 +43,42 @@ t.test('the status has one row for a fleet', async (t) => {
   t.has(buildTables(makeFleetOverview(200))[0]?.rows[0]?.cells[2], {
     text: '1 failed (Town 1), 1 absent (Town 2), 20 pending (Town 3, Town 4, Town 5 and 17 more), 178 serving',
   });
+});
+
+t.test('a site without nodes is one problem, whose remedy moves no task', async (t) => {
+  const labels = { 'com.docker.stack.namespace': 'shop-sao-paulo' };
+  const services = ['web', 'db'].map((name) => ({
+    ...makeService([], 1, {}, `shop-sao-paulo_${name}`),
+    labels,
+    ports: [],
+  }));
+  const find = (state: FleetSite['state']) => {
+    const sites = [
+      { site: 'São Paulo', stack: 'shop-sao-paulo', state, nodes: [] } as unknown as FleetSite,
+    ];
+    const facts = makeFacts(
+      {},
+      { services, fleets: [{ name: 'shop', key: 'site', nowMs: 0, sites, releases: [] }] },
+    );
+    return findProblems(facts, findProblems({ ...facts, atMs: ago(600) }).firstSeen).problems;
+  };
+  t.strictSame(
+    find('degraded').map(({ code }) => code),
+    ['tasks_missing', 'tasks_missing'],
+  );
+  const [problem, ...others] = find('orphaned');
+  t.has(problem, { code: 'site_orphaned', severity: 'warning' });
+  t.match(problem?.remedy, "'shoal stack rm --site sao-paulo shop'");
+  t.strictSame(others, []);
+});
+
+t.test('the public overview does not quote a crash', async (t) => {
+  const site = { site: 'a', state: 'serving', nodes: [], crash: { atMs: 0, text: 'hunter2' } };
+  const fleets = [
+    { name: 'shop', key: 'k', nowMs: 0, sites: [site as unknown as FleetSite], releases: [] },
+  ];
+  t.notMatch(
+    JSON.stringify(buildOverview(makeFacts({}, { fleets }), [], undefined, true)),
+    'hunter2',
+  );
 });

@@ -1,7 +1,7 @@
 /** `stack deploy --per`: plans all sites, and rolls the changes out. The rollout keeps no state, so repeating it continues it. */
 import { listSome } from '../../../base/list-some.js';
 import { printable } from '../../../base/printable.js';
-import type { NodeJson } from '../../../cli/client/docker-json.js';
+import { containerOf, type NodeJson } from '../../../cli/client/docker-json.js';
 import type { SwarmApi } from '../../../cli/client/swarm-api.js';
 import { withoutRepeats } from '../../../cli/compose/load.js';
 import { refusedWith, specError, unfinished, usage } from '../../../cli/error.js';
@@ -73,6 +73,7 @@ export async function deployFleet(
     const before = await plan(
       instances.some(({ stack }) => stack.services.some((one) => one.build)) ? await read() : first,
     );
+    warnOfRenames(before.fleet, before.planned, warn);
     if (flags.dryRun)
       return await previewSites(api, before.fleet, before.planned, first.nodes, options);
     const run = (current: typeof before, lock?: DeployLock) =>
@@ -109,6 +110,25 @@ async function reportClosedPorts(
     stacks.has(Spec.Labels?.[NAMESPACE_LABEL] ?? ''),
   );
   for (const line of await describeClosedPorts(api, services)) waiting.notify?.(printable(line));
+}
+
+/** Volumes are named after the instance, so relabelling a node does not rename its site. */
+function warnOfRenames(
+  fleet: Fleet,
+  planned: readonly PlannedInstance[],
+  warn: DeployOptions['warn'],
+): void {
+  const orphans = fleet.sites.filter(({ state }) => state === 'orphaned');
+  const created = planned.flatMap(({ status, deployment }) =>
+    status.state === 'absent' &&
+    deployment.services.some(({ spec }) => containerOf(spec)['Mounts'] !== undefined)
+      ? status
+      : [],
+  );
+  if (orphans.length === 0 || created.length === 0) return;
+  warn(
+    `${nameSites(created)} will start with empty volumes, while no node is left at ${nameSites(orphans)}: if you have renamed a site, copy its data with 'shoal volume export' and 'import'`,
+  );
 }
 
 const versionOf = ({ sites }: Fleet) =>
@@ -234,8 +254,12 @@ function judge(
     );
   if (stoppedBy === 'canary-failed')
     throw specError('', `no other site was changed, because a canary failed: ${failed}`);
-  const hasSpread = fleet.sites.some(({ state, release }) => state === 'serving' && release === findNewestRelease(fleet));
-  const undo = hasSpread ? `; 'shoal stack rollback ${fleet.name}' withdraws the release from the other sites` : '';
+  const hasSpread = fleet.sites.some(
+    ({ state, release }) => state === 'serving' && release === findNewestRelease(fleet),
+  );
+  const undo = hasSpread
+    ? `; 'shoal stack rollback ${fleet.name}' withdraws the release from the other sites`
+    : '';
   if (stoppedBy === 'failures')
     throw specError(
       '',

@@ -104,7 +104,7 @@ export async function rollBackFleet(
       fleet,
       new SwarmSnapshot(api, name, await api.allServices()),
       lock,
-      options,
+      { ...options, wait: true },
     );
     await drain([...work], parallel, async ({ site, stack, goal }) => {
       const cause = await withdrawRelease(context, site, stack, goal);

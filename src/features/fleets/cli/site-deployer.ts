@@ -91,9 +91,12 @@ export function createSiteEffects(
     await lock?.renew();
     const source = async () => ({ stack, origin: { kind: 'deploy', fleetRelease } as const });
     const { variablesOf, locations } = loaded;
+    // A timeout is followed by a rollback, so the usual advice that the deployment continues would be wrong.
+    const waiting = { ...own.waiting, remedy: `see 'shoal stack ps ${stack.name}'` };
     await changeStack(snapshot.apiFor(stack.name, true), stack.name, source, {
       ...own,
       variablesOf,
+      waiting,
     }).catch((error) => {
       throw withLocation(error, locations);
     });
@@ -191,18 +194,22 @@ export function createSiteEffects(
         return cause ? { site, cause } : [];
       });
     },
-    async withdraw({ name, stack, isOnTrial, deployment, history }, outcome) {
+    async withdraw({ name, stack, isOnTrial, deployment, history, status }, outcome) {
       if (!isOnTrial) return;
       // A site may get a release that it had before a manual change, and must not go further back than that.
-      const keeps = deployment.hasChanges ? history?.releases.findLast(isGoodRelease)?.number : undefined;
+      const keeps = deployment.hasChanges
+        ? history?.releases.findLast(isGoodRelease)?.number
+        : undefined;
+      // A site that was down before the rollout would only time out again.
+      const wait = status.state !== 'degraded' && status.state !== 'failed';
       const reason = outcome.kind === 'failed' ? outcome.cause : undefined;
       const error = await withdrawRelease(
-        { ...context, options: { ...options, reason } },
+        { ...context, options: { ...options, reason, wait } },
         name,
         stack.name,
         { before: fleetRelease, keeps },
       );
-      if (error !== undefined) options.waiting.notify?.(`${name}: not rolled back: ${error}`);
+      if (error !== undefined) options.waiting.notify?.(`${name}: rollback failed: ${error}`);
     },
   };
 }
@@ -261,9 +268,7 @@ export async function withdrawRelease(
       `returning to release ${findFleetRelease(releases, target) ?? `${target.number} of ${stack}`}`,
     );
     const rollBack = (own: DeployOptions) => rollBackStack(api, stack, target.number, own);
-    const isDone =
-      !isAway(status) &&
-      (await whileOnline(context, site, (own) => rollBack({ ...own, wait: true })));
+    const isDone = !isAway(status) && (await whileOnline(context, site, (own) => rollBack(own)));
     if (!isDone) await rollBack({ ...options, wait: false, unreachable: 'all' });
     return undefined;
   } catch (error) {

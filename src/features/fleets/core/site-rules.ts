@@ -1,7 +1,10 @@
+import { groupBy } from '../../../base/collections.js';
 import { type Fleet, type FleetSite, findUsualRelease } from '../../../model/fleets/fleet.js';
+import { slugOf } from '../../../model/fleets/names.js';
 import { defineProblems } from '../../../model/problem-texts.js';
+import { NAMESPACE_LABEL } from '../../../model/service-model.js';
 import type { Facts } from '../../../tools/health/problems/core/facts.js';
-import type { Rule } from '../../../tools/health/problems/core/rule.js';
+import { conditionsOf, type Rule } from '../../../tools/health/problems/core/rule.js';
 import { isPlainWord, listWords } from '../../../tools/health/problems/core/words.js';
 import type { Overview } from '../../../tools/health/problems/wire/overview.js';
 
@@ -12,13 +15,25 @@ declare module '../../../tools/health/problems/core/facts.js' {
   }
 }
 
+const word = (text = '', placeholder: string) => (isPlainWord(text) ? text : placeholder);
+
 const createProblem = defineProblems({
+  site_orphaned: (f: {
+    name: string;
+    key: string;
+    site: string;
+    stack: string;
+    isPublic: boolean;
+  }) => ({
+    object: { kind: 'fleet', name: f.stack },
+    text: `${f.stack} runs nowhere, because no node has ${f.isPublic ? "its site's label" : `the label ${f.key}=${f.site}`}`,
+    remedy: `give a node that label, or run 'shoal stack rm --site ${f.isPublic ? 'SITE' : slugOf(f.site)} ${word(f.name, 'FLEET')}', which keeps its volumes`,
+  }),
   site_absent(f: { name: string; key: string; sites: readonly FleetSite[]; isPublic: boolean }) {
     const noun = f.sites.length > 1 ? 'sites' : 'site';
     const where = f.isPublic
       ? `the ${noun} of ${listWords(f.sites.flatMap(({ nodes }) => nodes))}`
       : `${noun} ${listWords(f.sites.map(({ site }) => site))}`;
-    const word = (text = '', placeholder: string) => (isPlainWord(text) ? text : placeholder);
     const site = f.isPublic || f.sites.length > 1 ? 'SITE' : word(f.sites[0]?.site, 'SITE');
     return {
       object: { kind: 'fleet', name: f.name },
@@ -37,8 +52,29 @@ export const absentSites: Rule = ({ fleets = [], isPublic }) =>
       : undefined;
   });
 
+/** One problem for each site, instead of one for each service, whose remedies would move the tasks to other sites. */
+export const orphanedSites: Rule = ({ fleets = [], services, isPublic }) => {
+  const orphans = fleets.flatMap(({ name, key, sites }) =>
+    sites.flatMap(({ site, state, stack = '' }) =>
+      state === 'orphaned' ? { name, key, site, stack, isPublic } : [],
+    ),
+  );
+  const byStack = groupBy(
+    orphans.length > 0 ? services : [],
+    ({ labels }) => labels[NAMESPACE_LABEL],
+  );
+  return orphans.map((orphan) => {
+    const own = byStack.get(orphan.stack) ?? [];
+    return {
+      ...createProblem('site_orphaned', orphan),
+      explains: conditionsOf('service', own),
+      absorbs: { services: own.map(({ name }) => name), isExpected: () => true },
+    };
+  });
+};
+
 /** A site's name is the value of a label, and its detail may quote an error. */
-const toPublicSite = ({ detail: _, ...site }: FleetSite): FleetSite => ({
+const toPublicSite = ({ detail: _, crash: __, ...site }: FleetSite): FleetSite => ({
   ...site,
   site: site.stack ?? `the site of ${listWords(site.nodes)}`,
 });
