@@ -295,10 +295,10 @@ t.test('a fleet of three sites', { skip: skipUnless('lab'), timeout: 600_000 }, 
     });
     await untilProblems('note: shop is not deployed at site berlin');
     succeeded(t, await shoal('node', 'update', '--label-rm', 'site', 'node3'));
-    const { problems } = (await lab.call('node1', 'GET', '/shoal/v1/problems')) as {
-      problems: { code: string }[];
-    };
-    t.ok(problems.some(({ code }) => code === 'site_orphaned'));
+    await untilProblems(
+      'warning: shop-paris runs nowhere, because no node has the label site=paris',
+      'note: shop is not deployed at site berlin',
+    );
     succeeded(t, await shoal('stack', 'rm', 'shop'));
     t.equal(await readFleet(), undefined);
     t.strictSame(await lab.call('node1', 'GET', '/secrets'), []);

@@ -1,5 +1,6 @@
 import { printable } from '../../../base/printable.js';
 import type { SwarmApi } from '../../../cli/client/swarm-api.js';
+import { CliError } from '../../../cli/error.js';
 import type { DeployOptions } from '../../../cli/stack/deploy.js';
 import type { DeployLock } from '../../../cli/stack/deploy-lock.js';
 import type { Fleet } from '../../../model/fleets/fleet.js';
@@ -43,4 +44,12 @@ export function createContext(
     options: { ...options, waiting: quiet, print: () => {} },
     say: (site, line) => waiting.print(printable(`${site}: ${line}`)),
   };
+}
+
+/** Returns the error's message if it is about the site. Any other error, such as a lost connection, ends the command. */
+export function readSiteError(error: unknown, { options }: SiteContext): string {
+  options.waiting.signal.throwIfAborted();
+  if (error instanceof CliError && ['CLI_SPEC', 'CLI_REFUSED'].includes(error.code))
+    return error.message;
+  throw error;
 }

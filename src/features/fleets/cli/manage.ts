@@ -19,9 +19,9 @@ import {
   withFleetLock,
 } from './fleet-api.js';
 import { drain } from './rollout.js';
-import { withdrawRelease } from './site-deployer.js';
 import { SwarmSnapshot } from './snapshot.js';
 import { formatFleetReleases, formatSites } from './table.js';
+import { withdrawRelease } from './withdraw.js';
 
 export async function showSites(
   api: SwarmApi,

@@ -1,85 +1,23 @@
-/** Deploys single sites for a rollout, each as an ordinary stack. */
-import { setTimeout as delay } from 'node:timers/promises';
 import type { ServiceSpecJson } from '../../../cli/client/docker-json.js';
 import type { Stack } from '../../../cli/compose/convert.js';
 import { withLocation } from '../../../cli/compose/locations.js';
-import { CliError, ignoreCliError } from '../../../cli/error.js';
 import { changeStack, type DeployOptions } from '../../../cli/stack/deploy.js';
 import type { Deployment } from '../../../cli/stack/plan.js';
-import { rollBackStack } from '../../../cli/stack/releases.js';
-import { removeStack } from '../../../cli/stack/remove.js';
-import type { FleetSite } from '../../../model/fleets/fleet.js';
-import {
-  findFleetRelease,
-  findReturnTarget,
-  type ReturnGoal,
-} from '../../../model/fleets/releases.js';
 import { isGoodRelease } from '../../../model/releases.js';
 import { describeRelapse, type SiteWork } from '../core/work.js';
 import { soakStep } from './canary.js';
 import type { SiteContext } from './context.js';
+import { readSiteError } from './context.js';
 import { readFleet } from './fleet-api.js';
 import type { PlannedInstance } from './plan.js';
+
+import { isAway, readSettledSite, readSite, whileOnline } from './presence.js';
 import type { RolloutEffects, SiteOutcome } from './rollout.js';
+import { withdrawRelease } from './withdraw.js';
 
 /** Reading all sites takes time in their number, so larger fleets are reviewed less often. */
 const REVIEW_MS_PER_SITE = 25;
-const WATCH_EVERY_MS = 1_000;
-/** All nodes are unknown for a moment after the managers' election, which must not end a site's wait. */
-const OFFLINE_GRACE_MS = 10_000;
-
 export type RolloutInstance = PlannedInstance & SiteWork;
-
-/** Returns the error's message if it is about the site. Any other error, such as a lost connection, ends the command. */
-export function readSiteError(error: unknown, { options }: SiteContext): string {
-  options.waiting.signal.throwIfAborted();
-  if (error instanceof CliError && ['CLI_SPEC', 'CLI_REFUSED'].includes(error.code))
-    return error.message;
-  throw error;
-}
-
-async function readSite({ api, fleet }: SiteContext, site: string): Promise<FleetSite | undefined> {
-  return (await readFleet(api, fleet.name, { per: fleet.key, site }))?.sites[0];
-}
-
-const isAway = (status: FleetSite | undefined) => status?.awaitsNodes !== false;
-
-/**
- * Runs `work` with options whose waits end once the site has gone offline.
- *
- * @returns False if they have.
- */
-async function whileOnline(
-  context: SiteContext,
-  site: string,
-  work: (options: DeployOptions) => Promise<unknown>,
-) {
-  const { options } = context;
-  const [lost, done] = [new AbortController(), new AbortController()];
-  const watch = async () => {
-    for (let onlineAtMs = performance.now(); performance.now() - onlineAtMs < OFFLINE_GRACE_MS; ) {
-      await delay(WATCH_EVERY_MS, undefined, { signal: done.signal });
-      // If the agent does not respond, the deployment's own wait decides.
-      const isOffline = await readSite(context, site).then(isAway, ignoreCliError);
-      if (!isOffline) onlineAtMs = performance.now();
-    }
-    lost.abort();
-  };
-  const watching = watch().catch((error) =>
-    done.signal.aborted ? undefined : Promise.reject(error),
-  );
-  const signal = AbortSignal.any([options.waiting.signal, lost.signal]);
-  try {
-    await work({ ...options, waiting: { ...options.waiting, signal } });
-    return true;
-  } catch (error) {
-    if (!lost.signal.aborted || options.waiting.signal.aborted) throw error;
-    return false;
-  } finally {
-    done.abort();
-    await watching;
-  }
-}
 
 export function createSiteEffects(
   context: SiteContext,
@@ -114,7 +52,7 @@ export function createSiteEffects(
   const attempt = async (site: RolloutInstance): Promise<SiteOutcome> => {
     const { name, deployment, soakMs } = site;
     const isOnline = async () => !isAway(await readSite(context, name));
-    const before = await readSite(context, name);
+    const before = await readSettledSite(context, name);
     if (before?.isHeld) return { kind: 'held' };
     if (isAway(before)) return { kind: 'offline', isWritten: false };
     // The canary's task has crashed while an interrupted command was not watching it.
@@ -234,44 +172,4 @@ function findVolumeHandover({ pruned, services }: Deployment): string | undefine
       !present && written(spec as ServiceSpecJson).some((one) => freed.has(one)),
   );
   return heir && `${heir.name} takes over the data of a service that must stop first`;
-}
-
-/**
- * Returns a site to an earlier release.
- *
- * @returns Why it could not, if so.
- */
-export async function withdrawRelease(
-  context: SiteContext,
-  site: string,
-  stack: string,
-  goal: ReturnGoal,
-): Promise<string | undefined> {
-  const { snapshot, lock, options, say } = context;
-  const api = snapshot.apiFor(stack, true);
-  try {
-    await lock?.renew();
-    const { releases = [] } = (await api.stackHistory(stack)) ?? {};
-    const target = findReturnTarget(releases, goal);
-    const status = await readSite(context, site);
-    if (target === undefined) {
-      if (status?.stack === undefined) return undefined;
-      // Nothing else keeps a site's first release from starting when the site returns.
-      if (status.state !== 'pending' || status.release !== undefined)
-        return `it has no earlier release: deploy one that works, or run 'shoal stack rm ${stack}'`;
-      say(site, 'removing its instance, which has never run');
-      await removeStack(api, stack, () => {});
-      return undefined;
-    }
-    say(
-      site,
-      `returning to release ${findFleetRelease(releases, target) ?? `${target.number} of ${stack}`}`,
-    );
-    const rollBack = (own: DeployOptions) => rollBackStack(api, stack, target.number, own);
-    const isDone = !isAway(status) && (await whileOnline(context, site, (own) => rollBack(own)));
-    if (!isDone) await rollBack({ ...options, wait: false, unreachable: 'all' });
-    return undefined;
-  } catch (error) {
-    return readSiteError(error, context);
-  }
 }

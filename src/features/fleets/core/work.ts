@@ -38,10 +38,16 @@ function isUnconfirmed(site: PlannedSite): boolean {
  * does need a change has all of that release, or a later one.
  */
 function chooseRelease(newest: number, sites: readonly PlannedSite[]): number {
-  const known = sites.reduce((most, one) => (hasChanges(one) ? most : Math.max(most, releaseOf(one))), 0);
+  const known = sites.reduce(
+    (most, one) => (hasChanges(one) ? most : Math.max(most, releaseOf(one))),
+    0,
+  );
   const isIncomplete = (one: PlannedSite) =>
-    lastOutcome(one)?.outcome === 'interrupted' || one.status.isModified || one.status.state === 'failed';
-  const isBehind = (one: PlannedSite) => releaseOf(one) < known || (releaseOf(one) === known && isIncomplete(one));
+    lastOutcome(one)?.outcome === 'interrupted' ||
+    one.status.isModified ||
+    one.status.state === 'failed';
+  const isBehind = (one: PlannedSite) =>
+    releaseOf(one) < known || (releaseOf(one) === known && isIncomplete(one));
   return known > 0 && sites.filter(hasChanges).every(isBehind) ? known : newest + 1;
 }
 

@@ -84,6 +84,8 @@ t.test('each code has a case in a real lab, or is known to have none', async (t)
   t.strictSame(
     PROBLEM_CODES.filter((code) => !produced.includes(code)),
     [
+      // test/e2e/fleet.test.ts produces it.
+      'site_orphaned',
       'state_differs',
       'duplicate_address',
       // test/e2e/uplinks.test.ts produces the next two.
@@ -120,9 +122,8 @@ t.test('each code has a case in a real lab, or is known to have none', async (t)
       'memory_limit_ignored',
       // A replica holder looks only once a minute, so the tests of the exchange of images produce this one.
       'image_copy',
-      // test/e2e/fleet.test.ts produces both.
+      // test/e2e/fleet.test.ts produces it.
       'site_absent',
-      'site_orphaned',
       // This takes six hours, so mixed-swarm.release.ts steps the clock.
       'backup_overdue',
       // test/features/alerts/alerts.release.ts produces both.
