@@ -199,6 +199,10 @@ t.test('a fleet of three sites', { skip: skipUnless('lab'), timeout: 600_000 }, 
       stderr: /finished with failures: paris/,
     });
     t.strictSame(await states(), { ...all('5 serving'), paris: '4 rolled-back' });
+    t.strictSame(
+      (await readFleet())?.releases.map(({ outcome }) => outcome),
+      ['succeeded', 'rolled-back', 'rolled-back', 'succeeded', 'partly-failed'],
+    );
     succeeded(t, await shoal('stack', 'rollback', '--wait', 'shop'));
     t.match(
       succeeded(t, await shoal('stack', 'rollback', '--wait', 'shop')),

@@ -63,7 +63,7 @@ export interface FleetRelease {
   readonly sites: number;
   /** Why it has failed at a site, if it has. */
   readonly cause?: string;
-  readonly outcome: ReleaseResult['outcome'] | 'withdrawn';
+  readonly outcome: ReleaseResult['outcome'] | 'withdrawn' | 'partly-failed';
   /** The settings that it changed at the first site, such as `web: image`. */
   readonly changes: readonly string[];
   readonly images: readonly string[];

@@ -167,13 +167,17 @@ function listReleases(sites: readonly FleetSite[], rows: Members['rows']): Fleet
       const { services, outcome } =
         all.find(({ release }) => release.outcome === 'succeeded')?.release ?? first;
       const count = running.get(number)?.length ?? 0;
-      const isUndone = count === 0 && all.some(({ undoneBy }) => undoneBy !== undefined);
+      const isUndone =
+        count === 0 &&
+        all.some(
+          ({ undoneBy, release }) => undoneBy !== undefined || release.outcome === 'rolled-back',
+        );
       return {
         number,
         atMs: first.atMs,
         ...(first.origin.by && { by: first.origin.by }),
         sites: count,
-        outcome: isUndone ? (cause ? 'rolled-back' : 'withdrawn') : outcome,
+        outcome: chooseOutcome(outcome, isUndone, cause !== undefined),
         ...(cause && { cause }),
         changes: first.changes.map((one) =>
           describeChange({ ...one, service: one.service.slice(stack.length + 1) }),
@@ -182,4 +186,14 @@ function listReleases(sites: readonly FleetSite[], rows: Members['rows']): Fleet
       };
     })
     .sort((a, b) => a.number - b.number);
+}
+
+/** @param best The outcome at a site where the release has succeeded, if there is one. */
+function chooseOutcome(
+  best: FleetRelease['outcome'],
+  isUndone: boolean,
+  hasFailed: boolean,
+): FleetRelease['outcome'] {
+  if (isUndone) return hasFailed ? 'rolled-back' : 'withdrawn';
+  return hasFailed && best === 'succeeded' ? 'partly-failed' : best;
 }

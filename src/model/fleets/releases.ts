@@ -15,7 +15,9 @@ export const findFleetRelease = (releases: readonly Numbered[], { number }: Numb
  * `before` withdraws a fleet release and all later ones, except the instance's own release `keeps`. `to` names a fleet
  * release, even if it was withdrawn.
  */
-export type ReturnGoal = { readonly before: number; readonly keeps?: number | undefined } | { readonly to: number };
+export type ReturnGoal =
+  | { readonly before: number; readonly keeps?: number | undefined }
+  | { readonly to: number };
 
 /** Returns the instance's release for the goal. A site that never had `to`, or failed on it, returns to what it had before. */
 export function findReturnTarget<One extends Numbered>(
@@ -24,7 +26,8 @@ export function findReturnTarget<One extends Numbered>(
 ): One | undefined {
   const usable = releases.filter((one) => !hasReleaseFailed(one) && one.outcome !== 'interrupted');
   const numberOf = (one: One) => findFleetRelease(releases, one) ?? 0;
-  if ('before' in goal) return usable.findLast((one) => numberOf(one) < goal.before || one.number === goal.keeps);
+  if ('before' in goal)
+    return usable.findLast((one) => numberOf(one) < goal.before || one.number === goal.keeps);
   return (
     usable.findLast(({ origin }) => origin.fleetRelease === goal.to) ??
     usable.findLast((one) => numberOf(one) <= goal.to)
