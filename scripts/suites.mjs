@@ -6,7 +6,7 @@ import { root } from './setup.mjs';
 import { readCosts, SAMPLE_SUFFIX } from './test-costs.mjs';
 
 /** `npm test` may take seven minutes, including its start and the error of the estimate. */
-const USUAL_BUDGET_SECONDS = 360;
+const USUAL_BUDGET_SECONDS = 380;
 /** A file that takes longer than this is not cheap, even if the budget has room for it. */
 const CHEAP_WALL_SECONDS_MAX = 45;
 /** For files without a row in `test/costs.tsv`. These put a new file into `npm test`, unless it is a lab. */

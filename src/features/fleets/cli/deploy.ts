@@ -48,10 +48,8 @@ export async function deployFleet(
 ): Promise<void> {
   const settings = parseFleetFlags(flags);
   const warn = withoutRepeats(all.warn);
-  // The managers' warnings about a service are the same at every site.
-  const ofInstance = new RegExp(`\\b${name.replaceAll('.', '\\.')}-[a-z0-9-]+_`, 'g');
   const warnOnce = withoutRepeats((line) => console.error(`WARNING: ${printable(line)}`));
-  const api = given.with({ warn: (line) => warnOnce(line.replace(ofInstance, `${name}-*_`)) });
+  const api = given.with({ warn: (line) => warnOnce(withoutSites(line, name)) });
   const resolver = imageResolver(api, { ...all, warn }, all.waiting.signal);
   const options = { ...all, warn, resolver, isDryRun: flags.dryRun === true };
   const read = () => readSwarm(api, name, settings.key, warn);
@@ -130,6 +128,13 @@ function warnOfRenames(
     `${nameSites(created)} will start with empty volumes, while no node is left at ${nameSites(orphans)}: if you have renamed a site, copy its data with 'shoal volume export' and 'import'`,
   );
 }
+
+/** The managers' warnings about a service are the same at every site, so `shop-berlin_web` becomes `shop-*_web`. */
+const withoutSites = (line: string, fleet: string) =>
+  line
+    .split(`${fleet}-`)
+    .map((part, at) => (at === 0 ? part : part.replace(/^[a-z0-9-]+_/, '*_')))
+    .join(`${fleet}-`);
 
 const versionOf = ({ sites }: Fleet) =>
   sites
