@@ -87,6 +87,17 @@ export class Checker {
         if (key.startsWith(`${service}.`) && isGone(row)) rows.set(key, undefined);
   }
 
+  /** The same holds for a volume that an update gives a service, if only removed services have written to it. */
+  onUpdated(live: readonly string[], copies: readonly Copy[]): void {
+    for (const [volume, row] of this.#ofVolume) {
+      const isOfLiveService = [...this.#ofMount.keys()].some(
+        (mount) =>
+          mount.endsWith(` ${volume}`) && live.some((name) => mount.startsWith(`${name}.`)),
+      );
+      if (!isOfLiveService && !copies.some((copy) => has(copy, row))) this.#ofVolume.delete(volume);
+    }
+  }
+
   onSameFile(a: string, b: string): void {
     this.#sharers.add(`${a} ${b}`).add(`${b} ${a}`);
   }

@@ -203,7 +203,12 @@ class DataRun {
     const update = async (edit: (service: ServiceObject) => ServiceSpec | undefined) => {
       const service = this.#find(this.#pick(NAMES));
       const spec = service && edit(service);
-      if (spec && (await this.#user.prepare(spec))) this.#update(spec.name, () => spec);
+      if (!spec || !(await this.#user.prepare(spec))) return;
+      this.checker.onUpdated(
+        [...NAMES, SHARER].filter((name) => this.#find(name)),
+        this.#hosts.flatMap((host) => host.listCopies()),
+      );
+      this.#update(spec.name, () => spec);
     };
     return {
       rename: () => deploy(this.#pick(NAMES)),
