@@ -244,9 +244,10 @@ t.test('a fleet of three sites', { skip: skipUnless('lab'), timeout: 600_000 }, 
   });
 
   await t.test(
-    'a site that is lost just before its update gets it on return, in order',
+    'a site that returns while it is held gets its release after the hold',
     async (t) => {
       await lab.lab.partition(['node3']);
+      await untilState('paris', '4 offline');
       succeeded(t, await deploy('7'));
       t.strictSame(await states(), { ...all('7 serving'), paris: '4 pending' });
       succeeded(t, await shoal('node', 'update', '--label-add', 'shoal.hold=shop', 'node3'));
@@ -265,6 +266,18 @@ t.test('a fleet of three sites', { skip: skipUnless('lab'), timeout: 600_000 }, 
     },
   );
 
+  await t.test(
+    'a site that is lost just before its update gets it on return, in order',
+    async (t) => {
+      await lab.lab.partition(['node3']);
+      succeeded(t, await deploy('8'));
+      t.strictSame(await states(), { ...all('8 serving'), paris: '7 pending' });
+      await lab.lab.heal();
+      await untilState('paris', '8 serving');
+      t.strictSame(starts(/^paris \w+ 8/), ['paris migrate 8', 'paris web 8 1 key-p']);
+    },
+  );
+
   await t.test('a site that crashes after it has passed stops the rollout', async (t) => {
     put(
       'slow.yml',
@@ -280,13 +293,13 @@ t.test('a fleet of three sites', { skip: skipUnless('lab'), timeout: 600_000 }, 
     t.equal(code, 1);
     t.match(stderr, /berlin: failed after its update: shop-berlin_web: .*exit \(4\)/);
     t.notOk(sitesThatRan('relapse').includes('São Paulo'));
-    t.equal((await states())['berlin'], '7 rolled-back');
+    t.equal((await states())['berlin'], '8 rolled-back');
   });
 
   await t.test('one site is rolled back or removed alone', async (t) => {
     succeeded(t, await shoal('stack', 'rollback', 'shop'));
     const { paris } = await states();
-    t.match(paris, /^7 /);
+    t.match(paris, /^8 /);
     succeeded(
       t,
       await shoal('stack', 'rollback', '--site', 'sao-paulo', '--to', '5', '--wait', 'shop'),

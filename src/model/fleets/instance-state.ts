@@ -244,8 +244,12 @@ function findRunningRelease(
         ({ spec }) => spec.name === task.serviceName && isSame(spec.task, task.spec),
       ),
     ).length;
+  // An interrupted release still has the specs of its predecessor, so it would match their tasks.
   const earlier = releases.filter(
-    (one) => one.number < (current?.number ?? 0) && !hasReleaseFailed(one),
+    (one) =>
+      one.number < (current?.number ?? 0) &&
+      !hasReleaseFailed(one) &&
+      one.outcome !== 'interrupted',
   );
   const [best] = earlier
     .map((release) => ({ release, count: countTasks(release) }))

@@ -142,6 +142,18 @@ const SCENES: readonly (readonly [string | undefined, Scene])[] = [
       releases: [release(1, 5), release(2, 6), release(3, 7)],
     },
   ],
+  [
+    'pending 6>7 awaits',
+    {
+      nodes: [DOWN],
+      tasks: [task(6, 'running', 'n2')],
+      releases: [
+        release(1, 6),
+        release(2, 6, 'interrupted', { kind: 'deploy', fleetRelease: 7 }),
+        release(3, 7),
+      ],
+    },
+  ],
   // One of the site's two nodes is offline.
   ['serving 7', { nodes: [UP, DOWN], tasks: [task(7, 'running', 'n1')] }],
   [
