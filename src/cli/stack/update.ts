@@ -116,7 +116,7 @@ export function previewService(service: ResolvedService, networkIds: ReadonlyMap
   );
 }
 
-/** The spec that `deployService` sends first. */
+/** Returns the spec that `deployService` would send, before any retry without relabelling. */
 export const previewUpdate = (service: ResolvedService, networkIds: ReadonlyMap<string, string>) =>
   withNetworkIds(
     toRequest(service, service.hasFailed, () => {}),

@@ -171,8 +171,9 @@ export class Dispatcher {
   /** Fires when the store changes or the dispatcher closes, to wake handshakes that wait for a store version. */
   readonly #changed = new Emitter();
   readonly #sites = new SiteAssignments();
-  /** All rows, and those that every node gets. */
+  /** The swarm-wide assignments, including the services and networks of every site. */
   #whole: SharedAssignments;
+  /** The part of `#whole` that every node gets. */
   #shared: SharedAssignments;
   /** The store version that was last published to agents. */
   #version: number;
@@ -688,7 +689,7 @@ export class Dispatcher {
     }, WITHDRAWAL_DELAY_MS).unref();
   }
 
-  /** @param interests Those whose rows have changed: see `SiteView`. */
+  /** @param interests The sites, networks and services whose rows have changed: see `SiteView.interests`. */
   #changedFor(
     { nodeId, sentOwn, sentSites }: AgentSession,
     interests: ReadonlySet<string>,
