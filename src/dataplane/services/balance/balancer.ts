@@ -30,7 +30,12 @@ import {
   trialOf,
   withTrial,
 } from './backend-set.js';
-import { type BalanceConfig, RESPONSE_TIMEOUT_MS, sameBalance } from './config.js';
+import {
+  type BalanceConfig,
+  needsChoicePerFlow,
+  RESPONSE_TIMEOUT_MS,
+  sameBalance,
+} from './config.js';
 import { maglevTable } from './maglev.js';
 import { Outliers } from './outliers.js';
 import { ResponseTimes } from './response-times.js';
@@ -75,6 +80,7 @@ export class Balancer {
   /** When each backend was last readmitted after an ejection, which starts its traffic ramp-up. */
   #readmittedMs = new Float64Array(0);
   #config: BalanceConfig;
+  #needsChoicePerFlow: boolean;
   readonly #failing = new Set<string>();
   #affinity: AffinityTable | undefined;
   #maglev: Int16Array = new Int16Array(0);
@@ -97,6 +103,7 @@ export class Balancer {
    */
   constructor(config: BalanceConfig, nodeSeed: number, sharedSeed: number, onEjected?: () => void) {
     this.#config = config;
+    this.#needsChoicePerFlow = needsChoicePerFlow(config);
     this.#sharedSeed = sharedSeed;
     this.#set = new BackendSet(nodeSeed, sharedSeed);
     this.#outliers = new Outliers(config.outlier);
@@ -123,6 +130,7 @@ export class Balancer {
     if (sameBalance(config, this.#config)) return;
     const hadAffinity = this.#config.affinityMs > 0;
     this.#config = config;
+    this.#needsChoicePerFlow = needsChoicePerFlow(config);
     this.#outliers.config = config.outlier;
     this.#setFailing();
     this.#credit.fill(0);
@@ -281,11 +289,8 @@ export class Balancer {
    * time nor the outcome of other flows. The caller must undo unused choices with `withdraw`.
    */
   isPredictable(nowMs: number): boolean {
-    const { method, overflowAt } = this.#config;
     return (
-      (method === 'rr' || method === 'wrr') &&
-      this.#affinity === undefined &&
-      overflowAt === 0 &&
+      !this.#needsChoicePerFlow &&
       this.#outliers.ejectedCount === 0 &&
       this.#outliers.failingCount < Math.max(1, this.#set.ready.length) &&
       nowMs >= this.#slowUntilMs

@@ -69,6 +69,28 @@ export const sameBalance = compareFields<BalanceConfig>({
   weights: (a, b) => a.size === b.size && [...a].every(([slot, weight]) => b.get(slot) === weight),
 });
 
+/**
+ * Whether a setting makes the choice of a backend depend on the client or on other flows. Otherwise the eBPF programs
+ * choose by themselves and the proxy in advance, which would ignore it. A new field does not compile without a row.
+ */
+const NEEDS_CHOICE_PER_FLOW: Readonly<
+  Record<keyof BalanceConfig, false | ((config: BalanceConfig) => boolean)>
+> = {
+  method: ({ method }) => method !== 'rr' && method !== 'wrr',
+  affinityMs: ({ affinityMs }) => affinityMs > 0,
+  overflowAt: ({ overflowAt }) => overflowAt > 0,
+  // These only change which backends are listed, or how often.
+  weights: false,
+  preferLocal: false,
+  memberKey: false,
+  // These need it only for a while, which `Balancer.isPredictable` tracks.
+  slowStartMs: false,
+  outlier: false,
+};
+
+export const needsChoicePerFlow = (config: BalanceConfig): boolean =>
+  Object.values(NEEDS_CHOICE_PER_FLOW).some((needs) => needs !== false && needs(config));
+
 /** A `BalanceConfig` as JSON. */
 export type BalanceRow = ReturnType<typeof encodeBalance>;
 
@@ -77,7 +99,10 @@ export const encodeBalance = (config: BalanceConfig) => ({
   weights: [...config.weights],
 });
 
+/** In an upgrade, the rows come from the previous release's data process. Settings that they lack get their defaults. */
 export const decodeBalance = (row: BalanceRow): BalanceConfig => ({
+  ...DEFAULT_BALANCE,
   ...row,
+  outlier: { ...DEFAULT_BALANCE.outlier, ...row.outlier },
   weights: new Map(row.weights),
 });

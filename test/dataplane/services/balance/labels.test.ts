@@ -1,5 +1,12 @@
 import t from 'tap';
-import { DEFAULT_BALANCE, sameBalance } from '../../../../src/dataplane/services/balance/config.js';
+import { Balancer } from '../../../../src/dataplane/services/balance/balancer.js';
+import {
+  type BalanceRow,
+  DEFAULT_BALANCE,
+  decodeBalance,
+  encodeBalance,
+  sameBalance,
+} from '../../../../src/dataplane/services/balance/config.js';
 import { balanceOfLabels } from '../../../../src/dataplane/services/balance/labels.js';
 import { labelWarnings } from '../../../../src/model/label-problems.js';
 import { readLabel } from '../../../../src/model/labels.js';
@@ -84,3 +91,32 @@ t.test('does not compare response times by default if each task has its own clie
   ] as const)
     t.equal(balanceOfLabels(labels).outlier.slowFactor, factor, JSON.stringify(labels));
 });
+
+t.test(
+  'a changed label takes the choice of backends from the eBPF programs, and returns it',
+  async (t) => {
+    const balancer = new Balancer(balanceOfLabels({}), 1, 1);
+    for (const [labels, isRoundRobin, isPredictable] of [
+      [{ 'shoal.balance': 'p2c' }, false, false],
+      [{ 'shoal.balance': 'wrr' }, false, true],
+      [{ 'shoal.affinity': 'client-ip' }, false, false],
+      [{ 'shoal.locality': 'prefer-local' }, true, true],
+      [{ 'shoal.locality': 'prefer-local', 'shoal.locality.overflow': '5' }, false, false],
+      [{}, true, true],
+    ] as const) {
+      balancer.configure(balanceOfLabels(labels));
+      const found = [balancer.isRoundRobin(0), balancer.isPredictable(0)];
+      t.strictSame(found, [isRoundRobin, isPredictable], JSON.stringify(labels));
+    }
+  },
+);
+
+t.test(
+  'a row of an older data process gets the defaults of the settings that it lacks',
+  async (t) => {
+    const config = balanceOfLabels({ 'shoal.balance': 'p2c', 'shoal.outlier.failures': '7' });
+    const { slowStartMs: _, outlier, ...rest } = encodeBalance(config);
+    const { ceiling: __, ...olderOutlier } = outlier;
+    t.strictSame(decodeBalance({ ...rest, outlier: olderOutlier } as BalanceRow), config);
+  },
+);
