@@ -3,10 +3,10 @@ import { SwarmError } from '../../model/swarm-error.js';
 import type { ApiBackend } from '../core/backend.js';
 
 /** Commands of the control plane that change an object's version but not its spec. */
-const STATUS_COMMANDS = new Set([
+export const STATUS_COMMANDS: ReadonlySet<string> = new Set([
   ...['ca_rotation_start', 'ca_rotation_finish', 'gossip_keys_rotate', 'job_run', 'service_ports'],
   ...['node_leave', 'node_observe', 'node_role', 'nodes_forget_state', 'service_status'],
-  ...['service_continue', 'service_share'],
+  ...['service_continue', 'service_share', 'encryption_update', 'ingress_move'],
 ]);
 
 /** Status changes that may come between reading the version and writing the spec. */

@@ -1,11 +1,15 @@
+import { isDeepStrictEqual } from 'node:util';
 import t from 'tap';
 import type { ApiBackend } from '../../../src/api/index.js';
-import { updateSpec } from '../../../src/api/io/spec-update.js';
+import { STATUS_COMMANDS, updateSpec } from '../../../src/api/io/spec-update.js';
 import type { CommandBody, SingleCommand } from '../../../src/control/store/core/command.js';
 import { decide } from '../../../src/control/store/core/decide.js';
 import { History } from '../../../src/control/store/core/history.js';
+import { StoreMachine } from '../../../src/control/store/core/machine.js';
 import { State } from '../../../src/control/store/core/state.js';
+import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
 import { SwarmError } from '../../../src/model/swarm-error.js';
+import { play, readLogs } from '../../compatibility/golden-log.js';
 import { serviceId, serviceSpec } from '../../control/store/core/commands.js';
 import { clusterCreate } from '../../control/support.js';
 import { serve } from '../harness.js';
@@ -167,3 +171,31 @@ t.test("agrees with the store's own commands", async (t) => {
       await t.rejects(accepts(version), { code: 'SWARM_OUT_OF_SEQUENCE' }, `${version} is old`);
   }
 });
+
+t.test(
+  'a command that raises a version is a status command, unless it can change the spec',
+  async (t) => {
+    const raisesVersion = new Set<string>();
+    // An update must not succeed on a service that is being removed.
+    const changesSpec = new Set(['service_remove']);
+    for (const { steps } of readLogs(SUPPORTED_LEVEL))
+      play(StoreMachine, function* (machine) {
+        let kind = '';
+        machine.watch((changes) => {
+          for (const { table, before, after } of changes) {
+            if (table !== 'cluster' && table !== 'node' && table !== 'service') continue;
+            if (kind === 'transaction' || !before || !after) continue;
+            if (before.version !== after.version) raisesVersion.add(kind);
+            if (!isDeepStrictEqual(before.spec, after.spec)) changesSpec.add(kind);
+          }
+        });
+        for (const { command } of steps) {
+          kind = command.kind;
+          yield command;
+        }
+      });
+    t.ok(raisesVersion.has('service_status') && changesSpec.has('service_update'));
+    for (const kind of raisesVersion)
+      t.equal(STATUS_COMMANDS.has(kind), !changesSpec.has(kind), `${kind} in STATUS_COMMANDS`);
+  },
+);
