@@ -1,5 +1,6 @@
 import type { Duplex } from 'node:stream';
 import { assert } from '../base/assert.js';
+import { compareFields } from '../base/compare-fields.js';
 import type { HostPort } from '../base/host-port.js';
 import { oncePerTick } from '../base/io/once-per-tick.js';
 import { chosenSource, onPathChange } from '../base/io/peer-sockets.js';
@@ -65,6 +66,12 @@ export interface MemberHint {
   /** Neither end pays for the path, although one of them may be on a metered uplink. */
   readonly isUnmetered?: true;
 }
+
+const isSameHint = compareFields<MemberHint>({
+  address: 'value',
+  // `setHint` compares it, because it matters only while a link is metered.
+  isUnmetered: 'ignored',
+});
 
 export interface GossipLink {
   /** Every member should be connected to every hub. Other connections exist only while they are needed. */
@@ -190,7 +197,7 @@ export class Gossip {
     if (hint.address === undefined && !hint.isUnmetered) this.#hints.delete(member);
     else this.#hints.set(member, hint);
     const hasNewCost = hint.isUnmetered !== before.isUnmetered && this.#links.metered.size > 0;
-    if (hasNewCost || hint.address !== before.address) this.#scheduleUpdate();
+    if (hasNewCost || !isSameHint(hint, before)) this.#scheduleUpdate();
   }
 
   hintOf(member: string): MemberHint {

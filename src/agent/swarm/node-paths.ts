@@ -1,6 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { entryOf, MultiMap } from '../../base/collections.js';
+import { compareFields } from '../../base/compare-fields.js';
 import { canonicalAddress } from '../../base/ip-address.js';
 import { type Assignments, publicKeyOfPeer } from '../../control/index.js';
 import type { DataClient } from '../../data-process/client.js';
@@ -407,7 +408,7 @@ export class NodePaths {
     const before = peer.facts;
     const facts = this.#describe(peer);
     const { state, transport, reason, mtuBytes } = facts;
-    const isSame = before?.state === state && before.reason === reason;
+    const isSame = before !== undefined && isSameCondition(before, facts);
     if (isSame && before.mtuBytes === mtuBytes) return false;
     peer.facts = facts;
     peer.changedAtMs = Date.now();
@@ -462,6 +463,24 @@ function claimOf(node: string, peer: Peer, detour: Detour | undefined): AddressC
   const isAlias = address !== peer.address;
   return { node, address, evidence: isAlias || isProven(peer) ? 'proven' : 'claimed' };
 }
+
+/** A path's condition is its state and the reason for it. A change of these is logged. */
+const isSameCondition = compareFields<PathFacts>({
+  state: 'value',
+  reason: 'value',
+  // `reason` describes these.
+  cause: 'ignored',
+  transport: 'ignored',
+  via: 'ignored',
+  // Details of the route, and measurements.
+  endpoint: 'ignored',
+  uplink: 'ignored',
+  peerUplink: 'ignored',
+  mtuBytes: 'ignored',
+  innerMtuBytes: 'ignored',
+  rttMs: 'ignored',
+  loss: 'ignored',
+});
 
 function isNotable(facts: PathFacts | undefined): boolean {
   return ['nat', 'other_address', 'port_blocked', 'small_mtu'].includes(facts?.cause ?? '');

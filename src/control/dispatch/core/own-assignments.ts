@@ -92,12 +92,19 @@ export function projectOwn(source: OwnSource, before: OwnAssignments): OwnAssign
     certificates: new Map(
       source.certificates?.([...tasks.values()].filter(shouldRun)).map((row) => {
         const known = before.certificates.get(row.id);
-        const isSame = known?.chainPem === row.chainPem && known.accounts === row.accounts;
-        return [row.id, isSame && known.isMemoryOnly === row.isMemoryOnly ? known : row];
+        return [row.id, known !== undefined && isSameCertificate(known, row) ? known : row];
       }),
     ),
   };
 }
+
+const isSameCertificate = compareFields<AssignedCertificate>({
+  id: 'value',
+  chainPem: 'value',
+  keyPem: 'value',
+  accounts: 'value',
+  isMemoryOnly: 'value',
+});
 
 function isAssigned({ status }: Pick<TaskObject, 'status'>): boolean {
   return compareTaskStates(status.state, 'assigned') >= 0;

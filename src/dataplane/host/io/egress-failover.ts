@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import { coalesce } from '../../../base/io/coalesce.js';
 import type { Logger } from '../../../base/logger.js';
 import { activeUplink, type UplinkReport } from '../../../model/uplinks.js';
@@ -125,7 +126,7 @@ export class EgressFailover {
     const now = { ways: this.#ways, ports: JSON.stringify(this.#backupExits.length > 0 && joined) };
     const before = this.#cleaned;
     this.#cleaned = now;
-    if (now.ways === before?.ways && now.ports === before?.ports) return;
+    if (isDeepStrictEqual(now, before)) return;
     const hasSwitched = before !== undefined && now.ways !== before.ways;
     // Best effort: without nf_conntrack_netlink, masquerading drops the entry together with the flow's next packet.
     await forgetMovedFlows(report, joined, hasSwitched).catch(() => {});

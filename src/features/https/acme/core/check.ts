@@ -1,3 +1,4 @@
+import { compareFields } from '../../../../base/compare-fields.js';
 import type { NameCheck } from '../../../../control/wire/certificate-model.js';
 
 /** The answer of one address to a request for a challenge. `unroutable`: the leader has no route for its family. */
@@ -22,13 +23,15 @@ export function evaluateProbes(probes: readonly NameProbe[]): NameCheckResult {
   };
 }
 
+const isSameResult = compareFields<NameCheckResult>({ verdict: 'value', detail: 'value' });
+
 /** Returns `before` if nothing changed. Consecutive failures keep the first `sinceMs`, so they cannot extend the grace period. */
 export function recordCheck(
   before: NameCheck | undefined,
   found: NameCheckResult,
   nowMs: number,
 ): NameCheck {
-  if (before?.verdict === found.verdict && before.detail === found.detail) return before;
+  if (before !== undefined && isSameResult(before, found)) return before;
   const isFailure = ({ verdict }: NameCheckResult) =>
     verdict !== 'reached' && verdict !== 'no-proxy';
   return {
