@@ -31,3 +31,19 @@ t.test('level 1 allows exactly the commands that 0.1 applied', async (t) => {
     [...allowed, 'transaction'].sort(),
   );
 });
+
+t.test('each command changes rows in a log', async (t) => {
+  const levels = Array.from({ length: SUPPORTED_LEVEL }, (_, i) => i + 1);
+  const steps = levels.flatMap(readLogs).flatMap((log) => log.steps);
+  const applied = new Set<string>(
+    steps.filter(({ result }) => result.startsWith('changed')).map(({ command }) => command.kind),
+  );
+  t.strictSame(
+    Object.keys(bodies)
+      .filter((kind) => !applied.has(kind))
+      .sort(),
+    // The last two have no rows. No log has the service that the first one needs.
+    ['proxy_attach', 'request_record', 'state_check'],
+    'record the newest level again; if random commands miss the rule, add a scene to record-logs.ts',
+  );
+});

@@ -148,6 +148,8 @@ const schema = z.strictObject({
   'static-vteps': z.array(staticVtep).max(1024).default([]),
 });
 
+export const CONFIG_KEYS: readonly string[] = Object.keys(schema.shape);
+
 type Parsed = z.output<typeof schema>;
 
 export interface ApiTls {

@@ -1,7 +1,17 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { Command } from 'commander';
 import t from 'tap';
-import { loadConfig, parseConfig } from '../../../src/agent/host/config.js';
+import { addAgentFlags } from '../../../src/agent/command.js';
+import { CONFIG_KEYS, loadConfig, parseConfig } from '../../../src/agent/host/config.js';
+
+t.test('each key has a flag, and each flag a key', async (t) => {
+  const flags = addAgentFlags(new Command()).options.map((option) => option.name());
+  const keysWithoutFlag = CONFIG_KEYS.filter((key) => !flags.includes(key));
+  const flagsWithoutKey = flags.filter((flag) => !CONFIG_KEYS.includes(flag));
+  t.strictSame(keysWithoutFlag, ['static-vteps']);
+  t.strictSame(flagsWithoutKey, ['config', 'validate', 'replace']);
+});
 
 t.test('flags override the config file, which overrides the defaults', async (t) => {
   const file = join(t.testdir(), 'agent.json');

@@ -105,22 +105,25 @@ t.test(
   },
 );
 
-t.test('the maps of 0.2 are adopted or converted by their names and sizes', async (t) => {
+t.test('the released maps are adopted or converted by their names and sizes', async (t) => {
+  // Never change a size here: the map needs a new name, and its old entries a conversion.
   const released = `sh1_settings:4:24 sh1_ports:4:24 sh1_endpoints:12:36 sh1_neighbors:20:6 sh1_addresses:16:1
     sh1_underlays:4:1 sh1_sockets:4:4 sh1_counters:4:96 sh1_fragments:4:8 sh1_flow_setup:4:12
     sh1_flow_state:4:65548 sh1_frontends:24:8 sh1_services:8:12 sh1_turns:12:4 sh1_backends:12:32
     sh1_gates:4:8 sh1_locals:16:1 sh1_flows:44:96 sh1_new_flows:44:96 sh1_replies:44:24
     sh1_new_replies:44:24 sh1_returns:44:24 sh1_new_returns:44:24 sh1_fragmented:44:4
-    sh1_detours:20:4 sh1_firsts:4:1520 sh1_events:0:0`;
+    sh1_detours:20:4 sh1_firsts:4:1520 sh1_events:0:0
+    sh1_endpoints2:12:44 sh1_source:4:16 sh1_lanes:16:4 sh1_lane_taps:4:4 sh1_drops:4:512
+    sh1_aggregates:4:8 sh1_udp_flows:44:96 sh1_udp_replies:44:24 sh1_udp_returns:44:24
+    sh1_udp_quotas:4:8 sh1_rates:4:8 sh1_allowed:40:8 sh1_policy:4:8 sh1_denials:4:16
+    sh1_identities:12:16 sh1_policies:16:4 sh1_rules:32:1 sh1_vip_owners:20:8 sh1_tcp_peers:16:32
+    sh1_udp_peers:16:32 sh1_passed:4:16384 sh1_flow_counts:32:8 sh1_doorbell:0:0`;
   const loaded = (Object.keys(MAPS) as MapName[]).map(
     (name) => `${loadedMapName(name)}:${MAPS[name].keyBytes}:${MAPS[name].valueBytes}`,
   );
   const { name, shape } = OLD_ENDPOINTS;
   loaded.push(`${name}:${shape.keyBytes}:${shape.valueBytes}`);
-  t.strictSame(
-    released.split(/\s+/).filter((map) => !loaded.includes(map)),
-    [],
-  );
+  t.strictSame(loaded.sort(), released.split(/\s+/).sort());
 });
 
 t.test('the endpoints of 0.2 are converted', { skip: skipWithoutBpf() }, async (t) => {
@@ -218,6 +221,13 @@ t.test('every drop has one of the reasons of userspace, and every reason is used
     [],
   );
   t.ok(KERNEL_DROPS.length <= CONSTANTS.DROP_REASONS_MAX);
+});
+
+t.test('the drop reasons keep their positions in the adopted map', async (t) => {
+  const positions = `port_unknown frame_truncated vlan_tagged inner_truncated vtep_unknown looped mac_spoofed
+    mac_unknown mac_remote vip_malformed vip_no_flow kernel_bypassed rewrite_failed flow_table_full
+    backend_refused unsealed policy_denied`;
+  t.strictSame(KERNEL_DROPS, positions.split(/\s+/), 'a new reason goes at the end of both lists');
 });
 
 t.test('the maps hold full tables', async (t) => {
