@@ -44,7 +44,7 @@ export const rulingSchema = z.object({
 export type OverdueReport = Parsed<typeof overdueReportSchema>;
 export type Ruling = Parsed<typeof rulingSchema>;
 /** Why an overdue task is left running. */
-export type Reprieve = Exclude<Ruling['decision'], 'fail' | 'measure'>;
+export type OverdueWaitReason = Exclude<Ruling['decision'], 'fail' | 'measure'>;
 export type OverdueFacts = Omit<OverdueReport, 'lack' | 'ports' | 'fix'>;
 
 export interface OverduePolicy {
@@ -53,7 +53,7 @@ export interface OverduePolicy {
   readonly rollback: 'explicit' | 'default' | 'none';
 }
 
-const REPRIEVES: Record<OverdueFacts['previous'], Reprieve> = {
+const WAIT_REASONS: Record<OverdueFacts['previous'], OverdueWaitReason> = {
   serves: 'volume',
   stopped: 'alone',
   none: 'alone',
@@ -92,8 +92,8 @@ export function decideOverdue(
     rollback === 'explicit' ||
     (rollback === 'default' && isRegression) ||
     (previous === 'serves' && !hasVolume);
-  if (!isOverdue(facts)) return REPRIEVES[previous];
-  if (!mayFail) return hasVolume ? 'volume' : REPRIEVES[previous];
+  if (!isOverdue(facts)) return WAIT_REASONS[previous];
+  if (!mayFail) return hasVolume ? 'volume' : WAIT_REASONS[previous];
   // Without a volume, a task that has stopped its predecessor may still be migrating a remote database.
   const mayMigrate = hasVolume || (symptom === 'starting' && previous !== 'serves');
   const isSpinning = !mayMigrate && ageMs >= BUSY_FACTOR * readLabel('shoal.ready-timeout');

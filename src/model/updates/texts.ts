@@ -2,7 +2,7 @@
 import type { ClusterWait } from '../clusters.js';
 import type { TaskObject } from '../service-model.js';
 import { readReason } from '../task-reasons.js';
-import type { OverdueReport, Reprieve, Ruling } from './overdue.js';
+import type { OverdueReport, OverdueWaitReason, Ruling } from './overdue.js';
 import type { HoldCause, UpdateVerdict } from './verdict.js';
 
 export const HOLD_FINDINGS: Record<HoldCause, string> = {
@@ -16,7 +16,7 @@ export const HOLD_FINDINGS: Record<HoldCause, string> = {
   restoredIsWorse: 'the restored version does worse than the one that it replaces',
 };
 
-const REPRIEVES: Record<Reprieve, string> = {
+const WAIT_REASONS: Record<OverdueWaitReason, string> = {
   alone: 'no previous task could take over',
   volume: 'it may be migrating its data',
   unverified: 'no other task is known to do better',
@@ -65,7 +65,7 @@ export function explainRuling(
     ? `; to go back${condition}, run 'shoal service rollback ${service}'`
     : '';
   const remedy = `${fix}; to continue anyway, run ${continueCommand(service, hasVerdicts)}${back}`;
-  return { lack, ports, why: REPRIEVES[decision], remedy };
+  return { lack, ports, why: WAIT_REASONS[decision], remedy };
 }
 
 /** Returns why an overdue task keeps running. A node that has made the ruling itself sends it only as a message. */
