@@ -7,7 +7,7 @@ const TYPE_IMPORT = /^(?:import|export) type (?:\{[^}]*\}|\* as \w+|\*|\w+) from
 const PATH_LITERAL = /(?:['"`]|\}\/)([\w.@/-]*[./][\w.@/-]*)(?=['"` ]|\$\{)/g;
 /** These modules list many paths without depending on them. */
 const PATH_TABLES =
-  /^scripts\/(setup|suites|import-graph|release-parts|test-(covers|inputs|relevance))\.|^test\/scripts\/(changed|covers|gate|inputs)\./;
+  /^scripts\/(setup|suites|import-graph|release-parts|test-(affected|covers))\.|^test\/scripts\/(changed|covers|gate|journal)\./;
 
 /** Gives a source file, its import specifier and its build output the same name. @param {string} path */
 const toKey = (path) =>
@@ -51,7 +51,7 @@ export class ImportGraph {
    *
    * @param {string} path
    */
-  directDependents(path) {
+  #directDependents(path) {
     const names = /\.(tsx?|mjs)$/.test(path) ? [path] : [path, dirname(path)];
     return names.flatMap((name) => this.namedBy(name));
   }
@@ -63,7 +63,7 @@ export class ImportGraph {
   allDependents(path, isFollowed = () => true) {
     const found = new Set([path]);
     for (const each of found)
-      for (const dependent of this.directDependents(each))
+      for (const dependent of this.#directDependents(each))
         if (isFollowed(dependent)) found.add(dependent);
     found.delete(path);
     return found;

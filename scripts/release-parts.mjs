@@ -3,8 +3,8 @@ import { basename } from 'node:path';
 import { findFiles } from './suites.mjs';
 
 /**
- * @typedef {import('./test-inputs.mjs').Subject & { isResumable?: boolean }} Part `args` are Node's. A resumable part
- * keeps its own progress when it is cancelled.
+ * @typedef {{ args: readonly string[], isResumable?: boolean }} Part `args` are Node's. A resumable part keeps its own
+ * progress when it is cancelled.
  * @typedef {Record<string, Part>} Parts
  */
 
@@ -23,15 +23,10 @@ const apps = (group) => [
   group,
 ];
 
-/** These run whole suites. @type {Parts} */
-const SUITES = {
-  ci: { args: ['scripts/test.mjs', '--all'], reads: 'everything', isResumable: true },
-  'minimal-root': { args: ['scripts/test-minimal.mjs', '--as', 'root'], reads: 'code' },
-  'minimal-user': { args: ['scripts/test-minimal.mjs', '--as', 'user'], reads: 'code' },
-};
-
 /** @type {Record<string, string[]>} */
 const COMMANDS = {
+  'minimal-root': ['scripts/test-minimal.mjs', '--as', 'root'],
+  'minimal-user': ['scripts/test-minimal.mjs', '--as', 'user'],
   hosts: ['scripts/test-hosts.mjs'],
   problems: ['scripts/test-problems.mjs'],
   'apps-clusters': apps('clusters'),
@@ -59,12 +54,13 @@ const COMMANDS = {
 };
 
 /**
- * Returns the parts above, and one for each `NAME.release.ts` under `test`.
+ * Returns `ci`, the commands above, and one for each `NAME.release.ts` under `test`.
  *
  * @returns {Parts}
  */
 export function listParts() {
-  const parts = { ...SUITES };
+  /** @type {Parts} */
+  const parts = { ci: { args: ['scripts/test.mjs', '--all'], isResumable: true } };
   for (const [name, args] of Object.entries(COMMANDS)) parts[name] = { args };
   for (const file of findFiles('test', '.release.ts')) {
     const name = basename(file, '.release.ts');

@@ -70,9 +70,9 @@ async function runPart(checkout, args, signal) {
 export async function runParts(checkout, parts, { isForced, log, deadline }) {
   const [failed, deferred] = /** @type {[string[], string[]]} */ ([[], []]);
   for (const [name, part] of Object.entries(parts)) {
-    // Each part builds the checkout as it is then, so it needs fresh fingerprints.
+    // Each part builds the checkout as it is then, so it needs a fresh fingerprint.
     const journal = new Journal(checkout);
-    const { pass, last } = journal.readProgress(name, part);
+    const { pass, last } = journal.readProgress(name);
     if (pass && !isForced) continue;
     if (deadline?.hasRoomFor(part.isResumable ? 0 : (last?.seconds ?? 0)) === false) {
       deferred.push(name);
@@ -81,7 +81,7 @@ export async function runParts(checkout, parts, { isForced, log, deadline }) {
     log(`== ${name} on ${journal.revision}`);
     const args = [...part.args, ...(isForced && part.isResumable ? ['--force'] : [])];
     const attempt = await runPart(checkout, args, deadline?.signal);
-    journal.record(name, part, attempt);
+    journal.record(name, attempt);
     if (attempt.outcome === 'failed') failed.push(name);
     if (attempt.outcome === 'cancelled') deferred.push(name);
   }
@@ -94,7 +94,7 @@ export function reportProgress(checkout, parts) {
   const rows = Object.entries(parts).map(([name, part]) => ({
     name,
     isResumable: part.isResumable,
-    ...journal.readProgress(name, part),
+    ...journal.readProgress(name),
   }));
   const width = Math.max(...rows.map(({ name }) => name.length));
   const lines = rows.map(({ name, isResumable, pass, last, state }) => {

@@ -1,12 +1,12 @@
 // Selects the test files that a diff affects, for `npm test -- --changed [REF]`.
 import { estimateSeconds, fillBudget } from './schedule.mjs';
 import { findFiles, kindOf, testFilesOf, toJobs } from './suites.mjs';
-import { GLOBAL_INPUTS, Relevance } from './test-relevance.mjs';
+import { GLOBAL_INPUTS, TestIndex } from './test-affected.mjs';
 
 /** Leaves one of the ten minutes for the build. */
 const BUDGET_SECONDS = 540;
-/** Within the budget, a direct test may cost this many times as much as an indirect one. */
-const DIRECT_VALUE = 30;
+/** The share of the budget that remains for the other files, however long the required ones take. */
+const OPTIONAL_SHARE_MIN = 0.25;
 const NAMES_MAX = 10;
 
 /** @param {readonly string[]} names */
@@ -15,32 +15,30 @@ const abbreviate = (names) =>
   (names.length > NAMES_MAX ? ` and ${names.length - NAMES_MAX} more` : '');
 
 /**
- * Changed test files always run. Other affected files run as far as the budget allows.
+ * Changed test files and the labs that cover a change always run. Other affected files fill the budget, cheapest first.
  *
  * @param {readonly string[]} changes
  * @returns {{ files: string[], omitted: string[], notes: string[] }} The notes describe what the run does not verify.
  */
 export function selectChanged(
   changes,
-  { budgetSeconds = BUDGET_SECONDS, relevance = new Relevance() } = {},
+  { budgetSeconds = BUDGET_SECONDS, index = new TestIndex() } = {},
 ) {
   const tests = testFilesOf('test');
-  const effects = changes.map((path) => ({ path, ...relevance.findAffected(path, tests) }));
-  const direct = new Set(effects.flatMap((effect) => effect.direct));
-  const affected = new Set([...direct, ...effects.flatMap((effect) => effect.indirect)]);
+  const effects = changes.map((path) => ({ path, found: index.findAffected(path, tests) }));
+  const affected = new Set(effects.flatMap(({ found }) => found));
+  const covering = changes.flatMap((path) => index.findCovering(path, tests));
   const jobs = toJobs([...affected]);
+  const required = jobs.filter(({ file }) => changes.includes(file) || covering.includes(file));
   const files = fillBudget(
-    jobs.filter(({ file }) => changes.includes(file)),
-    jobs.filter(({ file }) => !changes.includes(file)),
-    budgetSeconds,
-    ({ file }) => (direct.has(file) ? DIRECT_VALUE : 1),
+    required,
+    jobs.filter((job) => !required.includes(job)),
+    Math.max(budgetSeconds, estimateSeconds(required) + budgetSeconds * OPTIONAL_SHARE_MIN),
   ).map(({ file }) => file);
   const omitted = [...affected].filter((file) => !files.includes(file));
-  const untested = effects.filter((effect) => effect.direct.length + effect.indirect.length === 0);
+  const untested = effects.filter(({ found }) => found.length === 0);
   const parts = findFiles('test', '.release.ts');
-  const releaseOnly = [
-    ...new Set(changes.flatMap((path) => relevance.findAffected(path, parts).direct)),
-  ];
+  const releaseOnly = [...new Set(changes.flatMap((path) => index.findAffected(path, parts)))];
   const globals = changes.filter((path) => GLOBAL_INPUTS.test(path));
   const otherLabs = tests.filter((file) => kindOf(file) === 'lab' && !affected.has(file));
   const notes = [];

@@ -1,5 +1,7 @@
-// What the runner reads from git: the changes that select tests, and the commit that seeds their rotation.
+// What the runner reads from git: the changes that select tests, and the state of the tree that a result belongs to.
 import { spawnSync } from 'node:child_process';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
 import { root } from './setup.mjs';
 
 const OUTPUT_BYTES_MAX = 256 * 1024 * 1024;
@@ -31,30 +33,25 @@ export function listChanges(ref, checkout = root) {
   ];
 }
 
-/** @typedef {{ hash: string, changedLines: Map<string, number> }} Commit */
-
 /**
- * Returns the latest commits, newest first; none outside a git checkout. A root commit changes nothing, because in a
- * shallow clone it would seem to add every file.
- *
- * @param {number} count
- * @returns {Commit[]}
+ * Returns HEAD and the paths that are modified, deleted or untracked; undefined outside a git checkout. This runs after
+ * each test file, so it is a single command that takes no lock.
  */
-export function readHistory(count, checkout = root) {
+export function readTree(checkout = root) {
+  // Without this check git would describe a repository around the directory.
+  if (!existsSync(join(checkout, '.git'))) return undefined;
   const { status, stdout } = git(
     checkout,
-    ...['-c', 'log.showRoot=false', '-c', 'log.showSignature=false', 'log', `-${count}`],
-    ...['--numstat', '--no-renames', '--diff-algorithm=myers', '-z', '--format=%H'],
+    ...['--no-optional-locks', 'status', '--porcelain=v2', '--branch', '--no-ahead-behind'],
+    ...['--untracked-files=all', '--no-renames', '-z'],
   );
-  /** @type {Commit[]} */
-  const commits = [];
-  for (const field of status === 0 ? stdout.split('\0') : []) {
-    const [, added, removed, path] = /^\n?([\d-]+)\t([\d-]+)\t(.+)$/s.exec(field) ?? [];
-    // A binary file has dashes in place of the counts.
-    if (path) commits.at(-1)?.changedLines.set(path, Number(added) + Number(removed) || 1);
-    else if (field !== '') commits.push({ hash: field, changedLines: new Map() });
-  }
-  return commits;
+  if (status !== 0) return undefined;
+  const records = stdout.split('\0');
+  // The path follows seven fields in the record of a changed file, nine for an unmerged one, and none for an untracked one.
+  const paths = records.flatMap(
+    (record) => /^(?:1(?: \S+){7}|u(?: \S+){9}|\?) (.+)$/s.exec(record)?.[1] ?? [],
+  );
+  return { head: /^# branch\.oid ([^\0]+)/.exec(stdout)?.[1] ?? '', paths };
 }
 
 /** Returns HEAD for reports, with a suffix if any file is modified or untracked. @param {string} checkout */

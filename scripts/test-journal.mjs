@@ -2,14 +2,12 @@
 // Each attempt is appended as it ends, so an interrupted run loses only the tests that were running.
 import { appendFileSync, existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { readFingerprint } from './test-fingerprint.mjs';
 import { readRevision } from './test-git.mjs';
-import { Inputs } from './test-inputs.mjs';
 
 const PATH = '.shoal/test-results.jsonl';
 
 /**
- * @typedef {import('./test-inputs.mjs').Subject} Subject
- *
  * @typedef {object} Attempt
  * @property {'passed' | 'failed' | 'skipped' | 'cancelled'} outcome `skipped`: the machine could not run all of it.
  * @property {number} seconds
@@ -21,23 +19,27 @@ const PATH = '.shoal/test-results.jsonl';
  *
  * @typedef {object} Progress
  * @property {Entry | undefined} pass The valid pass, if there is one.
- * @property {Entry | undefined} last The latest attempt, preferring those with the current inputs.
+ * @property {Entry | undefined} last The latest attempt, preferring those with the current fingerprint.
+ * @property {boolean} isCurrent Whether `last` has the current fingerprint.
  * @property {string} state Describes `last`.
- * @property {string[]} retries Every failure with the current inputs that another attempt followed.
+ * @property {string[]} retries Every failure with the fingerprint of `last` that another attempt followed.
  */
 
 export class Journal {
+  #checkout;
   #path;
-  #inputs;
+  #fingerprint;
   #revision;
   /** @type {Map<string, Entry[]>} */
   #entries = new Map();
 
-  /** Takes the fingerprints, so create it before building what will be tested. @param {string} checkout */
+  /** Takes the fingerprint, so create it before building what will be tested. @param {string} checkout */
   constructor(checkout) {
+    this.#checkout = checkout;
     this.#path = join(checkout, PATH);
-    this.#inputs = new Inputs(checkout);
+    // This goes first because it refreshes git's index, which makes each later fingerprint cheap.
     this.#revision = readRevision(checkout);
+    this.#fingerprint = readFingerprint(checkout);
     for (const line of existsSync(this.#path) ? readFileSync(this.#path, 'utf8').split('\n') : [])
       try {
         this.#add(JSON.parse(line));
@@ -50,10 +52,11 @@ export class Journal {
     return this.#revision;
   }
 
-  /** @param {string} name @param {Subject} subject @param {Attempt} attempt */
-  record(name, subject, attempt) {
-    const isTrusted = attempt.outcome !== 'passed' || this.#inputs.isUnchanged(subject);
-    const fingerprint = isTrusted ? this.#inputs.fingerprint(subject) : 'edited during the run';
+  /** A pass during which the tree changed belongs to neither state. @param {string} name @param {Attempt} attempt */
+  record(name, attempt) {
+    const isEdited =
+      attempt.outcome === 'passed' && readFingerprint(this.#checkout) !== this.#fingerprint;
+    const fingerprint = this.#fingerprint + (isEdited ? ' edited' : '');
     const entry = { name, fingerprint, revision: this.#revision, ...attempt };
     mkdirSync(dirname(this.#path), { recursive: true });
     // The leading newline ends a line that was cut short.
@@ -65,18 +68,19 @@ export class Journal {
    * A later failure overrides a pass. A later attempt that was skipped or cancelled does not.
    *
    * @param {string} name
-   * @param {Subject} subject
    * @returns {Progress}
    */
-  readProgress(name, subject) {
+  readProgress(name) {
     const all = this.#entries.get(name) ?? [];
-    const fingerprint = all.length > 0 && this.#inputs.fingerprint(subject);
-    const current = all.filter((entry) => entry.fingerprint === fingerprint);
-    const verdicts = current.filter(({ outcome }) => outcome === 'passed' || outcome === 'failed');
-    const last = verdicts.at(-1) ?? current.at(-1) ?? all.at(-1);
-    const change = current.length === 0 ? ', changed since' : '';
+    const isCurrent = all.some((entry) => entry.fingerprint === this.#fingerprint);
+    const fingerprint = isCurrent ? this.#fingerprint : all.at(-1)?.fingerprint;
+    const attempts = all.filter((entry) => entry.fingerprint === fingerprint);
+    const verdicts = attempts.filter(({ outcome }) => outcome === 'passed' || outcome === 'failed');
+    const last = verdicts.at(-1) ?? attempts.at(-1);
+    const change = isCurrent ? '' : ', changed since';
     return {
-      pass: verdicts.length > 0 && last?.outcome === 'passed' ? last : undefined,
+      pass: isCurrent && last?.outcome === 'passed' ? last : undefined,
+      isCurrent,
       last,
       state: last ? `${last.outcome} on ${last.revision}${change}` : 'never run',
       retries: verdicts.flatMap((entry) => [

@@ -1,13 +1,12 @@
 // Records the results of test files in the journal, and reports how far `npm test -- --all` has got.
 import { isComplete } from './suites.mjs';
-import { toSubject } from './test-inputs.mjs';
 
 /** @typedef {import('./test-journal.mjs').Journal} Journal */
 
 /** @param {Journal} journal @param {import('./test-summary.mjs').Result} result Of a run with all cases and seeds. */
 export function recordResult(journal, result) {
   const { name, passed, failed, failure, wallSeconds } = result;
-  journal.record(name, toSubject(name), {
+  journal.record(name, {
     outcome: failed > 0 ? 'failed' : isComplete(result) ? 'passed' : 'skipped',
     seconds: wallSeconds,
     passed,
@@ -22,9 +21,11 @@ export function recordResult(journal, result) {
  * pass, `passed` counts the tests of the others, and `lines` is the report.
  */
 export function readFileProgress(journal, files) {
-  const rows = files.map((file) => ({ file, ...journal.readProgress(file, toSubject(file)) }));
+  const rows = files.map((file) => ({ file, ...journal.readProgress(file) }));
   const todo = rows.filter(({ pass }) => pass === undefined);
-  const retries = rows.flatMap(({ file, retries }) => retries.map((text) => `${file}: ${text}`));
+  const retries = rows
+    .filter(({ isCurrent }) => isCurrent)
+    .flatMap(({ file, retries }) => retries.map((text) => `${file}: ${text}`));
   return {
     todo: todo.map(({ file }) => file),
     passed: rows.reduce((sum, { pass }) => sum + (pass?.passed ?? 0), 0),

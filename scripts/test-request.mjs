@@ -4,7 +4,7 @@ import { listSuite, STRUCTURAL_CHECKS, testFilesOf } from './suites.mjs';
 import { selectChanged } from './test-changed.mjs';
 import { parseDeadline } from './test-deadline.mjs';
 import { planGate } from './test-gate.mjs';
-import { listChanges } from './test-git.mjs';
+import { listChanges, readTree } from './test-git.mjs';
 
 export const USAGE = `npm test -- [--quick] [--long] [OPTION…] [FILE or DIRECTORY…]
        npm test -- --changed [REF] [--all] [OPTION…]
@@ -17,7 +17,7 @@ options: --list, --minutes N, --coverage, --grep PATTERN, --jobs N, --timeout SE
  * @property {string[]} files
  * @property {string[]} [omitted] Affected files that exceed the budget of `--changed`.
  * @property {string[]} [notes] Lines for the summary.
- * @property {Record<string, string[]>} [stages] The files of the gate, by the reason for their rank.
+ * @property {boolean} [isGate] Deferred files do not affect the exit code.
  * @property {boolean} [isResumable] Files with a valid pass need not run.
  * @property {import('./tap.mjs').Options} options
  */
@@ -46,9 +46,9 @@ function select(flags, words) {
   if (flags.gate) {
     if (flags.changed || suites.length > 0 || words.length > 0)
       throw new Error('--gate takes no files, and no other selection');
-    const stages = planGate();
-    const options = { mayRepeatLabs: true, isRanked: true, mandatory: stages.core };
-    return { files: Object.values(stages).flat(), stages, options };
+    const { core, rotation } = planGate(readTree()?.head ?? '');
+    const options = { mayRepeatLabs: true, isRanked: true, mandatory: core };
+    return { files: [...core, ...rotation], isGate: true, options };
   }
   if (flags.changed) {
     if (flags.quick || flags.long || words.length > 1)

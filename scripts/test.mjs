@@ -14,7 +14,7 @@ import { printSummary } from './test-summary.mjs';
 /** @typedef {ReturnType<typeof readRequest>} Request */
 
 /** @param {Request} request @param {readonly string[]} files */
-function printPlan({ isListing, options, stages = {}, omitted = [] }, files) {
+function printPlan({ isListing, options, omitted = [] }, files) {
   const jobs = toJobs(files, options);
   const isCheck = (/** @type {string} */ file) => options.checks?.includes(file) ?? false;
   const queue = (options.isRanked ? jobs : orderQueue(jobs)).toSorted(
@@ -22,8 +22,7 @@ function printPlan({ isListing, options, stages = {}, omitted = [] }, files) {
   );
   if (isListing) {
     for (const { file, load, wallSeconds } of queue) {
-      const [stage] = Object.entries(stages).find(([, names]) => names.includes(file)) ?? [];
-      const kind = stage ?? (isCheck(file) ? 'check' : load);
+      const kind = isCheck(file) ? 'check' : options.mandatory?.includes(file) ? 'core' : load;
       console.log(`${wallSeconds.toFixed(1).padStart(6)} s  ${kind.padEnd(9)}  ${file}`);
     }
     for (const file of omitted) console.log(`${'over the budget'.padEnd(19)}  ${file}`);
@@ -72,7 +71,7 @@ async function resume(request) {
   if (request.isListing) return 0;
   addToTally(before.retries.map((retry) => ({ retry })));
   const outcome = await run(request, files, journal);
-  // New fingerprints, so that edits during the run are reported.
+  // A new journal, so that edits during the run are reported.
   const after = readFileProgress(new Journal(root), request.files);
   const isDeferred = (/** @type {string} */ line) =>
     outcome.deferred.some((file) => line.startsWith(`no valid pass: ${file}:`));
@@ -88,14 +87,14 @@ async function resume(request) {
 
 /** @param {Request} request @returns {Promise<number>} The exit code. */
 async function runSelection(request) {
-  const { files, notes = [], stages } = request;
+  const { files, notes = [], isGate } = request;
   printPlan(request, files);
   if (request.isListing || files.length === 0) {
     for (const note of notes) console.log(note);
     return 0;
   }
   // In `.ci/run`, the gate's summary includes the `npm test` before it.
-  const earlier = stages ? readTally() : { results: [], retries: [] };
+  const earlier = isGate ? readTally() : { results: [], retries: [] };
   const outcome = await run(request, files, new Journal(root));
   const status = printSummary({
     ...outcome,
@@ -103,7 +102,7 @@ async function runSelection(request) {
     notes: [...notes, ...outcome.notes, ...earlier.retries.map((text) => `repeated: ${text}`)],
   });
   // Only the gate is meant to pass without some of its files.
-  return status === 0 && outcome.deferred.length > 0 && !stages ? EXIT_INCOMPLETE : status;
+  return status === 0 && outcome.deferred.length > 0 && !isGate ? EXIT_INCOMPLETE : status;
 }
 
 /** @type {Request} */

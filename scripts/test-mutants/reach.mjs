@@ -3,7 +3,8 @@ import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { root } from '../setup.mjs';
-import { Inputs, toSubject } from '../test-inputs.mjs';
+import { findFiles } from '../suites.mjs';
+import { digestInputs } from '../test-fingerprint.mjs';
 import { writeAtomically } from '../test-loader/strip.mjs';
 import { writeCopy, writeTree } from '../test-loader/tree.mjs';
 import { listReached } from './record-reach.mjs';
@@ -59,7 +60,13 @@ export async function writeInstrumented(instrumented, mutants) {
 export class ReachMeter {
   /** The first failure of each file that does not pass. @type {Map<string, string>} */
   failures = new Map();
-  #inputs = new Inputs(root);
+  /** Leaves out the test files, so that adding a case for a missed mutant measures only that file again. */
+  #shared = digestInputs(root, [
+    'package-lock.json',
+    ...['src', 'test', 'bench', 'scripts']
+      .flatMap((directory) => findFiles(directory, ''))
+      .filter((path) => !/\.(test\.ts|md)$/.test(path)),
+  ]);
   /** @type {Map<string, Promise<Reach | undefined>>} */
   #runs = new Map();
   #mutantCount;
@@ -71,7 +78,7 @@ export class ReachMeter {
   }
 
   /**
-   * The result is cached until the file or the product changes.
+   * The result is cached until the file, the product or any test helper changes.
    *
    * @param {string} file
    * @returns {Promise<Reach | undefined>} Undefined if the file fails.
@@ -91,7 +98,7 @@ export class ReachMeter {
 
   /** @param {string} file */
   #fingerprint(file) {
-    return `${this.#inputs.fingerprint(toSubject(file))} ${this.#mutantCount}`;
+    return `${this.#shared} ${digestInputs(root, [file])} ${this.#mutantCount}`;
   }
 
   /** @param {string} file */

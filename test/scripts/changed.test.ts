@@ -5,14 +5,15 @@ import t from 'tap';
 import { ImportGraph } from '../../scripts/import-graph.mjs';
 import { estimateSeconds } from '../../scripts/schedule.mjs';
 import { findFiles, SHORT_LABS, testFilesOf, toJobs } from '../../scripts/suites.mjs';
+import { RULES, TestIndex } from '../../scripts/test-affected.mjs';
 import { selectChanged } from '../../scripts/test-changed.mjs';
+import { isCovered, readCovers } from '../../scripts/test-covers.mjs';
 import { listChanges } from '../../scripts/test-git.mjs';
-import { Relevance, RULES } from '../../scripts/test-relevance.mjs';
 import { createRepository, lacksGit } from './repository.js';
 
-const relevance = new Relevance();
+const index = new TestIndex();
 const tests = testFilesOf('test');
-const select = (...paths: string[]) => selectChanged(paths, { relevance });
+const select = (...paths: string[]) => selectChanged(paths, { index });
 
 t.test('every kind of change is listed', { skip: lacksGit }, async (t) => {
   const files = { '.gitignore': 'ignored', edited: 'a', deleted: 'b', old: 'c', same: 'd' };
@@ -71,7 +72,7 @@ t.test('each kind of file selects its tests, and no unrelated ones', async (t) =
     'install.sh': 'scripts/install',
   };
   for (const [path, expected] of Object.entries(cases)) {
-    const { files } = selectChanged([path], { relevance, budgetSeconds: Infinity });
+    const { files } = selectChanged([path], { index, budgetSeconds: Infinity });
     const candidates = [...expected.split(' '), 'model/cron', 'e2e/floating-routed'];
     t.equal(
       candidates.filter((name) => files.includes(`test/${name}.test.ts`)).join(' '),
@@ -81,15 +82,33 @@ t.test('each kind of file selects its tests, and no unrelated ones', async (t) =
   }
 });
 
+t.test('the labs that cover a change run whatever the budget, beside its unit tests', async (t) => {
+  const changes = ['backup/core/catalog', 'routes/new', 'floating/new', 'volumes/new']
+    .map((name) => `src/features/${name}.ts`)
+    .concat('src/control/raft/core/quorum.ts');
+  const labs = [...readCovers()]
+    .filter(([, declared]) => changes.some((path) => isCovered(declared, path)))
+    .map(([file]) => file)
+    .filter((file) => tests.includes(file));
+  t.ok(estimateSeconds(toJobs(labs)) > 100, 'the labs alone exceed the budget');
+  const { files, omitted } = selectChanged(changes, { index, budgetSeconds: 100 });
+  const wanted = [...labs, 'test/e2e/backup.test.ts', 'test/control/raft/core/quorum.test.ts'];
+  t.strictSame(
+    wanted.filter((file) => !files.includes(file)),
+    [],
+  );
+  t.ok(omitted.length > 0, 'the budget still limits the other files');
+});
+
 t.test('whatever is left out is reported', async (t) => {
   const slow = 'test/e2e/chaos-life.test.ts';
   const everything = ['src/base/assert.ts', ...findFiles('test/e2e/support', '.ts')];
   const { files, omitted, notes } = select(...everything);
-  const unlimited = selectChanged(everything, { relevance, budgetSeconds: Infinity });
+  const unlimited = selectChanged(everything, { index, budgetSeconds: Infinity });
   t.strictSame([...files, ...omitted].sort(), unlimited.files.sort());
   t.ok(estimateSeconds(toJobs(files)) < 600);
   t.match(notes[0], new RegExp(`^left out: .*--all.* and ${omitted.length - 10} more$`));
-  t.strictSame(selectChanged([slow], { relevance, budgetSeconds: 0 }).files, [slow]);
+  t.strictSame(selectChanged([slow], { index, budgetSeconds: 0 }).files, [slow]);
   t.strictSame(select('unknown.xyz'), {
     files: [],
     omitted: [],

@@ -9,7 +9,7 @@ import { until } from '../support/until.js';
 import { createRepository, lacksGit as skip } from './repository.js';
 
 const script = (text: string) => ({ args: ['-e', text] });
-/** Fails while the file `broken` exists, which is no input. */
+/** Fails while the file `broken` exists, which git ignores. */
 const FLAKY = script(
   "assert.equal(process.env.CI, 'true'); process.exitCode = +fs.existsSync('broken')",
 );
@@ -51,7 +51,7 @@ function setUp(t: Test) {
 }
 
 t.test('a run resumes with the parts that have no valid pass', { skip }, async (t) => {
-  const { run, report, first, commit, path } = setUp(t);
+  const { run, report, first, commit, path, directory } = setUp(t);
   const parts = { a: FLAKY, b: PASS };
   writeFileSync(path('broken'), '');
   t.strictSame(await run(parts), { ran: ['a', 'b'], failed: ['a'], deferred: [] });
@@ -68,11 +68,21 @@ t.test('a run resumes with the parts that have no valid pass', { skip }, async (
   await run({ a: FLAKY }, { isForced: true });
   t.equal(report(parts)[0], `todo a  failed on ${first}`, 'a later failure overrides a pass');
 
-  writeFileSync(path('README.md'), 'new');
-  commit();
-  t.strictSame((await run({ b: PASS })).ran, [], 'documentation is no input');
+  const second = commit();
+  t.strictSame(
+    report(parts),
+    [
+      `todo a  failed on ${first}, changed since`,
+      `todo b  passed on ${first}, changed since`,
+      'repeated: a: exit 1',
+      '0 of 2 parts have a valid pass',
+    ],
+    'the results of an earlier commit are still shown',
+  );
+  t.match(reportProgress(directory, parts).text, /^todo b .*, changed since \(1 min\)$/m);
+  t.strictSame((await run({ b: PASS })).ran, ['b']);
   writeFileSync(path('install.sh'), 'new');
-  t.equal(report(parts)[1], `todo b  passed on ${first}, changed since`);
+  t.equal(report(parts)[1], `todo b  passed on ${second}, changed since`);
   t.strictSame((await run({ b: PASS })).ran, ['b']);
 });
 

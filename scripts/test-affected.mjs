@@ -1,5 +1,4 @@
 // Finds the tests that a changed file affects: through imports, the labs' declarations, and the table below.
-import { dirname } from 'node:path';
 import { readGraph } from './import-graph.mjs';
 import { root } from './setup.mjs';
 import { findFiles, SHORT_LABS } from './suites.mjs';
@@ -52,7 +51,7 @@ export const RULES = Object.entries(TABLE).flatMap(([start, names]) =>
   })),
 );
 
-export class Relevance {
+export class TestIndex {
   #covers = readCovers();
   #graph = readGraph(
     root,
@@ -61,39 +60,36 @@ export class Relevance {
       .filter((file) => /\.(tsx?|mjs)$/.test(file)),
   );
 
+  /** Returns the candidates that declare a path with `@covers`. @param {string} path @param {readonly string[]} tests */
+  findCovering(path, tests) {
+    return tests.filter((file) => isCovered(this.#covers.get(file) ?? [], path));
+  }
+
   /**
-   * A direct test is the changed file, names it, declares it, is listed for it, or is a dependent in the mirrored
-   * directory. Other dependents are indirect. Labs do not count through the product's own imports, which would select
-   * all of them for any change.
+   * Returns the candidates that are the changed file, depend on it, declare it, or are listed for it. Labs do not count
+   * through the product's own imports, which would select all of them for any change.
    *
    * @param {string} path
-   * @param {readonly string[]} tests The candidates.
+   * @param {readonly string[]} tests
    */
   findAffected(path, tests) {
     if (GLOBAL_INPUTS.test(path)) {
       const wanted = [...Object.values(SHORT_LABS), ...this.#graph.namedBy(path)];
-      return { direct: tests.filter((file) => wanted.includes(file)), indirect: [] };
+      return tests.filter((file) => wanted.includes(file));
     }
     const rules = RULES.filter(({ changed }) => changed.test(path));
-    const naming = this.#graph.directDependents(path);
+    const covering = this.findCovering(path, tests);
     const reached = this.#graph.allDependents(path);
     const reachedByHelpers = this.#graph.allDependents(
       path,
       (module) => !module.startsWith('src/'),
     );
-    const mirror = `${dirname(path).replace(/^src/, 'test')}/`;
-    return {
-      direct: tests.filter(
-        (file) =>
-          file === path ||
-          naming.includes(file) ||
-          isCovered(this.#covers.get(file) ?? [], path) ||
-          rules.some(({ test }) => test.test(file)) ||
-          (reached.has(file) && file.startsWith(mirror)),
-      ),
-      indirect: tests.filter((file) =>
+    return tests.filter(
+      (file) =>
+        file === path ||
+        covering.includes(file) ||
+        rules.some(({ test }) => test.test(file)) ||
         (this.#covers.has(file) ? reachedByHelpers : reached).has(file),
-      ),
-    };
+    );
   }
 }
