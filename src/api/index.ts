@@ -16,9 +16,11 @@ export { SHOAL_PREFIX } from './io/routes/shoal.js';
 export { ApiServer } from './io/server.js';
 export { listenOnSocket, removeStaleSocket } from './io/socket.js';
 export type { TcpListener, TlsMaterial } from './io/tcp.js';
+export { TunnelPool } from './io/tunnel-pool.js';
 export {
   askAgent,
   forward,
+  openRequest,
   requestChunks,
   requestJson,
   requestOperation,

@@ -1,7 +1,12 @@
-import { once } from 'node:events';
-import { type ClientRequest, type IncomingMessage, request } from 'node:http';
+import type { ClientRequest } from 'node:http';
 import type * as z from 'zod';
-import { API_VERSION_COMMON, requestChunks, type Upstream } from '../../api/index.js';
+import {
+  openRequest,
+  requestChunks,
+  requestJson,
+  TunnelPool,
+  type Upstream,
+} from '../../api/index.js';
 import type { HostPort } from '../../base/host-port.js';
 import { abortWith } from '../../base/io/abort-with.js';
 import { IdleTimeout } from '../../base/io/watch-pauses.js';
@@ -17,9 +22,9 @@ import {
   LOGS_PATH,
   MANAGERS_PATH,
   managersResponse,
-  readPeerJson,
+  PEER_JSON_BYTES_MAX,
 } from './peer-protocol.js';
-import { TunnelPool } from './tunnel-pool.js';
+import { peerUpstream } from './peer-upstream.js';
 
 /** Ends a log stream without records or heartbeats; allows for two lost heartbeats. */
 const SILENCE_MS_MAX = 3.5 * HEARTBEAT_MS;
@@ -68,17 +73,14 @@ export class PeerClient {
     }
   }
 
-  /** Opens a request without sending its body. @throws SwarmError SWARM_UNREACHABLE */
-  async open(
+  /** Opens a request without sending its body. It lasts until `signal` aborts. @throws SwarmError SWARM_UNREACHABLE */
+  open(
     nodeId: string,
     method: 'GET' | 'POST',
     path: string,
     signal: AbortSignal,
   ): Promise<ClientRequest> {
-    const tunnel = await this.#options.gossip.openTunnel(nodeId, signal);
-    const options = { method, path, headers: { host: 'node' }, createConnection: () => tunnel };
-    // Callers see errors while they wait for the response. Later ones must not be unhandled.
-    return request(options).on('error', () => undefined);
+    return openRequest(this.#upstream(nodeId), { method, path }, signal);
   }
 
   /** Resolves to those of the facts that hold on another node. */
@@ -98,21 +100,23 @@ export class PeerClient {
   async #post<Answer>(
     nodeId: string,
     path: string,
-    body: object,
+    json: object,
     schema: z.ZodType<Answer>,
     signal: AbortSignal,
   ): Promise<Answer> {
-    const opened = request({ method: 'POST', host: nodeId, path, agent: this.#pool, signal });
-    opened.on('error', () => undefined);
-    try {
-      opened.end(JSON.stringify(body));
-      const [response] = (await once(opened, 'response')) as [IncomingMessage];
-      checkStatus(response, nodeId);
-      return await readPeerJson(response, schema);
-    } catch (error) {
-      opened.destroy();
-      throw error;
-    }
+    const upstream = { ...this.#upstream(nodeId), pool: this.#pool };
+    const response = await requestJson(upstream, { method: 'POST', path, json }, signal);
+    checkStatus(response.status, nodeId);
+    return schema.parse(response.json);
+  }
+
+  #upstream(nodeId: string): Upstream {
+    return {
+      ...peerUpstream(nodeId, '', (signal) => this.#options.gossip.openTunnel(nodeId, signal)),
+      // The peer server handles these routes itself, so they need no hop header.
+      headers: { host: 'node' },
+      jsonBytesMax: PEER_JSON_BYTES_MAX,
+    };
   }
 
   async *#remoteLogs(
@@ -121,18 +125,11 @@ export class PeerClient {
     query: LogRange,
     signal: AbortSignal,
   ): AsyncIterable<LogBlock> {
-    const upstream: Upstream = {
-      name: `node ${nodeId}`,
-      prefix: '',
-      headers: { host: 'node' },
-      apiVersion: API_VERSION_COMMON,
-      connect: (dialing) => this.#options.gossip.openTunnel(nodeId, dialing),
-    };
     const json = { ...query, tasks };
     const sent = { method: 'POST', path: LOGS_PATH, json, idleMsMax: SILENCE_MS_MAX };
     try {
-      const { response, chunks } = await requestChunks(upstream, sent, signal);
-      checkStatus(response, nodeId);
+      const { response, chunks } = await requestChunks(this.#upstream(nodeId), sent, signal);
+      checkStatus(response.statusCode, nodeId);
       const readFrames = logFrameReader(tasks);
       for await (const chunk of blocksOf(chunks)) {
         const block = readFrames(chunk);
@@ -152,6 +149,6 @@ async function* blocksOf(chunks: AsyncIterable<Buffer>): AsyncIterable<Buffer> {
       yield chunk.subarray(at, at + BLOCK_BYTES);
 }
 
-function checkStatus({ statusCode }: IncomingMessage, nodeId: string): void {
+function checkStatus(statusCode: number | undefined, nodeId: string): void {
   if (statusCode !== 200) throw new Error(`node ${nodeId} answered with status ${statusCode}`);
 }

@@ -17,7 +17,7 @@ export const ENGINE_PREFIX = '/engine';
 export const HEARTBEAT_MS = 10_000;
 /** Timeout for the headers of a request or response. */
 export const PEER_ANSWER_MS_MAX = 15_000;
-const BODY_BYTES_MAX = 256 * 1024;
+export const PEER_JSON_BYTES_MAX = 256 * 1024;
 const FACT_CHARS_MAX = 256;
 
 export const logsRequest = z.object({
@@ -46,7 +46,7 @@ export async function readPeerJson<Body>(
   message: AsyncIterable<Buffer>,
   schema: z.ZodType<Body>,
 ): Promise<Body> {
-  return schema.parse(JSON.parse((await readBounded(message, BODY_BYTES_MAX)).toString()));
+  return schema.parse(JSON.parse((await readBounded(message, PEER_JSON_BYTES_MAX)).toString()));
 }
 
 /** The body is a stream of frames, each an envelope of the data path. Any member may send it. */

@@ -1,3 +1,8 @@
+/**
+ * The HTTP client for the agents of other nodes and for this host's engine. The caller supplies the connection: a gossip
+ * tunnel, which has authenticated the peer, or the engine's socket. Joins, Raft and requests to the leader use the
+ * control plane's own protocols over TLS, which are not HTTP.
+ */
 import {
   request as ask,
   type ClientRequest,
@@ -18,6 +23,7 @@ import { compareApiVersions } from '../core/version.js';
 import { ApiError, notSupported } from '../wire/errors.js';
 import { readUpgradeBody, readUpgradeHead } from './http.js';
 import { watchClose } from './long-operation.js';
+import type { TunnelPool } from './tunnel-pool.js';
 
 /** Another server of Docker's API: this host's engine, or the agent of another node. */
 export interface Upstream {
@@ -32,6 +38,13 @@ export interface Upstream {
   readonly isUnreachable?: boolean;
   /** The error for a route that the node's agent does not offer to other nodes. */
   readonly tooOldText?: string;
+  /** Size limit of a JSON response; default: `ANSWER_BYTES_MAX`. */
+  readonly jsonBytesMax?: number;
+  /**
+   * Replaces `connect` for HTTP requests to `nodeId`. Only for short requests that the caller can repeat, because the
+   * peer may have closed a reused tunnel.
+   */
+  readonly pool?: TunnelPool;
   connect(signal: AbortSignal): Promise<Duplex>;
 }
 
@@ -61,6 +74,28 @@ function unreachableUpstream({ name }: Upstream, error: unknown): ApiError {
   );
 }
 
+/** Opens a request, which lasts until `signal` aborts. Without `body`, the caller writes one and ends the request. */
+export async function openRequest(
+  upstream: Upstream,
+  { method = 'GET', path, headers = {} }: Omit<UpstreamRequest, 'json'>,
+  signal: AbortSignal,
+  body?: string,
+): Promise<ClientRequest> {
+  const connection = upstream.pool ? undefined : await upstream.connect(signal);
+  const outgoing = ask({
+    method,
+    path: pathFor(upstream, path),
+    headers: headersFor(upstream, headers, body),
+    signal,
+    ...(connection
+      ? { createConnection: () => connection }
+      : { agent: upstream.pool, host: upstream.nodeId }),
+  });
+  // Callers see errors while they wait for the response. Later ones must not be unhandled.
+  outgoing.on('error', () => {});
+  return body === undefined ? outgoing : outgoing.end(body);
+}
+
 /**
  * Forwards a request and streams the response back. A client that disconnects cancels the request.
  *
@@ -80,16 +115,9 @@ export async function forward(
   let outgoing: ClientRequest;
   let answer: IncomingMessage;
   try {
-    const connection = await upstream.connect(disconnected);
-    outgoing = ask({
-      method: request.method,
-      path: pathFor(upstream, request.url ?? '/'),
-      headers: headersFor(upstream, request.headers, body),
-      createConnection: () => connection,
-    });
-    disconnected.addEventListener('abort', () => outgoing.destroy());
+    const { method = 'GET', url: path = '/', headers } = request;
+    outgoing = await openRequest(upstream, { method, path, headers }, disconnected, body);
     if (body === undefined) watchStreamed(request).pipe(outgoing);
-    else outgoing.end(body);
     answer = await answerOf(outgoing);
   } catch (error) {
     if (disconnected.aborted) return;
@@ -120,15 +148,20 @@ async function* mapLines(answer: IncomingMessage, map: (line: string) => Promise
   for await (const line of linesOf(answer)) yield `${await map(line)}\n`;
 }
 
-/** Sends a request of the agent itself and reads the JSON response. @throws ApiError API_UNAVAILABLE */
+/**
+ * Sends a request of the agent itself and reads the JSON response.
+ *
+ * @param signal Replaces the timeout.
+ * @throws ApiError API_UNAVAILABLE
+ */
 export async function requestJson(
   upstream: Upstream,
   request: UpstreamRequest & { readonly timeoutMs?: number },
+  signal: AbortSignal = AbortSignal.timeout(request.timeoutMs ?? ASK_MS_MAX),
 ): Promise<{ readonly status: number; readonly json: unknown }> {
-  const timeout = AbortSignal.timeout(request.timeoutMs ?? ASK_MS_MAX);
   try {
-    const answer = await requestStream(upstream, request, timeout);
-    const body = await readBounded(answer, ANSWER_BYTES_MAX, tooLarge);
+    const answer = await requestStream(upstream, request, signal);
+    const body = await readBounded(answer, upstream.jsonBytesMax ?? ANSWER_BYTES_MAX, tooLarge);
     return { status: answer.statusCode ?? 0, json: parseJson(body.toString()) };
   } catch (error) {
     throw unreachableUpstream(upstream, error);
@@ -162,19 +195,13 @@ export interface UpstreamRequest {
 /** Sends a request of the agent itself; the caller reads the response as a stream. */
 export async function requestStream(
   upstream: Upstream,
-  { method = 'GET', path, headers = {}, json }: UpstreamRequest,
+  { json, ...request }: UpstreamRequest,
   signal: AbortSignal,
 ): Promise<IncomingMessage> {
   const body = json === undefined ? undefined : JSON.stringify(json);
-  const connection = await upstream.connect(signal);
-  const outgoing = ask({
-    method,
-    path: pathFor(upstream, path),
-    headers: headersFor(upstream, { ...headers, ...(body && JSON_TYPE) }, body),
-    createConnection: () => connection,
-    signal,
-  });
-  outgoing.end(body);
+  const headers = { ...request.headers, ...(body && JSON_TYPE) };
+  const outgoing = await openRequest(upstream, { ...request, headers }, signal, body);
+  if (body === undefined) outgoing.end();
   return answerOf(outgoing);
 }
 

@@ -10,6 +10,7 @@ import {
 } from '../../../src/agent/peers/log-frames.js';
 import type { NodeLogItem } from '../../../src/agent/peers/log-merge.js';
 import { PeerClient } from '../../../src/agent/peers/peer-client.js';
+import { PEER_JSON_BYTES_MAX } from '../../../src/agent/peers/peer-protocol.js';
 import { PeerServer, type PeerServerOptions } from '../../../src/agent/peers/peer-server.js';
 import { chunks } from '../../../src/base/collections.js';
 import type { LogRange, LogRecord } from '../../../src/runtime/index.js';
@@ -224,4 +225,28 @@ t.test('confirms facts to workers too', async (t) => {
     t.strictSame(await b.confirm('a', ['known to b'], never), ['known to b']);
   t.ok(tunnelCount - before <= 2, 'requests share their tunnel');
   await t.rejects(b.confirm('unknown', [], never), /unreachable/);
+});
+
+t.test('rejects a response that is too large, and stays usable', async (t) => {
+  const { b } = await twoNodes(t, undefined, async (_peer, facts) =>
+    facts.length === 0 ? ['x'.repeat(PEER_JSON_BYTES_MAX)] : facts,
+  );
+  await t.rejects(b.confirm('a', [], never), /too large/);
+  t.strictSame(await b.confirm('a', ['f'], never), ['f']);
+});
+
+t.test('an aborted request on a reused tunnel ends on the other node too', async (t) => {
+  const asking = new AbortController();
+  let ended: Promise<unknown> | undefined;
+  const { b } = await twoNodes(t, undefined, async (_peer, facts, signal) => {
+    if (facts.length > 0) return facts;
+    ended = once(signal, 'abort');
+    asking.abort();
+    await ended;
+    return [];
+  });
+  await b.confirm('a', ['f'], never);
+  await t.rejects(b.confirm('a', [], asking.signal), /aborted/);
+  t.ok(await ended);
+  t.strictSame(await b.confirm('a', ['f'], never), ['f']);
 });
