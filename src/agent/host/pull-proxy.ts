@@ -10,6 +10,8 @@ import { invalidConfig } from './config.js';
 
 const CONNECTIONS_MAX = 64;
 const IDLE_MS_MAX = 300_000;
+/** A client is both ends of its pipeline, which adds a fixed number of listeners for each: more than Node's default of 10. */
+const CLIENT_LISTENERS_MAX = 20;
 
 /**
  * An HTTPS proxy (CONNECT, RFC 9110 §9.3.6) on loopback. Container engines pull images themselves and cannot limit the
@@ -61,5 +63,6 @@ async function forward(client: Duplex, authority: string, throttle: Throttle): P
     return refuse('502 Bad Gateway');
   }
   client.write('HTTP/1.1 200 OK\r\n\r\n');
+  client.setMaxListeners(CLIENT_LISTENERS_MAX);
   pipeline(client, throttle.wrap(upstream), client, () => client.destroy());
 }

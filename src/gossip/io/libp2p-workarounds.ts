@@ -1,6 +1,7 @@
 // Workarounds for libp2p. Import this module statically and libp2p dynamically, so that the polyfill is
 // installed first. test/library-internals.test.ts checks the internal members that this directory uses.
 
+import { EventEmitter, setMaxListeners } from 'node:events';
 import type { Server, Socket } from 'node:net';
 import type {
   ComponentLogger,
@@ -93,6 +94,13 @@ export function guardedYamux<Factory extends StreamMuxerFactory>(
       muxer.abort = (error) => {
         attempt(() => abort(error));
         connection.abort(error);
+      };
+      // Each stream waits on the signal while it closes. When libp2p stops, it passes one that allows ten listeners.
+      const close = muxer.close.bind(muxer);
+      muxer.close = (options) => {
+        if (options?.signal)
+          setMaxListeners(muxer.streams.length + EventEmitter.defaultMaxListeners, options.signal);
+        return close(options);
       };
       return muxer;
     };
