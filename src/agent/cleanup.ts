@@ -3,6 +3,8 @@ import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { removeStaleSocket } from '../api/index.js';
 import { errorMessage } from '../base/error.js';
+import { findRunDir } from '../base/io/run-directory.js';
+import { unmountSharedTmpfs } from '../base/io/tmpfs-directory.js';
 import { silentLogger } from '../base/logger.js';
 import { savedTasks } from '../control/index.js';
 import { endProxies } from '../data-process/processes.js';
@@ -177,6 +179,7 @@ async function removeWorkloads(
   spawnSync('umount', [secrets]);
   rmSync(secrets, { recursive: true, force: true });
   removeFeatureFiles(features, config.dataDir);
+  unmountSharedTmpfs(findRunDir(config.dataDir));
   if (hasEngine || tasks.every(({ spec }) => isHostImage(spec.container.image))) return [];
   return [
     `the container engine does not respond, so task containers are left behind: start it, then run: docker rm -f $(docker ps -aq --filter label=${OWNER_LABEL}=${id})`,

@@ -2,13 +2,12 @@
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { labRunDir } from '../../src/base/io/run-directory.js';
 import type { EngineKind } from '../../src/tools/lab/engine-command.js';
-import { createRunDir, removeRunDirs } from '../../src/tools/lab/run-directories.js';
 import { call } from '../api/harness.js';
 import { TestEngine } from '../support/engine.js';
 import { importImage } from '../support/image.js';
 import { skipUnless } from '../support/prerequisites.js';
+import { useRunDir } from '../support/run-directory.js';
 import { until } from '../support/until.js';
 import { scratch, shoalArgv } from './support/lab.js';
 import { must, run, start } from './support/process.js';
@@ -20,9 +19,7 @@ const IMAGE = 'localhost/view:1';
 async function openNode(t: Test, kind: EngineKind) {
   const dir = scratch(t);
   // The engine sees only those mounts that precede its start, so the tmpfs for secrets comes first.
-  const runDir = labRunDir(join(dir, 'data'));
-  createRunDir(runDir);
-  t.teardown(() => removeRunDirs([runDir]));
+  useRunDir(t, join(dir, 'data'));
   const engine = new TestEngine({ kind });
   t.teardown(() => engine.remove());
   await engine.start();

@@ -1,3 +1,4 @@
+import { dirname } from 'node:path';
 import {
   type EngineStartOptions,
   LabEngine,
@@ -14,6 +15,8 @@ export class TestEngine extends LabEngine {
   constructor(config: Partial<LabEngineConfig> = {}) {
     super({ ...config, dir: config.dir ?? makeTempDir('shoal-engine-', '/dev/shm') });
     own('engine', this.dir);
+    // The runtime directory, which remains if the test deletes `dir` without removing the engine.
+    own('directory', dirname(this.socket));
   }
 
   /** Starts Docker with `TEST_IMAGE` in an empty network namespace, and removes it after the test. */

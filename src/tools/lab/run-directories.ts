@@ -6,8 +6,11 @@
  * operations hold a lock on /run.
  */
 import { execFileSync } from 'node:child_process';
-import { existsSync, rmSync } from 'node:fs';
-import { LAB_RUN_ROOT } from '../../base/io/run-directory.js';
+import { existsSync, readdirSync, rmSync } from 'node:fs';
+import { attempt } from '../../base/attempt.js';
+import { LAB_RUN_ROOT, SERVICE_RUN_DIR } from '../../base/io/run-directory.js';
+import { isMountPoint, unmountSharedTmpfs } from '../../base/io/tmpfs-directory.js';
+import { netnsNames } from './tools.js';
 
 const CREATE = `umask 022; mkdir -p "$0"
 [ "$(stat -f -c %T "$0")" = tmpfs ] || mount -t tmpfs -o mode=755 shoal-lab "$0"
@@ -30,4 +33,16 @@ export function removeRunDirs(paths: readonly string[]): void {
   const existing = paths.filter((path) => existsSync(path));
   for (const path of existing) rmSync(path, { recursive: true, force: true, maxRetries: 5 });
   if (existing.length > 0) runLocked(REMOVE_IF_EMPTY);
+}
+
+/**
+ * Unmounts what no lab or agent uses any more: the parent, if an interrupted command has left it empty, and the mounts
+ * that nodes without a runtime directory of their own have made in that of the service.
+ */
+export function removeUnusedMounts(): void {
+  if (process.getuid?.() !== 0) return;
+  if (isMountPoint(LAB_RUN_ROOT) && attempt(() => readdirSync(LAB_RUN_ROOT))?.length === 0)
+    runLocked(REMOVE_IF_EMPTY);
+  // Agents of older releases do not hold their mounts, so this waits for the last lab.
+  if (!netnsNames('').some((name) => /-node\d+$/.test(name))) unmountSharedTmpfs(SERVICE_RUN_DIR);
 }

@@ -18,7 +18,7 @@ import { disconnectInternet } from './internet.js';
 import { endProcess, recordProcess } from './process.js';
 import { endLabNamespace, findOwnerUid, isInLabNamespace } from './rootless/namespace.js';
 import { removeSocketDir, socketDirOf } from './rootless/socket-directory.js';
-import { removeRunDirs } from './run-directories.js';
+import { removeRunDirs, removeUnusedMounts } from './run-directories.js';
 import {
   engineDirOf,
   type LabNode,
@@ -70,6 +70,7 @@ export async function tearDown(dir: string, prefix: string): Promise<void> {
     for (const remove of FILE_REMOVERS) remove(node.dataDir);
   }
   removeRunDirs([join(LAB_RUN_ROOT, prefix), ...nodes.map(({ dataDir }) => labRunDir(dataDir))]);
+  removeUnusedMounts();
   if (nodes.length > 0 && ![LAB_RUN_ROOT, SERVICE_RUN_DIR].some((path) => existsSync(path)))
     removeUnusedCgroup((await import('../../runtime/index.js')).CGROUP_PARENT);
   rmSync(stateFileOf(dir), { force: true });

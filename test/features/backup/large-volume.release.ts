@@ -6,13 +6,12 @@ import { once } from 'node:events';
 import { mkdirSync, readdirSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { labRunDir } from '../../../src/base/io/run-directory.js';
 import { Workspace } from '../../../src/features/backup/restore/node/workspace.js';
 import { openHostStore } from '../../../src/features/volumes/storage/stores.js';
-import { createRunDir, removeRunDirs } from '../../../src/tools/lab/run-directories.js';
 import { makeTempDir } from '../../support/cleanup/index.js';
 import { skipUnless } from '../../support/prerequisites.js';
 import { run } from '../../support/run.js';
+import { useRunDir } from '../../support/run-directory.js';
 import { saveSources } from './support/replica.js';
 import { setUp } from './support/repository.js';
 
@@ -58,8 +57,7 @@ t.test(
   async (t) => {
     const { path, repository } = setUp(t);
     const disk = mountDisk(t);
-    createRunDir(labRunDir(disk));
-    t.teardown(() => removeRunDirs([labRunDir(disk)]));
+    useRunDir(t, disk);
     const volume = await openHostStore(join(disk, 'host')).create('photos', {});
     mkdirSync(join(volume, 'photos'));
     const count = Math.ceil((0.7 * measure(disk).totalBytes) / PHOTO_BYTES);

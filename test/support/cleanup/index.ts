@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { attempt } from '../../../src/base/attempt.js';
 import { builtProgram } from '../../../src/base/io/package-root.js';
+import { removeUnusedMounts } from '../../../src/tools/lab/run-directories.js';
 import {
   appendResource,
   LEDGER_VARIABLE,
@@ -53,6 +54,8 @@ function reapAtExit(): void {
       stdio: ['ignore', 1, 2],
     });
   else disownAll();
+  // The reaper cannot unmount what this process holds.
+  removeUnusedMounts();
 }
 
 /** Owns all processes that are started from now on with this process's environment, and their descendants. */

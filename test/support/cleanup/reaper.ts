@@ -11,6 +11,7 @@ import {
   type ProcessRecord,
   recordProcess,
 } from '../../../src/tools/lab/process.js';
+import { removeUnusedMounts } from '../../../src/tools/lab/run-directories.js';
 import { prefixOf } from '../../../src/tools/lab/state.js';
 import { keepLabLogs } from '../logs.js';
 import { until } from '../until.js';
@@ -107,13 +108,16 @@ async function removeHostTasks(dataDir: string): Promise<void> {
   const { endProxies } = await import('../../../src/data-process/processes.js');
   const { silentLogger } = await import('../../../src/base/logger.js');
   const { openHostRuntime } = await import('../../../src/runtime/index.js');
-  if (basename(dataDir) === 'host') await endProxies(dirname(dataDir));
+  const { FILE_REMOVERS } = await import('../../../src/features/files.js');
+  const agentDirs = basename(dataDir) === 'host' ? [dirname(dataDir)] : [];
+  for (const dir of agentDirs) await endProxies(dir);
   const runtime = await openHostRuntime({ dataDir, log: silentLogger });
   try {
     await Promise.all((await runtime.list()).map(({ id }) => runtime.remove(id)));
   } finally {
     await runtime.close();
   }
+  for (const dir of agentDirs) for (const remove of FILE_REMOVERS) remove(dir);
 }
 
 async function removeNetns(path: string): Promise<void> {
@@ -166,3 +170,4 @@ await removeEach(findDirectoriesWith('tasks', 'trash'), removeHostTasks);
 await removeEach([...new Set(listPaths('netns'))].filter(existsSync), removeNetns);
 await removeEach(listPaths('cgroup'), killCgroup);
 await removeEach([...listPaths('directory').filter(existsSync), ledger], removeDirectory);
+await removeEach(['/run'], removeUnusedMounts);

@@ -5,7 +5,7 @@ import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { attempt } from '../../../base/attempt.js';
 import { findRunDir } from '../../../base/io/run-directory.js';
-import { makeTmpfsDirectory } from '../../../base/io/tmpfs-directory.js';
+import { holdSharedTmpfs } from '../../../base/io/tmpfs-directory.js';
 
 type Medium = 'memory' | 'disk';
 
@@ -22,7 +22,7 @@ export async function withScratch<Result>(
   work: (directory: string) => Promise<Result>,
 ): Promise<Result> {
   const root = findRoot(dataDir, medium);
-  if (medium === 'memory') makeTmpfsDirectory(dirname(root));
+  if (medium === 'memory') holdSharedTmpfs(dirname(root));
   await mkdir(root, { recursive: true, mode: 0o700 });
   const directory = await mkdtemp(`${root}/`);
   try {

@@ -4,7 +4,7 @@ import { dirname, join, resolve } from 'node:path';
 import { writeFileAtomically } from '../../../base/io/atomic-file.js';
 import { findRunDir, SERVICE_RUN_DIR } from '../../../base/io/run-directory.js';
 import { labelForContainers } from '../../../base/io/selinux.js';
-import { makeTmpfsDirectory } from '../../../base/io/tmpfs-directory.js';
+import { holdSharedTmpfs } from '../../../base/io/tmpfs-directory.js';
 import type { RuntimeTask } from '../../../runtime/index.js';
 import { ADMIN_SOCKET } from '../core/caddy-config.js';
 
@@ -74,7 +74,7 @@ export class ProxyFiles {
 
   /** Only root passes the parents. The mounted folders are open to whichever user the task has. */
   #make(taskId: string): string {
-    makeTmpfsDirectory(dirname(this.#root));
+    holdSharedTmpfs(dirname(this.#root));
     const folder = join(this.#root, taskId);
     for (const [name, mode] of Object.entries({ config: 0o755, run: 0o777 })) {
       mkdirSync(join(folder, name), { recursive: true, mode: 0o700 });

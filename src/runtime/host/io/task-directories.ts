@@ -4,7 +4,7 @@ import { rm } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import { errorCode } from '../../../base/error.js';
 import { SERVICE_RUN_DIR } from '../../../base/io/run-directory.js';
-import { makeTmpfsDirectory } from '../../../base/io/tmpfs-directory.js';
+import { holdSharedTmpfs } from '../../../base/io/tmpfs-directory.js';
 import type { RuntimeTask } from '../../core/runtime.js';
 import { TaskDirectory } from './task-directory.js';
 
@@ -74,7 +74,7 @@ export class TaskDirectories {
   #reserveMemory(name: string): void {
     if (this.#listMemory().length >= MEMORY_FOLDERS_MAX) return;
     try {
-      makeTmpfsDirectory(dirname(this.#memory));
+      holdSharedTmpfs(dirname(this.#memory));
       mkdirSync(join(this.#memory, name), { recursive: true, mode: 0o700 });
     } catch {
       // The attempt runs from the disk.

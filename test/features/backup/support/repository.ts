@@ -3,14 +3,13 @@ import { randomBytes } from 'node:crypto';
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
-import { labRunDir } from '../../../../src/base/io/run-directory.js';
 import { Repository } from '../../../../src/features/backup/restic/repository.js';
 import type { RepositoryAccess } from '../../../../src/model/backup/settings.js';
-import { createRunDir, removeRunDirs } from '../../../../src/tools/lab/run-directories.js';
 import { makeTempDir } from '../../../support/cleanup/index.js';
 import { findProgram, skipUnless } from '../../../support/prerequisites.js';
 import { createCheapRepository } from '../../../support/restic.js';
 import { run } from '../../../support/run.js';
+import { useRunDir } from '../../../support/run-directory.js';
 
 export const options = () => ({ skip: skipUnless('root', 'restic'), timeout: 180_000 });
 export const RESTIC = findProgram('restic') ?? '';
@@ -19,9 +18,7 @@ export const MANIFEST = { schema: 1, hostname: 'node1', nodeId: 'n1' } as const;
 /** @param size Puts the repository on a filesystem of this size. */
 export function setUp(t: Test, size?: string) {
   const dataDir = makeTempDir('shoal-backup-');
-  // Keeps the in-memory files out of the directory of an installed agent.
-  createRunDir(labRunDir(dataDir));
-  t.teardown(() => removeRunDirs([labRunDir(dataDir)]));
+  useRunDir(t, dataDir);
   const [path, source] = [join(dataDir, "it's $here"), join(dataDir, 'source')];
   if (size !== undefined) {
     mkdirSync(path);
