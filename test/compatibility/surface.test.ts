@@ -35,7 +35,7 @@ interface Surface {
   /** The module `shoal/lab`. */
   readonly lab?: Readonly<Record<'exports' | 'types' | 'errorCodes', readonly string[]>>;
 }
-const releases = ['0.1', '0.2', '0.5', '0.6', '0.7', '0.8'].map(
+const releases = ['0.1', '0.2', '0.5', '0.6', '0.7', '0.8', '0.9'].map(
   (name) => JSON.parse(readFileSync(join(folder, `surface-${name}.json`), 'utf8')) as Surface,
 );
 const ofAll = <Item>(read: (release: Surface) => readonly Item[]) => releases.flatMap(read);
