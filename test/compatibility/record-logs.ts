@@ -31,6 +31,7 @@ import {
 import { ALERT_SETTINGS, makeAlert } from '../features/alerts/samples.js';
 import { fc } from '../support/properties.js';
 import { play, writeLogs } from './golden-log.js';
+import { additionsOfLevel12, untypedFacts } from './level-12-commands.js';
 
 const level = Number(process.argv[2]);
 const SEEDS = [1, 2, 3, 4];
@@ -526,6 +527,8 @@ function* upgradedNodes(state: ReadonlyState): Generator<CommandBody> {
 function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
   yield { ...clusterCreate(), atMs: 0 };
   if (level === 10 && seed % 2 === 0) for (const body of olderSite()) yield { ...body, atMs: 0 };
+  if (level === 12 && seed % 2 === 0)
+    for (const body of untypedFacts(state)) yield { ...body, atMs: 0 };
   if (level > 1) yield { kind: 'cluster_level', level, atMs: 0 };
   if (level > 5) for (const body of runningTasks(state)) yield { ...body, atMs: 0 };
   if (level > 6) for (const body of pinnedReplicas(state)) yield { ...body, atMs: 0 };
@@ -548,6 +551,7 @@ function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
   if (level > 11) for (const body of revertedSwitchover(state)) yield { ...body, atMs: COMMANDS };
   if (level > 10) for (const body of reportedRuns(state)) yield { ...body, atMs: COMMANDS };
   if (level > 11) for (const body of groupSwitch(state)) yield { ...body, atMs: COMMANDS };
+  if (level > 11) for (const body of additionsOfLevel12(state)) yield { ...body, atMs: COMMANDS };
   if (level > 9) for (const body of routedNetworks(state)) yield { ...body, atMs: COMMANDS };
   if (level > 9) for (const body of publicKeys()) yield { ...body, atMs: COMMANDS };
   if (level > 8) for (const body of credentials(state)) yield { ...body, atMs: COMMANDS };
