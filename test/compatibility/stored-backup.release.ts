@@ -90,3 +90,24 @@ t.test('a backup of 0.8 rebuilds its swarm', { skip, timeout: 300_000 }, async (
   t.equal(read('logs', 'log'), 'line\n', "the new node has the global service's data");
   t.equal(read('data', 'secret'), 'hunter2', 'a task runs with the restored secret');
 });
+
+// It has a run with a declared cluster, a server's dump and two doubtful backups, and an earlier good one of each.
+t.test('a backup of 0.9 rebuilds its swarm', { skip, timeout: 300_000 }, async (t) => {
+  const { lab, read } = await rebuildSwarm(t, '0.9');
+  const restore = (...args: string[]) =>
+    lab.on('node1', 'sh', '-c', '"$@" 2>&1', 'sh', ...shoalArgv, 'backup', 'restore', ...args);
+
+  t.match(await restore('kv'), /these 2 replicas stop together/);
+  t.equal(read('kv1', 'key'), '1799148970263341486\n', 'the first member has its data');
+  t.equal(read('kv2', 'key'), '1799148970109011495\n', 'the second member has its data');
+
+  t.match(await restore('crashy'), /restored backup db1ea81b0d66/, 'the mark is read');
+  t.equal(read('pages', 'page'), '1799148983480901828\n', 'the data from before the crashes');
+
+  await restore('db');
+  t.equal(read('rows', 'loaded'), '1799148975929387362\n', "the server's dump is loaded");
+  t.match(
+    await lab.on('node1', ...shoalArgv, 'backup', 'ls', '--all'),
+    /^ba6b44fd8f91 .*\(undumped\)/m,
+  );
+});

@@ -11,6 +11,7 @@ import { checkAdditionsOf05 } from './stored/release-05.js';
 import { checkAdditionsOf06, TLS_ADDRESS } from './stored/release-06.js';
 import { checkNodeOf07, checkStoreOf07 } from './stored/release-07.js';
 import { checkAdditionsOf08, checkFilesOf08, unlockManager } from './stored/release-08.js';
+import { checkAdditionsOf09, checkFilesOf09 } from './stored/release-09.js';
 
 /**
  * The data folder of a single manager, written by each release: two networks, a secret, a config, a node label, a
@@ -21,13 +22,14 @@ const folder = dirname(fileURLToPath(import.meta.url));
 const extract = (release: string, dataDir: string) =>
   execFileSync('tar', ['-xzf', join(folder, `data-${release}.tar.gz`), '-C', dataDir]);
 
-t.test('the files of 0.8 have their values', { skip: skipUnless('tar') }, async (t) => {
-  const dataDir = scratch(t);
-  extract('0.8', dataDir);
-  await checkFilesOf08(t, dataDir);
-});
+for (const [release, check] of Object.entries({ '0.8': checkFilesOf08, '0.9': checkFilesOf09 }))
+  t.test(`the files of ${release} have their values`, { skip: skipUnless('tar') }, async (t) => {
+    const dataDir = scratch(t);
+    extract(release, dataDir);
+    await check(t, dataDir);
+  });
 
-for (const release of ['0.1', '0.2', '0.5', '0.6', '0.7', '0.8'])
+for (const release of ['0.1', '0.2', '0.5', '0.6', '0.7', '0.8', '0.9'])
   t.test(
     `a data folder of ${release} opens whole`,
     { skip: skipUnless('lab', 'tar', 'caddy', 'curl') },
@@ -95,6 +97,7 @@ for (const release of ['0.1', '0.2', '0.5', '0.6', '0.7', '0.8'])
         await checkNodeOf07(t, lab);
       }
       if (release === '0.8') await checkAdditionsOf08(t, lab);
+      if (release === '0.9') await checkAdditionsOf09(t, lab);
 
       const created = await lab.call('node1', 'POST', '/configs/create', {
         Name: 'new',

@@ -25,7 +25,7 @@ import { hostPortLinkId } from '../../../src/model/host-port-subnet.js';
 import { TaskJournal } from '../../../src/runtime/io/task-journal.js';
 import { shoalArgv, type TestLab } from '../../e2e/support/lab.js';
 import { until } from '../../support/until.js';
-import { replayStore } from './replay.js';
+import { findService, replayStore } from './replay.js';
 
 const MANAGER = '5rtp63rzruhm7nyt5hf6dcsjn';
 const WORKER = '592sqotosfxwg508vtvwkq3le';
@@ -63,9 +63,6 @@ const AFTER_LOG: Expected = {
 };
 
 const readUnlockKey = (dataDir: string) => readFileSync(join(dataDir, 'unlock-key'), 'utf8').trim();
-
-const findService = (state: ReadonlyState, name: string) =>
-  [...state.rows('service')].find(({ spec }) => spec.name === name);
 
 /** Two sites were updated from status 200 to 500. One is still held; the other was continued, and then updated to 401. */
 function checkUpdates(

@@ -3,9 +3,13 @@ import { openStorage } from '../../../src/control/manager/manager-disk.js';
 import { type KeyStore, readSnapshot } from '../../../src/control/raft/index.js';
 import {
   inspectSnapshot,
+  type ReadonlyState,
   type StoreChange,
   StoreMachine,
 } from '../../../src/control/store/index.js';
+
+export const findService = (state: ReadonlyState, name: string) =>
+  [...state.rows('service')].find(({ spec }) => spec.name === name);
 
 /** Reads a stopped manager's store. A running leader would overwrite values such as verdicts before a test could see them. */
 export async function replayStore(dataDir: string, keys: KeyStore) {
