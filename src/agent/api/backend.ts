@@ -171,6 +171,7 @@ function logsOf(
     onTasks: (listener: () => void) =>
       swarm.manager?.onChange(() => listener()) ?? (() => undefined),
     logs: swarm.peers.logs.bind(swarm.peers),
+    hostnameOf: (nodeId: string) => swarm.manager?.node(nodeId)?.description.hostname,
   };
   return taskLogs(sources, query, signal);
 }

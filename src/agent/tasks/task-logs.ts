@@ -28,6 +28,7 @@ export interface TaskLogSources {
   /** Calls `listener` when tasks may have changed. @returns Unsubscribes. */
   onTasks(listener: () => void): () => void;
   readonly logs: PeerClient['logs'];
+  hostnameOf(nodeId: string): string | undefined;
 }
 
 /** State of reading the log of one task. */
@@ -156,7 +157,9 @@ class LogRun {
       for await (const block of this.#sources.logs(nodeId, [...byTask.keys()], query, this.#signal))
         yield block.filter((item) => accept(byTask, item));
     } catch (error) {
-      const failed = errorMessage(error);
+      // The transport knows only the node's ID.
+      const hostname = this.#sources.hostnameOf(nodeId) || nodeId;
+      const failed = errorMessage(error).replaceAll(nodeId, () => hostname);
       yield [...byTask.values()].filter(warnOnce).map(({ task }) => ({ taskId: task.id, failed }));
       mustRetry = this.#query.follow;
     }

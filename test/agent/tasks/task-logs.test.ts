@@ -57,6 +57,10 @@ class FakeNodes implements TaskLogSources {
     return this.all;
   }
 
+  hostnameOf(node: string): string | undefined {
+    return node === 'n3' ? 'paris' : undefined;
+  }
+
   onTasks(listener: () => void) {
     this.listener = listener;
     return () => {
@@ -123,6 +127,14 @@ t.test('warns about an unreachable node', async (t) => {
   t.strictSame(texts.sort(), [
     'a@1',
     'warning: incomplete log of web.1.b: node n2 cannot be reached',
+  ]);
+});
+
+t.test('names an unreachable node by its hostname', async (t) => {
+  const nodes = new FakeNodes({});
+  nodes.all = [task('a', { node: 'n3' })];
+  t.strictSame(await textsOf(nodes, QUERY), [
+    'warning: incomplete log of web.1.a: node paris cannot be reached',
   ]);
 });
 
