@@ -96,7 +96,7 @@ t.test('a wrong image in a lab gets one short error', async (t) => {
   const { ensure } = await open(t, 'down', PATIENT, undefined, false, source);
   await t.rejects(ensure('missing'), {
     message:
-      /^no such image on this machine: missing: correct the name, or run '[^']+ pull missing'$/,
+      /^no such image on this machine: missing: correct the name, or run '[^']+ pull missing'; if you built or loaded it in a connected shell, run 'docker save missing \| [^']+ load'$/,
   });
   await t.rejects(ensure('missing:unknown'), { message: /^manifest unknown$/ }, 'from a registry');
 });

@@ -41,7 +41,7 @@ export class MachineImages implements ImageSource {
 
   explainMissing(image: string): string {
     const pull = this.#formatCommand('pull', image);
-    return `no such image on this machine: ${image}: correct the name, or run '${pull}'`;
+    return `no such image on this machine: ${image}: correct the name, or run '${pull}'; if you built or loaded it in a connected shell, run '${this.#formatShare(image)}'`;
   }
 
   close(): void {
@@ -54,6 +54,11 @@ export class MachineImages implements ImageSource {
     if (engine === 'podman') return quoteWords(['podman', ...args]);
     if (engine.includes('://')) return quoteWords(['docker', '-H', engine, ...args]);
     return `DOCKER_HOST= ${quoteWords(['docker', '--context', engine, ...args])}`;
+  }
+
+  /** A command line that copies an image from the node of a connected shell to the machine's engine. */
+  #formatShare(image: string): string {
+    return `${quoteWords(['docker', 'save', image])} | ${this.#formatCommand('load')}`;
   }
 
   #open(signal: AbortSignal): LocalEngine | undefined {
@@ -98,10 +103,9 @@ export class MachineImages implements ImageSource {
   async #assertReplaceable(name: string, nodeId: string, original: BuiltImage): Promise<void> {
     const isNewer = (await this.#node.createdAtMs(nodeId)) > Date.parse(original.Created ?? '');
     if (!isNewer || (await this.has(`sha256:${nodeId}`))) return;
-    const share = `${quoteWords(['docker', 'save', name])} | ${this.#formatCommand('load')}`;
     throw new EngineError(
       0,
-      `this node has a newer ${name} than the machine's engine, which supplies all nodes: run '${share}', or remove the node's image`,
+      `this node has a newer ${name} than the machine's engine, which supplies all nodes: run '${this.#formatShare(name)}', or remove the node's image`,
     );
   }
 
