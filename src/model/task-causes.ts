@@ -82,8 +82,10 @@ const AFTER_CONSTRAINTS: readonly ObstacleCode[] = [
 ];
 
 /** Whether the constraints excluded a node, and no node is known to satisfy them. */
-export function isBlockedByConstraints(status: TaskError): boolean {
-  const obstacles = listObstacles(status);
+export const isBlockedByConstraints = (status: TaskError): boolean =>
+  blamesConstraints(listObstacles(status));
+
+export function blamesConstraints(obstacles: readonly ObstacleCode[]): boolean {
   return (
     obstacles.includes('constraints') && !AFTER_CONSTRAINTS.some((one) => obstacles.includes(one))
   );

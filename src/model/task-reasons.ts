@@ -365,7 +365,7 @@ const FRAMES = {
   startedWithWarning: { text: 'started, but {warning}' },
   ofTask: { text: 'task: {what}' },
   lastFailure: { text: 'the last task failed: {error}' },
-  blocked: { text: '{error}: check {constraints}' },
+  blocked: { text: '{error}: check {blockers}' },
   taskNote: { text: '{state} ({error})' },
   nodeNote: { text: '{before} → {after}' },
 } as const;

@@ -51,7 +51,7 @@ t.test("each of the scheduler's reasons is public, without a user's text", async
       [noNode]: `no suitable node (${expected})`,
       [writeReason('blocked', {
         error: noNode,
-        constraints: '§',
+        blockers: '§',
       })]: `no suitable node (${expected})`,
       [writeReason('dataNodeUnfit', {
         node: '§',

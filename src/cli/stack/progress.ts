@@ -119,7 +119,7 @@ export function measureProgress(
     downloads,
     /** Names the outdated replicas or a download, as the end of a line. */
     note: suffix,
-    isConstrained: isBlockedByConstraints(findLastError(recent)),
+    hasBlockers: hasBlockers(findLastError(recent)),
     failed: job?.Schedule
       ? []
       : tasks.filter((task) => wasGivenUp(task) || (!mayEnd && isComplete(task))),
@@ -161,8 +161,14 @@ function describeWaiting(service: string, { Slot, NodeID, Status, NextAttemptAt 
   return `${name} is ${Status.State}${reason && reason !== Status.State ? `: ${reason}` : ''}`;
 }
 
-/** A task's error only counts the nodes. The agent's status names the constraints, unless it is of an older release. */
-export async function nameConstraints(api: SwarmApi, service: string): Promise<string> {
+const hasBlockers = (error: TaskError): boolean =>
+  isBlockedByConstraints(error) || listObstacles(error).includes('hostPort');
+
+/**
+ * A task's error only counts the nodes. The agent's status names the constraints or the holder of a host port, unless
+ * it is of an older release.
+ */
+export async function nameBlockers(api: SwarmApi, service: string): Promise<string> {
   const status = await api.status().catch(() => undefined);
   const blocked = readReason('blocked', status?.serviceProblems?.[service]);
   return blocked ? writeReason('blocked', { ...blocked, error: '' }) : '';

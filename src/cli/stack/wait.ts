@@ -19,7 +19,7 @@ import {
   isRunning,
   lastError,
   measureProgress,
-  nameConstraints,
+  nameBlockers,
   scaleOf,
 } from './progress.js';
 import {
@@ -128,7 +128,7 @@ export async function waitConverged(
   expected: Expected,
   image?: string,
 ): Promise<void> {
-  let constraints: Promise<string> | undefined;
+  let blockers: Promise<string> | undefined;
   let waiting: readonly string[] = [];
   const onTimeout = () => {
     for (const line of waiting) (options.notify ?? options.print)(printable(line));
@@ -146,9 +146,9 @@ export async function waitConverged(
         `${name} was given another image by another command, which superseded this update: see 'shoal service ps ${name}'`,
       );
     if (phase === 'converged') return { text, result: service };
-    if (!progress.isConstrained) return { text, downloads };
-    constraints ??= nameConstraints(api, name);
-    return { text: `${text}${await constraints}`, downloads };
+    if (!progress.hasBlockers) return { text, downloads };
+    blockers ??= nameBlockers(api, name);
+    return { text: `${text}${await blockers}`, downloads };
   });
   await awaitReplaced(api, [updated], () => api.tasks({ service: [updated.ID] }), options);
   const alone = describeRolledBackAlone(updated);

@@ -24,7 +24,7 @@ import {
   readFailure,
   suggestStopFirst,
 } from './failures.js';
-import { measureProgress, nameConstraints, newestFirst } from './progress.js';
+import { measureProgress, nameBlockers, newestFirst } from './progress.js';
 import {
   describeFailedRollback,
   describeRolledBackAlone,
@@ -287,8 +287,8 @@ export class DeployWatch {
     const isUnmanaged = isShort && (!progress.isUpdating || of.runsOnce);
     if (isUnmanaged) await this.#checkFinalFailure(of, service, tasks);
     const crashed = isUnmanaged ? this.#findCrashed(of, service, converged) : undefined;
-    const text = progress.isConstrained
-      ? progress.text + (await nameConstraints(this.#api, of.name))
+    const text = progress.hasBlockers
+      ? progress.text + (await nameBlockers(this.#api, of.name))
       : progress.text;
     // Note the time at every look: a task is updated again when it passes its monitor period.
     const sinceMs = this.#findLatestMs(service.JobStatus?.Schedule ? [] : converged);

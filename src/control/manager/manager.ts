@@ -105,6 +105,7 @@ import {
   constraintsInTheWay,
   countAddresses,
   describeEncryption,
+  describePortHolders,
   describeRoom,
   describeStack,
   findEncryptionWaits,
@@ -368,6 +369,11 @@ export class Manager {
   /** Returns the constraints that keep the service's tasks off the available nodes. */
   blockingConstraints({ spec }: ServiceObject): string[] {
     return constraintsInTheWay(this.#state, spec.task);
+  }
+
+  /** Names the other services that hold a host port which the task waits for. */
+  portHolders(task: TaskObject): string | undefined {
+    return describePortHolders(this.#state, task);
   }
 
   room(): ReturnType<typeof describeRoom> {

@@ -28,7 +28,12 @@ export {
 export * from './core/machine.js';
 export { shouldMoveIngress } from './core/move-ingress.js';
 export { checkNetworkSpec } from './core/network-spec.js';
-export { constraintsInTheWay, serviceProblem, withNodeProblem } from './core/problems.js';
+export {
+  constraintsInTheWay,
+  describePortHolders,
+  serviceProblem,
+  withNodeProblem,
+} from './core/problems.js';
 export { describeRoom } from './core/room.js';
 export { blocksOfNode, serverBlocks, subnetConflict, underlayBlocks } from './core/routes.js';
 export type { ClusterSecrets, SecretRow } from './core/rows.js';

@@ -7,7 +7,11 @@ import {
 } from '../../../model/service-model.js';
 import { isKeptWithoutAgent } from '../../../model/single-writers.js';
 import { hasLiveHost } from '../../../model/swarm-model.js';
-import { isBlockedByConstraints, type TaskCause } from '../../../model/task-causes.js';
+import {
+  isBlockedByConstraints,
+  listObstacles,
+  type TaskCause,
+} from '../../../model/task-causes.js';
 import { isLive, isOnDuty } from '../../../model/task-predicates.js';
 import { writeReason } from '../../../model/task-reasons.js';
 import { findPinOfTask } from './decide-pin.js';
@@ -15,6 +19,8 @@ import type { ReadonlyState } from './state.js';
 
 /** A node accepts a task within a round trip. */
 const ACCEPT_MS_MAX = 10_000;
+/** A message names at most this many holders of a host port. */
+const HOLDERS_MAX = 3;
 
 /** Adds an error that the task's node cannot report itself. It is not stored, so it ends with its cause. */
 export function withNodeProblem(state: ReadonlyState, task: TaskObject, nowMs: number): TaskObject {
@@ -51,8 +57,11 @@ export function serviceProblem(
   const wanted = tasks.filter(isLive);
   const stuck = wanted.findLast(({ status }) => status.error !== undefined);
   const error = stuck?.status.error;
-  if (stuck !== undefined && error !== undefined)
-    return isBlockedByConstraints(stuck.status) ? nameConstraints(error, state, template) : error;
+  if (stuck !== undefined && error !== undefined) {
+    if (isBlockedByConstraints(stuck.status)) return nameConstraints(error, state, template);
+    const blockers = describePortHolders(state, stuck);
+    return blockers === undefined ? error : writeReason('blocked', { error, blockers });
+  }
   const starting = wanted.find((task) => isOnDuty(task) && task.status.state !== 'running');
   if (starting === undefined && wanted.length >= (mode.kind === 'replicated' ? mode.replicas : 1))
     return undefined;
@@ -76,6 +85,35 @@ export function constraintsInTheWay(state: ReadonlyState, { placement }: TaskSpe
 
 /** The task's own error is Docker's, which only counts the nodes. */
 function nameConstraints(error: string, state: ReadonlyState, spec: TaskSpec): string {
-  const constraints = constraintsInTheWay(state, spec).join(' and ');
-  return constraints === '' ? error : writeReason('blocked', { error, constraints });
+  const blockers = constraintsInTheWay(state, spec).join(' and ');
+  return blockers === '' ? error : writeReason('blocked', { error, blockers });
 }
+
+/** Names the other services that hold a host port which a task waits for, on nodes that satisfy its constraints. */
+export function describePortHolders(state: ReadonlyState, task: TaskObject): string | undefined {
+  if (!listObstacles(task.status).includes('hostPort')) return undefined;
+  const wanted = hostPortNames(task.ports);
+  const findTaken = (ports: TaskObject['ports']) =>
+    hostPortNames(ports).find((port) => wanted.includes(port));
+  const holders: string[] = [];
+  for (const { id, spec, endpoint } of state.rows('service')) {
+    if (id === task.serviceId || findTaken(endpoint.ports) === undefined) continue;
+    for (const taskId of state.tasksOfService(id)) {
+      const other = state.row('task', taskId);
+      if (other === undefined || isTerminal(other.status.state)) continue;
+      const port = findTaken(other.ports);
+      const node = other.nodeId && state.row('node', other.nodeId);
+      if (port === undefined || node?.state !== 'ready') continue;
+      if (blockingConstraints(task.spec.placement, [node]).length > 0) continue;
+      holders.push(`service ${spec.name} (holds ${port} on ${node.description.hostname})`);
+      break;
+    }
+    if (holders.length === HOLDERS_MAX) break;
+  }
+  return holders.join(' and ') || undefined;
+}
+
+const hostPortNames = (ports: TaskObject['ports']): string[] =>
+  ports
+    .filter(({ publishMode, publishedPort }) => publishMode === 'host' && publishedPort)
+    .map(({ publishedPort, protocol }) => `${publishedPort}/${protocol}`);

@@ -5,10 +5,10 @@ import {
   withNodeProblem,
 } from '../../../../src/control/store/core/problems.js';
 import type { ServiceSpec, TaskState } from '../../../../src/model/service-model.js';
-import type { NodeId } from '../../../../src/model/swarm-model.js';
+import type { NodeId, ServiceId } from '../../../../src/model/swarm-model.js';
 import { writeNoNode, writeObstacle } from '../../../../src/model/task-reasons.js';
 import { nodeOf, type TaskOptions, taskOf } from '../../orchestrate/objects.js';
-import { SeededStore } from './seeded-store.js';
+import { portOf, SeededStore } from './seeded-store.js';
 
 const SINCE_MS = 50_000;
 const TWO = { mode: { kind: 'replicated', replicas: 2 } } as const;
@@ -116,5 +116,28 @@ t.test('a constraint is not blamed while a node that satisfies it is occupied', 
     const error = writeNoNode(`${writeObstacle(code)(1)}; ${writeObstacle('constraints')(1)}`);
     store.task('t', inState('pending', error));
     t.equal(serviceProblem(store.state, service, SINCE_MS), error + advice, code);
+  }
+});
+
+t.test('the holder of a host port is named, if it is in the way', async (t) => {
+  const ports = [portOf(80, 9000, 'host')];
+  const spec = { container: { image: 'host' }, placement: { constraints: ['node.hostname==a'] } };
+  const error = writeNoNode(writeObstacle('hostPort')(1));
+  const rows: [string, TaskOptions, string][] = [
+    ['it runs there', {}, ': check service proxy (holds 9000/tcp on a)'],
+    ['it runs on an excluded node', { nodeId: 'b' as NodeId }, ''],
+    ['it has ended', inState('failed'), ''],
+    ['it has another port', { ports: [portOf(80, 9001, 'host')] }, ''],
+  ];
+  for (const [title, options, advice] of rows) {
+    const store = new SeededStore();
+    store.node('a');
+    store.node('b');
+    const service = store.service('web', { task: spec });
+    store.task('t', { ...inState('pending', error), spec, ports });
+    const proxy = store.service('proxy');
+    store.put('service', 'proxy', { ...proxy, endpoint: { ...proxy.endpoint, ports } });
+    store.task('p', { ...inState('running'), serviceId: 'proxy' as ServiceId, ports, ...options });
+    t.equal(serviceProblem(store.state, service, SINCE_MS), error + advice, title);
   }
 });

@@ -745,6 +745,21 @@ t.test('a remedy quotes only constraints that a shell leaves as they are', async
   t.match(advise('node.lables.a==$HOME'), 'rm CONSTRAINT --constraint-add CORRECTED web');
 });
 
+t.test('a remedy does not blame a constraint that an occupied node satisfies', async (t) => {
+  const advise = (obstacle: string, holders?: string) => {
+    const error = `no suitable node (scheduling constraints not satisfied on 3 nodes; ${obstacle})`;
+    const service = makeService([makeTask('pending', 60, { error })]);
+    const services = [{ ...service, portHolders: () => holders }];
+    return find(makeFacts({}, { services }))[0]?.remedy;
+  };
+  const taken = 'host-mode port already in use on 1 node';
+  t.match(advise(taken, 'service proxy'), /^publish another port, .* or move service proxy$/);
+  t.match(advise(taken), /^add a node, run fewer tasks/);
+  t.match(advise('max replicas per node limit exceed'), /^add a node, or run fewer tasks/);
+  t.match(advise('unsupported platform on 1 node'), /^use an image/);
+  t.match(advise('1 node not available for new tasks'), /^make a node satisfy the constraints/);
+});
+
 t.test('a replica that waits for its share is told to mount it', async (t) => {
   const error =
     'no suitable node (the shared storage of /mnt/db is not mounted on 2 nodes; scheduling constraints not satisfied on 1 node)';

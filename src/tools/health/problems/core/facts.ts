@@ -107,6 +107,8 @@ export interface ServiceFacts
   readonly volumesAtRisk?: readonly string[];
   /** Returns the constraints that keep its tasks off the available nodes. Only managers know them. */
   readonly blockingConstraints?: () => readonly string[];
+  /** Names the other services that hold a host port which the task waits for. Only managers know them. */
+  readonly portHolders?: (task: TaskObject) => string | undefined;
 }
 
 export interface Labelled {

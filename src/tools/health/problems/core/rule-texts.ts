@@ -7,7 +7,7 @@ import { type DetectedProblem, PROBLEMS } from '../../../../model/problem-codes.
 import { defineProblems } from '../../../../model/problem-texts.js';
 import { slotName, type TaskObject, type UpdateStatus } from '../../../../model/service-model.js';
 import { namePort } from '../../../../model/sites.js';
-import { hasCause, readCauses } from '../../../../model/task-causes.js';
+import { blamesConstraints, hasCause, readCauses } from '../../../../model/task-causes.js';
 import { type ObstacleCode, readUnready } from '../../../../model/task-reasons.js';
 import { isRollingBack, resolveUpdate } from '../../../../model/update-config.js';
 import { adviseOnRetry, type BehindReplica } from '../../../../model/updates/behind.js';
@@ -227,7 +227,10 @@ function adviseOnRename({ id, refusedHostname = '' }: NodeFacts): string {
   return `approve its new name with 'shoal node update --label-add shoal.hostname=${name} ${id}'`;
 }
 
-function adviseOnPlacement({ context, service }: OfService, obstacles: ObstacleCode[]) {
+function adviseOnPlacement(
+  { context, service, task }: OfService & { readonly task?: TaskObject },
+  obstacles: ObstacleCode[],
+) {
   const { name, stored, blockingConstraints } = service;
   const update = 'shoal service update';
   const has = (...codes: ObstacleCode[]) => codes.some((code) => obstacles.includes(code));
@@ -242,7 +245,7 @@ function adviseOnPlacement({ context, service }: OfService, obstacles: ObstacleC
     return `add a node, or release what the pinned service holds with '${update} --reserve-cpu 0 --reserve-memory 0 SERVICE'`;
   if (has('untrusted'))
     return `make a trusted node available, or place the service on an untrusted one with '${update} --constraint-add node.hostname==NODE ${name}'`;
-  if (has('constraints')) {
+  if (blamesConstraints(obstacles)) {
     const renamed = findRenamedNode(context.nodes, blockingConstraints?.() ?? []);
     if (renamed !== undefined)
       return `if ${renamed.name} is meant to run it, ${adviseOnRename(renamed)}`;
@@ -272,6 +275,8 @@ function adviseOnPlacement({ context, service }: OfService, obstacles: ObstacleC
   if (has('noEngine')) return 'install Docker or podman on a node';
   if (has('plugin')) return 'install and enable the plugin that the service names on a node';
   if (has('platform')) return "use an image that is built for the nodes' platform";
+  const holders = task && !context.isPublic && service.portHolders?.(task);
+  if (holders) return `publish another port, add a node, or move ${holders}`;
   if (has('hostPort'))
     return `add a node, run fewer tasks with 'shoal service scale ${name}=N', or publish another port if a different service has this one`;
   if (has('maxReplicas', 'sharedVolumes'))

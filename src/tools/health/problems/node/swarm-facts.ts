@@ -252,6 +252,7 @@ function storedServices(manager: NonNullable<SwarmView['manager']>): ServiceFact
       isWithdrawnRun: isWithdrawnRun(stored, tasks, history, stacks.get(stack) ?? []),
       volumesAtRisk: listLocalVolumesAtRisk(manager, spec, id),
       blockingConstraints: () => manager.blockingConstraints(stored),
+      portHolders: (task) => manager.portHolders(task),
     };
   });
 }
