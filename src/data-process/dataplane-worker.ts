@@ -8,6 +8,7 @@ import {
 } from 'node:worker_threads';
 import { assert } from '../base/assert.js';
 import { AgentError, errorMessage } from '../base/error.js';
+import { finishThreadStart } from '../base/io/memory-settings.js';
 import {
   DriverVteps,
   LaneDrivers,
@@ -360,6 +361,7 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
 }
 
 assert(parentPort !== null, 'runs as a worker');
+finishThreadStart();
 try {
   run(parentPort, workerData as DataplaneWorkerData);
 } catch (error) {

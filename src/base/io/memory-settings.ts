@@ -110,8 +110,29 @@ export function flushCodeCache(): void {
 
 /** A start is over after this time, and has usually written its code caches. */
 const START_MS = 10_000;
-/** Compaction frees 3 MiB for 0.2 s and a copy of the heap. That pays with little memory, and pauses a large heap too long. */
+/** Compaction frees 7 MiB for 0.2 s and a copy of the heap. That pays with little memory, and pauses a large heap too long. */
 const COMPACT_BELOW_BYTES = { memory: 600 * 2 ** 20, heap: 48 * 2 ** 20 };
+
+/**
+ * On a small host, compacts this thread's heap. It also drops the bytecode, most of which only the start has needed: V8
+ * would keep that for six full collections, and compiles a function again if it is called.
+ */
+function compactHeap(): void {
+  const { memory, heap } = COMPACT_BELOW_BYTES;
+  if (readMemoryBytes() >= memory || process.memoryUsage().heapUsed >= heap) return;
+  const collect = getCollector();
+  // Compaction copies the heap, for which a tight limit has no room.
+  const flags = isMemoryTight()
+    ? []
+    : ['optimize-for-size', 'compact-on-every-full-gc', 'stress-flush-code'];
+  setFlags(...flags.map((name) => `--${name}`));
+  // After any other kind, later versions keep the emptied pages in a pool, so compaction would add up to 30 MiB.
+  if (!IS_NODE_20) collect({ type: 'major', flavor: 'last-resort' });
+  else if (!isMemoryTight()) collect();
+  setFlags(...flags.map((name) => `--no-${name}`));
+  // `--optimize-for-size` has set another flag, with which the next start would refuse a code cache.
+  setV8Flags('tuned');
+}
 
 /**
  * After the start, gives back about 20 MB that are no longer used. V8 shrinks its heap only in a collection, which an
@@ -120,22 +141,17 @@ const COMPACT_BELOW_BYTES = { memory: 600 * 2 ** 20, heap: 48 * 2 ** 20 };
 export function finishStart(): void {
   (process as EventEmitter).emit(STARTED_EVENT);
   const release = async () => {
-    const collect = getCollector();
-    const { memory, heap } = COMPACT_BELOW_BYTES;
-    if (readMemoryBytes() < memory && process.memoryUsage().heapUsed < heap) {
-      if (!isMemoryTight()) setFlags('--optimize-for-size', '--compact-on-every-full-gc');
-      // After any other kind, later versions keep the emptied pages in a pool, so compaction would add up to 30 MiB.
-      if (!IS_NODE_20) collect({ type: 'major', flavor: 'last-resort' });
-      else if (!isMemoryTight()) collect();
-      setFlags('--no-optimize-for-size', '--no-compact-on-every-full-gc');
-    }
-    // `--optimize-for-size` has set another flag, with which the next start would refuse a code cache.
-    setV8Flags('tuned');
-    collect({ type: 'minor' });
+    compactHeap();
+    getCollector()({ type: 'minor' });
     const { default: koffi } = await import('koffi');
     koffi.load(null).func('malloc_trim', 'int', ['size_t'])(0);
   };
   // Another C library may lack the function.
   for (const afterMs of isMemoryTight() ? [0, START_MS / 4, START_MS] : [START_MS])
     setTimeout(() => release().catch(() => {}), afterMs).unref();
+}
+
+/** A worker thread has its own heap. It compacts before the main thread does, because all threads share V8's flags. */
+export function finishThreadStart(): void {
+  setTimeout(compactHeap, START_MS * 0.7).unref();
 }

@@ -2,6 +2,7 @@ import { parentPort, workerData } from 'node:worker_threads';
 import { assert } from '../../base/assert.js';
 import { errorMessage } from '../../base/error.js';
 import { nowMs } from '../../base/io/driver.js';
+import { finishThreadStart } from '../../base/io/memory-settings.js';
 import { recheck, setSourceChooser } from '../../base/io/peer-sockets.js';
 import { SharedJson } from '../../base/io/shared-json.js';
 import type { PeerSource } from '../../base/peer-path.js';
@@ -103,6 +104,7 @@ async function run(): Promise<void> {
   });
 }
 
+finishThreadStart();
 run().catch((error: unknown) => {
   const code = error instanceof Error && 'code' in error ? error.code : undefined;
   post({ kind: 'failed', code, text: errorMessage(error) });

@@ -7,11 +7,11 @@
  * - A member that does not work anyway never waits for its turn or for the majority, so a repair is not blocked.
  */
 
+import { compareNames } from '../../../base/compare-names.js';
 import type { ClusterWait } from '../../../model/clusters.js';
 import type { Member } from './members.js';
 
 const NAMES_MAX = 3;
-const byNumbers = new Intl.Collator('en', { numeric: true }).compare;
 
 const isBroken = ({ condition }: Member) => condition === 'failing' || condition === 'missing';
 const isRunning = ({ condition }: Member) => condition === 'up' || condition === 'joining';
@@ -19,7 +19,7 @@ const rank = (member: Member) => (isBroken(member) ? 0 : isRunning(member) ? 2 :
 
 /** Members that do not run come first, because replacing them costs nothing. */
 const compareMembers = (a: Member, b: Member) =>
-  rank(a) - rank(b) || byNumbers(a.name, b.name) || (a.name < b.name ? -1 : 1);
+  rank(a) - rank(b) || compareNames(a.name, b.name) || (a.name < b.name ? -1 : 1);
 
 export function describeAbsence({ name, condition, hostname, isLeaving }: Member): string {
   if (condition === 'unreachable') return `${name} is out of reach on ${hostname ?? 'its node'}`;

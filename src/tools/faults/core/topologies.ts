@@ -1,4 +1,5 @@
 /** Expands a topology over a set of replicas into faults with explicit sides. */
+import { compareNames } from '../../../base/compare-names.js';
 import { Prng } from '../../../base/prng.js';
 import { invalidFault } from '../wire/invalid.js';
 import { type Between, NAMES_MAX, type Topology } from '../wire/messages.js';
@@ -84,5 +85,5 @@ function listMembers({ between }: ParsedFault, parties: readonly Party[]) {
   ]);
   const first = [...new Set(named.filter((name) => name.startsWith('task:')))];
   const others = [...members].filter((name) => !first.includes(name));
-  return { first, others: others.sort(new Intl.Collator('en', { numeric: true }).compare) };
+  return { first, others: others.sort(compareNames) };
 }
