@@ -2,6 +2,7 @@ import { accessSync, existsSync, mkdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { must } from '../e2e/support/process.js';
+import { findPortableNode } from '../support/portable-node.js';
 import { run, tryRun } from '../support/run.js';
 
 /** The commits of the releases from which the tests upgrade a running swarm. */
@@ -78,7 +79,7 @@ export async function packReleased(folder: string): Promise<string> {
   const module = join(buildReleased('0.5'), 'dist/src/cli/setup/package.js');
   const script = `import(process.argv[1]).then(async ({ readPackages }) =>
     fs.writeFileSync(process.argv[2], (await readPackages()[0].pack()).bytes))`;
-  await must([process.execPath, '-e', script, module, path], {
+  await must([findPortableNode(), '-e', script, module, path], {
     timeoutMs: 120_000,
     env: { NODE_OPTIONS: '' },
   });

@@ -1,11 +1,12 @@
 // @covers src/tools/setup src/cli/remote install.sh docs/install.md README.md
-import { writeFileSync } from 'node:fs';
+import { createHash } from 'node:crypto';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { BUILD_INFO } from '../../src/base/io/build-info.js';
 import { packageRoot } from '../../src/base/io/package-root.js';
-import { packOwnProgram } from '../../src/tools/setup/package.js';
 import type { Pace } from '../chaos/releases/shop.js';
+import { writeOwnPackage } from '../support/portable-node.js';
 import { scratch } from './support/lab.js';
 import {
   cannotRunNewcomer,
@@ -28,10 +29,12 @@ const PACE: Pace = {
 };
 
 /** Writes the file of a release that the hosts need. `npm run test:release` has a whole release, and other laptops. */
-async function writeRelease(folder: string): Promise<void> {
+function writeRelease(folder: string): void {
   const name = `shoal-${BUILD_INFO.version}+node-linux-${process.arch}.tar.gz`;
-  const { bytes, sha256 } = await packOwnProgram()!.pack();
-  writeFileSync(join(folder, name), bytes);
+  writeOwnPackage(join(folder, name));
+  const sha256 = createHash('sha256')
+    .update(readFileSync(join(folder, name)))
+    .digest('hex');
   writeFileSync(join(folder, 'SHA256SUMS'), `${sha256}  ${name}\n`);
 }
 
@@ -41,10 +44,10 @@ t.test('three commands lead from a Mac and empty hosts to HTTPS', options, async
     ['a', 'b', 'c'].map((name) => site.add(name, { hasEngine: true })),
   );
   const release = scratch(t);
+  writeRelease(release);
   const [{ exports }] = await Promise.all([
     createHome(t, { isMac: true }),
     raiseBuilder(t, site),
-    writeRelease(release),
     site.laptop.sh(`busybox httpd -p 127.0.0.1:8000 -h ${release}`),
   ]);
   const sh = async (script: string) => {

@@ -1,10 +1,9 @@
 // @covers src/tools/setup src/control/wire
 /** The hosts begin with the real release 0.5, or with the tarball that `SHOAL_TEST_OLD_PACKAGE` names. */
-import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { packOwnProgram } from '../../src/tools/setup/package.js';
 import { hasReleasedSource, packReleased } from '../chaos/released.js';
+import { writeOwnPackage } from '../support/portable-node.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { scratch } from './support/lab.js';
@@ -105,7 +104,7 @@ t.test('a swarm grows and is upgraded', { skip, timeout: 880_000 }, async (t) =>
 
   // The newer release is an installed tarball, which then packs itself.
   const newer = scratch(t);
-  writeFileSync(join(newer, 'own.tar.gz'), (await packOwnProgram()?.pack())?.bytes ?? '');
+  writeOwnPackage(join(newer, 'own.tar.gz'));
   await site.laptop.sh(`cd ${newer}; tar -xf own.tar.gz
     sed -i 's/"version": ".*"/"version": "99.0.0"/' shoal/package.json`);
   const upgrade = (rest = '') =>

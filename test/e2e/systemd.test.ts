@@ -12,6 +12,7 @@ import t from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { recordFigure } from '../support/figures.js';
 import { importImage } from '../support/image.js';
+import { findPortableNode } from '../support/portable-node.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { scratch } from './support/lab.js';
@@ -57,7 +58,7 @@ const INVENTORY = `
 t.test('the .deb under systemd', { skip }, async (t) => {
   const packages = scratch(t);
   const script = join(packageRoot(), 'scripts/package.mjs');
-  await must([process.execPath, script, '--format', 'deb', '--out', packages], {
+  await must([findPortableNode(), script, '--format', 'deb', '--out', packages], {
     timeoutMs: 300_000,
     env: { NODE_OPTIONS: '', DPKG_DEB_COMPRESSOR_TYPE: 'none' },
   });

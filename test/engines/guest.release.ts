@@ -8,6 +8,7 @@ import { must, type Teardown } from '../e2e/support/process.js';
 import { SshHosts } from '../e2e/support/ssh-hosts.js';
 import { keepJournals } from '../e2e/support/systemd-host.js';
 import { keepLog } from '../support/logs.js';
+import { findPortableNode } from '../support/portable-node.js';
 import { DOCKER_20 } from './engines.js';
 import { cannotBootGuest, GUEST_TIMEOUT_MS, Guest } from './guest.js';
 import { checkGuest } from './guest-checks.js';
@@ -34,7 +35,7 @@ const DESCRIBE_CRASHES = `for core in $(find /var/crashes -type f); do
 
 async function packDeb(t: Teardown): Promise<string[]> {
   const folder = scratch(t);
-  await must([process.execPath, 'scripts/package.mjs', '--format', 'deb', '--out', folder], {
+  await must([findPortableNode(), 'scripts/package.mjs', '--format', 'deb', '--out', folder], {
     timeoutMs: GUEST_TIMEOUT_MS,
   });
   return readdirSync(folder)

@@ -15,6 +15,7 @@ import { scratch } from '../e2e/support/lab.js';
 import { cannotRunNewcomer, openShop, raiseBuilder } from '../e2e/support/newcomer.js';
 import { must } from '../e2e/support/process.js';
 import { SshHosts } from '../e2e/support/ssh-hosts.js';
+import { findPortableNode } from '../support/portable-node.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { toolFolder } from '../support/tools.js';
 
@@ -64,7 +65,7 @@ async function importBuilderImage(t: Test, socket: string): Promise<void> {
 /** Stands in for nodejs.org. No Node for arm64 is at hand, so that archive has an empty program. */
 export async function writeNodeMirror(folder: string): Promise<void> {
   await bash(`cd ${folder}; mkdir -p latest-v24.x node-v24.0.0-linux-{x64,arm64}/bin
-    cp ${process.execPath} node-v24.0.0-linux-x64/bin/node
+    cp ${findPortableNode()} node-v24.0.0-linux-x64/bin/node
     echo 'int main() {}' | aarch64-linux-gnu-g++ -xc++ - -o node-v24.0.0-linux-arm64/bin/node
     for build in node-*; do echo MIT >$build/LICENSE; tar -I 'gzip -1' -cf latest-v24.x/$build.tar.gz $build; done
     cd latest-v24.x; sha256sum node-* >SHASUMS256.txt`);

@@ -7,6 +7,7 @@ import { addNode } from '../../scripts/package/tree.mjs';
 import { scratch } from '../e2e/support/lab.js';
 import { must, type Teardown } from '../e2e/support/process.js';
 import { SshHosts } from '../e2e/support/ssh-hosts.js';
+import { findPortableNode } from '../support/portable-node.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { TOOLS_CACHE } from '../support/tools.js';
 import { BUILDER_SOCKET, type Engine } from './engines.js';
@@ -16,7 +17,7 @@ export interface Platform {
   readonly engine: Engine;
   /** What the engine's `/info` must have, on the hosts and on the laptop. */
   readonly info: object;
-  /** The major version of the Node of agents and client. The default is the Node of the test. */
+  /** The major version of the Node of agents and client. The default is that of `findPortableNode`. */
   readonly node?: number;
 }
 
@@ -26,7 +27,8 @@ export function testPlatform(name: string, { engine, info, node }: Platform): vo
   const tools = node === undefined ? [] : [`node-${node}`];
   const skip = cannotRunSuite(...engine.tools, ...tools) || skipUnless('lab', engine.program);
   t.test(name, { skip, timeout: 900_000 }, async (t) => {
-    const program = node === undefined ? process.execPath : join(TOOLS_CACHE, ...tools, 'bin/node');
+    const program =
+      node === undefined ? findPortableNode() : join(TOOLS_CACHE, ...tools, 'bin/node');
     const site = await SshHosts.boot(t, program);
     const addHost = async (name: string) => {
       const host = await site.add(name);
@@ -37,7 +39,8 @@ export function testPlatform(name: string, { engine, info, node }: Platform): vo
     const [packages, ...hosts] = await Promise.all([pack(t, program), addHost('a'), addHost('b')]);
     await runSuite(t, { site, hosts, engine, packages });
 
-    const version = node === undefined ? process.versions.node : `${node}.`;
+    const version = (await must([program, '-p', 'process.versions.node'])).trim();
+    if (node !== undefined) t.equal(Number.parseInt(version, 10), node);
     const askInfo = (socket: string) => `curl -fsS --unix-socket ${socket} http://engine/info`;
     t.match(await site.laptop.sh('shoal --version'), `(node ${version}`, "the client's Node");
     t.match(JSON.parse(await site.laptop.sh(askInfo(BUILDER_SOCKET))), info, 'the builder');

@@ -7,6 +7,7 @@ import { type Pace, SHOP_HOST, Shop } from '../../chaos/releases/shop.js';
 import { CADDY_IMAGE, importCaddyImage } from '../../support/caddy.js';
 import { TestEngine } from '../../support/engine.js';
 import { Pebble } from '../../support/pebble.js';
+import { findPortableNode } from '../../support/portable-node.js';
 import { skipUnless } from '../../support/prerequisites.js';
 import { scratch } from './lab.js';
 import { must, type Teardown } from './process.js';
@@ -29,7 +30,7 @@ export function readInstallLine(start: string): string {
 }
 
 /** Makes a home folder. Returns it with the variables of a shell that finds neither a compiler nor another `shoal`. */
-export async function createHome(t: Teardown, { node = process.execPath, isMac = false } = {}) {
+export async function createHome(t: Teardown, { node = findPortableNode(), isMac = false } = {}) {
   const home = scratch(t);
   const bin = join(home, 'system');
   mkdirSync(bin);

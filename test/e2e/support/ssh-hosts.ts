@@ -1,3 +1,4 @@
+import { findPortableNode } from '../../support/portable-node.js';
 import { skipUnless } from '../../support/prerequisites.js';
 import { CHEAP_SSH_ALGORITHMS } from '../../support/ssh-key.js';
 import { scratch, shoalArgv } from './lab.js';
@@ -66,7 +67,7 @@ export class SshHosts {
   }
 
   /** @param node The Node that runs the laptop's `shoal`. */
-  static async boot(t: Teardown, node = process.execPath): Promise<SshHosts> {
+  static async boot(t: Teardown, node = findPortableNode()): Promise<SshHosts> {
     const laptop = await Machine.boot(t, LAPTOP);
     const launcher = `#!/bin/sh\nexec ${[node, ...shoalArgv.slice(1)].map(quote).join(' ')} "$@"`;
     await laptop.sh(
