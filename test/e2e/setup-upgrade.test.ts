@@ -167,7 +167,9 @@ t.test('a swarm grows and is upgraded', { skip, timeout: 880_000 }, async (t) =>
 
   await t.test('a package that differs only in its Node replaces both processes', async (t) => {
     // The copy of Node claims a later minor version, of the same length. V8's snapshot has a checksum, and stays.
-    const old = process.versions.node;
+    const old = await site.laptop
+      .sh(`${newer}/shoal/bin/node -p process.versions.node`)
+      .then((text) => text.trim());
     const later = old.replace(/(?<=\.)\d+/, (minor) => '9'.repeat(minor.length));
     await site.laptop.sh(
       `LC_ALL=C sed -i 's,node.js/v${old},node.js/v${later},' ${newer}/shoal/bin/node`,
