@@ -82,9 +82,12 @@ INLINE int to_client(Skb skb, __u32 veth) {
       return drop(DROP_BACKEND_REFUSED);
   }
   __u32 ingress_ifindex = flow->ingress_ifindex;
+  bool is_stale = refuses_reuse(&segment, flow);
   rewrite(skb, &segment, &front, false);
   flow_key_swap(&segment.key, &front);
   flow_track(&segment, flow, false);
+  // The flow is closed now, so the client's retransmitted SYN opens a new one.
+  if (is_stale) return drop(DROP_BACKEND_REFUSED);
   return ingress_ifindex ? to_external_dev(skb, veth, ingress_ifindex) : CONTINUE;
 }
 

@@ -302,6 +302,15 @@ INLINE void track_syn(const struct segment* segment, struct flow* flow, bool is_
   flow_report(&segment->key, flow, EVENT_ACCEPTED);
 }
 
+/**
+ * Whether the backend refuses a SYN with which an outside client has reused the ports of an established flow. The old
+ * connection is gone then, and the flow would lead every further SYN to the same refusal.
+ */
+INLINE bool refuses_reuse(const struct segment* segment, const struct flow* flow) {
+  return (segment->header.flags & TCP_RST) && !segment->header.sequence &&
+         (flow->fin_up & END_SYN) && flow->ingress_ifindex && !is_udp(segment);
+}
+
 /** Tracks a TCP segment's sequence numbers and flags. @returns The event that establishes or closes the flow, or 0. */
 INLINE __u32 track_tcp(const struct segment* segment, struct flow* flow, bool is_up) {
   __u32 sequence = be32(segment->header.sequence);
@@ -312,6 +321,7 @@ INLINE __u32 track_tcp(const struct segment* segment, struct flow* flow, bool is
   __u16* peer_ends = is_up ? &flow->fin_down : &flow->fin_up;
   if (segment->header.flags & TCP_RST) {
     if (flow->state == FLOW_CLOSED) return 0;
+    if (!is_up && refuses_reuse(segment, flow)) return EVENT_CLOSED;
     if (flow->state != FLOW_OPENING && !is_next(sequence, *next, *ends)) return 0;
     if (flow->state == FLOW_ESTABLISHED) *ends |= END_RESET;
     if (is_up || is_refusal(segment)) return EVENT_CLIENT_RESET;
@@ -326,6 +336,7 @@ INLINE __u32 track_tcp(const struct segment* segment, struct flow* flow, bool is
       !is_near(acknowledgment, *peer_next))
     return 0;
   *ends = (*ends & ~END_SYN) | is_fin_in_order(segment, *next);
+  if (!is_up && acknowledges_more(segment, *peer_next)) *peer_next = acknowledgment;
   if (flow->state != FLOW_ACCEPTED) *peer_ends |= acknowledges_fin(segment, *peer_next);
   __u32 bytes = advance(segment, next);
   *(is_up ? &flow->bytes_up : &flow->bytes_down) += bytes;

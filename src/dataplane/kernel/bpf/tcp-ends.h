@@ -28,6 +28,15 @@ INLINE bool acknowledges_fin(const struct segment* segment, __u32 next) {
   return be32(segment->header.acknowledgment) == next + 1;
 }
 
+/**
+ * Whether a backend acknowledges data that `next` has missed. While the last ACK of a handshake moves a connection's
+ * entry to another map, a second CPU may record the first request in the old one. The client's FIN would then never
+ * be in order, and the entry would outlive its connection.
+ */
+INLINE bool acknowledges_more(const struct segment* segment, __u32 next) {
+  return (__s32)(be32(segment->header.acknowledgment) - next) > 1;
+}
+
 /** Moves `next` past the segment's data. @returns The number of new bytes. */
 INLINE __u32 advance(const struct segment* segment, __u32* next) {
   __s32 bytes = be32(segment->header.sequence) + segment->payload - *next;

@@ -270,6 +270,35 @@ t.test(
   },
 );
 
+// A second CPU may record a request in the entry that the first one is moving. These tests omit the request instead.
+t.test('a flow ends even if its first request was not recorded', { skip }, async (t) => {
+  const rig = rigOf(t, [2]);
+  const { up, down } = rig.connect(5000);
+  down({ flags: FIN | ACK, sequence: 500, acknowledgment: 150 });
+  t.equal(rig.activeOf(2), 1);
+  up({ flags: FIN | ACK, sequence: 150, acknowledgment: 501 });
+  t.same([rig.activeOf(2), rig.programs.maps.flows.entries().length], [0, 0]);
+});
+
+t.test('so does a return path', { skip }, async (t) => {
+  const rig = new FlowRig(t, CONSTANTS.IS_INGRESS);
+  const enter = (node: number, more: object) =>
+    rig.pass(
+      frameOf({ from: 50, to: CLIENT, ports: [1, 80], ...more }).fill(mac(macOf(node)), 6, 12),
+    )[5];
+  const answer = (more: object) =>
+    rig.pass(
+      frameOf({ from: CLIENT, to: 50, ports: [80, 1], ...more }).fill(mac(macOf(VIP)), 0, 6),
+    );
+  enter(2, { flags: SYN, sequence: 99 });
+  answer({ flags: SYN | ACK, sequence: 499, acknowledgment: 100 });
+  enter(2, { flags: ACK, sequence: 100, acknowledgment: 500 });
+  answer({ flags: FIN | ACK, sequence: 500, acknowledgment: 150 });
+  t.equal(enter(3, { flags: SYN }), 3, 'another node is refused while the connection is open');
+  enter(2, { flags: FIN | ACK, sequence: 150, acknowledgment: 501 });
+  t.equal(enter(3, { flags: SYN }), CLIENT);
+});
+
 t.test('a direct connection may have the port of a flow to a VIP', { skip }, async (t) => {
   for (const hasAgent of [true, false]) {
     const rig = rigOf(t, [2]);

@@ -1,4 +1,5 @@
 // The programs continue while the data process is starved of CPU or being replaced, so its orders may be out of date.
+// So may a flow itself, if its connection has ended unseen.
 
 import t, { type Test } from 'tap';
 import {
@@ -170,3 +171,21 @@ for (const [name, open] of [
     t.strictSame(attemptOf(up(request)), attemptOf(sent));
   });
 }
+
+t.test('a stale flow does not refuse the next connection from its port', { skip }, async (t) => {
+  const { rig, first, up } = openPublished(t);
+  const { flows } = rig.programs.maps;
+  const sent = first(syn);
+  respond(rig, sent, synAck);
+  up(request);
+  const refusal = { flags: RST | ACK, sequence: 0, acknowledgment: 9000 };
+  t.not(respond(rig, sent, refusal).length, 0, 'without a SYN, a stray reset passes');
+  t.equal(flows.entries().length, 1, 'and leaves the flow');
+
+  const reuse = { flags: SYN, sequence: 8999 };
+  t.strictSame(attemptOf(up(reuse)), attemptOf(sent), 'the SYN follows the old flow');
+  t.equal(respond(rig, sent, refusal).length, 0, 'the client does not see the refusal');
+  t.equal(flows.entries().length, 0);
+  const other = first(reuse)[33];
+  t.strictSame([sent[33], other].sort(), [2, 3], 'its retransmission gets the next backend');
+});
