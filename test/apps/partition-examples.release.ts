@@ -30,7 +30,8 @@ async function runExample(t: Test, name: string, engine: TestEngine): Promise<Re
   const startMs = performance.now();
   const { code, stdout, stderr } = await run(
     [...shoalArgv, 'gameday', scenario, '--json', '--junit', junit, '--html', html],
-    { env: { SHOAL_BUILDER: `unix://${engine.socket}` }, timeoutMs: RUN_TIMEOUT_MS },
+    // With the lab in an owned directory, an interrupted test removes it too.
+    { env: { SHOAL_BUILDER: `unix://${engine.socket}`, TMPDIR: dir }, timeoutMs: RUN_TIMEOUT_MS },
   );
   t.comment(`${stderr}${name} took ${Math.round((performance.now() - startMs) / 1000)} s`);
   return {
