@@ -12,7 +12,7 @@ const MOUNT_ATTEMPTS_MAX = 3;
 
 const isOnTmpfs = (path: string): boolean => statfsSync(path).type === TMPFS_MAGIC;
 
-/** Compares devices, because the mount table also lists a mount that a private /run hides. */
+/** Whether `path` is on another device than its parent. The mount table would also list mounts that are hidden. */
 export const isMountPoint = (path: string): boolean =>
   attempt(() => statSync(path).dev !== statSync(dirname(path)).dev) === true;
 
