@@ -28,18 +28,6 @@ export const MEMORY_FLAGS = [YOUNG_GENERATION_FLAG, ...COMPILER_FLAGS] as const;
  */
 export const OLD_GENERATION_FLAG = '--heap-growing-percent=30';
 
-/**
- * V8's memory reducer collects each heap two or three times in a row when a thread becomes idle, as all do after their
- * start. The first collection frees nearly everything. V8 prints an error for a flag that it does not know.
- */
-function chooseReducerFlags() {
-  if (IS_NODE_20)
-    return { tuned: ['--memory-reducer-single-gc'], default: ['--no-memory-reducer-single-gc'] };
-  if (['12.', '13.', '14.'].includes(process.versions.v8.slice(0, 3)))
-    return { tuned: ['--memory-reducer-gc-count=1'], default: ['--memory-reducer-gc-count=2'] };
-  return { tuned: [], default: [] };
-}
-
 let limitBytes: number | undefined;
 
 function readLimitBytes(): number {
@@ -60,6 +48,9 @@ const setFlags = (...flags: string[]) =>
 /**
  * V8 accepts the compiled code that Node has for its own modules only under the default flags. So these apply while such
  * a module loads, and from the creation of a thread until its launcher runs (ADR 25).
+ *
+ * Flags are shared by all threads, which may be collecting. So never switch a flag that V8 expects to stay constant, such
+ * as those of the memory reducer: a failed check aborts the process.
  */
 export function setV8Flags(kind: 'tuned' | 'default'): void {
   // The main thread's heap has its size by now, and other threads have their `resourceLimits`.
@@ -70,7 +61,6 @@ export function setV8Flags(kind: 'tuned' | 'default'): void {
   flags.push(`--${kind === 'tuned' ? 'no-' : ''}concurrent-array-buffer-sweeping`);
   // With this factor the young generation keeps its first size.
   if (isMemoryTight()) flags.push('--semi-space-growth-factor=1');
-  else flags.push(...chooseReducerFlags()[kind]);
   if (kind === 'tuned' || isMemoryTight()) flags.push(...COMPILER_FLAGS);
   else if (COMPILER_FLAGS.length > 0) flags.push('--interrupt-budget=67584');
   setFlags(...flags);

@@ -1,3 +1,6 @@
+import { spawnSync } from 'node:child_process';
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { cachedDataVersionTag, getHeapCodeStatistics } from 'node:v8';
 import t from 'tap';
 import {
@@ -5,6 +8,7 @@ import {
   getCollector,
   setV8Flags,
 } from '../../../src/base/io/memory-settings.js';
+import { packageRoot } from '../../../src/base/io/package-root.js';
 
 const FUNCTIONS = 5000;
 
@@ -32,4 +36,25 @@ t.test('on a small host, a thread drops the bytecode of its start', async (t) =>
   t.ok(freedBytes > FUNCTIONS * 50, `${freedBytes} bytes`);
   t.ok(callAll(), 'the functions are compiled again');
   t.equal(cachedDataVersionTag(), tag, 'a code cache that is written now fits the next start');
+});
+
+t.test('the flags can be switched while idle threads shrink their heaps', async (t) => {
+  const THREADS = 8;
+  const settings = pathToFileURL(join(packageRoot(), 'dist/src/base/io/memory-settings.js'));
+  const thread = `
+    globalThis.kept = Array.from({ length: 2e5 }, (_, i) => [i]);
+    setTimeout(() => {}, 3000);`;
+  const program = `import('${settings}').then(({ setV8Flags }) => {
+    const { Worker } = require('node:worker_threads');
+    let turns = 0;
+    setInterval(() => setV8Flags(++turns % 2 ? 'default' : 'tuned'), 3).unref();
+    for (let i = 0; i < ${THREADS}; i++) new Worker(${JSON.stringify(thread)}, { eval: true });
+  })`;
+  // With these flags, the memory reducer starts at once instead of after 8 idle seconds.
+  const flags = ['--trace-gc', '--optimize-for-size', '--gc-memory-reducer-start-delay-ms=100'];
+  const { status, stdout, stderr } = spawnSync(process.execPath, [...flags, '-e', program], {
+    encoding: 'utf8',
+  });
+  t.strictSame([status, stderr], [0, '']);
+  t.match(stdout, /Mark-Compact \(reduce\)/);
 });
