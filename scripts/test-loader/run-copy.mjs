@@ -10,10 +10,10 @@ process.on('exit', () => {
 });
 // Subprocesses run the bundle, whose coverage is not reported, and counting would only slow them down.
 delete process.env['NODE_V8_COVERAGE'];
-// A listener leak fails the test: tap reports the exception, with the stack that added the listener.
+// A listener leak or a timer's invalid delay fails the test: tap reports the exception, with the stack that caused it.
 if (/\.(test|release)\.ts$/.test(process.argv[1] ?? ''))
   process.on('warning', (warning) => {
-    if (warning.name === 'MaxListenersExceededWarning') throw warning;
+    if (/^(MaxListenersExceeded|Timeout\w+)Warning$/.test(warning.name)) throw warning;
   });
 const url = pathToFileURL(copy).href;
 if (process.execArgv.includes('--experimental-vm-modules')) {

@@ -20,7 +20,7 @@ export function waitUntil(
       resolve(result);
     };
     const giveUp = () => settle(false);
-    const timer = typeof limit === 'number' ? setTimeout(giveUp, limit) : undefined;
+    const timer = typeof limit === 'number' ? setTimeout(giveUp, Math.max(0, limit)) : undefined;
     signal?.addEventListener('abort', giveUp);
     const stop = on(() => isDone() && settle(true));
   });

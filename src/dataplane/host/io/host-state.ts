@@ -300,10 +300,11 @@ export class HostState {
     if (!this.#isWatching || atMs >= this.#timerAtMs) return;
     clearTimeout(this.#timer);
     this.#timerAtMs = atMs;
+    const delayMs = Math.max(0, atMs - performance.now());
     this.#timer = setTimeout(() => {
       this.#timerAtMs = Number.POSITIVE_INFINITY;
       void this.#reconcile();
-    }, atMs - performance.now()).unref();
+    }, delayMs).unref();
   }
 
   /** Resolves after a reconciliation that began after the call. */

@@ -105,7 +105,7 @@ export function findObstacle(overview: Overview, ignoresWarnings: boolean): stri
 /** @returns The last overview, if the agent gave one, and what was still wrong at the time limit. */
 async function waitForHealth(flags: StatusFlags, timeoutMs: number): Promise<Waited> {
   const deadlineMs = performance.now() + timeoutMs;
-  const leftMs = () => deadlineMs - performance.now();
+  const leftMs = () => Math.max(0, deadlineMs - performance.now());
   for (let reported: string | undefined; ; await delay(Math.min(POLL_MS, leftMs()))) {
     const answerMs = Math.round(Math.min(ANSWER_MS_MAX, Math.max(leftMs(), 3 * POLL_MS)));
     const result = await readOverview(createAgentClient(flags, answerMs)).then(
