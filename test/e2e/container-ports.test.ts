@@ -1,6 +1,7 @@
 // @covers src/agent/api/container-interfaces.ts src/agent/network
 import t from 'tap';
 import { importImage } from '../support/image.js';
+import { findPortableNode } from '../support/portable-node.js';
 import { skipUnless } from '../support/prerequisites.js';
 import { until } from '../support/until.js';
 import { connectIn, GREETER } from './support/flow-clients.js';
@@ -21,7 +22,7 @@ t.test(
       engine: 'docker',
       machineEngine: 'none',
     });
-    importImage([lab.lab.engine('node1').socket], IMAGE, { programs: [process.execPath] });
+    importImage([lab.lab.engine('node1').socket], IMAGE, { programs: [findPortableNode()] });
     const docker = (line: string, ...more: string[]) =>
       lab.dockerMust('node1', ...line.split(' '), ...more);
     const run = (name: string, port: number, script = GREETER) =>

@@ -11,12 +11,14 @@ export const FIRST_SUBORDINATE_ID = 700_000;
 const TIMEOUT_MS = 240_000;
 
 /**
- * The checkout and Node may be in root's home, so they are mounted under /mnt. The home directory has a space in its
- * name, and the machine has an agent configuration that only root can read.
+ * The checkout and Node may be in root's home, so they are mounted under /mnt, with the libraries that conda's Node
+ * finds beside itself. The home directory has a space in its name, and the machine has an agent configuration that only
+ * root can read.
  */
 const BOOT = `umask 022; mount -t tmpfs -o mode=755 stage "$0"; cd "$0"
-  mkdir shoal bin etc work 'my home'; chown ${USER_ID}:${USER_ID} 'my home'
+  mkdir shoal bin lib etc work 'my home'; chown ${USER_ID}:${USER_ID} 'my home'
   mount --rbind "$1" shoal; touch bin/node; mount --bind "$2" bin/node
+  [ ! -d "\${2%/*}/../lib" ] || mount --rbind "\${2%/*}/../lib" lib
   cd /; mount --rbind "$0" /mnt
   mount -t overlay -o lowerdir=/etc,upperdir=/mnt/etc,workdir=/mnt/work etc /etc
   echo 'tester:x:${USER_ID}:${USER_ID}::/mnt/my home:/bin/sh' >>/etc/passwd
