@@ -19,6 +19,8 @@ import { EVENT_TIMEOUT_MS } from './support/process.js';
 
 const skip = skipUnless('lab', 'docker', 'nft', 'bash');
 const [WEB, WEB6, MAIL, CLIENT] = ['10.213.0.100', 'fd00:213::100', '10.213.0.101', '10.213.0.200'];
+/** A host outside the swarm has it. It is not the client's, because a node that is cut off takes it, and misleads ARP caches. */
+const FOREIGN = '10.213.0.201';
 
 /**
  * It admits only the nodes' own ports and the published one, and drops segments of unknown connections. The agents'
@@ -42,9 +44,10 @@ t.test('a floating address serves its ports and survives its node', { skip }, as
   const lab = await TestLab.up(t, { nodes: 3, ipv6: true });
   for (const { name } of lab.lab.nodes) await inNode(lab, name, 'nft', FIREWALL);
   const client = await lab.addHost(t, `${CLIENT}/24`, 'fd00:213::200/64');
+  await lab.addHost(t, `${FOREIGN}/24`);
   const docker = (...args: readonly string[]) => lab.dockerMust('node1', ...args);
   await docker(...echoService('web', `${WEB}, ${WEB6}`, '--replicas', '0'));
-  await docker(...echoService('mail', `${MAIL},${CLIENT}`, '--mode', 'global'));
+  await docker(...echoService('mail', `${MAIL},${FOREIGN}`, '--mode', 'global'));
   const holders = new Set([await untilHolder(lab, WEB), await untilHolder(lab, WEB6)]);
   const { name: spare = '' } = lab.lab.nodes.find(({ name }) => !holders.has(name)) ?? {};
   const onSpare = ['--constraint-add', `node.hostname==${spare}`];
@@ -58,8 +61,8 @@ t.test('a floating address serves its ports and survives its node', { skip }, as
   const conflict = await until('the conflict is reported', EVENT_TIMEOUT_MS, async () =>
     (await readOverview(lab)).problems.find(({ code }) => code === 'address_conflict'),
   );
-  t.match(conflict.summary, /^no node can claim 10.213.0.200 of mail: the host with the MAC /);
-  t.strictSame(await findHolders(lab, CLIENT), [], 'no node takes the address of another host');
+  t.match(conflict.summary, /^no node can claim 10.213.0.201 of mail: the host with the MAC /);
+  t.strictSame(await findHolders(lab, FOREIGN), [], 'no node takes the address of another host');
 
   await t.test('a drain fails no connection', async (t) => {
     const loads = [await startLoad(t, client, WEB), await startLoad(t, client, WEB6)];
