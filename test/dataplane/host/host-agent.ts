@@ -15,6 +15,11 @@ import { netnsIdentity } from '../../../src/dataplane/io/index.js';
 import { REACH_RULES } from '../../../src/model/policy-rules.js';
 import { decodeUplinks, type UplinkReport } from '../../../src/model/uplinks.js';
 
+// The runner fails a test only on the warnings of the test's own process.
+process.on('warning', (warning) => {
+  if (/^Timeout\w+Warning$/.test(warning.name)) throw warning;
+});
+
 /**
  * What an agent does to its host, run inside the host's namespace: `DATA-DIR start|stay [PID…]` or `DATA-DIR leave`.
  * `stay` goes on repairing, and answers each line of input with the items, the problems and the log as JSON.
