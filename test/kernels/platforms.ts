@@ -1,6 +1,6 @@
 // What the guests of each architecture consist of, and which tests they run.
 import assert from 'node:assert/strict';
-import { cpSync } from 'node:fs';
+import { cpSync, existsSync, realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 // biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { ARCHITECTURES } from '../../scripts/package/architectures.mjs';
@@ -46,7 +46,11 @@ export const X64: Platform = {
     wg: 'wireguard-tools',
   },
   prepare() {
-    const node = process.execPath.startsWith('/usr/') ? [] : [dirname(process.execPath)];
+    // conda's Node finds its libraries in `../lib`.
+    const folders = [dirname(process.execPath), join(process.execPath, '../../lib')];
+    const node = folders.filter(
+      (path) => existsSync(path) && !realpathSync(path).startsWith('/usr/'),
+    );
     const board = {
       qemu: [
         ...['qemu-system-x86_64', '-cpu', 'Nehalem'],
