@@ -8,6 +8,7 @@ import { packageRoot } from '../../src/base/io/package-root.js';
 import { scratch } from '../e2e/support/lab.js';
 import type { Teardown } from '../e2e/support/process.js';
 import { buildRootfs } from '../support/image.js';
+import { findPortableNode } from '../support/portable-node.js';
 import { KERNELS_CACHE } from './machine.js';
 import { fetchKernel, fetchSystem } from './packages.js';
 import { X64 } from './platforms.js';
@@ -45,7 +46,7 @@ export const ROOTFS = '/opt/test/rootfs.tar';
 
 export async function bootEnforcing(t: Teardown): Promise<ShellGuest> {
   const tools = scratch(t);
-  cpSync(process.execPath, join(tools, 'node'));
+  cpSync(findPortableNode(), join(tools, 'node'));
   cpSync(buildRootfs({ programs: ['caddy', 'curl'] }), join(tools, 'rootfs.tar'));
   const trixie = openApt(join(KERNELS_CACHE, 'apt-amd64'), 'trixie');
   const system = fetchSystem(trixie, PACKAGES, KERNELS_CACHE);
