@@ -186,9 +186,10 @@ t.test('only a stalled gossip connection is replaced', { skip, timeout: 600_000 
   const { node } = await lab.status('a');
   await add(lab, 'partition m-a', { paths: 'direct', plane: 'gossip' });
   await lab.call('m', 'GET', '/shoal/v1/faults');
-  await until('a long backoff', PATH_TIMEOUT_MS, async () => {
+  // This is the wait of 6.4 s. Before the next one, an exchange may time out, and gossip closes the connection itself.
+  await until('a long backoff', { timeoutMs: PATH_TIMEOUT_MS, pollMs: 100 }, async () => {
     const table = await lab.on('m', 'cat', '/proc/net/tcp', '/proc/net/tcp6');
-    return parseRetransmitting(table).some(({ waitMs }) => waitMs > 10_000);
+    return parseRetransmitting(table).some(({ waitMs }) => waitMs > 4_000);
   });
   await heal(lab);
   const line = await until('the connection is replaced', PATH_TIMEOUT_MS, () =>
