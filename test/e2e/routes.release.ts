@@ -156,6 +156,9 @@ t.test('a default route follows its floating address', { ...options }, async (t)
   const { lab, partner, own, underlay, addNetwork, addTask } = routes;
   const [floating, api] = [underlay(4, 100), underlay(4, 200)];
   const wanted = `partner ${floating}`;
+  // A client leaves a suspect gateway only for one that has a route. Otherwise the move ends before the failover.
+  for (const node of ['node2', 'node3'])
+    await runIp(lab.lab.node(node).netns, [`route replace default via ${api}`]);
   await addNetwork('exit', [`0.0.0.0/0 via node2 node3 from ${floating}`, '::/0 via node2']);
   const ContainerSpec = {
     Image: 'host',
