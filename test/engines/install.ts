@@ -31,19 +31,24 @@ export const QUIET_PACE = { perSecond: 1, slowStartSeconds: 1, failingMsMax: 1 }
 export const bash = (script: string, env: Record<string, string> = {}) =>
   must(['bash', '-ec', script], { env: { NODE_OPTIONS: '', ...env }, timeoutMs: 900_000 });
 
+const BUILDER_PATH = '/usr/local/bin:/usr/bin';
+
 /** Writes a cache of npm that has koffi's binary, for a builder without a network. */
 async function fillNpmCache(folder: string): Promise<void> {
   const { koffi } = JSON.parse(
     readFileSync(join(packageRoot(), 'package.json'), 'utf8'),
   ).dependencies;
-  await bash(`cd ${folder}; npm pack --cache .npm @koromix/koffi-linux-x64@${koffi}`);
+  await bash(`cd ${folder}; npm pack --cache .npm @koromix/koffi-linux-x64@${koffi}`, {
+    NODE_EXTRA_CA_CERTS: process.env['SHOAL_TEST_NPM_CA'] ?? '',
+  });
 }
 
 /** The official image cannot be pulled here. This root has what the builder uses of it, from this machine. */
 async function importBuilderImage(t: Test, socket: string): Promise<void> {
   const folder = scratch(t);
   await fillNpmCache(folder);
-  const listed = await bash(`programs=$(which sh env tar gzip xargs mv g++ as ld strip node npm)
+  const listed =
+    await bash(`PATH=${BUILDER_PATH}; programs=$(which sh env tar gzip xargs mv g++ as ld strip node npm)
     dpkg -L gcc-12 g++-12 cpp-12 libgcc-12-dev libstdc++-12-dev libc6-dev linux-libc-dev libc6 binutils-x86-64-linux-gnu |
         grep -vE '/share/|/gconv|lto1|/cc1$|san\\.|lto-dump'
       echo "$programs"; find $(dirname $(realpath $(which npm)))/../
@@ -56,7 +61,7 @@ async function importBuilderImage(t: Test, socket: string): Promise<void> {
       files.add(resolve(realpathSync(dirname(path)), readlinkSync(path)));
   const paths = [...files].map((path) => join(realpathSync(dirname(path)), basename(path)));
   writeFileSync(join(folder, 'list'), [...new Set(paths)].join('\n'));
-  const settings = ['PATH=/usr/local/bin:/usr/bin', 'HOME=/root', 'npm_config_offline=true'];
+  const settings = [`PATH=${BUILDER_PATH}`, 'HOME=/root', 'npm_config_offline=true'];
   await bash(`cd ${folder}; mkdir -m 1777 tmp; mkdir root; mv .npm root
     tar -cPf - --transform 's|^/||S' -T list /bin /lib /lib64 tmp root |
       docker -H unix://${socket} import ${settings.map((one) => `-c 'ENV ${one}'`).join(' ')} - ${BUILDER_IMAGE}`);
