@@ -4,6 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { builtProgram } from '../../../src/base/io/package-root.js';
 import { quoteWords } from '../../../src/base/shell-words.js';
 import { progress } from '../../support/command-line.js';
+import { findPortableNode } from '../../support/portable-node.js';
 import { withTeardown } from '../../support/teardown.js';
 import { checkInvariants } from './checkers/index.js';
 import { Driver } from './driver.js';
@@ -45,7 +46,7 @@ export interface RunResult {
 
 /** The links get their rate limit last, which saves minutes. */
 async function setUp(world: World, operator: Operator, build: string, log: Log): Promise<void> {
-  const shoal = quoteWords([`${build}/bin/shoal`]);
+  const shoal = quoteWords([findPortableNode(), '--', `${build}/bin/shoal`]);
   const workers = NODES.filter((node) => siteOf(node) !== 'cloud');
   const add = (nodes: readonly string[]) =>
     `node add --advertise-addr eth0 ${nodes.map((node) => `root@${node}`).join(' ')}`;
