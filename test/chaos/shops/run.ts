@@ -48,8 +48,9 @@ export interface RunResult {
 async function setUp(world: World, operator: Operator, build: string, log: Log): Promise<void> {
   const shoal = quoteWords([findPortableNode(), '--', `${build}/bin/shoal`]);
   const workers = NODES.filter((node) => siteOf(node) !== 'cloud');
+  // An error quotes only one stream, and doctor's report is on the other.
   const add = (nodes: readonly string[]) =>
-    `node add --advertise-addr eth0 ${nodes.map((node) => `root@${node}`).join(' ')}`;
+    `node add --advertise-addr eth0 ${nodes.map((node) => `root@${node}`).join(' ')} 2>&1`;
   await pushFirstImages(world);
   log('commands', await world.onLaptop(`${shoal} ${add(MANAGERS)}`));
   log('commands', await world.onLaptop(`${shoal} -H ssh://root@${MANAGERS[0]} ${add(workers)}`));
