@@ -2,6 +2,8 @@ import t from 'tap';
 import { IS_SAMPLE } from '../support/seeds.js';
 import { FAULTS, runCase } from './shops/every-step.js';
 
+const DAY_MS = 86_400_000;
+
 for (const shape of ['global', 'replicated', 'pinned', 'start-first'] as const)
   for (const flaw of [undefined, 'crash', 'hang', 'missing'] as const)
     t.test(
@@ -15,6 +17,16 @@ for (const shape of ['global', 'replicated', 'pinned', 'start-first'] as const)
         }
       },
     );
+
+for (const clockStepMs of [3 * DAY_MS, -3 * DAY_MS])
+  t.test(`an update ends after a fault although the clock stepped ${clockStepMs} ms`, async (t) => {
+    for (const flaw of [undefined, 'crash'] as const)
+      for (const fault of ['cut', 'cut+reboot'] as const) {
+        let step = 0;
+        while (runCase({ shape: 'replicated', flaw, fault, step, clockStepMs })) step++;
+        t.ok(step >= 3, `${flaw ?? 'good'} version, ${fault} at ${step} steps`);
+      }
+  });
 
 t.test('at feature level 11 a dropped link strands the site', async (t) => {
   const stranded = { shape: 'global', flaw: undefined, fault: 'cut', step: 1, level: 11 } as const;

@@ -196,6 +196,28 @@ t.test('a time that is off by more than a second gives way to when it was seen',
   }
 });
 
+t.test('the start of a resumed task is translated anew', async (t) => {
+  const LATER_MS = NOW_MS + 60_000;
+  const skews = [0, 3_600_000, -3_600_000];
+  const startedAt = (runningAtMs: number) => buildTask(task('t@a running', { runningAtMs }));
+  for (const firstSkewMs of skews)
+    for (const secondSkewMs of skews)
+      for (const isRestartSeen of [true, false]) {
+        const times = newTimes();
+        const starting = buildTask('t@a starting');
+        const first = startedAt(NOW_MS + firstSkewMs);
+        const second = startedAt(LATER_MS + secondSkewMs);
+        times.observe({ table: 'task', before: starting, after: first }, NOW_MS);
+        if (isRestartSeen) {
+          times.observe({ table: 'task', before: first, after: starting }, LATER_MS);
+          t.equal(times.translateTask(starting).runningAtMs, starting.runningAtMs);
+        }
+        const before = isRestartSeen ? starting : first;
+        times.observe({ table: 'task', before, after: second }, LATER_MS);
+        t.equal(times.translateTask(second).runningAtMs, LATER_MS);
+      }
+});
+
 t.test('a correction applies only to the time that was wrong', async (t) => {
   const future = NOW_MS + 60_000;
   const sketch = {

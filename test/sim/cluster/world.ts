@@ -308,7 +308,7 @@ export class ClusterWorld {
           const statuses = reports.map(([taskId, status]) => ({ taskId, status }));
           this.#apply(
             [{ kind: 'task_status', nodeId: node.id, reports: statuses }],
-            this.time.nowMs + EPOCH_MS,
+            this.time.nowMs + EPOCH_MS + (this.stampStepMs ?? 0),
           );
           this.#message(node, () => {
             for (const [id, status] of reports)

@@ -15,6 +15,8 @@ export interface Case {
   /** The fault follows this many steps of the update on the site's node. */
   readonly step: number;
   readonly level?: number;
+  /** The managers' wall clocks step by this much before the update. The leader's own clock does not follow. */
+  readonly clockStepMs?: number;
 }
 
 /**
@@ -22,7 +24,10 @@ export interface Case {
  * @returns False if the update has fewer steps.
  * @throws Violation
  */
-export function runCase({ shape, flaw, fault, step, level }: Case, trace?: (line: string) => void) {
+export function runCase(
+  { shape, flaw, fault, step, level, clockStepMs }: Case,
+  trace?: (line: string) => void,
+) {
   const chain = new Chain(step, {
     sites: { paris: ['till'] },
     downloadMs: DOWNLOAD_MS,
@@ -34,6 +39,7 @@ export function runCase({ shape, flaw, fault, step, level }: Case, trace?: (line
   chain.deploy(siteService('shop', shape, 'node.labels.site==paris', 'rollback'));
   chain.expect('v1 serves', 2 * DOWNLOAD_MS, serves('v1'));
   chain.pass(10_000);
+  chain.world.stampStepMs = clockStepMs;
 
   const outage = new OutageClock(chain, () => node.listServing('shop').length === 0);
   node.onProcess = () => {

@@ -98,12 +98,15 @@ export class OwnTimes {
     if (ownMs !== undefined) this.#nodes.set(id, ownMs);
   }
 
+  /** The store clears or replaces the start time of a task that resumes, so each change needs a new translation. */
   #onTask(before: TaskObject | undefined, after: TaskObject, correct: Correction): void {
     for (const field of MILESTONES) {
       const atMs = after[field];
-      const ownMs = atMs !== undefined && before?.[field] === undefined ? correct(atMs) : undefined;
-      if (ownMs !== undefined)
-        this.#tasks.set(after.id, { ...this.#tasks.get(after.id), [field]: ownMs });
+      if (atMs === before?.[field]) continue;
+      const ownMs = atMs === undefined ? undefined : correct(atMs);
+      const { [field]: previousMs, ...others } = this.#tasks.get(after.id) ?? {};
+      if (ownMs !== undefined) this.#tasks.set(after.id, { ...others, [field]: ownMs });
+      else if (previousMs !== undefined) this.#tasks.set(after.id, others);
     }
   }
 
