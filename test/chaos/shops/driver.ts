@@ -56,14 +56,26 @@ export class Driver {
     const context = { world: this.#world, seen: this.#seen, operator: this.#operator };
     const operate = await findOperation(step.operation).prepare(context, step);
     await this.#operateUnderFaults(step, operate);
-    if (this.#operator.isBroken(service)) {
-      await this.#untilQuiet(service);
+    const isBroken = this.#operator.isBroken(service);
+    const hasLostPower = step.faults.some((name) => findFault(name).kind === 'power');
+    const mayHaveFailed = step.when === 'switch' && hasLostPower;
+    if (isBroken || mayHaveFailed) await this.#untilQuiet(service);
+    if (isBroken || (mayHaveFailed && (await this.#hasFailed(service)))) {
       await this.#audit(service);
       await this.#operator.deploy(this.#operator.findGood(service));
     }
     await this.untilServed();
     await this.#audit(service);
     await this.#readStores();
+  }
+
+  /**
+   * Returns whether the update has ended as a failure, as that of a working version does if a node reboots within the
+   * monitor period. A rollback that does not end is not excused.
+   */
+  async #hasFailed(service: ServiceName): Promise<boolean> {
+    const states = await this.#operator.readUpdateStates(service);
+    return states.some((state) => state === 'rollback_completed' || state === 'paused');
   }
 
   async #readStores(): Promise<void> {

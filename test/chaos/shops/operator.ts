@@ -178,6 +178,15 @@ export class Operator {
     return claims.map((claim) => ({ ...claim, fromMs, untilMs: Date.now() + CLAIM_MS }));
   }
 
+  /** Returns the state of the last update in each of a service's stacks. @throws Stuck */
+  async readUpdateStates(service: ServiceName): Promise<string[]> {
+    const names = listStacks(service).map(fullNameOf).join(' ');
+    const services: { UpdateStatus?: { State: string } }[] = JSON.parse(
+      await this.must(`shoal service inspect ${names}`),
+    );
+    return services.flatMap(({ UpdateStatus }) => UpdateStatus?.State ?? []);
+  }
+
   #listVersions(service: ServiceName): string[] {
     const own = this.#seen.releases.filter((release) => release.service === service);
     return [FIRST_VERSION, ...own.map(({ version }) => version)];
