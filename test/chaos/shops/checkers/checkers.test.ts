@@ -448,6 +448,22 @@ runCases('metered', checkMetered, [
   ['relayed downloads', story().meter([0, 0, 40, 100, 100]), /carried 100 packets/],
   ['a TCP tunnel', story().meter([0, 0], [0, 600_000]), /600000 bytes/],
   ['a detour after a reboot', story().meter([0, 40]).fault('power', 'berlin1', 0, 5), /40/],
+  ['records after a reboot', story().meter([0, 0], [0, 250_000]).fault('power', 'berlin1', 0, 5)],
+  [
+    'a TCP tunnel after a reboot',
+    story().meter([0, 0], [0, 600_000]).fault('power', 'berlin1', 0, 5),
+    /600000 bytes/,
+  ],
+  [
+    'records long after a reboot',
+    story().meter([0, 0, 0, 0], [0, 0, 0, 250_000]).fault('power', 'berlin1', 0, 5),
+    /250000 bytes/,
+  ],
+  [
+    'records after a reboot elsewhere',
+    story().meter([0, 0], [0, 250_000]).fault('power', 'paris1', 0, 5),
+    /250000 bytes/,
+  ],
   ['a detour without the LAN', story().meter([0, 40, 80]).withoutLan(0, 5)],
   ['a detour that lasts', story().meter([0, 40, 80, 120, 160, 200]).withoutLan(0, 5), /40 packets/],
 ]);

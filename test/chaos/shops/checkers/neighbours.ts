@@ -8,6 +8,9 @@ import { RECOVERY_MS_MAX, stopsTasks } from './outages.js';
 const PROBES_MAX = 4;
 /** Endpoint records need a small part of this, and the neighbours' downloads three times as much. */
 const TUNNEL_BYTES_PER_SECOND_MAX = 20_000;
+/** A node that has booted exchanges its records with every peer. The limit stays below the downloads' rate. */
+const BOOT_BYTES_PER_SECOND_MAX = 40_000;
+const BOOT_MS = 10_000;
 
 const isNeighbour = (name: NodeName) => NEIGHBOURS.some(({ node }) => node === name);
 
@@ -42,13 +45,18 @@ export function checkMetered({ meter, disturbances }: Observations): Finding[] {
   const excuses = disturbances
     .filter(({ lacksLan }) => lacksLan)
     .map(({ fromMs, untilMs }) => ({ fromMs, untilMs: untilMs + RECOVERY_MS_MAX }));
+  const boots = disturbances
+    .filter(({ kind, node }) => kind === 'power' && isNeighbour(node))
+    .map(({ untilMs }) => ({ fromMs: untilMs, untilMs: untilMs + BOOT_MS }));
   const leaks: (Period & { packets: number; bytes: number })[] = [];
   for (const [index, after] of meter.slice(1).entries()) {
     const before = meter[index] ?? after;
     const period = { fromMs: before.atMs, untilMs: after.atMs };
     const packets = after.markedPackets - before.markedPackets;
     const bytes = after.tunnelBytes - before.tunnelBytes;
-    const bytesMax = (TUNNEL_BYTES_PER_SECOND_MAX * (after.atMs - before.atMs)) / 1000;
+    const hasBooted = boots.some((one) => overlaps(one, period));
+    const rateMax = hasBooted ? BOOT_BYTES_PER_SECOND_MAX : TUNNEL_BYTES_PER_SECOND_MAX;
+    const bytesMax = (rateMax * (after.atMs - before.atMs)) / 1000;
     if (packets <= PROBES_MAX && bytes <= bytesMax) continue;
     if (excuses.some((one) => overlaps(one, period))) continue;
     const last = leaks.at(-1);
