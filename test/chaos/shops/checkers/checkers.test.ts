@@ -31,6 +31,14 @@ class Story {
     return this;
   }
 
+  /** The request that begins at `from` ends at `until`. */
+  slow(from: number, until: number): this {
+    const { requests } = this.seen;
+    const index = requests.findIndex(({ fromMs }) => fromMs === from * 1000);
+    requests[index] = { ...requests[index]!, untilMs: until * 1000 };
+    return this;
+  }
+
   release(service: ServiceName, fields: Partial<Release> = {}): this {
     const defaults = { version: 'v1', atMs: 5_000, brokenAt: [], action: 'rollback' } as const;
     this.seen.releases.push({ service, ...defaults, ...fields });
@@ -220,6 +228,15 @@ const stock = (phases: string) => story().client('stock', 'berlin2', phases);
 
 runCases('only a fault at the site itself explains an outage', checkService, [
   ['a node without power', paris('10:v0 80:- 9:v0b').fault('power', 'paris1', 10, 70)],
+  [
+    'a failure before the first answer has arrived',
+    paris('10:v0 11:- 0.5:v0b 0.5:- 9:v0b').fault('power', 'paris1', 10, 20).slow(21, 22),
+  ],
+  [
+    'a failure after a later request has overtaken the first',
+    paris('10:v0 11:- 1:v0b 0.5:- 9:v0b').fault('power', 'paris1', 10, 20).slow(21, 23),
+    /no restart/,
+  ],
   ['a node that stays down', paris('10:v0 200:-').fault('power', 'paris1', 10, 70), /00:01:40/],
   [
     'a second outage after the boot',

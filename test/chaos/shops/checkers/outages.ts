@@ -40,8 +40,10 @@ export function listExcuses(seen: Observations, probe: Probe): Period[] {
     if (siteOf(node) !== siteOf(probe.via)) return [];
     const detection = isBalanced ? [{ fromMs, untilMs: fromMs + LOST_HOST_MS }] : [];
     if (!listNeeded(probe, requests, fromMs).includes(node)) return detection;
-    // Once the probe is served again, the fault explains nothing more.
-    const servedMs = requests.find((one) => one.answer && one.fromMs > untilMs)?.fromMs ?? Infinity;
+    // The excuse ends when the first answer arrives. Its request may have waited for the node, like those that failed.
+    const servedMs = requests
+      .filter((one) => one.answer && one.fromMs > untilMs)
+      .reduce((first, one) => Math.min(first, one.untilMs), Infinity);
     return [...detection, { fromMs, untilMs: Math.min(servedMs, untilMs + RECOVERY_MS_MAX) }];
   });
 }
