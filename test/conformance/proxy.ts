@@ -16,6 +16,8 @@ import {
   refusal,
   warnings,
 } from '../support/ingress-lab.js';
+import { skipUnless } from '../support/prerequisites.js';
+import { run } from '../support/run.js';
 import { until } from '../support/until.js';
 
 const NAMES = ['127.0.0.2', '127.0.0.3', '127.0.0.4'] as const;
@@ -57,6 +59,19 @@ export function proxyConformance(t: Test, driver: OpenDriver): void {
       ] as const;
       socket.end('hello');
       t.equal(await readAll(socket), `${proxyHeader(protocol, 'tcp', ...ends).toString()}hello`);
+    }
+  });
+
+  t.test('keeps both connections alive with probes', { skip: skipUnless('ss') }, async (t) => {
+    const [published, target] = [await freePort(), await freePort()];
+    await backend(t, NAMES[0], target, (socket) => socket.pipe(socket));
+    openIngress(t, driver).update(inputs('tcp', published, target, [endpoint(NAMES[0])]));
+    const socket = await client(t, published);
+    socket.write('x');
+    await once(socket, 'data');
+    for (const filter of [`sport = :${published}`, `dport = :${target}`]) {
+      const isProbed = () => run('ss', '-tnoH', filter).includes('timer:(keepalive,');
+      await t.resolves(until(`${filter} has a keepalive timer`, 5_000, isProbed));
     }
   });
 

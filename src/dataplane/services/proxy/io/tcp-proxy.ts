@@ -266,7 +266,8 @@ class TcpFlow {
     const host = hasSeparateIpv6 && address6 !== undefined ? address6 : upstream.address;
     const socket = this.#openSocket(upstream, source, host);
     socket.setNoDelay(true);
-    socket.connect({ host, port, keepAlive: true, keepAliveInitialDelay: KEEPALIVE_MS });
+    socket.setKeepAlive(true, KEEPALIVE_MS);
+    socket.connect({ host, port });
     return socket;
   }
 
