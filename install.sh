@@ -72,7 +72,7 @@ stage_release() {
   [ -z "$file" ] || unpack "$file"
   # The Node of a package runs neither on macOS, nor with musl or an old glibc.
   if ! "$work/shoal/bin/node" --version >/dev/null 2>&1; then
-    has node || fail 'this system needs Node 20.19 or later: install it, and try again'
+    has node || fail 'the packaged Node does not run here: install libatomic if this is Linux with glibc, or else Node 26.10 or later, and try again'
     file=$(find_file 'shoal-[0-9A-Za-z.-]+\.tgz')
     [ -n "$file" ] || fail "$from has no release of Shoal: check the address"
     unpack "$file"
@@ -82,7 +82,7 @@ stage_release() {
 }
 
 stage_checkout() {
-  { has node && has npm; } || fail 'a checkout needs Node 20.19 or later with npm: install them, and try again'
+  { has node && has npm; } || fail 'a checkout needs Node 26.10 or later with npm: install them, and try again'
   node "$here/scripts/package/client.mjs" "$work/shoal"
 }
 

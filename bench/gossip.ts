@@ -88,7 +88,7 @@ const signal = interruption();
 async function settle(cluster: Cluster): Promise<void> {
   for (let sent = 0, inRow = 0; inRow < WARM_UP.inRow && sent < WARM_UP.max; sent++)
     inRow = Number.isNaN(await cluster.propagate()) ? 0 : inRow + 1;
-  for (let before = Number.POSITIVE_INFINITY; ; ) {
+  for (let before = Number.POSITIVE_INFINITY; ;) {
     const { bytesPerSecond } = await cluster.rest(seconds);
     if (bytesPerSecond >= 0.8 * before) return;
     before = bytesPerSecond;

@@ -1,13 +1,12 @@
 // Runs before anything else is loaded, also on versions of Node that cannot parse the program.
-export const NODE_MIN = /** @type {const} */ ([20, 19]);
+/** Early releases of 26 silently stop after the first frame of a zstd stream, which would corrupt image layers. */
+export const NODE_MIN = /** @type {const} */ ([26, 10]);
 
 export function checkNode() {
   const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);
-  // Node 21 and the first releases of 22 lack what 20 got later.
-  const isEarly = major === 21 || (major === 22 && minor < 3);
-  if (!isEarly && (major > NODE_MIN[0] || (major === NODE_MIN[0] && minor >= NODE_MIN[1]))) return;
+  if (major > NODE_MIN[0] || (major === NODE_MIN[0] && minor >= NODE_MIN[1])) return;
   console.error(
-    `shoal: Shoal needs Node ${isEarly ? '22.3' : NODE_MIN.join('.')} or newer, this is ${process.versions.node}`,
+    `shoal: Shoal needs Node ${NODE_MIN.join('.')} or newer, this is ${process.versions.node}: install it from https://nodejs.org, or use a package of Shoal that includes Node`,
   );
   process.exit(1);
 }

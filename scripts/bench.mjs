@@ -7,10 +7,9 @@ import { root, setup } from './setup.mjs';
 import { toolFolder } from './tool-paths.mjs';
 import { installTool, TOOLS } from './tools.mjs';
 
-const NODE = 'node-24';
 /** conda-forge's etcd is older than Debian 12's, and Debian 12's wireguard-go has no offloads. */
 const PEERS = { conda: [], unstable: ['etcd-server', 'wireguard-go'] };
-const NAMES = [NODE, 'docker-current', 'bench-peers'];
+const NAMES = ['docker-current', 'bench-peers'];
 
 function install() {
   try {
@@ -35,9 +34,8 @@ async function runBench(args) {
     );
   const found = wanted.filter((name) => !missing.includes(name));
   const binOf = (/** @type {string} */ name) => `${toolFolder(name)}/bin`;
-  const node = found.includes(NODE) ? join(binOf(NODE), 'node') : process.execPath;
   const PATH = [...found.map(binOf), process.env['PATH']].join(delimiter);
-  const child = spawn(node, [join(root, 'dist/main.js'), 'bench', ...args], {
+  const child = spawn(process.execPath, [join(root, 'dist/main.js'), 'bench', ...args], {
     env: { ...process.env, PATH },
     stdio: 'inherit',
   });

@@ -63,8 +63,6 @@ export const TOOLS = {
   ntfy: { conda: [], unstable: ['ntfy'], isForRelease: true },
   minio: { conda: ['minio-server==2025.01.20.14.49.07'] },
   mongodb: { conda: ['mongodb==8.3.7'], isForRelease: true },
-  'node-22': { conda: ['nodejs==22.22.3'], isForRelease: true },
-  'node-24': { conda: ['nodejs==24.16.0'], isForRelease: true },
   'node-26': { conda: ['nodejs==26.10.0'] },
 };
 

@@ -76,7 +76,7 @@ t.test('libp2p and its TCP transport: `_connect`, `server` and `maConn.socket`',
 
 t.test("yamux: `_newStream`, and a stream's state and window", async (t) => {
   const { b, connection } = await openPair(t);
-  const { promise, resolve } = get(Promise, 'withResolvers').call(Promise);
+  const { promise, resolve } = Promise.withResolvers<Stream>();
   await b.handle('/test/1', resolve);
   const stream = await connection.newStream('/test/1');
   const sender: Stream = await promise;

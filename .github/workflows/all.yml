@@ -17,7 +17,7 @@ jobs:
     runs-on: ubuntu-24.04
     container:
       # `npm run test:tools` needs Debian 12.
-      image: node:20-bookworm
+      image: node:26-bookworm
       # The labs create namespaces and load eBPF programs. Their daemons need an init process to reap them.
       # The engines' storage drivers cannot run on the container's own overlay file system, so /tmp is a volume.
       options: --privileged --init --cgroupns=host --volume /tmp

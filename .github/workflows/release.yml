@@ -15,7 +15,7 @@ jobs:
   build:
     runs-on: ubuntu-24.04
     # Binaries that are built on Debian 12 run on all supported distributions.
-    container: node:24-bookworm
+    container: node:26-bookworm
     timeout-minutes: 30
     steps:
       - uses: actions/checkout@v4

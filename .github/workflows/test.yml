@@ -13,7 +13,7 @@ permissions:
 jobs:
   check:
     runs-on: ubuntu-24.04
-    container: node:24-bookworm
+    container: node:26-bookworm
     timeout-minutes: 20
     steps:
       - uses: actions/checkout@v4
@@ -31,7 +31,7 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     container:
-      image: node:24-bookworm
+      image: node:26-bookworm
       # The labs create namespaces and load eBPF programs. Their daemons need an init process to reap them.
       options: --privileged --init --cgroupns=host
     timeout-minutes: 45

@@ -79,7 +79,7 @@ class KvClient {
     const tookMs: number[] = [];
     let failed = 0;
     const client = async () => {
-      for (let nowMs = performance.now(); nowMs < endMs; ) {
+      for (let nowMs = performance.now(); nowMs < endMs;) {
         const key = keyOf('key', Math.floor(Math.random() * KEYS));
         const done = await this.#put(member, key, value, WRITE_MS_MAX);
         const afterMs = performance.now();
@@ -126,7 +126,7 @@ class KvClient {
 
   async #keepWriting(index: number): Promise<void> {
     const value = textOf(VALUE_BYTES);
-    for (let turn = index; this.#watching; ) {
+    for (let turn = index; this.#watching;) {
       const done = await this.#put(
         this.#member(turn % this.#members.length),
         `gap-${index}`,

@@ -43,7 +43,7 @@ export class KvMachine implements StateMachine {
   restore(data: Uint8Array): void {
     this.#values = new Map();
     const bytes = Buffer.from(data.buffer, data.byteOffset, data.length);
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       const end = at + 4 + bytes.readUInt32BE(at);
       const rows = JSON.parse(bytes.toString('utf8', at + 4, end)) as [string, string][];
       for (const [key, value] of rows) this.#values.set(key, value);

@@ -3,7 +3,7 @@ import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { newId } from '../../src/base/io/ids.js';
-import { MEMORY_ENVIRONMENT, YOUNG_GENERATION_FLAG } from '../../src/base/io/memory-settings.js';
+import { MEMORY_ENVIRONMENT, MEMORY_FLAGS } from '../../src/base/io/memory-settings.js';
 import {
   createAuthority,
   initialCaState,
@@ -160,7 +160,7 @@ export class ShoalCluster implements Cluster {
   /** Applies the memory settings with which `bin/shoal` starts an agent, to either build. */
   #startMember(): Worker<MemberRequest> {
     const env = { ...process.env, ...MEMORY_ENVIRONMENT };
-    return new Worker('kv-member', [YOUNG_GENERATION_FLAG, ...this.#execArgv], this.#other, env);
+    return new Worker('kv-member', [...MEMORY_FLAGS, ...this.#execArgv], this.#other, env);
   }
 
   #opening(self: MemberInfo, founders: readonly MemberInfo[]): MemberRequest {

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { put, runTool } from './files.mjs';
 
 /** The image in src/tools/setup/supply.ts and the workflow of releases have this line of Node too. */
-export const NODE_MAJOR = 24;
+export const NODE_MAJOR = 26;
 const DOWNLOAD_MS_MAX = 1_800_000;
 
 /** @param {string} url */

@@ -1,6 +1,5 @@
-// Loads the JavaScript copy and the package bundles as `vm` modules, with V8's code cache. Node 20's own loader has no such
-// cache, and spends as long again on resolving and reading each of a test's hundreds of modules. It still loads all other
-// modules.
+// Loads the JavaScript copy and the package bundles as `vm` modules, with V8's code cache. Node's own loader spends much
+// of a test's start on resolving and reading its hundreds of modules. It still loads all other modules.
 
 // `import` would evaluate every lazy export of these modules.
 const { readFileSync, renameSync, writeFileSync } = process.getBuiltinModule('node:fs');

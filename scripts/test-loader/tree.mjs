@@ -1,5 +1,4 @@
-// A copy of the sources as JavaScript. Node loads it in half the time that it needs with loader hooks, which run on a
-// thread of their own.
+// A copy of the sources as JavaScript, so that a test does not strip the types of its modules again at each start.
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { bundleOf } from './packages.mjs';

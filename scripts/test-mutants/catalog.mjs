@@ -84,7 +84,7 @@ export async function instrument(sources) {
   const sourceOf = (/** @type {string} */ name) => /** @type {Source} */ (byName.get(name));
   const { files, mutants } = await new Instrumenter(SILENT_LOGGER).instrument(
     [...byName].map(([name, { code }]) => ({ name, content: code, mutate: true })),
-    { plugins: null, excludedMutations: EXCLUDED_OPERATORS, ignorers: [] },
+    { plugins: null, excludedMutations: EXCLUDED_OPERATORS, ignorers: [], legacyDecorators: false },
   );
   return {
     instrumented: files.map(({ name, content }) => ({ file: sourceOf(name).file, code: content })),

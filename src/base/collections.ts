@@ -37,7 +37,7 @@ export function addCount<Key>(counts: Map<Key, number>, key: Key, by = 1): numbe
 /** Adds `text` to a sorted list without duplicates, or removes it. @returns Whether the list changed. */
 export function setSorted(list: string[], text: string, isPresent: boolean): boolean {
   let low = 0;
-  for (let high = list.length; low < high; ) {
+  for (let high = list.length; low < high;) {
     const middle = (low + high) >>> 1;
     if ((list[middle] as string) < text) low = middle + 1;
     else high = middle;
@@ -129,14 +129,12 @@ export function chunks<Item>(items: readonly Item[], size: number): Item[][] {
   );
 }
 
-/** Like `Map.groupBy`, which Node 20 lacks. */
+/** `Map.groupBy`, with a type that says that no group is empty. */
 export function groupBy<Item, Key>(
   items: Iterable<Item>,
   keyOf: (item: Item) => Key,
 ): Map<Key, [Item, ...Item[]]> {
-  const groups = new Map<Key, Item[]>();
-  for (const item of items) entryOf(groups, keyOf(item), () => []).push(item);
-  return groups as Map<Key, [Item, ...Item[]]>;
+  return Map.groupBy(items, (item) => keyOf(item)) as Map<Key, [Item, ...Item[]]>;
 }
 
 type Defined<Fields> = { [Name in keyof Fields]?: Exclude<Fields[Name], undefined> };

@@ -28,7 +28,7 @@ export function splitFrames(frames: Uint8Array): Buffer[] {
   const view = viewOf(frames);
   const bytes = Buffer.from(frames.buffer, frames.byteOffset, frames.length);
   const bodies: Buffer[] = [];
-  for (let at = 0; at + FRAME_HEADER_BYTES <= bytes.length; ) {
+  for (let at = 0; at + FRAME_HEADER_BYTES <= bytes.length;) {
     const start = at + FRAME_HEADER_BYTES;
     at = start + view.getUint32(at);
     if (at <= bytes.length) bodies.push(bytes.subarray(start, at));

@@ -57,7 +57,7 @@ export function compilePattern(source: string, ignoreCase: boolean): Pattern | u
 function toRe2(source: string): string {
   let result = '';
   let isInClass = false;
-  for (let at = 0; at < source.length; ) {
+  for (let at = 0; at < source.length;) {
     const tokens: RegExp = !isInClass && source[at] === '[' ? CLASS_START : CHARACTER;
     tokens.lastIndex = at;
     const token: string = tokens.exec(source)?.[0] ?? '';

@@ -2,8 +2,7 @@ import { attempt } from './attempt.js';
 
 /** Text of a file that a person wrote, or the reason why it cannot be decoded. */
 export type DecodedText =
-  | { readonly text: string }
-  | { readonly error: string; readonly line?: number };
+  { readonly text: string } | { readonly error: string; readonly line?: number };
 
 /**
  * Decodes UTF-8, and UTF-16 with a byte order mark or recognisable by its zero bytes. Other encodings are ambiguous: they

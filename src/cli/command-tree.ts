@@ -69,7 +69,7 @@ export class ShoalCommand extends Command {
 
   override parseOptions(args: string[]): ParseOptionsResult {
     const operands: string[] = [];
-    for (let rest = args; ; ) {
+    for (let rest = args; ;) {
       const parsed = super.parseOptions(rest);
       operands.push(...parsed.operands);
       const [, long, on] = SWITCH.exec(parsed.unknown[0] ?? '') ?? [];

@@ -16,7 +16,7 @@ export async function changeEncryption(
 ): Promise<void> {
   let status = await client.call('POST', PATH, request);
   if (!request.required && request.networks.length === 0) return;
-  for (const endMs = performance.now() + WAIT_MS_MAX; status.pending.length > 0; ) {
+  for (const endMs = performance.now() + WAIT_MS_MAX; status.pending.length > 0;) {
     if (performance.now() > endMs)
       throw unfinished(
         `the switch to encryption is not complete, and continues in the background; ${status.pending.join('; ')}`,

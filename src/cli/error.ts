@@ -1,12 +1,7 @@
 import { AgentError } from '../base/error.js';
 
 export type SshFailure =
-  | 'no-ssh'
-  | 'unreachable'
-  | 'unknown-key'
-  | 'changed-key'
-  | 'refused'
-  | 'lost';
+  'no-ssh' | 'unreachable' | 'unknown-key' | 'changed-key' | 'refused' | 'lost';
 
 export type CliErrorDetail =
   | { readonly code: 'CLI_USAGE' }

@@ -45,7 +45,6 @@ import {
 import type { VipOutliers } from '../dataplane/services/index.js';
 import { type SavedFlows, ServiceVtep } from '../dataplane/services/vtep/index.js';
 import type { PortOutcomes } from '../model/outcomes.js';
-import { EagerOptimization } from './eager-optimization.js';
 import { FlowExport } from './flow-export.js';
 
 export interface DataplaneWorkerData {
@@ -162,8 +161,6 @@ const SLEEP_MS_MAX = 2000;
 const START_POLL_MS = 1;
 /** Probes and broadcasts stay below this rate, and a transfer of 25 Mbit/s reaches it. */
 const BUSY_DATAGRAMS = 2000;
-const FRAMES_READ = STATS_FIELDS.indexOf('portFramesRead');
-const FRAMES_WRITTEN = STATS_FIELDS.indexOf('portFramesWritten');
 const RECEIVED = STATS_FIELDS.indexOf('datagramsReceived');
 
 /**
@@ -299,9 +296,7 @@ function run(port: MessagePort, data: DataplaneWorkerData): void {
       report({ kind: 'busy' });
     } else if (seconds > 1) since = { atMs, received };
   };
-  const optimization = new EagerOptimization();
   const tick = () => {
-    optimization.update((ioCounters[FRAMES_READ] ?? 0) + (ioCounters[FRAMES_WRITTEN] ?? 0));
     watchRate();
     vtep.vips.tick();
     paths.tick();

@@ -9,7 +9,7 @@ const CLASSES = { SwarmError, SysError, PreflightError };
 export type ErrorFields =
   | { readonly class: keyof typeof CLASSES; readonly detail: unknown }
   /** The fields of Node's errors of system calls. */
-  | Pick<NodeJS.ErrnoException, 'code' | 'path' | 'syscall'>;
+  | { readonly [Name in 'code' | 'path' | 'syscall']?: string | undefined };
 
 export function encodeError(error: unknown): ErrorFields {
   for (const [name, known] of Object.entries(CLASSES))

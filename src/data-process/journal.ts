@@ -58,7 +58,7 @@ export class Journal {
 
   #append(value: unknown): void {
     const line = Buffer.from(`${JSON.stringify(value)}\n`);
-    for (let at = 0; at < line.length; )
+    for (let at = 0; at < line.length;)
       at += writeSync(this.#file, line, at, line.length - at, this.#bytes + at);
     this.#bytes += line.length;
   }

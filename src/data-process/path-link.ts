@@ -95,7 +95,7 @@ export class PathLink {
     const { dataplane } = this.#options;
     const endMs = performance.now() + GSO_CHECK_MS.max;
     dataplane.commandPaths({ kind: 'check-gso', peers });
-    for (let left = peers; left.length > 0 && performance.now() < endMs; ) {
+    for (let left = peers; left.length > 0 && performance.now() < endMs;) {
       await delay(GSO_CHECK_MS.poll);
       const checking = new Set(this.#isClosed ? [] : await dataplane.ask('gsoChecks'));
       left = left.filter((peer) => checking.has(peer));

@@ -270,7 +270,7 @@ export class DataProcess {
     if (settings.dataPathDriver === own.dataPathDriver && settings.io.udpPort === own.io.udpPort)
       return this.#start([...rows, ...given], async ({ dataplane }) => {
         flushCodeCache();
-        for (let copy = 0; copy < EARLY_COPIES; ) {
+        for (let copy = 0; copy < EARLY_COPIES;) {
           // Ignore a failure: a process of an older release lacks `savePackets`, and returns all its flow state from
           // `stopPackets`.
           const state = await predecessor.call('savePackets').catch(() => undefined);

@@ -58,14 +58,7 @@ import { isUplinkName } from './uplinks.js';
 
 /** What can have labels. Those of an `agent` are its node's engine labels; a `container` is a service's template. */
 export type LabelScope =
-  | 'service'
-  | 'container'
-  | 'node'
-  | 'agent'
-  | 'swarm'
-  | 'network'
-  | 'secret'
-  | 'config';
+  'service' | 'container' | 'node' | 'agent' | 'swarm' | 'network' | 'secret' | 'config';
 
 export interface Label<Value = unknown> {
   /** Where it has an effect. */

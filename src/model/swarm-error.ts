@@ -82,14 +82,7 @@ export type SwarmErrorDetail =
     };
 
 export type ObjectKind =
-  | 'node'
-  | 'network'
-  | 'attachment'
-  | 'service'
-  | 'task'
-  | 'secret'
-  | 'config'
-  | 'credential';
+  'node' | 'network' | 'attachment' | 'service' | 'task' | 'secret' | 'config' | 'credential';
 
 /** A rejected or failed swarm operation. Its `code` is part of the public API. */
 export class SwarmError extends AgentError<SwarmErrorDetail> {}

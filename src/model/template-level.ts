@@ -20,7 +20,7 @@ function isBasicAction(action: string): boolean {
 }
 
 export function usesFullSyntax(source: string): boolean {
-  for (let open = source.indexOf('{{'); open >= 0; ) {
+  for (let open = source.indexOf('{{'); open >= 0;) {
     const close = source.indexOf('}}', open + 2);
     if (close < 0 || !isBasicAction(source.slice(open + 2, close))) return true;
     open = source.indexOf('{{', close + 2);

@@ -186,25 +186,21 @@ t.test(
       { arbitrary: fc.constantFrom(...recorded), weight: 1 },
     );
     await fc.assert(
-      fc.asyncProperty(
-        start,
-        fc.array(mutation, { minLength: 1, maxLength: 3 }),
-        async (json, all) => {
-          const spec = await readValid(all.reduce(graft, json));
-          if (spec === undefined) return void counts.invalid++;
-          const found = [...checkHost(spec), ...checkSwarm(spec)];
-          const isAdmitted = await admitService(swarm, deployer(), spec, undefined).then(
-            () => true,
-            (error) => (error.code === 'API_FORBIDDEN' ? false : Promise.reject(error)),
-          );
-          counts[isAdmitted ? 'admitted' : 'refused']++;
-          if (isAdmitted && found.length > 0) throw new Error(`admitted with ${found}`);
-          // An admin may have created the spec.
-          if (found.some((one) => !OUTSIDE_TASKS.includes(one)) && mayEnter(spec))
-            throw new Error(`entered with ${found}`);
-          if (found.length === 1) caught.add(found.join());
-        },
-      ),
+      fc.property(start, fc.array(mutation, { minLength: 1, maxLength: 3 }), async (json, all) => {
+        const spec = await readValid(all.reduce(graft, json));
+        if (spec === undefined) return void counts.invalid++;
+        const found = [...checkHost(spec), ...checkSwarm(spec)];
+        const isAdmitted = await admitService(swarm, deployer(), spec, undefined).then(
+          () => true,
+          (error) => (error.code === 'API_FORBIDDEN' ? false : Promise.reject(error)),
+        );
+        counts[isAdmitted ? 'admitted' : 'refused']++;
+        if (isAdmitted && found.length > 0) throw new Error(`admitted with ${found}`);
+        // An admin may have created the spec.
+        if (found.some((one) => !OUTSIDE_TASKS.includes(one)) && mayEnter(spec))
+          throw new Error(`entered with ${found}`);
+        if (found.length === 1) caught.add(found.join());
+      }),
       { numRuns: 5_000 },
     );
     t.ok(counts.admitted > 500 && counts.refused > 500, JSON.stringify(counts));
@@ -258,7 +254,7 @@ t.test("no alias changes another stack's answers, except among short names", asy
   const counts = { refused: 0, shared: 0 };
   const foreign = fc.array(serviceOf(['blog', 'wiki', ''], [proxy, back]), { maxLength: 3 });
   await fc.assert(
-    fc.asyncProperty(foreign, serviceOf(['shop'], [proxy]), async (others, spec) => {
+    fc.property(foreign, serviceOf(['shop'], [proxy]), async (others, spec) => {
       const rows = others.map((one, at) => serviceObject(`s${at}` as never, one));
       shared.serviceObjects.splice(0, Infinity, ...rows);
       const refusal = await admitService(shared, deployer('network=proxy'), spec, undefined).catch(

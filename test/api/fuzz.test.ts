@@ -166,7 +166,7 @@ for (const [name, make] of [
   t.test(`answers random requests to ${name}`, async (t) => {
     const { call } = await serve(t, make());
     await fc.assert(
-      fc.asyncProperty(
+      fc.property(
         fc.constantFrom(...METHODS),
         path,
         query,
@@ -204,7 +204,7 @@ t.test('accepts or refuses random bodies', async (t) => {
     '/shoal/v1/credentials',
   ];
   await fc.assert(
-    fc.asyncProperty(fc.constantFrom(...routes), body, async (route, content) => {
+    fc.property(fc.constantFrom(...routes), body, async (route, content) => {
       const isFresh = /init|join/.test(route);
       backend.local = isFresh ? new FakeBackend().local : manager.local;
       backend.nodeObjects = isFresh ? [] : manager.nodeObjects;

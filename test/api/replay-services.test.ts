@@ -148,7 +148,7 @@ function countedTasks(services: readonly Json[]): TaskObject[] {
 /** Decodes the recorded frames. */
 function linesOf(bytes: Buffer) {
   const lines = [];
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const size = bytes.readUInt32BE(at + 4);
     const text = bytes.subarray(at + 8, at + 8 + size).toString();
     const [, stamp, details, data = ''] =

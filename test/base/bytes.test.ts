@@ -13,7 +13,7 @@ t.test('reads back what was written, of every type', async (t) => {
     }),
     fc.record({ type: fc.constant('varint' as const), value: fc.maxSafeNat() }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(part),
       fc.uint8Array(),

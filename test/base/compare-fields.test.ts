@@ -18,7 +18,7 @@ t.test('objects are equal if all fields are, except the ignored ones', async (t)
     },
   );
   const seen = new Set();
-  fc.assert(
+  await fc.assert(
     fc.property(object, object, (a, b) => {
       const expected = isDeepStrictEqual({ ...a, note: 0 }, { ...b, note: 0 });
       seen.add(expected);

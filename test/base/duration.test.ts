@@ -39,7 +39,7 @@ t.test('parses durations in the format of Go', async (t) => {
 t.test('a duration is the sum of its parts', async (t) => {
   const units = Object.entries({ ns: 1, us: 1e3, ms: 1e6, s: 1e9, m: 6e10, h: 36e11 });
   const parts = fc.array(fc.tuple(fc.nat(99), fc.constantFrom(...units)), { minLength: 1 });
-  for (const list of fc.sample(parts, { seed: 1, numRuns: 200 })) {
+  for (const list of await fc.sample(parts, { seed: 1, numRuns: 200 })) {
     const text = list.map(([count, [unit]]) => count + unit).join('');
     const wantNs = list.reduce((sum, [count, [, unitNs]]) => sum + count * unitNs, 0);
     t.equal(parseDurationNs(text), wantNs, text);

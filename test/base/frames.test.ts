@@ -15,7 +15,7 @@ t.test('a frame is a length and a body', async (t) => {
 });
 
 t.test('decodes frames split into arbitrary chunks', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(fc.uint8Array({ maxLength: 50 }), { maxLength: 8 }),
       fc.array(fc.integer({ min: 1, max: 20 }), { minLength: 1, maxLength: 40 }),
@@ -46,7 +46,7 @@ t.test('an oversized frame breaks the decoder', async (t) => {
 });
 
 t.test('never throws on received bytes', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.uint8Array({ maxLength: 50 }), { maxLength: 20 }), (chunks) => {
       const decoder = new FrameDecoder(64);
       for (const chunk of chunks) decoder.push(chunk);
@@ -59,7 +59,7 @@ t.test('never throws on received bytes', async (t) => {
 
 t.test('the aligner yields each frame as soon as the decoder does', async (t) => {
   const lists = fc.array(fc.uint8Array({ maxLength: 10 }));
-  fc.assert(
+  await fc.assert(
     fc.property(lists, fc.integer({ min: 1, max: 40 }), (bodies, step) => {
       const bytes = encodeFrames(bodies);
       const [aligner, decoder] = [new FrameAligner(10), new FrameDecoder(10)];

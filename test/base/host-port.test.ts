@@ -26,6 +26,6 @@ t.test('parseHostPort needs a port, and a host or its default', async (t) => {
 
 t.test('parses what it formats', async (t) => {
   const pairs = fc.tuple(fc.oneof(fc.ipV4(), fc.ipV6(), fc.domain()), fc.nat(65_535));
-  for (const [address, port] of fc.sample(pairs, { seed: 1, numRuns: 100 }))
+  for (const [address, port] of await fc.sample(pairs, { seed: 1, numRuns: 100 }))
     t.strictSame(parseHostPort(formatHostPort({ address, port })), { address, port }, address);
 });

@@ -32,7 +32,7 @@ t.test("accepts and matches what JavaScript's engine does", async (t) => {
   );
   const subjects = fc.array(text(CHARACTERS, 4), { minLength: 20, maxLength: 20 });
   let matches = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(sources, fc.boolean(), subjects, (source, ignoreCase, list) => {
       const [want, got] = [native(source, ignoreCase), compilePattern(source, ignoreCase)];
       if (want === undefined || got === undefined) return want === got;

@@ -9,8 +9,7 @@ type ObjectInput =
   | { readonly kind: 'read' }
   | { readonly kind: 'remove' };
 type RegisterInput =
-  | { readonly kind: 'read' }
-  | { readonly kind: 'swap'; readonly from: string; readonly to: string };
+  { readonly kind: 'read' } | { readonly kind: 'swap'; readonly from: string; readonly to: string };
 
 /** An object that is created at most once; its state is its data. */
 const OBJECT: Model<ObjectInput, string> = {

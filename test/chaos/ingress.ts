@@ -67,7 +67,7 @@ class Service {
     const endMs = performance.now() + this.#convergedMsMax;
     const filters = encodeURIComponent(JSON.stringify({ service: { web: true } }));
     let seen = '';
-    for (let calm = 0; calm < 2; ) {
+    for (let calm = 0; calm < 2;) {
       if (performance.now() > endMs) throw new Error(`the service does not converge: ${seen}`);
       await delay(200);
       const tasks = await this.#get<

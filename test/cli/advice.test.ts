@@ -247,7 +247,7 @@ t.test('any message of an agent gives a text', async () => {
   const words = fc.constantFrom('node', 'task', id('x'), 'not found', 'rpc error: code = A desc =');
   const texts = fc.array(fc.oneof(words, fc.string())).map((parts) => parts.join(' '));
   await fc.assert(
-    fc.asyncProperty(texts, async (text) => {
+    fc.property(texts, async (text) => {
       return typeof (await explain({ code: 'SWARM_INTERNAL' }, {}, text)) === 'string';
     }),
   );

@@ -89,7 +89,7 @@ t.test('completes a command that is added later', async (t) => {
 
 t.test('any line of bash is read without an error', async (t) => {
   const text = fc.string({ unit: fc.constantFrom(...'a =:\'"\\$#\n') });
-  fc.assert(
+  await fc.assert(
     fc.property(text, text, (start, word) => {
       readBashLine(`shoal ${start}${word}`, word)?.insertion(ODD);
     }),

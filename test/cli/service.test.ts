@@ -282,7 +282,7 @@ t.test('parses quoted fields and rejects malformed ones', async (t) => {
     ],
   );
   t.strictSame([...parseFields('"a=say ""hi"""', '')], [['a', 'say "hi"']]);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.string(), (text) => {
       try {
         return parseFields(text, '--x').length > 0;
@@ -309,7 +309,7 @@ t.test('demultiplexes logs split at any position', async (t) => {
   ] as const;
   const whole = Buffer.concat(lines.map(([stream, text]) => frame(stream, text)));
   await fc.assert(
-    fc.asyncProperty(fc.array(fc.nat(whole.length), { maxLength: 5 }), async (cuts) => {
+    fc.property(fc.array(fc.nat(whole.length), { maxLength: 5 }), async (cuts) => {
       const got: (readonly [number, string])[] = [];
       const sink = new LogDemultiplexer((stream, line) =>
         got.push([stream === 'stderr' ? 2 : 1, line.toString()]),

@@ -41,7 +41,7 @@ t.test('destinations become arguments of ssh', async (t) => {
 
 t.test('any text is refused, or is a destination that reads back', async (t) => {
   const parts = fc.constantFrom(...'a 1 - @ : :: [ ] / % $ ssh://'.split(' '), ' ', '\n');
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(parts, { maxLength: 7 }), (words) => {
       try {
         const text = formatDestination(parseDestination(words.join('')));

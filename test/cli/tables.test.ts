@@ -77,7 +77,7 @@ t.test('every table fits, and each row keeps all its words whole', async (t) => 
     });
     return isComplete && laidOut.flat().every((line) => measure(line) <= 80);
   });
-  t.doesNotThrow(() => fc.assert(fits));
+  await t.resolves(fc.assert(fits));
 });
 
 t.test('a list is rearranged only on a terminal', { skip: skipUnless('script') }, async (t) => {

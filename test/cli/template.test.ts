@@ -120,7 +120,7 @@ t.test('any template gives a text or a TemplateError', async (t) => {
     maxLength: 3,
   });
   let results = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(source, (parts) => {
       try {
         run(`{{$a := 1}}${parts.join('')}`);

@@ -524,7 +524,11 @@ function* upgradedNodes(state: ReadonlyState): Generator<CommandBody> {
   }
 }
 
-function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
+function* commandsOf(
+  state: ReadonlyState,
+  seed: number,
+  drawn: readonly Omit<Command, 'atMs'>[],
+): Generator<Command> {
   yield { ...clusterCreate(), atMs: 0 };
   if (level === 10 && seed % 2 === 0) for (const body of olderSite()) yield { ...body, atMs: 0 };
   if (level === 12 && seed % 2 === 0)
@@ -534,7 +538,7 @@ function* commandsOf(state: ReadonlyState, seed: number): Generator<Command> {
   if (level > 6) for (const body of pinnedReplicas(state)) yield { ...body, atMs: 0 };
   if (level > 6) for (const body of scheduledRuns(state)) yield { ...body, atMs: 0 };
   if (level > 8) for (const body of releases(state)) yield { ...body, atMs: 0, actor: ACTOR };
-  for (const [atMs, body] of fc.sample(anyCommand, { seed, numRuns: COMMANDS }).entries()) {
+  for (const [atMs, body] of drawn.entries()) {
     const command = { ...body, atMs, ...(level > 8 && atMs % 3 && { actor: ACTOR }) } as Command;
     if (levelRefusal(state, command) || JSON.stringify(command).includes('cluster_level')) continue;
     if (atMs % 4 === 0) yield command;
@@ -562,7 +566,9 @@ const Machine: typeof StoreMachine =
   level === 1
     ? (await import(join(buildReleased('0.1'), 'dist/machine.js'))).StoreMachine
     : StoreMachine;
-writeLogs(
-  level,
-  SEEDS.map((seed) => play(Machine, ({ state }) => commandsOf(state, level * 100 + seed))),
-);
+const logs = [];
+for (const seed of SEEDS.map((one) => level * 100 + one)) {
+  const drawn = await fc.sample(anyCommand, { seed, numRuns: COMMANDS });
+  logs.push(play(Machine, ({ state }) => commandsOf(state, seed, drawn)));
+}
+writeLogs(level, logs);

@@ -73,7 +73,7 @@ for (const host of ['127.0.0.1', '127.0.0.9', '::1'])
       for (const text of ['first', 'second', 'third']) {
         const meanwhile = () => new Promise((resolve) => task.send(text, resolve));
         const ingress = await replace({ meanwhile });
-        const [message, from] = (await received.next()).value;
+        const [message, from] = (await received.next()).value!;
         t.strictSame([String(message), from.address, from.port], [text, host, port]);
         client.send('ack', port, host);
         t.equal((await once(task, 'message'))[1].port, proxy.port, 'the source port is unchanged');

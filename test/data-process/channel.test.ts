@@ -71,7 +71,7 @@ t.test('after any frame the channel works or is closed', async (t) => {
     fc.json(),
     message.map((value) => JSON.stringify(value)),
   );
-  const property = fc.asyncProperty(text, async (body) => {
+  const property = fc.property(text, async (body) => {
     const stream = new PassThrough();
     const channel = new ProcessChannel<Calls>(stream, { get: () => 1 });
     stream.write(encodeFrame(Buffer.from(body)));

@@ -25,7 +25,7 @@ t.test('a writer that is killed within any write leaves the rows before or after
     };
     Object.assign(fs, { writeSync: cut });
     syncBuiltinESMExports();
-    for (let isAlive = true; isAlive; ) {
+    for (let isAlive = true; isAlive;) {
       const before = textOf(rows);
       const row = prng.chance(0.3) ? undefined : '\né'.repeat(prng.nextBelow(8000));
       const change: DataRowChange = { table: 'records', key: String(prng.nextBelow(4)), row };

@@ -72,5 +72,5 @@ t.test('malformed messages never throw', async (t) => {
   const { edge } = connect([]);
   const receive = (kind: number, rest: Uint8Array) =>
     edge.receive('x', Uint8Array.of(kind, ...rest));
-  t.doesNotThrow(() => fc.assert(fc.property(fc.constantFrom(16, 17), fc.uint8Array(), receive)));
+  await t.resolves(fc.assert(fc.property(fc.constantFrom(16, 17), fc.uint8Array(), receive)));
 });

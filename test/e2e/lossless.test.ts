@@ -203,7 +203,7 @@ t.test(
       const answers: Answer[] = [];
       const tasks = new Map(targets.map((text) => [text, new Set<string>()]));
       // Round-robin reaches all tasks in the first round, unless a port is busy.
-      for (let more = targets; more.length > 0 && answers.length < 3 * targets.length; ) {
+      for (let more = targets; more.length > 0 && answers.length < 3 * targets.length;) {
         const received = await ask(client.argv([process.execPath, '-e', ASK, ...more]));
         answers.push(...received);
         for (const [text, , answer] of received) tasks.get(text)?.add(answer.split(' ')[0] ?? '');

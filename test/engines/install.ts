@@ -69,11 +69,11 @@ async function importBuilderImage(t: Test, socket: string): Promise<void> {
 
 /** Stands in for nodejs.org. No Node for arm64 is at hand, so that archive has an empty program. */
 export async function writeNodeMirror(folder: string): Promise<void> {
-  await bash(`cd ${folder}; mkdir -p latest-v24.x node-v24.0.0-linux-{x64,arm64}/bin
-    cp ${findPortableNode()} node-v24.0.0-linux-x64/bin/node
-    echo 'int main() {}' | aarch64-linux-gnu-g++ -xc++ - -o node-v24.0.0-linux-arm64/bin/node
-    for build in node-*; do echo MIT >$build/LICENSE; tar -I 'gzip -1' -cf latest-v24.x/$build.tar.gz $build; done
-    cd latest-v24.x; sha256sum node-* >SHASUMS256.txt`);
+  await bash(`cd ${folder}; mkdir -p latest-v26.x node-v26.0.0-linux-{x64,arm64}/bin
+    cp ${findPortableNode()} node-v26.0.0-linux-x64/bin/node
+    echo 'int main() {}' | aarch64-linux-gnu-g++ -xc++ - -o node-v26.0.0-linux-arm64/bin/node
+    for build in node-*; do echo MIT >$build/LICENSE; tar -I 'gzip -1' -cf latest-v26.x/$build.tar.gz $build; done
+    cd latest-v26.x; sha256sum node-* >SHASUMS256.txt`);
 }
 
 /** Runs a script as a user without root, who owns the home folder and a bare copy of the repository in it. */

@@ -81,7 +81,7 @@ t.test('allows only listed clients, and none if the list is invalid', async (t) 
 t.test('matches CIDRs like ipaddr.js', async () => {
   const octets = fc.tuple(...Array.from({ length: 4 }, () => fc.integer({ min: 8, max: 11 })));
   const v4 = octets.map((each) => each.join('.'));
-  fc.assert(
+  await fc.assert(
     fc.property(v4, fc.integer({ min: 0, max: 32 }), v4, (net, bits, client) => {
       const want = ipaddr.IPv4.parse(client).match(ipaddr.IPv4.parse(net), bits);
       return admits(`${net}/${bits}`, client) === want;
@@ -90,7 +90,7 @@ t.test('matches CIDRs like ipaddr.js', async () => {
 });
 
 t.test('never throws', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.string(), (text) => {
       for (const name of ['allow-from', 'bind', 'rate', 'connections-max'])
         readAccess({ [`shoal.${name}`]: text });

@@ -60,7 +60,7 @@ t.test('reports each invalid label in one sentence', async (t) => {
 });
 
 t.test('never throws', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.string(), (text) => {
       for (const name of ['', '.port', '.path', '.status', '.interval', '.rise'])
         readCheck({ [`shoal.check${name}`]: text }, PORTS);

@@ -59,9 +59,8 @@ t.test('mutated routes give a printable error, or routes that round-trip', async
     fc.string({ unit: 'binary', maxLength: 3 }),
     fc.constantFrom('', ',', '%', '::', '/', ' from 192.0.2.1', ' via ', '\u001b'),
   );
-  const texts = fc
-    .sample(fc.tuple(route, fc.nat(60), noise), { seed: 1, numRuns: 1_000 })
-    .map(([text, at, added]) => text.slice(0, at) + added + text.slice(at));
+  const edits = await fc.sample(fc.tuple(route, fc.nat(60), noise), { seed: 1, numRuns: 1_000 });
+  const texts = edits.map(([text, at, added]) => text.slice(0, at) + added + text.slice(at));
   const results = texts.map(normalize);
   const valid = results.filter((text) => !text.startsWith('error'));
   t.ok(valid.length > 50 && valid.length < 950, 'both outcomes occur');

@@ -4,7 +4,7 @@ import { fc } from '../support/properties.js';
 
 t.test('spans stay few and sorted, and forget no due time', async (t) => {
   const anySpan = fc.tuple(fc.nat(10_000), fc.nat(50)).map(([at, ms]): RunSpan => [at, at + ms]);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(anySpan, { maxLength: 60, size: 'max' }), (added) => {
       const spans = added.reduce<RunSpan[]>(addSpan, []);
       const isSorted = spans.every(([fromMs], i) => fromMs > (spans[i - 1]?.[1] ?? -1));

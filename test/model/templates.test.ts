@@ -138,7 +138,7 @@ t.test('any template gives a string, or an error that reveals nothing', async (t
   const safe =
     /^(?:templates [\w ]+|(?:unknown field|invalid argument|syntax error or unknown function) \(hidden, line 1\))$/;
   let results = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(action, { minLength: 1, maxLength: 2 }), (actions) => {
       try {
         expand(actions.join(''));

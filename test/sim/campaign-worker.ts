@@ -28,4 +28,4 @@ for (let seed = from; seed <= to; seed += step) {
     await setImmediate();
   }
 }
-process.disconnect();
+process.disconnect?.();

@@ -138,7 +138,7 @@ export class CertificateWorld {
 
   async run(durationMs: number): Promise<void> {
     const endMs = this.nowMs + durationMs;
-    for (let busyTurns = 0; this.nowMs < endMs; ) {
+    for (let busyTurns = 0; this.nowMs < endMs;) {
       this.#leader ??= this.#elect();
       const delayMs = await this.#leader.turn().catch((error: unknown) => {
         if (!(error instanceof Death)) throw error;

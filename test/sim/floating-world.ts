@@ -121,7 +121,7 @@ export class FloatingWorld {
   /** Returns the hosts that a client's segment passes if none has its connection. */
   listChain(address: string): SimHost[] {
     const chain: SimHost[] = [];
-    for (let next = this.clientCache.get(address); chain.length <= this.hosts.length; ) {
+    for (let next = this.clientCache.get(address); chain.length <= this.hosts.length;) {
       const host = this.hosts.find(({ mac, isOnLink }) => mac === next && isOnLink);
       if (!host?.kernel.has(address)) break;
       chain.push(host);
@@ -132,7 +132,7 @@ export class FloatingWorld {
 
   /** @param onStep Called after each step, to check an invariant. */
   run(durationMs: number, onStep?: () => void): void {
-    for (const endMs = this.nowMs + durationMs; this.nowMs < endMs; ) {
+    for (const endMs = this.nowMs + durationMs; this.nowMs < endMs;) {
       this.nowMs += STEP_MS;
       const due = this.#inFlight.filter(({ atMs }) => atMs <= this.nowMs);
       this.#inFlight = this.#inFlight.filter(({ atMs }) => atMs > this.nowMs);

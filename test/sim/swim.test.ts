@@ -54,7 +54,7 @@ t.test('members that stall repeatedly cause no false failures of others', async 
     const startMs = world.nowMs;
     const stalling = ['n3', 'n23', 'n43'];
     for (const id of stalling) {
-      for (let atMs = startMs; atMs < startMs + 60_000; ) {
+      for (let atMs = startMs; atMs < startMs + 60_000;) {
         atMs += 2_000 + world.prng.nextFloat() * 3_000;
         const forMs = 2_000 + world.prng.nextFloat() * 6_000;
         world.at(atMs, () => world.stall(id, forMs));

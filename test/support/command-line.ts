@@ -73,7 +73,7 @@ export function interruption(): AbortSignal {
 
 /** Writes to standard output before an exit, which would drop what waits for a full pipe. */
 function writeWhole(text: string): void {
-  for (let rest = Buffer.from(text); rest.length > 0; )
+  for (let rest = Buffer.from(text); rest.length > 0;)
     try {
       rest = rest.subarray(writeSync(1, rest));
     } catch (error) {

@@ -135,7 +135,7 @@ export async function client(t: Test, port: number, host = '127.0.0.1'): Promise
 export function readAll(socket: Socket): Promise<string> {
   const chunks: Buffer[] = [];
   return new Promise((resolve, reject) => {
-    socket.on('data', (chunk) => chunks.push(chunk));
+    socket.on('data', (chunk: Buffer) => chunks.push(chunk));
     socket.once('end', () => resolve(Buffer.concat(chunks).toString()));
     socket.once('error', reject);
   });

@@ -4,13 +4,7 @@ import type { FileLayer, OpenMode, StorageFile } from '../../src/control/raft/io
 const SECTOR_BYTES = 512;
 
 export type FileOperation =
-  | 'open'
-  | 'write'
-  | 'sync'
-  | 'truncate'
-  | 'rename'
-  | 'remove'
-  | 'sync_folder';
+  'open' | 'write' | 'sync' | 'truncate' | 'rename' | 'remove' | 'sync_folder';
 
 /** File content as written, and as durable on disk. A power cut keeps any subset of the unsynced sectors. */
 class Inode {

@@ -86,7 +86,7 @@ async function runStream({ client, server, address }: Route, burstBytes: number)
 
 async function sendBursts(from: Socket, to: Socket, burstBytes: number): Promise<void> {
   const chunks: Buffer[] = [];
-  to.on('data', (chunk) => chunks.push(chunk));
+  to.on('data', (chunk: Buffer) => chunks.push(chunk));
   from.setNoDelay();
   for (let burst = 1; burst <= BURSTS; burst++) {
     const data = randomBytes(burstBytes);

@@ -213,7 +213,7 @@ function readConfigText(path: string): string {
   throw invalidConfig('config', `config file ${path}, line ${decoded.line ?? 1}: ${decoded.error}`);
 }
 
-/** Node 20 reports an offset, but no line. */
+/** Replaces the offset in the parser's message with the line. */
 function syntaxProblem(text: string, { message }: Error): string {
   if (text.trim() === '') return 'it is empty: write {} for the defaults';
   const located = message.replace(

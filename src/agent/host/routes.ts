@@ -42,7 +42,7 @@ export function readRouteTable(): string {
   let fd: number | undefined;
   try {
     fd = openSync('/proc/net/route', 'r');
-    for (let read = 1; read > 0 && text.length < TABLE_BYTES_MAX; ) {
+    for (let read = 1; read > 0 && text.length < TABLE_BYTES_MAX;) {
       read = readSync(fd, buffer);
       text += buffer.toString('latin1', 0, read);
     }

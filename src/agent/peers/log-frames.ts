@@ -82,7 +82,7 @@ export function logFrameReader(tasks: readonly string[]) {
     if (bytes === undefined) return undefined;
     const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
     const items: NodeLogItem[] = [];
-    for (let end = 0; end < bytes.length; ) {
+    for (let end = 0; end < bytes.length;) {
       const at = end + FRAME_HEADER_BYTES;
       end = at + view.getUint32(end);
       const kind = end - at < HEAD_BYTES ? undefined : KINDS[view.getUint8(at)];

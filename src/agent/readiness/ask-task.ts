@@ -97,7 +97,7 @@ function exchange(probe: TaskProbe, address: string, open: () => number, cookie 
         end({ answer: bytes[H2_SETTINGS.typeAt] === H2_SETTINGS.type ? 'accepted' : 'silent' }),
       );
     } else {
-      // `request` throws if the task has sent a cookie with a control character.
+      // `request` throws if the task has sent a cookie with a NUL character.
       const sent = attempt(() => requestHttp(socket, probe, address, cookie));
       if (sent === undefined) return fail();
       sent.on('error', fail);

@@ -104,7 +104,7 @@ export class Subscriptions {
 
   async #received(topic: string): Promise<void> {
     const { records, acknowledgements } = this.#options;
-    for (const endMs = performance.now() + JOIN_MS_MAX; performance.now() < endMs; ) {
+    for (const endMs = performance.now() + JOIN_MS_MAX; performance.now() < endMs;) {
       const missing = acknowledgements
         .peersOn([topic])
         .find((id) => records.version(topic, id) === undefined);

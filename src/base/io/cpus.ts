@@ -2,7 +2,7 @@ import { availableParallelism } from 'node:os';
 import { dirname, join } from 'node:path';
 import { readOrEmpty } from './read-or-empty.js';
 
-/** Returns how many processors this process can keep busy. Node 20 ignores the quotas of cgroups. */
+/** Returns how many processors this process can keep busy, given the quotas of its cgroup and all ancestors. */
 export function usableCpus(root = '/', processors = availableParallelism()): number {
   const read = (...path: string[]) => readOrEmpty(join(root, ...path)).trim();
   let usable = processors;

@@ -4,23 +4,14 @@ import type { EventEmitter } from 'node:events';
 /** Marks a process with these settings; limits glibc to one malloc arena. */
 export const MEMORY_ENVIRONMENT = { SHOAL_LEAN: '1', MALLOC_ARENA_MAX: '1' } as const;
 
-const IS_NODE_20 = process.versions.v8.startsWith('11.3.');
-
 /** Below this, a worker with ten tasks evicts the pages of Node's code faster than it can work. */
-export const MEMORY_MIB_MIN = IS_NODE_20 ? 128 : 160;
-
-/**
- * Optimizes a function after 15 times as much work as by default: compiling those that run only now and then took a tenth
- * of an agent's CPU time, and 5 MB. The option is specific to the V8 of Node 20.
- */
-export const COMPILER_FLAGS = IS_NODE_20 ? ['--interrupt-budget=1000000'] : [];
+export const MEMORY_MIB_MIN = 160;
 
 /**
  * By default V8's young generation grows to 48 MB per thread, and glibc keeps a malloc arena per thread: together a
  * quarter of the agent's memory. A young generation of 12 MB (three semi-spaces) causes no measurable slowdown.
  */
-export const YOUNG_GENERATION_FLAG = '--max-semi-space-size=4';
-export const MEMORY_FLAGS = [YOUNG_GENERATION_FLAG, ...COMPILER_FLAGS] as const;
+export const MEMORY_FLAGS = ['--max-semi-space-size=4'] as const;
 
 /**
  * On a large host, V8 lets the old generation grow to four times its live size between collections, and dead buffers
@@ -61,20 +52,9 @@ export function setV8Flags(kind: 'tuned' | 'default'): void {
   flags.push(`--${kind === 'tuned' ? 'no-' : ''}concurrent-array-buffer-sweeping`);
   // With this factor the young generation keeps its first size.
   if (isMemoryTight()) flags.push('--semi-space-growth-factor=1');
-  if (kind === 'tuned' || isMemoryTight()) flags.push(...COMPILER_FLAGS);
-  else if (COMPILER_FLAGS.length > 0) flags.push('--interrupt-budget=67584');
   setFlags(...flags);
 }
 
-/**
- * Makes V8 optimize functions much earlier, in all threads, until the next `setV8Flags`. A code cache that is written
- * meanwhile would be rejected at the next start.
- */
-export function optimizeEagerly(): void {
-  if (COMPILER_FLAGS.length > 0 && !isMemoryTight()) setFlags('--interrupt-budget=15000');
-}
-
-/** On Node 20 any argument selects a minor collection. */
 type Collector = (options?: { type: 'minor' } | { type: 'major'; flavor: 'last-resort' }) => void;
 let collector: Collector | undefined;
 
@@ -116,9 +96,8 @@ function compactHeap(): void {
     ? []
     : ['optimize-for-size', 'compact-on-every-full-gc', 'stress-flush-code'];
   setFlags(...flags.map((name) => `--${name}`));
-  // After any other kind, later versions keep the emptied pages in a pool, so compaction would add up to 30 MiB.
-  if (!IS_NODE_20) collect({ type: 'major', flavor: 'last-resort' });
-  else if (!isMemoryTight()) collect();
+  // After any other kind of collection V8 keeps the emptied pages in a pool, so compaction would add up to 30 MiB.
+  collect({ type: 'major', flavor: 'last-resort' });
   setFlags(...flags.map((name) => `--no-${name}`));
   // `--optimize-for-size` has set another flag, with which the next start would refuse a code cache.
   setV8Flags('tuned');

@@ -1,4 +1,4 @@
-import { Counter, collectDefaultMetrics, Gauge, Histogram, Registry } from 'prom-client';
+import { Counter, collectDefaultMetrics, Gauge, Histogram, Registry } from '@prometheus-io/client';
 
 export interface Sample {
   readonly labels?: Readonly<Record<string, string>>;
@@ -18,7 +18,7 @@ export interface MetricSource {
 }
 
 /**
- * prom-client samples the event loop lag with a timer that cannot be disabled. Its default of 10 ms caused a third
+ * The library samples the event loop lag with a timer that cannot be disabled. Its default of 10 ms caused a third
  * of the CPU time of an idle agent. The metrics made of the samples include the interval, so they are removed;
  * `nodejs_eventloop_lag_seconds` is measured at each scrape instead.
  */
@@ -44,25 +44,27 @@ export class Metrics {
     const { name, help } = source;
     const registers = [this.#registry];
     if (source.kind === 'histogram') {
-      // prom-client's histogram takes only single observations, so its output is replaced.
+      // The library's histogram takes only single observations, so its output is replaced.
       const list = () => [...source.read()].flatMap((sample) => listSeries(name, sample));
       Object.assign(new Histogram({ name, help, registers }), {
         getForPromString: async () => ({ name, help, type: 'histogram', values: list() }),
       });
       return;
     }
-    const metric: Gauge | Counter = new (source.kind === 'gauge' ? Gauge : Counter)({
-      name,
-      help,
-      labelNames,
-      registers,
-      collect: () => {
-        metric.reset();
-        for (const { labels = {}, value } of source.read())
-          if (metric instanceof Gauge) metric.set({ ...labels }, value);
-          else metric.inc({ ...labels }, value);
+    const metric: Gauge<string> | Counter<string> = new (source.kind === 'gauge' ? Gauge : Counter)(
+      {
+        name,
+        help,
+        labelNames,
+        registers,
+        collect: () => {
+          metric.reset();
+          for (const { labels = {}, value } of source.read())
+            if (metric instanceof Gauge) metric.set({ ...labels }, value);
+            else metric.inc({ ...labels }, value);
+        },
       },
-    });
+    );
   }
 
   /** Fetches values that sources cannot read synchronously. */

@@ -4,7 +4,7 @@
  * V8 starts a scavenge when its young generation is full, but a buffer's bytes lie outside the heap and hardly fill it.
  * They do count towards the limit of the old generation, which `OLD_GENERATION_FLAG` keeps near. A stream leaves several
  * dead copies of each chunk, so without this module it causes a full collection every few megabytes, at 100 times the cost
- * of a scavenge. Only Node 24 has a flag for scavenging earlier.
+ * of a scavenge.
  */
 import type { Readable } from 'node:stream';
 import { getCollector } from './memory-settings.js';

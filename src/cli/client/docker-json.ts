@@ -55,13 +55,7 @@ export type SwarmJson = StoredJson &
   Received<ReturnType<typeof clusterJson>, 'Spec' | 'JoinTokens' | 'Worker' | 'Manager'>;
 
 type InNode =
-  | 'Spec'
-  | 'Role'
-  | 'Availability'
-  | 'Description'
-  | 'Status'
-  | 'State'
-  | 'Reachability';
+  'Spec' | 'Role' | 'Availability' | 'Description' | 'Status' | 'State' | 'Reachability';
 export type NodeJson = StoredJson &
   Received<ReturnType<typeof nodeJson>, InNode | keyof PlatformJson>;
 

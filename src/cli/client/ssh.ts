@@ -64,6 +64,7 @@ export function joinSession({ stdin, stdout, kill }: SshSession): Duplex {
   // Node destroys a child's stdin at its exit, which can precede the last output. `Duplex.from` would then discard that output.
   const writable = new PassThrough();
   writable.pipe(stdin);
+  // @ts-expect-error Node documents such a pair of streams, but its types have only a pair of web streams.
   return Duplex.from({ readable: stdout, writable }).on('close', kill);
 }
 

@@ -6,6 +6,7 @@ import {
   constants,
   createServer,
   type Http2Session,
+  type ServerHttp2Stream,
 } from 'node:http2';
 import { Duplex, type Readable, type Writable } from 'node:stream';
 import { joinStreams } from '../../base/io/join-streams.js';
@@ -57,7 +58,7 @@ export function serveTunnel(
   explain: (error: NodeJS.ErrnoException) => Promise<string>,
 ): Promise<void> {
   const server = createServer(OPTIONS).on('session', widen);
-  server.on('stream', (stream) => {
+  server.on('stream', (stream: ServerHttp2Stream) => {
     const refuse = async (error: NodeJS.ErrnoException) => {
       const reason = encodeURI(await explain(error));
       if (stream.closed || stream.destroyed) return;

@@ -77,7 +77,7 @@ export class TaskFollower {
   /** Rejects when the service is removed or the credential revoked. An agent that restarts or has no quorum does not end the wait. */
   async watchService({ service }: ChosenTask): Promise<never> {
     // A manager that has just started may not know the service yet, so one answer is not enough.
-    for (let misses = 0; misses < 2; ) {
+    for (let misses = 0; misses < 2;) {
       await delay(REMOVAL_POLL_MS, undefined, { ref: false });
       const found = await this.#client
         .find(`/services/${encodeURIComponent(service)}`)

@@ -134,7 +134,7 @@ async function move(client: AgentClient, planned: PlannedMove): Promise<string |
     throw error;
   }
   const find = (id: string) => client.find(`/tasks/${id}`);
-  for (const deadlineMs = performance.now() + MOVE_MS_MAX; performance.now() < deadlineMs; ) {
+  for (const deadlineMs = performance.now() + MOVE_MS_MAX; performance.now() < deadlineMs;) {
     await delay(POLL_MS);
     const [original, successor] = await Promise.all([find(planned.taskId), find(successorId)]);
     if (successor?.DesiredState !== 'running') {

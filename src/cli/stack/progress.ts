@@ -32,13 +32,7 @@ export type Expected = 'update' | 'rollback' | 'completion';
  * returns. `still-down`: a rollback has completed without bringing the service back.
  */
 type Phase =
-  | 'awaits-agent'
-  | 'paused'
-  | 'rolling-back'
-  | 'rolled-back'
-  | 'still-down'
-  | 'open'
-  | 'converged';
+  'awaits-agent' | 'paused' | 'rolling-back' | 'rolled-back' | 'still-down' | 'open' | 'converged';
 
 /**
  * Counts the tasks that run or have completed.

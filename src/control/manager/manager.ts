@@ -731,7 +731,7 @@ export class Manager {
   /** Changes nothing. A large plan is computed in slices, so that heartbeats are not delayed. */
   async planRebalance(request: RebalanceRequest): Promise<RebalancePlan> {
     const steps = planRebalance(storeView(this.#state), request, this.group.nowMs());
-    for (let sliceEndMs = performance.now() + PLAN_SLICE_MS; ; ) {
+    for (let sliceEndMs = performance.now() + PLAN_SLICE_MS; ;) {
       const step = steps.next();
       if (step.done) return step.value;
       if (performance.now() < sliceEndMs) continue;

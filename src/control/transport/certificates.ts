@@ -77,7 +77,7 @@ function trustedIssuerOf(
 ): X509Certificate | undefined {
   const trusted = [...roots];
   let rest = intermediates.slice(0, INTERMEDIATES_MAX);
-  for (let found = true; found && rest.length > 0; ) {
+  for (let found = true; found && rest.length > 0;) {
     const [linked, others]: [X509Certificate[], X509Certificate[]] = [[], []];
     for (const one of rest) (issuerAmong(one, trusted) ? linked : others).push(one);
     trusted.push(...linked);

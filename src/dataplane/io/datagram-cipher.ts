@@ -22,10 +22,7 @@ import type { StatsCounter } from './stats.js';
 
 /** Drop reasons; each is also the name of a driver's counter. */
 type DecryptDrop =
-  | 'openTruncatedDrops'
-  | 'openUnknownKeyDrops'
-  | 'openBadTagDrops'
-  | 'openReplayedDrops';
+  'openTruncatedDrops' | 'openUnknownKeyDrops' | 'openBadTagDrops' | 'openReplayedDrops';
 
 export interface Decrypted {
   /** Index of the sending VTEP plus 1, as in `PacketBatch.rowVtep`. */

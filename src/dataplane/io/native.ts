@@ -214,7 +214,7 @@ export class NativePacketIo implements PacketIo {
     this.#finished ??= Buffer.allocUnsafeSlow(FINISHED_BYTES_MAX);
     const end = this.#native.finishOutput(this.#handle, out, this.#finished);
     const frames: Buffer[] = [];
-    for (let at = 0; at < end; ) {
+    for (let at = 0; at < end;) {
       const start = at + 4;
       at = start + this.#finished.readUInt32BE(at);
       frames.push(this.#finished.subarray(start, at));

@@ -107,8 +107,7 @@ const NODE_OBSTACLES = {
 export type KernelObstacle = keyof typeof NODE_OBSTACLES;
 
 export type PathChoice =
-  | { readonly path: 'kernel' }
-  | { readonly path: 'proxy'; readonly reason: string };
+  { readonly path: 'kernel' } | { readonly path: 'proxy'; readonly reason: string };
 
 /**
  * Returns which executor takes the new flows of a published port. The programs still leave single clients to the proxy.

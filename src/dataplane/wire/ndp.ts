@@ -73,7 +73,7 @@ export function hidesNdp(view: DataView, ipOffset: number, end: number): boolean
   if (view.getUint8(ipOffset + IPV6_HOP_LIMIT_OFFSET) !== NDP_HOP_LIMIT) return false;
   let next = view.getUint8(ipOffset + IPV6_NEXT_HEADER_OFFSET);
   // No extension header and no ICMPv6 message is shorter than a fragment header.
-  for (let at = ipOffset + IPV6_HEADER_BYTES; at + IPV6_FRAGMENT_BYTES <= end; ) {
+  for (let at = ipOffset + IPV6_HEADER_BYTES; at + IPV6_FRAGMENT_BYTES <= end;) {
     const header = next;
     const length = view.getUint8(at + 1);
     next = view.getUint8(at);

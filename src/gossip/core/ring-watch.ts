@@ -115,7 +115,7 @@ export class RingWatch {
     this.#ringVersion = table.ringVersion;
     this.#predecessor = table.neighborOf(this.#position, -1);
     this.#successors = [];
-    for (let position = this.#position; this.#successors.length < SUCCESSORS; ) {
+    for (let position = this.#position; this.#successors.length < SUCCESSORS;) {
       const next = table.neighborOf(position, 1);
       if (next === undefined || this.#successors.includes(next)) return;
       this.#successors.push(next);

@@ -26,7 +26,7 @@ export class RoundHop {
     this.request = request;
     this.#isKnown = new Uint8Array(tree.length);
     this.#unknownCount = tree.length;
-    for (let index = 1; index < tree.length; ) {
+    for (let index = 1; index < tree.length;) {
       const { id, size } = tree[index] as TreeMember;
       this.children.set(id, index);
       this.unheard.add(id);

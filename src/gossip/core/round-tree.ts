@@ -42,7 +42,7 @@ export class RoundTrees {
     const children = new Map<string, string[]>();
     const included = new Set([this.#self]);
     for (const target of request.targets)
-      for (let id = target; !included.has(id); ) {
+      for (let id = target; !included.has(id);) {
         const parent = parents.get(id) ?? this.#self;
         included.add(id);
         entryOf(children, parent, () => []).push(id);

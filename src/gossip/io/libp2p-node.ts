@@ -21,7 +21,7 @@ import {
   withSocketHooks,
 } from './libp2p-workarounds.js';
 
-/** Loads libp2p after the polyfill in `libp2p-workarounds.ts`. */
+/** Only a member of a swarm needs libp2p, so it is loaded on demand. */
 const modules = () => import('./libp2p-modules.js');
 
 /** The limit covers both directions. Records use up to 80 connections, and a hub has one with each member. */

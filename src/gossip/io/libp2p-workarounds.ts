@@ -1,5 +1,4 @@
-// Workarounds for libp2p. Import this module statically and libp2p dynamically, so that the polyfill is
-// installed first. test/library-internals.test.ts checks the internal members that this directory uses.
+// Workarounds for libp2p. test/library-internals.test.ts checks the internal members that this directory uses.
 
 import { EventEmitter, setMaxListeners } from 'node:events';
 import type { Server, Socket } from 'node:net';
@@ -14,21 +13,6 @@ import type {
 import type { Multiaddr } from '@multiformats/multiaddr';
 import { attempt } from '../../base/attempt.js';
 import { toError } from '../../base/error.js';
-
-/** `Promise.withResolvers` (ES2024), which libp2p needs at load time and Node 20 does not have. */
-function withResolvers(this: PromiseConstructor) {
-  const settlers = {};
-  const promise = new this((resolve, reject) => Object.assign(settlers, { resolve, reject }));
-  return { promise, ...settlers };
-}
-
-if (!('withResolvers' in Promise)) {
-  Object.defineProperty(Promise, 'withResolvers', {
-    value: withResolvers,
-    writable: true,
-    configurable: true,
-  });
-}
 
 const ignore = () => {};
 const NO_LOG: Logger = Object.assign(() => {}, {

@@ -125,11 +125,7 @@ export interface RoundChannelListener {
 }
 
 type ShellCounter =
-  | DeltaDrop
-  | ExchangeDrop
-  | 'gossip_topic_mismatch'
-  | 'publish_failed'
-  | 'round_malformed';
+  DeltaDrop | ExchangeDrop | 'gossip_topic_mismatch' | 'publish_failed' | 'round_malformed';
 
 /**
  * Runs {@link RecordCore} on libp2p over TCP: streams of `/shoal/round/1` and gossipsub carry deltas, and those of

@@ -16,8 +16,7 @@ export const findFleetRelease = (releases: readonly Numbered[], { number }: Numb
  * release, even if it was withdrawn.
  */
 export type ReturnGoal =
-  | { readonly before: number; readonly keeps?: number | undefined }
-  | { readonly to: number };
+  { readonly before: number; readonly keeps?: number | undefined } | { readonly to: number };
 
 /** Returns the instance's release for the goal. A site that never had `to`, or failed on it, returns to what it had before. */
 export function findReturnTarget<One extends Numbered>(

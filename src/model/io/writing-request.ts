@@ -9,19 +9,15 @@ export interface WritingRequest {
 }
 
 const storage = new AsyncLocalStorage<{ request?: WritingRequest }>();
-let running = 0;
 
 export const currentRequest = (): WritingRequest | undefined => storage.getStore()?.request;
 
 export async function runAsRequest<Result>(request: WritingRequest, serve: () => Result) {
   const store: { request?: WritingRequest } = { request };
-  running++;
   try {
     return await storage.run(store, serve);
   } finally {
     // Timers and sockets that the request has created keep its store.
     delete store.request;
-    // Before Node 24 an enabled storage slows down every promise of the process.
-    if (--running === 0) storage.disable();
   }
 }

@@ -16,13 +16,7 @@ import { isSuspended } from './switchover.js';
  * service.
  */
 export type BehindReason =
-  | 'waiting'
-  | 'preparing'
-  | 'switching'
-  | 'offline'
-  | 'node-paused'
-  | 'no-engine'
-  | 'rolled-back';
+  'waiting' | 'preparing' | 'switching' | 'offline' | 'node-paused' | 'no-engine' | 'rolled-back';
 
 export interface BehindReplica {
   /** The hostname of the node that has the outdated task. */

@@ -26,7 +26,7 @@ import {
 } from './package.js';
 
 /** The image has g++, Node from nodejs.org, and the C library of Debian 12. */
-export const BUILDER_IMAGE = 'docker.io/library/node:24-bookworm';
+export const BUILDER_IMAGE = 'docker.io/library/node:26-bookworm';
 const BUILDER = 'build-binaries.mjs';
 const STEP_MS_MAX = 3_600_000;
 

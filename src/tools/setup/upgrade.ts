@@ -84,7 +84,7 @@ export async function upgradeNodes(texts: readonly string[], flags: UpgradeFlags
   await rollout.stage(packages);
 
   // The leader may change meanwhile, so the order is decided again for each node.
-  for (const done: Host[] = []; ; ) {
+  for (const done: Host[] = []; ;) {
     const [next, ...left] = listLeft(await swarm.nodes(), done);
     if (next === undefined) break;
     progress.event(`${nodeName(next.node)}: upgrading`);

@@ -44,7 +44,7 @@ t.test('after any boots, a node returns to its interface', async (t) => {
         -1,
       ) === lease,
   );
-  t.doesNotThrow(() => fc.assert(property));
+  await t.resolves(fc.assert(property));
 });
 
 t.test('another interface stands in only where nobody chose', async (t) => {

@@ -55,7 +55,7 @@ t.test('the surroundings are the private sites that the host uses', async (t) =>
 });
 
 t.test('a damaged table yields only valid blocks', async (t) => {
-  const edits = fc.sample(fc.tuple(fc.nat(TABLE.length), fc.nat(9), fc.string()), {
+  const edits = await fc.sample(fc.tuple(fc.nat(TABLE.length), fc.nat(9), fc.string()), {
     seed: 1,
     numRuns: 2000,
   });

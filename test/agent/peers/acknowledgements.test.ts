@@ -87,10 +87,10 @@ t.test('decodes encoded facts, and nothing else', async () => {
     fc.record({ free: name }),
     fc.record({ has, free: name }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fact, (one) => JSON.stringify(decodeFact(encodeFact(one))) === JSON.stringify(one)),
   );
-  fc.assert(fc.property(fc.string(), (text) => decodeFact(text) !== null));
+  await fc.assert(fc.property(fc.string(), (text) => decodeFact(text) !== null));
 });
 
 t.test('confirms records once the packet thread has applied them', async (t) => {

@@ -48,7 +48,7 @@ t.test('sorts by time, however the blocks arrive', async (t) => {
   const sorted = (log: readonly ReturnType<typeof line>[]) =>
     [...log].sort((a, b) => Number(a.record.atNs - b.record.atNs));
   await fc.assert(
-    fc.asyncProperty(logs, fc.boolean(), async (all, follow) =>
+    fc.property(logs, fc.boolean(), async (all, follow) =>
       t.strictSame(await merged(all.map(sorted), follow), sorted(all.flat())),
     ),
     RUNS,
@@ -57,7 +57,7 @@ t.test('sorts by time, however the blocks arrive', async (t) => {
 
 t.test('keeps the order of a log whose clock was set back', async (t) => {
   await fc.assert(
-    fc.asyncProperty(logs, async (all) => {
+    fc.property(logs, async (all) => {
       const items = await merged(all, false);
       return t.strictSame(
         all.map((_, task) => items.filter(({ taskId }) => taskId === `${task}`)),

@@ -175,7 +175,7 @@ t.test('decodes log frames from chunks of any size', async (t) => {
       ),
     }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(item), fc.integer({ min: 1, max: 50 }), (items, step) => {
       const indexes = new Map(items.map(({ taskId }) => [taskId, Number(taskId)]));
       const frames = chunks(items, 3).flatMap((block) => [
@@ -191,7 +191,7 @@ t.test('decodes log frames from chunks of any size', async (t) => {
     }),
     { numRuns: fuzzRuns(60) },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array(), (bytes) => void logFrameReader(tasks)(bytes)),
     { numRuns: fuzzRuns(200) },
   );

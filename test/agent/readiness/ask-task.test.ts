@@ -107,7 +107,7 @@ t.test('redirects are followed within the route', async (t) => {
 });
 
 t.test('a cookie that cannot be sent back does not throw', async (t) => {
-  const text = 'HTTP/1.1 302 Found\r\nLocation: /\r\nSet-Cookie: a=\x01\r\n\r\n';
+  const text = 'HTTP/1.1 302 Found\r\nLocation: /\r\nSet-Cookie: a=\0\r\n\r\n';
   const server = createTcpServer((socket) =>
     socket.on('error', () => undefined).once('data', () => socket.end(text)),
   );

@@ -27,7 +27,7 @@ t.test('any label is read, and written back with the same meaning', async (t) =>
     const text = encodeUplinks(decodeUplinks(words.join('')));
     return encodeUplinks(decodeUplinks(text)) === text;
   });
-  t.doesNotThrow(() => fc.assert(property));
+  await t.resolves(fc.assert(property));
 });
 
 t.test('only a listed uplink can be metered', async (t) => {

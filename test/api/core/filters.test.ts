@@ -56,7 +56,7 @@ t.test('reads boolean filters and refuses contradictions', async (t) => {
 });
 
 t.test('random text is parsed or refused', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(fc.string(), fc.json()), (text) => {
       try {
         parseFilters(text, KNOWN);

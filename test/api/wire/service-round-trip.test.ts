@@ -215,7 +215,7 @@ const spec = fc.record(
 );
 
 t.test('random specs survive reading and formatting', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(spec, (sent) => {
       const read = readServiceSpec(sent);
       const shown = JSON.parse(

@@ -24,7 +24,7 @@ t.test('formats times like Go', async (t) => {
 });
 
 t.test('formatted times parse to the same value', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer({ min: -62_000_000_000_000, max: 253_000_000_000_000 }), (ms) => {
       return ms === 0 || Date.parse(formatTimeMs(ms)) === ms;
     }),

@@ -133,7 +133,7 @@ export async function shrinkSteps(
     return hasFailed;
   };
   for (let size = best.length - 1; size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2))
-    for (let from = 0; from < best.length - 1; ) {
+    for (let from = 0; from < best.length - 1;) {
       const end = Math.min(from + size, best.length - 1);
       if (!(await attempt(best.toSpliced(from, end - from)))) from = end;
     }

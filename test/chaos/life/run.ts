@@ -127,7 +127,7 @@ export function runLife(nextStep: NextStep, options: RunOptions): Promise<RunRes
       await driver.settle();
       const running = await countRunning(site);
       if (running === 0) throw new Error('the processes of containers were not found');
-      for (const startMs = Date.now(); step && !mustStop(); ) {
+      for (const startMs = Date.now(); step && !mustStop();) {
         steps.push(step);
         progress(`${steps.length}. ${formatStep(step)}`);
         logs.add('steps', formatStep(step));

@@ -287,7 +287,7 @@ export class Driver {
 
   /** Reads the reports until they agree with the answers, and records the last reading. */
   async #audit(service: ServiceName): Promise<void> {
-    for (const endMs = Date.now() + REPORT_LAG_MS; ; ) {
+    for (const endMs = Date.now() + REPORT_LAG_MS; ;) {
       const isLast = Date.now() > endMs;
       const claims = await this.#operator.readClaims(service).catch((error: Error) => error);
       await delay(CLAIM_MS);

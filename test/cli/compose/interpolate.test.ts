@@ -67,7 +67,7 @@ t.test('warns about unset variables that are used', async (t) => {
 });
 
 t.test('handles any text; $$ escapes a dollar sign', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.string(), (text) => {
       if (interpolated(text.replaceAll('$', '$$$$')) !== text) return false;
       try {

@@ -358,7 +358,7 @@ t.test('accepts or rejects any tree with a message', async () => {
       fc.dictionary(key, tie('tree'), { maxKeys: 4 }),
     ),
   }));
-  fc.assert(
+  await fc.assert(
     fc.property(tree, (value) => {
       try {
         checkCompose(value);
@@ -618,7 +618,7 @@ networks: {old: {external: {name: outer}}}`;
     const second = loadCompose({ paths: [printed], env: {}, warn });
     return isDeepStrictEqual(toStack(second, 'st', warn), toStack(first, 'st', warn));
   });
-  t.doesNotThrow(() => fc.assert(property, { seed: 1, examples: [['0755'], ['no']] }));
+  await t.resolves(fc.assert(property, { seed: 1, examples: [['0755'], ['no']] }));
 });
 
 t.test('loads or refuses any damaged compose or env file with a message', async (t) => {
@@ -645,7 +645,7 @@ t.test('loads or refuses any damaged compose or env file with a message', async 
       if (!(error instanceof CliError)) throw error;
     }
   });
-  t.doesNotThrow(() => fc.assert(property, { seed: 1 }));
+  await t.resolves(fc.assert(property, { seed: 1 }));
 });
 
 t.test('an override that names an address never leaves a port public in silence', async (t) => {

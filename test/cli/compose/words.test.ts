@@ -27,5 +27,5 @@ t.test('returns quoted words unchanged, and splits or refuses any text', async (
     }
     return JSON.stringify(splitWords(words.map(quoted).join(' '), '')) === JSON.stringify(words);
   });
-  t.doesNotThrow(() => fc.assert(property, { seed: 1 }));
+  await t.resolves(fc.assert(property, { seed: 1 }));
 });

@@ -31,13 +31,7 @@ export interface Case {
  * `migrating` logs and responds with 503 for 150 s. `login-N` redirects to a page with the status N.
  */
 export type Behaviour =
-  | 'good'
-  | 'crash'
-  | 'silent'
-  | 'slow'
-  | 'migrating'
-  | `login-${number}`
-  | number;
+  'good' | 'crash' | 'silent' | 'slow' | 'migrating' | `login-${number}` | number;
 
 /** A service that runs `app.pl`. */
 export interface App {

@@ -128,7 +128,7 @@ const ACTIONS = [
 
 t.test('a sequence of changes gives the same result as the full assignments', async (t) => {
   const action = fc.tuple(fc.constantFrom(...ACTIONS), fc.nat(6));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(action, { maxLength: 60 }), (actions) => {
       const bench = newBench();
       let sent = assignmentsOf(bench);
@@ -195,7 +195,7 @@ function onTheWire(change: unknown) {
 
 t.test('the changes since any version complete the assignments of that version', async (t) => {
   const action = fc.tuple(fc.constantFrom(...ACTIONS, 'session', 'unnode'), fc.nat(4));
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(action, { minLength: 2, maxLength: 40 }),
       fc.nat(),
@@ -486,7 +486,7 @@ t.test(
     };
     const path = fc.array(fc.nat(20), { minLength: 1, maxLength: 9 });
     let taken = 0;
-    fc.assert(
+    await fc.assert(
       fc.property(path, fc.jsonValue(), (where, other) => {
         const change = parseAssignmentsChange(corrupted(whole, where, other));
         if (change !== undefined) {
@@ -562,7 +562,7 @@ t.test('messages are validated without exceptions', async (t) => {
       refusal: { detail: { code: 'SWARM_INVALID' }, message: 'm' },
     },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(fc.anything(), fc.jsonValue()), (value) => {
       parseAgentMessage(value);
       parseManagerMessage(value);

@@ -1,7 +1,7 @@
 /** Which rows of sites a node gets, and that their number does not depend on the number of sites. */
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { Duplex, PassThrough } from 'node:stream';
+import { duplexPair } from 'node:stream';
 import { isDeepStrictEqual } from 'node:util';
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.js';
@@ -274,13 +274,13 @@ t.test('an older agent, which cannot list its rows, gets all anew once there are
   inBerlin(async ({ log, managers: [manager] }) => {
     let session = 0;
     const isReset = async () => {
-      const [up, down] = [new PassThrough(), new PassThrough()];
+      const [near, far] = duplexPair();
       const messages: ManagerMessage[] = [];
-      const channel = new Channel(Duplex.from({ readable: down, writable: up }), {
+      const channel = new Channel(near, {
         onMessage: (message) => void messages.push(message as ManagerMessage),
         onClose: () => {},
       });
-      manager?.dispatcher.accept(Duplex.from({ readable: up, writable: down }), SELF, HOST);
+      manager?.dispatcher.accept(far, SELF, HOST);
       const { version } = log.state;
       channel.send({
         kind: 'hello',

@@ -258,7 +258,7 @@ t.test('a duplicate request number closes the connection', async (t) => {
 });
 
 t.test('messages are validated without exceptions', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(fc.anything(), fc.jsonValue()), (value) => {
       parseForwardRequest(value);
       parseForwardResponse(value);

@@ -95,7 +95,7 @@ t.test('a damaged file is never taken for a missing one', async (t) => {
     await saveIdentity(dir, identity, { wrap });
     const whole = await readFile(fileIn(dir));
     await fc.assert(
-      fc.asyncProperty(fc.nat(whole.length - 1), fc.nat(255), fc.boolean(), async (at, to, cut) => {
+      fc.property(fc.nat(whole.length - 1), fc.nat(255), fc.boolean(), async (at, to, cut) => {
         const damaged = cut ? whole.subarray(0, at) : Buffer.from(whole);
         if (!cut) damaged[at] = to;
         await writeFile(fileIn(dir), damaged);

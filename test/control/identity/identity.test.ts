@@ -51,7 +51,7 @@ async function issued(role: 'worker' | 'manager' = 'worker') {
 }
 
 t.test('join tokens have exactly one format', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.uint8Array({ minLength: 32, maxLength: 32 }),
       fc.uint8Array({ minLength: 16, maxLength: 16 }),
@@ -248,7 +248,7 @@ t.test('an identity is saved with mode 0600; a truncated file is ignored', async
 t.test('messages of the CA protocol are validated without exceptions', async (t) => {
   t.strictSame(parseCaRequest({ kind: 'ca_get', more: 1 }), { kind: 'ca_get' });
   t.equal(parseCaRequest({ kind: 'join', token: 5 }), undefined);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.anything(), (value) => {
       parseCaRequest(value);
       parseCaReply(value);

@@ -225,7 +225,7 @@ t.test('the order of a chain and unrelated certificates in it do not matter', as
     newest.rootPem,
   ];
   const rule = ruleOf(oldest);
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.shuffledSubarray([...chain, ...junk], { minLength: 0 }),
       fc.boolean(),
@@ -330,7 +330,7 @@ t.test('the issuer name is parsed from DER; damaged input is handled', async (t)
   const { raw } = new X509Certificate((await issue(state)).certPem);
   const theirs = new x509.X509Certificate(state.rootPem).subjectName.toArrayBuffer();
   t.ok(Buffer.from(theirs).equals(issuerNameOf(raw) ?? Buffer.alloc(0)));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 64 }), fc.nat(raw.length), (bytes, at) => {
       issuerNameOf(bytes);
       issuerNameOf(raw.subarray(0, at));

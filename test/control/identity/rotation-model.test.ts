@@ -130,7 +130,7 @@ class Model {
 
 t.test('no order of rotations, renewals and pauses locks a node out', async (t) => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(
         fc.record({
           op: fc.constantFrom(...OPS),

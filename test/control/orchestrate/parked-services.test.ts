@@ -166,7 +166,7 @@ function play(actions: readonly Action[]): string[][] {
 }
 
 t.test('parking changes no decision', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(action, { minLength: 10, maxLength: 25 }), (actions) => {
       const offer = mock.method(ParkedServices.prototype, 'offer', () => {});
       const expected = play(actions);

@@ -101,7 +101,7 @@ const placement = (maxLength: number) =>
   fc.array(fc.constantFrom(...'aaabbcd'), { minLength: 1, maxLength }).map((on) => on.join(''));
 
 t.test('one service is levelled with the fewest moves', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(placement(20), (on) => {
       const swarm = new Swarm('abcde', { web: { on } });
       const fewest = fewestMoves(swarm.counts());
@@ -111,7 +111,7 @@ t.test('one service is levelled with the fewest moves', async () => {
 });
 
 t.test('services of one replica level the nodes with the fewest moves', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(placement(20), (all) => {
       const swarm = new Swarm(
         'abcde',
@@ -124,7 +124,7 @@ t.test('services of one replica level the nodes with the fewest moves', async ()
 });
 
 t.test('several services and the nodes end level, and a second run moves nothing', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(placement(7), { minLength: 1, maxLength: 6 }), (all) => {
       const swarm = new Swarm('abcde', Object.fromEntries(all.map((on, i) => [`s${i}`, { on }])));
       swarm.rebalance();
@@ -145,7 +145,7 @@ t.test('with a preference, no level placement is nearer than the planned one', a
   const level = Array.from({ length: 4 ** 5 }, (_, n) =>
     [0, 2, 4, 6, 8].map((at) => (n >> at) & 3),
   ).filter(isLevel);
-  fc.assert(
+  await fc.assert(
     fc.property(placement(9), (on) => {
       const swarm = new Swarm(nodes, { web: { on, placement: BY_ZONE } });
       const before = swarm.counts();

@@ -58,7 +58,7 @@ export class VirtualSwarm {
     };
     this.#core ??= new Orchestrator(config, this.store, this.nowMs);
     const endMs = this.nowMs + ms;
-    for (let atMs = this.#core.nextDeadlineMs(); (atMs ?? endMs) < endMs; ) {
+    for (let atMs = this.#core.nextDeadlineMs(); (atMs ?? endMs) < endMs;) {
       this.nowMs = Math.max(this.nowMs + 1, atMs ?? 0);
       this.#core.step({ kind: 'timeout' }, this.nowMs);
       const refused = this.#core.takeReady().groups.flatMap((group) => {

@@ -43,7 +43,7 @@ t.test(
       fc.constantFrom('vip', 'later'),
       fc.array(fc.constantFrom('tcp', 'udp', 'later'), { maxLength: 3 }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(row), (rows) => {
         const services = rows.map(([endpointMode, protocols], i) => ({
           id: nodeId(i),

@@ -80,7 +80,7 @@ export async function makeSite(t: Teardown, { hasNft = true, hasForceForwarding 
     });
     t.teardown(() => child.kill('SIGKILL'));
     const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
-    const answer = async () => JSON.parse((await lines.next()).value);
+    const answer = async () => JSON.parse((await lines.next()).value!);
     await answer();
     return {
       ask: (

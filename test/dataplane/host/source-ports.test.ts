@@ -80,7 +80,7 @@ t.test(
       t.teardown(() => void socket.close());
       const messages = on(socket, 'message');
       const next = async () => {
-        const [, from] = (await messages.next()).value;
+        const [, from] = (await messages.next()).value!;
         return `${from.address} ${from.port}`;
       };
       return Object.assign(socket, { next });

@@ -49,7 +49,7 @@ t.test('probes keep their sender, belong to one run, and show damage', async (t)
       decodePortProbe(PROTOCOL_UDP, datagram(run, sender), run + 1) === undefined,
     ].every(Boolean);
   });
-  t.doesNotThrow(() => fc.assert(property, options));
+  await t.resolves(fc.assert(property, options));
 });
 
 t.test('a segment is recognized by its sequence number and tunnel', async (t) => {
@@ -85,5 +85,5 @@ t.test('damaged and truncated packets never throw', async (t) => {
       }
     },
   );
-  t.doesNotThrow(() => fc.assert(property, options));
+  await t.resolves(fc.assert(property, options));
 });

@@ -14,7 +14,7 @@ t.test('the replay window accepts each counter once, and none that is too old', 
     fc.bigInt(8_000n, 9_000n),
     fc.bigInt(0n, 1n << 40n),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.bigInt(1n << 20n, 1n << 62n),
       fc.array(step, { maxLength: 60 }),
@@ -79,7 +79,7 @@ t.test('decryption never throws', async (t) => {
   cipher.allow(1n, 1);
   cipher.setKeys(3, keys);
   const stats = new StatsCounter();
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), fc.boolean(), (bytes, isOurs) => {
       const datagram = Buffer.concat([Buffer.from([0x53]), bytes]);
       if (isOurs && datagram.length > 4) datagram.writeUIntBE(keys?.decrypt[0]?.id ?? 0, 1, 3);

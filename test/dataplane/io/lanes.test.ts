@@ -227,7 +227,7 @@ t.test('lanes report their GSO batches, and send none where GSO is off', { skip 
   setSocketOption(wire, 'UDP_GRO');
   const [address, port] = [LOOPBACK, boundPort(wire)];
   const endpoint = endpointKey({ address, port });
-  const [sample] = fc.sample(frames, { seed: 1, numRuns: 1 });
+  const [sample] = await fc.sample(frames, { seed: 1, numRuns: 1 });
   const frame = superFrame({ ...sample!, tagged: false, gsoSize: 200, payload: Buffer.alloc(600) });
   const header = encode('lane_header', { vtep: [...addressWords(LOOPBACK)], vni: VNI << 8 });
   const vnet = frame.subarray(0, VNET_HEADER_BYTES);

@@ -39,7 +39,7 @@ function parse(bytes: Uint8Array, frame: Frame): Parsed {
 const fixedFlags = frames.filter((f) => f.protocol === TCP || f.payload.length / f.gsoSize < 64);
 
 t.test('computes the checksum of RFC 1071 for all lengths and alignments', { skip }, async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 700 }), fc.nat(7), (bytes, shift) => {
       const moved = Buffer.alloc(bytes.length + shift);
       moved.set(bytes, shift);
@@ -54,7 +54,7 @@ t.test('computes the checksum of RFC 1071 for all lengths and alignments', { ski
 });
 
 t.test('segments super-frames into valid packets', { skip }, async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(fixedFlags, (frame) => {
       const datagrams = native!.segment(superFrame(frame), 0x12_3456);
       const expected = Math.max(1, Math.ceil(frame.payload.length / frame.gsoSize));
@@ -87,7 +87,7 @@ t.test('segments super-frames into valid packets', { skip }, async (t) => {
 });
 
 t.test('joins segments again, complete and in order', { skip }, async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(fixedFlags, fc.boolean(), (frame, takesUdpSegments) => {
       const datagrams = native!.segment(superFrame(frame), 42);
       const writes = native!.coalesce(datagrams, takesUdpSegments);
@@ -200,7 +200,7 @@ t.test('gaps, retransmissions and pure ACKs end a super-frame', { skip }, async 
 });
 
 t.test('passes other and malformed frames unchanged', { skip }, async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(fc.uint8Array({ minLength: 9, maxLength: 200 }), { maxLength: 8 }),
       (many) => {
@@ -214,7 +214,7 @@ t.test('passes other and malformed frames unchanged', { skip }, async (t) => {
 });
 
 t.test('survives invalid virtio-net headers', { skip }, async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(
       frames,
       fc.uint8Array({ minLength: 10, maxLength: 10 }),

@@ -37,7 +37,7 @@ t.test('attributes survive encoding; truncated and random bytes never throw', as
       );
     },
   );
-  t.doesNotThrow(() => fc.assert(property, { seed: 1, numRuns: 500 }));
+  await t.resolves(fc.assert(property, { seed: 1, numRuns: 500 }));
 });
 
 t.test('creates veth pairs across namespaces, and deletes many at once', { skip }, async (t) => {

@@ -41,8 +41,8 @@ const ringOf = (...fills: number[]) => fills.map((fill) => ({ secret: Buffer.all
 const addressOf = (peer: PeerName) => `127.0.1.${PEERS.indexOf(peer) + 1}`;
 const plainFrame = (fill: number, length = 100) => Buffer.alloc(length, fill);
 
-const untagged = (seed: number, count: number) =>
-  fc.sample(frames, { seed, numRuns: count }).map((frame) => {
+const untagged = async (seed: number, count: number) =>
+  (await fc.sample(frames, { seed, numRuns: count })).map((frame) => {
     const gsoSize = Math.min(frame.gsoSize, 1200);
     const payload = frame.payload.subarray(0, 40 * gsoSize);
     return { ...frame, tagged: false, gsoSize, payload };
@@ -160,7 +160,7 @@ class Bed {
 
   /** Datagrams of one size go as a GSO batch, as GRO would join them. */
   send(datagrams: readonly Buffer[], gsoBatchMax = 1): void {
-    for (const rest = [...datagrams]; rest.length > 0; ) {
+    for (const rest = [...datagrams]; rest.length > 0;) {
       const size = rest[0]!.length;
       const other = rest.findIndex(({ length }, i) => length !== size || i === gsoBatchMax);
       this.sendGsoBatch(Buffer.concat(rest.splice(0, other === -1 ? rest.length : other)), size);
@@ -238,8 +238,9 @@ for (const holdsDataPort of [true, false])
     const { near, far } = bed.peers;
     const counters: bigint[] = [];
     let count = 0;
+    const samples = await untagged(1, fuzzRuns(40));
     bed.run(function* () {
-      for (const [i, frame] of untagged(1, fuzzRuns(40)).entries()) {
+      for (const [i, frame] of samples.entries()) {
         bed.target = i % 2 ? 'far' : 'near';
         bed.writePort(superFrame(frame));
         yield* bed.settle();
@@ -295,8 +296,10 @@ t.test(
       (body: Buffer) => sealed.encrypt(0, VNI, body, new StatsCounter())!,
     ];
     let count = 0;
+    const samples = await untagged(3, fuzzRuns(150));
+    const single = await untagged(4, 1);
     bed.run(function* () {
-      for (const frame of untagged(3, fuzzRuns(150))) {
+      for (const frame of samples) {
         const segments = segmentsOf(superFrame({ ...frame, protocol: TCP }));
         const at = prng.nextBelow(segments.length);
         const segment = segments[at]!;
@@ -312,7 +315,7 @@ t.test(
       }
       t.ok(bed.rows.length < count / 2, 'most were joined before the overlay saw them');
 
-      const whole = superFrame({ ...untagged(4, 1)[0]!, protocol: TCP, flags: 0x10, gsoSize: 8 });
+      const whole = superFrame({ ...single[0]!, protocol: TCP, flags: 0x10, gsoSize: 8 });
       const [a, b, c, d] = segmentsOf(whole) as [Buffer, Buffer, Buffer, Buffer];
       bed.rows.length = 0;
       bed.send([near.wrap(a), near.wrap(b), far.wrap(c), far.wrap(d, 'self', 1)], 4);
@@ -339,8 +342,9 @@ t.test('finishes TCP that GRO has joined for a tunnel socket', { skip }, async (
   const bed = new Bed();
   bed.acceptsPlain = true;
   const header = Buffer.from('0800000000000100', 'hex');
+  const samples = await untagged(5, fuzzRuns(30));
   bed.run(function* () {
-    for (const frame of untagged(5, fuzzRuns(30))) {
+    for (const frame of samples) {
       const payload = Buffer.alloc(2500, frame.payload.length);
       const whole = { ...frame, protocol: TCP, flags: 0x10, gsoSize: 1000, payload } as const;
       const [first] = segmentsOf(superFrame(whole)) as [Buffer];
@@ -410,7 +414,7 @@ t.test('damaged envelopes and messages of members stop nothing', { skip }, async
     bytes[prng.nextBelow(Math.min(bytes.length, 20))] = prng.nextBelow(6);
     return bytes.subarray(0, 1 + prng.nextBelow(2 * bytes.length));
   };
-  const [body] = segmentsOf(superFrame({ ...untagged(6, 1)[0]!, gsoSize: 30 })) as [Buffer];
+  const [body] = segmentsOf(superFrame({ ...(await untagged(6, 1))[0]!, gsoSize: 30 })) as [Buffer];
   const frame = () => damage(encodePathMessage({ kind: 'frame', vni: VNI, body }));
   const forward = (target: number) => {
     const inner = damage(far.cipher.encrypt('self', frame())!);

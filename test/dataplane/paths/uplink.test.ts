@@ -67,7 +67,7 @@ t.test('the hold-down doubles with each failure, until it is forgiven or forgott
   const holdSeconds = () => {
     uplink.reset();
     let seconds = 0;
-    for (roundTrip(uplink, 0); !uplink.isStable && seconds < 1000; )
+    for (roundTrip(uplink, 0); !uplink.isStable && seconds < 1000;)
       roundTrip(uplink, 1000 * ++seconds);
     return seconds;
   };

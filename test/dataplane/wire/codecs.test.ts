@@ -60,7 +60,7 @@ t.test('reads no further than `end`, even if the buffer is longer', async (t) =>
 });
 
 t.test('a VNI survives encoding and decoding, and reserved bits are 0', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer({ min: 0, max: 0xff_ffff }), fc.nat(8), (vni, offset) => {
       const buffer = Buffer.alloc(16, 0xaa);
       encodeVxlanHeader(viewOf(buffer), offset, vni);
@@ -91,7 +91,7 @@ t.test('MAC addresses survive conversion from text to number to bytes and back',
     'g2:42:0a:00:01:05',
   ])
     t.equal(parseMac(odd), undefined, odd);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.maxSafeNat(), (n) => {
       const mac = n % 2 ** 48;
       return parseMac(formatMac(mac)) === mac && macOf(macHigh(mac), macLow(mac)) === mac;
@@ -129,7 +129,7 @@ t.test('parses only strict address literals, and maps IPv4 into IPv6', async (t)
 t.test('computes the checksum of RFC 1071, including its example', async (t) => {
   t.equal(checksumUnderTest(bytes('0001 f203 f4f5 f6f7')), 0x220d, 'RFC 1071 §3');
   t.equal(checksumUnderTest(Buffer.alloc(65_535, 0xff)), checksum(Buffer.alloc(65_535, 0xff)));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 300 }), (data) => {
       return checksumUnderTest(Buffer.from(data)) === checksum(Buffer.from(data));
     }),
@@ -306,7 +306,7 @@ t.test('generated advertisements and ICMP errors have valid checksums', async (t
 });
 
 t.test('every decoder returns on any bytes', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 120 }), fc.nat(120), (data, at) => {
       const view = viewOf(data);
       const offset = Math.min(at, data.length);

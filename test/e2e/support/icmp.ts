@@ -87,7 +87,7 @@ export class Pinger {
 
   /** Returns when `count` replies have arrived, or when a whole timeout has passed since that many requests were sent. */
   async waitForReplies(count: number, timeoutMs: number): Promise<void> {
-    for (let isLast = false; !isLast && this.received < count; ) {
+    for (let isLast = false; !isLast && this.received < count;) {
       isLast = this.#sent >= count;
       const signal = AbortSignal.timeout(timeoutMs);
       while (this.received < count && !signal.aborted)

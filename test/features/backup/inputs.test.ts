@@ -111,7 +111,7 @@ t.test('credential files', async (t) => {
     const location = parseLocation(text);
     return location?.kind !== 'sftp' || /^\w[\w.:-]*$/.test(location.user + location.host);
   });
-  t.doesNotThrow(() => fc.assert(staysOneWord));
+  await t.resolves(fc.assert(staysOneWord));
 });
 
 t.test('the marker follows only a command that succeeded as a whole', async (t) => {

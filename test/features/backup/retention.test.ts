@@ -104,7 +104,7 @@ t.test(
         });
       },
     );
-    t.doesNotThrow(() => fc.assert(property));
+    await t.resolves(fc.assert(property));
   },
 );
 
@@ -116,7 +116,7 @@ t.test("only snapshots with all of Shoal's tags are Shoal's", async (t) => {
   for (const tag of tags) t.strictSame(parse(tags.filter((one) => one !== tag)), [], tag);
   t.strictSame(parse(null), []);
   t.equal(parseSnapshots('[{"id":'), undefined, 'truncated output is not an empty repository');
-  t.doesNotThrow(() => fc.assert(fc.property(fc.jsonValue(), (value) => !parse(value)?.length)));
+  await t.resolves(fc.assert(fc.property(fc.jsonValue(), (value) => !parse(value)?.length)));
 });
 
 t.test('tags and ids are matched as a whole, and other output is ignored', async (t) => {

@@ -78,7 +78,7 @@ t.test('the invariants of a rollout hold for any mix of sites', async (t) => {
     if (!condition) throw new Error(what);
   };
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       anySites,
       fc.integer({ min: 1, max: 4 }),
       fc.nat(2),

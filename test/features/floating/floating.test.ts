@@ -41,7 +41,7 @@ t.test('the label takes ordinary spellings, and explains mistakes', async (t) =>
   for (const [text, message] of Object.entries(mistakes))
     t.match(labelRefusal('service', { 'shoal.address': text }), message, text);
   const pieces = fc.constantFrom('1', '192.0.2.', '::', 'ffff:', ',', ' ', '/', '%', '.', '0x');
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(pieces), (parts) => {
       const parsed = FLOATING_ADDRESSES.parse(parts.join(''));
       FLOATING_ADDRESSES.explain?.(parts.join(''));
@@ -66,7 +66,7 @@ t.test('frames are read as they were written, and damaged ones never throw', asy
     t.strictSame(decodeAnswer(encodeAnnouncement(7, address)), { address, mac: 7 });
     t.not(decodeAnswer(encodeProbe(7, address))?.address, address, 'a probe claims nothing');
   }
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.constantFrom(...frames),
       fc.nat(90),

@@ -85,7 +85,7 @@ t.test('DHCP options', async (t) => {
 
 t.test('random options get a well-formed reply or none', async () => {
   const byte = fc.oneof(fc.nat(8), fc.constantFrom(50, 53, 54, 61, 255));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(byte, { maxLength: 40 }), (bytes) => {
       const reply = ask([...REQUEST, ...bytes]);
       return (

@@ -152,7 +152,7 @@ t.test('a fingerprint changes with everything but times and history', async (t) 
 
   const small = encodeTar([{ name: 'a', mode: 0o644, content: Buffer.alloc(700, 1) }]);
   const whole = fingerprint(folder, small);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(small.length - 1), fc.boolean(), (at, isCut) => {
       const damaged = Buffer.from(small.subarray(0, isCut ? at : undefined));
       if (!isCut) damaged[at] = 0xff;

@@ -37,7 +37,7 @@ t.test(
       count: fc.integer({ min: 1, max: 9 }),
       saves: fc.boolean(),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(take, { maxLength: 80, size: 'max' }), (takes) => {
         const history = new FlowHistory(NOW_MS);
         const copy = (value: unknown) => JSON.parse(JSON.stringify(value));

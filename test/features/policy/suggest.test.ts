@@ -46,7 +46,7 @@ t.test('the suggested rules allow exactly the flows that were seen', async (t) =
       toDb(source, port, { protocol: 'udp' }),
     ]),
   ]);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.shuffledSubarray(attempts), (seen) => {
       const { labels } = suggestLabels('shop_db', seen, all);
       const policy = readPolicy({ service: { ...SHOP, ...labels }, network: {}, swarm: {} });

@@ -251,5 +251,5 @@ t.test('messages round-trip, and no bytes throw', async (t) => {
     const decoded = decodeGatewayMessage(Buffer.concat([bytes, noise]));
     return !decodeGatewayMessage(cut) && !!decoded && encodeGatewayMessage(decoded).equals(bytes);
   });
-  t.doesNotThrow(() => fc.assert(property, { numRuns: fuzzRuns(300) }));
+  await t.resolves(fc.assert(property, { numRuns: fuzzRuns(300) }));
 });

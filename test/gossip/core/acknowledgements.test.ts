@@ -152,7 +152,7 @@ t.test('every wait completes in time for arbitrary inputs', async () => {
       forMs: fc.nat(3000),
     }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.tuple(input, fc.nat(800)), { maxLength: 60 }), (inputs) => {
       const core = new Acknowledgements();
       const open = new Map<number, number>();

@@ -36,7 +36,7 @@ function converse(a: Side, b: Side): string[] {
   const sent: string[] = [];
   a.exchanges.open(1, 'b', true, 0);
   b.exchanges.open(-1, 'a', false, 0);
-  for (let moved = true; moved; ) {
+  for (let moved = true; moved;) {
     moved = false;
     for (const [from, to, exchange, name] of [
       [a, b, -1, 'a'],

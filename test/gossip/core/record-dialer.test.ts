@@ -29,7 +29,7 @@ function planAll(ids: readonly string[]): Map<string, string[]> {
 }
 
 t.test('the members form a connected graph, in which each has six neighbours at most', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.uniqueArray(fc.string({ minLength: 1 }), { minLength: 2, maxLength: 60, size: 'max' }),
       (ids) => {

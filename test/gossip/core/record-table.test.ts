@@ -55,8 +55,8 @@ function announcements(boots: readonly (readonly Write[][])[]): { deltas: Delta[
 
 t.test('merging deltas is idempotent and independent of their order', async (t) => {
   const boots = fc.array(fc.array(writes, { maxLength: 4 }), { minLength: 1, maxLength: 3 });
-  fc.assert(
-    fc.property(boots, fc.infiniteStream(fc.nat()), (boots, dice) => {
+  await fc.assert(
+    fc.property(boots, fc.iterator(fc.nat(), { minLength: Infinity }), (boots, dice) => {
       const { deltas, end } = announcements(boots);
       const order = [...deltas, ...deltas]
         .map((delta) => ({ delta, place: dice.next().value as number }))
@@ -75,7 +75,7 @@ t.test('merging deltas is idempotent and independent of their order', async (t) 
 });
 
 t.test('deltaFor returns all missing writes, even without old tombstones', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(writes, writes, fc.boolean(), (first, second, forget) => {
       const limits = { ...RECORD_LIMITS, tombstoneMsMax: 10 };
       const a = tableOf('a', 1_000, limits);

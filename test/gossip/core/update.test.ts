@@ -37,17 +37,17 @@ const same = (a: MemberUpdate, b: MemberUpdate) => JSON.stringify(a) === JSON.st
 
 t.test('merging updates is associative, commutative and idempotent', async (t) => {
   const numRuns = 500 * FUZZ;
-  fc.assert(
+  await fc.assert(
     fc.property(anyUpdate, anyUpdate, anyUpdate, (a, b, c) =>
       same(merge(merge(a, b), c), merge(a, merge(b, c))),
     ),
     { numRuns },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(anyUpdate, anyUpdate, (a, b) => same(merge(a, b), merge(b, a))),
     { numRuns },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(anyUpdate, (a) => same(merge(a, a), a) && !overrides(a, a)),
     { numRuns },
   );
@@ -55,7 +55,7 @@ t.test('merging updates is associative, commutative and idempotent', async (t) =
 });
 
 t.test('equal hashes mean equal updates', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(anyUpdate, anyUpdate, (a, b) => same(a, b) === (updateHash(a) === updateHash(b))),
     { numRuns: 1_000 * FUZZ },
   );

@@ -101,7 +101,7 @@ t.test('rejects changed and arbitrary bytes without throwing', async (t) => {
     const changed = Buffer.from(datagram).fill(datagram[at]! ^ 4, at, at + 1);
     for (const result of b.read([changed, datagram.subarray(0, at)])) t.match(result, /^seal_/);
   }
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(20), fc.uint8Array({ maxLength: 100 }), (kept, bytes) => {
       const damaged = Buffer.concat([datagram.subarray(0, kept), bytes]);
       b.cipher.read(datagram, Buffer.from(bytes));

@@ -61,7 +61,7 @@ t.test('detects a change of any byte', async (t) => {
 
 t.test('rejects arbitrary bytes without throwing', async (t) => {
   const cipher = new PacketCipher([key(1)]);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
       const datagram = Buffer.from([0x51, 1, ...bytes]);
       return typeof cipher.decrypt(datagram) === 'string';

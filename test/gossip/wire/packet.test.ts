@@ -73,7 +73,7 @@ const plain = (value: unknown) => JSON.parse(JSON.stringify(value));
 const decoded = (hex: string) => decodePacket(Buffer.from(hex.replaceAll(' ', ''), 'hex'));
 
 t.test('decodes encoded packets, which have the predicted length', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(packet, (given) => {
       const bytes = encodePacket(given);
       if (bytes.length !== swimPacketBytes(given)) return false;
@@ -92,10 +92,12 @@ t.test('decodes arbitrary bytes to a packet or a drop reason', async (t) => {
     const result = decodePacket(Buffer.from(bytes));
     return typeof result !== 'string' || reasons.has(result);
   };
-  fc.assert(fc.property(fc.uint8Array({ maxLength: 300 }), isAnswer), { numRuns: 1_000 * FUZZ });
+  await fc.assert(fc.property(fc.uint8Array({ maxLength: 300 }), isAnswer), {
+    numRuns: 1_000 * FUZZ,
+  });
   // Valid packets with changed bytes, or truncated.
   const edits = fc.array(fc.tuple(fc.nat(), fc.nat({ max: 255 })), { maxLength: 4 });
-  fc.assert(
+  await fc.assert(
     fc.property(packet, edits, fc.nat(), (given, changes, cut) => {
       const bytes = encodePacket(given);
       for (const [at, value] of changes) bytes[at % bytes.length] = value;

@@ -79,13 +79,13 @@ const plain = (value: unknown): unknown =>
   );
 
 t.test('decodes encoded messages', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(delta, (d) => {
       t.same(plain(decodeGossip(encodeGossip(d))), plain(d));
     }),
     RUNS,
   );
-  fc.assert(
+  await fc.assert(
     fc.property(exchange, (message) => {
       t.same(plain(decodeExchange(encodeExchange(message))), plain(message));
     }),
@@ -99,7 +99,7 @@ t.test('decodes encoded messages', async (t) => {
 
 t.test('never throws on received bytes', async (t) => {
   const bytes = fc.uint8Array({ maxLength: 200 });
-  fc.assert(
+  await fc.assert(
     fc.property(bytes, (any) => {
       decodeGossip(any);
       decodeGossip(Buffer.concat([Buffer.from([1]), any]));
@@ -109,7 +109,7 @@ t.test('never throws on received bytes', async (t) => {
     RUNS,
   );
   const cutAndFlip = fc.tuple(exchange, delta, fc.nat(), fc.nat(), fc.nat({ max: 255 }));
-  fc.assert(
+  await fc.assert(
     fc.property(cutAndFlip, ([message, d, cut, at, xor]) => {
       for (const encoded of [encodeExchange(message), encodeGossip(d)]) {
         const damaged = Buffer.from(encoded.subarray(0, (cut % encoded.length) + 1));

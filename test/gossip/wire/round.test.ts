@@ -48,7 +48,7 @@ t.test('damaged messages throw neither in the decoder nor in the core', async ()
   const messages = fc.array(
     fc.tuple(fc.constantFrom<RoundMessage>(REQUEST, REPORT, DIGESTS), damage),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(messages, (list) => {
       const rounds = new Rounds('a', 0, { takesRounds: () => true, isConnected: () => true });
       for (const [message, changes] of list) {

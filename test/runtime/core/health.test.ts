@@ -118,7 +118,7 @@ t.test('reads the command of a check', async (t) => {
 });
 
 t.test('property: unhealthy after exactly `retries` consecutive failures', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(fc.boolean(), { maxLength: 40 }),
       fc.integer({ min: 1, max: 5 }),

@@ -21,7 +21,7 @@ function play(checks: TaskChecks, endMs: number, isGood: (id: string, nowMs: num
     const nowMs = checks.nextDeadlineMs();
     if (nowMs === undefined || nowMs > endMs) return { changes, started };
     checks.step({ kind: 'timeout' }, nowMs);
-    for (let { starts } = checks.takeReady(); starts.length > 0; ) {
+    for (let { starts } = checks.takeReady(); starts.length > 0;) {
       for (const { run, task } of starts) {
         started.push(nowMs);
         checks.step({ kind: 'result', run, isGood: isGood(task.id, nowMs) }, nowMs);
@@ -77,7 +77,7 @@ t.test('property: limits concurrent checks, and starts due ones', async () => {
     fc.record({ tasks: fc.nat(80) }),
     fc.record({ waitMs: fc.nat(3000) }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.integer(), fc.array(input, { maxLength: 100 }), (seed, inputs) => {
       const checks = new TaskChecks(seed);
       const check = checkOf({ 'shoal.check.interval': '1s' });

@@ -382,7 +382,7 @@ const command: fc.Arbitrary<Command> = fc.oneof(
 t.test(
   'property: a task never runs twice or without its networks, and ends when it must',
   async () => {
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.integer(),
         fc.constantFrom(0, 0.3, 1),
@@ -393,7 +393,7 @@ t.test(
           world.endAll();
         },
       ),
-      { numRuns: fuzzRuns(400), includeErrorInReport: true },
+      { numRuns: fuzzRuns(400) },
     );
   },
 );

@@ -33,7 +33,7 @@ const logs = fc
   });
 
 t.test('a second request continues exactly where the first was cut off', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(logs, fc.nat(), (log, cut) => {
       const at = cut % (log.length + 1);
       const position = new EngineLogPosition();

@@ -52,7 +52,7 @@ t.test(':Z gives the files and all tasks of a service one level', async (t) => {
   t.equal(levelOf({ ...task, id: 'next' as TaskId, name: 'db.2.next' }), Level);
   t.not(levelOf(taskOf('/a:Z', {}, 'web')), Level);
   t.equal(levelOf(taskOf('/a:Z', { privileges: { SELinuxContext: { Level: 's0:c7' } } })), 's0:c7');
-  fc.assert(
+  await fc.assert(
     fc.property(fc.string(), (name) => {
       const [, low, high] =
         /^s0:c(\d+),c(\d+)$/.exec(levelOf(taskOf('/a:Z', {}, name)) ?? '') ?? [];
@@ -93,7 +93,7 @@ t.test("tells system paths from users' directories", async (t) => {
 
 t.test('the label yields only entries that it contains', async (t) => {
   t.strictSame([...(RELABEL_LIST.parse('/a:b:z, /c:Z') ?? [])].flat(), ['/a:b', 'z', '/c', 'Z']);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.string({ unit: fc.constantFrom('/a', ':z', ':Z', ',', ':', ' ') }), (text) =>
       [...(RELABEL_LIST.parse(text) ?? [])].every((entry) => text.includes(entry.join(':'))),
     ),

@@ -21,7 +21,7 @@ t.test('parses timestamps to the nanosecond, in any time zone', async (t) => {
     { text: '', want: undefined },
   ];
   for (const { text, want } of cases) t.equal(parseNanos(text), want, text);
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.date({ min: new Date(0), max: new Date(2 ** 42), noInvalidDate: true }),
       (date) => t.equal(parseNanos(date.toISOString()), BigInt(date.getTime()) * 1_000_000n),
@@ -38,7 +38,7 @@ t.test('splits multiplexed output regardless of chunk boundaries', async (t) => 
     stream: fc.constantFrom('stdout' as const, 'stderr' as const),
     data: fc.uint8Array({ maxLength: 100 }).map((bytes) => Buffer.from(bytes)),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(piece), fc.integer({ min: 1, max: 40 }), (pieces, step) => {
       const bytes = Buffer.concat(
         pieces.flatMap(({ stream, data }) => {
@@ -56,7 +56,7 @@ t.test('splits multiplexed output regardless of chunk boundaries', async (t) => 
     }),
     { numRuns: fuzzRuns(40) },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array(), (bytes) => void new RawStreamReader().push(bytes)),
     { numRuns: fuzzRuns(200) },
   );

@@ -165,7 +165,7 @@ t.test('property: a plan survives encoding and decoding', async (t) => {
       fc.array(fc.oneof(fc.string(), fc.uint8Array({ maxLength: 300 })), { maxLength: 6 }),
     )
     .map(([op, values]): PlanRecord => [op, ...values]);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(record, { maxLength: 10 }), (records) => {
       const bytes = encodePlan(records);
       const back = decodePlan(bytes.subarray(4));
@@ -175,7 +175,7 @@ t.test('property: a plan survives encoding and decoding', async (t) => {
     }),
     { numRuns: 50 },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 60 }), (bytes) => {
       decodePlan(bytes);
       return true;

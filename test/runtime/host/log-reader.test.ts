@@ -104,7 +104,7 @@ async function read(source: Source, query: Partial<LogRange> = {}) {
 
 const property = async (t: Test, check: (source: Source, files: Line[][]) => Promise<void>) => {
   await fc.assert(
-    fc.asyncProperty(log, fc.integer({ min: 1, max: 50 }), async (files, first) => {
+    fc.property(log, fc.integer({ min: 1, max: 50 }), async (files, first) => {
       const cleanups: (() => void)[] = [];
       const source = new Source({ teardown: (work) => cleanups.push(work) });
       try {
@@ -239,7 +239,7 @@ t.test('parses a record', async (t) => {
   for (const [name, bytes, want] of cases) {
     t.equal(parseLogRecord(Buffer.from(`${bytes}\n`))?.atNs, want, name);
   }
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 100 }), (bytes) => {
       parseLogRecord(Buffer.from(bytes));
       return true;

@@ -74,7 +74,7 @@ export function fuzzCampaign(t: Test, limits: readonly string[]): void {
     t.test(`fuzz target ${target}`, { skip }, async (t) => {
       buildFuzzer();
       const corpus = t.testdir();
-      writeSeeds(corpus);
+      await writeSeeds(corpus);
       mkdirSync(ARTIFACTS, { recursive: true });
       const args = [
         `--target=${target}`,

@@ -14,8 +14,8 @@ function encodePacket(mode: number, frame: Frame, payloadBytes: number, gsoSize 
   return Buffer.concat([Buffer.of(mode, 0), superFrame({ ...frame, payload, gsoSize }), SEPARATOR]);
 }
 
-export function writeSeeds(directory: string): void {
-  const samples = fc.sample(frames, { seed: 1, numRuns: 4 * MODES });
+export async function writeSeeds(directory: string): Promise<void> {
+  const samples = await fc.sample(frames, { seed: 1, numRuns: 4 * MODES });
   const seeds = samples.map((frame, i) => {
     const mode = i % MODES;
     const round = Math.floor(i / MODES);

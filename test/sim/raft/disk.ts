@@ -212,7 +212,7 @@ export class Disk {
   #encode({ entries, reset, hardState }: StorageWrite): Buffer {
     const records: Buffer[] = [];
     if (reset !== undefined) records.push(this.#record(RESET, encodeSnapshotMeta(reset)));
-    for (let i = 0; i < entries.length; ) {
+    for (let i = 0; i < entries.length;) {
       const count = 1 + this.#prng.nextBelow(4);
       records.push(this.#record(ENTRIES, encodeEntries(entries.slice(i, i + count))));
       i += count;

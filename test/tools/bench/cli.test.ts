@@ -75,7 +75,7 @@ t.test('any text is a list of expectations or a usage error', async (t) => {
     part('Gbit', '%', ',', '% of earlier'),
   );
   let accepted = 0;
-  for (const parts of fc.sample(text, { seed: 1, numRuns: 3000 })) {
+  for (const parts of await fc.sample(text, { seed: 1, numRuns: 3000 })) {
     try {
       for (const { holds } of parseExpectations(parts.join(''), BENCHES.mesh)) {
         accepted += 1;

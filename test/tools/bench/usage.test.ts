@@ -69,7 +69,7 @@ t.test('any text gives finite counters, and directories inside the mount', async
     listCpuCgroups(text, V2).every(
       (path) => path.startsWith('/sys/fs/cgroup') && !path.split('/').includes('..'),
     );
-  t.doesNotThrow(() => fc.assert(fc.property(texts, isSound), { numRuns: 2000 }));
+  await t.resolves(fc.assert(fc.property(texts, isSound), { numRuns: 2000 }));
 });
 
 t.test('evidence is the difference of two readings, relative to the stream', async (t) => {

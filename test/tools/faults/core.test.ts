@@ -108,7 +108,7 @@ t.test('any text is refused or gives parts that nodes accept, and any bytes are 
     fc.string(),
   );
   const kind = fc.constantFrom('partition ', 'loss ', 'delay ', 'rate ', 'clock ', 'reboot ', '');
-  fc.assert(
+  await fc.assert(
     fc.property(kind, fc.array(piece, { maxLength: 5 }), (start, pieces) => {
       try {
         for (const part of plan(start + pieces.join('')).values()) partSchema.parse(part);
@@ -119,7 +119,7 @@ t.test('any text is refused or gives parts that nodes accept, and any bytes are 
     { numRuns: fuzzRuns(1000), seed: 1 },
   );
   const byte = fc.constantFrom(0, 0, 6, 17, 44, 0x45, 0x4f, 0x60);
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(byte, { maxLength: 70, size: 'max' }),
       (bytes) => void readDestination(Buffer.from(bytes), 0),

@@ -77,7 +77,7 @@ t.test('refuses what it cannot do', async (t) => {
 
 t.test('any names give a valid part or a refusal', async (t) => {
   const piece = fc.oneof(fc.constantFrom('*', '.', ',', ' ', 'db', 'İ'), fc.string());
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(piece, { maxLength: 8 }), (pieces) => {
       try {
         partOf('dns-timeout service:web', { names: pieces.join('') });

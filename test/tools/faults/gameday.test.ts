@@ -91,7 +91,7 @@ t.test('any value is a scenario or refused', async () => {
     },
     { requiredKeys: ['steps'] },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(file, fc.boolean(), (tree, short) => {
       try {
         parseScenario(tree, 'file', { short });

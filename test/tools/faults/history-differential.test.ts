@@ -61,7 +61,7 @@ function arbitraryHistory(prng: Prng): Operation[] {
   const share = prng.nextFloat();
   const reads = REPLICAS.flatMap((place) => {
     const own: Operation[] = [];
-    for (let endMs = 0; own.length === 0 || own.at(-1)!.startMs < 120; ) {
+    for (let endMs = 0; own.length === 0 || own.at(-1)!.startMs < 120;) {
       const startMs = endMs + 40 * prng.nextFloat();
       endMs = startMs + 30 * prng.nextFloat();
       const values = writes

@@ -99,7 +99,7 @@ const BUGS: Record<string, readonly [Bug, kinds: string]> = {
 
 for (const [name, [bug, kinds]] of Object.entries(BUGS))
   t.test(`a model store with ${name} gives: ${kinds || 'nothing'}`, async () => {
-    fc.assert(
+    await fc.assert(
       fc.property(correctHistory, fc.nat(), (correct, choice) => {
         const acknowledged = correct.flatMap((one) =>
           one.kind === 'write' && one.outcome === 'ok' ? one.value : [],
@@ -128,29 +128,35 @@ for (const [name, [bug, kinds]] of Object.entries(BUGS))
   });
 
 t.test('staleness matches its definition, whatever the reads omit', async () => {
-  fc.assert(
-    fc.property(correctHistory, fc.infiniteStream(fc.boolean()), (correct, coins) => {
-      const history = correct.map((one): Operation => {
-        if (one.kind === 'write' || one.startMs === 1200) return one;
-        return {
-          ...one,
-          endMs: one.startMs + 50,
-          values: one.values!.filter(() => coins.next().value),
-        };
-      });
-      const ok = history.filter(({ outcome }) => outcome === 'ok');
-      const valuesOf = (one: Operation) => (one.kind === 'write' ? [one.value] : one.values!);
-      const expected = ok
-        .filter((one) => one.kind === 'read')
-        .map(({ startMs, values }) => {
-          const missed = ok.filter((other) =>
-            valuesOf(other).some((value) => !values!.includes(value)),
-          );
-          return Math.max(0, ...missed.map(({ endMs }) => startMs - endMs));
+  await fc.assert(
+    fc.property(
+      correctHistory,
+      fc.iterator(fc.boolean(), { minLength: Infinity }),
+      (correct, coins) => {
+        const history = correct.map((one): Operation => {
+          if (one.kind === 'write' || one.startMs === 1200) return one;
+          return {
+            ...one,
+            endMs: one.startMs + 50,
+            values: one.values!.filter(() => coins.next().value),
+          };
         });
-      const found = checkHistory(history).anomalies.flatMap(({ stalenessMs }) => stalenessMs ?? []);
-      assert.deepEqual(found.sort(), expected.filter(Boolean).sort());
-    }),
+        const ok = history.filter(({ outcome }) => outcome === 'ok');
+        const valuesOf = (one: Operation) => (one.kind === 'write' ? [one.value] : one.values!);
+        const expected = ok
+          .filter((one) => one.kind === 'read')
+          .map(({ startMs, values }) => {
+            const missed = ok.filter((other) =>
+              valuesOf(other).some((value) => !values!.includes(value)),
+            );
+            return Math.max(0, ...missed.map(({ endMs }) => startMs - endMs));
+          });
+        const found = checkHistory(history).anomalies.flatMap(
+          ({ stalenessMs }) => stalenessMs ?? [],
+        );
+        assert.deepEqual(found.sort(), expected.filter(Boolean).sort());
+      },
+    ),
     { numRuns: fuzzRuns(60), seed: 1 },
   );
 });
@@ -350,7 +356,7 @@ t.test("the export follows Jepsen's rules for processes", async (t) => {
 
 t.test('Jepsen finds the faults of an export, also if they overlap', async () => {
   const windows = fc.array(fc.tuple(fc.nat(8), fc.nat(4)), { maxLength: 5 });
-  fc.assert(
+  await fc.assert(
     fc.property(windows, (plan) => {
       const faults = plan.map(([fromMs, lengthMs], i) => ({
         ...faultOf(`fault ${i}`, 1),

@@ -138,7 +138,7 @@ t.test('a column never hides a loss or a failure', async (t) => {
   t.ok(JSON.stringify(chart).length < 2_000, 'the size does not grow with the writes');
 
   const span = fc.record({ from: fc.nat(100), length: fc.nat(5) });
-  fc.assert(
+  await fc.assert(
     fc.property(span, fc.integer({ min: 1, max: 300 }), ({ from, length }, count) =>
       (['lost', 'failed', 'unknown', 'down', 'exit'] as const).every((state) => {
         const spans = [
@@ -229,7 +229,7 @@ t.test('any run fits on one screen, and keeps what explains it', async (t) => {
 
   const unit = fc.constantFrom('a', ' ', '\n', '\x1b[2J', '語', 'word '.repeat(30));
   const [columns, rows] = [fc.integer({ min: 1, max: 250 }), fc.integer({ min: 24, max: 70 })];
-  fc.assert(
+  await fc.assert(
     fc.property(fc.string({ unit }), columns, rows, (text, width, height) => {
       const named = runOf({ [text]: '==XX', b: '..==' });
       return [[noisy], [failedOutcomeOf(text), noisy], [named], []].every((outcomes) => {

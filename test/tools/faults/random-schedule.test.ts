@@ -25,7 +25,7 @@ t.test('a schedule is valid, repeatable, as long as asked, and within its limit'
     forMs: fc.integer({ min: 8, max: 300 }).map((seconds) => seconds * 1000),
     seed: fc.nat(),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(requests, (request) => {
       const steps = generateSchedule(request);
       const lengths = steps.map((one) => parseDurationMs('wait' in one ? one.wait : one.for) ?? 0);

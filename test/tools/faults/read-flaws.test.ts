@@ -161,7 +161,7 @@ t.test('no loss that a fault causes is excused', async () => {
     writes: fc.integer({ min: 72, max: 130 }),
     readsDuringSteps: fc.boolean(),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(loss, ({ from, length, atMs, ...run }) => {
       // The lost range touches the fault. If it begins before it, the application stores writes again afterwards.
       const to = Math.min(from < 50 ? 70 : Infinity, Math.max(50, from) + length);
@@ -218,7 +218,7 @@ t.test('any listing can be searched', async (t) => {
     'TIzNDU2Nzg5MA',
     '\n',
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(piece, { size: 'medium' }), (pieces) => {
       const found = findReformatted(pieces.join(''), [1_234_234_234, 1_234_567_890]);
       assert.ok(found === undefined || found.count <= 2);

@@ -164,7 +164,7 @@ t.test('any list of terms gives valid parts or a refusal', async (t) => {
     '/120',
     ...'-|,:[]% ',
   ];
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.constantFrom('partition', 'reset', 'kill'),
       fc.constantFrom(...kinds),
@@ -233,7 +233,7 @@ t.test('each affected packet is delayed exactly once, and no VIP avoids a partit
   }));
   const terms = ['service:db', 'service:web', 'task:db.1', 'task:db.2', 'task:web.1'];
   const side = fc.subarray(terms, { minLength: 1, maxLength: 2 });
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(side, { minLength: 2, maxLength: 2 }),
       fc.boolean(),

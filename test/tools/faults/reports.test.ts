@@ -160,7 +160,7 @@ t.test('a long run gives a bounded report that keeps its failure', async (t) => 
 
 t.test('the labels of bands never overlap, and cover every band', async () => {
   const widthOf = (text: string) => 7 * text.length;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.nat(300), { maxLength: 60, size: 'max' }), (lefts) => {
       const labels = lefts.sort((a, b) => a - b).map((left, i) => ({ left, text: `${i + 1}` }));
       let [right, covered] = [0, 0];
@@ -248,7 +248,7 @@ t.test('any output stays text', { skip }, async (t) => {
       '&#0;',
     ),
   );
-  const texts = fc.sample(fc.string({ unit }), { numRuns: fuzzRuns(40), seed: 1 });
+  const texts = await fc.sample(fc.string({ unit }), { numRuns: fuzzRuns(40), seed: 1 });
   const outcomes = [...texts, 'a', 'a', 'a (2)'].map(failedOutcomeOf);
   const { cases } = parseJunit(outcomes);
   t.equal(

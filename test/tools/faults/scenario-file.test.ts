@@ -263,7 +263,7 @@ t.test('any command is plain data or rejected', async () => {
   const command = fc
     .tuple(value, fc.dictionary(key, value, { maxKeys: 2 }))
     .map(([run, rest]) => ({ run, ...rest }));
-  fc.assert(
+  await fc.assert(
     fc.property(command, fc.boolean(), (one, short) => {
       for (const keys of [
         { load: one },

@@ -78,7 +78,7 @@ t.test('refuses a fault that would affect nothing', async (t) => {
 
 t.test('any text gives a valid part or a refusal', async (t) => {
   const words = ['service:', 'stack:', 'container:', 'db', 'shop', 'my-api', ...'-|,: "\n'];
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.constantFrom(...words), { maxLength: 12 }), (tail) => {
       try {
         partSchema.parse(plan(`loss 5% service:${tail.join('')}`).parts.get('a'));

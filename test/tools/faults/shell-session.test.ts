@@ -87,7 +87,7 @@ t.test('a shell that cannot start says why', async (t) => {
 t.test('markers are found however the output is split', async () => {
   const marker = '0123456789abcdef01234567';
   const text = fc.string({ unit: 'grapheme', maxLength: 200, size: 'max' });
-  fc.assert(
+  await fc.assert(
     fc.property(
       text,
       text,

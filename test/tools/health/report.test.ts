@@ -89,7 +89,7 @@ t.test('texts that may quote a secret are reduced', async (t) => {
 });
 
 t.test('no answer makes the redaction throw', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.jsonValue(), fc.string({ unit: 'binary' }), (value, text) => {
       redactObject(value);
       redactStatus(value);

@@ -172,7 +172,7 @@ t.test(
       rows: fc.integer({ min: 20, max: 60 }),
       isPartial: fc.boolean(),
     });
-    fc.assert(
+    await fc.assert(
       fc.property(cases, ({ problems, name, nodes, services, columns, rows, isPartial }) => {
         const base = makeOverview(nodes, services);
         const overview = {

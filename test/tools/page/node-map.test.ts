@@ -68,5 +68,5 @@ t.test('any mesh fits the map, with each node once and each bad path counted', a
     const isWhole = names.length === 40 && new Set(names).size === 40;
     return groups.length <= GROUPS_MAX && isWhole && counted === kinds.size;
   });
-  t.doesNotThrow(() => fc.assert(holds));
+  await t.resolves(fc.assert(holds));
 });

@@ -186,7 +186,7 @@ t.test('without a login, no part of a reason is copied', async (t) => {
     return `${text.slice(0, at)}§${text.slice(at)}`;
   });
   const isClean = (text: string) => !(publicReason(text) + publicNodeError(text)).includes('§');
-  t.doesNotThrow(() => fc.assert(fc.property(cuts, isClean), { numRuns: 2000 }));
+  await t.resolves(fc.assert(fc.property(cuts, isClean), { numRuns: 2000 }));
 });
 
 t.test('a sample that cannot be read does not end the agent', async (t) => {

@@ -69,7 +69,7 @@ t.test(
       .tuple(name, name, fc.nat(65_535), fc.constantFrom('allowed', 'audited', 'denied'))
       .map(([from, to, port, verdict]) => makeEdge(from, to, port, { verdict }));
     const edges = fc.array(edge, { maxLength: 16, size: 'max' });
-    fc.assert(
+    await fc.assert(
       fc.property(edges, fc.integer({ min: 290, max: 2000 }), (all, widthPx) => {
         const { graph } = drawSwarm(all);
         const drawings = layOutGraph(graph, widthPx);

@@ -145,7 +145,7 @@ t.test('finds the address that ssh has dialled', async (t) => {
   for (const nat of ['11.0.0.1', '172.24.4.10']) t.equal(findNatAddress(facts, [nat]), nat);
   for (const dialled of [[], ['11.0.0.1', '10.0.0.4'], ['127.0.0.1'], ['0.0.0.0'], ['2a00::1']])
     t.equal(findNatAddress(facts, dialled), undefined, `[${dialled}]`);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(fc.string(), fc.ipV4Extended(), fc.ipV6()), (text) => {
       const host = parseDialledHost(`hostname ${text}`) ?? '';
       return [host, undefined].includes(findNatAddress(facts, [host]));

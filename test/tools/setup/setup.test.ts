@@ -139,7 +139,7 @@ t.test('no output of a host throws', async (t) => {
     fc.json(),
     fc.array(link).map((one) => JSON.stringify(one)),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.tuple(key, value)), (lines) => {
       const text = lines.map((line) => line.join('=')).join('\n');
       const facts = parseFacts(text);

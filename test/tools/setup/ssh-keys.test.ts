@@ -131,7 +131,10 @@ t.test("a removal spares the operator's own login, and survives a failed write",
 
 t.test('a revoked line that a user has edited is never removed', async (t) => {
   const line = lineOf({ ...CI, id: 'revoked' }).trimEnd();
-  const edits = fc.sample(fc.tuple(fc.nat(line.length), fc.string()), { seed: 1, numRuns: 500 });
+  const edits = await fc.sample(fc.tuple(fc.nat(line.length), fc.string()), {
+    seed: 1,
+    numRuns: 500,
+  });
   const lines = edits.map(([at, text]) => `${line.slice(0, at)} ${text}${line.slice(at)}`);
   t.strictSame(planKeyFile([...lines, line], [CI], new Set([CI.id]), SOCKET).remove, [line]);
 });

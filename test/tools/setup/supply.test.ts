@@ -123,10 +123,10 @@ t.test(
   'without an engine the builder needs a compiler, and checks the Node that it gets',
   async (t) => {
     const folder = isolate(t);
-    const name = `node-v24.1.0-linux-${OTHER.name}.tar.gz`;
-    mkdirSync(join(folder, 'latest-v24.x'));
-    writeFileSync(join(folder, 'latest-v24.x/SHASUMS256.txt'), `${'0'.repeat(64)}  ${name}\n`);
-    writeFileSync(join(folder, 'latest-v24.x', name), 'changed');
+    const name = `node-v26.1.0-linux-${OTHER.name}.tar.gz`;
+    mkdirSync(join(folder, 'latest-v26.x'));
+    writeFileSync(join(folder, 'latest-v26.x/SHASUMS256.txt'), `${'0'.repeat(64)}  ${name}\n`);
+    writeFileSync(join(folder, 'latest-v26.x', name), 'changed');
     process.env['NODEJS_ORG_MIRROR'] = await serveFolder(t, folder);
     for (const isDryRun of [false, true])
       await t.rejects(

@@ -36,8 +36,7 @@ export interface PeerRule {
 }
 
 export type PeerAuthorization =
-  | { readonly ok: CertifiedNode }
-  | { readonly refused: PeerRefusal; readonly node?: CertifiedNode };
+  { readonly ok: CertifiedNode } | { readonly refused: PeerRefusal; readonly node?: CertifiedNode };
 
 /**
  * Identifies the peer of a TLS connection and checks whether it is allowed. TLS has verified only that

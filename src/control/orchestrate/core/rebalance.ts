@@ -216,7 +216,7 @@ function differenceOf({ tasks, placed, template }: Group): Move[] {
 /** A new task starts while the old one runs, so a move waits for those that make room. Moves that block each other are dropped. */
 function* inFeasibleOrder(moves: readonly Move[], scope: SchedulerScope): Steps<Move[]> {
   const ordered: Move[] = [];
-  for (let left = moves; ; ) {
+  for (let left = moves; ;) {
     const blocked: Move[] = [];
     for (const move of left) {
       const assignment = new GroupScheduler(move.template, scope).onNode(move.to);

@@ -225,7 +225,7 @@ export async function readSnapshot(
       );
     }
     const data = new Uint8Array(reader.sizeBytes);
-    for (let at = 0; at < data.length; ) {
+    for (let at = 0; at < data.length;) {
       const chunk = await reader.read(at, READ_BYTES_MAX);
       assert(chunk.length > 0, 'snapshot has its announced size');
       data.set(chunk, at);

@@ -39,8 +39,7 @@ export interface SegmentHeader {
 }
 
 export type HeaderFault =
-  | { readonly kind: 'newer'; readonly version: number }
-  | { readonly kind: 'damaged' };
+  { readonly kind: 'newer'; readonly version: number } | { readonly kind: 'damaged' };
 export type HeaderRead<Header> = { readonly kind: 'header'; readonly header: Header } | HeaderFault;
 
 /** Checks what the headers of segments and snapshots have in common: their size, magic, version and checksum. */

@@ -160,13 +160,7 @@ export type ItemKind = HostItem['kind'];
  * is any link that is not Shoal's, or an address of it; `routes` is a default route.
  */
 export type Topic =
-  | `link ${string}`
-  | 'links'
-  | 'routes'
-  | 'rules'
-  | 'tables'
-  | 'chains'
-  | 'sysctls';
+  `link ${string}` | 'links' | 'routes' | 'rules' | 'tables' | 'chains' | 'sysctls';
 
 /** Returns whether Shoal gives links this name. The host's attachments to users' networks can have any. */
 export const isShoalLink = (name: string) => /^(shoal-|sh[vt][0-9a-f]{12}$)/.test(name);

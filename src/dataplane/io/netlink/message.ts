@@ -95,7 +95,7 @@ export function encodeNetlinkMessage({ type, flags, body }: NetlinkMessage): Buf
 /** Stops at a truncated message. */
 export function decodeNetlinkMessages(bytes: Buffer): NetlinkMessage[] {
   const messages: NetlinkMessage[] = [];
-  for (let at = 0; at + HEADER_BYTES <= bytes.length; ) {
+  for (let at = 0; at + HEADER_BYTES <= bytes.length;) {
     const length = bytes.readUInt32LE(at);
     if (length < HEADER_BYTES || at + length > bytes.length) break;
     const body = bytes.subarray(at + HEADER_BYTES, at + length);
@@ -113,7 +113,7 @@ export function decodeAttributes(bytes: Buffer | undefined, offset = 0): Map<num
 /** Types and values, for a list in which a type repeats. */
 export function decodeAttributeList(bytes: Buffer | undefined, offset = 0): [number, Buffer][] {
   const values: [number, Buffer][] = [];
-  for (let at = offset; bytes !== undefined && at + ATTRIBUTE_HEADER_BYTES <= bytes.length; ) {
+  for (let at = offset; bytes !== undefined && at + ATTRIBUTE_HEADER_BYTES <= bytes.length;) {
     const length = bytes.readUInt16LE(at);
     if (length < ATTRIBUTE_HEADER_BYTES || at + length > bytes.length) break;
     const type = bytes.readUInt16LE(at + 2) & ATTRIBUTE_TYPE_MASK;

@@ -192,7 +192,7 @@ export interface NextHop {
 /** @param hops A list of `struct rtnexthop`, each followed by its attributes. */
 export function decodeHops(hops: Buffer = Buffer.alloc(0)): NextHop[] {
   const decoded: NextHop[] = [];
-  for (let at = 0; at + RTNEXTHOP_BYTES <= hops.length; ) {
+  for (let at = 0; at + RTNEXTHOP_BYTES <= hops.length;) {
     const hop = hops.subarray(at, at + Math.max(hops.readUInt16LE(at), RTNEXTHOP_BYTES));
     const gateway = decodeAttributes(hop, RTNEXTHOP_BYTES).get(RTA.GATEWAY);
     decoded.push({ link: hop.readUInt32LE(4), gateway: gateway && decodeAddress(gateway) });

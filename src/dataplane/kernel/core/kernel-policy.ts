@@ -220,7 +220,7 @@ const idOf = ([table, key]: Entry) => `${table} ${key.toString('latin1')}`;
 function findPrefixes(ports: PolicyRule['ports']) {
   if (ports === undefined) return [{ prefix_bits: RULE_BITS - PORT_BITS - PROTOCOL_BITS }];
   const prefixes = [];
-  for (let port = ports.from; port <= ports.to; ) {
+  for (let port = ports.from; port <= ports.to;) {
     let bits = 0;
     while (port % (2 << bits) === 0 && port + (2 << bits) - 1 <= ports.to) bits += 1;
     prefixes.push({ prefix_bits: RULE_BITS - bits, protocol: PROTOCOLS[ports.protocol], port });

@@ -158,7 +158,7 @@ export class BpfMap implements ByteMap {
   ): Generator<(readonly [Buffer, Buffer])[]> {
     // A trie keeps its last key here, and starts at the beginning for a key that it lacks.
     const bucket = Buffer.alloc(Math.max(4, this.#keyBytes));
-    for (let hasMore = true; hasMore; ) {
+    for (let hasMore = true; hasMore;) {
       const keys = Buffer.allocUnsafeSlow(BATCH_ENTRIES * this.#keyBytes);
       const values = Buffer.allocUnsafeSlow(BATCH_ENTRIES * this.#valueBytes);
       const packed = pack([bucket, bucket, keys, values, BATCH_ENTRIES, this.fd]);

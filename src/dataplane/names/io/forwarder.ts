@@ -138,7 +138,7 @@ function askByTcp(
     const splitter = new MessageSplitter();
     socket.connect({ host: upstream.address, port: upstream.port });
     socket.on('connect', () => socket.write(frameMessage(request)));
-    socket.on('data', (chunk) => {
+    socket.on('data', (chunk: Buffer) => {
       splitter.push(chunk);
       for (let message = splitter.take(); message !== undefined; message = splitter.take())
         if (isResponseTo(message, request)) resolve(message);

@@ -125,7 +125,7 @@ class TcpConnection {
       owner.closed();
     });
     socket.on('drain', () => owner.ready());
-    socket.on('data', (chunk) => {
+    socket.on('data', (chunk: Buffer) => {
       // Resumed after all queries in this chunk are answered.
       socket.pause();
       this.#splitter.push(chunk);

@@ -64,7 +64,7 @@ function readRecords(message: Buffer, start: number) {
 
 /** A name ends with the root or with a compression pointer. Returns `Infinity` for a malformed one. */
 function skipName(message: Buffer, start: number): number {
-  for (let offset = start; offset < message.length; ) {
+  for (let offset = start; offset < message.length;) {
     const length = message[offset] ?? 0;
     if (length === 0) return offset + 1;
     if (length > LABEL_BYTES_MAX) return length >= 0xc0 ? offset + 2 : Infinity;

@@ -13,9 +13,7 @@ export type DirectRoute =
 
 /** Says how datagrams reach a peer. The kinds are the transports of `PathStatus`. */
 export type PathRoute =
-  | DirectRoute
-  | { readonly kind: 'relay'; readonly via: string }
-  | { readonly kind: 'tcp' };
+  DirectRoute | { readonly kind: 'relay'; readonly via: string } | { readonly kind: 'tcp' };
 
 export const VXLAN: DirectRoute = { kind: 'vxlan' };
 export const TCP: PathRoute = { kind: 'tcp' };

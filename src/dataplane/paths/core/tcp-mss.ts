@@ -70,7 +70,7 @@ export function clampMss(
 
 /** Returns the offset of the option's value, or -1. */
 function findMss(view: DataView, options: number, end: number): number {
-  for (let at = options; at + OPTION_MSS_BYTES <= end; ) {
+  for (let at = options; at + OPTION_MSS_BYTES <= end;) {
     const kind = view.getUint8(at);
     const length = kind === OPTION_NOP ? 1 : view.getUint8(at + 1);
     if (kind === OPTION_END || length === 0) break;

@@ -208,7 +208,7 @@ export class BackendSet {
   /** Position in `ready` of the first backend that follows `key`, which may have been removed. */
   positionAfter(key: string): number {
     let low = 0;
-    for (let high = this.ready.length; low < high; ) {
+    for (let high = this.ready.length; low < high;) {
       const middle = (low + high) >>> 1;
       if (this.#isAfter(this.#keys[this.ready[middle] as number] as string, key)) high = middle;
       else low = middle + 1;

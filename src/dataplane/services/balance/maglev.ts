@@ -30,7 +30,7 @@ export function maglevTable(
       credit: 0,
     };
   });
-  for (let filled = 0; filled < size; ) {
+  for (let filled = 0; filled < size;) {
     for (const backend of backends) {
       backend.credit += backend.share;
       if (backend.credit < 1 - 1e-9) continue;

@@ -12,7 +12,7 @@ const PREFIX_OFFSET = 345;
 function parsePax(block: Buffer): Map<string, string> {
   const records = new Map<string, string>();
   const text = block.toString('latin1');
-  for (let at = 0; ; ) {
+  for (let at = 0; ;) {
     const [start, length, key] = /^([1-9]\d*) ([^=]+)=/.exec(text.slice(at, at + 512)) ?? [];
     if (start === undefined || key === undefined) return records;
     records.set(key, text.slice(at + start.length, at + Number(length) - 1));
@@ -41,7 +41,7 @@ export class ArchiveCensus {
   }
 
   write(chunk: Buffer): void {
-    for (let at = 0; at < chunk.length || this.#remainingBytes === 0; ) {
+    for (let at = 0; at < chunk.length || this.#remainingBytes === 0;) {
       const part = chunk.subarray(at, Math.min(chunk.length, at + this.#remainingBytes));
       if (this.#expecting === 'header' || this.#expecting === 'pax') this.#parts.push(part);
       at += part.length;

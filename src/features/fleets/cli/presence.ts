@@ -48,7 +48,7 @@ export async function whileOnline(
   const { options } = context;
   const [lost, done] = [new AbortController(), new AbortController()];
   const watch = async () => {
-    for (let onlineAtMs = performance.now(); performance.now() - onlineAtMs < OFFLINE_GRACE_MS; ) {
+    for (let onlineAtMs = performance.now(); performance.now() - onlineAtMs < OFFLINE_GRACE_MS;) {
       await delay(WATCH_EVERY_MS, undefined, { signal: done.signal });
       // If the agent does not respond, the deployment's own wait decides.
       const isOffline = await readSite(context, site).then(isAway, ignoreCliError);

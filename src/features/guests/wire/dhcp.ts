@@ -62,7 +62,7 @@ export function decodeDhcpRequest(bytes: Buffer): DhcpRequest | undefined {
   if (bytes.readUIntBE(0, 3) !== REQUEST_HEAD || bytes.readUInt32BE(AT.cookie) !== COOKIE)
     return undefined;
   const options = new Map<number, Buffer>();
-  for (let at = AT.options; at < bytes.length && bytes[at] !== DHCP_OPTION.END; ) {
+  for (let at = AT.options; at < bytes.length && bytes[at] !== DHCP_OPTION.END;) {
     const code = bytes.readUInt8(at++);
     if (code === DHCP_OPTION.PAD) continue;
     const end = at + 1 + (bytes[at] ?? 0);

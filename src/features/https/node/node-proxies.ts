@@ -110,7 +110,7 @@ export class NodeProxies {
   }
 
   async #untilSettled(id: TaskId): Promise<void> {
-    for (const endMs = performance.now() + START.msMax; performance.now() < endMs; ) {
+    for (const endMs = performance.now() + START.msMax; performance.now() < endMs;) {
       const caddy = this.#tasks.get(id);
       await caddy?.sync();
       if (caddy === undefined || this.#isClosed || isProxySettled(caddy.status)) return;

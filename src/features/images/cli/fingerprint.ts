@@ -38,7 +38,7 @@ function hashEntries(file: number, hash: Hash): void {
   const read = (bytes: number) =>
     buffer.subarray(0, readSync(file, buffer, 0, Math.min(bytes, buffer.length), null));
   const copy = (bytes: number) => {
-    for (let left = bytes; left > 0; ) {
+    for (let left = bytes; left > 0;) {
       const part = read(left);
       if (part.length === 0) return;
       hash.update(part);

@@ -2,10 +2,10 @@
 
 import { createHash } from 'node:crypto';
 import { createWriteStream } from 'node:fs';
-import { readFile, rename, rm, stat, writeFile } from 'node:fs/promises';
+import { readFile, rename, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
-import { createGunzip } from 'node:zlib';
+import { createGunzip, createZstdDecompress } from 'node:zlib';
 import * as z from 'zod';
 import { noteStreamed } from '../../../base/io/stream-garbage.js';
 import { parseJson } from '../../../base/json.js';
@@ -24,7 +24,6 @@ import {
   LAYERS_MAX,
   parseImageConfig,
 } from '../../../model/images.js';
-import { isZstd, readZstdFile, ZSTD_MAGIC_BYTES } from './zstd.js';
 
 /** Docker writes up to four entries for a layer. */
 const ENTRIES_MAX = 8 * LAYERS_MAX;
@@ -32,6 +31,10 @@ const PAX_BYTES_MAX = 1 << 16;
 /** The uncompressed size of a layer is unknown in advance, so the free space is checked in these steps. */
 const ROOM_CHECK_BYTES = 16 << 20;
 const GZIP_MAGIC = Buffer.from([0x1f, 0x8b]);
+const ZSTD_FRAME_MAGIC = 0xfd2fb528;
+/** The lowest four bits of a skippable frame's number may have any value (RFC 8878). */
+const ZSTD_SKIPPABLE_MAGIC = 0x184d2a50;
+const ZSTD_MAGIC_BYTES = 4;
 export const FILE_CHUNK_BYTES = 1 << 18;
 
 const manifestJson = z.array(z.object({ Config: z.string() }));
@@ -157,6 +160,11 @@ export async function* packImage(
   yield encodeTar([{ name: 'manifest.json', mode: 0o644, content }]);
 }
 
+function isZstd(start: Buffer): boolean {
+  const magic = start.length < ZSTD_MAGIC_BYTES ? 0 : start.readUInt32LE();
+  return magic === ZSTD_FRAME_MAGIC || (magic & ~0xf) === ZSTD_SKIPPABLE_MAGIC;
+}
+
 /** With containerd's store, the engine saves layers as the registry has sent them, which is compressed. */
 async function writeBlob(
   folder: string,
@@ -179,16 +187,10 @@ async function writeBlob(
       yield chunk;
     }
   }
-  async function* unzstd(chunks: AsyncIterable<Buffer>) {
-    const packed = join(folder, 'packed');
-    await writeFile(packed, chunks, { mode: 0o600 });
-    yield* readZstdFile(packed);
-    await rm(packed);
-  }
   const incoming = join(folder, 'incoming');
   const sink = createWriteStream(incoming, { mode: 0o600, highWaterMark: FILE_CHUNK_BYTES });
   if (start.indexOf(GZIP_MAGIC) === 0) await pipeline(whole, createGunzip(), measure, sink);
-  else if (isZstd(start)) await pipeline(whole, unzstd, measure, sink);
+  else if (isZstd(start)) await pipeline(whole, createZstdDecompress(), measure, sink);
   else await pipeline(whole, measure, sink);
   const hex = hash.digest('hex');
   const path = join(folder, hex);
@@ -233,7 +235,7 @@ class ByteReader {
   }
 
   async *stream(bytes: number): AsyncGenerator<Buffer> {
-    for (let left = bytes; left > 0; ) {
+    for (let left = bytes; left > 0;) {
       if (this.#rest.length === 0) {
         const next = await this.#chunks.next();
         if (next.done) throw damaged('is truncated');

@@ -71,7 +71,7 @@ export class PathShortener {
   async #edit(records: Buffer): Promise<number | undefined> {
     const text = records.toString('latin1');
     let size: number | undefined;
-    for (let at = 0; at < text.length; ) {
+    for (let at = 0; at < text.length;) {
       const [start, digits, key = ''] =
         /^(\d{1,7}) ([^=]*)=/.exec(text.slice(at, at + 1_024)) ?? [];
       const length = Number(digits);

@@ -128,7 +128,7 @@ export async function summarizeTree(
 }
 
 async function hashAll(file: FileHandle, hash: Hash, chunk: Buffer, signal: AbortSignal) {
-  for (let length = 1; length > 0; ) {
+  for (let length = 1; length > 0;) {
     signal.throwIfAborted();
     ({ bytesRead: length } = await file.read(chunk, 0, chunk.length));
     hash.update(chunk.subarray(0, length));
@@ -140,13 +140,13 @@ async function hashData(file: FileHandle, hash: Hash, chunk: Buffer, signal: Abo
   const sys = await loadSys();
   const { size } = await file.stat();
   hash.update(`${size}\n`);
-  for (let next = 0; next < size; ) {
+  for (let next = 0; next < size;) {
     signal.throwIfAborted();
     const found = sys.findData(file.fd, next);
     if (found === undefined || found >= size) return;
     const start = found - (found % ZEROS.length);
     const length = Math.min(chunk.length, size - start);
-    for (let done = 0; done < length; ) {
+    for (let done = 0; done < length;) {
       const { bytesRead } = await file.read(chunk, done, length - done, start + done);
       if (bytesRead === 0)
         throw new Error(

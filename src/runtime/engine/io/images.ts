@@ -216,7 +216,7 @@ export class Images {
   ): Promise<void> {
     const { image } = task.container;
     const attempt = this.#createAttempts(task, presentId);
-    for (let receivedAtMs = Number.NEGATIVE_INFINITY; ; )
+    for (let receivedAtMs = Number.NEGATIVE_INFINITY; ;)
       try {
         return await attempt(signal, onProgress);
       } catch (error) {

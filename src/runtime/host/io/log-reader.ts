@@ -112,7 +112,7 @@ async function tailOf(
     const text = Buffer.concat([chunk.subarray(0, bytesRead), rest]);
     let lineEnd = text.length;
     // The byte before a line is the newline of the previous one.
-    for (let at = lineEnd - 2; lineEnd > 0; ) {
+    for (let at = lineEnd - 2; lineEnd > 0;) {
       at = text.lastIndexOf(NEWLINE, Math.max(at, 0));
       if (lineEnd === 1 || (at < 0 && start > 0)) break;
       const record = parseLogRecord(text, at + 1, lineEnd);

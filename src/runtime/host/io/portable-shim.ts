@@ -46,7 +46,7 @@ const { O_RDONLY, O_RDWR, O_WRONLY, O_NONBLOCK } = constants;
 
 function readAll(size: number): Buffer {
   const bytes = Buffer.alloc(size);
-  for (let done = 0; done < size; ) {
+  for (let done = 0; done < size;) {
     const got = readSync(AGENT, bytes, done, size - done, null);
     if (got === 0) process.exit(EXIT_SHIM);
     done += got;
@@ -294,7 +294,7 @@ class Supervisor {
     const socket = new Socket({ fd: readFd, writable: false });
     const cutter = new LineCutter((text, isWhole) => this.#log?.line(stream, text, isWhole));
     const ended = new Promise<void>((resolve) => {
-      socket.on('data', (chunk) => {
+      socket.on('data', (chunk: Buffer) => {
         if ((this.#log?.written ?? 0) > (this.#scripts.disk?.afterBytes ?? 0)) this.#saveFolder();
         cutter.push(chunk);
       });

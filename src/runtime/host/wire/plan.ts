@@ -105,7 +105,7 @@ export function encodePlan(records: readonly PlanRecord[]): Uint8Array {
 export function decodePlan(plan: Uint8Array): PlanRecord[] | undefined {
   const view = new DataView(plan.buffer, plan.byteOffset, plan.length);
   const records: PlanRecord[] = [];
-  for (let at = 0; at < plan.length; ) {
+  for (let at = 0; at < plan.length;) {
     if (at + 2 > plan.length) return undefined;
     const op = String.fromCharCode(view.getUint8(at)) as PlanOp;
     const count = view.getUint8(at + 1);

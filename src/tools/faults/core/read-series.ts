@@ -56,7 +56,7 @@ export class ReadSeries {
 
   #firstAfter(atMs: number): number {
     let low = 0;
-    for (let high = this.reads.length; low < high; ) {
+    for (let high = this.reads.length; low < high;) {
       const middle = (low + high) >>> 1;
       if (this.at(middle).startMs > atMs) high = middle;
       else low = middle + 1;

@@ -128,7 +128,7 @@ function share(lines: number, needs: readonly number[]): number[] {
   if (sumOf(needs, (need) => need) <= lines) return [...needs];
   const shares = needs.map(() => 1);
   let left = lines - shares.length;
-  for (let before = -1; left !== before; ) {
+  for (let before = -1; left !== before;) {
     before = left;
     for (const [at, need] of needs.entries()) {
       const has = shares[at] ?? 1;

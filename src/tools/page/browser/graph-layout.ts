@@ -120,7 +120,7 @@ function layOutFan(hub: number, { nodes, edges }: Arrows, widthPx: number): Draw
 /** The box with the most arrows that are left gets the next fan, so that there are few fans. */
 function layOutFans({ nodes, edges }: Arrows, widthPx: number): Drawing[] {
   const fans: Drawing[] = [];
-  for (let left = edges; left.length > 0; ) {
+  for (let left = edges; left.length > 0;) {
     const own = nodes.map((_, i) => left.filter(({ from, to }) => from === i || to === i));
     const weights = own.map(({ length }, i) => length && length + (nodes[i]?.isChosen ? 0.5 : 0));
     const hub = weights.indexOf(Math.max(...weights));

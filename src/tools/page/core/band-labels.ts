@@ -15,7 +15,7 @@ export function placeBandLabels(
 ): BandLabel[] {
   const placed: (BandLabel & { readonly first: BandLabel })[] = [];
   for (const last of labels.filter(({ text }) => text !== '').sort((a, b) => a.left - b.left)) {
-    for (let first = last; ; ) {
+    for (let first = last; ;) {
       const text = first === last ? last.text : `${first.text}–${last.text}`;
       const left = Math.max(0, Math.min(first.left, right - widthOf(text)));
       const previous = placed.at(-1);

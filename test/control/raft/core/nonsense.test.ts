@@ -174,7 +174,7 @@ t.test(
       messageArb,
       fc.record({ from: fc.integer({ min: 1, max: 4 }), term: fc.integer({ min: 1, max: 5 }) }),
     );
-    fc.assert(
+    await fc.assert(
       fc.property(fc.array(near, { maxLength: 40 }), fc.nat(2), (messages, start) => {
         const options = { entries: logOf(1, 1, 2), hardState: { commitIndex: 1 } };
         const member = new Single([1, 2, 3], options);

@@ -43,7 +43,7 @@ t.test('finds the largest value that a quorum has reached', async (t) => {
 });
 
 t.test('agrees with counting', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(fc.nat(9), { minLength: 1, maxLength: 7 }), (reached) => {
       const voters = votersOf(reached.length);
       const index = reachedByQuorum(voters, (voter) => reached[voter - 1] as number);

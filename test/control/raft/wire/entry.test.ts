@@ -64,10 +64,10 @@ t.test('decodes what was encoded', async () => {
       fc.property(arb, (value) => isDeepStrictEqual(back(there(value)), value)),
       runs(200),
     );
-  same(entriesArb, encodeEntries, decodeEntries);
-  same(hardStateArb, encodeHardState, decodeHardState);
-  same(membersArb, encodeMembers, decodeMembers);
-  same(snapshotMetaArb, encodeSnapshotMeta, decodeSnapshotMeta);
+  await same(entriesArb, encodeEntries, decodeEntries);
+  await same(hardStateArb, encodeHardState, decodeHardState);
+  await same(membersArb, encodeMembers, decodeMembers);
+  await same(snapshotMetaArb, encodeSnapshotMeta, decodeSnapshotMeta);
 });
 
 t.test('rejects truncated and extended input', async (t) => {
@@ -108,7 +108,7 @@ t.test('limits the size of memberships', async (t) => {
 
 t.test('decoders never throw', async (t) => {
   const decoders = [decodeEntries, decodeHardState, decodeMembers, decodeSnapshotMeta];
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
       for (const decode of decoders) decode(bytes);
     }),
@@ -118,7 +118,7 @@ t.test('decoders never throw', async (t) => {
 });
 
 t.test('a flipped bit is rejected or decodes to valid data', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(entriesArb, fc.nat(), (entries, at) => {
       const bytes = Buffer.from(encodeEntries(entries));
       const bit = at % (bytes.length * 8);

@@ -73,7 +73,7 @@ t.test('encodes several messages in order', async (t) => {
 });
 
 t.test('decodes what was encoded, and the size estimate is an upper bound', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(messageArb, { maxLength: 8 }), (messages) => {
       const bytes = encodeMessages(messages);
       const foretold = messages.reduce((sum, message) => sum + messageBytes(message), 8);
@@ -128,7 +128,7 @@ t.test('the decoder never throws, and what it returns can be encoded', async () 
       for (const [at, value] of changes) bytes[at % bytes.length] = value;
       return bytes as Uint8Array;
     });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(fc.uint8Array({ maxLength: 300 }), mutated), (bytes) => {
       const messages = decodeMessages(bytes);
       if (messages === undefined) return true;

@@ -253,7 +253,7 @@ const action = fc.oneof(
 );
 
 t.test('never allocates a subnet, VNI, address or MAC twice', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(action, { maxLength: 80 }), (actions) => {
       const bench = new Bench(clusterCreate(['10.0.0.0/21'], 28));
       bench.do({ kind: 'node_create', node: node(nodeId(1)) });

@@ -471,7 +471,7 @@ function commandFor(state: State, deed: (typeof DEEDS)[number], n: number, m: nu
 t.test('never allocates an address or port twice under random commands', async (t) => {
   let placed = 0;
   let virtual = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { minLength: 20, maxLength: 150 }), (steps) => {
       const state = new State();
       let atMs = 0;

@@ -382,7 +382,7 @@ t.test('same commands, same state, also after a revert and from a snapshot', asy
     ),
     { maxLength: 60 },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(bodies, (commands) => {
       const bench = new Bench();
       const twin = new State();

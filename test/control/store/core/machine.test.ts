@@ -57,7 +57,7 @@ t.test('same log, same snapshot bytes: with refusals, retries and a restore', as
   const entries = fc.array(entry, { maxLength: 60 });
   let refused = 0;
   let done = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(entries, fc.nat(60), (log, at) => {
       const [one, two] = [begun(), begun()];
       const first = Buffer.concat([...one.machine.capture()]);

@@ -22,7 +22,7 @@ t.test('encodes a format byte and JSON', async (t) => {
 });
 
 t.test('decodes what it encoded, also inside a larger buffer', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(item), (items) => {
       const entry = encodeItems(items);
       const within = Buffer.concat([Buffer.alloc(3, 7), entry, Buffer.alloc(2, 7)]);
@@ -48,7 +48,7 @@ t.test('never throws on random bytes', async (t) => {
       return entry;
     }),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(body, (bytes) => {
       const decoded = decodeItems(bytes);
       if (decoded === 'malformed' || decoded === 'format') return true;

@@ -29,7 +29,7 @@ t.test('writes the documented format', async (t) => {
 });
 
 t.test('reads what it wrote, and rejects truncated snapshots', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(), fc.array(line, { maxLength: 8 }), fc.nat(), (version, lines, pick) => {
       const bytes = bytesOf(version, lines);
       const decoded = decodeSnapshot(bytes);
@@ -50,7 +50,7 @@ t.test('never throws on random bytes, and reports the offset of a fault', async 
       bytes.set(patch.subarray(0, bytes.length - (at % bytes.length)), at % bytes.length);
       return new Uint8Array(bytes);
     });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(fc.uint8Array(), damaged), (bytes) => {
       const decoded = decodeSnapshot(bytes);
       if (!('fault' in decoded)) return Array.isArray(decoded.lines);

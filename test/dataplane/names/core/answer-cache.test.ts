@@ -99,7 +99,7 @@ t.test("an upstream server's bytes never throw", async (t) => {
   const valid = responseOf({ answers: [alias(9)], authorities: [soa(9, 9)], additionals: [opt()] });
   const change = fc.tuple(fc.nat(valid.length - 1), fc.nat(255));
   const length = fc.oneof(fc.constant(valid.length), fc.nat(valid.length + 4));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(change, { maxLength: 4 }), length, fc.nat(6000), (changes, bytes, ms) => {
       const response = Buffer.concat([valid], bytes);
       for (const [offset, byte] of changes) response[offset] = byte;

@@ -166,7 +166,7 @@ t.test('finds every name of any table in any case, and no other name', async (t)
     aliases: fc.array(label, { maxLength: 3 }),
     addresses: fc.array(address, { minLength: 1, maxLength: 5 }),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(entry, { minLength: 1, maxLength: 8 }), label, (entries, other) => {
       const one = new Resolver(new Prng(3), true);
       one.setNames(new NameIndex([{ network: 'net', entries }]));

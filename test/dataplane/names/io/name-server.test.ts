@@ -256,7 +256,7 @@ t.test(
     const upstream = createServer((socket) => {
       const splitter = new MessageSplitter();
       socket.on('error', () => {});
-      socket.on('data', (chunk) => {
+      socket.on('data', (chunk: Buffer) => {
         for (const query of messagesOf(splitter, chunk))
           socket.write(frameMessage(respond(query, 3)));
       });
@@ -269,7 +269,7 @@ t.test(
     const socket = connect(port, '127.0.0.1');
     const splitter = new MessageSplitter();
     const replies: Buffer[] = [];
-    socket.on('data', (chunk) => replies.push(...messagesOf(splitter, chunk)));
+    socket.on('data', (chunk: Buffer) => replies.push(...messagesOf(splitter, chunk)));
     const wire = Buffer.concat([
       frameMessage(encode('web', 'A', { id: 1 })),
       frameMessage(encode('many', 'A', { id: 2 })),

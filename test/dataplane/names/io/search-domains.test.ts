@@ -58,7 +58,7 @@ t.test('a timeout ends the search, and truncation switches to TCP', async (t) =>
 
 t.test('a corrupt response yields only valid addresses', async () => {
   const position = fc.nat(FOUND.length - 1);
-  fc.assert(
+  await fc.assert(
     fc.property(position, fc.nat(255), fc.nat(8), (at, byte, cut) => {
       const corrupt = Buffer.from(FOUND)
         .fill(byte, at, at + 1)

@@ -57,7 +57,7 @@ const query = (number: number, bytes = 20) => {
 function answersOf(socket: Socket): readonly number[] {
   const splitter = new MessageSplitter();
   const numbers: number[] = [];
-  socket.on('data', (chunk) => {
+  socket.on('data', (chunk: Buffer) => {
     splitter.push(chunk);
     for (let next = splitter.take(); next !== undefined; next = splitter.take())
       numbers.push(next.readUInt32BE(0));
@@ -69,7 +69,7 @@ const isClosed = (socket: Socket) => socket.closed || socket.readableEnded;
 
 t.test('splits a stream into the same messages, however it is chunked', async (t) => {
   const messages = fc.array(fc.uint8Array({ maxLength: 300 }), { maxLength: 20 });
-  fc.assert(
+  await fc.assert(
     fc.property(messages, fc.array(fc.integer({ min: 1, max: 500 })), (sent, cuts) => {
       const wire = Buffer.concat(sent.map((message) => frameMessage(Buffer.from(message))));
       const splitter = new MessageSplitter(300);
@@ -102,7 +102,7 @@ t.test('closes no other connection, whatever bytes a client sends', async (t) =>
   const answers = answersOf(asking);
   const noise = fc.array(fc.uint8Array({ minLength: 1, maxLength: 2000 }), { maxLength: 5 });
   let sent = 0;
-  for (const chunks of fc.sample(noise, { numRuns: 100, seed: 7 })) {
+  for (const chunks of await fc.sample(noise, { numRuns: 100, seed: 7 })) {
     const socket = await open();
     for (const chunk of chunks) socket.write(chunk);
     socket.resume();

@@ -78,7 +78,7 @@ t.test('never throws for any bytes, and can encode every error', async (t) => {
   const nearlyQueries = fc
     .tuple(anyBytes, fc.uint8Array({ maxLength: 80 }))
     .map(([head, tail]) => Buffer.concat([bytes('1234 0100 0001 0000 0000 0001'), tail, head]));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(anyBytes, nearlyQueries), (message) => {
       const buffer = Buffer.from(message);
       const request = decodeRequest(buffer);
@@ -116,7 +116,7 @@ t.test('never throws for mutated queries', async (t) => {
       },
     ],
   });
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(fc.tuple(fc.nat(real.length - 1), fc.nat(255)), { maxLength: 6 }),
       fc.nat(real.length),

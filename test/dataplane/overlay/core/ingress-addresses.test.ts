@@ -35,7 +35,7 @@ t.test('derives nothing for a network with an IPv6 subnet', async (t) => {
 
 t.test('derived addresses are unique, within the subnet and valid in records', async (t) => {
   const id = fc.stringMatching(/^[a-z0-9]{1,25}$/);
-  fc.assert(
+  await fc.assert(
     fc.property(id, fc.ipV4(), fc.ipV4(), (networkId, a, b) => {
       const derive = (address: string) => ingressAddress6(networkId, V4, [`${address}/16`]) ?? '';
       const [[parsed], subnet] = [

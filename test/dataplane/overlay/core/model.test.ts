@@ -236,7 +236,7 @@ t.test('random bytes never throw, and each is accounted for once', async () => {
     const { drops, replies } = readOverlayStats(subject.counters);
     return [...Object.values(drops), ...Object.values(replies)].reduce((sum, n) => sum + n, 0);
   };
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.constantFrom(...prefixes),
       fc.uint8Array({ maxLength: 200 }),

@@ -10,7 +10,7 @@ t.test('behaves like a Map through growth, deletion and collisions', async () =>
     key: fc.nat(60),
     value: fc.nat(),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(operation, { maxLength: 400 }), fc.integer(), (operations, seed) => {
       const table = new WordTable(48, seed);
       const model = new Map<number, number>();

@@ -79,7 +79,7 @@ t.test('asserts that encoded records are valid', async (t) => {
 });
 
 t.test('decoding never throws', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.oneof(
         fc.uint8Array({ maxLength: 300 }),

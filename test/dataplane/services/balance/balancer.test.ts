@@ -59,7 +59,7 @@ t.test('every method chooses only ready backends', async () => {
   const states = fc.constantFrom('ready', 'draining', 'starting', 'gone') as fc.Arbitrary<
     'ready' | 'draining' | 'starting' | 'gone'
   >;
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.constantFrom(...BALANCE_METHODS),
       fc.array(fc.array(states, { minLength: 1, maxLength: 12 }), { minLength: 1, maxLength: 8 }),
@@ -344,7 +344,7 @@ t.test('allows one probation flow at a time', async (t) => {
 });
 
 t.test('never ejects more than the ceiling, nor the only backend', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.integer({ min: 1, max: 12 }),
       fc.integer({ min: 0, max: 100 }),
@@ -371,7 +371,7 @@ t.test(
   'excludes backends with failing health checks, up to the ceiling shared with ejections',
   async () => {
     const step = fc.record({ failing: fc.nat(255), refuses: fc.nat(255), flows: fc.nat(20) });
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 8 }),
         fc.constantFrom(...BALANCE_METHODS),
@@ -407,7 +407,7 @@ t.test(
 );
 
 t.test('undoes choices made in advance while health checks fail', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.constantFrom('rr' as const, 'wrr' as const),
       fc.array(fc.boolean(), { minLength: 1, maxLength: 8 }),
@@ -486,7 +486,7 @@ t.test('a new method starts with the existing load', async (t) => {
 });
 
 t.test('undoing choices made in advance restores the round robin state', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.constantFrom('rr' as const, 'wrr' as const),
       fc.array(fc.integer({ min: 1, max: 9 }), { minLength: 1, maxLength: 7 }),

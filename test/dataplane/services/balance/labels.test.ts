@@ -71,7 +71,7 @@ t.test('reads the drain time', async (t) => {
 
 t.test('accepts any text without throwing', async () => {
   const names = fc.constantFrom('shoal.balance', 'shoal.balance.weights', 'shoal.slow-start');
-  fc.assert(
+  await fc.assert(
     fc.property(fc.dictionary(names, fc.string()), (labels) => {
       const balance = balanceOfLabels(labels);
       return balance.slowStartMs >= 0 && [...balance.weights.values()].every((w) => w >= 1);

@@ -103,7 +103,7 @@ t.test('ejects nothing if all backends slow down together', async (t) => {
 t.test('never ejects a backend that is not several times as slow as the median', async () => {
   // Below the response timeout.
   const figure = fc.integer({ min: 1, max: 830 });
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(figure, { minLength: 1, maxLength: 8 }),
       fc.constantFrom(20, 100, 500),
@@ -121,7 +121,7 @@ t.test('never ejects a backend that is not several times as slow as the median',
 });
 
 t.test('never ejects more than the ceiling, nor the only backend', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.array(fc.constantFrom(1, 5, 300, 900, 5000), { minLength: 1, maxLength: 8 }),
       fc.integer({ min: 0, max: 100 }),

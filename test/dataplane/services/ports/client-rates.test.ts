@@ -5,7 +5,7 @@ import { fc } from '../../../support/properties.js';
 const v4 = (last: number) => Int32Array.from([0, 0, 0xffff, last]);
 
 t.test('never exceeds rate plus burst in any interval', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.integer({ min: 1, max: 20 }),
       fc.array(fc.integer({ min: 0, max: 400 }), { maxLength: 200 }),

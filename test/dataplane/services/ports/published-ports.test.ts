@@ -145,7 +145,7 @@ t.test('does not depend on the order of its inputs', async () => {
       { maxLength: 3 },
     ),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.uniqueArray(service, { selector: ({ id }) => id, maxLength: 3 }),
       fc.uniqueArray(fc.constantFrom('a', 'b', 'c', 'd')),

@@ -22,7 +22,7 @@ const step: fc.Arbitrary<Step> = fc.tuple(
 );
 
 t.test('lists waiting flows in the order of their requests', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 100, size: 'max' }), (steps) => {
       const table = new FlowTable(7, CAPACITY);
       let nowMs = 0;

@@ -366,7 +366,7 @@ function soundness(seen: Seen, fromPort: number, toPort: number): string | undef
 }
 
 t.test('behaves like the model', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { minLength: 5, maxLength: 120, size: 'max' }), (steps) => {
       const world = new World();
       for (const [i, one] of steps.entries()) {
@@ -380,7 +380,7 @@ t.test('behaves like the model', async () => {
 
 t.test('survives random packets', async () => {
   const bench = new VipBench();
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.uint8Array({ maxLength: 120 }),
       fc.constantFrom(0x0800, 0x86dd, 0x0806, 0x1234),

@@ -39,7 +39,7 @@ t.test('any path survives the mount table, and any text parses', async (t) => {
     );
     return table(`8:1 /${escaped} /${escaped} rw`)[0]?.target === `/${path}`;
   };
-  t.doesNotThrow(() => fc.assert(fc.property(text, isRead)));
+  await t.resolves(fc.assert(fc.property(text, isRead)));
 });
 
 t.test('the strictest health check limits the pause', async (t) => {

@@ -285,7 +285,7 @@ t.test('a mount point gets its entries back, whatever was done to the restored o
       name[0] === '.' ? [] : readFileSync(join(path, name), 'utf8'),
     );
   const abort = () => resolveJournal(journal, 'a', 'abort', () => store);
-  for (let count = 0; await dieAt(count, abort); ) count++;
+  for (let count = 0; await dieAt(count, abort);) count++;
   t.strictSame(read(target), files.slice(0, 3));
   t.strictSame(read(`${kept}.restored`), files.slice(3));
   t.notOk(existsSync(fence));

@@ -48,7 +48,7 @@ t.test('any JSON gives a short and printable reason, or none', async (t) => {
     subproblems: fc.oneof(text, fc.array(fc.record({ detail: text }))),
   });
   const isSafe = (reason = '') => reason.length <= 1_501 && !/\p{Cc}/u.test(reason);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(problem, fc.jsonValue()), (error) => {
       const challenges = authorizationSchema.parse({ challenges: [{ error }] }).challenges;
       const order = orderSchema.parse({

@@ -36,7 +36,7 @@ export function saveImage({ config, layers }: TestImage, isCompressed = false): 
 
 function readTar(archive: Buffer): Map<string, Buffer> {
   const files = new Map<string, Buffer>();
-  for (let at = 0; ; ) {
+  for (let at = 0; ;) {
     const header = decodeTarHeader(archive.subarray(at, at + 512));
     if (header === undefined) return files;
     files.set(header.name, archive.subarray(at + 512, at + 512 + header.bytes));

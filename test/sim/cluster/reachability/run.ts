@@ -84,7 +84,7 @@ async function checkPhase(world: ReachabilityWorld): Promise<string | undefined>
     );
   await time.run(ASSIGNMENTS_MS, () => findUnserved() === undefined);
   if (findUnserved()) return `worker ${findUnserved()?.index} gets no assignments`;
-  for (let seen = -1; seen !== world.leaderChanges; ) {
+  for (let seen = -1; seen !== world.leaderChanges;) {
     seen = world.leaderChanges;
     if (seen - before > managers.length) return `${seen - before} changes of leader`;
     await time.run(QUIET_MS);

@@ -70,7 +70,7 @@ t.test('moves containers off failed nodes and removes replaced ones', async (t) 
 
 t.test('exactly one copy survives random failures and recoveries', async () => {
   const step = fc.record({ node: fc.integer({ min: 0, max: 3 }), isUp: fc.boolean() });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 20 }), (steps) => {
       const down = new Set<number>();
       const held: ReturnType<typeof containerOf>[][] = [[web], [], [], []];

@@ -161,7 +161,7 @@ t.test('chooses a suitable node or none for random requests', async () => {
     strategy: fc.constantFrom<ClassicStrategy>('spread', 'binpack', 'random'),
     seed: fc.integer(),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(arbitrary, ({ nodes: shapes, expressions, memory, strategy, seed }) => {
       const nodes = shapes.map(({ containers, ill, storage, memoryBytes }, at) =>
         nodeOf(`n${at}`, {

@@ -326,7 +326,7 @@ t.test('answers random requests', async (t) => {
     body: fc.oneof(fc.json(), fc.string()),
   });
   await fc.assert(
-    fc.asyncProperty(arbitrary, async ({ method, path, body }) => {
+    fc.property(arbitrary, async ({ method, path, body }) => {
       const { status } = await call(method, path, method === 'GET' ? undefined : body);
       return status >= 200;
     }),

@@ -67,7 +67,7 @@ t.test('rejects malformed expressions with the classic Swarm’s messages', asyn
 });
 
 t.test('reads any create request without throwing', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.anything(), (body) => {
       parseCreate(body);
       parseCreate({ HostConfig: body, Env: body, Labels: body });

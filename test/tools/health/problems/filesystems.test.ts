@@ -98,5 +98,5 @@ t.test('remote and read-only filesystems are left out', async (t) => {
   const survivesDamage = fc.property(fc.nat(table.length), fc.string(), (at, text) =>
     parseMountTable(table.slice(0, at) + text).every(({ prefix }) => prefix.endsWith('/')),
   );
-  t.doesNotThrow(() => fc.assert(survivesDamage));
+  await t.resolves(fc.assert(survivesDamage));
 });

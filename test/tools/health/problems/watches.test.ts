@@ -76,7 +76,7 @@ t.test('the status of release 0.2 gives a report, and no answer throws', async (
   ]);
   const changed = (valid: object) =>
     fc.dictionary(fc.constantFrom(...Object.keys(valid)), fc.jsonValue(), { maxKeys: 2 });
-  fc.assert(
+  await fc.assert(
     fc.property(changed(status), changed(path), (top, inner) => {
       problemsOf({ ...status, paths: [{ ...path, ...inner }], ...top });
     }),

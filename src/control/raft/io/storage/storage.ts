@@ -19,8 +19,7 @@ export interface StorageWrite {
 
 /** `full`: the disk is full; neither this write nor later queued ones were stored. Writing may be retried. */
 export type StorageFailure =
-  | { readonly kind: 'full' }
-  | { readonly kind: 'failed'; readonly error: Error };
+  { readonly kind: 'full' } | { readonly kind: 'failed'; readonly error: Error };
 
 /** Stable storage of one member: log, hard state and snapshots. */
 export interface RaftStorage {

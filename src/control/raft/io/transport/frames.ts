@@ -106,7 +106,7 @@ export const FRAME_BYTES_MAX = 4 << 20;
 /** Encodes messages in as few frames as possible, in order. */
 export function encodeFrames(messages: readonly RaftMessage[]): Uint8Array[] {
   const frames: Uint8Array[] = [];
-  for (let at = 0; at < messages.length; ) {
+  for (let at = 0; at < messages.length;) {
     const end = batchEnd(messages, at);
     const body = encodeMessages(
       at === 0 && end === messages.length ? messages : messages.slice(at, end),

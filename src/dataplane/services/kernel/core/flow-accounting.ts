@@ -66,8 +66,7 @@ interface Entry {
  * Events are lost while no data process runs and when the ring is full. So each sweep compares the accounting with the
  * maps: it adopts established flows that are unknown here, and ends those that the maps no longer have.
  *
- * A connection has six events, and V8 optimizes this code late (`COMPILER_FLAGS`). So their handling avoids calls,
- * strings and changes of maps.
+ * A connection has six events, so their handling avoids calls, strings and changes of maps.
  */
 export class FlowAccounting {
   readonly #tables: ServiceTables;

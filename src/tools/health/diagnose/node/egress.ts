@@ -225,7 +225,7 @@ async function probe(
       result = connection.result;
     });
     const seen = new Set<EgressProbe['stage']>();
-    for (let waitedMs = 0, isOver = false; !isOver; ) {
+    for (let waitedMs = 0, isOver = false; !isOver;) {
       await delay(POLL_MS);
       for (const packet of links.drain(HEADERS_BYTES)) {
         const stage = stageOf(packet, sequence, addresses, target.host);

@@ -53,6 +53,18 @@ export const CHANGES = {
       'Remove the service first, or use `shoal volume rm --force`. An [idle container](docs/reference/volumes.md#pruning) now mounts the volume.',
     find: services(isPinned),
   },
+  node_26: {
+    release: '0.9.0',
+    ifYou: 'run Shoal or `shoal/lab` from a checkout, an npm package or a package without Node',
+    remedy:
+      'Install Node 26.10 or later first, or change to a package that includes Node. On an older one, Shoal now exits at its start.',
+  },
+  libatomic: {
+    release: '0.9.0',
+    ifYou: 'have hosts that were installed from a tarball or by `shoal node add`',
+    remedy:
+      'Install `libatomic1` (apt) or `libatomic` (dnf), which the included Node 26 needs. `shoal node upgrade` names the hosts that lack it before it changes any.',
+  },
   udp_allow_from: {
     release: '0.9.0',
     ifYou: 'have long UDP sessions to several replicas behind `shoal.allow-from`',

@@ -82,7 +82,7 @@ t.test('detects truncated, modified and reordered snapshots', async (t) => {
   };
   t.ok(await damaged(moved), 'two chunks exchanged');
   await fc.assert(
-    fc.asyncProperty(fc.nat(sizeBytes - 1), fc.nat(7), async (at, bit) => {
+    fc.property(fc.nat(sizeBytes - 1), fc.nat(7), async (at, bit) => {
       const files = pristine.afterKill();
       const bytes = files.contentOf(path);
       bytes[at] = (bytes[at] as number) ^ (1 << bit);

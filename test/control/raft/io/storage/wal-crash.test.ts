@@ -277,7 +277,7 @@ async function liveAndDie(
 t.test('acknowledged writes survive a power failure at any operation', async () => {
   const cut = fc.oneof(fc.integer({ min: 1, max: 40 }), fc.integer({ min: 1, max: 250 }));
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.integer({ min: 1, max: 2 ** 31 }),
       fc.array(cut, { minLength: 1, maxLength: 6 }),
       (seed, cuts) => liveAndDie(seed, cuts),

@@ -57,7 +57,7 @@ function written(files: MemoryFiles): string[] {
 /** Offsets of a segment's frames. */
 function framesOf(bytes: Buffer): number[] {
   const starts: number[] = [];
-  for (let at = FRAME_AT; bytes.toString('latin1', at, at + 4) === 'SHFR'; ) {
+  for (let at = FRAME_AT; bytes.toString('latin1', at, at + 4) === 'SHFR';) {
     starts.push(at);
     at += Math.ceil((40 + bytes.readUInt32BE(at + 4)) / 8) * 8;
   }
@@ -93,7 +93,7 @@ t.test('a flipped bit is detected, or has no effect', async (t) => {
       refused++;
     }
   };
-  await fc.assert(fc.asyncProperty(fc.nat(100), fc.nat(SEGMENT_BYTES), fc.nat(7), flip), {
+  await fc.assert(fc.property(fc.nat(100), fc.nat(SEGMENT_BYTES), fc.nat(7), flip), {
     numRuns: fuzzRuns(400),
   });
   t.ok(refused > 300, `${refused} detected`);

@@ -61,7 +61,7 @@ const plain = (value: unknown): string =>
   });
 
 t.test('frames are decoded to what was encoded', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(frame, (one) => {
       const encoded = encodeSnapshotFrame(one);
       const length = Buffer.from(encoded).readUInt32BE();
@@ -72,7 +72,7 @@ t.test('frames are decoded to what was encoded', async (t) => {
     }),
     { numRuns: fuzzRuns(200) },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(id, id, (from, to) => {
       return plain(decodeHello(body(encodeHello({ from, to })))) === plain({ from, to });
     }),
@@ -82,7 +82,7 @@ t.test('frames are decoded to what was encoded', async (t) => {
 });
 
 t.test('rejects truncated frames and trailing bytes', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(frame, fc.nat(), (one, seed) => {
       const encoded = body(encodeSnapshotFrame(one));
       const cut = encoded.subarray(0, seed % encoded.length);
@@ -95,7 +95,7 @@ t.test('rejects truncated frames and trailing bytes', async (t) => {
 });
 
 t.test('detects every flipped bit in a chunk', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ minLength: 1, maxLength: 50 }), fc.nat(), (data, at) => {
       const encoded = Buffer.from(
         body(encodeSnapshotFrame({ kind: 'chunk', offsetBytes: 0, data })),
@@ -111,7 +111,7 @@ t.test('detects every flipped bit in a chunk', async (t) => {
 });
 
 t.test('never throws on received bytes', async (t) => {
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
       decodeSnapshotFrame(bytes);
       decodeHello(bytes);

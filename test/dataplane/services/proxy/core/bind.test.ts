@@ -32,7 +32,7 @@ t.test('selects the node’s own addresses that match', async (t) => {
 t.test('limits the number of addresses, independent of their order', async () => {
   const all = Array.from({ length: 200 }, (_, i) => ({ address: `10.0.0.${i}`, ifname: 'eth0' }));
   const inOrder = bindAddresses(parseBindTo('eth0'), all);
-  fc.assert(
+  await fc.assert(
     fc.property(fc.shuffledSubarray(all, { minLength: 200 }), (own) => {
       const { addresses, omitted } = bindAddresses(parseBindTo('10.0.0.0/24'), own);
       return (

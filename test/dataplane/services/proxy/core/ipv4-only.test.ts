@@ -23,7 +23,7 @@ t.test('remembers the latest backends, for at most ten seconds', async () => {
   const key = fc.constantFrom('a', 'b', 'c', 'd', 'e');
   const kind = fc.constantFrom('try', 'refused', 'taken');
   const step = fc.record({ key, kind, ms: fc.nat(4000) });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
       const only = new Ipv4Only(3);
       let refused: (readonly [key: string, atMs: number])[] = [];

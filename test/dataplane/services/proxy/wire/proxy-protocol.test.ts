@@ -42,7 +42,7 @@ t.test('encodes version 2', async (t) => {
 });
 
 t.test('handles any text as an address, within the 107 bytes of version 1', async () => {
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.oneof(fc.string(), fc.ipV4(), fc.ipV6()),
       fc.oneof(fc.string(), fc.ipV4(), fc.ipV6()),
