@@ -37,6 +37,29 @@ t.test('shoal node add', { skip: cannotRunSshHosts }, async (t) => {
     t.match(stderr, /^Checking 1 host\nerror: root@a lacks libstdc\+\+.so.6, .*\nshoal: 1 problem/);
   });
 
+  // The hosts reach no mirror, so a script stands in for apt. The first host gets the library in the next subtest.
+  const libraries = await a.sh('echo /usr/lib/$(uname -m)-linux-gnu');
+  const fakeApt = (body: string) =>
+    a.sh(`echo ${quoteWord(`#!/bin/sh\n${body}`)} >/usr/bin/apt-get`);
+  await a.sh(`mv ${libraries}/libatomic.so.1* /root; ldconfig`);
+
+  await t.test('a host that cannot get libatomic is left without Shoal', async (t) => {
+    await fakeApt('echo "E: Failed to fetch" >&2; exit 100');
+    const { code, stderr } = await site.run('shoal node add root@a');
+    t.equal(code, 1);
+    t.match(stderr, /^note: root@a will get libatomic1, which Node needs$/m);
+    t.match(
+      stderr,
+      /^error: the installation of libatomic1 failed on root@a: E: Failed to fetch$/m,
+    );
+    t.equal(await a.sh('ls /opt /usr/local/bin | grep shoal || true'), '');
+  });
+  await fakeApt(`case "$*" in
+    update*) touch /root/lists;;
+    install*" libatomic1") [ -e /root/lists ] && mv /root/libatomic.so.1* ${libraries} && ldconfig;;
+    *) exit 100;;
+  esac`);
+
   // From here on, the laptop's checkout was built without a compiler, and no engine can make up for that.
   await site.laptop.sh(
     `rm -f /usr/{,local/}bin/{docker,podman}; mount -t tmpfs none ${quoteWord(`${packageRoot()}/build`)}`,

@@ -138,6 +138,10 @@ export class Host implements SurveyedHost {
     await this.#run('the installation', script, STEP_MS_MAX);
   }
 
+  async installLibrary(name: string): Promise<void> {
+    await this.#run(`the installation of ${name}`, scripts.libraryScript(name), STEP_MS_MAX);
+  }
+
   async installEngine(engine: EnginePackage): Promise<void> {
     await this.#run(
       `the installation of ${engine.name}`,

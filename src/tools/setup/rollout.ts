@@ -10,6 +10,7 @@ import { formatBytes } from '../../cli/terminal/units.js';
 import { counted } from '../health/problems/index.js';
 import {
   choosePackage,
+  findLibatomicPackage,
   findPackageNeed,
   type PackageNeed,
   releaseOf,
@@ -140,15 +141,21 @@ export class Rollout {
     const isOwn = this.#named.length === 0;
     const texts = [...assigned.values()].flatMap((one) => warnOfPackage(one, isOwn, Date.now()));
     for (const text of new Set(texts)) this.progress.event(`warning: ${text}`);
+    for (const [{ name, facts }, one] of assigned) {
+      const library = findLibatomicPackage(facts, one);
+      if (library) this.progress.event(`note: ${name} will get ${library}, which Node needs`);
+    }
   }
 
-  /** Uploads and verifies the packages, which changes nothing that runs. */
+  /** Uploads and verifies the packages, and installs libatomic where it is missing. That changes nothing that runs. */
   async stage(assigned: ReadonlyMap<Host, Package>): Promise<void> {
     if (assigned.size === 0) return;
     this.progress.event(`Uploading to ${counted(assigned.size, 'host')}`);
     let [sentBytes, totalBytes] = [0, 0];
     for (const one of assigned.values()) totalBytes += (await one.pack()).bytes.length;
     await this.each([...assigned], async ([host, one]) => {
+      const library = findLibatomicPackage(host.facts, one);
+      if (library) await host.installLibrary(library);
       await host.stage(one, (bytes) => {
         sentBytes += bytes;
         this.progress.status(`uploaded ${formatBytes(sentBytes)} of ${formatBytes(totalBytes)}`);

@@ -150,6 +150,12 @@ export const engineScript = ({ name, unit }: EnginePackage) =>
     else dnf install -qy ${name}; fi
     systemctl enable --now ${unit}`);
 
+/** The package lists are updated only if they do not suffice. */
+export const libraryScript = (name: string) =>
+  uninterrupted(`if command -v apt-get >/dev/null; then
+      ${APT} ${name} >/dev/null 2>&1 || { apt-get update >/dev/null 2>&1 || true; ${APT} ${name}; }
+    else dnf install -qy ${name}; fi`);
+
 /** Starts the staged release as the service, and deletes all others but the previous one. */
 export function installScript(facts: PackageFacts, sha256: string): string {
   const path = stagedPath(facts, sha256);

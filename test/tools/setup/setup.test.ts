@@ -57,6 +57,7 @@ const TARBALL: PackageFacts = {
   architecture: 'x64',
   glibc: '2.34',
 };
+const ATOMIC: PackageFacts = { ...TARBALL, libraries: ['libatomic.so.1'] };
 const DEB: PackageFacts = { ...TARBALL, format: 'deb', glibc: '' };
 
 t.test('the survey gives only addresses that other hosts can use', async (t) => {
@@ -173,10 +174,12 @@ t.test('a host gets a package, or a sentence with the remedy', async (t) => {
     [{ glibc: '2.4' }, [TARBALL], /has glibc 2.4, and the package needs 2.34/],
     [{ missingLibraries: ['libatomic.so.1'] }, [TARBALL], TARBALL],
     [
-      { missingLibraries: ['libatomic.so.1'] },
+      { missingLibraries: ['libatomic.so.1'], packageManager: undefined },
       [{ ...TARBALL, libraries: ['libatomic.so.1', 'libstdc++.so.6'] }],
       /^lacks libatomic.so.1, which the package needs: install libatomic1 [^\n]*$/,
     ],
+    [{ missingLibraries: ['libatomic.so.1'], packageManager: 'apt-get' }, [ATOMIC], ATOMIC],
+    [{ missingLibraries: ['libatomic.so.1'], packageManager: 'dnf' }, [ATOMIC], ATOMIC],
     [{ glibc: '' }, [TARBALL], /has no glibc/],
     [{ system: 'FreeBSD', glibc: '' }, [TARBALL], /^runs FreeBSD, and Shoal needs Linux$/],
     [{ hasSystemd: false, hasTun: false }, [TARBALL], /not run systemd.*\nhas no \/dev\/net\/tun/],

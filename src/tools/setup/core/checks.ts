@@ -28,9 +28,12 @@ export interface PackageFacts {
   readonly nodeVersion?: string | undefined;
 }
 
+const LIBATOMIC = 'libatomic.so.1';
+const LIBATOMIC_PACKAGES = { 'apt-get': 'libatomic1', dnf: 'libatomic' } as const;
+
 /** The libraries beyond glibc that a package may need, each with the package of Debian and of Fedora that has it. */
 export const LIBRARIES = new Map([
-  ['libatomic.so.1', 'libatomic1 (apt) or libatomic (dnf)'],
+  [LIBATOMIC, 'libatomic1 (apt) or libatomic (dnf)'],
   ['libgcc_s.so.1', 'libgcc-s1 (apt) or libgcc (dnf)'],
   ['libstdc++.so.6', 'libstdc++6 (apt) or libstdc++ (dnf)'],
 ]);
@@ -156,7 +159,15 @@ function checkLibraries(facts: SetupFacts, { glibc, libraries = [] }: PackageFac
     ];
   return libraries
     .filter((name) => facts.missingLibraries.includes(name))
+    .filter((name) => name !== LIBATOMIC || facts.packageManager === undefined)
     .map((name) => `lacks ${name}, which the package needs: install ${LIBRARIES.get(name)}`);
+}
+
+/** Node needs libatomic, which a minimal system lacks. Returns the distribution's package if the host must get it first. */
+export function findLibatomicPackage(facts: SetupFacts, { libraries = [] }: PackageFacts) {
+  if (!libraries.includes(LIBATOMIC) || !facts.missingLibraries.includes(LIBATOMIC))
+    return undefined;
+  return facts.packageManager && LIBATOMIC_PACKAGES[facts.packageManager];
 }
 
 /** Returns the drawbacks of a package. @param isOwn The user has named no package. */

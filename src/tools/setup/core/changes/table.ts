@@ -61,9 +61,9 @@ export const CHANGES = {
   },
   libatomic: {
     release: '0.9.0',
-    ifYou: 'have hosts that were installed from a tarball or by `shoal node add`',
+    ifYou: 'have hosts that reach no package mirror, or unpack the tarball yourself',
     remedy:
-      'Install `libatomic1` (apt) or `libatomic` (dnf), which the included Node 26 needs. `shoal node upgrade` names the hosts that lack it before it changes any.',
+      'Install `libatomic1` (apt) or `libatomic` (dnf), which the included Node 26 needs. On other hosts `shoal node upgrade` installs it, before it upgrades any.',
   },
   udp_allow_from: {
     release: '0.9.0',
