@@ -13,7 +13,7 @@ const UNSHARE = ['--pdeathsig=KILL', 'unshare', '--pid', '--mount-proc', '--uts'
 
 const BOOTSTRAP = `
   apt-config dump Acquire::http Acquire::https >proxies.conf
-  mmdebstrap --quiet --mode=root --variant=minbase --include=git,curl,iproute2,util-linux \\
+  mmdebstrap --quiet --mode=root --variant=minbase --include=git,curl,iproute2,util-linux,libatomic1 \\
     --aptopt=proxies.conf --dpkgopt=force-unsafe-io bookworm partial "$MIRROR"
   rm partial/etc/apt/apt.conf.d/99mmdebstrap proxies.conf
   echo minimal >partial/etc/hostname
@@ -22,8 +22,8 @@ const BOOTSTRAP = `
   chroot partial useradd --create-home user`;
 
 /**
- * Debian 12's own Node is too old, so the system gets this machine's Node and npm. The clone includes uncommitted
- * changes and the installed dependencies, but no build output: the native parts must be missing, as without a compiler.
+ * Debian 12's own Node is too old, so the system gets this machine's Node, which needs libatomic, and npm. The clone includes
+ * uncommitted changes and the installed dependencies, but no build output: the native parts must be missing, as without a compiler.
  */
 const POPULATE = `
   cp -a "$IMAGE/." .

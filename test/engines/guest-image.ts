@@ -11,7 +11,7 @@ const BUILD_MS_MAX = 30 * 60_000;
 
 /** Neither Node nor a compiler is among these. AppArmor and dbus are part of every installation by Debian's installer. */
 const PACKAGES = `apparmor busybox ca-certificates curl dbus docker-buildx docker-cli docker.io e2fsprogs gdb-minimal
-  initramfs-tools iproute2 iputils-ping libpam-systemd linux-image-amd64 nftables openssh-server procps sudo systemd-sysv
+  initramfs-tools iproute2 iputils-ping libatomic1 libpam-systemd linux-image-amd64 nftables openssh-server procps sudo systemd-sysv
   udev zstd`;
 
 /** An initrd with all drivers takes long to unpack under emulation. */

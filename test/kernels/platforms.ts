@@ -5,6 +5,8 @@ import { dirname, join } from 'node:path';
 // biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { ARCHITECTURES } from '../../scripts/package/architectures.mjs';
 // biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
+import { downloadNode } from '../../scripts/package/node.mjs';
+// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { stageArchitecture } from '../../scripts/package/tree.mjs';
 // biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { root } from '../../scripts/setup.mjs';
@@ -14,18 +16,23 @@ import { compileSegmentsAddon, SEGMENTS_ADDON } from '../support/segments-addon.
 import type { Board } from './machine.js';
 import { fetchSystem, type KernelSource } from './packages.js';
 
-interface Platform {
+interface Guests {
+  readonly apt: KernelSource['apt'];
+  readonly board: Board;
+}
+
+interface Platform<Prepared = Guests | Promise<Guests>> {
   /** These run unless the user names others. */
   readonly files: readonly string[];
   readonly series: KernelSource['series'];
   /** The Debian package of each program that the host must have. */
   readonly tools: Readonly<Record<string, string>>;
   /** Fetches and builds all that a guest needs beside its kernel. */
-  prepare(cache: string, scratch: string): { apt: KernelSource['apt']; board: Board };
+  prepare(cache: string, scratch: string): Prepared;
 }
 
 /** The guests run Debian 12's kernels with the host's programs. */
-export const X64: Platform = {
+export const X64: Platform<Guests> = {
   files: [
     'test/dataplane/io/nft.test.ts',
     'test/dataplane/kernel/conformance.test.ts',
@@ -67,25 +74,29 @@ export const X64: Platform = {
 
 const ARM64_PACKAGES =
   `base-passwd bash busybox-static coreutils dash ethtool findutils grep hostname iperf3 iproute2
-  iputils-ping mawk mount netbase nftables nodejs procps sed tar util-linux`.split(/\s+/);
+  iputils-ping libatomic1 libstdc++6 mawk mount netbase nftables procps sed tar util-linux`.split(
+    /\s+/,
+  );
 
-/** Builds the binaries as for a package. Returns the folders that hide the checkout's own binaries from the guest. */
-function stageArm64(scratch: string): Board['shares'] {
+/** Gets Node and builds the binaries as for a package. These folders hide the checkout's own binaries from the guest. */
+async function stageArm64(scratch: string): Promise<Board['shares']> {
   const architecture = ARCHITECTURES.find(({ name }) => name === 'arm64');
   assert(architecture);
+  const node = await downloadNode(architecture, scratch);
   const tree = stageArchitecture(join(scratch, 'tree'), architecture);
   compileSegmentsAddon(`${architecture.triplet}-g++`, join(tree, 'build/arm64', SEGMENTS_ADDON));
   cpSync(
     join(tree, 'node_modules/koffi/build/koffi/linux_arm64/koffi.node'),
     join(tree, 'node_modules/@koromix/koffi-linux-arm64/index.node'),
   );
-  return ['build', 'node_modules/@koromix'].map((path) => ({
+  const binaries = ['build', 'node_modules/@koromix'].map((path) => ({
     host: join(tree, path),
     guest: join(root, path),
   }));
+  return [...binaries, { host: dirname(node), guest: '/opt/node' }];
 }
 
-/** The guests run Debian 13, because the Node of Debian 12 is too old. */
+/** The guests run Debian 13, with the Node that releases ship. */
 const ARM64: Platform = {
   files: [
     'test/conformance/host-runtime.test.ts',
@@ -103,7 +114,7 @@ const ARM64: Platform = {
     'qemu-system-aarch64': 'qemu-system-arm',
     busybox: 'busybox-static',
   },
-  prepare(cache, scratch) {
+  async prepare(cache, scratch) {
     const apt = openApt(join(cache, 'apt-arm64'), 'trixie', 'arm64');
     const system = fetchSystem(apt, ARM64_PACKAGES, cache);
     const board = {
@@ -114,18 +125,18 @@ const ARM64: Platform = {
       ],
       ports: { console: 'ttyAMA0', output: 'ttyS0' },
       busybox: join(system, 'usr/bin/busybox'),
-      node: '/usr/bin/node',
+      node: '/opt/node/node',
       shares: [
         ...['/usr', '/etc'].map((path) => ({ host: join(system, path), guest: path })),
         { host: root, guest: root },
-        ...stageArm64(scratch),
+        ...(await stageArm64(scratch)),
       ],
     };
     return { apt, board };
   },
 };
 
-export const PLATFORMS = new Map([
+export const PLATFORMS = new Map<string, Platform>([
   ['x64', X64],
   ['arm64', ARM64],
 ]);

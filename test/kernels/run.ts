@@ -25,7 +25,7 @@ function checkHost(tools: Readonly<Record<string, string>>): void {
     throw new Error(`programs are missing: run 'apt-get install ${missing.join(' ')}'`);
 }
 
-function prepare(scratch: string) {
+async function prepare(scratch: string) {
   try {
     const { values, positionals } = parseArgs({
       allowPositionals: true,
@@ -41,7 +41,7 @@ function prepare(scratch: string) {
     if (platform === undefined) throw new Error(`unknown architecture ${values.arch}`);
     const files = (positionals.length > 0 ? positionals : platform.files).flatMap(testFilesOf);
     checkHost(platform.tools);
-    const { apt, board } = platform.prepare(KERNELS_CACHE, scratch);
+    const { apt, board } = await platform.prepare(KERNELS_CACHE, scratch);
     const { series } = platform;
     const kernels = (values.kernel ?? Object.keys(series)).map((wanted) =>
       fetchKernel(wanted, { apt, series }, KERNELS_CACHE),
@@ -54,7 +54,7 @@ function prepare(scratch: string) {
 }
 
 const scratch = makeTempDir('shoal-kernels-');
-const { files, board, kernels, grep, jobs } = prepare(scratch);
+const { files, board, kernels, grep, jobs } = await prepare(scratch);
 for (const kernel of kernels) {
   rmSync(consoleFile(kernel), { force: true });
   process.stdout.write(`Linux ${kernel.release} writes its console to ${consoleFile(kernel)}\n`);

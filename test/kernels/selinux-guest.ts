@@ -16,7 +16,7 @@ import { ShellGuest } from './shell-guest.js';
 
 const PACKAGES =
   `base-files base-passwd bash busybox-static coreutils crun curl dash docker.io findutils grep iproute2
-  libstdc++6 mawk mount netbase nftables podman procps sed selinux-policy-default tar util-linux`.split(
+  libatomic1 libstdc++6 mawk mount netbase nftables podman procps sed selinux-policy-default tar util-linux`.split(
     /\s+/,
   );
 
