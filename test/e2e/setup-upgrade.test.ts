@@ -171,9 +171,10 @@ t.test('a swarm grows and is upgraded', { skip, timeout: 880_000 }, async (t) =>
       .sh(`${newer}/shoal/bin/node -p process.versions.node`)
       .then((text) => text.trim());
     const later = old.replace(/(?<=\.)\d+/, (minor) => '9'.repeat(minor.length));
-    await site.laptop.sh(
-      `LC_ALL=C sed -i 's,node.js/v${old},node.js/v${later},' ${newer}/shoal/bin/node`,
-    );
+    // Node compares it with the version of its startup snapshot, which the compiler stores in two moves of four bytes.
+    const edits = `s#node.js/v${old}#node.js/v${later}#;
+      s#\\Q${old.slice(0, 4)}\\E(.{1,12})\\Q${old.slice(-4)}\\E#${later.slice(0, 4)}\${1}${later.slice(-4)}#s`;
+    await site.laptop.sh(`perl -0777 -pi -e '${edits}' ${newer}/shoal/bin/node`);
     const { code, stdout, stderr } = await upgrade('admin@d');
     t.equal(code, 0, stderr);
     t.match(stderr, `Node ${old} to ${later}`);
