@@ -2,9 +2,9 @@ import { createSocket, type RemoteInfo, type Socket } from 'node:dgram';
 import { closeSync } from 'node:fs';
 import { isIPv6 } from 'node:net';
 import { performance } from 'node:perf_hooks';
-import koffi from 'koffi';
 import { withoutUndefined } from '../../base/collections.js';
 import { literalLookup } from '../../base/io/literal-lookup.js';
+import { type Poll, pollReadable } from '../../base/io/poll-readable.js';
 import { withoutZone } from '../../base/ip-address.js';
 import {
   GSO_NONE,
@@ -64,8 +64,7 @@ type Family = 'ipv4' | 'ipv6';
 interface TapPort {
   readonly index: number;
   readonly fd: number;
-  readonly onReadable: (...args: unknown[]) => void;
-  poll: ReturnType<typeof koffi.node.poll> | undefined;
+  poll: Poll | undefined;
 }
 
 interface UnderlayFamily {
@@ -144,17 +143,7 @@ export class PortablePacketIo implements PacketIo {
 
   addPort(index: number, fd: number): void {
     this.removePort(index);
-    const port: TapPort = {
-      index,
-      fd,
-      poll: undefined,
-      // The first argument, missing in the type declaration, is libuv's status: negative if polling
-      // the descriptor failed.
-      onReadable: (status) => {
-        if (typeof status === 'number' && status < 0) this.#close(port);
-        else this.#readPort(port);
-      },
-    };
+    const port: TapPort = { index, fd, poll: undefined };
     this.#ports.set(index, port);
     if (this.#handler !== undefined) this.#watch(port);
   }
@@ -260,7 +249,9 @@ export class PortablePacketIo implements PacketIo {
   }
 
   #watch(port: TapPort): void {
-    port.poll = koffi.node.poll(port.fd, { readable: true }, port.onReadable);
+    port.poll = pollReadable(port.fd, (status) =>
+      status < 0 ? this.#close(port) : this.#readPort(port),
+    );
   }
 
   /** Reads one batch; polling is level-triggered, so it is called again if there is more. */
@@ -464,8 +455,7 @@ export class PortablePacketIo implements PacketIo {
     this.#free.push(pending);
     if (this.#free.length > 1 || this.#handler === undefined) return;
     // No batch was free before: resume ports that were paused.
-    for (const { poll, onReadable } of this.#ports.values())
-      poll?.start({ readable: true }, onReadable);
+    for (const { poll } of this.#ports.values()) poll?.resume();
   }
 
   /** Busy polling: keeps the event loop from sleeping for a while after the last packet. */

@@ -1,5 +1,5 @@
 import { close } from 'node:fs';
-import koffi from 'koffi';
+import { type Poll, pollReadable } from '../../base/io/poll-readable.js';
 import type { Instruction } from '../wire/socket-filters.js';
 import {
   AF,
@@ -56,7 +56,7 @@ let closing: Promise<unknown> = Promise.resolve();
 /** Receives copies of packets in the current network namespace. They queue in the kernel until they are read. */
 export class RawSocket {
   #fd: number;
-  #poll: ReturnType<typeof koffi.node.poll> | undefined;
+  #poll: Poll | undefined;
 
   /** packet(7): sees packets before tc and the firewall when they arrive, and after both when they leave. */
   static onLink({ link, header, filter, etherType, bufferBytes }: LinkOptions): RawSocket {
@@ -122,9 +122,9 @@ export class RawSocket {
         onPacket(packet);
       }
       // A link that goes down sets an error, which ends the polling. The read has cleared it.
-      this.#poll?.start({ readable: true }, onReadable);
+      this.#poll?.resume();
     };
-    this.#poll = koffi.node.poll(this.#fd, { readable: true }, onReadable);
+    this.#poll = pollReadable(this.#fd, onReadable);
   }
 
   /** Sends on the socket's link. @returns Whether the kernel took the frame. */

@@ -1,7 +1,7 @@
 import { close, closeSync } from 'node:fs';
-import koffi from 'koffi';
 import { assert } from '../../../base/assert.js';
 import { attempt } from '../../../base/attempt.js';
+import { type Poll, pollReadable } from '../../../base/io/poll-readable.js';
 import { ACCEPT, BPF, DROP } from '../../wire/socket-filters.js';
 import { inNetnsOrHere } from '../netns.js';
 import {
@@ -66,7 +66,7 @@ export class Netlink {
   readonly #queue: Queued[] = [];
   #sending: Promise<void> | undefined;
   #isClosed = false;
-  #poll: ReturnType<typeof koffi.node.poll> | undefined;
+  #poll: Poll | undefined;
 
   /**
    * @param netns Namespace file; `undefined`: the caller's own namespace.
@@ -199,7 +199,7 @@ export class Netlink {
     const address = u32(AF.NETLINK, 0, mask);
     check(c.bind(this.#fd, address, address.length), 'netlink bind');
     let drops = 0;
-    this.#poll = koffi.node.poll(this.#fd, { readable: true }, () => {
+    this.#poll = pollReadable(this.#fd, () => {
       for (let i = 0; i < NOTIFICATIONS_PER_TURN; i++) {
         const length = c.recv(this.#fd, received, received.length, 0);
         if (length <= 0) break;

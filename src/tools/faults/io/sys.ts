@@ -1,4 +1,4 @@
-import koffi from 'koffi';
+import { type Poll, pollReadable } from '../../../base/io/poll-readable.js';
 import { calls, configured, openSocket, setSocketOption } from '../../../dataplane/io/index.js';
 import { EXEMPT_PRIORITY } from '../wire/packet.js';
 
@@ -13,12 +13,12 @@ export function openExemptSocket(family: number, type: number, protocol: number)
 /** Removes the zombie of a child that Node did not start. @returns Whether the child still runs. */
 export const reapChild = (pid: number): boolean => calls().waitpid(pid, null, WNOHANG) === 0;
 
-/** koffi stops polling when a handle is garbage collected. */
-const polls = new Set<unknown>();
+/** A poll ends when it is garbage collected. */
+const polls = new Set<Poll>();
 
 /** Polls the descriptor until the result is called. */
 export function onReadable(fd: number, read: () => void): () => void {
-  const poll = koffi.node.poll(fd, { readable: true }, read);
+  const poll = pollReadable(fd, read);
   polls.add(poll);
   return () => {
     polls.delete(poll);

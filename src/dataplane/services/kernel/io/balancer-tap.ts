@@ -1,5 +1,5 @@
 import { closeSync, writevSync } from 'node:fs';
-import koffi from 'koffi';
+import { type Poll, pollReadable } from '../../../../base/io/poll-readable.js';
 import { calls, VNET_HEADER_BYTES } from '../../../io/index.js';
 
 const FRAMES_PER_TURN = 128;
@@ -9,14 +9,14 @@ const NO_OFFLOADS = Buffer.alloc(VNET_HEADER_BYTES);
 export class BalancerTap {
   readonly fd: number;
   readonly #onFrame: (frame: Buffer) => void;
-  readonly #poll: ReturnType<typeof koffi.node.poll>;
+  readonly #poll: Poll;
 
   /** Takes the descriptor. @param onFrame The frame is valid during the call. */
   constructor(fd: number, onFrame: (frame: Buffer) => void) {
     const bytes = Buffer.alloc(1 << 17);
     this.fd = fd;
     this.#onFrame = onFrame;
-    this.#poll = koffi.node.poll(fd, { readable: true }, () => {
+    this.#poll = pollReadable(fd, () => {
       for (let i = 0; i < FRAMES_PER_TURN; i++) {
         const length = calls().read(fd, bytes, bytes.length);
         if (length <= 0) return;

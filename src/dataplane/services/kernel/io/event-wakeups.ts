@@ -1,4 +1,4 @@
-import koffi from 'koffi';
+import { type Poll, pollReadable } from '../../../../base/io/poll-readable.js';
 import { MAPS } from '../../../kernel/wire/layout.js';
 import { EventRing } from './event-ring.js';
 
@@ -6,8 +6,6 @@ import { EventRing } from './event-ring.js';
 const EVENT_INTERVAL_MS = 100;
 /** The least time between two wake-ups by the doorbell. */
 const DOORBELL_PAUSE_MS = 10;
-
-type Poll = ReturnType<typeof koffi.node.poll>;
 
 /**
  * Decides when the flow events are read: by a timer while there is traffic, and immediately when the eBPF programs ring
@@ -28,8 +26,8 @@ export class EventWakeups {
   ) {
     this.#deliver = deliver;
     this.#doorbell = new EventRing(doorbell.fd, MAPS.doorbell.entriesMax);
-    this.#eventPoll = koffi.node.poll(events.fd, { readable: true }, this.startTimer);
-    this.#doorbellPoll = koffi.node.poll(doorbell.fd, { readable: true }, this.#onDoorbell);
+    this.#eventPoll = pollReadable(events.fd, this.startTimer);
+    this.#doorbellPoll = pollReadable(doorbell.fd, this.#onDoorbell);
   }
 
   readonly startTimer = (): void => {
@@ -39,7 +37,7 @@ export class EventWakeups {
       if (this.#deliver()) return;
       clearInterval(this.#interval);
       this.#interval = undefined;
-      this.#eventPoll.start({ readable: true }, this.startTimer);
+      this.#eventPoll.resume();
     }, EVENT_INTERVAL_MS);
   };
 
@@ -53,10 +51,7 @@ export class EventWakeups {
 
   readonly #onDoorbell = (): void => {
     this.#doorbellPoll.stop();
-    this.#pause = setTimeout(
-      () => this.#doorbellPoll.start({ readable: true }, this.#onDoorbell),
-      DOORBELL_PAUSE_MS,
-    );
+    this.#pause = setTimeout(() => this.#doorbellPoll.resume(), DOORBELL_PAUSE_MS);
     this.#doorbell.read(() => {});
     this.#interval?.refresh();
     this.#deliver();
