@@ -129,7 +129,7 @@ t.test('parts are selected by name or group', async (t) => {
   const names = Object.keys(parts);
   t.strictSame(selectParts(names, []), names);
   t.strictSame(selectParts(names, ['kernel-6.1']), ['kernel-6.1']);
-  t.strictSame(selectParts(names, ['node', 'node-22']), ['node-22', 'node-24']);
+  t.strictSame(selectParts(names, ['minimal', 'minimal-root']), ['minimal-root', 'minimal-user']);
   t.throws(() => selectParts(names, ['kern']), /unknown part 'kern': choose from ci, /);
   const programs = Object.values(parts)
     .flatMap(({ args }) => args)
