@@ -4,7 +4,7 @@ import { shell } from '../../dataplane/host/site.js';
 import { inside, makeNetns } from '../../support/netns-fixture.js';
 import { skipUnless } from '../../support/prerequisites.js';
 
-const skip = skipUnless('root');
+const skip = skipUnless('root', 'sysctl');
 const PROGRAM = fileURLToPath(new URL('./source-host.js', import.meta.url));
 
 t.test("a route's source address leaves as the host's own packets do", { skip }, async (t) => {
