@@ -14,9 +14,9 @@ export function withoutHandshake({ handshake: _, ...older }: SessionOffer): Sess
 export function openCipher(
   id: string,
   seed: Uint8Array,
-  { isOld = false, needsRing = false, ringKey = 1 },
+  { isOld = false, needsRing = false, ringKey = 1, lacksAes = false },
 ): RingCipher {
-  const cipher = new RingCipher(id, seed, loadNative());
+  const cipher = new RingCipher(id, seed, loadNative(), { lacksAes, hasChaCha: true });
   cipher.setRing([{ secret: Buffer.alloc(32, ringKey) }]);
   if (!isOld && !needsRing) return cipher;
   const { keys, sessions } = cipher;

@@ -115,6 +115,8 @@ export interface NodePlan {
   readonly isOld?: boolean;
   /** The node is of release 0.8: all its keys come from the ring. */
   readonly needsRing?: boolean;
+  /** Its CPU has no AES instructions, so it asks for ChaCha20. */
+  readonly lacksAes?: boolean;
   /** The only key of its ring. Default: 1. */
   readonly ringKey?: number;
   /** Default: all other nodes. */

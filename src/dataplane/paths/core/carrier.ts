@@ -361,10 +361,14 @@ export class Carrier {
       const route = routeBack(message);
       if (route === undefined) return undefined;
       const { session, ...probe } = message;
-      const isAwaited = this.#options.cipher.sessions.accept(peer, session);
+      const { sessions } = this.#options.cipher;
+      const previousCipher = sessions.sendCipher(peer);
+      const isAwaited = sessions.accept(peer, session);
       if (probe.kind === 'answer') this.#silence.onAnswer(peer);
       else if (this.#silence.onProbeReceived(peer, nowMs)) this.#options.raiseCounters();
       this.step({ kind: 'probe', peer, route, probe }, nowMs);
+      // The path finder knows no ciphers, so it reports no update for a new one.
+      if (sessions.sendCipher(peer) !== previousCipher) this.#options.report(this.#reportOf(path));
       // The next step of the handshake travels in the reply to a probe, but a reply gets none.
       if (isAwaited && probe.kind === 'answer') this.step({ kind: 'ping', peer }, nowMs);
       return undefined;
