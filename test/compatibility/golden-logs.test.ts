@@ -42,8 +42,8 @@ t.test('each command changes rows in a log', async (t) => {
     Object.keys(bodies)
       .filter((kind) => !applied.has(kind))
       .sort(),
-    // The last two have no rows. No log has the service that the first one needs.
-    ['proxy_attach', 'request_record', 'state_check'],
+    // These have no rows.
+    ['request_record', 'state_check'],
     'record the newest level again; if random commands miss the rule, add a scene to record-logs.ts',
   );
 });

@@ -10,7 +10,7 @@ import type {
 import type { ServiceId, TaskId } from '../../src/model/swarm-model.js';
 import type { UpdateFinding } from '../../src/model/updates/verdict.js';
 import { serviceId, serviceSpec, taskId } from '../control/store/core/commands.js';
-import { node, nodeId } from '../control/support.js';
+import { networkId, networkSpec, node, nodeId } from '../control/support.js';
 
 const NODE = nodeId(120);
 
@@ -164,4 +164,24 @@ export function* additionsOfLevel12(state: ReadonlyState): Generator<CommandBody
   yield* sharedReplica(state);
   yield* sitePorts();
   yield* withdrawnRun(state);
+}
+
+/** A task of the HTTP proxy is attached to a site's network, and detached when it has ended. */
+export function* proxyAttachments(state: ReadonlyState): Generator<CommandBody> {
+  const [proxy, site, task] = [serviceId(128), serviceId(129), taskId(124)];
+  const specOn = (name: string, network: number, labels: ServiceSpec['labels']) =>
+    serviceSpec(name, {
+      labels,
+      task: { container: { image: name }, networks: [{ target: networkId(network) }] },
+    });
+  yield { kind: 'network_create', id: networkId(120), spec: networkSpec('edge') };
+  yield { kind: 'network_create', id: networkId(121), spec: networkSpec('blog') };
+  const spec = specOn('proxy', 120, { 'shoal.http.proxy': 'true' });
+  yield { kind: 'service_create', id: proxy, spec };
+  const routed = specOn('blog', 121, { 'shoal.http.host': 'blog.example.com' });
+  yield { kind: 'service_create', id: site, spec: routed };
+  yield createTask(state, { id: task, serviceId: proxy });
+  yield { kind: 'proxy_attach' };
+  yield report(task, { state: 'failed' });
+  yield { kind: 'proxy_attach' };
 }

@@ -31,7 +31,7 @@ import {
 import { ALERT_SETTINGS, makeAlert } from '../features/alerts/samples.js';
 import { fc } from '../support/properties.js';
 import { play, writeLogs } from './golden-log.js';
-import { additionsOfLevel12, untypedFacts } from './level-12-commands.js';
+import { additionsOfLevel12, proxyAttachments, untypedFacts } from './level-12-commands.js';
 
 const level = Number(process.argv[2]);
 const SEEDS = [1, 2, 3, 4];
@@ -560,6 +560,7 @@ function* commandsOf(
   if (level > 9) for (const body of publicKeys()) yield { ...body, atMs: COMMANDS };
   if (level > 8) for (const body of credentials(state)) yield { ...body, atMs: COMMANDS };
   if (level > 10) for (const body of upgradedNodes(state)) yield { ...body, atMs: COMMANDS };
+  if (level > 11) for (const body of proxyAttachments(state)) yield { ...body, atMs: COMMANDS };
 }
 
 const Machine: typeof StoreMachine =
