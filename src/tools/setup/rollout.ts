@@ -162,7 +162,9 @@ export class Rollout {
       });
       this.progress.event(`${host.name}: has the package, with the right checksum`);
     });
-    this.stopAtObstacles('nothing was installed, and the command can be repeated');
+    this.stopAtObstacles(
+      'the package was not installed on any host, and the command can be repeated',
+    );
   }
 
   /**
