@@ -39,6 +39,7 @@ other nodes is under load.
 
   --only LIST    ${CASES.join(',')}
   --from NAME    the release: ${RELEASES.join(' or ')} (default 0.1)
+  --from-node F  the Node program that runs the release (default: this one)
   --rounds N     repetitions of restart (default 20)
   --rate N       new connections per second (default 1000)
   --all-nodes    in restart, also send requests to the node whose agent is away
@@ -53,6 +54,7 @@ function readFlags(args: string[]) {
     {
       ...COMMON_OPTIONS,
       from: { type: 'string', default: '0.1' },
+      'from-node': { type: 'string', default: process.execPath },
       rounds: { type: 'string', default: '20' },
       rate: { type: 'string', default: '1000' },
       encrypted: { type: 'boolean', default: false },
@@ -65,6 +67,7 @@ function readFlags(args: string[]) {
     from:
       RELEASES.find((one) => one === values.from) ??
       refuse(`--from must be ${RELEASES.join(' or ')}`),
+    fromNode: values['from-node'],
     rounds: countOf('rounds', values.rounds),
     rate: numberOf('rate', values.rate, { min: 1 }),
     isEncrypted: values.encrypted,
@@ -396,7 +399,7 @@ export async function upgrade(args: string[]): Promise<void> {
   if (isFromRelease && !hasReleasedSource(from))
     refuse(`the commit of ${from} is missing: use a full git clone, or --only restart`);
   const agents = isFromRelease
-    ? { command: [process.execPath, join(buildReleased(from), 'dist/main.js')] }
+    ? { command: [flags.fromNode, join(buildReleased(from), 'dist/main.js')] }
     : { driver };
   const results = new Results(flags.json);
   await withLab(
