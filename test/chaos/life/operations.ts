@@ -399,7 +399,7 @@ export const OPERATIONS = {
       removeNode(c),
       { run: `machine ${c.home} power-on` },
       {
-        run: `ssh root@${c.home} 'docker container prune -f && docker volume rm -f data_rows && { [ ! -e /usr/local/bin/shoal ] || shoal uninstall; } && rm -rf /usr/local/bin/shoal /opt/shoal-releases /var/lib/shoal'`,
+        run: `ssh root@${c.home} '{ [ ! -e /usr/local/bin/shoal ] || shoal uninstall; } && docker container prune -f && docker volume rm -f data_rows && rm -rf /usr/local/bin/shoal /opt/shoal-releases /var/lib/shoal'`,
       },
       { run: `${admin(c)} node add root@${c.home}` },
     ]),
