@@ -6,7 +6,7 @@ import { errorMessage } from '../base/error.js';
 import { findRunDir } from '../base/io/run-directory.js';
 import { unmountSharedTmpfs } from '../base/io/tmpfs-directory.js';
 import { silentLogger } from '../base/logger.js';
-import { savedTasks } from '../control/index.js';
+import { savedKeptVolumes, savedTasks } from '../control/index.js';
 import { endProxies } from '../data-process/processes.js';
 import { removeLegacyCgroups } from '../data-process/systemd/placement.js';
 import { HostState } from '../dataplane/host/index.js';
@@ -17,6 +17,7 @@ import type { TaskId } from '../model/swarm-model.js';
 import {
   EngineImages,
   gracePeriodMs,
+  KEEPER_LABEL,
   OWNER_LABEL,
   type Runtime,
   SANDBOX_IMAGE,
@@ -180,9 +181,16 @@ async function removeWorkloads(
   rmSync(secrets, { recursive: true, force: true });
   removeFeatureFiles(features, config.dataDir);
   unmountSharedTmpfs(findRunDir(config.dataDir));
-  if (hasEngine || tasks.every(({ spec }) => isHostImage(spec.container.image))) return [];
+  if (hasEngine) return [];
+  // A pinned volume has a keeper, which the engine restarts, even while its replica is stopped.
+  const kept = await savedKeptVolumes(config.dataDir).catch(() => []);
+  if (kept.length === 0 && tasks.every(({ spec }) => isHostImage(spec.container.image))) return [];
+  // Two label filters of one command must both match, so each label needs its own command.
+  const list = [OWNER_LABEL, KEEPER_LABEL].map(
+    (label) => `docker ps -aq --filter label=${label}=${id}`,
+  );
   return [
-    `the container engine does not respond, so task containers are left behind: start it, then run: docker rm -f $(docker ps -aq --filter label=${OWNER_LABEL}=${id})`,
+    `the container engine does not respond, so task containers are left behind: start it, then run: docker rm -f $(${list.join('; ')})`,
   ];
 }
 

@@ -5,7 +5,12 @@
 
 export type { Logger } from '../base/logger.js';
 export type { ClusterFacts, NodeEntry } from './dispatch/index.js';
-export { findOtherAgent, savedDataPathPort, savedTasks } from './dispatch/index.js';
+export {
+  findOtherAgent,
+  savedDataPathPort,
+  savedKeptVolumes,
+  savedTasks,
+} from './dispatch/index.js';
 export {
   authenticateManager,
   identityPath,

@@ -8,7 +8,7 @@
 
 import { copyFileSync, existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { recordFigure } from '../support/figures.js';
 import { importImage } from '../support/image.js';
@@ -194,21 +194,35 @@ t.test('the .deb under systemd', { skip }, async (t) => {
   });
 
   const reinstall = `echo '{"data-dir": "/var/lib/elsewhere"}' >/etc/shoal/agent.json; : >/srv/events; ${install}`;
-  await t.test(
-    'removal with a stopped engine names its containers',
-    { skip: !hasEngine },
-    async (t) => {
-      await host.sh(reinstall);
-      await allStarted();
-      await host.sh('systemctl kill --kill-who=main -s STOP docker');
-      const said = await host.sh(
-        `${dpkg} -r shoal 2>&1; systemctl kill --kill-who=main -s CONT docker`,
-      );
-      const [, remedy = 'false'] = /engine does not respond.* then run: (.*)/.exec(said) ?? [];
-      t.not(await host.sh('docker ps -aq'), '');
-      t.equal(await host.sh(`${remedy} >/dev/null; docker ps -aq`), '');
-    },
-  );
+  const withEngine = { skip: !hasEngine };
+  const removeWithStoppedEngine = async (t: Test) => {
+    await host.sh('systemctl kill --kill-who=main -s STOP docker');
+    const said = await host.sh(
+      `${dpkg} -r shoal 2>&1; systemctl kill --kill-who=main -s CONT docker`,
+    );
+    const [, remedy = 'false'] = /engine does not respond.* then run: (.*)/.exec(said) ?? [];
+    t.not(await host.sh('docker ps -aq'), '');
+    t.equal(await host.sh(`${remedy} >/dev/null; docker ps -aq`), '');
+  };
+  const untilKept = () => eventually('docker ps -q --filter name=shoal-keeper.rows | grep .');
+
+  await t.test('removal with a stopped engine names its containers', withEngine, async (t) => {
+    await host.sh(reinstall);
+    await allStarted();
+    await host.sh(`shoal service create --detach --name pinned --label shoal.volumes=pinned \
+      --init --mount source=rows,target=/rows localhost/shell sleep 1000`);
+    await untilKept();
+    await removeWithStoppedEngine(t);
+  });
+
+  await t.test('it also names a keeper if no task has a container', withEngine, async (t) => {
+    await host.sh(reinstall);
+    await allStarted();
+    await host.sh('shoal service rm container; shoal service scale --detach pinned=0');
+    await eventually('test -z "$(docker ps -aq --filter label=com.docker.shoal.owner)"');
+    await untilKept();
+    await removeWithStoppedEngine(t);
+  });
 
   await t.test('removal with a broken Node stops the agent and says what is left', async (t) => {
     await host.sh(reinstall);

@@ -31,6 +31,7 @@ export interface SavedAssignments {
 const publicSchema = z.object({
   era: z.number().default(0),
   cluster: z.object({ dataPathPort: z.number() }).optional(),
+  keptVolumes: z.array(z.string()).optional(),
   tasks: z
     .object({
       put: z.array(
@@ -65,6 +66,11 @@ export async function savedEra(dataDir: string): Promise<number> {
 /** Returns the tasks' ids, images and grace periods. */
 export async function savedTasks(dataDir: string) {
   return (await readPublic(dataDir))?.tasks?.put ?? [];
+}
+
+/** Returns the volumes that the node protects from pruning. */
+export async function savedKeptVolumes(dataDir: string): Promise<readonly string[]> {
+  return (await readPublic(dataDir))?.keptVolumes ?? [];
 }
 
 /** Secrets and registry credentials are never written in plain text. */
