@@ -59,7 +59,7 @@ export function buildReleased(release: Release): string {
     // The linter refuses a second configuration below the root.
     run('tar', '-C', partial, '-xf', archive, '--exclude=biome.json*');
     if (release === '0.1') buildFirstRelease(partial);
-    else run('env', '-u', 'NODE_OPTIONS', process.execPath, join(partial, 'scripts/setup.mjs'));
+    else runInstaller(process.execPath, join(partial, 'scripts/setup.mjs'));
     // Without a compiler, the set-up of a release only warns.
     for (const name of ['shoal-native.node', 'shoal-shim'])
       accessSync(join(partial, 'build', name));
@@ -86,10 +86,17 @@ export async function packReleased(folder: string): Promise<string> {
   return path;
 }
 
+/** Runs a command that downloads with npm. The runner withholds the registry's CA from tests, so it is restored here. */
+function runInstaller(...argv: string[]): void {
+  const certificates = process.env['SHOAL_TEST_NPM_CA'];
+  const trust = certificates === undefined ? [] : [`NODE_EXTRA_CA_CERTS=${certificates}`];
+  run('env', '-u', 'NODE_OPTIONS', ...trust, ...argv);
+}
+
 /** The bundle also exports the store, from which the golden log of level 1 is recorded. */
 function buildFirstRelease(folder: string): void {
   const modules = join(packageRoot(), 'node_modules');
-  run('npm', 'install', '--prefix', folder, '--omit=dev', ...INSTALL_FLAGS);
+  runInstaller('npm', 'install', '--prefix', folder, '--omit=dev', ...INSTALL_FLAGS);
   run(
     join(modules, '.bin/esbuild'),
     ...ENTRY_POINTS.map((path) => join(folder, 'src', path)),
