@@ -47,6 +47,9 @@ export function makeUnderlay(t: Teardown): readonly [string, string] {
   return hosts;
 }
 
+/** Only ends a hang. Under a sanitizer a worker needs many seconds to exit. */
+const EXIT_MS_MAX = 120_000;
+
 /** A driver on its own thread. */
 export class DriverWorker {
   readonly #worker: Worker;
@@ -97,7 +100,7 @@ export class DriverWorker {
   }
 
   async #stop(): Promise<void> {
-    const exited = once(this.#worker, 'exit', { signal: AbortSignal.timeout(5000) });
+    const exited = once(this.#worker, 'exit', { signal: AbortSignal.timeout(EXIT_MS_MAX) });
     await this.call({ call: 'stop' });
     await exited;
   }
