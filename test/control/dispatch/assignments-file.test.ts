@@ -6,6 +6,7 @@ import { chooseSaveTime } from '../../../src/control/dispatch/core/restart-chang
 import {
   ASSIGNMENTS_NAME,
   AssignmentsFile,
+  savedKeptVolumes,
 } from '../../../src/control/dispatch/io/assignments-file.js';
 import type { AssignedTask } from '../../../src/control/wire/task-model.js';
 import { taskObject } from '../../support/tasks.js';
@@ -82,5 +83,20 @@ t.test('only the progress of a crash loop is saved late', async (t) => {
     (write!.args[0] as () => void)();
     await until('an attempt that goes on is saved', DISPATCH_WAIT, () => savedVersion() === 5);
     await file.flushed();
+  });
+});
+
+t.test('an uninstallation finds the kept volumes of a locked manager', async (t) => {
+  await Cluster.run(1, async (cluster) => {
+    cluster.join(nodeId('a'));
+    const session = await cluster.agent(nodeId('a'));
+    await until('assigned', DISPATCH_WAIT, () => session.isConfirmed);
+    const dir = t.testdir();
+    const file = new AssignmentsFile(dir, Buffer.alloc(32), silent, () => true);
+    const tables = { ...(session.tables as AssignmentTables), keptVolumes: ['rows'] };
+    file.write({ tables, manager: undefined });
+    await file.flushed();
+    t.type(JSON.parse(readFileSync(join(dir, ASSIGNMENTS_NAME), 'utf8')).encrypted, 'string');
+    t.strictSame(await savedKeptVolumes(dir), ['rows']);
   });
 });
