@@ -44,3 +44,24 @@ t.test(
     t.strictSame(run.labs(), []);
   },
 );
+
+t.test('the step after a reboot never runs in the lost container', { skip }, async (t) => {
+  const engine = await TestEngine.up(t);
+  const compose = join(scratch(t), 'compose.yml');
+  // The delay doubles with each task that ends early.
+  const deploy = { restart_policy: { delay: '100ms' } };
+  const db = { image: TEST_IMAGE, command: ['sleep', '3600'], deploy };
+  writeFileSync(compose, JSON.stringify({ services: { db } }));
+  // The node reports the loss shortly after it reconnects, so a single reboot may not expose a wait that ends early.
+  const round = [{ fault: 'reboot @all', for: '4s' }, { checks: [{ in: 'db', run: 'true' }] }];
+  const scenario = { compose, nodes: 1, steps: Array.from({ length: 6 }, () => round).flat() };
+  const run = startScenario(t, ['-'], JSON.stringify(scenario), {
+    SHOAL_BUILDER: `unix://${engine.socket}`,
+  });
+  const { code, stderr, report } = await run.result();
+  t.equal(code, 0, 'it passes', { stderr });
+  t.strictSame(
+    report.checks.map(({ attempts }) => attempts),
+    Array(6).fill(1),
+  );
+});

@@ -60,6 +60,11 @@ export class FaultEffect {
     return { fromMs: Math.min(this.fromMs, toMs), toMs };
   }
 
+  /** False for a fault that the step ended at `limitMs`, or that was removed, before it was due. */
+  hasBegun(limitMs: number): boolean {
+    return this.end?.replica !== undefined || this.planned.fromMs < this.window(limitMs).toMs;
+  }
+
   observeTasks(request: Window, tasks: readonly LiveTask[]): void {
     if (!this.followsTasks || !this.#isOpen(request)) return;
     if (request.toMs < this.planned.fromMs - FAULT_END_MARGIN_MS) {

@@ -19,6 +19,7 @@ import { fillCommand } from './commands/spec.js';
 import { SuppliedVariables } from './commands/variables.js';
 import { DiskFaults } from './disk-faults.js';
 import { type Check, type Healing, untilHealed } from './healing.js';
+import { findUnreportedExit } from './killed-tasks.js';
 import { type LoadTarget, urlOfPort } from './load-target.js';
 import { listMemberServices } from './member-services.js';
 import { MemberWatch } from './member-watch.js';
@@ -45,7 +46,7 @@ import {
   withNode,
 } from './step-spec.js';
 import { collectLogs, readLastLines } from './task-logs.js';
-import { TaskFinder } from './tasks.js';
+import { type ScenarioTask, TaskFinder } from './tasks.js';
 import { evaluateRun } from './verdicts.js';
 import { findHolder, SwarmWatch } from './watch.js';
 import { commandWorkload, controlPlaneWorkload, httpWorkload, type Workload } from './workloads.js';
@@ -143,8 +144,8 @@ export class ScenarioRun {
       runner: this.#runner,
       defaults: stack === undefined ? undefined : { stack, paths: 'all' },
       untilExposed: (faultsEndMs) => this.#untilExposed(faultsEndMs),
-      untilHealed: (waits, hit) =>
-        this.#untilHealthy(`not healed within ${formatMs(HEAL_MS_MAX)}`, waits, hit),
+      untilHealed: (waits, hit, killed) =>
+        this.#untilHealthy(`not healed within ${formatMs(HEAL_MS_MAX)}`, waits, hit, killed),
     };
     this.#variables = new SuppliedVariables(scenario.supplied, this.#stepContext);
     this.#ledger = new WriteLedger(
@@ -390,15 +391,20 @@ export class ScenarioRun {
     otherwise: string,
     waits: RecordedWait[],
     hit: readonly string[] = [],
+    killed: readonly ScenarioTask[] = [],
   ): Promise<number> {
     const state = this.#state;
-    const checks: Check[] = [
+    const ofWorkloads = this.#workloads.map((workload) => workload.healthCheck());
+    // The first two checks establish that the manager's view of the tasks is current.
+    const checks = (checkMembers: Check['run']): Check[] => [
       {
         slow: 'the nodes are slow to answer',
         run: () => this.#watch.checkNodes([...this.#context.faultIds]),
       },
+      { slow: SLOW_MANAGER, run: () => findUnreportedExit(this.#tasks, killed) },
+      { slow: SLOW_MANAGER, run: checkMembers },
       { slow: SLOW_MANAGER, run: this.#observe },
-      ...this.#workloads.map((workload) => workload.healthCheck()),
+      ...ofWorkloads,
     ];
     const startMs = state.now();
     let reportAtMs = 5_000;
@@ -413,11 +419,7 @@ export class ScenarioRun {
         state.progress(`waiting: ${problem}`);
       },
     };
-    return this.#members.untilBack(
-      waits,
-      (run) => untilHealed(checks.toSpliced(1, 0, { slow: SLOW_MANAGER, run }), waits, healing),
-      hit,
-    );
+    return this.#members.untilBack(waits, (run) => untilHealed(checks(run), waits, healing), hit);
   }
 
   /** On an existing swarm, only the logs of services that the scenario names belong in its report. */

@@ -9,13 +9,14 @@ import type { CommandContext } from './commands/retry.js';
 import type { CommandRunner } from './commands/runner.js';
 import { runStepCommand } from './commands/step-command.js';
 import { EffectWatch, listFaultIds } from './effect-watch.js';
+import { listKilled } from './killed-tasks.js';
 import { cutPower, type PowerContext } from './power-failure.js';
 import { messageOf } from './run-state.js';
 import { runChecks } from './step-checks.js';
 import { type FaultContext, type StartedFault, startFaults } from './step-faults.js';
 import { faultsLengthMs, type ScenarioStep } from './step-spec.js';
 import { type ExplainUnreached, type StorageContext, surveyStorage } from './task-storage.js';
-import type { TaskFinder } from './tasks.js';
+import type { ScenarioTask, TaskFinder } from './tasks.js';
 
 /** A fault with more flaps is drawn as one band. */
 const FLAP_BANDS_MAX = 50;
@@ -25,13 +26,21 @@ export interface StepContext extends CommandContext, FaultContext, PowerContext 
   readonly runner: CommandRunner;
   /** The scenario asserts `safe`. */
   readonly isStrict?: boolean;
-  readonly tasks: Pick<TaskFinder, 'running' | 'list'>;
+  readonly tasks: Pick<TaskFinder, 'running' | 'list' | 'peek'>;
   /** Present in a compose scenario. */
   readonly storage?: StorageContext | undefined;
   /** Faults that may still be in effect. */
   readonly faultIds: Set<string>;
-  /** @returns The time at which the swarm had healed. Confirming that may take longer. */
-  untilHealed(waits: RecordedWait[], hit: readonly string[]): Promise<number>;
+  /**
+   * @param hit The names of the tasks on the faults' first side.
+   * @param killed The tasks whose exits the managers must have learned of.
+   * @returns The time at which the swarm had healed. Confirming that may take longer.
+   */
+  untilHealed(
+    waits: RecordedWait[],
+    hit: readonly string[],
+    killed: readonly ScenarioTask[],
+  ): Promise<number>;
   /** Waits for the writes and reads that must still run before a fault ends early. */
   untilExposed(faultsEndMs: number): Promise<void>;
 }
@@ -49,6 +58,9 @@ export async function runStep(context: StepContext, step: ScenarioStep): Promise
   // A later process counts as a restart, so the list must be current.
   if (faults.some(({ fault }) => /\b(?:task|service|stack):/i.test(fault))) await sources.tasks();
   const { running } = context.tasks;
+  const reboots = faults.some(({ fault }) => /^\s*reboot\b/i.test(fault));
+  const before =
+    (reboots ? await context.tasks.peek().catch(ignoreCliError) : undefined) ?? running;
   const explainUnreached = await surveyStorage(context, step, running);
   const started = await startFaults(context, faults);
   const added = started.map(({ fault }) => fault);
@@ -83,12 +95,10 @@ export async function runStep(context: StepContext, step: ScenarioStep): Promise
     if (added.length > 0 || run !== undefined) {
       await state.sleep(faultsEndMs - state.now());
       const endMs = state.now();
+      const hit = started.flatMap(({ tasks }) => tasks);
+      const begun = watch.faults.filter(({ effect }) => effect.hasBegun(faultsEndMs));
       healedMs = Infinity;
-      healedMs =
-        (await context.untilHealed(
-          waits,
-          started.flatMap(({ tasks }) => tasks),
-        )) - endMs;
+      healedMs = (await context.untilHealed(waits, hit, listKilled(begun, before))) - endMs;
       faultIds.clear();
       state.progress(`tasks and nodes back after ${formatMs(healedMs)}`);
     }

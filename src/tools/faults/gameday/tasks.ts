@@ -118,19 +118,24 @@ export class TaskFinder {
     this.#stack = stack;
   }
 
-  /** Also lists tasks that have ended. @throws CliError */
+  /** Also lists tasks that have ended, and updates `running`. @throws CliError */
   async list(): Promise<ScenarioTask[]> {
+    const tasks = await this.peek();
+    this.#running = tasks.filter(({ isRunning }) => isRunning);
+    return tasks;
+  }
+
+  /** Like `list`, but leaves `running` as it is: it is empty in a scenario that does not concern tasks. @throws CliError */
+  async peek(): Promise<ScenarioTask[]> {
     const [all, tasks] = await Promise.all([this.#api.allServices(), this.#api.tasks({})]);
     const services = new Map(all.map((service) => [service.ID, service]));
-    const described = tasks
+    return tasks
       .flatMap((task) => {
         const service = services.get(task.ServiceID ?? '');
         const node = this.#nodeNames.get(task.NodeID ?? '') ?? '';
         return service === undefined ? [] : describeTask(task, service, node, this.#stack);
       })
       .sort((a, b) => compareNames(a.name, b.name));
-    this.#running = described.filter(({ isRunning }) => isRunning);
-    return described;
   }
 
   /**
