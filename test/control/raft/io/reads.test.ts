@@ -1,8 +1,7 @@
+import { mock } from 'node:test';
 import t, { type Test } from 'tap';
 import { closedError, RaftError } from '../../../../src/control/raft/core/errors.js';
 import { Reads } from '../../../../src/control/raft/io/reads.js';
-import { until } from '../../../support/until.js';
-import { RAFT_WAIT } from './cluster.js';
 
 function reads(t: Test, timeoutMs = 200) {
   const asked: number[] = [];
@@ -25,9 +24,16 @@ function reads(t: Test, timeoutMs = 200) {
   return { subject, asked, outcomes, add };
 }
 
+/** On a busy machine, a round would otherwise time out between two steps of a test. */
+function stopTimers(t: Test) {
+  mock.timers.enable({ apis: ['setTimeout'] });
+  t.teardown(() => mock.timers.reset());
+}
+
 const turn = () => new Promise((resolve) => setImmediate(resolve));
 
 t.test('pending reads share a round; later ones wait for the next', async (t) => {
+  stopTimers(t);
   const { subject, asked, outcomes, add } = reads(t);
   add('a');
   add('b');
@@ -57,23 +63,32 @@ t.test('a read waits until its index is applied', async (t) => {
 });
 
 t.test('a round without a reply is repeated with a new number', async (t) => {
+  stopTimers(t);
   const { subject, asked, outcomes, add } = reads(t);
   add('a');
-  await until('another round', RAFT_WAIT, () => asked.length === 2);
+  for (const ms of [40, 10]) mock.timers.tick(ms);
+  t.strictSame(asked, [7, 8]);
   subject.onAnswer(7, 1, 5);
   await turn();
   t.strictSame(outcomes, [], 'a reply to the old number is ignored');
-  subject.onAnswer(asked[1] as number, 1, 5);
+  subject.onAnswer(8, 1, 5);
   await turn();
   t.strictSame(outcomes, ['a']);
 });
 
 t.test('a read without a leader fails after its timeout', async (t) => {
+  stopTimers(t);
   const { subject, asked, outcomes, add } = reads(t);
+  let nowMs = 0;
+  t.capture(performance, 'now', () => nowMs);
   add('a');
-  const refuse = setInterval(() => subject.onAnswer(asked.at(-1) as number, undefined, 5), 5);
-  t.teardown(() => clearInterval(refuse));
-  await until('it fails', RAFT_WAIT, () => outcomes.length === 1);
+  for (; nowMs <= 200; nowMs += 10) {
+    await turn();
+    t.strictSame(outcomes, []);
+    subject.onAnswer(asked.at(-1) as number, undefined, 5);
+    mock.timers.tick(10);
+  }
+  await turn();
   t.strictSame(outcomes, ['a RAFT_NO_LEADER']);
   t.ok(asked.length > 3);
   t.equal(subject.count, 0);
