@@ -25,21 +25,30 @@ const tasksOf = (net: Topology) => net.call('hub', 'GET', '/tasks') as Promise<T
 /** All nodes list each other as alive, and have the same records. */
 function untilAgreed(net: Topology, nodes: readonly string[]) {
   const addresses = nodes.map((node) => net.lab.node(node).address).sort();
-  return until('members and records agree', TIMEOUT_MS, async () => {
-    const all = await Promise.all(nodes.map((node) => net.status(node)));
-    const digests = all.map(
-      ({ networks }) => networks.find(({ name }) => name === 'mesh')?.recordsDigest,
+  let views: unknown;
+  const agree = async () => {
+    const all = (await Promise.all(nodes.map((node) => net.status(node)))).map(
+      ({ members, managerReachable, networks }, i) => ({
+        node: nodes[i],
+        managerReachable,
+        alive: `${members
+          .filter(({ state }) => state === 'alive')
+          .map(({ address }) => address)
+          .sort()}`,
+        digest: networks.find(({ name }) => name === 'mesh')?.recordsDigest,
+      }),
     );
-    return (
-      new Set(digests).size === 1 &&
-      all.every(({ members, managerReachable }) => {
-        const alive = members.filter(({ state }) => state === 'alive');
-        return (
-          managerReachable && `${alive.map(({ address }) => address).sort()}` === `${addresses}`
-        );
-      })
+    views = all;
+    return all.every(
+      ({ managerReachable, alive, digest }) =>
+        managerReachable && alive === `${addresses}` && digest === all[0]?.digest,
     );
-  });
+  };
+  return until(
+    'members and records agree',
+    { timeoutMs: TIMEOUT_MS, explain: () => JSON.stringify(views) },
+    agree,
+  );
 }
 
 t.jobs = 2;

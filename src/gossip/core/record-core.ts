@@ -33,6 +33,7 @@ import {
   RecordTable,
   type TopicChange,
 } from './record-table.js';
+import { Redelivery } from './redelivery.js';
 import { MESH_MEMBERS_MAX } from './rings.js';
 import { type AnswerProofs, type RoundPayload, Rounds, type RoundsReady } from './rounds.js';
 
@@ -218,6 +219,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   readonly #dialer: RecordDialer;
   readonly #exchanges: AntiEntropy;
   readonly #rounds: Rounds;
+  readonly #redelivery = new Redelivery();
   readonly #lag = new Lag();
   /** When the next anti-entropy exchange with each member is due. */
   readonly #due = new Map<string, number>();
@@ -321,6 +323,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
 
   #findDeadlineMs(): number {
     let nextMs = Math.min(this.#gapMs, this.#rounds.nextDeadlineMs(), ...this.#flushes.values());
+    nextMs = Math.min(nextMs, this.#redelivery.nextDeadlineMs());
     if (this.#isPlanStale) nextMs = Math.min(nextMs, Math.max(this.#nextPlanMs, this.#nowMs));
     nextMs = Math.min(nextMs, this.#comparisonMs ?? nextMs, this.#rumor?.atMs ?? nextMs);
     nextMs = Math.min(nextMs, this.#dialer.nextDeadlineMs() ?? nextMs);
@@ -560,6 +563,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   #onTimeout(nowMs: number): void {
     this.#planConnections(nowMs);
     this.#rounds.timeout(nowMs);
+    this.#repeatMissedWrites(nowMs);
     this.#collectRounds(nowMs);
     if (this.#gapMs <= nowMs) this.#retryGaps(nowMs);
     if (this.#comparisonMs === undefined || this.#comparisonMs <= nowMs) this.#compare(nowMs);
@@ -569,6 +573,22 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     this.#startExchanges(nowMs);
     this.#collect(nowMs);
     this.#dialer.timeout(nowMs, this.#lag.isBehind(nowMs));
+  }
+
+  /** Each write gets its own round, because together they could exceed the size limit of a message. */
+  #repeatMissedWrites(nowMs: number): void {
+    const mayReceive = (topic: string, member: string) => {
+      const state = this.#members.get(member)?.state;
+      return (
+        (state === 'alive' || state === 'suspect') &&
+        this.#admitted.has(member) &&
+        this.table.has(topic) &&
+        this.table.mayReceive(topic, member) &&
+        this.table.takesRounds(member)
+      );
+    };
+    for (const write of this.#redelivery.takeDue(nowMs, mayReceive))
+      this.#rounds.start([write], [], nowMs);
   }
 
   #compare(nowMs: number): void {
@@ -653,6 +673,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
     this.#fromRounds.push(ready);
     for (const delta of ready.received) this.#onMerge(this.table.merge(delta, nowMs), delta, true);
     for (const delta of ready.undelivered) this.#sendGossip(delta);
+    for (const write of ready.missed) this.#redelivery.add(write, nowMs);
     // Test unresponsive peers with an anti-entropy exchange. Repeated timeouts close the connection.
     for (const member of ready.stalled) this.#scheduleExchange(member, nowMs);
     this.#count('round_messages_sent', ready.sends.length);

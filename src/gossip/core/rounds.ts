@@ -13,7 +13,7 @@
  * - A request carries the receiver's subtree, so members need not agree on the membership.
  * - The origin gets one outcome per member, so it knows exactly whom it has not reached.
  * - An answer that has passed through a relay counts only with its member's proof.
- * - A round is never retried. Gossipsub resends its deltas, and `Acknowledgements` issues new requests.
+ * - A round is never retried. Gossipsub and `Redelivery` resend its deltas, and `Acknowledgements` issues new requests.
  *
  * ADR 51 has the costs and the rejected alternatives.
  */
@@ -29,6 +29,7 @@ import type {
 } from '../wire/round.js';
 import type { AcknowledgementInput, AcknowledgementRequest } from './acknowledgements.js';
 import type { RecordMember } from './record-dialer.js';
+import type { MissedWrite } from './redelivery.js';
 import { ANSWERED, RoundHop } from './round-hop.js';
 import { RoundTrees } from './round-tree.js';
 import { SilentMembers } from './silent-members.js';
@@ -61,6 +62,8 @@ export interface RoundPayload {
   readonly delta: Delta;
   /** Members that the tree broadcast must deliver the delta to. Empty if it was sent by gossipsub instead. */
   readonly receivers: readonly string[];
+  /** Present if `Redelivery` repeats the delta. Gossipsub has then already resent it. */
+  readonly repeats?: number;
 }
 
 export interface RoundQuestion {
@@ -78,6 +81,8 @@ export interface RoundsReady {
   readonly results: RoundResult[];
   /** Our own deltas that did not reach all receivers. The caller resends them by gossipsub. */
   readonly undelivered: Delta[];
+  /** Our own deltas that did not reach a receiver across a metered link. */
+  readonly missed: MissedWrite[];
   /** Children in the broadcast tree that timed out. The caller should test its connections to them. */
   readonly stalled: string[];
 }
@@ -115,6 +120,8 @@ interface Running {
   readonly dialed: readonly string[];
   /** Deltas to resend by gossipsub if the broadcast misses a member. Empty unless we started it. */
   deltas: readonly Delta[];
+  /** The writes and their receivers. Empty unless we started the broadcast. */
+  readonly payloads: readonly RoundPayload[];
   reportMs: number;
   hasReported: boolean;
   /** Start time for the children's response timeouts. Reset after a pause of this process. */
@@ -320,8 +327,10 @@ export class Rounds {
       tree,
       ...(isRelayed && this.#proofs?.isRequired(this.#self) && { nonce: this.#proofs.newNonce() }),
     };
-    const deltas = payloads.flatMap(({ delta, receivers }) => (receivers.length > 0 ? delta : []));
-    this.#run(request, { parent: undefined, requests, deltas }, nowMs);
+    const deltas = payloads.flatMap(({ delta, receivers, repeats }) =>
+      receivers.length > 0 && !repeats ? delta : [],
+    );
+    this.#run(request, { parent: undefined, requests, deltas, payloads }, nowMs);
   }
 
   #mayRelay(id: string): boolean {
@@ -349,7 +358,7 @@ export class Rounds {
       } else if (this.#isRunning(member.id)) this.#silent.add(member, nowMs);
     }
     if (this.#running.size < HOPS_MAX && tree[0]?.id === this.#self) {
-      this.#run(request, { parent, requests: new Map(), deltas: [] }, nowMs);
+      this.#run(request, { parent, requests: new Map(), deltas: [], payloads: [] }, nowMs);
       return;
     }
     const run: OutcomeRun = { first: 0, count: tree.length, verdict: 'unreached', lacking: [] };
@@ -358,7 +367,7 @@ export class Rounds {
 
   #run(
     request: RoundRequest,
-    role: Pick<Running, 'parent' | 'requests' | 'deltas'>,
+    role: Pick<Running, 'parent' | 'requests' | 'deltas' | 'payloads'>,
     nowMs: number,
   ): void {
     const { origin, facts, tree, silent } = request;
@@ -474,6 +483,9 @@ export class Rounds {
     if (id === this.#self || silent.some((member) => member.id === id)) return;
     this.#ready.undelivered.push(...running.deltas);
     running.deltas = [];
+    if (this.#members.get(id)?.isMetered)
+      for (const { delta, receivers, repeats = 0 } of running.payloads)
+        if (receivers.includes(id)) this.#ready.missed.push({ member: id, delta, repeats });
     if (verdict === 'unreached' || !this.#isRunning(id)) return;
     const parents = new Set(this.#avoided.get(id)?.parents).add(running.hop.parentAt(index));
     this.#avoided.set(id, { untilMs: nowMs + AVOIDED_MS, parents });
@@ -494,5 +506,13 @@ export class Rounds {
 }
 
 function emptyReady(): RoundsReady {
-  return { sends: [], received: [], questions: [], results: [], undelivered: [], stalled: [] };
+  return {
+    sends: [],
+    received: [],
+    questions: [],
+    results: [],
+    undelivered: [],
+    missed: [],
+    stalled: [],
+  };
 }
