@@ -125,7 +125,12 @@ export class TaskFinder {
     return tasks;
   }
 
-  /** Like `list`, but leaves `running` as it is: it is empty in a scenario that does not concern tasks. @throws CliError */
+  /**
+   * Like `list`, but does not update `running`. A scenario that names no tasks keeps that list empty, so that its report
+   * omits the swarm's unrelated tasks.
+   *
+   * @throws CliError
+   */
   async peek(): Promise<ScenarioTask[]> {
     const [all, tasks] = await Promise.all([this.#api.allServices(), this.#api.tasks({})]);
     const services = new Map(all.map((service) => [service.ID, service]));
