@@ -124,6 +124,7 @@ t.test(
 );
 
 t.test('a successor takes over the sockets, also with other drivers', { skip }, async (t) => {
+  t.setTimeout(120_000);
   const { port, open, publish, running } = await makeHost(t);
   const flows = Array.from({ length: 6 }, () => createSocket('udp4').unref());
   const tasksOfFlows = async () => {

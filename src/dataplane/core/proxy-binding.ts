@@ -113,6 +113,8 @@ export interface ProxyBinding {
   proxyListenDatagrams: ProxyBinding['proxyListen'];
   /** @returns Unused preselected backends. */
   proxyUnlisten(handle: ProxyHandle, listener: number): Int32Array;
+  /** Accepts the connections that wait on all TCP listeners, even if they have woken no thread of this proxy. */
+  proxyAcceptQueued(handle: ProxyHandle): void;
   /** Stops serving a UDP listener, before `proxyUnlisten`. @returns A record per flow. The caller must close its `fd`. */
   proxyDetachFlows(handle: ProxyHandle, listener: number): Int32Array;
   /** Copies a detached flow's socket from its process. The flow continues with the next `proxyListenDatagrams`. */

@@ -157,6 +157,11 @@ PROXY_FUNCTION("proxyListenDatagrams", proxy_listen_datagrams) {
   return listen_at_all(env, args, proxy, &Proxy::listen_datagrams);
 }
 
+PROXY_FUNCTION("proxyAcceptQueued", proxy_accept_queued) {
+  proxy->accept_queued();
+  return nullptr;
+}
+
 PROXY_FUNCTION("proxyUnlisten", proxy_unlisten) {
   return array_of(env, proxy->unlisten(args.integer(1)));
 }

@@ -92,6 +92,14 @@ void Proxy::close_socket(const ListenSocket& socket) {
   close(socket.fd);
 }
 
+void Proxy::accept_queued() {
+  std::shared_lock<std::shared_mutex> lock(listeners_mutex_);
+  for (const auto& [number, listener] : listeners_)
+    for (const ListenSocket& socket : listener->sockets)
+      threads_.front()->accept_queued(number, socket.fd);
+  threads_.front()->notify();
+}
+
 std::vector<int32_t> Proxy::unlisten(int number) {
   std::unique_lock<std::shared_mutex> lock(listeners_mutex_);
   const auto found = listeners_.find(number);

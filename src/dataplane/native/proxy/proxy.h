@@ -62,6 +62,8 @@ class ProxyThread {
   /** @param backend 0: none is left, the flow ends. */
   void assign_backend(int32_t slot, uint32_t generation, int32_t backend, int32_t connect_millis);
   void reset_flows(int32_t backend);
+  /** Empties a listener's accept queue, whether epoll has reported it or not. */
+  void accept_queued(int number, int fd);
   /** Takes over an accepted connection. */
   void adopt(int fd, int32_t listener, const Endpoint& client);
   void notify() { mailbox_.notify(); }
@@ -70,8 +72,8 @@ class ProxyThread {
 
  private:
   struct Command {
-    enum Kind { ASSIGN, RESET, ADOPT, STOP } kind;
-    /** `ADOPT`: the listener. */
+    enum Kind { ASSIGN, RESET, ACCEPT, ADOPT, STOP } kind;
+    /** `ACCEPT` and `ADOPT`: the listener. */
     int32_t slot;
     uint32_t generation;
     int32_t backend;
@@ -86,7 +88,7 @@ class ProxyThread {
   void on_event(uint64_t tag, uint32_t events);
   void execute(const Command& command);
 
-  void accept_from(int number, int listener_fd);
+  void accept_from(int number, int listener_fd, int count_max);
   void reject_one(int listener_fd, int number);
   void start_flow(int fd, int32_t listener, const Endpoint& client, Listener* from);
   Flow* at(int32_t slot) const { return pool_.at(slot); }
@@ -177,6 +179,11 @@ class Proxy {
   }
   std::vector<DetachedFlow> detach_flows(int number) { return datagrams_->detach(number); }
   void adopt_flow(int number, const DetachedFlow& flow) { datagrams_->adopt(number, flow); }
+  /**
+   * Accepts the connections that wait on all TCP listeners. With `EPOLLEXCLUSIVE` a connection wakes one thread, which
+   * may belong to a process that shared the socket and has closed it without accepting.
+   */
+  void accept_queued();
   /** Closes a listener; its TCP flows continue. @returns Unused preselected backends. */
   std::vector<int32_t> unlisten(int number);
   /** Adds preselected backends for the next flows of a listener. */

@@ -81,6 +81,10 @@ void ProxyThread::reset_flows(int32_t backend) {
   mailbox_.post({Command::RESET, 0, 0, backend, 0, -1, Endpoint()});
 }
 
+void ProxyThread::accept_queued(int number, int fd) {
+  mailbox_.post({Command::ACCEPT, number, 0, 0, 0, fd, Endpoint()});
+}
+
 void ProxyThread::adopt(int fd, int32_t listener, const Endpoint& client) {
   mailbox_.post({Command::ADOPT, listener, 0, 0, 0, fd, client});
 }
@@ -136,7 +140,8 @@ int ProxyThread::timeout_millis(int64_t now_nanos) const {
 void ProxyThread::on_event(uint64_t tag, uint32_t events) {
   if (tag & WAKE_BIT) return mailbox_.on_readable();
   const int32_t number = static_cast<int32_t>(tag & SLOT_MASK);
-  if (tag & LISTENER_BIT) return accept_from(number, static_cast<int>(tag >> 32));
+  if (tag & LISTENER_BIT)
+    return accept_from(number, static_cast<int>(tag >> 32), ACCEPTS_PER_EVENT);
   Flow* flow = pool_.find(number, static_cast<uint32_t>(tag >> 32));
   if (flow == nullptr) return;
   const int side = tag & SIDE_BIT ? BACKEND : CLIENT;
@@ -162,6 +167,9 @@ void ProxyThread::execute(const Command& command) {
         if (flow->state == FlowState::CONNECTING) on_refused(flow);
       }
       return;
+    case Command::ACCEPT:
+      // Linux queues one connection more than the backlog.
+      return accept_from(command.slot, command.fd, proxy_->config().backlog + 1);
     case Command::ADOPT: {
       std::shared_lock<std::shared_mutex> lock(proxy_->listeners_mutex());
       start_flow(command.fd, command.slot, command.client, proxy_->listener_at(command.slot));
@@ -179,7 +187,7 @@ Event* ProxyThread::report(EventKind kind, const Flow& flow) {
 
 // --- Start of a flow ---
 
-void ProxyThread::accept_from(int number, int listener_fd) {
+void ProxyThread::accept_from(int number, int listener_fd, int count_max) {
   // Keeps the listener from being closed meanwhile.
   std::shared_lock<std::shared_mutex> lock(proxy_->listeners_mutex());
   Listener* listener = proxy_->listener_at(number);
@@ -189,7 +197,7 @@ void ProxyThread::accept_from(int number, int listener_fd) {
       std::any_of(listener->sockets.begin(), listener->sockets.end(),
                   [=](const ListenSocket& socket) { return socket.fd == listener_fd; });
   if (!is_listening) return;
-  for (int i = 0; i < ACCEPTS_PER_EVENT; ++i) {
+  for (int i = 0; i < count_max; ++i) {
     sockaddr_storage peer;
     socklen_t length = sizeof peer;
     const int fd = accept4(listener_fd, reinterpret_cast<sockaddr*>(&peer), &length,

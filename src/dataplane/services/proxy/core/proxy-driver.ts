@@ -36,6 +36,8 @@ export interface ProxyDriver {
   closeDetached?(): void;
   /** Takes over a UDP flow and its socket from the previous process. Call it just before the listener's first `open`. */
   adopt?(listener: number, client: string, clientPort: number, socket: DetachedSocket): void;
+  /** Accepts the connections that woke only the previous process. Call it once that has closed the shared listeners. */
+  acceptQueued?(): void;
   datagramDrops?(): Readonly<Record<string, number>>;
   /** Open flows of these listeners, at most `countMax`. */
   flows(listeners: ReadonlySet<number>, countMax: number): readonly OpenFlow[];

@@ -283,7 +283,10 @@ export class Ingress {
     this.#defersUdp = true;
   }
 
-  /** Further datagrams of these flows go to the same tasks; after `deferUdp`, also through the same sockets. */
+  /**
+   * Further datagrams of these flows go to the same tasks. After `deferUdp` they also use the same sockets, and the TCP
+   * connections that the predecessor has left in the accept queues are served.
+   */
   resume(flows: readonly RetiredFlow[]): void {
     const nowMs = performance.now();
     for (const { port, client, clientPort, taskId = '', socket } of flows) {
@@ -293,6 +296,7 @@ export class Ingress {
     }
     if (!this.#defersUdp) return;
     this.#defersUdp = false;
+    this.#driver.acceptQueued?.();
     // Also retries a TCP port that the predecessor opened too late to pass it on.
     this.#openPorts(true);
   }

@@ -253,6 +253,10 @@ export class NativeProxyDriver implements ProxyDriver {
       this.#binding.proxyAdoptFlow(this.#handle, listener, backend.id, new Int32Array(socket));
   }
 
+  acceptQueued(): void {
+    this.#binding.proxyAcceptQueued(this.#handle);
+  }
+
   moveGone(): void {
     const leaving: NativeBackend[] = [];
     for (const backend of this.#byId) {
