@@ -1,12 +1,11 @@
-// @covers src/tools/faults src/tools/lab
 /**
  * Tests the verdicts of scenarios on real programs, each in a safe and a known-unsafe configuration.
  *
- * SHOAL_CONSISTENCY_CASES selects cases, such as `etcd,sqlite/unsafe`. SHOAL_CONSISTENCY_RUNS sets how often they run.
+ * SHOAL_CONSISTENCY_CASES selects cases, such as `nginx,sqlite/unsafe`. SHOAL_CONSISTENCY_RUNS sets how often they run.
  */
 import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import t, { type Test } from 'tap';
+import type { Test } from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.js';
 import { startScenario } from '../e2e/support/compose-scenario.js';
 import { scratch } from '../e2e/support/lab.js';
@@ -152,15 +151,23 @@ const REPORTS = join(packageRoot(), '.shoal/consistency');
 const RUNS = Number(process.env['SHOAL_CONSISTENCY_RUNS'] ?? 5);
 if (!(RUNS >= 1)) throw new Error('SHOAL_CONSISTENCY_RUNS must be a positive number');
 
-const ALL = Object.keys(PROGRAMS).flatMap((name) =>
-  (['unsafe', 'safe'] as const).map((mode) => ({ name, mode })),
-);
-const CASES =
-  process.env['SHOAL_CONSISTENCY_CASES']?.split(',').flatMap((word) => {
-    const found = ALL.filter(({ name, mode }) => word === name || word === `${name}/${mode}`);
-    if (found.length > 0) return found;
-    throw new Error(`unknown case '${word}': use ${Object.keys(PROGRAMS).join(', ')}`);
-  }) ?? ALL;
+/** One run of all programs takes 15 minutes, so they are divided between two release parts. */
+type Part = 'quorum' | 'servers';
+const partOf = (name: string): Part => (/^(etcd|sentinel)/.test(name) ? 'quorum' : 'servers');
+
+function selectCases(part: Part) {
+  const names = Object.keys(PROGRAMS).filter((name) => partOf(name) === part);
+  const all = names.flatMap((name) =>
+    (['unsafe', 'safe'] as const).map((mode) => ({ name, mode })),
+  );
+  return (
+    process.env['SHOAL_CONSISTENCY_CASES']?.split(',').flatMap((word) => {
+      const found = all.filter(({ name, mode }) => word === name || word === `${name}/${mode}`);
+      if (found.length > 0) return found;
+      throw new Error(`consistency-${part} has no case '${word}': use ${names.join(', ')}`);
+    }) ?? all
+  );
+}
 
 /** Sentinel runs the guide's template, unchanged. */
 function findScenario(t: Test, name: string): string {
@@ -173,36 +180,39 @@ function findScenario(t: Test, name: string): string {
   return join(dir, 'template.yml');
 }
 
-mkdirSync(REPORTS, { recursive: true });
-for (let run = 1; run <= RUNS; run++)
-  for (const { name, mode } of CASES) {
-    const program = PROGRAMS[name]!;
-    const skip = skipUnless('lab', ...program.needs) || skipWithoutBpf();
-    t.test(`${name}/${mode}, run ${run}`, { skip }, async (t) => {
-      const path = join(REPORTS, `${name}-${mode}`);
-      const args = [findScenario(t, name), '--html', `${path}.html`, '--history', `${path}.edn`];
-      const running = startScenario(t, args, undefined, { SETTING: program[mode] });
-      const { code, stderr, report } = await running.result();
-      t.comment(stderr);
-      const stops = (mode === 'unsafe' && program.stops) || /^$/;
-      if (
-        !t.match(report.stoppedBy ?? '', stops) ||
-        !t.equal(report.audit?.inconclusive, undefined)
-      )
-        return;
-      const fails = mode === 'safe' ? [] : program.fails;
-      t.equal(code, Math.sign(fails.length));
-      t.strictSame(
-        report.verdicts.filter(({ passed }) => !passed).map(({ assertion }) => assertion),
-        fails.map((metric) => `${metric} == 0`),
-      );
-      for (const metric of fails) t.ok(report.measurements[metric], `${metric} was measured`);
-      t.equal(report.measurements['reads.unexpected'], 0);
-      t.equal(
-        readFileSync(`${path}.edn`, 'utf8').match(/:type :ok, :f :add/g)?.length,
-        report.audit!.acknowledged,
-      );
-      program.check?.(t, report, mode === 'safe');
-      t.strictSame(running.labs(), []);
-    });
-  }
+export function testVerdicts(t: Test, part: Part): void {
+  const cases = selectCases(part);
+  mkdirSync(REPORTS, { recursive: true });
+  for (let run = 1; run <= RUNS; run++)
+    for (const { name, mode } of cases) {
+      const program = PROGRAMS[name]!;
+      const skip = skipUnless('lab', ...program.needs) || skipWithoutBpf();
+      t.test(`${name}/${mode}, run ${run}`, { skip }, async (t) => {
+        const path = join(REPORTS, `${name}-${mode}`);
+        const args = [findScenario(t, name), '--html', `${path}.html`, '--history', `${path}.edn`];
+        const running = startScenario(t, args, undefined, { SETTING: program[mode] });
+        const { code, stderr, report } = await running.result();
+        t.comment(stderr);
+        const stops = (mode === 'unsafe' && program.stops) || /^$/;
+        if (
+          !t.match(report.stoppedBy ?? '', stops) ||
+          !t.equal(report.audit?.inconclusive, undefined)
+        )
+          return;
+        const fails = mode === 'safe' ? [] : program.fails;
+        t.equal(code, Math.sign(fails.length));
+        t.strictSame(
+          report.verdicts.filter(({ passed }) => !passed).map(({ assertion }) => assertion),
+          fails.map((metric) => `${metric} == 0`),
+        );
+        for (const metric of fails) t.ok(report.measurements[metric], `${metric} was measured`);
+        t.equal(report.measurements['reads.unexpected'], 0);
+        t.equal(
+          readFileSync(`${path}.edn`, 'utf8').match(/:type :ok, :f :add/g)?.length,
+          report.audit!.acknowledged,
+        );
+        program.check?.(t, report, mode === 'safe');
+        t.strictSame(running.labs(), []);
+      });
+    }
+}
