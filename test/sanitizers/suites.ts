@@ -34,6 +34,7 @@ const SUITES: Readonly<Record<string, readonly string[]>> = {
   'test/dataplane/paths/native-envelopes.test.ts': [ADDON, SEGMENTS_ADDON],
   'test/dataplane/services/proxy/io/closing.test.ts': [ADDON],
   'test/dataplane/services/proxy/io/host-port.test.ts': [ADDON],
+  'test/dataplane/services/proxy/io/shared-listener.test.ts': [ADDON],
   'test/conformance/host-runtime.test.ts': [SHIM],
   'test/runtime/host/attempts.test.ts': [SHIM],
   'test/runtime/host/hidden.test.ts': [SHIM],
