@@ -4,17 +4,17 @@ import { writeFile } from 'node:fs/promises';
 import { loadavg } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { builtProgram } from '../src/base/io/package-root.js';
-import { readOrEmpty } from '../src/base/io/read-or-empty.js';
-import { AgentClient } from '../src/cli/client/agent-client.js';
-import { Lab } from '../src/tools/lab/lab.js';
-import { makeTempDir } from '../test/support/cleanup/index.js';
-import { countOf, interruption, progress, readOptions } from '../test/support/command-line.js';
-import { childrenOf, rssBytesOf } from '../test/support/proc.js';
-import { requireRoot, requireTools } from '../test/support/require-tools.js';
-import { outputOf } from '../test/support/run.js';
-import { until } from '../test/support/until.js';
-import { describe, machineInfo, ownVersions, printTable, writeReport } from './support/report.js';
+import { builtProgram } from '../src/base/io/package-root.ts';
+import { readOrEmpty } from '../src/base/io/read-or-empty.ts';
+import { AgentClient } from '../src/cli/client/agent-client.ts';
+import { Lab } from '../src/lab/lab.ts';
+import { makeTempDir } from '../test/support/cleanup/index.ts';
+import { countOf, interruption, progress, readOptions } from '../test/support/command-line.ts';
+import { childrenOf, rssBytesOf } from '../test/support/proc.ts';
+import { requireRoot, requireTools } from '../test/support/require-tools.ts';
+import { outputOf } from '../test/support/run.ts';
+import { until } from '../test/support/until.ts';
+import { describe, machineInfo, ownVersions, printTable, writeReport } from './support/report.ts';
 
 const HELP = `shoal bench backup: the pause and the agent's memory while a volume is backed up under write load
 

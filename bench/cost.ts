@@ -1,6 +1,6 @@
 import { closeSync, readFileSync, rmSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
-import { makeTempDir } from '../test/support/cleanup/index.js';
+import { makeTempDir } from '../test/support/cleanup/index.ts';
 import {
   countOf,
   interruption,
@@ -8,18 +8,18 @@ import {
   numberOf,
   progress,
   readOptions,
-} from '../test/support/command-line.js';
-import { requireRoot, requireTools } from '../test/support/require-tools.js';
-import { tryRun } from '../test/support/run.js';
-import { PausedClient, UNITS, type Unit } from './cost/client.js';
-import { KINDS, type Lane } from './cost/kinds.js';
-import { type Costs, enableStatistics, HeldPrograms } from './cost/programs.js';
-import { captureArrivals, timeArrivals } from './cost/test-runs.js';
-import { findBusyThreads, listThreads, readThreads, sumThreads } from './cost/threads.js';
-import type { MeshContext } from './ingress/mesh.js';
-import { readBuild } from './support/other-build.js';
-import { describe, machineInfo, ownVersions, printTable, writeReport } from './support/report.js';
-import { figureOf, formatPairedRatio, pairRatio, quantileOf } from './support/statistics.js';
+} from '../test/support/command-line.ts';
+import { requireRoot, requireTools } from '../test/support/require-tools.ts';
+import { tryRun } from '../test/support/run.ts';
+import { PausedClient, UNITS, type Unit } from './cost/client.ts';
+import { KINDS, type Lane } from './cost/kinds.ts';
+import { type Costs, enableStatistics, HeldPrograms } from './cost/programs.ts';
+import { captureArrivals, timeArrivals } from './cost/test-runs.ts';
+import { findBusyThreads, listThreads, readThreads, sumThreads } from './cost/threads.ts';
+import type { MeshContext } from './ingress/mesh.ts';
+import { readBuild } from './support/other-build.ts';
+import { describe, machineInfo, ownVersions, printTable, writeReport } from './support/report.ts';
+import { figureOf, formatPairedRatio, pairRatio, quantileOf } from './support/statistics.ts';
 
 type Kind = keyof typeof KINDS;
 const KIND_NAMES = Object.keys(KINDS) as Kind[];

@@ -1,13 +1,13 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { statOf } from '../src/base/io/process-stat.js';
-import { quantileOf } from '../src/base/quantile.js';
-import { AgentClient } from '../src/cli/client/agent-client.js';
-import { formatTable } from '../src/cli/output.js';
-import { addFaults, removeFaults } from '../src/tools/faults/cli.js';
-import { Lab } from '../src/tools/lab/lab.js';
-import { makeTempDir } from '../test/support/cleanup/index.js';
-import { interruption, progress, readOptions } from '../test/support/command-line.js';
-import { attachNode, measureStream, type StreamEnd } from './faults/stream.js';
+import { statOf } from '../src/base/io/process-stat.ts';
+import { quantileOf } from '../src/base/quantile.ts';
+import { AgentClient } from '../src/cli/client/agent-client.ts';
+import { formatTable } from '../src/cli/output.ts';
+import { addFaults, removeFaults } from '../src/faults/cli.ts';
+import { Lab } from '../src/lab/lab.ts';
+import { makeTempDir } from '../test/support/cleanup/index.ts';
+import { interruption, progress, readOptions } from '../test/support/command-line.ts';
+import { attachNode, measureStream, type StreamEnd } from './faults/stream.ts';
 
 readOptions(
   `Usage: shoal bench faults

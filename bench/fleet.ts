@@ -1,10 +1,10 @@
 import { rmSync } from 'node:fs';
-import { entryOf } from '../src/base/collections.js';
-import { measureSiteGossip } from '../test/sim/fleet/site-gossip.js';
-import { makeTempDir } from '../test/support/cleanup/index.js';
-import { countOf, namesOf, progress, readOptions } from '../test/support/command-line.js';
-import { measureRollouts } from './fleet/rollouts.js';
-import type { Note } from './scale/lab.js';
+import { entryOf } from '../src/base/collections.ts';
+import { measureSiteGossip } from '../test/sim/fleet/site-gossip.ts';
+import { makeTempDir } from '../test/support/cleanup/index.ts';
+import { countOf, namesOf, progress, readOptions } from '../test/support/command-line.ts';
+import { measureRollouts } from './fleet/rollouts.ts';
+import type { Note } from './scale/lab.ts';
 import {
   describe,
   formatNumber,
@@ -12,7 +12,7 @@ import {
   ownVersions,
   printTable,
   writeReport,
-} from './support/report.js';
+} from './support/report.ts';
 
 const HELP = `shoal bench fleet: the cost of 'stack deploy --per' with five services at each site, on simulated nodes
 

@@ -1,16 +1,16 @@
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { AgentClient } from '../src/cli/client/agent-client.js';
-import { Lab } from '../src/tools/lab/lab.js';
-import type { LabNode } from '../src/tools/lab/state.js';
-import { runIp } from '../src/tools/lab/tools.js';
-import { makeTempDir } from '../test/support/cleanup/index.js';
-import { countOf, interruption, progress, readOptions } from '../test/support/command-line.js';
-import { addNetns } from '../test/support/netns.js';
-import { requireRoot, requireTools } from '../test/support/require-tools.js';
-import { type Running, run, startIn } from '../test/support/run.js';
-import { until } from '../test/support/until.js';
+import { AgentClient } from '../src/cli/client/agent-client.ts';
+import { Lab } from '../src/lab/lab.ts';
+import type { LabNode } from '../src/lab/state.ts';
+import { runIp } from '../src/lab/tools.ts';
+import { makeTempDir } from '../test/support/cleanup/index.ts';
+import { countOf, interruption, progress, readOptions } from '../test/support/command-line.ts';
+import { addNetns } from '../test/support/netns.ts';
+import { requireRoot, requireTools } from '../test/support/require-tools.ts';
+import { type Running, run, startIn } from '../test/support/run.ts';
+import { until } from '../test/support/until.ts';
 import {
   describe,
   formatFigure,
@@ -20,8 +20,8 @@ import {
   printTable,
   versionOf,
   writeReport,
-} from './support/report.js';
-import { figureOf, pairRatio } from './support/statistics.js';
+} from './support/report.ts';
+import { figureOf, pairRatio } from './support/statistics.ts';
 
 const HELP = `shoal bench floating: the outage of a floating address after its host is lost, beside keepalived
 

@@ -4,16 +4,16 @@ import { rmSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { MEMORY_FLAGS } from '../src/base/io/memory-settings.js';
-import { Lab } from '../src/tools/lab/lab.js';
-import { makeTempDir, ownProcesses } from '../test/support/cleanup/index.js';
-import { countOf, interruption, readOptions } from '../test/support/command-line.js';
-import { compileLoad } from '../test/support/compile.js';
-import { requireRoot, requireTools } from '../test/support/require-tools.js';
-import { startIn } from '../test/support/run.js';
-import { until } from '../test/support/until.js';
-import { type ShoalPath, shoalPath } from './overlay/shoal-path.js';
-import { type Build, mainOf, OTHER, readBuild } from './support/other-build.js';
+import { MEMORY_FLAGS } from '../src/base/io/memory-settings.ts';
+import { Lab } from '../src/lab/lab.ts';
+import { makeTempDir, ownProcesses } from '../test/support/cleanup/index.ts';
+import { countOf, interruption, readOptions } from '../test/support/command-line.ts';
+import { compileLoad } from '../test/support/compile.ts';
+import { requireRoot, requireTools } from '../test/support/require-tools.ts';
+import { startIn } from '../test/support/run.ts';
+import { until } from '../test/support/until.ts';
+import { type ShoalPath, shoalPath } from './overlay/shoal-path.ts';
+import { type Build, mainOf, OTHER, readBuild } from './support/other-build.ts';
 import {
   describe,
   machineInfo,
@@ -22,8 +22,8 @@ import {
   printFigures,
   printRatios,
   writeReport,
-} from './support/report.js';
-import { pairRatio } from './support/statistics.js';
+} from './support/report.ts';
+import { pairRatio } from './support/statistics.ts';
 
 const HELP = `shoal bench gap: the longest traffic gap when the data process is replaced or killed on a saturated host
 

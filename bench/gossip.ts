@@ -1,5 +1,5 @@
 import { fileURLToPath } from 'node:url';
-import { MEMORY_FLAGS } from '../src/base/io/memory-settings.js';
+import { MEMORY_FLAGS } from '../src/base/io/memory-settings.ts';
 import {
   countOf,
   interruption,
@@ -7,10 +7,10 @@ import {
   numberOf,
   progress,
   readOptions,
-} from '../test/support/command-line.js';
-import { compileGo } from '../test/support/compile.js';
-import { requireRoot, requireTools } from '../test/support/require-tools.js';
-import { Cluster } from './gossip/cluster.js';
+} from '../test/support/command-line.ts';
+import { compileGo } from '../test/support/compile.ts';
+import { requireRoot, requireTools } from '../test/support/require-tools.ts';
+import { Cluster } from './gossip/cluster.ts';
 import {
   describe,
   type Figures,
@@ -21,8 +21,8 @@ import {
   printFigures,
   versionOf,
   writeReport,
-} from './support/report.js';
-import { quantileOf, ratioOf } from './support/statistics.js';
+} from './support/report.ts';
+import { quantileOf, ratioOf } from './support/statistics.ts';
 
 const HELP = `shoal bench gossip: failure detection and propagation compared with serf and memberlist
 

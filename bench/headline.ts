@@ -2,9 +2,9 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { attempt } from '../src/base/attempt.js';
-import { builtProgram, packageRoot } from '../src/base/io/package-root.js';
-import { readTextIfAny } from '../src/base/io/read-or-empty.js';
+import { attempt } from '../src/base/attempt.ts';
+import { builtProgram, packageRoot } from '../src/base/io/package-root.ts';
+import { readTextIfAny } from '../src/base/io/read-or-empty.ts';
 import {
   countOf,
   interruption,
@@ -12,13 +12,13 @@ import {
   progress,
   readOptions,
   refuse,
-} from '../test/support/command-line.js';
-import { requireRoot } from '../test/support/require-tools.js';
-import { run } from '../test/support/run.js';
-import { commandOf, PARTS, type PartName } from './headline/parts.js';
-import { type Reports, summarize, updatePage } from './headline/render.js';
-import { readBuild } from './support/other-build.js';
-import { printTable } from './support/report.js';
+} from '../test/support/command-line.ts';
+import { requireRoot } from '../test/support/require-tools.ts';
+import { run } from '../test/support/run.ts';
+import { commandOf, PARTS, type PartName } from './headline/parts.ts';
+import { type Reports, summarize, updatePage } from './headline/render.ts';
+import { readBuild } from './support/other-build.ts';
+import { printTable } from './support/report.ts';
 
 const PART_NAMES = Object.keys(PARTS) as PartName[];
 const PAGE = join(packageRoot(), 'docs/benchmarks.md');

@@ -1,7 +1,7 @@
 import { rmSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
-import { BALANCE_METHODS } from '../src/model/labels.js';
-import { makeTempDir } from '../test/support/cleanup/index.js';
+import { BALANCE_METHODS } from '../src/model/labels.ts';
+import { makeTempDir } from '../test/support/cleanup/index.ts';
 import {
   countOf,
   interruption,
@@ -10,11 +10,11 @@ import {
   progress,
   readOptions,
   refuse,
-} from '../test/support/command-line.js';
-import { compileLoad } from '../test/support/compile.js';
-import { requireRoot, requireTools } from '../test/support/require-tools.js';
-import { type Running, startIn } from '../test/support/run.js';
-import { openHosts } from './ingress/hosts.js';
+} from '../test/support/command-line.ts';
+import { compileLoad } from '../test/support/compile.ts';
+import { requireRoot, requireTools } from '../test/support/require-tools.ts';
+import { type Running, startIn } from '../test/support/run.ts';
+import { openHosts } from './ingress/hosts.ts';
 import {
   DIRECT_UDP_OFFSET,
   idleBytes,
@@ -22,10 +22,10 @@ import {
   type Round,
   type Tools,
   UNITS,
-} from './ingress/measure.js';
-import { PATHS, type PathContext, type PathName, type ProxyPath } from './ingress/paths.js';
-import { hasFlowtables, whyNoBridgeNetfilter } from './support/netfilter.js';
-import { findOtherBuild, OTHER } from './support/other-build.js';
+} from './ingress/measure.ts';
+import { PATHS, type PathContext, type PathName, type ProxyPath } from './ingress/paths.ts';
+import { hasFlowtables, whyNoBridgeNetfilter } from './support/netfilter.ts';
+import { findOtherBuild, OTHER } from './support/other-build.ts';
 import {
   describe,
   type Figures,
@@ -37,14 +37,14 @@ import {
   printRatios,
   versionOf,
   writeReport,
-} from './support/report.js';
+} from './support/report.ts';
 import {
   dropIntervals,
   mapValues,
   type PairedRatio,
   type PairedRatios,
   pairRatio,
-} from './support/statistics.js';
+} from './support/statistics.ts';
 
 const PATH_NAMES = Object.keys(PATHS) as PathName[];
 const DEFAULT_PATHS = PATH_NAMES.filter(

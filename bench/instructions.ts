@@ -3,10 +3,10 @@ import { once } from 'node:events';
 import { realpathSync, rmSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { createInterface } from 'node:readline';
-import { builtProgram, packageRoot } from '../src/base/io/package-root.js';
-import { type Board, consoleFile, inGuest, KERNELS_CACHE } from '../test/kernels/machine.js';
-import { fetchKernel } from '../test/kernels/packages.js';
-import { makeTempDir } from '../test/support/cleanup/index.js';
+import { builtProgram, packageRoot } from '../src/base/io/package-root.ts';
+import { type Board, consoleFile, inGuest, KERNELS_CACHE } from '../test/kernels/machine.ts';
+import { fetchKernel } from '../test/kernels/packages.ts';
+import { makeTempDir } from '../test/support/cleanup/index.ts';
 import {
   countOf,
   interruption,
@@ -14,10 +14,10 @@ import {
   progress,
   readOptions,
   refuse,
-} from '../test/support/command-line.js';
-import { compileLoad } from '../test/support/compile.js';
-import { requireRoot, requireTools } from '../test/support/require-tools.js';
-import { PATHS, type PathName, type Round } from './instructions/paths.js';
+} from '../test/support/command-line.ts';
+import { compileLoad } from '../test/support/compile.ts';
+import { requireRoot, requireTools } from '../test/support/require-tools.ts';
+import { PATHS, type PathName, type Round } from './instructions/paths.ts';
 import {
   describe,
   figuresOf,
@@ -25,8 +25,8 @@ import {
   printFigures,
   printRatios,
   writeReport,
-} from './support/report.js';
-import { pairRatio } from './support/statistics.js';
+} from './support/report.ts';
+import { pairRatio } from './support/statistics.ts';
 
 const PATH_NAMES = Object.keys(PATHS) as PathName[];
 

@@ -1,13 +1,13 @@
 import { readFileSync } from 'node:fs';
-import { formSwarm } from '../src/tools/lab/swarm.js';
-import { withLab } from '../test/chaos/with-lab.js';
-import { shoalArgv, type TestLab } from '../test/e2e/support/lab.js';
-import { Netns } from '../test/e2e/support/netns.js';
-import type { Teardown } from '../test/e2e/support/process.js';
-import { countOf, interruption, readOptions } from '../test/support/command-line.js';
-import { requireRoot } from '../test/support/require-tools.js';
-import { until } from '../test/support/until.js';
-import { mainOf, readBuild } from './support/other-build.js';
+import { formSwarm } from '../src/lab/swarm.ts';
+import { withLab } from '../test/chaos/with-lab.ts';
+import { shoalArgv, type TestLab } from '../test/e2e/support/lab.ts';
+import { Netns } from '../test/e2e/support/netns.ts';
+import type { Teardown } from '../test/e2e/support/process.ts';
+import { countOf, interruption, readOptions } from '../test/support/command-line.ts';
+import { requireRoot } from '../test/support/require-tools.ts';
+import { until } from '../test/support/until.ts';
+import { mainOf, readBuild } from './support/other-build.ts';
 import {
   describe,
   machineInfo,
@@ -15,7 +15,7 @@ import {
   ownVersions,
   printFigures,
   writeReport,
-} from './support/report.js';
+} from './support/report.ts';
 
 const HELP = `shoal bench join: the cost of an endpoint record, and the time to join a swarm and a network
 

@@ -2,9 +2,9 @@ import { randomBytes } from 'node:crypto';
 import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { sumOf } from '../src/base/collections.js';
-import { MEMORY_FLAGS } from '../src/base/io/memory-settings.js';
-import { makeTempDir } from '../test/support/cleanup/index.js';
+import { sumOf } from '../src/base/collections.ts';
+import { MEMORY_FLAGS } from '../src/base/io/memory-settings.ts';
+import { makeTempDir } from '../test/support/cleanup/index.ts';
 import {
   countOf,
   interruption,
@@ -12,12 +12,12 @@ import {
   numberOf,
   progress,
   readOptions,
-} from '../test/support/command-line.js';
-import { ENGINE_TOOLS, requireRoot, requireTools } from '../test/support/require-tools.js';
-import { openDocker } from './services/docker.js';
-import { openShoal } from './services/shoal.js';
-import type { BenchSwarm } from './services/swarm.js';
-import { mainOf, readBuild } from './support/other-build.js';
+} from '../test/support/command-line.ts';
+import { ENGINE_TOOLS, requireRoot, requireTools } from '../test/support/require-tools.ts';
+import { openDocker } from './services/docker.ts';
+import { openShoal } from './services/shoal.ts';
+import type { BenchSwarm } from './services/swarm.ts';
+import { mainOf, readBuild } from './support/other-build.ts';
 import {
   describe,
   machineInfo,
@@ -26,8 +26,8 @@ import {
   printRatios,
   versionsWithDocker,
   writeReport,
-} from './support/report.js';
-import { figureOf, mapValues, type PairedRatios, pairRatio } from './support/statistics.js';
+} from './support/report.ts';
+import { figureOf, mapValues, type PairedRatios, pairRatio } from './support/statistics.ts';
 
 const HELP = `shoal bench managers: the cost of three managers compared with Docker Swarm, in one run
 

@@ -1,6 +1,6 @@
 import { rmSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
-import { makeTempDir } from '../test/support/cleanup/index.js';
+import { makeTempDir } from '../test/support/cleanup/index.ts';
 import {
   countOf,
   interruption,
@@ -9,13 +9,13 @@ import {
   progress,
   readOptions,
   refuse,
-} from '../test/support/command-line.js';
-import { compileLoad } from '../test/support/compile.js';
-import { addNetns, deleteNetns } from '../test/support/netns.js';
-import { processesIn, pssBytesOf } from '../test/support/proc.js';
-import { requireRoot, requireTools, type Tool, whyMissing } from '../test/support/require-tools.js';
-import { run } from '../test/support/run.js';
-import { bareCipher, CIPHERS, isCipher } from './overlay/cipher.js';
+} from '../test/support/command-line.ts';
+import { compileLoad } from '../test/support/compile.ts';
+import { addNetns, deleteNetns } from '../test/support/netns.ts';
+import { processesIn, pssBytesOf } from '../test/support/proc.ts';
+import { requireRoot, requireTools, type Tool, whyMissing } from '../test/support/require-tools.ts';
+import { run } from '../test/support/run.ts';
+import { bareCipher, CIPHERS, isCipher } from './overlay/cipher.ts';
 import {
   idlePercent,
   LOADS,
@@ -23,8 +23,8 @@ import {
   measureRound,
   type Round,
   UNITS,
-} from './overlay/measure.js';
-import { findLosslessRate, MULTICAST_RECEIVERS } from './overlay/multicast.js';
+} from './overlay/measure.ts';
+import { findLosslessRate, MULTICAST_RECEIVERS } from './overlay/multicast.ts';
 import {
   bareVeth,
   type DataPath,
@@ -32,19 +32,19 @@ import {
   filteredVxlan,
   kernelVxlan,
   routedVxlan,
-} from './overlay/paths.js';
-import { summaryOf } from './overlay/ratios.js';
+} from './overlay/paths.ts';
+import { summaryOf } from './overlay/ratios.ts';
 import {
   SHOAL_PATHS,
   type ShoalOptions,
   type ShoalPath,
   type ShoalPathName,
   shoalPath,
-} from './overlay/shoal-path.js';
-import { isVpn, VPNS, vpnPath } from './overlay/vpn-paths.js';
-import { whyNoBridgeNetfilter } from './support/netfilter.js';
-import { findOtherBuild, OTHER } from './support/other-build.js';
-import type { Panel } from './support/plot.js';
+} from './overlay/shoal-path.ts';
+import { isVpn, VPNS, vpnPath } from './overlay/vpn-paths.ts';
+import { whyNoBridgeNetfilter } from './support/netfilter.ts';
+import { findOtherBuild, OTHER } from './support/other-build.ts';
+import type { Panel } from './support/plot.ts';
 import {
   describe,
   type Figures,
@@ -56,8 +56,8 @@ import {
   printRatios,
   versionOf,
   writeReport,
-} from './support/report.js';
-import type { Gro, WireMode } from './support/wire.js';
+} from './support/report.ts';
+import type { Gro, WireMode } from './support/wire.ts';
 
 const HELP = `shoal bench overlay: the overlay compared with a bare veth and the kernel's vxlan, in one run
 

@@ -2,8 +2,8 @@ import { existsSync, mkdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { sumOf } from '../src/base/collections.js';
-import { makeTempDir } from '../test/support/cleanup/index.js';
+import { sumOf } from '../src/base/collections.ts';
+import { makeTempDir } from '../test/support/cleanup/index.ts';
 import {
   countOf,
   interruption,
@@ -12,16 +12,16 @@ import {
   progress,
   readOptions,
   refuse,
-} from '../test/support/command-line.js';
-import { requireTools } from '../test/support/require-tools.js';
-import type { Cluster, Load } from './raft/cluster.js';
-import { fillMegabytes } from './raft/cluster.js';
-import { measureDisk } from './raft/disk.js';
-import { compileEtcdLoad, ETCD_TOOLS, EtcdCluster } from './raft/etcd.js';
-import { workerPath } from './raft/processes.js';
-import { ShoalCluster } from './raft/shoal.js';
-import { type StoreFigures, StoreSwarm } from './raft/store.js';
-import { type Build, readBuild } from './support/other-build.js';
+} from '../test/support/command-line.ts';
+import { requireTools } from '../test/support/require-tools.ts';
+import type { Cluster, Load } from './raft/cluster.ts';
+import { fillMegabytes } from './raft/cluster.ts';
+import { measureDisk } from './raft/disk.ts';
+import { compileEtcdLoad, ETCD_TOOLS, EtcdCluster } from './raft/etcd.ts';
+import { workerPath } from './raft/processes.ts';
+import { ShoalCluster } from './raft/shoal.ts';
+import { type StoreFigures, StoreSwarm } from './raft/store.ts';
+import { type Build, readBuild } from './support/other-build.ts';
 import {
   describe,
   formatFigure,
@@ -33,14 +33,14 @@ import {
   printTable,
   versionOf,
   writeReport,
-} from './support/report.js';
+} from './support/report.ts';
 import {
   type Figure,
   figureOf,
   type PairedRatios,
   pairRatio,
   ratioOf,
-} from './support/statistics.js';
+} from './support/statistics.ts';
 
 const HELP = `shoal bench raft: the managers' replicated log compared with etcd, in one run and on one disk
 

@@ -1,6 +1,6 @@
 import { rmSync } from 'node:fs';
-import { entryOf } from '../src/base/collections.js';
-import { makeTempDir } from '../test/support/cleanup/index.js';
+import { entryOf } from '../src/base/collections.ts';
+import { makeTempDir } from '../test/support/cleanup/index.ts';
 import {
   countOf,
   interruption,
@@ -8,16 +8,16 @@ import {
   numberOf,
   progress,
   readOptions,
-} from '../test/support/command-line.js';
-import { requireRoot, requireTools } from '../test/support/require-tools.js';
-import { SimulatedNode } from './scale/changes.js';
-import { measureFleet } from './scale/fleet.js';
-import { createGrowthLab, GROWTH_NODES_MIN, measureGrowth } from './scale/growth.js';
-import { measureNetworks, measureRest, measureTasks, type Note } from './scale/lab.js';
-import { measureLinks } from './scale/links.js';
-import { measureTaskCost } from './scale/task-cost.js';
-import { openShoal } from './services/shoal.js';
-import { readBuild } from './support/other-build.js';
+} from '../test/support/command-line.ts';
+import { requireRoot, requireTools } from '../test/support/require-tools.ts';
+import { SimulatedNode } from './scale/changes.ts';
+import { measureFleet } from './scale/fleet.ts';
+import { createGrowthLab, GROWTH_NODES_MIN, measureGrowth } from './scale/growth.ts';
+import { measureNetworks, measureRest, measureTasks, type Note } from './scale/lab.ts';
+import { measureLinks } from './scale/links.ts';
+import { measureTaskCost } from './scale/task-cost.ts';
+import { openShoal } from './services/shoal.ts';
+import { readBuild } from './support/other-build.ts';
 import {
   describe,
   formatFigure,
@@ -25,8 +25,8 @@ import {
   ownVersions,
   printTable,
   writeReport,
-} from './support/report.js';
-import { figureOf } from './support/statistics.js';
+} from './support/report.ts';
+import { figureOf } from './support/statistics.ts';
 
 const HELP = `shoal bench scale: the cost of changes in large swarms, and of an agent at rest
 

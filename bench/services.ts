@@ -1,15 +1,15 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { MEMORY_FLAGS } from '../src/base/io/memory-settings.js';
-import { makeTempDir } from '../test/support/cleanup/index.js';
-import { countOf, namesOf, progress, readOptions } from '../test/support/command-line.js';
-import { ENGINE_TOOLS, requireRoot, requireTools } from '../test/support/require-tools.js';
-import { until } from '../test/support/until.js';
-import { openDnsLoad, rerunWithPrivateMounts, useOwnUpstream } from './services/dns.js';
-import { openDocker } from './services/docker.js';
-import { openShoal } from './services/shoal.js';
-import { measureReplicas, measureStack } from './services/start-cost.js';
+import { MEMORY_FLAGS } from '../src/base/io/memory-settings.ts';
+import { makeTempDir } from '../test/support/cleanup/index.ts';
+import { countOf, namesOf, progress, readOptions } from '../test/support/command-line.ts';
+import { ENGINE_TOOLS, requireRoot, requireTools } from '../test/support/require-tools.ts';
+import { until } from '../test/support/until.ts';
+import { openDnsLoad, rerunWithPrivateMounts, useOwnUpstream } from './services/dns.ts';
+import { openDocker } from './services/docker.ts';
+import { openShoal } from './services/shoal.ts';
+import { measureReplicas, measureStack } from './services/start-cost.ts';
 import {
   type BenchSwarm,
   createService,
@@ -20,8 +20,8 @@ import {
   untilRunning,
   untilTasks,
   updateService,
-} from './services/swarm.js';
-import { type Build, mainOf, readBuild } from './support/other-build.js';
+} from './services/swarm.ts';
+import { type Build, mainOf, readBuild } from './support/other-build.ts';
 import {
   describe,
   formatFigure,
@@ -31,14 +31,14 @@ import {
   versionOf,
   versionsWithDocker,
   writeReport,
-} from './support/report.js';
+} from './support/report.ts';
 import {
   dropIntervals,
   type Figure,
   figureOf,
   type PairedRatio,
   pairRatio,
-} from './support/statistics.js';
+} from './support/statistics.ts';
 
 const HELP = `shoal bench services: services of a swarm compared with Docker Swarm, in one run
 

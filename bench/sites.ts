@@ -1,11 +1,11 @@
 import { rmSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
-import { MEMORY_FLAGS } from '../src/base/io/memory-settings.js';
-import { AgentClient } from '../src/cli/client/agent-client.js';
-import type { LabAgentOptions } from '../src/tools/lab/agent.js';
-import { Lab } from '../src/tools/lab/lab.js';
-import { netnsPath, runIp } from '../src/tools/lab/tools.js';
-import { makeTempDir } from '../test/support/cleanup/index.js';
+import { MEMORY_FLAGS } from '../src/base/io/memory-settings.ts';
+import { AgentClient } from '../src/cli/client/agent-client.ts';
+import type { LabAgentOptions } from '../src/lab/agent.ts';
+import { Lab } from '../src/lab/lab.ts';
+import { netnsPath, runIp } from '../src/lab/tools.ts';
+import { makeTempDir } from '../test/support/cleanup/index.ts';
 import {
   countOf,
   interruption,
@@ -13,13 +13,13 @@ import {
   progress,
   readOptions,
   refuse,
-} from '../test/support/command-line.js';
-import { addNetns } from '../test/support/netns.js';
-import { familyCpuMsOf } from '../test/support/proc.js';
-import { requireRoot, requireTools } from '../test/support/require-tools.js';
-import { outputOf, run, startIn } from '../test/support/run.js';
-import { blockAllBetterThan, untilTransport } from '../test/support/transports.js';
-import { type Build, mainOf, readBuild } from './support/other-build.js';
+} from '../test/support/command-line.ts';
+import { addNetns } from '../test/support/netns.ts';
+import { familyCpuMsOf } from '../test/support/proc.ts';
+import { requireRoot, requireTools } from '../test/support/require-tools.ts';
+import { outputOf, run, startIn } from '../test/support/run.ts';
+import { blockAllBetterThan, untilTransport } from '../test/support/transports.ts';
+import { type Build, mainOf, readBuild } from './support/other-build.ts';
 import {
   machineInfo,
   measureRounds,
@@ -27,8 +27,8 @@ import {
   printRatios,
   printTable,
   writeReport,
-} from './support/report.js';
-import { findMedianInterval, pairRatio } from './support/statistics.js';
+} from './support/report.ts';
+import { findMedianInterval, pairRatio } from './support/statistics.ts';
 
 const HELP = `shoal bench sites: address changes, blocked data ports, and the traffic of idle workers
 

@@ -1,28 +1,28 @@
 import { readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { packageRoot } from '../src/base/io/package-root.js';
-import { Lab } from '../src/tools/lab/lab.js';
-import { makeTempDir } from '../test/support/cleanup/index.js';
+import { packageRoot } from '../src/base/io/package-root.ts';
+import { Lab } from '../src/lab/lab.ts';
+import { makeTempDir } from '../test/support/cleanup/index.ts';
 import {
   countOf,
   interruption,
   namesOf,
   progress,
   readOptions,
-} from '../test/support/command-line.js';
-import { MemoryGroup } from '../test/support/memory-group.js';
-import { cpuMsOf, endedChildrenCpuMs, processesIn } from '../test/support/proc.js';
-import { requireRoot } from '../test/support/require-tools.js';
-import { run } from '../test/support/run.js';
+} from '../test/support/command-line.ts';
+import { MemoryGroup } from '../test/support/memory-group.ts';
+import { cpuMsOf, endedChildrenCpuMs, processesIn } from '../test/support/proc.ts';
+import { requireRoot } from '../test/support/require-tools.ts';
+import { run } from '../test/support/run.ts';
 import {
   type FirstCommand,
   findCommit,
   type Timing,
   timeInFreshClone,
-} from './start/fresh-clone.js';
-import { cycleLab } from './start/lab-cycle.js';
-import { type Build, readBuild } from './support/other-build.js';
+} from './start/fresh-clone.ts';
+import { cycleLab } from './start/lab-cycle.ts';
+import { type Build, readBuild } from './support/other-build.ts';
 import {
   describe,
   formatFigure,
@@ -30,8 +30,8 @@ import {
   ownVersions,
   printTable,
   writeReport,
-} from './support/report.js';
-import { figureOf, formatPairedRatio, pairRatio } from './support/statistics.js';
+} from './support/report.ts';
+import { figureOf, formatPairedRatio, pairRatio } from './support/statistics.ts';
 
 const DEFAULT_PARTS = ['commands', 'nodes', 'lab', 'memory'];
 const PARTS = [...DEFAULT_PARTS, 'first-run', 'install'];

@@ -2,20 +2,20 @@ import { createHash, randomBytes } from 'node:crypto';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { packageRoot } from '../src/base/io/package-root.js';
-import { Lab } from '../src/tools/lab/lab.js';
-import { makeTempDir } from '../test/support/cleanup/index.js';
+import { packageRoot } from '../src/base/io/package-root.ts';
+import { Lab } from '../src/lab/lab.ts';
+import { makeTempDir } from '../test/support/cleanup/index.ts';
 import {
   countOf,
   interruption,
   namesOf,
   progress,
   readOptions,
-} from '../test/support/command-line.js';
-import { schedulerNanosOf } from '../test/support/proc.js';
-import { requireRoot, requireTools } from '../test/support/require-tools.js';
-import { type Round, type Swarm, TRANSFERS } from './streams/transfers.js';
-import { type Build, readBuild } from './support/other-build.js';
+} from '../test/support/command-line.ts';
+import { schedulerNanosOf } from '../test/support/proc.ts';
+import { requireRoot, requireTools } from '../test/support/require-tools.ts';
+import { type Round, type Swarm, TRANSFERS } from './streams/transfers.ts';
+import { type Build, readBuild } from './support/other-build.ts';
 import {
   describe,
   machineInfo,
@@ -24,8 +24,8 @@ import {
   printFigures,
   printRatios,
   writeReport,
-} from './support/report.js';
-import { type PairedRatios, pairRatio } from './support/statistics.js';
+} from './support/report.ts';
+import { type PairedRatios, pairRatio } from './support/statistics.ts';
 
 type Part = keyof typeof TRANSFERS;
 const PARTS = Object.keys(TRANSFERS) as Part[];

@@ -1,11 +1,11 @@
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { packageRoot } from '../src/base/io/package-root.js';
-import { runForeground } from '../src/cli/foreground.js';
-import { formatTable } from '../src/cli/output.js';
-import { readOptions, refuse } from '../test/support/command-line.js';
-import { checkTarget, type Figure, type FigureName, TARGETS } from '../test/support/targets.js';
+import { packageRoot } from '../src/base/io/package-root.ts';
+import { runForeground } from '../src/cli/foreground.ts';
+import { formatTable } from '../src/cli/output.ts';
+import { readOptions, refuse } from '../test/support/command-line.ts';
+import { checkTarget, type Figure, type FigureName, TARGETS } from '../test/support/targets.ts';
 
 const allNames = Object.keys(TARGETS) as FigureName[];
 const { only } = readOptions(

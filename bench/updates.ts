@@ -1,9 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { shoalArgv } from '../test/e2e/support/lab.js';
-import { countOf, namesOf, progress, readOptions } from '../test/support/command-line.js';
-import { ENGINE_TOOLS, requireRoot, requireTools } from '../test/support/require-tools.js';
-import { withTeardown } from '../test/support/teardown.js';
-import { mainOf, readBuild } from './support/other-build.js';
+import { shoalArgv } from '../test/e2e/support/lab.ts';
+import { countOf, namesOf, progress, readOptions } from '../test/support/command-line.ts';
+import { ENGINE_TOOLS, requireRoot, requireTools } from '../test/support/require-tools.ts';
+import { withTeardown } from '../test/support/teardown.ts';
+import { mainOf, readBuild } from './support/other-build.ts';
 import {
   describe,
   type Figures,
@@ -13,10 +13,10 @@ import {
   printRatios,
   versionsWithDocker,
   writeReport,
-} from './support/report.js';
-import { figureOf, findMedianInterval, type PairedRatio, pairRatio } from './support/statistics.js';
-import { Lan } from './updates/lan.js';
-import { Site } from './updates/site.js';
+} from './support/report.ts';
+import { figureOf, findMedianInterval, type PairedRatio, pairRatio } from './support/statistics.ts';
+import { Lan } from './updates/lan.ts';
+import { Site } from './updates/site.ts';
 
 const HELP = `shoal bench updates: the duration of stop-first updates, and the outage that a client sees
 

@@ -4,14 +4,14 @@ import {
   DualUplinkSite,
   UPLINK_FLAGS,
   UPLINK_NAMES,
-} from '../test/e2e/support/dual-uplink.js';
-import type { Teardown } from '../test/e2e/support/process.js';
-import { countOf, namesOf, progress, readOptions } from '../test/support/command-line.js';
-import { requireRoot, requireTools } from '../test/support/require-tools.js';
-import { withTeardown } from '../test/support/teardown.js';
-import { until } from '../test/support/until.js';
-import { mainOf, readBuild } from './support/other-build.js';
-import { machineInfo, printTable, writeReport } from './support/report.js';
+} from '../test/e2e/support/dual-uplink.ts';
+import type { Teardown } from '../test/e2e/support/process.ts';
+import { countOf, namesOf, progress, readOptions } from '../test/support/command-line.ts';
+import { requireRoot, requireTools } from '../test/support/require-tools.ts';
+import { withTeardown } from '../test/support/teardown.ts';
+import { until } from '../test/support/until.ts';
+import { mainOf, readBuild } from './support/other-build.ts';
+import { machineInfo, printTable, writeReport } from './support/report.ts';
 
 const HELP = `shoal bench uplinks: the outage after each kind of cut, with and without the option 'uplinks', and idle traffic
 

@@ -1,29 +1,29 @@
 import { cpSync, mkdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { packageRoot } from '../src/base/io/package-root.js';
-import { AgentClient } from '../src/cli/client/agent-client.js';
-import { Lab } from '../src/tools/lab/lab.js';
-import { netnsPath } from '../src/tools/lab/tools.js';
-import { makeTempDir } from '../test/support/cleanup/index.js';
+import { packageRoot } from '../src/base/io/package-root.ts';
+import { AgentClient } from '../src/cli/client/agent-client.ts';
+import { Lab } from '../src/lab/lab.ts';
+import { netnsPath } from '../src/lab/tools.ts';
+import { makeTempDir } from '../test/support/cleanup/index.ts';
 import {
   countOf,
   interruption,
   namesOf,
   progress,
   readOptions,
-} from '../test/support/command-line.js';
-import { TestEngine } from '../test/support/engine.js';
-import { importImage } from '../test/support/image.js';
-import { ENGINE_TOOLS, requireRoot, requireTools } from '../test/support/require-tools.js';
-import { run, tryRun } from '../test/support/run.js';
+} from '../test/support/command-line.ts';
+import { TestEngine } from '../test/support/engine.ts';
+import { importImage } from '../test/support/image.ts';
+import { ENGINE_TOOLS, requireRoot, requireTools } from '../test/support/require-tools.ts';
+import { run, tryRun } from '../test/support/run.ts';
 import {
   describe,
   machineInfo,
   printTable,
   versionsWithDocker,
   writeReport,
-} from './support/report.js';
+} from './support/report.ts';
 
 const HELP = `shoal bench wear: the bytes that a crash loop writes to an ext4 disk
 

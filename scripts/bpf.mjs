@@ -8,7 +8,7 @@ import { fileURLToPath } from 'node:url';
 import { generateLayouts } from './bpf-layouts.mjs';
 
 export const BPF_FOLDER = fileURLToPath(new URL('../src/dataplane/kernel/bpf', import.meta.url));
-const FAULT_FOLDER = fileURLToPath(new URL('../src/tools/faults/bpf', import.meta.url));
+const FAULT_FOLDER = fileURLToPath(new URL('../src/faults/bpf', import.meta.url));
 const PATHS_FOLDER = fileURLToPath(new URL('../src/dataplane/paths/bpf', import.meta.url));
 const NAMES_FOLDER = fileURLToPath(new URL('../src/dataplane/names/bpf', import.meta.url));
 const MODULE = '../wire/bytecode.ts';

@@ -6,7 +6,7 @@ await setup('tools');
 for (const [tool, ...args] of [
   ['biome', 'check', '.'],
   ['tsc', '--noEmit'],
-  ['tsc', '-p', 'src/tools/page/browser'],
+  ['tsc', '-p', 'src/health/page/browser'],
   ['knip'],
   ['node', 'scripts/c-style.mjs'],
 ]) {

@@ -12,7 +12,7 @@ if (!/^[1-9]\d*$/.test(factor)) {
 }
 await setup();
 const files = testFilesOf('test').filter((path) =>
-  /FUZZ_FACTOR|\/(fuzz|properties|seeds)\.js'/.test(readFileSync(join(root, path), 'utf8')),
+  /FUZZ_FACTOR|\/(fuzz|properties|seeds)\.ts'/.test(readFileSync(join(root, path), 'utf8')),
 );
 process.exitCode = await runTests(named.length > 0 ? named.flatMap(testFilesOf) : files, {
   env: { FUZZ_FACTOR: factor },

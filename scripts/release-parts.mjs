@@ -11,17 +11,9 @@ import { findFiles } from './suites.mjs';
 /** @param {string[]} args */
 const chaos = (...args) => ['scripts/run.mjs', 'test/chaos/chaos.js', ...args];
 /** @param {string[]} args */
-const kernels = (...args) => [
-  '--import=./scripts/test-loader/typescript.mjs',
-  'test/kernels/run.ts',
-  ...args,
-];
+const kernels = (...args) => ['test/kernels/run.ts', ...args];
 /** @param {string} group */
-const apps = (group) => [
-  '--import=./scripts/test-loader/typescript.mjs',
-  'test/apps/run.ts',
-  group,
-];
+const apps = (group) => ['test/apps/run.ts', group];
 
 /** @type {Record<string, string[]>} */
 const COMMANDS = {

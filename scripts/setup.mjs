@@ -16,7 +16,7 @@ import { checkNode } from '../bin/check-node.mjs';
 import { buildBytecode } from './bpf.mjs';
 import { writeBuildInfo } from './build-info.mjs';
 import { writeBuilder } from './package/builder.mjs';
-import { bundle, hashProgramSources, writeUnbundledPrograms } from './setup/bundle.mjs';
+import { bundle, hashProgramSources } from './setup/bundle.mjs';
 import { installDependencies } from './setup/dependencies.mjs';
 import { buildModules, hasModules } from './setup/modules.mjs';
 import { buildNative, listInputs, NATIVE, precompileNative } from './setup/native.mjs';
@@ -71,14 +71,7 @@ async function buildJavaScript(scope) {
   buildBytecode(report);
   const stamp = hashProgramSources();
   if (scope === 'all') await buildModules(stamp);
-  try {
-    await bundle(stamp);
-  } catch (error) {
-    report(`cannot bundle dist/main.js, so commands start slower: ${messageOf(error)}`);
-    await installDependencies('all');
-    await buildModules(stamp);
-    writeUnbundledPrograms();
-  }
+  await bundle(stamp);
   writeBuildInfo(root);
   writeBuilder(root, NATIVE.flatMap(listInputs));
 }

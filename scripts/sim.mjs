@@ -6,8 +6,7 @@ import { runTests } from './tap.mjs';
 const [first = '100'] = process.argv.slice(2);
 await setup('tools');
 if (/^[1-9]\d*$/.test(first)) process.exit(await gossip(Number(first)));
-await import('./test-loader/typescript.mjs');
-await import('../test/sim/main.js');
+await import('../test/sim/main.ts');
 
 /**
  * These simulations are tests that read the number of seeds from their environment.

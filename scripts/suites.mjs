@@ -85,7 +85,7 @@ export function isComplete({ name, failed, skipped }) {
  */
 export function kindOf(file) {
   if (
-    /(^|\/)test\/(apps\/apps|e2e\/|hosts\/|engines\/|tools\/lab\/|compatibility\/(stored|surface))/.test(
+    /(^|\/)test\/(apps\/apps|e2e\/|hosts\/|engines\/|lab\/|compatibility\/(stored|surface))/.test(
       file,
     )
   )
@@ -113,7 +113,7 @@ function importsIo(file) {
   const text = readFileSync(resolve(root, file), 'utf8');
   const found = [...text.matchAll(/^(?:import (?!type).*|\}) from '(.+)';$/gm)].some(
     ([, name = '']) => {
-      const path = join(file, '..', name).replace(/\.js$/, '.ts');
+      const path = join(file, '..', name);
       return (
         IO_MODULE.test(name) ||
         (name.startsWith('.') && path.startsWith('test/') && importsIo(path))
@@ -142,7 +142,7 @@ export function findFiles(path, suffix) {
 
 /** Returns whether a file can run with fewer seeds. @param {string} file */
 export const hasSample = (file) =>
-  /^import .*\/support\/seeds\.js';$/m.test(readFileSync(resolve(root, file), 'utf8'));
+  /^import .*\/support\/seeds\.ts';$/m.test(readFileSync(resolve(root, file), 'utf8'));
 
 /** Returns the older releases that a file runs. Each takes about a minute to build. @param {string} file */
 export function listNeededReleases(file) {

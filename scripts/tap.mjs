@@ -14,7 +14,6 @@ import { haltIfStopping, stopChildrenOnSignal } from './test-processes.mjs';
 import { printSummary } from './test-summary.mjs';
 import { buildTestPath } from './tool-paths.mjs';
 
-const LOADER = new URL('./test-loader/typescript.mjs', import.meta.url).href;
 const TIMEOUT_SECONDS = 900;
 /** One file of this directory compiles all native code and reruns its test files. */
 const SANITIZERS = { directory: 'test/sanitizers/', timeoutSeconds: 1800 };
@@ -132,9 +131,7 @@ async function prepareAttempts(files, options) {
     await haltIfStopping();
     const path = resolve(root, file);
     // V8 counts no blocks in code from its cache.
-    const loader = copies.has(path)
-      ? copyArguments(path, { usesCodeCache: !coverageEnv })
-      : [`--import=${LOADER}`, path];
+    const loader = copies.has(path) ? copyArguments(path, { usesCodeCache: !coverageEnv }) : [path];
     const command = [process.execPath, ...loader];
     const logs = join(
       root,

@@ -13,8 +13,7 @@ process.exitCode = await runTests(['test/e2e/problems.test.ts', 'test/e2e/remedi
   // The first file expects a healthy swarm to report no problems, which needs an idle machine.
   jobs: 1,
 });
-execFileSync(
-  process.execPath,
-  ['--import=./scripts/test-loader/typescript.mjs', 'test/e2e/print-remedy-coverage.ts'],
-  { cwd: root, stdio: 'inherit' },
-);
+execFileSync(process.execPath, ['test/e2e/print-remedy-coverage.ts'], {
+  cwd: root,
+  stdio: 'inherit',
+});

@@ -4,56 +4,56 @@
  * Each entry point (`run-*.ts`) is bundled separately and imports one function from here. The bundler drops the tables
  * that this function does not reach, provided that they remain plain object literals with dynamic imports.
  */
-import type { CommandModules, ShoalCommand } from './cli/command-tree.js';
-import { buildProgram, runCommands } from './cli/program.js';
-import { COMMON_FEATURE_COMMANDS, FEATURE_COMMANDS, loadDeploySteps } from './features/cli.js';
+import type { CommandModules, ShoalCommand } from './cli/command-tree.ts';
+import { buildProgram, runCommands } from './cli/program.ts';
+import { COMMON_FEATURE_COMMANDS, FEATURE_COMMANDS, loadDeploySteps } from './features/cli.ts';
 
-const loadNodeFeatures = async () => (await import('./features/node.js')).NODE_FEATURES;
+const loadNodeFeatures = async () => (await import('./features/node.ts')).NODE_FEATURES;
 
 /** `run-common.js` has only these commands. `main.ts` names them too. */
 const COMMON_MODULES: CommandModules = {
-  network: async () => (await import('./cli/network.js')).addNetworkCommands,
-  swarm: async () => (await import('./cli/swarm.js')).addSwarmCommands,
-  service: async () => (await import('./cli/service/command.js')).addServiceCommands,
-  'secret config': async () => (await import('./cli/blobs.js')).addBlobCommands,
+  network: async () => (await import('./cli/network.ts')).addNetworkCommands,
+  swarm: async () => (await import('./cli/swarm.ts')).addSwarmCommands,
+  service: async () => (await import('./cli/service/command.ts')).addServiceCommands,
+  'secret config': async () => (await import('./cli/blobs.ts')).addBlobCommands,
   // Every command from a laptop starts this one on the node.
-  'dial-stdio': async () => (await import('./cli/remote/dial-stdio.js')).addDialStdioCommand,
+  'dial-stdio': async () => (await import('./cli/remote/dial-stdio.ts')).addDialStdioCommand,
 };
 
 /** All other commands except `agent`, `version` and those of the features. */
 const MODULES: CommandModules = {
-  node: async () => (await import('./cli/node.js')).addNodeCommands,
-  run: async () => (await import('./cli/run/command.js')).addRunCommand,
-  'port-forward': async () => (await import('./cli/port-forward/command.js')).addPortForwardCommand,
-  hello: async () => (await import('./cli/hello/command.js')).addHelloCommand,
+  node: async () => (await import('./cli/node.ts')).addNodeCommands,
+  run: async () => (await import('./cli/run/command.ts')).addRunCommand,
+  'port-forward': async () => (await import('./cli/port-forward/command.ts')).addPortForwardCommand,
+  hello: async () => (await import('./cli/hello/command.ts')).addHelloCommand,
   stack: async () => {
-    const { addStackCommands } = await import('./cli/stack/command.js');
+    const { addStackCommands } = await import('./cli/stack/command.ts');
     return (program) => addStackCommands(program, loadDeploySteps);
   },
-  import: async () => (await import('./tools/import/command.js')).addImportCommand,
-  status: async () => (await import('./tools/health/status/command.js')).addStatusCommand,
-  top: async () => (await import('./tools/health/top/command.js')).addTopCommand,
-  report: async () => (await import('./tools/health/report/command.js')).addReportCommand,
-  ui: async () => (await import('./tools/page/cli.js')).addUiCommand,
-  reload: async () => (await import('./cli/reload.js')).addReloadCommand,
-  flows: async () => (await import('./cli/flows.js')).addFlowsCommand,
-  host: async () => (await import('./cli/host.js')).addHostCommands,
+  import: async () => (await import('./setup/import/command.ts')).addImportCommand,
+  status: async () => (await import('./health/status/command.ts')).addStatusCommand,
+  top: async () => (await import('./health/top/command.ts')).addTopCommand,
+  report: async () => (await import('./health/report/command.ts')).addReportCommand,
+  ui: async () => (await import('./health/page/cli.ts')).addUiCommand,
+  reload: async () => (await import('./cli/reload.ts')).addReloadCommand,
+  flows: async () => (await import('./cli/flows.ts')).addFlowsCommand,
+  host: async () => (await import('./cli/host.ts')).addHostCommands,
   'doctor trace capture': async () =>
-    (await import('./tools/health/diagnose/cli/command.js')).addDiagnoseCommands,
-  history: async () => (await import('./cli/history.js')).addHistoryCommand,
-  snapshot: async () => (await import('./cli/snapshot.js')).addSnapshotCommands,
-  recover: async () => (await import('./cli/recover.js')).addRecoverCommand,
-  'certificate access': async () => (await import('./cli/access.js')).addAccessCommands,
+    (await import('./health/diagnose/cli/command.ts')).addDiagnoseCommands,
+  history: async () => (await import('./cli/history.ts')).addHistoryCommand,
+  snapshot: async () => (await import('./cli/snapshot.ts')).addSnapshotCommands,
+  recover: async () => (await import('./cli/recover.ts')).addRecoverCommand,
+  'certificate access': async () => (await import('./cli/access.ts')).addAccessCommands,
   'install uninstall shutdown': async () => {
-    const { addInstallCommands } = await import('./cli/install.js');
+    const { addInstallCommands } = await import('./cli/install.ts');
     return (program) => addInstallCommands(program, loadNodeFeatures);
   },
-  plugin: async () => (await import('./cli/plugin.js')).addPluginCommands,
-  completion: async () => (await import('./cli/completion/scripts.js')).addCompletionCommand,
-  fault: async () => (await import('./tools/faults/cli.js')).addFaultCommands,
-  gameday: async () => (await import('./tools/faults/gameday/command.js')).addGamedayCommand,
-  lab: async () => (await import('./tools/lab/command.js')).addLabCommands,
-  bench: async () => (await import('./tools/bench/cli/command.js')).addBenchCommands,
+  plugin: async () => (await import('./cli/plugin.ts')).addPluginCommands,
+  completion: async () => (await import('./cli/completion/scripts.ts')).addCompletionCommand,
+  fault: async () => (await import('./faults/cli.ts')).addFaultCommands,
+  gameday: async () => (await import('./gameday/command.ts')).addGamedayCommand,
+  lab: async () => (await import('./lab/command.ts')).addLabCommands,
+  bench: async () => (await import('./bench/cli/command.ts')).addBenchCommands,
 };
 
 type Loader = CommandModules[string];
@@ -86,7 +86,7 @@ async function addAnyCommand(program: ShoalCommand, argv: readonly string[]): Pr
 export async function addAgentCommand(program: ShoalCommand, argv: readonly string[]) {
   const agent = program.command('agent').description('Run the agent on this host');
   if (!argv.includes('agent')) return;
-  const { addAgentFlags, runAgentCommand } = await import('./agent/command.js');
+  const { addAgentFlags, runAgentCommand } = await import('./agent/command.ts');
   addAgentFlags(agent);
   agent
     .acceptsDash('text-output', '--log-file')
@@ -100,8 +100,8 @@ export async function addAgentCommand(program: ShoalCommand, argv: readonly stri
 
 export async function loadAgentExtensions() {
   const nodeFeatures = await loadNodeFeatures();
-  const { MANAGER_FEATURES } = await import('./features/manager.js');
-  const { NODE_TOOLS } = await import('./tools/node.js');
+  const { MANAGER_FEATURES } = await import('./features/manager.ts');
+  const { NODE_TOOLS } = await import('./node-tools.ts');
   return { nodeFeatures, managerFeatures: MANAGER_FEATURES, tools: NODE_TOOLS };
 }
 

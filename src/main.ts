@@ -1,4 +1,4 @@
-import { MEMORY_ENVIRONMENT, setV8Flags } from './base/io/memory-settings.js';
+import { MEMORY_ENVIRONMENT, setV8Flags } from './base/io/memory-settings.ts';
 
 const COMMON = [
   '--version',
@@ -19,7 +19,7 @@ const isBundled = !import.meta.url.includes('/src/main.');
 if (process.env['SHOAL_LEAN']) for (const name in MEMORY_ENVIRONMENT) delete process.env[name];
 if (word === 'agent') {
   setV8Flags('tuned');
-  await import('./run-agent.js');
-} else if (isBundled && COMMON.includes(word)) await import('./run-common.js');
-else if (isBundled && word === 'lab') await import('./run-lab.js');
-else await import('./run-cli.js');
+  await import('./run-agent.ts');
+} else if (isBundled && COMMON.includes(word)) await import('./run-common.ts');
+else if (isBundled && word === 'lab') await import('./run-lab.ts');
+else await import('./run-cli.ts');

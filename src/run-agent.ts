@@ -1,4 +1,4 @@
-import { runCommands, runProcess } from './cli/program.js';
-import { addAgentCommand } from './commands.js';
+import { runCommands, runProcess } from './cli/program.ts';
+import { addAgentCommand } from './commands.ts';
 
 runProcess((line) => runCommands(line, addAgentCommand));

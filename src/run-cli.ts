@@ -1,4 +1,4 @@
-import { runProcess } from './cli/program.js';
-import { runCli } from './commands.js';
+import { runProcess } from './cli/program.ts';
+import { runCli } from './commands.ts';
 
 runProcess(runCli);

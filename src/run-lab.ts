@@ -1,5 +1,6 @@
 /** `shoal lab`, which scripts and tests call for every step (ADR 25). */
-import { runPart } from './run-part.js';
-import { addLabCommands } from './tools/lab/command.js';
+
+import { addLabCommands } from './lab/command.ts';
+import { runPart } from './run-part.ts';
 
 runPart(async (program) => addLabCommands(program));

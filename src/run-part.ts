@@ -1,6 +1,6 @@
-import { runBundle } from './base/io/code-cache.js';
-import type { ShoalCommand } from './cli/command-tree.js';
-import { runCommands, runProcess } from './cli/program.js';
+import { runBundle } from './base/io/code-cache.ts';
+import type { ShoalCommand } from './cli/command-tree.ts';
+import { runCommands, runProcess } from './cli/program.ts';
 
 /** Starts anew in the whole program, which exits the process. The advice for a mistyped command needs all commands. */
 const handOver = () =>

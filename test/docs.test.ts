@@ -2,8 +2,8 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { type Command, CommanderError } from 'commander';
 import t from 'tap';
-import { packageRoot } from '../src/base/io/package-root.js';
-import { makeProgram } from '../src/commands.js';
+import { packageRoot } from '../src/base/io/package-root.ts';
+import { makeProgram } from '../src/commands.ts';
 
 const root = packageRoot();
 const read = (path: string) => readFileSync(join(root, path), 'utf8');

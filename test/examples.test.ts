@@ -2,8 +2,8 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Command } from 'commander';
 import t from 'tap';
-import { packageRoot } from '../src/base/io/package-root.js';
-import { makeProgram } from '../src/commands.js';
+import { packageRoot } from '../src/base/io/package-root.ts';
+import { makeProgram } from '../src/commands.ts';
 
 /** Every example is safe to paste on a public host. */
 

@@ -11,23 +11,23 @@ import type { Stream } from '@libp2p/interface';
 import t, { type Test } from 'tap';
 import { Composer, Parser } from 'yaml';
 import { z } from 'zod';
-import { openTcp } from '../src/api/io/tcp.js';
-import { withMemberNames } from '../src/api/wire/member-names.js';
-import { setSourceChooser } from '../src/base/io/peer-sockets.js';
-import { loadTcpCalls } from '../src/base/io/tcp-calls.js';
-import { createAuthority } from '../src/control/identity/index.js';
+import { openTcp } from '../src/api/io/tcp.ts';
+import { withMemberNames } from '../src/api/wire/member-names.ts';
+import { setSourceChooser } from '../src/base/io/peer-sockets.ts';
+import { loadTcpCalls } from '../src/base/io/tcp-calls.ts';
+import { createAuthority } from '../src/control/identity/index.ts';
 import {
   createLibp2pNode,
   dialAddress,
   listenPort,
   startNode,
-} from '../src/gossip/io/libp2p-node.js';
-import { socketOf } from '../src/gossip/io/libp2p-workarounds.js';
-import { issueIdentity } from './control/identity/world.js';
-import { nodeId } from './control/support.js';
-import { seedOf } from './gossip/io/planes.js';
-import { SILENT } from './support/storage-model.js';
-import { until } from './support/until.js';
+} from '../src/gossip/io/libp2p-node.ts';
+import { socketOf } from '../src/gossip/io/libp2p-workarounds.ts';
+import { issueIdentity } from './control/identity/world.ts';
+import { nodeId } from './control/support.ts';
+import { seedOf } from './gossip/io/planes.ts';
+import { SILENT } from './support/storage-model.ts';
+import { until } from './support/until.ts';
 
 const host = '127.0.0.1';
 const { get, set } = Reflect;

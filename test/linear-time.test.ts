@@ -9,7 +9,7 @@ import t from 'tap';
 const BUILDERS = [
   'agent/host/locations.js',
   'data-process/processes.js',
-  'tools/classic/io/route.js',
+  'features/classic/io/route.js',
   'api/wire/attach-requests.js',
   'base/pattern.js',
   'dataplane/io/egress-bridge.js',

@@ -1,8 +1,8 @@
 import { join } from 'node:path';
 import t from 'tap';
-import { packageRoot } from '../src/base/io/package-root.js';
-import { must, run } from './e2e/support/process.js';
-import { skipUnless } from './support/prerequisites.js';
+import { packageRoot } from '../src/base/io/package-root.ts';
+import { must, run } from './e2e/support/process.ts';
+import { skipUnless } from './support/prerequisites.ts';
 
 const skip = skipUnless('g++');
 const scripts = join(packageRoot(), 'scripts');

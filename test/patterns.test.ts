@@ -1,9 +1,8 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import t from 'tap';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { stripTypes } from '../scripts/test-loader/strip.mjs';
-import { exactly } from './support/exactly.js';
-import { findAmbiguousWords, findLoosePatterns } from './support/loose-patterns.js';
+import { exactly } from './support/exactly.ts';
+import { findAmbiguousWords, findLoosePatterns } from './support/loose-patterns.ts';
 
 const readSources = (directory: string) =>
   readdirSync(directory, { encoding: 'utf8', recursive: true })

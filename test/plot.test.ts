@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { packageRoot } from '../src/base/io/package-root.js';
+import { packageRoot } from '../src/base/io/package-root.ts';
 
 const { drawPlot, PLOT, SOURCE } = await import(
   new URL('../scripts/plot.mjs', import.meta.url).href

@@ -37,10 +37,10 @@ const FOREIGN: Readonly<Record<string, readonly string[]>> = {
   'runtime/engine/io/engine-images.ts': ['Not Found'],
   'runtime/engine/io/engine-runtime.ts': ['no such image'],
   'runtime/engine/wire/pull-failure.ts': ['no space left', 'too many requests'],
-  'tools/classic/io/placer.ts': ['no such image'],
-  'tools/faults/core/command-outcome.ts': ['not found', 'syntax error'],
-  'tools/setup/package.ts': ['env node'],
-  'tools/setup/supply.ts': ['docker run'],
+  'features/classic/io/placer.ts': ['no such image'],
+  'gameday/core/command-outcome.ts': ['not found', 'syntax error'],
+  'setup/package.ts': ['env node'],
+  'setup/supply.ts': ['docker run'],
 };
 
 const SEARCHES = /^(?:includes|startsWith|endsWith|indexOf|lastIndexOf|split|replace|replaceAll)$/;

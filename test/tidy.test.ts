@@ -53,7 +53,8 @@ const HOSTS: Partial<Record<string, string>> = {
   'dataplane/services/vtep': 'dataplane/overlay',
 };
 
-const isExtension = (path: string) => /^src\/(features|tools)\//.test(path);
+const isExtension = (path: string) =>
+  /^src\/(bench|faults|features|gameday|health|lab|setup)\//.test(path);
 
 function locationOf(path: string): Location {
   const inside = path.replace(/^src\//, '');
@@ -124,7 +125,7 @@ function mayImport(from: Location, to: Location): boolean {
 const extensionMayImport = (path: string, to: Location) =>
   to.layer !== 'io' ||
   isShared(to) ||
-  (path.startsWith('src/tools/classic/') && to.subsystem === 'api');
+  (path.startsWith('src/features/classic/') && to.subsystem === 'api');
 
 function sourcesUnder(folder: string): string[] {
   return readdirSync(join(root, folder), { recursive: true })
@@ -143,7 +144,7 @@ function importsOf(text: string): string[] {
 function targetsOf({ path, text }: { path: string; text: string }): string[] {
   return importsOf(text)
     .filter((specifier) => specifier.startsWith('.'))
-    .map((specifier) => posix.join(posix.dirname(path), specifier).replace(/\.js$/, '.ts'));
+    .map((specifier) => posix.join(posix.dirname(path), specifier));
 }
 
 /** Packages without I/O, allowed in `wire` and `core`. */
@@ -170,9 +171,7 @@ t.test('modules import only allowed layers', async (t) => {
   for (const { path, location, text } of files) {
     for (const specifier of importsOf(text)) {
       if (!specifier.startsWith('.')) continue;
-      const target = relative('.', join(dirname(path), specifier))
-        .replaceAll('\\', '/')
-        .replace(/\.js$/, '.ts');
+      const target = relative('.', join(dirname(path), specifier)).replaceAll('\\', '/');
       if (!target.startsWith('src/')) {
         t.fail(`${path} imports ${specifier}, outside src`);
         continue;
@@ -194,7 +193,7 @@ const findImports = (isWrong: (from: string, to: string) => boolean) =>
   );
 
 /** Returns the folder of the feature or tool that has the file. */
-const homeOf = (path: string) => /^src\/(?:features|tools)\/[^/]+\//.exec(path)?.[0];
+const homeOf = (path: string) => /^src\/features\/[^/]+\//.exec(path)?.[0];
 
 t.test('no plane imports a feature or a tool', async (t) => {
   const plane = /^src\/(api|base|control|dataplane|gossip|model|runtime)\//;
@@ -222,7 +221,7 @@ t.test('the data process imports neither the agent nor the CLI, even indirectly'
 
 t.test('the entry points pass in the lists of features and tools', async (t) => {
   const isEntry = (path: string) => /^src\/[^/]+$/.test(path);
-  const isList = (path: string) => /^src\/(features|tools)\/[^/]+$/.test(path);
+  const isList = (path: string) => /^src\/features\/[^/]+$/.test(path);
   const isWrong = (from: string, to: string) => {
     if (from === 'src/agent/agent.ts' && isExtension(to)) return true;
     return !isEntry(from) && (isEntry(to) || (isList(to) && !isExtension(from)));

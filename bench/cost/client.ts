@@ -1,10 +1,10 @@
 /** A client that runs only during its rounds. Its packets and connections are those that its namespace counts. */
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
-import { attempt } from '../../src/base/attempt.js';
-import { compileLoad } from '../../test/support/compile.js';
-import { type Running, startIn } from '../../test/support/run.js';
-import type { Lane } from './kinds.js';
+import { attempt } from '../../src/base/attempt.ts';
+import { compileLoad } from '../../test/support/compile.ts';
+import { type Running, startIn } from '../../test/support/run.ts';
+import type { Lane } from './kinds.ts';
 
 /** The modes of `tcp-load`, and the counters of /proc/net/snmp whose sum is the number of units. */
 const LOADS = {

@@ -1,10 +1,10 @@
 /** The kinds of traffic. Each is a lab of two nodes, with a client at the first and a server on the second. */
 
-import { childrenOf, processesIn } from '../../test/support/proc.js';
-import { startIn } from '../../test/support/run.js';
-import { type Entry, type MeshContext, openShoalMesh, serverArgv } from '../ingress/mesh.js';
-import type { ProxyPath } from '../ingress/paths.js';
-import { type ShoalPathName, shoalPath } from '../overlay/shoal-path.js';
+import { childrenOf, processesIn } from '../../test/support/proc.ts';
+import { startIn } from '../../test/support/run.ts';
+import { type Entry, type MeshContext, openShoalMesh, serverArgv } from '../ingress/mesh.ts';
+import type { ProxyPath } from '../ingress/paths.ts';
+import { type ShoalPathName, shoalPath } from '../overlay/shoal-path.ts';
 
 export interface Lane extends Pick<ProxyPath, 'client' | 'address' | 'port' | 'pids' | 'close'> {
   /** The namespaces of the nodes. */

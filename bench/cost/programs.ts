@@ -1,7 +1,7 @@
 /** The kernel's statistics of eBPF programs. They work for the programs of any build, because no layout is read. */
 import { closeSync, readdirSync, readFileSync } from 'node:fs';
-import { attempt } from '../../src/base/attempt.js';
-import { bpf, openProgram } from '../../src/dataplane/kernel/io/bpf.js';
+import { attempt } from '../../src/base/attempt.ts';
+import { bpf, openProgram } from '../../src/dataplane/kernel/io/bpf.ts';
 
 /** Nanoseconds for one unit on both nodes together, by the name of a program or of threads. */
 export type Costs = Record<string, number>;

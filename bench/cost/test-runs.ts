@@ -1,8 +1,8 @@
 /** Times a lab's tc programs with BPF_PROG_TEST_RUN, on the frames of one request and its answer. */
 
-import { compileLoad } from '../../test/support/compile.js';
-import { outputOf, run, startIn } from '../../test/support/run.js';
-import type { Costs } from './programs.js';
+import { compileLoad } from '../../test/support/compile.ts';
+import { outputOf, run, startIn } from '../../test/support/run.ts';
+import type { Costs } from './programs.ts';
 
 const CAPTURE_MS = 100;
 /** A link with fewer frames than this share of the busiest one carries only the nodes' own traffic. */

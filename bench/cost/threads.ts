@@ -1,7 +1,7 @@
 /** The scheduler's count of the time of each thread in a lab's nodes. */
 import { readdirSync, readFileSync } from 'node:fs';
-import { attempt } from '../../src/base/attempt.js';
-import type { Costs } from './programs.js';
+import { attempt } from '../../src/base/attempt.ts';
+import type { Costs } from './programs.ts';
 
 /** The threads of V8 and libuv stay below this share of a load's duration, once the code is compiled. */
 const BUSY_SHARE_MIN = 0.05;

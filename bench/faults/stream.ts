@@ -1,10 +1,10 @@
 import { createSocket } from 'node:dgram';
 import { setTimeout as delay } from 'node:timers/promises';
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { boundPort, calls, openUdpInNetns } from '../../src/dataplane/io/index.js';
-import type { Lab } from '../../src/tools/lab/lab.js';
-import { netnsPath } from '../../src/tools/lab/tools.js';
-import { until } from '../../test/support/until.js';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import { boundPort, calls, openUdpInNetns } from '../../src/dataplane/io/index.ts';
+import type { Lab } from '../../src/lab/lab.ts';
+import { netnsPath } from '../../src/lab/tools.ts';
+import { until } from '../../test/support/until.ts';
 
 const SOL_SOCKET = 1;
 const SO_RCVBUFFORCE = 33;

@@ -5,14 +5,14 @@
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TLSSocket } from 'node:tls';
-import { sumOf } from '../../src/base/collections.js';
-import { mapConcurrently } from '../../src/base/io/map-concurrently.js';
-import { silentLogger as log } from '../../src/base/logger.js';
-import { Prng } from '../../src/base/prng.js';
-import { ASSIGNMENTS_NAME, Session } from '../../src/control/dispatch/index.js';
-import { type ControlAddress, joinSwarm, type NodeIdentity } from '../../src/control/index.js';
-import { SimulatedTasks } from '../../test/sim/fleet/tasks.js';
-import { registrationOf } from './swarm.js';
+import { sumOf } from '../../src/base/collections.ts';
+import { mapConcurrently } from '../../src/base/io/map-concurrently.ts';
+import { silentLogger as log } from '../../src/base/logger.ts';
+import { Prng } from '../../src/base/prng.ts';
+import { ASSIGNMENTS_NAME, Session } from '../../src/control/dispatch/index.ts';
+import { type ControlAddress, joinSwarm, type NodeIdentity } from '../../src/control/index.ts';
+import { SimulatedTasks } from '../../test/sim/fleet/tasks.ts';
+import { registrationOf } from './swarm.ts';
 
 const JOINS_MAX = 8;
 const prng = new Prng(1);

@@ -1,15 +1,15 @@
 /** A real manager behind the real API, in this process, without the agent's gossip and data plane. */
 import { join } from 'node:path';
-import type { OwnNode } from '../../src/agent/swarm/swarm-view.js';
-import { type ApiBackend, ApiServer } from '../../src/api/index.js';
-import { silentLogger as log } from '../../src/base/logger.js';
-import { createManager, ManagerSession, type NodeRegistration } from '../../src/control/index.js';
-import { fleetsOnNode } from '../../src/features/fleets/node.js';
-import { MANAGER_FEATURES } from '../../src/features/manager.js';
-import { levelOf, SUPPORTED_LEVEL } from '../../src/model/feature-level.js';
-import { FakeBackend } from '../../test/api/fake-backend.js';
-import { REGISTRATION } from '../../test/control/support.js';
-import { freePort } from '../../test/support/free-port.js';
+import type { OwnNode } from '../../src/agent/swarm/swarm-view.ts';
+import { type ApiBackend, ApiServer } from '../../src/api/index.ts';
+import { silentLogger as log } from '../../src/base/logger.ts';
+import { createManager, ManagerSession, type NodeRegistration } from '../../src/control/index.ts';
+import { fleetsOnNode } from '../../src/features/fleets/node.ts';
+import { MANAGER_FEATURES } from '../../src/features/manager.ts';
+import { levelOf, SUPPORTED_LEVEL } from '../../src/model/feature-level.ts';
+import { FakeBackend } from '../../test/api/fake-backend.ts';
+import { REGISTRATION } from '../../test/control/support.ts';
+import { freePort } from '../../test/support/free-port.ts';
 
 export const registrationOf = (hostname: string): NodeRegistration => ({
   ...REGISTRATION,

@@ -2,10 +2,10 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
-import { entryOf } from '../../src/base/collections.js';
-import { addNetns, deleteNetns } from '../../test/support/netns.js';
-import { schedulerNanosOf } from '../../test/support/proc.js';
-import { run } from '../../test/support/run.js';
+import { entryOf } from '../../src/base/collections.ts';
+import { addNetns, deleteNetns } from '../../test/support/netns.ts';
+import { schedulerNanosOf } from '../../test/support/proc.ts';
+import { run } from '../../test/support/run.ts';
 
 /** A process for each of 200 members would need more memory than most machines have. */
 const MEMBERS_PER_PROCESS = 25;

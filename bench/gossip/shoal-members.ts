@@ -2,10 +2,10 @@
 import { createHash } from 'node:crypto';
 import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
-import { silentLogger } from '../../src/base/logger.js';
-import { Gossip } from '../../src/gossip/index.js';
-import { libp2pPeerId } from '../../src/gossip/io/libp2p-node.js';
-import { addressOf } from './cluster.js';
+import { silentLogger } from '../../src/base/logger.ts';
+import { Gossip } from '../../src/gossip/index.ts';
+import { libp2pPeerId } from '../../src/gossip/io/libp2p-node.ts';
+import { addressOf } from './cluster.ts';
 
 const PORT = 7946;
 const TOPIC = 'bench';

@@ -1,8 +1,8 @@
 /** The benchmark runs behind the headline tables, and how to read their JSON reports. */
 
-import { OTHER } from '../support/other-build.js';
-import type { Machine } from '../support/report.js';
-import { type Figure, figureOf } from '../support/statistics.js';
+import { OTHER } from '../support/other-build.ts';
+import type { Machine } from '../support/report.ts';
+import { type Figure, figureOf } from '../support/statistics.ts';
 
 interface Part {
   readonly command: string;

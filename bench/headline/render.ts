@@ -1,10 +1,10 @@
 /** Turns stored reports into the tables of docs/benchmarks.md and the terminal summary. */
 
-import { OTHER } from '../support/other-build.js';
-import { describe } from '../support/report.js';
-import { type Figure, pairRatio } from '../support/statistics.js';
-import { type PartName, type Report, readFigure } from './parts.js';
-import { PEER_TITLES, type Row, TABLES } from './tables.js';
+import { OTHER } from '../support/other-build.ts';
+import { describe } from '../support/report.ts';
+import { type Figure, pairRatio } from '../support/statistics.ts';
+import { type PartName, type Report, readFigure } from './parts.ts';
+import { PEER_TITLES, type Row, TABLES } from './tables.ts';
 
 export type Reports = Partial<Record<PartName, Report>>;
 

@@ -1,6 +1,6 @@
 /** The rows of the headline tables. `scripts/plot.mjs` selects its bars by their titles and peers. */
 
-import type { PartName, Section } from './parts.js';
+import type { PartName, Section } from './parts.ts';
 
 /** Where a row's samples are. */
 interface Source {

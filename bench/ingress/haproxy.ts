@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { type Running, startIn } from '../../test/support/run.js';
-import type { PathContext } from './paths.js';
+import { type Running, startIn } from '../../test/support/run.ts';
+import type { PathContext } from './paths.ts';
 
 export function startHaproxy(
   context: PathContext,

@@ -1,6 +1,6 @@
-import { addNetns, deleteNetns } from '../../test/support/netns.js';
-import { run } from '../../test/support/run.js';
-import { joinByVeth, setOffloads, type WireMode } from '../support/wire.js';
+import { addNetns, deleteNetns } from '../../test/support/netns.ts';
+import { run } from '../../test/support/run.ts';
+import { joinByVeth, setOffloads, type WireMode } from '../support/wire.ts';
 
 /** Backends are addresses of one host. */
 const BACKENDS = 3;

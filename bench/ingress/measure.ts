@@ -1,10 +1,10 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { progress } from '../../test/support/command-line.js';
-import { busySeconds, rssBytesOf, schedulerNanosOf } from '../../test/support/proc.js';
-import { startIn } from '../../test/support/run.js';
-import type { Hosts } from './hosts.js';
-import { FIRST_QUERY_SOURCE } from './mesh.js';
-import type { ProxyPath } from './paths.js';
+import { progress } from '../../test/support/command-line.ts';
+import { busySeconds, rssBytesOf, schedulerNanosOf } from '../../test/support/proc.ts';
+import { startIn } from '../../test/support/run.ts';
+import type { Hosts } from './hosts.ts';
+import { FIRST_QUERY_SOURCE } from './mesh.ts';
+import type { ProxyPath } from './paths.ts';
 
 /** Results of one round on one path; NaN if a measurement does not apply or failed. */
 export interface Round {

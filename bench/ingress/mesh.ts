@@ -1,20 +1,20 @@
 /** Paths whose backend is a task, usually behind an overlay on a second node. Each has hosts of its own. */
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { compileLoad } from '../../test/support/compile.js';
-import { encryptIngress } from '../../test/support/ingress-network.js';
-import { addNetns, deleteNetns } from '../../test/support/netns.js';
-import { processesIn } from '../../test/support/proc.js';
-import { run, startIn, tryRun } from '../../test/support/run.js';
-import { until } from '../../test/support/until.js';
-import { dockerVxlan, filteredVxlan, kernelVxlan } from '../overlay/paths.js';
-import { shoalPath } from '../overlay/shoal-path.js';
-import { addFlowtable, setBridgeNetfilter } from '../support/netfilter.js';
-import { OTHER } from '../support/other-build.js';
-import { ACCEPT_LABEL } from '../support/policy-rules.js';
-import { joinByVeth, setOffloads } from '../support/wire.js';
-import { startHaproxy } from './haproxy.js';
-import type { PathContext, ProxyPath } from './paths.js';
+import { compileLoad } from '../../test/support/compile.ts';
+import { encryptIngress } from '../../test/support/ingress-network.ts';
+import { addNetns, deleteNetns } from '../../test/support/netns.ts';
+import { processesIn } from '../../test/support/proc.ts';
+import { run, startIn, tryRun } from '../../test/support/run.ts';
+import { until } from '../../test/support/until.ts';
+import { dockerVxlan, filteredVxlan, kernelVxlan } from '../overlay/paths.ts';
+import { shoalPath } from '../overlay/shoal-path.ts';
+import { addFlowtable, setBridgeNetfilter } from '../support/netfilter.ts';
+import { OTHER } from '../support/other-build.ts';
+import { ACCEPT_LABEL } from '../support/policy-rules.ts';
+import { joinByVeth, setOffloads } from '../support/wire.ts';
+import { startHaproxy } from './haproxy.ts';
+import type { PathContext, ProxyPath } from './paths.ts';
 
 /**
  * `port`: an outside client connects to the first node. `host`: the same in host mode, with the backend on that node.

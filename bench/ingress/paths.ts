@@ -2,15 +2,15 @@ import { writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { proxyThreads } from '../../src/dataplane/services/proxy/index.js';
-import { childrenOf } from '../../test/support/proc.js';
-import type { Tool } from '../../test/support/require-tools.js';
-import { type Running, run, startIn, tryRun } from '../../test/support/run.js';
-import { until } from '../../test/support/until.js';
-import type { Build } from '../support/other-build.js';
-import type { WireMode } from '../support/wire.js';
-import { startHaproxy } from './haproxy.js';
-import type { Hosts } from './hosts.js';
+import { proxyThreads } from '../../src/dataplane/services/proxy/index.ts';
+import { childrenOf } from '../../test/support/proc.ts';
+import type { Tool } from '../../test/support/require-tools.ts';
+import { type Running, run, startIn, tryRun } from '../../test/support/run.ts';
+import { until } from '../../test/support/until.ts';
+import type { Build } from '../support/other-build.ts';
+import type { WireMode } from '../support/wire.ts';
+import { startHaproxy } from './haproxy.ts';
+import type { Hosts } from './hosts.ts';
 import {
   type DnatVariant,
   type Entry,
@@ -19,7 +19,7 @@ import {
   openDnatMesh,
   openHaproxyMesh,
   openShoalMesh,
-} from './mesh.js';
+} from './mesh.ts';
 
 /** A path of connections from the client to the backends. */
 export interface ProxyPath {

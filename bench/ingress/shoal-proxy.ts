@@ -1,17 +1,17 @@
-import { silentLogger } from '../../src/base/logger.js';
-import { loadNative, nativeUnavailableReason } from '../../src/dataplane/io/index.js';
-import type { IngressEndpoint } from '../../src/dataplane/services/index.js';
+import { silentLogger } from '../../src/base/logger.ts';
+import { loadNative, nativeUnavailableReason } from '../../src/dataplane/io/index.ts';
+import type { IngressEndpoint } from '../../src/dataplane/services/index.ts';
 /**
  * The ingress of one node without an agent: one published port, TCP and UDP.
  *
  *   shoal-proxy.js DRIVER PORT TCP_TARGET UDP_TARGET ADDRESS,… [FLAG…]
  */
-import { derivePublishedPorts } from '../../src/dataplane/services/ports/published-ports.js';
+import { derivePublishedPorts } from '../../src/dataplane/services/ports/published-ports.ts';
 import {
   Ingress,
   NativeProxyDriver,
   PortableProxyDriver,
-} from '../../src/dataplane/services/proxy/index.js';
+} from '../../src/dataplane/services/proxy/index.ts';
 
 const [driver, port, tcpTarget, udpTarget, addresses = '', ...flags] = process.argv.slice(2);
 

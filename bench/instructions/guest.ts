@@ -1,8 +1,8 @@
 /** Runs in the guest: `guest.js TOOL ROUNDS PATH…`. Prints a line of JSON for each round. */
-import { makeTempDir } from '../../test/support/cleanup/index.js';
-import { run } from '../../test/support/run.js';
-import type { DataPath } from '../overlay/paths.js';
-import { PATHS, type PathName, type Round } from './paths.js';
+import { makeTempDir } from '../../test/support/cleanup/index.ts';
+import { run } from '../../test/support/run.ts';
+import type { DataPath } from '../overlay/paths.ts';
+import { PATHS, type PathName, type Round } from './paths.ts';
 
 const BULK_BYTES = 16_000_000;
 const ROUND_TRIPS = 500;

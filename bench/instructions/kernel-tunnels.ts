@@ -2,8 +2,8 @@
 import { randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { outputOf, run } from '../../test/support/run.js';
-import { type DataPath, kernelVxlan } from '../overlay/paths.js';
+import { outputOf, run } from '../../test/support/run.ts';
+import { type DataPath, kernelVxlan } from '../overlay/paths.ts';
 
 /** The first host has the address 1 in each subnet, and the second host 2. */
 const ENDS = [

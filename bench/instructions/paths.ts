@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { run } from '../../test/support/run.js';
-import { type DataPath, kernelVxlan } from '../overlay/paths.js';
-import { ipsecVxlan, routedWireguard } from './kernel-tunnels.js';
+import { run } from '../../test/support/run.ts';
+import { type DataPath, kernelVxlan } from '../overlay/paths.ts';
+import { ipsecVxlan, routedWireguard } from './kernel-tunnels.ts';
 
 export interface Round {
   readonly perByte: number;
@@ -18,7 +18,7 @@ const SETTLE_MS = 40_000;
 
 async function openShoal(name: 'kernel-path' | 'kernel-path-sealed', prefix: string, dir: string) {
   // Loading the lab takes long in a guest, and the peers do not need it.
-  const { shoalPath } = await import('../overlay/shoal-path.js');
+  const { shoalPath } = await import('../overlay/shoal-path.ts');
   const path = await shoalPath(prefix, name, { dir });
   await delay(SETTLE_MS);
   return path;

@@ -1,9 +1,9 @@
 import { join } from 'node:path';
 import koffi from 'koffi';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { CIPHER_BACKENDS } from '../../src/dataplane/core/encryption.js';
-import { run } from '../../test/support/run.js';
-import type { Round } from './measure.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { CIPHER_BACKENDS } from '../../src/dataplane/core/encryption.ts';
+import { run } from '../../test/support/run.ts';
+import type { Round } from './measure.ts';
 
 /** A full frame of an encrypted network on a link of 1,500 bytes, with its VXLAN header. */
 const TEXT_BYTES = 1444;

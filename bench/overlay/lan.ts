@@ -1,5 +1,5 @@
-import { addNetns } from '../../test/support/netns.js';
-import { joinByVeth } from '../support/wire.js';
+import { addNetns } from '../../test/support/netns.ts';
+import { joinByVeth } from '../support/wire.ts';
 
 export const LAN = { prefix: '10.89.0.0/24', link: 'lan0', device: '10.89.0.2' } as const;
 

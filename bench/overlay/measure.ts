@@ -1,8 +1,8 @@
 import { availableParallelism } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
-import { busySeconds, processesIn, schedulerNanosOf } from '../../test/support/proc.js';
-import { run, startIn } from '../../test/support/run.js';
-import type { DataPath } from './paths.js';
+import { busySeconds, processesIn, schedulerNanosOf } from '../../test/support/proc.ts';
+import { run, startIn } from '../../test/support/run.ts';
+import type { DataPath } from './paths.ts';
 
 /** Results of one round on one path; NaN if a measurement failed. */
 export interface Round {

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { startIn } from '../../test/support/run.js';
-import type { Endpoint } from './shoal-path.js';
+import { startIn } from '../../test/support/run.ts';
+import type { Endpoint } from './shoal-path.ts';
 
 export const MULTICAST_RECEIVERS = 3;
 

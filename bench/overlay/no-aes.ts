@@ -1,6 +1,6 @@
-import { MEMORY_FLAGS } from '../../src/base/io/memory-settings.js';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { type Build, mainOf } from '../support/other-build.js';
+import { MEMORY_FLAGS } from '../../src/base/io/memory-settings.ts';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { type Build, mainOf } from '../support/other-build.ts';
 
 /** Hides AES-NI and PCLMULQDQ from OpenSSL. A Raspberry Pi 4 lacks their ARM counterparts. */
 const MASK = '~0x200000200000000';

@@ -1,9 +1,9 @@
-import { addNetns, deleteNetns } from '../../test/support/netns.js';
-import { run } from '../../test/support/run.js';
-import { setBridgeNetfilter } from '../support/netfilter.js';
-import { loadNftRules } from '../support/policy-rules.js';
-import { type Gro, joinByVeth, setOffloads, type WireMode } from '../support/wire.js';
-import { addLanDevice, LAN } from './lan.js';
+import { addNetns, deleteNetns } from '../../test/support/netns.ts';
+import { run } from '../../test/support/run.ts';
+import { setBridgeNetfilter } from '../support/netfilter.ts';
+import { loadNftRules } from '../support/policy-rules.ts';
+import { type Gro, joinByVeth, setOffloads, type WireMode } from '../support/wire.ts';
+import { addLanDevice, LAN } from './lan.ts';
 
 /** A network path between an application on each of two hosts. */
 export interface DataPath {

@@ -1,14 +1,14 @@
-import { OTHER } from '../support/other-build.js';
-import type { Figures } from '../support/report.js';
+import { OTHER } from '../support/other-build.ts';
+import type { Figures } from '../support/report.ts';
 import {
   dropIntervals,
   mapValues,
   type PairedRatio,
   type PairedRatios,
   pairRatio,
-} from '../support/statistics.js';
-import type { Round } from './measure.js';
-import type { ShoalPathName } from './shoal-path.js';
+} from '../support/statistics.ts';
+import type { Round } from './measure.ts';
+import type { ShoalPathName } from './shoal-path.ts';
 
 /** Each path with those to which its ratios are reported. */
 const BASELINES: Readonly<Record<string, readonly string[]>> = {

@@ -1,25 +1,25 @@
 import { availableParallelism, totalmem } from 'node:os';
 import { join } from 'node:path';
-import { MEMORY_FLAGS } from '../../src/base/io/memory-settings.js';
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { countLanes } from '../../src/model/lanes.js';
-import type { LabDriver } from '../../src/tools/lab/agent.js';
-import { Lab } from '../../src/tools/lab/lab.js';
-import { Pinger } from '../../test/e2e/support/icmp.js';
-import { addNetns } from '../../test/support/netns.js';
+import { MEMORY_FLAGS } from '../../src/base/io/memory-settings.ts';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import type { LabDriver } from '../../src/lab/agent.ts';
+import { Lab } from '../../src/lab/lab.ts';
+import { countLanes } from '../../src/model/lanes.ts';
+import { Pinger } from '../../test/e2e/support/icmp.ts';
+import { addNetns } from '../../test/support/netns.ts';
 import {
   blockAllBetterThan,
   readTransports,
   type Transport,
   untilTransport,
-} from '../../test/support/transports.js';
-import { until } from '../../test/support/until.js';
-import { type Build, mainOf, OTHER } from '../support/other-build.js';
-import { ACCEPT_LABEL, CLIENT_NAME } from '../support/policy-rules.js';
-import { type Gro, setOffloads, type WireMode } from '../support/wire.js';
-import { addLanDevice, LAN } from './lan.js';
-import { commandWithoutAes } from './no-aes.js';
-import type { DataPath } from './paths.js';
+} from '../../test/support/transports.ts';
+import { until } from '../../test/support/until.ts';
+import { type Build, mainOf, OTHER } from '../support/other-build.ts';
+import { ACCEPT_LABEL, CLIENT_NAME } from '../support/policy-rules.ts';
+import { type Gro, setOffloads, type WireMode } from '../support/wire.ts';
+import { addLanDevice, LAN } from './lan.ts';
+import { commandWithoutAes } from './no-aes.ts';
+import type { DataPath } from './paths.ts';
 
 interface Attached {
   readonly addresses: readonly string[];

@@ -1,14 +1,14 @@
 /** Other encrypting tunnels in user space. Applications run on the hosts themselves, which saves these paths a veth. */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { addNetns, deleteNetns } from '../../test/support/netns.js';
-import type { Tool } from '../../test/support/require-tools.js';
-import { outputOf, type Running, run, startIn, tryRun } from '../../test/support/run.js';
-import { until } from '../../test/support/until.js';
-import { versionOf } from '../support/report.js';
-import { joinByVeth, setOffloads } from '../support/wire.js';
-import type { DataPath } from './paths.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { addNetns, deleteNetns } from '../../test/support/netns.ts';
+import type { Tool } from '../../test/support/require-tools.ts';
+import { outputOf, type Running, run, startIn, tryRun } from '../../test/support/run.ts';
+import { until } from '../../test/support/until.ts';
+import { versionOf } from '../support/report.ts';
+import { joinByVeth, setOffloads } from '../support/wire.ts';
+import type { DataPath } from './paths.ts';
 
 /** WireGuard's default; an encrypted network of Shoal has 1,422. */
 const MTU_BYTES = 1420;

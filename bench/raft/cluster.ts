@@ -1,4 +1,4 @@
-import type { Rate } from '../support/statistics.js';
+import type { Rate } from '../support/statistics.ts';
 
 export interface Load extends Rate {
   readonly failed: number;

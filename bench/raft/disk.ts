@@ -1,6 +1,6 @@
 import { closeSync, fdatasyncSync, fsyncSync, openSync, rmSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
-import { type Rate, rateOf } from '../support/statistics.js';
+import { type Rate, rateOf } from '../support/statistics.ts';
 
 const BLOCK_BYTES = 4_096;
 const FILE_BYTES = 64 << 20;

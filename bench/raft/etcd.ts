@@ -3,9 +3,9 @@ import { closeSync, mkdirSync, openSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
-import { compileGo, GO_PATH } from '../../test/support/compile.js';
-import { cpuMsOf, rssBytesOf } from '../../test/support/proc.js';
-import type { Tool } from '../../test/support/require-tools.js';
+import { compileGo, GO_PATH } from '../../test/support/compile.ts';
+import { cpuMsOf, rssBytesOf } from '../../test/support/proc.ts';
+import type { Tool } from '../../test/support/require-tools.ts';
 import {
   type Cluster,
   FILL_COUNT,
@@ -17,8 +17,8 @@ import {
   type Install,
   type Load,
   VALUE_BYTES,
-} from './cluster.js';
-import { endOf, freePort, runJson } from './processes.js';
+} from './cluster.ts';
+import { endOf, freePort, runJson } from './processes.ts';
 
 /** Shoal's snapshot interval; etcd's default is 100,000. */
 const INSTALL_SNAPSHOT_ENTRIES = 10_000;

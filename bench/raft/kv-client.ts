@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto';
-import { ForwardClient } from '../../src/control/forward/io/client.js';
-import { ALPN_FORWARD } from '../../src/control/forward/wire/messages.js';
-import { connectTls } from '../../src/control/transport/connect.js';
-import { rateOf } from '../support/statistics.js';
+import { ForwardClient } from '../../src/control/forward/io/client.ts';
+import { ALPN_FORWARD } from '../../src/control/forward/wire/messages.ts';
+import { connectTls } from '../../src/control/transport/connect.ts';
+import { rateOf } from '../support/statistics.ts';
 import {
   ATTEMPT_MS_MAX,
   FILL_COUNT,
@@ -10,9 +10,9 @@ import {
   type Gap,
   type Load,
   VALUE_BYTES,
-} from './cluster.js';
-import type { MemberInfo } from './kv-member.js';
-import { serve } from './processes.js';
+} from './cluster.ts';
+import type { MemberInfo } from './kv-member.ts';
+import { serve } from './processes.ts';
 
 export type ClientRequest =
   | { readonly kind: 'open'; readonly self: MemberInfo; readonly members: readonly MemberInfo[] }

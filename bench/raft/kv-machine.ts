@@ -1,4 +1,4 @@
-import type { StateMachine } from '../../src/control/raft/index.js';
+import type { StateMachine } from '../../src/control/raft/index.ts';
 
 export interface Put {
   readonly kind: 'put';

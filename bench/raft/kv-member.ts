@@ -1,11 +1,11 @@
 import { join } from 'node:path';
 import type { TLSSocket } from 'node:tls';
 import { setFlagsFromString } from 'node:v8';
-import { OLD_GENERATION_FLAG } from '../../src/base/io/memory-settings.js';
-import { proposeOutcome } from '../../src/control/forward/io/local-calls.js';
-import { ForwardServer } from '../../src/control/forward/io/server.js';
-import { ALPN_FORWARD, type LeaderHint } from '../../src/control/forward/wire/messages.js';
-import { readPeerCertificate } from '../../src/control/identity/index.js';
+import { OLD_GENERATION_FLAG } from '../../src/base/io/memory-settings.ts';
+import { proposeOutcome } from '../../src/control/forward/io/local-calls.ts';
+import { ForwardServer } from '../../src/control/forward/io/server.ts';
+import { ALPN_FORWARD, type LeaderHint } from '../../src/control/forward/wire/messages.ts';
+import { readPeerCertificate } from '../../src/control/identity/index.ts';
 import {
   forceMembership,
   KeyStore,
@@ -13,14 +13,14 @@ import {
   type RaftId,
   RaftNode,
   type RaftPurpose,
-} from '../../src/control/raft/index.js';
-import { connectTls } from '../../src/control/transport/connect.js';
-import { Listener } from '../../src/control/transport/listener.js';
-import { formatMemberContext, parseMemberContext } from '../../src/control/wire/member-context.js';
-import { ALPN_RAFT, ALPN_RAFT_SNAPSHOT } from '../../src/control/wire/protocol.js';
-import type { NodeId } from '../../src/model/swarm-model.js';
-import { encodePuts, isPut, KvMachine, type Put } from './kv-machine.js';
-import { serve } from './processes.js';
+} from '../../src/control/raft/index.ts';
+import { connectTls } from '../../src/control/transport/connect.ts';
+import { Listener } from '../../src/control/transport/listener.ts';
+import { formatMemberContext, parseMemberContext } from '../../src/control/wire/member-context.ts';
+import { ALPN_RAFT, ALPN_RAFT_SNAPSHOT } from '../../src/control/wire/protocol.ts';
+import type { NodeId } from '../../src/model/swarm-model.ts';
+import { encodePuts, isPut, KvMachine, type Put } from './kv-machine.ts';
+import { serve } from './processes.ts';
 
 /** Puts of one event loop iteration share a log entry, like the store's commands. */
 const BATCH_PUTS_MAX = 256;

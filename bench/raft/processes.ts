@@ -4,7 +4,7 @@ import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import type { Build } from '../support/other-build.js';
+import type { Build } from '../support/other-build.ts';
 
 const run = promisify(execFile);
 

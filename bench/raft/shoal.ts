@@ -2,18 +2,18 @@ import { randomBytes } from 'node:crypto';
 import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { newId } from '../../src/base/io/ids.js';
-import { MEMORY_ENVIRONMENT, MEMORY_FLAGS } from '../../src/base/io/memory-settings.js';
+import { newId } from '../../src/base/io/ids.ts';
+import { MEMORY_ENVIRONMENT, MEMORY_FLAGS } from '../../src/base/io/memory-settings.ts';
 import {
   createAuthority,
   initialCaState,
   issueCertificate,
   makeIdentity,
   rawPublicKeyOf,
-} from '../../src/control/identity/index.js';
-import type { ClusterId, NodeId } from '../../src/model/swarm-model.js';
-import { cpuMsOf, rssBytesOf } from '../../test/support/proc.js';
-import type { Build } from '../support/other-build.js';
+} from '../../src/control/identity/index.ts';
+import type { ClusterId, NodeId } from '../../src/model/swarm-model.ts';
+import { cpuMsOf, rssBytesOf } from '../../test/support/proc.ts';
+import type { Build } from '../support/other-build.ts';
 import {
   type Cluster,
   fillMegabytes,
@@ -22,10 +22,10 @@ import {
   type GapWatch,
   type Install,
   type Load,
-} from './cluster.js';
-import type { ClientRequest } from './kv-client.js';
-import type { MemberInfo, MemberRequest, MemberStatus } from './kv-member.js';
-import { freePort, Worker } from './processes.js';
+} from './cluster.ts';
+import type { ClientRequest } from './kv-client.ts';
+import type { MemberInfo, MemberRequest, MemberStatus } from './kv-member.ts';
+import { freePort, Worker } from './processes.ts';
 
 const READY_MS_MAX = 30_000;
 const WARM_SECONDS = 0.5;

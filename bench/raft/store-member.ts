@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { newId } from '../../src/base/io/ids.js';
+import { newId } from '../../src/base/io/ids.ts';
 import {
   type ControlAddress,
   createManager,
@@ -7,11 +7,11 @@ import {
   joinSwarm,
   type Manager,
   type NodeRegistration,
-} from '../../src/control/index.js';
-import type { NodeId } from '../../src/model/swarm-model.js';
-import { rateOf } from '../support/statistics.js';
-import { type Load, VALUE_BYTES } from './cluster.js';
-import { serve } from './processes.js';
+} from '../../src/control/index.ts';
+import type { NodeId } from '../../src/model/swarm-model.ts';
+import { rateOf } from '../support/statistics.ts';
+import { type Load, VALUE_BYTES } from './cluster.ts';
+import { serve } from './processes.ts';
 
 export type StoreRequest =
   | { readonly kind: 'create'; readonly dir: string; readonly at: ControlAddress }

@@ -1,10 +1,10 @@
 import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { ControlAddress } from '../../src/control/index.js';
-import type { Load } from './cluster.js';
-import { freePort, Worker } from './processes.js';
-import type { StoreRequest } from './store-member.js';
+import type { ControlAddress } from '../../src/control/index.ts';
+import type { Load } from './cluster.ts';
+import { freePort, Worker } from './processes.ts';
+import type { StoreRequest } from './store-member.ts';
 
 const WARM_SECONDS = 0.5;
 

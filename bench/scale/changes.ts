@@ -1,28 +1,28 @@
 import { createHash } from 'node:crypto';
 import { setImmediate } from 'node:timers/promises';
-import { TablePublisher } from '../../src/agent/swarm/table-publisher.js';
-import { assert } from '../../src/base/assert.js';
-import { Prng } from '../../src/base/prng.js';
-import type { Assignments } from '../../src/control/index.js';
-import { type DataRowChange, Rows } from '../../src/data-process/rows.js';
-import { TableRowReader } from '../../src/data-process/table-rows.js';
+import { TablePublisher } from '../../src/agent/swarm/table-publisher.ts';
+import { assert } from '../../src/base/assert.ts';
+import { Prng } from '../../src/base/prng.ts';
+import type { Assignments } from '../../src/control/index.ts';
+import { type DataRowChange, Rows } from '../../src/data-process/rows.ts';
+import { TableRowReader } from '../../src/data-process/table-rows.ts';
 import {
   DEFAULT_SEGMENT_LIMITS,
   type EndpointRecord,
   encodeEndpointRecord,
   NO_TABLES,
   newOverlayCounters,
-} from '../../src/dataplane/overlay/index.js';
-import { IngressTasks } from '../../src/dataplane/services/index.js';
-import { KernelVips } from '../../src/dataplane/services/kernel/core/kernel-vips.js';
-import { ServiceTables } from '../../src/dataplane/services/kernel/core/service-tables.js';
-import { PortTable } from '../../src/dataplane/services/ports/port-table.js';
-import { derivePublishedPorts } from '../../src/dataplane/services/ports/published-ports.js';
-import { ServiceVtep } from '../../src/dataplane/services/vtep/index.js';
-import { PolicyRows } from '../../src/features/policy/node/policy-rows.js';
-import { RecordCore, type RecordInput } from '../../src/gossip/core/record-core.js';
-import { decodeGossip, encodeGossip } from '../../src/gossip/wire/record-delta.js';
-import { memoryMaps } from '../../test/support/memory-maps.js';
+} from '../../src/dataplane/overlay/index.ts';
+import { IngressTasks } from '../../src/dataplane/services/index.ts';
+import { KernelVips } from '../../src/dataplane/services/kernel/core/kernel-vips.ts';
+import { ServiceTables } from '../../src/dataplane/services/kernel/core/service-tables.ts';
+import { PortTable } from '../../src/dataplane/services/ports/port-table.ts';
+import { derivePublishedPorts } from '../../src/dataplane/services/ports/published-ports.ts';
+import { ServiceVtep } from '../../src/dataplane/services/vtep/index.ts';
+import { PolicyRows } from '../../src/features/policy/node/policy-rows.ts';
+import { RecordCore, type RecordInput } from '../../src/gossip/core/record-core.ts';
+import { decodeGossip, encodeGossip } from '../../src/gossip/wire/record-delta.ts';
+import { memoryMaps } from '../../test/support/memory-maps.ts';
 
 const NETWORK = 'network';
 const VNI = 4097;

@@ -1,14 +1,14 @@
 /** Plays scenarios of `npm run sim -- fleet --parts control` in a lab, so that the simulator's figures can be checked. */
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import type { Lab, LabNodeStatus } from '../../src/tools/lab/lab.js';
-import { progress } from '../../test/support/command-line.js';
-import { run } from '../../test/support/run.js';
-import { until } from '../../test/support/until.js';
-import { changeService, SWARM_WAIT } from '../services/swarm.js';
-import type { GrowthOptions } from './growth.js';
-import type { Note } from './lab.js';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import type { Lab, LabNodeStatus } from '../../src/lab/lab.ts';
+import { progress } from '../../test/support/command-line.ts';
+import { run } from '../../test/support/run.ts';
+import { until } from '../../test/support/until.ts';
+import { changeService, SWARM_WAIT } from '../services/swarm.ts';
+import type { GrowthOptions } from './growth.ts';
+import type { Note } from './lab.ts';
 
 // These are the simulator's.
 const MANAGERS = 3;

@@ -1,8 +1,8 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { schedulerNanosOf } from '../../test/support/proc.js';
-import { until } from '../../test/support/until.js';
-import type { openShoal } from '../services/shoal.js';
-import { createService, SWARM_WAIT } from '../services/swarm.js';
+import { schedulerNanosOf } from '../../test/support/proc.ts';
+import { until } from '../../test/support/until.ts';
+import type { openShoal } from '../services/shoal.ts';
+import { createService, SWARM_WAIT } from '../services/swarm.ts';
 
 type Swarm = Awaited<ReturnType<typeof openShoal>>;
 /** Records one sample. */

@@ -10,10 +10,10 @@ import {
   setFilter,
   setLink,
   withNetlink,
-} from '../../src/dataplane/io/index.js';
-import { inNetns } from '../../src/dataplane/io/netns.js';
-import { Programs } from '../../src/dataplane/kernel/io/programs.js';
-import type { Note } from './lab.js';
+} from '../../src/dataplane/io/index.ts';
+import { inNetns } from '../../src/dataplane/io/netns.ts';
+import { Programs } from '../../src/dataplane/kernel/io/programs.ts';
+import type { Note } from './lab.ts';
 
 /** A network namespace that ends with this process at the latest. */
 async function openNamespace() {

@@ -1,17 +1,17 @@
 /** Measures the processor time that tasks with a published port cost a swarm, for two builds in turn. */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { MEMORY_FLAGS } from '../../src/base/io/memory-settings.js';
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { Lab } from '../../src/tools/lab/lab.js';
-import { progress } from '../../test/support/command-line.js';
-import { enlargeIngress } from '../../test/support/ingress-network.js';
-import { familyCpuMsOf, processesIn } from '../../test/support/proc.js';
-import { until } from '../../test/support/until.js';
-import { removeService, untilRunning, updateService } from '../services/swarm.js';
-import { type Build, mainOf } from '../support/other-build.js';
-import { type Figures, measureRounds, printFigures, printRatios } from '../support/report.js';
-import { pairRatio } from '../support/statistics.js';
+import { MEMORY_FLAGS } from '../../src/base/io/memory-settings.ts';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import { Lab } from '../../src/lab/lab.ts';
+import { progress } from '../../test/support/command-line.ts';
+import { enlargeIngress } from '../../test/support/ingress-network.ts';
+import { familyCpuMsOf, processesIn } from '../../test/support/proc.ts';
+import { until } from '../../test/support/until.ts';
+import { removeService, untilRunning, updateService } from '../services/swarm.ts';
+import { type Build, mainOf } from '../support/other-build.ts';
+import { type Figures, measureRounds, printFigures, printRatios } from '../support/report.ts';
+import { pairRatio } from '../support/statistics.ts';
 
 const UNITS = {
   deployed: 'CPU ms of all nodes for a task',

@@ -2,10 +2,10 @@
 import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { compileLoad } from '../../test/support/compile.js';
-import { schedulerNanosOf } from '../../test/support/proc.js';
-import { outputOf, run, startIn } from '../../test/support/run.js';
-import { type BenchSwarm, createService, removeService, untilRunning } from './swarm.js';
+import { compileLoad } from '../../test/support/compile.ts';
+import { schedulerNanosOf } from '../../test/support/proc.ts';
+import { outputOf, run, startIn } from '../../test/support/run.ts';
+import { type BenchSwarm, createService, removeService, untilRunning } from './swarm.ts';
 
 /** The measured node has a server at this address. Docker would replace 127.0.0.53 by the servers of systemd-resolved. */
 const UPSTREAM = '127.0.9.53';

@@ -1,14 +1,14 @@
 import { join } from 'node:path';
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { netnsPath } from '../../src/tools/lab/tools.js';
-import { TestEngine } from '../../test/support/engine.js';
-import { importImage } from '../../test/support/image.js';
-import { addNetns, deleteNetns } from '../../test/support/netns.js';
-import { childrenOf, rssBytesOf } from '../../test/support/proc.js';
-import { run, tryRun } from '../../test/support/run.js';
-import { joinByVeth } from '../support/wire.js';
-import { countContainers, engineCpuMs, listDaemonPids } from './engines.js';
-import { type BenchSwarm, isServingIn, WEB_TASK } from './swarm.js';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import { netnsPath } from '../../src/lab/tools.ts';
+import { TestEngine } from '../../test/support/engine.ts';
+import { importImage } from '../../test/support/image.ts';
+import { addNetns, deleteNetns } from '../../test/support/netns.ts';
+import { childrenOf, rssBytesOf } from '../../test/support/proc.ts';
+import { run, tryRun } from '../../test/support/run.ts';
+import { joinByVeth } from '../support/wire.ts';
+import { countContainers, engineCpuMs, listDaemonPids } from './engines.ts';
+import { type BenchSwarm, isServingIn, WEB_TASK } from './swarm.ts';
 
 const NODES = [1, 2, 3] as const;
 const NETWORK = '10.213.77';

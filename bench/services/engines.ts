@@ -1,8 +1,8 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { attempt } from '../../src/base/attempt.js';
-import type { LabEngine } from '../../src/tools/lab/engine.js';
-import { childrenOf, cpuMsOf, endedChildrenCpuMs } from '../../test/support/proc.js';
+import { attempt } from '../../src/base/attempt.ts';
+import type { LabEngine } from '../../src/lab/engine.ts';
+import { childrenOf, cpuMsOf, endedChildrenCpuMs } from '../../test/support/proc.ts';
 
 export function countContainers(engines: readonly LabEngine[]): number {
   return engines.flatMap(({ dir }) => readdirSync(join(dir, 'data/containers'))).length;

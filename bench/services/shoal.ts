@@ -1,12 +1,12 @@
 import { join } from 'node:path';
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { findProxies } from '../../src/data-process/processes.js';
-import { Lab } from '../../src/tools/lab/lab.js';
-import { importImage } from '../../test/support/image.js';
-import { familyCpuMsOf, rssBytesOf } from '../../test/support/proc.js';
-import { killAll } from './docker.js';
-import { countContainers, engineCpuMs, listDaemonPids } from './engines.js';
-import { type BenchSwarm, isServingIn, WEB_TASK } from './swarm.js';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import { findProxies } from '../../src/data-process/processes.ts';
+import { Lab } from '../../src/lab/lab.ts';
+import { importImage } from '../../test/support/image.ts';
+import { familyCpuMsOf, rssBytesOf } from '../../test/support/proc.ts';
+import { killAll } from './docker.ts';
+import { countContainers, engineCpuMs, listDaemonPids } from './engines.ts';
+import { type BenchSwarm, isServingIn, WEB_TASK } from './swarm.ts';
 
 interface NodeJson {
   readonly ID: string;

@@ -1,7 +1,7 @@
 /** Measures the CPU time that a swarm's daemons spend on starting tasks. */
-import { outputOf } from '../../test/support/run.js';
-import { until } from '../../test/support/until.js';
-import { type BenchSwarm, createService, removeService, SWARM_WAIT } from './swarm.js';
+import { outputOf } from '../../test/support/run.ts';
+import { until } from '../../test/support/until.ts';
+import { type BenchSwarm, createService, removeService, SWARM_WAIT } from './swarm.ts';
 
 const STACK_SERVICES = 10;
 /** The responses count as the manager's CPU time, so the polls are rare. */

@@ -1,6 +1,6 @@
-import type { AgentClient } from '../../src/cli/client/agent-client.js';
-import { tryRun } from '../../test/support/run.js';
-import { until, type Wait } from '../../test/support/until.js';
+import type { AgentClient } from '../../src/cli/client/agent-client.ts';
+import { tryRun } from '../../test/support/run.ts';
+import { until, type Wait } from '../../test/support/until.ts';
 
 /** Both swarms run this container. */
 export const WEB_TASK = { image: 'shoal-bench/busybox:1', args: ['httpd', '-f', '-h', '/etc'] };

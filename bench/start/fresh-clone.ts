@@ -1,12 +1,12 @@
 // Times a new user's first command in a fresh clone, with no npm cache and no object cache.
 import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { readBuildInfo } from '../../src/base/io/build-info.js';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { makeTempDir } from '../../test/support/cleanup/index.js';
-import { endedChildrenCpuMs } from '../../test/support/proc.js';
-import { execute, outputOf, run, tryRun } from '../../test/support/run.js';
-import type { Build } from '../support/other-build.js';
+import { readBuildInfo } from '../../src/base/io/build-info.ts';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { makeTempDir } from '../../test/support/cleanup/index.ts';
+import { endedChildrenCpuMs } from '../../test/support/proc.ts';
+import { execute, outputOf, run, tryRun } from '../../test/support/run.ts';
+import type { Build } from '../support/other-build.ts';
 
 const COMMANDS = { 'first-run': ['npm', 'run', 'lab', '--', 'up'], install: ['./install.sh'] };
 export type FirstCommand = keyof typeof COMMANDS;

@@ -1,12 +1,12 @@
 // Measures `lab up` and `lab down` in a cgroup, which also counts the processes that they detach.
 import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { statOf } from '../../src/base/io/process-stat.js';
-import { removeCgroup } from '../../src/tools/lab/cgroups.js';
-import { Lab } from '../../src/tools/lab/lab.js';
-import { makeTempDir, own } from '../../test/support/cleanup/index.js';
-import { processesIn } from '../../test/support/proc.js';
-import { outputOf } from '../../test/support/run.js';
+import { statOf } from '../../src/base/io/process-stat.ts';
+import { removeCgroup } from '../../src/lab/cgroups.ts';
+import { Lab } from '../../src/lab/lab.ts';
+import { makeTempDir, own } from '../../test/support/cleanup/index.ts';
+import { processesIn } from '../../test/support/proc.ts';
+import { outputOf } from '../../test/support/run.ts';
 
 const TIMEOUT_MS = 180_000;
 

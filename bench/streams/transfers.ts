@@ -4,11 +4,11 @@ import { copyFileSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import type { Lab } from '../../src/tools/lab/lab.js';
-import { outputOf } from '../../test/support/run.js';
-import { until } from '../../test/support/until.js';
-import { type Build, mainOf } from '../support/other-build.js';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import type { Lab } from '../../src/lab/lab.ts';
+import { outputOf } from '../../test/support/run.ts';
+import { until } from '../../test/support/until.ts';
+import { type Build, mainOf } from '../support/other-build.ts';
 
 const STEP_MS_MAX = 600_000;
 const LINE_BYTES = 200;

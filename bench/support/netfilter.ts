@@ -1,6 +1,6 @@
 /** The netfilter settings of the peers' hosts. */
 import { existsSync } from 'node:fs';
-import { run, tryRun } from '../../test/support/run.js';
+import { run, tryRun } from '../../test/support/run.ts';
 
 const CALL_IPTABLES = 'net/bridge/bridge-nf-call-iptables';
 

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { refuse } from '../../test/support/command-line.js';
+import { refuse } from '../../test/support/command-line.ts';
 
 /** Starts the name of a path that runs the build of `--other`. */
 export const OTHER = 'other-';

@@ -1,4 +1,4 @@
-import type { Figure } from './statistics.js';
+import type { Figure } from './statistics.ts';
 
 export interface Panel {
   readonly title: string;

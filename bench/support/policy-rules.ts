@@ -1,7 +1,7 @@
 /** The same 1,000 rules as a label and for nftables. Only the last ones match the bench's client. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { run } from '../../test/support/run.js';
+import { run } from '../../test/support/run.ts';
 
 const RULES = 1000;
 /** The client's attachment has this name. */

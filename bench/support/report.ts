@@ -1,12 +1,12 @@
 import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { cpus, release, totalmem } from 'node:os';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { ratioCell } from '../../src/tools/bench/cli/compare.js';
-import { type Block, type Page, pageHtml } from '../../src/tools/page/index.js';
-import { progress } from '../../test/support/command-line.js';
-import { type Panel, plotSvg } from './plot.js';
-import { type Figure, figureOf, formatPairedRatio, type PairedRatios } from './statistics.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { ratioCell } from '../../src/bench/cli/compare.ts';
+import { type Block, type Page, pageHtml } from '../../src/health/page/index.ts';
+import { progress } from '../../test/support/command-line.ts';
+import { type Panel, plotSvg } from './plot.ts';
+import { type Figure, figureOf, formatPairedRatio, type PairedRatios } from './statistics.ts';
 
 export interface Machine {
   readonly processor: string;

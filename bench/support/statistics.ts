@@ -1,4 +1,4 @@
-import { medianOf, quantileOf } from '../../src/base/quantile.js';
+import { medianOf, quantileOf } from '../../src/base/quantile.ts';
 
 export { quantileOf };
 

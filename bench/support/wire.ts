@@ -1,4 +1,4 @@
-import { run } from '../../test/support/run.js';
+import { run } from '../../test/support/run.ts';
 
 /**
  * How the veth between two hosts treats large packets.

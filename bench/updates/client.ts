@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { TestLab } from '../../test/e2e/support/lab.js';
-import { launch } from '../../test/e2e/support/process.js';
-import { until } from '../../test/support/until.js';
+import type { TestLab } from '../../test/e2e/support/lab.ts';
+import { launch } from '../../test/e2e/support/process.ts';
+import { until } from '../../test/support/until.ts';
 
 const INTERVAL_MS = 20;
 const REQUEST_MS_MAX = 1000;

@@ -1,9 +1,9 @@
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { TestLab } from '../../test/e2e/support/lab.js';
-import type { Teardown } from '../../test/e2e/support/process.js';
-import { importImage } from '../../test/support/image.js';
-import { createService, untilRunning, updateService, WEB_TASK } from '../services/swarm.js';
-import { type Observation, observeUpdate } from './client.js';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import { TestLab } from '../../test/e2e/support/lab.ts';
+import type { Teardown } from '../../test/e2e/support/process.ts';
+import { importImage } from '../../test/support/image.ts';
+import { createService, untilRunning, updateService, WEB_TASK } from '../services/swarm.ts';
+import { type Observation, observeUpdate } from './client.ts';
 
 const TASK = { image: WEB_TASK.image, args: ['httpd', '-f', '-h', '/'] };
 const portOf = (replicas: number) => 8000 + replicas;

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { join } from 'node:path';
 import { put, runTool } from './files.mjs';
 
-/** The image in src/tools/setup/supply.ts and the workflow of releases have this line of Node too. */
+/** The image in src/setup/supply.ts and the workflow of releases have this line of Node too. */
 export const NODE_MAJOR = 26;
 const DOWNLOAD_MS_MAX = 1_800_000;
 

@@ -1,13 +1,5 @@
 // Bundles `dist/main.js` and the programs that it loads, directly from the TypeScript sources (ADR 25).
-import {
-  existsSync,
-  mkdirSync,
-  readdirSync,
-  renameSync,
-  rmSync,
-  statSync,
-  writeFileSync,
-} from 'node:fs';
+import { existsSync, mkdirSync, renameSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { freemem } from 'node:os';
 import { basename, dirname, join } from 'node:path';
@@ -22,7 +14,7 @@ const MANIFEST_FILE = join(DIST, '.bundle-manifest');
 const COMMANDS = ['run-cli.js', 'run-common.js', 'run-lab.js'];
 const THREADS = ['data-process/dataplane-worker.js', 'gossip/io/swim-worker.js'];
 /** Each of these is a launcher `NAME.js`, and a CommonJS file `NAME.cjs` that it runs with V8's code cache. */
-const CACHED_PROGRAMS = ['run-agent.js', ...COMMANDS, 'data-process/shoal-proxy.js', ...THREADS];
+const CACHED_PROGRAMS = ['run-agent.js', ...COMMANDS, 'data-process/shoal-proxy.js'];
 /** Each of these is one small ES module. */
 const PLAIN_PROGRAMS = [
   'main.js',
@@ -31,14 +23,14 @@ const PLAIN_PROGRAMS = [
   'features/backup/copy/writer-pauser.js',
   'features/backup/restic/mount-restrictor.js',
   'runtime/host/io/portable-shim.js',
-  'tools/faults/io/disk-server.js',
-  'tools/faults/io/fault-injector.js',
-  'tools/faults/scenario-runner.js',
+  'faults/io/disk-server.js',
+  'faults/io/fault-injector.js',
+  'gameday/scenario-runner.js',
   'cli/hello/shoal-hello.js',
 ];
 
 /** The sources of `shoal/lab`. */
-export const LAB_API = 'src/tools/lab/api';
+export const LAB_API = 'src/lab/api';
 
 const NOISE_SHIM = join(root, 'scripts/noise-without-wasm.mjs');
 /** esbuild names each module's function by its path, for which V8 makes a hidden class. With one name they share it. */
@@ -110,12 +102,12 @@ function launcherOf(program) {
   const call = COMMANDS.includes(program)
     ? 'runBundle(import.meta.url)'
     : `runTunedBundle(import.meta.url, '${kind}')`;
-  const contents = `import * as cache from './src/base/io/code-cache.js'; cache.${call};`;
+  const contents = `import * as cache from './src/base/io/code-cache.ts'; cache.${call};`;
   return { contents, resolveDir: root };
 }
 
 /**
- * Builds the launcher that `startThread` prefers. `NAME.js` remains for a running agent of an older release.
+ * Builds the launcher of a thread, for `startThread`.
  *
  * @param {string} program
  * @returns {BuildOptions}
@@ -136,7 +128,7 @@ const commonJsLauncherOf = (program) => ({
  * @type {BuildOptions[]}
  */
 const BUILDS = [
-  { ...AS_FUNCTION, entryPoints: CACHED_PROGRAMS.map(entryOf) },
+  { ...AS_FUNCTION, entryPoints: [...CACHED_PROGRAMS, ...THREADS].map(entryOf) },
   ...CACHED_PROGRAMS.map((program) => ({
     ...FOR_NODE,
     entryNames: basename(program, '.js'),
@@ -149,7 +141,7 @@ const BUILDS = [
   },
   // Reports and the status page embed these two files.
   {
-    entryPoints: ['page.tsx', 'page.css'].map((name) => join('src/tools/page/browser', name)),
+    entryPoints: ['page.tsx', 'page.css'].map((name) => join('src/health/page/browser', name)),
     minify: true,
     target: 'es2022',
   },
@@ -179,12 +171,6 @@ export async function bundle(stamp) {
   const inputs = new Set(results.flatMap(({ metafile }) => Object.keys(metafile.inputs)));
   const outputs = results.flatMap(({ metafile }) => Object.keys(metafile.outputs));
   writeFileSync(MANIFEST_FILE, JSON.stringify({ inputs: [...inputs], outputs }));
-  // A running agent of 0.5 may still load chunks of its own build: delete only those older than a day.
-  const oldest = Date.now() - 24 * 60 * 60 * 1000;
-  for (const name of readdirSync(DIST)) {
-    const path = join(DIST, name);
-    if (name.startsWith('chunk-') && statSync(path).mtimeMs < oldest) rmSync(path);
-  }
   writeFileSync(STAMP_FILE, stamp);
 }
 
@@ -196,11 +182,4 @@ export async function bundle(stamp) {
 export function readBundleManifest() {
   if (existsSync(MANIFEST_FILE)) return readJson(MANIFEST_FILE);
   throw new Error("the program is not bundled: fix the error that 'npm run build' reports");
-}
-
-/** The fallback if esbuild fails: entry points that import the compiled modules. */
-export function writeUnbundledPrograms() {
-  for (const path of [STAMP_FILE, MANIFEST_FILE]) rmSync(path, { force: true });
-  for (const program of [...PLAIN_PROGRAMS, 'data-process/shoal-proxy.js'])
-    writeFileSync(join(DIST, basename(program)), `import './src/${program}';\n`);
 }

@@ -46,7 +46,7 @@ export const NATIVE = [
     fallback: 'the agent will use its portable supervisor (more memory per task)',
   },
   {
-    folder: 'src/tools/bench/native',
+    folder: 'src/bench/native',
     output: 'shoal-load',
     what: 'the load generator',
     flags: ['-O2', '-pthread'],

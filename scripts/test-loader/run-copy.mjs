@@ -1,9 +1,8 @@
-// `node run-copy.mjs COPY SOURCE`: runs a file of `tree.mjs` as if Node had been started with its source and the hooks.
+// `node run-copy.mjs COPY SOURCE`: runs a file of `tree.mjs` as if Node had been started with its source.
 import { pathToFileURL } from 'node:url';
 import { CPU_COMMENT, readUsage } from '../test-cpu.mjs';
 
 const [, copy = ''] = process.argv.splice(1, 2);
-process.execArgv.push(`--import=${new URL('./typescript.mjs', import.meta.url).href}`);
 process.on('exit', () => {
   const usage = readUsage(process.pid);
   if (usage !== undefined) process.stdout.write(`${CPU_COMMENT}${usage.seconds}\n`);

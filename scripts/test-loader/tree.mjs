@@ -8,8 +8,6 @@ const root = new URL('../../', import.meta.url);
 /** A directory in `.tap`. Mutation testing has further copies, named `js-…`. */
 const DEFAULT_TREE = 'js';
 const SPECIFIER = /(^(?:import |export |\} )(?:.*from )?|\bimport\()'([^'\n]+)'/gm;
-/** Except in the URL of a worker, which must be the copy too. */
-const OWN_URL = /import\.meta\.url(?<!\.js', import\.meta\.url)/g;
 
 const RUN_COPY = fileURLToPath(new URL('./run-copy.mjs', import.meta.url));
 
@@ -64,16 +62,18 @@ export function writeCopy(path, code, tree) {
  */
 function translate(source, code) {
   const text = code
-    .replace(OWN_URL, () => JSON.stringify(source.href))
+    .replaceAll('import.meta.url', () => JSON.stringify(source.href))
     .replace(
       SPECIFIER,
-      (_, before, name) =>
-        before +
-        JSON.stringify(
-          /^\..*(?<!\.js)$/.test(name) ? new URL(name, source).href : (bundleOf(name) ?? name),
-        ),
+      (_, before, name) => before + JSON.stringify(translateSpecifier(name, source)),
     );
   return `${text}\n//# sourceURL=${source.href}\n`;
+}
+
+/** @param {string} name @param {URL} source */
+function translateSpecifier(name, source) {
+  if (!name.startsWith('.')) return bundleOf(name) ?? name;
+  return name.endsWith('.ts') ? name.replace(/ts$/, 'js') : new URL(name, source).href;
 }
 
 /**

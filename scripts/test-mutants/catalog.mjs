@@ -25,7 +25,7 @@ export const AREAS = {
     (suffix) => `src/dataplane/paths/core/uplink${suffix}.ts`,
   ),
   history: ['history', 'history-checker', 'read-series'].map(
-    (name) => `src/tools/faults/core/${name}.ts`,
+    (name) => `src/faults/core/${name}.ts`,
   ),
 };
 

@@ -1,41 +1,41 @@
 import { mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { ApiServer } from '../api/index.js';
-import { AssertionFailed } from '../base/assert.js';
-import { findLowLimit } from '../base/descriptor-limits.js';
-import { toError } from '../base/error.js';
-import { raiseDescriptorLimits } from '../base/io/descriptor-limits.js';
-import { protectFromOomKiller } from '../base/io/oom-score.js';
-import { SERVICE_RUN_DIR } from '../base/io/run-directory.js';
-import { Throttle } from '../base/io/throttle.js';
-import { plannedDataPathDriver, plannedIngressDriver } from '../data-process/driver-info.js';
-import { detachFromService, removeLegacyCgroups } from '../data-process/systemd/placement.js';
-import { labelWarnings } from '../model/label-problems.js';
-import { PreflightError } from '../model/preflight-error.js';
-import { createProblem, formatProblem } from '../model/problem-texts.js';
-import { createBackend } from './api/backend.js';
-import { EngineNetworks } from './api/container-networks.js';
-import { createContainerBackend, swarmNodes } from './api/containers.js';
-import { evidenceRoutes } from './api/evidence-routes.js';
-import { rebalanceRoutes } from './api/rebalance-routes.js';
-import { taskPortRoutes, taskPorts } from './api/task-ports.js';
-import { openTcpListeners, tcpWarnings } from './api/tcp-listeners.js';
-import type { AgentExtensions, ToolListener } from './extensions.js';
-import type { AgentConfig } from './host/config.js';
-import { explainDataDirError, lockDataDir } from './host/data-dir.js';
-import { Engine } from './host/engine.js';
-import { readFacts } from './host/facts.js';
-import { recordLocations } from './host/locations.js';
-import { type Log, LogOutput, openLog } from './host/log.js';
-import { preflight } from './host/preflight.js';
-import { openPullProxy } from './host/pull-proxy.js';
-import { logConfigWarnings, Reloader } from './host/reloader.js';
-import { followHostRoutes } from './host/route-watch.js';
-import { ServiceManager } from './host/service-manager.js';
-import { STATE_FILE, StateFile } from './host/state-file.js';
-import type { AgentHooks, FeatureServices } from './swarm/node-feature.js';
-import { SwarmNode } from './swarm/swarm-node.js';
-import { Runtimes } from './tasks/runtimes.js';
+import { ApiServer } from '../api/index.ts';
+import { AssertionFailed } from '../base/assert.ts';
+import { findLowLimit } from '../base/descriptor-limits.ts';
+import { toError } from '../base/error.ts';
+import { raiseDescriptorLimits } from '../base/io/descriptor-limits.ts';
+import { protectFromOomKiller } from '../base/io/oom-score.ts';
+import { SERVICE_RUN_DIR } from '../base/io/run-directory.ts';
+import { Throttle } from '../base/io/throttle.ts';
+import { plannedDataPathDriver, plannedIngressDriver } from '../data-process/driver-info.ts';
+import { detachFromService, removeLegacyCgroups } from '../data-process/systemd/placement.ts';
+import { labelWarnings } from '../model/label-problems.ts';
+import { PreflightError } from '../model/preflight-error.ts';
+import { createProblem, formatProblem } from '../model/problem-texts.ts';
+import { createBackend } from './api/backend.ts';
+import { EngineNetworks } from './api/container-networks.ts';
+import { createContainerBackend, swarmNodes } from './api/containers.ts';
+import { evidenceRoutes } from './api/evidence-routes.ts';
+import { rebalanceRoutes } from './api/rebalance-routes.ts';
+import { taskPortRoutes, taskPorts } from './api/task-ports.ts';
+import { openTcpListeners, tcpWarnings } from './api/tcp-listeners.ts';
+import type { AgentExtensions, ToolListener } from './extensions.ts';
+import type { AgentConfig } from './host/config.ts';
+import { explainDataDirError, lockDataDir } from './host/data-dir.ts';
+import { Engine } from './host/engine.ts';
+import { readFacts } from './host/facts.ts';
+import { recordLocations } from './host/locations.ts';
+import { type Log, LogOutput, openLog } from './host/log.ts';
+import { preflight } from './host/preflight.ts';
+import { openPullProxy } from './host/pull-proxy.ts';
+import { logConfigWarnings, Reloader } from './host/reloader.ts';
+import { followHostRoutes } from './host/route-watch.ts';
+import { ServiceManager } from './host/service-manager.ts';
+import { STATE_FILE, StateFile } from './host/state-file.ts';
+import type { AgentHooks, FeatureServices } from './swarm/node-feature.ts';
+import { SwarmNode } from './swarm/swarm-node.ts';
+import { Runtimes } from './tasks/runtimes.ts';
 
 const SHUTDOWN_TIMEOUT_MS = 10_000;
 /** EX_SOFTWARE of sysexits(3). */
@@ -70,7 +70,7 @@ export async function runAgent(
   let unlock = () => {};
   try {
     await extensions.tools.beforeStart(config, async () => {
-      const { cleanUpHost } = await import('./cleanup.js');
+      const { cleanUpHost } = await import('./cleanup.ts');
       // The agent must return in any case.
       await cleanUpHost(config, extensions.nodeFeatures, 0).catch(({ message }: Error) =>
         openLog(config).error({ error: message }, 'simulated reboot incomplete'),

@@ -1,19 +1,19 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { removeStaleSocket } from '../api/index.js';
-import { errorMessage } from '../base/error.js';
-import { findRunDir } from '../base/io/run-directory.js';
-import { unmountSharedTmpfs } from '../base/io/tmpfs-directory.js';
-import { silentLogger } from '../base/logger.js';
-import { savedKeptVolumes, savedTasks } from '../control/index.js';
-import { endProxies } from '../data-process/processes.js';
-import { removeLegacyCgroups } from '../data-process/systemd/placement.js';
-import { HostState } from '../dataplane/host/index.js';
-import { FAULT_SOCKET } from '../model/fault-names.js';
-import { isHostImage } from '../model/host-image.js';
-import { isBuiltImage } from '../model/images.js';
-import type { TaskId } from '../model/swarm-model.js';
+import { removeStaleSocket } from '../api/index.ts';
+import { errorMessage } from '../base/error.ts';
+import { findRunDir } from '../base/io/run-directory.ts';
+import { unmountSharedTmpfs } from '../base/io/tmpfs-directory.ts';
+import { silentLogger } from '../base/logger.ts';
+import { savedKeptVolumes, savedTasks } from '../control/index.ts';
+import { endProxies } from '../data-process/processes.ts';
+import { removeLegacyCgroups } from '../data-process/systemd/placement.ts';
+import { HostState } from '../dataplane/host/index.ts';
+import { FAULT_SOCKET } from '../model/fault-names.ts';
+import { isHostImage } from '../model/host-image.ts';
+import { isBuiltImage } from '../model/images.ts';
+import type { TaskId } from '../model/swarm-model.ts';
 import {
   EngineImages,
   gracePeriodMs,
@@ -23,19 +23,19 @@ import {
   SANDBOX_IMAGE,
   stopForShutdown,
   UserContainers,
-} from '../runtime/index.js';
-import type { AgentConfig } from './host/config.js';
-import { lockDataDir } from './host/data-dir.js';
-import { Engine } from './host/engine.js';
-import { AGENT_ID_FILE, readFacts } from './host/facts.js';
-import { NAMES_FOLDER } from './host/locations.js';
-import { type Log, openLog } from './host/log.js';
-import { stopAgent } from './host/replace.js';
-import { STATE_FILE, StateFile } from './host/state-file.js';
-import { removeNetworking, removeTasks, TASK_GRACE_MS_MAX } from './swarm/leftovers.js';
-import { type NodeFeature, removeFeatureFiles } from './swarm/node-feature.js';
-import { taskJournalPath } from './tasks/node-tasks.js';
-import { engineFilesOf, Runtimes } from './tasks/runtimes.js';
+} from '../runtime/index.ts';
+import type { AgentConfig } from './host/config.ts';
+import { lockDataDir } from './host/data-dir.ts';
+import { Engine } from './host/engine.ts';
+import { AGENT_ID_FILE, readFacts } from './host/facts.ts';
+import { NAMES_FOLDER } from './host/locations.ts';
+import { type Log, openLog } from './host/log.ts';
+import { stopAgent } from './host/replace.ts';
+import { STATE_FILE, StateFile } from './host/state-file.ts';
+import { removeNetworking, removeTasks, TASK_GRACE_MS_MAX } from './swarm/leftovers.ts';
+import { type NodeFeature, removeFeatureFiles } from './swarm/node-feature.ts';
+import { taskJournalPath } from './tasks/node-tasks.ts';
+import { engineFilesOf, Runtimes } from './tasks/runtimes.ts';
 
 /**
  * Stops the agent and removes everything that outlives it on purpose. The node stays a member of its swarm: a later start

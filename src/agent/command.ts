@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
-import { FAULT_RESTART_VARIABLE } from '../model/fault-names.js';
-import type { AgentExtensions } from './extensions.js';
-import { CONFIG_FILE_DEFAULT, loadConfig } from './host/config.js';
+import { FAULT_RESTART_VARIABLE } from '../model/fault-names.ts';
+import type { AgentExtensions } from './extensions.ts';
+import { CONFIG_FILE_DEFAULT, loadConfig } from './host/config.ts';
 
 /** The help of each flag that takes one value or none. */
 const FLAGS = {
@@ -109,7 +109,7 @@ export async function runAgentCommand(
   const { validate, replace, ...flags } = toKeys(options);
   const config = loadConfig(flags);
   if (validate) {
-    const { findHostWarnings } = await import('./host/host-warnings.js');
+    const { findHostWarnings } = await import('./host/host-warnings.ts');
     // Only warnings: the file may be meant for another host, or the network may not be up yet.
     const problems = await findHostWarnings(config);
     // Wait for each write, so that the verdict comes last when both streams share a pipe.
@@ -118,13 +118,13 @@ export async function runAgentCommand(
     process.stdout.write('configuration OK\n');
     return 0;
   }
-  const { runAgent } = await import('./agent.js');
+  const { runAgent } = await import('./agent.ts');
   const extensions = await loadExtensions();
   // After a restart by a fault, the agent to replace would be this process.
   if (replace && process.env[FAULT_RESTART_VARIABLE] === undefined) {
-    const { preflight } = await import('./host/preflight.js');
-    const { restartService, stopAgent } = await import('./host/replace.js');
-    const { checkSuccessor } = await import('./host/successor-check.js');
+    const { preflight } = await import('./host/preflight.ts');
+    const { restartService, stopAgent } = await import('./host/replace.ts');
+    const { checkSuccessor } = await import('./host/successor-check.ts');
     preflight(config.outsideSubnet);
     const settings = Object.keys(flags).filter((name) => name !== 'config' && name !== 'data-dir');
     const service = await restartService(config, settings);

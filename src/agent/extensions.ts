@@ -1,15 +1,15 @@
 /** What the entry point passes to the agent, so that the agent does not have to import the features and tools. */
-import type { Route } from '../api/index.js';
-import type { ManagerFeature } from '../control/index.js';
-import type { DetectedProblem } from '../model/problem-codes.js';
-import type { ImageSource } from '../runtime/index.js';
-import type { createBackend } from './api/backend.js';
-import type { AgentConfig } from './host/config.js';
-import type { Log, LogOutput } from './host/log.js';
-import type { Reloader } from './host/reloader.js';
-import type { AgentHooks, AgentParts, NodeFeature } from './swarm/node-feature.js';
-import type { SwarmNode, SwarmNodeOptions } from './swarm/swarm-node.js';
-import type { Runtimes } from './tasks/runtimes.js';
+import type { Route } from '../api/index.ts';
+import type { ManagerFeature } from '../control/index.ts';
+import type { DetectedProblem } from '../model/problem-codes.ts';
+import type { ImageSource } from '../runtime/index.ts';
+import type { createBackend } from './api/backend.ts';
+import type { AgentConfig } from './host/config.ts';
+import type { Log, LogOutput } from './host/log.ts';
+import type { Reloader } from './host/reloader.ts';
+import type { AgentHooks, AgentParts, NodeFeature } from './swarm/node-feature.ts';
+import type { SwarmNode, SwarmNodeOptions } from './swarm/swarm-node.ts';
+import type { Runtimes } from './tasks/runtimes.ts';
 
 export interface AgentExtensions {
   readonly nodeFeatures: readonly NodeFeature[];

@@ -1,22 +1,22 @@
-export * from './core/backend.js';
-export { isSameRequest, toStoredSpec } from './core/equal-spec.js';
-export { resolve as resolveReference } from './core/references.js';
-export { countTasks } from './core/selection.js';
-export { checkServiceSpec, serviceWarnings } from './core/service-spec.js';
-export type { SwarmManager } from './core/swarm-manager.js';
-export * from './io/call.js';
-export type * from './io/container-backend.js';
-export { admitCredential, admitUnlisted } from './io/credentials.js';
-export { admitPins } from './io/deployer.js';
-export { HOP_HEADER } from './io/gateway.js';
-export { longOperation, watchClose } from './io/long-operation.js';
-export { isLocalPortForward, type TaskPorts } from './io/port-forward.js';
-export { PEER_HEADER, PEER_ROLE_HEADER, type SwarmNodes } from './io/routes/other-nodes.js';
-export { SHOAL_PREFIX } from './io/routes/shoal.js';
-export { ApiServer } from './io/server.js';
-export { listenOnSocket, removeStaleSocket } from './io/socket.js';
-export type { TcpListener, TlsMaterial } from './io/tcp.js';
-export { TunnelPool } from './io/tunnel-pool.js';
+export * from './core/backend.ts';
+export { isSameRequest, toStoredSpec } from './core/equal-spec.ts';
+export { resolve as resolveReference } from './core/references.ts';
+export { countTasks } from './core/selection.ts';
+export { checkServiceSpec, serviceWarnings } from './core/service-spec.ts';
+export type { SwarmManager } from './core/swarm-manager.ts';
+export * from './io/call.ts';
+export type * from './io/container-backend.ts';
+export { admitCredential, admitUnlisted } from './io/credentials.ts';
+export { admitPins } from './io/deployer.ts';
+export { HOP_HEADER } from './io/gateway.ts';
+export { longOperation, watchClose } from './io/long-operation.ts';
+export { isLocalPortForward, type TaskPorts } from './io/port-forward.ts';
+export { PEER_HEADER, PEER_ROLE_HEADER, type SwarmNodes } from './io/routes/other-nodes.ts';
+export { SHOAL_PREFIX } from './io/routes/shoal.ts';
+export { ApiServer } from './io/server.ts';
+export { listenOnSocket, removeStaleSocket } from './io/socket.ts';
+export type { TcpListener, TlsMaterial } from './io/tcp.ts';
+export { TunnelPool } from './io/tunnel-pool.ts';
 export {
   askAgent,
   forward,
@@ -26,15 +26,15 @@ export {
   requestOperation,
   requestStream,
   type Upstream,
-} from './io/upstream.js';
-export type { clusterJson } from './wire/cluster-json.js';
-export * from './wire/errors.js';
-export { read as readBody } from './wire/fields.js';
-export type { HostContainer } from './wire/host-container-json.js';
-export { readNetworkSpec } from './wire/network-requests.js';
-export type { nodeJson } from './wire/node-json.js';
-export type * from './wire/records.js';
-export type { behindJson, serviceJson } from './wire/service-json.js';
-export { readServiceSpec } from './wire/service-requests.js';
-export { API_VERSION, API_VERSION_COMMON } from './wire/system-json.js';
-export type { taskJson } from './wire/task-json.js';
+} from './io/upstream.ts';
+export type { clusterJson } from './wire/cluster-json.ts';
+export * from './wire/errors.ts';
+export { read as readBody } from './wire/fields.ts';
+export type { HostContainer } from './wire/host-container-json.ts';
+export { readNetworkSpec } from './wire/network-requests.ts';
+export type { nodeJson } from './wire/node-json.ts';
+export type * from './wire/records.ts';
+export type { behindJson, serviceJson } from './wire/service-json.ts';
+export { readServiceSpec } from './wire/service-requests.ts';
+export { API_VERSION, API_VERSION_COMMON } from './wire/system-json.ts';
+export type { taskJson } from './wire/task-json.ts';

@@ -1,4 +1,4 @@
-import { assert } from './assert.js';
+import { assert } from './assert.ts';
 
 /** 48-bit integers hold milliseconds since 1970 until the year 10889. */
 export const UINT48_MAX = 0xffff_ffff_ffff;

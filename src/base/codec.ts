@@ -1,4 +1,4 @@
-import { ByteReader, ByteWriter } from './bytes.js';
+import { ByteReader, ByteWriter } from './bytes.ts';
 
 /** Describes a binary format once, for both directions. */
 export interface ByteCodec<Value> {

@@ -1,4 +1,4 @@
-import { AgentError } from './error.js';
+import { AgentError } from './error.ts';
 
 /** A stored file that the node needs cannot be used. This must never be taken for a node without state. */
 export class DamagedFileError extends AgentError<{

@@ -1,5 +1,5 @@
-import { errorMessage } from './error.js';
-import { decodeText } from './text-encoding.js';
+import { errorMessage } from './error.ts';
+import { decodeText } from './text-encoding.ts';
 
 /** Each alternative also matches if it is not closed, which keeps the scan linear. */
 const STRING_OR_COMMENT = /"(?:[^"\\]|\\.)*"?|(?:\/\/|#)[^\n]*|\/\*(?:[^*]|\*(?!\/))*(?:\*\/)?/g;

@@ -1,7 +1,7 @@
 /** Reads `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`. Upper case takes precedence, as in Docker and restic. */
 import ipaddr from 'ipaddr.js';
-import { attempt } from './attempt.js';
-import { AgentError } from './error.js';
+import { attempt } from './attempt.ts';
+import { AgentError } from './error.ts';
 
 type Variables = Readonly<Record<string, string | undefined>>;
 

@@ -1,4 +1,4 @@
-import { assert } from './assert.js';
+import { assert } from './assert.ts';
 
 export const TAR_BLOCK_BYTES = 512;
 const NAME_BYTES_MAX = 100;

@@ -1,4 +1,4 @@
-import { attempt } from './attempt.js';
+import { attempt } from './attempt.ts';
 
 /** Text of a file that a person wrote, or the reason why it cannot be decoded. */
 export type DecodedText =

@@ -1,15 +1,15 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { errorMessage } from '../base/error.js';
-import { quoteWords } from '../base/shell-words.js';
-import { type Credential, hasExpired, type IssuedCredential } from '../model/access.js';
-import { type AuthorizedKey, fingerprintOf, formatAuthorizedKey } from './authorized-keys.js';
-import { parseAgentAddress, SOCKET_DEFAULT } from './client/address.js';
-import { refusalStatus } from './client/agent-client.js';
-import type { ShoalCommand } from './command-tree.js';
-import { readText } from './compose/read-text.js';
-import { forEachArgument } from './each.js';
-import { refusedWith, unfinished, usage } from './error.js';
+import { errorMessage } from '../base/error.ts';
+import { quoteWords } from '../base/shell-words.ts';
+import { type Credential, hasExpired, type IssuedCredential } from '../model/access.ts';
+import { type AuthorizedKey, fingerprintOf, formatAuthorizedKey } from './authorized-keys.ts';
+import { parseAgentAddress, SOCKET_DEFAULT } from './client/address.ts';
+import { refusalStatus } from './client/agent-client.ts';
+import type { ShoalCommand } from './command-tree.ts';
+import { readText } from './compose/read-text.ts';
+import { forEachArgument } from './each.ts';
+import { refusedWith, unfinished, usage } from './error.ts';
 import {
   addOptions,
   createAgentClient,
@@ -17,10 +17,10 @@ import {
   parseDaysFlag,
   repeatable,
   type SocketFlags,
-} from './flags.js';
-import { shortId } from './format/units.js';
-import { formatTable, printJson } from './output.js';
-import { parseSshPublicKeys, type SshPublicKey } from './ssh-public-keys.js';
+} from './flags.ts';
+import { shortId } from './format/units.ts';
+import { formatTable, printJson } from './output.ts';
+import { parseSshPublicKeys, type SshPublicKey } from './ssh-public-keys.ts';
 
 const ROLE_FLAG = ['--role <role>', 'viewer, deployer or admin'] as const;
 const COMMON_FLAGS = [
@@ -73,7 +73,7 @@ function readPublicKeys(file: string): SshPublicKey[] {
 }
 
 const openSshKeys = async (flags: SocketFlags) =>
-  (await import('../tools/setup/key-hosts.js')).openSshKeys(createAgentClient(flags));
+  (await import('../setup/key-hosts.ts')).openSshKeys(createAgentClient(flags));
 
 async function addSshKeys(file: string, flags: SshKeyFlags): Promise<void> {
   const keys: AuthorizedKey[] = [];

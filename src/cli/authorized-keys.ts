@@ -1,7 +1,7 @@
 /** Shoal's lines in `authorized_keys`. A line counts as Shoal's only if it is exactly what `formatAuthorizedKey` returns. */
 import { createHash } from 'node:crypto';
-import { quoteWords } from '../base/shell-words.js';
-import { type Credential, SSH_KEY_VARIABLE } from '../model/access.js';
+import { quoteWords } from '../base/shell-words.ts';
+import { type Credential, SSH_KEY_VARIABLE } from '../model/access.ts';
 
 export type AuthorizedKey = Pick<Credential, 'id' | 'name' | 'hasShell'> & {
   readonly publicKey: string;

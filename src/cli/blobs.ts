@@ -1,25 +1,25 @@
-import { compareNames } from '../base/compare-names.js';
-import { printable } from '../base/printable.js';
-import { readReason } from '../model/task-reasons.js';
-import type { BlobCollection } from './client/docker-json.js';
-import { query, SwarmApi } from './client/swarm-api.js';
-import type { ShoalCommand } from './command-tree.js';
-import { inputName, readBytes } from './compose/read-text.js';
-import { removeEach } from './each.js';
-import { CliError, specError, usage } from './error.js';
-import { collect, createAgentClient, mappingOf, type SocketFlags } from './flags.js';
-import { parseFilterFlags } from './format/filters.js';
-import { blobType } from './format/go-types.js';
+import { compareNames } from '../base/compare-names.ts';
+import { printable } from '../base/printable.ts';
+import { readReason } from '../model/task-reasons.ts';
+import type { BlobCollection } from './client/docker-json.ts';
+import { query, SwarmApi } from './client/swarm-api.ts';
+import type { ShoalCommand } from './command-tree.ts';
+import { inputName, readBytes } from './compose/read-text.ts';
+import { removeEach } from './each.ts';
+import { CliError, specError, usage } from './error.ts';
+import { collect, createAgentClient, mappingOf, type SocketFlags } from './flags.ts';
+import { parseFilterFlags } from './format/filters.ts';
+import { blobType } from './format/go-types.ts';
 import {
   addInspectFlags,
   type InspectFlags,
   PRETTY_FLAG,
   printInspected,
-} from './format/inspect.js';
-import { addListFlags, type ListFlags, printList } from './format/list.js';
-import { prettyBlob } from './format/pretty.js';
-import { viewBlobs } from './format/views.js';
-import { FILE_BYTES_MAX } from './stack/blobs.js';
+} from './format/inspect.ts';
+import { addListFlags, type ListFlags, printList } from './format/list.ts';
+import { prettyBlob } from './format/pretty.ts';
+import { viewBlobs } from './format/views.ts';
+import { FILE_BYTES_MAX } from './stack/blobs.ts';
 
 type CreateFlags = SocketFlags<never, 'driver' | 'templateDriver'> & { readonly label?: string[] };
 

@@ -1,8 +1,8 @@
-import { printable } from '../base/printable.js';
-import type { BlobCollection } from './client/docker-json.js';
-import { SwarmApi } from './client/swarm-api.js';
-import { CliError } from './error.js';
-import { createAgentClient, type SocketFlags } from './flags.js';
+import { printable } from '../base/printable.ts';
+import type { BlobCollection } from './client/docker-json.ts';
+import { SwarmApi } from './client/swarm-api.ts';
+import { CliError } from './error.ts';
+import { createAgentClient, type SocketFlags } from './flags.ts';
 
 /** Goes on with the other arguments if the agent refuses one, as docker does. It prints all refusals but the last, which it throws. */
 export async function forEachArgument(

@@ -1,8 +1,8 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { printable } from '../base/printable.js';
-import { type EncryptionRequest, listNames } from '../model/encryption.js';
-import type { AgentClient } from './client/agent-client.js';
-import { unfinished } from './error.js';
+import { printable } from '../base/printable.ts';
+import { type EncryptionRequest, listNames } from '../model/encryption.ts';
+import type { AgentClient } from './client/agent-client.ts';
+import { unfinished } from './error.ts';
 
 const PATH = '/shoal/v1/encryption';
 /** Longer than the default restart grace, after which a node without an agent counts as down. */

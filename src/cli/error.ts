@@ -1,4 +1,4 @@
-import { AgentError } from '../base/error.js';
+import { AgentError } from '../base/error.ts';
 
 export type SshFailure =
   'no-ssh' | 'unreachable' | 'unknown-key' | 'changed-key' | 'refused' | 'lost';

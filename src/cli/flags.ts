@@ -1,10 +1,10 @@
 import { isIP } from 'node:net';
 import type { Command } from 'commander';
-import { parseDurationMs } from '../base/duration.js';
-import { splitPair } from '../base/split-pair.js';
-import { chooseAddress } from './client/address.js';
-import { AgentClient } from './client/agent-client.js';
-import { usage } from './error.js';
+import { parseDurationMs } from '../base/duration.ts';
+import { splitPair } from '../base/split-pair.ts';
+import { chooseAddress } from './client/address.ts';
+import { AgentClient } from './client/agent-client.ts';
+import { usage } from './error.ts';
 
 export const REGISTRY_AUTH_FLAG = [
   '--with-registry-auth',

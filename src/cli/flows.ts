@@ -1,14 +1,14 @@
-import type { FlowsAnswer } from '../api/index.js';
-import { formatHostPort } from '../base/host-port.js';
-import { nearestWord } from '../base/nearest-word.js';
-import { printable } from '../base/printable.js';
-import { type SwarmFlowsFlags, showSwarmFlows } from '../features/policy/cli/flows.js';
-import type { AgentClient } from './client/agent-client.js';
-import type { ShoalCommand } from './command-tree.js';
-import { usage } from './error.js';
-import { checkLimit, createAgentClient, type SocketFlags } from './flags.js';
-import { formatTable, printJson } from './output.js';
-import { formatAge, formatBytes } from './terminal/units.js';
+import type { FlowsAnswer } from '../api/index.ts';
+import { formatHostPort } from '../base/host-port.ts';
+import { nearestWord } from '../base/nearest-word.ts';
+import { printable } from '../base/printable.ts';
+import { type SwarmFlowsFlags, showSwarmFlows } from '../features/policy/cli/flows.ts';
+import type { AgentClient } from './client/agent-client.ts';
+import type { ShoalCommand } from './command-tree.ts';
+import { usage } from './error.ts';
+import { checkLimit, createAgentClient, type SocketFlags } from './flags.ts';
+import { formatTable, printJson } from './output.ts';
+import { formatAge, formatBytes } from './terminal/units.ts';
 
 interface FlowsFlags extends SwarmFlowsFlags, SocketFlags<'open' | 'swarm'> {
   readonly limit: string;

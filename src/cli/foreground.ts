@@ -1,8 +1,8 @@
 import { type ChildProcess, type SpawnOptions, spawn } from 'node:child_process';
 import { constants } from 'node:os';
-import { errorCode } from '../base/error.js';
-import { statOf } from '../base/io/process-stat.js';
-import { CliError, toolFailed } from './error.js';
+import { errorCode } from '../base/error.ts';
+import { statOf } from '../base/io/process-stat.ts';
+import { CliError, toolFailed } from './error.ts';
 
 const FORWARDED = [
   'SIGINT',

@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import { resolveCommand } from './command-tree.js';
+import { resolveCommand } from './command-tree.ts';
 
 export const SUMMARY =
   "Cluster agent for bare-metal and edge hosts: Docker Swarm's commands and API on its own eBPF overlay network";

@@ -1,12 +1,12 @@
-import { nearestWord } from '../base/nearest-word.js';
-import { printable } from '../base/printable.js';
-import { describeActor, describeDetails, type HistoryItem } from '../model/history.js';
-import { readReason } from '../model/task-reasons.js';
-import type { AgentClient } from './client/agent-client.js';
-import type { ShoalCommand } from './command-tree.js';
-import { addOptions, checkLimit, createAgentClient, type FlagValues } from './flags.js';
-import { formatTable, printJson } from './output.js';
-import { describeTerminal, paint } from './terminal/lines.js';
+import { nearestWord } from '../base/nearest-word.ts';
+import { printable } from '../base/printable.ts';
+import { describeActor, describeDetails, type HistoryItem } from '../model/history.ts';
+import { readReason } from '../model/task-reasons.ts';
+import type { AgentClient } from './client/agent-client.ts';
+import type { ShoalCommand } from './command-tree.ts';
+import { addOptions, checkLimit, createAgentClient, type FlagValues } from './flags.ts';
+import { formatTable, printJson } from './output.ts';
+import { describeTerminal, paint } from './terminal/lines.ts';
 
 const HISTORY_FLAGS = [
   ['--limit <n>', 'maximum number of changes, up to 10000', '100'],

@@ -1,8 +1,8 @@
-import type { HostAnswer } from '../api/index.js';
-import type { ShoalCommand } from './command-tree.js';
-import { EXIT_FAILURE, EXIT_OK } from './error.js';
-import { createAgentClient, type SocketFlags } from './flags.js';
-import { formatTable, printJson } from './output.js';
+import type { HostAnswer } from '../api/index.ts';
+import type { ShoalCommand } from './command-tree.ts';
+import { EXIT_FAILURE, EXIT_OK } from './error.ts';
+import { createAgentClient, type SocketFlags } from './flags.ts';
+import { formatTable, printJson } from './output.ts';
 
 type HostFlags = SocketFlags<'all' | 'json'>;
 

@@ -9,7 +9,7 @@ import {
   symlinkSync,
 } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { attempt } from '../base/attempt.js';
+import { attempt } from '../base/attempt.ts';
 
 /** If the command is a link into one of the releases that `node add` has unpacked, points it at the release in `root`. */
 export function relinkCommand(

@@ -1,17 +1,17 @@
 import { spawnSync } from 'node:child_process';
 import { cpSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import type { NodeFeature } from '../agent/swarm/node-feature.js';
-import { attempt } from '../base/attempt.js';
-import { errorMessage } from '../base/error.js';
-import { packageRoot } from '../base/io/package-root.js';
-import { SERVICE_RUN_DIR } from '../base/io/run-directory.js';
-import { findInstallMark } from '../model/older-texts.js';
-import type { ShoalCommand } from './command-tree.js';
-import { installCompletion, uninstallCompletion } from './completion/scripts.js';
-import { toolFailed } from './error.js';
-import { addOptions, type FlagValues } from './flags.js';
-import { relinkCommand, removeDefaultConfig, removeEmptyTree } from './install-files.js';
+import type { NodeFeature } from '../agent/swarm/node-feature.ts';
+import { attempt } from '../base/attempt.ts';
+import { errorMessage } from '../base/error.ts';
+import { packageRoot } from '../base/io/package-root.ts';
+import { SERVICE_RUN_DIR } from '../base/io/run-directory.ts';
+import { findInstallMark } from '../model/older-texts.ts';
+import type { ShoalCommand } from './command-tree.ts';
+import { installCompletion, uninstallCompletion } from './completion/scripts.ts';
+import { toolFailed } from './error.ts';
+import { addOptions, type FlagValues } from './flags.ts';
+import { relinkCommand, removeDefaultConfig, removeEmptyTree } from './install-files.ts';
 
 const UNIT = 'shoal.service';
 const UNITS = [UNIT, 'shoal-shutdown.service'];
@@ -55,7 +55,7 @@ async function install(): Promise<void> {
   const foreign = UNITS.find((unit) => existsSync(unitFile(unit)) && !isUnitOurs(unit));
   if (foreign !== undefined)
     throw failed(`${unitFile(foreign)} was not written by this command: move it away first`);
-  const { CONFIG_FILE_DEFAULT, loadConfig } = await import('../agent/host/config.js');
+  const { CONFIG_FILE_DEFAULT, loadConfig } = await import('../agent/host/config.ts');
   // Check the configuration before a running agent is restarted.
   const { socket } = loadConfig({});
   const root = packageRoot();
@@ -66,7 +66,7 @@ async function install(): Promise<void> {
   withWarning(installCompletion);
   systemctl('enable', UNIT);
   systemctl('restart', UNIT);
-  const { STATE_FILE, StateFile } = await import('../agent/host/state-file.js');
+  const { STATE_FILE, StateFile } = await import('../agent/host/state-file.ts');
   const { dataDir } = await locate({});
   const isMember = attempt(() => new StateFile(join(dataDir, STATE_FILE)).swarm) !== undefined;
   console.log(
@@ -86,8 +86,8 @@ export function unitText(root: string, node: string, name = UNIT): string {
 
 async function uninstall(flags: AgentFlags, features: readonly NodeFeature[]): Promise<void> {
   const config = await locate(flags);
-  const { lockHolder } = await import('../agent/host/data-dir.js');
-  const { cleanUpHost, endFaults, removeImages } = await import('../agent/cleanup.js');
+  const { lockHolder } = await import('../agent/host/data-dir.ts');
+  const { cleanUpHost, endFaults, removeImages } = await import('../agent/cleanup.ts');
   // The flags may name another agent than that of the service.
   const isService = () =>
     (flags.config ?? flags.dataDir) === undefined ||
@@ -113,8 +113,8 @@ async function uninstall(flags: AgentFlags, features: readonly NodeFeature[]): P
 }
 
 async function removeServiceFiles(ownsConfig: boolean): Promise<void> {
-  const { CONFIG_FILE_DEFAULT } = await import('../agent/host/config.js');
-  const { forgetLocations } = await import('../agent/host/locations.js');
+  const { CONFIG_FILE_DEFAULT } = await import('../agent/host/config.ts');
+  const { forgetLocations } = await import('../agent/host/locations.ts');
   if (ownsConfig)
     removeDefaultConfig(CONFIG_FILE_DEFAULT, join(packageRoot(), 'packaging/agent.json'));
   forgetLocations();
@@ -146,12 +146,12 @@ function withWarning(changeCompletion: () => void): void {
 
 async function shutdown(flags: AgentFlags): Promise<void> {
   const config = await locate(flags);
-  await (await import('../agent/cleanup.js')).shutDownHost(config);
+  await (await import('../agent/cleanup.ts')).shutDownHost(config);
 }
 
 async function locate({ config, dataDir, socket, engineSocket }: AgentFlags) {
   requireRoot();
-  const { locateAgent } = await import('../agent/host/locations.js');
+  const { locateAgent } = await import('../agent/host/locations.ts');
   return locateAgent({ config, 'data-dir': dataDir, socket, 'engine-socket': engineSocket });
 }
 

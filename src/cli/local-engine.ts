@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import * as z from 'zod';
-import { parseJson } from '../base/json.js';
-import { type CliError, toolFailed } from './error.js';
+import { parseJson } from '../base/json.ts';
+import { type CliError, toolFailed } from './error.ts';
 
 /** An engine that takes longer to tell its version counts as absent. */
 const PROBE_MS_MAX = 20_000;

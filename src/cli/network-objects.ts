@@ -1,18 +1,18 @@
-import { compareNames } from '../base/compare-names.js';
-import { isInSubnet } from '../base/ip-address.js';
-import { printable } from '../base/printable.js';
-import { ignoreNotFound } from './client/agent-client.js';
-import { query, SwarmApi } from './client/swarm-api.js';
-import type { ShoalCommand } from './command-tree.js';
-import { forEachArgument } from './each.js';
-import { usage } from './error.js';
-import { addOptions, createAgentClient, type FlagValues, mappingOf, repeatable } from './flags.js';
-import { FilterOption, parseFilterFlags } from './format/filters.js';
-import { networkType } from './format/go-types.js';
-import { addInspectFlags, type InspectFlags, printInspected } from './format/inspect.js';
-import { addListFlags, type ListFlags, printList } from './format/list.js';
-import { viewNetworks } from './format/views.js';
-import { askUser } from './prompt.js';
+import { compareNames } from '../base/compare-names.ts';
+import { isInSubnet } from '../base/ip-address.ts';
+import { printable } from '../base/printable.ts';
+import { ignoreNotFound } from './client/agent-client.ts';
+import { query, SwarmApi } from './client/swarm-api.ts';
+import type { ShoalCommand } from './command-tree.ts';
+import { forEachArgument } from './each.ts';
+import { usage } from './error.ts';
+import { addOptions, createAgentClient, type FlagValues, mappingOf, repeatable } from './flags.ts';
+import { FilterOption, parseFilterFlags } from './format/filters.ts';
+import { networkType } from './format/go-types.ts';
+import { addInspectFlags, type InspectFlags, printInspected } from './format/inspect.ts';
+import { addListFlags, type ListFlags, printList } from './format/list.ts';
+import { viewNetworks } from './format/views.ts';
+import { askUser } from './prompt.ts';
 
 const NETWORK_FLAGS = [
   ['-d, --driver <name>', 'network driver', 'overlay'],

@@ -1,7 +1,7 @@
 import { resolve } from 'node:path';
-import type { AttachTarget, DetachRequest, LocalAttachment } from '../api/index.js';
-import type { ShoalCommand } from './command-tree.js';
-import { usage } from './error.js';
+import type { AttachTarget, DetachRequest, LocalAttachment } from '../api/index.ts';
+import type { ShoalCommand } from './command-tree.ts';
+import { usage } from './error.ts';
 import {
   addOptions,
   checkIp,
@@ -9,9 +9,9 @@ import {
   createAgentClient,
   type FlagValues,
   repeatable,
-} from './flags.js';
-import { addNetworkObjectCommands } from './network-objects.js';
-import { formatTable, printJson } from './output.js';
+} from './flags.ts';
+import { addNetworkObjectCommands } from './network-objects.ts';
+import { formatTable, printJson } from './output.ts';
 
 const IFNAME_PATTERN = /^[^\s/:]{1,15}$/;
 

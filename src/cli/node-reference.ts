@@ -1,5 +1,5 @@
-import { suggestName } from './client/advice.js';
-import { usage } from './error.js';
+import { suggestName } from './client/advice.ts';
+import { usage } from './error.ts';
 
 /**
  * @param reference A host name, an id or its start.

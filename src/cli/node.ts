@@ -1,32 +1,32 @@
-import { compareNames } from '../base/compare-names.js';
-import { addExposureCommand, formatExposure, readExposure } from '../features/exposure/cli.js';
-import { addSetupCommands } from '../tools/setup/command.js';
-import { parseAgentAddress } from './client/address.js';
-import type { AgentClient } from './client/agent-client.js';
-import type { NodeJson } from './client/docker-json.js';
-import { query, SwarmApi } from './client/swarm-api.js';
-import type { ShoalCommand } from './command-tree.js';
-import { forEachArgument } from './each.js';
-import { ignoreCliError, usage } from './error.js';
+import { compareNames } from '../base/compare-names.ts';
+import { addExposureCommand, formatExposure, readExposure } from '../features/exposure/cli.ts';
+import { addSetupCommands } from '../setup/command.ts';
+import { parseAgentAddress } from './client/address.ts';
+import type { AgentClient } from './client/agent-client.ts';
+import type { NodeJson } from './client/docker-json.ts';
+import { query, SwarmApi } from './client/swarm-api.ts';
+import type { ShoalCommand } from './command-tree.ts';
+import { forEachArgument } from './each.ts';
+import { ignoreCliError, usage } from './error.ts';
 import {
   createAgentClient,
   LABEL_ADD_FLAG,
   LABEL_RM_FLAG,
   labelsAfter,
   type SocketFlags,
-} from './flags.js';
-import { parseFilterFlags } from './format/filters.js';
-import { nodeType } from './format/go-types.js';
+} from './flags.ts';
+import { parseFilterFlags } from './format/filters.ts';
+import { nodeType } from './format/go-types.ts';
 import {
   addInspectFlags,
   type InspectFlags,
   PRETTY_FLAG,
   printInspected,
-} from './format/inspect.js';
-import { addListFlags, type ListFlags, printList } from './format/list.js';
-import { prettyNode } from './format/pretty.js';
-import { addTaskListFlags, printTasks, taskFilters } from './format/swarm-lists.js';
-import { viewNodes } from './format/views.js';
+} from './format/inspect.ts';
+import { addListFlags, type ListFlags, printList } from './format/list.ts';
+import { prettyNode } from './format/pretty.ts';
+import { addTaskListFlags, printTasks, taskFilters } from './format/swarm-lists.ts';
+import { viewNodes } from './format/views.ts';
 
 const TWO_MANAGERS =
   "warning: two managers tolerate no failure, because every change needs both: add a third with 'shoal node promote', or keep only one";
@@ -118,7 +118,7 @@ async function hasSshKeys(client: AgentClient): Promise<boolean> {
 /** Only a client that already reaches the swarm by ssh logs in to other hosts unasked. The promotion stands either way. */
 async function installKeys(client: AgentClient, nodeIds: readonly string[]): Promise<void> {
   if (parseAgentAddress(client.socketPath, process.env).kind === 'ssh') {
-    const { openSshKeys } = await import('../tools/setup/key-hosts.js');
+    const { openSshKeys } = await import('../setup/key-hosts.ts');
     const keys = await openSshKeys(client).catch(ignoreCliError);
     if (await keys?.install({ nodeIds })) return;
   }

@@ -1,9 +1,9 @@
 // Helpers for commands that write a file named by the user, where `-` is standard output.
 import { accessSync, constants, fstatSync, statSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { attempt } from '../base/attempt.js';
-import { unfinished, usage } from './error.js';
-import { isReaderGone, write } from './standard-streams.js';
+import { attempt } from '../base/attempt.ts';
+import { unfinished, usage } from './error.ts';
+import { isReaderGone, write } from './standard-streams.ts';
 
 /** Throws a usage error unless `path` can be written. */
 export function checkWritable(path: string): void {

@@ -1,5 +1,5 @@
-import { printable, printableJson } from '../base/printable.js';
-import { fitTable, isWithin, measureTerminal } from './terminal/table.js';
+import { printable, printableJson } from '../base/printable.ts';
+import { fitTable, isWithin, measureTerminal } from './terminal/table.ts';
 
 /**
  * A table in docker's format: columns padded to their widest cell. One that is too wide is rearranged.

@@ -2,8 +2,8 @@
 // `acceptsDash`, so a new path argument can never create or read a file named `-` by accident.
 import { isatty } from 'node:tty';
 import type { Argument, Command, Option } from 'commander';
-import type { DashMeaning, ShoalCommand } from './command-tree.js';
-import { usage } from './error.js';
+import type { DashMeaning, ShoalCommand } from './command-tree.ts';
+import { usage } from './error.ts';
 
 /** A positional argument or a flag. */
 export type CommandParameter = Argument | Option;

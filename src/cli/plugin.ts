@@ -1,8 +1,8 @@
 import { chmodSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { BUILD_INFO } from '../base/io/build-info.js';
-import { dockerFolder } from './client/docker-context.js';
-import type { ShoalCommand } from './command-tree.js';
+import { BUILD_INFO } from '../base/io/build-info.ts';
+import { dockerFolder } from './client/docker-context.ts';
+import type { ShoalCommand } from './command-tree.ts';
 
 /** Argument with which the docker CLI queries a plugin. */
 const METADATA_COMMAND = 'docker-cli-plugin-metadata';

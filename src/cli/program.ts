@@ -1,18 +1,18 @@
 import { CommanderError } from 'commander';
-import { AssertionFailed } from '../base/assert.js';
-import { AgentError } from '../base/error.js';
-import { BUILD_INFO } from '../base/io/build-info.js';
-import { printable } from '../base/printable.js';
-import { SUPPORTED_LEVEL } from '../model/feature-level.js';
-import { ShoalCommand } from './command-tree.js';
-import { EXIT_BUG, EXIT_FAILURE, EXIT_OK, exitCodeOf, explainSystemError, usage } from './error.js';
-import { arrangeHelp, expandHelp, SUMMARY } from './help.js';
-import { checkPathArguments } from './path-arguments.js';
-import { pluginArguments } from './plugin.js';
-import { addHostFlags, takeHostFlags } from './remote/host-flags.js';
-import { checkPlace, followRoles } from './remote/places.js';
-import { exitAfterOutput, watchStandardStreams } from './standard-streams.js';
-import { checkCommand, explainUsage, unknownWord } from './usage-error.js';
+import { AssertionFailed } from '../base/assert.ts';
+import { AgentError } from '../base/error.ts';
+import { BUILD_INFO } from '../base/io/build-info.ts';
+import { printable } from '../base/printable.ts';
+import { SUPPORTED_LEVEL } from '../model/feature-level.ts';
+import { ShoalCommand } from './command-tree.ts';
+import { EXIT_BUG, EXIT_FAILURE, EXIT_OK, exitCodeOf, explainSystemError, usage } from './error.ts';
+import { arrangeHelp, expandHelp, SUMMARY } from './help.ts';
+import { checkPathArguments } from './path-arguments.ts';
+import { pluginArguments } from './plugin.ts';
+import { addHostFlags, takeHostFlags } from './remote/host-flags.ts';
+import { checkPlace, followRoles } from './remote/places.ts';
+import { exitAfterOutput, watchStandardStreams } from './standard-streams.ts';
+import { checkCommand, explainUsage, unknownWord } from './usage-error.ts';
 
 /** Declares the commands that `argv` needs; all of them if it is empty. */
 type AddCommands = (program: ShoalCommand, argv: readonly string[]) => Promise<void>;
@@ -67,7 +67,7 @@ export async function runCommands(line: readonly string[], add: AddCommands): Pr
 }
 
 async function printCompletions(args: readonly string[], add: AddCommands): Promise<number> {
-  const { complete } = await import('./completion/complete.js');
+  const { complete } = await import('./completion/complete.ts');
   const needsAgent = args.some((text) => text.includes('agent'));
   const program = await buildProgram(needsAgent ? ['help', 'agent'] : [], add);
   console.log((await complete(program, args)).join('\n'));

@@ -1,8 +1,8 @@
-import type { RecoveryReport } from '../agent/swarm/recovery-report.js';
-import type { ShoalCommand } from './command-tree.js';
-import { refusedWith } from './error.js';
-import { createAgentClient, type SocketFlags } from './flags.js';
-import { formatTable, printJson } from './output.js';
+import type { RecoveryReport } from '../agent/swarm/recovery-report.ts';
+import type { ShoalCommand } from './command-tree.ts';
+import { refusedWith } from './error.ts';
+import { createAgentClient, type SocketFlags } from './flags.ts';
+import { formatTable, printJson } from './output.ts';
 
 /** Recovery restarts the manager before it answers. */
 const TIMEOUT_MS = 120_000;

@@ -1,13 +1,13 @@
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import * as z from 'zod';
-import { parseJson } from '../base/json.js';
-import { isHostImage } from '../model/host-image.js';
-import { familiarImageName } from '../model/image-name.js';
-import { dockerFolder } from './client/docker-context.js';
-import type { Warn } from './compose/interpolate.js';
-import { readText } from './compose/read-text.js';
-import { specError, toolFailed } from './error.js';
+import { parseJson } from '../base/json.ts';
+import { isHostImage } from '../model/host-image.ts';
+import { familiarImageName } from '../model/image-name.ts';
+import { dockerFolder } from './client/docker-context.ts';
+import type { Warn } from './compose/interpolate.ts';
+import { readText } from './compose/read-text.ts';
+import { specError, toolFailed } from './error.ts';
 
 /** Key of Docker Hub in the docker CLI's configuration. */
 const HUB = 'https://index.docker.io/v1/';

@@ -1,6 +1,6 @@
-import type { ShoalCommand } from './command-tree.js';
-import { EXIT_FAILURE, EXIT_OK } from './error.js';
-import { createAgentClient } from './flags.js';
+import type { ShoalCommand } from './command-tree.ts';
+import { EXIT_FAILURE, EXIT_OK } from './error.ts';
+import { createAgentClient } from './flags.ts';
 
 export function addReloadCommand(program: ShoalCommand): void {
   program

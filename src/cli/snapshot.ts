@@ -10,18 +10,18 @@ import {
 } from 'node:fs';
 import { resolve } from 'node:path';
 import { Readable, Writable } from 'node:stream';
-import { errorCode } from '../base/error.js';
-import { printableLines } from '../base/printable.js';
-import type { describeSnapshot } from '../control/index.js';
-import { ROTATION_ADVICE, SNAPSHOT_FILE_BYTES_MAX } from '../model/snapshot-file.js';
-import { isOnThisHost } from './client/address.js';
-import type { AgentClient } from './client/agent-client.js';
-import type { ShoalCommand } from './command-tree.js';
-import { inputName, readBytes } from './compose/read-text.js';
-import { CliError, specError, usage } from './error.js';
-import { createAgentClient, type SocketFlags } from './flags.js';
-import { formatTable, printJson } from './output.js';
-import { checkReplaceable, pipeArchive, printBeside } from './output-file.js';
+import { errorCode } from '../base/error.ts';
+import { printableLines } from '../base/printable.ts';
+import type { describeSnapshot } from '../control/index.ts';
+import { ROTATION_ADVICE, SNAPSHOT_FILE_BYTES_MAX } from '../model/snapshot-file.ts';
+import { isOnThisHost } from './client/address.ts';
+import type { AgentClient } from './client/agent-client.ts';
+import type { ShoalCommand } from './command-tree.ts';
+import { inputName, readBytes } from './compose/read-text.ts';
+import { CliError, specError, usage } from './error.ts';
+import { createAgentClient, type SocketFlags } from './flags.ts';
+import { formatTable, printJson } from './output.ts';
+import { checkReplaceable, pipeArchive, printBeside } from './output-file.ts';
 
 /** A restore restarts the manager before it answers. */
 const TIMEOUT_MS = 120_000;
@@ -97,7 +97,7 @@ async function openSnapshot(
   { passwordFile }: SnapshotFlags,
 ): Promise<SnapshotSource> {
   if (passwordFile !== undefined) {
-    const { readEncryptedSnapshot } = await import('../features/backup/cli/snapshot.js');
+    const { readEncryptedSnapshot } = await import('../features/backup/cli/snapshot.ts');
     return readEncryptedSnapshot(file, passwordFile);
   }
   if (file !== '-') {
@@ -154,7 +154,7 @@ export function formatSnapshot(snapshot: SnapshotInfo): string {
 
 /** After a disaster there may be no agent yet. */
 async function inspectHere(source: SnapshotSource): Promise<SnapshotInfo> {
-  const { describeSnapshot, parseSnapshotFile } = await import('../control/index.js');
+  const { describeSnapshot, parseSnapshotFile } = await import('../control/index.ts');
   const bytes =
     typeof source === 'string' ? readBytes(source, SNAPSHOT_FILE_BYTES_MAX, false) : source;
   return describeSnapshot(parseSnapshotFile(bytes));

@@ -1,5 +1,5 @@
-import { errorCode } from '../base/error.js';
-import { EXIT_FAILURE, EXIT_OK } from './error.js';
+import { errorCode } from '../base/error.ts';
+import { EXIT_FAILURE, EXIT_OK } from './error.ts';
 
 /** The first failed write of standard output, unless its reader has exited. */
 let failure: Error | undefined;

@@ -1,12 +1,12 @@
-import { printableLines } from '../base/printable.js';
-import type { AgentClient } from './client/agent-client.js';
-import type { Json, SwarmJson } from './client/docker-json.js';
-import type { ShoalCommand } from './command-tree.js';
-import { readText } from './compose/read-text.js';
-import { parseDuration } from './compose/units.js';
-import { usage } from './error.js';
-import { addOptions, createAgentClient, type FlagValues, flagOfKey } from './flags.js';
-import { poll, waitingFor } from './stack/wait.js';
+import { printableLines } from '../base/printable.ts';
+import type { AgentClient } from './client/agent-client.ts';
+import type { Json, SwarmJson } from './client/docker-json.ts';
+import type { ShoalCommand } from './command-tree.ts';
+import { readText } from './compose/read-text.ts';
+import { parseDuration } from './compose/units.ts';
+import { usage } from './error.ts';
+import { addOptions, createAgentClient, type FlagValues, flagOfKey } from './flags.ts';
+import { poll, waitingFor } from './stack/wait.ts';
 
 const PEM_BYTES_MAX = 1 << 20;
 const ROTATION_MS_MAX = 300_000;

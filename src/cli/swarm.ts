@@ -1,9 +1,9 @@
-import { deriveUntrustedToken } from '../model/io/untrusted-token.js';
-import { addClassicCommands, isDiscovery, joinGroup, leaveGroup } from '../tools/classic/cli.js';
-import type { AgentClient } from './client/agent-client.js';
-import type { ShoalCommand } from './command-tree.js';
-import { changeEncryption } from './encryption.js';
-import { specError, usage } from './error.js';
+import { addClassicCommands, isDiscovery, joinGroup, leaveGroup } from '../features/classic/cli.ts';
+import { deriveUntrustedToken } from '../model/io/untrusted-token.ts';
+import type { AgentClient } from './client/agent-client.ts';
+import type { ShoalCommand } from './command-tree.ts';
+import { changeEncryption } from './encryption.ts';
+import { specError, usage } from './error.ts';
 import {
   addOptions,
   createAgentClient,
@@ -14,15 +14,15 @@ import {
   parseNumberFlag,
   repeatable,
   type SocketFlags,
-} from './flags.js';
-import { askUser } from './prompt.js';
+} from './flags.ts';
+import { askUser } from './prompt.ts';
 import {
   addCaCommand,
   changeSwarm,
   hasSettings,
   SETTING_FLAGS,
   withSettings,
-} from './swarm-settings.js';
+} from './swarm-settings.ts';
 
 const CONTROL_PORT = 2377;
 

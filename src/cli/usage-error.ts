@@ -1,7 +1,7 @@
 import type { Command, CommanderError } from 'commander';
-import { isSlipOf, nearestWord } from '../base/nearest-word.js';
-import { findSubcommand, namesOf, pathOf, resolveCommand } from './command-tree.js';
-import { usage } from './error.js';
+import { isSlipOf, nearestWord } from '../base/nearest-word.ts';
+import { findSubcommand, namesOf, pathOf, resolveCommand } from './command-tree.ts';
+import { usage } from './error.ts';
 
 /** Docker and its relatives have these commands, and Shoal has another word for them. */
 const SYNONYMS = new Map([

@@ -3,14 +3,14 @@
  * `ManagerSession` with one of them.
  */
 
-export type { Logger } from '../base/logger.js';
-export type { ClusterFacts, NodeEntry } from './dispatch/index.js';
+export type { Logger } from '../base/logger.ts';
+export type { ClusterFacts, NodeEntry } from './dispatch/index.ts';
 export {
   findOtherAgent,
   savedDataPathPort,
   savedKeptVolumes,
   savedTasks,
-} from './dispatch/index.js';
+} from './dispatch/index.ts';
 export {
   authenticateManager,
   identityPath,
@@ -20,26 +20,26 @@ export {
   type NodeIdentity,
   publicKeyOfPeer,
   saveIdentity,
-} from './identity/index.js';
-export { foldersSetAside, forgetSwarm, hasStore, setStoreAside } from './manager/forget.js';
-export { digestEndpoint } from './manager/grant-issuer.js';
-export { Manager } from './manager/manager.js';
-export * from './manager/manager-disk.js';
-export type { ManagerHooks } from './manager/manager-feature.js';
+} from './identity/index.ts';
+export { foldersSetAside, forgetSwarm, hasStore, setStoreAside } from './manager/forget.ts';
+export { digestEndpoint } from './manager/grant-issuer.ts';
+export { Manager } from './manager/manager.ts';
+export * from './manager/manager-disk.ts';
+export type { ManagerHooks } from './manager/manager-feature.ts';
 export type {
   ManagerFeature,
   ManagerOptions,
   ManagerParts,
   OwnClock,
   RaftReport,
-} from './manager/manager-group.js';
-export * from './manager/manager-open.js';
-export { ManagerSearch } from './manager/manager-search.js';
-export { type Assignments, ManagerSession } from './manager/manager-session.js';
-export * from './manager/recovery.js';
-export { KeyStore, RaftStorageError } from './raft/index.js';
-export type { StoreChange } from './store/index.js';
-export { blocksOfNode, serverBlocks, subnetConflict } from './store/index.js';
-export type { AssignedCertificate } from './wire/certificate-model.js';
-export type { ControlAddress, NodeRegistration } from './wire/model.js';
-export { CLIENT_NAME, RESTRICTED_NAME } from './wire/protocol.js';
+} from './manager/manager-group.ts';
+export * from './manager/manager-open.ts';
+export { ManagerSearch } from './manager/manager-search.ts';
+export { type Assignments, ManagerSession } from './manager/manager-session.ts';
+export * from './manager/recovery.ts';
+export { KeyStore, RaftStorageError } from './raft/index.ts';
+export type { StoreChange } from './store/index.ts';
+export { blocksOfNode, serverBlocks, subnetConflict } from './store/index.ts';
+export type { AssignedCertificate } from './wire/certificate-model.ts';
+export type { ControlAddress, NodeRegistration } from './wire/model.ts';
+export { CLIENT_NAME, RESTRICTED_NAME } from './wire/protocol.ts';

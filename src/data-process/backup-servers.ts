@@ -1,10 +1,10 @@
 /** Finds the name servers that work while a node is on a backup uplink (ADR 107). */
 import { createSocket } from 'node:dgram';
 import { isIPv6, Socket } from 'node:net';
-import { attempt } from '../base/attempt.js';
-import { bindUdp } from '../base/io/bind-udp.js';
-import { readOrEmpty } from '../base/io/read-or-empty.js';
-import { type BackupExit, DEFAULT_PREFIX_MAX, isOffInternet } from '../dataplane/host/index.js';
+import { attempt } from '../base/attempt.ts';
+import { bindUdp } from '../base/io/bind-udp.ts';
+import { readOrEmpty } from '../base/io/read-or-empty.ts';
+import { type BackupExit, DEFAULT_PREFIX_MAX, isOffInternet } from '../dataplane/host/index.ts';
 import {
   isLocalAddress,
   matchRoute,
@@ -12,8 +12,8 @@ import {
   openTcpSocketAs,
   openUdpSocketAs,
   queryLink,
-} from '../dataplane/io/index.js';
-import { isResponding, parseUpstreams, type ServerGroup } from '../dataplane/names/index.js';
+} from '../dataplane/io/index.ts';
+import { isResponding, parseUpstreams, type ServerGroup } from '../dataplane/names/index.ts';
 
 /** These list the servers of all links, including a modem's, where /etc/resolv.conf has only a local cache. */
 const LINK_FILES = [

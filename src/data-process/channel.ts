@@ -1,7 +1,7 @@
 import type { Duplex } from 'node:stream';
-import { errorMessage } from '../base/error.js';
-import { FRAME_HEADER_BYTES, FrameDecoder } from '../base/frames.js';
-import { decodeError, type ErrorFields, encodeError } from './errors.js';
+import { errorMessage } from '../base/error.ts';
+import { FRAME_HEADER_BYTES, FrameDecoder } from '../base/frames.ts';
+import { decodeError, type ErrorFields, encodeError } from './errors.ts';
 
 /** Holds all rows of the largest swarm. */
 const FRAME_BYTES_MAX = 256 << 20;

@@ -4,17 +4,17 @@ import { connect } from 'node:net';
 import { getPriority } from 'node:os';
 import { resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { errorMessage } from '../base/error.js';
-import { FULL_VERSION } from '../base/io/build-info.js';
-import { MEMORY_ENVIRONMENT } from '../base/io/memory-settings.js';
-import { builtProgram } from '../base/io/package-root.js';
-import type { Logger } from '../base/logger.js';
-import type { PathReport } from '../dataplane/paths/index.js';
-import { endedCounters } from '../dataplane/services/index.js';
-import { ProcessChannel } from './channel.js';
-import { isRefusal } from './errors.js';
-import { identifyNamespace } from './namespaces.js';
-import { AGENT_NICE_VARIABLE } from './priority.js';
+import { errorMessage } from '../base/error.ts';
+import { FULL_VERSION } from '../base/io/build-info.ts';
+import { MEMORY_ENVIRONMENT } from '../base/io/memory-settings.ts';
+import { builtProgram } from '../base/io/package-root.ts';
+import type { Logger } from '../base/logger.ts';
+import type { PathReport } from '../dataplane/paths/index.ts';
+import { endedCounters } from '../dataplane/services/index.ts';
+import { ProcessChannel } from './channel.ts';
+import { isRefusal } from './errors.ts';
+import { identifyNamespace } from './namespaces.ts';
+import { AGENT_NICE_VARIABLE } from './priority.ts';
 import {
   endProxies,
   endProxy,
@@ -26,7 +26,7 @@ import {
   proxyProcess,
   socketStem,
   spawnProxy,
-} from './processes.js';
+} from './processes.ts';
 import type {
   AgentCalls,
   DataSettings,
@@ -37,7 +37,7 @@ import type {
   ProcessCalls,
   ProcessSettings,
   ProcessStats,
-} from './protocol.js';
+} from './protocol.ts';
 import {
   type DataRowChange,
   INHERITED_FORMATS,
@@ -45,8 +45,8 @@ import {
   Rows,
   type RowTable,
   type RowTypes,
-} from './rows.js';
-import { placeDataProcesses } from './systemd/placement.js';
+} from './rows.ts';
+import { placeDataProcesses } from './systemd/placement.ts';
 
 const START_MS_MAX = 30_000;
 const START_POLL_MS = 10;

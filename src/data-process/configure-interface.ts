@@ -1,7 +1,7 @@
-import { INGRESS_IFNAME } from '../dataplane/host/index.js';
-import { configureLink } from '../dataplane/io/index.js';
-import { openGuestLinks } from '../features/guests/io/guest-links.js';
-import type { LinkRow } from './rows.js';
+import { INGRESS_IFNAME } from '../dataplane/host/index.ts';
+import { configureLink } from '../dataplane/io/index.ts';
+import { openGuestLinks } from '../features/guests/io/guest-links.ts';
+import type { LinkRow } from './rows.ts';
 
 /** Frames queued in a TAP while the packet thread is busy. */
 const TRANSMIT_QUEUE_FRAMES = 1000;

@@ -6,9 +6,9 @@ import {
   receiveMessageOnPort,
   workerData,
 } from 'node:worker_threads';
-import { assert } from '../base/assert.js';
-import { AgentError, errorMessage } from '../base/error.js';
-import { finishThreadStart } from '../base/io/memory-settings.js';
+import { assert } from '../base/assert.ts';
+import { AgentError, errorMessage } from '../base/error.ts';
+import { finishThreadStart } from '../base/io/memory-settings.ts';
 import {
   DriverVteps,
   LaneDrivers,
@@ -21,7 +21,7 @@ import {
   type ReplayMark,
   STATS_FIELDS,
   type VtepSource,
-} from '../dataplane/io/index.js';
+} from '../dataplane/io/index.ts';
 import {
   type AcceptedConnection,
   type CountedFlows,
@@ -32,7 +32,7 @@ import {
   type PolicyUpdate,
   programVteps,
   type TablesUpdate,
-} from '../dataplane/overlay/index.js';
+} from '../dataplane/overlay/index.ts';
 import {
   type PathCommand,
   type PathEvent,
@@ -41,11 +41,11 @@ import {
   type PathReport,
   type PeerKeysUpdate,
   type SavedPaths,
-} from '../dataplane/paths/index.js';
-import type { VipOutliers } from '../dataplane/services/index.js';
-import { type SavedFlows, ServiceVtep } from '../dataplane/services/vtep/index.js';
-import type { PortOutcomes } from '../model/outcomes.js';
-import { FlowExport } from './flow-export.js';
+} from '../dataplane/paths/index.ts';
+import type { VipOutliers } from '../dataplane/services/index.ts';
+import { type SavedFlows, ServiceVtep } from '../dataplane/services/vtep/index.ts';
+import type { PortOutcomes } from '../model/outcomes.ts';
+import { FlowExport } from './flow-export.ts';
 
 export interface DataplaneWorkerData {
   readonly driver: PacketIoKind | 'auto';

@@ -1,10 +1,10 @@
 import type { Worker } from 'node:worker_threads';
-import { errorMessage } from '../base/error.js';
-import { portHolder } from '../base/io/port-holder.js';
-import { startThread } from '../base/io/start-thread.js';
-import { canonicalAddress } from '../base/ip-address.js';
-import type { Logger } from '../base/logger.js';
-import type { HostState } from '../dataplane/host/index.js';
+import { errorMessage } from '../base/error.ts';
+import { portHolder } from '../base/io/port-holder.ts';
+import { startThread } from '../base/io/start-thread.ts';
+import { canonicalAddress } from '../base/ip-address.ts';
+import type { Logger } from '../base/logger.ts';
+import type { HostState } from '../dataplane/host/index.ts';
 import {
   createWaker,
   duplicate,
@@ -14,8 +14,8 @@ import {
   type RingKey,
   readStats,
   STATS_FIELDS,
-} from '../dataplane/io/index.js';
-import { type KernelPath, withKernelIo, withKernelTotals } from '../dataplane/kernel/index.js';
+} from '../dataplane/io/index.ts';
+import { type KernelPath, withKernelIo, withKernelTotals } from '../dataplane/kernel/index.ts';
 import {
   type AcceptedConnection,
   type CountedFlows,
@@ -27,30 +27,30 @@ import {
   readOverlayStats,
   type TablesUpdate,
   TOTAL_INDEX,
-} from '../dataplane/overlay/index.js';
+} from '../dataplane/overlay/index.ts';
 import {
   type Detour,
   type PathCommand,
   PathCounters,
   type PathEvent,
   type PathPlaneConfig,
-} from '../dataplane/paths/index.js';
-import type { VipOutliers } from '../dataplane/services/index.js';
-import type { KernelFlows } from '../dataplane/services/kernel/index.js';
-import type { PortOutcomes } from '../model/outcomes.js';
-import { SwarmError } from '../model/swarm-error.js';
+} from '../dataplane/paths/index.ts';
+import type { VipOutliers } from '../dataplane/services/index.ts';
+import type { KernelFlows } from '../dataplane/services/kernel/index.ts';
+import type { PortOutcomes } from '../model/outcomes.ts';
+import { SwarmError } from '../model/swarm-error.ts';
 import type {
   DataplaneCommand,
   DataplaneReport,
   DataplaneWorkerData,
   PacketState,
   WorkerAnswers,
-} from './dataplane-worker.js';
-import { kernelOffReason } from './driver-info.js';
-import { Lanes } from './lanes.js';
-import type { NonceCounter } from './nonce-counter.js';
-import { PeerKeys } from './peer-keys.js';
-import { SourceWatch } from './source-watch.js';
+} from './dataplane-worker.ts';
+import { kernelOffReason } from './driver-info.ts';
+import { Lanes } from './lanes.ts';
+import type { NonceCounter } from './nonce-counter.ts';
+import { PeerKeys } from './peer-keys.ts';
+import { SourceWatch } from './source-watch.ts';
 
 const START_TIMEOUT_MS = 10_000;
 /** Interval of the checks for nearly exhausted nonces. */
@@ -183,7 +183,7 @@ export class Dataplane {
       counters: newOverlayCounters(true).buffer as SharedArrayBuffer,
       ioCounters: new SharedArrayBuffer(STATS_FIELDS.length * 8),
     };
-    const worker = startThread(new URL('./dataplane-worker.js', import.meta.url), {
+    const worker = startThread('dataplane-worker', {
       workerData,
       name: 'shoal-packets',
       // The thread closes TAPs that it did not open with fs.open(), about which Node would warn.

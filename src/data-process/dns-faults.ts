@@ -1,6 +1,6 @@
-import { entryOf } from '../base/collections.js';
-import type { NamespaceFaults } from '../dataplane/names/index.js';
-import type { DnsFault, SubscribedFault } from '../model/fault-subscription.js';
+import { entryOf } from '../base/collections.ts';
+import type { NamespaceFaults } from '../dataplane/names/index.ts';
+import type { DnsFault, SubscribedFault } from '../model/fault-subscription.ts';
 
 export interface FaultyResolvers {
   /** Replaces the faults of all namespaces. The key is a namespace's identity. */

@@ -1,6 +1,6 @@
-import { loadNative, nativeUnavailableReason } from '../dataplane/io/index.js';
-import { kernelUnavailableReason } from '../dataplane/kernel/index.js';
-import type { DataPathConfig } from './config.js';
+import { loadNative, nativeUnavailableReason } from '../dataplane/io/index.ts';
+import { kernelUnavailableReason } from '../dataplane/kernel/index.ts';
+import type { DataPathConfig } from './config.ts';
 
 export interface DriverInfo {
   readonly name: string;

@@ -1,8 +1,8 @@
 /** Errors as JSON, so that the agent can treat those of the data process as its own. */
 
-import { SysError } from '../dataplane/io/index.js';
-import { PreflightError } from '../model/preflight-error.js';
-import { SwarmError } from '../model/swarm-error.js';
+import { SysError } from '../dataplane/io/index.ts';
+import { PreflightError } from '../model/preflight-error.ts';
+import { SwarmError } from '../model/swarm-error.ts';
 
 const CLASSES = { SwarmError, SysError, PreflightError };
 

@@ -1,6 +1,6 @@
-import type { Core } from '../base/core.js';
-import type { AllowedRoutes, PathCommand } from '../dataplane/paths/index.js';
-import type { SubscribedFault } from '../model/fault-subscription.js';
+import type { Core } from '../base/core.ts';
+import type { AllowedRoutes, PathCommand } from '../dataplane/paths/index.ts';
+import type { SubscribedFault } from '../model/fault-subscription.ts';
 
 /**
  * Recovery runs at these times after a fault's end. The repeats cover its late effects: other nodes end their parts a

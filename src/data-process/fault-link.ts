@@ -1,17 +1,17 @@
 import { closeSync, existsSync, openSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
 import { join } from 'node:path';
-import { attempt } from '../base/attempt.js';
-import { parseJson } from '../base/json.js';
-import { FAULT_SOCKET } from '../model/fault-names.js';
+import { attempt } from '../base/attempt.ts';
+import { parseJson } from '../base/json.ts';
+import { FAULT_SOCKET } from '../model/fault-names.ts';
 import type {
   SubscribedFault,
   SubscribeRequest,
   SubscriptionMessage,
-} from '../model/fault-subscription.js';
-import type { Dataplane } from './dataplane.js';
-import { DnsFaults, type FaultyResolvers } from './dns-faults.js';
-import { FaultEffects } from './fault-effects.js';
+} from '../model/fault-subscription.ts';
+import type { Dataplane } from './dataplane.ts';
+import { DnsFaults, type FaultyResolvers } from './dns-faults.ts';
+import { FaultEffects } from './fault-effects.ts';
 
 const POLL_MS = 500;
 /** The faults of an injector that is silent for this many polls count as ended, like those of its eBPF program. */

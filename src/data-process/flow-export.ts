@@ -1,4 +1,4 @@
-import type { SavedFlows, ServiceVtep } from '../dataplane/services/vtep/index.js';
+import type { SavedFlows, ServiceVtep } from '../dataplane/services/vtep/index.ts';
 
 /** The number of flows per page. It is small, because no packets are forwarded while a page is serialized. */
 const PAGE_FLOWS = 256;

@@ -1,6 +1,6 @@
 import { createSocket, type Socket as UdpSocket } from 'node:dgram';
 import { Socket } from 'node:net';
-import { bindUdp } from '../base/io/bind-udp.js';
+import { bindUdp } from '../base/io/bind-udp.ts';
 import {
   loadNative,
   nativeUnavailableReason,
@@ -10,7 +10,7 @@ import {
   openUdpInNetns,
   openUdpSocketAs,
   SysError,
-} from '../dataplane/io/index.js';
+} from '../dataplane/io/index.ts';
 import {
   type IngressOptions,
   type NamespaceSockets,
@@ -18,9 +18,9 @@ import {
   PortableProxyDriver,
   type ProxyDriver,
   type TakeSocket,
-} from '../dataplane/services/proxy/index.js';
-import { SwarmError } from '../model/swarm-error.js';
-import type { DataPathConfig } from './config.js';
+} from '../dataplane/services/proxy/index.ts';
+import { SwarmError } from '../model/swarm-error.ts';
+import type { DataPathConfig } from './config.ts';
 
 export type IngressDriverConfig = Pick<DataPathConfig, 'ingressDriver' | 'ingressThreads'>;
 

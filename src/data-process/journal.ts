@@ -1,5 +1,5 @@
 import { fstatSync, ftruncateSync, readSync, writeSync } from 'node:fs';
-import { type DataRowChange, ROWS_FORMAT, Rows } from './rows.js';
+import { type DataRowChange, ROWS_FORMAT, Rows } from './rows.ts';
 
 /** The changes may outgrow the snapshot by this much. */
 const SLACK_BYTES = 64 << 10;

@@ -1,14 +1,14 @@
-import { errorMessage } from '../base/error.js';
-import type { Logger } from '../base/logger.js';
+import { errorMessage } from '../base/error.ts';
+import type { Logger } from '../base/logger.ts';
 import {
   duplicate,
   type PacketIo,
   type PacketIoStats,
   STATS_FIELDS,
-} from '../dataplane/io/index.js';
-import type { KernelPath } from '../dataplane/kernel/index.js';
-import type { Detour } from '../dataplane/paths/index.js';
-import type { DataplaneCommand } from './dataplane-worker.js';
+} from '../dataplane/io/index.ts';
+import type { KernelPath } from '../dataplane/kernel/index.ts';
+import type { Detour } from '../dataplane/paths/index.ts';
+import type { DataplaneCommand } from './dataplane-worker.ts';
 
 /** Keeps the counters of two threads out of one cache line. */
 const STATS_BYTES = 512;

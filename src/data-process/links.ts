@@ -1,15 +1,15 @@
 import { closeSync } from 'node:fs';
-import { errorMessage } from '../base/error.js';
-import { OperationQueue } from '../base/io/operation-queue.js';
-import type { Logger } from '../base/logger.js';
-import type { HostItem, HostState } from '../dataplane/host/index.js';
-import { deleteLink, duplicate, linkNames, openTap } from '../dataplane/io/index.js';
-import { listGuestItems, removeGuestLinks } from '../features/guests/io/guest-links.js';
-import { assignedAddresses, configureInterface, isIngressLink } from './configure-interface.js';
-import type { Dataplane } from './dataplane.js';
-import { currentIdentityOf } from './namespaces.js';
-import type { PacketFds } from './processes.js';
-import type { LinkRow } from './rows.js';
+import { errorMessage } from '../base/error.ts';
+import { OperationQueue } from '../base/io/operation-queue.ts';
+import type { Logger } from '../base/logger.ts';
+import type { HostItem, HostState } from '../dataplane/host/index.ts';
+import { deleteLink, duplicate, linkNames, openTap } from '../dataplane/io/index.ts';
+import { listGuestItems, removeGuestLinks } from '../features/guests/io/guest-links.ts';
+import { assignedAddresses, configureInterface, isIngressLink } from './configure-interface.ts';
+import type { Dataplane } from './dataplane.ts';
+import { currentIdentityOf } from './namespaces.ts';
+import type { PacketFds } from './processes.ts';
+import type { LinkRow } from './rows.ts';
 
 export interface LinksOptions {
   readonly dataplane: Dataplane;

@@ -1,27 +1,27 @@
 import { randomInt } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
-import { findPortHolder } from '../base/io/port-holder.js';
-import type { Logger } from '../base/logger.js';
+import { findPortHolder } from '../base/io/port-holder.ts';
+import type { Logger } from '../base/logger.ts';
 import {
   type InheritedSockets,
   probeTransparentSockets,
   StaleDnat,
-} from '../dataplane/io/index.js';
-import { IngressTasks, withTasks } from '../dataplane/services/index.js';
-import { findDetour, type KernelFlows } from '../dataplane/services/kernel/index.js';
-import { Ingress, type RetiredFlow } from '../dataplane/services/proxy/index.js';
-import { GuestGateways } from '../features/guests/io/guest-gateways.js';
-import type { PortOutcomes } from '../model/outcomes.js';
-import type { FaultyResolvers } from './dns-faults.js';
-import { type IngressDriverConfig, openIngressDriver } from './ingress-driver.js';
-import { NameRows } from './name-rows.js';
-import { type EgressWays, NameServers } from './name-servers.js';
-import { currentIdentityOf, identifyNamespace } from './namespaces.js';
-import { decodePorts } from './port-rows.js';
-import type { NotifyAgent, ProcessStats } from './protocol.js';
-import { ResolverSockets } from './resolver-sockets.js';
-import type { AppliedChange, DataRowChange, Rows } from './rows.js';
-import { cachedTaskListeners } from './task-listeners.js';
+} from '../dataplane/io/index.ts';
+import { IngressTasks, withTasks } from '../dataplane/services/index.ts';
+import { findDetour, type KernelFlows } from '../dataplane/services/kernel/index.ts';
+import { Ingress, type RetiredFlow } from '../dataplane/services/proxy/index.ts';
+import { GuestGateways } from '../features/guests/io/guest-gateways.ts';
+import type { PortOutcomes } from '../model/outcomes.ts';
+import type { FaultyResolvers } from './dns-faults.ts';
+import { type IngressDriverConfig, openIngressDriver } from './ingress-driver.ts';
+import { NameRows } from './name-rows.ts';
+import { type EgressWays, NameServers } from './name-servers.ts';
+import { currentIdentityOf, identifyNamespace } from './namespaces.ts';
+import { decodePorts } from './port-rows.ts';
+import type { NotifyAgent, ProcessStats } from './protocol.ts';
+import { ResolverSockets } from './resolver-sockets.ts';
+import type { AppliedChange, DataRowChange, Rows } from './rows.ts';
+import { cachedTaskListeners } from './task-listeners.ts';
 
 /** The host's resolvers are read again this long after a change. */
 const REFRESH_MS = 5000;

@@ -1,7 +1,7 @@
-import { entryOf } from '../base/collections.js';
-import { NameDirectory, NameView } from '../dataplane/names/index.js';
-import type { NameServers } from './name-servers.js';
-import type { AppliedChange, Rows, RowTypes } from './rows.js';
+import { entryOf } from '../base/collections.ts';
+import { NameDirectory, NameView } from '../dataplane/names/index.ts';
+import type { NameServers } from './name-servers.ts';
+import type { AppliedChange, Rows, RowTypes } from './rows.ts';
 
 /** Turns row changes into the DNS names that each network namespace can resolve. */
 export class NameRows {

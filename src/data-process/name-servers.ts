@@ -1,10 +1,10 @@
 import { randomInt } from 'node:crypto';
-import { addCounts, sumOf } from '../base/collections.js';
-import { errorMessage } from '../base/error.js';
-import { readOrEmpty } from '../base/io/read-or-empty.js';
-import type { Logger } from '../base/logger.js';
-import type { BackupExit } from '../dataplane/host/index.js';
-import { listBoundSockets } from '../dataplane/io/index.js';
+import { addCounts, sumOf } from '../base/collections.ts';
+import { errorMessage } from '../base/error.ts';
+import { readOrEmpty } from '../base/io/read-or-empty.ts';
+import type { Logger } from '../base/logger.ts';
+import type { BackupExit } from '../dataplane/host/index.ts';
+import { listBoundSockets } from '../dataplane/io/index.ts';
 import {
   AnswerCache,
   LoopGuard,
@@ -16,14 +16,14 @@ import {
   parseUpstreams,
   type ServerGroup,
   usableUpstreams,
-} from '../dataplane/names/index.js';
-import type { Guest } from '../features/guests/model/guest.js';
-import { OutcomeTable } from '../model/outcomes.js';
-import { parseSearchDomains, SECOND_NAME_SERVER_ADDRESS } from '../model/resolv-conf.js';
-import { BackupServers } from './backup-servers.js';
-import { tcpSocketIn, udpSocketIn } from './ingress-driver.js';
-import { currentIdentityOf } from './namespaces.js';
-import type { ResolverSockets } from './resolver-sockets.js';
+} from '../dataplane/names/index.ts';
+import type { Guest } from '../features/guests/model/guest.ts';
+import { OutcomeTable } from '../model/outcomes.ts';
+import { parseSearchDomains, SECOND_NAME_SERVER_ADDRESS } from '../model/resolv-conf.ts';
+import { BackupServers } from './backup-servers.ts';
+import { tcpSocketIn, udpSocketIn } from './ingress-driver.ts';
+import { currentIdentityOf } from './namespaces.ts';
+import type { ResolverSockets } from './resolver-sockets.ts';
 
 /** The firewall of a router namespace decides who reaches its resolver. */
 const GATEWAY_ADDRESS = '0.0.0.0';

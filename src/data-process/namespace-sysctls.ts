@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs';
-import { inNetnsOrHere } from '../dataplane/io/index.js';
-import { isNetworkSysctl, type Sysctls, sysctlPath } from '../model/network-sysctls.js';
+import { inNetnsOrHere } from '../dataplane/io/index.ts';
+import { isNetworkSysctl, type Sysctls, sysctlPath } from '../model/network-sysctls.ts';
 
 /** Writes the network sysctls of a container's namespace. A later set overrides an earlier one. @returns The names that failed. */
 export function setNamespaceSysctls(netns: string, ...sets: readonly Sysctls[]): string[] {

@@ -1,5 +1,5 @@
-import { attempt } from '../base/attempt.js';
-import { netnsIdentity } from '../dataplane/io/index.js';
+import { attempt } from '../base/attempt.ts';
+import { netnsIdentity } from '../dataplane/io/index.ts';
 
 /** `device:inode` of the namespace that is at this path now. */
 export function identifyNamespace(netns: string | undefined): string {

@@ -1,4 +1,4 @@
-import type { Logger } from '../base/logger.js';
+import type { Logger } from '../base/logger.ts';
 import {
   acceptOnlyReplies,
   acceptReplies,
@@ -12,27 +12,27 @@ import {
   ReachFilter,
   SourcePortNat,
   stopAcceptingReplies,
-} from '../dataplane/host/index.js';
-import { activeCipherBackends, SysError } from '../dataplane/io/index.js';
-import { removeUnusedKernelPath } from '../dataplane/kernel/index.js';
-import type { KernelObstacle } from '../dataplane/services/index.js';
-import { FloatingRows } from '../features/floating/io/floating-rows.js';
-import { NetworkRoutes } from '../features/routes/io/network-routes.js';
-import type { Dataplane } from './dataplane.js';
-import { FaultLink } from './fault-link.js';
-import { Links } from './links.js';
-import type { Listeners } from './listeners.js';
-import type { NonceCounter } from './nonce-counter.js';
-import { openDataplane, packetFdsOf } from './open-dataplane.js';
-import { PathLink } from './path-link.js';
-import { PortUsage } from './port-usage.js';
-import { findProxies, isRunning, type PacketFds } from './processes.js';
-import type { NetworkFacts, NetworkStats, NotifyAgent, ProcessSettings } from './protocol.js';
-import { Revocations } from './revocations.js';
-import type { AppliedChange, Rows, SetRow } from './rows.js';
-import { readPolicyUpdate, TableRowReader } from './table-rows.js';
-import { affectsPortOwners, listPortOwners } from './udp-server-rows.js';
-import { UplinkWatch } from './uplink-watch.js';
+} from '../dataplane/host/index.ts';
+import { activeCipherBackends, SysError } from '../dataplane/io/index.ts';
+import { removeUnusedKernelPath } from '../dataplane/kernel/index.ts';
+import type { KernelObstacle } from '../dataplane/services/index.ts';
+import { FloatingRows } from '../features/floating/io/floating-rows.ts';
+import { NetworkRoutes } from '../features/routes/io/network-routes.ts';
+import type { Dataplane } from './dataplane.ts';
+import { FaultLink } from './fault-link.ts';
+import { Links } from './links.ts';
+import type { Listeners } from './listeners.ts';
+import type { NonceCounter } from './nonce-counter.ts';
+import { openDataplane, packetFdsOf } from './open-dataplane.ts';
+import { PathLink } from './path-link.ts';
+import { PortUsage } from './port-usage.ts';
+import { findProxies, isRunning, type PacketFds } from './processes.ts';
+import type { NetworkFacts, NetworkStats, NotifyAgent, ProcessSettings } from './protocol.ts';
+import { Revocations } from './revocations.ts';
+import type { AppliedChange, Rows, SetRow } from './rows.ts';
+import { readPolicyUpdate, TableRowReader } from './table-rows.ts';
+import { affectsPortOwners, listPortOwners } from './udp-server-rows.ts';
+import { UplinkWatch } from './uplink-watch.ts';
 
 export interface ProcessContext {
   readonly settings: ProcessSettings;

@@ -1,9 +1,9 @@
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
-import { writeFileAtomically } from '../base/io/atomic-file.js';
-import { readTextIfAny } from '../base/io/read-or-empty.js';
-import { withFileLock } from '../dataplane/io/index.js';
-import { PreflightError } from '../model/preflight-error.js';
+import { writeFileAtomically } from '../base/io/atomic-file.ts';
+import { readTextIfAny } from '../base/io/read-or-empty.ts';
+import { withFileLock } from '../dataplane/io/index.ts';
+import { PreflightError } from '../model/preflight-error.ts';
 
 const FILE = 'seal-counter';
 /** Nonces reserved at a time: enough for days, even at full packet rate. */

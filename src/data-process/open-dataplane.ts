@@ -1,13 +1,13 @@
-import { errorMessage } from '../base/error.js';
-import { firewallFailureLevel, INGRESS_IFNAME } from '../dataplane/host/index.js';
-import { boundPort, duplicate } from '../dataplane/io/index.js';
-import { KernelPath, removeKernelPath, UPCALL_TAP } from '../dataplane/kernel/index.js';
-import { KernelFlows } from '../dataplane/services/kernel/index.js';
-import { SwarmError } from '../model/swarm-error.js';
-import type { DataPathConfig } from './config.js';
-import { Dataplane, type DataplaneConfig } from './dataplane.js';
-import { kernelChosenReason, kernelOffReason } from './driver-info.js';
-import type { PacketFds } from './processes.js';
+import { errorMessage } from '../base/error.ts';
+import { firewallFailureLevel, INGRESS_IFNAME } from '../dataplane/host/index.ts';
+import { boundPort, duplicate } from '../dataplane/io/index.ts';
+import { KernelPath, removeKernelPath, UPCALL_TAP } from '../dataplane/kernel/index.ts';
+import { KernelFlows } from '../dataplane/services/kernel/index.ts';
+import { SwarmError } from '../model/swarm-error.ts';
+import type { DataPathConfig } from './config.ts';
+import { Dataplane, type DataplaneConfig } from './dataplane.ts';
+import { kernelChosenReason, kernelOffReason } from './driver-info.ts';
+import type { PacketFds } from './processes.ts';
 
 type Config = Omit<DataplaneConfig, 'driver' | 'kernel' | 'explain'> & {
   readonly driver: DataPathConfig['dataPathDriver'];

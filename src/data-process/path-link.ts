@@ -1,14 +1,14 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { addHousekeeping } from '../base/io/housekeeping.js';
+import { addHousekeeping } from '../base/io/housekeeping.ts';
 import {
   needsDetour,
   type PathEvent,
   type PathReport,
   tcpWindowMs,
-} from '../dataplane/paths/index.js';
-import type { Dataplane } from './dataplane.js';
-import type { NotifyAgent } from './protocol.js';
-import type { AppliedChange, Rows, SetRow } from './rows.js';
+} from '../dataplane/paths/index.ts';
+import type { Dataplane } from './dataplane.ts';
+import type { NotifyAgent } from './protocol.ts';
+import type { AppliedChange, Rows, SetRow } from './rows.ts';
 
 const PINGS_MAX = 3;
 const GSO_CHECK_MS = { poll: 50, max: 3000 };

@@ -1,5 +1,5 @@
-import { deriveEncryptionKeys, type EncryptionKeys, type RingKey } from '../dataplane/io/index.js';
-import type { PeerKeysUpdate } from '../dataplane/paths/index.js';
+import { deriveEncryptionKeys, type EncryptionKeys, type RingKey } from '../dataplane/io/index.ts';
+import type { PeerKeysUpdate } from '../dataplane/paths/index.ts';
 
 /** Derives each peer VTEP's keys from the swarm's key ring. `VtepKeys` makes them private to the two nodes. */
 export class PeerKeys {

@@ -1,11 +1,11 @@
 /** Published ports as JSON, for the data process. The ports of a service share one copy of its policy. */
-import { entryOf } from '../base/collections.js';
+import { entryOf } from '../base/collections.ts';
 import {
   decodeBalance,
   encodeBalance,
   type PublishedPort,
   type ServicePolicy,
-} from '../dataplane/services/index.js';
+} from '../dataplane/services/index.ts';
 
 export type PortServiceRow = ReturnType<typeof encodePolicy> & {
   readonly ports: Omit<PublishedPort, keyof ServicePolicy>[];

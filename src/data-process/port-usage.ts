@@ -4,10 +4,10 @@
  * directly, in authenticated envelopes.
  */
 import { randomInt } from 'node:crypto';
-import { ByteReader, ByteWriter } from '../base/bytes.js';
-import { waitAtMost } from '../base/io/wait-at-most.js';
-import type { PortStats } from '../dataplane/services/index.js';
-import { EXPECTED_MS } from '../model/outcomes.js';
+import { ByteReader, ByteWriter } from '../base/bytes.ts';
+import { waitAtMost } from '../base/io/wait-at-most.ts';
+import type { PortStats } from '../dataplane/services/index.ts';
+import { EXPECTED_MS } from '../model/outcomes.ts';
 
 /** The health checks of route gateways share the channel, and use the kinds 0, 1 and 255. */
 const KIND = { query: 16, reply: 17 };

@@ -16,8 +16,8 @@
 
 import { writeFileSync } from 'node:fs';
 import { setPriority } from 'node:os';
-import { attempt } from '../base/attempt.js';
-import { listThreads } from '../base/io/processes.js';
+import { attempt } from '../base/attempt.ts';
+import { listThreads } from '../base/io/processes.ts';
 
 /** The agent's nice value. A data process cannot inherit it, because its parent may be a previous data process. */
 export const AGENT_NICE_VARIABLE = 'SHOAL_AGENT_NICE';

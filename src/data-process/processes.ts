@@ -14,10 +14,10 @@ import {
 } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { attempt } from '../base/attempt.js';
-import { bootId, startTimeOf } from '../base/io/process-stat.js';
-import { findRunDir } from '../base/io/run-directory.js';
-import { applyPriority } from './priority.js';
+import { attempt } from '../base/attempt.ts';
+import { bootId, startTimeOf } from '../base/io/process-stat.ts';
+import { findRunDir } from '../base/io/run-directory.ts';
+import { applyPriority } from './priority.ts';
 
 /** Preferred to the data directory, whose path may be too long for a socket, and whose disk may be full. */
 const socketDirOf = (dataDir: string): string => join(findRunDir(dataDir), 'proxy');

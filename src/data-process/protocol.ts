@@ -1,29 +1,29 @@
 /** The calls between the agent, its data process, and that process's successor. See docs/adr/0044. */
 
-import type { EgressBridge, HostState, ItemStatus } from '../dataplane/host/index.js';
+import type { EgressBridge, HostState, ItemStatus } from '../dataplane/host/index.ts';
 import type {
   CipherImplementation,
   PacketIoConfig,
   PacketIoKind,
   PacketIoStats,
-} from '../dataplane/io/index.js';
-import type { KernelPath } from '../dataplane/kernel/index.js';
-import type { CountedFlows, FloodKind, OverlayStats } from '../dataplane/overlay/index.js';
-import type { PathCounters, PathReport } from '../dataplane/paths/index.js';
-import type { FlowItem, NodePorts, PortProblem, VipOutliers } from '../dataplane/services/index.js';
-import type { IngressStats, RetiredFlow } from '../dataplane/services/proxy/index.js';
-import type { AddressStatus } from '../features/floating/index.js';
-import type { RouteFacts } from '../features/routes/core/rows.js';
-import type { PortOutcomes } from '../model/outcomes.js';
-import type { DetectedProblem } from '../model/problem-codes.js';
-import type { FirewallGap } from '../model/problem-texts.js';
-import type { ClaimKind } from '../model/trust.js';
-import type { UplinkReport } from '../model/uplinks.js';
-import type { DataPathConfig } from './config.js';
-import type { PacketState } from './dataplane-worker.js';
-import type { NameTotals } from './name-servers.js';
-import type { ProcessCommand } from './processes.js';
-import type { DataRowChange, LinkRow } from './rows.js';
+} from '../dataplane/io/index.ts';
+import type { KernelPath } from '../dataplane/kernel/index.ts';
+import type { CountedFlows, FloodKind, OverlayStats } from '../dataplane/overlay/index.ts';
+import type { PathCounters, PathReport } from '../dataplane/paths/index.ts';
+import type { FlowItem, NodePorts, PortProblem, VipOutliers } from '../dataplane/services/index.ts';
+import type { IngressStats, RetiredFlow } from '../dataplane/services/proxy/index.ts';
+import type { AddressStatus } from '../features/floating/index.ts';
+import type { RouteFacts } from '../features/routes/core/rows.ts';
+import type { PortOutcomes } from '../model/outcomes.ts';
+import type { DetectedProblem } from '../model/problem-codes.ts';
+import type { FirewallGap } from '../model/problem-texts.ts';
+import type { ClaimKind } from '../model/trust.ts';
+import type { UplinkReport } from '../model/uplinks.ts';
+import type { DataPathConfig } from './config.ts';
+import type { PacketState } from './dataplane-worker.ts';
+import type { NameTotals } from './name-servers.ts';
+import type { ProcessCommand } from './processes.ts';
+import type { DataRowChange, LinkRow } from './rows.ts';
 
 /** The part of the agent's configuration that a data process has for its life. */
 export interface DataSettings extends DataPathConfig {

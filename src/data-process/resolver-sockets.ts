@@ -6,8 +6,8 @@
  * A UDP socket always sends from its own port, so UDP replies leave through a raw socket.
  */
 import { closeSync } from 'node:fs';
-import { errorMessage } from '../base/error.js';
-import type { Logger } from '../base/logger.js';
+import { errorMessage } from '../base/error.ts';
+import type { Logger } from '../base/logger.ts';
 import {
   AF,
   bindSocket,
@@ -21,21 +21,21 @@ import {
   openTcpListenerInNetns,
   openUdpInNetns,
   SOCK,
-} from '../dataplane/io/index.js';
+} from '../dataplane/io/index.ts';
 import {
   attachSocketLookup,
   BpfMap,
   createMap,
   linkProgram,
   loadProgram,
-} from '../dataplane/kernel/index.js';
+} from '../dataplane/kernel/index.ts';
 import {
   DNS_PORT,
   encodeReplyPacket,
   NAMES_BYTECODE,
   type NameServerSockets,
-} from '../dataplane/names/index.js';
-import { NAME_SERVER_ADDRESS, SECOND_NAME_SERVER_ADDRESS } from '../model/resolv-conf.js';
+} from '../dataplane/names/index.ts';
+import { NAME_SERVER_ADDRESS, SECOND_NAME_SERVER_ADDRESS } from '../model/resolv-conf.ts';
 
 /** IANA leaves this port unassigned. A random one could be a task's own, such as 50051 or 51820. */
 export const REDIRECTED_PORT = 14;

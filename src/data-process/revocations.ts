@@ -1,9 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { attempt } from '../base/attempt.js';
-import { coalesce } from '../base/io/coalesce.js';
-import { listClients } from '../dataplane/io/index.js';
-import type { AcceptedConnection, IdentityPolicy } from '../dataplane/overlay/index.js';
-import type { AppliedChange, Rows } from './rows.js';
+import { attempt } from '../base/attempt.ts';
+import { coalesce } from '../base/io/coalesce.ts';
+import { listClients } from '../dataplane/io/index.ts';
+import type { AcceptedConnection, IdentityPolicy } from '../dataplane/overlay/index.ts';
+import type { AppliedChange, Rows } from './rows.ts';
 
 /** The answers to this many probes in each pause stay below the rate of refusals. */
 const PROBES_MAX = 200;

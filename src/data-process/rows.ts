@@ -1,22 +1,22 @@
 /** The state of the data process: tables of rows, each of which is JSON. */
 
-import { entryOf, setOrDelete } from '../base/collections.js';
-import type { FailoverTask, NamespaceReach, UdpServer } from '../dataplane/host/index.js';
-import type { NamedEndpoint, NamedService } from '../dataplane/names/index.js';
+import { entryOf, setOrDelete } from '../base/collections.ts';
+import type { FailoverTask, NamespaceReach, UdpServer } from '../dataplane/host/index.ts';
+import type { NamedEndpoint, NamedService } from '../dataplane/names/index.ts';
 import type {
   EndpointIdentity,
   EndpointPolicyIdentity,
   IdentityPolicy,
   OwnerState,
   TableRowTypes,
-} from '../dataplane/overlay/index.js';
-import type { Detour, LocalNode, PeerEntry, SavedPaths } from '../dataplane/paths/index.js';
-import type { HostModePort, IngressEndpoint, PortStats } from '../dataplane/services/index.js';
-import type { AddressGrants } from '../features/floating/core/address-grants.js';
-import type { Guest, GuestLinks } from '../features/guests/model/guest.js';
-import type { GatewayRow, RouteClientRow, RoutedNetworkRow } from '../features/routes/core/rows.js';
-import type { SavedChoices } from '../features/routes/core/selector.js';
-import type { PortServiceRow } from './port-rows.js';
+} from '../dataplane/overlay/index.ts';
+import type { Detour, LocalNode, PeerEntry, SavedPaths } from '../dataplane/paths/index.ts';
+import type { HostModePort, IngressEndpoint, PortStats } from '../dataplane/services/index.ts';
+import type { AddressGrants } from '../features/floating/core/address-grants.ts';
+import type { Guest, GuestLinks } from '../features/guests/model/guest.ts';
+import type { GatewayRow, RouteClientRow, RoutedNetworkRow } from '../features/routes/core/rows.ts';
+import type { SavedChoices } from '../features/routes/core/selector.ts';
+import type { PortServiceRow } from './port-rows.ts';
 
 /** Version of `RowTypes`. An agent replaces a process of another version. */
 export const ROWS_FORMAT = 3;

@@ -1,12 +1,12 @@
 /** The data process: carries the node's packets, published ports and names, and goes on without the agent. */
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer, type Socket } from 'node:net';
-import { FULL_VERSION } from '../base/io/build-info.js';
-import { finishStart } from '../base/io/memory-settings.js';
-import { protectFromOomKiller } from '../base/io/oom-score.js';
-import type { Logger } from '../base/logger.js';
-import { InheritedSockets, listeningSockets } from '../dataplane/io/index.js';
-import { ProcessChannel } from './channel.js';
+import { FULL_VERSION } from '../base/io/build-info.ts';
+import { finishStart } from '../base/io/memory-settings.ts';
+import { protectFromOomKiller } from '../base/io/oom-score.ts';
+import type { Logger } from '../base/logger.ts';
+import { InheritedSockets, listeningSockets } from '../dataplane/io/index.ts';
+import { ProcessChannel } from './channel.ts';
 import {
   INHERITED_VARIABLE,
   LEAVE_ADDRESSES_MS_MAX,
@@ -14,17 +14,17 @@ import {
   proxyProcess,
   spawnProxy,
   standbyMarker,
-} from './processes.js';
+} from './processes.ts';
 import {
   type AgentCalls,
   type NotifyAgent,
   OVERLAPPING_CALLS,
   type ProcessCalls,
   type ProcessSettings,
-} from './protocol.js';
-import { OWN_TABLES, ROWS_FORMAT } from './rows.js';
-import { DataProcess } from './server.js';
-import { RESTARTED_VARIABLE } from './standby.js';
+} from './protocol.ts';
+import { OWN_TABLES, ROWS_FORMAT } from './rows.ts';
+import { DataProcess } from './server.ts';
+import { RESTARTED_VARIABLE } from './standby.ts';
 
 const CHECK_INTERVAL_MS = 1000;
 /** Time for the agent that started this process to connect. */

@@ -1,4 +1,4 @@
-import { isLocalAddress, Netlink, watchAddresses } from '../dataplane/io/index.js';
+import { isLocalAddress, Netlink, watchAddresses } from '../dataplane/io/index.ts';
 
 /** The kernel announces an address before it adds its local route. */
 const CHECK_DELAY_MS = 20;

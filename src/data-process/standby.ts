@@ -1,15 +1,15 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { rmSync, writeFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
-import { attempt } from '../base/attempt.js';
-import type { Logger } from '../base/logger.js';
-import { applyPriority } from './priority.js';
+import { attempt } from '../base/attempt.ts';
+import type { Logger } from '../base/logger.ts';
+import { applyPriority } from './priority.ts';
 import {
   INHERITED_VARIABLE,
   type PacketFds,
   packetFdsVariable,
   standbyMarker,
-} from './processes.js';
+} from './processes.ts';
 
 /** Set in a process that has the files of the journal as its descriptors 3 and 4. It counts the starts since one served. */
 export const RESTARTED_VARIABLE = 'SHOAL_RESTARTED';

@@ -1,10 +1,10 @@
 // Overlay tables are stored as rows that refer to VTEPs and ports by key; each process assigns its own indexes.
 // The rows of two agents therefore differ only where their tables do.
-import { assert } from '../base/assert.js';
-import { entryOf, MultiMap } from '../base/collections.js';
-import { type PolicyUpdate, type TablesUpdate, vipRowKey } from '../dataplane/overlay/index.js';
-import { decodeBalance } from '../dataplane/services/index.js';
-import type { AppliedChange, Rows } from './rows.js';
+import { assert } from '../base/assert.ts';
+import { entryOf, MultiMap } from '../base/collections.ts';
+import { type PolicyUpdate, type TablesUpdate, vipRowKey } from '../dataplane/overlay/index.ts';
+import { decodeBalance } from '../dataplane/services/index.ts';
+import type { AppliedChange, Rows } from './rows.ts';
 
 type Draft = {
   -readonly [Field in keyof TablesUpdate]: TablesUpdate[Field] extends readonly (infer Item)[]

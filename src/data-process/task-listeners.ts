@@ -1,7 +1,7 @@
-import { attempt } from '../base/attempt.js';
-import { entryOf, groupBy } from '../base/collections.js';
-import { listListeners } from '../dataplane/io/index.js';
-import type { FindListeners } from '../dataplane/services/index.js';
+import { attempt } from '../base/attempt.ts';
+import { entryOf, groupBy } from '../base/collections.ts';
+import { listListeners } from '../dataplane/io/index.ts';
+import type { FindListeners } from '../dataplane/services/index.ts';
 
 const CACHE_MS = 50;
 

@@ -1,6 +1,6 @@
-import { selectOwnedPorts, type UdpServer } from '../dataplane/host/index.js';
-import type { PortProblem } from '../dataplane/services/index.js';
-import type { AppliedChange, Rows, RowTypes } from './rows.js';
+import { selectOwnedPorts, type UdpServer } from '../dataplane/host/index.ts';
+import type { PortProblem } from '../dataplane/services/index.ts';
+import type { AppliedChange, Rows, RowTypes } from './rows.ts';
 
 /** Lists the local UDP servers with the ports that they own. A port that could not be opened belongs to another program. */
 export function listPortOwners(rows: Rows, problems: () => readonly PortProblem[]): UdpServer[] {

@@ -1,9 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Logger } from '../base/logger.js';
-import { acceptUplinkReplies, type HostState } from '../dataplane/host/index.js';
-import { watchNetwork } from '../dataplane/io/index.js';
-import { activeUplink, type UplinkReport } from '../model/uplinks.js';
-import type { Dataplane } from './dataplane.js';
+import type { Logger } from '../base/logger.ts';
+import { acceptUplinkReplies, type HostState } from '../dataplane/host/index.ts';
+import { watchNetwork } from '../dataplane/io/index.ts';
+import { activeUplink, type UplinkReport } from '../model/uplinks.ts';
+import type { Dataplane } from './dataplane.ts';
 
 /** A DHCP client removes and adds an address and its routes within this time. */
 const SETTLE_MS = 100;

@@ -1,16 +1,16 @@
-import type { NodeFeature } from '../agent/swarm/node-feature.js';
-import { alertsOnNode } from './alerts/node.js';
-import { backupOnNode } from './backup/node.js';
-import { devicesOnNode } from './devices/node.js';
-import { exposureOnNode } from './exposure/node.js';
-import { fleetsOnNode } from './fleets/node.js';
-import { floatingOnNode } from './floating/node.js';
-import { httpsOnNode } from './https/node.js';
-import { imagesOnNode } from './images/node.js';
-import { jobsOnNode } from './jobs/node.js';
-import { policyOnNode } from './policy/node.js';
-import { routesOnNode } from './routes/node.js';
-import { volumesOnNode } from './volumes/node.js';
+import type { NodeFeature } from '../agent/swarm/node-feature.ts';
+import { alertsOnNode } from './alerts/node.ts';
+import { backupOnNode } from './backup/node.ts';
+import { devicesOnNode } from './devices/node.ts';
+import { exposureOnNode } from './exposure/node.ts';
+import { fleetsOnNode } from './fleets/node.ts';
+import { floatingOnNode } from './floating/node.ts';
+import { httpsOnNode } from './https/node.ts';
+import { imagesOnNode } from './images/node.ts';
+import { jobsOnNode } from './jobs/node.ts';
+import { policyOnNode } from './policy/node.ts';
+import { routesOnNode } from './routes/node.ts';
+import { volumesOnNode } from './volumes/node.ts';
 
 /** The features of every node, in the order in which their hooks run. */
 export const NODE_FEATURES: readonly NodeFeature[] = [

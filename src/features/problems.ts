@@ -1,14 +1,14 @@
-import type { FeatureProblems } from '../tools/health/problems/core/rule.js';
-import { alertsProblems } from './alerts/problems.js';
-import { backupProblems } from './backup/problems.js';
-import { exposureProblems } from './exposure/problems.js';
-import { fleetsProblems } from './fleets/problems.js';
-import { floatingProblems } from './floating/problems.js';
-import { httpsProblems } from './https/problems.js';
-import { jobsProblems } from './jobs/problems.js';
-import { policyProblems } from './policy/problems.js';
-import { routesProblems } from './routes/problems.js';
-import { volumesProblems } from './volumes/problems.js';
+import type { FeatureProblems } from '../health/problems/core/rule.ts';
+import { alertsProblems } from './alerts/problems.ts';
+import { backupProblems } from './backup/problems.ts';
+import { exposureProblems } from './exposure/problems.ts';
+import { fleetsProblems } from './fleets/problems.ts';
+import { floatingProblems } from './floating/problems.ts';
+import { httpsProblems } from './https/problems.ts';
+import { jobsProblems } from './jobs/problems.ts';
+import { policyProblems } from './policy/problems.ts';
+import { routesProblems } from './routes/problems.ts';
+import { volumesProblems } from './volumes/problems.ts';
 
 /** The features with rules of their own. The rules run in the order of their codes, not of this list. */
 export const FEATURE_PROBLEMS: readonly FeatureProblems[] = [

@@ -1,41 +1,41 @@
 import type { Duplex } from 'node:stream';
-import { assert } from '../base/assert.js';
-import { compareFields } from '../base/compare-fields.js';
-import type { HostPort } from '../base/host-port.js';
-import { oncePerTick } from '../base/io/once-per-tick.js';
-import { chosenSource, onPathChange } from '../base/io/peer-sockets.js';
-import { waitAtMost } from '../base/io/wait-at-most.js';
-import { canonicalAddress } from '../base/ip-address.js';
-import type { Logger } from '../base/logger.js';
-import type { PeerSource } from '../base/peer-path.js';
-import { SwarmError } from '../model/swarm-error.js';
-import { PROFILES, type SwimProfile } from './core/config.js';
-import type { Roster } from './core/hearsay.js';
-import type { LinkFailure } from './core/link-failures.js';
-import { type MeteredLinks, meteredMembers } from './core/metered.js';
-import type { Neighbour } from './core/neighbour-search.js';
-import type { GossipRoute } from './core/reachability.js';
-import type { RecordAuthenticator } from './core/record-table.js';
-import type { ExpectedMember } from './core/restarts.js';
-import { AnswerTags } from './io/answer-tags.js';
-import type { Hub } from './io/connections.js';
-import { type GossipMember, type GossipMemberChange, MemberList } from './io/member-list.js';
-import type { GossipKey } from './io/packet-cipher.js';
+import { assert } from '../base/assert.ts';
+import { compareFields } from '../base/compare-fields.ts';
+import type { HostPort } from '../base/host-port.ts';
+import { oncePerTick } from '../base/io/once-per-tick.ts';
+import { chosenSource, onPathChange } from '../base/io/peer-sockets.ts';
+import { waitAtMost } from '../base/io/wait-at-most.ts';
+import { canonicalAddress } from '../base/ip-address.ts';
+import type { Logger } from '../base/logger.ts';
+import type { PeerSource } from '../base/peer-path.ts';
+import { SwarmError } from '../model/swarm-error.ts';
+import { PROFILES, type SwimProfile } from './core/config.ts';
+import type { Roster } from './core/hearsay.ts';
+import type { LinkFailure } from './core/link-failures.ts';
+import { type MeteredLinks, meteredMembers } from './core/metered.ts';
+import type { Neighbour } from './core/neighbour-search.ts';
+import type { GossipRoute } from './core/reachability.ts';
+import type { RecordAuthenticator } from './core/record-table.ts';
+import type { ExpectedMember } from './core/restarts.ts';
+import { AnswerTags } from './io/answer-tags.ts';
+import type { Hub } from './io/connections.ts';
+import { type GossipMember, type GossipMemberChange, MemberList } from './io/member-list.ts';
+import type { GossipKey } from './io/packet-cipher.ts';
 import {
   RecordPlane,
   type RecordPlaneConfig,
   type Records,
   type RoundChannel,
-} from './io/record-plane.js';
-import { Swim } from './io/swim.js';
-import type { TunnelHandler } from './io/tunnel.js';
-import { isMemberId } from './wire/update.js';
+} from './io/record-plane.ts';
+import { Swim } from './io/swim.ts';
+import type { TunnelHandler } from './io/tunnel.ts';
+import { isMemberId } from './wire/update.ts';
 
-export * from './core/acknowledgements.js';
-export type { Roster } from './core/hearsay.js';
-export type { RoundResult } from './core/rounds.js';
-export type { GossipMember, GossipMemberChange } from './io/member-list.js';
-export type { Records, RecordVersion, RoundChannel } from './io/record-plane.js';
+export * from './core/acknowledgements.ts';
+export type { Roster } from './core/hearsay.ts';
+export type { RoundResult } from './core/rounds.ts';
+export type { GossipMember, GossipMemberChange } from './io/member-list.ts';
+export type { Records, RecordVersion, RoundChannel } from './io/record-plane.ts';
 export type { RecordAuthenticator };
 
 export interface GossipConfig extends Pick<RecordPlaneConfig, 'self' | 'seed' | 'log'> {

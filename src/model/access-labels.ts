@@ -1,6 +1,6 @@
-import type { AddressRange, BindTo } from '../base/address-ranges.js';
-import { readLabel } from './labels.js';
-import type { Labels } from './swarm-model.js';
+import type { AddressRange, BindTo } from '../base/address-ranges.ts';
+import { readLabel } from './labels.ts';
+import type { Labels } from './swarm-model.ts';
 
 /** Access limits of a service's published ports, applied by each node. */
 export interface Access {

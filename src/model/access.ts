@@ -1,7 +1,7 @@
 /** Who calls the API, and with which rights (ADR 66). */
 
-import { isSameSet } from '../base/collections.js';
-import { compareFields } from '../base/compare-fields.js';
+import { isSameSet } from '../base/collections.ts';
+import { compareFields } from '../base/compare-fields.ts';
 
 export const ACCESS_LEVEL = 9;
 /** From this level the store keeps the public key of an ssh credential. */

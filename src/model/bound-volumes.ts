@@ -1,7 +1,7 @@
 /** The local driver can bind a volume to a directory of the host: `driver_opts: {type: none, o: bind, device: DIR}`. */
-import { cleanPath } from '../base/paths.js';
-import { isEverywhere } from './pins.js';
-import type { Labels } from './swarm-model.js';
+import { cleanPath } from '../base/paths.ts';
+import { isEverywhere } from './pins.ts';
+import type { Labels } from './swarm-model.ts';
 
 interface Driver {
   readonly name?: string | undefined;

@@ -1,5 +1,5 @@
-import { invalidLabels, readLabel } from './labels.js';
-import type { Labels } from './swarm-model.js';
+import { invalidLabels, readLabel } from './labels.ts';
+import type { Labels } from './swarm-model.ts';
 
 /** Active checks of a service's tasks by their nodes, in addition to container health checks. */
 export type CheckConfig = NonNullable<ReturnType<typeof readCheck>>;

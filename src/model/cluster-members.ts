@@ -3,12 +3,12 @@
  * become ready, so they can reach each other's starting tasks, which other clients cannot (ADR 102).
  */
 
-import { isHostImage } from './host-image.js';
-import { shortImageName } from './image-name.js';
-import { readLabel } from './labels.js';
-import { NAMESPACE_LABEL, type ServiceSpec } from './service-model.js';
-import { foldSite } from './sites.js';
-import { hasOwnCheck } from './update-config.js';
+import { isHostImage } from './host-image.ts';
+import { shortImageName } from './image-name.ts';
+import { readLabel } from './labels.ts';
+import { NAMESPACE_LABEL, type ServiceSpec } from './service-model.ts';
+import { foldSite } from './sites.ts';
+import { hasOwnCheck } from './update-config.ts';
 
 /** Bounds the work for one flow. More services of one kind are rather tenants than a cluster. */
 const MEMBERS_MAX = 64;

@@ -1,9 +1,9 @@
 /** Warnings on the specs of a declared cluster, for a deployment and for the API's other clients. */
-import { listSome } from '../base/list-some.js';
-import { UNCHECKED_MONITOR_MS } from './clusters.js';
-import { readLabel } from './labels.js';
-import type { ServiceSpec } from './service-model.js';
-import { hasOwnCheck } from './update-config.js';
+import { listSome } from '../base/list-some.ts';
+import { UNCHECKED_MONITOR_MS } from './clusters.ts';
+import { readLabel } from './labels.ts';
+import type { ServiceSpec } from './service-model.ts';
+import { hasOwnCheck } from './update-config.ts';
 
 const NAMES_MAX = 4;
 

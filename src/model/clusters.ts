@@ -2,7 +2,7 @@
  * The label `shoal.cluster`, with which a user declares that replicas or services replicate one another's data.
  * `cluster-members.ts` infers a weaker relation for services without it.
  */
-import type { Syntax } from './label-values.js';
+import type { Syntax } from './label-values.ts';
 
 export const CLUSTERS_LEVEL = 12;
 

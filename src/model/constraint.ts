@@ -1,6 +1,6 @@
 import ipaddr from 'ipaddr.js';
-import { compilePattern, type Pattern } from '../base/pattern.js';
-import type { NodeObject } from './swarm-model.js';
+import { compilePattern, type Pattern } from '../base/pattern.ts';
+import type { NodeObject } from './swarm-model.ts';
 
 /** Longest value of one constraint, in characters. */
 const CONSTRAINT_CHARS_MAX = 1_024;

@@ -1,6 +1,6 @@
 /** The calendar of scheduled jobs. Croner gets every time as an argument, so it starts no timer and reads no clock. */
 import { Cron } from 'croner';
-import type { Syntax } from './label-values.js';
+import type { Syntax } from './label-values.ts';
 
 export const NEVER = 'never';
 

@@ -2,9 +2,9 @@
  * A pinned replica's data has an identity (ADR 54). The proof is a mark beside the volume's files, and the pin has a
  * claim that the mark must satisfy. The store's rules use these functions, so their results must not change.
  */
-import type { Parsed } from '../base/parsed.js';
-import type * as schemas from './data-schemas.js';
-import type { NodeId } from './swarm-model.js';
+import type { Parsed } from '../base/parsed.ts';
+import type * as schemas from './data-schemas.ts';
+import type { NodeId } from './swarm-model.ts';
 
 export const IDENTITY_LEVEL = 9;
 /** From this level a deployment itself expresses the intent to share, replace or reset a volume. */

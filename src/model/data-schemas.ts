@@ -1,6 +1,6 @@
 /** `data-identity.ts` and `volumes.ts` derive their types from these schemas. Nodes send some, so their sizes are limited. */
 import * as z from 'zod';
-import { CLAIMS_MAX, VOLUME_RUNTIMES } from './data-values.js';
+import { CLAIMS_MAX, VOLUME_RUNTIMES } from './data-values.ts';
 
 export const WAIT_CHARS_MAX = 1_024;
 const WAIT_REASONS = [

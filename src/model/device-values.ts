@@ -1,5 +1,5 @@
 /** The syntax of the labels that give devices to a task. */
-import type { Syntax } from './label-values.js';
+import type { Syntax } from './label-values.ts';
 
 /** A device of the host, or a folder of devices, and its path in the task. */
 export interface DeviceMapping {

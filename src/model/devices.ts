@@ -1,8 +1,8 @@
 /** What tasks ask of devices, and what nodes answer. */
-import { type DeviceList, NAMED_DEVICES_MAX, type UnitRequest } from './device-values.js';
-import { readLabel } from './labels.js';
-import type { TaskObject, TaskSpec } from './service-model.js';
-import type { NodeObject } from './swarm-model.js';
+import { type DeviceList, NAMED_DEVICES_MAX, type UnitRequest } from './device-values.ts';
+import { readLabel } from './labels.ts';
+import type { TaskObject, TaskSpec } from './service-model.ts';
+import type { NodeObject } from './swarm-model.ts';
 
 /** A task's assigned resources have this name for a CDI device, and the device's name as their value. */
 export const CDI_RESOURCE = 'cdi';

@@ -1,5 +1,5 @@
-import { listSome } from '../base/list-some.js';
-import type { NetworkObject } from './swarm-model.js';
+import { listSome } from '../base/list-some.ts';
+import type { NetworkObject } from './swarm-model.ts';
 
 /** The driver option by which the API shows an encryption that the network's own options did not ask for. */
 export const ENCRYPTION_OPTION = 'shoal.encryption';

@@ -1,9 +1,9 @@
 /** A grant is the managers' statement that a node may publish one endpoint (ADR 98). */
 
 import * as z from 'zod';
-import { withoutPrefix } from '../base/ip-address.js';
-import type { Parsed } from '../base/parsed.js';
-import { nodeIdSchema } from './value-schemas.js';
+import { withoutPrefix } from '../base/ip-address.ts';
+import type { Parsed } from '../base/parsed.ts';
+import { nodeIdSchema } from './value-schemas.ts';
 
 export const GRANTED_HOSTNAME_CHARS_MAX = 255;
 /** A node cannot search for a collision of this short form, because the managers choose parts of each digest's input. */

@@ -1,5 +1,5 @@
-import { canonicalAddress } from '../base/ip-address.js';
-import type { Syntax } from './label-values.js';
+import { canonicalAddress } from '../base/ip-address.ts';
+import type { Syntax } from './label-values.ts';
 
 /** The feature level of fixed and retained VIPs (ADR 89). */
 export const STABLE_VIP_LEVEL = 10;

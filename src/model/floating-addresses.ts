@@ -1,6 +1,6 @@
 import ipaddr from 'ipaddr.js';
-import { canonicalAddress } from '../base/ip-address.js';
-import type { Syntax } from './label-values.js';
+import { canonicalAddress } from '../base/ip-address.ts';
+import type { Syntax } from './label-values.ts';
 
 const SERVICE_ADDRESSES_MAX = 16;
 export const SWARM_ADDRESSES_MAX = 256;

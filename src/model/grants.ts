@@ -1,5 +1,5 @@
 /** What an admin can allow a deployer beyond its stacks. docs/reference/access.md explains each kind. */
-import { canonicalCapability, isCapability } from './capabilities.js';
+import { canonicalCapability, isCapability } from './capabilities.ts';
 
 /** The form of each kind's name, or an empty text for a kind without one. */
 const GRANT_KINDS = {

@@ -1,6 +1,6 @@
 /** The record of who did what (ADR 67). */
-import { printable } from '../base/printable.js';
-import type { Caller, Role } from './access.js';
+import { printable } from '../base/printable.ts';
+import type { Caller, Role } from './access.ts';
 
 export const RECORD_LEVEL = 9;
 export const RECORD_MESSAGE = 'history entry recorded';

@@ -1,4 +1,4 @@
-import type { NodeObject } from './swarm-model.js';
+import type { NodeObject } from './swarm-model.ts';
 
 /** The image `host` with any tag or digest; clients may add Docker's default registry. */
 const HOST_IMAGE = /^(?:docker\.io\/)?(?:library\/)?host(?:[:@].*)?$/;

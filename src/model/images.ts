@@ -1,9 +1,9 @@
 /** This file names the images that travel between nodes, and has the routes by which a client sends one (ADR 57). */
 import * as z from 'zod';
-import { parseJson } from '../base/json.js';
-import { isBuiltImage } from './image-name.js';
+import { parseJson } from '../base/json.ts';
+import { isBuiltImage } from './image-name.ts';
 
-export { isBuiltImage, parseBuiltImage } from './image-name.js';
+export { isBuiltImage, parseBuiltImage } from './image-name.ts';
 
 /** Nodes and swarms below this feature level cannot exchange images. */
 export const IMAGES_LEVEL = 8;

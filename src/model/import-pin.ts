@@ -1,4 +1,4 @@
-import { parseConstraint } from './constraint.js';
+import { parseConstraint } from './constraint.ts';
 
 /** Service label whose value is the constraint by which `shoal import` keeps a service on the node that has its data. */
 export const IMPORT_CONSTRAINT_LABEL = 'shoal.import.constraint';

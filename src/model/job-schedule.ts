@@ -1,7 +1,7 @@
-import { type Calendar, findNextDueMs, NEVER } from './cron.js';
-import { readLabel } from './labels.js';
-import type { JobSchedule, ServiceObject, ServiceSpec } from './service-model.js';
-import type { Labels } from './swarm-model.js';
+import { type Calendar, findNextDueMs, NEVER } from './cron.ts';
+import { readLabel } from './labels.ts';
+import type { JobSchedule, ServiceObject, ServiceSpec } from './service-model.ts';
+import type { Labels } from './swarm-model.ts';
 
 export const SCHEDULE_LEVEL = 7;
 

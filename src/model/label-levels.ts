@@ -6,8 +6,8 @@ import {
   type LabelScope,
   ROUTE_LEVEL,
   readLabel,
-} from './labels.js';
-import type { Labels } from './swarm-model.js';
+} from './labels.ts';
+import type { Labels } from './swarm-model.ts';
 
 /** A label that an object has, and the feature level that it needs. */
 export interface LevelNeed {

@@ -1,5 +1,5 @@
-import { isSlipOf, nearestWord } from '../base/nearest-word.js';
-import { DSCP_OPTION } from './dscp.js';
+import { isSlipOf, nearestWord } from '../base/nearest-word.ts';
+import { DSCP_OPTION } from './dscp.ts';
 import {
   invalidLabels,
   isLabelName,
@@ -9,9 +9,9 @@ import {
   type LabelName,
   type LabelScope,
   readLabel,
-} from './labels.js';
-import { MULTICAST_OPTION } from './multicast-limit.js';
-import type { Labels } from './swarm-model.js';
+} from './labels.ts';
+import { MULTICAST_OPTION } from './multicast-limit.ts';
+import type { Labels } from './swarm-model.ts';
 
 const PREFIX = 'shoal.';
 const SUFFIXES = LABEL_NAMES.map((name) => name.slice(PREFIX.length));

@@ -1,7 +1,7 @@
-import { BIND_WANTED, parseBindTo, parseRanges, RANGES_WANTED } from '../base/address-ranges.js';
-import { parseByteSize } from '../base/byte-size.js';
-import { parseDurationMs } from '../base/duration.js';
-import { listChoices } from '../base/list-some.js';
+import { BIND_WANTED, parseBindTo, parseRanges, RANGES_WANTED } from '../base/address-ranges.ts';
+import { parseByteSize } from '../base/byte-size.ts';
+import { parseDurationMs } from '../base/duration.ts';
+import { listChoices } from '../base/list-some.ts';
 
 export interface Syntax<Value> {
   /** Describes valid values, after `it must be`. */

@@ -1,17 +1,17 @@
-import { ACCESS_LEVEL } from './access.js';
-import { MOUNT_TARGETS, SHELL_COMMAND } from './backup/label-values.js';
-import { CLUSTER_SYNTAX, CLUSTERS_LEVEL } from './clusters.js';
-import { CRON_PATTERN, TIME_ZONE } from './cron.js';
-import { CDI_KIND, DEVICE_LIST, UNIT_REQUEST } from './device-values.js';
-import { FIXED_VIPS, STABLE_VIP_LEVEL } from './fixed-vips.js';
-import { ADDRESS_MODES, FLOATING_ADDRESSES } from './floating-addresses.js';
+import { ACCESS_LEVEL } from './access.ts';
+import { MOUNT_TARGETS, SHELL_COMMAND } from './backup/label-values.ts';
+import { CLUSTER_SYNTAX, CLUSTERS_LEVEL } from './clusters.ts';
+import { CRON_PATTERN, TIME_ZONE } from './cron.ts';
+import { CDI_KIND, DEVICE_LIST, UNIT_REQUEST } from './device-values.ts';
+import { FIXED_VIPS, STABLE_VIP_LEVEL } from './fixed-vips.ts';
+import { ADDRESS_MODES, FLOATING_ADDRESSES } from './floating-addresses.ts';
 import {
   ACME_DIRECTORY,
   BINDING_SECRET,
   DNS_SERVER,
   EMAIL_ADDRESS,
   ROOT_CERTIFICATES,
-} from './https/acme-values.js';
+} from './https/acme-values.ts';
 import {
   CERTIFICATE_SOURCE,
   HOST_NAMES,
@@ -22,7 +22,7 @@ import {
   SECRET_NAME,
   TASK_PORT,
   TASK_PROTOCOL,
-} from './https/http-values.js';
+} from './https/http-values.ts';
 
 import {
   ADDRESS_RANGES,
@@ -46,15 +46,15 @@ import {
   type Syntax,
   TEXT,
   WEIGHTS,
-} from './label-values.js';
-import { NETWORK_ROUTES } from './network-route-syntax.js';
-import { NETWORK_ROUTES_LEVEL } from './network-routes.js';
-import { ACCEPT_RULES, REACH_RULES } from './policy-rules.js';
-import { RELABEL_LIST } from './relabel.js';
-import { SITE_SYNTAX, SITES_LEVEL } from './sites.js';
-import { PREREQUISITES } from './start-order.js';
-import type { Labels } from './swarm-model.js';
-import { isUplinkName } from './uplinks.js';
+} from './label-values.ts';
+import { NETWORK_ROUTES } from './network-route-syntax.ts';
+import { NETWORK_ROUTES_LEVEL } from './network-routes.ts';
+import { ACCEPT_RULES, REACH_RULES } from './policy-rules.ts';
+import { RELABEL_LIST } from './relabel.ts';
+import { SITE_SYNTAX, SITES_LEVEL } from './sites.ts';
+import { PREREQUISITES } from './start-order.ts';
+import type { Labels } from './swarm-model.ts';
+import { isUplinkName } from './uplinks.ts';
 
 /** What can have labels. Those of an `agent` are its node's engine labels; a `container` is a service's template. */
 export type LabelScope =

@@ -1,5 +1,5 @@
-import { readLabel } from './labels.js';
-import type { Labels } from './swarm-model.js';
+import { readLabel } from './labels.ts';
+import type { Labels } from './swarm-model.ts';
 
 /** Engine label by which an agent announces a profile other than `lan`. */
 export const LINK_PROFILE_LABEL = 'shoal.link-profile';

@@ -1,11 +1,11 @@
 /** The driver options of an overlay network. Unknown ones are stored and ignored, as in Docker, but produce a warning. */
-import { nearestWord } from '../base/nearest-word.js';
-import { DSCP_OPTION } from './dscp.js';
-import { readEncryption } from './encryption.js';
-import { quote } from './label-problems.js';
-import { isLabelName } from './labels.js';
-import { MULTICAST_OPTION } from './multicast-limit.js';
-import type { NetworkObject } from './swarm-model.js';
+import { nearestWord } from '../base/nearest-word.ts';
+import { DSCP_OPTION } from './dscp.ts';
+import { readEncryption } from './encryption.ts';
+import { quote } from './label-problems.ts';
+import { isLabelName } from './labels.ts';
+import { MULTICAST_OPTION } from './multicast-limit.ts';
+import type { NetworkObject } from './swarm-model.ts';
 
 export const OPTION_MTU = 'com.docker.network.driver.mtu';
 export const OPTION_VNI_LIST = 'com.docker.network.driver.overlay.vxlanid_list';

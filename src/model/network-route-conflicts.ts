@@ -1,5 +1,5 @@
-import { formatRoute, isPrefixWithin } from './network-route-syntax.js';
-import type { NetworkRoute } from './network-routes.js';
+import { formatRoute, isPrefixWithin } from './network-route-syntax.ts';
+import type { NetworkRoute } from './network-routes.ts';
 
 export interface RoutedNetwork {
   readonly spec: { readonly name: string };

@@ -1,5 +1,5 @@
-import { isInSubnet } from '../base/ip-address.js';
-import { isPrefixWithin } from './network-route-syntax.js';
+import { isInSubnet } from '../base/ip-address.ts';
+import { isPrefixWithin } from './network-route-syntax.ts';
 
 /** Cloud metadata services would hand out the gateway's credentials, so a wider route does not include them. */
 export const METADATA_PREFIXES = ['169.254.0.0/16', 'fd00:ec2::/64'];

@@ -1,13 +1,13 @@
 /** The syntax of `shoal.routes`. Store rules use it, so the accepted values and the messages must not change. */
 import ipaddr from 'ipaddr.js';
-import { canonicalAddress, isInSubnet } from '../base/ip-address.js';
-import { FLOATING_ADDRESSES } from './floating-addresses.js';
-import type { Syntax } from './label-values.js';
+import { canonicalAddress, isInSubnet } from '../base/ip-address.ts';
+import { FLOATING_ADDRESSES } from './floating-addresses.ts';
+import type { Syntax } from './label-values.ts';
 import {
   GATEWAYS_PER_ROUTE_MAX,
   type NetworkRoute,
   ROUTES_PER_NETWORK_MAX,
-} from './network-routes.js';
+} from './network-routes.ts';
 
 const FORM = 'PREFIX via NODE... [from ADDRESS]';
 const SELECTOR = /^\w[\w./-]{0,254}(?:=[\w./:@+-]{0,255})?$/;

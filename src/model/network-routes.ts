@@ -1,5 +1,5 @@
 /** Routes of a network: destination prefixes that its endpoints reach through gateway nodes. */
-import type { Labels, NetworkId, NetworkObject, NodeObject } from './swarm-model.js';
+import type { Labels, NetworkId, NetworkObject, NodeObject } from './swarm-model.ts';
 
 export const ROUTES_LABEL = 'shoal.routes';
 export const NETWORK_ROUTES_LEVEL = 10;

@@ -1,7 +1,7 @@
 /** The fields of a network, from which `swarm-model.ts` derives their types. The schemas check types only. */
 import * as z from 'zod';
-import { ENCRYPTION_PHASES } from './object-values.js';
-import { metaFields, networkIdSchema, nodeIdSchema } from './value-schemas.js';
+import { ENCRYPTION_PHASES } from './object-values.ts';
+import { metaFields, networkIdSchema, nodeIdSchema } from './value-schemas.ts';
 
 const labels = z.record(z.string(), z.string());
 

@@ -1,10 +1,10 @@
 /** `swarm-model.ts` derives the type of a node's description from this schema. Nodes send it, so its sizes are limited. */
 
 import * as z from 'zod';
-import { DEVICE_NAME_CHARS_MAX, NAMED_DEVICES_MAX } from './device-values.js';
-import { ROUTES_MAX } from './object-values.js';
-import { SURROUNDINGS_MAX } from './surroundings.js';
-import { genericResourceSchema, textSchema } from './value-schemas.js';
+import { DEVICE_NAME_CHARS_MAX, NAMED_DEVICES_MAX } from './device-values.ts';
+import { ROUTES_MAX } from './object-values.ts';
+import { SURROUNDINGS_MAX } from './surroundings.ts';
+import { genericResourceSchema, textSchema } from './value-schemas.ts';
 
 const LIST_ENTRIES_MAX = 1024;
 

@@ -1,5 +1,5 @@
 /** The ids and values that both the types of objects and their schemas need. */
-import type { Brand } from '../base/brand.js';
+import type { Brand } from '../base/brand.ts';
 
 /** Ids are 25 characters of `[0-9a-z]`. */
 export type NodeId = Brand<string, 'NodeId'>;

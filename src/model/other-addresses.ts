@@ -1,6 +1,6 @@
 /** The addresses that a node offers besides its advertised one (ADR 110). */
-import { canonicalAddress } from '../base/ip-address.js';
-import type { Labels } from './swarm-model.js';
+import { canonicalAddress } from '../base/ip-address.ts';
+import type { Labels } from './swarm-model.ts';
 
 /** An engine label, whose value is a list with commas. */
 export const OTHER_ADDRESSES_LABEL = 'shoal.other-addresses';

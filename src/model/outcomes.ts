@@ -1,5 +1,5 @@
 /** Counts what clients have got in the last minute (ADR 63). Only flows move the counts, so an idle node runs no timer. */
-import { dropOldest, entryOf } from '../base/collections.js';
+import { dropOldest, entryOf } from '../base/collections.ts';
 
 export const SLICE_MS = 2000;
 export const OUTCOME_WINDOW_MS = 60_000;

@@ -1,13 +1,13 @@
 /** A pin keeps a replica on the node that has its data. The store's rules use these functions, so their results must not change. */
 
-import { parseConstraint } from './constraint.js';
-import type { DataClaim, DataVersion, PinClaim, VolumeRuntime } from './data-identity.js';
-import { CLAIMS_MAX } from './data-values.js';
-import { isHostImage } from './host-image.js';
-import { readLabel } from './labels.js';
-import type { Mount, ServiceSpec, TaskObject, TaskSpec } from './service-model.js';
-import type { Labels, NodeId } from './swarm-model.js';
-import { expandForReplica } from './templates.js';
+import { parseConstraint } from './constraint.ts';
+import type { DataClaim, DataVersion, PinClaim, VolumeRuntime } from './data-identity.ts';
+import { CLAIMS_MAX } from './data-values.ts';
+import { isHostImage } from './host-image.ts';
+import { readLabel } from './labels.ts';
+import type { Mount, ServiceSpec, TaskObject, TaskSpec } from './service-model.ts';
+import type { Labels, NodeId } from './swarm-model.ts';
+import { expandForReplica } from './templates.ts';
 
 export const PINS_LEVEL = 7;
 export const SHARERS_PER_SERVICE_MAX = 256;

@@ -2,7 +2,7 @@
  * Finds constraints and preferences that cannot work, whichever nodes join. Docker accepts them, so they get a warning
  * and no refusal. A label or hostname that no node has yet is not a mistake.
  */
-import { isSlipOf, nearestWord } from '../base/nearest-word.js';
+import { isSlipOf, nearestWord } from '../base/nearest-word.ts';
 import {
   ARCHITECTURE_NAMES,
   type Constraint,
@@ -12,9 +12,9 @@ import {
   matchesAnyValue,
   NODE_KEYS,
   parseConstraint,
-} from './constraint.js';
-import { quote } from './label-problems.js';
-import type { Placement } from './service-model.js';
+} from './constraint.ts';
+import { quote } from './label-problems.ts';
+import type { Placement } from './service-model.ts';
 
 const WARNINGS_MAX = 8;
 const ROLES = ['manager', 'worker'];

@@ -1,6 +1,6 @@
 /** Decides which labels set the mode of network policy. The API and the problems compare modes, and `features/policy` applies them. */
-import { readLabel } from './labels.js';
-import type { Labels } from './swarm-model.js';
+import { readLabel } from './labels.ts';
+import type { Labels } from './swarm-model.ts';
 
 /** Each mode is stricter than those before it. */
 const MODES = ['off', 'audit', 'enforce'] as const;

@@ -1,7 +1,7 @@
 /** The values of the labels `shoal.accept` and `shoal.reach`. A rule of the store reads them, so valid text must stay valid. */
 import ipaddr from 'ipaddr.js';
-import { canonicalAddress } from '../base/ip-address.js';
-import type { Syntax } from './label-values.js';
+import { canonicalAddress } from '../base/ip-address.ts';
+import type { Syntax } from './label-values.ts';
 
 export const RULES_MAX = 1024;
 

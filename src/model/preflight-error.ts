@@ -1,6 +1,6 @@
-import { AgentError } from '../base/error.js';
-import type { DetectedProblem } from './problem-codes.js';
-import { formatProblem } from './problem-texts.js';
+import { AgentError } from '../base/error.ts';
+import type { DetectedProblem } from './problem-codes.ts';
+import { formatProblem } from './problem-texts.ts';
 
 export type PreflightCode =
   | 'PREFLIGHT_NOT_ROOT'

@@ -2,9 +2,9 @@
  * Declares each problem that a node or a probe of `shoal doctor` detects, with its text, remedy and causes. A detector
  * names a case and gives its fields. Nothing reads these sentences back, so they can be improved freely.
  */
-import { listNames } from './encryption.js';
-import { MULTICAST_OPTION } from './multicast-limit.js';
-import type { DetectedProblem, ProbeCode, ProblemCode } from './problem-codes.js';
+import { listNames } from './encryption.ts';
+import { MULTICAST_OPTION } from './multicast-limit.ts';
+import type { DetectedProblem, ProbeCode, ProblemCode } from './problem-codes.ts';
 
 type Code = ProblemCode | ProbeCode;
 type Links = Pick<DetectedProblem, 'causes' | 'explains'>;

@@ -1,6 +1,6 @@
 /** What a manager tells a node about the other tasks of a service, so that it can evaluate a new one (ADR 62). */
 import * as z from 'zod';
-import type { Parsed } from '../base/parsed.js';
+import type { Parsed } from '../base/parsed.ts';
 
 export const SAMPLED_PORTS_MAX = 1024;
 /** A new task is compared with at most this many other replicas. */

@@ -1,10 +1,10 @@
 /** What nodes and managers tell each other about the ports that tasks serve (ADR 62). */
 
 import * as z from 'zod';
-import type { Parsed } from '../base/parsed.js';
-import { readLabel } from './labels.js';
-import type { Labels } from './swarm-model.js';
-import { VERDICT_LEVEL } from './updates/verdict.js';
+import type { Parsed } from '../base/parsed.ts';
+import { readLabel } from './labels.ts';
+import type { Labels } from './swarm-model.ts';
+import { VERDICT_LEVEL } from './updates/verdict.ts';
 
 export const READINESS_LEVEL = 9;
 /** From this level on, the store keeps `startupMs`, `standbyPorts` and `warning`. */

@@ -1,5 +1,5 @@
 import * as z from 'zod';
-import { parseJson } from '../base/json.js';
+import { parseJson } from '../base/json.ts';
 
 const field = z.string().optional();
 const loginJson = z.object({

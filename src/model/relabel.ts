@@ -1,5 +1,5 @@
 /** Which bind mounts are relabelled for SELinux. Docker's service spec has no field for `:z` and `:Z`, so a label has them. */
-import type { Syntax } from './label-values.js';
+import type { Syntax } from './label-values.ts';
 
 export const RELABEL_LABEL = 'shoal.relabel';
 

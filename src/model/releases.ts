@@ -1,7 +1,7 @@
 /** The releases of a stack, and the deploy lock that lets one deployment at a time change it (ADR 64). */
 
-import type { ServiceSpec } from './service-model.js';
-import type { BehindReplica } from './updates/behind.js';
+import type { ServiceSpec } from './service-model.ts';
+import type { BehindReplica } from './updates/behind.ts';
 
 export const RELEASES_LEVEL = 9;
 /** The header with which a deployment's writes name its deploy lock, as `STACK/ID`. */

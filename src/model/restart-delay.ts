@@ -4,7 +4,7 @@ import {
   type RestartPolicy,
   type TaskObject,
   type TaskSpec,
-} from './service-model.js';
+} from './service-model.ts';
 
 /** Docker's default. */
 export const RESTART_DELAY_MS = 5_000;

@@ -1,7 +1,7 @@
 /** Says which networks the HTTP proxy joins. HTTPS attaches it, and network policy must know where it is. */
-import { readLabel } from './labels.js';
-import { type NetworkTarget, PREDEFINED_NETWORKS, type ServiceEntry } from './service-model.js';
-import type { NetworkId } from './swarm-model.js';
+import { readLabel } from './labels.ts';
+import { type NetworkTarget, PREDEFINED_NETWORKS, type ServiceEntry } from './service-model.ts';
+import type { NetworkId } from './swarm-model.ts';
 
 /** The proxy reaches a service on the first of its overlay networks. */
 export function findRouteNetwork(networks: readonly NetworkTarget[]): NetworkId | undefined {

@@ -1,11 +1,11 @@
-import type { Parsed } from '../base/parsed.js';
-import type { TaskHold } from './clusters.js';
-import { TASK_STATES } from './object-values.js';
-import type { RunSpan } from './run-spans.js';
-import type * as schemas from './service-schemas.js';
-import type { Labels, ObjectMeta, ServiceId, TaskId } from './swarm-model.js';
-import type { taskSchema, taskStatusSchema } from './task-schemas.js';
-import type { Deferral, Standings, UpdateVerdict } from './updates/verdict.js';
+import type { Parsed } from '../base/parsed.ts';
+import type { TaskHold } from './clusters.ts';
+import { TASK_STATES } from './object-values.ts';
+import type { RunSpan } from './run-spans.ts';
+import type * as schemas from './service-schemas.ts';
+import type { Labels, ObjectMeta, ServiceId, TaskId } from './swarm-model.ts';
+import type { taskSchema, taskStatusSchema } from './task-schemas.ts';
+import type { Deferral, Standings, UpdateVerdict } from './updates/verdict.ts';
 
 /**
  * Services and tasks, as in Docker. Durations are in milliseconds, with fractions because Docker uses nanoseconds. Absent

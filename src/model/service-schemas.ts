@@ -3,14 +3,14 @@
  * types only: they read messages of managers, which have validated and limited the contents.
  */
 import * as z from 'zod';
-import type { NetworkId } from './swarm-model.js';
+import type { NetworkId } from './swarm-model.ts';
 import {
   configIdSchema,
   genericResourceSchema,
   networkIdSchema,
   secretIdSchema,
   serviceIdSchema,
-} from './value-schemas.js';
+} from './value-schemas.ts';
 
 const text = z.string();
 const texts = z.array(text).readonly();

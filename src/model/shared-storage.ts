@@ -3,21 +3,21 @@
  * is recognized from its driver, or from the shares that nodes report in their descriptions.
  */
 
-import { cleanPath, isBelow } from '../base/paths.js';
-import { findBoundDirectory } from './bound-volumes.js';
-import { fitsPlacement } from './constraint.js';
-import { levelOf } from './feature-level.js';
-import { readLabel } from './labels.js';
+import { cleanPath, isBelow } from '../base/paths.ts';
+import { findBoundDirectory } from './bound-volumes.ts';
+import { fitsPlacement } from './constraint.ts';
+import { levelOf } from './feature-level.ts';
+import { readLabel } from './labels.ts';
 import {
   isEverywhere,
   isPinned,
   listVolumesAtRisk,
   type Mounting,
   type ServicePins,
-} from './pins.js';
-import type { Mount, ServiceSpec, TaskObject } from './service-model.js';
-import type { NodeDescription, NodeObject } from './swarm-model.js';
-import { expandForReplica } from './templates.js';
+} from './pins.ts';
+import type { Mount, ServiceSpec, TaskObject } from './service-model.ts';
+import type { NodeDescription, NodeObject } from './swarm-model.ts';
+import { expandForReplica } from './templates.ts';
 
 /** Nodes report their shares from this feature level on. */
 export const SHARES_LEVEL = 12;

@@ -4,14 +4,14 @@
  * on the type of its filesystem (ADR 115).
  */
 
-import { readLabel } from './labels.js';
-import { type Mounting, toMounting } from './pins.js';
+import { readLabel } from './labels.ts';
+import { type Mounting, toMounting } from './pins.ts';
 import {
   compareTaskStates,
   isTerminal,
   type ServiceSpec,
   type TaskObject,
-} from './service-model.js';
+} from './service-model.ts';
 import {
   findShare,
   isSharedByDriver,
@@ -19,9 +19,9 @@ import {
   listSharedMounts,
   locateMount,
   type ShareFacts,
-} from './shared-storage.js';
-import { hasLiveHost, type Labels, type NodeObject } from './swarm-model.js';
-import { isWanted } from './task-predicates.js';
+} from './shared-storage.ts';
+import { hasLiveHost, type Labels, type NodeObject } from './swarm-model.ts';
+import { isWanted } from './task-predicates.ts';
 
 type Service = Pick<ServiceSpec, 'mode' | 'labels'>;
 

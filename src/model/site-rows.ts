@@ -1,7 +1,7 @@
 /** Decides which services and networks concern only one site. The results are folded with `foldSite`. */
-import { readLabel } from './labels.js';
-import { foldSite } from './sites.js';
-import type { Labels, NetworkObject } from './swarm-model.js';
+import { readLabel } from './labels.ts';
+import { foldSite } from './sites.ts';
+import type { Labels, NetworkObject } from './swarm-model.ts';
 
 export function siteOfService({ labels }: { readonly labels: Labels }): string | undefined {
   const site = readLabel('shoal.site', labels);

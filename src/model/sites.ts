@@ -1,6 +1,6 @@
 /** A site is the set of nodes that have one value of a node label. The store's rules use this, so results must not change. */
-import type { Syntax } from './label-values.js';
-import type { Labels } from './swarm-model.js';
+import type { Syntax } from './label-values.ts';
+import type { Labels } from './swarm-model.ts';
 
 export const SITES_LEVEL = 12;
 /** Constraints match only this many characters of a label. */

@@ -1,6 +1,6 @@
 /** Comparisons of specs. Rules of the store depend on them, so their results must never change. */
-import { familiarImageName } from './image-name.js';
-import { RESTART_DELAY_MS } from './restart-delay.js';
+import { familiarImageName } from './image-name.ts';
+import { RESTART_DELAY_MS } from './restart-delay.ts';
 import type {
   ConfigReference,
   ContainerSpec,
@@ -9,7 +9,7 @@ import type {
   RestartPolicy,
   ServiceSpec,
   TaskSpec,
-} from './service-model.js';
+} from './service-model.ts';
 
 const NAMES_MAX = 24;
 const NAME_CHARS_MAX = 100;

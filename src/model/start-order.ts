@@ -1,5 +1,5 @@
 /** The value of `shoal.stack.after`: a compose file's `depends_on`, in the form in which the leader enforces it. */
-import type { Syntax } from './label-values.js';
+import type { Syntax } from './label-values.ts';
 
 const CONDITIONS = ['started', 'healthy', 'completed'] as const;
 

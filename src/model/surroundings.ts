@@ -5,7 +5,7 @@
  * are usually a /16, so each private address that the host uses stands for its /16.
  */
 import ipaddr from 'ipaddr.js';
-import { subnetOfCidr } from '../base/ip-address.js';
+import { subnetOfCidr } from '../base/ip-address.ts';
 
 export const SURROUNDINGS_LEVEL = 10;
 export const SURROUNDINGS_MAX = 64;

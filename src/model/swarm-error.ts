@@ -1,4 +1,4 @@
-import { AgentError } from '../base/error.js';
+import { AgentError } from '../base/error.ts';
 
 /**
  * Errors that the swarm reports to users. The Docker API translates them to the status and message of Docker's engine;

@@ -1,10 +1,10 @@
-import type { Parsed } from '../base/parsed.js';
-import type { networkSchema, networkSpecSchema, subnetSpecSchema } from './network-schemas.js';
-import type { selfDescriptionSchema } from './node-schemas.js';
-import type * as ids from './object-values.js';
-import type { genericResourceSchema } from './value-schemas.js';
+import type { Parsed } from '../base/parsed.ts';
+import type { networkSchema, networkSpecSchema, subnetSpecSchema } from './network-schemas.ts';
+import type { selfDescriptionSchema } from './node-schemas.ts';
+import type * as ids from './object-values.ts';
+import type { genericResourceSchema } from './value-schemas.ts';
 
-export * from './object-values.js';
+export * from './object-values.ts';
 
 /**
  * Objects of the control plane and the API, as in Docker.

@@ -1,5 +1,5 @@
-import type { ServiceSpec } from './service-model.js';
-import type { Labels } from './swarm-model.js';
+import type { ServiceSpec } from './service-model.ts';
+import type { Labels } from './swarm-model.ts';
 
 /** Secrets of the swarm that an update of its settings renews. */
 export interface Rotation {

@@ -12,7 +12,7 @@ import {
   type ObstacleCode,
   readReason,
   readUnplaced,
-} from './task-reasons.js';
+} from './task-reasons.ts';
 
 /** `noNode`: the scheduler has found no node. Each `obstacle:…` is one of its reasons. `exit`: the exit code was not 0. */
 export type TaskCause = CauseCode | DataWaitCode | 'noNode' | 'exit' | `obstacle:${ObstacleCode}`;

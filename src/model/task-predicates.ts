@@ -1,6 +1,6 @@
 /** The questions that many parts ask about a task. Rules of the store use them, so their results must not change. */
-import { isTerminal, type TaskObject } from './service-model.js';
-import { isSuspended } from './updates/switchover.js';
+import { isTerminal, type TaskObject } from './service-model.ts';
+import { isSuspended } from './updates/switchover.ts';
 
 type Task = Pick<TaskObject, 'desiredState' | 'status'>;
 

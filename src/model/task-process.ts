@@ -1,7 +1,7 @@
 /** The processes of a task, as runtimes report them and the API shows them. */
 
-import type { Health } from './service-model.js';
-import type { TaskId } from './swarm-model.js';
+import type { Health } from './service-model.ts';
+import type { TaskId } from './swarm-model.ts';
 
 export interface ExecSpec {
   readonly command: readonly string[];

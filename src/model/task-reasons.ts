@@ -9,7 +9,7 @@ import {
   type FieldArguments,
   readSentence,
   writeSentence,
-} from '../base/sentence.js';
+} from '../base/sentence.ts';
 
 export interface Wording {
   /** The template with which Shoal writes the text. */

@@ -1,19 +1,19 @@
 /** The fields of a task, from which `service-model.ts` derives their types. The schemas check types only. */
 
 import * as z from 'zod';
-import { taskClaimsSchema, taskDataSchema } from './data-schemas.js';
-import { TASK_STATES } from './object-values.js';
-import { predecessorSchema, servingSchema } from './readiness.js';
-import * as schemas from './service-schemas.js';
-import { overdueReportSchema, rulingSchema } from './updates/overdue.js';
-import { switchoverSchema } from './updates/switchover.js';
+import { taskClaimsSchema, taskDataSchema } from './data-schemas.ts';
+import { TASK_STATES } from './object-values.ts';
+import { predecessorSchema, servingSchema } from './readiness.ts';
+import * as schemas from './service-schemas.ts';
+import { overdueReportSchema, rulingSchema } from './updates/overdue.ts';
+import { switchoverSchema } from './updates/switchover.ts';
 import {
   genericResourceSchema,
   metaFields,
   nodeIdSchema,
   serviceIdSchema,
   taskIdSchema,
-} from './value-schemas.js';
+} from './value-schemas.ts';
 
 export const taskContainerSchema = z.object({
   id: z.string(),

@@ -1,9 +1,9 @@
 /** The role of a task that mounts Docker's socket (ADR 39). */
-import { cleanPath } from '../base/paths.js';
-import type { Rights } from './access.js';
-import { readLabel } from './labels.js';
-import { NAMESPACE_LABEL, type TaskObject, type TaskSpec } from './service-model.js';
-import type { Labels } from './swarm-model.js';
+import { cleanPath } from '../base/paths.ts';
+import type { Rights } from './access.ts';
+import { readLabel } from './labels.ts';
+import { NAMESPACE_LABEL, type TaskObject, type TaskSpec } from './service-model.ts';
+import type { Labels } from './swarm-model.ts';
 
 /** Resolves `.` and `..` in an absolute path. On all current distributions `/var/run` is a link to `/run`. */
 export function canonicalSource(path: string): string {

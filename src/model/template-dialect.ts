@@ -2,11 +2,11 @@
  * Go templates with swarmkit's functions. The store expands the names of pinned volumes, so neither the result of a
  * template nor its cost may change without a feature level.
  */
-import type { TemplateBudget } from '../base/template/dialect.js';
-import { Template } from '../base/template/execute.js';
-import { type Functions, GO_FUNCTIONS, type TemplateFunction } from '../base/template/functions.js';
-import { TemplateSyntaxError } from '../base/template/parse.js';
-import { printf } from '../base/template/printf.js';
+import type { TemplateBudget } from '../base/template/dialect.ts';
+import { Template } from '../base/template/execute.ts';
+import { type Functions, GO_FUNCTIONS, type TemplateFunction } from '../base/template/functions.ts';
+import { TemplateSyntaxError } from '../base/template/parse.ts';
+import { printf } from '../base/template/printf.ts';
 import {
   isComposite,
   show,
@@ -14,7 +14,7 @@ import {
   type TemplateFields,
   templateText,
   type Value,
-} from '../base/template/value.js';
+} from '../base/template/value.ts';
 
 /** A few actions that print all labels would otherwise make gigabytes of a small spec. */
 const INSERTED_CHARS_MAX = 2 << 20;

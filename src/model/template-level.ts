@@ -1,7 +1,7 @@
 /** Recognizes the templates that nodes below feature level 10 cannot expand. */
-import { parseJson } from '../base/json.js';
-import type { ContainerSpec } from './service-model.js';
-import type { SecretSpec } from './swarm-model.js';
+import { parseJson } from '../base/json.ts';
+import type { ContainerSpec } from './service-model.ts';
+import type { SecretSpec } from './swarm-model.ts';
 
 export const TEMPLATES_LEVEL = 10;
 

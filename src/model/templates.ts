@@ -1,17 +1,17 @@
-import { attempt } from '../base/attempt.js';
-import { errorMessage } from '../base/error.js';
-import { TemplateError, type Value } from '../base/template/value.js';
+import { attempt } from '../base/attempt.ts';
+import { errorMessage } from '../base/error.ts';
+import { TemplateError, type Value } from '../base/template/value.ts';
 import {
   type ContainerSpec,
   type Mount,
   type ServiceSpec,
   type TaskObject,
   taskName,
-} from './service-model.js';
-import type { NodeId, ServiceId, TaskId } from './swarm-model.js';
-import { OLD_NODE_GUARD } from './task-socket.js';
-import { ExpansionBudget, expandTemplate, templateMap } from './template-dialect.js';
-import { usesFullSyntax } from './template-level.js';
+} from './service-model.ts';
+import type { NodeId, ServiceId, TaskId } from './swarm-model.ts';
+import { OLD_NODE_GUARD } from './task-socket.ts';
+import { ExpansionBudget, expandTemplate, templateMap } from './template-dialect.ts';
+import { usesFullSyntax } from './template-level.ts';
 
 export interface TemplateNode {
   readonly id: string;

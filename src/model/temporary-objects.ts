@@ -1,8 +1,8 @@
 /** The services, networks and configs that Shoal creates for one operation, and when managers consider them abandoned. */
-import { parseDurationMs } from '../base/duration.js';
-import { GAMEDAY_LEASE_LABEL, GAMEDAY_SERVICE } from './fault-names.js';
-import { readLabel } from './labels.js';
-import type { Labels } from './swarm-model.js';
+import { parseDurationMs } from '../base/duration.ts';
+import { GAMEDAY_LEASE_LABEL, GAMEDAY_SERVICE } from './fault-names.ts';
+import { readLabel } from './labels.ts';
+import type { Labels } from './swarm-model.ts';
 
 /** Holds a run or a lease. Benchmarks and game days keep their own labels, which older managers also act on. */
 export const TEMPORARY_LABEL = 'shoal.temporary';

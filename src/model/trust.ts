@@ -1,8 +1,8 @@
 /** A node is trusted only with its own work (ADR 98). This file has what all checks of a node's claims share. */
 
-import { levelOf } from './feature-level.js';
-import type { TaskObject } from './service-model.js';
-import { hasNodeLeft, type NodeObject } from './swarm-model.js';
+import { levelOf } from './feature-level.ts';
+import type { TaskObject } from './service-model.ts';
+import { hasNodeLeft, type NodeObject } from './swarm-model.ts';
 
 export const TRUST_LEVEL = 11;
 

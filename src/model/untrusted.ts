@@ -5,17 +5,17 @@ import {
   labelOf,
   parsePlacement,
   satisfies,
-} from './constraint.js';
-import { levelOf } from './feature-level.js';
+} from './constraint.ts';
+import { levelOf } from './feature-level.ts';
 import {
   deriveSites,
   type HttpSite,
   isManagedProxy,
   toRoutedServices,
-} from './https/http-routes.js';
-import { LABELS, readLabel } from './labels.js';
-import { listNetworks, type ServiceObject, type ServiceSpec } from './service-model.js';
-import type { Labels, NetworkObject, NodeObject } from './swarm-model.js';
+} from './https/http-routes.ts';
+import { LABELS, readLabel } from './labels.ts';
+import { listNetworks, type ServiceObject, type ServiceSpec } from './service-model.ts';
+import type { Labels, NetworkObject, NodeObject } from './swarm-model.ts';
 
 export const UNTRUSTED_LEVEL = LABELS['shoal.untrusted'].level;
 export const UNTRUSTED_MARK = { 'shoal.untrusted': 'true' } as const;

@@ -1,9 +1,9 @@
 /** Decides how a service is updated and rolled back, from what its spec says and from the defaults (ADR 62). */
 
-import { UNCHECKED_MONITOR_MS } from './clusters.js';
-import { readDevices } from './devices.js';
-import { readLabel } from './labels.js';
-import { usesHeuristics } from './readiness.js';
+import { UNCHECKED_MONITOR_MS } from './clusters.ts';
+import { readDevices } from './devices.ts';
+import { readLabel } from './labels.ts';
+import { usesHeuristics } from './readiness.ts';
 import {
   listNetworks,
   type Mount,
@@ -11,7 +11,7 @@ import {
   type ServiceSpec,
   type UpdateConfig,
   usesHostNetwork,
-} from './service-model.js';
+} from './service-model.ts';
 
 export type UpdateKind = 'update' | 'rollback';
 export type EffectiveUpdate = Required<UpdateConfig>;

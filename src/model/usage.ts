@@ -1,5 +1,5 @@
 import * as z from 'zod';
-import type { Parsed } from '../base/parsed.js';
+import type { Parsed } from '../base/parsed.ts';
 
 export const amount = z.number().min(0).max(Number.MAX_SAFE_INTEGER);
 

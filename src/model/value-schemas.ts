@@ -9,7 +9,7 @@ import type {
   SecretId,
   ServiceId,
   TaskId,
-} from './object-values.js';
+} from './object-values.ts';
 
 /** Largest text field accepted from a peer. */
 export const TEXT_CHARS_MAX = 4096;

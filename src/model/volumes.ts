@@ -1,8 +1,8 @@
 /** The answers of the routes that `shoal volume` uses. */
-import type { Parsed } from '../base/parsed.js';
-import type { VolumeRuntime } from './data-identity.js';
-import type { nodeVolumesSchema } from './data-schemas.js';
-import type { Pin } from './pins.js';
+import type { Parsed } from '../base/parsed.ts';
+import type { VolumeRuntime } from './data-identity.ts';
+import type { nodeVolumesSchema } from './data-schemas.ts';
+import type { Pin } from './pins.ts';
 
 /** An archive is unpacked into a volume with this prefix, and gets its name only when it is verified. */
 export const INCOMING_PREFIX = 'shoal-incoming-';

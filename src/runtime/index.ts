@@ -1,9 +1,9 @@
 /** Runs the tasks that managers assign to this node, through the runtimes in `host` and `engine`. */
-export { chooseRuntime } from './core/choose-runtime.js';
-export * from './core/overdue-tracker.js';
-export * from './core/probes.js';
-export * from './core/readiness.js';
-export * from './core/readiness-texts.js';
+export { chooseRuntime } from './core/choose-runtime.ts';
+export * from './core/overdue-tracker.ts';
+export * from './core/probes.ts';
+export * from './core/readiness.ts';
+export * from './core/readiness-texts.ts';
 export type {
   KnownTask,
   LogRange,
@@ -13,11 +13,11 @@ export type {
   RuntimeDescription,
   RuntimeEvent,
   RuntimeTask,
-} from './core/runtime.js';
-export { RuntimeError, rejected } from './core/runtime-error.js';
-export { type ChecksReady, TaskChecks } from './core/task-checks.js';
-export type { DataCheck, EndpointState, PublishedTask } from './core/task-input.js';
-export * from './engine/index.js';
-export { CGROUP_PARENT, findOomEvents, openHostRuntime, readCgroupLayout } from './host/index.js';
-export { gracePeriodMs, stopForShutdown } from './io/shutdown.js';
-export { type ReadinessWatch, type TaskNetworks, TaskWorker, WORKER_CONFIG } from './io/worker.js';
+} from './core/runtime.ts';
+export { RuntimeError, rejected } from './core/runtime-error.ts';
+export { type ChecksReady, TaskChecks } from './core/task-checks.ts';
+export type { DataCheck, EndpointState, PublishedTask } from './core/task-input.ts';
+export * from './engine/index.ts';
+export { CGROUP_PARENT, findOomEvents, openHostRuntime, readCgroupLayout } from './host/index.ts';
+export { gracePeriodMs, stopForShutdown } from './io/shutdown.ts';
+export { type ReadinessWatch, type TaskNetworks, TaskWorker, WORKER_CONFIG } from './io/worker.ts';

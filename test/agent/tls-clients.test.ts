@@ -6,23 +6,23 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { connect, type TLSSocket } from 'node:tls';
 import t, { type Test } from 'tap';
-import { configureTls } from '../../src/agent/api/tcp-listeners.js';
-import type { ApiTls } from '../../src/agent/host/config.js';
-import { openTcp } from '../../src/api/io/tcp.js';
-import { errorMessage } from '../../src/base/error.js';
-import { silentLogger } from '../../src/base/logger.js';
-import type { Manager } from '../../src/control/index.js';
-import { readNodeCertificate } from '../../src/control/transport/certificates.js';
+import { configureTls } from '../../src/agent/api/tcp-listeners.ts';
+import type { ApiTls } from '../../src/agent/host/config.ts';
+import { openTcp } from '../../src/api/io/tcp.ts';
+import { errorMessage } from '../../src/base/error.ts';
+import { silentLogger } from '../../src/base/logger.ts';
+import type { Manager } from '../../src/control/index.ts';
+import { readNodeCertificate } from '../../src/control/transport/certificates.ts';
 import {
   ACCESS_LEVEL,
   ADMIN_RIGHTS,
   type IssuedCredential,
   type Role,
-} from '../../src/model/access.js';
-import { temporaryFolder } from '../api/harness.js';
-import { MANAGER_WAIT, World } from '../control/manager/managers.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
+} from '../../src/model/access.ts';
+import { temporaryFolder } from '../api/harness.ts';
+import { MANAGER_WAIT, World } from '../control/manager/managers.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
 
 const HOUR_MS = 3_600_000;
 const REFUSED = 'refused';

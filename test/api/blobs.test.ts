@@ -1,6 +1,6 @@
 import t from 'tap';
-import { FakeBackend } from './fake-backend.js';
-import { serve } from './harness.js';
+import { FakeBackend } from './fake-backend.ts';
+import { serve } from './harness.ts';
 
 const encode = (text: string) => Buffer.from(text).toString('base64');
 const SECRET = 'correct horse battery staple';

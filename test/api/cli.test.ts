@@ -1,8 +1,8 @@
 import { execFile } from 'node:child_process';
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { FakeBackend, TOKEN } from './fake-backend.js';
-import { serve, temporaryFolder } from './harness.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { FakeBackend, TOKEN } from './fake-backend.ts';
+import { serve, temporaryFolder } from './harness.ts';
 
 /** The unmodified docker CLI against this server. */
 

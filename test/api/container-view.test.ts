@@ -1,9 +1,9 @@
 import t from 'tap';
-import { selectViews, withoutViewFilters } from '../../src/api/core/container-filters.js';
-import { withNetworkStats } from '../../src/api/io/container-stats.js';
-import { encodeLines } from '../../src/api/wire/log-frames.js';
-import { expandVolumesFrom, readVolumesFrom } from '../../src/api/wire/volumes-from.js';
-import { parseInterfaceCounters } from '../../src/base/io/interface-counters.js';
+import { selectViews, withoutViewFilters } from '../../src/api/core/container-filters.ts';
+import { withNetworkStats } from '../../src/api/io/container-stats.ts';
+import { encodeLines } from '../../src/api/wire/log-frames.ts';
+import { expandVolumesFrom, readVolumesFrom } from '../../src/api/wire/volumes-from.ts';
+import { parseInterfaceCounters } from '../../src/base/io/interface-counters.ts';
 
 function filtersOf(query: string) {
   const all = new URLSearchParams(query);

@@ -1,15 +1,15 @@
 /** Mutates real specs. The oracle shares no code with the check: it reads what the engine would be asked to create. */
 import t from 'tap';
-import { checkServiceSpec } from '../../src/api/core/service-spec.js';
-import { admitService, requirePlainTasks } from '../../src/api/io/deployer.js';
-import { AgentError } from '../../src/base/error.js';
-import { checkStoredSpec } from '../../src/control/store/index.js';
-import { NameIndex } from '../../src/dataplane/names/core/name-table.js';
-import type { ServiceSpec } from '../../src/model/service-model.js';
-import type { NetworkId } from '../../src/model/swarm-model.js';
-import { expandContainer } from '../../src/model/templates.js';
-import { containerJson } from '../../src/runtime/engine/wire/container-json.js';
-import { fc } from '../support/properties.js';
+import { checkServiceSpec } from '../../src/api/core/service-spec.ts';
+import { admitService, requirePlainTasks } from '../../src/api/io/deployer.ts';
+import { AgentError } from '../../src/base/error.ts';
+import { checkStoredSpec } from '../../src/control/store/index.ts';
+import { NameIndex } from '../../src/dataplane/names/core/name-table.ts';
+import type { ServiceSpec } from '../../src/model/service-model.ts';
+import type { NetworkId } from '../../src/model/swarm-model.ts';
+import { expandContainer } from '../../src/model/templates.ts';
+import { containerJson } from '../../src/runtime/engine/wire/container-json.ts';
+import { fc } from '../support/properties.ts';
 import {
   BLOG_BUILT,
   BLOG_DIGEST,
@@ -18,9 +18,9 @@ import {
   ORDINARY_FILE,
   SharedSwarm,
   STACK,
-} from './deployer-swarm.js';
-import { serviceObject } from './fake-backend.js';
-import { type Json, recordedSpecs } from './recorded.js';
+} from './deployer-swarm.ts';
+import { serviceObject } from './fake-backend.ts';
+import { type Json, recordedSpecs } from './recorded.ts';
 
 const swarm = await SharedSwarm.create({ 'shoal.policy': 'enforce', 'shoal.reach': 'internet' });
 const folder = t.testdir();

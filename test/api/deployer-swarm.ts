@@ -1,14 +1,14 @@
 /** A swarm in which the stack `shop` lives beside others, and the specs of an ordinary compose file. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { readNetworkSpec } from '../../src/api/wire/network-requests.js';
-import { readServiceSpec } from '../../src/api/wire/service-requests.js';
-import { loadCompose, toStack } from '../../src/cli/compose/load.js';
-import { withBlobIds } from '../../src/cli/stack/blobs.js';
-import type { Caller } from '../../src/model/access.js';
-import type { ServiceSpec } from '../../src/model/service-model.js';
-import { CLUSTER_SPEC, FakeBackend } from './fake-backend.js';
-import type { Json } from './recorded.js';
+import { readNetworkSpec } from '../../src/api/wire/network-requests.ts';
+import { readServiceSpec } from '../../src/api/wire/service-requests.ts';
+import { loadCompose, toStack } from '../../src/cli/compose/load.ts';
+import { withBlobIds } from '../../src/cli/stack/blobs.ts';
+import type { Caller } from '../../src/model/access.ts';
+import type { ServiceSpec } from '../../src/model/service-model.ts';
+import { CLUSTER_SPEC, FakeBackend } from './fake-backend.ts';
+import type { Json } from './recorded.ts';
 
 export const STACK = 'com.docker.stack.namespace';
 export const BLOG_BUILT = `shoal.invalid/blog_web:${'b'.repeat(64)}`;

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { blobViolations, networkViolations } from '../../src/api/core/deployer/objects.js';
+import { blobViolations, networkViolations } from '../../src/api/core/deployer/objects.ts';
 import {
   admitPins,
   admitService,
@@ -7,17 +7,17 @@ import {
   admitVolume,
   assertWithinScope,
   requirePlainTasks,
-} from '../../src/api/io/deployer.js';
-import { readNetworkSpec } from '../../src/api/wire/network-requests.js';
-import type { Caller } from '../../src/model/access.js';
-import { parseGrant } from '../../src/model/grants.js';
+} from '../../src/api/io/deployer.ts';
+import { readNetworkSpec } from '../../src/api/wire/network-requests.ts';
+import type { Caller } from '../../src/model/access.ts';
+import { parseGrant } from '../../src/model/grants.ts';
 import type {
   ContainerSpec,
   Mount,
   ServiceObject,
   ServiceSpec,
   TaskObject,
-} from '../../src/model/service-model.js';
+} from '../../src/model/service-model.ts';
 import {
   BLOG_BUILT,
   BLOG_DIGEST,
@@ -26,9 +26,9 @@ import {
   ORDINARY_FILE,
   SharedSwarm,
   STACK,
-} from './deployer-swarm.js';
-import type { Json } from './recorded.js';
-import { containerOf, openRoles } from './roles-bed.js';
+} from './deployer-swarm.ts';
+import type { Json } from './recorded.ts';
+import { containerOf, openRoles } from './roles-bed.ts';
 
 t.setTimeout(180_000);
 

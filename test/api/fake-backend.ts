@@ -17,22 +17,22 @@ import type {
   SwarmManager,
   TaskLogQuery,
   TaskLogRecord,
-} from '../../src/api/index.js';
-import type { Credential, CredentialRequest, IssuedCredential } from '../../src/model/access.js';
-import type { HistoryItem, RequestItem } from '../../src/model/history.js';
+} from '../../src/api/index.ts';
+import type { Credential, CredentialRequest, IssuedCredential } from '../../src/model/access.ts';
+import type { HistoryItem, RequestItem } from '../../src/model/history.ts';
 import type {
   DeployLockRef,
   DeployLockRequest,
   StackHistory,
   StackRow,
-} from '../../src/model/releases.js';
+} from '../../src/model/releases.ts';
 import type {
   ServiceObject,
   ServiceSpec,
   TaskObject,
   VirtualIp,
-} from '../../src/model/service-model.js';
-import { SwarmError, type SwarmErrorDetail } from '../../src/model/swarm-error.js';
+} from '../../src/model/service-model.ts';
+import { SwarmError, type SwarmErrorDetail } from '../../src/model/swarm-error.ts';
 import type {
   AttachmentId,
   AttachmentObject,
@@ -53,15 +53,15 @@ import type {
   SecretObject,
   SecretSpec,
   ServiceId,
-} from '../../src/model/swarm-model.js';
+} from '../../src/model/swarm-model.ts';
 import type {
   BlobUpdate,
   RegistryAuth,
   Rotation,
   ServiceAnswer,
   ServiceUpdate,
-} from '../../src/model/swarm-requests.js';
-import type { BehindReplica } from '../../src/model/updates/behind.js';
+} from '../../src/model/swarm-requests.ts';
+import type { BehindReplica } from '../../src/model/updates/behind.ts';
 
 const refuse = (detail: SwarmErrorDetail, message = `refused: ${detail.code}`): never => {
   throw new SwarmError(detail, message);

@@ -1,8 +1,8 @@
 import t from 'tap';
-import { fc } from '../support/properties.js';
-import { FakeBackend } from './fake-backend.js';
-import { type Answer, serve } from './harness.js';
-import { runs } from './runs.js';
+import { fc } from '../support/properties.ts';
+import { FakeBackend } from './fake-backend.ts';
+import { type Answer, serve } from './harness.ts';
+import { runs } from './runs.ts';
 
 /** Any request gets a JSON answer, without an internal error, and the server keeps running. */
 

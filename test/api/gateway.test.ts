@@ -5,21 +5,21 @@ import { connect, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import t, { type Test } from 'tap';
-import { peerUpstream } from '../../src/agent/peers/peer-upstream.js';
+import { peerUpstream } from '../../src/agent/peers/peer-upstream.ts';
 import {
   ApiError,
   ApiServer,
   type ContainerBackend,
   type ContainerNetworks,
   type Upstream,
-} from '../../src/api/index.js';
-import { linesOf } from '../../src/api/io/upstream.js';
-import { silentLogger } from '../../src/base/logger.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { taskObject } from '../support/tasks.js';
-import { until } from '../support/until.js';
-import { FakeBackend } from './fake-backend.js';
-import { call, temporaryFolder } from './harness.js';
+} from '../../src/api/index.ts';
+import { linesOf } from '../../src/api/io/upstream.ts';
+import { silentLogger } from '../../src/base/logger.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { taskObject } from '../support/tasks.ts';
+import { until } from '../support/until.ts';
+import { FakeBackend } from './fake-backend.ts';
+import { call, temporaryFolder } from './harness.ts';
 
 const SANDBOX = { 'com.docker.shoal.sandbox': 't1' };
 const TASK = taskObject({

@@ -1,10 +1,10 @@
 import { rmSync } from 'node:fs';
 import { type IncomingHttpHeaders, request } from 'node:http';
 import { join } from 'node:path';
-import { ApiServer } from '../../src/api/index.js';
-import { silentLogger } from '../../src/base/logger.js';
-import { makeTempDir } from '../support/cleanup/index.js';
-import { FakeBackend } from './fake-backend.js';
+import { ApiServer } from '../../src/api/index.ts';
+import { silentLogger } from '../../src/base/logger.ts';
+import { makeTempDir } from '../support/cleanup/index.ts';
+import { FakeBackend } from './fake-backend.ts';
 
 export interface Answer {
   readonly status: number;

@@ -1,8 +1,8 @@
 import t from 'tap';
-import { withScheduleDefaults } from '../../src/api/core/schedule-spec.js';
-import { checkServiceSpec } from '../../src/api/core/service-spec.js';
-import type { ServiceSpec } from '../../src/model/service-model.js';
-import type { Labels } from '../../src/model/swarm-model.js';
+import { withScheduleDefaults } from '../../src/api/core/schedule-spec.ts';
+import { checkServiceSpec } from '../../src/api/core/service-spec.ts';
+import type { ServiceSpec } from '../../src/model/service-model.ts';
+import type { Labels } from '../../src/model/swarm-model.ts';
 
 const specOf = (labels: Labels, ofContainer: Labels = {}, isJob = true): ServiceSpec => ({
   name: 'web',

@@ -1,9 +1,9 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { shoal } from '../cli/shoal.js';
-import { FakeBackend } from './fake-backend.js';
-import { type Answer, serve, temporaryFolder } from './harness.js';
+import { shoal } from '../cli/shoal.ts';
+import { FakeBackend } from './fake-backend.ts';
+import { type Answer, serve, temporaryFolder } from './harness.ts';
 
 const Labels = { 'shoal.alow-from': '10.0.0.0/8' };
 const MISSPELT =

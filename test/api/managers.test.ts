@@ -1,7 +1,7 @@
 import t from 'tap';
-import type { FlowsAnswer } from '../../src/api/index.js';
-import { FakeBackend, TOKEN } from './fake-backend.js';
-import { serve } from './harness.js';
+import type { FlowsAnswer } from '../../src/api/index.ts';
+import { FakeBackend, TOKEN } from './fake-backend.ts';
+import { serve } from './harness.ts';
 
 const messageOf = (body: unknown) => (body as { message: string }).message;
 const KEY = `SWMKEY-1-${'k'.repeat(43)}`;

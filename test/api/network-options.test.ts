@@ -1,16 +1,16 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { readNetworkSpec } from '../../src/api/wire/network-requests.js';
+import { readNetworkSpec } from '../../src/api/wire/network-requests.ts';
 import {
   mtuWarnings,
   OPTION_MTU,
   OPTION_VNI_LIST,
   optionWarnings,
-} from '../../src/model/network-options.js';
-import { shoal } from '../cli/shoal.js';
-import { networkObject } from './fake-backend.js';
-import { serve, temporaryFolder } from './harness.js';
+} from '../../src/model/network-options.ts';
+import { shoal } from '../cli/shoal.ts';
+import { networkObject } from './fake-backend.ts';
+import { serve, temporaryFolder } from './harness.ts';
 
 function withOptions(...keys: string[]) {
   const driverOptions = Object.fromEntries(keys.map((key) => [key, 'true']));

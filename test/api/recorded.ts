@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs';
-import { readServiceSpec } from '../../src/api/wire/service-requests.js';
+import { readServiceSpec } from '../../src/api/wire/service-requests.ts';
 import type {
   PortConfig,
   ServiceObject,
@@ -7,14 +7,14 @@ import type {
   TaskObject,
   TaskState,
   UpdateState,
-} from '../../src/model/service-model.js';
+} from '../../src/model/service-model.ts';
 import type {
   NetworkId,
   NetworkObject,
   NodeId,
   ServiceId,
   TaskId,
-} from '../../src/model/swarm-model.js';
+} from '../../src/model/swarm-model.ts';
 
 /**
  * Recorded requests about services and tasks, and the conversion from an engine's answers to the

@@ -1,8 +1,8 @@
 import t from 'tap';
-import type { ServiceObject, ServiceSpec, TaskObject } from '../../src/model/service-model.js';
-import type { NetworkObject, NodeId, NodeView } from '../../src/model/swarm-model.js';
-import { FakeBackend, nodeObject } from './fake-backend.js';
-import { serve } from './harness.js';
+import type { ServiceObject, ServiceSpec, TaskObject } from '../../src/model/service-model.ts';
+import type { NetworkObject, NodeId, NodeView } from '../../src/model/swarm-model.ts';
+import { FakeBackend, nodeObject } from './fake-backend.ts';
+import { serve } from './harness.ts';
 import {
   inMilliseconds,
   type Json,
@@ -11,7 +11,7 @@ import {
   recordings,
   serviceOf,
   taskOf,
-} from './recorded.js';
+} from './recorded.ts';
 
 /**
  * Replays a CLI's recorded requests about services and tasks with the objects that the engine had. The

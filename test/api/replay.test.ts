@@ -1,9 +1,9 @@
 import { readFileSync } from 'node:fs';
 import t from 'tap';
-import type { SwarmErrorDetail } from '../../src/model/swarm-error.js';
-import type { NetworkSpec } from '../../src/model/swarm-model.js';
-import { FakeBackend, networkObject, nodeObject } from './fake-backend.js';
-import { serve } from './harness.js';
+import type { SwarmErrorDetail } from '../../src/model/swarm-error.ts';
+import type { NetworkSpec } from '../../src/model/swarm-model.ts';
+import { FakeBackend, networkObject, nodeObject } from './fake-backend.ts';
+import { serve } from './harness.ts';
 
 /** Replays a CLI's recorded requests. The answers must have all fields of the recorded ones. */
 

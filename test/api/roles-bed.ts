@@ -4,17 +4,17 @@ import { createServer as createHttpServer } from 'node:http';
 import { connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import type { Test } from 'tap';
-import { AGENT_RULES } from '../../src/api/core/route-table.js';
-import { ApiServer, json, type Route, type Upstream } from '../../src/api/index.js';
-import { silentLogger } from '../../src/base/logger.js';
-import { ROLES, type Role } from '../../src/model/access.js';
-import { IMPORT_PENDING_LABEL } from '../../src/model/import-pin.js';
-import type { StackRow } from '../../src/model/releases.js';
-import { NAMESPACE_LABEL, type ServiceSpec, taskName } from '../../src/model/service-model.js';
-import type { NodeId, ServiceId } from '../../src/model/swarm-model.js';
-import { taskId, taskObject } from '../support/tasks.js';
-import { FakeBackend, serviceObject } from './fake-backend.js';
-import { call, temporaryFolder } from './harness.js';
+import { AGENT_RULES } from '../../src/api/core/route-table.ts';
+import { ApiServer, json, type Route, type Upstream } from '../../src/api/index.ts';
+import { silentLogger } from '../../src/base/logger.ts';
+import { ROLES, type Role } from '../../src/model/access.ts';
+import { IMPORT_PENDING_LABEL } from '../../src/model/import-pin.ts';
+import type { StackRow } from '../../src/model/releases.ts';
+import { NAMESPACE_LABEL, type ServiceSpec, taskName } from '../../src/model/service-model.ts';
+import type { NodeId, ServiceId } from '../../src/model/swarm-model.ts';
+import { taskId, taskObject } from '../support/tasks.ts';
+import { FakeBackend, serviceObject } from './fake-backend.ts';
+import { call, temporaryFolder } from './harness.ts';
 
 /** Every planted value begins with this, and ends with the stack that may read it, if there is one. */
 export const MARKER = 'planted';

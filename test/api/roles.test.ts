@@ -7,15 +7,15 @@ import {
   ENGINE_RULES,
   type RouteRule,
   UPGRADE_RULES,
-} from '../../src/api/core/route-table.js';
-import { REDACTION_MARK } from '../../src/api/wire/redact.js';
-import { ROLES, type Role } from '../../src/model/access.js';
-import { NAMESPACE_LABEL, taskName } from '../../src/model/service-model.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { taskId } from '../support/tasks.js';
-import { FakeBackend, TOKEN } from './fake-backend.js';
-import { temporaryFolder } from './harness.js';
-import { containerOf, MARKER, openRoles } from './roles-bed.js';
+} from '../../src/api/core/route-table.ts';
+import { REDACTION_MARK } from '../../src/api/wire/redact.ts';
+import { ROLES, type Role } from '../../src/model/access.ts';
+import { NAMESPACE_LABEL, taskName } from '../../src/model/service-model.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { taskId } from '../support/tasks.ts';
+import { FakeBackend, TOKEN } from './fake-backend.ts';
+import { temporaryFolder } from './harness.ts';
+import { containerOf, MARKER, openRoles } from './roles-bed.ts';
 
 t.setTimeout(180_000);
 

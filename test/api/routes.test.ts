@@ -1,9 +1,9 @@
 import t from 'tap';
-import { managerStarting } from '../../src/model/swarm-error.js';
-import type { AttachmentId, AttachmentObject } from '../../src/model/swarm-model.js';
-import { exactly } from '../support/exactly.js';
-import { AT_MS, FakeBackend, networkObject } from './fake-backend.js';
-import { serve } from './harness.js';
+import { managerStarting } from '../../src/model/swarm-error.ts';
+import type { AttachmentId, AttachmentObject } from '../../src/model/swarm-model.ts';
+import { exactly } from '../support/exactly.ts';
+import { AT_MS, FakeBackend, networkObject } from './fake-backend.ts';
+import { serve } from './harness.ts';
 
 const messageOf = (body: unknown) => (body as { message?: string }).message;
 const overlay = (name: string, more: object = {}) => ({ Name: name, Driver: 'overlay', ...more });

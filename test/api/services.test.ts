@@ -1,10 +1,10 @@
 import t from 'tap';
-import type { ServiceObject, TaskObject } from '../../src/model/service-model.js';
-import type { AttachmentId, NetworkId, NodeId, TaskId } from '../../src/model/swarm-model.js';
-import { startStopwatch } from '../sim/fleet/thread-time.js';
-import { exactly } from '../support/exactly.js';
-import { networkObject, nodeObject } from './fake-backend.js';
-import { call as request, serve } from './harness.js';
+import type { ServiceObject, TaskObject } from '../../src/model/service-model.ts';
+import type { AttachmentId, NetworkId, NodeId, TaskId } from '../../src/model/swarm-model.ts';
+import { startStopwatch } from '../sim/fleet/thread-time.ts';
+import { exactly } from '../support/exactly.ts';
+import { networkObject, nodeObject } from './fake-backend.ts';
+import { call as request, serve } from './harness.ts';
 
 const BODY = {
   Name: 'web',

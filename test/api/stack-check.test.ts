@@ -3,14 +3,14 @@ import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { ApiServer } from '../../src/api/index.js';
-import { silentLogger } from '../../src/base/logger.js';
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { SwarmApi } from '../../src/cli/client/swarm-api.js';
-import { deployStack } from '../../src/cli/stack/deploy.js';
-import { previewStack } from '../../src/cli/stack/dry-run.js';
-import { convertShop, deployer, ORDINARY_FILE, SharedSwarm } from './deployer-swarm.js';
-import { temporaryFolder } from './harness.js';
+import { ApiServer } from '../../src/api/index.ts';
+import { silentLogger } from '../../src/base/logger.ts';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import { SwarmApi } from '../../src/cli/client/swarm-api.ts';
+import { deployStack } from '../../src/cli/stack/deploy.ts';
+import { previewStack } from '../../src/cli/stack/dry-run.ts';
+import { convertShop, deployer, ORDINARY_FILE, SharedSwarm } from './deployer-swarm.ts';
+import { temporaryFolder } from './harness.ts';
 
 t.setTimeout(180_000);
 

@@ -1,11 +1,11 @@
 // @covers src/runtime/engine src/agent/readiness src/agent/tasks src/control/orchestrate src/dataplane/names
 // @covers src/dataplane/services src/features/volumes examples
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { selectApps } from './catalog.js';
-import { runApps } from './driver.js';
-import { listNeeds } from './images.js';
-import { listFailures } from './results.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { selectApps } from './catalog.ts';
+import { runApps } from './driver.ts';
+import { listNeeds } from './images.ts';
+import { listFailures } from './results.ts';
 
 const apps = selectApps(['etcd', 'postgres']);
 const skip = skipUnless(...listNeeds(apps));

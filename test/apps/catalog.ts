@@ -3,7 +3,7 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse } from 'yaml';
 import * as z from 'zod';
-import { packageRoot } from '../../src/base/io/package-root.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
 
 const STACKS = join(packageRoot(), 'test/apps/stacks');
 

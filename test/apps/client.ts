@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
-import { execute } from '../support/run.js';
-import type { Probes } from './results.js';
-import type { Stack } from './stack.js';
+import { execute } from '../support/run.ts';
+import type { Probes } from './results.ts';
+import type { Stack } from './stack.ts';
 
 const SCRIPT_TIMEOUT_SECONDS = 40;
 const PROBE_INTERVAL_MS = 2_000;

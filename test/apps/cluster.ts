@@ -1,15 +1,15 @@
 import { basename } from 'node:path';
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { launch, type Running } from '../e2e/support/process.js';
-import { importCaddyImage } from '../support/caddy.js';
-import { makeTempDir } from '../support/cleanup/index.js';
-import { addNetns, deleteNetns } from '../support/netns.js';
-import { run } from '../support/run.js';
-import { until } from '../support/until.js';
-import { type App, listServices } from './catalog.js';
-import { GATEWAY, Host, START_TIMEOUT_MS } from './host.js';
-import { importStandIn, listImages } from './images.js';
-import type { Orchestrator } from './results.js';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import { launch, type Running } from '../e2e/support/process.ts';
+import { importCaddyImage } from '../support/caddy.ts';
+import { makeTempDir } from '../support/cleanup/index.ts';
+import { addNetns, deleteNetns } from '../support/netns.ts';
+import { run } from '../support/run.ts';
+import { until } from '../support/until.ts';
+import { type App, listServices } from './catalog.ts';
+import { GATEWAY, Host, START_TIMEOUT_MS } from './host.ts';
+import { importStandIn, listImages } from './images.ts';
+import type { Orchestrator } from './results.ts';
 
 /** The upstream resolver replies NXDOMAIN, as a real one does for a stopped peer's name. A timeout would stall programs. */
 const RESOLVER = `

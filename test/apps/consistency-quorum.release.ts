@@ -1,5 +1,5 @@
-// @covers src/tools/faults src/tools/lab
+// @covers src/faults src/lab
 import t from 'tap';
-import { testVerdicts } from './consistency.js';
+import { testVerdicts } from './consistency.ts';
 
 testVerdicts(t, 'quorum');

@@ -6,11 +6,11 @@
 import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { startScenario } from '../e2e/support/compose-scenario.js';
-import { scratch } from '../e2e/support/lab.js';
-import { skipWithoutBpf } from '../support/bpf.js';
-import { skipUnless } from '../support/prerequisites.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { startScenario } from '../e2e/support/compose-scenario.ts';
+import { scratch } from '../e2e/support/lab.ts';
+import { skipWithoutBpf } from '../support/bpf.ts';
+import { skipUnless } from '../support/prerequisites.ts';
 
 type Report = Awaited<ReturnType<ReturnType<typeof startScenario>['result']>>['report'];
 

@@ -1,8 +1,8 @@
-import { keepLabLogs, keepLog } from '../support/logs.js';
-import type { App } from './catalog.js';
-import { Cluster } from './cluster.js';
-import { formatResult, type Orchestrator, type Result, type Step } from './results.js';
-import { Trial } from './trial.js';
+import { keepLabLogs, keepLog } from '../support/logs.ts';
+import type { App } from './catalog.ts';
+import { Cluster } from './cluster.ts';
+import { formatResult, type Orchestrator, type Result, type Step } from './results.ts';
+import { Trial } from './trial.ts';
 
 type Log = (line: string) => void;
 

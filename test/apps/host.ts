@@ -1,13 +1,13 @@
 import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { WRAP_CONTAINERD } from '../../src/tools/lab/engine-command.js';
-import { shoalArgv } from '../e2e/support/lab.js';
-import { launch, type Running } from '../e2e/support/process.js';
-import { own } from '../support/cleanup/index.js';
-import { outputOf, run, tryRun } from '../support/run.js';
-import { until } from '../support/until.js';
-import type { Orchestrator } from './results.js';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import { WRAP_CONTAINERD } from '../../src/lab/engine-command.ts';
+import { shoalArgv } from '../e2e/support/lab.ts';
+import { launch, type Running } from '../e2e/support/process.ts';
+import { own } from '../support/cleanup/index.ts';
+import { outputOf, run, tryRun } from '../support/run.ts';
+import { until } from '../support/until.ts';
+import type { Orchestrator } from './results.ts';
 
 /** The address of the switch, which has no uplink. */
 export const GATEWAY = '10.99.0.254';

@@ -6,11 +6,11 @@
 import { existsSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import * as z from 'zod';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { makeTempDir } from '../support/cleanup/index.js';
-import { outputOf } from '../support/run.js';
-import { TOOLS_CACHE } from '../support/tools.js';
-import { type App, listServices, readYaml } from './catalog.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { makeTempDir } from '../support/cleanup/index.ts';
+import { outputOf } from '../support/run.ts';
+import { TOOLS_CACHE } from '../support/tools.ts';
+import { type App, listServices, readYaml } from './catalog.ts';
 
 export const CLIENT_IMAGE = 'debian:12';
 

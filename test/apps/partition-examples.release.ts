@@ -1,16 +1,16 @@
-// @covers src/tools/faults src/tools/lab examples
+// @covers src/faults src/lab examples
 /** Runs the partition tests of `examples/` as a user would. SHOAL_EXAMPLE_RUNS sets how often. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import type { reportJson } from '../../src/tools/faults/gameday/report.js';
-import { scratch, shoalArgv } from '../e2e/support/lab.js';
-import { run } from '../e2e/support/process.js';
-import { TestEngine } from '../support/engine.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { selectApps } from './catalog.js';
-import { importStandIn, listImages, listNeeds } from './images.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import type { reportJson } from '../../src/gameday/report.ts';
+import { scratch, shoalArgv } from '../e2e/support/lab.ts';
+import { run } from '../e2e/support/process.ts';
+import { TestEngine } from '../support/engine.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { selectApps } from './catalog.ts';
+import { importStandIn, listImages, listNeeds } from './images.ts';
 
 const RUNS = Number(process.env['SHOAL_EXAMPLE_RUNS'] ?? 10);
 const RUN_TIMEOUT_MS = 600_000;

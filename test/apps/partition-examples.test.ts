@@ -2,10 +2,10 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { planCompose } from '../../src/tools/faults/gameday/compose-plan.js';
-import { commandsOf, readScenario } from '../../src/tools/faults/gameday/scenario.js';
-import { TOPOLOGIES } from '../../src/tools/faults/wire/messages.js';
-import { selectApps } from './catalog.js';
+import { TOPOLOGIES } from '../../src/faults/wire/messages.ts';
+import { planCompose } from '../../src/gameday/compose-plan.ts';
+import { commandsOf, readScenario } from '../../src/gameday/scenario.ts';
+import { selectApps } from './catalog.ts';
 
 for (const { name, dir } of selectApps(['etcd', 'redis-sentinel']))
   t.test(`the partition test of ${name} is valid and short`, async (t) => {

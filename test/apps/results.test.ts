@@ -1,5 +1,5 @@
 import t from 'tap';
-import { selectApps } from './catalog.js';
+import { selectApps } from './catalog.ts';
 import {
   formatResults,
   listFailures,
@@ -7,7 +7,7 @@ import {
   type Orchestrator,
   type Result,
   STEPS,
-} from './results.js';
+} from './results.ts';
 
 type Change = Partial<Result>;
 

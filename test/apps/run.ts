@@ -1,18 +1,18 @@
 /** `npm run test:apps -- [--on shoal|docker] [APPLICATION|GROUP…]` */
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { type App, selectApps } from './catalog.js';
-import { runApps } from './driver.js';
-import { listNeeds } from './images.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { type App, selectApps } from './catalog.ts';
+import { runApps } from './driver.ts';
+import { listNeeds } from './images.ts';
 import {
   formatResults,
   listFailures,
   ORCHESTRATORS,
   type Orchestrator,
   type Result,
-} from './results.js';
+} from './results.ts';
 
 const { values, positionals } = parseArgs({
   options: { on: { type: 'string' } },

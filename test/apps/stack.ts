@@ -1,13 +1,13 @@
 import { randomBytes } from 'node:crypto';
 import { cpSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { shoalArgv } from '../e2e/support/lab.js';
-import { execute, type Finished, outputOf } from '../support/run.js';
-import { until } from '../support/until.js';
-import type { App, Compose, Release } from './catalog.js';
-import type { Cluster } from './cluster.js';
-import { CLIENT_IMAGE, PROGRAM_MOUNTS } from './images.js';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import { shoalArgv } from '../e2e/support/lab.ts';
+import { execute, type Finished, outputOf } from '../support/run.ts';
+import { until } from '../support/until.ts';
+import type { App, Compose, Release } from './catalog.ts';
+import type { Cluster } from './cluster.ts';
+import { CLIENT_IMAGE, PROGRAM_MOUNTS } from './images.ts';
 
 /** Both orchestrators get this long to converge. */
 export const CONVERGE_TIMEOUT_MS = 600_000;

@@ -1,8 +1,8 @@
-import { until, WaitTimeout } from '../support/until.js';
-import type { App, Release } from './catalog.js';
-import { Client } from './client.js';
-import type { Cluster } from './cluster.js';
-import { CONVERGE_TIMEOUT_MS, type ServiceState, Stack } from './stack.js';
+import { until, WaitTimeout } from '../support/until.ts';
+import type { App, Release } from './catalog.ts';
+import { Client } from './client.ts';
+import type { Cluster } from './cluster.ts';
+import { CONVERGE_TIMEOUT_MS, type ServiceState, Stack } from './stack.ts';
 
 const CLIENT_TIMEOUT_MS = 300_000;
 /** An application without redundancy is expected to be down, so a longer wait would only cost time. */

@@ -1,6 +1,6 @@
 import { getEventListeners, once } from 'node:events';
 import t from 'tap';
-import { abortWith, withTimeLimit } from '../../src/base/io/abort-with.js';
+import { abortWith, withTimeLimit } from '../../src/base/io/abort-with.ts';
 
 t.test('follows a signal, and leaves nothing in it after the work', async (t) => {
   const closing = new AbortController();

@@ -2,9 +2,9 @@ import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { readBuildInfo } from '../../src/base/io/build-info.js';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { makeTempDir } from '../support/cleanup/index.js';
+import { readBuildInfo } from '../../src/base/io/build-info.ts';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { makeTempDir } from '../support/cleanup/index.ts';
 
 t.test('a build records its commit', async (t) => {
   const checkout = makeTempDir('shoal-build-');

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { ByteReader, ByteWriter, UINT48_MAX } from '../../src/base/bytes.js';
-import { fc } from '../support/properties.js';
+import { ByteReader, ByteWriter, UINT48_MAX } from '../../src/base/bytes.ts';
+import { fc } from '../support/properties.ts';
 
 t.test('reads back what was written, of every type', async (t) => {
   const part = fc.oneof(

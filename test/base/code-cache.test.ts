@@ -12,10 +12,10 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { FLUSH_CACHE_EVENT, STARTED_EVENT } from '../../src/base/io/memory-settings.js';
-import { builtProgram } from '../../src/base/io/package-root.js';
-import { scratch } from '../cli/shoal.js';
-import { skipUnless } from '../support/prerequisites.js';
+import { FLUSH_CACHE_EVENT, STARTED_EVENT } from '../../src/base/io/memory-settings.ts';
+import { builtProgram } from '../../src/base/io/package-root.ts';
+import { scratch } from '../cli/shoal.ts';
+import { skipUnless } from '../support/prerequisites.ts';
 
 const NODE = Number.parseInt(process.versions.node, 10);
 const NOBODY = 65534;

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { codec } from '../../src/base/codec.js';
+import { codec } from '../../src/base/codec.ts';
 
 type Shape = { kind: 'dot' } | { kind: 'path'; isClosed: boolean; steps: readonly number[] };
 

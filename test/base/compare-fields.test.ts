@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import t from 'tap';
-import { compareFields } from '../../src/base/compare-fields.js';
-import { fc } from '../support/properties.js';
+import { compareFields } from '../../src/base/compare-fields.ts';
+import { fc } from '../support/properties.ts';
 
 t.test('objects are equal if all fields are, except the ignored ones', async (t) => {
   const small = fc.integer({ min: 0, max: 1 });

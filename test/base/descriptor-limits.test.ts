@@ -4,8 +4,8 @@ import {
   findLowLimit,
   type LimitCalls,
   raiseLimits,
-} from '../../src/base/descriptor-limits.js';
-import { takeOriginalSoftLimit } from '../../src/base/io/descriptor-limits.js';
+} from '../../src/base/descriptor-limits.ts';
+import { takeOriginalSoftLimit } from '../../src/base/io/descriptor-limits.ts';
 
 /** Rejects limits above `fs.nr_open`, and a higher hard limit without privileges. */
 function kernel(held: DescriptorLimits, mayRaise: boolean, mostMax: number): LimitCalls {

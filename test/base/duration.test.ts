@@ -1,6 +1,6 @@
 import t from 'tap';
-import { parseDurationMs, parseDurationNs } from '../../src/base/duration.js';
-import { fc } from '../support/properties.js';
+import { parseDurationMs, parseDurationNs } from '../../src/base/duration.ts';
+import { fc } from '../support/properties.ts';
 
 t.test('parses durations in the format of Go', async (t) => {
   const valid = {

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { parseEditedJson } from '../../src/base/edited-json.js';
+import { parseEditedJson } from '../../src/base/edited-json.ts';
 
 t.test('reads JSON as editors leave it, and locates errors', async (t) => {
   const text = '\ufeff// "first\r{"a": ["ssh://b#c,]", /* d, */\r\n], # e\n}';

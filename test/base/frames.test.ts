@@ -5,8 +5,8 @@ import {
   FrameAligner,
   FrameDecoder,
   splitFrames,
-} from '../../src/base/frames.js';
-import { fc } from '../support/properties.js';
+} from '../../src/base/frames.ts';
+import { fc } from '../support/properties.ts';
 
 const FUZZ_FACTOR = Number(process.env['FUZZ_FACTOR'] ?? 1);
 

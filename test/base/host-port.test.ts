@@ -1,6 +1,6 @@
 import t from 'tap';
-import { formatHostPort, parseHostPort, splitHostPort } from '../../src/base/host-port.js';
-import { fc } from '../support/properties.js';
+import { formatHostPort, parseHostPort, splitHostPort } from '../../src/base/host-port.ts';
+import { fc } from '../support/properties.ts';
 
 t.test('splits a host from its optional port', async (t) => {
   const valid = {

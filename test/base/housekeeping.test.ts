@@ -1,5 +1,5 @@
 import t from 'tap';
-import { addHousekeeping } from '../../src/base/io/housekeeping.js';
+import { addHousekeeping } from '../../src/base/io/housekeeping.ts';
 
 t.test('checks share one timer, which ends with the last of them', async (t) => {
   const started = t.capture(globalThis, 'setInterval', () => ({ unref: () => 'timer' }));

@@ -1,6 +1,6 @@
 import ipaddr from 'ipaddr.js';
 import t from 'tap';
-import { canonicalAddress, isDottedDecimal, withoutZone } from '../../src/base/ip-address.js';
+import { canonicalAddress, isDottedDecimal, withoutZone } from '../../src/base/ip-address.ts';
 
 t.test('gives equal addresses equal text', async (t) => {
   const cases = [

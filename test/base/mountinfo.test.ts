@@ -1,5 +1,5 @@
 import t from 'tap';
-import { parseMounts } from '../../src/base/mountinfo.js';
+import { parseMounts } from '../../src/base/mountinfo.ts';
 
 t.test('optional fields, escapes and an empty source do not shift the columns', async (t) => {
   for (const middle of ['- tmpfs none', 'shared:1 master:2 - tmpfs -', '- tmpfs '])

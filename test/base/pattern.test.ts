@@ -1,7 +1,7 @@
 import t from 'tap';
-import { compilePattern } from '../../src/base/pattern.js';
-import { fuzzRuns } from '../support/fuzz.js';
-import { fc } from '../support/properties.js';
+import { compilePattern } from '../../src/base/pattern.ts';
+import { fuzzRuns } from '../support/fuzz.ts';
+import { fc } from '../support/properties.ts';
 
 /** Stored constraints were written for JavaScript's engine, which is the reference here. */
 

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { BackoffClock, judgePathChange, type PeerPath } from '../../src/base/peer-path.js';
+import { BackoffClock, judgePathChange, type PeerPath } from '../../src/base/peer-path.ts';
 
 const routed = (source: string, hop: string): PeerPath => ({ kind: 'routed', source, hop });
 const chosen = (localAddress: string): PeerPath => ({ kind: 'chosen', localAddress, device: 'x' });

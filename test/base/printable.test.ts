@@ -1,5 +1,5 @@
 import t from 'tap';
-import { printableJson } from '../../src/base/printable.js';
+import { printableJson } from '../../src/base/printable.ts';
 
 t.test('JSON keeps its value, and has no character that a terminal acts on', async (t) => {
   const all = Array.from({ length: 0x1_0000 }, (_, i) => String.fromCharCode(i)).join('');

@@ -4,7 +4,7 @@ import {
   isLocalAddress,
   isLocalName,
   parseProxy,
-} from '../../src/base/proxy-variables.js';
+} from '../../src/base/proxy-variables.ts';
 
 const PROXY = 'http://proxy.test:3128';
 const variableFor = (url: string, env: Record<string, string>) =>

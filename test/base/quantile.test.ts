@@ -1,5 +1,5 @@
 import t from 'tap';
-import { medianOf, quantileOf } from '../../src/base/quantile.js';
+import { medianOf, quantileOf } from '../../src/base/quantile.ts';
 
 const upTo = (count: number) => Array.from({ length: count }, (_, i) => i + 1);
 

@@ -1,8 +1,8 @@
 import { mock } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
-import { QueueLimits } from '../../src/base/io/queue-limits.js';
-import { untilAborted } from '../../src/base/io/until-aborted.js';
+import { QueueLimits } from '../../src/base/io/queue-limits.ts';
+import { untilAborted } from '../../src/base/io/until-aborted.ts';
 
 /** Begins operations at once that end after these seconds. @returns For each, when it passed its limit of 30 s. */
 async function findFailures(endSeconds: readonly number[]): Promise<(number | undefined)[]> {

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
-import { resetSocket } from '../../src/base/io/reset-socket.js';
+import { resetSocket } from '../../src/base/io/reset-socket.ts';
 
 const nextTick = () => new Promise((resolve) => process.nextTick(resolve));
 

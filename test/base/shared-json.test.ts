@@ -1,7 +1,7 @@
 import { Worker } from 'node:worker_threads';
 import t from 'tap';
-import { builtProgram } from '../../src/base/io/package-root.js';
-import { SharedJson } from '../../src/base/io/shared-json.js';
+import { builtProgram } from '../../src/base/io/package-root.ts';
+import { SharedJson } from '../../src/base/io/shared-json.ts';
 
 const WRITER = `
   const [module, memory] = require('node:worker_threads').workerData;

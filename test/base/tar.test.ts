@@ -1,5 +1,5 @@
 import t from 'tap';
-import { decodeTarHeader, encodeTarHeader } from '../../src/base/tar.js';
+import { decodeTarHeader, encodeTarHeader } from '../../src/base/tar.ts';
 
 /** Decodes a header in which a field was overwritten and the checksum corrected. */
 function decodeWith(offset: number, field: string) {

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { decodeText } from '../../src/base/text-encoding.js';
+import { decodeText } from '../../src/base/text-encoding.ts';
 
 const utf16 = (text: string, isBig = false) => {
   const bytes = Buffer.from(text, 'utf16le');

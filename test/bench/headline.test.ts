@@ -1,9 +1,9 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { commandOf, type PartName } from '../../bench/headline/parts.js';
-import { type Reports, summarize, updatePage } from '../../bench/headline/render.js';
-import { packageRoot } from '../../src/base/io/package-root.js';
+import { commandOf, type PartName } from '../../bench/headline/parts.ts';
+import { type Reports, summarize, updatePage } from '../../bench/headline/render.ts';
+import { packageRoot } from '../../src/base/io/package-root.ts';
 
 const { drawPlot } = await import(new URL('../../scripts/plot.mjs', import.meta.url).href);
 const PAGE = readFileSync(join(packageRoot(), 'docs/benchmarks.md'), 'utf8');

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { SimulatedNode } from '../../bench/scale/changes.js';
+import { SimulatedNode } from '../../bench/scale/changes.ts';
 
 // The node's assignments are partial, so the type checker does not notice when the product reads another field.
 for (const isIngress of [false, true])

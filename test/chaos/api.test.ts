@@ -1,5 +1,5 @@
 import t from 'tap';
-import { outcomeOf } from './api.js';
+import { outcomeOf } from './api.ts';
 
 t.test('derives the outcome of a write from its reply', async (t) => {
   const answer = (status: number, message = '', stale = false) =>

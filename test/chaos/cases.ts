@@ -1,4 +1,4 @@
-import { countOf, namesOf, type readOptions, refuse } from '../support/command-line.js';
+import { countOf, namesOf, type readOptions, refuse } from '../support/command-line.ts';
 
 /** Options that the parts with a service have in common. */
 export const COMMON_OPTIONS = {

@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Prng } from '../../src/base/prng.js';
-import { bodyOf, call, outcomeOf, type Reply } from './api.js';
-import type { History } from './history.js';
+import type { Prng } from '../../src/base/prng.ts';
+import { bodyOf, call, outcomeOf, type Reply } from './api.ts';
+import type { History } from './history.ts';
 
 const PROBE_TIMEOUT_MS = 150;
 const PROBE_OBJECTS_MAX = 40;

@@ -1,10 +1,10 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Prng } from '../../src/base/prng.js';
-import type { Lab } from '../../src/tools/lab/lab.js';
-import { progress } from '../support/command-line.js';
-import { until } from '../support/until.js';
-import { call, type Reply } from './api.js';
-import type { Probe } from './clients.js';
+import type { Prng } from '../../src/base/prng.ts';
+import type { Lab } from '../../src/lab/lab.ts';
+import { progress } from '../support/command-line.ts';
+import { until } from '../support/until.ts';
+import { call, type Reply } from './api.ts';
+import type { Probe } from './clients.ts';
 
 const HEAL_MS_MAX = 60_000;
 

@@ -1,9 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { TestLab } from '../e2e/support/lab.js';
-import { countOf, numberOf, readOptions } from '../support/command-line.js';
-import { requireRoot, requireTools } from '../support/require-tools.js';
-import { type CaseResult, COMMON_HELP, COMMON_OPTIONS, commonFlags, Results } from './cases.js';
-import { programPath, runAttached, runProgram } from './lab-programs.js';
+import type { TestLab } from '../e2e/support/lab.ts';
+import { countOf, numberOf, readOptions } from '../support/command-line.ts';
+import { requireRoot, requireTools } from '../support/require-tools.ts';
+import { type CaseResult, COMMON_HELP, COMMON_OPTIONS, commonFlags, Results } from './cases.ts';
+import { programPath, runAttached, runProgram } from './lab-programs.ts';
 import type {
   EvenOptions,
   EvenResult,
@@ -11,9 +11,9 @@ import type {
   EvictResult,
   IdleOptions,
   IdleResult,
-} from './programs/flow-client.js';
-import { docker, findVip, untilRunning } from './services.js';
-import { withLab } from './with-lab.js';
+} from './programs/flow-client.ts';
+import { docker, findVip, untilRunning } from './services.ts';
+import { withLab } from './with-lab.ts';
 
 const HELP = `npm run chaos -- flows: a service of six tasks on three nodes, with many, evicted and idle connections
 

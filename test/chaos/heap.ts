@@ -1,13 +1,13 @@
 import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { TestLab } from '../e2e/support/lab.js';
-import { countOf, progress, readOptions } from '../support/command-line.js';
-import { requireRoot, requireTools } from '../support/require-tools.js';
-import { Results } from './cases.js';
-import { programPath } from './lab-programs.js';
-import { docker } from './services.js';
-import { withLab } from './with-lab.js';
+import type { TestLab } from '../e2e/support/lab.ts';
+import { countOf, progress, readOptions } from '../support/command-line.ts';
+import { requireRoot, requireTools } from '../support/require-tools.ts';
+import { Results } from './cases.ts';
+import { programPath } from './lab-programs.ts';
+import { docker } from './services.ts';
+import { withLab } from './with-lab.ts';
 
 const SAMPLES = 40;
 /** The store's history and the dispatcher's list of removals, which have an entry for each task, are full by then. */

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { exactly } from '../support/exactly.js';
-import { History } from './history.js';
+import { exactly } from '../support/exactly.ts';
+import { History } from './history.ts';
 
 t.test('accepts a linearizable history', async (t) => {
   const history = new History();

@@ -1,5 +1,5 @@
-import type { WriteOutcome } from './api.js';
-import { checkLinearizable, type Model, type Operation } from './linearizability.js';
+import type { WriteOutcome } from './api.ts';
+import { checkLinearizable, type Model, type Operation } from './linearizability.ts';
 
 /** State of an object that does not exist. */
 const ABSENT = '-';

@@ -1,20 +1,20 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { TestLab } from '../e2e/support/lab.js';
-import { numberOf, readOptions } from '../support/command-line.js';
-import { compileLoad } from '../support/compile.js';
-import { rssBytesOf } from '../support/proc.js';
-import { requireRoot, requireTools } from '../support/require-tools.js';
-import { type CaseResult, COMMON_HELP, COMMON_OPTIONS, commonFlags, Results } from './cases.js';
+import type { TestLab } from '../e2e/support/lab.ts';
+import { numberOf, readOptions } from '../support/command-line.ts';
+import { compileLoad } from '../support/compile.ts';
+import { rssBytesOf } from '../support/proc.ts';
+import { requireRoot, requireTools } from '../support/require-tools.ts';
+import { type CaseResult, COMMON_HELP, COMMON_OPTIONS, commonFlags, Results } from './cases.ts';
 import {
   programPath,
   type RunningLoad,
   runAttached,
   runProgram,
   startHttpLoad,
-} from './lab-programs.js';
-import type { HostileOptions, HostileResult, InnerAddress } from './programs/hostile-client.js';
-import { docker, untilRunning } from './services.js';
-import { withLab } from './with-lab.js';
+} from './lab-programs.ts';
+import type { HostileOptions, HostileResult, InnerAddress } from './programs/hostile-client.ts';
+import { docker, untilRunning } from './services.ts';
+import { withLab } from './with-lab.ts';
 
 const CLIENT = 'hostile-client';
 const REPLICAS = 3;

@@ -1,10 +1,10 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
-import { netnsPath } from '../../src/tools/lab/tools.js';
-import { shoalArgv, type TestLab } from '../e2e/support/lab.js';
-import { compileLoad } from '../support/compile.js';
-import type { LoadOptions, LoadReport } from './programs/http-load.js';
+import { netnsPath } from '../../src/lab/tools.ts';
+import { shoalArgv, type TestLab } from '../e2e/support/lab.ts';
+import { compileLoad } from '../support/compile.ts';
+import type { LoadOptions, LoadReport } from './programs/http-load.ts';
 
 /** Path of a program that runs on the lab's nodes. */
 export const programPath = (name: string): string =>

@@ -1,15 +1,15 @@
 import { appendFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { Prng } from '../../src/base/prng.js';
-import { decodeText } from '../../src/base/text-encoding.js';
-import { cannotRunNewcomer } from '../e2e/support/newcomer.js';
-import { numberOf, progress, readOptions, refuse } from '../support/command-line.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { requireRoot } from '../support/require-tools.js';
-import { Results, seedsOf } from './cases.js';
-import type { Finding } from './life/checkers.js';
-import { FAULT_NAMES } from './life/faults.js';
-import { findOperation, OPERATION_NAMES } from './life/operations.js';
+import { Prng } from '../../src/base/prng.ts';
+import { decodeText } from '../../src/base/text-encoding.ts';
+import { cannotRunNewcomer } from '../e2e/support/newcomer.ts';
+import { numberOf, progress, readOptions, refuse } from '../support/command-line.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { requireRoot } from '../support/require-tools.ts';
+import { Results, seedsOf } from './cases.ts';
+import type { Finding } from './life/checkers.ts';
+import { FAULT_NAMES } from './life/faults.ts';
+import { findOperation, OPERATION_NAMES } from './life/operations.ts';
 import {
   ALL_PAIRS,
   chooseStep,
@@ -17,10 +17,10 @@ import {
   parseStep,
   type Step,
   shrinkSteps,
-} from './life/plan.js';
-import { type RunOptions, type RunResult, runLife } from './life/run.js';
-import { POSTGRES } from './life/sources.js';
-import { shops } from './shops.js';
+} from './life/plan.ts';
+import { type RunOptions, type RunResult, runLife } from './life/run.ts';
+import { POSTGRES } from './life/sources.ts';
+import { shops } from './shops.ts';
 
 const HELP = `npm run chaos -- life: all features together under faults, checked from outside
 

@@ -1,13 +1,13 @@
 import t from 'tap';
-import { Prng } from '../../src/base/prng.js';
-import { fuzzRuns } from '../support/fuzz.js';
+import { Prng } from '../../src/base/prng.ts';
+import { fuzzRuns } from '../support/fuzz.ts';
 import {
   checkIndexOrder,
   checkLinearizable,
   type Model,
   type Operation,
   type Witnessed,
-} from './linearizability.js';
+} from './linearizability.ts';
 
 type Input =
   | { readonly kind: 'read' }

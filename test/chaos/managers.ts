@@ -1,15 +1,15 @@
 import { readFileSync } from 'node:fs';
-import { Prng } from '../../src/base/prng.js';
-import { quantileOf } from '../../src/base/quantile.js';
-import type { Lab } from '../../src/tools/lab/lab.js';
-import { numberOf, progress, readOptions, refuse } from '../support/command-line.js';
-import { requireRoot, requireTools } from '../support/require-tools.js';
-import { bodyOf, call, closeConnections } from './api.js';
-import { type ClientContext, Probe, runObjectClient, runRegisterClient } from './clients.js';
-import { type FaultEvent, Faults } from './faults.js';
-import { type FoundObjects, History } from './history.js';
-import { PowerCuts } from './power-cut.js';
-import { withLab } from './with-lab.js';
+import { Prng } from '../../src/base/prng.ts';
+import { quantileOf } from '../../src/base/quantile.ts';
+import type { Lab } from '../../src/lab/lab.ts';
+import { numberOf, progress, readOptions, refuse } from '../support/command-line.ts';
+import { requireRoot, requireTools } from '../support/require-tools.ts';
+import { bodyOf, call, closeConnections } from './api.ts';
+import { type ClientContext, Probe, runObjectClient, runRegisterClient } from './clients.ts';
+import { type FaultEvent, Faults } from './faults.ts';
+import { type FoundObjects, History } from './history.ts';
+import { PowerCuts } from './power-cut.ts';
+import { withLab } from './with-lab.ts';
 
 /** Targets from the kill of a leader to the first successful write that started after it. */
 const TARGET_MEDIAN_MS = 1_000;

@@ -1,14 +1,14 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { TestLab } from '../e2e/support/lab.js';
-import { countOf, progress, readOptions, refuse } from '../support/command-line.js';
-import { requireRoot, requireTools } from '../support/require-tools.js';
-import { closeConnections } from './api.js';
-import { type CaseResult, COMMON_HELP, COMMON_OPTIONS, commonFlags, Results } from './cases.js';
-import { Clients } from './mixed/clients.js';
-import { checkNoLeftovers, takeBaseline } from './mixed/leftovers.js';
-import { createPlan, describeStep, type Plan, STEPS_MAX } from './mixed/plan.js';
-import { retry, Swarm, WAIT_MS_MAX } from './mixed/swarm.js';
-import { withLab } from './with-lab.js';
+import type { TestLab } from '../e2e/support/lab.ts';
+import { countOf, progress, readOptions, refuse } from '../support/command-line.ts';
+import { requireRoot, requireTools } from '../support/require-tools.ts';
+import { closeConnections } from './api.ts';
+import { type CaseResult, COMMON_HELP, COMMON_OPTIONS, commonFlags, Results } from './cases.ts';
+import { Clients } from './mixed/clients.ts';
+import { checkNoLeftovers, takeBaseline } from './mixed/leftovers.ts';
+import { createPlan, describeStep, type Plan, STEPS_MAX } from './mixed/plan.ts';
+import { retry, Swarm, WAIT_MS_MAX } from './mixed/swarm.ts';
+import { withLab } from './with-lab.ts';
 
 const STEPS_DEFAULT = 20;
 /** The next step follows when the service has its replicas, or after this time. */

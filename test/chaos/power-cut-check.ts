@@ -1,9 +1,9 @@
 /** `power-cut-check.js DIR`: opens a copy of a manager's data and sends the result to the parent process. */
 import { join } from 'node:path';
-import { silentLogger } from '../../src/base/logger.js';
-import { openVault } from '../../src/control/index.js';
-import { openRaftStorage } from '../../src/control/raft/index.js';
-import { inspectSnapshot } from '../../src/control/store/index.js';
+import { silentLogger } from '../../src/base/logger.ts';
+import { openVault } from '../../src/control/index.ts';
+import { openRaftStorage } from '../../src/control/raft/index.ts';
+import { inspectSnapshot } from '../../src/control/store/index.ts';
 
 export type OpenResult =
   | { readonly lastIndex: number; readonly entries: number; readonly ms: number }

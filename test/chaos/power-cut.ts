@@ -3,11 +3,11 @@ import { mkdir, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import type { Prng } from '../../src/base/prng.js';
-import type { Lab } from '../../src/tools/lab/lab.js';
-import { call } from './api.js';
-import { raftOf } from './faults.js';
-import type { OpenResult } from './power-cut-check.js';
+import type { Prng } from '../../src/base/prng.ts';
+import type { Lab } from '../../src/lab/lab.ts';
+import { call } from './api.ts';
+import { raftOf } from './faults.ts';
+import type { OpenResult } from './power-cut-check.ts';
 
 const CHECK_MS_MAX = 60_000;
 const FOLDERS = ['identity', 'control'];

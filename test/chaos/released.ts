@@ -1,9 +1,9 @@
 import { accessSync, existsSync, mkdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { must } from '../e2e/support/process.js';
-import { findPortableNode } from '../support/portable-node.js';
-import { run, tryRun } from '../support/run.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { must } from '../e2e/support/process.ts';
+import { findPortableNode } from '../support/portable-node.ts';
+import { run, tryRun } from '../support/run.ts';
 
 /** The commits of the releases from which the tests upgrade a running swarm. */
 const COMMITS = {
@@ -12,6 +12,7 @@ const COMMITS = {
   '0.6': '7dee229',
   '0.7': '71ec5bb',
   '0.8': '955b050',
+  '0.9': '958272f',
 } as const;
 export type Release = keyof typeof COMMITS;
 export const RELEASES = Object.keys(COMMITS) as readonly Release[];

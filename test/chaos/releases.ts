@@ -1,17 +1,17 @@
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { builtProgram } from '../../src/base/io/package-root.js';
-import type { Lab } from '../../src/tools/lab/lab.js';
-import { addLabHost } from '../e2e/support/lab-host.js';
-import { run, type Teardown } from '../e2e/support/process.js';
-import { CADDY_IMAGE, importCaddyImage } from '../support/caddy.js';
-import { progress, readOptions, refuse } from '../support/command-line.js';
-import { TestEngine } from '../support/engine.js';
-import { Pebble } from '../support/pebble.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { COMMON_HELP, COMMON_OPTIONS, commonFlags, Results } from './cases.js';
-import { type Pace, SHOP_HOST, Shop, type VersionName } from './releases/shop.js';
-import { withLab } from './with-lab.js';
+import { builtProgram } from '../../src/base/io/package-root.ts';
+import type { Lab } from '../../src/lab/lab.ts';
+import { addLabHost } from '../e2e/support/lab-host.ts';
+import { run, type Teardown } from '../e2e/support/process.ts';
+import { CADDY_IMAGE, importCaddyImage } from '../support/caddy.ts';
+import { progress, readOptions, refuse } from '../support/command-line.ts';
+import { TestEngine } from '../support/engine.ts';
+import { Pebble } from '../support/pebble.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { COMMON_HELP, COMMON_OPTIONS, commonFlags, Results } from './cases.ts';
+import { type Pace, SHOP_HOST, Shop, type VersionName } from './releases/shop.ts';
+import { withLab } from './with-lab.ts';
 
 const VERSIONS: readonly VersionName[] = [
   'crash',

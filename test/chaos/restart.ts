@@ -1,11 +1,11 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Lab } from '../../src/tools/lab/lab.js';
-import type { TestLab } from '../e2e/support/lab.js';
-import { countOf, numberOf, progress, readOptions } from '../support/command-line.js';
-import { requireRoot, requireTools } from '../support/require-tools.js';
-import { untilTransport } from '../support/transports.js';
-import { closeConnections } from './api.js';
-import { type CaseResult, COMMON_HELP, COMMON_OPTIONS, commonFlags, Results } from './cases.js';
+import type { Lab } from '../../src/lab/lab.ts';
+import type { TestLab } from '../e2e/support/lab.ts';
+import { countOf, numberOf, progress, readOptions } from '../support/command-line.ts';
+import { requireRoot, requireTools } from '../support/require-tools.ts';
+import { untilTransport } from '../support/transports.ts';
+import { closeConnections } from './api.ts';
+import { type CaseResult, COMMON_HELP, COMMON_OPTIONS, commonFlags, Results } from './cases.ts';
 import {
   BROADCASTS_PER_SECOND,
   CLIENTS,
@@ -13,8 +13,8 @@ import {
   placeClient,
   RECOVERY_MS_MAX,
   type Start,
-} from './restart/clients.js';
-import { hideWorkers } from './restart/nat.js';
+} from './restart/clients.ts';
+import { hideWorkers } from './restart/nat.ts';
 import {
   createServices,
   dataProcessOf,
@@ -22,9 +22,9 @@ import {
   PORTS,
   runningTasks,
   untilComplete,
-} from './restart/swarm.js';
-import { equalizeTaskWeights, listTaskPids, prioritizeProbe } from './restart/task-weights.js';
-import { withLab } from './with-lab.js';
+} from './restart/swarm.ts';
+import { equalizeTaskWeights, listTaskPids, prioritizeProbe } from './restart/task-weights.ts';
+import { withLab } from './with-lab.ts';
 
 const HELP = `npm run chaos -- restart: connections, requests, datagrams and name look-ups while agents restart
 

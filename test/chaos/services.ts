@@ -1,5 +1,5 @@
-import { hostOf, type TestLab } from '../e2e/support/lab.js';
-import { until } from '../support/until.js';
+import { hostOf, type TestLab } from '../e2e/support/lab.ts';
+import { until } from '../support/until.ts';
 
 /** Runs the docker CLI on the first manager. Unlike `dockerMust`, it leaves time for a rollout. */
 export function docker(test: TestLab, ...args: readonly string[]): Promise<string> {

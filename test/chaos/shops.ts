@@ -1,18 +1,18 @@
 import { existsSync, mkdirSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { cannotRunSshHosts } from '../e2e/support/ssh-hosts.js';
-import { countOf, namesOf, readOptions, refuse } from '../support/command-line.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { requireRoot } from '../support/require-tools.js';
-import { Results, seedsOf } from './cases.js';
-import { FAULT_NAMES } from './shops/faults.js';
-import { LAYOUTS, SERVICE_NAMES } from './shops/names.js';
-import { MINIO, POSTGRES_BIN } from './shops/office.js';
-import { OPERATION_NAMES } from './shops/operations.js';
-import { planLayout, planSteps, SCENE_COUNT } from './shops/plan.js';
-import { runShops } from './shops/run.js';
-import { formatStep, parseStep, type Step } from './shops/step.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { cannotRunSshHosts } from '../e2e/support/ssh-hosts.ts';
+import { countOf, namesOf, readOptions, refuse } from '../support/command-line.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { requireRoot } from '../support/require-tools.ts';
+import { Results, seedsOf } from './cases.ts';
+import { FAULT_NAMES } from './shops/faults.ts';
+import { LAYOUTS, SERVICE_NAMES } from './shops/names.ts';
+import { MINIO, POSTGRES_BIN } from './shops/office.ts';
+import { OPERATION_NAMES } from './shops/operations.ts';
+import { planLayout, planSteps, SCENE_COUNT } from './shops/plan.ts';
+import { runShops } from './shops/run.ts';
+import { formatStep, parseStep, type Step } from './shops/step.ts';
 
 const HELP = `npm run chaos -- life --world shops: releases to shops behind slow and failing links
 

@@ -1,11 +1,11 @@
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import t, { type Test } from 'tap';
-import { start } from '../e2e/support/process.js';
-import { compileLoad } from '../support/compile.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import type { DatagramReport } from './restart/clients.js';
+import { start } from '../e2e/support/process.ts';
+import { compileLoad } from '../support/compile.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import type { DatagramReport } from './restart/clients.ts';
 
 type Server = (number: number, reply: (slot: string) => void) => unknown;
 

@@ -1,15 +1,15 @@
-import { Prng } from '../../src/base/prng.js';
-import type { Lab } from '../../src/tools/lab/lab.js';
-import type { Teardown } from '../e2e/support/process.js';
-import { countOf, progress, readOptions, refuse } from '../support/command-line.js';
-import { TestEngine } from '../support/engine.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { closeConnections } from './api.js';
-import { COMMON_HELP, COMMON_OPTIONS, commonFlags, Results } from './cases.js';
-import { maybeKill, OPERATIONS, saveSnapshot } from './volumes/operations.js';
-import { settle } from './volumes/remedies.js';
-import { MANAGER, POSTGRES, Site, WORKERS } from './volumes/site.js';
-import { withLab } from './with-lab.js';
+import { Prng } from '../../src/base/prng.ts';
+import type { Lab } from '../../src/lab/lab.ts';
+import type { Teardown } from '../e2e/support/process.ts';
+import { countOf, progress, readOptions, refuse } from '../support/command-line.ts';
+import { TestEngine } from '../support/engine.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { closeConnections } from './api.ts';
+import { COMMON_HELP, COMMON_OPTIONS, commonFlags, Results } from './cases.ts';
+import { maybeKill, OPERATIONS, saveSnapshot } from './volumes/operations.ts';
+import { settle } from './volumes/remedies.ts';
+import { MANAGER, POSTGRES, Site, WORKERS } from './volumes/site.ts';
+import { withLab } from './with-lab.ts';
 
 type Operation = keyof typeof OPERATIONS;
 const NAMES = Object.keys(OPERATIONS) as Operation[];

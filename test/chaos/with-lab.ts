@@ -1,12 +1,12 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { Lab, type LabUpOptions } from '../../src/tools/lab/lab.js';
-import { formSwarm } from '../../src/tools/lab/swarm.js';
-import { TestLab } from '../e2e/support/lab.js';
-import type { Teardown } from '../e2e/support/process.js';
-import { disownAll, makeTempDir } from '../support/cleanup/index.js';
-import { progress } from '../support/command-line.js';
-import { keepLabLogs } from '../support/logs.js';
+import { Lab, type LabUpOptions } from '../../src/lab/lab.ts';
+import { formSwarm } from '../../src/lab/swarm.ts';
+import { TestLab } from '../e2e/support/lab.ts';
+import type { Teardown } from '../e2e/support/process.ts';
+import { disownAll, makeTempDir } from '../support/cleanup/index.ts';
+import { progress } from '../support/command-line.ts';
+import { keepLabLogs } from '../support/logs.ts';
 
 /** Runs `work` on a new lab, which is removed afterwards, also after a signal. `owner`'s teardowns run last. */
 export async function withLab(

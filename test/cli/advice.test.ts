@@ -1,19 +1,19 @@
 import { chownSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { ApiServer } from '../../src/api/index.js';
-import { swarmRefusal } from '../../src/api/wire/errors.js';
-import { silentLogger } from '../../src/base/logger.js';
-import { explainRefusal, type LookUp, suggestName } from '../../src/cli/client/advice.js';
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { LAB_SHELL_VARIABLE } from '../../src/cli/client/lab-shell.js';
-import { explainUnreachable, OVER_SSH } from '../../src/cli/client/unreachable.js';
-import { explainSystemError } from '../../src/cli/error.js';
-import { readDockerRefusal } from '../../src/model/older-texts.js';
-import type { SwarmErrorDetail } from '../../src/model/swarm-error.js';
-import { FakeBackend } from '../api/fake-backend.js';
-import { fc } from '../support/properties.js';
-import { scratch, type Teardown } from './shoal.js';
+import { ApiServer } from '../../src/api/index.ts';
+import { swarmRefusal } from '../../src/api/wire/errors.ts';
+import { silentLogger } from '../../src/base/logger.ts';
+import { explainRefusal, type LookUp, suggestName } from '../../src/cli/client/advice.ts';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import { LAB_SHELL_VARIABLE } from '../../src/cli/client/lab-shell.ts';
+import { explainUnreachable, OVER_SSH } from '../../src/cli/client/unreachable.ts';
+import { explainSystemError } from '../../src/cli/error.ts';
+import { readDockerRefusal } from '../../src/model/older-texts.ts';
+import type { SwarmErrorDetail } from '../../src/model/swarm-error.ts';
+import { FakeBackend } from '../api/fake-backend.ts';
+import { fc } from '../support/properties.ts';
+import { scratch, type Teardown } from './shoal.ts';
 
 const id = (text: string) => text.padEnd(25, '0');
 const MEMBERS = [

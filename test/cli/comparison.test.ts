@@ -1,8 +1,8 @@
 import t from 'tap';
-import { CliError } from '../../src/cli/error.js';
-import { parseExpectations } from '../../src/tools/bench/cli/expect.js';
-import { BENCHES } from '../../src/tools/bench/core/metrics.js';
-import { evaluateAssertion, parseAssertion } from '../../src/tools/faults/core/assertions.js';
+import { parseExpectations } from '../../src/bench/cli/expect.ts';
+import { BENCHES } from '../../src/bench/core/metrics.ts';
+import { CliError } from '../../src/cli/error.ts';
+import { evaluateAssertion, parseAssertion } from '../../src/gameday/core/assertions.ts';
 
 const PARSERS = {
   benchmark: (rest: string) => parseExpectations(`p99${rest}`, BENCHES.mesh)[0]!,

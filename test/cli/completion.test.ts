@@ -3,15 +3,15 @@ import { once } from 'node:events';
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { readBashLine } from '../../src/cli/completion/bash-words.js';
-import { expectedAt } from '../../src/cli/completion/candidates.js';
-import { installCompletion, uninstallCompletion } from '../../src/cli/completion/scripts.js';
-import { makeProgram } from '../../src/commands.js';
-import { fuzzRuns } from '../support/fuzz.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { fc } from '../support/properties.js';
-import { until } from '../support/until.js';
-import { CLI_WAIT, fakeAgent, scratch, shoalCommand, startRunner } from './shoal.js';
+import { readBashLine } from '../../src/cli/completion/bash-words.ts';
+import { expectedAt } from '../../src/cli/completion/candidates.ts';
+import { installCompletion, uninstallCompletion } from '../../src/cli/completion/scripts.ts';
+import { makeProgram } from '../../src/commands.ts';
+import { fuzzRuns } from '../support/fuzz.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { fc } from '../support/properties.ts';
+import { until } from '../support/until.ts';
+import { CLI_WAIT, fakeAgent, scratch, shoalCommand, startRunner } from './shoal.ts';
 
 /** A label can give a stack any name. */
 const ODD = `odd $(touch ran) \`touch ran\` 'a' "b" c:d=e !f \\ *;`;

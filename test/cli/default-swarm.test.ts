@@ -5,12 +5,12 @@ import { createServer, type RequestListener } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
-import { enterSwarm, type KnownSwarm } from '../../src/cli/client/known-swarms.js';
-import { identifyServer, isEngineAddress } from '../../src/cli/remote/docker-setting.js';
-import { SSH_LOGIN_PATH } from '../../src/model/access.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { scratch, startShoal } from './shoal.js';
-import { cannotRunSshd, setUpSshd } from './sshd.js';
+import { enterSwarm, type KnownSwarm } from '../../src/cli/client/known-swarms.ts';
+import { identifyServer, isEngineAddress } from '../../src/cli/remote/docker-setting.ts';
+import { SSH_LOGIN_PATH } from '../../src/model/access.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { scratch, startShoal } from './shoal.ts';
+import { cannotRunSshd, setUpSshd } from './sshd.ts';
 
 const swarmOf = (id: string, ...urls: string[]): KnownSwarm => ({
   id,

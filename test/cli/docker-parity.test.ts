@@ -2,17 +2,17 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { namesOf, resolveCommand } from '../../src/cli/command-tree.js';
-import { splitWords } from '../../src/cli/compose/words.js';
-import { FILTER_KEYS, type FilterKind } from '../../src/cli/format/filters.js';
-import { makeProgram } from '../../src/commands.js';
-import type { TaskObject } from '../../src/model/service-model.js';
-import type { TaskId } from '../../src/model/swarm-model.js';
-import { AT_MS } from '../api/fake-backend.js';
-import { serve } from '../api/harness.js';
-import { run } from '../e2e/support/process.js';
-import { until } from '../support/until.js';
-import { CLI_WAIT, fakeAgent, scratch, shoalCommand, startRunner } from './shoal.js';
+import { namesOf, resolveCommand } from '../../src/cli/command-tree.ts';
+import { splitWords } from '../../src/cli/compose/words.ts';
+import { FILTER_KEYS, type FilterKind } from '../../src/cli/format/filters.ts';
+import { makeProgram } from '../../src/commands.ts';
+import type { TaskObject } from '../../src/model/service-model.ts';
+import type { TaskId } from '../../src/model/swarm-model.ts';
+import { AT_MS } from '../api/fake-backend.ts';
+import { serve } from '../api/harness.ts';
+import { run } from '../e2e/support/process.ts';
+import { until } from '../support/until.ts';
+import { CLI_WAIT, fakeAgent, scratch, shoalCommand, startRunner } from './shoal.ts';
 
 // The docker CLI and `shoal` get the same command lines, and talk to the same API server.
 

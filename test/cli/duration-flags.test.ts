@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 import t from 'tap';
-import { parseDaysFlag, parseWaitTimeout } from '../../src/cli/flags.js';
-import { makeProgram } from '../../src/commands.js';
+import { parseDaysFlag, parseWaitTimeout } from '../../src/cli/flags.ts';
+import { makeProgram } from '../../src/commands.ts';
 
 t.test('flags that took only a number also take a duration', async (t) => {
   t.strictSame(

@@ -1,12 +1,11 @@
 import { readFileSync } from 'node:fs';
 import type { Command } from 'commander';
 import t from 'tap';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { manPage } from '../../scripts/package/manual.mjs';
-import { pathOf, ShoalCommand } from '../../src/cli/command-tree.js';
-import { SUMMARY } from '../../src/cli/help.js';
-import { makeProgram } from '../../src/commands.js';
-import { startRunner } from './shoal.js';
+import { pathOf, ShoalCommand } from '../../src/cli/command-tree.ts';
+import { SUMMARY } from '../../src/cli/help.ts';
+import { makeProgram } from '../../src/commands.ts';
+import { startRunner } from './shoal.ts';
 
 const program = await makeProgram(['help', 'agent']);
 const allBelow = (command: Command): Command[] =>

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { formatHostFacts } from '../../src/cli/host.js';
+import { formatHostFacts } from '../../src/cli/host.ts';
 
 const item = {
   kind: 'link',

@@ -1,10 +1,10 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { planLab, writeState } from '../../src/tools/lab/state.js';
-import { run } from '../e2e/support/process.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { fakeAgent, root, scratch } from './shoal.js';
+import { planLab, writeState } from '../../src/lab/state.ts';
+import { run } from '../e2e/support/process.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { fakeAgent, root, scratch } from './shoal.ts';
 
 const SHAPE = { wire: 'bridge', wireOffloads: 'on', mtuBytes: 1500, ipv6: false } as const;
 const CONNECT = 'eval "$(shoal lab env --dir "$LAB")"';

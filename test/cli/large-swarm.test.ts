@@ -1,16 +1,16 @@
 import t from 'tap';
-import { CliError } from '../../src/cli/error.js';
-import { paint } from '../../src/cli/terminal/lines.js';
-import type { NodeId } from '../../src/model/swarm-model.js';
-import { meshFits } from '../../src/tools/bench/cli/mesh.js';
-import { chooseNodes } from '../../src/tools/bench/cli/nodes.js';
-import { readSettings } from '../../src/tools/bench/cli/settings.js';
-import { formatReport, sampleNodes } from '../../src/tools/health/diagnose/cli/doctor.js';
-import { describeErrors } from '../../src/tools/health/diagnose/cli/doctor-findings.js';
-import { buildOverview, findProblems } from '../../src/tools/health/problems/index.js';
-import { NodeSample } from '../../src/tools/health/problems/node/node-sample.js';
-import { layOutStatus } from '../../src/tools/health/status/screen.js';
-import { mapBlock } from '../../src/tools/page/node/node-views.js';
+import { meshFits } from '../../src/bench/cli/mesh.ts';
+import { chooseNodes } from '../../src/bench/cli/nodes.ts';
+import { readSettings } from '../../src/bench/cli/settings.ts';
+import { CliError } from '../../src/cli/error.ts';
+import { paint } from '../../src/cli/terminal/lines.ts';
+import { formatReport, sampleNodes } from '../../src/health/diagnose/cli/doctor.ts';
+import { describeErrors } from '../../src/health/diagnose/cli/doctor-findings.ts';
+import { mapBlock } from '../../src/health/page/node/node-views.ts';
+import { buildOverview, findProblems } from '../../src/health/problems/index.ts';
+import { NodeSample } from '../../src/health/problems/node/node-sample.ts';
+import { layOutStatus } from '../../src/health/status/screen.ts';
+import type { NodeId } from '../../src/model/swarm-model.ts';
 import {
   cut,
   down,
@@ -20,7 +20,7 @@ import {
   makeService,
   makeTask,
   reporting,
-} from '../tools/health/problems/facts.js';
+} from '../health/problems/facts.ts';
 
 const NODES = Array.from({ length: 1000 }, (_, i) => ({
   id: `n${i + 1}` as NodeId,

@@ -2,14 +2,14 @@ import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from '
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import t from 'tap';
-import type { RecoveryReport } from '../../src/agent/swarm/recovery-report.js';
-import { formatFlows } from '../../src/cli/flows.js';
-import { formatHistory, historyPathOf, summarizeHistory } from '../../src/cli/history.js';
-import { formatRecovery } from '../../src/cli/recover.js';
-import { explainRestore, formatSnapshot, type SnapshotInfo } from '../../src/cli/snapshot.js';
-import type { HistoryItem } from '../../src/model/history.js';
-import { startOnTerminal } from './pty.js';
-import { fakeAgent, scratch, shoal } from './shoal.js';
+import type { RecoveryReport } from '../../src/agent/swarm/recovery-report.ts';
+import { formatFlows } from '../../src/cli/flows.ts';
+import { formatHistory, historyPathOf, summarizeHistory } from '../../src/cli/history.ts';
+import { formatRecovery } from '../../src/cli/recover.ts';
+import { explainRestore, formatSnapshot, type SnapshotInfo } from '../../src/cli/snapshot.ts';
+import type { HistoryItem } from '../../src/model/history.ts';
+import { startOnTerminal } from './pty.ts';
+import { fakeAgent, scratch, shoal } from './shoal.ts';
 
 const described = {
   clusterId: 'swarm1',

@@ -1,4 +1,4 @@
-import type { NodeOverview, Overview, Problem } from '../../src/tools/health/problems/index.js';
+import type { NodeOverview, Overview, Problem } from '../../src/health/problems/index.ts';
 
 export const NOW_MS = 1_800_000_000_000;
 

@@ -1,14 +1,14 @@
 import type { Command } from 'commander';
 import t from 'tap';
-import { loadConfig } from '../../src/agent/host/config.js';
-import { pathOf, type ShoalCommand } from '../../src/cli/command-tree.js';
+import { loadConfig } from '../../src/agent/host/config.ts';
+import { pathOf, type ShoalCommand } from '../../src/cli/command-tree.ts';
 import {
   checkPathArguments,
   parameterName,
   placeholderName,
   takesPath,
-} from '../../src/cli/path-arguments.js';
-import { makeProgram } from '../../src/commands.js';
+} from '../../src/cli/path-arguments.ts';
+import { makeProgram } from '../../src/commands.ts';
 
 /** Paths that cannot be a stream, besides sockets and directories. */
 const NEEDS_A_NAME = [

@@ -5,9 +5,9 @@ import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import t, { type Test } from 'tap';
-import { ed25519Key } from '../support/ssh-key.js';
-import { startOnTerminal } from './pty.js';
-import { root, scratch, startShoal } from './shoal.js';
+import { ed25519Key } from '../support/ssh-key.ts';
+import { startOnTerminal } from './pty.ts';
+import { root, scratch, startShoal } from './shoal.ts';
 
 /** Larger than a pipe's buffer, and not valid UTF-8. */
 const SNAPSHOT = randomBytes(1_500_000);

@@ -3,10 +3,10 @@ import { readdirSync, readFileSync, symlinkSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import type { Command } from 'commander';
 import t from 'tap';
-import { pathOf } from '../../src/cli/command-tree.js';
-import { type CommandPlace, checkPlace, placeOf } from '../../src/cli/remote/places.js';
-import { makeProgram } from '../../src/commands.js';
-import { root, scratch, shoal } from './shoal.js';
+import { pathOf } from '../../src/cli/command-tree.ts';
+import { type CommandPlace, checkPlace, placeOf } from '../../src/cli/remote/places.ts';
+import { makeProgram } from '../../src/commands.ts';
+import { root, scratch, shoal } from './shoal.ts';
 
 /**
  * A new command needs an entry here. Before you enter it under `any`, check that it sends the agent no path or process id of
@@ -106,7 +106,7 @@ t.test('on macOS', async (t) => {
   // Commands load some modules only when they run, so this loads all that the commands' folders name.
   const built = join(root, 'dist/src');
   const isCommand =
-    /(^|\/)cli[/.]|^tools\/(setup|import|faults\/gameday|health\/(status|top|report))\//;
+    /(^|\/)cli[/.]|^(setup|gameday(?!\/scenario-runner)|health\/(status|top|report))\//;
   const own = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' })
     .filter((name) => name.endsWith('.ts') && isCommand.test(name))
     .filter((name) => !/^cli\/install|shoal-hello/.test(name))
@@ -117,7 +117,7 @@ t.test('on macOS', async (t) => {
     ),
   );
   // Only a node loads these, when its agent does not answer.
-  const linuxOnly = ['tools/health/diagnose/node/host-checks.js', 'agent/host/data-dir.js'];
+  const linuxOnly = ['health/diagnose/node/host-checks.js', 'agent/host/data-dir.js'];
   const modules = [...own, ...lazy].filter((path) => !linuxOnly.includes(relative(built, path)));
   const script = 'for (const path of process.argv.slice(1)) await import(path)';
   const load = (paths: string[]) => run('node', '--input-type=module', '-e', script, ...paths);

@@ -1,11 +1,11 @@
 import t from 'tap';
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { CliError } from '../../src/cli/error.js';
-import { detachRequestOf, targetOf } from '../../src/cli/network.js';
-import { formatTable, formatValue } from '../../src/cli/output.js';
-import { parseEnv, runRequestOf } from '../../src/cli/run/command.js';
-import { upOptionsOf } from '../../src/tools/lab/command.js';
-import { fakeAgent, shoal } from './shoal.js';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import { CliError } from '../../src/cli/error.ts';
+import { detachRequestOf, targetOf } from '../../src/cli/network.ts';
+import { formatTable, formatValue } from '../../src/cli/output.ts';
+import { parseEnv, runRequestOf } from '../../src/cli/run/command.ts';
+import { upOptionsOf } from '../../src/lab/command.ts';
+import { fakeAgent, shoal } from './shoal.ts';
 
 function isUsageError(work: () => unknown): boolean {
   try {

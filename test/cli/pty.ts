@@ -1,6 +1,6 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { shoalCommand, type Teardown } from './shoal.js';
+import { shoalCommand, type Teardown } from './shoal.ts';
 
 /**
  * Runs a shell script on a pseudo-terminal of 80 by 24, through script(1).

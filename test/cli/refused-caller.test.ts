@@ -3,9 +3,9 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { gatherReport } from '../../src/tools/health/report/gather.js';
-import { makeOverview } from './overviews.js';
-import { fakeAgent, scratch, startRunner } from './shoal.js';
+import { gatherReport } from '../../src/health/report/gather.ts';
+import { makeOverview } from './overviews.ts';
+import { fakeAgent, scratch, startRunner } from './shoal.ts';
 
 t.setTimeout(180_000);
 

@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { registryAuthOf } from '../../src/cli/registry-auth.js';
+import { registryAuthOf } from '../../src/cli/registry-auth.ts';
 
 const folder = t.testdir({});
 const HUB = 'https://index.docker.io/v1/';

@@ -8,13 +8,13 @@ import { join } from 'node:path';
 import { type Duplex, PassThrough, Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import t from 'tap';
-import { chooseAddress, environmentFor, parseAgentAddress } from '../../src/cli/client/address.js';
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { startOnTerminal } from './pty.js';
-import { CLI_WAIT, scratch, shoal, startShoal, type Teardown } from './shoal.js';
-import { cannotRunSshd, setUpSshd } from './sshd.js';
+import { chooseAddress, environmentFor, parseAgentAddress } from '../../src/cli/client/address.ts';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { startOnTerminal } from './pty.ts';
+import { CLI_WAIT, scratch, shoal, startShoal, type Teardown } from './shoal.ts';
+import { cannotRunSshd, setUpSshd } from './sshd.ts';
 
 /** The docker CLI writes the contexts. */
 function createContexts(t: Teardown, hosts: Readonly<Record<string, string>>) {

@@ -2,10 +2,10 @@ import { execFile } from 'node:child_process';
 import { existsSync, readlinkSync } from 'node:fs';
 import { promisify } from 'node:util';
 import t from 'tap';
-import { exitCodeOfSignal } from '../../src/cli/foreground.js';
-import { formatHosts } from '../../src/cli/run/sandbox.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
+import { exitCodeOfSignal } from '../../src/cli/foreground.ts';
+import { formatHosts } from '../../src/cli/run/sandbox.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
 import {
   CLI_WAIT,
   fakeAgent,
@@ -14,7 +14,7 @@ import {
   shoalCommand,
   startShoal,
   type Teardown,
-} from './shoal.js';
+} from './shoal.ts';
 
 const skip = skipUnless('root');
 const execute = promisify(execFile);

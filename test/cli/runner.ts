@@ -1,4 +1,4 @@
-import { runCli } from '../../src/commands.js';
+import { runCli } from '../../src/commands.ts';
 
 // This process runs one command line after another for `startRunner`, which saves a start of Node for each.
 

@@ -1,9 +1,9 @@
 import t from 'tap';
-import { explainWaitOnce } from '../../src/cli/service/hints.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { makeOverview } from './overviews.js';
-import { startOnTerminal } from './pty.js';
-import { fakeAgent, shoal } from './shoal.js';
+import { explainWaitOnce } from '../../src/cli/service/hints.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { makeOverview } from './overviews.ts';
+import { startOnTerminal } from './pty.ts';
+import { fakeAgent, shoal } from './shoal.ts';
 
 t.test('a stalled wait is explained once', async (t) => {
   const printed = t.capture(console, 'error');

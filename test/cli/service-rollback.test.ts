@@ -1,7 +1,7 @@
 /** `shoal service rollback` and the errors that suggest it, against an agent that reports a given verdict. */
 import t, { type Test } from 'tap';
-import { VERDICT_LEVEL } from '../../src/model/updates/verdict.js';
-import { fakeAgent, startRunner } from './shoal.js';
+import { VERDICT_LEVEL } from '../../src/model/updates/verdict.ts';
+import { fakeAgent, startRunner } from './shoal.ts';
 
 const TASK = {
   ID: 't',

@@ -1,14 +1,14 @@
 import { pipeline } from 'node:stream/promises';
 import t from 'tap';
-import type { Json } from '../../src/cli/client/docker-json.js';
-import { CliError } from '../../src/cli/error.js';
-import type { ServiceFlags, UpdateFlags } from '../../src/cli/service/flags.js';
-import { LogDemultiplexer, splitDetails } from '../../src/cli/service/logs.js';
-import { serviceSpec } from '../../src/cli/service/spec.js';
-import { isSame, removalWarnings, updatedSpec } from '../../src/cli/service/update.js';
-import { mountOf, parseFields } from '../../src/cli/service/values.js';
-import { exactly } from '../support/exactly.js';
-import { fc } from '../support/properties.js';
+import type { Json } from '../../src/cli/client/docker-json.ts';
+import { CliError } from '../../src/cli/error.ts';
+import type { ServiceFlags, UpdateFlags } from '../../src/cli/service/flags.ts';
+import { LogDemultiplexer, splitDetails } from '../../src/cli/service/logs.ts';
+import { serviceSpec } from '../../src/cli/service/spec.ts';
+import { isSame, removalWarnings, updatedSpec } from '../../src/cli/service/update.ts';
+import { mountOf, parseFields } from '../../src/cli/service/values.ts';
+import { exactly } from '../support/exactly.ts';
+import { fc } from '../support/properties.ts';
 
 const created = (flags: Partial<ServiceFlags>, args: readonly string[] = []) =>
   serviceSpec('img:1', args, { mode: 'replicated', ...flags });

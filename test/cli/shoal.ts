@@ -4,10 +4,9 @@ import { existsSync, rmSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { copyArguments } from '../../scripts/test-loader/tree.mjs';
-import { makeTempDir } from '../support/cleanup/index.js';
-import type { Wait } from '../support/until.js';
+import { makeTempDir } from '../support/cleanup/index.ts';
+import type { Wait } from '../support/until.ts';
 
 export const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 

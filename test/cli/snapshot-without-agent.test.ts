@@ -1,10 +1,10 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { type Manager, saveSnapshotFile } from '../../src/control/index.js';
-import { StoreMachine } from '../../src/control/store/index.js';
-import { encryptState } from '../../src/features/backup/restic/keys.js';
-import { scratch, shoal } from './shoal.js';
+import { type Manager, saveSnapshotFile } from '../../src/control/index.ts';
+import { StoreMachine } from '../../src/control/store/index.ts';
+import { encryptState } from '../../src/features/backup/restic/keys.ts';
+import { scratch, shoal } from './shoal.ts';
 
 t.test('inspects a snapshot without an agent', async (t) => {
   const dir = scratch(t);

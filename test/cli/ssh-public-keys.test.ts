@@ -1,6 +1,6 @@
 import t from 'tap';
-import { parseSshPublicKeys } from '../../src/cli/ssh-public-keys.js';
-import { ed25519Key } from '../support/ssh-key.js';
+import { parseSshPublicKeys } from '../../src/cli/ssh-public-keys.ts';
+import { ed25519Key } from '../support/ssh-key.ts';
 
 const type = 'ssh-ed25519';
 const [a, b] = [ed25519Key('a'), ed25519Key('b')];

@@ -3,20 +3,20 @@ import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { text as readText } from 'node:stream/consumers';
 import t from 'tap';
-import { quoteWords } from '../../src/base/shell-words.js';
-import { joinSession, SshConnection } from '../../src/cli/client/ssh.js';
+import { quoteWords } from '../../src/base/shell-words.ts';
+import { joinSession, SshConnection } from '../../src/cli/client/ssh.ts';
 import {
   destinationArguments,
   formatDestination,
   formatSshLine,
   parseDestination,
   wrapForLoginShell,
-} from '../../src/cli/client/ssh-words.js';
-import { CliError } from '../../src/cli/error.js';
-import { fc } from '../support/properties.js';
-import { until } from '../support/until.js';
-import { CLI_WAIT, scratch } from './shoal.js';
-import { cannotRunSshd, setUpSshd } from './sshd.js';
+} from '../../src/cli/client/ssh-words.ts';
+import { CliError } from '../../src/cli/error.ts';
+import { fc } from '../support/properties.ts';
+import { until } from '../support/until.ts';
+import { CLI_WAIT, scratch } from './shoal.ts';
+import { cannotRunSshd, setUpSshd } from './sshd.ts';
 
 t.test('destinations become arguments of ssh', async (t) => {
   const cases = {

@@ -1,10 +1,10 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { quoteWords } from '../../src/base/shell-words.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { CHEAP_SSH_ALGORITHMS } from '../support/ssh-key.js';
-import { scratch, shoalCommand, type Teardown } from './shoal.js';
+import { quoteWords } from '../../src/base/shell-words.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { CHEAP_SSH_ALGORITHMS } from '../support/ssh-key.ts';
+import { scratch, shoalCommand, type Teardown } from './shoal.ts';
 
 const [SSH, SSHD] = ['/usr/bin/ssh', '/usr/sbin/sshd'];
 

@@ -1,11 +1,11 @@
 import t from 'tap';
-import { formatTable, layOutTable } from '../../src/cli/output.js';
-import { measure } from '../../src/cli/terminal/lines.js';
-import { measureTerminal } from '../../src/cli/terminal/table.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { fc } from '../support/properties.js';
-import { startOnTerminal } from './pty.js';
-import { fakeAgent, shoal } from './shoal.js';
+import { formatTable, layOutTable } from '../../src/cli/output.ts';
+import { measure } from '../../src/cli/terminal/lines.ts';
+import { measureTerminal } from '../../src/cli/terminal/table.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { fc } from '../support/properties.ts';
+import { startOnTerminal } from './pty.ts';
+import { fakeAgent, shoal } from './shoal.ts';
 
 t.test('only a terminal that knows its size limits a table', async (t) => {
   t.strictSame(

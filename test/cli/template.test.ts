@@ -1,12 +1,12 @@
 import t from 'tap';
-import { Template } from '../../src/base/template/execute.js';
-import { FUNCTIONS } from '../../src/base/template/functions.js';
-import { TemplateError } from '../../src/base/template/value.js';
-import { nodeType } from '../../src/cli/format/go-types.js';
-import { formatList } from '../../src/cli/format/list.js';
-import { STACK_VIEW } from '../../src/cli/format/views.js';
-import { fuzzRuns } from '../support/fuzz.js';
-import { fc } from '../support/properties.js';
+import { Template } from '../../src/base/template/execute.ts';
+import { FUNCTIONS } from '../../src/base/template/functions.ts';
+import { TemplateError } from '../../src/base/template/value.ts';
+import { nodeType } from '../../src/cli/format/go-types.ts';
+import { formatList } from '../../src/cli/format/list.ts';
+import { STACK_VIEW } from '../../src/cli/format/views.ts';
+import { fuzzRuns } from '../support/fuzz.ts';
+import { fc } from '../support/properties.ts';
 
 // `docker-parity.test.ts` compares the results of valid templates with docker's.
 

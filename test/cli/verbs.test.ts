@@ -3,8 +3,8 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import t, { type Test } from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { fakeAgent, shoal } from './shoal.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { fakeAgent, shoal } from './shoal.ts';
 
 const run = promisify(execFile);
 

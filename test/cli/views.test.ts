@@ -1,7 +1,7 @@
 import t from 'tap';
-import type { ServiceJson, TaskJson } from '../../src/cli/client/docker-json.js';
-import { SERVICE_VIEW, viewTasks } from '../../src/cli/format/views.js';
-import { measureProgress } from '../../src/cli/stack/progress.js';
+import type { ServiceJson, TaskJson } from '../../src/cli/client/docker-json.ts';
+import { SERVICE_VIEW, viewTasks } from '../../src/cli/format/views.ts';
+import { measureProgress } from '../../src/cli/stack/progress.ts';
 
 t.test('the list of services says where their ports listen', async (t) => {
   const Ports = [{ Protocol: 'tcp', PublishedPort: 80, TargetPort: 8080, PublishMode: 'ingress' }];

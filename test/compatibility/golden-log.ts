@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { brotliCompressSync, brotliDecompressSync } from 'node:zlib';
-import type { Command } from '../../src/control/store/core/command.js';
-import { encodeBatch, type StoreMachine } from '../../src/control/store/core/machine.js';
+import type { Command } from '../../src/control/store/core/command.ts';
+import { encodeBatch, type StoreMachine } from '../../src/control/store/core/machine.ts';
 
 /** Commands from an empty state on, with the results of the version that introduced their feature level. */
 export interface GoldenLog {

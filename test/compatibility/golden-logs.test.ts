@@ -1,10 +1,10 @@
 import t from 'tap';
-import { levelRefusal } from '../../src/control/store/core/level.js';
-import { StoreMachine } from '../../src/control/store/core/machine.js';
-import { State } from '../../src/control/store/core/state.js';
-import { SUPPORTED_LEVEL } from '../../src/model/feature-level.js';
-import { bodies } from '../control/store/core/commands.js';
-import { play, readLogs } from './golden-log.js';
+import { levelRefusal } from '../../src/control/store/core/level.ts';
+import { StoreMachine } from '../../src/control/store/core/machine.ts';
+import { State } from '../../src/control/store/core/state.ts';
+import { SUPPORTED_LEVEL } from '../../src/model/feature-level.ts';
+import { bodies } from '../control/store/core/commands.ts';
+import { play, readLogs } from './golden-log.ts';
 
 // If this fails, do not record the logs again: apply the new rule only from a new feature level on.
 for (let level = 1; level <= SUPPORTED_LEVEL; level++)

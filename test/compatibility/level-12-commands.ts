@@ -1,16 +1,16 @@
 /** Commands for the golden logs that reach the fields and rules of feature level 12, which random commands miss. */
-import type { CommandBody } from '../../src/control/store/core/command.js';
-import { ONLY_ROW, type ReadonlyState } from '../../src/control/store/core/state.js';
+import type { CommandBody } from '../../src/control/store/core/command.ts';
+import { ONLY_ROW, type ReadonlyState } from '../../src/control/store/core/state.ts';
 import type {
   NewTask,
   ServiceSpec,
   TaskStatus,
   UpdateStatus,
-} from '../../src/model/service-model.js';
-import type { ServiceId, TaskId } from '../../src/model/swarm-model.js';
-import type { UpdateFinding } from '../../src/model/updates/verdict.js';
-import { serviceId, serviceSpec, taskId } from '../control/store/core/commands.js';
-import { networkId, networkSpec, node, nodeId } from '../control/support.js';
+} from '../../src/model/service-model.ts';
+import type { ServiceId, TaskId } from '../../src/model/swarm-model.ts';
+import type { UpdateFinding } from '../../src/model/updates/verdict.ts';
+import { serviceId, serviceSpec, taskId } from '../control/store/core/commands.ts';
+import { networkId, networkSpec, node, nodeId } from '../control/support.ts';
 
 const NODE = nodeId(120);
 

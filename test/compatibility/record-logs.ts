@@ -1,16 +1,16 @@
 /**
  * Records the golden logs of a feature level; level 1 with the store of release 0.1:
- * `node --import ./scripts/test-loader/typescript.mjs test/compatibility/record-logs.ts LEVEL`
+ * `node test/compatibility/record-logs.ts LEVEL`
  */
 import { join } from 'node:path';
-import type { Command, CommandBody } from '../../src/control/store/core/command.js';
-import { levelRefusal } from '../../src/control/store/core/level.js';
-import { StoreMachine } from '../../src/control/store/core/machine.js';
-import { ONLY_ROW, type ReadonlyState } from '../../src/control/store/core/state.js';
-import { DEFAULT_SETTINGS } from '../../src/model/backup/settings.js';
-import type { NewTask, TaskStatus } from '../../src/model/service-model.js';
-import type { TaskId } from '../../src/model/swarm-model.js';
-import { buildReleased } from '../chaos/released.js';
+import type { Command, CommandBody } from '../../src/control/store/core/command.ts';
+import { levelRefusal } from '../../src/control/store/core/level.ts';
+import { StoreMachine } from '../../src/control/store/core/machine.ts';
+import { ONLY_ROW, type ReadonlyState } from '../../src/control/store/core/state.ts';
+import { DEFAULT_SETTINGS } from '../../src/model/backup/settings.ts';
+import type { NewTask, TaskStatus } from '../../src/model/service-model.ts';
+import type { TaskId } from '../../src/model/swarm-model.ts';
+import { buildReleased } from '../chaos/released.ts';
 import {
   ACTOR,
   anyCommand,
@@ -19,7 +19,7 @@ import {
   serviceSpec,
   TRUST,
   taskId,
-} from '../control/store/core/commands.js';
+} from '../control/store/core/commands.ts';
 import {
   attachmentId,
   clusterCreate,
@@ -27,11 +27,11 @@ import {
   networkSpec,
   node,
   nodeId,
-} from '../control/support.js';
-import { ALERT_SETTINGS, makeAlert } from '../features/alerts/samples.js';
-import { fc } from '../support/properties.js';
-import { play, writeLogs } from './golden-log.js';
-import { additionsOfLevel12, proxyAttachments, untypedFacts } from './level-12-commands.js';
+} from '../control/support.ts';
+import { ALERT_SETTINGS, makeAlert } from '../features/alerts/samples.ts';
+import { fc } from '../support/properties.ts';
+import { play, writeLogs } from './golden-log.ts';
+import { additionsOfLevel12, proxyAttachments, untypedFacts } from './level-12-commands.ts';
 
 const level = Number(process.argv[2]);
 const SEEDS = [1, 2, 3, 4];

@@ -3,18 +3,18 @@
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { FULL_VERSION } from '../../src/base/io/build-info.js';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { SUPPORTED_LEVEL } from '../../src/model/feature-level.js';
-import { Swarm } from '../../src/tools/setup/swarm.js';
-import { readChanges } from '../../src/tools/setup/upgrade.js';
-import { buildReleased, hasReleasedSource } from '../chaos/released.js';
-import { curl } from '../e2e/support/https.js';
-import { scratch, shoalArgv, TestLab } from '../e2e/support/lab.js';
-import { run } from '../e2e/support/process.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
+import { FULL_VERSION } from '../../src/base/io/build-info.ts';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import { SUPPORTED_LEVEL } from '../../src/model/feature-level.ts';
+import { Swarm } from '../../src/setup/swarm.ts';
+import { readChanges } from '../../src/setup/upgrade.ts';
+import { buildReleased, hasReleasedSource } from '../chaos/released.ts';
+import { curl } from '../e2e/support/https.ts';
+import { scratch, shoalArgv, TestLab } from '../e2e/support/lab.ts';
+import { run } from '../e2e/support/process.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
 
 const skip =
   skipUnless('lab', 'docker', 'caddy', 'curl', 'busybox') ||

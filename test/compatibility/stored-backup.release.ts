@@ -4,9 +4,9 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t, { type Test } from 'tap';
-import { labFolder, scratch, shoalArgv, TestLab } from '../e2e/support/lab.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
+import { labFolder, scratch, shoalArgv, TestLab } from '../e2e/support/lab.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
 
 const skip = skipUnless('lab', 'tar', 'restic', 'caddy');
 const PASSWORD = 'correct horse';

@@ -4,14 +4,14 @@ import { existsSync, mkdirSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import { labFolder, scratch, TestLab } from '../e2e/support/lab.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { checkAdditionsOf05 } from './stored/release-05.js';
-import { checkAdditionsOf06, TLS_ADDRESS } from './stored/release-06.js';
-import { checkNodeOf07, checkStoreOf07 } from './stored/release-07.js';
-import { checkAdditionsOf08, checkFilesOf08, unlockManager } from './stored/release-08.js';
-import { checkAdditionsOf09, checkFilesOf09 } from './stored/release-09.js';
+import { labFolder, scratch, TestLab } from '../e2e/support/lab.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { checkAdditionsOf05 } from './stored/release-05.ts';
+import { checkAdditionsOf06, TLS_ADDRESS } from './stored/release-06.ts';
+import { checkNodeOf07, checkStoreOf07 } from './stored/release-07.ts';
+import { checkAdditionsOf08, checkFilesOf08, unlockManager } from './stored/release-08.ts';
+import { checkAdditionsOf09, checkFilesOf09 } from './stored/release-09.ts';
 
 /**
  * The data folder of a single manager, written by each release: two networks, a secret, a config, a node label, a

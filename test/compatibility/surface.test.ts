@@ -1,4 +1,4 @@
-// @covers src/api src/cli src/model src/agent/host src/tools/metrics src/commands.ts src/features/cli.ts
+// @covers src/api src/cli src/model src/agent/host src/health/metrics src/commands.ts src/features/cli.ts
 import { readFileSync } from 'node:fs';
 import { request } from 'node:http';
 import { createRequire } from 'node:module';
@@ -6,13 +6,13 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Command } from 'commander';
 import t from 'tap';
-import { loadConfig } from '../../src/agent/host/config.js';
-import { makeProgram } from '../../src/commands.js';
-import { labelWarnings } from '../../src/model/label-problems.js';
-import type { LabelScope } from '../../src/model/labels.js';
-import { PROBLEMS } from '../../src/model/problem-codes.js';
-import { TestLab } from '../e2e/support/lab.js';
-import { skipUnless } from '../support/prerequisites.js';
+import { loadConfig } from '../../src/agent/host/config.ts';
+import { makeProgram } from '../../src/commands.ts';
+import { labelWarnings } from '../../src/model/label-problems.ts';
+import type { LabelScope } from '../../src/model/labels.ts';
+import { PROBLEMS } from '../../src/model/problem-codes.ts';
+import { TestLab } from '../e2e/support/lab.ts';
+import { skipUnless } from '../support/prerequisites.ts';
 
 /**
  * What a program written against a released version uses: commands, configuration, API, labels, metrics. A missing item
@@ -101,7 +101,7 @@ t.test('shoal/lab has its exports', { skip: skipUnless('build') }, async (t) => 
   const module = await import(createRequire(import.meta.url).resolve('shoal/lab'));
   for (const name of ofAll(({ lab }) => lab?.exports ?? []))
     t.equal(typeof module[name], 'function', name);
-  const types = readFileSync(join(root, 'src/tools/lab/api/types.ts'), 'utf8');
+  const types = readFileSync(join(root, 'src/lab/api/types.ts'), 'utf8');
   const declared = Array.from(types.matchAll(/^export \w+ (\w+)/gm), ([, name]) => name);
   for (const name of ofAll(({ lab }) => lab?.types ?? [])) t.ok(declared.includes(name), name);
   for (const code of ofAll(({ lab }) => lab?.errorCodes ?? []))

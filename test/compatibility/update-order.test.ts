@@ -1,14 +1,14 @@
 /** The update order of a service with a host name, by the feature levels that its swarm has had. */
 import assert from 'node:assert/strict';
 import t from 'tap';
-import { withDefaults } from '../../src/api/core/service-spec.js';
-import type { CommandBody } from '../../src/control/store/core/command.js';
-import { nextLevel } from '../../src/control/store/core/level.js';
-import type { ServiceSpec } from '../../src/model/service-model.js';
-import { nodeOf } from '../control/orchestrate/objects.js';
-import { VirtualSwarm } from '../control/orchestrate/virtual-swarm.js';
-import { serviceId, serviceSpec } from '../control/store/core/commands.js';
-import { Bench, networkId, networkSpec } from '../control/support.js';
+import { withDefaults } from '../../src/api/core/service-spec.ts';
+import type { CommandBody } from '../../src/control/store/core/command.ts';
+import { nextLevel } from '../../src/control/store/core/level.ts';
+import type { ServiceSpec } from '../../src/model/service-model.ts';
+import { nodeOf } from '../control/orchestrate/objects.ts';
+import { VirtualSwarm } from '../control/orchestrate/virtual-swarm.ts';
+import { serviceId, serviceSpec } from '../control/store/core/commands.ts';
+import { Bench, networkId, networkSpec } from '../control/support.ts';
 
 const id = serviceId(1);
 const specOf = (image: string, more: Partial<ServiceSpec> = {}) =>

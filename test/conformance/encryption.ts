@@ -1,8 +1,8 @@
 import { createCipheriv, createDecipheriv } from 'node:crypto';
 import type { Test } from 'tap';
-import type { EncryptionKey, EncryptionKeys } from '../../src/dataplane/core/encryption.js';
-import type { PacketIoBed, TestDriver, TestPeer, TestPort } from './packet-io-bed.js';
-import { testFrame, vxlan } from './packet-io-bed.js';
+import type { EncryptionKey, EncryptionKeys } from '../../src/dataplane/core/encryption.ts';
+import type { PacketIoBed, TestDriver, TestPeer, TestPort } from './packet-io-bed.ts';
+import { testFrame, vxlan } from './packet-io-bed.ts';
 
 // The format is repeated here, so that the drivers' own code is not tested against itself.
 const HEADER = 12;

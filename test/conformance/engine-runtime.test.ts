@@ -1,11 +1,11 @@
 import t, { type Test } from 'tap';
-import { silentLogger } from '../../src/base/logger.js';
-import { EngineRuntime } from '../../src/runtime/engine/index.js';
-import { makeTempDir } from '../support/cleanup/index.js';
-import { TestEngine } from '../support/engine.js';
-import { TEST_IMAGE } from '../support/image.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { type RuntimeFeature, runtimeConformance } from './runtime.js';
+import { silentLogger } from '../../src/base/logger.ts';
+import { EngineRuntime } from '../../src/runtime/engine/index.ts';
+import { makeTempDir } from '../support/cleanup/index.ts';
+import { TestEngine } from '../support/engine.ts';
+import { TEST_IMAGE } from '../support/image.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { type RuntimeFeature, runtimeConformance } from './runtime.ts';
 
 const reason = skipUnless('engine');
 if (reason) t.plan(0, reason);

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { hostRuntimeBed } from '../support/host-runtime-bed.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { runtimeConformance } from './runtime.js';
+import { hostRuntimeBed } from '../support/host-runtime-bed.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { runtimeConformance } from './runtime.ts';
 
 const skip = skipUnless('root');
 if (skip) t.plan(0, skip);

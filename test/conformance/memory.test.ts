@@ -1,8 +1,8 @@
 import t from 'tap';
-import { MemoryNetwork, MemoryPacketIo } from '../support/memory-packet-io.js';
-import { packetIoConformance } from './packet-io.js';
-import type { PacketIoBed } from './packet-io-bed.js';
-import { PatchPanel } from './patch-panel.js';
+import { MemoryNetwork, MemoryPacketIo } from '../support/memory-packet-io.ts';
+import { packetIoConformance } from './packet-io.ts';
+import type { PacketIoBed } from './packet-io-bed.ts';
+import { PatchPanel } from './patch-panel.ts';
 
 const PORT = 4789;
 const ADDRESSES = ['192.0.2.1', 'fd00::1'] as const;

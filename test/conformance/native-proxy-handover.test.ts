@@ -1,14 +1,14 @@
 import { on, once } from 'node:events';
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import t, { type Test } from 'tap';
-import { DETACHED, type ProxyBinding } from '../../src/dataplane/core/proxy-binding.js';
-import { loadNative } from '../../src/dataplane/io/index.js';
-import { NativeProxyDriver } from '../../src/dataplane/services/proxy/index.js';
-import { freePort } from '../support/free-port.js';
-import { askUdp, endpoint, inputs, openIngress, udpBackend } from '../support/ingress-lab.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { udpClient } from './proxy-datagrams.js';
+import { DETACHED, type ProxyBinding } from '../../src/dataplane/core/proxy-binding.ts';
+import { loadNative } from '../../src/dataplane/io/index.ts';
+import { NativeProxyDriver } from '../../src/dataplane/services/proxy/index.ts';
+import { freePort } from '../support/free-port.ts';
+import { askUdp, endpoint, inputs, openIngress, udpBackend } from '../support/ingress-lab.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { udpClient } from './proxy-datagrams.ts';
 
 type Flow = { socket: number[] };
 

@@ -1,10 +1,10 @@
 import t, { type Test } from 'tap';
-import { loadNative, nativeUnavailableReason } from '../../src/dataplane/io/index.js';
+import { loadNative, nativeUnavailableReason } from '../../src/dataplane/io/index.ts';
 import {
   type NativeDriverOptions,
   NativeProxyDriver,
-} from '../../src/dataplane/services/proxy/index.js';
-import { freePort } from '../support/free-port.js';
+} from '../../src/dataplane/services/proxy/index.ts';
+import { freePort } from '../support/free-port.ts';
 import {
   askUdp,
   endpoint,
@@ -12,12 +12,12 @@ import {
   type OpenDriver,
   openIngress,
   udpBackend,
-} from '../support/ingress-lab.js';
-import { until } from '../support/until.js';
-import { proxyConformance } from './proxy.js';
-import { datagramConformance, udpClient } from './proxy-datagrams.js';
-import { ejectionConformance } from './proxy-ejection.js';
-import { openLastingFlow, shareConformance } from './proxy-shares.js';
+} from '../support/ingress-lab.ts';
+import { until } from '../support/until.ts';
+import { proxyConformance } from './proxy.ts';
+import { datagramConformance, udpClient } from './proxy-datagrams.ts';
+import { ejectionConformance } from './proxy-ejection.ts';
+import { openLastingFlow, shareConformance } from './proxy-shares.ts';
 
 const binding = loadNative();
 if (binding === undefined) t.plan(0, nativeUnavailableReason());

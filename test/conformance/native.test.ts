@@ -1,8 +1,8 @@
 import t from 'tap';
-import { loadNative, nativeUnavailableReason } from '../../src/dataplane/io/native-binding.js';
-import { namespaceBed } from '../support/driver-lab.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { packetIoConformance } from './packet-io.js';
+import { loadNative, nativeUnavailableReason } from '../../src/dataplane/io/native-binding.ts';
+import { namespaceBed } from '../support/driver-lab.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { packetIoConformance } from './packet-io.ts';
 
 const skip = skipUnless('root');
 if (skip) t.plan(0, skip);

@@ -1,7 +1,7 @@
 import type { Test } from 'tap';
-import type { EncryptionKeys, ReplayMark } from '../../src/dataplane/core/encryption.js';
-import type { PacketIoStats } from '../../src/dataplane/core/packet-io.js';
-import type { PatchReport, PatchRoutes } from './patch-panel.js';
+import type { EncryptionKeys, ReplayMark } from '../../src/dataplane/core/encryption.ts';
+import type { PacketIoStats } from '../../src/dataplane/core/packet-io.ts';
+import type { PatchReport, PatchRoutes } from './patch-panel.ts';
 
 /** The task's side of a port. */
 export interface TestPort {

@@ -1,7 +1,7 @@
 import type { Test } from 'tap';
-import type { PacketIoStats } from '../../src/dataplane/core/packet-io.js';
-import { until } from '../support/until.js';
-import { encryptionConformance } from './encryption.js';
+import type { PacketIoStats } from '../../src/dataplane/core/packet-io.ts';
+import { until } from '../support/until.ts';
+import { encryptionConformance } from './encryption.ts';
 import {
   isTest,
   type PacketIoBed,
@@ -9,7 +9,7 @@ import {
   type TestPort,
   testFrame,
   vxlan,
-} from './packet-io-bed.js';
+} from './packet-io-bed.ts';
 
 const DEADLINE_MS = 8_000;
 

@@ -1,5 +1,5 @@
-import type { PacketBatch } from '../../src/dataplane/core/batch.js';
-import type { PacketHandler } from '../../src/dataplane/core/packet-io.js';
+import type { PacketBatch } from '../../src/dataplane/core/batch.ts';
+import type { PacketHandler } from '../../src/dataplane/core/packet-io.ts';
 
 /** Output for a row. */
 export type PatchAction =

@@ -1,10 +1,10 @@
 import t from 'tap';
-import { PortableProxyDriver } from '../../src/dataplane/services/proxy/index.js';
-import { noNamespaces, portable } from '../support/ingress-lab.js';
-import { proxyConformance } from './proxy.js';
-import { datagramConformance } from './proxy-datagrams.js';
-import { ejectionConformance } from './proxy-ejection.js';
-import { shareConformance } from './proxy-shares.js';
+import { PortableProxyDriver } from '../../src/dataplane/services/proxy/index.ts';
+import { noNamespaces, portable } from '../support/ingress-lab.ts';
+import { proxyConformance } from './proxy.ts';
+import { datagramConformance } from './proxy-datagrams.ts';
+import { ejectionConformance } from './proxy-ejection.ts';
+import { shareConformance } from './proxy-shares.ts';
 
 proxyConformance(t, portable);
 ejectionConformance(t, portable);

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { namespaceBed } from '../support/driver-lab.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { packetIoConformance } from './packet-io.js';
+import { namespaceBed } from '../support/driver-lab.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { packetIoConformance } from './packet-io.ts';
 
 const skip = skipUnless('root');
 if (!skip) packetIoConformance(t, namespaceBed(t, 'portable'));

@@ -2,9 +2,9 @@ import { createSocket, type Socket } from 'node:dgram';
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Test } from 'tap';
-import { MOVE_GRACE_MS } from '../../src/dataplane/services/policy.js';
-import { proxyHeader } from '../../src/dataplane/services/proxy/wire/proxy-protocol.js';
-import { freePort } from '../support/free-port.js';
+import { MOVE_GRACE_MS } from '../../src/dataplane/services/policy.ts';
+import { proxyHeader } from '../../src/dataplane/services/proxy/wire/proxy-protocol.ts';
+import { freePort } from '../support/free-port.ts';
 import {
   askUdp,
   endpoint,
@@ -12,9 +12,9 @@ import {
   type OpenDriver,
   openIngress,
   udpBackend,
-} from '../support/ingress-lab.js';
-import { UNREADY_CASES } from '../support/unready-tasks.js';
-import { until } from '../support/until.js';
+} from '../support/ingress-lab.ts';
+import { UNREADY_CASES } from '../support/unready-tasks.ts';
+import { until } from '../support/until.ts';
 
 const NAMES = ['127.0.0.2', '127.0.0.3', '127.0.0.4'] as const;
 

@@ -1,14 +1,14 @@
 import type { Test } from 'tap';
-import { CONSTANTS, encode } from '../../src/dataplane/kernel/wire/layout.js';
-import { FlowAccounting } from '../../src/dataplane/services/kernel/core/flow-accounting.js';
+import { CONSTANTS, encode } from '../../src/dataplane/kernel/wire/layout.ts';
+import { FlowAccounting } from '../../src/dataplane/services/kernel/core/flow-accounting.ts';
 import {
   type ServiceRow,
   ServiceTables,
-} from '../../src/dataplane/services/kernel/core/service-tables.js';
-import type { FlowOffload } from '../../src/dataplane/services/offload.js';
-import { addPortStats } from '../../src/dataplane/services/ports/port-totals.js';
-import { PROTOCOL_TCP } from '../../src/dataplane/wire/ipv4.js';
-import { freePort } from '../support/free-port.js';
+} from '../../src/dataplane/services/kernel/core/service-tables.ts';
+import type { FlowOffload } from '../../src/dataplane/services/offload.ts';
+import { addPortStats } from '../../src/dataplane/services/ports/port-totals.ts';
+import { PROTOCOL_TCP } from '../../src/dataplane/wire/ipv4.ts';
+import { freePort } from '../support/free-port.ts';
 import {
   backend,
   client,
@@ -17,9 +17,9 @@ import {
   type OpenDriver,
   openIngress,
   readAll,
-} from '../support/ingress-lab.js';
-import { memoryMaps } from '../support/memory-maps.js';
-import { until } from '../support/until.js';
+} from '../support/ingress-lab.ts';
+import { memoryMaps } from '../support/memory-maps.ts';
+import { until } from '../support/until.ts';
 
 const [GOOD, BAD] = ['127.0.0.2', '127.0.0.3'] as const;
 const FAILURES = 5;

@@ -2,7 +2,7 @@ import type { Socket as UdpSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import type { Test } from 'tap';
-import { freePort } from '../support/free-port.js';
+import { freePort } from '../support/free-port.ts';
 import {
   askUdp,
   backend,
@@ -14,9 +14,9 @@ import {
   openIngress,
   refusal,
   udpBackend,
-} from '../support/ingress-lab.js';
-import { until } from '../support/until.js';
-import { udpClient } from './proxy-datagrams.js';
+} from '../support/ingress-lab.ts';
+import { until } from '../support/until.ts';
+import { udpClient } from './proxy-datagrams.ts';
 
 export type SmallDriver = (options: {
   readonly tcpFlowsMax?: number;

@@ -1,8 +1,8 @@
 import { once } from 'node:events';
 import { connect, createServer, type Socket } from 'node:net';
 import type { Test } from 'tap';
-import { proxyHeader } from '../../src/dataplane/services/proxy/wire/proxy-protocol.js';
-import { freePort } from '../support/free-port.js';
+import { proxyHeader } from '../../src/dataplane/services/proxy/wire/proxy-protocol.ts';
+import { freePort } from '../support/free-port.ts';
 import {
   backend,
   client,
@@ -15,10 +15,10 @@ import {
   readAll,
   refusal,
   warnings,
-} from '../support/ingress-lab.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { run } from '../support/run.js';
-import { until } from '../support/until.js';
+} from '../support/ingress-lab.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { run } from '../support/run.ts';
+import { until } from '../support/until.ts';
 
 const NAMES = ['127.0.0.2', '127.0.0.3', '127.0.0.4'] as const;
 /** Timers may fire slightly early, and drivers read the clock once per batch of events. */

@@ -4,11 +4,11 @@ import { existsSync, readFileSync, readlinkSync, rmSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { Test } from 'tap';
-import { assert } from '../../src/base/assert.js';
-import type { DescriptorLimits } from '../../src/base/descriptor-limits.js';
-import { chooseTaskOomScore } from '../../src/base/io/oom-score.js';
-import type { ContainerSpec, Mount } from '../../src/model/service-model.js';
-import type { ConfigId, SecretId, TaskId } from '../../src/model/swarm-model.js';
+import { assert } from '../../src/base/assert.ts';
+import type { DescriptorLimits } from '../../src/base/descriptor-limits.ts';
+import { chooseTaskOomScore } from '../../src/base/io/oom-score.ts';
+import type { ContainerSpec, Mount } from '../../src/model/service-model.ts';
+import type { ConfigId, SecretId, TaskId } from '../../src/model/swarm-model.ts';
 import type {
   ExecSpec,
   ExecStreams,
@@ -17,11 +17,11 @@ import type {
   Runtime,
   RuntimeEvent,
   RuntimeTask,
-} from '../../src/runtime/core/runtime.js';
-import { RuntimeError } from '../../src/runtime/core/runtime-error.js';
-import { itemsOf } from '../support/blocks.js';
-import { makeTempDir } from '../support/cleanup/index.js';
-import { until } from '../support/until.js';
+} from '../../src/runtime/core/runtime.ts';
+import { RuntimeError } from '../../src/runtime/core/runtime-error.ts';
+import { itemsOf } from '../support/blocks.ts';
+import { makeTempDir } from '../support/cleanup/index.ts';
+import { until } from '../support/until.ts';
 
 /** Adapts the suite to an implementation. */
 export interface RuntimeBed {

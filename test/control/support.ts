@@ -1,9 +1,9 @@
 import { rm } from 'node:fs/promises';
-import { silentLogger } from '../../src/base/logger.js';
-import type { Command, CommandBody } from '../../src/control/store/core/command.js';
-import { decide } from '../../src/control/store/core/decide.js';
-import { State } from '../../src/control/store/core/state.js';
-import type { NodeRegistration } from '../../src/control/wire/model.js';
+import { silentLogger } from '../../src/base/logger.ts';
+import type { Command, CommandBody } from '../../src/control/store/core/command.ts';
+import { decide } from '../../src/control/store/core/decide.ts';
+import { State } from '../../src/control/store/core/state.ts';
+import type { NodeRegistration } from '../../src/control/wire/model.ts';
 import type {
   AttachmentId,
   ClusterId,
@@ -12,9 +12,9 @@ import type {
   NetworkSpec,
   NodeId,
   NodeObject,
-} from '../../src/model/swarm-model.js';
-import { makeTempDir } from '../support/cleanup/index.js';
-import { pluginsWith } from './orchestrate/objects.js';
+} from '../../src/model/swarm-model.ts';
+import { makeTempDir } from '../support/cleanup/index.ts';
+import { pluginsWith } from './orchestrate/objects.ts';
 
 export { silentLogger as silent };
 

@@ -2,11 +2,11 @@ import { readFileSync } from 'node:fs';
 import { PassThrough } from 'node:stream';
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
-import { encodeFrame } from '../../src/base/frames.js';
-import { ProcessChannel } from '../../src/data-process/channel.js';
-import { SwarmError } from '../../src/model/swarm-error.js';
-import { fuzzRuns } from '../support/fuzz.js';
-import { fc } from '../support/properties.js';
+import { encodeFrame } from '../../src/base/frames.ts';
+import { ProcessChannel } from '../../src/data-process/channel.ts';
+import { SwarmError } from '../../src/model/swarm-error.ts';
+import { fuzzRuns } from '../support/fuzz.ts';
+import { fc } from '../support/properties.ts';
 
 type Calls = Record<string, (...args: number[]) => unknown>;
 

@@ -4,20 +4,20 @@ import { existsSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs
 import { connect, type Socket } from 'node:net';
 import { getPriority, setPriority } from 'node:os';
 import t, { type Test } from 'tap';
-import { silentLogger } from '../../src/base/logger.js';
-import { ProcessChannel } from '../../src/data-process/channel.js';
-import { DataClient } from '../../src/data-process/client.js';
-import { encodePorts } from '../../src/data-process/port-rows.js';
+import { silentLogger } from '../../src/base/logger.ts';
+import { ProcessChannel } from '../../src/data-process/channel.ts';
+import { DataClient } from '../../src/data-process/client.ts';
+import { encodePorts } from '../../src/data-process/port-rows.ts';
 import {
   endProxies,
   findProxies,
   findStandbys,
   isRunning,
-} from '../../src/data-process/processes.js';
-import type { DataSettings } from '../../src/data-process/protocol.js';
-import { derivePublishedPorts } from '../../src/dataplane/services/ports/published-ports.js';
-import { makeTempDir } from '../support/cleanup/index.js';
-import { freePort } from '../support/free-port.js';
+} from '../../src/data-process/processes.ts';
+import type { DataSettings } from '../../src/data-process/protocol.ts';
+import { derivePublishedPorts } from '../../src/dataplane/services/ports/published-ports.ts';
+import { makeTempDir } from '../support/cleanup/index.ts';
+import { freePort } from '../support/free-port.ts';
 import {
   backend,
   client,
@@ -26,10 +26,10 @@ import {
   isOpenAt,
   refusal,
   udpBackend,
-} from '../support/ingress-lab.js';
-import { enterNewNetns } from '../support/netns-fixture.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
+} from '../support/ingress-lab.ts';
+import { enterNewNetns } from '../support/netns-fixture.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
 
 const skip = skipUnless('root', 'native');
 

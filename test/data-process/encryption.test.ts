@@ -1,10 +1,10 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { Prng } from '../../src/base/prng.js';
-import { NonceCounter, type NonceStore, nonceFile } from '../../src/data-process/nonce-counter.js';
-import { PeerKeys } from '../../src/data-process/peer-keys.js';
-import { fuzzRuns } from '../support/fuzz.js';
+import { Prng } from '../../src/base/prng.ts';
+import { NonceCounter, type NonceStore, nonceFile } from '../../src/data-process/nonce-counter.ts';
+import { PeerKeys } from '../../src/data-process/peer-keys.ts';
+import { fuzzRuns } from '../support/fuzz.ts';
 
 t.test('never reuses a nonce, whatever the clock does', async (t) => {
   const dir = t.testdir();

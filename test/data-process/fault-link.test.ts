@@ -3,13 +3,13 @@ import { createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import t, { type Test } from 'tap';
-import { FaultEffects } from '../../src/data-process/fault-effects.js';
-import { FaultLink } from '../../src/data-process/fault-link.js';
-import type { NamespaceFaults } from '../../src/dataplane/names/index.js';
-import { FAULT_SOCKET } from '../../src/model/fault-names.js';
-import type { SubscribedFault, SubscribeRequest } from '../../src/model/fault-subscription.js';
-import { scratch } from '../e2e/support/lab.js';
-import { until } from '../support/until.js';
+import { FaultEffects } from '../../src/data-process/fault-effects.ts';
+import { FaultLink } from '../../src/data-process/fault-link.ts';
+import type { NamespaceFaults } from '../../src/dataplane/names/index.ts';
+import { FAULT_SOCKET } from '../../src/model/fault-names.ts';
+import type { SubscribedFault, SubscribeRequest } from '../../src/model/fault-subscription.ts';
+import { scratch } from '../e2e/support/lab.ts';
+import { until } from '../support/until.ts';
 
 const fault = (id: string, allowed?: 'none' | 'direct'): SubscribedFault => ({
   id,

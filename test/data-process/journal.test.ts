@@ -1,11 +1,11 @@
 import fs from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import t from 'tap';
-import { Prng } from '../../src/base/prng.js';
-import { Journal } from '../../src/data-process/journal.js';
-import { type DataRowChange, Rows } from '../../src/data-process/rows.js';
-import { createMemoryFile } from '../../src/dataplane/io/index.js';
-import { fuzzRuns } from '../support/fuzz.js';
+import { Prng } from '../../src/base/prng.ts';
+import { Journal } from '../../src/data-process/journal.ts';
+import { type DataRowChange, Rows } from '../../src/data-process/rows.ts';
+import { createMemoryFile } from '../../src/dataplane/io/index.ts';
+import { fuzzRuns } from '../support/fuzz.ts';
 
 const textOf = (rows: Rows | undefined) => JSON.stringify([...(rows?.of('records') ?? [])].sort());
 

@@ -1,12 +1,12 @@
 import t, { type Test } from 'tap';
-import { silentLogger } from '../../src/base/logger.js';
-import { Listeners } from '../../src/data-process/listeners.js';
-import { encodePorts } from '../../src/data-process/port-rows.js';
-import { Rows } from '../../src/data-process/rows.js';
-import { InheritedSockets, openUdpInNetns, StaleDnat } from '../../src/dataplane/io/index.js';
-import { derivePublishedPorts } from '../../src/dataplane/services/ports/published-ports.js';
-import { enterNewNetns } from '../support/netns-fixture.js';
-import { skipUnless } from '../support/prerequisites.js';
+import { silentLogger } from '../../src/base/logger.ts';
+import { Listeners } from '../../src/data-process/listeners.ts';
+import { encodePorts } from '../../src/data-process/port-rows.ts';
+import { Rows } from '../../src/data-process/rows.ts';
+import { InheritedSockets, openUdpInNetns, StaleDnat } from '../../src/dataplane/io/index.ts';
+import { derivePublishedPorts } from '../../src/dataplane/services/ports/published-ports.ts';
+import { enterNewNetns } from '../support/netns-fixture.ts';
+import { skipUnless } from '../support/prerequisites.ts';
 
 const skip = skipUnless('root', 'native');
 if (!skip) enterNewNetns();

@@ -1,9 +1,9 @@
 import t, { type Test } from 'tap';
-import { silentLogger } from '../../src/base/logger.js';
-import { NodeNetwork } from '../../src/data-process/node-network.js';
-import { type DataRowChange, Rows } from '../../src/data-process/rows.js';
-import { parseMac } from '../../src/dataplane/overlay/index.js';
-import { temporaryFolder } from '../api/harness.js';
+import { silentLogger } from '../../src/base/logger.ts';
+import { NodeNetwork } from '../../src/data-process/node-network.ts';
+import { type DataRowChange, Rows } from '../../src/data-process/rows.ts';
+import { parseMac } from '../../src/dataplane/overlay/index.ts';
+import { temporaryFolder } from '../api/harness.ts';
 
 const MAC = '02:42:0a:00:00:02';
 const LINK = {

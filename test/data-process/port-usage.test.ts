@@ -1,8 +1,8 @@
 import t from 'tap';
-import { PortUsage, type PortUsageOptions } from '../../src/data-process/port-usage.js';
-import { decodeGatewayMessage } from '../../src/features/routes/wire/messages.js';
-import { EXPECTED_MS } from '../../src/model/outcomes.js';
-import { fc } from '../support/properties.js';
+import { PortUsage, type PortUsageOptions } from '../../src/data-process/port-usage.ts';
+import { decodeGatewayMessage } from '../../src/features/routes/wire/messages.ts';
+import { EXPECTED_MS } from '../../src/model/outcomes.ts';
+import { fc } from '../support/properties.ts';
 
 const port = (serviceId: string, accepted: number, active = 0) => ({ serviceId, accepted, active });
 

@@ -3,8 +3,8 @@ import { syncBuiltinESMExports } from 'node:module';
 import os from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
-import { listThreads } from '../../src/base/io/processes.js';
-import { boostPriority, chooseNice } from '../../src/data-process/priority.js';
+import { listThreads } from '../../src/base/io/processes.ts';
+import { boostPriority, chooseNice } from '../../src/data-process/priority.ts';
 
 t.test("the operator's nice value for the agent also applies to the data process", async (t) => {
   const byPhase = (agentNice: number) =>

@@ -1,11 +1,10 @@
 import { closeSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { sourceHash } from '../../scripts/bpf.mjs';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { silentLogger as log } from '../../src/base/logger.js';
-import { REDIRECTED_PORT, ResolverSockets } from '../../src/data-process/resolver-sockets.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { silentLogger as log } from '../../src/base/logger.ts';
+import { REDIRECTED_PORT, ResolverSockets } from '../../src/data-process/resolver-sockets.ts';
 import {
   addressFamily,
   bindSocket,
@@ -18,13 +17,13 @@ import {
   openTcpListenerInNetns,
   openUdpInNetns,
   SOCK,
-} from '../../src/dataplane/io/index.js';
-import { NameIndex, NameServer } from '../../src/dataplane/names/index.js';
-import { must, start } from '../e2e/support/process.js';
-import { skipWithoutBpf } from '../support/bpf.js';
-import { makeNetns } from '../support/netns-fixture.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
+} from '../../src/dataplane/io/index.ts';
+import { NameIndex, NameServer } from '../../src/dataplane/names/index.ts';
+import { must, start } from '../e2e/support/process.ts';
+import { skipWithoutBpf } from '../support/bpf.ts';
+import { makeNetns } from '../support/netns-fixture.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
 
 const skip = skipUnless('root', 'dig', 'ss') || skipWithoutBpf();
 const [FIRST, SECOND] = ['127.0.0.11', '127.0.0.12'];

@@ -1,8 +1,8 @@
 import { closeSync, openSync, readdirSync } from 'node:fs';
 import t from 'tap';
-import { silentLogger } from '../../src/base/logger.js';
-import { Standby } from '../../src/data-process/standby.js';
-import { until } from '../support/until.js';
+import { silentLogger } from '../../src/base/logger.ts';
+import { Standby } from '../../src/data-process/standby.ts';
+import { until } from '../support/until.ts';
 
 t.test('a standby that could not start is tried again, unless it is dismissed', async (t) => {
   const folder = t.testdir();

@@ -2,12 +2,12 @@
 import { mkdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch, shoalArgv } from './support/lab.js';
-import { Netns } from './support/netns.js';
-import { EVENT_TIMEOUT_MS, type Teardown } from './support/process.js';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch, shoalArgv } from './support/lab.ts';
+import { Netns } from './support/netns.ts';
+import { EVENT_TIMEOUT_MS, type Teardown } from './support/process.ts';
 
 /** Prints the datagrams of an abstract unix socket, in place of systemd. */
 const RECEIVER = String.raw`

@@ -1,22 +1,22 @@
-// @covers src/tools/faults src/dataplane/paths
+// @covers src/faults src/dataplane/paths
 /** Faults with `paths: all` on real drivers, and the recovery after faults. */
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
-import { measureStream } from '../../bench/faults/stream.js';
-import { commandLineOf } from '../../src/base/io/processes.js';
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { parseRetransmitting } from '../../src/dataplane/io/index.js';
-import { addFaults, removeFaults } from '../../src/tools/faults/cli.js';
-import type { FaultList, FaultRequest } from '../../src/tools/faults/index.js';
-import { pidsIn } from '../../src/tools/lab/wire.js';
-import { skipWithoutBpf } from '../support/bpf.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import type { Endpoint } from './support/lab.js';
-import { PATH_TIMEOUT_MS, startEchoSwarm, untilPath, untilServedBy } from './support/paths.js';
-import { run } from './support/process.js';
-import { Topology } from './support/topology.js';
+import { measureStream } from '../../bench/faults/stream.ts';
+import { commandLineOf } from '../../src/base/io/processes.ts';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import { parseRetransmitting } from '../../src/dataplane/io/index.ts';
+import { addFaults, removeFaults } from '../../src/faults/cli.ts';
+import type { FaultList, FaultRequest } from '../../src/faults/index.ts';
+import { pidsIn } from '../../src/lab/wire.ts';
+import { skipWithoutBpf } from '../support/bpf.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import type { Endpoint } from './support/lab.ts';
+import { PATH_TIMEOUT_MS, startEchoSwarm, untilPath, untilServedBy } from './support/paths.ts';
+import { run } from './support/process.ts';
+import { Topology } from './support/topology.ts';
 
 const skip = skipUnless('lab', 'ping', 'nft', 'python3') || skipWithoutBpf();
 /** Longer than a path needs to fall back to a relay or to TCP. */

@@ -2,11 +2,11 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch, shoalArgv, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, run, start } from './support/process.js';
-import { SWARM_CLI } from './support/swarm-cli.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch, shoalArgv, TestLab } from './support/lab.ts';
+import { EVENT_TIMEOUT_MS, run, start } from './support/process.ts';
+import { SWARM_CLI } from './support/swarm-cli.ts';
 
 const skip = skipUnless('lab');
 

@@ -1,13 +1,13 @@
 // @covers src/agent/network src/cli/run src/dataplane/io
 import { existsSync } from 'node:fs';
 import t, { type Test } from 'tap';
-import { recordFigure } from '../support/figures.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { refused, succeeded } from './support/assertions.js';
-import { type Attached, hostOf, shared, shoalArgv, TestLab } from './support/lab.js';
-import { Netns } from './support/netns.js';
-import { type Finished, must, start } from './support/process.js';
+import { recordFigure } from '../support/figures.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { refused, succeeded } from './support/assertions.ts';
+import { type Attached, hostOf, shared, shoalArgv, TestLab } from './support/lab.ts';
+import { Netns } from './support/netns.ts';
+import { type Finished, must, start } from './support/process.ts';
 
 /** Attaches namespaces, processes and hosts to overlay networks with the `shoal` command. */
 

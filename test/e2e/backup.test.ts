@@ -2,14 +2,14 @@
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import type { Backup } from '../../src/features/backup/core/catalog.js';
-import type { BackupStatus } from '../../src/features/backup/core/status.js';
-import type { ProblemList } from '../../src/tools/health/problems/index.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { createCheapRepository } from '../support/restic.js';
-import { until } from '../support/until.js';
-import { scratch, TestLab } from './support/lab.js';
-import { createVolumeUser } from './support/volumes.js';
+import type { Backup } from '../../src/features/backup/core/catalog.ts';
+import type { BackupStatus } from '../../src/features/backup/core/status.ts';
+import type { ProblemList } from '../../src/health/problems/index.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { createCheapRepository } from '../support/restic.ts';
+import { until } from '../support/until.ts';
+import { scratch, TestLab } from './support/lab.ts';
+import { createVolumeUser } from './support/volumes.ts';
 
 const skip = skipUnless('lab', 'restic');
 const PASSWORD = `it's a $ecret`;

@@ -1,20 +1,20 @@
-// @covers src/tools/bench
+// @covers src/bench
 /**
  * Imposes known limits on the path from node1 to node2, and checks the diagnosis of `bench mesh`. A wrong limit fails
  * its case. "Unknown" is never wrong, but may be the result of only one case.
  *
- * Each case prints its rows as JSON, from which `test/tools/bench/recorded-limits.json` is taken.
+ * Each case prints its rows as JSON, from which `test/bench/recorded-limits.json` is taken.
  */
 import { existsSync, mkdirSync, rmdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { readOrEmpty } from '../../src/base/io/read-or-empty.js';
-import { readResult, resultLabel } from '../../src/tools/bench/cli/result.js';
-import type { LikelyLimit } from '../../src/tools/bench/core/limit.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch, shoalArgv, TestLab } from './support/lab.js';
-import { must, run } from './support/process.js';
+import { readOrEmpty } from '../../src/base/io/read-or-empty.ts';
+import { readResult, resultLabel } from '../../src/bench/cli/result.ts';
+import type { LikelyLimit } from '../../src/bench/core/limit.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch, shoalArgv, TestLab } from './support/lab.ts';
+import { must, run } from './support/process.ts';
 
 interface Case {
   readonly name: string;

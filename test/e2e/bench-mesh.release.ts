@@ -1,13 +1,13 @@
-// @covers src/tools/bench
+// @covers src/bench
 import { join } from 'node:path';
 import t from 'tap';
-import { readResult } from '../../src/tools/bench/cli/result.js';
-import { buildReleased, hasReleasedSource } from '../chaos/released.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { openBrowser } from './support/browser.js';
-import { scratch, shoalArgv, TestLab } from './support/lab.js';
-import { run } from './support/process.js';
+import { readResult } from '../../src/bench/cli/result.ts';
+import { buildReleased, hasReleasedSource } from '../chaos/released.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { openBrowser } from './support/browser.ts';
+import { scratch, shoalArgv, TestLab } from './support/lab.ts';
+import { run } from './support/process.ts';
 
 const skip =
   skipUnless('lab', 'g++', 'chromium') || (!hasReleasedSource('0.6') && 'needs the git history');

@@ -1,15 +1,15 @@
-// @covers src/tools/bench bench
+// @covers src/bench bench
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { EGRESS_BRIDGE } from '../../src/dataplane/host/index.js';
-import { GRO_NAME } from '../../src/dataplane/kernel/io/devices.js';
-import { readResult, resultLabel } from '../../src/tools/bench/cli/result.js';
-import { BENCHES, type BenchName } from '../../src/tools/bench/core/metrics.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch, shoalArgv, TestLab } from './support/lab.js';
-import { must, run, start } from './support/process.js';
+import { readResult, resultLabel } from '../../src/bench/cli/result.ts';
+import { BENCHES, type BenchName } from '../../src/bench/core/metrics.ts';
+import { EGRESS_BRIDGE } from '../../src/dataplane/host/index.ts';
+import { GRO_NAME } from '../../src/dataplane/kernel/io/devices.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch, shoalArgv, TestLab } from './support/lab.ts';
+import { must, run, start } from './support/process.ts';
 
 const skip = skipUnless('lab', 'nft', 'pgrep', 'g++');
 const WAIT_MS = 90_000;

@@ -5,14 +5,14 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { updateService } from '../../bench/services/swarm.js';
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { findProxies } from '../../src/data-process/processes.js';
-import { skipWithoutBpf } from '../support/bpf.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { driver, scratch, TestLab } from './support/lab.js';
-import { must, start } from './support/process.js';
+import { updateService } from '../../bench/services/swarm.ts';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import { findProxies } from '../../src/data-process/processes.ts';
+import { skipWithoutBpf } from '../support/bpf.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { driver, scratch, TestLab } from './support/lab.ts';
+import { must, start } from './support/process.ts';
 
 const skip =
   skipUnless('lab', 'strace', 'python3') ||

@@ -1,7 +1,7 @@
 // @covers src/features/images
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { checkImageTransfer } from './support/image-transfer.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { checkImageTransfer } from './support/image-transfer.ts';
 
 const options = { skip: skipUnless('engine'), timeout: 900_000 };
 

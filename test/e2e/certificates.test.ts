@@ -3,13 +3,13 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import type { CertificateStatus } from '../../src/features/https/core/certificate-status.js';
-import type { ProblemList } from '../../src/tools/health/problems/index.js';
-import { Pebble } from '../support/pebble.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, must } from './support/process.js';
+import type { CertificateStatus } from '../../src/features/https/core/certificate-status.ts';
+import type { ProblemList } from '../../src/health/problems/index.ts';
+import { Pebble } from '../support/pebble.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch, TestLab } from './support/lab.ts';
+import { EVENT_TIMEOUT_MS, must } from './support/process.ts';
 
 const skip = skipUnless(
   'lab',

@@ -1,9 +1,9 @@
 // @covers src/control/dispatch src/control/orchestrate src/gossip
 import t from 'tap';
-import { builtProgram } from '../../src/base/io/package-root.js';
-import type { CaseResult } from '../chaos/cases.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { run } from './support/process.js';
+import { builtProgram } from '../../src/base/io/package-root.ts';
+import type { CaseResult } from '../chaos/cases.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { run } from './support/process.ts';
 
 t.test(
   'short outages and the loss of a manager move no task',

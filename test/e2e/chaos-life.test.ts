@@ -1,15 +1,15 @@
 // @covers src/control/orchestrate src/features/https src/features/volumes src/features/floating src/features/routes
-// @covers src/features/jobs src/features/policy src/tools/setup src/tools/health/problems
+// @covers src/features/jobs src/features/policy src/setup src/health/problems
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { builtProgram } from '../../src/base/io/package-root.js';
-import { ALL_PAIRS } from '../chaos/life/plan.js';
-import { POSTGRES } from '../chaos/life/sources.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { scratch } from './support/lab.js';
-import { cannotRunNewcomer } from './support/newcomer.js';
-import { run } from './support/process.js';
+import { builtProgram } from '../../src/base/io/package-root.ts';
+import { ALL_PAIRS } from '../chaos/life/plan.ts';
+import { POSTGRES } from '../chaos/life/sources.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { scratch } from './support/lab.ts';
+import { cannotRunNewcomer } from './support/newcomer.ts';
+import { run } from './support/process.ts';
 
 const skip =
   cannotRunNewcomer ||

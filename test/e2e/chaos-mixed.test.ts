@@ -1,8 +1,8 @@
 // @covers src/agent/swarm src/control/store src/data-process src/dataplane/overlay src/dataplane/services
 import t from 'tap';
-import { builtProgram } from '../../src/base/io/package-root.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { run } from './support/process.js';
+import { builtProgram } from '../../src/base/io/package-root.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { run } from './support/process.ts';
 
 /** This plan freezes an agent, and meanwhile gives the addresses that it knows to the tasks of other services. */
 const FLAGS = ['--seed', '12', '--steps', '11'];

@@ -1,9 +1,9 @@
 // @covers src/control/raft src/control/forward src/control/store src/control/transport
 import t from 'tap';
-import { builtProgram } from '../../src/base/io/package-root.js';
-import { COUNTS_MIN, OVERTIME_MS_MAX } from '../chaos/managers.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { run } from './support/process.js';
+import { builtProgram } from '../../src/base/io/package-root.ts';
+import { COUNTS_MIN, OVERTIME_MS_MAX } from '../chaos/managers.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { run } from './support/process.ts';
 
 const SECONDS = 25;
 

@@ -1,11 +1,11 @@
 // @covers src/agent/tasks src/agent/readiness src/runtime src/dataplane/services
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS } from './support/process.js';
-import { checkedService, resultsOf, ServiceProbe, untilReached } from './support/service-probe.js';
-import { cliMust } from './support/swarm-cli.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { TestLab } from './support/lab.ts';
+import { EVENT_TIMEOUT_MS } from './support/process.ts';
+import { checkedService, resultsOf, ServiceProbe, untilReached } from './support/service-probe.ts';
+import { cliMust } from './support/swarm-cli.ts';
 
 const skip = skipUnless('lab', 'curl');
 

@@ -2,12 +2,12 @@
 /** A node without AES instructions beside current nodes and one of release 0.6. */
 import { join } from 'node:path';
 import t from 'tap';
-import { buildReleased, hasReleasedSource } from '../chaos/released.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { checkTcp } from '../support/transfer.js';
-import { blockAllBetterThan, untilTransport } from '../support/transports.js';
-import { until } from '../support/until.js';
-import { shoalArgv, TestLab } from './support/lab.js';
+import { buildReleased, hasReleasedSource } from '../chaos/released.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { checkTcp } from '../support/transfer.ts';
+import { blockAllBetterThan, untilTransport } from '../support/transports.ts';
+import { until } from '../support/until.ts';
+import { shoalArgv, TestLab } from './support/lab.ts';
 
 const timeout = 900_000;
 const WAIT_MS = 60_000;

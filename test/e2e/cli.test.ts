@@ -1,10 +1,10 @@
 // @covers src/cli src/agent/api src/agent/swarm src/main.ts src/commands.ts src/run-cli.ts bin
 import { readFileSync } from 'node:fs';
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { refused, succeeded } from './support/assertions.js';
-import { TestLab } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { refused, succeeded } from './support/assertions.ts';
+import { TestLab } from './support/lab.ts';
 
 /** The docker CLI, connected to agents that are not in a swarm at first. */
 

@@ -2,13 +2,13 @@
 import { mkdirSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import type { ProblemList } from '../../src/tools/health/problems/index.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { findCommands } from '../support/remedies.js';
-import { until } from '../support/until.js';
-import { driver, labFolder, scratch, shoalArgv, TestLab } from './support/lab.js';
-import { Bed, SERVER } from './support/problem-cases.js';
-import { EVENT_TIMEOUT_MS, must } from './support/process.js';
+import type { ProblemList } from '../../src/health/problems/index.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { findCommands } from '../support/remedies.ts';
+import { until } from '../support/until.ts';
+import { driver, labFolder, scratch, shoalArgv, TestLab } from './support/lab.ts';
+import { Bed, SERVER } from './support/problem-cases.ts';
+import { EVENT_TIMEOUT_MS, must } from './support/process.ts';
 
 const skip = skipUnless('lab', 'faketime', 'python3');
 const DAY_MS = 86_400_000;

@@ -1,12 +1,12 @@
-// @covers src/tools/faults src/tools/lab
+// @covers src/faults src/lab
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { skipWithoutBpf } from '../support/bpf.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { LOSSY_STORE, startScenario } from './support/compose-scenario.js';
-import { scratch } from './support/lab.js';
+import { skipWithoutBpf } from '../support/bpf.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { LOSSY_STORE, startScenario } from './support/compose-scenario.ts';
+import { scratch } from './support/lab.ts';
 
 const WAIT_MS = 180_000;
 const skip = skipUnless('lab', 'python3', 'curl') || skipWithoutBpf();

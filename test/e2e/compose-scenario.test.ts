@@ -1,10 +1,10 @@
-// @covers src/tools/faults src/tools/lab
+// @covers src/faults src/lab
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { skipWithoutBpf } from '../support/bpf.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { LOSSY_STORE, startScenario } from './support/compose-scenario.js';
+import { skipWithoutBpf } from '../support/bpf.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { LOSSY_STORE, startScenario } from './support/compose-scenario.ts';
 
 const skip = skipUnless('lab', 'python3', 'curl') || skipWithoutBpf();
 

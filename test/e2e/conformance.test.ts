@@ -1,12 +1,12 @@
-// @covers src/api src/tools/classic src/control/orchestrate
+// @covers src/api src/features/classic src/control/orchestrate
 import { spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { builtProgram } from '../../src/base/io/package-root.js';
-import { oneLine } from '../conformance/docker/expect.js';
-import { ownProcesses } from '../support/cleanup/index.js';
-import { skipUnless } from '../support/prerequisites.js';
+import { builtProgram } from '../../src/base/io/package-root.ts';
+import { oneLine } from '../conformance/docker/expect.ts';
+import { ownProcesses } from '../support/cleanup/index.ts';
+import { skipUnless } from '../support/prerequisites.ts';
 
 t.test(
   'the docker CLI works with a swarm as documented',

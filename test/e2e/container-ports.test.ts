@@ -1,13 +1,13 @@
 // @covers src/agent/api/container-interfaces.ts src/agent/network
 import t from 'tap';
-import { importImage } from '../support/image.js';
-import { findPortableNode } from '../support/portable-node.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { connectIn, GREETER } from './support/flow-clients.js';
-import { addClient, PRESERVED, TIMEOUT_MS } from './support/host-mode.js';
-import { TestLab } from './support/lab.js';
-import { must } from './support/process.js';
+import { importImage } from '../support/image.ts';
+import { findPortableNode } from '../support/portable-node.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { connectIn, GREETER } from './support/flow-clients.ts';
+import { addClient, PRESERVED, TIMEOUT_MS } from './support/host-mode.ts';
+import { TestLab } from './support/lab.ts';
+import { must } from './support/process.ts';
 
 const IMAGE = 'localhost/ports:1';
 const skip = skipUnless('lab', 'engine', 'nft');

@@ -3,11 +3,11 @@ import { cpSync, existsSync, readdirSync, readFileSync, rmSync, statSync } from 
 import { truncate, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
-import { endProxies } from '../../src/data-process/processes.js';
-import { agentRuns } from '../../src/tools/lab/agent.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch, shared, TestLab } from './support/lab.js';
+import { endProxies } from '../../src/data-process/processes.ts';
+import { agentRuns } from '../../src/lab/agent.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch, shared, TestLab } from './support/lab.ts';
 
 /** A single manager whose stored files are damaged or lost: it says so, and no remedy destroys its state. */
 

@@ -3,17 +3,17 @@
 // @covers src/dataplane/kernel src/dataplane/overlay src/dataplane/wire src/dataplane/core
 import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { Prng } from '../../src/base/prng.js';
-import { skipWithoutBpf } from '../support/bpf.js';
-import { PacketSocket } from '../support/driver-lab.js';
-import { ethernet } from '../support/frames.js';
-import { fuzzRuns } from '../support/fuzz.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { randomFrame, type Station } from '../support/random-frames.js';
-import { until } from '../support/until.js';
-import { hostOf, TestLab } from './support/lab.js';
-import { Netns } from './support/netns.js';
-import { EVENT_TIMEOUT_MS, must } from './support/process.js';
+import { Prng } from '../../src/base/prng.ts';
+import { skipWithoutBpf } from '../support/bpf.ts';
+import { PacketSocket } from '../support/driver-lab.ts';
+import { ethernet } from '../support/frames.ts';
+import { fuzzRuns } from '../support/fuzz.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { randomFrame, type Station } from '../support/random-frames.ts';
+import { until } from '../support/until.ts';
+import { hostOf, TestLab } from './support/lab.ts';
+import { Netns } from './support/netns.ts';
+import { EVENT_TIMEOUT_MS, must } from './support/process.ts';
 
 const skip = skipUnless('lab') || skipWithoutBpf();
 const UNKNOWN = { mac: '02:00:00:00:00:99', ip: '10.61.0.99', ip6: 'fd00:61::99' };

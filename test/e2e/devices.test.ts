@@ -3,12 +3,12 @@ import { mkdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'nod
 import { join } from 'node:path';
 import t from 'tap';
 import { stringify } from 'yaml';
-import { TestEngine } from '../support/engine.js';
-import { TEST_IMAGE } from '../support/image.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { driver, labFolder, scratch, shoalArgv, TestLab } from './support/lab.js';
-import { must, run, start } from './support/process.js';
+import { TestEngine } from '../support/engine.ts';
+import { TEST_IMAGE } from '../support/image.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { driver, labFolder, scratch, shoalArgv, TestLab } from './support/lab.ts';
+import { must, run, start } from './support/process.ts';
 
 const skip = skipUnless('engine', 'losetup');
 const WAIT_MS = 60_000;

@@ -1,8 +1,8 @@
 // @covers src/cli/stack src/cli/remote src/control/orchestrate src/agent/readiness
 import t from 'tap';
-import { CASES, SAMPLE } from '../compatibility/differential/cases.js';
-import { compareWithRelease } from '../compatibility/differential/compare.js';
-import { missingTools } from '../compatibility/differential/run-cases.js';
+import { CASES, SAMPLE } from '../compatibility/differential/cases.ts';
+import { compareWithRelease } from '../compatibility/differential/compare.ts';
+import { missingTools } from '../compatibility/differential/run-cases.ts';
 
 const cases = CASES.filter(({ name }) => SAMPLE.includes(name));
 

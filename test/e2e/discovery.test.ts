@@ -4,15 +4,15 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { commandLineOf, listPids } from '../../src/base/io/processes.js';
-import { netnsPathOf, netnsPathOfPid } from '../../src/dataplane/io/netns.js';
-import { importImage, TEST_IMAGE } from '../support/image.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { TOOLS_CACHE } from '../support/tools.js';
-import { until } from '../support/until.js';
-import { type Peer, peerArgv } from './support/discovery-peer.js';
-import { scratch, shared, shoalArgv, TestLab } from './support/lab.js';
-import { must, start } from './support/process.js';
+import { commandLineOf, listPids } from '../../src/base/io/processes.ts';
+import { netnsPathOf, netnsPathOfPid } from '../../src/dataplane/io/netns.ts';
+import { importImage, TEST_IMAGE } from '../support/image.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { TOOLS_CACHE } from '../support/tools.ts';
+import { until } from '../support/until.ts';
+import { type Peer, peerArgv } from './support/discovery-peer.ts';
+import { scratch, shared, shoalArgv, TestLab } from './support/lab.ts';
+import { must, start } from './support/process.ts';
 
 /** Programs that name no interface find each other on an overlay, and still reach the host. */
 

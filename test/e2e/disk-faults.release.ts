@@ -1,16 +1,16 @@
-// @covers src/tools/faults src/tools/lab
+// @covers src/faults src/lab
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import t, { type Test } from 'tap';
-import { commandLineOf, listPids } from '../../src/base/io/processes.js';
-import { skipWithoutBpf } from '../support/bpf.js';
-import { TestEngine } from '../support/engine.js';
-import { TEST_IMAGE } from '../support/image.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { startScenario } from './support/compose-scenario.js';
-import { scratch } from './support/lab.js';
+import { commandLineOf, listPids } from '../../src/base/io/processes.ts';
+import { skipWithoutBpf } from '../support/bpf.ts';
+import { TestEngine } from '../support/engine.ts';
+import { TEST_IMAGE } from '../support/image.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { startScenario } from './support/compose-scenario.ts';
+import { scratch } from './support/lab.ts';
 
 const skip =
   skipUnless('engine', 'mkfs.ext4', '/dev/loop-control', '/dev/fuse') || skipWithoutBpf();

@@ -3,31 +3,31 @@
 import { readFileSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { silentLogger as log } from '../../src/base/logger.js';
-import { filterNeeded } from '../../src/features/images/core/garbage.js';
-import { ImageCollector } from '../../src/features/images/node/collector.js';
-import type { TaskId } from '../../src/model/swarm-model.js';
-import { EngineClient } from '../../src/runtime/engine/io/engine-client.js';
+import { silentLogger as log } from '../../src/base/logger.ts';
+import { filterNeeded } from '../../src/features/images/core/garbage.ts';
+import { ImageCollector } from '../../src/features/images/node/collector.ts';
+import { DiskWatch } from '../../src/health/problems/node/disk-watch.ts';
+import type { TaskId } from '../../src/model/swarm-model.ts';
+import { EngineClient } from '../../src/runtime/engine/io/engine-client.ts';
 import {
   EngineImages,
   EngineRuntime,
   EngineStorage,
   type NewImage,
-} from '../../src/runtime/index.js';
-import { DiskWatch } from '../../src/tools/health/problems/node/disk-watch.js';
-import { call } from '../api/harness.js';
-import { encodeLogin } from '../features/images/node/registries.js';
-import { makeTempDir } from '../support/cleanup/index.js';
-import { TestEngine } from '../support/engine.js';
-import { buildRootfs } from '../support/image.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { Registry } from '../support/registry.js';
-import { run } from '../support/run.js';
-import { toolFolder } from '../support/tools.js';
-import { until } from '../support/until.js';
-import { scratch, shoalArgv } from './support/lab.js';
-import { Netns } from './support/netns.js';
-import { start } from './support/process.js';
+} from '../../src/runtime/index.ts';
+import { call } from '../api/harness.ts';
+import { encodeLogin } from '../features/images/node/registries.ts';
+import { makeTempDir } from '../support/cleanup/index.ts';
+import { TestEngine } from '../support/engine.ts';
+import { buildRootfs } from '../support/image.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { Registry } from '../support/registry.ts';
+import { run } from '../support/run.ts';
+import { toolFolder } from '../support/tools.ts';
+import { until } from '../support/until.ts';
+import { scratch, shoalArgv } from './support/lab.ts';
+import { Netns } from './support/netns.ts';
+import { start } from './support/process.ts';
 
 const { signal } = new AbortController();
 const registryAuth = encodeLogin({

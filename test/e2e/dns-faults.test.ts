@@ -1,13 +1,13 @@
-// @covers src/tools/faults src/dataplane/names src/data-process/dns-faults.ts
+// @covers src/faults src/dataplane/names src/data-process/dns-faults.ts
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { SwarmApi } from '../../src/cli/client/swarm-api.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { TestLab } from './support/lab.js';
-import { must } from './support/process.js';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import { SwarmApi } from '../../src/cli/client/swarm-api.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { TestLab } from './support/lab.ts';
+import { must } from './support/process.ts';
 
 const WAIT_MS = 60_000;
 

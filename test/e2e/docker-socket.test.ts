@@ -2,13 +2,13 @@
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { buildReleased, hasReleasedSource } from '../chaos/released.js';
-import { TestEngine } from '../support/engine.js';
-import { importImage, TEST_IMAGE } from '../support/image.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch, shoalArgv, TestLab } from './support/lab.js';
-import { must, run } from './support/process.js';
+import { buildReleased, hasReleasedSource } from '../chaos/released.ts';
+import { TestEngine } from '../support/engine.ts';
+import { importImage, TEST_IMAGE } from '../support/image.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch, shoalArgv, TestLab } from './support/lab.ts';
+import { must, run } from './support/process.ts';
 
 const skip = skipUnless('engine', 'curl');
 const WAIT_MS = 60_000;

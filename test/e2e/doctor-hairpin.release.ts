@@ -1,7 +1,7 @@
-// @covers src/tools/health/diagnose
+// @covers src/health/diagnose
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { Topology } from './support/topology.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { Topology } from './support/topology.ts';
 
 const skip = skipUnless('lab', 'nft');
 const PUBLIC = '203.0.113.101';

@@ -1,16 +1,16 @@
-// @covers src/tools/health/diagnose src/agent/host
+// @covers src/health/diagnose src/agent/host
 import { once } from 'node:events';
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { differences, findingsOf } from './support/diagnose.js';
-import { scratch, shoalArgv } from './support/lab.js';
-import { Netns } from './support/netns.js';
-import { EVENT_TIMEOUT_MS, must, run } from './support/process.js';
-import { Topology } from './support/topology.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { differences, findingsOf } from './support/diagnose.ts';
+import { scratch, shoalArgv } from './support/lab.ts';
+import { Netns } from './support/netns.ts';
+import { EVENT_TIMEOUT_MS, must, run } from './support/process.ts';
+import { Topology } from './support/topology.ts';
 
 const skip = skipUnless('lab', 'g++', 'faketime', 'python3', 'unshare');
 const NO_AGENT = /^warning agent_down .*start 'shoal agent'/;

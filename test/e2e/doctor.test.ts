@@ -1,12 +1,12 @@
-// @covers src/tools/health/diagnose src/tools/health/report
+// @covers src/health/diagnose src/health/report
 import t, { type Test } from 'tap';
-import { MEMORY_FLAGS } from '../../src/base/io/memory-settings.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { BROKEN_CARD, differences, findingsOf } from './support/diagnose.js';
-import { driver, shoalArgv } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, must, start } from './support/process.js';
-import { Topology } from './support/topology.js';
+import { MEMORY_FLAGS } from '../../src/base/io/memory-settings.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { BROKEN_CARD, differences, findingsOf } from './support/diagnose.ts';
+import { driver, shoalArgv } from './support/lab.ts';
+import { EVENT_TIMEOUT_MS, must, start } from './support/process.ts';
+import { Topology } from './support/topology.ts';
 
 const skip = skipUnless('lab', 'nft', 'ethtool', 'python3', 'docker');
 

@@ -3,11 +3,11 @@
 import { writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import t from 'tap';
-import type { NodeJson, TaskJson } from '../../src/cli/client/docker-json.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { succeeded } from './support/assertions.js';
-import { scratch, TestLab } from './support/lab.js';
+import type { NodeJson, TaskJson } from '../../src/cli/client/docker-json.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { succeeded } from './support/assertions.ts';
+import { scratch, TestLab } from './support/lab.ts';
 
 const WAIT_MS = 60_000;
 

@@ -1,10 +1,10 @@
 // @covers src/dataplane/kernel src/dataplane/overlay
 /** Reads the outer headers on the wire. node1 sends the requests on the kernel path, and node2 the replies. */
 import t from 'tap';
-import { inNetns, RawSocket } from '../../src/dataplane/io/index.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { hostOf, TestLab } from './support/lab.js';
+import { inNetns, RawSocket } from '../../src/dataplane/io/index.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { hostOf, TestLab } from './support/lab.ts';
 
 const skip = skipUnless('lab', 'native', 'ping');
 const EF = 0xb8;

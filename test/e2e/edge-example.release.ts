@@ -11,14 +11,14 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import t, { type Test } from 'tap';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { TestEngine } from '../support/engine.js';
-import { importImage } from '../support/image.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { driver, scratch, shoalArgv } from './support/lab.js';
-import { start } from './support/process.js';
-import { Topology } from './support/topology.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { TestEngine } from '../support/engine.ts';
+import { importImage } from '../support/image.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { driver, scratch, shoalArgv } from './support/lab.ts';
+import { start } from './support/process.ts';
+import { Topology } from './support/topology.ts';
 
 const SITES = {
   plant: { nodes: ['plant1', 'plant2'], nat: 'port-restricted' },

@@ -1,17 +1,17 @@
-// @covers src/tools/health/diagnose src/dataplane/host
+// @covers src/health/diagnose src/dataplane/host
 import { createSocket } from 'node:dgram';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import dns from 'dns-packet';
 import t from 'tap';
-import { MEMORY_FLAGS } from '../../src/base/io/memory-settings.js';
-import { openUdpInNetns } from '../../src/dataplane/io/index.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch, shoalArgv } from './support/lab.js';
-import { Netns } from './support/netns.js';
-import { EVENT_TIMEOUT_MS, must } from './support/process.js';
-import { Topology } from './support/topology.js';
+import { MEMORY_FLAGS } from '../../src/base/io/memory-settings.ts';
+import { openUdpInNetns } from '../../src/dataplane/io/index.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch, shoalArgv } from './support/lab.ts';
+import { Netns } from './support/netns.ts';
+import { EVENT_TIMEOUT_MS, must } from './support/process.ts';
+import { Topology } from './support/topology.ts';
 
 const skip = skipUnless('lab', 'nft', 'curl', 'docker', 'getent');
 

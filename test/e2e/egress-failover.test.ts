@@ -2,15 +2,15 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import type { ProblemList } from '../../src/tools/health/problems/index.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { findLines } from '../support/remedies.js';
-import { until } from '../support/until.js';
-import { DualUplinkSite, UPLINK_FLAGS } from './support/dual-uplink.js';
-import { driver, scratch, shoalArgv } from './support/lab.js';
-import { serveNames } from './support/name-server.js';
-import { run } from './support/process.js';
-import { ask, serve, untilReply, WAIT_MS } from './support/route-lab.js';
+import type { ProblemList } from '../../src/health/problems/index.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { findLines } from '../support/remedies.ts';
+import { until } from '../support/until.ts';
+import { DualUplinkSite, UPLINK_FLAGS } from './support/dual-uplink.ts';
+import { driver, scratch, shoalArgv } from './support/lab.ts';
+import { serveNames } from './support/name-server.ts';
+import { run } from './support/process.ts';
+import { ask, serve, untilReply, WAIT_MS } from './support/route-lab.ts';
 
 const skip = skipUnless('lab', 'nft', 'dig');
 const PARTNER = '203.0.113.254';

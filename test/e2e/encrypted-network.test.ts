@@ -1,16 +1,16 @@
 // @covers src/dataplane src/data-process
 import t from 'tap';
-import { INGRESS_IFNAME } from '../../src/dataplane/host/index.js';
-import { ENCRYPTED_MARKER, LANE_MARKER, LANES_MAX } from '../../src/dataplane/wire/encrypted.js';
-import type { EncryptionStatus } from '../../src/model/encryption.js';
-import { PacketSocket } from '../support/driver-lab.js';
-import { recordIperf } from '../support/iperf.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { checkTcp } from '../support/transfer.js';
-import { until } from '../support/until.js';
-import { TestLab } from './support/lab.js';
-import { must } from './support/process.js';
-import { EchoStream } from './support/tcp.js';
+import { INGRESS_IFNAME } from '../../src/dataplane/host/index.ts';
+import { ENCRYPTED_MARKER, LANE_MARKER, LANES_MAX } from '../../src/dataplane/wire/encrypted.ts';
+import type { EncryptionStatus } from '../../src/model/encryption.ts';
+import { PacketSocket } from '../support/driver-lab.ts';
+import { recordIperf } from '../support/iperf.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { checkTcp } from '../support/transfer.ts';
+import { until } from '../support/until.ts';
+import { TestLab } from './support/lab.ts';
+import { must } from './support/process.ts';
+import { EchoStream } from './support/tcp.ts';
 
 const PATTERN = 'c0ffee5ea1ed';
 const PORT = 4789;

@@ -1,11 +1,11 @@
-// @covers src/runtime/engine src/agent/host src/tools/health/problems
+// @covers src/runtime/engine src/agent/host src/health/problems
 import t from 'tap';
-import type { ProblemList } from '../../src/tools/health/problems/index.js';
-import { importTestImage, TEST_IMAGE } from '../support/image.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS } from './support/process.js';
+import type { ProblemList } from '../../src/health/problems/index.ts';
+import { importTestImage, TEST_IMAGE } from '../support/image.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { TestLab } from './support/lab.ts';
+import { EVENT_TIMEOUT_MS } from './support/process.ts';
 
 const WAIT_MS = 4 * EVENT_TIMEOUT_MS;
 /** The child fills the memory, and the first process exits with 0 at SIGTERM, as Caddy does. */

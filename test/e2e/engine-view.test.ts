@@ -2,15 +2,15 @@
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import type { EngineKind } from '../../src/tools/lab/engine-command.js';
-import { call } from '../api/harness.js';
-import { TestEngine } from '../support/engine.js';
-import { importImage } from '../support/image.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { useRunDir } from '../support/run-directory.js';
-import { until } from '../support/until.js';
-import { scratch, shoalArgv } from './support/lab.js';
-import { must, run, start } from './support/process.js';
+import type { EngineKind } from '../../src/lab/engine-command.ts';
+import { call } from '../api/harness.ts';
+import { TestEngine } from '../support/engine.ts';
+import { importImage } from '../support/image.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { useRunDir } from '../support/run-directory.ts';
+import { until } from '../support/until.ts';
+import { scratch, shoalArgv } from './support/lab.ts';
+import { must, run, start } from './support/process.ts';
 
 const TIMEOUT_MS = 120_000;
 const IMAGE = 'localhost/view:1';

@@ -2,14 +2,14 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { TestEngine } from '../support/engine.js';
-import { buildRootfs, TEST_IMAGE } from '../support/image.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { Registry } from '../support/registry.js';
-import { until } from '../support/until.js';
-import { scratch, shoalArgv } from './support/lab.js';
-import { Netns } from './support/netns.js';
-import { run, start } from './support/process.js';
+import { TestEngine } from '../support/engine.ts';
+import { buildRootfs, TEST_IMAGE } from '../support/image.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { Registry } from '../support/registry.ts';
+import { until } from '../support/until.ts';
+import { scratch, shoalArgv } from './support/lab.ts';
+import { Netns } from './support/netns.ts';
+import { run, start } from './support/process.ts';
 
 const skip = skipUnless('engine');
 

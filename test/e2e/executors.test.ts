@@ -5,12 +5,12 @@
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import t, { type Test } from 'tap';
-import { skipWithoutBpf } from '../support/bpf.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { connectIn, datagramsIn, GREETER, GREETER_PORTS, nodesOf } from './support/flow-clients.js';
-import { hostOf, shared, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS } from './support/process.js';
+import { skipWithoutBpf } from '../support/bpf.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { connectIn, datagramsIn, GREETER, GREETER_PORTS, nodesOf } from './support/flow-clients.ts';
+import { hostOf, shared, TestLab } from './support/lab.ts';
+import { EVENT_TIMEOUT_MS } from './support/process.ts';
 
 const skip = skipUnless('lab', 'nft') || skipWithoutBpf();
 const CLIENT = ['10.213.0.200', 'fd00:213::200'] as const;

@@ -2,11 +2,11 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { issue } from '../support/certificates.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS } from './support/process.js';
+import { issue } from '../support/certificates.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch, TestLab } from './support/lab.ts';
+import { EVENT_TIMEOUT_MS } from './support/process.ts';
 
 const skip = skipUnless('lab', 'docker', 'restic');
 

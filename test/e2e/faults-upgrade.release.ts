@@ -1,11 +1,11 @@
-// @covers src/tools/faults/node
+// @covers src/faults/node
 import { join } from 'node:path';
 import t from 'tap';
-import { buildReleased, hasReleasedSource } from '../chaos/released.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS } from './support/process.js';
+import { buildReleased, hasReleasedSource } from '../chaos/released.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { TestLab } from './support/lab.ts';
+import { EVENT_TIMEOUT_MS } from './support/process.ts';
 
 const skip =
   skipUnless('lab', 'docker', 'c++') || (!hasReleasedSource('0.8') && 'needs the git history');

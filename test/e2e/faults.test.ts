@@ -1,23 +1,23 @@
-// @covers src/tools/faults src/tools/node.ts packaging/gameday
+// @covers src/faults src/node-tools.ts packaging/gameday
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { attachNode, measureStream } from '../../bench/faults/stream.js';
-import { statOf } from '../../src/base/io/process-stat.js';
-import { commandLineOf, parentPid } from '../../src/base/io/processes.js';
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { SwarmApi } from '../../src/cli/client/swarm-api.js';
-import { FAULT_SOCKET, GAMEDAY_LEASE_LABEL, GAMEDAY_SERVICE } from '../../src/model/fault-names.js';
-import { addFaults, removeFaults } from '../../src/tools/faults/cli.js';
-import type { reportJson } from '../../src/tools/faults/gameday/report.js';
-import { shippedScenarios } from '../../src/tools/faults/gameday/scenario.js';
-import type { FaultList, FaultRequest } from '../../src/tools/faults/index.js';
-import { pidsIn } from '../../src/tools/lab/wire.js';
-import { skipWithoutBpf } from '../support/bpf.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch, shared, shoalArgv, TestLab } from './support/lab.js';
-import { must, run, start, type Teardown } from './support/process.js';
+import { attachNode, measureStream } from '../../bench/faults/stream.ts';
+import { statOf } from '../../src/base/io/process-stat.ts';
+import { commandLineOf, parentPid } from '../../src/base/io/processes.ts';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import { SwarmApi } from '../../src/cli/client/swarm-api.ts';
+import { addFaults, removeFaults } from '../../src/faults/cli.ts';
+import type { FaultList, FaultRequest } from '../../src/faults/index.ts';
+import type { reportJson } from '../../src/gameday/report.ts';
+import { shippedScenarios } from '../../src/gameday/scenario.ts';
+import { pidsIn } from '../../src/lab/wire.ts';
+import { FAULT_SOCKET, GAMEDAY_LEASE_LABEL, GAMEDAY_SERVICE } from '../../src/model/fault-names.ts';
+import { skipWithoutBpf } from '../support/bpf.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch, shared, shoalArgv, TestLab } from './support/lab.ts';
+import { must, run, start, type Teardown } from './support/process.ts';
 
 const skip = skipUnless('lab', 'ping', 'docker', 'tc', 'nft') || skipWithoutBpf();
 const WAIT_MS = 60_000;

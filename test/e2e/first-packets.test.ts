@@ -3,16 +3,16 @@
 
 import { closeSync } from 'node:fs';
 import t, { type Test } from 'tap';
-import type { PortItem } from '../../src/api/index.js';
-import { endProxies } from '../../src/data-process/processes.js';
-import { inNetnsOrHere, lockNamespace, openPlainTap } from '../../src/dataplane/io/index.js';
-import { skipWithoutBpf } from '../support/bpf.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { connectIn, datagramsIn, GREETER, GREETER_PORTS } from './support/flow-clients.js';
-import { shared, TestLab } from './support/lab.js';
-import { Netns } from './support/netns.js';
-import { EVENT_TIMEOUT_MS, must } from './support/process.js';
+import type { PortItem } from '../../src/api/index.ts';
+import { endProxies } from '../../src/data-process/processes.ts';
+import { inNetnsOrHere, lockNamespace, openPlainTap } from '../../src/dataplane/io/index.ts';
+import { skipWithoutBpf } from '../support/bpf.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { connectIn, datagramsIn, GREETER, GREETER_PORTS } from './support/flow-clients.ts';
+import { shared, TestLab } from './support/lab.ts';
+import { Netns } from './support/netns.ts';
+import { EVENT_TIMEOUT_MS, must } from './support/process.ts';
 
 const skip = skipUnless('lab', 'nft', 'tc', 'ss') || skipWithoutBpf();
 const SECOND_ADDRESSES = ['10.213.0.100', 'fd00:213::100'];

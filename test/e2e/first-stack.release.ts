@@ -1,21 +1,21 @@
-// @covers src/tools/setup src/cli/remote install.sh docs/install.md README.md
+// @covers src/setup src/cli/remote install.sh docs/install.md README.md
 import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { BUILD_INFO } from '../../src/base/io/build-info.js';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import type { Pace } from '../chaos/releases/shop.js';
-import { writeOwnPackage } from '../support/portable-node.js';
-import { scratch } from './support/lab.js';
+import { BUILD_INFO } from '../../src/base/io/build-info.ts';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import type { Pace } from '../chaos/releases/shop.ts';
+import { writeOwnPackage } from '../support/portable-node.ts';
+import { scratch } from './support/lab.ts';
 import {
   cannotRunNewcomer,
   createHome,
   openShop,
   raiseBuilder,
   readInstallLine,
-} from './support/newcomer.js';
-import { SshHosts } from './support/ssh-hosts.js';
+} from './support/newcomer.ts';
+import { SshHosts } from './support/ssh-hosts.ts';
 
 const options = { skip: cannotRunNewcomer, timeout: 900_000 };
 

@@ -1,9 +1,9 @@
 // @covers src/features/fleets src/cli/hello examples/fleet README.md
 /** A newcomer tries a fleet in the lab, with the README's commands. */
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { openShell, readSteps } from './support/readme.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { openShell, readSteps } from './support/readme.ts';
 
 const WAIT = { timeoutMs: 120_000, pollMs: 1_000 };
 

@@ -2,13 +2,13 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import t from 'tap';
-import type { Fleet } from '../../src/model/fleets/fleet.js';
-import type { ProblemList } from '../../src/tools/health/problems/index.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { succeeded } from './support/assertions.js';
-import { scratch, shoalArgv, TestLab } from './support/lab.js';
-import { start } from './support/process.js';
+import type { ProblemList } from '../../src/health/problems/index.ts';
+import type { Fleet } from '../../src/model/fleets/fleet.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { succeeded } from './support/assertions.ts';
+import { scratch, shoalArgv, TestLab } from './support/lab.ts';
+import { start } from './support/process.ts';
 
 const WAIT_MS = 90_000;
 const SITES = { node2: 'berlin', node3: 'paris', node4: 'São Paulo' };

@@ -1,10 +1,10 @@
-// @covers src/features/floating src/tools/faults/gameday
+// @covers src/features/floating src/gameday
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { ADDRESS_PREFIX_BITS } from '../../src/tools/lab/state.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
+import { ADDRESS_PREFIX_BITS } from '../../src/lab/state.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
 import {
   echoService,
   findDataProcesses,
@@ -14,9 +14,9 @@ import {
   startLoad,
   untilAnswer,
   untilHolder,
-} from './support/floating.js';
-import { scratch, shoalArgv, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, run } from './support/process.js';
+} from './support/floating.ts';
+import { scratch, shoalArgv, TestLab } from './support/lab.ts';
+import { EVENT_TIMEOUT_MS, run } from './support/process.ts';
 
 const skip = skipUnless('lab', 'docker', 'nft', 'bash');
 const [WEB, SITE] = ['10.213.0.100', '10.213.0.101'];

@@ -2,9 +2,9 @@
 import { chmodSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
 import {
   askEcho,
   describeAddress,
@@ -13,10 +13,10 @@ import {
   inNode,
   readOverview,
   untilAnswer,
-} from './support/floating.js';
-import { scratch, TestLab } from './support/lab.js';
-import { Netns } from './support/netns.js';
-import { start, type Teardown } from './support/process.js';
+} from './support/floating.ts';
+import { scratch, TestLab } from './support/lab.ts';
+import { Netns } from './support/netns.ts';
+import { start, type Teardown } from './support/process.ts';
 
 const FRR = '/usr/lib/frr';
 const skip = skipUnless('lab', 'docker', 'bird') || (!existsSync(`${FRR}/bgpd`) && 'needs frr');

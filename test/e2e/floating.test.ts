@@ -1,7 +1,7 @@
 // @covers src/features/floating
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
 import {
   askEcho,
   describeAddress,
@@ -13,9 +13,9 @@ import {
   startLoad,
   untilAnswer,
   untilHolder,
-} from './support/floating.js';
-import { TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS } from './support/process.js';
+} from './support/floating.ts';
+import { TestLab } from './support/lab.ts';
+import { EVENT_TIMEOUT_MS } from './support/process.ts';
 
 const skip = skipUnless('lab', 'docker', 'nft', 'bash');
 const [WEB, WEB6, MAIL, CLIENT] = ['10.213.0.100', 'fd00:213::100', '10.213.0.101', '10.213.0.200'];

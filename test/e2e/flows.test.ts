@@ -3,13 +3,13 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { parse } from 'yaml';
-import type { SwarmFlows } from '../../src/features/policy/index.js';
-import type { ProblemList } from '../../src/tools/health/problems/index.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { openBrowser, serveUi } from './support/browser.js';
-import { shoalArgv, TestLab } from './support/lab.js';
-import { start } from './support/process.js';
+import type { SwarmFlows } from '../../src/features/policy/index.ts';
+import type { ProblemList } from '../../src/health/problems/index.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { openBrowser, serveUi } from './support/browser.ts';
+import { shoalArgv, TestLab } from './support/lab.ts';
+import { start } from './support/process.ts';
 
 const WAIT_MS = 60_000;
 

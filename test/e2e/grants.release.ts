@@ -2,11 +2,11 @@
 /** Honest endpoints that lack a current grant must keep working. */
 import { join } from 'node:path';
 import t from 'tap';
-import { buildReleased, hasReleasedSource } from '../chaos/released.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { type Endpoint, scratch, shoalArgv, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS } from './support/process.js';
+import { buildReleased, hasReleasedSource } from '../chaos/released.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { type Endpoint, scratch, shoalArgv, TestLab } from './support/lab.ts';
+import { EVENT_TIMEOUT_MS } from './support/process.ts';
 
 const skip =
   skipUnless('lab', 'ping', 'curl') || (!hasReleasedSource('0.7') && 'needs the git history');

@@ -1,8 +1,8 @@
 // @covers src/data-process src/dataplane/services src/dataplane/native src/agent/network
 import t from 'tap';
-import { builtProgram } from '../../src/base/io/package-root.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { run } from './support/process.js';
+import { builtProgram } from '../../src/base/io/package-root.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { run } from './support/process.ts';
 
 const FLAGS =
   '--encrypted --nodes 2 --restarts 3 --connections 200 --rate 80 --datagrams 40 --away-seconds 0.5 --no-targets';

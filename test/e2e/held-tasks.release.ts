@@ -1,15 +1,15 @@
-// @covers src/tools/faults/node/held-tasks.ts src/agent/tasks/task-holds.ts
+// @covers src/faults/node/held-tasks.ts src/agent/tasks/task-holds.ts
 import { spawn } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { builtProgram } from '../../src/base/io/package-root.js';
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { SwarmApi } from '../../src/cli/client/swarm-api.js';
-import { addFaults, removeFaults } from '../../src/tools/faults/cli.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { TestLab } from './support/lab.js';
+import { builtProgram } from '../../src/base/io/package-root.ts';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import { SwarmApi } from '../../src/cli/client/swarm-api.ts';
+import { addFaults, removeFaults } from '../../src/faults/cli.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { TestLab } from './support/lab.ts';
 
 const WAIT_MS = 180_000;
 const skip = skipUnless('lab', 'docker');

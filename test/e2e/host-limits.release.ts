@@ -1,18 +1,18 @@
-// @covers src/agent/host src/dataplane/io src/tools/health/problems
+// @covers src/agent/host src/dataplane/io src/health/problems
 /** Nodes whose NIC, kernel or CPU lacks something keep working, and report it. */
 import { createHash, randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { MEMORY_FLAGS } from '../../src/base/io/memory-settings.js';
-import type { Overview } from '../../src/tools/health/problems/index.js';
-import { skipWithoutBpf } from '../support/bpf.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { commandsOf, findingsOf } from './support/diagnose.js';
-import { type Endpoint, scratch, shoalArgv } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, must } from './support/process.js';
-import { Topology } from './support/topology.js';
+import { MEMORY_FLAGS } from '../../src/base/io/memory-settings.ts';
+import type { Overview } from '../../src/health/problems/index.ts';
+import { skipWithoutBpf } from '../support/bpf.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { commandsOf, findingsOf } from './support/diagnose.ts';
+import { type Endpoint, scratch, shoalArgv } from './support/lab.ts';
+import { EVENT_TIMEOUT_MS, must } from './support/process.ts';
+import { Topology } from './support/topology.ts';
 
 const skip = skipUnless('lab', 'nft', 'ethtool', 'python3', 'ping') || skipWithoutBpf();
 const WAIT_MS = 3 * EVENT_TIMEOUT_MS;

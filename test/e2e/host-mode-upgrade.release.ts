@@ -1,18 +1,18 @@
 // @covers src/agent/network src/dataplane/services
 import { join } from 'node:path';
 import t from 'tap';
-import { buildReleased, hasReleasedSource } from '../chaos/released.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { connectIn } from './support/flow-clients.js';
+import { buildReleased, hasReleasedSource } from '../chaos/released.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { connectIn } from './support/flow-clients.ts';
 import {
   addClient,
   createHostService,
   LOOPBACK,
   PRESERVED,
   TIMEOUT_MS,
-} from './support/host-mode.js';
-import { TestLab } from './support/lab.js';
+} from './support/host-mode.ts';
+import { TestLab } from './support/lab.ts';
 
 const skip =
   skipUnless('lab', 'nft', 'python3', 'c++') ||

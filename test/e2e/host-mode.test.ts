@@ -1,10 +1,10 @@
 // @covers src/agent/network src/dataplane/services src/model/host-port-subnet.ts src/data-process/task-listeners.ts
 import { randomBytes } from 'node:crypto';
 import t from 'tap';
-import { skipWithoutBpf } from '../support/bpf.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { connectIn, datagramsIn } from './support/flow-clients.js';
+import { skipWithoutBpf } from '../support/bpf.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { connectIn, datagramsIn } from './support/flow-clients.ts';
 import {
   addClient,
   CLIENT,
@@ -12,9 +12,9 @@ import {
   LOOPBACK,
   PRESERVED,
   TIMEOUT_MS,
-} from './support/host-mode.js';
-import { TestLab } from './support/lab.js';
-import { run } from './support/process.js';
+} from './support/host-mode.ts';
+import { TestLab } from './support/lab.ts';
+import { run } from './support/process.ts';
 
 const skip = skipUnless('lab', 'nft', 'python3') || skipWithoutBpf();
 const DRIVERS = ['kernel', 'native', 'portable'] as const;

@@ -2,14 +2,14 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { listChildren } from '../../src/base/io/socket-holders.js';
-import { quoteWords } from '../../src/base/shell-words.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { TOOLS_CACHE } from '../support/tools.js';
-import { until } from '../support/until.js';
-import { scratch, shoalArgv } from './support/lab.js';
-import { Netns } from './support/netns.js';
-import { must, start } from './support/process.js';
+import { listChildren } from '../../src/base/io/socket-holders.ts';
+import { quoteWords } from '../../src/base/shell-words.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { TOOLS_CACHE } from '../support/tools.ts';
+import { until } from '../support/until.ts';
+import { scratch, shoalArgv } from './support/lab.ts';
+import { Netns } from './support/netns.ts';
+import { must, start } from './support/process.ts';
 
 /**
  * An attached host with the real systemd-resolved. The host has its own network, mount and PID namespaces, and its own

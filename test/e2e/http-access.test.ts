@@ -3,10 +3,10 @@ import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { ACCOUNT, appArgv, curl, grpcArgv } from './support/https.js';
-import { TestLab } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { ACCOUNT, appArgv, curl, grpcArgv } from './support/https.ts';
+import { TestLab } from './support/lab.ts';
 
 const skip = skipUnless('lab', 'caddy', 'curl');
 

@@ -3,12 +3,12 @@ import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { ProxyFiles } from '../../src/features/https/node/proxy-files.js';
-import { issue } from '../support/certificates.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { appArgv, curl } from './support/https.js';
-import { TestLab } from './support/lab.js';
+import { ProxyFiles } from '../../src/features/https/node/proxy-files.ts';
+import { issue } from '../support/certificates.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { appArgv, curl } from './support/https.ts';
+import { TestLab } from './support/lab.ts';
 
 const skip = skipUnless('lab', 'caddy', 'curl', 'openssl');
 

@@ -3,16 +3,16 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import type { RouteStatus } from '../../src/features/https/wire/route-status.js';
-import type { ProblemList } from '../../src/tools/health/problems/index.js';
-import { CADDY_IMAGE, findCaddies, importCaddyImage } from '../support/caddy.js';
-import { TestEngine } from '../support/engine.js';
-import { Pebble } from '../support/pebble.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { appArgv, curl, startLoad } from './support/https.js';
-import { shoalArgv, TestLab } from './support/lab.js';
-import { must } from './support/process.js';
+import type { RouteStatus } from '../../src/features/https/wire/route-status.ts';
+import type { ProblemList } from '../../src/health/problems/index.ts';
+import { CADDY_IMAGE, findCaddies, importCaddyImage } from '../support/caddy.ts';
+import { TestEngine } from '../support/engine.ts';
+import { Pebble } from '../support/pebble.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { appArgv, curl, startLoad } from './support/https.ts';
+import { shoalArgv, TestLab } from './support/lab.ts';
+import { must } from './support/process.ts';
 
 const tooOld = () => (findCaddies()[0]?.keepsWebSockets ? undefined : 'needs Caddy 2.7 or later');
 const skip = skipUnless('engine', 'acme', 'caddy') || tooOld() || skipUnless('lab');

@@ -6,19 +6,19 @@ import { connect, createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { openTcpListenerInNetns } from '../../src/dataplane/io/index.js';
-import { writeReason } from '../../src/model/task-reasons.js';
-import type { EngineStartOptions } from '../../src/tools/lab/engine.js';
-import type { EngineKind } from '../../src/tools/lab/engine-command.js';
-import { netnsPath } from '../../src/tools/lab/tools.js';
-import { startRegistry } from '../features/images/node/registries.js';
-import { TestEngine } from '../support/engine.js';
-import { TEST_IMAGE } from '../support/image.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { toolFolder } from '../support/tools.js';
-import { until } from '../support/until.js';
-import { scratch, TestLab } from './support/lab.js';
-import { must } from './support/process.js';
+import { openTcpListenerInNetns } from '../../src/dataplane/io/index.ts';
+import type { EngineStartOptions } from '../../src/lab/engine.ts';
+import type { EngineKind } from '../../src/lab/engine-command.ts';
+import { netnsPath } from '../../src/lab/tools.ts';
+import { writeReason } from '../../src/model/task-reasons.ts';
+import { startRegistry } from '../features/images/node/registries.ts';
+import { TestEngine } from '../support/engine.ts';
+import { TEST_IMAGE } from '../support/image.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { toolFolder } from '../support/tools.ts';
+import { until } from '../support/until.ts';
+import { scratch, TestLab } from './support/lab.ts';
+import { must } from './support/process.ts';
 
 const skip =
   skipUnless('engine', 'docker-registry', 'podman') ||

@@ -6,24 +6,24 @@ import { createReadStream, existsSync, mkdirSync, readFileSync, writeFileSync } 
 import { connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { openTcpListenerInNetns } from '../../src/dataplane/io/index.js';
-import { unpackSavedImage } from '../../src/features/images/io/saved-image.js';
+import { openTcpListenerInNetns } from '../../src/dataplane/io/index.ts';
+import { unpackSavedImage } from '../../src/features/images/io/saved-image.ts';
+import { netnsPath } from '../../src/lab/tools.ts';
 import {
   type CommittedImage,
   digestHex,
   formatBuiltImage,
   type MissingBlobs,
   UPLOAD_PATHS,
-} from '../../src/model/images.js';
-import type { OperationOutcome } from '../../src/model/operation-outcome.js';
-import { netnsPath } from '../../src/tools/lab/tools.js';
-import { startRegistry } from '../features/images/node/registries.js';
-import { TestEngine } from '../support/engine.js';
-import { TEST_IMAGE } from '../support/image.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch, shoalArgv, TestLab } from './support/lab.js';
-import { must, run } from './support/process.js';
+} from '../../src/model/images.ts';
+import type { OperationOutcome } from '../../src/model/operation-outcome.ts';
+import { startRegistry } from '../features/images/node/registries.ts';
+import { TestEngine } from '../support/engine.ts';
+import { TEST_IMAGE } from '../support/image.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch, shoalArgv, TestLab } from './support/lab.ts';
+import { must, run } from './support/process.ts';
 
 const skip = skipUnless('engine', 'docker-registry');
 const REGISTRY = '127.0.0.1:5000';

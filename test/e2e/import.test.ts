@@ -1,17 +1,17 @@
-// @covers src/tools/import
+// @covers src/setup/import
 import { mkdirSync, rmdirSync, unlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import type { PortItem } from '../../src/api/index.js';
-import { labRunDir } from '../../src/base/io/run-directory.js';
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { TestEngine } from '../support/engine.js';
-import { TEST_IMAGE } from '../support/image.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { datagramsIn } from './support/flow-clients.js';
-import { scratch, shoalArgv } from './support/lab.js';
-import { must, run, start } from './support/process.js';
+import type { PortItem } from '../../src/api/index.ts';
+import { labRunDir } from '../../src/base/io/run-directory.ts';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import { TestEngine } from '../support/engine.ts';
+import { TEST_IMAGE } from '../support/image.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { datagramsIn } from './support/flow-clients.ts';
+import { scratch, shoalArgv } from './support/lab.ts';
+import { must, run, start } from './support/process.ts';
 
 const skip = skipUnless('engine', 'curl', 'nft', 'iptables');
 

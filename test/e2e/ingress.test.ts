@@ -2,10 +2,10 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { TestLab } from './support/lab.js';
-import { run, start, type Teardown } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { TestLab } from './support/lab.ts';
+import { run, start, type Teardown } from './support/process.ts';
 
 const skip = skipUnless('lab', 'ping', 'docker', 'curl', 'python3', 'getent');
 

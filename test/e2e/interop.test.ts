@@ -2,14 +2,14 @@
 import { statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import type { LabUpOptions } from '../../src/tools/lab/lab.js';
-import { iperf, recordIperf } from '../support/iperf.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { checkTcp, checkUdp } from '../support/transfer.js';
-import { until } from '../support/until.js';
-import { type Endpoint, scratch, TestLab } from './support/lab.js';
-import type { Netns } from './support/netns.js';
-import { must, type Teardown } from './support/process.js';
+import type { LabUpOptions } from '../../src/lab/lab.ts';
+import { iperf, recordIperf } from '../support/iperf.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { checkTcp, checkUdp } from '../support/transfer.ts';
+import { until } from '../support/until.ts';
+import { type Endpoint, scratch, TestLab } from './support/lab.ts';
+import type { Netns } from './support/netns.ts';
+import { must, type Teardown } from './support/process.ts';
 
 /**
  * Interoperability with the kernel's VXLAN device, with static tables on both sides. Offloads are off, so frames are

@@ -1,16 +1,16 @@
-// @covers src/tools/lab
+// @covers src/lab
 import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import { readOrEmpty } from '../../src/base/io/read-or-empty.js';
-import { recordProcess } from '../../src/tools/lab/process.js';
-import { hasMemoryGroups } from '../support/memory-group.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch } from './support/lab.js';
-import type { Leaks } from './support/leaky-lab.js';
-import { start } from './support/process.js';
+import { readOrEmpty } from '../../src/base/io/read-or-empty.ts';
+import { recordProcess } from '../../src/lab/process.ts';
+import { hasMemoryGroups } from '../support/memory-group.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch } from './support/lab.ts';
+import type { Leaks } from './support/leaky-lab.ts';
+import { start } from './support/process.ts';
 
 const OWNER = fileURLToPath(new URL('./support/leaky-lab.ts', import.meta.url));
 const CGROUPS = '/sys/fs/cgroup';

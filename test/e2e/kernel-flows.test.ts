@@ -5,27 +5,27 @@ import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { closeSync } from 'node:fs';
 import t, { type Test } from 'tap';
-import type { FlowsAnswer, PortItem } from '../../src/api/index.js';
+import type { FlowsAnswer, PortItem } from '../../src/api/index.ts';
 import {
   filterProgramId,
   getLink,
   removeFilter,
   setFilter,
   withNetlink,
-} from '../../src/dataplane/io/index.js';
-import { listLinks } from '../../src/dataplane/io/netlink/links.js';
-import { attribute, u32 } from '../../src/dataplane/io/netlink/message.js';
-import { DEVICE_NAME } from '../../src/dataplane/kernel/index.js';
+} from '../../src/dataplane/io/index.ts';
+import { listLinks } from '../../src/dataplane/io/netlink/links.ts';
+import { attribute, u32 } from '../../src/dataplane/io/netlink/message.ts';
+import { DEVICE_NAME } from '../../src/dataplane/kernel/index.ts';
 import {
   BpfMap,
   loadProgram,
   mapsOfProgram,
   openProgram,
-} from '../../src/dataplane/kernel/io/bpf.js';
-import { decode, loadedMapName, MAPS } from '../../src/dataplane/kernel/wire/layout.js';
-import { clearDecapsulationFlags, instruction, OPCODES, skipWithoutBpf } from '../support/bpf.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
+} from '../../src/dataplane/kernel/io/bpf.ts';
+import { decode, loadedMapName, MAPS } from '../../src/dataplane/kernel/wire/layout.ts';
+import { clearDecapsulationFlags, instruction, OPCODES, skipWithoutBpf } from '../support/bpf.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
 import {
   connectIn,
   datagramsIn,
@@ -33,10 +33,10 @@ import {
   GREETER_PORTS,
   greetingOf,
   nodesOf,
-} from './support/flow-clients.js';
-import { hostOf, shared, TestLab } from './support/lab.js';
-import { Netns } from './support/netns.js';
-import { EVENT_TIMEOUT_MS, must } from './support/process.js';
+} from './support/flow-clients.ts';
+import { hostOf, shared, TestLab } from './support/lab.ts';
+import { Netns } from './support/netns.ts';
+import { EVENT_TIMEOUT_MS, must } from './support/process.ts';
 
 const skip = skipUnless('lab', 'nft', 'ethtool', 'tc') || skipWithoutBpf();
 const CLIENT = ['10.213.0.200', 'fd00:213::200'] as const;

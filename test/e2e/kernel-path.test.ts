@@ -2,15 +2,15 @@
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t, { type Test } from 'tap';
-import { endProxies } from '../../src/data-process/processes.js';
-import type { ProblemList } from '../../src/tools/health/problems/index.js';
-import { clearDecapsulationFlags, fillEndpoints, skipWithoutBpf } from '../support/bpf.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { type Endpoint, hostOf, scratch, shared, shoalArgv, TestLab } from './support/lab.js';
-import { lostOf } from './support/netns.js';
-import { EVENT_TIMEOUT_MS, must } from './support/process.js';
-import { EchoStream } from './support/tcp.js';
+import { endProxies } from '../../src/data-process/processes.ts';
+import type { ProblemList } from '../../src/health/problems/index.ts';
+import { clearDecapsulationFlags, fillEndpoints, skipWithoutBpf } from '../support/bpf.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { type Endpoint, hostOf, scratch, shared, shoalArgv, TestLab } from './support/lab.ts';
+import { lostOf } from './support/netns.ts';
+import { EVENT_TIMEOUT_MS, must } from './support/process.ts';
+import { EchoStream } from './support/tcp.ts';
 
 const skip = skipUnless('lab', 'ping', 'ethtool', 'tc', 'g++') || skipWithoutBpf();
 

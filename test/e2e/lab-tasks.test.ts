@@ -1,9 +1,9 @@
-// @covers src/tools/lab src/runtime/host
+// @covers src/lab src/runtime/host
 import { readdirSync, readFileSync } from 'node:fs';
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { TestLab } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { TestLab } from './support/lab.ts';
 
 /** Unique on this machine, to find the processes. */
 const SECONDS = 8_000_000 + process.pid;

@@ -1,11 +1,11 @@
-// @covers src/tools/lab
+// @covers src/lab
 import { existsSync, readlinkSync } from 'node:fs';
 import t from 'tap';
-import { netnsNames } from '../../src/tools/lab/tools.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { labFolder, scratch, shoalArgv } from './support/lab.js';
-import { type Finished, type Running, run, start, type Teardown } from './support/process.js';
+import { netnsNames } from '../../src/lab/tools.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { labFolder, scratch, shoalArgv } from './support/lab.ts';
+import { type Finished, type Running, run, start, type Teardown } from './support/process.ts';
 
 const skip = skipUnless('lab', 'ping', 'pgrep');
 

@@ -1,14 +1,14 @@
 // @covers src/dataplane/native src/dataplane/io src/data-process
 import t, { type Test } from 'tap';
-import type { EncryptionStatus } from '../../src/model/encryption.js';
-import { skipWithoutBpf } from '../support/bpf.js';
-import { PacketSocket } from '../support/driver-lab.js';
-import { iperf } from '../support/iperf.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { TestLab } from './support/lab.js';
-import type { Netns } from './support/netns.js';
-import { must } from './support/process.js';
+import type { EncryptionStatus } from '../../src/model/encryption.ts';
+import { skipWithoutBpf } from '../support/bpf.ts';
+import { PacketSocket } from '../support/driver-lab.ts';
+import { iperf } from '../support/iperf.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { TestLab } from './support/lab.ts';
+import type { Netns } from './support/netns.ts';
+import { must } from './support/process.ts';
 
 const THREADS = [4, 3, 1];
 const WAIT_MS = 20_000;

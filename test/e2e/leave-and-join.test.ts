@@ -1,9 +1,9 @@
-// @covers src/tools/faults/node src/agent/swarm/advertise-conflict.ts src/agent/swarm/swarm-node.ts
+// @covers src/faults/node src/agent/swarm/advertise-conflict.ts src/agent/swarm/swarm-node.ts
 import { join } from 'node:path';
 import t from 'tap';
-import { Lab } from '../../src/tools/lab/lab.js';
-import { scratch, shoal } from '../cli/shoal.js';
-import { skipUnless } from '../support/prerequisites.js';
+import { Lab } from '../../src/lab/lab.ts';
+import { scratch, shoal } from '../cli/shoal.ts';
+import { skipUnless } from '../support/prerequisites.ts';
 
 t.test('a node leaves and joins again', { skip: skipUnless('lab') }, async (t) => {
   const lab = new Lab({ dir: join(scratch(t), 'lab') });

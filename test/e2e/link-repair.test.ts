@@ -2,11 +2,11 @@
 import { readFileSync } from 'node:fs';
 import { isDeepStrictEqual } from 'node:util';
 import t, { type Test } from 'tap';
-import { skipWithoutBpf } from '../support/bpf.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { hostOf, shared, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, must, run, start } from './support/process.js';
+import { skipWithoutBpf } from '../support/bpf.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { hostOf, shared, TestLab } from './support/lab.ts';
+import { EVENT_TIMEOUT_MS, must, run, start } from './support/process.ts';
 
 const skip = skipUnless('lab', 'tc', 'nft', 'g++') || skipWithoutBpf();
 

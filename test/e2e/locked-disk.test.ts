@@ -3,13 +3,13 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';
 import t from 'tap';
-import { parseSnapshotFile, savedTasks } from '../../src/control/index.js';
-import { clusterOf, inspectSnapshot, secretsOf } from '../../src/control/store/index.js';
-import { filesBelow } from '../control/manager/managers.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS } from './support/process.js';
+import { parseSnapshotFile, savedTasks } from '../../src/control/index.ts';
+import { clusterOf, inspectSnapshot, secretsOf } from '../../src/control/store/index.ts';
+import { filesBelow } from '../control/manager/managers.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch, TestLab } from './support/lab.ts';
+import { EVENT_TIMEOUT_MS } from './support/process.ts';
 
 const skip = skipUnless('lab');
 /** A task's runtime stores its environment, as a container engine does. */

@@ -2,12 +2,12 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { builtProgram } from '../../src/base/io/package-root.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { TestLab } from './support/lab.js';
-import { startLosslessLoad } from './support/lossless-load.js';
-import { must, run } from './support/process.js';
+import { builtProgram } from '../../src/base/io/package-root.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { TestLab } from './support/lab.ts';
+import { startLosslessLoad } from './support/lossless-load.ts';
+import { must, run } from './support/process.ts';
 
 /** For longer runs with faults: `npm run chaos -- ingress`. */
 

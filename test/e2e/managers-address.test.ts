@@ -1,6 +1,6 @@
 // @covers src/control/manager src/control/transport src/agent/swarm
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
+import { skipUnless } from '../support/prerequisites.ts';
 import {
   ALL_REACHABLE,
   changeAddress,
@@ -8,7 +8,7 @@ import {
   managersUp,
   untilAddresses,
   untilManagers,
-} from './support/managers.js';
+} from './support/managers.ts';
 
 const skip = skipUnless('lab', 'docker');
 

@@ -1,11 +1,11 @@
 // @covers src/control/dispatch src/agent/tasks src/gossip
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { ALL_REACHABLE, MANAGERS, managersUp, untilManagers } from './support/managers.js';
-import { lostOf, sentOf } from './support/netns.js';
-import { EVENT_TIMEOUT_MS } from './support/process.js';
-import { checkedService, ServiceProbe, untilReached } from './support/service-probe.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { ALL_REACHABLE, MANAGERS, managersUp, untilManagers } from './support/managers.ts';
+import { lostOf, sentOf } from './support/netns.ts';
+import { EVENT_TIMEOUT_MS } from './support/process.ts';
+import { checkedService, ServiceProbe, untilReached } from './support/service-probe.ts';
 
 const skip = skipUnless('lab', 'ping', 'docker', 'dig', 'curl');
 const WORKERS = ['node4', 'node5', 'node6'] as const;

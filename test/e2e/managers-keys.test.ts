@@ -2,17 +2,17 @@
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { shared, type TestLab } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { shared, type TestLab } from './support/lab.ts';
 import {
   ALL_REACHABLE,
   MANAGERS,
   managersUp,
   untilDocker,
   untilManagers,
-} from './support/managers.js';
-import { EVENT_TIMEOUT_MS } from './support/process.js';
+} from './support/managers.ts';
+import { EVENT_TIMEOUT_MS } from './support/process.ts';
 
 const skip = skipUnless('lab', 'docker');
 /** The first test leaves three unlocked managers for the second. */

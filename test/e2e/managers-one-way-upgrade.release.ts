@@ -1,11 +1,11 @@
 // @covers src/control/leadership
 import { join } from 'node:path';
 import t from 'tap';
-import { buildReleased, hasReleasedSource } from '../chaos/released.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { closePort, untilReplaced } from './support/control-port.js';
-import { TestLab } from './support/lab.js';
-import { ALL_REACHABLE, leaderOf, MANAGERS, untilManagers } from './support/managers.js';
+import { buildReleased, hasReleasedSource } from '../chaos/released.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { closePort, untilReplaced } from './support/control-port.ts';
+import { TestLab } from './support/lab.ts';
+import { ALL_REACHABLE, leaderOf, MANAGERS, untilManagers } from './support/managers.ts';
 
 const skip = skipUnless('lab', 'c++') || (!hasReleasedSource('0.8') && 'needs the git history');
 

@@ -1,10 +1,10 @@
 // @covers src/control/leadership src/control/manager src/agent/swarm/manager-role.ts
 import t from 'tap';
-import type { Overview } from '../../src/tools/health/problems/index.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { closePort, untilReplaced } from './support/control-port.js';
-import { TestLab } from './support/lab.js';
+import type { Overview } from '../../src/health/problems/index.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { closePort, untilReplaced } from './support/control-port.ts';
+import { TestLab } from './support/lab.ts';
 import {
   ALL_REACHABLE,
   leaderOf,
@@ -12,8 +12,8 @@ import {
   MANAGERS,
   managersUp,
   untilManagers,
-} from './support/managers.js';
-import { EVENT_TIMEOUT_MS } from './support/process.js';
+} from './support/managers.ts';
+import { EVENT_TIMEOUT_MS } from './support/process.ts';
 
 const skip = skipUnless('lab');
 

@@ -1,18 +1,18 @@
 // @covers src/control
 import t from 'tap';
-import { recordFigure } from '../support/figures.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import type { TestLab } from './support/lab.js';
+import { recordFigure } from '../support/figures.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import type { TestLab } from './support/lab.ts';
 import {
   ALL_REACHABLE,
   listNodes,
   MANAGERS,
   managersUp,
   untilManagers,
-} from './support/managers.js';
-import { EVENT_TIMEOUT_MS, run } from './support/process.js';
-import { cli, cliMust, SWARM_CLI } from './support/swarm-cli.js';
+} from './support/managers.ts';
+import { EVENT_TIMEOUT_MS, run } from './support/process.ts';
+import { cli, cliMust, SWARM_CLI } from './support/swarm-cli.ts';
 
 const skip = skipUnless('lab', 'curl');
 const NO_LEADER = {

@@ -2,11 +2,11 @@
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch, TestLab } from './support/lab.js';
-import { listNodes, managersUp, untilDocker, untilLeads } from './support/managers.js';
-import { EVENT_TIMEOUT_MS } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch, TestLab } from './support/lab.ts';
+import { listNodes, managersUp, untilDocker, untilLeads } from './support/managers.ts';
+import { EVENT_TIMEOUT_MS } from './support/process.ts';
 
 const skip = skipUnless('lab', 'docker');
 

@@ -1,11 +1,11 @@
 // @covers src/control/manager src/agent/swarm
 import { join } from 'node:path';
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch, TestLab } from './support/lab.js';
-import { untilDocker, untilManagers } from './support/managers.js';
-import { EVENT_TIMEOUT_MS } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch, TestLab } from './support/lab.ts';
+import { untilDocker, untilManagers } from './support/managers.ts';
+import { EVENT_TIMEOUT_MS } from './support/process.ts';
 
 const skip = skipUnless('lab', 'docker');
 

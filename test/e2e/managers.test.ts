@@ -1,8 +1,8 @@
 // @covers src/control/manager src/control/raft src/control/forward src/agent/swarm
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { TestLab } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { TestLab } from './support/lab.ts';
 import {
   ALL_REACHABLE,
   leaderOf,
@@ -11,8 +11,8 @@ import {
   untilDocker,
   untilLeads,
   untilManagers,
-} from './support/managers.js';
-import { EVENT_TIMEOUT_MS } from './support/process.js';
+} from './support/managers.ts';
+import { EVENT_TIMEOUT_MS } from './support/process.ts';
 
 const skip = skipUnless('lab', 'docker', 'curl');
 

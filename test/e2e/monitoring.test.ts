@@ -1,13 +1,13 @@
-// @covers src/tools/metrics src/tools/node.ts packaging/monitoring
+// @covers src/health/metrics src/node-tools.ts packaging/monitoring
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { parse } from 'yaml';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, run } from './support/process.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch, TestLab } from './support/lab.ts';
+import { EVENT_TIMEOUT_MS, run } from './support/process.ts';
 
 const skip = skipUnless('lab', 'promtool', 'docker', 'python3');
 const ALERTS = join(packageRoot(), 'packaging/monitoring/alerts.yml');

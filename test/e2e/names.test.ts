@@ -1,9 +1,9 @@
 // @covers src/dataplane/names src/agent/network
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { TestLab } from './support/lab.js';
-import type { Netns } from './support/netns.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { TestLab } from './support/lab.ts';
+import type { Netns } from './support/netns.ts';
 
 const skip = skipUnless('lab', 'docker', 'dig', 'curl');
 /** Replicas: their addresses do not fit into a datagram of 512 bytes. */

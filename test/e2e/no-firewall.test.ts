@@ -1,14 +1,14 @@
 // @covers src/dataplane/host src/agent/swarm/firewall-gap.ts src/agent/network src/data-process/node-network.ts
 // @covers src/agent/tasks/egress-tasks.ts src/agent/tasks/egress-runtime.ts
-// @covers src/tools/health/diagnose/node/egress.ts src/dataplane/services/kernel/io/firewall.ts
+// @covers src/health/diagnose/node/egress.ts src/dataplane/services/kernel/io/firewall.ts
 import { readFileSync } from 'node:fs';
 import t, { type Test } from 'tap';
-import { findProxies, isRunning } from '../../src/data-process/processes.js';
-import type { Overview } from '../../src/tools/health/problems/index.js';
-import { hideFirewallTools, IPTABLES } from '../support/hidden-firewall.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { shoalArgv, TestLab } from './support/lab.js';
+import { findProxies, isRunning } from '../../src/data-process/processes.ts';
+import type { Overview } from '../../src/health/problems/index.ts';
+import { hideFirewallTools, IPTABLES } from '../support/hidden-firewall.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { shoalArgv, TestLab } from './support/lab.ts';
 
 const skip = skipUnless('lab', 'nft', 'iptables', 'curl');
 const TEXT =

@@ -5,11 +5,11 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import t from 'tap';
-import { buildReleased, hasReleasedSource } from '../chaos/released.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { must, run } from './support/process.js';
-import { Topology } from './support/topology.js';
+import { buildReleased, hasReleasedSource } from '../chaos/released.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { must, run } from './support/process.ts';
+import { Topology } from './support/topology.ts';
 
 const skip =
   skipUnless('lab', 'docker', 'curl', 'nft') ||

@@ -1,19 +1,19 @@
-// @covers src/tools/setup scripts/package scripts/package.mjs packaging install.sh
+// @covers src/setup scripts/package scripts/package.mjs packaging install.sh
 import { appendFileSync, readdirSync, statSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { BUILD_INFO } from '../../src/base/io/build-info.js';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { unitText } from '../../src/cli/install.js';
-import { serveFolder } from '../support/file-server.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { createProject, TYPE_CHECK } from '../tools/lab/api/project.js';
-import { scratch } from './support/lab.js';
-import { Machine } from './support/machine.js';
-import { createHome } from './support/newcomer.js';
-import { must, run } from './support/process.js';
+import { BUILD_INFO } from '../../src/base/io/build-info.ts';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { unitText } from '../../src/cli/install.ts';
+import { createProject, TYPE_CHECK } from '../lab/api/project.ts';
+import { serveFolder } from '../support/file-server.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch } from './support/lab.ts';
+import { Machine } from './support/machine.ts';
+import { createHome } from './support/newcomer.ts';
+import { must, run } from './support/process.ts';
 
 const skip = skipUnless('lab', 'dpkg', 'deb-systemd-helper', 'g++', 'curl', 'nft', 'setpriv');
 const out = scratch(t);

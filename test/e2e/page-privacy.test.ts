@@ -1,17 +1,17 @@
-// @covers src/tools/page
+// @covers src/health/page
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import t, { type Test } from 'tap';
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import type { ServiceJson, TaskJson } from '../../src/cli/client/docker-json.js';
-import { VIEW_PATH, VIEWS } from '../../src/tools/page/index.js';
-import { TestEngine } from '../support/engine.js';
-import { TEST_IMAGE } from '../support/image.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { TestLab } from './support/lab.js';
-import { must } from './support/process.js';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import type { ServiceJson, TaskJson } from '../../src/cli/client/docker-json.ts';
+import { VIEW_PATH, VIEWS } from '../../src/health/page/index.ts';
+import { TestEngine } from '../support/engine.ts';
+import { TEST_IMAGE } from '../support/image.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { TestLab } from './support/lab.ts';
+import { must } from './support/process.ts';
 
 /** Services with a marker in all that is private fail in many ways; no client without a login finds the marker. */
 

@@ -1,15 +1,15 @@
-// @covers src/tools/page
+// @covers src/health/page
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { pageHtml, VIEW_PATH, VIEWS } from '../../src/tools/page/index.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { FLOW_GRAPHS } from '../tools/page/flow-graphs.js';
-import { openBrowser, serveUi } from './support/browser.js';
-import { FIND_GRAPH_FAULTS } from './support/graph-faults.js';
-import { scratch, TestLab } from './support/lab.js';
-import { must, start } from './support/process.js';
+import { pageHtml, VIEW_PATH, VIEWS } from '../../src/health/page/index.ts';
+import { FLOW_GRAPHS } from '../health/page/flow-graphs.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { openBrowser, serveUi } from './support/browser.ts';
+import { FIND_GRAPH_FAULTS } from './support/graph-faults.ts';
+import { scratch, TestLab } from './support/lab.ts';
+import { must, start } from './support/process.ts';
 
 const skip = skipUnless('lab', 'chromium', 'curl', 'busybox');
 const HOME = 'http://127.0.0.1:9477/';

@@ -1,12 +1,12 @@
 // @covers src/gossip src/agent/swarm scripts/noise-without-wasm.mjs
 import t, { type Test } from 'tap';
-import { recordFigure } from '../support/figures.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { type Endpoint, shared, shoalArgv, type TestLab } from './support/lab.js';
-import { allReach, meshUp, NODES, type NodeName } from './support/mesh.js';
-import { Netns } from './support/netns.js';
-import { run } from './support/process.js';
+import { recordFigure } from '../support/figures.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { type Endpoint, shared, shoalArgv, type TestLab } from './support/lab.ts';
+import { allReach, meshUp, NODES, type NodeName } from './support/mesh.ts';
+import { Netns } from './support/netns.ts';
+import { run } from './support/process.ts';
 
 // The 3 s limit on recovery is checked on virtual time, in scenarios/gossip/partition-heal.txt and
 // sim/records-convergence.test.ts, and in real time by `npm run bench -- targets`.

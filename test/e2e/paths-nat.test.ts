@@ -1,15 +1,15 @@
 // @covers src/dataplane/paths src/gossip
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { driver } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { driver } from './support/lab.ts';
 import {
   addEchoEndpoint,
   echo,
   startEchoSwarm,
   untilPath,
   untilServedBy,
-} from './support/paths.js';
-import { Topology } from './support/topology.js';
+} from './support/paths.ts';
+import { Topology } from './support/topology.ts';
 
 t.test(
   'workers with one address behind three NATs, each with another driver',

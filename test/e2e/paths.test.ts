@@ -1,9 +1,9 @@
 // @covers src/dataplane/paths
 import { readFileSync } from 'node:fs';
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { driver, hostOf } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { driver, hostOf } from './support/lab.ts';
 import {
   addEchoEndpoint,
   echo,
@@ -11,10 +11,10 @@ import {
   startEchoSwarm,
   untilPath,
   untilServedBy,
-} from './support/paths.js';
-import { must } from './support/process.js';
-import { EchoStream } from './support/tcp.js';
-import { Topology } from './support/topology.js';
+} from './support/paths.ts';
+import { must } from './support/process.ts';
+import { EchoStream } from './support/tcp.ts';
+import { Topology } from './support/topology.ts';
 
 t.jobs = 2;
 

@@ -1,10 +1,10 @@
 // @covers src/cli bin
 import type { Command } from 'commander';
 import t from 'tap';
-import { makeProgram } from '../../src/commands.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { TestLab } from './support/lab.js';
-import { checkSlowReader, listHelpCases } from './support/pipes.js';
+import { makeProgram } from '../../src/commands.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { TestLab } from './support/lab.ts';
+import { checkSlowReader, listHelpCases } from './support/pipes.ts';
 
 const skip = skipUnless('lab', 'bash');
 

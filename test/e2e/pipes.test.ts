@@ -3,12 +3,12 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Writable } from 'node:stream';
 import t from 'tap';
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch, shared, TestLab } from './support/lab.js';
-import { checkSlowReader, listHelpCases, shellOf, throughFullPipe } from './support/pipes.js';
-import { run } from './support/process.js';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch, shared, TestLab } from './support/lab.ts';
+import { checkSlowReader, listHelpCases, shellOf, throughFullPipe } from './support/pipes.ts';
+import { run } from './support/process.ts';
 
 /** Commands whose output goes to a pipe: one that is full, one whose reader exits, and a full disk. */
 

@@ -2,11 +2,11 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { shared, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, start } from './support/process.js';
-import { checkRuleChanges } from './support/rule-changes.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { shared, TestLab } from './support/lab.ts';
+import { EVENT_TIMEOUT_MS, start } from './support/process.ts';
+import { checkRuleChanges } from './support/rule-changes.ts';
 
 const CONVERGED_MS_MAX = 90_000;
 

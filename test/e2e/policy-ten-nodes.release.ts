@@ -1,9 +1,9 @@
 // @covers src/features/policy
 import t from 'tap';
-import { recordFigure } from '../support/figures.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { TestLab } from './support/lab.js';
-import { checkRuleChanges } from './support/rule-changes.js';
+import { recordFigure } from '../support/figures.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { TestLab } from './support/lab.ts';
+import { checkRuleChanges } from './support/rule-changes.ts';
 
 const skip = skipUnless('lab', 'ping', 'docker');
 

@@ -2,10 +2,10 @@
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { type Endpoint, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, start } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { type Endpoint, TestLab } from './support/lab.ts';
+import { EVENT_TIMEOUT_MS, start } from './support/process.ts';
 
 const skip = skipUnless('lab', 'docker', 'python3', 'nmap', 'nft');
 const UPDATE_MS_MAX = 90_000;

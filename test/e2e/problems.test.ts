@@ -1,20 +1,20 @@
-// @covers src/tools/health/problems src/tools/health/status src/features/problems.ts
+// @covers src/health/problems src/health/status src/features/problems.ts
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { ALERTED_NOTES } from '../../src/features/alerts/core/observation.js';
-import type { DoctorReport } from '../../src/tools/health/diagnose/cli/doctor.js';
-import type { Overview, Problem, ProblemList } from '../../src/tools/health/problems/index.js';
-import { makeTempDir } from '../support/cleanup/index.js';
-import { exactly } from '../support/exactly.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { findCommands, findPlace, READS } from '../support/remedies.js';
-import { until } from '../support/until.js';
-import { driver, labFolder, scratch, shoalArgv, TestLab } from './support/lab.js';
-import { Bed, CASES, type Case, SERVER } from './support/problem-cases.js';
-import { EVENT_TIMEOUT_MS, must, run } from './support/process.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { ALERTED_NOTES } from '../../src/features/alerts/core/observation.ts';
+import type { DoctorReport } from '../../src/health/diagnose/cli/doctor.ts';
+import type { Overview, Problem, ProblemList } from '../../src/health/problems/index.ts';
+import { makeTempDir } from '../support/cleanup/index.ts';
+import { exactly } from '../support/exactly.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { findCommands, findPlace, READS } from '../support/remedies.ts';
+import { until } from '../support/until.ts';
+import { driver, labFolder, scratch, shoalArgv, TestLab } from './support/lab.ts';
+import { Bed, CASES, type Case, SERVER } from './support/problem-cases.ts';
+import { EVENT_TIMEOUT_MS, must, run } from './support/process.ts';
 
 const skip = skipUnless('lab', 'promtool', 'python3', 'nft', 'script', 'setpriv');
 const words = process.env['SHOAL_TEST_PROBLEMS']?.split(' ');

@@ -2,12 +2,12 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { iperf, recordIperf } from '../support/iperf.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { checkTcp, checkUdp } from '../support/transfer.js';
-import { until } from '../support/until.js';
-import { scratch, shoalArgv, TestLab } from './support/lab.js';
-import { type Finished, must, type Running, start, type Teardown } from './support/process.js';
+import { iperf, recordIperf } from '../support/iperf.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { checkTcp, checkUdp } from '../support/transfer.ts';
+import { until } from '../support/until.ts';
+import { scratch, shoalArgv, TestLab } from './support/lab.ts';
+import { type Finished, must, type Running, start, type Teardown } from './support/process.ts';
 
 const skip = skipUnless(
   'lab',

@@ -1,15 +1,15 @@
-// @covers src/tools/lab src/tools/bench src/tools/faults examples
+// @covers src/lab src/bench src/faults examples
 /**
  * Runs the README's root commands in order, and compares their output with the page. The commands for real hosts
  * are covered by first-stack.release.ts and tutorial.test.ts.
  */
 
 import t from 'tap';
-import { selectApps } from '../apps/catalog.js';
-import { importStandIn, listImages, listNeeds } from '../apps/images.js';
-import { TestEngine } from '../support/engine.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { openShell, readSteps } from './support/readme.js';
+import { selectApps } from '../apps/catalog.ts';
+import { importStandIn, listImages, listNeeds } from '../apps/images.ts';
+import { TestEngine } from '../support/engine.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { openShell, readSteps } from './support/readme.ts';
 
 t.test(
   'the lab, the fleet and the overlay',

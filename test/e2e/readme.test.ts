@@ -1,4 +1,4 @@
-// @covers src/agent src/base src/cli src/tools/lab src/tools/health/status src/main.ts src/commands.ts
+// @covers src/agent src/base src/cli src/lab src/health/status src/main.ts src/commands.ts
 // @covers src/run-lab.ts src/run-part.ts src/features/files.ts
 // @covers src/run-agent.ts src/run-cli.ts src/features/node.ts src/dataplane/host bin scripts/run.mjs
 import {
@@ -11,14 +11,14 @@ import {
 } from 'node:fs';
 import { dirname, join } from 'node:path';
 import t, { type Test } from 'tap';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import type { TaskJson } from '../../src/cli/client/docker-json.js';
-import { counted, type Overview } from '../../src/tools/health/problems/index.js';
-import { hideFirewallTools } from '../support/hidden-firewall.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { labFolder, scratch, TestLab } from './support/lab.js';
-import { must, run } from './support/process.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import type { TaskJson } from '../../src/cli/client/docker-json.ts';
+import { counted, type Overview } from '../../src/health/problems/index.ts';
+import { hideFirewallTools } from '../support/hidden-firewall.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { labFolder, scratch, TestLab } from './support/lab.ts';
+import { must, run } from './support/process.ts';
 
 /** The first commands of the README, and what a host task of that lab can see. */
 

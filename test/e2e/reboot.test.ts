@@ -1,18 +1,18 @@
 // @covers src/agent/host src/agent/swarm
 import { join } from 'node:path';
 import t from 'tap';
-import { STATE_FILE, StateFile } from '../../src/agent/host/state-file.js';
-import { endTasks } from '../../src/tools/lab/agent.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
+import { STATE_FILE, StateFile } from '../../src/agent/host/state-file.ts';
+import { endTasks } from '../../src/lab/agent.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
 import {
   ALL_REACHABLE,
   MANAGERS,
   managersUp,
   untilAddresses,
   untilManagers,
-} from './support/managers.js';
-import { must, run } from './support/process.js';
+} from './support/managers.ts';
+import { must, run } from './support/process.ts';
 
 const SERVER = "require('http').createServer((_, response) => response.end('up')).listen(80)";
 

@@ -1,21 +1,21 @@
-// @covers src/features/backup src/tools/setup
+// @covers src/features/backup src/setup
 /** Destroys all hosts of the tutorial's site, and brings it back from an SFTP repository with one command. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { quoteWords } from '../../src/base/shell-words.js';
-import { startRepository } from '../features/backup/support/servers.js';
-import { importCaddyImage } from '../support/caddy.js';
-import { importImage, TEST_IMAGE } from '../support/image.js';
-import { Pebble } from '../support/pebble.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch } from './support/lab.js';
-import type { Netns } from './support/netns.js';
-import { cannotRunNewcomer, raiseBuilder } from './support/newcomer.js';
-import { start } from './support/process.js';
-import { LAPTOP_ADDRESS, SshHosts } from './support/ssh-hosts.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { quoteWords } from '../../src/base/shell-words.ts';
+import { startRepository } from '../features/backup/support/servers.ts';
+import { importCaddyImage } from '../support/caddy.ts';
+import { importImage, TEST_IMAGE } from '../support/image.ts';
+import { Pebble } from '../support/pebble.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch } from './support/lab.ts';
+import type { Netns } from './support/netns.ts';
+import { cannotRunNewcomer, raiseBuilder } from './support/newcomer.ts';
+import { start } from './support/process.ts';
+import { LAPTOP_ADDRESS, SshHosts } from './support/ssh-hosts.ts';
 
 const NAME = 'shop.example.org';
 const FILES = /Save this as `(.+)`:\n\n```\w+\n([^`]+)```/g;

@@ -2,13 +2,13 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { type HistoryItem, RECORD_MESSAGE } from '../../src/model/history.js';
-import { VIEW_PATH } from '../../src/tools/page/index.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { succeeded } from './support/assertions.js';
-import { scratch, TestLab } from './support/lab.js';
-import { run } from './support/process.js';
+import { VIEW_PATH } from '../../src/health/page/index.ts';
+import { type HistoryItem, RECORD_MESSAGE } from '../../src/model/history.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { succeeded } from './support/assertions.ts';
+import { scratch, TestLab } from './support/lab.ts';
+import { run } from './support/process.ts';
 
 const WAIT_MS = 90_000;
 const NAME = 'ci-of-shop';

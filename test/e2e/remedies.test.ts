@@ -1,15 +1,15 @@
-// @covers src/tools/health/problems src/model/problem-texts.ts
+// @covers src/health/problems src/model/problem-texts.ts
 /** Follows remedies as an operator would, and checks that each problem ends before anything else is undone. */
 import t, { type Test } from 'tap';
-import type { DoctorReport } from '../../src/tools/health/diagnose/cli/doctor.js';
-import type { Overview, Problem, ProblemList } from '../../src/tools/health/problems/index.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { findLines, findPlace } from '../support/remedies.js';
-import { until } from '../support/until.js';
-import { driver, labFolder, TestLab } from './support/lab.js';
-import { Bed } from './support/problem-cases.js';
-import { EVENT_TIMEOUT_MS } from './support/process.js';
-import { type Paste, REMEDY_CASES, type RemedyCase } from './support/remedy-cases.js';
+import type { DoctorReport } from '../../src/health/diagnose/cli/doctor.ts';
+import type { Overview, Problem, ProblemList } from '../../src/health/problems/index.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { findLines, findPlace } from '../support/remedies.ts';
+import { until } from '../support/until.ts';
+import { driver, labFolder, TestLab } from './support/lab.ts';
+import { Bed } from './support/problem-cases.ts';
+import { EVENT_TIMEOUT_MS } from './support/process.ts';
+import { type Paste, REMEDY_CASES, type RemedyCase } from './support/remedy-cases.ts';
 
 const skip = skipUnless('lab', 'python3', 'nft', 'restic', 'caddy', 'faketime', 'acme');
 const words = process.env['SHOAL_TEST_PROBLEMS']?.split(' ');

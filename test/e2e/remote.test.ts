@@ -2,13 +2,13 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { quoteWords } from '../../src/base/shell-words.js';
-import { cannotRunSshd, setUpSshd } from '../cli/sshd.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { shoalArgv, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, must, run, start } from './support/process.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { quoteWords } from '../../src/base/shell-words.ts';
+import { cannotRunSshd, setUpSshd } from '../cli/sshd.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { shoalArgv, TestLab } from './support/lab.ts';
+import { EVENT_TIMEOUT_MS, must, run, start } from './support/process.ts';
 
 const skip = skipUnless('lab', 'docker', 'curl', 'script') || cannotRunSshd;
 

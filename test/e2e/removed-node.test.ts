@@ -1,10 +1,10 @@
 // @covers src/agent/swarm src/control/identity
 import { readFileSync } from 'node:fs';
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { TestLab } from './support/lab.ts';
+import { EVENT_TIMEOUT_MS } from './support/process.ts';
 
 const skip = skipUnless('lab', 'docker');
 

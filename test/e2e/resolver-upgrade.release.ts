@@ -4,13 +4,13 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import dnsPacket from 'dns-packet';
 import t from 'tap';
-import { REDIRECTED_PORT } from '../../src/data-process/resolver-sockets.js';
-import { listListeners, openUdpInNetns } from '../../src/dataplane/io/index.js';
-import { buildReleased, hasReleasedSource } from '../chaos/released.js';
-import { skipWithoutBpf } from '../support/bpf.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { TestLab } from './support/lab.js';
+import { REDIRECTED_PORT } from '../../src/data-process/resolver-sockets.ts';
+import { listListeners, openUdpInNetns } from '../../src/dataplane/io/index.ts';
+import { buildReleased, hasReleasedSource } from '../chaos/released.ts';
+import { skipWithoutBpf } from '../support/bpf.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { TestLab } from './support/lab.ts';
 
 const skip =
   skipUnless('lab', 'c++') ||

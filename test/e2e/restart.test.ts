@@ -1,13 +1,13 @@
 // @covers src/agent/swarm src/agent/network src/data-process src/gossip
 import { existsSync } from 'node:fs';
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { type Status, shared } from './support/lab.js';
-import { meshUp } from './support/mesh.js';
-import { lostOf, type Netns, sentOf } from './support/netns.js';
-import { must } from './support/process.js';
-import { EchoStream } from './support/tcp.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { type Status, shared } from './support/lab.ts';
+import { meshUp } from './support/mesh.ts';
+import { lostOf, type Netns, sentOf } from './support/netns.ts';
+import { must } from './support/process.ts';
+import { EchoStream } from './support/tcp.ts';
 
 const skip = skipUnless('lab', 'ping', 'dig', 'docker');
 

@@ -1,12 +1,12 @@
 // @covers src/dataplane/paths src/gossip/io src/features/floating/io
 import t from 'tap';
-import type { ReportedAddress } from '../../src/tools/health/problems/wire/node-report.js';
-import { endTasks } from '../../src/tools/lab/agent.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { untilHolder } from './support/floating.js';
-import { shoalArgv, TestLab } from './support/lab.js';
-import { must } from './support/process.js';
+import type { ReportedAddress } from '../../src/health/problems/wire/node-report.ts';
+import { endTasks } from '../../src/lab/agent.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { untilHolder } from './support/floating.ts';
+import { shoalArgv, TestLab } from './support/lab.ts';
+import { must } from './support/process.ts';
 
 const skip = skipUnless('lab', 'docker', 'curl', 'nft', 'faketime');
 const [MANAGER, SERVER, TILL, STOLEN] = ['node1', 'node2', 'node3', 'node4'];

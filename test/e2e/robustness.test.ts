@@ -1,14 +1,14 @@
 // @covers src/dataplane/native src/dataplane/overlay src/dataplane/wire src/gossip/wire src/control/transport
 import t from 'tap';
-import { builtProgram } from '../../src/base/io/package-root.js';
-import { isBenchmark, recordFigure } from '../support/figures.js';
-import { iperf } from '../support/iperf.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { transferTcp } from '../support/transfer.js';
-import { until } from '../support/until.js';
-import { shared, type TestLab } from './support/lab.js';
-import { meshUp, NODES, type NodeName } from './support/mesh.js';
-import { EVENT_TIMEOUT_MS, must } from './support/process.js';
+import { builtProgram } from '../../src/base/io/package-root.ts';
+import { isBenchmark, recordFigure } from '../support/figures.ts';
+import { iperf } from '../support/iperf.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { transferTcp } from '../support/transfer.ts';
+import { until } from '../support/until.ts';
+import { shared, type TestLab } from './support/lab.ts';
+import { meshUp, NODES, type NodeName } from './support/mesh.ts';
+import { EVENT_TIMEOUT_MS, must } from './support/process.ts';
 
 const skip = skipUnless('lab', 'ping', 'iperf3', 'dig');
 const VNI = 4097;

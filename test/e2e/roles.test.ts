@@ -2,16 +2,16 @@
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { quoteWords } from '../../src/base/shell-words.js';
-import { cannotRunSshd, setUpSshd } from '../cli/sshd.js';
-import { CADDY_IMAGE, importCaddyImage } from '../support/caddy.js';
-import { dockerAt, TestEngine } from '../support/engine.js';
-import { importTestImage, TEST_IMAGE } from '../support/image.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { shoalArgv, TestLab } from './support/lab.js';
-import { run } from './support/process.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { quoteWords } from '../../src/base/shell-words.ts';
+import { cannotRunSshd, setUpSshd } from '../cli/sshd.ts';
+import { CADDY_IMAGE, importCaddyImage } from '../support/caddy.ts';
+import { dockerAt, TestEngine } from '../support/engine.ts';
+import { importTestImage, TEST_IMAGE } from '../support/image.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { shoalArgv, TestLab } from './support/lab.ts';
+import { run } from './support/process.ts';
 
 const skip = skipUnless('engine', 'caddy', 'curl') || cannotRunSshd;
 

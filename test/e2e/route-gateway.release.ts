@@ -3,12 +3,12 @@
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import t from 'tap';
-import { openUdpInNetns } from '../../src/dataplane/io/index.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { driver } from './support/lab.js';
-import { must } from './support/process.js';
-import { ask, LANS, startRouteLab, untilReply, WAIT_MS } from './support/route-lab.js';
+import { openUdpInNetns } from '../../src/dataplane/io/index.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { driver } from './support/lab.ts';
+import { must } from './support/process.ts';
+import { ask, LANS, startRouteLab, untilReply, WAIT_MS } from './support/route-lab.ts';
 
 const skip = skipUnless('lab', 'nft', 'iptables');
 const DEVICE = '192.168.1.50';

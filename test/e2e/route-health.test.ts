@@ -4,14 +4,14 @@ import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import t from 'tap';
-import { tcpSocketIn, udpSocketIn } from '../../src/data-process/ingress-driver.js';
-import { openTcpListenerInNetns, openUdpInNetns } from '../../src/dataplane/io/index.js';
-import { runIp } from '../../src/tools/lab/tools.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { describeAddress } from './support/floating.js';
-import { connectIn, GREETER, GREETER_PORTS } from './support/flow-clients.js';
-import { driver } from './support/lab.js';
+import { tcpSocketIn, udpSocketIn } from '../../src/data-process/ingress-driver.ts';
+import { openTcpListenerInNetns, openUdpInNetns } from '../../src/dataplane/io/index.ts';
+import { runIp } from '../../src/lab/tools.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { describeAddress } from './support/floating.ts';
+import { connectIn, GREETER, GREETER_PORTS } from './support/flow-clients.ts';
+import { driver } from './support/lab.ts';
 import {
   ask,
   DEVICE,
@@ -21,7 +21,7 @@ import {
   startRouteLab,
   untilReply,
   WAIT_MS,
-} from './support/route-lab.js';
+} from './support/route-lab.ts';
 
 const HELPERS = `table inet helpers {
   ct helper t { type "tftp" protocol udp; }

@@ -3,14 +3,14 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import type { FaultList } from '../../src/tools/faults/index.js';
-import type { Overview } from '../../src/tools/health/problems/index.js';
-import { runIp } from '../../src/tools/lab/tools.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { driver, scratch } from './support/lab.js';
-import { Netns } from './support/netns.js';
-import { ask, LANS, startRouteLab, untilReply, WAIT_MS } from './support/route-lab.js';
+import type { FaultList } from '../../src/faults/index.ts';
+import type { Overview } from '../../src/health/problems/index.ts';
+import { runIp } from '../../src/lab/tools.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { driver, scratch } from './support/lab.ts';
+import { Netns } from './support/netns.ts';
+import { ask, LANS, startRouteLab, untilReply, WAIT_MS } from './support/route-lab.ts';
 
 const skip = skipUnless('lab', 'nft');
 const DEVICE = '192.168.1.50';

@@ -2,11 +2,11 @@
 /** Routes whose gateways are behind NAT, and whose devices send nothing unless they are asked. */
 import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { driver } from './support/lab.js';
-import { ask, serve, untilReply, WAIT_MS } from './support/route-lab.js';
-import { Topology } from './support/topology.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { driver } from './support/lab.ts';
+import { ask, serve, untilReply, WAIT_MS } from './support/route-lab.ts';
+import { Topology } from './support/topology.ts';
 
 const options = { skip: skipUnless('lab', 'nft'), timeout: 600_000 };
 const DEVICE = '192.168.1.50';

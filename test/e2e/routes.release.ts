@@ -2,13 +2,13 @@
 import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
-import { findHolders, findProxies, isRunning } from '../../src/data-process/processes.js';
-import { runIp } from '../../src/tools/lab/tools.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { describeAddress, untilHolder } from './support/floating.js';
-import { connectIn, datagramsIn, GREETER, GREETER_PORTS } from './support/flow-clients.js';
-import { must } from './support/process.js';
+import { findHolders, findProxies, isRunning } from '../../src/data-process/processes.ts';
+import { runIp } from '../../src/lab/tools.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { describeAddress, untilHolder } from './support/floating.ts';
+import { connectIn, datagramsIn, GREETER, GREETER_PORTS } from './support/flow-clients.ts';
+import { must } from './support/process.ts';
 import {
   ask,
   DEVICE,
@@ -18,8 +18,8 @@ import {
   startRouteLab,
   untilReply,
   WAIT_MS,
-} from './support/route-lab.js';
-import { checkTruthTable } from './support/route-table.js';
+} from './support/route-lab.ts';
+import { checkTruthTable } from './support/route-table.ts';
 
 const options = { skip: skipUnless('lab', 'nft'), timeout: 600_000 };
 const device = lanAddress(4, DEVICE);

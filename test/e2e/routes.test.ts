@@ -1,8 +1,8 @@
 // @covers src/features/routes
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { startRouteLab } from './support/route-lab.js';
-import { checkTruthTable } from './support/route-table.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { startRouteLab } from './support/route-lab.ts';
+import { checkTruthTable } from './support/route-table.ts';
 
 const skip = skipUnless('lab', 'nft');
 

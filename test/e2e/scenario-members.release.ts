@@ -1,11 +1,11 @@
-// @covers src/tools/faults src/tools/lab
+// @covers src/faults src/lab
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { skipWithoutBpf } from '../support/bpf.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { startScenario } from './support/compose-scenario.js';
-import { scratch } from './support/lab.js';
+import { skipWithoutBpf } from '../support/bpf.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { startScenario } from './support/compose-scenario.ts';
+import { scratch } from './support/lab.ts';
 
 const skip = skipUnless('lab') || skipWithoutBpf();
 

@@ -2,12 +2,12 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { startTestLab } from './support/api-lab.js';
-import { scratch, shoalArgv } from './support/lab.js';
-import { run } from './support/process.js';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { startTestLab } from './support/api-lab.ts';
+import { scratch, shoalArgv } from './support/lab.ts';
+import { run } from './support/process.ts';
 
 const WAIT_MS = 60_000;
 

@@ -1,10 +1,10 @@
 // @covers src/features/https/manager/update-watch.ts src/features/https/node.ts src/features/https/node/proxy-requests.ts
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { shoalArgv, TestLab } from './support/lab.js';
-import { start } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { shoalArgv, TestLab } from './support/lab.ts';
+import { start } from './support/process.ts';
 
 const skip = skipUnless('lab', 'caddy', 'curl');
 const WAIT_MS = 120_000;

@@ -2,10 +2,10 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { driver, type Endpoint, scratch, shoalArgv, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, must } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { driver, type Endpoint, scratch, shoalArgv, TestLab } from './support/lab.ts';
+import { EVENT_TIMEOUT_MS, must } from './support/process.ts';
 
 const FLOATING = ['10.9.0.200', 'fd09::200'] as const;
 

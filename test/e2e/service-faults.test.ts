@@ -1,19 +1,19 @@
-// @covers src/tools/faults
+// @covers src/faults
 import { createSocket } from 'node:dgram';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { SwarmApi } from '../../src/cli/client/swarm-api.js';
-import { openUdpInNetns } from '../../src/dataplane/io/index.js';
-import { addFaults, removeFaults } from '../../src/tools/faults/cli.js';
-import { skipWithoutBpf } from '../support/bpf.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { hostOf, TestLab } from './support/lab.js';
-import { must } from './support/process.js';
-import { checkTaskFaults, type Task } from './support/task-faults.js';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import { SwarmApi } from '../../src/cli/client/swarm-api.ts';
+import { openUdpInNetns } from '../../src/dataplane/io/index.ts';
+import { addFaults, removeFaults } from '../../src/faults/cli.ts';
+import { skipWithoutBpf } from '../support/bpf.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { hostOf, TestLab } from './support/lab.ts';
+import { must } from './support/process.ts';
+import { checkTaskFaults, type Task } from './support/task-faults.ts';
 
 const WAIT_MS = 60_000;
 const ECHO_PORT = 7;

@@ -1,14 +1,14 @@
-// @covers src/tools/setup src/control/wire
+// @covers src/setup src/control/wire
 /** The hosts begin with the real release 0.5, or with the tarball that `SHOAL_TEST_OLD_PACKAGE` names. */
 import { join } from 'node:path';
 import t from 'tap';
-import { hasReleasedSource, packReleased } from '../chaos/released.js';
-import { writeOwnPackage } from '../support/portable-node.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch } from './support/lab.js';
-import { start } from './support/process.js';
-import { cannotRunSshHosts, SshHosts } from './support/ssh-hosts.js';
+import { hasReleasedSource, packReleased } from '../chaos/released.ts';
+import { writeOwnPackage } from '../support/portable-node.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch } from './support/lab.ts';
+import { start } from './support/process.ts';
+import { cannotRunSshHosts, SshHosts } from './support/ssh-hosts.ts';
 
 const skip =
   cannotRunSshHosts ||

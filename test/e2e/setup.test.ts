@@ -1,11 +1,11 @@
-// @covers src/tools/setup
+// @covers src/setup
 import t from 'tap';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { quoteWord } from '../../src/base/shell-words.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { EVENT_TIMEOUT_MS } from './support/process.js';
-import { cannotRunSshHosts, SshHosts } from './support/ssh-hosts.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { quoteWord } from '../../src/base/shell-words.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { EVENT_TIMEOUT_MS } from './support/process.ts';
+import { cannotRunSshHosts, SshHosts } from './support/ssh-hosts.ts';
 
 t.test('shoal node add', { skip: cannotRunSshHosts }, async (t) => {
   const site = await SshHosts.boot(t);

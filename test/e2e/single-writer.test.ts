@@ -2,11 +2,11 @@
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
-import { builtProgram } from '../../src/base/io/package-root.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { TestLab } from './support/lab.js';
-import { run } from './support/process.js';
+import { builtProgram } from '../../src/base/io/package-root.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { TestLab } from './support/lab.ts';
+import { run } from './support/process.ts';
 
 const skip = skipUnless('lab', 'docker', 'node', 'curl', 'caddy');
 const server = [process.execPath, join(builtProgram('test/chaos/programs'), 'http-server.js')];

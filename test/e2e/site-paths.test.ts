@@ -2,12 +2,12 @@
 /** Neighbours keep the overlay, gossip and records between them, whatever fails outside. sim/site-paths has the variants. */
 import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import type { PathStatus } from '../../src/model/path-status.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { DualUplinkSite, UPLINK_FLAGS } from './support/dual-uplink.js';
-import { must } from './support/process.js';
-import { Topology } from './support/topology.js';
+import type { PathStatus } from '../../src/model/path-status.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { DualUplinkSite, UPLINK_FLAGS } from './support/dual-uplink.ts';
+import { must } from './support/process.ts';
+import { Topology } from './support/topology.ts';
 
 const options = () => ({ skip: skipUnless('lab', 'nft', 'ping'), timeout: 900_000 });
 const WAIT_MS = 120_000;

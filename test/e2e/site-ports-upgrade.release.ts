@@ -1,13 +1,13 @@
 // @covers src/control/dispatch src/control/manager/manager-session.ts
 import { join } from 'node:path';
 import t from 'tap';
-import { buildReleased, hasReleasedSource } from '../chaos/released.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { askEcho, untilAnswer } from './support/floating.js';
-import { TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS } from './support/process.js';
-import { createAtSite, isListening, moveToSite } from './support/site-ports.js';
+import { buildReleased, hasReleasedSource } from '../chaos/released.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { askEcho, untilAnswer } from './support/floating.ts';
+import { TestLab } from './support/lab.ts';
+import { EVENT_TIMEOUT_MS } from './support/process.ts';
+import { createAtSite, isListening, moveToSite } from './support/site-ports.ts';
 
 const skip =
   skipUnless('lab', 'docker', 'bash', 'c++') ||

@@ -3,21 +3,21 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { readTextIfAny } from '../../src/base/io/read-or-empty.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { succeeded } from './support/assertions.js';
+import { readTextIfAny } from '../../src/base/io/read-or-empty.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { succeeded } from './support/assertions.ts';
 import {
   askEcho,
   findDataProcesses,
   findHolders,
   readOverview,
   untilAnswer,
-} from './support/floating.js';
-import { scratch, TestLab } from './support/lab.js';
-import { Netns } from './support/netns.js';
-import { EVENT_TIMEOUT_MS, must, type Teardown } from './support/process.js';
-import { createAtSite, isListening, moveToSite } from './support/site-ports.js';
+} from './support/floating.ts';
+import { scratch, TestLab } from './support/lab.ts';
+import { Netns } from './support/netns.ts';
+import { EVENT_TIMEOUT_MS, must, type Teardown } from './support/process.ts';
+import { createAtSite, isListening, moveToSite } from './support/site-ports.ts';
 
 const skip = skipUnless('lab', 'docker', 'nft', 'bash');
 const SITE_OF = { node2: 'berlin', node3: 'berlin', node4: 'paris' } as const;

@@ -2,12 +2,12 @@
 /** A site's service works among its nodes, although other sites learn nothing of it. */
 import { join } from 'node:path';
 import t from 'tap';
-import { builtProgram } from '../../src/base/io/package-root.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { succeeded } from './support/assertions.js';
-import { TestLab } from './support/lab.js';
-import { startLosslessLoad } from './support/lossless-load.js';
+import { builtProgram } from '../../src/base/io/package-root.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { succeeded } from './support/assertions.ts';
+import { TestLab } from './support/lab.ts';
+import { startLosslessLoad } from './support/lossless-load.ts';
 
 const WAIT_MS = 60_000;
 const SITES = { node2: 'berlin', node3: 'berlin', node4: 'paris' };

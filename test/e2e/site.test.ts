@@ -2,13 +2,13 @@
 import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import type { TaskJson } from '../../src/cli/client/docker-json.js';
-import { endTasks } from '../../src/tools/lab/agent.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch, shoalArgv } from './support/lab.js';
-import { run } from './support/process.js';
-import { Topology } from './support/topology.js';
+import type { TaskJson } from '../../src/cli/client/docker-json.ts';
+import { endTasks } from '../../src/lab/agent.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch, shoalArgv } from './support/lab.ts';
+import { run } from './support/process.ts';
+import { Topology } from './support/topology.ts';
 
 const SITE = ['e1', 'e2'];
 const WAIT_MS = 90_000;

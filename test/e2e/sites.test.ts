@@ -1,11 +1,11 @@
 // @covers src/dataplane/paths
 import { readFileSync } from 'node:fs';
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import type { Endpoint } from './support/lab.js';
-import { allReach } from './support/mesh.js';
-import { Topology } from './support/topology.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import type { Endpoint } from './support/lab.ts';
+import { allReach } from './support/mesh.ts';
+import { Topology } from './support/topology.ts';
 
 const skip = skipUnless('lab', 'ping', 'docker', 'nft', 'sysctl');
 const TIMEOUT_MS = 45_000;

@@ -1,13 +1,13 @@
 // @covers src/runtime/host src/agent/host
 import { join } from 'node:path';
 import t from 'tap';
-import { MEMORY_MIB_MIN } from '../../src/base/io/memory-settings.js';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { skipWithoutBpf } from '../support/bpf.js';
-import { hasMemoryGroups, MemoryGroup } from '../support/memory-group.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch, TestLab } from './support/lab.js';
+import { MEMORY_MIB_MIN } from '../../src/base/io/memory-settings.ts';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { skipWithoutBpf } from '../support/bpf.ts';
+import { hasMemoryGroups, MemoryGroup } from '../support/memory-group.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch, TestLab } from './support/lab.ts';
 
 const skip =
   skipUnless('lab') || skipWithoutBpf() || (!hasMemoryGroups() && 'needs memory cgroups');

@@ -1,10 +1,10 @@
 // @covers src/dataplane/io src/dataplane/paths
 import t from 'tap';
-import { skipWithoutBpf } from '../support/bpf.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { type Endpoint, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, must } from './support/process.js';
+import { skipWithoutBpf } from '../support/bpf.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { type Endpoint, TestLab } from './support/lab.ts';
+import { EVENT_TIMEOUT_MS, must } from './support/process.ts';
 
 const skip = skipUnless('lab', 'ping', 'g++') || skipWithoutBpf();
 

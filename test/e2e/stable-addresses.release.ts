@@ -3,12 +3,12 @@ import { createSocket } from 'node:dgram';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { openUdpInNetns } from '../../src/dataplane/io/index.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch, shoalArgv } from './support/lab.js';
-import { Netns } from './support/netns.js';
-import { Topology } from './support/topology.js';
+import { openUdpInNetns } from '../../src/dataplane/io/index.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch, shoalArgv } from './support/lab.ts';
+import { Netns } from './support/netns.ts';
+import { Topology } from './support/topology.ts';
 
 const skip = skipUnless('lab', 'nft', 'nginx', 'curl', 'docker', 'python3');
 const TIMEOUT_MS = 120_000;

@@ -2,11 +2,11 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { startShoal } from '../cli/shoal.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { succeeded } from './support/assertions.js';
-import { scratch, TestLab } from './support/lab.js';
+import { startShoal } from '../cli/shoal.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { succeeded } from './support/assertions.ts';
+import { scratch, TestLab } from './support/lab.ts';
 
 const WAIT_MS = 60_000;
 

@@ -2,13 +2,13 @@
 import { mkdirSync, readFileSync, readlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { TestEngine } from '../support/engine.js';
-import { importImage, TEST_IMAGE } from '../support/image.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { succeeded } from './support/assertions.js';
-import { scratch, shoalArgv } from './support/lab.js';
-import { must, run, start } from './support/process.js';
+import { TestEngine } from '../support/engine.ts';
+import { importImage, TEST_IMAGE } from '../support/image.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { succeeded } from './support/assertions.ts';
+import { scratch, shoalArgv } from './support/lab.ts';
+import { must, run, start } from './support/process.ts';
 
 const skip = skipUnless('engine');
 const TIMEOUT_MS = 90_000;

@@ -4,26 +4,23 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import type { TaskObject } from '../../src/model/service-model.js';
-import type { ClaimKind } from '../../src/model/trust.js';
-import type { SwarmVolumes } from '../../src/model/volumes.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { echoService, findHolders, readOverview, untilHolder } from './support/floating.js';
-import { appArgv } from './support/https.js';
-import { scratch, shoalArgv, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, start, type Teardown } from './support/process.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import type { TaskObject } from '../../src/model/service-model.ts';
+import type { ClaimKind } from '../../src/model/trust.ts';
+import type { SwarmVolumes } from '../../src/model/volumes.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { echoService, findHolders, readOverview, untilHolder } from './support/floating.ts';
+import { appArgv } from './support/https.ts';
+import { scratch, shoalArgv, TestLab } from './support/lab.ts';
+import { EVENT_TIMEOUT_MS, start, type Teardown } from './support/process.ts';
 
 const skip = skipUnless('lab', 'curl', 'nft', 'caddy', 'restic');
 const WAIT_MS = 5 * EVENT_TIMEOUT_MS;
 const PORTS = { web: 8080, till: 8081 };
 const NO_MANAGER = `add table inet cut; add chain inet cut out { type filter hook output priority 0; };
   add rule inet cut out tcp dport 2377 reject with tcp reset`;
-const MEMBER = [
-  ...[process.execPath, '--import', join(packageRoot(), 'scripts/test-loader/typescript.mjs')],
-  join(packageRoot(), 'test/e2e/support/stolen-member.ts'),
-];
+const MEMBER = [process.execPath, join(packageRoot(), 'test/e2e/support/stolen-member.ts')];
 
 const timeout = 900_000;
 

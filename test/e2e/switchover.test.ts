@@ -3,11 +3,11 @@
 import { chmodSync, existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { endTasks } from '../../src/tools/lab/agent.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch, TestLab } from './support/lab.js';
-import { run } from './support/process.js';
+import { endTasks } from '../../src/lab/agent.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch, TestLab } from './support/lab.ts';
+import { run } from './support/process.ts';
 
 const skip = skipUnless('lab', 'docker', 'curl');
 const WAIT_MS = 120_000;

@@ -3,11 +3,11 @@
 
 import { join, relative } from 'node:path';
 import t, { type Test } from 'tap';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { buildReleased, hasReleasedSource } from '../chaos/released.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { cannotBootSystemd, SystemdHost } from './support/systemd-host.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { buildReleased, hasReleasedSource } from '../chaos/released.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { cannotBootSystemd, SystemdHost } from './support/systemd-host.ts';
 
 const skip =
   skipUnless('lab', 'setpriv', 'pivot_root', 'pgrep') ||

@@ -1,4 +1,4 @@
-// @covers src/agent/host src/tools/setup scripts/package packaging
+// @covers src/agent/host src/setup scripts/package packaging
 /**
  * The .deb under a real systemd. Variables select other circumstances than CI's:
  *
@@ -9,15 +9,15 @@
 import { copyFileSync, existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { recordFigure } from '../support/figures.js';
-import { importImage } from '../support/image.js';
-import { findPortableNode } from '../support/portable-node.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch } from './support/lab.js';
-import { must } from './support/process.js';
-import { cannotBootSystemd, SystemdHost } from './support/systemd-host.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { recordFigure } from '../support/figures.ts';
+import { importImage } from '../support/image.ts';
+import { findPortableNode } from '../support/portable-node.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch } from './support/lab.ts';
+import { must } from './support/process.ts';
+import { cannotBootSystemd, SystemdHost } from './support/systemd-host.ts';
 
 const skip = skipUnless('lab', 'dpkg', 'g++', 'setpriv', 'pivot_root') || cannotBootSystemd;
 const image = process.env['SHOAL_TEST_IMAGE'] ?? '/';

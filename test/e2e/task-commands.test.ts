@@ -4,12 +4,12 @@ import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { buffer, text } from 'node:stream/consumers';
 import t from 'tap';
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import { findRunningTask } from '../../src/cli/service/running-task.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { shoalArgv, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, must, run, start, type Teardown } from './support/process.js';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import { findRunningTask } from '../../src/cli/service/running-task.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { shoalArgv, TestLab } from './support/lab.ts';
+import { EVENT_TIMEOUT_MS, must, run, start, type Teardown } from './support/process.ts';
 
 const [ECHO, DIGEST, FLOOD, REPORT] = [7000, 7001, 7002, 7003];
 /** The last port is bound to the task's overlay address, and the others to its loopback. */

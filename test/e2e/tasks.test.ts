@@ -2,11 +2,11 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { TestLab } from './support/lab.js';
-import { run } from './support/process.js';
-import { cli, cliMust } from './support/swarm-cli.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { TestLab } from './support/lab.ts';
+import { run } from './support/process.ts';
+import { cli, cliMust } from './support/swarm-cli.ts';
 
 const skip = skipUnless('lab', 'curl');
 const TIMEOUT_MS = 30_000;

@@ -1,11 +1,11 @@
-// @covers src/dataplane/inspect src/tools/health
+// @covers src/dataplane/inspect src/health
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { shoalArgv, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, must, start, type Teardown } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { shoalArgv, TestLab } from './support/lab.ts';
+import { EVENT_TIMEOUT_MS, must, start, type Teardown } from './support/process.ts';
 
 const skip = skipUnless('lab', 'ping', 'docker', 'python3', 'tshark', 'tcpdump', 'nft');
 

@@ -1,19 +1,19 @@
-// @covers src/cli/stack src/tools/setup src/features/https src/features/images src/features/volumes
+// @covers src/cli/stack src/setup src/features/https src/features/images src/features/volumes
 /** Follows docs/tutorial.md: saves its files, runs its commands as they are written, and compares their output. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { quoteWords } from '../../src/base/shell-words.js';
-import { importCaddyImage } from '../support/caddy.js';
-import { importImage, TEST_IMAGE } from '../support/image.js';
-import { Pebble } from '../support/pebble.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch } from './support/lab.js';
-import { cannotRunNewcomer, raiseBuilder } from './support/newcomer.js';
-import { LAPTOP_ADDRESS, SshHosts } from './support/ssh-hosts.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { quoteWords } from '../../src/base/shell-words.ts';
+import { importCaddyImage } from '../support/caddy.ts';
+import { importImage, TEST_IMAGE } from '../support/image.ts';
+import { Pebble } from '../support/pebble.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch } from './support/lab.ts';
+import { cannotRunNewcomer, raiseBuilder } from './support/newcomer.ts';
+import { LAPTOP_ADDRESS, SshHosts } from './support/ssh-hosts.ts';
 
 const NAME = 'shop.example.org';
 const PAGE = readFileSync(join(packageRoot(), 'docs/tutorial.md'), 'utf8');

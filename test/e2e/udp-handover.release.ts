@@ -1,11 +1,11 @@
 // @covers src/data-process src/dataplane/services/proxy src/dataplane/native/proxy
 import t from 'tap';
-import { netnsPath } from '../../src/tools/lab/tools.js';
-import { dataProcessOf } from '../chaos/restart/swarm.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { TestLab } from './support/lab.js';
-import { start } from './support/process.js';
+import { netnsPath } from '../../src/lab/tools.ts';
+import { dataProcessOf } from '../chaos/restart/swarm.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { TestLab } from './support/lab.ts';
+import { start } from './support/process.ts';
 
 const CLIENT = '10.213.0.200';
 const STREAMS = [

@@ -3,11 +3,11 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { curl } from './support/https.js';
-import { shoalArgv, TestLab } from './support/lab.js';
-import { run } from './support/process.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { curl } from './support/https.ts';
+import { shoalArgv, TestLab } from './support/lab.ts';
+import { run } from './support/process.ts';
 
 const skip = skipUnless('lab', 'caddy', 'curl');
 const SERVER = `if (process.env.WORKS) setInterval(() => console.log('migrating'), 1000);

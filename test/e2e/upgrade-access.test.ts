@@ -1,11 +1,11 @@
 // @covers src/api/core src/control/identity scripts/releases.mjs
 import { join } from 'node:path';
 import t from 'tap';
-import { buildReleased, hasReleasedSource } from '../chaos/released.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch, shoalArgv, TestLab } from './support/lab.js';
-import { EVENT_TIMEOUT_MS, run } from './support/process.js';
+import { buildReleased, hasReleasedSource } from '../chaos/released.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch, shoalArgv, TestLab } from './support/lab.ts';
+import { EVENT_TIMEOUT_MS, run } from './support/process.ts';
 
 const skip = skipUnless('lab', 'curl') || (!hasReleasedSource('0.5') && 'needs the git history');
 

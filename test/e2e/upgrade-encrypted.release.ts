@@ -1,6 +1,6 @@
 // @covers src/dataplane/paths src/data-process/peer-keys.ts
 import t from 'tap';
-import { testUpgrade } from './support/upgrade.js';
+import { testUpgrade } from './support/upgrade.ts';
 
 // 0.7 is the last release whose keys every member can derive.
 testUpgrade(t, '0.7', [{ name: 'release', failed: 0, replaced: 0 }], '--encrypted');

@@ -1,8 +1,8 @@
 // @covers src/data-process src/control/transport
 /** Release 0.8 runs on Node 20, so its upgrade mixes two versions of V8 and OpenSSL, also on one host. */
 import t from 'tap';
-import { toolFolder } from '../support/tools.js';
-import { testUpgrade } from './support/upgrade.js';
+import { toolFolder } from '../support/tools.ts';
+import { testUpgrade } from './support/upgrade.ts';
 
 const folder = toolFolder('node-20');
 

@@ -1,6 +1,6 @@
 // @covers src/control/wire src/control/store src/gossip/wire src/data-process src/agent/swarm scripts/releases.mjs
 import t from 'tap';
-import { testUpgrade } from './support/upgrade.js';
+import { testUpgrade } from './support/upgrade.ts';
 
 testUpgrade(t, '0.1', [
   { name: 'release, managers', failed: 0 },

@@ -1,15 +1,15 @@
 // @covers src/agent/uplinks src/dataplane/paths examples
 import { join } from 'node:path';
 import t from 'tap';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { TestEngine } from '../support/engine.js';
-import { importImage } from '../support/image.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { CUTS, DualUplinkSite, type SiteOptions, UPLINK_FLAGS } from './support/dual-uplink.js';
-import { shoalArgv } from './support/lab.js';
-import { run, start } from './support/process.js';
-import { startUplinkTraffic } from './support/uplink-traffic.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { TestEngine } from '../support/engine.ts';
+import { importImage } from '../support/image.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { CUTS, DualUplinkSite, type SiteOptions, UPLINK_FLAGS } from './support/dual-uplink.ts';
+import { shoalArgv } from './support/lab.ts';
+import { run, start } from './support/process.ts';
+import { startUplinkTraffic } from './support/uplink-traffic.ts';
 
 const skip = skipUnless(
   'lab',

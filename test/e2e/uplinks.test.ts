@@ -1,12 +1,12 @@
-// @covers src/agent/uplinks src/dataplane/paths src/dataplane/host src/tools/faults
+// @covers src/agent/uplinks src/dataplane/paths src/dataplane/host src/faults
 import t from 'tap';
-import type { ProblemList } from '../../src/tools/health/problems/index.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { DualUplinkSite } from './support/dual-uplink.js';
-import { shoalArgv } from './support/lab.js';
-import { run } from './support/process.js';
-import { startUplinkTraffic } from './support/uplink-traffic.js';
+import type { ProblemList } from '../../src/health/problems/index.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { DualUplinkSite } from './support/dual-uplink.ts';
+import { shoalArgv } from './support/lab.ts';
+import { run } from './support/process.ts';
+import { startUplinkTraffic } from './support/uplink-traffic.ts';
 
 const skip = skipUnless(
   'lab',

@@ -2,16 +2,16 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { AGENT_RULES, ENGINE_RULES, type RouteRule } from '../../src/api/core/route-table.js';
-import { NAMESPACE_LABEL } from '../../src/model/service-model.js';
-import { VIEWS } from '../../src/tools/page/core/page.js';
-import { TestEngine } from '../support/engine.js';
-import { TEST_IMAGE } from '../support/image.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { succeeded } from './support/assertions.js';
-import { scratch, shoalArgv, TestLab } from './support/lab.js';
-import { run } from './support/process.js';
+import { AGENT_RULES, ENGINE_RULES, type RouteRule } from '../../src/api/core/route-table.ts';
+import { VIEWS } from '../../src/health/page/core/page.ts';
+import { NAMESPACE_LABEL } from '../../src/model/service-model.ts';
+import { TestEngine } from '../support/engine.ts';
+import { TEST_IMAGE } from '../support/image.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { succeeded } from './support/assertions.ts';
+import { scratch, shoalArgv, TestLab } from './support/lab.ts';
+import { run } from './support/process.ts';
 
 const MARKER = 'planted';
 const skip = skipUnless('engine', 'curl');

@@ -2,11 +2,11 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { recordFigure } from '../support/figures.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { shoalArgv, TestLab } from './support/lab.js';
-import { start } from './support/process.js';
+import { recordFigure } from '../support/figures.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { shoalArgv, TestLab } from './support/lab.ts';
+import { start } from './support/process.ts';
 
 const REPLICAS = 3;
 /** Requests per second. A timeout is detected after a second, and five of them take another quarter at this rate. */

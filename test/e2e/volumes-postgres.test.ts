@@ -2,15 +2,15 @@
 import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { builtProgram } from '../../src/base/io/package-root.js';
-import type { CaseResult } from '../chaos/cases.js';
-import { TestEngine } from '../support/engine.js';
-import { TEST_IMAGE } from '../support/image.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch, shoalArgv, TestLab } from './support/lab.js';
-import { run, start } from './support/process.js';
-import { createVolumeUser } from './support/volumes.js';
+import { builtProgram } from '../../src/base/io/package-root.ts';
+import type { CaseResult } from '../chaos/cases.ts';
+import { TestEngine } from '../support/engine.ts';
+import { TEST_IMAGE } from '../support/image.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch, shoalArgv, TestLab } from './support/lab.ts';
+import { run, start } from './support/process.ts';
+import { createVolumeUser } from './support/volumes.ts';
 
 const VERSIONS = '/usr/lib/postgresql';
 const [version] = existsSync(VERSIONS) ? readdirSync(VERSIONS) : [];

@@ -2,10 +2,10 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { scratch, TestLab } from './support/lab.js';
-import { createVolumeUser } from './support/volumes.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { scratch, TestLab } from './support/lab.ts';
+import { createVolumeUser } from './support/volumes.ts';
 
 const skip = skipUnless('lab', 'tar', 'docker');
 

@@ -3,8 +3,8 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { skipUnless } from '../support/prerequisites.js';
-import { labFolder, scratch, shoalArgv, TestLab } from './support/lab.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { labFolder, scratch, shoalArgv, TestLab } from './support/lab.ts';
 
 const MAC = '02:00:00:00:00:09';
 const skip = skipUnless('lab', 'native', 'bridge', 'busybox', 'dig', 'ethtool');

@@ -1,5 +1,5 @@
 // @covers src/runtime/engine
-import { DOCKER_20 } from './engines.js';
-import { testPlatform } from './platform.js';
+import { DOCKER_20 } from './engines.ts';
+import { testPlatform } from './platform.ts';
 
 testPlatform('Docker 20.10', { engine: DOCKER_20, info: { ServerVersion: /^20\.10\./ } });

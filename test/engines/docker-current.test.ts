@@ -1,6 +1,6 @@
 // @covers src/runtime/engine
-import { DOCKER_CURRENT } from './engines.js';
-import { testPlatform } from './platform.js';
+import { DOCKER_CURRENT } from './engines.ts';
+import { testPlatform } from './platform.ts';
 
 testPlatform("Docker 28 or later with containerd's image store, and Node 26", {
   engine: DOCKER_CURRENT,

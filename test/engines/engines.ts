@@ -1,7 +1,7 @@
 // How each engine is installed and started on the hosts and the laptop of `SshHosts`, whose system folders are overlays.
 import { join } from 'node:path';
-import { WRAP_CONTAINERD } from '../../src/tools/lab/engine-command.js';
-import { TOOLS_CACHE } from '../support/tools.js';
+import { WRAP_CONTAINERD } from '../../src/lab/engine-command.ts';
+import { TOOLS_CACHE } from '../support/tools.ts';
 
 /** The laptop's engine listens here. */
 export const BUILDER_SOCKET = '/run/docker.sock';

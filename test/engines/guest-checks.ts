@@ -1,10 +1,10 @@
 // What hosts of namespaces cannot show: the controllers of cgroup 2, another kernel, and a reboot.
 import type { Test } from 'tap';
-import type { Load } from '../../src/tools/health/top/load.js';
-import { until } from '../support/until.js';
-import { GUEST_TIMEOUT_MS, type Guest } from './guest.js';
-import { PUBLISHED_PORT } from './shop.js';
-import type { Suite } from './suite.js';
+import type { Load } from '../../src/health/top/load.ts';
+import { until } from '../support/until.ts';
+import { GUEST_TIMEOUT_MS, type Guest } from './guest.ts';
+import { PUBLISHED_PORT } from './shop.ts';
+import type { Suite } from './suite.ts';
 
 type Check = (t: Test, guest: Guest, suite: Suite) => Promise<void>;
 

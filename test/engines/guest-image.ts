@@ -2,10 +2,9 @@
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { findMirror } from '../../scripts/tools.mjs';
-import { must } from '../e2e/support/process.js';
-import { TOOLS_CACHE } from '../support/tools.js';
+import { must } from '../e2e/support/process.ts';
+import { TOOLS_CACHE } from '../support/tools.ts';
 
 const BUILD_MS_MAX = 30 * 60_000;
 

@@ -3,16 +3,16 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { scratch } from '../e2e/support/lab.js';
-import { must, type Teardown } from '../e2e/support/process.js';
-import { SshHosts } from '../e2e/support/ssh-hosts.js';
-import { keepJournals } from '../e2e/support/systemd-host.js';
-import { keepLog } from '../support/logs.js';
-import { findPortableNode } from '../support/portable-node.js';
-import { DOCKER_20 } from './engines.js';
-import { cannotBootGuest, GUEST_TIMEOUT_MS, Guest } from './guest.js';
-import { checkGuest } from './guest-checks.js';
-import { cannotRunSuite, runSuite } from './suite.js';
+import { scratch } from '../e2e/support/lab.ts';
+import { must, type Teardown } from '../e2e/support/process.ts';
+import { SshHosts } from '../e2e/support/ssh-hosts.ts';
+import { keepJournals } from '../e2e/support/systemd-host.ts';
+import { keepLog } from '../support/logs.ts';
+import { findPortableNode } from '../support/portable-node.ts';
+import { DOCKER_20 } from './engines.ts';
+import { cannotBootGuest, GUEST_TIMEOUT_MS, Guest } from './guest.ts';
+import { checkGuest } from './guest-checks.ts';
+import { cannotRunSuite, runSuite } from './suite.ts';
 
 /** Before Linux 6.17, tasks reach the outside by IPv6 only with forwarding. */
 const FORWARDING = 'net.ipv6.conf.all.forwarding=1';

@@ -1,10 +1,10 @@
 // A whole host under qemu, with its own kernel and control groups. Its only network device is a tap on a laptop's bridge.
-import { scratch } from '../e2e/support/lab.js';
-import type { Machine } from '../e2e/support/machine.js';
-import { must, type Running, start, type Teardown } from '../e2e/support/process.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { ensureGuestImage } from './guest-image.js';
+import { scratch } from '../e2e/support/lab.ts';
+import type { Machine } from '../e2e/support/machine.ts';
+import { must, type Running, start, type Teardown } from '../e2e/support/process.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { ensureGuestImage } from './guest-image.ts';
 
 export const cannotBootGuest =
   skipUnless('lab', 'qemu-system-x86_64', 'mmdebstrap', 'mke2fs') ||

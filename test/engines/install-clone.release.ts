@@ -1,7 +1,7 @@
-// @covers src/tools/setup bin docs/install.md README.md
+// @covers src/setup bin docs/install.md README.md
 import t from 'tap';
-import { createHome, readInstallLine } from '../e2e/support/newcomer.js';
-import { installOptions, reachHttps, runAsUser } from './install.js';
+import { createHome, readInstallLine } from '../e2e/support/newcomer.ts';
+import { installOptions, reachHttps, runAsUser } from './install.ts';
 
 t.test('a fresh clone leads to HTTPS', installOptions(), async (t) => {
   const user = await createHome(t);

@@ -1,12 +1,12 @@
-// @covers src/tools/setup scripts/package
+// @covers src/setup scripts/package
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { FULL_VERSION } from '../../src/base/io/build-info.js';
-import { supplyPackages } from '../../src/tools/setup/supply.js';
-import { scratch } from '../e2e/support/lab.js';
-import { serveFolder } from '../support/file-server.js';
-import { bash, installOptions, writeNodeMirror } from './install.js';
+import { FULL_VERSION } from '../../src/base/io/build-info.ts';
+import { supplyPackages } from '../../src/setup/supply.ts';
+import { scratch } from '../e2e/support/lab.ts';
+import { serveFolder } from '../support/file-server.ts';
+import { bash, installOptions, writeNodeMirror } from './install.ts';
 
 t.test('the builder compiles for the other architecture', installOptions(), async (t) => {
   const folder = scratch(t);

@@ -1,10 +1,10 @@
-// @covers src/tools/setup
+// @covers src/setup
 import t from 'tap';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { scratch } from '../e2e/support/lab.js';
-import { createHome, openShop, raiseBuilder } from '../e2e/support/newcomer.js';
-import { SshHosts } from '../e2e/support/ssh-hosts.js';
-import { bash, installOptions, QUIET_PACE } from './install.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { scratch } from '../e2e/support/lab.ts';
+import { createHome, openShop, raiseBuilder } from '../e2e/support/newcomer.ts';
+import { SshHosts } from '../e2e/support/ssh-hosts.ts';
+import { bash, installOptions, QUIET_PACE } from './install.ts';
 
 t.test("a host gets its distribution's engine, and serves HTTPS", installOptions(), async (t) => {
   const { home, exports } = await createHome(t);

@@ -1,9 +1,9 @@
-// @covers src/tools/setup docs/install.md README.md
+// @covers src/setup docs/install.md README.md
 import t from 'tap';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { createHome, readInstallLine } from '../e2e/support/newcomer.js';
-import { SshHosts } from '../e2e/support/ssh-hosts.js';
-import { bash, installOptions, reachHttps } from './install.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { createHome, readInstallLine } from '../e2e/support/newcomer.ts';
+import { SshHosts } from '../e2e/support/ssh-hosts.ts';
+import { bash, installOptions, reachHttps } from './install.ts';
 
 t.test('a Node that reports macOS leads to HTTPS', installOptions(), async (t) => {
   const { exports } = await createHome(t, { isMac: true });

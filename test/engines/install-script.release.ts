@@ -1,16 +1,16 @@
-// @covers src/tools/setup scripts/package install.sh
+// @covers src/setup scripts/package install.sh
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { BUILD_INFO } from '../../src/base/io/build-info.js';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { ARCHITECTURES } from '../../src/tools/setup/core/checks.js';
-import { readPackage } from '../../src/tools/setup/package.js';
-import { scratch } from '../e2e/support/lab.js';
-import { createHome } from '../e2e/support/newcomer.js';
-import { SshHosts } from '../e2e/support/ssh-hosts.js';
-import { serveFolder } from '../support/file-server.js';
-import { bash, installOptions, writeNodeMirror } from './install.js';
+import { BUILD_INFO } from '../../src/base/io/build-info.ts';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { ARCHITECTURES } from '../../src/setup/core/checks.ts';
+import { readPackage } from '../../src/setup/package.ts';
+import { scratch } from '../e2e/support/lab.ts';
+import { createHome } from '../e2e/support/newcomer.ts';
+import { SshHosts } from '../e2e/support/ssh-hosts.ts';
+import { serveFolder } from '../support/file-server.ts';
+import { bash, installOptions, writeNodeMirror } from './install.ts';
 
 t.test('a release installs from any address, and sets up a host', installOptions(), async (t) => {
   const [mirror, folder] = [scratch(t), scratch(t)];

@@ -1,8 +1,8 @@
-// @covers src/tools/setup docs/install.md README.md
+// @covers src/setup docs/install.md README.md
 import t from 'tap';
-import { createHome, readInstallLine } from '../e2e/support/newcomer.js';
-import { toolFolder } from '../support/tools.js';
-import { installOptions, reachHttps, runAsUser } from './install.js';
+import { createHome, readInstallLine } from '../e2e/support/newcomer.ts';
+import { toolFolder } from '../support/tools.ts';
+import { installOptions, reachHttps, runAsUser } from './install.ts';
 
 t.test('a git URL and a Node with shared libraries lead to HTTPS', installOptions(), async (t) => {
   const user = await createHome(t, { node: `${toolFolder('node-26')}/bin/node` });

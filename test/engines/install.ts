@@ -9,15 +9,15 @@ import {
 } from 'node:fs';
 import { basename, dirname, join, resolve } from 'node:path';
 import type { Test } from 'tap';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { BUILDER_IMAGE } from '../../src/tools/setup/supply.js';
-import { scratch } from '../e2e/support/lab.js';
-import { cannotRunNewcomer, openShop, raiseBuilder } from '../e2e/support/newcomer.js';
-import { must } from '../e2e/support/process.js';
-import { SshHosts } from '../e2e/support/ssh-hosts.js';
-import { findPortableNode } from '../support/portable-node.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { toolFolder } from '../support/tools.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { BUILDER_IMAGE } from '../../src/setup/supply.ts';
+import { scratch } from '../e2e/support/lab.ts';
+import { cannotRunNewcomer, openShop, raiseBuilder } from '../e2e/support/newcomer.ts';
+import { must } from '../e2e/support/process.ts';
+import { SshHosts } from '../e2e/support/ssh-hosts.ts';
+import { findPortableNode } from '../support/portable-node.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { toolFolder } from '../support/tools.ts';
 
 /** tap changes the object that it gets. */
 export const installOptions = () => ({

@@ -1,7 +1,7 @@
 // Servers on the laptop that stand in for the public DNS, Let's Encrypt, Docker Hub and a web site.
-import type { Teardown } from '../e2e/support/process.js';
-import { LAPTOP_ADDRESS, LAPTOP_ADDRESS6, type SshHosts } from '../e2e/support/ssh-hosts.js';
-import { Pebble } from '../support/pebble.js';
+import type { Teardown } from '../e2e/support/process.ts';
+import { LAPTOP_ADDRESS, LAPTOP_ADDRESS6, type SshHosts } from '../e2e/support/ssh-hosts.ts';
+import { Pebble } from '../support/pebble.ts';
 
 /** Each name has one address, at which a server answers `outside`. */
 export const OUTSIDE_NAMES = {

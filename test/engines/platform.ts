@@ -2,16 +2,15 @@
 import { symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { addNode } from '../../scripts/package/tree.mjs';
-import { scratch } from '../e2e/support/lab.js';
-import { must, type Teardown } from '../e2e/support/process.js';
-import { SshHosts } from '../e2e/support/ssh-hosts.js';
-import { findPortableNode } from '../support/portable-node.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { TOOLS_CACHE } from '../support/tools.js';
-import { BUILDER_SOCKET, type Engine } from './engines.js';
-import { cannotRunSuite, runSuite } from './suite.js';
+import { scratch } from '../e2e/support/lab.ts';
+import { must, type Teardown } from '../e2e/support/process.ts';
+import { SshHosts } from '../e2e/support/ssh-hosts.ts';
+import { findPortableNode } from '../support/portable-node.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { TOOLS_CACHE } from '../support/tools.ts';
+import { BUILDER_SOCKET, type Engine } from './engines.ts';
+import { cannotRunSuite, runSuite } from './suite.ts';
 
 export interface Platform {
   readonly engine: Engine;

@@ -1,5 +1,5 @@
 // @covers src/runtime/engine
-import { PODMAN_4 } from './engines.js';
-import { testPlatform } from './platform.js';
+import { PODMAN_4 } from './engines.ts';
+import { testPlatform } from './platform.ts';
 
 testPlatform('podman 4.3', { engine: PODMAN_4, info: { ServerVersion: /^4\.3\./ } });

@@ -1,5 +1,5 @@
 // @covers src/runtime/engine
-import { PODMAN_5 } from './engines.js';
-import { testPlatform } from './platform.js';
+import { PODMAN_5 } from './engines.ts';
+import { testPlatform } from './platform.ts';
 
 testPlatform('podman 5', { engine: PODMAN_5, info: { ServerVersion: /^5\./ } });

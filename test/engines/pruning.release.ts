@@ -1,13 +1,13 @@
 // @covers src/runtime/engine/io/volume-keepers.ts src/agent/tasks/kept-volumes.ts
 import { join } from 'node:path';
 import t from 'tap';
-import { TestLab } from '../e2e/support/lab.js';
-import { createVolumeUser } from '../e2e/support/volumes.js';
-import { TestEngine } from '../support/engine.js';
-import { importTestImage, TEST_IMAGE } from '../support/image.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { TOOLS_CACHE } from '../support/tools.js';
-import { until } from '../support/until.js';
+import { TestLab } from '../e2e/support/lab.ts';
+import { createVolumeUser } from '../e2e/support/volumes.ts';
+import { TestEngine } from '../support/engine.ts';
+import { importTestImage, TEST_IMAGE } from '../support/image.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { TOOLS_CACHE } from '../support/tools.ts';
+import { until } from '../support/until.ts';
 
 const CURRENT = join(TOOLS_CACHE, 'docker-current/bin');
 const options = { skip: skipUnless('engine', 'lab', `${CURRENT}/dockerd`), timeout: 600_000 };

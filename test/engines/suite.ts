@@ -1,23 +1,23 @@
 // One scenario for all engines and Nodes. It acts as a user does: from the laptop, and by scripts on the hosts.
 import type { Test } from 'tap';
-import { quoteWord, quoteWords } from '../../src/base/shell-words.js';
-import { scratch } from '../e2e/support/lab.js';
+import { quoteWord, quoteWords } from '../../src/base/shell-words.ts';
+import { scratch } from '../e2e/support/lab.ts';
 import {
   cannotRunSshHosts,
   LAPTOP_ADDRESS,
   LAPTOP_ADDRESS6,
   type SshHost,
   type SshHosts,
-} from '../e2e/support/ssh-hosts.js';
-import { CADDY_IMAGE, importCaddyImage } from '../support/caddy.js';
-import { buildRootfs } from '../support/image.js';
-import type { Pebble } from '../support/pebble.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { TOOLS_CACHE, toolFolder } from '../support/tools.js';
-import { until } from '../support/until.js';
-import { BUILDER_SOCKET, DOCKER_20, type Engine, INSTALL_PLUGINS } from './engines.js';
-import { OUTSIDE_NAMES, REGISTRY, STOP_REGISTRY, startInternet } from './internet.js';
-import { PUBLISHED_PORT, SECRET, SHOP_NAME, writeShop } from './shop.js';
+} from '../e2e/support/ssh-hosts.ts';
+import { CADDY_IMAGE, importCaddyImage } from '../support/caddy.ts';
+import { buildRootfs } from '../support/image.ts';
+import type { Pebble } from '../support/pebble.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { TOOLS_CACHE, toolFolder } from '../support/tools.ts';
+import { until } from '../support/until.ts';
+import { BUILDER_SOCKET, DOCKER_20, type Engine, INSTALL_PLUGINS } from './engines.ts';
+import { OUTSIDE_NAMES, REGISTRY, STOP_REGISTRY, startInternet } from './internet.ts';
+import { PUBLISHED_PORT, SECRET, SHOP_NAME, writeShop } from './shop.ts';
 
 /** A host with systemd and a running engine, on the laptop's link. The laptop can log in as `root@NAME`. */
 export type SuiteHost = Pick<SshHost, 'name' | 'address' | 'address6' | 'sh'>;

@@ -3,16 +3,16 @@
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { scratch, TestLab } from '../e2e/support/lab.js';
-import { start } from '../e2e/support/process.js';
-import { createVolumeUser } from '../e2e/support/volumes.js';
-import { TestEngine } from '../support/engine.js';
-import { buildRootfs, TEST_IMAGE } from '../support/image.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { createCheapRepository } from '../support/restic.js';
-import { run } from '../support/run.js';
-import { TOOLS_CACHE } from '../support/tools.js';
-import { until } from '../support/until.js';
+import { scratch, TestLab } from '../e2e/support/lab.ts';
+import { start } from '../e2e/support/process.ts';
+import { createVolumeUser } from '../e2e/support/volumes.ts';
+import { TestEngine } from '../support/engine.ts';
+import { buildRootfs, TEST_IMAGE } from '../support/image.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { createCheapRepository } from '../support/restic.ts';
+import { run } from '../support/run.ts';
+import { TOOLS_CACHE } from '../support/tools.ts';
+import { until } from '../support/until.ts';
 
 const CURRENT = join(TOOLS_CACHE, 'docker-current/bin');
 const DOCKERS = {

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { FILE_REMOVERS } from '../../src/features/files.js';
-import { NODE_FEATURES } from '../../src/features/node.js';
+import { FILE_REMOVERS } from '../../src/features/files.ts';
+import { NODE_FEATURES } from '../../src/features/node.ts';
 
 t.test('a lab removes the files of every feature', async (t) => {
   const hooks = NODE_FEATURES.flatMap(({ removeFiles }) => removeFiles ?? []);

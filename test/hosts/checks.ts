@@ -1,9 +1,9 @@
 /** The rows of the matrix. */
-import { must } from '../e2e/support/process.js';
-import { until } from '../support/until.js';
-import { type Addresses, INSIDE, OUTSIDE, type Site } from './site.js';
-import { PORTS } from './swarm.js';
-import { type Client, expectClosed, reach, SERVER_PORT, taskOn } from './traffic.js';
+import { must } from '../e2e/support/process.ts';
+import { until } from '../support/until.ts';
+import { type Addresses, INSIDE, OUTSIDE, type Site } from './site.ts';
+import { PORTS } from './swarm.ts';
+import { type Client, expectClosed, reach, SERVER_PORT, taskOn } from './traffic.ts';
 
 /** For a busy machine, and below the minute after which the agent's sweep would hide a missed event. */
 const RETURN_TIMEOUT_MS = 45_000;

@@ -1,11 +1,11 @@
 import { join } from 'node:path';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { removeCgroup } from '../../src/tools/lab/cgroups.js';
-import { Machine } from '../e2e/support/machine.js';
-import { launch, must, type Running, run, type Teardown } from '../e2e/support/process.js';
-import { own } from '../support/cleanup/index.js';
-import { keepLog } from '../support/logs.js';
-import { until } from '../support/until.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { removeCgroup } from '../../src/lab/cgroups.ts';
+import { Machine } from '../e2e/support/machine.ts';
+import { launch, must, type Running, run, type Teardown } from '../e2e/support/process.ts';
+import { own } from '../support/cleanup/index.ts';
+import { keepLog } from '../support/logs.ts';
+import { until } from '../support/until.ts';
 
 /** Programs start slowly on a busy machine. */
 export const START_TIMEOUT_MS = 90_000;

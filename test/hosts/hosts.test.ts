@@ -3,14 +3,14 @@
 
 import { existsSync } from 'node:fs';
 import t, { type Test } from 'tap';
-import { keepLog } from '../support/logs.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { type Check, hostChecks, runChecks, swarmChecks, type Traits, works } from './checks.js';
-import { SETUPS, type Setup } from './setups.js';
-import { buildSite, HOST, INSIDE } from './site.js';
-import { expectState, findUnloadable, readState } from './state.js';
-import { startAgent, startSwarm } from './swarm.js';
-import { startStream } from './traffic.js';
+import { keepLog } from '../support/logs.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { type Check, hostChecks, runChecks, swarmChecks, type Traits, works } from './checks.ts';
+import { SETUPS, type Setup } from './setups.ts';
+import { buildSite, HOST, INSIDE } from './site.ts';
+import { expectState, findUnloadable, readState } from './state.ts';
+import { startAgent, startSwarm } from './swarm.ts';
+import { startStream } from './traffic.ts';
 
 const SHORT_FORM = ['ufw', 'networkd'];
 const PROGRAMS = ['setpriv', 'sysctl', 'pgrep', 'curl', 'dig', 'nft', 'iptables'];

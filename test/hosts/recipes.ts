@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { packageRoot } from '../../src/base/io/package-root.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
 
 export interface Recipe {
   /** The commands of the `console` blocks, except `init`. */

@@ -1,9 +1,9 @@
 /** The columns of the matrix: hosts as people configure them, with the real programs wherever Debian has them. */
 
-import { buildRootfs } from '../support/image.js';
-import { type Check, closed, inBothFamilies, portChecks, type Traits, works } from './checks.js';
-import { CGROUP, Host } from './host.js';
-import { readRecipe } from './recipes.js';
+import { buildRootfs } from '../support/image.ts';
+import { type Check, closed, inBothFamilies, portChecks, type Traits, works } from './checks.ts';
+import { CGROUP, Host } from './host.ts';
+import { readRecipe } from './recipes.ts';
 import {
   type Addresses,
   configure,
@@ -13,10 +13,10 @@ import {
   ROUTER,
   ROUTER_OUTSIDE,
   type Site,
-} from './site.js';
-import { HIDDEN_PROGRAMS } from './state.js';
-import { PORTS } from './swarm.js';
-import { expectClosed, reach, SERVER_PORT, startServer, taskOn } from './traffic.js';
+} from './site.ts';
+import { HIDDEN_PROGRAMS } from './state.ts';
+import { PORTS } from './swarm.ts';
+import { expectClosed, reach, SERVER_PORT, startServer, taskOn } from './traffic.ts';
 
 export interface Setup {
   readonly programs: readonly string[];

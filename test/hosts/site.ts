@@ -5,9 +5,9 @@
  * `host` gets the setup under test, and `peer` is a plain second node. The router sends packets for `inside` to `host`,
  * as a hostile neighbour would.
  */
-import type { Teardown } from '../e2e/support/process.js';
-import { Host } from './host.js';
-import { startServer } from './traffic.js';
+import type { Teardown } from '../e2e/support/process.ts';
+import { Host } from './host.ts';
+import { startServer } from './traffic.ts';
 
 /** An IPv4 and an IPv6 address. */
 export type Addresses = readonly [string, string];

@@ -1,4 +1,4 @@
-import type { Host } from './host.js';
+import type { Host } from './host.ts';
 
 /** Each pair saves a ruleset and loads it. */
 const SAVERS = [

@@ -1,7 +1,7 @@
-import { until } from '../support/until.js';
-import { type Host, START_TIMEOUT_MS } from './host.js';
-import type { Site } from './site.js';
-import { SERVER_PORT, serverCommand } from './traffic.js';
+import { until } from '../support/until.ts';
+import { type Host, START_TIMEOUT_MS } from './host.ts';
+import type { Site } from './site.ts';
+import { SERVER_PORT, serverCommand } from './traffic.ts';
 
 /** The recipes open 8080 to 8089. `closed` is a second port of the service `there`. */
 export const PORTS = { here: 8081, there: 8082, proxied: 8083, closed: 9090 } as const;

@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto';
-import type { Host } from './host.js';
+import type { Host } from './host.ts';
 
 export const SERVER_PORT = 80;
 /** Many full segments in each direction, so that a wrong MTU shows. */

@@ -1,16 +1,16 @@
 // Runs in the guest of verifier.test.ts. It loads the eBPF programs with the product's own loader.
 import { release } from 'node:os';
-import { errorMessage } from '../../src/base/error.js';
-import { RESOLVERS_MAP } from '../../src/data-process/resolver-sockets.js';
-import { BpfMap, createMap, linkProgram, loadProgram } from '../../src/dataplane/kernel/io/bpf.js';
-import { type ProgramName, Programs } from '../../src/dataplane/kernel/io/programs.js';
-import { BYTECODE } from '../../src/dataplane/kernel/wire/bytecode.js';
-import type { MapShape } from '../../src/dataplane/kernel/wire/layout.js';
-import { BYTECODE as NAMES } from '../../src/dataplane/names/wire/bytecode.js';
-import { BYTECODE as PATHS } from '../../src/dataplane/paths/wire/bytecode.js';
-import { KERNEL_FLOWS } from '../../src/model/kernel-flows.js';
-import { BYTECODE as FAULTS } from '../../src/tools/faults/wire/bytecode.js';
-import { DIVERT_MAPS } from '../../src/tools/faults/wire/packet.js';
+import { errorMessage } from '../../src/base/error.ts';
+import { RESOLVERS_MAP } from '../../src/data-process/resolver-sockets.ts';
+import { BpfMap, createMap, linkProgram, loadProgram } from '../../src/dataplane/kernel/io/bpf.ts';
+import { type ProgramName, Programs } from '../../src/dataplane/kernel/io/programs.ts';
+import { BYTECODE } from '../../src/dataplane/kernel/wire/bytecode.ts';
+import type { MapShape } from '../../src/dataplane/kernel/wire/layout.ts';
+import { BYTECODE as NAMES } from '../../src/dataplane/names/wire/bytecode.ts';
+import { BYTECODE as PATHS } from '../../src/dataplane/paths/wire/bytecode.ts';
+import { BYTECODE as FAULTS } from '../../src/faults/wire/bytecode.ts';
+import { DIVERT_MAPS } from '../../src/faults/wire/packet.ts';
+import { KERNEL_FLOWS } from '../../src/model/kernel-flows.ts';
 
 /** `struct sender` of source-port.c, by the cookie of its socket. */
 const SENDERS = { type: 'hash', keyBytes: 8, valueBytes: 8, entriesMax: 2 } as const;

@@ -2,8 +2,8 @@
 import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import type { Kernel } from './packages.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import type { Kernel } from './packages.ts';
 
 const root = packageRoot();
 /** These mount the shares, from which the guest loads all other modules. */

@@ -1,14 +1,14 @@
 // Two guests with emulated NICs that are connected only to each other, and form a swarm.
 import { chmodSync } from 'node:fs';
 import { join } from 'node:path';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { scratch } from '../e2e/support/lab.js';
-import { Netns } from '../e2e/support/netns.js';
-import { must, type Teardown } from '../e2e/support/process.js';
-import { KERNELS_CACHE } from './machine.js';
-import { fetchKernel } from './packages.js';
-import { X64 } from './platforms.js';
-import { ShellGuest } from './shell-guest.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { scratch } from '../e2e/support/lab.ts';
+import { Netns } from '../e2e/support/netns.ts';
+import { must, type Teardown } from '../e2e/support/process.ts';
+import { KERNELS_CACHE } from './machine.ts';
+import { fetchKernel } from './packages.ts';
+import { X64 } from './platforms.ts';
+import { ShellGuest } from './shell-guest.ts';
 
 /** qemu's devices by the name of their link in a guest. `client` belongs to the namespace `outside`, not to the node. */
 const NICS = {

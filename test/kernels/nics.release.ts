@@ -1,7 +1,7 @@
 // Sends traffic between Linux 6.1 and 6.12 through the drivers of three NICs, and verifies the payloads.
 // @covers src/dataplane/kernel src/dataplane/io
 import t, { type Test } from 'tap';
-import { hostOf, type Status } from '../e2e/support/lab.js';
+import { hostOf, type Status } from '../e2e/support/lab.ts';
 import {
   bootPair,
   CARDS,
@@ -10,8 +10,8 @@ import {
   NETWORKS,
   type Pair,
   type PairNode,
-} from './nic-pair.js';
-import { cannotBoot } from './shell-guest.js';
+} from './nic-pair.ts';
+import { cannotBoot } from './shell-guest.ts';
 
 const OFFLOADS = ['rx', 'tx', 'sg', 'tso', 'gso', 'gro', 'rxvlan', 'txvlan'];
 /** One check echoes at least this much. */

@@ -2,19 +2,14 @@
 import assert from 'node:assert/strict';
 import { cpSync, existsSync, realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { ARCHITECTURES } from '../../scripts/package/architectures.mjs';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { downloadNode } from '../../scripts/package/node.mjs';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { stageArchitecture } from '../../scripts/package/tree.mjs';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { root } from '../../scripts/setup.mjs';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { openApt } from '../../scripts/tools.mjs';
-import { compileSegmentsAddon, SEGMENTS_ADDON } from '../support/segments-addon.js';
-import type { Board } from './machine.js';
-import { fetchSystem, type KernelSource } from './packages.js';
+import { compileSegmentsAddon, SEGMENTS_ADDON } from '../support/segments-addon.ts';
+import type { Board } from './machine.ts';
+import { fetchSystem, type KernelSource } from './packages.ts';
 
 interface Guests {
   readonly apt: KernelSource['apt'];
@@ -39,7 +34,7 @@ export const X64: Platform<Guests> = {
     'test/dataplane/kernel/policy.test.ts',
     'test/dataplane/services/kernel/flows.test.ts',
     'test/kernels/traffic.ts',
-    'test/tools/faults/capture.test.ts',
+    'test/faults/capture.test.ts',
   ],
   series: { '6.1': 'linux-image-amd64', '6.12': 'linux-image-6.12-amd64' },
   tools: {

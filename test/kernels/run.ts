@@ -1,15 +1,13 @@
 // `npm run test:kernels`: runs the data path's tests on Debian's kernels under qemu, each file in a guest of its own.
 import { rmSync } from 'node:fs';
 import { parseArgs } from 'node:util';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { testFilesOf } from '../../scripts/suites.mjs';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { runTests } from '../../scripts/tap.mjs';
-import { makeTempDir } from '../support/cleanup/index.js';
-import { findProgram } from '../support/prerequisites.js';
-import { consoleFile, inGuest, KERNELS_CACHE } from './machine.js';
-import { fetchKernel } from './packages.js';
-import { PLATFORMS } from './platforms.js';
+import { makeTempDir } from '../support/cleanup/index.ts';
+import { findProgram } from '../support/prerequisites.ts';
+import { consoleFile, inGuest, KERNELS_CACHE } from './machine.ts';
+import { fetchKernel } from './packages.ts';
+import { PLATFORMS } from './platforms.ts';
 
 const USAGE = `npm run test:kernels -- [--arch ${[...PLATFORMS.keys()].join('|')}] [--kernel SERIES|PACKAGE] [--grep PATTERN] [--jobs N] [FILE or FOLDER…]`;
 /** One file may take this long. */

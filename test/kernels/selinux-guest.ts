@@ -2,17 +2,16 @@
 import { execFileSync } from 'node:child_process';
 import { cpSync, existsSync } from 'node:fs';
 import { join } from 'node:path';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { openApt } from '../../scripts/tools.mjs';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { scratch } from '../e2e/support/lab.js';
-import type { Teardown } from '../e2e/support/process.js';
-import { buildRootfs } from '../support/image.js';
-import { findPortableNode } from '../support/portable-node.js';
-import { KERNELS_CACHE } from './machine.js';
-import { fetchKernel, fetchSystem } from './packages.js';
-import { X64 } from './platforms.js';
-import { ShellGuest } from './shell-guest.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { scratch } from '../e2e/support/lab.ts';
+import type { Teardown } from '../e2e/support/process.ts';
+import { buildRootfs } from '../support/image.ts';
+import { findPortableNode } from '../support/portable-node.ts';
+import { KERNELS_CACHE } from './machine.ts';
+import { fetchKernel, fetchSystem } from './packages.ts';
+import { X64 } from './platforms.ts';
+import { ShellGuest } from './shell-guest.ts';
 
 const PACKAGES =
   `base-files base-passwd bash busybox-static coreutils crun curl dash docker.io findutils grep iproute2

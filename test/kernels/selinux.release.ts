@@ -1,10 +1,10 @@
 // Deploys a stack under enforcing SELinux, and uses each kind of mount from inside its confined containers.
 // @covers src/runtime/engine packaging
 import t, { type Test } from 'tap';
-import { must } from '../e2e/support/process.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { bootEnforcing, ROOTFS } from './selinux-guest.js';
-import { AGENT_SOCKET, cannotBoot, type ShellGuest } from './shell-guest.js';
+import { must } from '../e2e/support/process.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { bootEnforcing, ROOTFS } from './selinux-guest.ts';
+import { AGENT_SOCKET, cannotBoot, type ShellGuest } from './shell-guest.ts';
 
 const ENGINE_SOCKET = '/run/engine.sock';
 const ENGINES = {

@@ -4,12 +4,12 @@ import { cpSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { scratch } from '../e2e/support/lab.js';
-import type { Teardown } from '../e2e/support/process.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import { buildQemuCommand, type Guest, KERNELS_CACHE } from './machine.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { scratch } from '../e2e/support/lab.ts';
+import type { Teardown } from '../e2e/support/process.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import { buildQemuCommand, type Guest, KERNELS_CACHE } from './machine.ts';
 
 const LIBFAKETIME = '/usr/lib/x86_64-linux-gnu/faketime/libfaketime.so.1';
 export const cannotBoot = skipUnless('lab', 'native', 'qemu-system-x86_64', 'busybox', LIBFAKETIME);

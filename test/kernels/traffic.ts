@@ -2,13 +2,13 @@
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import t, { type Test } from 'tap';
-import { connectIn, datagramsIn, GREETER, GREETER_PORTS } from '../e2e/support/flow-clients.js';
-import { hostOf, shared, TestLab } from '../e2e/support/lab.js';
-import { receivedOf } from '../e2e/support/netns.js';
-import { EVENT_TIMEOUT_MS, must } from '../e2e/support/process.js';
-import { until } from '../support/until.js';
-import { measureGrowth, readSlab } from './slab.js';
-import { type Host, type Site, useBond, useVlan, useWireGuard } from './underlays.js';
+import { connectIn, datagramsIn, GREETER, GREETER_PORTS } from '../e2e/support/flow-clients.ts';
+import { hostOf, shared, TestLab } from '../e2e/support/lab.ts';
+import { receivedOf } from '../e2e/support/netns.ts';
+import { EVENT_TIMEOUT_MS, must } from '../e2e/support/process.ts';
+import { until } from '../support/until.ts';
+import { measureGrowth, readSlab } from './slab.ts';
+import { type Host, type Site, useBond, useVlan, useWireGuard } from './underlays.ts';
 
 const ECHO_BYTES = 200_000;
 /** 100,000 packets that each leak the smallest object, of 8 bytes, reach it. */

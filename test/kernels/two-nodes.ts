@@ -3,12 +3,12 @@ import { randomBytes } from 'node:crypto';
 import { readFileSync, readlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { nativePart } from '../../src/base/io/package-root.js';
-import { type PauseArchitecture, pauseProgram } from '../../src/runtime/engine/wire/pause-image.js';
-import { connectIn, datagramsIn, GREETER, GREETER_PORTS } from '../e2e/support/flow-clients.js';
-import { hostOf, scratch, shared, TestLab } from '../e2e/support/lab.js';
-import { EVENT_TIMEOUT_MS, must, start } from '../e2e/support/process.js';
-import { until } from '../support/until.js';
+import { nativePart } from '../../src/base/io/package-root.ts';
+import { type PauseArchitecture, pauseProgram } from '../../src/runtime/engine/wire/pause-image.ts';
+import { connectIn, datagramsIn, GREETER, GREETER_PORTS } from '../e2e/support/flow-clients.ts';
+import { hostOf, scratch, shared, TestLab } from '../e2e/support/lab.ts';
+import { EVENT_TIMEOUT_MS, must, start } from '../e2e/support/process.ts';
+import { until } from '../support/until.ts';
 
 const ECHO_BYTES = 200_000;
 const FLAGS = ['--encryption-threads', '2'];

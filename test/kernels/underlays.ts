@@ -1,5 +1,5 @@
 // Turns the lab's wire into each kind of underlay, under running agents. Every change lasts until the test ends.
-import type { Teardown } from '../e2e/support/process.js';
+import type { Teardown } from '../e2e/support/process.ts';
 
 export interface Host {
   /** With their prefix lengths: IPv4, then IPv6. */

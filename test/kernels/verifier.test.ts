@@ -4,15 +4,13 @@ import { cpSync, readFileSync, realpathSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { buildSync } from 'esbuild';
 import t from 'tap';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { findFiles } from '../../scripts/suites.mjs';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { OLDEST_KERNEL } from '../../scripts/tools.mjs';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { scratch } from '../e2e/support/lab.js';
-import { must } from '../e2e/support/process.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { packInitrd } from './machine.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { scratch } from '../e2e/support/lab.ts';
+import { must } from '../e2e/support/process.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { packInitrd } from './machine.ts';
 
 const TIMEOUT_MS = 900_000;
 const BUSYBOX = '/bin/busybox';

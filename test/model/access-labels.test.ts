@@ -1,9 +1,9 @@
 import ipaddr from 'ipaddr.js';
 import t from 'tap';
-import { rangesInclude } from '../../src/base/address-ranges.js';
-import { OPEN_ACCESS, readAccess } from '../../src/model/access-labels.js';
-import { labelRefusal } from '../../src/model/label-problems.js';
-import { fc } from '../support/properties.js';
+import { rangesInclude } from '../../src/base/address-ranges.ts';
+import { OPEN_ACCESS, readAccess } from '../../src/model/access-labels.ts';
+import { labelRefusal } from '../../src/model/label-problems.ts';
+import { fc } from '../support/properties.ts';
 
 function wordsOf(text: string): Int32Array {
   const address = ipaddr.parse(text);

@@ -5,7 +5,7 @@ import {
   isSameRights,
   mayChangeStack,
   type Rights,
-} from '../../src/model/access.js';
+} from '../../src/model/access.ts';
 
 const DEPLOYER: Rights = { role: 'deployer', stacks: ['shop', 'wiki'], grants: ['port=80'] };
 

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
-import { askNodes } from '../../src/model/io/ask-nodes.js';
+import { askNodes } from '../../src/model/io/ask-nodes.ts';
 
 const nodes = [
   { id: 'a', state: 'down' },

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { listCaveats } from '../../src/features/backup/core/caveats.js';
-import { labelCaveats, labelRefusal, labelWarnings } from '../../src/model/label-problems.js';
+import { listCaveats } from '../../src/features/backup/core/caveats.ts';
+import { labelCaveats, labelRefusal, labelWarnings } from '../../src/model/label-problems.ts';
 
 t.test('a misleading time zone is accepted, with a warning that gives its meaning', async (t) => {
   const meanings = {

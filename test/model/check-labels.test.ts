@@ -1,8 +1,8 @@
 import t from 'tap';
-import { readCheck } from '../../src/model/check-labels.js';
-import { labelRefusal } from '../../src/model/label-problems.js';
-import { exactly } from '../support/exactly.js';
-import { fc } from '../support/properties.js';
+import { readCheck } from '../../src/model/check-labels.ts';
+import { labelRefusal } from '../../src/model/label-problems.ts';
+import { exactly } from '../support/exactly.ts';
+import { fc } from '../support/properties.ts';
 
 const PORTS = [
   { protocol: 'udp', targetPort: 53 },

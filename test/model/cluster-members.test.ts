@@ -1,7 +1,7 @@
 import t from 'tap';
-import { deriveMemberKey } from '../../src/model/cluster-members.js';
-import { NAMESPACE_LABEL } from '../../src/model/service-model.js';
-import { serviceSpec } from '../control/store/core/commands.js';
+import { deriveMemberKey } from '../../src/model/cluster-members.ts';
+import { NAMESPACE_LABEL } from '../../src/model/service-model.ts';
+import { serviceSpec } from '../control/store/core/commands.ts';
 
 /** Takes `STACK_NAME IMAGE [CHECK [PROGRAM]]`. */
 function specOf(text: string) {

@@ -4,8 +4,8 @@ import {
   parseConstraint,
   parseConstraints,
   satisfies,
-} from '../../src/model/constraint.js';
-import { nodeOf } from '../control/orchestrate/objects.js';
+} from '../../src/model/constraint.ts';
+import { nodeOf } from '../control/orchestrate/objects.ts';
 
 const node = nodeOf('alpha-1', {
   labels: { zone: 'a', disk: 'ssd1', empty: '' },

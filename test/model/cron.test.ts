@@ -1,10 +1,10 @@
 import t from 'tap';
-import { Prng } from '../../src/base/prng.js';
-import { formatDueTime } from '../../src/cli/format/runs.js';
-import { CRON_PATTERN, findLastDueMs, findNextDueMs, TIME_ZONE } from '../../src/model/cron.js';
-import { readCalendar } from '../../src/model/job-schedule.js';
-import { labelRefusal, labelWarnings } from '../../src/model/label-problems.js';
-import { exactly } from '../support/exactly.js';
+import { Prng } from '../../src/base/prng.ts';
+import { formatDueTime } from '../../src/cli/format/runs.ts';
+import { CRON_PATTERN, findLastDueMs, findNextDueMs, TIME_ZONE } from '../../src/model/cron.ts';
+import { readCalendar } from '../../src/model/job-schedule.ts';
+import { labelRefusal, labelWarnings } from '../../src/model/label-problems.ts';
+import { exactly } from '../support/exactly.ts';
 
 function listDue(pattern: string, timezone: string, from: string, count: number): string[] {
   let atMs = Date.parse(from);

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { findReserveBreach } from '../../src/model/disk-space.js';
+import { findReserveBreach } from '../../src/model/disk-space.ts';
 
 const GIB = 2 ** 30;
 

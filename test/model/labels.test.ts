@@ -1,10 +1,10 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { DSCP_OPTION } from '../../src/model/dscp.js';
-import { ENCRYPTION_OPTION } from '../../src/model/encryption.js';
-import { labelRefusal, labelWarnings } from '../../src/model/label-problems.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { DSCP_OPTION } from '../../src/model/dscp.ts';
+import { ENCRYPTION_OPTION } from '../../src/model/encryption.ts';
+import { labelRefusal, labelWarnings } from '../../src/model/label-problems.ts';
 import {
   isLabelName,
   LABEL_NAMES,
@@ -13,9 +13,9 @@ import {
   type LabelScope,
   lowerKeywords,
   readLabel,
-} from '../../src/model/labels.js';
-import { MULTICAST_OPTION } from '../../src/model/multicast-limit.js';
-import { exactly } from '../support/exactly.js';
+} from '../../src/model/labels.ts';
+import { MULTICAST_OPTION } from '../../src/model/multicast-limit.ts';
+import { exactly } from '../support/exactly.ts';
 
 const SCOPES: readonly LabelScope[] = [
   'service',

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { parseCidr } from '../../src/control/store/core/ip.js';
-import { formatRoute, parseRoutes } from '../../src/model/network-route-syntax.js';
-import { fc } from '../support/properties.js';
+import { parseCidr } from '../../src/control/store/core/ip.ts';
+import { formatRoute, parseRoutes } from '../../src/model/network-route-syntax.ts';
+import { fc } from '../support/properties.ts';
 
 function normalize(text: string): string {
   const parsed = parseRoutes(text);

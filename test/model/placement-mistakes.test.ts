@@ -1,7 +1,7 @@
 import t from 'tap';
-import { NODE_KEYS, parseConstraint, satisfies } from '../../src/model/constraint.js';
-import { findConstraintMistake, placementWarnings } from '../../src/model/placement-mistakes.js';
-import { nodeOf } from '../control/orchestrate/objects.js';
+import { NODE_KEYS, parseConstraint, satisfies } from '../../src/model/constraint.ts';
+import { findConstraintMistake, placementWarnings } from '../../src/model/placement-mistakes.ts';
+import { nodeOf } from '../control/orchestrate/objects.ts';
 
 function isMet(text: string): boolean {
   const constraint = parseConstraint(text);

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { overlayResolvConf, searchLines } from '../../src/model/resolv-conf.js';
+import { overlayResolvConf, searchLines } from '../../src/model/resolv-conf.ts';
 
 t.test('reads the search domains as the C library does', async (t) => {
   for (const [file, lines] of [

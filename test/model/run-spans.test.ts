@@ -1,6 +1,6 @@
 import t from 'tap';
-import { addSpan, hasRun, type RunSpan } from '../../src/model/run-spans.js';
-import { fc } from '../support/properties.js';
+import { addSpan, hasRun, type RunSpan } from '../../src/model/run-spans.ts';
+import { fc } from '../support/properties.ts';
 
 t.test('spans stay few and sorted, and forget no due time', async (t) => {
   const anySpan = fc.tuple(fc.nat(10_000), fc.nat(50)).map(([at, ms]): RunSpan => [at, at + ms]);

@@ -1,12 +1,12 @@
 import t from 'tap';
-import { parseConstraint, satisfies } from '../../src/model/constraint.js';
+import { parseConstraint, satisfies } from '../../src/model/constraint.ts';
 import {
   areDisjointSites,
   constraintOfSite,
   isAtSite,
   SITE_CHARS_MAX,
   SITE_SYNTAX,
-} from '../../src/model/sites.js';
+} from '../../src/model/sites.ts';
 
 const VALUES = [
   ...['berlin', 'Berlin', 'berlin-2', 'berlin.2', 'berlinx2', 'New York', 'São Paulo', 'SÃO PAULO'],

@@ -6,7 +6,7 @@ import {
   readCauses,
   readDataWait,
   withCauses,
-} from '../../src/model/task-causes.js';
+} from '../../src/model/task-causes.ts';
 
 t.test('the causes of an older error are read from its text', async (t) => {
   for (const [error, causes] of [

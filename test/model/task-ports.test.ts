@@ -1,5 +1,5 @@
 import t from 'tap';
-import { withoutDetectedPort, withTaskPorts } from '../../src/model/readiness.js';
+import { withoutDetectedPort, withTaskPorts } from '../../src/model/readiness.ts';
 
 t.test("an old proxy gets the detected port, and readiness only the user's", async (t) => {
   const detected = withTaskPorts({ spec: { labels: {} }, httpPorts: [3000] });

@@ -1,5 +1,7 @@
 import t from 'tap';
-import { readSentence, writeSentence } from '../../src/base/sentence.js';
+import { readSentence, writeSentence } from '../../src/base/sentence.ts';
+import { publicReason } from '../../src/health/page/core/disclosure.ts';
+import { redactObject, redactStatus } from '../../src/health/report/core/redact.ts';
 import {
   CAUSES,
   DATA_WAITS,
@@ -11,9 +13,7 @@ import {
   writeNoNode,
   writeObstacle,
   writeReason,
-} from '../../src/model/task-reasons.js';
-import { redactObject, redactStatus } from '../../src/tools/health/report/core/redact.js';
-import { publicReason } from '../../src/tools/page/core/disclosure.js';
+} from '../../src/model/task-reasons.ts';
 
 /** Every field that a user can influence is filled with `§`. */
 const fill = (template: string) => template.replace(/\{\w+\}/g, '§');

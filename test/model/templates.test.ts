@@ -1,13 +1,13 @@
 import { execFileSync } from 'node:child_process';
 import t from 'tap';
-import { levelRefusal } from '../../src/control/store/core/level.js';
-import { State } from '../../src/control/store/core/state.js';
-import { expandTemplate } from '../../src/model/template-dialect.js';
-import { containerUsesFullSyntax, usesFullSyntax } from '../../src/model/template-level.js';
-import { expandForReplica, templateContext } from '../../src/model/templates.js';
-import { fuzzRuns } from '../support/fuzz.js';
-import { fc } from '../support/properties.js';
-import { taskObject } from '../support/tasks.js';
+import { levelRefusal } from '../../src/control/store/core/level.ts';
+import { State } from '../../src/control/store/core/state.ts';
+import { expandTemplate } from '../../src/model/template-dialect.ts';
+import { containerUsesFullSyntax, usesFullSyntax } from '../../src/model/template-level.ts';
+import { expandForReplica, templateContext } from '../../src/model/templates.ts';
+import { fuzzRuns } from '../support/fuzz.ts';
+import { fc } from '../support/properties.ts';
+import { taskObject } from '../support/tasks.ts';
 
 const NODE = { id: 'n1', hostname: 'alpha', os: 'linux', architecture: 'x86_64' };
 const context = templateContext(taskObject({ serviceLabels: { b: '2', 'a\t': '1\n' } }), NODE);

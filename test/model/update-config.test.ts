@@ -1,8 +1,8 @@
 import t from 'tap';
-import { withDefaults } from '../../src/api/core/service-spec.js';
-import { readServiceSpec } from '../../src/api/wire/service-requests.js';
-import type { ServiceObject } from '../../src/model/service-model.js';
-import { resolveUpdate } from '../../src/model/update-config.js';
+import { withDefaults } from '../../src/api/core/service-spec.ts';
+import { readServiceSpec } from '../../src/api/wire/service-requests.ts';
+import type { ServiceObject } from '../../src/model/service-model.ts';
+import { resolveUpdate } from '../../src/model/update-config.ts';
 
 const SITE = { 'shoal.http.host': 'shop.test' };
 const specOf = (service: object, container: object = {}, task: object = {}) =>

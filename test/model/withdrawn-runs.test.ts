@@ -1,9 +1,9 @@
 import t from 'tap';
-import { isWithdrawnRun } from '../../src/model/fleets/withdrawn-runs.js';
-import type { Release } from '../../src/model/releases.js';
-import type { ServiceObject, TaskObject } from '../../src/model/service-model.js';
-import { findProblems } from '../../src/tools/health/problems/index.js';
-import { makeFacts, makeService, makeTask } from '../tools/health/problems/facts.js';
+import { findProblems } from '../../src/health/problems/index.ts';
+import { isWithdrawnRun } from '../../src/model/fleets/withdrawn-runs.ts';
+import type { Release } from '../../src/model/releases.ts';
+import type { ServiceObject, TaskObject } from '../../src/model/service-model.ts';
+import { makeFacts, makeService, makeTask } from '../health/problems/facts.ts';
 
 const ONCE = { 'shoal.stack.spec-hash': 'x' };
 const OF_FLEET = { ...ONCE, 'shoal.fleet': 'shop' };

@@ -1,9 +1,9 @@
 /** `npm run picture` breaks a lab in two ways, and saves its status page as the picture of docs/monitor.md. */
 import { join } from 'node:path';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { openBrowser, serveUi } from '../e2e/support/browser.js';
-import { TestLab } from '../e2e/support/lab.js';
-import { skipUnless } from '../support/prerequisites.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { openBrowser, serveUi } from '../e2e/support/browser.ts';
+import { TestLab } from '../e2e/support/lab.ts';
+import { skipUnless } from '../support/prerequisites.ts';
 
 const WIDTH_PX = 1000;
 const CRASH =

@@ -1,9 +1,9 @@
 // Swarms whose hosts are behind the NATs of different providers.
-// @covers src/tools/setup src/dataplane/paths
+// @covers src/setup src/dataplane/paths
 import t, { type Test } from 'tap';
-import { PROFILES, type Profile } from './profiles.js';
-import { checkTransfers, deploy, shoal, TASK_PORT, taskOn } from './traffic.js';
-import { cannotBuildWorld, type ProviderHost, World } from './world.js';
+import { PROFILES, type Profile } from './profiles.ts';
+import { checkTransfers, deploy, shoal, TASK_PORT, taskOn } from './traffic.ts';
+import { cannotBuildWorld, type ProviderHost, World } from './world.ts';
 
 /** tap modifies the options of a test, so each needs its own. */
 const options = () => ({ skip: cannotBuildWorld, timeout: 1_200_000 });

@@ -1,8 +1,8 @@
-// @covers src/tools/setup src/dataplane/host src/agent/host
+// @covers src/setup src/dataplane/host src/agent/host
 import t from 'tap';
-import { PROFILES } from './profiles.js';
-import { runScenario } from './scenario.js';
-import { cannotBuildWorld } from './world.js';
+import { PROFILES } from './profiles.ts';
+import { runScenario } from './scenario.ts';
+import { cannotBuildWorld } from './world.ts';
 
 for (const [name, profile] of Object.entries(PROFILES))
   t.test(name, { skip: cannotBuildWorld, timeout: 900_000 }, (t) => runScenario(t, profile));

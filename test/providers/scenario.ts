@@ -1,10 +1,10 @@
 // The scenario of every profile: Shoal must work there, and change nothing about who reaches whom.
 import type { Test } from 'tap';
-import { formatHost } from '../../src/base/host-port.js';
-import type { Host } from '../hosts/host.js';
-import { expectState, readState } from '../hosts/state.js';
-import type { Profile } from './profiles.js';
-import { checkTransfers, deploy, shoal, TASK_PORT, taskOn } from './traffic.js';
+import { formatHost } from '../../src/base/host-port.ts';
+import type { Host } from '../hosts/host.ts';
+import { expectState, readState } from '../hosts/state.ts';
+import type { Profile } from './profiles.ts';
+import { checkTransfers, deploy, shoal, TASK_PORT, taskOn } from './traffic.ts';
 import {
   INTERNET_NAME,
   internetAddressOf,
@@ -12,7 +12,7 @@ import {
   type ProviderHost,
   type Shell,
   World,
-} from './world.js';
+} from './world.ts';
 
 interface Connection {
   readonly name: string;

@@ -1,8 +1,8 @@
 // Deploys a web server on each host, and sends verified payloads along every path.
 import type { Test } from 'tap';
-import { formatHost } from '../../src/base/host-port.js';
-import { quoteWord } from '../../src/base/shell-words.js';
-import { INTERNET_NAME, type ProviderHost, type Shell, WEB_ROOT, type World } from './world.js';
+import { formatHost } from '../../src/base/host-port.ts';
+import { quoteWord } from '../../src/base/shell-words.ts';
+import { INTERNET_NAME, type ProviderHost, type Shell, WEB_ROOT, type World } from './world.ts';
 
 const PORT = 8080;
 /** Tasks listen here. No host does. */

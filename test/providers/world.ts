@@ -4,20 +4,20 @@ import { chmodSync, mkdirSync, writeFileSync } from 'node:fs';
 import { isIPv6 } from 'node:net';
 import { join } from 'node:path';
 import ipaddr from 'ipaddr.js';
-import { formatHost } from '../../src/base/host-port.js';
-import { scratch } from '../e2e/support/lab.js';
-import { Netns } from '../e2e/support/netns.js';
-import { EVENT_TIMEOUT_MS, must, start, type Teardown } from '../e2e/support/process.js';
+import { formatHost } from '../../src/base/host-port.ts';
+import { scratch } from '../e2e/support/lab.ts';
+import { Netns } from '../e2e/support/netns.ts';
+import { EVENT_TIMEOUT_MS, must, start, type Teardown } from '../e2e/support/process.ts';
 import {
   cannotRunSshHosts,
   LAPTOP_ADDRESS,
   LAPTOP_ADDRESS6,
   type SshHost,
   SshHosts,
-} from '../e2e/support/ssh-hosts.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { until } from '../support/until.js';
-import type { Profile } from './profiles.js';
+} from '../e2e/support/ssh-hosts.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { until } from '../support/until.ts';
+import type { Profile } from './profiles.ts';
 
 export const cannotBuildWorld =
   cannotRunSshHosts || skipUnless('native', 'nft', 'iptables', 'ethtool', 'busybox', 'curl');

@@ -1,13 +1,13 @@
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { mock } from 'node:test';
-import { runAgent } from '../../src/agent/agent.js';
-import { parseConfig } from '../../src/agent/host/config.js';
-import { ApiServer } from '../../src/api/index.js';
-import type { ServedRoute } from '../../src/api/io/call.js';
-import { type MetricSource, Metrics } from '../../src/base/io/metrics.js';
-import { loadAgentExtensions } from '../../src/commands.js';
-import { makeTempDir } from '../support/cleanup/index.js';
+import { runAgent } from '../../src/agent/agent.ts';
+import { parseConfig } from '../../src/agent/host/config.ts';
+import { ApiServer } from '../../src/api/index.ts';
+import type { ServedRoute } from '../../src/api/io/call.ts';
+import { type MetricSource, Metrics } from '../../src/base/io/metrics.ts';
+import { loadAgentExtensions } from '../../src/commands.ts';
+import { makeTempDir } from '../support/cleanup/index.ts';
 
 export interface AgentSurface {
   readonly metrics: readonly MetricSource[];

@@ -1,7 +1,7 @@
 /** Renders the changelog's tables under "Before you upgrade". */
 
-import { CHANGES, type Change, LISTED_RELEASES } from '../../src/tools/setup/core/changes/table.js';
-import { replaceTable } from './tables.js';
+import { CHANGES, type Change, LISTED_RELEASES } from '../../src/setup/core/changes/table.ts';
+import { replaceTable } from './tables.ts';
 
 export function updateChangelog(page: string): string {
   return LISTED_RELEASES.reduce((text, release) => {

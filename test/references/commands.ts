@@ -2,7 +2,7 @@
 
 import type { EventEmitter } from 'node:events';
 import type { Command } from 'commander';
-import { code, formatTable } from './tables.js';
+import { code, formatTable } from './tables.ts';
 
 /** These benchmarks measure a running swarm. The others exist only in a checkout, and bench/README.md has them. */
 const SHIPPED_BENCHES = ['mesh', 'ports', 'control', 'names'];

@@ -1,7 +1,7 @@
 /** Renders the manual's reference of labels, with one table for each subject. */
 
-import { LABEL_NAMES, LABELS, type Label } from '../../src/model/labels.js';
-import { code, formatTable } from './tables.js';
+import { LABEL_NAMES, LABELS, type Label } from '../../src/model/labels.ts';
+import { code, formatTable } from './tables.ts';
 
 /** A label belongs to the first subject whose pattern matches the part of its name after `shoal.`. */
 const SUBJECTS: readonly (readonly [title: string, names: RegExp, page: string])[] = [

@@ -1,17 +1,17 @@
 /** Writes the limits that the code exports into their rows of the manual's page of limits. */
 
-import { EVENTS_KEPT_MAX } from '../../src/api/io/events.js';
-import { BODY_BYTES_MAX } from '../../src/api/io/http.js';
-import { CREDENTIALS_MAX } from '../../src/control/store/core/decide-credential.js';
-import { NETWORKS_MAX } from '../../src/control/store/core/decide-network.js';
-import { NODES_MAX } from '../../src/control/store/core/decide-node.js';
-import { ATTACHMENTS_PER_NODE_MAX, TASKS_MAX } from '../../src/control/store/core/limits.js';
-import { VIPS_MAX } from '../../src/dataplane/overlay/core/tables.js';
-import { PREFERENCES_MAX } from '../../src/model/constraint.js';
-import { NAMED_DEVICES_MAX } from '../../src/model/device-values.js';
-import { SWARM_ADDRESSES_MAX } from '../../src/model/floating-addresses.js';
-import { RULES_MAX } from '../../src/model/policy-rules.js';
-import { NODE_TASKS_MAX, PUBLISHED_PORTS_MAX } from '../../src/model/service-model.js';
+import { EVENTS_KEPT_MAX } from '../../src/api/io/events.ts';
+import { BODY_BYTES_MAX } from '../../src/api/io/http.ts';
+import { CREDENTIALS_MAX } from '../../src/control/store/core/decide-credential.ts';
+import { NETWORKS_MAX } from '../../src/control/store/core/decide-network.ts';
+import { NODES_MAX } from '../../src/control/store/core/decide-node.ts';
+import { ATTACHMENTS_PER_NODE_MAX, TASKS_MAX } from '../../src/control/store/core/limits.ts';
+import { VIPS_MAX } from '../../src/dataplane/overlay/core/tables.ts';
+import { PREFERENCES_MAX } from '../../src/model/constraint.ts';
+import { NAMED_DEVICES_MAX } from '../../src/model/device-values.ts';
+import { SWARM_ADDRESSES_MAX } from '../../src/model/floating-addresses.ts';
+import { RULES_MAX } from '../../src/model/policy-rules.ts';
+import { NODE_TASKS_MAX, PUBLISHED_PORTS_MAX } from '../../src/model/service-model.ts';
 
 /** The key is the first cell of the row. */
 const FIGURES: Readonly<Record<string, number>> = {

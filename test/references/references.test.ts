@@ -2,10 +2,10 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import type { Route } from '../../src/api/index.js';
-import { skipUnless } from '../support/prerequisites.js';
-import { updateLimits } from './limits.js';
-import { listProblems, listRoutes, replaceTable, UNDESCRIBED } from './tables.js';
+import type { Route } from '../../src/api/index.ts';
+import { skipUnless } from '../support/prerequisites.ts';
+import { updateLimits } from './limits.ts';
+import { listProblems, listRoutes, replaceTable, UNDESCRIBED } from './tables.ts';
 
 t.test('the generated references are current', { skip: skipUnless('lab') }, async (t) => {
   const program = fileURLToPath(new URL('update.ts', import.meta.url));

@@ -1,10 +1,10 @@
 /** Renders the manual's reference tables. Each page has one, between the two markers. */
 
 import type { Option } from 'commander';
-import { findAgentRule } from '../../src/api/core/route-table.js';
-import { SHOAL_PREFIX } from '../../src/api/index.js';
-import { PROBLEM_CODES, PROBLEMS } from '../../src/model/problem-codes.js';
-import type { AgentSurface } from './agent-surface.js';
+import { findAgentRule } from '../../src/api/core/route-table.ts';
+import { SHOAL_PREFIX } from '../../src/api/index.ts';
+import { PROBLEM_CODES, PROBLEMS } from '../../src/model/problem-codes.ts';
+import type { AgentSurface } from './agent-surface.ts';
 
 const BEGIN = '<!-- The table below is updated by `npm run docs`. -->\n';
 const END = '<!-- End of the table. -->';

@@ -6,15 +6,15 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Command } from 'commander';
-import { addAgentFlags } from '../../src/agent/command.js';
-import { AGENT_RULES } from '../../src/api/core/route-table.js';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { makeProgram } from '../../src/commands.js';
-import { readAgentSurface } from './agent-surface.js';
-import { updateChangelog } from './changes.js';
-import { describeCommands } from './commands.js';
-import { describeLabels } from './labels.js';
-import { updateLimits } from './limits.js';
+import { addAgentFlags } from '../../src/agent/command.ts';
+import { AGENT_RULES } from '../../src/api/core/route-table.ts';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { makeProgram } from '../../src/commands.ts';
+import { readAgentSurface } from './agent-surface.ts';
+import { updateChangelog } from './changes.ts';
+import { describeCommands } from './commands.ts';
+import { describeLabels } from './labels.ts';
+import { updateLimits } from './limits.ts';
 import {
   listMetrics,
   listOptions,
@@ -23,7 +23,7 @@ import {
   replaceGenerated,
   replaceTable,
   UNDESCRIBED,
-} from './tables.js';
+} from './tables.ts';
 
 /** @returns What is left to do, in one sentence each. */
 async function update(isCheck: boolean): Promise<string[]> {

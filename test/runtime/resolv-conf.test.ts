@@ -1,8 +1,8 @@
 import { readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { prependResolver } from '../../src/runtime/io/resolv-conf.js';
-import { makeTempDir } from '../support/cleanup/index.js';
+import { prependResolver } from '../../src/runtime/io/resolv-conf.ts';
+import { makeTempDir } from '../support/cleanup/index.ts';
 
 t.test('the resolver is added once, and in place', async (t) => {
   const dir = makeTempDir('shoal-resolv-');

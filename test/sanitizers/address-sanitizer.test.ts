@@ -1,4 +1,4 @@
 import t from 'tap';
-import { sanitizerSuites } from './suites.js';
+import { sanitizerSuites } from './suites.ts';
 
 sanitizerSuites(t, 'address');

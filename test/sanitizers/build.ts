@@ -1,8 +1,7 @@
 // Builds the project's C++ with a sanitizer, into `build/sanitized`, which no package includes.
 import { join, resolve } from 'node:path';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { buildBinary, listCppSources, NATIVE, root } from '../../scripts/setup.mjs';
-import { SEGMENTS_ADDON, SEGMENTS_SOURCES } from '../support/segments-addon.js';
+import { SEGMENTS_ADDON, SEGMENTS_SOURCES } from '../support/segments-addon.ts';
 
 /** `address` includes UBSan. */
 export type Sanitizer = 'address' | 'thread';

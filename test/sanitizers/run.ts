@@ -2,10 +2,9 @@
 import { execFile, execFileSync } from 'node:child_process';
 import { linkSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { root } from '../../scripts/setup.mjs';
-import { makeTempDir, ownProcesses } from '../support/cleanup/index.js';
-import { buildSanitized, OUTPUT_DIRECTORY, RECORDER, type Sanitizer } from './build.js';
+import { makeTempDir, ownProcesses } from '../support/cleanup/index.ts';
+import { buildSanitized, OUTPUT_DIRECTORY, RECORDER, type Sanitizer } from './build.ts';
 
 export interface Exit {
   /** The exit code, or the signal. */

@@ -2,18 +2,14 @@
 
 import { join } from 'node:path';
 import type { Test } from 'tap';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { NATIVE, root } from '../../scripts/setup.mjs';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { ALLOWED_SKIPS } from '../../scripts/suites.mjs';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { readTap } from '../../scripts/tap-output.mjs';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { copyArguments } from '../../scripts/test-loader/tree.mjs';
-import { skipUnless } from '../support/prerequisites.js';
-import { SEGMENTS_ADDON } from '../support/segments-addon.js';
-import { ADDON, type Sanitizer } from './build.js';
-import { runSanitized, SANITIZED_NODE } from './run.js';
+import { skipUnless } from '../support/prerequisites.ts';
+import { SEGMENTS_ADDON } from '../support/segments-addon.ts';
+import { ADDON, type Sanitizer } from './build.ts';
+import { runSanitized, SANITIZED_NODE } from './run.ts';
 
 const SHIM = 'shoal-shim';
 
@@ -39,7 +35,7 @@ const SUITES: Readonly<Record<string, readonly string[]>> = {
   'test/runtime/host/attempts.test.ts': [SHIM],
   'test/runtime/host/hidden.test.ts': [SHIM],
   'test/runtime/host/shutdown.test.ts': [SHIM],
-  'test/tools/bench/node/load.test.ts': ['shoal-load'],
+  'test/bench/node/load.test.ts': ['shoal-load'],
 };
 
 /** The bugs of canary.cc, and the report that each must cause. */

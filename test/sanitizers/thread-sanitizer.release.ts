@@ -1,5 +1,5 @@
 // @covers src/dataplane/native
 import t from 'tap';
-import { sanitizerSuites } from './suites.js';
+import { sanitizerSuites } from './suites.ts';
 
 sanitizerSuites(t, 'thread');

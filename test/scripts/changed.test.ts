@@ -9,7 +9,7 @@ import { RULES, TestIndex } from '../../scripts/test-affected.mjs';
 import { selectChanged } from '../../scripts/test-changed.mjs';
 import { isCovered, readCovers } from '../../scripts/test-covers.mjs';
 import { listChanges } from '../../scripts/test-git.mjs';
-import { createRepository, lacksGit } from './repository.js';
+import { createRepository, lacksGit } from './repository.ts';
 
 const index = new TestIndex();
 const tests = testFilesOf('test');

@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { Deadline, parseDeadline } from '../../scripts/test-deadline.mjs';
-import { run } from '../e2e/support/process.js';
+import { run } from '../e2e/support/process.ts';
 
 const SCRIPTS = new URL('../../scripts/', import.meta.url).href;
 const PASSES = "console.log('ok 1\\n1..1');";

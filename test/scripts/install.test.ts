@@ -2,10 +2,10 @@ import { spawnSync } from 'node:child_process';
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { findChecksum } from '../../src/tools/setup/core/checksums.js';
-import { scratch } from '../cli/shoal.js';
-import { skipUnless } from '../support/prerequisites.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { findChecksum } from '../../src/setup/core/checksums.ts';
+import { scratch } from '../cli/shoal.ts';
+import { skipUnless } from '../support/prerequisites.ts';
 
 /** Makes a home folder, and releases whose command only prints its version. */
 function prepare(t: Test) {

@@ -5,7 +5,7 @@ import t, { type Test } from 'tap';
 import { readFingerprint } from '../../scripts/test-fingerprint.mjs';
 import { Journal } from '../../scripts/test-journal.mjs';
 import { readFileProgress, recordResult } from '../../scripts/test-progress.mjs';
-import { createRepository, lacksGit as skip } from './repository.js';
+import { createRepository, lacksGit as skip } from './repository.ts';
 
 function createCheckout(t: Test) {
   const repository = createRepository(t, { '.gitignore': '.shoal\ndist', 'a b': '', other: '' });

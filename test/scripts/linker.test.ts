@@ -1,7 +1,7 @@
 import { readdirSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { run } from '../e2e/support/process.js';
+import { run } from '../e2e/support/process.ts';
 
 t.test('the code cache is reused, but never hides a change or an error', async (t) => {
   const js = {

@@ -1,8 +1,8 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { run } from '../e2e/support/process.js';
-import { makeTempDir } from '../support/cleanup/index.js';
+import { run } from '../e2e/support/process.ts';
+import { makeTempDir } from '../support/cleanup/index.ts';
 
 /** Runs a test file that adds `count` listeners to one signal. */
 function runWithListeners(count: number) {

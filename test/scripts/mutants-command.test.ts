@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { run } from '../e2e/support/process.js';
+import { run } from '../e2e/support/process.ts';
 
 const SCRIPT = 'scripts/test-mutants.mjs';
 const TIMEOUT_MS = 600_000;

@@ -4,9 +4,9 @@ import t, { type Test } from 'tap';
 import { listParts, type Parts } from '../../scripts/release-parts.mjs';
 import { reportProgress, runParts, selectParts } from '../../scripts/release-progress.mjs';
 import { Deadline } from '../../scripts/test-deadline.mjs';
-import { selectApps } from '../apps/catalog.js';
-import { until } from '../support/until.js';
-import { createRepository, lacksGit as skip } from './repository.js';
+import { selectApps } from '../apps/catalog.ts';
+import { until } from '../support/until.ts';
+import { createRepository, lacksGit as skip } from './repository.ts';
 
 const script = (text: string) => ({ args: ['-e', text] });
 /** Fails while the file `broken` exists, which git ignores. */

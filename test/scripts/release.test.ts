@@ -2,9 +2,9 @@ import { readFileSync } from 'node:fs';
 import t from 'tap';
 import { parse } from 'yaml';
 import { NODE_MAJOR } from '../../scripts/package/node.mjs';
-import { BUILDER_IMAGE } from '../../src/tools/setup/supply.js';
-import { run } from '../e2e/support/process.js';
-import { toolFolder } from '../support/tools.js';
+import { BUILDER_IMAGE } from '../../src/setup/supply.ts';
+import { run } from '../e2e/support/process.ts';
+import { toolFolder } from '../support/tools.ts';
 
 const WORKFLOW = '.github/workflows/release.yml';
 const TEST_WORKFLOW = '.github/workflows/test.yml';

@@ -3,10 +3,10 @@ import { dirname, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { chromium } from 'playwright-core';
 import t from 'tap';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { scratch } from '../e2e/support/lab.js';
-import { must } from '../e2e/support/process.js';
-import { skipUnless } from '../support/prerequisites.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { scratch } from '../e2e/support/lab.ts';
+import { must } from '../e2e/support/process.ts';
+import { skipUnless } from '../support/prerequisites.ts';
 
 const { toolFolder } = await import(new URL('../../scripts/tool-paths.mjs', import.meta.url).href);
 const skip =

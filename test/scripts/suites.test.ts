@@ -14,7 +14,7 @@ import {
   toJobs,
 } from '../../scripts/suites.mjs';
 import { readCosts } from '../../scripts/test-costs.mjs';
-import { RELEASES } from '../chaos/released.js';
+import { RELEASES } from '../chaos/released.ts';
 
 const cost = (seconds: number) => ({
   wallSeconds: seconds,

@@ -1,7 +1,7 @@
 import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { run } from '../e2e/support/process.js';
+import { run } from '../e2e/support/process.ts';
 
 const RUNNER = new URL('../../scripts/tap.mjs', import.meta.url).href;
 const PROCESSES = new URL('test-processes.mjs', RUNNER).href;

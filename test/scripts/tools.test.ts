@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { testFilesOf } from '../../scripts/suites.mjs';
 import { installTool, RELEASE_PACKAGES, TOOLS } from '../../scripts/tools.mjs';
-import { packageRoot } from '../../src/base/io/package-root.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
 
 t.test('every conda package has an exact version', async (t) => {
   const specs = Object.values(TOOLS).flatMap(({ conda }) => conda);

@@ -1,8 +1,8 @@
 import t from 'tap';
-import { Prng } from '../../src/base/prng.js';
-import { Acknowledgements } from '../../src/gossip/core/acknowledgements.js';
-import type { RecordInput } from '../../src/gossip/core/record-core.js';
-import { RecordsWorld, type SimNode } from './records-world.js';
+import { Prng } from '../../src/base/prng.ts';
+import { Acknowledgements } from '../../src/gossip/core/acknowledgements.ts';
+import type { RecordInput } from '../../src/gossip/core/record-core.ts';
+import { RecordsWorld, type SimNode } from './records-world.ts';
 
 const FACTOR = Number(process.env['FUZZ_FACTOR'] ?? 1);
 const TOPIC = 'net';

@@ -1,9 +1,9 @@
 /** A process of a campaign: runs its share of the seeds and sends each result to the parent. */
 import { setImmediate } from 'node:timers/promises';
-import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.js';
-import { Raft } from '../../src/control/raft/core/raft.js';
-import { runSeed as runCluster } from './cluster/run.js';
-import { runSeed as runRaft } from './raft/run.js';
+import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.ts';
+import { Raft } from '../../src/control/raft/core/raft.ts';
+import { runSeed as runCluster } from './cluster/run.ts';
+import { runSeed as runRaft } from './raft/run.ts';
 
 /** Every `step`th seed from `from` to `to`. */
 export interface Share {

@@ -1,14 +1,13 @@
 import { fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
-import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.js';
-import { Raft } from '../../src/control/raft/core/raft.js';
-import type { Share } from './campaign-worker.js';
-import { type RunResult as ClusterResult, runSeed as runCluster } from './cluster/run.js';
-import { type RunResult as RaftResult, runSeed as runRaft } from './raft/run.js';
+import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.ts';
+import { Raft } from '../../src/control/raft/core/raft.ts';
+import type { Share } from './campaign-worker.ts';
+import { type RunResult as ClusterResult, runSeed as runCluster } from './cluster/run.ts';
+import { type RunResult as RaftResult, runSeed as runRaft } from './raft/run.ts';
 
 const PROCESSES = 2;
 const PROGRESS_MS = 5_000;
-const LOADER = new URL('../../scripts/test-loader/typescript.mjs', import.meta.url).href;
 
 const print = (text: string) => process.stdout.write(`${text}\n`);
 
@@ -24,7 +23,6 @@ async function runSeeds<Result>(
     Array.from({ length: PROCESSES }, (_, i) => {
       const share: Share = { simulation, from: from + i, to: from + count - 1, step: PROCESSES };
       const child = fork(worker, [JSON.stringify(share)], {
-        execArgv: ['--import', LOADER],
         serialization: 'advanced',
       });
       child.on('message', (result) => onResult(result as Result));

@@ -1,17 +1,17 @@
 /** Runs the leader's real issuance and the real store against a model issuer, on virtual time. */
-import { silentLogger } from '../../src/base/logger.js';
-import { Prng } from '../../src/base/prng.js';
-import type { CommandBody } from '../../src/control/store/core/command.js';
-import { apply } from '../../src/control/store/core/decide.js';
-import { ONLY_ROW, State } from '../../src/control/store/core/state.js';
-import { replaceKey } from '../../src/features/https/acme/core/accounts.js';
-import type { NameCheckResult } from '../../src/features/https/acme/core/check.js';
-import type { AcmeView } from '../../src/features/https/acme/core/plan.js';
-import { readAcmeSettings } from '../../src/features/https/acme/core/settings.js';
-import { describeOrdered } from '../../src/features/https/acme/core/status.js';
-import { acmeError, type Issuer } from '../../src/features/https/acme/io/client.js';
-import { Issuance } from '../../src/features/https/acme/io/issuance.js';
-import type { Order } from '../../src/features/https/acme/wire/messages.js';
+import { silentLogger } from '../../src/base/logger.ts';
+import { Prng } from '../../src/base/prng.ts';
+import type { CommandBody } from '../../src/control/store/core/command.ts';
+import { apply } from '../../src/control/store/core/decide.ts';
+import { ONLY_ROW, State } from '../../src/control/store/core/state.ts';
+import { replaceKey } from '../../src/features/https/acme/core/accounts.ts';
+import type { NameCheckResult } from '../../src/features/https/acme/core/check.ts';
+import type { AcmeView } from '../../src/features/https/acme/core/plan.ts';
+import { readAcmeSettings } from '../../src/features/https/acme/core/settings.ts';
+import { describeOrdered } from '../../src/features/https/acme/core/status.ts';
+import { acmeError, type Issuer } from '../../src/features/https/acme/io/client.ts';
+import { Issuance } from '../../src/features/https/acme/io/issuance.ts';
+import type { Order } from '../../src/features/https/acme/wire/messages.ts';
 
 export const MINUTE = 60_000;
 export const HOUR = 60 * MINUTE;

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { acmeError } from '../../src/features/https/acme/io/client.js';
-import { seedCount } from '../support/seeds.js';
-import { CertificateWorld, DAY, HOUR, MINUTE, PRODUCTION, STAGING } from './certificates-world.js';
+import { acmeError } from '../../src/features/https/acme/io/client.ts';
+import { seedCount } from '../support/seeds.ts';
+import { CertificateWorld, DAY, HOUR, MINUTE, PRODUCTION, STAGING } from './certificates-world.ts';
 
 const NAMES = ['a.test', 'b.test', 'c.test'];
 const seeds = (count: number) => Array.from({ length: seedCount(count) }, (_, index) => index + 1);

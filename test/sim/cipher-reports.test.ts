@@ -1,6 +1,6 @@
 /** The cipher that a path's report names, as peers restart on other CPUs. */
 import t from 'tap';
-import { PathsWorld } from './paths-world.js';
+import { PathsWorld } from './paths-world.ts';
 
 const PAIRS = [
   ['a', 'b'],

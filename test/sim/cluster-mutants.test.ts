@@ -1,10 +1,10 @@
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import { loadMutant } from '../support/mutate.js';
-import { MUTANTS } from './cluster/mutants.js';
-import { runSeed } from './cluster/run.js';
-import type { OrchestratorClass } from './cluster/world.js';
+import { loadMutant } from '../support/mutate.ts';
+import { MUTANTS } from './cluster/mutants.ts';
+import { runSeed } from './cluster/run.ts';
+import type { OrchestratorClass } from './cluster/world.ts';
 
 // Takes half a minute of CPU time, several minutes on a busy machine.
 t.setTimeout(600_000);

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.js';
-import { scaledToSample, seedCount } from '../support/seeds.js';
-import { runSeed } from './cluster/run.js';
+import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.ts';
+import { scaledToSample, seedCount } from '../support/seeds.ts';
+import { runSeed } from './cluster/run.ts';
 
 // Takes a minute of CPU time, several minutes on a busy machine.
 t.setTimeout(600_000);

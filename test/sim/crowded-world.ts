@@ -1,7 +1,7 @@
-import { entryOf } from '../../src/base/collections.js';
-import type { RecordInput } from '../../src/gossip/core/record-core.js';
-import type { SimNode } from './records-world.js';
-import { RoundsWorld } from './rounds-world.js';
+import { entryOf } from '../../src/base/collections.ts';
+import type { RecordInput } from '../../src/gossip/core/record-core.ts';
+import type { SimNode } from './records-world.ts';
+import { RoundsWorld } from './rounds-world.ts';
 
 const CORES = 2;
 const SLICE_MS = 3;

@@ -1,10 +1,10 @@
 import t from 'tap';
-import { DataGuard } from '../../src/features/volumes/storage/data-guard.js';
-import { IDENTITY_LEVEL, INTENT_LEVEL } from '../../src/model/data-identity.js';
-import { SWITCHOVER_LEVEL } from '../../src/model/updates/switchover.js';
-import type { DataCheck } from '../../src/runtime/index.js';
-import { IS_SAMPLE, scaledToSample, seedCount } from '../support/seeds.js';
-import { runDataSeed } from './data/run.js';
+import { DataGuard } from '../../src/features/volumes/storage/data-guard.ts';
+import { IDENTITY_LEVEL, INTENT_LEVEL } from '../../src/model/data-identity.ts';
+import { SWITCHOVER_LEVEL } from '../../src/model/updates/switchover.ts';
+import type { DataCheck } from '../../src/runtime/index.ts';
+import { IS_SAMPLE, scaledToSample, seedCount } from '../support/seeds.ts';
+import { runDataSeed } from './data/run.ts';
 
 t.setTimeout(600_000);
 // The commands of `shoal volume` print their results.

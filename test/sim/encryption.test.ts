@@ -2,27 +2,27 @@
 // and accepts in each phase is taken from the packet core.
 import { ok } from 'node:assert';
 import t from 'tap';
-import { Prng } from '../../src/base/prng.js';
-import type { CommandBody } from '../../src/control/store/core/command.js';
-import { apply } from '../../src/control/store/core/decide.js';
-import { describeEncryption } from '../../src/control/store/core/decide-encryption.js';
-import { secretsOf } from '../../src/control/store/core/decision.js';
-import { State } from '../../src/control/store/core/state.js';
-import { PacketBatch, TO_VTEP_ENCRYPTED } from '../../src/dataplane/core/batch.js';
-import { newOverlayCounters } from '../../src/dataplane/overlay/core/counters.js';
-import { DEFAULT_SEGMENT_LIMITS } from '../../src/dataplane/overlay/core/vtep.js';
-import { ServiceVtep } from '../../src/dataplane/services/vtep/index.js';
-import { parseAddress } from '../../src/dataplane/wire/address.js';
-import { GOSSIP_KEYS_MAX } from '../../src/gossip/io/packet-cipher.js';
-import type { EncryptionFields } from '../../src/model/encryption.js';
-import type { NodeId } from '../../src/model/swarm-model.js';
-import { clusterCreate, networkId, networkSpec, node, nodeId } from '../control/support.js';
-import { deriveTables } from '../support/derive-tables.js';
-import { diffTables, NOTHING_PUBLISHED } from '../support/diff-tables.js';
-import { bytes, ethernet, ipv4, udp } from '../support/frames.js';
-import { fuzzRuns } from '../support/fuzz.js';
-import { endpointOf, inputsOf, macOfEndpoint, portOf, vtepAddressOf } from '../support/overlay.js';
-import { pick } from '../support/random-frames.js';
+import { Prng } from '../../src/base/prng.ts';
+import type { CommandBody } from '../../src/control/store/core/command.ts';
+import { apply } from '../../src/control/store/core/decide.ts';
+import { describeEncryption } from '../../src/control/store/core/decide-encryption.ts';
+import { secretsOf } from '../../src/control/store/core/decision.ts';
+import { State } from '../../src/control/store/core/state.ts';
+import { PacketBatch, TO_VTEP_ENCRYPTED } from '../../src/dataplane/core/batch.ts';
+import { newOverlayCounters } from '../../src/dataplane/overlay/core/counters.ts';
+import { DEFAULT_SEGMENT_LIMITS } from '../../src/dataplane/overlay/core/vtep.ts';
+import { ServiceVtep } from '../../src/dataplane/services/vtep/index.ts';
+import { parseAddress } from '../../src/dataplane/wire/address.ts';
+import { GOSSIP_KEYS_MAX } from '../../src/gossip/io/packet-cipher.ts';
+import type { EncryptionFields } from '../../src/model/encryption.ts';
+import type { NodeId } from '../../src/model/swarm-model.ts';
+import { clusterCreate, networkId, networkSpec, node, nodeId } from '../control/support.ts';
+import { deriveTables } from '../support/derive-tables.ts';
+import { diffTables, NOTHING_PUBLISHED } from '../support/diff-tables.ts';
+import { bytes, ethernet, ipv4, udp } from '../support/frames.ts';
+import { fuzzRuns } from '../support/fuzz.ts';
+import { endpointOf, inputsOf, macOfEndpoint, portOf, vtepAddressOf } from '../support/overlay.ts';
+import { pick } from '../support/random-frames.ts';
 
 const frameOf = (from: number, to: number) =>
   ethernet(

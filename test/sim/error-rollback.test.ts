@@ -1,10 +1,10 @@
 /** Random clients ask three proxies during an update, and a leader judges their counts twice a second. */
 import t from 'tap';
-import { Prng } from '../../src/base/prng.js';
-import { findErrorRise } from '../../src/features/https/core/error-shares.js';
-import { RequestCounter } from '../../src/features/https/core/request-counter.js';
-import { INTERVAL_MS } from '../../src/features/https/wire/error-counts.js';
-import { fuzzRuns } from '../support/fuzz.js';
+import { Prng } from '../../src/base/prng.ts';
+import { findErrorRise } from '../../src/features/https/core/error-shares.ts';
+import { RequestCounter } from '../../src/features/https/core/request-counter.ts';
+import { INTERVAL_MS } from '../../src/features/https/wire/error-counts.ts';
+import { fuzzRuns } from '../support/fuzz.ts';
 
 /** Times count from when the first new task runs. */
 const START_MS = -2_000;

@@ -1,6 +1,6 @@
 import t from 'tap';
-import type { Outcome } from './fleet/counts.js';
-import { FLEET_PARTS, type FleetPart } from './fleet/run.js';
+import type { Outcome } from './fleet/counts.ts';
+import { FLEET_PARTS, type FleetPart } from './fleet/run.ts';
 
 const [SMALL, LARGE] = [9, 24];
 /** Three of the nodes are managers. */

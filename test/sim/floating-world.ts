@@ -1,15 +1,15 @@
 /** Runs the elections of several nodes on a simulated link, with a model of each host's kernel. */
 
-import { Prng } from '../../src/base/prng.js';
-import type { AddressState } from '../../src/features/floating/core/candidate.js';
-import type { Dependencies } from '../../src/features/floating/core/dependencies.js';
-import { AddressElection, type ElectionInput } from '../../src/features/floating/core/election.js';
-import { TaskProbes } from '../../src/features/floating/core/task-probes.js';
-import { LIFETIME_MS } from '../../src/features/floating/core/timers.js';
+import { Prng } from '../../src/base/prng.ts';
+import type { AddressState } from '../../src/features/floating/core/candidate.ts';
+import type { Dependencies } from '../../src/features/floating/core/dependencies.ts';
+import { AddressElection, type ElectionInput } from '../../src/features/floating/core/election.ts';
+import { TaskProbes } from '../../src/features/floating/core/task-probes.ts';
+import { LIFETIME_MS } from '../../src/features/floating/core/timers.ts';
 import {
   decodeFloatingMessage,
   encodeFloatingMessage,
-} from '../../src/features/floating/wire/messages.js';
+} from '../../src/features/floating/wire/messages.ts';
 
 export const STEP_MS = 10;
 const RENEW_MS = 2000;

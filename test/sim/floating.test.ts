@@ -1,8 +1,8 @@
 import t from 'tap';
-import { findDependencies } from '../../src/features/floating/core/dependencies.js';
-import { LIFETIME_MS } from '../../src/features/floating/core/timers.js';
-import { seedCount } from '../support/seeds.js';
-import { FloatingWorld, type SimHost } from './floating-world.js';
+import { findDependencies } from '../../src/features/floating/core/dependencies.ts';
+import { LIFETIME_MS } from '../../src/features/floating/core/timers.ts';
+import { seedCount } from '../support/seeds.ts';
+import { FloatingWorld, type SimHost } from './floating-world.ts';
 
 const A = '192.0.2.10';
 const B = '2001:db8::10';

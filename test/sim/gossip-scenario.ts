@@ -1,5 +1,5 @@
-import type { Incarnation, MemberId, MemberState } from '../../src/gossip/wire/update.js';
-import { everyMs, QUIET, SwimWorld } from './swim-world.js';
+import type { Incarnation, MemberId, MemberState } from '../../src/gossip/wire/update.ts';
+import { everyMs, QUIET, SwimWorld } from './swim-world.ts';
 
 /**
  * Runs scenarios written as text, with one command per line and comments after `#`:

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
-import { Prng } from '../../src/base/prng.js';
-import { endpointKey } from '../../src/dataplane/core/gso-control.js';
-import { GsoCheck } from '../../src/dataplane/paths/core/gso-check.js';
-import { seedCount } from '../support/seeds.js';
-import { type NodePlan, PathsWorld, type SimNode } from './paths-world.js';
+import { Prng } from '../../src/base/prng.ts';
+import { endpointKey } from '../../src/dataplane/core/gso-control.ts';
+import { GsoCheck } from '../../src/dataplane/paths/core/gso-check.ts';
+import { seedCount } from '../support/seeds.ts';
+import { type NodePlan, PathsWorld, type SimNode } from './paths-world.ts';
 
 const seeds = (runs: number) => Array.from({ length: seedCount(runs) }, (_, i) => i + 1);
 const hasEqualTail = (batch: readonly Buffer[]) => batch[0]!.length === batch.at(-1)!.length;

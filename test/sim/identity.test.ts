@@ -3,21 +3,21 @@
 import assert from 'node:assert/strict';
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
-import type { Attachment } from '../../src/agent/network/attachment.js';
-import { TablePublisher } from '../../src/agent/swarm/table-publisher.js';
-import { Prng } from '../../src/base/prng.js';
-import { type DataRowChange, Rows } from '../../src/data-process/rows.js';
-import { TableRowReader } from '../../src/data-process/table-rows.js';
+import type { Attachment } from '../../src/agent/network/attachment.ts';
+import { TablePublisher } from '../../src/agent/swarm/table-publisher.ts';
+import { Prng } from '../../src/base/prng.ts';
+import { type DataRowChange, Rows } from '../../src/data-process/rows.ts';
+import { TableRowReader } from '../../src/data-process/table-rows.ts';
 import {
   deriveIdentityMac,
   type EndpointRecord,
   encodeEndpointRecord,
-} from '../../src/dataplane/overlay/index.js';
-import { PolicyRows } from '../../src/features/policy/node/policy-rows.js';
-import { endpointOf, macOfEndpoint, NETWORK_ID, vtepAddressOf } from '../support/overlay.js';
-import { pick } from '../support/random-frames.js';
-import { seedCount } from '../support/seeds.js';
-import { frameOf, readFrame, toVip, udpPacket, VipBench } from '../support/vips.js';
+} from '../../src/dataplane/overlay/index.ts';
+import { PolicyRows } from '../../src/features/policy/node/policy-rows.ts';
+import { endpointOf, macOfEndpoint, NETWORK_ID, vtepAddressOf } from '../support/overlay.ts';
+import { pick } from '../support/random-frames.ts';
+import { seedCount } from '../support/seeds.ts';
+import { frameOf, readFrame, toVip, udpPacket, VipBench } from '../support/vips.ts';
 
 const NODES = ['a', 'b', 'c'];
 const VIPS = { shop: '10.0.1.200', admin: '10.0.1.201' };

@@ -1,9 +1,9 @@
 /** Services of one stack change together: a new version works only beside the same version of the one that it needs. */
 import t from 'tap';
-import { NAMESPACE_LABEL, type ServiceSpec } from '../../src/model/service-model.js';
-import { fuzzRuns } from '../support/fuzz.js';
-import { Chain, OutageClock, type Shape, siteService } from './shops/chain.js';
-import { type Flaw, imageOf } from './shops/node.js';
+import { NAMESPACE_LABEL, type ServiceSpec } from '../../src/model/service-model.ts';
+import { fuzzRuns } from '../support/fuzz.ts';
+import { Chain, OutageClock, type Shape, siteService } from './shops/chain.ts';
+import { type Flaw, imageOf } from './shops/node.ts';
 
 const SEEDS = Array.from({ length: fuzzRuns(3) }, (_, at) => at + 1);
 

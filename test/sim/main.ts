@@ -1,7 +1,7 @@
 import { parseArgs } from 'node:util';
-import { clusterCampaign, raftCampaign, replayCluster, replayRaft } from './campaign.js';
-import { runReachabilitySeed } from './cluster/reachability/run.js';
-import { FLEET_PARTS, type FleetPart, fleetCampaign } from './fleet/run.js';
+import { clusterCampaign, raftCampaign, replayCluster, replayRaft } from './campaign.ts';
+import { runReachabilitySeed } from './cluster/reachability/run.ts';
+import { FLEET_PARTS, type FleetPart, fleetCampaign } from './fleet/run.ts';
 
 const USAGE = `npm run sim -- [SEEDS]
     gossip, with SEEDS seeds (default 100)

@@ -1,10 +1,10 @@
 /** Random updates, drains and faults on a declared cluster. The checks observe processes, and not the store. */
 import t from 'tap';
-import { Prng } from '../../src/base/prng.js';
-import { fuzzRuns } from '../support/fuzz.js';
-import { Violation } from './raft/violation.js';
-import { LAYOUTS, Members } from './shops/members.js';
-import { imageOf } from './shops/node.js';
+import { Prng } from '../../src/base/prng.ts';
+import { fuzzRuns } from '../support/fuzz.ts';
+import { Violation } from './raft/violation.ts';
+import { LAYOUTS, Members } from './shops/members.ts';
+import { imageOf } from './shops/node.ts';
 
 const SEEDS = fuzzRuns(40);
 /** A returning node's stale report, a drain of restarting members, and a member that a lost node still runs. */

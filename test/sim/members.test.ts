@@ -1,10 +1,10 @@
 import t from 'tap';
-import { warnOfHeldDrain, warnOfHeldUpdate } from '../../src/control/orchestrate/index.js';
-import { NAMESPACE_LABEL } from '../../src/model/service-model.js';
-import { AGENT_STALLED_MESSAGE } from '../../src/model/swarm-model.js';
-import { networkId, networkSpec } from '../control/support.js';
-import { EPOCH_MS } from './cluster/world.js';
-import { LAYOUTS, Members, SETTLE_MS } from './shops/members.js';
+import { warnOfHeldDrain, warnOfHeldUpdate } from '../../src/control/orchestrate/index.ts';
+import { NAMESPACE_LABEL } from '../../src/model/service-model.ts';
+import { AGENT_STALLED_MESSAGE } from '../../src/model/swarm-model.ts';
+import { networkId, networkSpec } from '../control/support.ts';
+import { EPOCH_MS } from './cluster/world.ts';
+import { LAYOUTS, Members, SETTLE_MS } from './shops/members.ts';
 
 const DAY_MS = 86_400_000;
 const listStarted = ({ events }: Members, image: string) => [

@@ -1,9 +1,9 @@
 // Nodes whose rings have no key in common find their paths, relay and exchange frames (ADR 108).
 import assert from 'node:assert/strict';
 import t from 'tap';
-import { REKEY_MS } from '../../src/dataplane/paths/core/handshake.js';
-import { seedCount } from '../support/seeds.js';
-import { type NodePlan, PathsWorld } from './paths-world.js';
+import { REKEY_MS } from '../../src/dataplane/paths/core/handshake.ts';
+import { seedCount } from '../support/seeds.ts';
+import { type NodePlan, PathsWorld } from './paths-world.ts';
 
 t.setTimeout(300_000);
 

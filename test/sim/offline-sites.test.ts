@@ -1,6 +1,6 @@
 import t from 'tap';
-import { IS_SAMPLE } from '../support/seeds.js';
-import { LAYOUTS, OUTAGES, runOfflineCase, STORIES } from './shops/offline-site.js';
+import { IS_SAMPLE } from '../support/seeds.ts';
+import { LAYOUTS, OUTAGES, runOfflineCase, STORIES } from './shops/offline-site.ts';
 
 for (const shape of ['global', 'replicated', 'pinned', 'start-first'] as const)
   t.test(`${shape}: a site that was offline runs only its last release`, async (t) => {

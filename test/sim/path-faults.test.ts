@@ -1,9 +1,9 @@
 /** Injected faults on simulated paths. `blocks` stands in for the injector. */
 import t from 'tap';
-import { FaultEffects } from '../../src/data-process/fault-effects.js';
-import type { AllowedRoutes } from '../../src/dataplane/paths/index.js';
-import { seedCount } from '../support/seeds.js';
-import { type NodePlan, PathsWorld } from './paths-world.js';
+import { FaultEffects } from '../../src/data-process/fault-effects.ts';
+import type { AllowedRoutes } from '../../src/dataplane/paths/index.ts';
+import { seedCount } from '../support/seeds.ts';
+import { type NodePlan, PathsWorld } from './paths-world.ts';
 
 const TRIO = { a: {}, b: {}, r: {} };
 const behind = (nat: NodePlan['nat']) => ({ a: { nat }, b: { nat }, r: {} });

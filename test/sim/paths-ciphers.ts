@@ -1,8 +1,8 @@
 /** The ciphers of simulated nodes, of this release and of older ones. */
-import type { EncryptionKeys } from '../../src/dataplane/core/encryption.js';
-import { loadNative } from '../../src/dataplane/io/native-binding.js';
-import { RingCipher } from '../../src/dataplane/paths/io/cipher.js';
-import type { SessionOffer } from '../../src/dataplane/paths/wire/messages.js';
+import type { EncryptionKeys } from '../../src/dataplane/core/encryption.ts';
+import { loadNative } from '../../src/dataplane/io/native-binding.ts';
+import { RingCipher } from '../../src/dataplane/paths/io/cipher.ts';
+import type { SessionOffer } from '../../src/dataplane/paths/wire/messages.ts';
 
 const SLOTS = ['ring', 'frames', 'static', 'agreed'] as const;
 const slotOf = (index: number) => SLOTS[index % SLOTS.length];

@@ -1,21 +1,21 @@
 /** Carriers with real encryption on a simulated underlay with NATs, firewalls, loss and small MTUs. */
 
-import { entryOf } from '../../src/base/collections.js';
-import { rawPublicKeyOf } from '../../src/base/io/ed25519.js';
-import { Prng } from '../../src/base/prng.js';
-import { NonceCounter } from '../../src/data-process/nonce-counter.js';
+import { entryOf } from '../../src/base/collections.ts';
+import { rawPublicKeyOf } from '../../src/base/io/ed25519.ts';
+import { Prng } from '../../src/base/prng.ts';
+import { NonceCounter } from '../../src/data-process/nonce-counter.ts';
 import {
   Carrier,
   type CarrierInput,
   type PathReport,
   type ReceivedFrame,
-} from '../../src/dataplane/paths/core/carrier.js';
-import { PathCounters } from '../../src/dataplane/paths/core/counters.js';
-import type { RingCipher } from '../../src/dataplane/paths/io/cipher.js';
-import { COUNTER_OFFSET } from '../../src/dataplane/paths/wire/envelope.js';
-import type { UdpEndpoint } from '../../src/dataplane/paths/wire/messages.js';
-import type { UplinkObstacle, UplinkReport } from '../../src/model/uplinks.js';
-import { nameKey, openCipher } from './paths-ciphers.js';
+} from '../../src/dataplane/paths/core/carrier.ts';
+import { PathCounters } from '../../src/dataplane/paths/core/counters.ts';
+import type { RingCipher } from '../../src/dataplane/paths/io/cipher.ts';
+import { COUNTER_OFFSET } from '../../src/dataplane/paths/wire/envelope.ts';
+import type { UdpEndpoint } from '../../src/dataplane/paths/wire/messages.ts';
+import type { UplinkObstacle, UplinkReport } from '../../src/model/uplinks.ts';
+import { nameKey, openCipher } from './paths-ciphers.ts';
 
 export const PORT = 4789;
 /** RFC 3489 §5. */

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
-import type { PathReport } from '../../src/dataplane/paths/index.js';
-import { encodePathMessage } from '../../src/dataplane/paths/wire/messages.js';
-import { seedCount } from '../support/seeds.js';
-import { NAT_KINDS, type NatKind, type NodePlan, PathsWorld } from './paths-world.js';
+import type { PathReport } from '../../src/dataplane/paths/index.ts';
+import { encodePathMessage } from '../../src/dataplane/paths/wire/messages.ts';
+import { seedCount } from '../support/seeds.ts';
+import { NAT_KINDS, type NatKind, type NodePlan, PathsWorld } from './paths-world.ts';
 
 const LOCATIONS = [undefined, ...NAT_KINDS];
 const TRIO = { a: {}, b: {}, r: {} };

@@ -1,11 +1,11 @@
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.js';
-import { loadMutant } from '../support/mutate.js';
-import { scaledToSample, seedCount } from '../support/seeds.js';
-import { runPinSeed } from './cluster/pins.js';
-import type { OrchestratorClass } from './cluster/world.js';
+import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.ts';
+import { loadMutant } from '../support/mutate.ts';
+import { scaledToSample, seedCount } from '../support/seeds.ts';
+import { runPinSeed } from './cluster/pins.ts';
+import type { OrchestratorClass } from './cluster/world.ts';
 
 t.setTimeout(300_000);
 

@@ -1,10 +1,10 @@
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import { loadMutant } from '../support/mutate.js';
-import { MUTANTS, type Mutant } from './raft/mutants.js';
-import type { RaftClass } from './raft/node.js';
-import { runSeed } from './raft/run.js';
+import { loadMutant } from '../support/mutate.ts';
+import { MUTANTS, type Mutant } from './raft/mutants.ts';
+import type { RaftClass } from './raft/node.ts';
+import { runSeed } from './raft/run.ts';
 
 // Half a minute of CPU time; several minutes on a busy machine.
 t.setTimeout(600_000);

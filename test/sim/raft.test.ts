@@ -1,9 +1,9 @@
 import t from 'tap';
-import { Raft } from '../../src/control/raft/core/raft.js';
-import { scaledToSample, seedCount } from '../support/seeds.js';
-import { FIRST_EXTENDED_SEED } from './raft/config.js';
-import { Coverage } from './raft/coverage.js';
-import { runSeed } from './raft/run.js';
+import { Raft } from '../../src/control/raft/core/raft.ts';
+import { scaledToSample, seedCount } from '../support/seeds.ts';
+import { FIRST_EXTENDED_SEED } from './raft/config.ts';
+import { Coverage } from './raft/coverage.ts';
+import { runSeed } from './raft/run.ts';
 
 // Half a minute of CPU time; several minutes on a busy machine.
 t.setTimeout(600_000);

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { fuzzRuns } from '../support/fuzz.js';
-import { runReachabilitySeed } from './cluster/reachability/run.js';
-import { ReachabilityWorld } from './cluster/reachability/world.js';
+import { fuzzRuns } from '../support/fuzz.ts';
+import { runReachabilitySeed } from './cluster/reachability/run.ts';
+import { ReachabilityWorld } from './cluster/reachability/world.ts';
 
 t.setTimeout(600_000);
 

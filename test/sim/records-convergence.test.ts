@@ -1,6 +1,6 @@
 import t from 'tap';
-import { seedCount } from '../support/seeds.js';
-import { RecordsWorld, type SimNode, type WorldConfig } from './records-world.js';
+import { seedCount } from '../support/seeds.ts';
+import { RecordsWorld, type SimNode, type WorldConfig } from './records-world.ts';
 
 const TOPICS = ['net-a', 'net-b', 'net-c'];
 

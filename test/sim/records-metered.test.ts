@@ -1,6 +1,6 @@
 /** A member behind a metered link compares digests once an hour, so it depends on the delivery of each write. */
 import t from 'tap';
-import { RecordsWorld, type SimNode } from './records-world.js';
+import { RecordsWorld, type SimNode } from './records-world.ts';
 
 const TOPIC = 'net';
 const SITE = 'node-0';

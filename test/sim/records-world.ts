@@ -1,17 +1,17 @@
 import { createHash } from 'node:crypto';
-import { groupBy } from '../../src/base/collections.js';
-import { Prng } from '../../src/base/prng.js';
+import { groupBy } from '../../src/base/collections.ts';
+import { Prng } from '../../src/base/prng.ts';
 import {
   RecordCore,
   type RecordInput,
   type RecordReady,
-} from '../../src/gossip/core/record-core.js';
-import type { AnswerProofs } from '../../src/gossip/core/rounds.js';
-import { decodeGossip, encodeGossip } from '../../src/gossip/wire/record-delta.js';
-import { decodeExchange, encodeExchange } from '../../src/gossip/wire/record-exchange.js';
-import { decodeRound, encodeRound } from '../../src/gossip/wire/round.js';
-import { Counts } from './fleet/counts.js';
-import { Scheduler } from './raft/scheduler.js';
+} from '../../src/gossip/core/record-core.ts';
+import type { AnswerProofs } from '../../src/gossip/core/rounds.ts';
+import { decodeGossip, encodeGossip } from '../../src/gossip/wire/record-delta.ts';
+import { decodeExchange, encodeExchange } from '../../src/gossip/wire/record-exchange.ts';
+import { decodeRound, encodeRound } from '../../src/gossip/wire/round.ts';
+import { Counts } from './fleet/counts.ts';
+import { Scheduler } from './raft/scheduler.ts';
 
 export const sha256 = (bytes: Uint8Array) => createHash('sha256').update(bytes).digest();
 

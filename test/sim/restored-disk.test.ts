@@ -1,14 +1,14 @@
 // A node's disk is put back to an image again and again, while its clock stands still and its peers keep running.
 import assert from 'node:assert/strict';
 import t from 'tap';
-import { DatagramCipher } from '../../src/dataplane/io/datagram-cipher.js';
-import { deriveEncryptionKeys } from '../../src/dataplane/io/derive-keys.js';
-import { StatsCounter } from '../../src/dataplane/io/stats.js';
-import { PathSessions } from '../../src/dataplane/paths/core/sessions.js';
-import { generateEphemeralKey } from '../../src/dataplane/paths/io/ephemeral-key.js';
-import { VtepKeys } from '../../src/dataplane/paths/io/vtep-keys.js';
-import { seedCount } from '../support/seeds.js';
-import { type NodePlan, PathsWorld } from './paths-world.js';
+import { DatagramCipher } from '../../src/dataplane/io/datagram-cipher.ts';
+import { deriveEncryptionKeys } from '../../src/dataplane/io/derive-keys.ts';
+import { StatsCounter } from '../../src/dataplane/io/stats.ts';
+import { PathSessions } from '../../src/dataplane/paths/core/sessions.ts';
+import { generateEphemeralKey } from '../../src/dataplane/paths/io/ephemeral-key.ts';
+import { VtepKeys } from '../../src/dataplane/paths/io/vtep-keys.ts';
+import { seedCount } from '../support/seeds.ts';
+import { type NodePlan, PathsWorld } from './paths-world.ts';
 
 t.setTimeout(300_000);
 

@@ -2,10 +2,10 @@ import {
   type AcknowledgementInput,
   Acknowledgements,
   type Settled,
-} from '../../src/gossip/core/acknowledgements.js';
-import type { RecordInput, RecordReady } from '../../src/gossip/core/record-core.js';
-import type { RoundQuestion } from '../../src/gossip/core/rounds.js';
-import { RecordsWorld, type SimNode } from './records-world.js';
+} from '../../src/gossip/core/acknowledgements.ts';
+import type { RecordInput, RecordReady } from '../../src/gossip/core/record-core.ts';
+import type { RoundQuestion } from '../../src/gossip/core/rounds.ts';
+import { RecordsWorld, type SimNode } from './records-world.ts';
 
 export const TOPIC = 'net';
 const WAIT_MS = 5000;

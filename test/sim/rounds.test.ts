@@ -1,10 +1,10 @@
 import t from 'tap';
-import { RoundTrees } from '../../src/gossip/core/round-tree.js';
-import { SILENT_MS } from '../../src/gossip/core/rounds.js';
-import { SILENCE_INTERVAL_MS } from '../../src/gossip/core/silent-members.js';
-import { CrowdedWorld } from './crowded-world.js';
-import type { SimNode } from './records-world.js';
-import { type Ended, RoundsWorld, TOPIC } from './rounds-world.js';
+import { RoundTrees } from '../../src/gossip/core/round-tree.ts';
+import { SILENT_MS } from '../../src/gossip/core/rounds.ts';
+import { SILENCE_INTERVAL_MS } from '../../src/gossip/core/silent-members.ts';
+import { CrowdedWorld } from './crowded-world.ts';
+import type { SimNode } from './records-world.ts';
+import { type Ended, RoundsWorld, TOPIC } from './rounds-world.ts';
 
 const FACTOR = Number(process.env['FUZZ_FACTOR'] ?? 1);
 

@@ -1,15 +1,15 @@
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.js';
-import { SUPPORTED_LEVEL } from '../../src/model/feature-level.js';
-import type { ServiceMode, ServiceSpec } from '../../src/model/service-model.js';
-import type { Labels, NodeId, ServiceId } from '../../src/model/swarm-model.js';
-import { nodeOf } from '../control/orchestrate/objects.js';
-import { loadMutant } from '../support/mutate.js';
-import { seedCount } from '../support/seeds.js';
-import { Nemesis } from './cluster/nemesis.js';
-import { ClusterWorld, type Conditions, type OrchestratorClass } from './cluster/world.js';
+import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.ts';
+import { SUPPORTED_LEVEL } from '../../src/model/feature-level.ts';
+import type { ServiceMode, ServiceSpec } from '../../src/model/service-model.ts';
+import type { Labels, NodeId, ServiceId } from '../../src/model/swarm-model.ts';
+import { nodeOf } from '../control/orchestrate/objects.ts';
+import { loadMutant } from '../support/mutate.ts';
+import { seedCount } from '../support/seeds.ts';
+import { Nemesis } from './cluster/nemesis.ts';
+import { ClusterWorld, type Conditions, type OrchestratorClass } from './cluster/world.ts';
 
 const ID = 'cronx'.padEnd(25, '0') as ServiceId;
 /** The simulated clock starts at this Unix time, which is 40 s after a full minute. */

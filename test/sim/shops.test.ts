@@ -1,7 +1,7 @@
 import t from 'tap';
-import { seedCount } from '../support/seeds.js';
-import { liveChain } from './shops/life.js';
-import { mixOperations } from './shops/operations.js';
+import { seedCount } from '../support/seeds.ts';
+import { liveChain } from './shops/life.ts';
+import { mixOperations } from './shops/operations.ts';
 
 t.test('a chain of shops keeps serving through releases, outages and power failures', async (t) => {
   for (let seed = 1; seed <= seedCount(100); seed++)

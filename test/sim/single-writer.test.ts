@@ -1,19 +1,19 @@
 /** A database on shared storage while its node's agent is down. At no time may two of its tasks run. */
 import t from 'tap';
-import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.js';
-import type { Mount, ServiceSpec } from '../../src/model/service-model.js';
-import type { Share } from '../../src/model/shared-storage.js';
+import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.ts';
+import type { Mount, ServiceSpec } from '../../src/model/service-model.ts';
+import type { Share } from '../../src/model/shared-storage.ts';
 import {
   AGENT_RESTARTING_MESSAGE,
   HOST_UP_MESSAGE,
   type NodeId,
   type NodeState,
-} from '../../src/model/swarm-model.js';
-import { nodeOf } from '../control/orchestrate/objects.js';
-import { serviceId, serviceSpec } from '../control/store/core/commands.js';
-import { networkId, networkSpec } from '../control/support.js';
-import { ClusterWorld } from './cluster/world.js';
-import { imageOf, ShopNode } from './shops/node.js';
+} from '../../src/model/swarm-model.ts';
+import { nodeOf } from '../control/orchestrate/objects.ts';
+import { serviceId, serviceSpec } from '../control/store/core/commands.ts';
+import { networkId, networkSpec } from '../control/support.ts';
+import { ClusterWorld } from './cluster/world.ts';
+import { imageOf, ShopNode } from './shops/node.ts';
 
 const DATA: Mount = { type: 'bind', source: '/mnt/share/db', target: '/data' };
 const SHARE: Share = { source: '/mnt/share', type: 'nfs4' };

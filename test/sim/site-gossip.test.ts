@@ -1,6 +1,6 @@
 import t from 'tap';
-import { measureSiteGossip } from './fleet/site-gossip.js';
-import { TOPIC } from './rounds-world.js';
+import { measureSiteGossip } from './fleet/site-gossip.ts';
+import { TOPIC } from './rounds-world.ts';
 
 /** Digest comparisons choose their partners at random. */
 const MARGIN = 1.5;

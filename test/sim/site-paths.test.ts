@@ -1,8 +1,8 @@
 /** Two nodes in different VLANs of one router, which keeps working when its provider does not. */
 import t from 'tap';
-import { activeUplink } from '../../src/model/uplinks.js';
-import { seedCount } from '../support/seeds.js';
-import { type NodePlan, PathsWorld, type SimUplink } from './paths-world.js';
+import { activeUplink } from '../../src/model/uplinks.ts';
+import { seedCount } from '../support/seeds.ts';
+import { type NodePlan, PathsWorld, type SimUplink } from './paths-world.ts';
 
 const seeds = (runs: number) => Array.from({ length: seedCount(runs) }, (_, i) => i + 1);
 const SILENT = { dropsIn: true, dropsOut: true };

@@ -1,14 +1,14 @@
 /** Updates of a service with a host name and no update config, while leaders come and go. */
 import t from 'tap';
-import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.js';
-import { readRoutes, toRoutedServices } from '../../src/model/https/http-routes.js';
-import type { DeployLockRef } from '../../src/model/releases.js';
-import type { ServiceSpec } from '../../src/model/service-model.js';
-import { nodeOf } from '../control/orchestrate/objects.js';
-import { serviceId, serviceSpec } from '../control/store/core/commands.js';
-import { networkId, networkSpec } from '../control/support.js';
-import type { SimProgram } from './cluster/node.js';
-import { ClusterWorld, type Conditions } from './cluster/world.js';
+import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.ts';
+import { readRoutes, toRoutedServices } from '../../src/model/https/http-routes.ts';
+import type { DeployLockRef } from '../../src/model/releases.ts';
+import type { ServiceSpec } from '../../src/model/service-model.ts';
+import { nodeOf } from '../control/orchestrate/objects.ts';
+import { serviceId, serviceSpec } from '../control/store/core/commands.ts';
+import { networkId, networkSpec } from '../control/support.ts';
+import type { SimProgram } from './cluster/node.ts';
+import { ClusterWorld, type Conditions } from './cluster/world.ts';
 
 t.setTimeout(300_000);
 

@@ -1,19 +1,19 @@
 /** Updates, drains and moves while the agent of node `edge` is down and its data process serves. */
 import t from 'tap';
-import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.js';
-import type { DeployLockRef } from '../../src/model/releases.js';
-import type { ServiceSpec, UpdateStatus } from '../../src/model/service-model.js';
+import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.ts';
+import type { DeployLockRef } from '../../src/model/releases.ts';
+import type { ServiceSpec, UpdateStatus } from '../../src/model/service-model.ts';
 import {
   AGENT_RESTARTING_MESSAGE,
   AGENT_STALLED_MESSAGE,
   type NodeId,
   type NodeState,
-} from '../../src/model/swarm-model.js';
-import { nodeOf } from '../control/orchestrate/objects.js';
-import { PUBLISHED } from '../control/orchestrate/sketches.js';
-import { serviceId, serviceSpec } from '../control/store/core/commands.js';
-import { networkId, networkSpec } from '../control/support.js';
-import { ClusterWorld, type Conditions } from './cluster/world.js';
+} from '../../src/model/swarm-model.ts';
+import { nodeOf } from '../control/orchestrate/objects.ts';
+import { PUBLISHED } from '../control/orchestrate/sketches.ts';
+import { serviceId, serviceSpec } from '../control/store/core/commands.ts';
+import { networkId, networkSpec } from '../control/support.ts';
+import { ClusterWorld, type Conditions } from './cluster/world.ts';
 
 const ID = serviceId(1);
 const EDGE = nodeOf('edge').id;

@@ -1,8 +1,8 @@
 import t from 'tap';
-import type { ServiceSpec } from '../../src/model/service-model.js';
-import type { Shape } from './shops/chain.js';
-import { imageOf } from './shops/node.js';
-import { DOWNLOAD_MS, instanceService, STACK, startSite, withImage } from './shops/offline-site.js';
+import type { ServiceSpec } from '../../src/model/service-model.ts';
+import type { Shape } from './shops/chain.ts';
+import { imageOf } from './shops/node.ts';
+import { DOWNLOAD_MS, instanceService, STACK, startSite, withImage } from './shops/offline-site.ts';
 
 const SETTLE_MS = 5 * DOWNLOAD_MS;
 const SHAPES = ['replicated', 'pinned', 'global', 'start-first'] as const;

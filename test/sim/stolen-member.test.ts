@@ -1,17 +1,17 @@
 /** Each check of ADR 98 stops one false claim, and passes the honest case. e2e/stolen-worker.test.ts has real traffic. */
 
 import t from 'tap';
-import { RecordKeys } from '../../src/agent/trust/record-keys.js';
-import { rawPublicKeyOf } from '../../src/base/io/ed25519.js';
-import { type EndpointRecord, ingressAddress6 } from '../../src/dataplane/overlay/index.js';
-import type { AddressGrants } from '../../src/features/floating/core/address-grants.js';
-import { FrameTrust } from '../../src/features/floating/io/frame-trust.js';
-import type { Delta } from '../../src/gossip/wire/record-delta.js';
-import { encodeSeal, readSeal, SEAL_KEY, type Seal } from '../../src/gossip/wire/record-seal.js';
-import type { Grant } from '../../src/model/endpoint-grants.js';
-import type { NodeId, TaskId } from '../../src/model/swarm-model.js';
-import { createAttachment } from '../control/store/core/seeded-store.js';
-import { Member, NET, passGrace, sha256, World } from './stolen-world.js';
+import { RecordKeys } from '../../src/agent/trust/record-keys.ts';
+import { rawPublicKeyOf } from '../../src/base/io/ed25519.ts';
+import { type EndpointRecord, ingressAddress6 } from '../../src/dataplane/overlay/index.ts';
+import type { AddressGrants } from '../../src/features/floating/core/address-grants.ts';
+import { FrameTrust } from '../../src/features/floating/io/frame-trust.ts';
+import type { Delta } from '../../src/gossip/wire/record-delta.ts';
+import { encodeSeal, readSeal, SEAL_KEY, type Seal } from '../../src/gossip/wire/record-seal.ts';
+import type { Grant } from '../../src/model/endpoint-grants.ts';
+import type { NodeId, TaskId } from '../../src/model/swarm-model.ts';
+import { createAttachment } from '../control/store/core/seeded-store.ts';
+import { Member, NET, passGrace, sha256, World } from './stolen-world.ts';
 
 type Endpoint = { key: string; record: EndpointRecord };
 type Service = NonNullable<EndpointRecord['service']>;

@@ -3,13 +3,11 @@
 import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-// biome-ignore-start lint/correctness/useImportExtensions: The files are not compiled from TypeScript.
 import { stripTypes } from '../../scripts/test-loader/strip.mjs';
 import { writeCopy, writeTree } from '../../scripts/test-loader/tree.mjs';
 import { runTest } from '../../scripts/test-mutants/run.mjs';
-// biome-ignore-end lint/correctness/useImportExtensions: The others are.
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { replaced } from '../support/mutate.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { replaced } from '../support/mutate.ts';
 
 /** By test and source file. */
 const REMOVALS: Record<string, Record<string, [find: string, put: string][]>> = {
@@ -61,12 +59,12 @@ const REMOVALS: Record<string, Record<string, [find: string, put: string][]>> = 
       ['!mayHave(state, nodeId, image)', 'false'],
       ['await this.reportIfForeign(nodeId, image)', ''],
     ],
-    'src/tools/health/problems/core/own-tasks.ts': [
+    'src/health/problems/core/own-tasks.ts': [
       ['ids.has(id)', 'true'],
       ['ids.has(task)', 'true'],
       ['services.has(service)', 'true'],
     ],
-    'src/tools/health/problems/node/swarm-facts.ts': [
+    'src/health/problems/node/swarm-facts.ts': [
       ["isForeignTask(state.row('task', id), nodeId)", 'false'],
     ],
     'src/agent/readiness/evidence-exchange.ts': [

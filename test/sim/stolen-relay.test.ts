@@ -1,13 +1,13 @@
 /** A stolen member relays the rounds of the others. A lab of three nodes has no relays. */
 import t from 'tap';
-import { rawPublicKeyOf } from '../../src/base/io/ed25519.js';
-import type { RecordInput, RecordReady } from '../../src/gossip/core/record-core.js';
-import { RoundHop } from '../../src/gossip/core/round-hop.js';
-import { AnswerTags } from '../../src/gossip/io/answer-tags.js';
-import { NONCE_BYTES, type RoundRequest } from '../../src/gossip/wire/round.js';
-import { requestOf, run } from '../gossip/core/rounds-bench.js';
-import { type SimNode, sha256 } from './records-world.js';
-import { RoundsWorld } from './rounds-world.js';
+import { rawPublicKeyOf } from '../../src/base/io/ed25519.ts';
+import type { RecordInput, RecordReady } from '../../src/gossip/core/record-core.ts';
+import { RoundHop } from '../../src/gossip/core/round-hop.ts';
+import { AnswerTags } from '../../src/gossip/io/answer-tags.ts';
+import { NONCE_BYTES, type RoundRequest } from '../../src/gossip/wire/round.ts';
+import { requestOf, run } from '../gossip/core/rounds-bench.ts';
+import { type SimNode, sha256 } from './records-world.ts';
+import { RoundsWorld } from './rounds-world.ts';
 
 const IDS = Array.from({ length: 20 }, (_, i) => `node-${i}`);
 const THIEF = 'node-0';

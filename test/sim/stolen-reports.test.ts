@@ -1,26 +1,26 @@
 /** What the stolen member of stolen-member.test.ts can tell the managers, and ask of them. */
 import t from 'tap';
-import { EvidenceExchange } from '../../src/agent/readiness/evidence-exchange.js';
-import { namedEndpointOf } from '../../src/agent/swarm/table-inputs.js';
-import { silentLogger } from '../../src/base/logger.js';
-import { dispatchBackend } from '../../src/control/manager/manager-dispatch.js';
-import { recordStart } from '../../src/control/store/core/pin-claims.js';
-import { type CommandBody, clusterOf } from '../../src/control/store/index.js';
-import { NameDirectory, NameView } from '../../src/dataplane/names/core/name-directory.js';
-import type { Backup } from '../../src/features/backup/core/catalog.js';
-import { chooseLatest } from '../../src/features/backup/restore/core/latest-backup.js';
-import { findSoleAccuser } from '../../src/features/https/core/second-opinion.js';
-import { ImageAuthority } from '../../src/features/images/node/authority.js';
-import { chooseVolumeNode, resolveReplica } from '../../src/features/volumes/cli/inventory.js';
-import type { Pin } from '../../src/model/pins.js';
-import type { TaskObject } from '../../src/model/service-model.js';
-import type { NodeId, TaskId } from '../../src/model/swarm-model.js';
-import { UNTRUSTED_MARK } from '../../src/model/untrusted.js';
-import type { SwarmVolumes } from '../../src/model/volumes.js';
-import { nodeReport } from '../../src/tools/health/problems/index.js';
-import { screenReport } from '../../src/tools/health/problems/node/swarm-facts.js';
-import { createAttachment, onNetworks } from '../control/store/core/seeded-store.js';
-import { NET, World } from './stolen-world.js';
+import { EvidenceExchange } from '../../src/agent/readiness/evidence-exchange.ts';
+import { namedEndpointOf } from '../../src/agent/swarm/table-inputs.ts';
+import { silentLogger } from '../../src/base/logger.ts';
+import { dispatchBackend } from '../../src/control/manager/manager-dispatch.ts';
+import { recordStart } from '../../src/control/store/core/pin-claims.ts';
+import { type CommandBody, clusterOf } from '../../src/control/store/index.ts';
+import { NameDirectory, NameView } from '../../src/dataplane/names/core/name-directory.ts';
+import type { Backup } from '../../src/features/backup/core/catalog.ts';
+import { chooseLatest } from '../../src/features/backup/restore/core/latest-backup.ts';
+import { findSoleAccuser } from '../../src/features/https/core/second-opinion.ts';
+import { ImageAuthority } from '../../src/features/images/node/authority.ts';
+import { chooseVolumeNode, resolveReplica } from '../../src/features/volumes/cli/inventory.ts';
+import { nodeReport } from '../../src/health/problems/index.ts';
+import { screenReport } from '../../src/health/problems/node/swarm-facts.ts';
+import type { Pin } from '../../src/model/pins.ts';
+import type { TaskObject } from '../../src/model/service-model.ts';
+import type { NodeId, TaskId } from '../../src/model/swarm-model.ts';
+import { UNTRUSTED_MARK } from '../../src/model/untrusted.ts';
+import type { SwarmVolumes } from '../../src/model/volumes.ts';
+import { createAttachment, onNetworks } from '../control/store/core/seeded-store.ts';
+import { NET, World } from './stolen-world.ts';
 
 const SHOP = 'shop' as NodeId;
 

@@ -1,26 +1,26 @@
 /** A manager and three members on virtual time, with the real store, grants, seals and checks. `shop` is stolen. */
 import { createHash } from 'node:crypto';
 import { mock } from 'node:test';
-import { GrantedRecords } from '../../src/agent/trust/granted-records.js';
-import { PeerTrust } from '../../src/agent/trust/peer-trust.js';
-import { RejectedClaims } from '../../src/agent/trust/rejected-claims.js';
-import { Suspicions } from '../../src/agent/trust/suspicions.js';
-import { projectShared } from '../../src/control/dispatch/core/assignments.js';
-import { peerIdOf, rawPublicKeyOf } from '../../src/control/identity/index.js';
-import { GrantIssuer } from '../../src/control/manager/grant-issuer.js';
-import { type CommandBody, clusterOf } from '../../src/control/store/index.js';
+import { GrantedRecords } from '../../src/agent/trust/granted-records.ts';
+import { PeerTrust } from '../../src/agent/trust/peer-trust.ts';
+import { RejectedClaims } from '../../src/agent/trust/rejected-claims.ts';
+import { Suspicions } from '../../src/agent/trust/suspicions.ts';
+import { projectShared } from '../../src/control/dispatch/core/assignments.ts';
+import { peerIdOf, rawPublicKeyOf } from '../../src/control/identity/index.ts';
+import { GrantIssuer } from '../../src/control/manager/grant-issuer.ts';
+import { type CommandBody, clusterOf } from '../../src/control/store/index.ts';
 import {
   decodeEndpointRecord,
   deriveIdentityMac,
   type EndpointRecord,
   encodeEndpointRecord,
-} from '../../src/dataplane/overlay/index.js';
-import { RecordTable } from '../../src/gossip/core/record-table.js';
-import type { GossipMember, Records } from '../../src/gossip/index.js';
-import type { Delta } from '../../src/gossip/wire/record-delta.js';
-import type { NodeId, NodeState, TaskId } from '../../src/model/swarm-model.js';
-import { TRUST_GRACE_MS, TRUST_LEVEL } from '../../src/model/trust.js';
-import { onNetworks, SeededStore } from '../control/store/core/seeded-store.js';
+} from '../../src/dataplane/overlay/index.ts';
+import { RecordTable } from '../../src/gossip/core/record-table.ts';
+import type { GossipMember, Records } from '../../src/gossip/index.ts';
+import type { Delta } from '../../src/gossip/wire/record-delta.ts';
+import type { NodeId, NodeState, TaskId } from '../../src/model/swarm-model.ts';
+import { TRUST_GRACE_MS, TRUST_LEVEL } from '../../src/model/trust.ts';
+import { onNetworks, SeededStore } from '../control/store/core/seeded-store.ts';
 
 export const NET = 'back';
 const NODES = ['client', 'office', 'shop'];

@@ -1,9 +1,9 @@
 /** One member keeps lying about another. The cases of `test/e2e/stolen-worker.test.ts` do so with real sockets. */
 import t from 'tap';
-import { HEARSAY_INCARNATION_MAX } from '../../src/gossip/core/hearsay.js';
-import { INCARNATION_MAX, type MemberUpdate } from '../../src/gossip/wire/update.js';
-import { at, id, packet, update } from '../gossip/core/swim-notation.js';
-import { detectionMs, type Link, names, QUIET, SwimWorld } from './swim-world.js';
+import { HEARSAY_INCARNATION_MAX } from '../../src/gossip/core/hearsay.ts';
+import { INCARNATION_MAX, type MemberUpdate } from '../../src/gossip/wire/update.ts';
+import { at, id, packet, update } from '../gossip/core/swim-notation.ts';
+import { detectionMs, type Link, names, QUIET, SwimWorld } from './swim-world.ts';
 
 const [LIAR, VICTIM] = ['n2', 'n3'];
 const HONEST = names(6).filter((name) => name !== LIAR);

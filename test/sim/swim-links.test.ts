@@ -1,8 +1,8 @@
 import t from 'tap';
-import { meteredMembers } from '../../src/gossip/core/metered.js';
-import type { MemberId } from '../../src/gossip/wire/update.js';
-import { seedCount } from '../support/seeds.js';
-import { everyMs, type Link, names, QUIET, SwimWorld } from './swim-world.js';
+import { meteredMembers } from '../../src/gossip/core/metered.ts';
+import type { MemberId } from '../../src/gossip/wire/update.ts';
+import { seedCount } from '../support/seeds.ts';
+import { everyMs, type Link, names, QUIET, SwimWorld } from './swim-world.ts';
 
 const seeds = Array.from(
   { length: Number(process.env['SIM_SEEDS'] ?? seedCount(3)) },

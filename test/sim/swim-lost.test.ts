@@ -1,6 +1,6 @@
 import t from 'tap';
-import { seedCount } from '../support/seeds.js';
-import { detectionMs, idleWorld, names, QUIET, settledWorld } from './swim-world.js';
+import { seedCount } from '../support/seeds.ts';
+import { detectionMs, idleWorld, names, QUIET, settledWorld } from './swim-world.ts';
 
 const seeds = Array.from(
   { length: Number(process.env['SIM_SEEDS'] ?? seedCount(3)) },

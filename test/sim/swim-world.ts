@@ -1,23 +1,23 @@
-import { entryOf } from '../../src/base/collections.js';
-import { Prng } from '../../src/base/prng.js';
-import { PROFILES, type SwimConfig } from '../../src/gossip/core/config.js';
-import type { RosterEntry } from '../../src/gossip/core/hearsay.js';
+import { entryOf } from '../../src/base/collections.ts';
+import { Prng } from '../../src/base/prng.ts';
+import { PROFILES, type SwimConfig } from '../../src/gossip/core/config.ts';
+import type { RosterEntry } from '../../src/gossip/core/hearsay.ts';
 import {
   type MembershipChange,
   type SwimInput,
   SwimMembership,
-} from '../../src/gossip/core/membership.js';
-import type { ConnectResult } from '../../src/gossip/core/probe.js';
-import { type GossipRoute, streamRoute } from '../../src/gossip/core/reachability.js';
-import { TAG_MESSAGE_BYTES } from '../../src/gossip/io/packet-tags.js';
-import type { MemberEndpoint } from '../../src/gossip/wire/endpoint.js';
+} from '../../src/gossip/core/membership.ts';
+import type { ConnectResult } from '../../src/gossip/core/probe.ts';
+import { type GossipRoute, streamRoute } from '../../src/gossip/core/reachability.ts';
+import { TAG_MESSAGE_BYTES } from '../../src/gossip/io/packet-tags.ts';
+import type { MemberEndpoint } from '../../src/gossip/wire/endpoint.ts';
 import {
   decodePacket,
   encodePacket,
   type Packet,
   swimPacketBytes,
-} from '../../src/gossip/wire/packet.js';
-import type { MemberId, MemberState } from '../../src/gossip/wire/update.js';
+} from '../../src/gossip/wire/packet.ts';
+import type { MemberId, MemberState } from '../../src/gossip/wire/update.ts';
 
 export interface WorldConfig {
   readonly seed: number;

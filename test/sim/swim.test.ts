@@ -1,7 +1,7 @@
 import t from 'tap';
-import { medianOf } from '../../src/base/quantile.js';
-import { seedCount } from '../support/seeds.js';
-import { everyMs, names, QUIET, SwimWorld, settledWorld } from './swim-world.js';
+import { medianOf } from '../../src/base/quantile.ts';
+import { seedCount } from '../support/seeds.ts';
+import { everyMs, names, QUIET, SwimWorld, settledWorld } from './swim-world.ts';
 
 /** Seeds per test. */
 const SEEDS = Number(process.env['SIM_SEEDS'] ?? seedCount(3));

@@ -1,9 +1,9 @@
 import t from 'tap';
-import type { ServiceSpec } from '../../src/model/service-model.js';
-import { WORKER_CONFIG } from '../../src/runtime/io/worker.js';
-import { networkId, networkSpec } from '../control/support.js';
-import { Chain, OutageClock, type Shape, siteService } from './shops/chain.js';
-import { imageOf } from './shops/node.js';
+import type { ServiceSpec } from '../../src/model/service-model.ts';
+import { WORKER_CONFIG } from '../../src/runtime/io/worker.ts';
+import { networkId, networkSpec } from '../control/support.ts';
+import { Chain, OutageClock, type Shape, siteService } from './shops/chain.ts';
+import { imageOf } from './shops/node.ts';
 
 const DOWNLOAD_MS = 400_000;
 const AT_SITES = 'node.labels.site!=cloud';

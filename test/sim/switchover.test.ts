@@ -1,6 +1,6 @@
 import t from 'tap';
-import { IS_SAMPLE } from '../support/seeds.js';
-import { FAULTS, runCase } from './shops/every-step.js';
+import { IS_SAMPLE } from '../support/seeds.ts';
+import { FAULTS, runCase } from './shops/every-step.ts';
 
 const DAY_MS = 86_400_000;
 

@@ -1,14 +1,14 @@
 /** A site with a volume gets good and bad versions, while leaders come and go and a user intervenes. */
 import t from 'tap';
-import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.js';
-import type { ServiceSpec, UpdateConfig } from '../../src/model/service-model.js';
-import { VERDICT_LEVEL } from '../../src/model/updates/verdict.js';
-import { nodeOf } from '../control/orchestrate/objects.js';
-import { serviceId, serviceSpec } from '../control/store/core/commands.js';
-import { networkId, networkSpec } from '../control/support.js';
-import { fuzzRuns } from '../support/fuzz.js';
-import type { SimProgram } from './cluster/node.js';
-import { ClusterWorld, type Conditions } from './cluster/world.js';
+import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.ts';
+import type { ServiceSpec, UpdateConfig } from '../../src/model/service-model.ts';
+import { VERDICT_LEVEL } from '../../src/model/updates/verdict.ts';
+import { nodeOf } from '../control/orchestrate/objects.ts';
+import { serviceId, serviceSpec } from '../control/store/core/commands.ts';
+import { networkId, networkSpec } from '../control/support.ts';
+import { fuzzRuns } from '../support/fuzz.ts';
+import type { SimProgram } from './cluster/node.ts';
+import { ClusterWorld, type Conditions } from './cluster/world.ts';
 
 t.setTimeout(300_000);
 

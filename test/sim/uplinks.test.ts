@@ -1,7 +1,7 @@
 import t from 'tap';
-import { activeUplink, encodeUplinks } from '../../src/model/uplinks.js';
-import { seedCount } from '../support/seeds.js';
-import { type NodePlan, PathsWorld, type SimUplink } from './paths-world.js';
+import { activeUplink, encodeUplinks } from '../../src/model/uplinks.ts';
+import { seedCount } from '../support/seeds.ts';
+import { type NodePlan, PathsWorld, type SimUplink } from './paths-world.ts';
 
 const MONTH_SECONDS = 30 * 86_400;
 const seeds = (runs: number) => Array.from({ length: seedCount(runs) }, (_, i) => i + 1);

@@ -1,10 +1,10 @@
 /** Clients use a site during a rolling update that obeys the leader's holds and trials. Time 0 is the first switch. */
 import t from 'tap';
-import { Prng } from '../../src/base/prng.js';
-import { RequestCounter } from '../../src/features/https/core/request-counter.js';
-import { VersionComparison } from '../../src/features/https/core/version-comparison.js';
-import { INTERVAL_MS } from '../../src/features/https/wire/error-counts.js';
-import { fuzzRuns } from '../support/fuzz.js';
+import { Prng } from '../../src/base/prng.ts';
+import { RequestCounter } from '../../src/features/https/core/request-counter.ts';
+import { VersionComparison } from '../../src/features/https/core/version-comparison.ts';
+import { INTERVAL_MS } from '../../src/features/https/wire/error-counts.ts';
+import { fuzzRuns } from '../support/fuzz.ts';
 
 const STEP_MS = 5_000;
 const GAP_MS = 25;

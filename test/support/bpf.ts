@@ -1,10 +1,10 @@
 import { closeSync } from 'node:fs';
 import { release } from 'node:os';
 import type { Test } from 'tap';
-import { filterProgramId, getLink, withNetlink } from '../../src/dataplane/io/index.js';
-import { createMap } from '../../src/dataplane/kernel/io/bpf.js';
-import { Programs } from '../../src/dataplane/kernel/io/programs.js';
-import { encode, indexKey, MAPS } from '../../src/dataplane/kernel/wire/layout.js';
+import { filterProgramId, getLink, withNetlink } from '../../src/dataplane/io/index.ts';
+import { createMap } from '../../src/dataplane/kernel/io/bpf.ts';
+import { Programs } from '../../src/dataplane/kernel/io/programs.ts';
+import { encode, indexKey, MAPS } from '../../src/dataplane/kernel/wire/layout.ts';
 
 /** Why this machine cannot run the kernel path, for tap's `skip`. A rejected program is a failure, not a reason. */
 export function skipWithoutBpf(): string | false {

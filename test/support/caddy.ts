@@ -1,6 +1,6 @@
 import { execFileSync, spawnSync } from 'node:child_process';
 import { realpathSync } from 'node:fs';
-import { importImage } from './image.js';
+import { importImage } from './image.ts';
 
 /** An engine asks no registry for this name, because port 1 of its loopback is closed. */
 export const CADDY_IMAGE = 'localhost:1/shoal-test/caddy:2';

@@ -1,8 +1,8 @@
 import { spawnSync } from 'node:child_process';
 import { mkdirSync, renameSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { refuse } from './command-line.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { refuse } from './command-line.ts';
 
 const compiled = new Set<string>();
 

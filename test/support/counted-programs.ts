@@ -1,11 +1,11 @@
 /** Loads the eBPF programs with a counter at each call of a map helper. */
 import { closeSync } from 'node:fs';
 import type { Test } from 'tap';
-import { BpfMap, type Compiled, createMap } from '../../src/dataplane/kernel/io/bpf.js';
-import { Programs } from '../../src/dataplane/kernel/io/programs.js';
-import { BYTECODE } from '../../src/dataplane/kernel/wire/bytecode.js';
-import { indexKey, MAPS, type MapName } from '../../src/dataplane/kernel/wire/layout.js';
-import { instruction, OPCODES } from './bpf.js';
+import { BpfMap, type Compiled, createMap } from '../../src/dataplane/kernel/io/bpf.ts';
+import { Programs } from '../../src/dataplane/kernel/io/programs.ts';
+import { BYTECODE } from '../../src/dataplane/kernel/wire/bytecode.ts';
+import { indexKey, MAPS, type MapName } from '../../src/dataplane/kernel/wire/layout.ts';
+import { instruction, OPCODES } from './bpf.ts';
 
 /** In `enum bpf_func_id` these are 1 to 3. None of them has a fifth argument, so r5 is free before the call. */
 const [LOOKUP, DELETE] = [1, 3];

@@ -1,5 +1,5 @@
-import { compareText } from '../../src/base/collections.js';
-import { createFdbEntry, exclusionOf } from '../../src/dataplane/overlay/core/claims.js';
+import { compareText } from '../../src/base/collections.ts';
+import { createFdbEntry, exclusionOf } from '../../src/dataplane/overlay/core/claims.ts';
 import {
   addressIn,
   canonicalVip,
@@ -14,12 +14,12 @@ import {
   type SegmentPlan,
   type StaticVtep,
   selectOwnAddresses,
-} from '../../src/dataplane/overlay/core/inputs.js';
+} from '../../src/dataplane/overlay/core/inputs.ts';
 import {
   backendOf,
   bySeniority,
   type Task,
-} from '../../src/dataplane/overlay/core/segment-claims.js';
+} from '../../src/dataplane/overlay/core/segment-claims.ts';
 import {
   type FdbEntry,
   FLOOD_MAX,
@@ -35,18 +35,18 @@ import {
   type VtepAddress,
   type VtepKey,
   vtepKey,
-} from '../../src/dataplane/overlay/core/tables.js';
+} from '../../src/dataplane/overlay/core/tables.ts';
 import {
   type EndpointRecord,
   endpointStateOf,
-} from '../../src/dataplane/overlay/wire/endpoint-record.js';
+} from '../../src/dataplane/overlay/wire/endpoint-record.ts';
 import {
   BACKENDS_MAX,
   type BackendState,
-} from '../../src/dataplane/services/balance/backend-set.js';
-import type { BalanceConfig } from '../../src/dataplane/services/balance/config.js';
-import { parseAddress } from '../../src/dataplane/wire/address.js';
-import { type Mac, parseMac } from '../../src/dataplane/wire/ethernet.js';
+} from '../../src/dataplane/services/balance/backend-set.ts';
+import type { BalanceConfig } from '../../src/dataplane/services/balance/config.ts';
+import { parseAddress } from '../../src/dataplane/wire/address.ts';
+import { type Mac, parseMac } from '../../src/dataplane/wire/ethernet.ts';
 
 export interface DerivedTables {
   readonly tables: Tables;

@@ -1,8 +1,8 @@
-import { type DataRowChange, Rows } from '../../src/data-process/rows.js';
-import { TableRowReader } from '../../src/data-process/table-rows.js';
-import type { TablesUpdate } from '../../src/dataplane/overlay/core/diff.js';
-import { type TablesChange, TableWriter } from '../../src/dataplane/overlay/core/table-writer.js';
-import { NO_TABLES, type Tables } from '../../src/dataplane/overlay/core/tables.js';
+import { type DataRowChange, Rows } from '../../src/data-process/rows.ts';
+import { TableRowReader } from '../../src/data-process/table-rows.ts';
+import type { TablesUpdate } from '../../src/dataplane/overlay/core/diff.ts';
+import { type TablesChange, TableWriter } from '../../src/dataplane/overlay/core/table-writer.ts';
+import { NO_TABLES, type Tables } from '../../src/dataplane/overlay/core/tables.ts';
 
 /** The data process's side of the tables: gets rows as JSON, and turns them into updates. */
 export class RowReceiver {

@@ -1,14 +1,14 @@
 import { performance } from 'node:perf_hooks';
 import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads';
-import type { EncryptionKeys, ReplayMark } from '../../src/dataplane/core/encryption.js';
-import type { PacketHandler, PacketIo } from '../../src/dataplane/core/packet-io.js';
-import { inNetns } from '../../src/dataplane/io/netns.js';
-import { type OpenedPacketIo, openPacketIo } from '../../src/dataplane/io/open.js';
-import { newOverlayCounters, readOverlayStats } from '../../src/dataplane/overlay/core/counters.js';
-import { programVteps, type TablesUpdate } from '../../src/dataplane/overlay/core/diff.js';
-import { DEFAULT_SEGMENT_LIMITS } from '../../src/dataplane/overlay/core/vtep.js';
-import { ServiceVtep } from '../../src/dataplane/services/vtep/index.js';
-import { PatchPanel, type PatchRoutes } from '../conformance/patch-panel.js';
+import type { EncryptionKeys, ReplayMark } from '../../src/dataplane/core/encryption.ts';
+import type { PacketHandler, PacketIo } from '../../src/dataplane/core/packet-io.ts';
+import { inNetns } from '../../src/dataplane/io/netns.ts';
+import { type OpenedPacketIo, openPacketIo } from '../../src/dataplane/io/open.ts';
+import { newOverlayCounters, readOverlayStats } from '../../src/dataplane/overlay/core/counters.ts';
+import { programVteps, type TablesUpdate } from '../../src/dataplane/overlay/core/diff.ts';
+import { DEFAULT_SEGMENT_LIMITS } from '../../src/dataplane/overlay/core/vtep.ts';
+import { ServiceVtep } from '../../src/dataplane/services/vtep/index.ts';
+import { PatchPanel, type PatchRoutes } from '../conformance/patch-panel.ts';
 
 /** Worker that runs one driver in a namespace, controlled by messages. */
 export interface DriverHostOptions {

@@ -3,19 +3,19 @@ import { once } from 'node:events';
 import { closeSync, readFileSync } from 'node:fs';
 import { Worker } from 'node:worker_threads';
 import koffi from 'koffi';
-import type { ReplayMark } from '../../src/dataplane/core/encryption.js';
-import type { PacketIoStats } from '../../src/dataplane/core/packet-io.js';
-import { inNetns, openUdpInNetns } from '../../src/dataplane/io/netns.js';
-import { setSocketOption } from '../../src/dataplane/io/sockets.js';
-import { openTap } from '../../src/dataplane/io/tap.js';
-import { createWaker } from '../../src/dataplane/io/waker.js';
-import type { OverlayStats } from '../../src/dataplane/overlay/core/counters.js';
-import type { PacketIoBed, TestDatagram, TestPort } from '../conformance/packet-io-bed.js';
-import type { PatchReport } from '../conformance/patch-panel.js';
-import type { DriverCommand, DriverHostOptions } from './driver-host.js';
-import { addNetns, deleteNetns } from './netns.js';
-import { ip, linkByVeth } from './netns-fixture.js';
-import { setSysctl } from './sysctl.js';
+import type { ReplayMark } from '../../src/dataplane/core/encryption.ts';
+import type { PacketIoStats } from '../../src/dataplane/core/packet-io.ts';
+import { inNetns, openUdpInNetns } from '../../src/dataplane/io/netns.ts';
+import { setSocketOption } from '../../src/dataplane/io/sockets.ts';
+import { openTap } from '../../src/dataplane/io/tap.ts';
+import { createWaker } from '../../src/dataplane/io/waker.ts';
+import type { OverlayStats } from '../../src/dataplane/overlay/core/counters.ts';
+import type { PacketIoBed, TestDatagram, TestPort } from '../conformance/packet-io-bed.ts';
+import type { PatchReport } from '../conformance/patch-panel.ts';
+import type { DriverCommand, DriverHostOptions } from './driver-host.ts';
+import { addNetns, deleteNetns } from './netns.ts';
+import { ip, linkByVeth } from './netns-fixture.ts';
+import { setSysctl } from './sysctl.ts';
 
 export const UDP_PORT = 4789;
 
@@ -68,7 +68,7 @@ export class DriverWorker {
   }
 
   static async open(t: Teardown, options: DriverHostOptions): Promise<DriverWorker> {
-    const worker = new Worker(new URL('./driver-host.js', import.meta.url), {
+    const worker = new Worker(new URL('./driver-host.ts', import.meta.url), {
       workerData: { ...options, netns: `/run/netns/${options.netns}` },
       trackUnmanagedFds: false,
     });

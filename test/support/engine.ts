@@ -1,13 +1,9 @@
 import { dirname } from 'node:path';
-import {
-  type EngineStartOptions,
-  LabEngine,
-  type LabEngineConfig,
-} from '../../src/tools/lab/engine.js';
-import type { Teardown } from '../e2e/support/process.js';
-import { makeTempDir, own } from './cleanup/index.js';
-import { importTestImage } from './image.js';
-import { run } from './run.js';
+import { type EngineStartOptions, LabEngine, type LabEngineConfig } from '../../src/lab/engine.ts';
+import type { Teardown } from '../e2e/support/process.ts';
+import { makeTempDir, own } from './cleanup/index.ts';
+import { importTestImage } from './image.ts';
+import { run } from './run.ts';
 
 /** A `LabEngine` that belongs to no lab. It is removed at the latest when this process ends. */
 export class TestEngine extends LabEngine {

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { rmSync } from 'node:fs';
 import { createServer, type Server, type ServerResponse } from 'node:http';
 import { join } from 'node:path';
-import { makeTempDir } from './cleanup/index.js';
+import { makeTempDir } from './cleanup/index.ts';
 
 export interface EngineRequest {
   /** Without the version. */

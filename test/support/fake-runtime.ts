@@ -1,5 +1,5 @@
-import type { Health } from '../../src/model/service-model.js';
-import type { TaskId } from '../../src/model/swarm-model.js';
+import type { Health } from '../../src/model/service-model.ts';
+import type { TaskId } from '../../src/model/swarm-model.ts';
 import type {
   KnownTask,
   LogRange,
@@ -10,8 +10,8 @@ import type {
   RuntimeDescription,
   RuntimeEvent,
   RuntimeTask,
-} from '../../src/runtime/core/runtime.js';
-import { RuntimeError } from '../../src/runtime/core/runtime-error.js';
+} from '../../src/runtime/core/runtime.ts';
+import { RuntimeError } from '../../src/runtime/core/runtime-error.ts';
 
 type Step = 'prepare' | 'start' | 'stop' | 'release' | 'remove' | 'list';
 

@@ -1,6 +1,6 @@
 import { appendFileSync } from 'node:fs';
 import type { Test } from 'tap';
-import type { Figure, FigureName } from './targets.js';
+import type { Figure, FigureName } from './targets.ts';
 
 const path = process.env['SHOAL_TEST_FIGURES'];
 

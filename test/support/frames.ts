@@ -1,4 +1,4 @@
-import { addBytes, finishChecksum } from '../../src/dataplane/wire/checksum.js';
+import { addBytes, finishChecksum } from '../../src/dataplane/wire/checksum.ts';
 
 /** Parses hex digits; spaces are ignored. */
 export function bytes(hex: string): Buffer {

@@ -1,7 +1,7 @@
 import { randomInt } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
-import { FreePorts } from '../../src/runtime/io/free-ports.js';
+import { FreePorts } from '../../src/runtime/io/free-ports.ts';
 
 /** The range lies below those of the swarm's dynamic ports and of the kernel's ephemeral ports, which any socket may get. */
 const PORT_FIRST = 21_000;

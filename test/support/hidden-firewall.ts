@@ -1,7 +1,7 @@
 import { existsSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
-import { makeTempDir } from './cleanup/index.js';
-import { findProgram } from './prerequisites.js';
+import { makeTempDir } from './cleanup/index.ts';
+import { findProgram } from './prerequisites.ts';
 
 export const IPTABLES = ['iptables', 'iptables-restore', 'ip6tables', 'ip6tables-restore'];
 const FIREWALL_PROGRAM = /^(?:nft$|ip6?tables)/;

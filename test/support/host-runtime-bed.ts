@@ -1,9 +1,9 @@
 import { rmSync } from 'node:fs';
 import type { Test } from 'tap';
-import { silentLogger } from '../../src/base/logger.js';
-import { openHostRuntime } from '../../src/runtime/index.js';
-import type { RuntimeBed, RuntimeFeature } from '../conformance/runtime.js';
-import { makeTempDir } from './cleanup/index.js';
+import { silentLogger } from '../../src/base/logger.ts';
+import { openHostRuntime } from '../../src/runtime/index.ts';
+import type { RuntimeBed, RuntimeFeature } from '../conformance/runtime.ts';
+import { makeTempDir } from './cleanup/index.ts';
 
 const descriptors = { soft: 700, hard: 900 };
 

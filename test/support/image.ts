@@ -10,9 +10,9 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { basename, dirname, isAbsolute, join } from 'node:path';
-import { makeTempDir } from './cleanup/index.js';
-import { findProgram } from './prerequisites.js';
-import { run } from './run.js';
+import { makeTempDir } from './cleanup/index.ts';
+import { findProgram } from './prerequisites.ts';
+import { run } from './run.ts';
 
 /** Contains only busybox, and sleeps by default. */
 export const TEST_IMAGE = 'shoal-test/busybox:1';

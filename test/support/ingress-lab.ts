@@ -2,20 +2,20 @@ import { createSocket, type Socket as UdpSocket } from 'node:dgram';
 import { on, once } from 'node:events';
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import type { Test } from 'tap';
-import { silentLogger } from '../../src/base/logger.js';
-import { decodePorts, encodePorts } from '../../src/data-process/port-rows.js';
+import { silentLogger } from '../../src/base/logger.ts';
+import { decodePorts, encodePorts } from '../../src/data-process/port-rows.ts';
 import {
   derivePublishedPorts,
   type IngressEndpoint,
   withTasks,
-} from '../../src/dataplane/services/index.js';
-import type { IngressInputs } from '../../src/dataplane/services/ports/published-ports.js';
+} from '../../src/dataplane/services/index.ts';
+import type { IngressInputs } from '../../src/dataplane/services/ports/published-ports.ts';
 import {
   Ingress,
   type IngressOptions,
   type NamespaceSockets,
   PortableProxyDriver,
-} from '../../src/dataplane/services/proxy/index.js';
+} from '../../src/dataplane/services/proxy/index.ts';
 
 /** The `reason` fields of logged warnings. */
 export const warnings: unknown[] = [];

@@ -1,5 +1,5 @@
 /** Replacements for the ingress network of a swarm that has no published ports yet. */
-import type { AgentClient } from '../../src/cli/client/agent-client.js';
+import type { AgentClient } from '../../src/cli/client/agent-client.ts';
 
 async function replaceIngress(manager: AgentClient, settings: object): Promise<void> {
   await manager.call('DELETE', '/networks/ingress');

@@ -1,9 +1,9 @@
 import type { Test } from 'tap';
-import { launch, must } from '../e2e/support/process.js';
-import { isBenchmark, recordFigure } from './figures.js';
-import type { FigureName } from './targets.js';
-import type { Route } from './transfer.js';
-import { until } from './until.js';
+import { launch, must } from '../e2e/support/process.ts';
+import { isBenchmark, recordFigure } from './figures.ts';
+import type { FigureName } from './targets.ts';
+import type { Route } from './transfer.ts';
+import { until } from './until.ts';
 
 interface IperfResult {
   readonly megabitsPerSecond: number;

@@ -1,5 +1,5 @@
 import { dirname } from 'node:path';
-import type { FileLayer, OpenMode, StorageFile } from '../../src/control/raft/io/storage/files.js';
+import type { FileLayer, OpenMode, StorageFile } from '../../src/control/raft/io/storage/files.ts';
 
 const SECTOR_BYTES = 512;
 

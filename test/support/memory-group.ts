@@ -8,8 +8,8 @@ import {
 } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { own } from './cleanup/index.js';
-import { run } from './run.js';
+import { own } from './cleanup/index.ts';
+import { run } from './run.ts';
 
 const ROOT = '/sys/fs/cgroup';
 const MIB = 2 ** 20;

@@ -1,5 +1,5 @@
-import { MAPS } from '../../src/dataplane/kernel/wire/layout.js';
-import type { FlowMaps } from '../../src/dataplane/services/kernel/core/flow-store.js';
+import { MAPS } from '../../src/dataplane/kernel/wire/layout.ts';
+import type { FlowMaps } from '../../src/dataplane/services/kernel/core/flow-store.ts';
 
 /** Stands in for the BPF maps. */
 export function memoryMaps(): FlowMaps {

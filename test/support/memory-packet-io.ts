@@ -1,25 +1,25 @@
-import { assert } from '../../src/base/assert.js';
-import { Prng } from '../../src/base/prng.js';
+import { assert } from '../../src/base/assert.ts';
+import { Prng } from '../../src/base/prng.ts';
 import {
   GSO_NONE,
   NOT_ENCRYPTED,
   PacketBatch,
   TO_PORT,
   TO_VTEP_ENCRYPTED,
-} from '../../src/dataplane/core/batch.js';
-import type { EncryptionKeys, ReplayMark } from '../../src/dataplane/core/encryption.js';
+} from '../../src/dataplane/core/batch.ts';
+import type { EncryptionKeys, ReplayMark } from '../../src/dataplane/core/encryption.ts';
 import type {
   PacketHandler,
   PacketIo,
   PacketIoConfig,
   PacketIoStats,
-} from '../../src/dataplane/core/packet-io.js';
-import { DatagramCipher } from '../../src/dataplane/io/datagram-cipher.js';
-import { applyReplayMarks, readReplayMarks } from '../../src/dataplane/io/replay-marks.js';
-import { StatsCounter } from '../../src/dataplane/io/stats.js';
-import { ADDRESS_BYTES, parseAddress } from '../../src/dataplane/wire/address.js';
-import { ENCRYPTED_MARKER } from '../../src/dataplane/wire/encrypted.js';
-import { encodeVxlanHeader, VXLAN_HEADER_BYTES } from '../../src/dataplane/wire/vxlan.js';
+} from '../../src/dataplane/core/packet-io.ts';
+import { DatagramCipher } from '../../src/dataplane/io/datagram-cipher.ts';
+import { applyReplayMarks, readReplayMarks } from '../../src/dataplane/io/replay-marks.ts';
+import { StatsCounter } from '../../src/dataplane/io/stats.ts';
+import { ADDRESS_BYTES, parseAddress } from '../../src/dataplane/wire/address.ts';
+import { ENCRYPTED_MARKER } from '../../src/dataplane/wire/encrypted.ts';
+import { encodeVxlanHeader, VXLAN_HEADER_BYTES } from '../../src/dataplane/wire/vxlan.ts';
 
 /** Faults of the memory underlay, as probabilities; default 0. */
 export interface MemoryFaults {

@@ -4,7 +4,7 @@ import type {
   LogEntry,
   RaftRestart,
   SnapshotMeta,
-} from '../../src/control/raft/core/types.js';
+} from '../../src/control/raft/core/types.ts';
 import type {
   RaftStorage,
   SnapshotReader,
@@ -12,7 +12,7 @@ import type {
   StorageFailure,
   StorageStats,
   StorageWrite,
-} from '../../src/control/raft/io/storage/storage.js';
+} from '../../src/control/raft/io/storage/storage.ts';
 
 interface StoredSnapshot {
   readonly meta: SnapshotMeta;

@@ -1,8 +1,6 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { pathToFileURL } from 'node:url';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
-import { stripTypes } from '../../scripts/test-loader/strip.mjs';
 
 /** A replacement in the source of a core. */
 export interface Edit {
@@ -22,7 +20,7 @@ export interface Target {
   readonly name: string;
 }
 
-/** Applies edits to a core, compiles it with its imports into `folder`, and loads the class. */
+/** Applies edits to a core, copies it with its imports into `folder`, and loads the class. */
 export async function loadMutant<Class>(
   root: string,
   folder: string,
@@ -40,18 +38,18 @@ export async function loadMutant<Class>(
       unused.delete(edit);
     }
     for (const specifier of importsOf(text)) {
-      const imported = join(dirname(path), specifier.replace(/\.js$/, '.ts'));
+      const imported = join(dirname(path), specifier);
       if (seen.has(imported)) continue;
       seen.add(imported);
       pending.push(imported);
     }
-    const output = join(folder, relative(root, path).replace(/\.ts$/, '.js'));
+    const output = join(folder, relative(root, path));
     mkdirSync(dirname(output), { recursive: true });
-    writeFileSync(output, await stripTypes(text));
+    writeFileSync(output, text);
   }
   for (const { file } of unused) throw new Error(`${file} is not part of the core`);
   writeFileSync(join(folder, 'package.json'), '{ "type": "module" }\n');
-  const url = pathToFileURL(join(folder, core, `${entry}.js`)).href;
+  const url = pathToFileURL(join(folder, core, `${entry}.ts`)).href;
   return ((await import(url)) as Record<string, Class>)[name] as Class;
 }
 

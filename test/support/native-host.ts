@@ -1,10 +1,10 @@
 import { readlinkSync } from 'node:fs';
 import { parentPort, receiveMessageOnPort, workerData } from 'node:worker_threads';
-import type { PacketBatch } from '../../src/dataplane/core/batch.js';
-import type { PacketHandler } from '../../src/dataplane/core/packet-io.js';
-import { NativePacketIo } from '../../src/dataplane/io/native.js';
-import { loadNative, nativeUnavailableReason } from '../../src/dataplane/io/native-binding.js';
-import { inNetns } from '../../src/dataplane/io/netns.js';
+import type { PacketBatch } from '../../src/dataplane/core/batch.ts';
+import type { PacketHandler } from '../../src/dataplane/core/packet-io.ts';
+import { NativePacketIo } from '../../src/dataplane/io/native.ts';
+import { loadNative, nativeUnavailableReason } from '../../src/dataplane/io/native-binding.ts';
+import { inNetns } from '../../src/dataplane/io/netns.ts';
 
 /** Options of the worker that runs this module. */
 export interface NativeHostOptions {

@@ -1,13 +1,13 @@
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { Worker } from 'node:worker_threads';
-import type { PacketIoStats } from '../../src/dataplane/core/packet-io.js';
-import { readStats, STATS_FIELDS } from '../../src/dataplane/io/stats.js';
-import { openTap } from '../../src/dataplane/io/tap.js';
-import { createWaker } from '../../src/dataplane/io/waker.js';
-import type { NativeHostOptions } from './native-host.js';
-import { addNetns, deleteNetns } from './netns.js';
-import { inside, ip, linkByVeth } from './netns-fixture.js';
+import type { PacketIoStats } from '../../src/dataplane/core/packet-io.ts';
+import { readStats, STATS_FIELDS } from '../../src/dataplane/io/stats.ts';
+import { openTap } from '../../src/dataplane/io/tap.ts';
+import { createWaker } from '../../src/dataplane/io/waker.ts';
+import type { NativeHostOptions } from './native-host.ts';
+import { addNetns, deleteNetns } from './netns.ts';
+import { inside, ip, linkByVeth } from './netns-fixture.ts';
 
 export const VNI = 42;
 export const UDP_PORT = 4789;
@@ -126,7 +126,7 @@ export async function startNative(
     sourcePorts: options.sourcePorts ?? 4,
     stats,
   };
-  const worker = new Worker(new URL('./native-host.js', import.meta.url), {
+  const worker = new Worker(new URL('./native-host.ts', import.meta.url), {
     workerData,
     // File descriptors were opened by system calls, not by node:fs.
     trackUnmanagedFds: false,

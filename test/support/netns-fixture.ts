@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import koffi from 'koffi';
-import { addNetns, deleteNetns } from './netns.js';
+import { addNetns, deleteNetns } from './netns.ts';
 
 export function ip(...args: string[]): string {
   return execFileSync('ip', args, { encoding: 'utf8', stdio: 'pipe' });

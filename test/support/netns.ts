@@ -1,6 +1,6 @@
-import { netnsExists, netnsPath } from '../../src/tools/lab/tools.js';
-import { own } from './cleanup/index.js';
-import { run, tryRun } from './run.js';
+import { netnsExists, netnsPath } from '../../src/lab/tools.ts';
+import { own } from './cleanup/index.ts';
+import { run, tryRun } from './run.ts';
 
 /** Creates a named network namespace. It is deleted, with its processes, at the latest when this process ends. */
 export function addNetns(name: string, loopback: 'up' | 'down' = 'up'): void {

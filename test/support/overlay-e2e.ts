@@ -1,15 +1,15 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import t, { type Test } from 'tap';
-import { openTap } from '../../src/dataplane/io/tap.js';
-import type { OverlayInputs } from '../../src/dataplane/overlay/core/inputs.js';
-import { deriveTables } from './derive-tables.js';
-import { diffTables, NOTHING_PUBLISHED } from './diff-tables.js';
-import { DriverWorker, makeNetns, makeUnderlay, UDP_PORT } from './driver-lab.js';
-import { recordIperf } from './iperf.js';
-import { inside, ip } from './netns-fixture.js';
-import { addressesOf, endpointOf, inputsOf, macOfEndpoint, portOf } from './overlay.js';
-import { checkTcp } from './transfer.js';
+import { openTap } from '../../src/dataplane/io/tap.ts';
+import type { OverlayInputs } from '../../src/dataplane/overlay/core/inputs.ts';
+import { deriveTables } from './derive-tables.ts';
+import { diffTables, NOTHING_PUBLISHED } from './diff-tables.ts';
+import { DriverWorker, makeNetns, makeUnderlay, UDP_PORT } from './driver-lab.ts';
+import { recordIperf } from './iperf.ts';
+import { inside, ip } from './netns-fixture.ts';
+import { addressesOf, endpointOf, inputsOf, macOfEndpoint, portOf } from './overlay.ts';
+import { checkTcp } from './transfer.ts';
 
 const run = promisify(execFile);
 const VNI = 4097;

@@ -1,6 +1,6 @@
-import type { LocalPort, OverlayInputs } from '../../src/dataplane/overlay/core/inputs.js';
-import { deriveIdentityMac } from '../../src/dataplane/overlay/io/identity-mac.js';
-import type { EndpointRecord } from '../../src/dataplane/overlay/wire/endpoint-record.js';
+import type { LocalPort, OverlayInputs } from '../../src/dataplane/overlay/core/inputs.ts';
+import { deriveIdentityMac } from '../../src/dataplane/overlay/io/identity-mac.ts';
+import type { EndpointRecord } from '../../src/dataplane/overlay/wire/endpoint-record.ts';
 
 /**
  * Inputs for overlay tables. Node `a` at 192.0.2.1 is this node; the character code of other nodes is the

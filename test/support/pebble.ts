@@ -1,10 +1,10 @@
 import { X509Certificate } from 'node:crypto';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Netns } from '../e2e/support/netns.js';
-import { must, type Running, start, type Teardown } from '../e2e/support/process.js';
-import { makeTempDir } from './cleanup/index.js';
-import { until } from './until.js';
+import type { Netns } from '../e2e/support/netns.ts';
+import { must, type Running, start, type Teardown } from '../e2e/support/process.ts';
+import { makeTempDir } from './cleanup/index.ts';
+import { until } from './until.ts';
 
 export interface PebbleOptions {
   /** Pebble and its DNS server run in this namespace, or else in that of the test. */

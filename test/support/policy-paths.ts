@@ -1,17 +1,17 @@
 import type { Test } from 'tap';
-import { runProgram } from '../../src/dataplane/kernel/io/bpf.js';
-import { BpfPolicyMaps } from '../../src/dataplane/kernel/io/policy-maps.js';
-import { Programs } from '../../src/dataplane/kernel/io/programs.js';
-import { encode, indexKey } from '../../src/dataplane/kernel/wire/layout.js';
+import { runProgram } from '../../src/dataplane/kernel/io/bpf.ts';
+import { BpfPolicyMaps } from '../../src/dataplane/kernel/io/policy-maps.ts';
+import { Programs } from '../../src/dataplane/kernel/io/programs.ts';
+import { encode, indexKey } from '../../src/dataplane/kernel/wire/layout.ts';
 import {
   type CountedFlow,
   FlowCounts,
   type PolicyUpdate,
   REFUSAL_MAC,
-} from '../../src/dataplane/overlay/index.js';
-import { mac } from './frames.js';
-import { macOfEndpoint, vtepAddressOf } from './overlay.js';
-import { type Sent, VipBench } from './vips.js';
+} from '../../src/dataplane/overlay/index.ts';
+import { mac } from './frames.ts';
+import { macOfEndpoint, vtepAddressOf } from './overlay.ts';
+import { type Sent, VipBench } from './vips.ts';
 
 export const VNI = 4097;
 const TC_ACT_SHOT = 2;

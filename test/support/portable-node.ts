@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { run } from './run.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { run } from './run.ts';
 
 const IS_SHARED = `Object.entries(process.config.variables).some(
   ([name, value]) => name.startsWith('node_shared') && value === true)`;
@@ -22,7 +22,7 @@ export function findPortableNode(): string {
 
 /** Writes the package of this checkout with that Node to `path`, as `node add` would pack it. */
 export function writeOwnPackage(path: string): void {
-  const module = join(packageRoot(), 'dist/src/tools/setup/package.js');
+  const module = join(packageRoot(), 'dist/src/setup/package.js');
   const script = `import(process.argv[1]).then(async ({ packOwnProgram }) =>
     fs.writeFileSync(process.argv[2], (await packOwnProgram().pack()).bytes))`;
   run('env', '-u', 'NODE_OPTIONS', findPortableNode(), '-e', script, module, path);

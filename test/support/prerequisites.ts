@@ -1,6 +1,6 @@
 import { accessSync, constants, existsSync } from 'node:fs';
 import { delimiter, isAbsolute, join } from 'node:path';
-import { builtProgram, nativePart } from '../../src/base/io/package-root.js';
+import { builtProgram, nativePart } from '../../src/base/io/package-root.ts';
 
 /** Prerequisites that stand for several others. */
 const GROUPS: Readonly<Record<string, readonly string[]>> = {

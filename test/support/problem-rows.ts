@@ -1,10 +1,10 @@
 /** Words each row of each table of problems with many sets of sample fields, to find the remedies that it can have. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { Prng } from '../../src/base/prng.js';
-import { PROBLEM_TABLES } from '../../src/model/problem-texts.js';
-import { CAUSES, DATA_WAITS, OBSTACLES, type Wording } from '../../src/model/task-reasons.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { Prng } from '../../src/base/prng.ts';
+import { PROBLEM_TABLES } from '../../src/model/problem-texts.ts';
+import { CAUSES, DATA_WAITS, OBSTACLES, type Wording } from '../../src/model/task-reasons.ts';
 
 /** A row gets this many sets of fields for each remedy that it turns out to have. */
 const ROUNDS = 30;

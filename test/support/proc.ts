@@ -1,6 +1,6 @@
 import { readdirSync, readFileSync } from 'node:fs';
-import { attempt } from '../../src/base/attempt.js';
-import { run } from './run.js';
+import { attempt } from '../../src/base/attempt.ts';
+import { run } from './run.ts';
 
 const TICK_MS = 10;
 

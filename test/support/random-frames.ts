@@ -1,5 +1,5 @@
-import type { Prng } from '../../src/base/prng.js';
-import { arp, bytes, ethernet, icmpv6, ip6, ipv4, ipv6, solicitation, udp } from './frames.js';
+import type { Prng } from '../../src/base/prng.ts';
+import { arp, bytes, ethernet, icmpv6, ip6, ipv4, ipv6, solicitation, udp } from './frames.ts';
 
 export interface Station {
   readonly mac: string;

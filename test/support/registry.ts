@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
-import { openTcpListenerInNetns } from '../../src/dataplane/io/index.js';
+import { openTcpListenerInNetns } from '../../src/dataplane/io/index.ts';
 
 const PORT = 5000;
 const MANIFEST = 'application/vnd.docker.distribution.manifest.v2+json';

@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { whyMissing } from './require-tools.js';
+import { whyMissing } from './require-tools.ts';
 
 t.test('names missing tools and their packages in one sentence', async (t) => {
   const path = process.env['PATH'];

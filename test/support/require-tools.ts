@@ -1,6 +1,6 @@
 import { basename } from 'node:path';
-import { refuse } from './command-line.js';
-import { skipUnless } from './prerequisites.js';
+import { refuse } from './command-line.ts';
+import { skipUnless } from './prerequisites.ts';
 
 /** Debian package of each program or file that a bench needs. */
 const PACKAGES = {

@@ -1,7 +1,7 @@
 import { createCipheriv, createHash, randomBytes, scryptSync } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { deriveNodeAccess } from '../../src/features/backup/restic/keys.js';
+import { deriveNodeAccess } from '../../src/features/backup/restic/keys.ts';
 
 const littleEndian = (bytes: Buffer) => BigInt(`0x${Buffer.from(bytes).reverse().toString('hex')}`);
 

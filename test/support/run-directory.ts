@@ -1,7 +1,7 @@
-import { labRunDir } from '../../src/base/io/run-directory.js';
-import { createRunDir, removeRunDirs } from '../../src/tools/lab/run-directories.js';
-import type { Teardown } from '../e2e/support/process.js';
-import { own } from './cleanup/index.js';
+import { labRunDir } from '../../src/base/io/run-directory.ts';
+import { createRunDir, removeRunDirs } from '../../src/lab/run-directories.ts';
+import type { Teardown } from '../e2e/support/process.ts';
+import { own } from './cleanup/index.ts';
 
 /**
  * Gives a data directory outside a lab its own runtime directory, apart from that of an installed agent. It is removed

@@ -1,5 +1,5 @@
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
-import { ownProcesses } from './cleanup/index.js';
+import { ownProcesses } from './cleanup/index.ts';
 
 /** Runs a command to its end. @throws Error with its output if it fails. */
 export function run(command: string, ...args: string[]): string {

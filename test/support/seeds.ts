@@ -1,5 +1,5 @@
 /** `npm test` runs a sample of each simulation's seeds; CI and files named on the command line run all. */
-import { fuzzRuns } from './fuzz.js';
+import { fuzzRuns } from './fuzz.ts';
 
 const SAMPLE_DIVISOR = 5;
 

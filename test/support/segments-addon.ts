@@ -3,8 +3,8 @@ import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { nativePart, packageRoot } from '../../src/base/io/package-root.js';
-import { loadNative } from '../../src/dataplane/io/native-binding.js';
+import { nativePart, packageRoot } from '../../src/base/io/package-root.ts';
+import { loadNative } from '../../src/dataplane/io/native-binding.ts';
 
 /** The functions of segments-addon.cc. */
 interface SegmentsAddon {

@@ -1,8 +1,8 @@
-import { Prng } from '../../src/base/prng.js';
-import type { Ticket } from '../../src/dataplane/services/balance/backend-set.js';
-import type { BalanceConfig } from '../../src/dataplane/services/balance/config.js';
-import { RESPONSE_TIMEOUT_MS } from '../../src/dataplane/services/balance/config.js';
-import { balancerOf, client, entries } from '../dataplane/services/balance/support.js';
+import { Prng } from '../../src/base/prng.ts';
+import type { Ticket } from '../../src/dataplane/services/balance/backend-set.ts';
+import type { BalanceConfig } from '../../src/dataplane/services/balance/config.ts';
+import { RESPONSE_TIMEOUT_MS } from '../../src/dataplane/services/balance/config.ts';
+import { balancerOf, client, entries } from '../dataplane/services/balance/support.ts';
 
 /** Response time of a backend for a flow that starts at `nowMs`. */
 export type Wait = (nowMs: number, prng: Prng) => number;

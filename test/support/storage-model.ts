@@ -4,9 +4,9 @@ import type {
   LogEntry,
   RaftRestart,
   SnapshotMeta,
-} from '../../src/control/raft/core/types.js';
-import type { KeySource, StorageKey } from '../../src/control/raft/io/storage/encryption.js';
-import type { StorageWrite } from '../../src/control/raft/io/storage/storage.js';
+} from '../../src/control/raft/core/types.ts';
+import type { KeySource, StorageKey } from '../../src/control/raft/io/storage/encryption.ts';
+import type { StorageWrite } from '../../src/control/raft/io/storage/storage.ts';
 
 /** Reference model of the raft log. */
 export interface ModelState {

@@ -1,4 +1,4 @@
-import { fc } from './properties.js';
+import { fc } from './properties.ts';
 
 export const VNET_BYTES = 10;
 export const VXLAN_BYTES = 8;

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs';
 import t from 'tap';
-import { checkTarget, type FigureName, TARGETS } from './targets.js';
+import { checkTarget, type FigureName, TARGETS } from './targets.ts';
 
 t.test('a target is met only if it was measured, and always within its limit', async (t) => {
   const check = (name: FigureName, ...values: number[]) =>

@@ -7,9 +7,9 @@ import {
   catchStrayReplies,
   filterIngressLink,
   type TargetPorts,
-} from '../../src/dataplane/io/index.js';
-import { inside, makeNetns } from './netns-fixture.js';
-import { skipUnless } from './prerequisites.js';
+} from '../../src/dataplane/io/index.ts';
+import { inside, makeNetns } from './netns-fixture.ts';
+import { skipUnless } from './prerequisites.ts';
 
 export const cannotMakeTask: string | false = skipUnless('root', 'nft', 'python3');
 

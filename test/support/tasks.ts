@@ -1,5 +1,5 @@
-import type { ContainerSpec, TaskObject, TaskSpec } from '../../src/model/service-model.js';
-import type { NetworkId, NodeId, ServiceId, TaskId } from '../../src/model/swarm-model.js';
+import type { ContainerSpec, TaskObject, TaskSpec } from '../../src/model/service-model.ts';
+import type { NetworkId, NodeId, ServiceId, TaskId } from '../../src/model/swarm-model.ts';
 
 /** Fields that differ from the default test task. */
 export interface TaskOverrides extends Partial<Omit<TaskObject, 'id' | 'spec'>> {

@@ -1,4 +1,4 @@
-import { ACK, FIN, RST, SYN } from './vips.js';
+import { ACK, FIN, RST, SYN } from './vips.ts';
 
 export type Line = readonly [
   way: 'up' | 'down',

@@ -1,6 +1,6 @@
 import type { EventEmitter } from 'node:events';
-import type { Teardown } from '../e2e/support/process.js';
-import { progress } from './command-line.js';
+import type { Teardown } from '../e2e/support/process.ts';
+import { progress } from './command-line.ts';
 
 /** Runs `work`, and then what it has registered in reverse order, also after a signal. */
 export async function withTeardown<Result>(

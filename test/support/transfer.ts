@@ -6,14 +6,14 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createServer, isIPv6, Socket } from 'node:net';
 import type { Test } from 'tap';
-import { boundPort } from '../../src/dataplane/io/index.js';
+import { boundPort } from '../../src/dataplane/io/index.ts';
 import {
   inNetns,
   openTcpClientInNetns,
   openTcpListenerInNetns,
   openUdpInNetns,
-} from '../../src/dataplane/io/netns.js';
-import { until } from './until.js';
+} from '../../src/dataplane/io/netns.ts';
+import { until } from './until.ts';
 
 export interface Route {
   /** The names of the two namespaces. */

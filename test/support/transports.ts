@@ -1,8 +1,8 @@
-import { AgentClient } from '../../src/cli/client/agent-client.js';
-import type { PathStatus } from '../../src/model/path-status.js';
-import type { Lab } from '../../src/tools/lab/lab.js';
-import { outputOf } from './run.js';
-import { until } from './until.js';
+import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import type { Lab } from '../../src/lab/lab.ts';
+import type { PathStatus } from '../../src/model/path-status.ts';
+import { outputOf } from './run.ts';
+import { until } from './until.ts';
 
 export type Transport = PathStatus['transport'];
 

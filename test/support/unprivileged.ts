@@ -1,10 +1,10 @@
 /** An ordinary user who exists only in private namespaces. The machine's accounts and devices stay unchanged. */
 import { mkdirSync, realpathSync } from 'node:fs';
 import { join } from 'node:path';
-import { packageRoot } from '../../src/base/io/package-root.js';
-import { scratch } from '../e2e/support/lab.js';
-import { must, run, start, type Teardown } from '../e2e/support/process.js';
-import { until } from './until.js';
+import { packageRoot } from '../../src/base/io/package-root.ts';
+import { scratch } from '../e2e/support/lab.ts';
+import { must, run, start, type Teardown } from '../e2e/support/process.ts';
+import { until } from './until.ts';
 
 export const USER_ID = 54_321;
 export const FIRST_SUBORDINATE_ID = 700_000;

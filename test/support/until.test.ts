@@ -1,5 +1,5 @@
 import t from 'tap';
-import { until } from './until.js';
+import { until } from './until.ts';
 
 t.test('only undefined and false continue the wait', async (t) => {
   for (const value of [0, '', null, true]) {

@@ -1,6 +1,6 @@
-import type { BalanceConfig } from '../../src/dataplane/services/balance/config.js';
-import { DEFAULT_BALANCE } from '../../src/dataplane/services/balance/config.js';
-import { endpointOf, macOfEndpoint, NETWORK_ID, portOf } from './overlay.js';
+import type { BalanceConfig } from '../../src/dataplane/services/balance/config.ts';
+import { DEFAULT_BALANCE } from '../../src/dataplane/services/balance/config.ts';
+import { endpointOf, macOfEndpoint, NETWORK_ID, portOf } from './overlay.ts';
 import {
   ACK,
   FIN,
@@ -14,7 +14,7 @@ import {
   VIP,
   VipBench,
   vipInputs,
-} from './vips.js';
+} from './vips.ts';
 
 /**
  * Behaviour of a task for a new connection: its response time in milliseconds (infinite: no response), or:

@@ -1,18 +1,18 @@
-import { PacketBatch, TO_PORT } from '../../src/dataplane/core/batch.js';
+import { PacketBatch, TO_PORT } from '../../src/dataplane/core/batch.ts';
 import {
   newOverlayCounters,
   type OverlayStats,
   readOverlayStats,
-} from '../../src/dataplane/overlay/core/counters.js';
-import type { OverlayInputs } from '../../src/dataplane/overlay/core/inputs.js';
-import { DEFAULT_SEGMENT_LIMITS } from '../../src/dataplane/overlay/core/vtep.js';
-import { DEFAULT_BALANCE } from '../../src/dataplane/services/balance/config.js';
-import { ServiceVtep } from '../../src/dataplane/services/vtep/index.js';
-import { parseAddress } from '../../src/dataplane/wire/address.js';
-import { deriveTables } from './derive-tables.js';
-import { diffTables, NOTHING_PUBLISHED, type PublishedTables } from './diff-tables.js';
-import { checksum, checksum6, ethernet, ip4, ipv4, ipv6 } from './frames.js';
-import { endpointOf, inputsOf, macOfEndpoint, NETWORK_ID, portOf } from './overlay.js';
+} from '../../src/dataplane/overlay/core/counters.ts';
+import type { OverlayInputs } from '../../src/dataplane/overlay/core/inputs.ts';
+import { DEFAULT_SEGMENT_LIMITS } from '../../src/dataplane/overlay/core/vtep.ts';
+import { DEFAULT_BALANCE } from '../../src/dataplane/services/balance/config.ts';
+import { ServiceVtep } from '../../src/dataplane/services/vtep/index.ts';
+import { parseAddress } from '../../src/dataplane/wire/address.ts';
+import { deriveTables } from './derive-tables.ts';
+import { diffTables, NOTHING_PUBLISHED, type PublishedTables } from './diff-tables.ts';
+import { checksum, checksum6, ethernet, ip4, ipv4, ipv6 } from './frames.ts';
+import { endpointOf, inputsOf, macOfEndpoint, NETWORK_ID, portOf } from './overlay.ts';
 
 export const VIP = '10.0.1.200';
 export const VIP6 = 'fd00:1::200';

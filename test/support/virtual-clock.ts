@@ -1,7 +1,7 @@
 import { syncBuiltinESMExports } from 'node:module';
 import timers from 'node:timers/promises';
 import type { Test } from 'tap';
-import { VirtualTime } from '../sim/fleet/virtual-time.js';
+import { VirtualTime } from '../sim/fleet/virtual-time.ts';
 
 /** Code that never waits for a timer must not stop the clock, so this many event loop turns count as one step. */
 const TURNS_PER_STEP = 20;

@@ -8,26 +8,26 @@ import type {
   SwarmEvent,
   TaskLogQuery,
   TaskLogRecord,
-} from '../../api/index.js';
-import { errorMessage } from '../../base/error.js';
-import { describeSnapshot, parseSnapshotFile, saveSnapshotFile } from '../../control/index.js';
-import { type DriverInfo, dataPathDriverName } from '../../data-process/driver-info.js';
-import { segmentMtuBytes } from '../../dataplane/overlay/index.js';
-import { formatProblem } from '../../model/problem-texts.js';
-import { SNAPSHOT_FILE_BYTES_MAX } from '../../model/snapshot-file.js';
-import { invalidRequest } from '../../model/swarm-error.js';
-import type { AttachmentObject, NetworkObject } from '../../model/swarm-model.js';
-import type { StaticFacts } from '../host/facts.js';
-import { sharedNameWarnings } from '../network/attachment-checks.js';
-import { portItems } from '../network/ingress.js';
-import type { ActiveSwarm } from '../swarm/active-swarm.js';
-import { explainRecovery } from '../swarm/recovery-report.js';
-import { describeHost } from '../swarm/status.js';
-import type { SwarmNode } from '../swarm/swarm-node.js';
-import { taskLogs } from '../tasks/task-logs.js';
-import { listFlows } from './flows.js';
-import { assignedAttachments } from './local-tasks.js';
-import { eventOf } from './swarm-events.js';
+} from '../../api/index.ts';
+import { errorMessage } from '../../base/error.ts';
+import { describeSnapshot, parseSnapshotFile, saveSnapshotFile } from '../../control/index.ts';
+import { type DriverInfo, dataPathDriverName } from '../../data-process/driver-info.ts';
+import { segmentMtuBytes } from '../../dataplane/overlay/index.ts';
+import { formatProblem } from '../../model/problem-texts.ts';
+import { SNAPSHOT_FILE_BYTES_MAX } from '../../model/snapshot-file.ts';
+import { invalidRequest } from '../../model/swarm-error.ts';
+import type { AttachmentObject, NetworkObject } from '../../model/swarm-model.ts';
+import type { StaticFacts } from '../host/facts.ts';
+import { sharedNameWarnings } from '../network/attachment-checks.ts';
+import { portItems } from '../network/ingress.ts';
+import type { ActiveSwarm } from '../swarm/active-swarm.ts';
+import { explainRecovery } from '../swarm/recovery-report.ts';
+import { describeHost } from '../swarm/status.ts';
+import type { SwarmNode } from '../swarm/swarm-node.ts';
+import { taskLogs } from '../tasks/task-logs.ts';
+import { listFlows } from './flows.ts';
+import { assignedAttachments } from './local-tasks.ts';
+import { eventOf } from './swarm-events.ts';
 
 export interface BackendOptions
   extends Required<Pick<ApiBackend, 'classic' | 'reload' | 'status' | 'metrics'>> {

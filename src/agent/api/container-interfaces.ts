@@ -7,21 +7,21 @@ import {
   type AttachRequest,
   attachRefusal,
   type LocalAttachment,
-} from '../../api/index.js';
-import { errorCode, errorMessage } from '../../base/error.js';
-import { withoutPrefix } from '../../base/ip-address.js';
-import type { Assignments, Manager } from '../../control/index.js';
-import { setNamespaceSysctls } from '../../data-process/namespace-sysctls.js';
-import { firewallFailureLevel } from '../../dataplane/host/index.js';
-import { parseUpstreams, usableUpstreams } from '../../dataplane/names/index.js';
-import type { ContainerPort } from '../../model/container-ports.js';
-import { IPV6_SYSCTLS, UNPRIVILEGED_SYSCTLS } from '../../model/network-sysctls.js';
+} from '../../api/index.ts';
+import { errorCode, errorMessage } from '../../base/error.ts';
+import { withoutPrefix } from '../../base/ip-address.ts';
+import type { Assignments, Manager } from '../../control/index.ts';
+import { setNamespaceSysctls } from '../../data-process/namespace-sysctls.ts';
+import { firewallFailureLevel } from '../../dataplane/host/index.ts';
+import { parseUpstreams, usableUpstreams } from '../../dataplane/names/index.ts';
+import type { ContainerPort } from '../../model/container-ports.ts';
+import { IPV6_SYSCTLS, UNPRIVILEGED_SYSCTLS } from '../../model/network-sysctls.ts';
 import {
   NAME_SERVER_ADDRESS,
   overlayResolvConf,
   parseSearchDomains,
   withSecondNameServer,
-} from '../../model/resolv-conf.js';
+} from '../../model/resolv-conf.ts';
 import {
   SHORT_ID_CHARS,
   type UserContainer,
@@ -29,10 +29,10 @@ import {
   userNameServers,
   userSearchDomains,
   userSysctls,
-} from '../../runtime/index.js';
-import type { Log } from '../host/log.js';
-import type { ActiveSwarm } from '../swarm/active-swarm.js';
-import type { ContainerRecord, ContainerRecords, RequestedNetwork } from './container-records.js';
+} from '../../runtime/index.ts';
+import type { Log } from '../host/log.ts';
+import type { ActiveSwarm } from '../swarm/active-swarm.ts';
+import type { ContainerRecord, ContainerRecords, RequestedNetwork } from './container-records.ts';
 
 export interface ContainerSwarm extends Pick<ActiveSwarm, 'localAttachments' | 'hasEgress'> {
   readonly manager: Pick<Manager, 'networks' | 'task'> | undefined;

@@ -10,11 +10,11 @@ import {
   type EngineAnswer,
   forbidden,
   type OverlayEndpoint,
-} from '../../api/index.js';
-import { attempt } from '../../base/attempt.js';
-import { errorMessage } from '../../base/error.js';
-import { KeyedQueue } from '../../base/io/operation-queue.js';
-import { networkNotFound } from '../../model/swarm-error.js';
+} from '../../api/index.ts';
+import { attempt } from '../../base/attempt.ts';
+import { errorMessage } from '../../base/error.ts';
+import { KeyedQueue } from '../../base/io/operation-queue.ts';
+import { networkNotFound } from '../../model/swarm-error.ts';
 import {
   type EngineSocket,
   sandboxName,
@@ -23,14 +23,14 @@ import {
   type UserContainer,
   UserContainers,
   userPorts,
-} from '../../runtime/index.js';
-import { NAMES_FOLDER } from '../host/locations.js';
-import { findNetwork } from '../swarm/networks.js';
-import { engineFilesOf } from '../tasks/runtimes.js';
-import { ContainerInterfaces, type ContainerInterfacesOptions } from './container-interfaces.js';
-import { CONTAINERS_MAX, ContainerRecords, type RequestedNetwork } from './container-records.js';
-import { ContainerViews, taskSandboxOf } from './container-views.js';
-import { followBridges, prepareTaskBridge, refuseRestrictedTask } from './task-bridges.js';
+} from '../../runtime/index.ts';
+import { NAMES_FOLDER } from '../host/locations.ts';
+import { findNetwork } from '../swarm/networks.ts';
+import { engineFilesOf } from '../tasks/runtimes.ts';
+import { ContainerInterfaces, type ContainerInterfacesOptions } from './container-interfaces.ts';
+import { CONTAINERS_MAX, ContainerRecords, type RequestedNetwork } from './container-records.ts';
+import { ContainerViews, taskSandboxOf } from './container-views.ts';
+import { followBridges, prepareTaskBridge, refuseRestrictedTask } from './task-bridges.ts';
 
 /** Events after which a container's interfaces may have to change. Podman says `remove` for `destroy`. */
 const RELEVANT_EVENTS = /^(?:start|die|destroy|remove|rename)$/;

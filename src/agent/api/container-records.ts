@@ -1,8 +1,8 @@
 import { existsSync, renameSync } from 'node:fs';
 import * as z from 'zod';
-import { writeFileAtomically } from '../../base/io/atomic-file.js';
-import { readOrEmpty } from '../../base/io/read-or-empty.js';
-import { parseJson } from '../../base/json.js';
+import { writeFileAtomically } from '../../base/io/atomic-file.ts';
+import { readOrEmpty } from '../../base/io/read-or-empty.ts';
+import { parseJson } from '../../base/json.ts';
 
 /** User containers on overlay networks, per node. */
 export const CONTAINERS_MAX = 1024;

@@ -4,10 +4,10 @@
  * The view adds overlays, ports and the sandbox's networks and options, and omits the files that the agent mounts.
  * `inspect` and `ps` return it. The API derives `ps` filters, `stats` and `--volumes-from` from it.
  */
-import { dropOldest } from '../../base/collections.js';
-import { mapConcurrently } from '../../base/io/map-concurrently.js';
-import { isHostPortLink } from '../../model/host-port-subnet.js';
-import type { Labels } from '../../model/swarm-model.js';
+import { dropOldest } from '../../base/collections.ts';
+import { mapConcurrently } from '../../base/io/map-concurrently.ts';
+import { isHostPortLink } from '../../model/host-port-subnet.ts';
+import type { Labels } from '../../model/swarm-model.ts';
 import {
   requestedOfSandbox,
   SHORT_ID_CHARS,
@@ -18,10 +18,10 @@ import {
   TASK_LABEL,
   type UserContainer,
   withoutFilesOf,
-} from '../../runtime/index.js';
-import type { ContainerInterfaces, ContainerInterfacesOptions } from './container-interfaces.js';
-import type { ContainerRecord } from './container-records.js';
-import { listHostPorts, localTask } from './local-tasks.js';
+} from '../../runtime/index.ts';
+import type { ContainerInterfaces, ContainerInterfacesOptions } from './container-interfaces.ts';
+import type { ContainerRecord } from './container-records.ts';
+import { listHostPorts, localTask } from './local-tasks.ts';
 
 const CACHED_CONTAINERS_MAX = 4096;
 const INSPECTS_MAX = 8;

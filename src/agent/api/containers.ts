@@ -5,17 +5,17 @@ import {
   type HostContainers,
   type SwarmNodes,
   type Upstream,
-} from '../../api/index.js';
-import { isTerminal, type TaskObject, taskName } from '../../model/service-model.js';
-import { SwarmError } from '../../model/swarm-error.js';
-import type { TaskId } from '../../model/swarm-model.js';
-import type { TaskInsight } from '../../model/task-process.js';
-import { type KnownTask, type Runtime, RuntimeError } from '../../runtime/index.js';
-import type { Engine } from '../host/engine.js';
-import { DOCKER_PREFIX } from '../peers/peer-protocol.js';
-import { peerUpstream } from '../peers/peer-upstream.js';
-import { type OwnNode, requireSwarm } from '../swarm/swarm-view.js';
-import { listHostPorts, localTask } from './local-tasks.js';
+} from '../../api/index.ts';
+import { isTerminal, type TaskObject, taskName } from '../../model/service-model.ts';
+import { SwarmError } from '../../model/swarm-error.ts';
+import type { TaskId } from '../../model/swarm-model.ts';
+import type { TaskInsight } from '../../model/task-process.ts';
+import { type KnownTask, type Runtime, RuntimeError } from '../../runtime/index.ts';
+import type { Engine } from '../host/engine.ts';
+import { DOCKER_PREFIX } from '../peers/peer-protocol.ts';
+import { peerUpstream } from '../peers/peer-upstream.ts';
+import { type OwnNode, requireSwarm } from '../swarm/swarm-view.ts';
+import { listHostPorts, localTask } from './local-tasks.ts';
 
 /** Shorter references are not matched against prefixes of ids. */
 const PREFIX_CHARS_MIN = 6;

@@ -1,6 +1,6 @@
-import { apiNotFound, json, PEER_HEADER, plainRoute, type Route } from '../../api/index.js';
-import type { TaskId } from '../../model/swarm-model.js';
-import type { OwnNode } from '../swarm/swarm-view.js';
+import { apiNotFound, json, PEER_HEADER, plainRoute, type Route } from '../../api/index.ts';
+import type { TaskId } from '../../model/swarm-model.ts';
+import type { OwnNode } from '../swarm/swarm-view.ts';
 
 /** The routes through which nodes compare a new task with other tasks (ADR 62), and learn that its predecessor has stopped. */
 export function evidenceRoutes(node: OwnNode): Route[] {

@@ -1,8 +1,8 @@
-import type { FlowsAnswer, FlowsQuery } from '../../api/index.js';
-import { decodeEndpointRecord } from '../../dataplane/overlay/index.js';
-import { slotName } from '../../model/service-model.js';
-import type { NodeId } from '../../model/swarm-model.js';
-import type { SwarmView } from '../swarm/swarm-view.js';
+import type { FlowsAnswer, FlowsQuery } from '../../api/index.ts';
+import { decodeEndpointRecord } from '../../dataplane/overlay/index.ts';
+import { slotName } from '../../model/service-model.ts';
+import type { NodeId } from '../../model/swarm-model.ts';
+import type { SwarmView } from '../swarm/swarm-view.ts';
 
 /** Lists the open flows of this node's published ports, with the names of their tasks. */
 export async function listFlows(

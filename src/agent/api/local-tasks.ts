@@ -1,9 +1,9 @@
-import type { HostContainer, LocalAttachment } from '../../api/index.js';
-import type { Assignments, Manager } from '../../control/index.js';
-import { isHostPortLink } from '../../model/host-port-subnet.js';
-import type { TaskObject } from '../../model/service-model.js';
-import { viewAttachment } from '../network/attachment.js';
-import type { OwnNode } from '../swarm/swarm-view.js';
+import type { HostContainer, LocalAttachment } from '../../api/index.ts';
+import type { Assignments, Manager } from '../../control/index.ts';
+import { isHostPortLink } from '../../model/host-port-subnet.ts';
+import type { TaskObject } from '../../model/service-model.ts';
+import { viewAttachment } from '../network/attachment.ts';
+import type { OwnNode } from '../swarm/swarm-view.ts';
 
 /** The parts of a swarm that know this node's tasks. */
 export interface TaskSources {

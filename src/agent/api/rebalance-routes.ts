@@ -1,6 +1,6 @@
 import * as z from 'zod';
-import { json, type Route, readBody, readingRoute } from '../../api/index.js';
-import type { OwnNode } from '../swarm/swarm-view.js';
+import { json, type Route, readBody, readingRoute } from '../../api/index.ts';
+import type { OwnNode } from '../swarm/swarm-view.ts';
 
 const id = z.string().max(64);
 const planRequest = z.object({

@@ -1,8 +1,8 @@
-import type { SwarmEvent } from '../../api/index.js';
-import { withoutUndefined } from '../../base/collections.js';
-import type { StoreChange } from '../../control/index.js';
-import type { ServiceObject } from '../../model/service-model.js';
-import type { NodeObject } from '../../model/swarm-model.js';
+import type { SwarmEvent } from '../../api/index.ts';
+import { withoutUndefined } from '../../base/collections.ts';
+import type { StoreChange } from '../../control/index.ts';
+import type { ServiceObject } from '../../model/service-model.ts';
+import type { NodeObject } from '../../model/swarm-model.ts';
 
 type Subject = Pick<SwarmEvent, 'kind' | 'id' | 'attributes'>;
 type Attributes = Record<string, string>;

@@ -10,13 +10,13 @@
  */
 
 import { readFile } from 'node:fs/promises';
-import { conflict, forbidden, notSupported } from '../../api/index.js';
-import { errorMessage } from '../../base/error.js';
-import type { Assignments } from '../../control/index.js';
-import { hasNftTable, replaceNftTable, routeMulticast } from '../../dataplane/io/index.js';
-import { findReachMode } from '../../model/policy-modes.js';
-import { NAME_SERVER_ADDRESS, SECOND_NAME_SERVER_ADDRESS } from '../../model/resolv-conf.js';
-import type { UserContainers } from '../../runtime/index.js';
+import { conflict, forbidden, notSupported } from '../../api/index.ts';
+import { errorMessage } from '../../base/error.ts';
+import type { Assignments } from '../../control/index.ts';
+import { hasNftTable, replaceNftTable, routeMulticast } from '../../dataplane/io/index.ts';
+import { findReachMode } from '../../model/policy-modes.ts';
+import { NAME_SERVER_ADDRESS, SECOND_NAME_SERVER_ADDRESS } from '../../model/resolv-conf.ts';
+import type { UserContainers } from '../../runtime/index.ts';
 
 const RULES = `
   chain out {

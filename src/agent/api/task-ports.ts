@@ -7,19 +7,19 @@ import {
   type Route,
   resolveReference,
   type TaskPorts,
-} from '../../api/index.js';
-import { currentIdentityOf, identifyNamespace } from '../../data-process/namespaces.js';
+} from '../../api/index.ts';
+import { currentIdentityOf, identifyNamespace } from '../../data-process/namespaces.ts';
 import {
   inNetnsOrHere,
   listeningPorts,
   netnsPathOfPid,
   openTcpClientInNetns,
-} from '../../dataplane/io/index.js';
-import { compareTaskStates } from '../../model/service-model.js';
-import type { TaskId } from '../../model/swarm-model.js';
-import type { OwnNode } from '../swarm/swarm-view.js';
-import { nodeUpstream } from './containers.js';
-import { localTask } from './local-tasks.js';
+} from '../../dataplane/io/index.ts';
+import { compareTaskStates } from '../../model/service-model.ts';
+import type { TaskId } from '../../model/swarm-model.ts';
+import type { OwnNode } from '../swarm/swarm-view.ts';
+import { nodeUpstream } from './containers.ts';
+import { localTask } from './local-tasks.ts';
 
 /** A connection inside a namespace is answered at once, unless the listener's queue is full. */
 const CONNECT_MS_MAX = 5_000;

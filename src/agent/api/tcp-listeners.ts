@@ -5,15 +5,15 @@ import {
   admitUnlisted,
   type TcpListener,
   type TlsMaterial,
-} from '../../api/index.js';
-import { errorMessage } from '../../base/error.js';
-import { addHousekeeping } from '../../base/io/housekeeping.js';
-import { CLIENT_NAME, type Manager, RESTRICTED_NAME } from '../../control/index.js';
-import type { AgentConfig, ApiTls } from '../host/config.js';
-import type { Log } from '../host/log.js';
-import type { Reloader } from '../host/reloader.js';
-import { useTlsFiles } from '../host/tls-files.js';
-import type { OwnNode } from '../swarm/swarm-view.js';
+} from '../../api/index.ts';
+import { errorMessage } from '../../base/error.ts';
+import { addHousekeeping } from '../../base/io/housekeeping.ts';
+import { CLIENT_NAME, type Manager, RESTRICTED_NAME } from '../../control/index.ts';
+import type { AgentConfig, ApiTls } from '../host/config.ts';
+import type { Log } from '../host/log.ts';
+import type { Reloader } from '../host/reloader.ts';
+import { useTlsFiles } from '../host/tls-files.ts';
+import type { OwnNode } from '../swarm/swarm-view.ts';
 
 const DAY_MS = 86_400_000;
 const CERTIFICATE_LIFE_MS = 90 * DAY_MS;

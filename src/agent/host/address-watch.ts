@@ -1,11 +1,11 @@
 import { isDeepStrictEqual } from 'node:util';
-import { attempt } from '../../base/attempt.js';
-import type { Logger } from '../../base/logger.js';
-import { watchAddresses } from '../../dataplane/io/index.js';
-import { followAddresses, type NodeAddresses } from './addresses.js';
-import { inferHome, isAtHome, lacksAddress, updateAddresses } from './home-address.js';
-import { hostAddresses, interfacesToward } from './interfaces.js';
-import type { StateFile } from './state-file.js';
+import { attempt } from '../../base/attempt.ts';
+import type { Logger } from '../../base/logger.ts';
+import { watchAddresses } from '../../dataplane/io/index.ts';
+import { followAddresses, type NodeAddresses } from './addresses.ts';
+import { inferHome, isAtHome, lacksAddress, updateAddresses } from './home-address.ts';
+import { hostAddresses, interfacesToward } from './interfaces.ts';
+import type { StateFile } from './state-file.ts';
 
 /** Time for a DHCP client to add the new address and its routes. */
 const SETTLE_MS = 100;

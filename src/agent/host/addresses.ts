@@ -1,8 +1,8 @@
-import type { InitRequest } from '../../api/index.js';
-import { type HostPort, splitHostPort } from '../../base/host-port.js';
-import { canonicalAddress, withoutZone } from '../../base/ip-address.js';
-import { SwarmError } from '../../model/swarm-error.js';
-import type { SavedSwarm } from './state-file.js';
+import type { InitRequest } from '../../api/index.ts';
+import { type HostPort, splitHostPort } from '../../base/host-port.ts';
+import { canonicalAddress, withoutZone } from '../../base/ip-address.ts';
+import { SwarmError } from '../../model/swarm-error.ts';
+import type { SavedSwarm } from './state-file.ts';
 
 export interface HostAddress {
   readonly interfaceName: string;

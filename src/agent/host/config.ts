@@ -2,30 +2,30 @@ import { existsSync, readFileSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { availableParallelism, hostname, totalmem } from 'node:os';
 import * as z from 'zod';
-import { BIND_WANTED, type BindTo, parseBindTo } from '../../base/address-ranges.js';
-import { withoutUndefined } from '../../base/collections.js';
-import { AgentError, errorMessage } from '../../base/error.js';
-import { parseHostPort } from '../../base/host-port.js';
-import { usableCpus } from '../../base/io/cpus.js';
-import { groupIdOf } from '../../base/io/groups.js';
-import type { ListenAddress } from '../../base/ip-address.js';
-import { nearestWord } from '../../base/nearest-word.js';
-import { splitPair } from '../../base/split-pair.js';
-import { decodeText } from '../../base/text-encoding.js';
-import { proxyThreads } from '../../dataplane/services/proxy/index.js';
-import { isEgressSubnet, SUBNET_WANTED } from '../../model/egress-subnet.js';
-import { chooseKernelFlows, KERNEL_FLOWS } from '../../model/kernel-flows.js';
-import { labelRefusal } from '../../model/label-problems.js';
-import { LINK_PROFILES } from '../../model/labels.js';
-import { countLanes, LANES_MAX } from '../../model/lanes.js';
-import type { GenericResource } from '../../model/swarm-model.js';
-import { isUplinkName, UPLINKS_MAX } from '../../model/uplinks.js';
+import { BIND_WANTED, type BindTo, parseBindTo } from '../../base/address-ranges.ts';
+import { withoutUndefined } from '../../base/collections.ts';
+import { AgentError, errorMessage } from '../../base/error.ts';
+import { parseHostPort } from '../../base/host-port.ts';
+import { usableCpus } from '../../base/io/cpus.ts';
+import { groupIdOf } from '../../base/io/groups.ts';
+import type { ListenAddress } from '../../base/ip-address.ts';
+import { nearestWord } from '../../base/nearest-word.ts';
+import { splitPair } from '../../base/split-pair.ts';
+import { decodeText } from '../../base/text-encoding.ts';
+import { proxyThreads } from '../../dataplane/services/proxy/index.ts';
 import {
   CLASSIC_STRATEGIES,
   type ClassicStrategy,
   parseDiscovery,
-} from '../../tools/classic/index.js';
-import { parseGenericResources } from './generic-resources.js';
+} from '../../features/classic/index.ts';
+import { isEgressSubnet, SUBNET_WANTED } from '../../model/egress-subnet.ts';
+import { chooseKernelFlows, KERNEL_FLOWS } from '../../model/kernel-flows.ts';
+import { labelRefusal } from '../../model/label-problems.ts';
+import { LINK_PROFILES } from '../../model/labels.ts';
+import { countLanes, LANES_MAX } from '../../model/lanes.ts';
+import type { GenericResource } from '../../model/swarm-model.ts';
+import { isUplinkName, UPLINKS_MAX } from '../../model/uplinks.ts';
+import { parseGenericResources } from './generic-resources.ts';
 
 /** `key` names the invalid flag, or key of the config file. */
 export class ConfigError extends AgentError<{ code: 'CONFIG_INVALID'; key: string }> {}

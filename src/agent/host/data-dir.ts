@@ -1,9 +1,9 @@
 import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { errorCode } from '../../base/error.js';
-import { startTimeOf } from '../../base/io/process-stat.js';
-import { readTextIfAny } from '../../base/io/read-or-empty.js';
-import { PreflightError } from '../../model/preflight-error.js';
+import { errorCode } from '../../base/error.ts';
+import { startTimeOf } from '../../base/io/process-stat.ts';
+import { readTextIfAny } from '../../base/io/read-or-empty.ts';
+import { PreflightError } from '../../model/preflight-error.ts';
 
 const LOCK_FILE = 'agent.lock';
 

@@ -3,11 +3,11 @@ import { realpathSync } from 'node:fs';
 import { get } from 'node:http';
 import { connect } from 'node:net';
 import type { Duplex } from 'node:stream';
-import { API_VERSION, type Upstream } from '../../api/index.js';
-import { attempt } from '../../base/attempt.js';
-import type { Logger } from '../../base/logger.js';
-import { EngineStorage } from '../../runtime/engine/index.js';
-import type { AgentConfig } from './config.js';
+import { API_VERSION, type Upstream } from '../../api/index.ts';
+import { attempt } from '../../base/attempt.ts';
+import type { Logger } from '../../base/logger.ts';
+import { EngineStorage } from '../../runtime/engine/index.ts';
+import type { AgentConfig } from './config.ts';
 
 /** Default sockets of Docker and Podman, in order of preference. */
 const ENGINE_SOCKETS = ['/run/docker.sock', '/var/run/docker.sock', '/run/podman/podman.sock'];

@@ -2,13 +2,13 @@ import { randomUUID } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { arch, availableParallelism, release, totalmem } from 'node:os';
 import { join } from 'node:path';
-import type { HostFacts } from '../../api/index.js';
-import { writeFileAtomically } from '../../base/io/atomic-file.js';
-import { BUILD_INFO } from '../../base/io/build-info.js';
-import { readOrEmpty } from '../../base/io/read-or-empty.js';
-import { PreflightError } from '../../model/preflight-error.js';
-import { OWNER_LABEL } from '../../runtime/index.js';
-import type { AgentConfig } from './config.js';
+import type { HostFacts } from '../../api/index.ts';
+import { writeFileAtomically } from '../../base/io/atomic-file.ts';
+import { BUILD_INFO } from '../../base/io/build-info.ts';
+import { readOrEmpty } from '../../base/io/read-or-empty.ts';
+import { PreflightError } from '../../model/preflight-error.ts';
+import { OWNER_LABEL } from '../../runtime/index.ts';
+import type { AgentConfig } from './config.ts';
 
 function operatingSystem(): string {
   return /^PRETTY_NAME="?([^"\n]*)"?$/m.exec(readOrEmpty('/etc/os-release'))?.[1] ?? 'Linux';

@@ -1,5 +1,5 @@
-import { groupBy } from '../../base/collections.js';
-import type { GenericResource } from '../../model/swarm-model.js';
+import { groupBy } from '../../base/collections.ts';
+import type { GenericResource } from '../../model/swarm-model.ts';
 
 /**
  * Parses generic resources as dockerd does: `gpu=UUID1` for each named unit, or `ssd=3` for a count.

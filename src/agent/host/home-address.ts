@@ -6,8 +6,8 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import ipaddr from 'ipaddr.js';
-import { findHome, type HostAddress, interfaceOf, isReachable } from './addresses.js';
-import type { SavedSwarm } from './state-file.js';
+import { findHome, type HostAddress, interfaceOf, isReachable } from './addresses.ts';
+import type { SavedSwarm } from './state-file.ts';
 
 type Home = NonNullable<SavedSwarm['home']>;
 

@@ -1,11 +1,11 @@
 /** Finds the settings of a valid configuration that do not fit this host, for `shoal agent --validate`. */
 import { readFileSync, statSync } from 'node:fs';
-import { attempt } from '../../base/attempt.js';
-import { bindAddresses, listOwnAddresses } from '../../dataplane/services/proxy/index.js';
-import { PreflightError } from '../../model/preflight-error.js';
-import type { AgentConfig } from './config.js';
-import { findListenProblems } from './listen-check.js';
-import { checkOutsideSubnet } from './preflight.js';
+import { attempt } from '../../base/attempt.ts';
+import { bindAddresses, listOwnAddresses } from '../../dataplane/services/proxy/index.ts';
+import { PreflightError } from '../../model/preflight-error.ts';
+import type { AgentConfig } from './config.ts';
+import { findListenProblems } from './listen-check.ts';
+import { checkOutsideSubnet } from './preflight.ts';
 
 function findSubnetOverlap(subnet: string | undefined): string[] {
   try {

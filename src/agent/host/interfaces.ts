@@ -1,10 +1,10 @@
 import { isIP } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import ipaddr from 'ipaddr.js';
-import { isInSubnet } from '../../base/ip-address.js';
-import { EGRESS_BRIDGE, INGRESS_IFNAME } from '../../dataplane/host/index.js';
-import { findRoute, Netlink, queryAddresses, queryLink } from '../../dataplane/io/index.js';
-import type { HostAddress } from './addresses.js';
+import { isInSubnet } from '../../base/ip-address.ts';
+import { EGRESS_BRIDGE, INGRESS_IFNAME } from '../../dataplane/host/index.ts';
+import { findRoute, Netlink, queryAddresses, queryLink } from '../../dataplane/io/index.ts';
+import type { HostAddress } from './addresses.ts';
 
 const isAgentLink = (name: string) => name === EGRESS_BRIDGE || name === INGRESS_IFNAME;
 

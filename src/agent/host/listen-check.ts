@@ -3,15 +3,15 @@ import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { type AddressInfo, createServer, isIP } from 'node:net';
 import { join } from 'node:path';
-import { attempt } from '../../base/attempt.js';
-import { errorCode, errorMessage } from '../../base/error.js';
-import { formatHostPort } from '../../base/host-port.js';
-import { findPortHolder, listListeners, listSocketInodes } from '../../base/io/port-holder.js';
-import { gossipBindAddress } from './addresses.js';
-import type { AgentConfig } from './config.js';
-import { lockHolder } from './data-dir.js';
-import { ownAddresses } from './interfaces.js';
-import { STATE_FILE, StateFile } from './state-file.js';
+import { attempt } from '../../base/attempt.ts';
+import { errorCode, errorMessage } from '../../base/error.ts';
+import { formatHostPort } from '../../base/host-port.ts';
+import { findPortHolder, listListeners, listSocketInodes } from '../../base/io/port-holder.ts';
+import { gossipBindAddress } from './addresses.ts';
+import type { AgentConfig } from './config.ts';
+import { lockHolder } from './data-dir.ts';
+import { ownAddresses } from './interfaces.ts';
+import { STATE_FILE, StateFile } from './state-file.ts';
 
 interface Listener {
   readonly option: string;

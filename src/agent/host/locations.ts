@@ -2,14 +2,14 @@
 
 import { readFileSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { attempt } from '../../base/attempt.js';
-import { errorMessage } from '../../base/error.js';
-import { writeFileAtomically } from '../../base/io/atomic-file.js';
-import { SERVICE_RUN_DIR } from '../../base/io/run-directory.js';
-import { parseJson } from '../../base/json.js';
-import type { Logger } from '../../base/logger.js';
-import { decodeText } from '../../base/text-encoding.js';
-import { type AgentConfig, CONFIG_FILE_DEFAULT, invalidConfig, parseConfig } from './config.js';
+import { attempt } from '../../base/attempt.ts';
+import { errorMessage } from '../../base/error.ts';
+import { writeFileAtomically } from '../../base/io/atomic-file.ts';
+import { SERVICE_RUN_DIR } from '../../base/io/run-directory.ts';
+import { parseJson } from '../../base/json.ts';
+import type { Logger } from '../../base/logger.ts';
+import { decodeText } from '../../base/text-encoding.ts';
+import { type AgentConfig, CONFIG_FILE_DEFAULT, invalidConfig, parseConfig } from './config.ts';
 
 /** Lasts until a reboot, as do the processes and interfaces that it helps to find. */
 const RECORD = join(SERVICE_RUN_DIR, 'service.json');

@@ -1,4 +1,4 @@
-import { dropOldest } from '../../base/collections.js';
+import { dropOldest } from '../../base/collections.ts';
 
 /** Identical lines that are written before the limit applies. */
 const BURST = 20;

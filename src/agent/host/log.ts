@@ -1,11 +1,11 @@
 import { closeSync, fstatSync, mkdirSync, openSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { type DestinationStream, destination, type Logger, pino } from 'pino';
-import { attempt } from '../../base/attempt.js';
-import { errorMessage } from '../../base/error.js';
-import { type AgentConfig, invalidConfig } from './config.js';
-import { LogRepeats } from './log-repeats.js';
-import { readFileTail, readJournalTail, takeLastLines } from './log-tail.js';
+import { attempt } from '../../base/attempt.ts';
+import { errorMessage } from '../../base/error.ts';
+import { type AgentConfig, invalidConfig } from './config.ts';
+import { LogRepeats } from './log-repeats.ts';
+import { readFileTail, readJournalTail, takeLastLines } from './log-tail.ts';
 
 export type Log = Logger;
 

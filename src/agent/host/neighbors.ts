@@ -1,13 +1,13 @@
 /** Reads which addresses this host uses, for `deriveSurroundings`. Sends no packet. */
-import { attempt } from '../../base/attempt.js';
-import { readOrEmpty } from '../../base/io/read-or-empty.js';
+import { attempt } from '../../base/attempt.ts';
+import { readOrEmpty } from '../../base/io/read-or-empty.ts';
 import {
   listRules,
   listTable,
   listTcpPeers,
   MAIN_TABLE,
   withNetlink,
-} from '../../dataplane/io/index.js';
+} from '../../dataplane/io/index.ts';
 
 /** Behind the stub of systemd-resolved or NetworkManager, only the last two files name the real servers. */
 const RESOLVER_FILES = [

@@ -1,6 +1,6 @@
-import { OTHER_ADDRESSES_MAX } from '../../model/other-addresses.js';
-import { type HostAddress, interfaceOf, isReachable, type NodeAddresses } from './addresses.js';
-import { onLinkTest } from './interfaces.js';
+import { OTHER_ADDRESSES_MAX } from '../../model/other-addresses.ts';
+import { type HostAddress, interfaceOf, isReachable, type NodeAddresses } from './addresses.ts';
+import { onLinkTest } from './interfaces.ts';
 
 export interface ListedUplinks {
   readonly uplinks?: readonly string[];

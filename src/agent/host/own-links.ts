@@ -1,14 +1,14 @@
 import { isIP } from 'node:net';
 import { networkInterfaces } from 'node:os';
-import { attempt } from '../../base/attempt.js';
-import { isShoalLink } from '../../dataplane/host/index.js';
+import { attempt } from '../../base/attempt.ts';
+import { isShoalLink } from '../../dataplane/host/index.ts';
 import {
   findLinkOfAddress,
   type Link,
   queryLink,
   watchLinks,
   withNetlink,
-} from '../../dataplane/io/index.js';
+} from '../../dataplane/io/index.ts';
 
 /** Container engines add and remove links in bursts. */
 const SETTLE_MS = 1000;

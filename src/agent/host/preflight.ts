@@ -1,11 +1,11 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { networkInterfaces } from 'node:os';
-import { isInstalled } from '../../base/io/is-installed.js';
-import { EGRESS_BRIDGE } from '../../dataplane/host/index.js';
-import { findOverlap } from '../../model/egress-subnet.js';
-import { type PreflightCode, PreflightError } from '../../model/preflight-error.js';
-import type { DetectedProblem } from '../../model/problem-codes.js';
-import { createProblem } from '../../model/problem-texts.js';
+import { isInstalled } from '../../base/io/is-installed.ts';
+import { EGRESS_BRIDGE } from '../../dataplane/host/index.ts';
+import { findOverlap } from '../../model/egress-subnet.ts';
+import { type PreflightCode, PreflightError } from '../../model/preflight-error.ts';
+import type { DetectedProblem } from '../../model/problem-codes.ts';
+import { createProblem } from '../../model/problem-texts.ts';
 
 const unmet = (code: PreflightCode, cause: DetectedProblem) => new PreflightError({ code }, cause);
 

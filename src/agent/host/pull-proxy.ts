@@ -2,11 +2,11 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { connect, type Socket } from 'node:net';
 import { type Duplex, pipeline } from 'node:stream';
-import { errorCode } from '../../base/error.js';
-import { AcceptGuard } from '../../base/io/accept-guard.js';
-import { portHolder } from '../../base/io/port-holder.js';
-import type { Throttle } from '../../base/io/throttle.js';
-import { invalidConfig } from './config.js';
+import { errorCode } from '../../base/error.ts';
+import { AcceptGuard } from '../../base/io/accept-guard.ts';
+import { portHolder } from '../../base/io/port-holder.ts';
+import type { Throttle } from '../../base/io/throttle.ts';
+import { invalidConfig } from './config.ts';
 
 const CONNECTIONS_MAX = 64;
 const IDLE_MS_MAX = 300_000;

@@ -1,9 +1,9 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { ReloadResult } from '../../api/index.js';
-import { AgentError, errorMessage } from '../../base/error.js';
-import { invalidRequest } from '../../model/swarm-error.js';
-import type { AgentConfig } from './config.js';
-import type { Log } from './log.js';
+import type { ReloadResult } from '../../api/index.ts';
+import { AgentError, errorMessage } from '../../base/error.ts';
+import { invalidRequest } from '../../model/swarm-error.ts';
+import type { AgentConfig } from './config.ts';
+import type { Log } from './log.ts';
 
 type Key = keyof AgentConfig['keys'];
 type ReloadLog = Pick<Log, 'info' | 'warn' | 'error'>;

@@ -2,11 +2,11 @@
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
-import { commandLineOf } from '../../base/io/processes.js';
-import { PreflightError } from '../../model/preflight-error.js';
-import { type AgentConfig, CONFIG_FILE_DEFAULT } from './config.js';
-import { lockHolder } from './data-dir.js';
-import { checkSuccessor } from './successor-check.js';
+import { commandLineOf } from '../../base/io/processes.ts';
+import { PreflightError } from '../../model/preflight-error.ts';
+import { type AgentConfig, CONFIG_FILE_DEFAULT } from './config.ts';
+import { lockHolder } from './data-dir.ts';
+import { checkSuccessor } from './successor-check.ts';
 
 /** Longer than an agent's own limit for stopping. */
 const STOP_MS_MAX = 15_000;

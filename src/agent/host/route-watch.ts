@@ -1,14 +1,14 @@
-import { attempt } from '../../base/attempt.js';
-import { onPeerLoss, recheck, setHostRouting } from '../../base/io/peer-sockets.js';
-import { canonicalAddress, withoutZone } from '../../base/ip-address.js';
-import type { Logger } from '../../base/logger.js';
+import { attempt } from '../../base/attempt.ts';
+import { onPeerLoss, recheck, setHostRouting } from '../../base/io/peer-sockets.ts';
+import { canonicalAddress, withoutZone } from '../../base/ip-address.ts';
+import type { Logger } from '../../base/logger.ts';
 import {
   decodeAddress,
   findRoute,
   isLocalAddress,
   Netlink,
   watchNetwork,
-} from '../../dataplane/io/index.js';
+} from '../../dataplane/io/index.ts';
 
 /** Time for a DHCP client or a VPN to finish a series of changes. */
 const SETTLE_MS = 250;

@@ -1,5 +1,5 @@
 import { closeSync, openSync, readSync } from 'node:fs';
-import { ROUTES_MAX } from '../../model/swarm-model.js';
+import { ROUTES_MAX } from '../../model/swarm-model.ts';
 
 /** 2,048 routes; a router's full table is not read. */
 const TABLE_BYTES_MAX = 262_144;

@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
-import { errorMessage } from '../../base/error.js';
-import { sendUnixDatagram } from '../../dataplane/io/index.js';
-import type { Log } from './log.js';
+import { errorMessage } from '../../base/error.ts';
+import { sendUnixDatagram } from '../../dataplane/io/index.ts';
+import type { Log } from './log.ts';
 
 const SYSTEMCTL_MS_MAX = 5_000;
 /** `TimeoutStopSec` of the unit. */

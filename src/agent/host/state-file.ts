@@ -1,9 +1,9 @@
 import * as z from 'zod';
-import { writeFileAtomically } from '../../base/io/atomic-file.js';
-import { readTextIfAny } from '../../base/io/read-or-empty.js';
-import { parseJson } from '../../base/json.js';
-import { PreflightError } from '../../model/preflight-error.js';
-import { createProblem } from '../../model/problem-texts.js';
+import { writeFileAtomically } from '../../base/io/atomic-file.ts';
+import { readTextIfAny } from '../../base/io/read-or-empty.ts';
+import { parseJson } from '../../base/json.ts';
+import { PreflightError } from '../../model/preflight-error.ts';
+import { createProblem } from '../../model/problem-texts.ts';
 
 /** Name in the data folder. */
 export const STATE_FILE = 'agent.json';

@@ -1,17 +1,17 @@
 import { statSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { createSecureContext } from 'node:tls';
-import { listenOnSocket } from '../../api/index.js';
-import { attempt } from '../../base/attempt.js';
-import { listSocketInodes } from '../../base/io/port-holder.js';
-import { readOrEmpty } from '../../base/io/read-or-empty.js';
-import { silentLogger } from '../../base/logger.js';
-import { PreflightError } from '../../model/preflight-error.js';
-import type { AgentConfig } from './config.js';
-import { lockHolder } from './data-dir.js';
-import { findListenProblems } from './listen-check.js';
-import { LogOutput } from './log.js';
-import { useTlsFiles } from './tls-files.js';
+import { listenOnSocket } from '../../api/index.ts';
+import { attempt } from '../../base/attempt.ts';
+import { listSocketInodes } from '../../base/io/port-holder.ts';
+import { readOrEmpty } from '../../base/io/read-or-empty.ts';
+import { silentLogger } from '../../base/logger.ts';
+import { PreflightError } from '../../model/preflight-error.ts';
+import type { AgentConfig } from './config.ts';
+import { lockHolder } from './data-dir.ts';
+import { findListenProblems } from './listen-check.ts';
+import { LogOutput } from './log.ts';
+import { useTlsFiles } from './tls-files.ts';
 
 /** Whether the process listens on this unix socket, under any of its paths. */
 function listensOn(pid: number, path: string): boolean {

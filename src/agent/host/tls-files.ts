@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
-import type { TlsMaterial } from '../../api/index.js';
-import { errorMessage } from '../../base/error.js';
-import { type ApiTls, invalidConfig } from './config.js';
+import type { TlsMaterial } from '../../api/index.ts';
+import { errorMessage } from '../../base/error.ts';
+import { type ApiTls, invalidConfig } from './config.ts';
 
 /** @throws ConfigError if the files cannot be read, or `use` rejects them. */
 export function useTlsFiles(

@@ -1,8 +1,8 @@
 import { isIP } from 'node:net';
-import type { HostPort } from '../../base/host-port.js';
-import { dialPeer } from '../../base/io/dial-peer.js';
-import { type AddressOptions, type NodeAddresses, resolveAddresses } from './addresses.js';
-import { hostAddresses } from './interfaces.js';
+import type { HostPort } from '../../base/host-port.ts';
+import { dialPeer } from '../../base/io/dial-peer.ts';
+import { type AddressOptions, type NodeAddresses, resolveAddresses } from './addresses.ts';
+import { hostAddresses } from './interfaces.ts';
 
 const CONNECT_MS_MAX = 2_500;
 

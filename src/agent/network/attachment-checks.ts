@@ -1,11 +1,11 @@
 /** Checks the address and the names that a user has chosen for an attachment. */
 import ipaddr from 'ipaddr.js';
-import { canonicalAddress, subnetOfCidr, withoutPrefix } from '../../base/ip-address.js';
-import { listSome } from '../../base/list-some.js';
-import { canonicalName } from '../../dataplane/names/index.js';
-import type { ServiceEntry } from '../../model/service-model.js';
-import { invalidRequest } from '../../model/swarm-error.js';
-import type { AttachmentObject } from '../../model/swarm-model.js';
+import { canonicalAddress, subnetOfCidr, withoutPrefix } from '../../base/ip-address.ts';
+import { listSome } from '../../base/list-some.ts';
+import { canonicalName } from '../../dataplane/names/index.ts';
+import type { ServiceEntry } from '../../model/service-model.ts';
+import { invalidRequest } from '../../model/swarm-error.ts';
+import type { AttachmentObject } from '../../model/swarm-model.ts';
 
 const LISTED_SERVICES_MAX = 3;
 

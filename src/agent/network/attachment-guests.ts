@@ -1,11 +1,11 @@
 /** The steps of attaching that apply only to a virtual machine. */
-import type { AttachRequest } from '../../api/index.js';
-import { isInSubnet, withoutPrefix } from '../../base/ip-address.js';
-import { assertUsableTap } from '../../features/guests/io/guest-links.js';
-import { guestPortName } from '../../features/guests/model/guest.js';
-import { invalidRequest } from '../../model/swarm-error.js';
-import type { AttachmentObject, NetworkObject } from '../../model/swarm-model.js';
-import { type Attachment, matches } from './attachment.js';
+import type { AttachRequest } from '../../api/index.ts';
+import { isInSubnet, withoutPrefix } from '../../base/ip-address.ts';
+import { assertUsableTap } from '../../features/guests/io/guest-links.ts';
+import { guestPortName } from '../../features/guests/model/guest.ts';
+import { invalidRequest } from '../../model/swarm-error.ts';
+import type { AttachmentObject, NetworkObject } from '../../model/swarm-model.ts';
+import { type Attachment, matches } from './attachment.ts';
 
 interface Network {
   readonly name: string;

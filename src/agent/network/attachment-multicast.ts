@@ -1,8 +1,8 @@
-import { errorMessage } from '../../base/error.js';
-import { firewallFailureLevel } from '../../dataplane/host/index.js';
-import { addMulticastLink, routeMulticast } from '../../dataplane/io/index.js';
-import type { Log } from '../host/log.js';
-import type { Attachment } from './attachment.js';
+import { errorMessage } from '../../base/error.ts';
+import { firewallFailureLevel } from '../../dataplane/host/index.ts';
+import { addMulticastLink, routeMulticast } from '../../dataplane/io/index.ts';
+import type { Log } from '../host/log.ts';
+import type { Attachment } from './attachment.ts';
 
 /**
  * Updates the multicast routes of an attachment's namespace. The host's own routes stay untouched, and a gateway's router

@@ -1,10 +1,10 @@
-import type { AttachTarget, DetachRequest, LocalAttachment } from '../../api/index.js';
-import { netnsPathOf, netnsPathOfPid, type TargetPorts } from '../../dataplane/io/index.js';
-import type { EndpointRecord } from '../../dataplane/overlay/index.js';
-import type { Guest, GuestLinks } from '../../features/guests/model/guest.js';
-import type { TaskObject } from '../../model/service-model.js';
-import type { AttachmentId, NetworkId } from '../../model/swarm-model.js';
-import type { SavedAttachment } from '../host/state-file.js';
+import type { AttachTarget, DetachRequest, LocalAttachment } from '../../api/index.ts';
+import { netnsPathOf, netnsPathOfPid, type TargetPorts } from '../../dataplane/io/index.ts';
+import type { EndpointRecord } from '../../dataplane/overlay/index.ts';
+import type { Guest, GuestLinks } from '../../features/guests/model/guest.ts';
+import type { TaskObject } from '../../model/service-model.ts';
+import type { AttachmentId, NetworkId } from '../../model/swarm-model.ts';
+import type { SavedAttachment } from '../host/state-file.ts';
 
 /** An interface of this node in an overlay network. Its id is also the id of its port in the tables. */
 export interface Attachment {

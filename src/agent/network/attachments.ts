@@ -7,30 +7,30 @@ import type {
   AttachTarget,
   DetachRequest,
   LocalAttachment,
-} from '../../api/index.js';
-import { AgentError, errorMessage } from '../../base/error.js';
-import { addHousekeeping } from '../../base/io/housekeeping.js';
-import { OperationQueue } from '../../base/io/operation-queue.js';
-import { QueueLimits } from '../../base/io/queue-limits.js';
-import { untilAborted } from '../../base/io/until-aborted.js';
-import type { ManagerSession } from '../../control/index.js';
-import { configureInterface } from '../../data-process/configure-interface.js';
-import { currentIdentityOf, identifyNamespace } from '../../data-process/namespaces.js';
-import { freeLinkName, linkNames, type TargetPorts } from '../../dataplane/io/index.js';
-import type { EndpointRecord } from '../../dataplane/overlay/index.js';
-import { invalidRequest, networkNotFound, SwarmError } from '../../model/swarm-error.js';
-import type { AttachmentId, AttachmentObject, NetworkId } from '../../model/swarm-model.js';
-import { writeReason } from '../../model/task-reasons.js';
-import type { Log } from '../host/log.js';
-import type { SavedAttachment, StateFile } from '../host/state-file.js';
-import { type Assigned, type Attachment, matches, netnsOf, viewAttachment } from './attachment.js';
-import { assertHostAddress } from './attachment-checks.js';
-import { checkGuestRequest, guestFieldsOf } from './attachment-guests.js';
-import { followMulticast } from './attachment-multicast.js';
-import { CompletionBarrier } from './completion-barrier.js';
-import type { HostClient } from './host-client.js';
-import { linkOf, type PortLinks } from './port-links.js';
-import { enableTransparentProxy } from './transparent-proxy.js';
+} from '../../api/index.ts';
+import { AgentError, errorMessage } from '../../base/error.ts';
+import { addHousekeeping } from '../../base/io/housekeeping.ts';
+import { OperationQueue } from '../../base/io/operation-queue.ts';
+import { QueueLimits } from '../../base/io/queue-limits.ts';
+import { untilAborted } from '../../base/io/until-aborted.ts';
+import type { ManagerSession } from '../../control/index.ts';
+import { configureInterface } from '../../data-process/configure-interface.ts';
+import { currentIdentityOf, identifyNamespace } from '../../data-process/namespaces.ts';
+import { freeLinkName, linkNames, type TargetPorts } from '../../dataplane/io/index.ts';
+import type { EndpointRecord } from '../../dataplane/overlay/index.ts';
+import { invalidRequest, networkNotFound, SwarmError } from '../../model/swarm-error.ts';
+import type { AttachmentId, AttachmentObject, NetworkId } from '../../model/swarm-model.ts';
+import { writeReason } from '../../model/task-reasons.ts';
+import type { Log } from '../host/log.ts';
+import type { SavedAttachment, StateFile } from '../host/state-file.ts';
+import { type Assigned, type Attachment, matches, netnsOf, viewAttachment } from './attachment.ts';
+import { assertHostAddress } from './attachment-checks.ts';
+import { checkGuestRequest, guestFieldsOf } from './attachment-guests.ts';
+import { followMulticast } from './attachment-multicast.ts';
+import { CompletionBarrier } from './completion-barrier.ts';
+import type { HostClient } from './host-client.ts';
+import { linkOf, type PortLinks } from './port-links.ts';
+import { enableTransparentProxy } from './transparent-proxy.ts';
 
 /** Attachments of one node. Each has a TAP, a port and an endpoint record. */
 const ATTACHMENTS_MAX = 1024;

@@ -1,7 +1,7 @@
-import type { DataClient } from '../../data-process/client.js';
-import type { RingKey } from '../../dataplane/io/index.js';
-import { NO_TABLES, type Tables, type TablesChange } from '../../dataplane/overlay/index.js';
-import type { VipOutliers } from '../../dataplane/services/index.js';
+import type { DataClient } from '../../data-process/client.ts';
+import type { RingKey } from '../../dataplane/io/index.ts';
+import { NO_TABLES, type Tables, type TablesChange } from '../../dataplane/overlay/index.ts';
+import type { VipOutliers } from '../../dataplane/services/index.ts';
 
 /** The agent's view of the overlay in the data process. Changes take effect with `DataClient.flush`. */
 export class NodeDataplane {

@@ -1,8 +1,8 @@
-import type { DataClient } from '../../data-process/client.js';
-import type { RowTypes } from '../../data-process/rows.js';
-import type { ItemStatus } from '../../dataplane/host/index.js';
-import { INGRESS_IFNAME } from '../../dataplane/host/index.js';
-import type { SavedAttachment } from '../host/state-file.js';
+import type { DataClient } from '../../data-process/client.ts';
+import type { RowTypes } from '../../data-process/rows.ts';
+import type { ItemStatus } from '../../dataplane/host/index.ts';
+import { INGRESS_IFNAME } from '../../dataplane/host/index.ts';
+import type { SavedAttachment } from '../host/state-file.ts';
 
 /** Passes the agent's requests about the host's state to the data process, which owns that state. */
 export class HostClient {

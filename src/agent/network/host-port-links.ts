@@ -1,22 +1,22 @@
-import { errorMessage } from '../../base/error.js';
-import { OperationQueue } from '../../base/io/operation-queue.js';
-import { withoutPrefix } from '../../base/ip-address.js';
-import type { Logger } from '../../base/logger.js';
-import type { Assignments } from '../../control/index.js';
-import type { EndpointRecord } from '../../dataplane/overlay/index.js';
-import type { HostModePort } from '../../dataplane/services/index.js';
-import type { ContainerPort } from '../../model/container-ports.js';
+import { errorMessage } from '../../base/error.ts';
+import { OperationQueue } from '../../base/io/operation-queue.ts';
+import { withoutPrefix } from '../../base/ip-address.ts';
+import type { Logger } from '../../base/logger.ts';
+import type { Assignments } from '../../control/index.ts';
+import type { EndpointRecord } from '../../dataplane/overlay/index.ts';
+import type { HostModePort } from '../../dataplane/services/index.ts';
+import type { ContainerPort } from '../../model/container-ports.ts';
 import {
   HOST_PORT_ADDRESS_COUNT,
   hostPortAddresses,
   hostPortLinkId,
   hostPortNumberOf,
-} from '../../model/host-port-subnet.js';
-import { type TaskObject, taskName } from '../../model/service-model.js';
-import { type AttachmentId, INGRESS_KEY } from '../../model/swarm-model.js';
-import { SHORT_ID_CHARS, type TaskNetworks } from '../../runtime/index.js';
-import { type Assigned, hostTargetPorts, toTargetPorts } from './attachment.js';
-import type { Attachments } from './attachments.js';
+} from '../../model/host-port-subnet.ts';
+import { type TaskObject, taskName } from '../../model/service-model.ts';
+import { type AttachmentId, INGRESS_KEY } from '../../model/swarm-model.ts';
+import { SHORT_ID_CHARS, type TaskNetworks } from '../../runtime/index.ts';
+import { type Assigned, hostTargetPorts, toTargetPorts } from './attachment.ts';
+import type { Attachments } from './attachments.ts';
 
 /** Not an `ethN`, so that overlays and egress keep the names that they have in Docker. */
 const IFNAME = 'ports0';

@@ -1,32 +1,32 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { PortItem } from '../../api/index.js';
-import { addCounts, setOrDelete, syncRows } from '../../base/collections.js';
-import { errorMessage } from '../../base/error.js';
-import { withoutPrefix } from '../../base/ip-address.js';
-import type { Assignments } from '../../control/index.js';
-import type { DataClient } from '../../data-process/client.js';
-import { ingressDriverKind } from '../../data-process/ingress-driver.js';
-import { currentIdentityOf } from '../../data-process/namespaces.js';
-import { encodePorts } from '../../data-process/port-rows.js';
-import { INGRESS_IFNAME } from '../../dataplane/host/index.js';
-import { ingressSubnets } from '../../dataplane/overlay/index.js';
+import type { PortItem } from '../../api/index.ts';
+import { addCounts, setOrDelete, syncRows } from '../../base/collections.ts';
+import { errorMessage } from '../../base/error.ts';
+import { withoutPrefix } from '../../base/ip-address.ts';
+import type { Assignments } from '../../control/index.ts';
+import type { DataClient } from '../../data-process/client.ts';
+import { ingressDriverKind } from '../../data-process/ingress-driver.ts';
+import { currentIdentityOf } from '../../data-process/namespaces.ts';
+import { encodePorts } from '../../data-process/port-rows.ts';
+import { INGRESS_IFNAME } from '../../dataplane/host/index.ts';
+import { ingressSubnets } from '../../dataplane/overlay/index.ts';
 import {
   addPortStats,
   derivePublishedPorts,
   type FlowItem,
   type HostModePort,
   type PortProblem,
-} from '../../dataplane/services/index.js';
-import type { DetectedProblem } from '../../model/problem-codes.js';
-import { createProblem } from '../../model/problem-texts.js';
-import type { ServiceEntry } from '../../model/service-model.js';
-import { INGRESS_KEY } from '../../model/swarm-model.js';
-import type { PublishedTask } from '../../runtime/index.js';
-import type { AgentConfig } from '../host/config.js';
-import type { Log } from '../host/log.js';
-import type { Attachment } from './attachment.js';
-import type { Attachments } from './attachments.js';
-import type { HostPortLinks } from './host-port-links.js';
+} from '../../dataplane/services/index.ts';
+import type { DetectedProblem } from '../../model/problem-codes.ts';
+import { createProblem } from '../../model/problem-texts.ts';
+import type { ServiceEntry } from '../../model/service-model.ts';
+import { INGRESS_KEY } from '../../model/swarm-model.ts';
+import type { PublishedTask } from '../../runtime/index.ts';
+import type { AgentConfig } from '../host/config.ts';
+import type { Log } from '../host/log.ts';
+import type { Attachment } from './attachment.ts';
+import type { Attachments } from './attachments.ts';
+import type { HostPortLinks } from './host-port-links.ts';
 
 const ATTACH_RETRY_MS = 2000;
 const LISTED_PORTS_MAX = 8;

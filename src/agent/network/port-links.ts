@@ -1,7 +1,7 @@
-import type { DataClient } from '../../data-process/client.js';
-import type { LinkRow } from '../../data-process/rows.js';
-import { configureLink } from '../../dataplane/io/index.js';
-import { type Attachment, guestLinksOf } from './attachment.js';
+import type { DataClient } from '../../data-process/client.ts';
+import type { LinkRow } from '../../data-process/rows.ts';
+import { configureLink } from '../../dataplane/io/index.ts';
+import { type Attachment, guestLinksOf } from './attachment.ts';
 
 /** @param isIngress Whether its network is the ingress network. */
 export function linkOf(

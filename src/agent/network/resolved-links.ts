@@ -5,16 +5,16 @@
  * the link, so detaching needs no call, and a crash leaves nothing behind.
  */
 import { existsSync, statSync } from 'node:fs';
-import { attempt } from '../../base/attempt.js';
-import { errorMessage } from '../../base/error.js';
-import { coalesce } from '../../base/io/coalesce.js';
-import { addHousekeeping } from '../../base/io/housekeeping.js';
-import { readOrEmpty } from '../../base/io/read-or-empty.js';
-import type { Logger } from '../../base/logger.js';
-import { findLink, runCommand, withNetlink } from '../../dataplane/io/index.js';
-import { isEncodableName, NAME_SERVER_ADDRESS } from '../../dataplane/names/index.js';
-import type { SavedAttachment } from '../host/state-file.js';
-import type { Attachment } from './attachment.js';
+import { attempt } from '../../base/attempt.ts';
+import { errorMessage } from '../../base/error.ts';
+import { coalesce } from '../../base/io/coalesce.ts';
+import { addHousekeeping } from '../../base/io/housekeeping.ts';
+import { readOrEmpty } from '../../base/io/read-or-empty.ts';
+import type { Logger } from '../../base/logger.ts';
+import { findLink, runCommand, withNetlink } from '../../dataplane/io/index.ts';
+import { isEncodableName, NAME_SERVER_ADDRESS } from '../../dataplane/names/index.ts';
+import type { SavedAttachment } from '../host/state-file.ts';
+import type { Attachment } from './attachment.ts';
 
 const RESOLVED_SOCKET = '/run/systemd/resolve/io.systemd.Resolve';
 /** Has a file for each link with settings, named by its index. */

@@ -1,18 +1,18 @@
-import { errorMessage } from '../../base/error.js';
-import { firewallFailureLevel } from '../../dataplane/host/index.js';
+import { errorMessage } from '../../base/error.ts';
+import { firewallFailureLevel } from '../../dataplane/host/index.ts';
 import {
   addClientRoutes,
   addDatagramRoutes,
   addOutboundRoutes,
   catchStrayReplies,
   filterIngressLink,
-} from '../../dataplane/io/index.js';
-import { ingressAddress6, VIP_MAC_TEXT } from '../../dataplane/overlay/index.js';
-import { hostPortAddresses, hostPortNumberOf } from '../../model/host-port-subnet.js';
-import type { NetworkId } from '../../model/swarm-model.js';
-import type { Log } from '../host/log.js';
-import type { Assigned, Attachment } from './attachment.js';
-import type { HostClient } from './host-client.js';
+} from '../../dataplane/io/index.ts';
+import { ingressAddress6, VIP_MAC_TEXT } from '../../dataplane/overlay/index.ts';
+import { hostPortAddresses, hostPortNumberOf } from '../../model/host-port-subnet.ts';
+import type { NetworkId } from '../../model/swarm-model.ts';
+import type { Log } from '../host/log.ts';
+import type { Assigned, Attachment } from './attachment.ts';
+import type { HostClient } from './host-client.ts';
 
 type Host = Pick<HostClient, 'acceptReplies'>;
 

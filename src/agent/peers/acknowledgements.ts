@@ -1,9 +1,9 @@
 import { performance } from 'node:perf_hooks';
 import { setTimeout as delay } from 'node:timers/promises';
-import { groupBy } from '../../base/collections.js';
-import { withTimeLimit } from '../../base/io/abort-with.js';
-import { CoreDriver } from '../../base/io/driver.js';
-import { oncePerTick } from '../../base/io/once-per-tick.js';
+import { groupBy } from '../../base/collections.ts';
+import { withTimeLimit } from '../../base/io/abort-with.ts';
+import { CoreDriver } from '../../base/io/driver.ts';
+import { oncePerTick } from '../../base/io/once-per-tick.ts';
 import {
   type AcknowledgementInput,
   type AcknowledgementReady,
@@ -15,9 +15,9 @@ import {
   type RoundChannel,
   type RoundResult,
   type Settled,
-} from '../../gossip/index.js';
-import type { Log } from '../host/log.js';
-import type { PeerClient } from './peer-client.js';
+} from '../../gossip/index.ts';
+import type { Log } from '../host/log.ts';
+import type { PeerClient } from './peer-client.ts';
 
 /** Interval of flow counts while a drain is waiting. */
 const FLOWS_POLL_MS = 10;

@@ -1,9 +1,9 @@
 import type { ClientRequest } from 'node:http';
 import type { Readable } from 'node:stream';
 import { finished } from 'node:stream/promises';
-import { FrameAligner } from '../../base/frames.js';
-import type { PeerClient } from './peer-client.js';
-import { ENVELOPES_PATH } from './peer-protocol.js';
+import { FrameAligner } from '../../base/frames.ts';
+import type { PeerClient } from './peer-client.ts';
+import { ENVELOPES_PATH } from './peer-protocol.ts';
 
 const STREAMS_MAX = 64;
 /** Longer than the interval of probes on a path in use. */

@@ -1,9 +1,9 @@
 import { setMaxListeners } from 'node:events';
-import { errorMessage } from '../../base/error.js';
-import { abortWith } from '../../base/io/abort-with.js';
-import type { TaskId } from '../../model/swarm-model.js';
-import type { LogRange, Runtime } from '../../runtime/index.js';
-import { type LogBlock, LogMerge } from './log-merge.js';
+import { errorMessage } from '../../base/error.ts';
+import { abortWith } from '../../base/io/abort-with.ts';
+import type { TaskId } from '../../model/swarm-model.ts';
+import type { LogRange, Runtime } from '../../runtime/index.ts';
+import { type LogBlock, LogMerge } from './log-merge.ts';
 
 export type ReadTaskLog = Runtime['logs'];
 

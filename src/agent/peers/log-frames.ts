@@ -1,5 +1,5 @@
-import { FRAME_HEADER_BYTES, FrameAligner } from '../../base/frames.js';
-import type { LogBlock, NodeLogItem } from './log-merge.js';
+import { FRAME_HEADER_BYTES, FrameAligner } from '../../base/frames.ts';
+import type { LogBlock, NodeLogItem } from './log-merge.ts';
 
 /**
  * Format of the log stream from the node that runs the tasks to a manager:

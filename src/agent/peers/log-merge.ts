@@ -1,4 +1,4 @@
-import type { LogRecord } from '../../runtime/index.js';
+import type { LogRecord } from '../../runtime/index.ts';
 
 const BLOCK_ITEMS_MAX = 1_024;
 

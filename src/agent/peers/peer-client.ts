@@ -6,15 +6,15 @@ import {
   requestJson,
   TunnelPool,
   type Upstream,
-} from '../../api/index.js';
-import type { HostPort } from '../../base/host-port.js';
-import { abortWith } from '../../base/io/abort-with.js';
-import { IdleTimeout } from '../../base/io/watch-pauses.js';
-import type { Gossip } from '../../gossip/index.js';
-import type { LogRange } from '../../runtime/index.js';
-import { type ReadTaskLog, readLocalLogs } from './local-logs.js';
-import { logFrameReader } from './log-frames.js';
-import type { LogBlock } from './log-merge.js';
+} from '../../api/index.ts';
+import type { HostPort } from '../../base/host-port.ts';
+import { abortWith } from '../../base/io/abort-with.ts';
+import { IdleTimeout } from '../../base/io/watch-pauses.ts';
+import type { Gossip } from '../../gossip/index.ts';
+import type { LogRange } from '../../runtime/index.ts';
+import { type ReadTaskLog, readLocalLogs } from './local-logs.ts';
+import { logFrameReader } from './log-frames.ts';
+import type { LogBlock } from './log-merge.ts';
 import {
   FACTS_PATH,
   factsMessage,
@@ -23,8 +23,8 @@ import {
   MANAGERS_PATH,
   managersResponse,
   PEER_JSON_BYTES_MAX,
-} from './peer-protocol.js';
-import { peerUpstream } from './peer-upstream.js';
+} from './peer-protocol.ts';
+import { peerUpstream } from './peer-upstream.ts';
 
 /** Ends a log stream without records or heartbeats; allows for two lost heartbeats. */
 const SILENCE_MS_MAX = 3.5 * HEARTBEAT_MS;

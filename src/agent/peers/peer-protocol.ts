@@ -1,6 +1,6 @@
 import * as z from 'zod';
-import { readBounded } from '../../base/io/read-bounded.js';
-import { REQUEST_FACTS_MAX } from '../../gossip/index.js';
+import { readBounded } from '../../base/io/read-bounded.ts';
+import { REQUEST_FACTS_MAX } from '../../gossip/index.ts';
 
 /** HTTP requests between the nodes of a swarm, sent through tunnels of the gossip layer. */
 

@@ -9,16 +9,16 @@ import {
   PEER_ROLE_HEADER,
   SHOAL_PREFIX,
   watchClose,
-} from '../../api/index.js';
-import { errorMessage } from '../../base/error.js';
-import type { HostPort } from '../../base/host-port.js';
-import type { Throttle } from '../../base/io/throttle.js';
-import type { Gossip } from '../../gossip/index.js';
-import type { Log } from '../host/log.js';
-import type { NodeAcknowledgements } from './acknowledgements.js';
-import { readEnvelopes } from './envelope-streams.js';
-import { type ReadTaskLog, readLocalLogs } from './local-logs.js';
-import { encodeLogFrames, HEARTBEAT_FRAME } from './log-frames.js';
+} from '../../api/index.ts';
+import { errorMessage } from '../../base/error.ts';
+import type { HostPort } from '../../base/host-port.ts';
+import type { Throttle } from '../../base/io/throttle.ts';
+import type { Gossip } from '../../gossip/index.ts';
+import type { Log } from '../host/log.ts';
+import type { NodeAcknowledgements } from './acknowledgements.ts';
+import { readEnvelopes } from './envelope-streams.ts';
+import { type ReadTaskLog, readLocalLogs } from './local-logs.ts';
+import { encodeLogFrames, HEARTBEAT_FRAME } from './log-frames.ts';
 import {
   DOCKER_PREFIX,
   ENGINE_PREFIX,
@@ -31,7 +31,7 @@ import {
   MANAGERS_PATH,
   PEER_ANSWER_MS_MAX,
   readPeerJson,
-} from './peer-protocol.js';
+} from './peer-protocol.ts';
 
 export type NodeDocker = Pick<ApiServer, 'onRequest' | 'onUpgrade'>;
 

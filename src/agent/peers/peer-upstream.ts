@@ -1,4 +1,4 @@
-import { API_VERSION_COMMON, HOP_HEADER, type Upstream } from '../../api/index.js';
+import { API_VERSION_COMMON, HOP_HEADER, type Upstream } from '../../api/index.ts';
 
 /** The API of another node. @param connect Opens a tunnel to it. */
 export function peerUpstream(

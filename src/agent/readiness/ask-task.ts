@@ -1,10 +1,10 @@
 /** Sends probes to a task from inside its network namespace. */
 import { type IncomingHttpHeaders, request } from 'node:http';
 import { Socket } from 'node:net';
-import { attempt } from '../../base/attempt.js';
-import { formatHostPort } from '../../base/host-port.js';
-import type { ProbeAnswer } from '../../model/readiness-evidence.js';
-import { passesProbe, type TaskProbe, type Visitor } from '../../runtime/index.js';
+import { attempt } from '../../base/attempt.ts';
+import { formatHostPort } from '../../base/host-port.ts';
+import type { ProbeAnswer } from '../../model/readiness-evidence.ts';
+import { passesProbe, type TaskProbe, type Visitor } from '../../runtime/index.ts';
 
 /** The connection preface of HTTP/2 with empty settings, which a server answers with its own (RFC 9113 §3.4). */
 const H2_PREFACE = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0', 'latin1');

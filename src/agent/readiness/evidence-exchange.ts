@@ -3,12 +3,12 @@
  * nodes. No request names a port or path, so a worker cannot direct probes at another node's tasks.
  */
 
-import { askAgent, conflict, type Upstream } from '../../api/index.js';
-import { waitAtMost } from '../../base/io/wait-at-most.js';
-import type { Assignments, Manager, NodeEntry, NodeIdentity } from '../../control/index.js';
-import type { DataClient } from '../../data-process/client.js';
-import { askNodes } from '../../model/io/ask-nodes.js';
-import { unpackPort } from '../../model/outcomes.js';
+import { askAgent, conflict, type Upstream } from '../../api/index.ts';
+import { waitAtMost } from '../../base/io/wait-at-most.ts';
+import type { Assignments, Manager, NodeEntry, NodeIdentity } from '../../control/index.ts';
+import type { DataClient } from '../../data-process/client.ts';
+import { askNodes } from '../../model/io/ask-nodes.ts';
+import { unpackPort } from '../../model/outcomes.ts';
 import {
   type Evidence,
   evidenceSchema,
@@ -16,12 +16,12 @@ import {
   taskSampleSchema,
   type VipUsage,
   vipUsageSchema,
-} from '../../model/readiness-evidence.js';
-import { listNetworks, type TaskObject } from '../../model/service-model.js';
-import { isForeignTask } from '../../model/trust.js';
-import { PROBE_TIMEOUT_MS } from '../../runtime/index.js';
-import { gatherEvidence } from './gather-evidence.js';
-import type { TaskSamples } from './task-samples.js';
+} from '../../model/readiness-evidence.ts';
+import { listNetworks, type TaskObject } from '../../model/service-model.ts';
+import { isForeignTask } from '../../model/trust.ts';
+import { PROBE_TIMEOUT_MS } from '../../runtime/index.ts';
+import { gatherEvidence } from './gather-evidence.ts';
+import type { TaskSamples } from './task-samples.ts';
 
 const NODE_MS_MAX = 3000;
 const SAMPLE_MS_MAX = PROBE_TIMEOUT_MS + NODE_MS_MAX;

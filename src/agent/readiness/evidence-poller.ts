@@ -1,4 +1,4 @@
-import type { Evidence } from '../../model/readiness-evidence.js';
+import type { Evidence } from '../../model/readiness-evidence.ts';
 
 /** The interval is a tenth of the task's age, within these bounds. */
 const REFRESH_MS = { min: 2000, max: 60_000 };

@@ -8,9 +8,9 @@ import {
   type TaskSample,
   type VipUsage,
   type Witness,
-} from '../../model/readiness-evidence.js';
-import type { TaskObject } from '../../model/service-model.js';
-import { isSteady } from '../../model/task-predicates.js';
+} from '../../model/readiness-evidence.ts';
+import type { TaskObject } from '../../model/service-model.ts';
+import { isSteady } from '../../model/task-predicates.ts';
 
 export interface EvidenceSources {
   sample(task: TaskObject): Promise<TaskSample | undefined>;

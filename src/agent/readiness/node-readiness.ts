@@ -1,7 +1,7 @@
-import { readLabel } from '../../model/labels.js';
-import type { ReadinessWatch } from '../../runtime/index.js';
-import { ReadyWait } from './ready-wait.js';
-import { type ReadinessDependencies, WatchedTask } from './watched-task.js';
+import { readLabel } from '../../model/labels.ts';
+import type { ReadinessWatch } from '../../runtime/index.ts';
+import { ReadyWait } from './ready-wait.ts';
+import { type ReadinessDependencies, WatchedTask } from './watched-task.ts';
 
 /** A successor must open its ports within the limit, so only those count that a task has opened within this share. */
 const LISTENER_SHARE = 3 / 4;

@@ -5,9 +5,9 @@
  * and so must not need a manager. Neither must a switchover that the node can roll back. And below `VERDICT_LEVEL` the
  * leader makes no rulings.
  */
-import type { Evidence } from '../../model/readiness-evidence.js';
-import { writeReason } from '../../model/task-reasons.js';
-import { hasWritableVolume } from '../../model/update-config.js';
+import type { Evidence } from '../../model/readiness-evidence.ts';
+import { writeReason } from '../../model/task-reasons.ts';
+import { hasWritableVolume } from '../../model/update-config.ts';
 import {
   isOverdue,
   type OverduePolicy,
@@ -15,8 +15,8 @@ import {
   type Ruling,
   readExplicitTimeoutMs,
   ruleOn,
-} from '../../model/updates/overdue.js';
-import { explainRuling } from '../../model/updates/texts.js';
+} from '../../model/updates/overdue.ts';
+import { explainRuling } from '../../model/updates/texts.ts';
 import {
   describeFailure,
   describeOverdue,
@@ -27,8 +27,8 @@ import {
   OverdueTracker,
   type ReadinessWatch,
   type UnreadyTask,
-} from '../../runtime/index.js';
-import type { ReadinessDependencies, WatchedTask } from './watched-task.js';
+} from '../../runtime/index.ts';
+import type { ReadinessDependencies, WatchedTask } from './watched-task.ts';
 
 /** Delay before measuring a task's activity, so that it can finish handling and logging the last request. */
 const AFTER_PROBE_MS = 500;

@@ -17,10 +17,10 @@ import {
   LISTEN_GRACE_MS,
   type ReadinessWatch,
   type UnreadyTask,
-} from '../../runtime/index.js';
-import { EvidencePoller } from './evidence-poller.js';
-import { ReadyTimeout } from './ready-timeout.js';
-import type { ReadinessDependencies, WatchedTask } from './watched-task.js';
+} from '../../runtime/index.ts';
+import { EvidencePoller } from './evidence-poller.ts';
+import { ReadyTimeout } from './ready-timeout.ts';
+import type { ReadinessDependencies, WatchedTask } from './watched-task.ts';
 
 /**
  * A starting task is polled at intervals of a tenth of its age, clamped between `min` and `max`. Once its readiness

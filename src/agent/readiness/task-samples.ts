@@ -1,16 +1,16 @@
-import { attempt } from '../../base/attempt.js';
-import { dropOldest } from '../../base/collections.js';
-import { waitAtMost } from '../../base/io/wait-at-most.js';
-import { withoutPrefix } from '../../base/ip-address.js';
-import { SAMPLED_PORTS_MAX, type TaskSample } from '../../model/readiness-evidence.js';
-import type { TaskObject } from '../../model/service-model.js';
+import { attempt } from '../../base/attempt.ts';
+import { dropOldest } from '../../base/collections.ts';
+import { waitAtMost } from '../../base/io/wait-at-most.ts';
+import { withoutPrefix } from '../../base/ip-address.ts';
+import { SAMPLED_PORTS_MAX, type TaskSample } from '../../model/readiness-evidence.ts';
+import type { TaskObject } from '../../model/service-model.ts';
 import {
   passesProbe,
   routeOfProbe,
   type TaskNetworks,
   type TaskProbe,
-} from '../../runtime/index.js';
-import type { ReadinessDependencies } from './watched-task.js';
+} from '../../runtime/index.ts';
+import type { ReadinessDependencies } from './watched-task.ts';
 
 /** The last sample delays a task's stop by at most this time. */
 const FINAL_SAMPLE_MS_MAX = 1000;

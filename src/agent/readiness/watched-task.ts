@@ -1,15 +1,15 @@
-import { withoutPrefix } from '../../base/ip-address.js';
-import { readLabel } from '../../model/labels.js';
+import { withoutPrefix } from '../../base/ip-address.ts';
+import { readLabel } from '../../model/labels.ts';
 import {
   SERVED_PORTS_MAX,
   type TaskServing,
   WARNING_CHARS_MAX,
   withoutDetectedPort,
-} from '../../model/readiness.js';
-import type { ProbeAnswer } from '../../model/readiness-evidence.js';
-import type { TaskObject, TaskStatus } from '../../model/service-model.js';
-import type { Labels } from '../../model/swarm-model.js';
-import type { Ruling } from '../../model/updates/overdue.js';
+} from '../../model/readiness.ts';
+import type { ProbeAnswer } from '../../model/readiness-evidence.ts';
+import type { TaskObject, TaskStatus } from '../../model/service-model.ts';
+import type { Labels } from '../../model/swarm-model.ts';
+import type { Ruling } from '../../model/updates/overdue.ts';
 import {
   type Assessment,
   chooseHttpPort,
@@ -24,8 +24,8 @@ import {
   type TaskListeners,
   type TaskProbe,
   type WatchedService,
-} from '../../runtime/index.js';
-import type { RequestEvidence } from './evidence-poller.js';
+} from '../../runtime/index.ts';
+import type { RequestEvidence } from './evidence-poller.ts';
 
 /** An exposed port is taken only after this time, because the program may be about to open port 80 too. */
 const EXPOSED_AFTER_MS = 1000;

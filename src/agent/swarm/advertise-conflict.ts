@@ -1,5 +1,5 @@
-import { printable } from '../../base/printable.js';
-import type { NodeEntry } from '../../control/index.js';
+import { printable } from '../../base/printable.ts';
+import type { NodeEntry } from '../../control/index.ts';
 
 type Entry = Pick<NodeEntry, 'hostname' | 'state' | 'gossipAddress' | 'gossipPort'>;
 

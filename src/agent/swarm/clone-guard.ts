@@ -1,18 +1,18 @@
 import { existsSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { attempt } from '../../base/attempt.js';
-import { readOrEmpty } from '../../base/io/read-or-empty.js';
-import { parseJson } from '../../base/json.js';
-import type { Logger } from '../../base/logger.js';
-import { quoteWord } from '../../base/shell-words.js';
+import { attempt } from '../../base/attempt.ts';
+import { readOrEmpty } from '../../base/io/read-or-empty.ts';
+import { parseJson } from '../../base/json.ts';
+import type { Logger } from '../../base/logger.ts';
+import { quoteWord } from '../../base/shell-words.ts';
 import {
   type ControlAddress,
   findOtherAgent,
   identityPath,
   type NodeIdentity,
-} from '../../control/index.js';
-import { PreflightError } from '../../model/preflight-error.js';
-import { AGENT_ID_FILE } from '../host/facts.js';
+} from '../../control/index.ts';
+import { PreflightError } from '../../model/preflight-error.ts';
+import { AGENT_ID_FILE } from '../host/facts.ts';
 import {
   describeHost,
   findOrigin,
@@ -20,7 +20,7 @@ import {
   hostRecordSchema,
   isSameHost,
   type Origin,
-} from './identity-origin.js';
+} from './identity-origin.ts';
 
 const BOOT_FILE = 'checked-boot';
 

@@ -1,6 +1,6 @@
-import { AgentError } from '../../base/error.js';
-import type { DetectedProblem } from '../../model/problem-codes.js';
-import { createProblem } from '../../model/problem-texts.js';
+import { AgentError } from '../../base/error.ts';
+import type { DetectedProblem } from '../../model/problem-codes.ts';
+import { createProblem } from '../../model/problem-texts.ts';
 
 /** Files without which the store can still be read. */
 const REPLACEABLE_FILES = ['identity.json', 'member.json'];

@@ -1,10 +1,10 @@
-import { readOrEmpty } from '../../base/io/read-or-empty.js';
-import type { Assignments } from '../../control/index.js';
-import { EGRESS_BRIDGE, type EgressBridge } from '../../dataplane/host/index.js';
-import { findOverlap } from '../../model/egress-subnet.js';
-import { readRoutes } from '../../model/network-routes.js';
-import type { DetectedProblem } from '../../model/problem-codes.js';
-import { createProblem } from '../../model/problem-texts.js';
+import { readOrEmpty } from '../../base/io/read-or-empty.ts';
+import type { Assignments } from '../../control/index.ts';
+import { EGRESS_BRIDGE, type EgressBridge } from '../../dataplane/host/index.ts';
+import { findOverlap } from '../../model/egress-subnet.ts';
+import { readRoutes } from '../../model/network-routes.ts';
+import type { DetectedProblem } from '../../model/problem-codes.ts';
+import { createProblem } from '../../model/problem-texts.ts';
 
 /** The subnets and addresses that a new bridge must not cover. */
 export const avoidedByEgress = (assignments: Assignments) => [

@@ -1,11 +1,11 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
-import { errorMessage } from '../../base/error.js';
-import type { ClusterFacts, ManagerSession } from '../../control/index.js';
-import { ENCRYPTION_LEVEL } from '../../model/encryption.js';
-import { levelOf } from '../../model/feature-level.js';
-import type { NodeEncryption } from '../../model/swarm-model.js';
-import type { Log } from '../host/log.js';
+import { errorMessage } from '../../base/error.ts';
+import type { ClusterFacts, ManagerSession } from '../../control/index.ts';
+import { ENCRYPTION_LEVEL } from '../../model/encryption.ts';
+import { levelOf } from '../../model/feature-level.ts';
+import type { NodeEncryption } from '../../model/swarm-model.ts';
+import type { Log } from '../host/log.ts';
 
 const RETRY_MS = 5000;
 

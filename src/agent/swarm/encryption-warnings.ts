@@ -1,10 +1,10 @@
-import { parseHostPort } from '../../base/host-port.js';
-import { isPublicAddress } from '../../base/ip-address.js';
-import { isSwitching, sendsEncrypted } from '../../model/encryption.js';
-import type { DetectedProblem } from '../../model/problem-codes.js';
-import { createProblem } from '../../model/problem-texts.js';
-import type { NetworkObject } from '../../model/swarm-model.js';
-import type { SwarmView } from './swarm-view.js';
+import { parseHostPort } from '../../base/host-port.ts';
+import { isPublicAddress } from '../../base/ip-address.ts';
+import { isSwitching, sendsEncrypted } from '../../model/encryption.ts';
+import type { DetectedProblem } from '../../model/problem-codes.ts';
+import { createProblem } from '../../model/problem-texts.ts';
+import type { NetworkObject } from '../../model/swarm-model.ts';
+import type { SwarmView } from './swarm-view.ts';
 
 /** The parts of a node that the warnings are made from. */
 export type EncryptionFacts = SwarmView<'underlay' | 'dataplane' | 'paths' | 'encryption'>;

@@ -1,6 +1,6 @@
-import { decodeEndpointRecord, type EndpointRecord } from '../../dataplane/overlay/index.js';
-import type { GossipView } from './inherited-view.js';
-import type { OwnEndpoint, OwnRecords } from './own-records.js';
+import { decodeEndpointRecord, type EndpointRecord } from '../../dataplane/overlay/index.ts';
+import type { GossipView } from './inherited-view.ts';
+import type { OwnEndpoint, OwnRecords } from './own-records.ts';
 
 /** Gives the endpoints that the tables are derived from to readers outside the data path. It does nothing until asked. */
 export class Endpoints {

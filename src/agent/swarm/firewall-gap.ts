@@ -1,7 +1,7 @@
-import { isLabNode } from '../../base/lab-node.js';
-import { findDefaultRoute, Netlink } from '../../dataplane/io/index.js';
-import type { DetectedProblem } from '../../model/problem-codes.js';
-import { createProblem, type FirewallGap } from '../../model/problem-texts.js';
+import { isLabNode } from '../../base/lab-node.ts';
+import { findDefaultRoute, Netlink } from '../../dataplane/io/index.ts';
+import type { DetectedProblem } from '../../model/problem-codes.ts';
+import { createProblem, type FirewallGap } from '../../model/problem-texts.ts';
 
 export interface Surroundings {
   /** `shoal lab` has started this agent. */

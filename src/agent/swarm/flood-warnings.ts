@@ -1,13 +1,13 @@
-import { DEFAULT_SEGMENT_LIMITS, type FloodKind } from '../../dataplane/overlay/index.js';
+import { DEFAULT_SEGMENT_LIMITS, type FloodKind } from '../../dataplane/overlay/index.ts';
 import {
   MULTICAST_MBIT_DEFAULT,
   MULTICAST_OPTION,
   parseMulticastMbit,
-} from '../../model/multicast-limit.js';
-import type { DetectedProblem } from '../../model/problem-codes.js';
-import { createProblem, formatProblem } from '../../model/problem-texts.js';
-import type { NetworkObject } from '../../model/swarm-model.js';
-import type { Log } from '../host/log.js';
+} from '../../model/multicast-limit.ts';
+import type { DetectedProblem } from '../../model/problem-codes.ts';
+import { createProblem, formatProblem } from '../../model/problem-texts.ts';
+import type { NetworkObject } from '../../model/swarm-model.ts';
+import type { Log } from '../host/log.ts';
 
 /** A warning stays this long after the last report. The packet thread reports once a minute while it drops. */
 const SHOWN_MS = 10 * 60_000;

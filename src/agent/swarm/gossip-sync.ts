@@ -1,11 +1,11 @@
-import { compareText } from '../../base/collections.js';
-import { commonPrefixBits } from '../../base/ip-address.js';
-import type { Assignments, ManagerSession } from '../../control/index.js';
-import type { Gossip, GossipMemberChange } from '../../gossip/index.js';
-import { readLabel } from '../../model/labels.js';
-import { broadcastFinder, onLinkTest } from '../host/interfaces.js';
-import { type ListedUplinks, usableAddressFinder } from '../host/offered-addresses.js';
-import { rosterOf } from './roster.js';
+import { compareText } from '../../base/collections.ts';
+import { commonPrefixBits } from '../../base/ip-address.ts';
+import type { Assignments, ManagerSession } from '../../control/index.ts';
+import type { Gossip, GossipMemberChange } from '../../gossip/index.ts';
+import { readLabel } from '../../model/labels.ts';
+import { broadcastFinder, onLinkTest } from '../host/interfaces.ts';
+import { type ListedUplinks, usableAddressFinder } from '../host/offered-addresses.ts';
+import { rosterOf } from './roster.ts';
 
 /** Managers that relay gossip. Each node keeps a connection to each of them. */
 const HUBS_MAX = 3;

@@ -3,9 +3,9 @@ import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import * as z from 'zod';
-import { attempt } from '../../base/attempt.js';
-import { readOrEmpty } from '../../base/io/read-or-empty.js';
-import type { Parsed } from '../../base/parsed.js';
+import { attempt } from '../../base/attempt.ts';
+import { readOrEmpty } from '../../base/io/read-or-empty.ts';
+import type { Parsed } from '../../base/parsed.ts';
 
 const SERIAL_FILES = ['class/dmi/id/product_uuid', 'firmware/devicetree/base/serial-number'];
 /** `NET_ADDR_PERM`: the address is neither random nor set by the user (sysfs-class-net). */

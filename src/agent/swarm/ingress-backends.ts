@@ -1,10 +1,10 @@
-import { MultiMap, setOrDelete } from '../../base/collections.js';
+import { MultiMap, setOrDelete } from '../../base/collections.ts';
 import {
   type EndpointIdentity,
   isSuperseded,
   type TablesChange,
-} from '../../dataplane/overlay/index.js';
-import type { IngressEndpoint } from '../../dataplane/services/index.js';
+} from '../../dataplane/overlay/index.ts';
+import type { IngressEndpoint } from '../../dataplane/services/index.ts';
 
 export interface BackendRow extends IngressEndpoint {
   /** `identity` is absent if the task's agent is older than this field. */

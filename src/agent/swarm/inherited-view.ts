@@ -1,7 +1,7 @@
-import { entryOf } from '../../base/collections.js';
-import type { Rows } from '../../data-process/rows.js';
-import type { OwnerState } from '../../dataplane/overlay/index.js';
-import type { Records } from '../../gossip/index.js';
+import { entryOf } from '../../base/collections.ts';
+import type { Rows } from '../../data-process/rows.ts';
+import type { OwnerState } from '../../dataplane/overlay/index.ts';
+import type { Records } from '../../gossip/index.ts';
 
 const CHECK_INTERVAL_MS = 250;
 /** Entries that gossip has not confirmed after 30 s are dropped, unless their owner's agent is restarting too. */

@@ -1,13 +1,13 @@
-import { attempt } from '../../base/attempt.js';
-import { identifyNamespace } from '../../data-process/namespaces.js';
-import { type HostState, INGRESS_IFNAME, removeHostState } from '../../dataplane/host/index.js';
-import { deleteLink } from '../../dataplane/io/index.js';
-import { removeKernelPath } from '../../dataplane/kernel/index.js';
-import { removeGuestLinks } from '../../features/guests/io/guest-links.js';
-import type { TaskId } from '../../model/swarm-model.js';
-import type { Runtime } from '../../runtime/index.js';
-import type { SavedAttachment } from '../host/state-file.js';
-import { guestLinksOf, netnsOf } from '../network/attachment.js';
+import { attempt } from '../../base/attempt.ts';
+import { identifyNamespace } from '../../data-process/namespaces.ts';
+import { type HostState, INGRESS_IFNAME, removeHostState } from '../../dataplane/host/index.ts';
+import { deleteLink } from '../../dataplane/io/index.ts';
+import { removeKernelPath } from '../../dataplane/kernel/index.ts';
+import { removeGuestLinks } from '../../features/guests/io/guest-links.ts';
+import type { TaskId } from '../../model/swarm-model.ts';
+import type { Runtime } from '../../runtime/index.ts';
+import type { SavedAttachment } from '../host/state-file.ts';
+import { guestLinksOf, netnsOf } from '../network/attachment.ts';
 
 // Removal of what an earlier agent has left running.
 

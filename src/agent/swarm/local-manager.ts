@@ -1,6 +1,6 @@
-import { DamagedFileError } from '../../base/damaged-file.js';
-import { formatHostPort, type HostPort } from '../../base/host-port.js';
-import { removeTemporaries } from '../../base/io/durable-files.js';
+import { DamagedFileError } from '../../base/damaged-file.ts';
+import { formatHostPort, type HostPort } from '../../base/host-port.ts';
+import { removeTemporaries } from '../../base/io/durable-files.ts';
 import {
   type ControlAddress,
   createManager,
@@ -33,10 +33,10 @@ import {
   setStoreAside,
   settleRecovered,
   storedEra,
-} from '../../control/index.js';
-import { SwarmError } from '../../model/swarm-error.js';
-import type { Log } from '../host/log.js';
-import { STATE_FILE } from '../host/state-file.js';
+} from '../../control/index.ts';
+import { SwarmError } from '../../model/swarm-error.ts';
+import type { Log } from '../host/log.ts';
+import { STATE_FILE } from '../host/state-file.ts';
 
 export interface LocalManagerOptions
   extends Pick<ManagerOptions, 'dataDir' | 'onFatal' | 'addressHint' | 'pinImage' | 'features'> {

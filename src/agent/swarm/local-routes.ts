@@ -1,27 +1,27 @@
 import { isDeepStrictEqual } from 'node:util';
-import { addHousekeeping } from '../../base/io/housekeeping.js';
+import { addHousekeeping } from '../../base/io/housekeeping.ts';
 import {
   type Assignments,
   blocksOfNode,
   serverBlocks,
   subnetConflict,
-} from '../../control/index.js';
-import { EGRESS_BRIDGE, INGRESS_IFNAME } from '../../dataplane/host/index.js';
-import { findOverlap } from '../../model/egress-subnet.js';
-import type { DetectedProblem } from '../../model/problem-codes.js';
-import { createProblem, formatProblem } from '../../model/problem-texts.js';
+} from '../../control/index.ts';
+import { EGRESS_BRIDGE, INGRESS_IFNAME } from '../../dataplane/host/index.ts';
+import { findOverlap } from '../../model/egress-subnet.ts';
+import type { DetectedProblem } from '../../model/problem-codes.ts';
+import { createProblem, formatProblem } from '../../model/problem-texts.ts';
 import {
   deriveSurroundings,
   isPrivate,
   type Surroundings,
   sitesOf,
-} from '../../model/surroundings.js';
-import type { NetworkObject } from '../../model/swarm-model.js';
-import { hostAddresses } from '../host/interfaces.js';
-import type { Log } from '../host/log.js';
-import { readDnsServers, readPeers, readPolicyRoutes } from '../host/neighbors.js';
-import { parseGateways, parseRoutes, readRouteTable } from '../host/routes.js';
-import type { StateFile } from '../host/state-file.js';
+} from '../../model/surroundings.ts';
+import type { NetworkObject } from '../../model/swarm-model.ts';
+import { hostAddresses } from '../host/interfaces.ts';
+import type { Log } from '../host/log.ts';
+import { readDnsServers, readPeers, readPolicyRoutes } from '../host/neighbors.ts';
+import { parseGateways, parseRoutes, readRouteTable } from '../host/routes.ts';
+import type { StateFile } from '../host/state-file.ts';
 
 const POLL_MS = 10_000;
 const REMOTE_POLL_MS = 3_600_000;

@@ -1,7 +1,7 @@
-import { addHousekeeping } from '../../base/io/housekeeping.js';
-import { type ControlAddress, ManagerSearch } from '../../control/index.js';
-import type { Log } from '../host/log.js';
-import type { SwarmParts, SwarmView } from './swarm-view.js';
+import { addHousekeeping } from '../../base/io/housekeeping.ts';
+import { type ControlAddress, ManagerSearch } from '../../control/index.ts';
+import type { Log } from '../host/log.ts';
+import type { SwarmParts, SwarmView } from './swarm-view.ts';
 
 /** The address of a member that gossip knows to be alive, which may be newer than that in the assignments. */
 export function gossipAddress({ gossip }: SwarmView<'gossip'>, nodeId: string): string | undefined {

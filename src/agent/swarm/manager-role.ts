@@ -1,9 +1,9 @@
-import { addHousekeeping } from '../../base/io/housekeeping.js';
-import type { Manager } from '../../control/index.js';
-import type { Log } from '../host/log.js';
-import type { SavedSwarm, StateFile } from '../host/state-file.js';
-import type { LocalManager } from './local-manager.js';
-import type { SwarmParts } from './swarm-view.js';
+import { addHousekeeping } from '../../base/io/housekeeping.ts';
+import type { Manager } from '../../control/index.ts';
+import type { Log } from '../host/log.ts';
+import type { SavedSwarm, StateFile } from '../host/state-file.ts';
+import type { LocalManager } from './local-manager.ts';
+import type { SwarmParts } from './swarm-view.ts';
 
 /** Timeout of one attempt to join the raft group. */
 const PROMOTE_MS_MAX = 60_000;

@@ -1,9 +1,9 @@
-import type { Assignments } from '../../control/index.js';
-import { type AddressFamily, segmentMtuBytes } from '../../dataplane/overlay/index.js';
-import { sendsEncrypted } from '../../model/encryption.js';
-import { invalidRequest, SwarmError } from '../../model/swarm-error.js';
-import type { NetworkObject } from '../../model/swarm-model.js';
-import type { AttachableNetwork } from '../network/attachments.js';
+import type { Assignments } from '../../control/index.ts';
+import { type AddressFamily, segmentMtuBytes } from '../../dataplane/overlay/index.ts';
+import { sendsEncrypted } from '../../model/encryption.ts';
+import { invalidRequest, SwarmError } from '../../model/swarm-error.ts';
+import type { NetworkObject } from '../../model/swarm-model.ts';
+import type { AttachableNetwork } from '../network/attachments.ts';
 
 /** The network that carries VXLAN datagrams. */
 export interface Underlay {

@@ -1,18 +1,18 @@
 /** How a feature attaches to a node. The hooks of several features run in the order of `features/node.ts`. */
-import type { FeatureBackend, Route, SwarmNodes } from '../../api/index.js';
-import type { Metrics } from '../../base/io/metrics.js';
-import type { Throttle } from '../../base/io/throttle.js';
-import type { DetectedProblem } from '../../model/problem-codes.js';
-import type { NodeDescription } from '../../model/swarm-model.js';
-import type { ImagePeers, ImageSource } from '../../runtime/index.js';
-import type { Facts } from '../../tools/health/problems/index.js';
-import type { AgentConfig } from '../host/config.js';
-import type { Engine } from '../host/engine.js';
-import type { Log } from '../host/log.js';
-import type { EgressHooks } from '../tasks/egress-tasks.js';
-import type { TaskHooks } from '../tasks/node-tasks.js';
-import type { FeatureReports, OwnNode, SwarmParts } from './swarm-view.js';
-import type { FollowTables } from './table-publisher.js';
+import type { FeatureBackend, Route, SwarmNodes } from '../../api/index.ts';
+import type { Metrics } from '../../base/io/metrics.ts';
+import type { Throttle } from '../../base/io/throttle.ts';
+import type { Facts } from '../../health/problems/index.ts';
+import type { DetectedProblem } from '../../model/problem-codes.ts';
+import type { NodeDescription } from '../../model/swarm-model.ts';
+import type { ImagePeers, ImageSource } from '../../runtime/index.ts';
+import type { AgentConfig } from '../host/config.ts';
+import type { Engine } from '../host/engine.ts';
+import type { Log } from '../host/log.ts';
+import type { EgressHooks } from '../tasks/egress-tasks.ts';
+import type { TaskHooks } from '../tasks/node-tasks.ts';
+import type { FeatureReports, OwnNode, SwarmParts } from './swarm-view.ts';
+import type { FollowTables } from './table-publisher.ts';
 
 export interface NodeFeature {
   /** Called once when the agent starts, before the node reconnects to its swarm. */

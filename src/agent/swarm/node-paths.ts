@@ -1,11 +1,11 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
-import { entryOf, MultiMap } from '../../base/collections.js';
-import { compareFields } from '../../base/compare-fields.js';
-import { canonicalAddress } from '../../base/ip-address.js';
-import { type Assignments, publicKeyOfPeer } from '../../control/index.js';
-import type { DataClient } from '../../data-process/client.js';
-import type { EndpointRecord, OwnerState } from '../../dataplane/overlay/index.js';
+import { entryOf, MultiMap } from '../../base/collections.ts';
+import { compareFields } from '../../base/compare-fields.ts';
+import { canonicalAddress } from '../../base/ip-address.ts';
+import { type Assignments, publicKeyOfPeer } from '../../control/index.ts';
+import type { DataClient } from '../../data-process/client.ts';
+import type { EndpointRecord, OwnerState } from '../../dataplane/overlay/index.ts';
 import {
   type Detour,
   type LocalNode,
@@ -14,21 +14,21 @@ import {
   nodeTag,
   type PathReport,
   type PeerEntry,
-} from '../../dataplane/paths/index.js';
-import type { Gossip } from '../../gossip/index.js';
-import type { PathStatus } from '../../model/path-status.js';
-import { orderUplinks } from '../../model/uplinks.js';
-import type { Log } from '../host/log.js';
-import { usableAddressFinder } from '../host/offered-addresses.js';
-import { EnvelopeStreams } from '../peers/envelope-streams.js';
-import type { PeerClient } from '../peers/peer-client.js';
-import type { PeerExit } from '../uplinks/peer-exits.js';
-import { type AddressClaim, chooseHolders } from './address-holders.js';
-import type { Underlay } from './networks.js';
-import { exitOf, hintOf } from './path-hints.js';
-import { describePath, labelsOfPaths, type PathFacts } from './path-reasons.js';
-import { PathTrend } from './path-trend.js';
-import { usesPairKeys } from './roster.js';
+} from '../../dataplane/paths/index.ts';
+import type { Gossip } from '../../gossip/index.ts';
+import type { PathStatus } from '../../model/path-status.ts';
+import { orderUplinks } from '../../model/uplinks.ts';
+import type { Log } from '../host/log.ts';
+import { usableAddressFinder } from '../host/offered-addresses.ts';
+import { EnvelopeStreams } from '../peers/envelope-streams.ts';
+import type { PeerClient } from '../peers/peer-client.ts';
+import type { PeerExit } from '../uplinks/peer-exits.ts';
+import { type AddressClaim, chooseHolders } from './address-holders.ts';
+import type { Underlay } from './networks.ts';
+import { exitOf, hintOf } from './path-hints.ts';
+import { describePath, labelsOfPaths, type PathFacts } from './path-reasons.ts';
+import { PathTrend } from './path-trend.ts';
+import { usesPairKeys } from './roster.ts';
 
 /** Changes within this time make one write to the store; it grows with the swarm, all of which may see one change. */
 const LABEL_DELAY_MS = { base: 2000, perNode: 100 };

@@ -1,15 +1,15 @@
-import { finishStart } from '../../base/io/memory-settings.js';
-import type { Assignments, NodeIdentity } from '../../control/index.js';
-import { DataClient } from '../../data-process/client.js';
-import { ingressDriverKind } from '../../data-process/ingress-driver.js';
-import type { DataSettings } from '../../data-process/protocol.js';
-import { Gossip } from '../../gossip/index.js';
-import { gossipBindAddress } from '../host/addresses.js';
-import type { AgentConfig } from '../host/config.js';
-import { ownAddresses } from '../host/interfaces.js';
-import type { Log } from '../host/log.js';
-import type { SavedSwarm } from '../host/state-file.js';
-import { rosterOf } from './roster.js';
+import { finishStart } from '../../base/io/memory-settings.ts';
+import type { Assignments, NodeIdentity } from '../../control/index.ts';
+import { DataClient } from '../../data-process/client.ts';
+import { ingressDriverKind } from '../../data-process/ingress-driver.ts';
+import type { DataSettings } from '../../data-process/protocol.ts';
+import { Gossip } from '../../gossip/index.ts';
+import { gossipBindAddress } from '../host/addresses.ts';
+import type { AgentConfig } from '../host/config.ts';
+import { ownAddresses } from '../host/interfaces.ts';
+import type { Log } from '../host/log.ts';
+import type { SavedSwarm } from '../host/state-file.ts';
+import { rosterOf } from './roster.ts';
 
 export interface PlaneOptions {
   readonly config: AgentConfig;

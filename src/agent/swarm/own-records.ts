@@ -11,20 +11,20 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import * as z from 'zod';
-import { dropOldest } from '../../base/collections.js';
-import { errorMessage } from '../../base/error.js';
-import type { Logger } from '../../base/logger.js';
-import type { Assignments } from '../../control/index.js';
+import { dropOldest } from '../../base/collections.ts';
+import { errorMessage } from '../../base/error.ts';
+import type { Logger } from '../../base/logger.ts';
+import type { Assignments } from '../../control/index.ts';
 import {
   decodeEndpointRecord,
   type EndpointRecord,
   encodeEndpointRecord,
   endpointStateOf,
-} from '../../dataplane/overlay/index.js';
-import type { Records } from '../../gossip/index.js';
-import { localIdOf } from '../../model/endpoint-grants.js';
-import { hostPortLinkId, isHostPortLink } from '../../model/host-port-subnet.js';
-import { compareTaskStates } from '../../model/service-model.js';
+} from '../../dataplane/overlay/index.ts';
+import type { Records } from '../../gossip/index.ts';
+import { localIdOf } from '../../model/endpoint-grants.ts';
+import { hostPortLinkId, isHostPortLink } from '../../model/host-port-subnet.ts';
+import { compareTaskStates } from '../../model/service-model.ts';
 
 /** Interval of the checks whether inherited endpoints still exist. */
 const SWEEP_INTERVAL_MS = 2000;

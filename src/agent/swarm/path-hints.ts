@@ -1,7 +1,7 @@
 /** Derives from a path what the agent's own traffic to that peer needs to know (ADR 110). */
-import { isOffered, type PathReport, pinOf } from '../../dataplane/paths/index.js';
-import type { MemberHint } from '../../gossip/index.js';
-import type { PeerExit } from '../uplinks/peer-exits.js';
+import { isOffered, type PathReport, pinOf } from '../../dataplane/paths/index.ts';
+import type { MemberHint } from '../../gossip/index.ts';
+import type { PeerExit } from '../uplinks/peer-exits.ts';
 
 export interface HintedPeer {
   readonly address: string;

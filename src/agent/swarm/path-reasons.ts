@@ -1,8 +1,8 @@
 /** Puts the measurements of paths into words. */
 
-import { formatHostPort } from '../../base/host-port.js';
-import { isOffered, type LocalNode, type PathReport } from '../../dataplane/paths/index.js';
-import { PATH_LABELS, type PathStatus } from '../../model/path-status.js';
+import { formatHostPort } from '../../base/host-port.ts';
+import { isOffered, type LocalNode, type PathReport } from '../../dataplane/paths/index.ts';
+import { PATH_LABELS, type PathStatus } from '../../model/path-status.ts';
 
 /** One label names at most this many nodes. */
 const NAMES_MAX = 8;

@@ -1,14 +1,14 @@
 /** The options of `swarm init --force-new-cluster`. Those that are absent keep the swarm's values. */
 import { isDeepStrictEqual } from 'node:util';
-import type { InitRequest } from '../../api/index.js';
-import { errorCode } from '../../base/error.js';
-import { formatHostPort } from '../../base/host-port.js';
-import type { Manager } from '../../control/index.js';
-import { checkClusterSpec } from '../../control/store/index.js';
-import { labelRefusal } from '../../model/label-problems.js';
-import { invalidRequest } from '../../model/swarm-error.js';
-import type { ClusterObject } from '../../model/swarm-model.js';
-import { type HostAddress, type NodeAddresses, resolveAddresses } from '../host/addresses.js';
+import type { InitRequest } from '../../api/index.ts';
+import { errorCode } from '../../base/error.ts';
+import { formatHostPort } from '../../base/host-port.ts';
+import type { Manager } from '../../control/index.ts';
+import { checkClusterSpec } from '../../control/store/index.ts';
+import { labelRefusal } from '../../model/label-problems.ts';
+import { invalidRequest } from '../../model/swarm-error.ts';
+import type { ClusterObject } from '../../model/swarm-model.ts';
+import { type HostAddress, type NodeAddresses, resolveAddresses } from '../host/addresses.ts';
 
 const UPDATE_ATTEMPTS_MAX = 10;
 

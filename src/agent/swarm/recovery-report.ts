@@ -1,4 +1,4 @@
-import type { Manager, RaftReport } from '../../control/index.js';
+import type { Manager, RaftReport } from '../../control/index.ts';
 
 const ASK_MS_MAX = 2_000;
 

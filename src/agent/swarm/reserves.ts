@@ -1,5 +1,5 @@
-import { MultiMap, setOrDelete } from '../../base/collections.js';
-import type { TableEndpoint } from './table-inputs.js';
+import { MultiMap, setOrDelete } from '../../base/collections.ts';
+import type { TableEndpoint } from './table-inputs.ts';
 
 type Endpoint = Pick<
   TableEndpoint,

@@ -1,7 +1,7 @@
-import { entryOf } from '../../base/collections.js';
-import { canonicalAddress } from '../../base/ip-address.js';
-import { type Assignments, type NodeEntry, publicKeyOfPeer } from '../../control/index.js';
-import type { Roster } from '../../gossip/index.js';
+import { entryOf } from '../../base/collections.ts';
+import { canonicalAddress } from '../../base/ip-address.ts';
+import { type Assignments, type NodeEntry, publicKeyOfPeer } from '../../control/index.ts';
+import type { Roster } from '../../gossip/index.ts';
 
 const publicKeys = new WeakMap<object, Uint8Array>();
 

@@ -4,10 +4,10 @@
  * waits for no acknowledgement from them. Every other topic is named by the id of its network.
  */
 import { createHash } from 'node:crypto';
-import type { Assignments } from '../../control/index.js';
-import type { Records } from '../../gossip/index.js';
-import { readLabel } from '../../model/labels.js';
-import { foldSite, SITES_LEVEL } from '../../model/sites.js';
+import type { Assignments } from '../../control/index.ts';
+import type { Records } from '../../gossip/index.ts';
+import { readLabel } from '../../model/labels.ts';
+import { foldSite, SITES_LEVEL } from '../../model/sites.ts';
 
 /** A site's name may not fit into a topic's, so it is hashed. */
 const SITE_HASH_CHARS = 16;

@@ -1,17 +1,17 @@
-import type { HostAnswer, LocalSwarm } from '../../api/index.js';
-import { formatHostPort } from '../../base/host-port.js';
-import { FULL_VERSION } from '../../base/io/build-info.js';
-import type { Manager } from '../../control/index.js';
-import { GUARD_OWNER } from '../../dataplane/host/index.js';
-import { tablesDigest } from '../../dataplane/overlay/index.js';
-import { readEncryption } from '../../model/encryption.js';
-import { levelOf, SUPPORTED_LEVEL } from '../../model/feature-level.js';
-import type { DetectedProblem } from '../../model/problem-codes.js';
-import { egressConflict } from './egress.js';
-import { obstacleWarnings, plainPathWarnings } from './encryption-warnings.js';
-import { describeFirewallGap, readSurroundings } from './firewall-gap.js';
-import type { SwarmParts, SwarmView } from './swarm-view.js';
-import { describeTrust } from './trust-status.js';
+import type { HostAnswer, LocalSwarm } from '../../api/index.ts';
+import { formatHostPort } from '../../base/host-port.ts';
+import { FULL_VERSION } from '../../base/io/build-info.ts';
+import type { Manager } from '../../control/index.ts';
+import { GUARD_OWNER } from '../../dataplane/host/index.ts';
+import { tablesDigest } from '../../dataplane/overlay/index.ts';
+import { readEncryption } from '../../model/encryption.ts';
+import { levelOf, SUPPORTED_LEVEL } from '../../model/feature-level.ts';
+import type { DetectedProblem } from '../../model/problem-codes.ts';
+import { egressConflict } from './egress.ts';
+import { obstacleWarnings, plainPathWarnings } from './encryption-warnings.ts';
+import { describeFirewallGap, readSurroundings } from './firewall-gap.ts';
+import type { SwarmParts, SwarmView } from './swarm-view.ts';
+import { describeTrust } from './trust-status.ts';
 
 /** The part of `docker info` about the swarm, on a node that is in none. */
 export const NO_SWARM = {

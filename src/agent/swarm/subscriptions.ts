@@ -1,12 +1,12 @@
 import { performance } from 'node:perf_hooks';
 import { setTimeout as delay } from 'node:timers/promises';
-import { entryOf } from '../../base/collections.js';
-import type { Assignments } from '../../control/index.js';
-import type { Records } from '../../gossip/index.js';
-import { compareTaskStates } from '../../model/service-model.js';
-import type { Attachments } from '../network/attachments.js';
-import type { NodeAcknowledgements } from '../peers/acknowledgements.js';
-import { networkOfTopic, type SiteTopics } from './site-topics.js';
+import { entryOf } from '../../base/collections.ts';
+import type { Assignments } from '../../control/index.ts';
+import type { Records } from '../../gossip/index.ts';
+import { compareTaskStates } from '../../model/service-model.ts';
+import type { Attachments } from '../network/attachments.ts';
+import type { NodeAcknowledgements } from '../peers/acknowledgements.ts';
+import { networkOfTopic, type SiteTopics } from './site-topics.ts';
 
 /** Networks that one node takes part in. Must not exceed gossip's own limit of topics. */
 const TOPICS_MAX = 500;

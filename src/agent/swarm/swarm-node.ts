@@ -1,8 +1,8 @@
-import type { InitRequest, JoinRequest, LocalSwarm } from '../../api/index.js';
-import { formatHostPort, type HostPort } from '../../base/host-port.js';
-import { FULL_VERSION } from '../../base/io/build-info.js';
-import { OperationQueue } from '../../base/io/operation-queue.js';
-import { waitAtMost } from '../../base/io/wait-at-most.js';
+import type { InitRequest, JoinRequest, LocalSwarm } from '../../api/index.ts';
+import { formatHostPort, type HostPort } from '../../base/host-port.ts';
+import { FULL_VERSION } from '../../base/io/build-info.ts';
+import { OperationQueue } from '../../base/io/operation-queue.ts';
+import { waitAtMost } from '../../base/io/wait-at-most.ts';
 import {
   foldersSetAside,
   hasStore,
@@ -16,48 +16,48 @@ import {
   parseSnapshotFile,
   prepareRestore,
   readSnapshotSettings,
-} from '../../control/index.js';
-import { endProxies } from '../../data-process/processes.js';
-import { HostState } from '../../dataplane/host/index.js';
-import type { DetectedProblem } from '../../model/problem-codes.js';
-import { createProblem, formatProblem } from '../../model/problem-texts.js';
+} from '../../control/index.ts';
+import { endProxies } from '../../data-process/processes.ts';
+import { HostState } from '../../dataplane/host/index.ts';
+import type { DetectedProblem } from '../../model/problem-codes.ts';
+import { createProblem, formatProblem } from '../../model/problem-texts.ts';
 import {
   invalidRequest,
   managerStarting,
   notManager,
   SwarmError,
-} from '../../model/swarm-error.js';
-import type { NodeAvailability } from '../../model/swarm-model.js';
-import { awaitHomeAddress, watchNodeAddresses } from '../host/address-watch.js';
+} from '../../model/swarm-error.ts';
+import type { NodeAvailability } from '../../model/swarm-model.ts';
+import { awaitHomeAddress, watchNodeAddresses } from '../host/address-watch.ts';
 import {
   type AddressOptions,
   localAddressOf,
   type NodeAddresses,
   parseRemote,
   resolveAddresses,
-} from '../host/addresses.js';
-import type { StaticFacts } from '../host/facts.js';
-import { lacksAddress, updateAddresses } from '../host/home-address.js';
-import { hostAddresses } from '../host/interfaces.js';
-import type { SavedSwarm } from '../host/state-file.js';
-import { inWorkingFamily } from '../host/working-family.js';
-import type { Runtimes } from '../tasks/runtimes.js';
-import { NodeUplinks } from '../uplinks/node-uplinks.js';
-import { ActiveSwarm, type ActiveSwarmOptions } from './active-swarm.js';
-import { describeAdvertiseConflict } from './advertise-conflict.js';
-import { CloneGuard } from './clone-guard.js';
-import { describeDamage } from './damage.js';
-import { removeLeftovers } from './leftovers.js';
-import { LocalManager } from './local-manager.js';
-import { ingressHint } from './local-routes.js';
-import { gossipAddress, watchManagers } from './manager-hints.js';
-import { isObsolete, ManagerRole } from './manager-role.js';
-import { type AgentHooks, type NodeFeature, removeFeatureFiles } from './node-feature.js';
-import { applyRecovery, checkRecovery, chooseAddresses } from './recovery-options.js';
-import { registrationOf } from './registration.js';
-import { describeDataPath, describeSwarm, findWarnings, NO_SWARM } from './status.js';
-import type { OwnNode, SwarmParts } from './swarm-view.js';
-import { TemporaryObjects } from './temporary-objects.js';
+} from '../host/addresses.ts';
+import type { StaticFacts } from '../host/facts.ts';
+import { lacksAddress, updateAddresses } from '../host/home-address.ts';
+import { hostAddresses } from '../host/interfaces.ts';
+import type { SavedSwarm } from '../host/state-file.ts';
+import { inWorkingFamily } from '../host/working-family.ts';
+import type { Runtimes } from '../tasks/runtimes.ts';
+import { NodeUplinks } from '../uplinks/node-uplinks.ts';
+import { ActiveSwarm, type ActiveSwarmOptions } from './active-swarm.ts';
+import { describeAdvertiseConflict } from './advertise-conflict.ts';
+import { CloneGuard } from './clone-guard.ts';
+import { describeDamage } from './damage.ts';
+import { removeLeftovers } from './leftovers.ts';
+import { LocalManager } from './local-manager.ts';
+import { ingressHint } from './local-routes.ts';
+import { gossipAddress, watchManagers } from './manager-hints.ts';
+import { isObsolete, ManagerRole } from './manager-role.ts';
+import { type AgentHooks, type NodeFeature, removeFeatureFiles } from './node-feature.ts';
+import { applyRecovery, checkRecovery, chooseAddresses } from './recovery-options.ts';
+import { registrationOf } from './registration.ts';
+import { describeDataPath, describeSwarm, findWarnings, NO_SWARM } from './status.ts';
+import type { OwnNode, SwarmParts } from './swarm-view.ts';
+import { TemporaryObjects } from './temporary-objects.ts';
 
 /** Timeout for the first assignments, without which the data path cannot start. */
 const FIRST_ASSIGNMENTS_MS = 15_000;

@@ -2,50 +2,50 @@
 
 import { randomInt } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
-import { nowMs } from '../../base/io/driver.js';
-import { findRunDir } from '../../base/io/run-directory.js';
+import { nowMs } from '../../base/io/driver.ts';
+import { findRunDir } from '../../base/io/run-directory.ts';
 import {
   countClients,
   listClients,
   listeningPorts,
   openTcpClientInNetns,
-} from '../../dataplane/io/index.js';
-import { levelOf } from '../../model/feature-level.js';
-import { readLabel } from '../../model/labels.js';
-import type { Labels, TaskId } from '../../model/swarm-model.js';
-import { hasHostName } from '../../model/update-config.js';
-import { VERDICT_LEVEL } from '../../model/updates/verdict.js';
+} from '../../dataplane/io/index.ts';
+import { levelOf } from '../../model/feature-level.ts';
+import { readLabel } from '../../model/labels.ts';
+import type { Labels, TaskId } from '../../model/swarm-model.ts';
+import { hasHostName } from '../../model/update-config.ts';
+import { VERDICT_LEVEL } from '../../model/updates/verdict.ts';
 import {
   findCheckProbe,
   listProbes,
   type TaskProbe,
   type WatchedService,
-} from '../../runtime/index.js';
-import type { AgentConfig } from '../host/config.js';
-import { ARCHITECTURE } from '../host/facts.js';
-import type { Log } from '../host/log.js';
-import type { Attachments } from '../network/attachments.js';
-import type { HostPortLinks } from '../network/host-port-links.js';
-import { listHostModePorts } from '../network/ingress.js';
-import type { NodeAcknowledgements } from '../peers/acknowledgements.js';
-import { peerUpstream } from '../peers/peer-upstream.js';
-import { askTask } from '../readiness/ask-task.js';
-import { EvidenceExchange } from '../readiness/evidence-exchange.js';
-import { NodeReadiness } from '../readiness/node-readiness.js';
-import { TaskSamples } from '../readiness/task-samples.js';
-import { withEgress } from '../tasks/egress-runtime.js';
-import type { EgressTasks } from '../tasks/egress-tasks.js';
-import { awaitHandover, type HandoverDependencies } from '../tasks/handover.js';
-import { askTaskHooks, NodeTasks } from '../tasks/node-tasks.js';
-import type { AcceptCaller } from '../tasks/role-sockets.js';
-import type { Runtimes } from '../tasks/runtimes.js';
-import { askHasStopped } from '../tasks/stopped-tasks.js';
-import { NodeChecks } from '../tasks/task-checks.js';
-import { discoverWhile, findHostname } from '../tasks/task-discovery.js';
-import { TaskInterfaces } from '../tasks/task-interfaces.js';
-import type { SwarmHooks } from './node-feature.js';
-import type { SiteTopics } from './site-topics.js';
-import type { SwarmView } from './swarm-view.js';
+} from '../../runtime/index.ts';
+import type { AgentConfig } from '../host/config.ts';
+import { ARCHITECTURE } from '../host/facts.ts';
+import type { Log } from '../host/log.ts';
+import type { Attachments } from '../network/attachments.ts';
+import type { HostPortLinks } from '../network/host-port-links.ts';
+import { listHostModePorts } from '../network/ingress.ts';
+import type { NodeAcknowledgements } from '../peers/acknowledgements.ts';
+import { peerUpstream } from '../peers/peer-upstream.ts';
+import { askTask } from '../readiness/ask-task.ts';
+import { EvidenceExchange } from '../readiness/evidence-exchange.ts';
+import { NodeReadiness } from '../readiness/node-readiness.ts';
+import { TaskSamples } from '../readiness/task-samples.ts';
+import { withEgress } from '../tasks/egress-runtime.ts';
+import type { EgressTasks } from '../tasks/egress-tasks.ts';
+import { awaitHandover, type HandoverDependencies } from '../tasks/handover.ts';
+import { askTaskHooks, NodeTasks } from '../tasks/node-tasks.ts';
+import type { AcceptCaller } from '../tasks/role-sockets.ts';
+import type { Runtimes } from '../tasks/runtimes.ts';
+import { askHasStopped } from '../tasks/stopped-tasks.ts';
+import { NodeChecks } from '../tasks/task-checks.ts';
+import { discoverWhile, findHostname } from '../tasks/task-discovery.ts';
+import { TaskInterfaces } from '../tasks/task-interfaces.ts';
+import type { SwarmHooks } from './node-feature.ts';
+import type { SiteTopics } from './site-topics.ts';
+import type { SwarmView } from './swarm-view.ts';
 
 interface TaskSwarm
   extends SwarmView<

@@ -1,6 +1,6 @@
 /** Translates services, attachments and endpoint records into the inputs of tables, names and published ports. */
-import { withoutPrefix } from '../../base/ip-address.js';
-import type { NamedEndpoint, NamedService } from '../../dataplane/names/index.js';
+import { withoutPrefix } from '../../base/ip-address.ts';
+import type { NamedEndpoint, NamedService } from '../../dataplane/names/index.ts';
 import {
   deriveIdentityMac,
   type EndpointRecord,
@@ -9,13 +9,13 @@ import {
   type OverlayService,
   type OwnerState,
   parseIdentity,
-} from '../../dataplane/overlay/index.js';
-import { balanceOfLabels } from '../../dataplane/services/index.js';
-import { isHostPortLink } from '../../model/host-port-subnet.js';
-import { readLabel } from '../../model/labels.js';
-import { NAMESPACE_LABEL, type ServiceEntry } from '../../model/service-model.js';
-import type { Attachment } from '../network/attachment.js';
-import type { BackendRow } from './ingress-backends.js';
+} from '../../dataplane/overlay/index.ts';
+import { balanceOfLabels } from '../../dataplane/services/index.ts';
+import { isHostPortLink } from '../../model/host-port-subnet.ts';
+import { readLabel } from '../../model/labels.ts';
+import { NAMESPACE_LABEL, type ServiceEntry } from '../../model/service-model.ts';
+import type { Attachment } from '../network/attachment.ts';
+import type { BackendRow } from './ingress-backends.ts';
 
 /** An endpoint of any node. */
 export interface TableEndpoint

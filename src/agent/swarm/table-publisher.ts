@@ -1,8 +1,8 @@
-import { entryOf, MultiMap, setOrDelete, syncRows } from '../../base/collections.js';
-import type { Assignments } from '../../control/index.js';
-import type { DataClient } from '../../data-process/client.js';
-import type { RowTypes } from '../../data-process/rows.js';
-import type { NamedEndpoint } from '../../dataplane/names/index.js';
+import { entryOf, MultiMap, setOrDelete, syncRows } from '../../base/collections.ts';
+import type { Assignments } from '../../control/index.ts';
+import type { DataClient } from '../../data-process/client.ts';
+import type { RowTypes } from '../../data-process/rows.ts';
+import type { NamedEndpoint } from '../../dataplane/names/index.ts';
 import {
   type DeriveStats,
   decodeEndpointRecord,
@@ -10,25 +10,25 @@ import {
   IncrementalTables,
   type OwnerState,
   type TablesChange,
-} from '../../dataplane/overlay/index.js';
-import { isHostPortLink } from '../../model/host-port-subnet.js';
-import { isProxy } from '../../model/https/http-routes.js';
-import { readLabel } from '../../model/labels.js';
-import type { ServiceEntry } from '../../model/service-model.js';
-import type { NetworkObject } from '../../model/swarm-model.js';
-import type { AgentConfig } from '../host/config.js';
-import type { Attachment } from '../network/attachment.js';
-import type { Attachments } from '../network/attachments.js';
-import type { NodeDataplane } from '../network/dataplane.js';
-import type { NodeIngress } from '../network/ingress.js';
-import type { NodeAcknowledgements } from '../peers/acknowledgements.js';
-import type { NodeChecks } from '../tasks/task-checks.js';
-import { IngressBackends } from './ingress-backends.js';
-import type { GossipView } from './inherited-view.js';
-import { areInternal, type Underlay } from './networks.js';
-import type { NodePaths } from './node-paths.js';
-import type { OwnEndpoint } from './own-records.js';
-import { Reserves } from './reserves.js';
+} from '../../dataplane/overlay/index.ts';
+import { isHostPortLink } from '../../model/host-port-subnet.ts';
+import { isProxy } from '../../model/https/http-routes.ts';
+import { readLabel } from '../../model/labels.ts';
+import type { ServiceEntry } from '../../model/service-model.ts';
+import type { NetworkObject } from '../../model/swarm-model.ts';
+import type { AgentConfig } from '../host/config.ts';
+import type { Attachment } from '../network/attachment.ts';
+import type { Attachments } from '../network/attachments.ts';
+import type { NodeDataplane } from '../network/dataplane.ts';
+import type { NodeIngress } from '../network/ingress.ts';
+import type { NodeAcknowledgements } from '../peers/acknowledgements.ts';
+import type { NodeChecks } from '../tasks/task-checks.ts';
+import { IngressBackends } from './ingress-backends.ts';
+import type { GossipView } from './inherited-view.ts';
+import { areInternal, type Underlay } from './networks.ts';
+import type { NodePaths } from './node-paths.ts';
+import type { OwnEndpoint } from './own-records.ts';
+import { Reserves } from './reserves.ts';
 import {
   ingressEndpointOf,
   localEndpointOf,
@@ -38,7 +38,7 @@ import {
   overlayServiceOf,
   remoteEndpointOf,
   type TableEndpoint,
-} from './table-inputs.js';
+} from './table-inputs.ts';
 
 /** Delay between a table update and rereading the host's addresses, which is too slow to do in every update. */
 const HOST_REFRESH_MS = 5000;

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
-import type { Logger } from '../../base/logger.js';
-import type { Manager } from '../../control/index.js';
-import { readOwnership } from '../../model/temporary-objects.js';
+import type { Logger } from '../../base/logger.ts';
+import type { Manager } from '../../control/index.ts';
+import { readOwnership } from '../../model/temporary-objects.ts';
 
 const SWEEP_INTERVAL_MS = 1000;
 

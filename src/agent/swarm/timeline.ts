@@ -1,6 +1,6 @@
-import { dropOldest, setOrDelete } from '../../base/collections.js';
-import type { Assignments } from '../../control/index.js';
-import type { GossipMemberChange } from '../../gossip/index.js';
+import { dropOldest, setOrDelete } from '../../base/collections.ts';
+import type { Assignments } from '../../control/index.ts';
+import type { GossipMemberChange } from '../../gossip/index.ts';
 
 const CRASHES_KEPT = 8;
 const REMOVED_VIPS = { max: 256, keptMs: 86_400_000 };

@@ -1,7 +1,7 @@
-import type { DetectedProblem } from '../../model/problem-codes.js';
-import { createProblem } from '../../model/problem-texts.js';
-import { listTrustObstacles } from '../../model/trust.js';
-import type { SwarmView } from './swarm-view.js';
+import type { DetectedProblem } from '../../model/problem-codes.ts';
+import { createProblem } from '../../model/problem-texts.ts';
+import { listTrustObstacles } from '../../model/trust.ts';
+import type { SwarmView } from './swarm-view.ts';
 
 /** Only a manager names the nodes that hold enforcement back. */
 export function describeTrust({ assignments, manager }: SwarmView) {

@@ -1,4 +1,4 @@
-import { nowMs } from '../../base/io/driver.js';
+import { nowMs } from '../../base/io/driver.ts';
 
 /** Callers that pass without delay. */
 const BURST = 4;

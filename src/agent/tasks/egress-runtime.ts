@@ -1,16 +1,16 @@
-import { errorMessage } from '../../base/error.js';
-import { setNamespaceSysctls } from '../../data-process/namespace-sysctls.js';
-import { firewallFailureLevel } from '../../dataplane/host/index.js';
+import { errorMessage } from '../../base/error.ts';
+import { setNamespaceSysctls } from '../../data-process/namespace-sysctls.ts';
+import { firewallFailureLevel } from '../../dataplane/host/index.ts';
 import {
   isInterfaceSysctl,
   type Sysctls,
   UNPRIVILEGED_SYSCTLS,
-} from '../../model/network-sysctls.js';
-import type { TaskId } from '../../model/swarm-model.js';
-import { type Runtime, rejected } from '../../runtime/index.js';
-import type { Log } from '../host/log.js';
-import type { HostClient } from '../network/host-client.js';
-import type { EgressTasks } from './egress-tasks.js';
+} from '../../model/network-sysctls.ts';
+import type { TaskId } from '../../model/swarm-model.ts';
+import { type Runtime, rejected } from '../../runtime/index.ts';
+import type { Log } from '../host/log.ts';
+import type { HostClient } from '../network/host-client.ts';
+import type { EgressTasks } from './egress-tasks.ts';
 
 /** Docker 20.10 switches IPv6 off in a namespace that has none of its own IPv6 networks. */
 const SANDBOX_SYSCTLS = { ...UNPRIVILEGED_SYSCTLS, 'net.ipv6.conf.all.disable_ipv6': '0' };

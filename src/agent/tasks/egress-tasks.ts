@@ -1,7 +1,7 @@
 import { networkInterfaces } from 'node:os';
-import type { DataClient } from '../../data-process/client.js';
-import { currentIdentityOf } from '../../data-process/namespaces.js';
-import { needsForwarder } from '../../dataplane/names/index.js';
+import type { DataClient } from '../../data-process/client.ts';
+import { currentIdentityOf } from '../../data-process/namespaces.ts';
+import { needsForwarder } from '../../dataplane/names/index.ts';
 
 /** Lets a feature restrict what the tasks on the egress bridge may reach. */
 export interface EgressHooks {

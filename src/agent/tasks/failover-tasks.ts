@@ -1,10 +1,10 @@
-import type { Assignments } from '../../control/index.js';
-import type { DataClient } from '../../data-process/client.js';
-import { currentIdentityOf } from '../../data-process/namespaces.js';
-import type { FailoverTask } from '../../dataplane/host/index.js';
-import { readLabel } from '../../model/labels.js';
-import type { Labels } from '../../model/swarm-model.js';
-import type { EgressHooks } from './egress-tasks.js';
+import type { Assignments } from '../../control/index.ts';
+import type { DataClient } from '../../data-process/client.ts';
+import { currentIdentityOf } from '../../data-process/namespaces.ts';
+import type { FailoverTask } from '../../dataplane/host/index.ts';
+import { readLabel } from '../../model/labels.ts';
+import type { Labels } from '../../model/swarm-model.ts';
+import type { EgressHooks } from './egress-tasks.ts';
 
 interface FailoverTasksDependencies {
   readonly data: Pick<DataClient, 'set' | 'rows' | 'inherited' | 'call'>;

@@ -1,5 +1,5 @@
-import type { TaskObject } from '../../model/service-model.js';
-import type { NodeAcknowledgements } from '../peers/acknowledgements.js';
+import type { TaskObject } from '../../model/service-model.ts';
+import type { NodeAcknowledgements } from '../peers/acknowledgements.ts';
 
 const POLL_MS = 200;
 const CONFIRM_MS_MAX = 5000;

@@ -1,12 +1,12 @@
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { builtProgram } from '../../base/io/package-root.js';
-import { SERVICE_RUN_DIR } from '../../base/io/run-directory.js';
-import { isHostImage } from '../../model/host-image.js';
-import type { Mount } from '../../model/service-model.js';
-import type { ConfigId } from '../../model/swarm-model.js';
-import type { TemplateNode } from '../../model/templates.js';
-import type { RuntimeTask } from '../../runtime/index.js';
+import { builtProgram } from '../../base/io/package-root.ts';
+import { SERVICE_RUN_DIR } from '../../base/io/run-directory.ts';
+import { isHostImage } from '../../model/host-image.ts';
+import type { Mount } from '../../model/service-model.ts';
+import type { ConfigId } from '../../model/swarm-model.ts';
+import type { TemplateNode } from '../../model/templates.ts';
+import type { RuntimeTask } from '../../runtime/index.ts';
 
 /** This folder exists only inside the task. */
 const FOLDER = `${SERVICE_RUN_DIR}/hello`;

@@ -1,7 +1,7 @@
-import { errorMessage } from '../../base/error.js';
-import { addHousekeeping } from '../../base/io/housekeeping.js';
-import { type Runtime, RuntimeError } from '../../runtime/index.js';
-import type { Log } from '../host/log.js';
+import { errorMessage } from '../../base/error.ts';
+import { addHousekeeping } from '../../base/io/housekeeping.ts';
+import { type Runtime, RuntimeError } from '../../runtime/index.ts';
+import type { Log } from '../host/log.ts';
 
 /** A user may remove a keeper, and Podman starts none after a boot. */
 const REPAIR_MS = 30_000;

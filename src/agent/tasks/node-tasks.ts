@@ -1,15 +1,15 @@
 import { join } from 'node:path';
-import { waitAtMost } from '../../base/io/wait-at-most.js';
-import type { Assignments, ManagerSession } from '../../control/index.js';
-import type { DataUse, TaskData } from '../../model/data-identity.js';
-import { levelOf } from '../../model/feature-level.js';
-import type { DetectedProblem } from '../../model/problem-codes.js';
-import { createProblem } from '../../model/problem-texts.js';
-import { READINESS_LEVEL } from '../../model/readiness.js';
-import { isTerminal, type TaskObject, taskName } from '../../model/service-model.js';
-import type { Labels, TaskId } from '../../model/swarm-model.js';
-import type { TemplateNode } from '../../model/templates.js';
-import { isSuspended, type Switchover } from '../../model/updates/switchover.js';
+import { waitAtMost } from '../../base/io/wait-at-most.ts';
+import type { Assignments, ManagerSession } from '../../control/index.ts';
+import type { DataUse, TaskData } from '../../model/data-identity.ts';
+import { levelOf } from '../../model/feature-level.ts';
+import type { DetectedProblem } from '../../model/problem-codes.ts';
+import { createProblem } from '../../model/problem-texts.ts';
+import { READINESS_LEVEL } from '../../model/readiness.ts';
+import { isTerminal, type TaskObject, taskName } from '../../model/service-model.ts';
+import type { Labels, TaskId } from '../../model/swarm-model.ts';
+import type { TemplateNode } from '../../model/templates.ts';
+import { isSuspended, type Switchover } from '../../model/updates/switchover.ts';
 import {
   chooseRuntime,
   type DataCheck,
@@ -22,16 +22,16 @@ import {
   TaskWorker,
   type WatchedService,
   WORKER_CONFIG,
-} from '../../runtime/index.js';
-import type { Log } from '../host/log.js';
-import { withHello } from './hello-task.js';
-import { KeptVolumes } from './kept-volumes.js';
-import { missingBlobOf, runtimeTaskOf } from './runtime-task.js';
-import { SocketMounts, type SocketPaths } from './socket-mounts.js';
-import { isTaskWorking } from './task-activity.js';
-import { findHold, onHoldsChanged } from './task-holds.js';
-import { type CountedTask, readCounters } from './usage-counters.js';
-import { UsageSampler } from './usage-sampler.js';
+} from '../../runtime/index.ts';
+import type { Log } from '../host/log.ts';
+import { withHello } from './hello-task.ts';
+import { KeptVolumes } from './kept-volumes.ts';
+import { missingBlobOf, runtimeTaskOf } from './runtime-task.ts';
+import { SocketMounts, type SocketPaths } from './socket-mounts.ts';
+import { isTaskWorking } from './task-activity.ts';
+import { findHold, onHoldsChanged } from './task-holds.ts';
+import { type CountedTask, readCounters } from './usage-counters.ts';
+import { UsageSampler } from './usage-sampler.ts';
 
 /** Lets a feature take part in the life of this node's tasks. */
 export interface TaskHooks {

@@ -2,13 +2,13 @@
 import { mkdirSync, rmSync } from 'node:fs';
 import { createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
-import { errorMessage } from '../../base/error.js';
-import { listenForContainers } from '../../base/io/selinux.js';
-import type { Logger } from '../../base/logger.js';
-import type { Caller } from '../../model/access.js';
-import type { TaskObject } from '../../model/service-model.js';
-import type { TaskId } from '../../model/swarm-model.js';
-import { readSocketRights } from '../../model/task-socket.js';
+import { errorMessage } from '../../base/error.ts';
+import { listenForContainers } from '../../base/io/selinux.ts';
+import type { Logger } from '../../base/logger.ts';
+import type { Caller } from '../../model/access.ts';
+import type { TaskObject } from '../../model/service-model.ts';
+import type { TaskId } from '../../model/swarm-model.ts';
+import { readSocketRights } from '../../model/task-socket.ts';
 
 /** One task must not use up the agent's file descriptors. */
 const CONNECTIONS_MAX = 128;

@@ -1,15 +1,15 @@
-import { withoutPrefix } from '../../base/ip-address.js';
+import { withoutPrefix } from '../../base/ip-address.ts';
 import {
   type ContainerSpec,
   PREDEFINED_NETWORKS,
   type TaskObject,
   taskName,
-} from '../../model/service-model.js';
-import { writeReason } from '../../model/task-reasons.js';
-import { expandContainer, type TemplateNode } from '../../model/templates.js';
-import type { RuntimeTask } from '../../runtime/index.js';
-import { resourceVariables } from '../host/generic-resources.js';
-import { type Blobs, expandBlobs } from './task-templates.js';
+} from '../../model/service-model.ts';
+import { writeReason } from '../../model/task-reasons.ts';
+import { expandContainer, type TemplateNode } from '../../model/templates.ts';
+import type { RuntimeTask } from '../../runtime/index.ts';
+import { resourceVariables } from '../host/generic-resources.ts';
+import { type Blobs, expandBlobs } from './task-templates.ts';
 
 /**
  * Converts a task to the form that runtimes run, with its templates expanded.

@@ -1,24 +1,24 @@
 import { mkdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { attempt } from '../../base/attempt.js';
-import type { DescriptorLimits } from '../../base/descriptor-limits.js';
-import { Emitter } from '../../base/emitter.js';
-import { errorMessage } from '../../base/error.js';
-import { coalesce } from '../../base/io/coalesce.js';
-import { findRunDir, LAB_RUN_ROOT, SERVICE_RUN_DIR } from '../../base/io/run-directory.js';
+import { attempt } from '../../base/attempt.ts';
+import type { DescriptorLimits } from '../../base/descriptor-limits.ts';
+import { Emitter } from '../../base/emitter.ts';
+import { errorMessage } from '../../base/error.ts';
+import { coalesce } from '../../base/io/coalesce.ts';
+import { findRunDir, LAB_RUN_ROOT, SERVICE_RUN_DIR } from '../../base/io/run-directory.ts';
 import {
   EngineRuntime,
   type EngineRuntimeConfig,
   openHostRuntime,
   type Runtime,
   type RuntimeDescription,
-} from '../../runtime/index.js';
-import { type AgentConfig, CONFIG_FILE_DEFAULT } from '../host/config.js';
-import type { Engine } from '../host/engine.js';
-import type { StaticFacts } from '../host/facts.js';
-import { NAMES_FOLDER } from '../host/locations.js';
-import type { Log } from '../host/log.js';
+} from '../../runtime/index.ts';
+import { type AgentConfig, CONFIG_FILE_DEFAULT } from '../host/config.ts';
+import type { Engine } from '../host/engine.ts';
+import type { StaticFacts } from '../host/facts.ts';
+import { NAMES_FOLDER } from '../host/locations.ts';
+import type { Log } from '../host/log.ts';
 
 /** Folder of container secrets, on tmpfs. The engine must see it at the same path. */
 export const engineFilesOf = (dataDir: string, agentId: string): string =>

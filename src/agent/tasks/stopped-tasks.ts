@@ -1,6 +1,6 @@
 import * as z from 'zod';
-import { askAgent, type Upstream } from '../../api/index.js';
-import type { TaskId } from '../../model/swarm-model.js';
+import { askAgent, type Upstream } from '../../api/index.ts';
+import type { TaskId } from '../../model/swarm-model.ts';
 
 const TIMEOUT_MS = 5000;
 const responseSchema = z.object({ hasStopped: z.boolean() });

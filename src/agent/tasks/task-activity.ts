@@ -1,9 +1,9 @@
 /** Tells whether a task that is not ready is visibly working: computing, transferring data or logging. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { waitAtMost } from '../../base/io/wait-at-most.js';
-import type { TaskId } from '../../model/swarm-model.js';
-import type { Runtime } from '../../runtime/index.js';
-import { taskTraffic } from './usage-counters.js';
+import { waitAtMost } from '../../base/io/wait-at-most.ts';
+import type { TaskId } from '../../model/swarm-model.ts';
+import type { Runtime } from '../../runtime/index.ts';
+import { taskTraffic } from './usage-counters.ts';
 
 const WINDOW_MS = 3000;
 const RUNTIME_MS_MAX = 5000;

@@ -1,7 +1,7 @@
-import { CoreDriver } from '../../base/io/driver.js';
-import type { CheckConfig } from '../../model/check-labels.js';
-import { type ChecksReady, passesProbe, TaskChecks } from '../../runtime/index.js';
-import { askTask } from '../readiness/ask-task.js';
+import { CoreDriver } from '../../base/io/driver.ts';
+import type { CheckConfig } from '../../model/check-labels.ts';
+import { type ChecksReady, passesProbe, TaskChecks } from '../../runtime/index.ts';
+import { askTask } from '../readiness/ask-task.ts';
 
 export interface CheckTarget {
   readonly serviceId: string;

@@ -1,11 +1,11 @@
 /** What a task publishes so that its peers can find it in DNS before it is ready. */
-import { attempt } from '../../base/attempt.js';
-import { isEncodableName } from '../../dataplane/names/index.js';
-import { isHostImage } from '../../model/host-image.js';
-import type { TaskObject } from '../../model/service-model.js';
-import { expandContainer, type TemplateNode } from '../../model/templates.js';
-import { SHORT_ID_CHARS } from '../../runtime/index.js';
-import type { Attachments } from '../network/attachments.js';
+import { attempt } from '../../base/attempt.ts';
+import { isEncodableName } from '../../dataplane/names/index.ts';
+import { isHostImage } from '../../model/host-image.ts';
+import type { TaskObject } from '../../model/service-model.ts';
+import { expandContainer, type TemplateNode } from '../../model/templates.ts';
+import { SHORT_ID_CHARS } from '../../runtime/index.ts';
+import type { Attachments } from '../network/attachments.ts';
 
 /** Most tasks are ready sooner, and need no extra gossip message. */
 const WAITING_AFTER_MS = 200;

@@ -2,8 +2,8 @@
  * The tasks that injected faults hold down on this node. The state belongs to the process, because a restarting agent
  * must know it before its worker receives the first assignments.
  */
-import type { TaskObject } from '../../model/service-model.js';
-import type { StopOptions } from '../../model/task-process.js';
+import type { TaskObject } from '../../model/service-model.ts';
+import type { StopOptions } from '../../model/task-process.ts';
 
 export interface HoldOrder {
   /** Says how to stop a task that the order applies to, which may also be one that is assigned later. */

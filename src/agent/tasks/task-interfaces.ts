@@ -1,15 +1,15 @@
 import { setTimeout as delay, setImmediate } from 'node:timers/promises';
-import { attempt } from '../../base/attempt.js';
-import { withoutPrefix } from '../../base/ip-address.js';
-import type { ClientCounts } from '../../dataplane/io/index.js';
-import { type TaskObject, taskName } from '../../model/service-model.js';
-import type { AttachmentId } from '../../model/swarm-model.js';
-import type { EndpointState, TaskNetworks } from '../../runtime/index.js';
-import { hostTargetPorts, toTargetPorts } from '../network/attachment.js';
-import type { Attachments } from '../network/attachments.js';
-import type { NodeAcknowledgements } from '../peers/acknowledgements.js';
-import { BatchGate } from './batch-gate.js';
-import type { NodeChecks } from './task-checks.js';
+import { attempt } from '../../base/attempt.ts';
+import { withoutPrefix } from '../../base/ip-address.ts';
+import type { ClientCounts } from '../../dataplane/io/index.ts';
+import { type TaskObject, taskName } from '../../model/service-model.ts';
+import type { AttachmentId } from '../../model/swarm-model.ts';
+import type { EndpointState, TaskNetworks } from '../../runtime/index.ts';
+import { hostTargetPorts, toTargetPorts } from '../network/attachment.ts';
+import type { Attachments } from '../network/attachments.ts';
+import type { NodeAcknowledgements } from '../peers/acknowledgements.ts';
+import { BatchGate } from './batch-gate.ts';
+import type { NodeChecks } from './task-checks.ts';
 
 /**
  * Delay between publishing an endpoint record and starting the program. Records reach other nodes in about

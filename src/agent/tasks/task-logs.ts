@@ -1,21 +1,21 @@
 import { setMaxListeners } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { TaskLogQuery, TaskLogRecord } from '../../api/index.js';
-import { chunks, groupBy } from '../../base/collections.js';
-import { errorMessage } from '../../base/error.js';
-import { abortWith } from '../../base/io/abort-with.js';
-import { oncePerTick } from '../../base/io/once-per-tick.js';
+import type { TaskLogQuery, TaskLogRecord } from '../../api/index.ts';
+import { chunks, groupBy } from '../../base/collections.ts';
+import { errorMessage } from '../../base/error.ts';
+import { abortWith } from '../../base/io/abort-with.ts';
+import { oncePerTick } from '../../base/io/once-per-tick.ts';
 import {
   compareTaskStates,
   isTerminal,
   type TaskObject,
   taskName,
-} from '../../model/service-model.js';
-import type { LogRange, LogRecord } from '../../runtime/index.js';
-import { taskWaitMs } from '../peers/local-logs.js';
-import { type LogBlock, LogMerge, type NodeLogItem } from '../peers/log-merge.js';
-import type { PeerClient } from '../peers/peer-client.js';
-import { LOG_TASKS_MAX } from '../peers/peer-protocol.js';
+} from '../../model/service-model.ts';
+import type { LogRange, LogRecord } from '../../runtime/index.ts';
+import { taskWaitMs } from '../peers/local-logs.ts';
+import { type LogBlock, LogMerge, type NodeLogItem } from '../peers/log-merge.ts';
+import type { PeerClient } from '../peers/peer-client.ts';
+import { LOG_TASKS_MAX } from '../peers/peer-protocol.ts';
 
 /** Delay before reading again from a node that failed, while its tasks are followed. */
 const RETRY_MS = 2_000;

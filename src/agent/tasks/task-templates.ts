@@ -1,7 +1,7 @@
-import type { ContainerSpec, TaskObject } from '../../model/service-model.js';
-import type { ConfigId, SecretId } from '../../model/swarm-model.js';
-import { expandTemplate, RedactableError } from '../../model/template-dialect.js';
-import { type TemplateNode, templateContext, withErrorContext } from '../../model/templates.js';
+import type { ContainerSpec, TaskObject } from '../../model/service-model.ts';
+import type { ConfigId, SecretId } from '../../model/swarm-model.ts';
+import { expandTemplate, RedactableError } from '../../model/template-dialect.ts';
+import { type TemplateNode, templateContext, withErrorContext } from '../../model/templates.ts';
 
 /** A secret or config. */
 interface Blob {

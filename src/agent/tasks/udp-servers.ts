@@ -1,7 +1,7 @@
-import type { Assignments } from '../../control/index.js';
-import type { DataClient } from '../../data-process/client.js';
-import { currentIdentityOf } from '../../data-process/namespaces.js';
-import type { EgressHooks } from './egress-tasks.js';
+import type { Assignments } from '../../control/index.ts';
+import type { DataClient } from '../../data-process/client.ts';
+import { currentIdentityOf } from '../../data-process/namespaces.ts';
+import type { EgressHooks } from './egress-tasks.ts';
 
 interface UdpServersDependencies {
   readonly data: Pick<DataClient, 'set' | 'rows' | 'inherited' | 'call'>;

@@ -4,11 +4,11 @@ import {
   type InterfaceCounters,
   parseInterfaceCounters,
   readInterfaceCounters,
-} from '../../base/io/interface-counters.js';
-import { mapConcurrently } from '../../base/io/map-concurrently.js';
-import { slotName, type TaskObject } from '../../model/service-model.js';
-import type { Runtime } from '../../runtime/index.js';
-import type { Counters, UsageReading } from './usage-sampler.js';
+} from '../../base/io/interface-counters.ts';
+import { mapConcurrently } from '../../base/io/map-concurrently.ts';
+import { slotName, type TaskObject } from '../../model/service-model.ts';
+import type { Runtime } from '../../runtime/index.ts';
+import type { Counters, UsageReading } from './usage-sampler.ts';
 
 /** An engine that hangs may delay a reading by this time. Its tasks then have no figures. */
 const RUNTIME_MS_MAX = 1000;

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { SingleFlight } from '../../base/io/single-flight.js';
-import type { NodeUsage, TaskUsage, Usage } from '../../model/usage.js';
+import { SingleFlight } from '../../base/io/single-flight.ts';
+import type { NodeUsage, TaskUsage, Usage } from '../../model/usage.ts';
 
 /** Callers within this time share one sample, so that many viewers cost no more than one. */
 const SHARED_MS = 750;

@@ -1,19 +1,19 @@
-import { dropOldest, entryOf } from '../../base/collections.js';
-import { type Verifier, verifierOf } from '../../base/io/ed25519.js';
-import { digestEndpoint } from '../../control/index.js';
+import { dropOldest, entryOf } from '../../base/collections.ts';
+import { type Verifier, verifierOf } from '../../base/io/ed25519.ts';
+import { digestEndpoint } from '../../control/index.ts';
 import {
   decodeEndpointRecord,
   deriveIdentityMac,
   type EndpointRecord,
   ingressAddress6,
-} from '../../dataplane/overlay/index.js';
+} from '../../dataplane/overlay/index.ts';
 import {
   type Grant,
   type GrantList,
   type GrantTerms,
   grantStatement,
   standingIn,
-} from '../../model/endpoint-grants.js';
+} from '../../model/endpoint-grants.ts';
 
 /** A task's record changes several times while it starts, and its grant is verified only the first time. */
 const REMEMBERED_GRANTS_MAX = 1024;

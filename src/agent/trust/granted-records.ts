@@ -1,13 +1,13 @@
-import { syncRows } from '../../base/collections.js';
-import { canonicalAddress } from '../../base/ip-address.js';
-import type { Assignments } from '../../control/index.js';
-import type { Gossip, Records } from '../../gossip/index.js';
-import type { GrantList, GrantTerms } from '../../model/endpoint-grants.js';
-import { TRUST_GRACE_MS } from '../../model/trust.js';
-import { type GrantVerdict, GrantVerifier, type OwnerFacts } from './grant-verifier.js';
-import type { PeerTrust } from './peer-trust.js';
-import { RecordKeys } from './record-keys.js';
-import type { Suspicions } from './suspicions.js';
+import { syncRows } from '../../base/collections.ts';
+import { canonicalAddress } from '../../base/ip-address.ts';
+import type { Assignments } from '../../control/index.ts';
+import type { Gossip, Records } from '../../gossip/index.ts';
+import type { GrantList, GrantTerms } from '../../model/endpoint-grants.ts';
+import { TRUST_GRACE_MS } from '../../model/trust.ts';
+import { type GrantVerdict, GrantVerifier, type OwnerFacts } from './grant-verifier.ts';
+import type { PeerTrust } from './peer-trust.ts';
+import { RecordKeys } from './record-keys.ts';
+import type { Suspicions } from './suspicions.ts';
 
 type Facts = Pick<Assignments, 'era' | 'cluster' | 'nodes' | 'grantLists'>;
 

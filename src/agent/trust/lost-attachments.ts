@@ -1,9 +1,9 @@
-import { errorMessage } from '../../base/error.js';
-import { addHousekeeping } from '../../base/io/housekeeping.js';
-import type { Logger } from '../../base/logger.js';
-import type { Assignments, ManagerSession } from '../../control/index.js';
-import { localIdOf, REATTACHED_KEY, requestAgain } from '../../model/endpoint-grants.js';
-import type { SavedAttachment } from '../host/state-file.js';
+import { errorMessage } from '../../base/error.ts';
+import { addHousekeeping } from '../../base/io/housekeeping.ts';
+import type { Logger } from '../../base/logger.ts';
+import type { Assignments, ManagerSession } from '../../control/index.ts';
+import { localIdOf, REATTACHED_KEY, requestAgain } from '../../model/endpoint-grants.ts';
+import type { SavedAttachment } from '../host/state-file.ts';
 
 const RETRY_MS = 30_000;
 

@@ -1,6 +1,6 @@
-import { Emitter } from '../../base/emitter.js';
-import type { ClusterFacts, NodeEntry } from '../../control/index.js';
-import { TRUST_GRACE_MS } from '../../model/trust.js';
+import { Emitter } from '../../base/emitter.ts';
+import type { ClusterFacts, NodeEntry } from '../../control/index.ts';
+import { TRUST_GRACE_MS } from '../../model/trust.ts';
 
 interface TrustFacts {
   readonly cluster: Pick<ClusterFacts, 'enforcesTrust'>;

@@ -1,7 +1,7 @@
-import { entryOf } from '../../base/collections.js';
-import { type Signer, signerOf, type Verifier, verifierOf } from '../../base/io/ed25519.js';
-import { type NodeEntry, publicKeyOfPeer } from '../../control/index.js';
-import type { RecordAuthenticator } from '../../gossip/index.js';
+import { entryOf } from '../../base/collections.ts';
+import { type Signer, signerOf, type Verifier, verifierOf } from '../../base/io/ed25519.ts';
+import { type NodeEntry, publicKeyOfPeer } from '../../control/index.ts';
+import type { RecordAuthenticator } from '../../gossip/index.ts';
 
 type Node = Pick<NodeEntry, 'id' | 'peerId'>;
 

@@ -1,8 +1,8 @@
-import { entryOf } from '../../base/collections.js';
-import type { Logger } from '../../base/logger.js';
-import type { DetectedProblem } from '../../model/problem-codes.js';
-import { createProblem } from '../../model/problem-texts.js';
-import { CLAIMS, type ClaimKind } from '../../model/trust.js';
+import { entryOf } from '../../base/collections.ts';
+import type { Logger } from '../../base/logger.ts';
+import type { DetectedProblem } from '../../model/problem-codes.ts';
+import { createProblem } from '../../model/problem-texts.ts';
+import { CLAIMS, type ClaimKind } from '../../model/trust.ts';
 
 /** A problem stays this long after the last rejection. */
 const SHOWN_MS = 10 * 60_000;

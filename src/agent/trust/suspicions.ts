@@ -1,4 +1,4 @@
-import type { ClaimKind } from '../../model/trust.js';
+import type { ClaimKind } from '../../model/trust.ts';
 
 /** An honest node and the managers can disagree for this long, because their messages take different paths. */
 const SETTLE_MS = 5000;

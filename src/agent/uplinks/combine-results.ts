@@ -1,4 +1,4 @@
-import type { UplinkStatus } from '../../model/uplinks.js';
+import type { UplinkStatus } from '../../model/uplinks.ts';
 
 export const hasReplies = (uplinks: readonly UplinkStatus[]): boolean =>
   uplinks.some(({ isActive, state }) => isActive && state === 'working');

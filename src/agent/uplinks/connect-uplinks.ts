@@ -1,7 +1,7 @@
-import type { ManagerSession } from '../../control/index.js';
-import type { DataClient } from '../../data-process/client.js';
-import type { Gossip } from '../../gossip/index.js';
-import type { NodeUplinks } from './node-uplinks.js';
+import type { ManagerSession } from '../../control/index.ts';
+import type { DataClient } from '../../data-process/client.ts';
+import type { Gossip } from '../../gossip/index.ts';
+import type { NodeUplinks } from './node-uplinks.ts';
 
 /** Changes within this time make one write to the store. */
 const LABEL_DELAY_MS = 1000;

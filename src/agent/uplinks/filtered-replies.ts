@@ -1,8 +1,8 @@
 import { isIP } from 'node:net';
-import { coalesce } from '../../base/io/coalesce.js';
-import { checksPathOfReplies } from '../../dataplane/host/index.js';
-import type { UplinkRouting } from '../../dataplane/io/index.js';
-import type { UplinkStatus } from '../../model/uplinks.js';
+import { coalesce } from '../../base/io/coalesce.ts';
+import { checksPathOfReplies } from '../../dataplane/host/index.ts';
+import type { UplinkRouting } from '../../dataplane/io/index.ts';
+import type { UplinkStatus } from '../../model/uplinks.ts';
 
 /** Reading the firewall may start iptables, so a result is reused for this long. */
 const REUSE_MS = 60_000;

@@ -1,18 +1,18 @@
 import { isDeepStrictEqual } from 'node:util';
-import { Emitter } from '../../base/emitter.js';
-import type { HostPort } from '../../base/host-port.js';
-import { recheck, setSourceChooser } from '../../base/io/peer-sockets.js';
-import type { Logger } from '../../base/logger.js';
-import { acceptUplinkReplies, HostState } from '../../dataplane/host/index.js';
-import { UplinkRouting, watchNetwork } from '../../dataplane/io/index.js';
-import { EnvelopeSockets } from '../../dataplane/paths/index.js';
-import type { DatagramSender } from '../../gossip/index.js';
-import { activeUplink, type UplinkReport, type UplinkStatus } from '../../model/uplinks.js';
-import { combineResults, hasReplies } from './combine-results.js';
-import { FilteredReplies } from './filtered-replies.js';
-import { type PeerExit, PeerExits } from './peer-exits.js';
-import { type Managers, reachesManager } from './tcp-check.js';
-import { TcpWatch } from './tcp-watch.js';
+import { Emitter } from '../../base/emitter.ts';
+import type { HostPort } from '../../base/host-port.ts';
+import { recheck, setSourceChooser } from '../../base/io/peer-sockets.ts';
+import type { Logger } from '../../base/logger.ts';
+import { acceptUplinkReplies, HostState } from '../../dataplane/host/index.ts';
+import { UplinkRouting, watchNetwork } from '../../dataplane/io/index.ts';
+import { EnvelopeSockets } from '../../dataplane/paths/index.ts';
+import type { DatagramSender } from '../../gossip/index.ts';
+import { activeUplink, type UplinkReport, type UplinkStatus } from '../../model/uplinks.ts';
+import { combineResults, hasReplies } from './combine-results.ts';
+import { FilteredReplies } from './filtered-replies.ts';
+import { type PeerExit, PeerExits } from './peer-exits.ts';
+import { type Managers, reachesManager } from './tcp-check.ts';
+import { TcpWatch } from './tcp-watch.ts';
 
 export interface NodeUplinksOptions {
   /** At least one, in order of preference. */

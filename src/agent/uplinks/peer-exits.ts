@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
-import { dropOldest, MultiMap } from '../../base/collections.js';
-import type { UplinkBinding, UplinkRouting } from '../../dataplane/io/index.js';
-import { activeUplink, type UplinkReport } from '../../model/uplinks.js';
+import { dropOldest, MultiMap } from '../../base/collections.ts';
+import type { UplinkBinding, UplinkRouting } from '../../dataplane/io/index.ts';
+import { activeUplink, type UplinkReport } from '../../model/uplinks.ts';
 
 const REMEMBERED_MAX = 4096;
 

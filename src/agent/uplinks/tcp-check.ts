@@ -2,12 +2,12 @@ import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { HostPort } from '../../base/host-port.js';
-import { withTimeLimit } from '../../base/io/abort-with.js';
-import { loadTcpCalls } from '../../base/io/tcp-calls.js';
-import { waitAtMost } from '../../base/io/wait-at-most.js';
-import { authenticateManager, type ManagerTrust } from '../../control/index.js';
-import type { UplinkBinding, UplinkRouting } from '../../dataplane/io/index.js';
+import type { HostPort } from '../../base/host-port.ts';
+import { withTimeLimit } from '../../base/io/abort-with.ts';
+import { loadTcpCalls } from '../../base/io/tcp-calls.ts';
+import { waitAtMost } from '../../base/io/wait-at-most.ts';
+import { authenticateManager, type ManagerTrust } from '../../control/index.ts';
+import type { UplinkBinding, UplinkRouting } from '../../dataplane/io/index.ts';
 
 /** Linux repeats a SYN after 1 s and after 3 s at the latest, so this outlasts a stall of 2 s. */
 const CHECK_MS_MAX = 4500;

@@ -1,8 +1,8 @@
-import { Emitter } from '../../base/emitter.js';
-import { newPrng } from '../../base/io/ids.js';
-import { waitAtMost } from '../../base/io/wait-at-most.js';
-import { UplinkChoice, type UplinkPace } from '../../dataplane/paths/index.js';
-import type { UplinkObstacle, UplinkStatus } from '../../model/uplinks.js';
+import { Emitter } from '../../base/emitter.ts';
+import { newPrng } from '../../base/io/ids.ts';
+import { waitAtMost } from '../../base/io/wait-at-most.ts';
+import { UplinkChoice, type UplinkPace } from '../../dataplane/paths/index.ts';
+import type { UplinkObstacle, UplinkStatus } from '../../model/uplinks.ts';
 
 /** A check may take seconds, and repeats its own lost packets. The active uplink is left after about 6 s of silence. */
 const TCP_PACE: UplinkPace = {

@@ -1,8 +1,8 @@
-import type { Caller } from '../../model/access.js';
-import type { FileServices } from '../../model/pins.js';
-import type { ServiceSpec } from '../../model/service-model.js';
-import { managerStarting, SwarmError } from '../../model/swarm-error.js';
-import type { AttachmentObject, NetworkObject } from '../../model/swarm-model.js';
+import type { Caller } from '../../model/access.ts';
+import type { FileServices } from '../../model/pins.ts';
+import type { ServiceSpec } from '../../model/service-model.ts';
+import { managerStarting, SwarmError } from '../../model/swarm-error.ts';
+import type { AttachmentObject, NetworkObject } from '../../model/swarm-model.ts';
 import type {
   AttachRequest,
   DetachRequest,
@@ -21,9 +21,9 @@ import type {
   SwarmEvent,
   TaskLogQuery,
   TaskLogRecord,
-} from '../wire/records.js';
-import type { ManageRequest } from '../wire/shoal-requests.js';
-import type { SwarmManager } from './swarm-manager.js';
+} from '../wire/records.ts';
+import type { ManageRequest } from '../wire/shoal-requests.ts';
+import type { SwarmManager } from './swarm-manager.ts';
 
 /**
  * This node, as the API needs it. Methods reject with a `SwarmError`, whose `code` selects Docker's

@@ -1,10 +1,10 @@
-import { compareText } from '../../base/collections.js';
-import { cleanPath, isBelow } from '../../base/paths.js';
-import { findHoldingMount } from '../../model/backup/inner-paths.js';
-import { readLabel } from '../../model/labels.js';
-import { listDataMounts, selectsTarget } from '../../model/pins.js';
-import type { ServiceSpec } from '../../model/service-model.js';
-import { isSharedByDriver, listLastingMounts } from '../../model/shared-storage.js';
+import { compareText } from '../../base/collections.ts';
+import { cleanPath, isBelow } from '../../base/paths.ts';
+import { findHoldingMount } from '../../model/backup/inner-paths.ts';
+import { readLabel } from '../../model/labels.ts';
+import { listDataMounts, selectsTarget } from '../../model/pins.ts';
+import type { ServiceSpec } from '../../model/service-model.ts';
+import { isSharedByDriver, listLastingMounts } from '../../model/shared-storage.ts';
 
 const MOUNT_LABELS = ['shoal.backup.exclude', 'shoal.backup.files'] as const;
 

@@ -1,6 +1,6 @@
 /** The filters of `docker ps` that the engine would get wrong, because they concern a container's view (ADR 21). */
-import { asList, asNumber, asObject, asText } from '../wire/json-values.js';
-import { booleanFilter, type Filters, matchesAny } from './filters.js';
+import { asList, asNumber, asObject, asText } from '../wire/json-values.ts';
+import { booleanFilter, type Filters, matchesAny } from './filters.ts';
 
 const TASK_LABEL = 'com.docker.swarm.task.id';
 /** Matches `80`, `80/udp` and `8000-8080/tcp`. */

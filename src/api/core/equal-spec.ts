@@ -1,6 +1,6 @@
-import type { ServiceObject, ServiceSpec } from '../../model/service-model.js';
-import { canonicalJson, isSameSpec, normalEndpoint, normalTask } from '../../model/spec-changes.js';
-import { withScheduleDefaults } from './schedule-spec.js';
+import type { ServiceObject, ServiceSpec } from '../../model/service-model.ts';
+import { canonicalJson, isSameSpec, normalEndpoint, normalTask } from '../../model/spec-changes.ts';
+import { withScheduleDefaults } from './schedule-spec.ts';
 
 const taskKey = ({ placement: _, ...task }: ServiceSpec['task']) => canonicalJson(normalTask(task));
 const endpointKey = (endpoint: ServiceSpec['endpoint']) => canonicalJson(normalEndpoint(endpoint));

@@ -1,13 +1,13 @@
-import { parseJson } from '../../base/json.js';
-import { splitPair } from '../../base/split-pair.js';
+import { parseJson } from '../../base/json.ts';
+import { splitPair } from '../../base/split-pair.ts';
 import {
   type Constraint,
   checkPatternSize,
   matchesAnyValue as matchesConstraint,
   parseConstraint,
-} from '../../model/constraint.js';
-import type { Labels } from '../../model/swarm-model.js';
-import { badRequest } from '../wire/errors.js';
+} from '../../model/constraint.ts';
+import type { Labels } from '../../model/swarm-model.ts';
+import { badRequest } from '../wire/errors.ts';
 
 /** Values by key. An object matches if each key matches one of its values. */
 export type Filters = ReadonlyMap<string, readonly string[]>;

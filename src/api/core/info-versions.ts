@@ -1,5 +1,5 @@
-import { asObject, type JsonValue } from '../wire/json-values.js';
-import { compareApiVersions } from './version.js';
+import { asObject, type JsonValue } from '../wire/json-values.ts';
+import { compareApiVersions } from './version.ts';
 
 /** Fields of `GET /info`, by the first API version that omits them. */
 const REMOVED = {

@@ -3,9 +3,9 @@
  * that for stored services would stop their tasks or move them away from their data. So a spec says which meaning it
  * has, and a service keeps the older one for as long as it keeps such a constraint.
  */
-import { listEmptyMatches } from '../../model/constraint.js';
-import type { ServiceSpec } from '../../model/service-model.js';
-import { SWITCHOVER_LEVEL } from '../../model/updates/switchover.js';
+import { listEmptyMatches } from '../../model/constraint.ts';
+import type { ServiceSpec } from '../../model/service-model.ts';
+import { SWITCHOVER_LEVEL } from '../../model/updates/switchover.ts';
 
 export function withLabelPatterns(
   spec: ServiceSpec,

@@ -1,8 +1,8 @@
 /** These checks keep a host name from being more open than its author meant. */
-import { findMeantLabel, quote } from '../../model/label-problems.js';
-import { isLabelName } from '../../model/labels.js';
-import type { ServiceSpec } from '../../model/service-model.js';
-import type { Labels } from '../../model/swarm-model.js';
+import { findMeantLabel, quote } from '../../model/label-problems.ts';
+import { isLabelName } from '../../model/labels.ts';
+import type { ServiceSpec } from '../../model/service-model.ts';
+import type { Labels } from '../../model/swarm-model.ts';
 
 const PROTECTIONS = ['shoal.allow-from', 'shoal.http.auth'] as const;
 /** Comparing a key with all names is slow, so only this many labels are looked at. */

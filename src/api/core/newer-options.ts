@@ -10,10 +10,10 @@ import {
   ENDPOINT_SYSCTLS,
   endpointSettings,
   hasDriverOption,
-} from '../wire/engine-json.js';
-import { notSupported } from '../wire/errors.js';
-import { asList, asObject, type JsonValue } from '../wire/json-values.js';
-import { compareApiVersions, splitVersion } from './version.js';
+} from '../wire/engine-json.ts';
+import { notSupported } from '../wire/errors.ts';
+import { asList, asObject, type JsonValue } from '../wire/json-values.ts';
+import { compareApiVersions, splitVersion } from './version.ts';
 
 interface EngineRequest {
   /** The method and the path without its version, such as `POST /containers/create`. */

@@ -1,5 +1,5 @@
-import type { StopOptions } from '../../model/task-process.js';
-import { badRequest } from '../wire/errors.js';
+import type { StopOptions } from '../../model/task-process.ts';
+import { badRequest } from '../wire/errors.ts';
 
 /** A boolean query parameter. Like Docker, takes everything except these values as true. */
 export function flagOf(query: URLSearchParams, name: string): boolean {

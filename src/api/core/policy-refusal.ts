@@ -1,15 +1,15 @@
-import { listSome } from '../../base/list-some.js';
-import { levelOf } from '../../model/feature-level.js';
-import { LABELS, readLabel } from '../../model/labels.js';
+import { listSome } from '../../base/list-some.ts';
+import { levelOf } from '../../model/feature-level.ts';
+import { LABELS, readLabel } from '../../model/labels.ts';
 import {
   describeWeakening,
   listPolicyModes,
   type PolicyDefaults,
-} from '../../model/policy-modes.js';
-import { isPolicyLabel } from '../../model/policy-rules.js';
-import { compareTaskStates, type TaskObject } from '../../model/service-model.js';
-import type { Labels, NodeObject } from '../../model/swarm-model.js';
-import { controlRefusal } from '../wire/errors.js';
+} from '../../model/policy-modes.ts';
+import { isPolicyLabel } from '../../model/policy-rules.ts';
+import { compareTaskStates, type TaskObject } from '../../model/service-model.ts';
+import type { Labels, NodeObject } from '../../model/swarm-model.ts';
+import { controlRefusal } from '../wire/errors.ts';
 
 const NAMED_MAX = 5;
 

@@ -1,7 +1,7 @@
-import { listSome } from '../../base/list-some.js';
-import type { Credential } from '../../model/access.js';
-import { type ObjectKind, SwarmError } from '../../model/swarm-error.js';
-import { apiNotFound, badRequest } from '../wire/errors.js';
+import { listSome } from '../../base/list-some.ts';
+import type { Credential } from '../../model/access.ts';
+import { type ObjectKind, SwarmError } from '../../model/swarm-error.ts';
+import { apiNotFound, badRequest } from '../wire/errors.ts';
 
 const LISTED_IDS_MAX = 8;
 

@@ -1,5 +1,5 @@
 /** The least role of every route of the API, and the nodes that may call it (ADR 66). */
-import type { Role } from '../../model/access.js';
+import type { Role } from '../../model/access.ts';
 
 /** What the path of a route names. A deployer's must belong to one of its stacks. */
 export type OwnedKind =

@@ -1,10 +1,10 @@
 /** These checks keep a job from running at other times than its author meant. */
-import { CRON_PATTERN, NEVER } from '../../model/cron.js';
-import { hasSchedule } from '../../model/job-schedule.js';
-import { findMeantLabel, quote } from '../../model/label-problems.js';
-import { isLabelName } from '../../model/labels.js';
-import { firstDelayMs } from '../../model/restart-delay.js';
-import type { ServiceSpec } from '../../model/service-model.js';
+import { CRON_PATTERN, NEVER } from '../../model/cron.ts';
+import { hasSchedule } from '../../model/job-schedule.ts';
+import { findMeantLabel, quote } from '../../model/label-problems.ts';
+import { isLabelName } from '../../model/labels.ts';
+import { firstDelayMs } from '../../model/restart-delay.ts';
+import type { ServiceSpec } from '../../model/service-model.ts';
 
 /** Comparing a key with all names and parsing a pattern are slow, so only this many labels are looked at. */
 const CANDIDATES_MAX = 32;

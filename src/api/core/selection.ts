@@ -1,20 +1,20 @@
-import { compareText } from '../../base/collections.js';
-import { listedPortsJson } from '../../model/container-ports.js';
-import type { HistoryItem } from '../../model/history.js';
+import { compareText } from '../../base/collections.ts';
+import { listedPortsJson } from '../../model/container-ports.ts';
+import type { HistoryItem } from '../../model/history.ts';
 import {
   NAMESPACE_LABEL,
   type ServiceObject,
   TASK_STATES,
   type TaskObject,
   taskName,
-} from '../../model/service-model.js';
-import type { Labels, NetworkObject, NodeView, SecretSpec } from '../../model/swarm-model.js';
-import { hasCause } from '../../model/task-causes.js';
-import { badRequest } from '../wire/errors.js';
-import type { HostContainer } from '../wire/host-container-json.js';
-import type { HistoryQuery } from '../wire/records.js';
-import { readShownStates } from '../wire/task-states.js';
-import { matchesPorts } from './container-filters.js';
+} from '../../model/service-model.ts';
+import type { Labels, NetworkObject, NodeView, SecretSpec } from '../../model/swarm-model.ts';
+import { hasCause } from '../../model/task-causes.ts';
+import { badRequest } from '../wire/errors.ts';
+import type { HostContainer } from '../wire/host-container-json.ts';
+import type { HistoryQuery } from '../wire/records.ts';
+import { readShownStates } from '../wire/task-states.ts';
+import { matchesPorts } from './container-filters.ts';
 import {
   booleanFilter,
   type Filters,
@@ -24,7 +24,7 @@ import {
   matchesPrefix,
   matchesValue,
   requireValues,
-} from './filters.js';
+} from './filters.ts';
 
 /** Returns the stack that the filters ask for, so that a list need not look at the objects of all others. */
 export function stackOfFilters(filters: Filters): string | undefined {

@@ -1,19 +1,19 @@
-import { withoutUndefined } from '../../base/collections.js';
-import { errorMessage } from '../../base/error.js';
-import { readCheck } from '../../model/check-labels.js';
-import { NO_CLUSTER_VOLUMES } from '../../model/cluster-volumes.js';
-import { checkPatternSize, PREFERENCES_MAX, parseConstraints } from '../../model/constraint.js';
-import { isHostImage, runsAsRoot } from '../../model/host-image.js';
+import { withoutUndefined } from '../../base/collections.ts';
+import { errorMessage } from '../../base/error.ts';
+import { readCheck } from '../../model/check-labels.ts';
+import { NO_CLUSTER_VOLUMES } from '../../model/cluster-volumes.ts';
+import { checkPatternSize, PREFERENCES_MAX, parseConstraints } from '../../model/constraint.ts';
+import { isHostImage, runsAsRoot } from '../../model/host-image.ts';
 import {
   bindWarnings,
   labelCaveats,
   labelRefusal,
   labelWarnings,
-} from '../../model/label-problems.js';
-import { readLabel } from '../../model/labels.js';
-import { placementWarnings } from '../../model/placement-mistakes.js';
-import { isPolicyLabel } from '../../model/policy-rules.js';
-import { firstDelayMs } from '../../model/restart-delay.js';
+} from '../../model/label-problems.ts';
+import { readLabel } from '../../model/labels.ts';
+import { placementWarnings } from '../../model/placement-mistakes.ts';
+import { isPolicyLabel } from '../../model/policy-rules.ts';
+import { firstDelayMs } from '../../model/restart-delay.ts';
 import {
   type ContainerSpec,
   type Mount,
@@ -23,17 +23,17 @@ import {
   type TaskSpec,
   type UpdateConfig,
   usesHostNetwork,
-} from '../../model/service-model.js';
-import { checkTemplates } from '../../model/templates.js';
-import { hasHostName, resolveUpdate, type UpdateKind } from '../../model/update-config.js';
-import { forecastUnready } from '../../model/updates/forecast.js';
-import { badRequest, controlRefusal } from '../wire/errors.js';
-import { backupWarnings } from './backup-spec.js';
-import { protectionRefusal, protectionWarnings } from './name-protection.js';
-import { NON_OVERLAY_OPTIONS } from './newer-options.js';
-import { scheduleRefusal, scheduleWarnings } from './schedule-spec.js';
-import { socketRefusal, socketWarnings } from './socket-spec.js';
-import { compareApiVersions } from './version.js';
+} from '../../model/service-model.ts';
+import { checkTemplates } from '../../model/templates.ts';
+import { hasHostName, resolveUpdate, type UpdateKind } from '../../model/update-config.ts';
+import { forecastUnready } from '../../model/updates/forecast.ts';
+import { badRequest, controlRefusal } from '../wire/errors.ts';
+import { backupWarnings } from './backup-spec.ts';
+import { protectionRefusal, protectionWarnings } from './name-protection.ts';
+import { NON_OVERLAY_OPTIONS } from './newer-options.ts';
+import { scheduleRefusal, scheduleWarnings } from './schedule-spec.ts';
+import { socketRefusal, socketWarnings } from './socket-spec.ts';
+import { compareApiVersions } from './version.ts';
 
 const STOP_GRACE_MS = 10_000;
 

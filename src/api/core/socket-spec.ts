@@ -1,9 +1,9 @@
 /** These checks keep a service's mount of Docker's socket from giving more rights than its author meant. */
-import { isHostImage, runsAsRoot } from '../../model/host-image.js';
-import { findMeantLabel, quote } from '../../model/label-problems.js';
-import type { ServiceSpec } from '../../model/service-model.js';
-import type { Labels } from '../../model/swarm-model.js';
-import { canonicalSource, findLostRole, readSocketRights } from '../../model/task-socket.js';
+import { isHostImage, runsAsRoot } from '../../model/host-image.ts';
+import { findMeantLabel, quote } from '../../model/label-problems.ts';
+import type { ServiceSpec } from '../../model/service-model.ts';
+import type { Labels } from '../../model/swarm-model.ts';
+import { canonicalSource, findLostRole, readSocketRights } from '../../model/task-socket.ts';
 
 const LABEL = 'shoal.docker-socket';
 /** A node replaces these mounts by the socket of the role. */

@@ -1,5 +1,5 @@
-import { SHARERS_PER_SERVICE_MAX } from '../../model/pins.js';
-import { NAMESPACE_LABEL, type ServiceSpec } from '../../model/service-model.js';
+import { SHARERS_PER_SERVICE_MAX } from '../../model/pins.ts';
+import { NAMESPACE_LABEL, type ServiceSpec } from '../../model/service-model.ts';
 
 /**
  * Infers which services are in the file of a `docker stack deploy`, which never sends the file itself.

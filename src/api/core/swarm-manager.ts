@@ -1,16 +1,16 @@
-import type { Credential, CredentialRequest, IssuedCredential } from '../../model/access.js';
-import type { EncryptionRequest, EncryptionStatus } from '../../model/encryption.js';
-import type { HistoryItem, RequestItem } from '../../model/history.js';
-import type { RouteChanges } from '../../model/network-routes.js';
-import type { ServicePins } from '../../model/pins.js';
-import type { DetectedProblem } from '../../model/problem-codes.js';
+import type { Credential, CredentialRequest, IssuedCredential } from '../../model/access.ts';
+import type { EncryptionRequest, EncryptionStatus } from '../../model/encryption.ts';
+import type { HistoryItem, RequestItem } from '../../model/history.ts';
+import type { RouteChanges } from '../../model/network-routes.ts';
+import type { ServicePins } from '../../model/pins.ts';
+import type { DetectedProblem } from '../../model/problem-codes.ts';
 import type {
   DeployLockRef,
   DeployLockRequest,
   StackHistory,
   StackRow,
-} from '../../model/releases.js';
-import type { ServiceObject, ServiceSpec, TaskObject } from '../../model/service-model.js';
+} from '../../model/releases.ts';
+import type { ServiceObject, ServiceSpec, TaskObject } from '../../model/service-model.ts';
 import type {
   ClusterSpec,
   ConfigObject,
@@ -21,15 +21,15 @@ import type {
   NodeView,
   SecretObject,
   SecretSpec,
-} from '../../model/swarm-model.js';
+} from '../../model/swarm-model.ts';
 import type {
   BlobUpdate,
   RegistryAuth,
   Rotation,
   ServiceAnswer,
   ServiceUpdate,
-} from '../../model/swarm-requests.js';
-import type { BehindReplica } from '../../model/updates/behind.js';
+} from '../../model/swarm-requests.ts';
+import type { BehindReplica } from '../../model/updates/behind.ts';
 
 /**
  * The swarm's objects on a manager. The control plane's `Manager` has this interface.

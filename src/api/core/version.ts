@@ -1,5 +1,5 @@
-import { badRequest } from '../wire/errors.js';
-import { API_VERSION, API_VERSION_COMMON, API_VERSION_MIN } from '../wire/system-json.js';
+import { badRequest } from '../wire/errors.ts';
+import { API_VERSION, API_VERSION_COMMON, API_VERSION_MIN } from '../wire/system-json.ts';
 
 /** Negative if `a` is older than `b`, zero if equal, positive if newer. */
 export function compareApiVersions(a: string, b: string): number {

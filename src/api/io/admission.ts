@@ -2,16 +2,16 @@
 
 import type { IncomingMessage } from 'node:http';
 import { Socket } from 'node:net';
-import { ADMIN_RIGHTS, type Caller, ROLES } from '../../model/access.js';
-import { DEPLOY_LOCK_HEADER } from '../../model/releases.js';
-import { requireManager } from '../core/backend.js';
-import type { RouteMatch, RouteRule } from '../core/route-table.js';
-import { forbidden, roleRefusal } from '../wire/errors.js';
-import { readDeployLockHeader } from '../wire/shoal-requests.js';
-import { admitVolume } from './deployer.js';
-import { HOP_HEADER } from './gateway.js';
-import { type OwnerSources, requireOwnStack, resolveOwned } from './ownership.js';
-import { PEER_HEADER, PEER_ROLE_HEADER } from './routes/other-nodes.js';
+import { ADMIN_RIGHTS, type Caller, ROLES } from '../../model/access.ts';
+import { DEPLOY_LOCK_HEADER } from '../../model/releases.ts';
+import { requireManager } from '../core/backend.ts';
+import type { RouteMatch, RouteRule } from '../core/route-table.ts';
+import { forbidden, roleRefusal } from '../wire/errors.ts';
+import { readDeployLockHeader } from '../wire/shoal-requests.ts';
+import { admitVolume } from './deployer.ts';
+import { HOP_HEADER } from './gateway.ts';
+import { type OwnerSources, requireOwnStack, resolveOwned } from './ownership.ts';
+import { PEER_HEADER, PEER_ROLE_HEADER } from './routes/other-nodes.ts';
 
 /** Routers and engines differ in how they read escapes, dots and empty segments, but agree about these. */
 const PLAIN_SEGMENT = /^\w[\w.:@+-]*$/;

@@ -1,8 +1,8 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import type { Caller } from '../../model/access.js';
-import type { DeployLockRef } from '../../model/releases.js';
-import type { AGENT_RULES, RouteRule } from '../core/route-table.js';
-import type { RefusalContext } from '../wire/errors.js';
+import type { Caller } from '../../model/access.ts';
+import type { DeployLockRef } from '../../model/releases.ts';
+import type { AGENT_RULES, RouteRule } from '../core/route-table.ts';
+import type { RefusalContext } from '../wire/errors.ts';
 
 export interface Call {
   readonly caller: Caller;

@@ -1,8 +1,8 @@
-import { NO_CLUSTER_VOLUMES } from '../../model/cluster-volumes.js';
-import { notSupported } from '../wire/errors.js';
-import { asObject } from '../wire/json-values.js';
-import { engineRequest } from '../wire/member-names.js';
-import type { Call, Method } from './call.js';
+import { NO_CLUSTER_VOLUMES } from '../../model/cluster-volumes.ts';
+import { notSupported } from '../wire/errors.ts';
+import { asObject } from '../wire/json-values.ts';
+import { engineRequest } from '../wire/member-names.ts';
+import type { Call, Method } from './call.ts';
 
 const VOLUME = /^(?:\/v[\d.]+)?\/volumes\/([^/?]+)(?:\?|$)/;
 

@@ -1,16 +1,16 @@
-import type { TaskObject } from '../../model/service-model.js';
-import type { TaskId } from '../../model/swarm-model.js';
+import type { TaskObject } from '../../model/service-model.ts';
+import type { TaskId } from '../../model/swarm-model.ts';
 import type {
   LogRange,
   LogRecord,
   StopOptions,
   StopOrder,
   TaskInsight,
-} from '../../model/task-process.js';
-import type { HostContainer } from '../wire/host-container-json.js';
-import type { OverlayEndpoint } from '../wire/records.js';
-import type { TaskPorts } from './port-forward.js';
-import type { Upstream } from './upstream.js';
+} from '../../model/task-process.ts';
+import type { HostContainer } from '../wire/host-container-json.ts';
+import type { OverlayEndpoint } from '../wire/records.ts';
+import type { TaskPorts } from './port-forward.ts';
+import type { Upstream } from './upstream.ts';
 
 export interface ContainerBackend {
   /** This host's container engine, if it has one; serves everything that is not the swarm's. */

@@ -1,14 +1,14 @@
-import { CONTAINER_FILTERS, type Filters, parseFilters } from '../core/filters.js';
-import { flagOf } from '../core/parameters.js';
-import { selectHostContainers } from '../core/selection.js';
-import { withoutSandboxes } from '../wire/engine-json.js';
-import { apiNotFound } from '../wire/errors.js';
-import { hostContainerJson } from '../wire/host-container-json.js';
-import { asNumber, asObject } from '../wire/json-values.js';
-import { type Call, json, type Reply, withParameters } from './call.js';
-import type { HostRoutes } from './host-routes.js';
-import type { OverlayContainers } from './overlay-containers.js';
-import { requestJson, type Upstream } from './upstream.js';
+import { CONTAINER_FILTERS, type Filters, parseFilters } from '../core/filters.ts';
+import { flagOf } from '../core/parameters.ts';
+import { selectHostContainers } from '../core/selection.ts';
+import { withoutSandboxes } from '../wire/engine-json.ts';
+import { apiNotFound } from '../wire/errors.ts';
+import { hostContainerJson } from '../wire/host-container-json.ts';
+import { asNumber, asObject } from '../wire/json-values.ts';
+import { type Call, json, type Reply, withParameters } from './call.ts';
+import type { HostRoutes } from './host-routes.ts';
+import type { OverlayContainers } from './overlay-containers.ts';
+import { requestJson, type Upstream } from './upstream.ts';
 
 interface Sources {
   readonly engine: Upstream | undefined;

@@ -3,10 +3,10 @@ import {
   type InterfaceCounters,
   readInterfaceCounters,
   type TrafficCounters,
-} from '../../base/io/interface-counters.js';
-import { asNumber, asObject } from '../wire/json-values.js';
-import type { Reply } from './call.js';
-import { forward, optionalJson, type Upstream } from './upstream.js';
+} from '../../base/io/interface-counters.ts';
+import { asNumber, asObject } from '../wire/json-values.ts';
+import type { Reply } from './call.ts';
+import { forward, optionalJson, type Upstream } from './upstream.ts';
 
 const NETWORKS_KEY = '"networks":';
 

@@ -2,10 +2,10 @@
 import type { X509Certificate } from 'node:crypto';
 import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
-import { attempt } from '../../base/attempt.js';
-import { ADMIN_RIGHTS, type Caller, type Credential, hasExpired } from '../../model/access.js';
-import type { SwarmManager } from '../core/swarm-manager.js';
-import { ApiError, unavailable } from '../wire/errors.js';
+import { attempt } from '../../base/attempt.ts';
+import { ADMIN_RIGHTS, type Caller, type Credential, hasExpired } from '../../model/access.ts';
+import type { SwarmManager } from '../core/swarm-manager.ts';
+import { ApiError, unavailable } from '../wire/errors.ts';
 
 const CHECK_INTERVAL_MS = 250;
 /** A client that is refused from the start has this time to ask, and to read the reason. */

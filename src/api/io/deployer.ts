@@ -1,22 +1,22 @@
 /** Refuses the specs that would give a deployer more than its stacks (ADR 66). An admin passes each check. */
 
-import { listSome } from '../../base/list-some.js';
-import type { Caller } from '../../model/access.js';
-import type { ServiceObject, ServiceSpec } from '../../model/service-model.js';
-import { notManager } from '../../model/swarm-error.js';
-import type { NetworkObject } from '../../model/swarm-model.js';
-import type { ServiceUpdate } from '../../model/swarm-requests.js';
-import { isAmbiguousVolume } from '../../model/volumes.js';
-import { type ApiBackend, requireManager } from '../core/backend.js';
-import { DeployerScope, type ScopeViolation, stackOf, violation } from '../core/deployer/scope.js';
+import { listSome } from '../../base/list-some.ts';
+import type { Caller } from '../../model/access.ts';
+import type { ServiceObject, ServiceSpec } from '../../model/service-model.ts';
+import { notManager } from '../../model/swarm-error.ts';
+import type { NetworkObject } from '../../model/swarm-model.ts';
+import type { ServiceUpdate } from '../../model/swarm-requests.ts';
+import { isAmbiguousVolume } from '../../model/volumes.ts';
+import { type ApiBackend, requireManager } from '../core/backend.ts';
+import { DeployerScope, type ScopeViolation, stackOf, violation } from '../core/deployer/scope.ts';
 import {
   imageViolations,
   isSameRepository,
   listFallbackSpecs,
   serviceViolations,
   taskViolations,
-} from '../core/deployer/service.js';
-import { roleRefusal } from '../wire/errors.js';
+} from '../core/deployer/service.ts';
+import { roleRefusal } from '../wire/errors.ts';
 
 /** An empty login: the JSON `{}` in base64. */
 const NO_LOGIN = 'e30=';

@@ -1,12 +1,12 @@
 import { once } from 'node:events';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { setTimeout as delay } from 'node:timers/promises';
-import { errorCode } from '../../base/error.js';
-import { parseJson } from '../../base/json.js';
-import { PREDEFINED_NETWORKS } from '../../model/service-model.js';
-import { infoForVersion } from '../core/info-versions.js';
-import { isSelectedForPrune } from '../core/selection.js';
-import { newerApiVersion } from '../core/version.js';
+import { errorCode } from '../../base/error.ts';
+import { parseJson } from '../../base/json.ts';
+import { PREDEFINED_NETWORKS } from '../../model/service-model.ts';
+import { infoForVersion } from '../core/info-versions.ts';
+import { isSelectedForPrune } from '../core/selection.ts';
+import { newerApiVersion } from '../core/version.ts';
 import {
   HIDDEN_SANDBOX_LABEL,
   infoWithContainerCounts,
@@ -16,12 +16,12 @@ import {
   mergedInfo,
   mergedPrune,
   mergedVersion,
-} from '../wire/engine-json.js';
-import { conflict, roleRefusal } from '../wire/errors.js';
-import { asList, asNumber, asObject } from '../wire/json-values.js';
-import { engineRequest } from '../wire/member-names.js';
-import { redactProxyLogins } from '../wire/redact.js';
-import { API_VERSION_MIN } from '../wire/system-json.js';
+} from '../wire/engine-json.ts';
+import { conflict, roleRefusal } from '../wire/errors.ts';
+import { asList, asNumber, asObject } from '../wire/json-values.ts';
+import { engineRequest } from '../wire/member-names.ts';
+import { redactProxyLogins } from '../wire/redact.ts';
+import { API_VERSION_MIN } from '../wire/system-json.ts';
 import {
   type Advance,
   type Call,
@@ -29,11 +29,11 @@ import {
   type Reply,
   type ServedRoute,
   withParameters,
-} from './call.js';
-import { watchClose } from './long-operation.js';
-import { readPruneFilters } from './routes/networks.js';
-import { parseTimeMs } from './time-parameter.js';
-import { linesOf, optionalJson, requestJson, requestStream, type Upstream } from './upstream.js';
+} from './call.ts';
+import { watchClose } from './long-operation.ts';
+import { readPruneFilters } from './routes/networks.ts';
+import { parseTimeMs } from './time-parameter.ts';
+import { linesOf, optionalJson, requestJson, requestStream, type Upstream } from './upstream.ts';
 
 /** Delay before the engine's events are requested again. */
 const RECONNECT_MS = 500;

@@ -1,18 +1,18 @@
-import { onAbort } from '../../base/io/abort-with.js';
-import type { ApiBackend } from '../core/backend.js';
+import { onAbort } from '../../base/io/abort-with.ts';
+import type { ApiBackend } from '../core/backend.ts';
 import {
   type Filters,
   matchesAny,
   matchesLabels,
   matchesValue,
   parseFilters,
-} from '../core/filters.js';
-import { badRequest, unavailable } from '../wire/errors.js';
-import type { SwarmEvent } from '../wire/records.js';
-import { eventLine } from '../wire/system-json.js';
-import type { Call, Reply } from './call.js';
-import { shareLimit } from './shares.js';
-import { parseTimeMs } from './time-parameter.js';
+} from '../core/filters.ts';
+import { badRequest, unavailable } from '../wire/errors.ts';
+import type { SwarmEvent } from '../wire/records.ts';
+import { eventLine } from '../wire/system-json.ts';
+import type { Call, Reply } from './call.ts';
+import { shareLimit } from './shares.ts';
+import { parseTimeMs } from './time-parameter.ts';
 
 export const EVENT_STREAMS_MAX = 64;
 /** Unsent data after which a slow client is disconnected. */

@@ -1,11 +1,11 @@
 import { readFile } from 'node:fs/promises';
 import * as z from 'zod';
-import { attempt } from '../../base/attempt.js';
-import { conflict } from '../wire/errors.js';
-import { read } from '../wire/fields.js';
-import { empty, plainRoute, type Route } from './call.js';
-import type { HostExecs } from './host-exec.js';
-import { optionalJson, type Upstream } from './upstream.js';
+import { attempt } from '../../base/attempt.ts';
+import { conflict } from '../wire/errors.ts';
+import { read } from '../wire/fields.ts';
+import { empty, plainRoute, type Route } from './call.ts';
+import type { HostExecs } from './host-exec.ts';
+import { optionalJson, type Upstream } from './upstream.ts';
 
 const request = z.object({
   signal: z.enum(['SIGHUP', 'SIGINT', 'SIGQUIT', 'SIGTERM', 'SIGKILL', 'SIGUSR1', 'SIGUSR2']),

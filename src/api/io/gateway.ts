@@ -1,28 +1,28 @@
 import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
-import { dropOldest, MultiMap } from '../../base/collections.js';
-import type { Caller } from '../../model/access.js';
-import { familiarImageName } from '../../model/image-name.js';
-import type { ApiBackend } from '../core/backend.js';
-import { checkEngineOptions } from '../core/newer-options.js';
-import { parseStop } from '../core/parameters.js';
-import { newerApiVersion, olderApiVersion } from '../core/version.js';
-import { type ApiError, apiNotFound, conflict, notSupported } from '../wire/errors.js';
-import { asObject } from '../wire/json-values.js';
-import { redact } from '../wire/redact.js';
-import { API_VERSION, API_VERSION_COMMON } from '../wire/system-json.js';
-import { taskJson } from '../wire/task-json.js';
-import { type Call, empty, json, type Reply, type Route, type ServedRoute } from './call.js';
-import { refuseClusterVolume } from './cluster-volumes.js';
-import type { ContainerBackend } from './container-backend.js';
-import { listContainers } from './container-list.js';
-import { mergeWithEngine } from './engine-merge.js';
-import { execSignalRoute } from './exec-signal.js';
-import { readDeployerExec } from './host-exec.js';
-import { HostRoutes } from './host-routes.js';
-import { readJson } from './http.js';
-import { OverlayContainers } from './overlay-containers.js';
-import { forwardPort, isPortForward } from './port-forward.js';
+import { dropOldest, MultiMap } from '../../base/collections.ts';
+import type { Caller } from '../../model/access.ts';
+import { familiarImageName } from '../../model/image-name.ts';
+import type { ApiBackend } from '../core/backend.ts';
+import { checkEngineOptions } from '../core/newer-options.ts';
+import { parseStop } from '../core/parameters.ts';
+import { newerApiVersion, olderApiVersion } from '../core/version.ts';
+import { type ApiError, apiNotFound, conflict, notSupported } from '../wire/errors.ts';
+import { asObject } from '../wire/json-values.ts';
+import { redact } from '../wire/redact.ts';
+import { API_VERSION, API_VERSION_COMMON } from '../wire/system-json.ts';
+import { taskJson } from '../wire/task-json.ts';
+import { type Call, empty, json, type Reply, type Route, type ServedRoute } from './call.ts';
+import { refuseClusterVolume } from './cluster-volumes.ts';
+import type { ContainerBackend } from './container-backend.ts';
+import { listContainers } from './container-list.ts';
+import { mergeWithEngine } from './engine-merge.ts';
+import { execSignalRoute } from './exec-signal.ts';
+import { readDeployerExec } from './host-exec.ts';
+import { HostRoutes } from './host-routes.ts';
+import { readJson } from './http.ts';
+import { OverlayContainers } from './overlay-containers.ts';
+import { forwardPort, isPortForward } from './port-forward.ts';
 import {
   forward,
   optionalJson,
@@ -30,7 +30,7 @@ import {
   splice,
   spliceIfUpgraded,
   type Upstream,
-} from './upstream.js';
+} from './upstream.ts';
 
 /** Exec ids remembered, to route requests about them. */
 const EXECS_MAX = 4_096;

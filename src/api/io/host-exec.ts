@@ -3,17 +3,17 @@ import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import * as z from 'zod';
-import { dropOldest } from '../../base/collections.js';
-import { errorMessage } from '../../base/error.js';
-import type { Caller } from '../../model/access.js';
-import type { ExecProcess, ExecSpec, ExecStreams } from '../../model/task-process.js';
-import { apiNotFound, badRequest, conflict, roleRefusal } from '../wire/errors.js';
-import type { HostContainer } from '../wire/host-container-json.js';
-import { encodeOutput } from '../wire/log-frames.js';
-import { withMemberNames } from '../wire/member-names.js';
-import { type Call, empty, json, type Reply } from './call.js';
-import type { HostContainers } from './container-backend.js';
-import { readUpgradeBody } from './http.js';
+import { dropOldest } from '../../base/collections.ts';
+import { errorMessage } from '../../base/error.ts';
+import type { Caller } from '../../model/access.ts';
+import type { ExecProcess, ExecSpec, ExecStreams } from '../../model/task-process.ts';
+import { apiNotFound, badRequest, conflict, roleRefusal } from '../wire/errors.ts';
+import type { HostContainer } from '../wire/host-container-json.ts';
+import { encodeOutput } from '../wire/log-frames.ts';
+import { withMemberNames } from '../wire/member-names.ts';
+import { type Call, empty, json, type Reply } from './call.ts';
+import type { HostContainers } from './container-backend.ts';
+import { readUpgradeBody } from './http.ts';
 
 /** Commands remembered, including those that have exited. */
 const EXECS_MAX = 1_024;

@@ -1,23 +1,23 @@
 import { once } from 'node:events';
 import { availableParallelism } from 'node:os';
 import { setTimeout as delay, setImmediate } from 'node:timers/promises';
-import { readInterfaceCounters } from '../../base/io/interface-counters.js';
-import type { TaskStats } from '../../model/task-process.js';
-import { flagOf, GRACE_MS_MAX, parseStop } from '../core/parameters.js';
-import { conflict, notSupported } from '../wire/errors.js';
+import { readInterfaceCounters } from '../../base/io/interface-counters.ts';
+import type { TaskStats } from '../../model/task-process.ts';
+import { flagOf, GRACE_MS_MAX, parseStop } from '../core/parameters.ts';
+import { conflict, notSupported } from '../wire/errors.ts';
 import {
   type HostContainer,
   hostInspectJson,
   hostStatsJson,
   hostTopJson,
-} from '../wire/host-container-json.js';
-import { encodeLines } from '../wire/log-frames.js';
-import { type Call, empty, json, type Reply } from './call.js';
-import type { HostContainers } from './container-backend.js';
-import { networkStatsJson } from './container-stats.js';
-import { HostExecs, requireRunning } from './host-exec.js';
-import { readLogQuery } from './logs.js';
-import { watchClose } from './long-operation.js';
+} from '../wire/host-container-json.ts';
+import { encodeLines } from '../wire/log-frames.ts';
+import { type Call, empty, json, type Reply } from './call.ts';
+import type { HostContainers } from './container-backend.ts';
+import { networkStatsJson } from './container-stats.ts';
+import { HostExecs, requireRunning } from './host-exec.ts';
+import { readLogQuery } from './logs.ts';
+import { watchClose } from './long-operation.ts';
 
 /** Docker's default. */
 const STOP_GRACE_MS = 10_000;

@@ -1,9 +1,9 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { type Duplex, Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
-import { readBounded } from '../../base/io/read-bounded.js';
-import { parseJson } from '../../base/json.js';
-import { SwarmError } from '../../model/swarm-error.js';
+import { readBounded } from '../../base/io/read-bounded.ts';
+import { parseJson } from '../../base/json.ts';
+import { SwarmError } from '../../model/swarm-error.ts';
 import {
   ApiError,
   type ApiRefusal,
@@ -11,9 +11,9 @@ import {
   badRequest,
   type RefusalContext,
   swarmRefusal,
-} from '../wire/errors.js';
-import type { Answer, Reply } from './call.js';
-import { watchClose } from './long-operation.js';
+} from '../wire/errors.ts';
+import type { Answer, Reply } from './call.ts';
+import { watchClose } from './long-operation.ts';
 
 export type Headers = Readonly<Record<string, string>>;
 

@@ -1,16 +1,16 @@
 import { once } from 'node:events';
 import type { ServerResponse } from 'node:http';
-import { errorMessage } from '../../base/error.js';
-import type { LogRange } from '../../model/task-process.js';
-import type { ApiBackend } from '../core/backend.js';
-import { flagOf } from '../core/parameters.js';
-import { compareApiVersions } from '../core/version.js';
-import { badRequest, unavailable } from '../wire/errors.js';
-import { encodeLines, encodeOutput, type LogFormat } from '../wire/log-frames.js';
-import type { TaskLogQuery } from '../wire/records.js';
-import type { Call, Reply } from './call.js';
-import { shareLimit } from './shares.js';
-import { parseTimeMs } from './time-parameter.js';
+import { errorMessage } from '../../base/error.ts';
+import type { LogRange } from '../../model/task-process.ts';
+import type { ApiBackend } from '../core/backend.ts';
+import { flagOf } from '../core/parameters.ts';
+import { compareApiVersions } from '../core/version.ts';
+import { badRequest, unavailable } from '../wire/errors.ts';
+import { encodeLines, encodeOutput, type LogFormat } from '../wire/log-frames.ts';
+import type { TaskLogQuery } from '../wire/records.ts';
+import type { Call, Reply } from './call.ts';
+import { shareLimit } from './shares.ts';
+import { parseTimeMs } from './time-parameter.ts';
 
 export const LOG_STREAMS_MAX = 256;
 

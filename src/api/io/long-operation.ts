@@ -1,8 +1,8 @@
 import { once } from 'node:events';
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { abortWith } from '../../base/io/abort-with.js';
-import { OperationError } from '../../model/operation-outcome.js';
-import type { Reply } from './call.js';
+import { abortWith } from '../../base/io/abort-with.ts';
+import { OperationError } from '../../model/operation-outcome.ts';
+import type { Reply } from './call.ts';
 
 /** A long operation sends an empty line this often, so that its client can tell it from a lost node. */
 const HEARTBEAT_MS = 5_000;

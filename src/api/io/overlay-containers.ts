@@ -1,11 +1,11 @@
-import { attempt } from '../../base/attempt.js';
-import { listedEndpoints, selectViews, withoutViewFilters } from '../core/container-filters.js';
-import { CONTAINER_FILTERS, parseFilters } from '../core/filters.js';
+import { attempt } from '../../base/attempt.ts';
+import { listedEndpoints, selectViews, withoutViewFilters } from '../core/container-filters.ts';
+import { CONTAINER_FILTERS, parseFilters } from '../core/filters.ts';
 import {
   checkEngineOptions,
   checkOverlayEndpoint,
   checkOverlaySysctls,
-} from '../core/newer-options.js';
+} from '../core/newer-options.ts';
 import {
   connectRequest,
   ENDPOINT_IFNAME,
@@ -13,15 +13,15 @@ import {
   hasDriverOption,
   isSandbox,
   requestedEndpoints,
-} from '../wire/engine-json.js';
-import { apiNotFound, badRequest } from '../wire/errors.js';
-import { asList, asObject } from '../wire/json-values.js';
-import { engineRequest } from '../wire/member-names.js';
-import { expandVolumesFrom, readVolumesFrom } from '../wire/volumes-from.js';
-import { type Call, empty, json, type Method, type Reply, withParameters } from './call.js';
-import type { ContainerNetworks, EngineAnswer } from './container-backend.js';
-import { containerStats } from './container-stats.js';
-import { optionalJson, requestJson, type Upstream } from './upstream.js';
+} from '../wire/engine-json.ts';
+import { apiNotFound, badRequest } from '../wire/errors.ts';
+import { asList, asObject } from '../wire/json-values.ts';
+import { engineRequest } from '../wire/member-names.ts';
+import { expandVolumesFrom, readVolumesFrom } from '../wire/volumes-from.ts';
+import { type Call, empty, json, type Method, type Reply, withParameters } from './call.ts';
+import type { ContainerNetworks, EngineAnswer } from './container-backend.ts';
+import { containerStats } from './container-stats.ts';
+import { optionalJson, requestJson, type Upstream } from './upstream.ts';
 
 const CREATE = /^(?:\/v[\d.]+)?\/containers\/create(?:\?|$)/;
 const CONTAINER = /^(?:\/v[\d.]+)?\/containers\/([^/?]+)\/(start|restart|json|stats)(?:\?|$)/;

@@ -1,17 +1,17 @@
 /** Decides whether the object in a deployer's request belongs to one of its stacks (ADR 66). */
 
-import { errorCode } from '../../base/error.js';
-import { type Caller, isInstanceName, mayChangeStack } from '../../model/access.js';
-import { NAMESPACE_LABEL, type TaskObject, taskName } from '../../model/service-model.js';
-import { SwarmError } from '../../model/swarm-error.js';
-import type { Labels } from '../../model/swarm-model.js';
-import { type ApiBackend, requireManager } from '../core/backend.js';
-import { resolve } from '../core/references.js';
-import type { OwnedKind, RouteMatch } from '../core/route-table.js';
-import { roleRefusal } from '../wire/errors.js';
-import { isOwnObject } from '../wire/redact.js';
-import { requirePlainTasks } from './deployer.js';
-import { findService } from './routes/services.js';
+import { errorCode } from '../../base/error.ts';
+import { type Caller, isInstanceName, mayChangeStack } from '../../model/access.ts';
+import { NAMESPACE_LABEL, type TaskObject, taskName } from '../../model/service-model.ts';
+import { SwarmError } from '../../model/swarm-error.ts';
+import type { Labels } from '../../model/swarm-model.ts';
+import { type ApiBackend, requireManager } from '../core/backend.ts';
+import { resolve } from '../core/references.ts';
+import type { OwnedKind, RouteMatch } from '../core/route-table.ts';
+import { roleRefusal } from '../wire/errors.ts';
+import { isOwnObject } from '../wire/redact.ts';
+import { requirePlainTasks } from './deployer.ts';
+import { findService } from './routes/services.ts';
 
 export interface OwnerSources {
   readonly backend: ApiBackend;

@@ -1,9 +1,9 @@
 import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
-import { joinStreams } from '../../base/io/join-streams.js';
-import { watchStreamed } from '../../base/io/stream-garbage.js';
-import { badRequest } from '../wire/errors.js';
-import { splice, type Upstream } from './upstream.js';
+import { joinStreams } from '../../base/io/join-streams.ts';
+import { watchStreamed } from '../../base/io/stream-garbage.ts';
+import { badRequest } from '../wire/errors.ts';
+import { splice, type Upstream } from './upstream.ts';
 
 export interface TaskPorts {
   /** Connects to a TCP port of a running task of this node. @throws ApiError API_CONFLICT */

@@ -1,13 +1,13 @@
 import type { IncomingMessage } from 'node:http';
-import { attempt } from '../../base/attempt.js';
-import { withoutUndefined } from '../../base/collections.js';
-import type { Logger } from '../../base/logger.js';
-import type { Caller } from '../../model/access.js';
-import { type Actor, RECORD_MESSAGE, type RequestItem, toLogFields } from '../../model/history.js';
-import { runAsRequest, type WritingRequest } from '../../model/io/writing-request.js';
-import { taskName } from '../../model/service-model.js';
-import type { ApiBackend } from '../core/backend.js';
-import { classifyRequest, REPEATED_KINDS, type RequestKind } from '../core/recorded-requests.js';
+import { attempt } from '../../base/attempt.ts';
+import { withoutUndefined } from '../../base/collections.ts';
+import type { Logger } from '../../base/logger.ts';
+import type { Caller } from '../../model/access.ts';
+import { type Actor, RECORD_MESSAGE, type RequestItem, toLogFields } from '../../model/history.ts';
+import { runAsRequest, type WritingRequest } from '../../model/io/writing-request.ts';
+import { taskName } from '../../model/service-model.ts';
+import type { ApiBackend } from '../core/backend.ts';
+import { classifyRequest, REPEATED_KINDS, type RequestKind } from '../core/recorded-requests.ts';
 
 /** Refusals and repeats are limited in periods of this length. */
 const PERIOD_MS = 300_000;

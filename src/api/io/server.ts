@@ -8,14 +8,14 @@ import {
 } from 'node:http';
 import type { Duplex } from 'node:stream';
 import Router from 'find-my-way';
-import { AssertionFailed } from '../../base/assert.js';
-import { attempt } from '../../base/attempt.js';
-import { AgentError, errorCode } from '../../base/error.js';
-import type { ListenAddress } from '../../base/ip-address.js';
-import type { Logger } from '../../base/logger.js';
-import type { Caller } from '../../model/access.js';
-import { DEPLOY_LOCK_HEADER } from '../../model/releases.js';
-import { type ApiBackend, requireManager } from '../core/backend.js';
+import { AssertionFailed } from '../../base/assert.ts';
+import { attempt } from '../../base/attempt.ts';
+import { AgentError, errorCode } from '../../base/error.ts';
+import type { ListenAddress } from '../../base/ip-address.ts';
+import type { Logger } from '../../base/logger.ts';
+import type { Caller } from '../../model/access.ts';
+import { DEPLOY_LOCK_HEADER } from '../../model/releases.ts';
+import { type ApiBackend, requireManager } from '../core/backend.ts';
 import {
   adminOnly,
   ENGINE_RULES,
@@ -23,18 +23,18 @@ import {
   matchRoute,
   type RouteMatch,
   UPGRADE_RULES,
-} from '../core/route-table.js';
-import { olderApiVersion, splitVersion } from '../core/version.js';
-import { apiNotFound, badRequest, type RefusalContext } from '../wire/errors.js';
-import type { Freshness } from '../wire/records.js';
-import { readDeployLockHeader } from '../wire/shoal-requests.js';
-import { API_VERSION } from '../wire/system-json.js';
-import { adminCaller, authorize } from './admission.js';
-import { type Call, json, type Route, type ServedRoute } from './call.js';
-import type { ContainerBackend } from './container-backend.js';
-import { CredentialRefusal, refuseConnection } from './credentials.js';
-import { EventStreams } from './events.js';
-import { Gateway } from './gateway.js';
+} from '../core/route-table.ts';
+import { olderApiVersion, splitVersion } from '../core/version.ts';
+import { apiNotFound, badRequest, type RefusalContext } from '../wire/errors.ts';
+import type { Freshness } from '../wire/records.ts';
+import { readDeployLockHeader } from '../wire/shoal-requests.ts';
+import { API_VERSION } from '../wire/system-json.ts';
+import { adminCaller, authorize } from './admission.ts';
+import { type Call, json, type Route, type ServedRoute } from './call.ts';
+import type { ContainerBackend } from './container-backend.ts';
+import { CredentialRefusal, refuseConnection } from './credentials.ts';
+import { EventStreams } from './events.ts';
+import { Gateway } from './gateway.ts';
 import {
   answerRaw,
   HEAD_BYTES_MAX,
@@ -45,30 +45,30 @@ import {
   readJson,
   send,
   toApiRefusal,
-} from './http.js';
-import { logStreams } from './logs.js';
-import { RequestRecorder } from './recorder.js';
-import { blobRoutes } from './routes/blobs.js';
-import { classicRoutes } from './routes/classic.js';
-import { credentialRoutes } from './routes/credentials.js';
-import { networkRoutes } from './routes/networks.js';
-import { nodeRoutes } from './routes/nodes.js';
+} from './http.ts';
+import { logStreams } from './logs.ts';
+import { RequestRecorder } from './recorder.ts';
+import { blobRoutes } from './routes/blobs.ts';
+import { classicRoutes } from './routes/classic.ts';
+import { credentialRoutes } from './routes/credentials.ts';
+import { networkRoutes } from './routes/networks.ts';
+import { nodeRoutes } from './routes/nodes.ts';
 import {
   OTHER_NODE_PATH,
   otherNodeRoutes,
   type SwarmNodes,
   urlOnOtherNode,
-} from './routes/other-nodes.js';
-import { serviceRoutes } from './routes/services.js';
-import { SHOAL_PREFIX, shoalRoutes } from './routes/shoal.js';
-import { stackRoutes } from './routes/stacks.js';
-import { swarmRoutes } from './routes/swarm.js';
-import { systemRoutes } from './routes/system.js';
-import { taskRoutes } from './routes/tasks.js';
-import { routesWithoutEngine, unregisteredImageRoutes } from './routes/without-engine.js';
-import { shareLimit } from './shares.js';
-import { listenOnSocket } from './socket.js';
-import { openTcp, refuseCrossSite, TCP_CONNECTIONS_MAX, type TcpListener } from './tcp.js';
+} from './routes/other-nodes.ts';
+import { serviceRoutes } from './routes/services.ts';
+import { SHOAL_PREFIX, shoalRoutes } from './routes/shoal.ts';
+import { stackRoutes } from './routes/stacks.ts';
+import { swarmRoutes } from './routes/swarm.ts';
+import { systemRoutes } from './routes/system.ts';
+import { taskRoutes } from './routes/tasks.ts';
+import { routesWithoutEngine, unregisteredImageRoutes } from './routes/without-engine.ts';
+import { shareLimit } from './shares.ts';
+import { listenOnSocket } from './socket.ts';
+import { openTcp, refuseCrossSite, TCP_CONNECTIONS_MAX, type TcpListener } from './tcp.ts';
 
 /** Open connections on the socket; further ones are dropped. */
 export const CONNECTIONS_MAX = 1024;

@@ -1,6 +1,6 @@
 import type { Writable } from 'node:stream';
-import type { Caller } from '../../model/access.js';
-import { unavailable } from '../wire/errors.js';
+import type { Caller } from '../../model/access.ts';
+import { unavailable } from '../wire/errors.ts';
 
 /**
  * Keeps a quarter of a limit for admins. One credential or service gets a quarter at most.

@@ -4,10 +4,10 @@ import type { Server } from 'node:http';
 import { connect } from 'node:net';
 import { dirname } from 'node:path';
 import { isMainThread } from 'node:worker_threads';
-import { errorCode, errorMessage } from '../../base/error.js';
-import { groupIdOf } from '../../base/io/groups.js';
-import type { Logger } from '../../base/logger.js';
-import { ApiError } from '../wire/errors.js';
+import { errorCode, errorMessage } from '../../base/error.ts';
+import { groupIdOf } from '../../base/io/groups.ts';
+import type { Logger } from '../../base/logger.ts';
+import { ApiError } from '../wire/errors.ts';
 
 /** Linux's `sun_path` has 108 bytes, with a terminating zero. */
 export const SOCKET_PATH_BYTES_MAX = 107;

@@ -1,6 +1,6 @@
-import type { HistoryItem } from '../../model/history.js';
-import { SwarmError } from '../../model/swarm-error.js';
-import type { ApiBackend } from '../core/backend.js';
+import type { HistoryItem } from '../../model/history.ts';
+import { SwarmError } from '../../model/swarm-error.ts';
+import type { ApiBackend } from '../core/backend.ts';
 
 /** Commands of the control plane that change an object's version but not its spec. */
 export const STATUS_COMMANDS: ReadonlySet<string> = new Set([

@@ -3,31 +3,31 @@
  * write is checked again by its own route.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { groupBy } from '../../base/collections.js';
-import { listSome } from '../../base/list-some.js';
-import { quoteWord } from '../../base/shell-words.js';
-import type { Caller } from '../../model/access.js';
-import { isBuiltImage } from '../../model/image-name.js';
-import type { ServiceObject, ServiceSpec } from '../../model/service-model.js';
-import type { ApiBackend } from '../core/backend.js';
-import { blobViolations, networkViolations } from '../core/deployer/objects.js';
+import { groupBy } from '../../base/collections.ts';
+import { listSome } from '../../base/list-some.ts';
+import { quoteWord } from '../../base/shell-words.ts';
+import type { Caller } from '../../model/access.ts';
+import { isBuiltImage } from '../../model/image-name.ts';
+import type { ServiceObject, ServiceSpec } from '../../model/service-model.ts';
+import type { ApiBackend } from '../core/backend.ts';
+import { blobViolations, networkViolations } from '../core/deployer/objects.ts';
 import {
   DeployerScope,
   type Identified,
   type ScopeViolation,
   stackOf,
   violation,
-} from '../core/deployer/scope.js';
+} from '../core/deployer/scope.ts';
 import {
   imageViolations,
   isSameRepository,
   listFallbackSpecs,
   serviceViolations,
   taskViolations,
-} from '../core/deployer/service.js';
-import { roleRefusal } from '../wire/errors.js';
-import type { StackWrites } from '../wire/stack-check.js';
-import { openScope } from './deployer.js';
+} from '../core/deployer/service.ts';
+import { roleRefusal } from '../wire/errors.ts';
+import type { StackWrites } from '../wire/stack-check.ts';
+import { openScope } from './deployer.ts';
 
 const LISTED_FIELDS_MAX = 12;
 /** A credential cannot have more. */

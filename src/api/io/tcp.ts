@@ -12,16 +12,16 @@ import {
   type TLSSocket,
   type Server as TlsServer,
 } from 'node:tls';
-import { errorCode } from '../../base/error.js';
-import { AcceptGuard } from '../../base/io/accept-guard.js';
-import { portHolder } from '../../base/io/port-holder.js';
-import type { ListenAddress } from '../../base/ip-address.js';
-import type { Logger } from '../../base/logger.js';
-import type { Caller } from '../../model/access.js';
-import { ApiError, forbidden } from '../wire/errors.js';
-import { adminCaller } from './admission.js';
-import { admitUnlisted } from './credentials.js';
-import { socketRefused } from './socket.js';
+import { errorCode } from '../../base/error.ts';
+import { AcceptGuard } from '../../base/io/accept-guard.ts';
+import { portHolder } from '../../base/io/port-holder.ts';
+import type { ListenAddress } from '../../base/ip-address.ts';
+import type { Logger } from '../../base/logger.ts';
+import type { Caller } from '../../model/access.ts';
+import { ApiError, forbidden } from '../wire/errors.ts';
+import { adminCaller } from './admission.ts';
+import { admitUnlisted } from './credentials.ts';
+import { socketRefused } from './socket.ts';
 
 /** Open connections on the port; further ones are dropped. As many again may be in their TLS handshake. */
 export const TCP_CONNECTIONS_MAX = 512;

@@ -1,4 +1,4 @@
-import { parseDurationMs } from '../../base/duration.js';
+import { parseDurationMs } from '../../base/duration.ts';
 
 /**
  * Parses a time of the CLI: seconds since the epoch with a fraction, a Go duration before now (`1h30m`), or a date

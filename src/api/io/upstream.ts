@@ -12,18 +12,18 @@ import {
 } from 'node:http';
 import { type Duplex, Readable } from 'node:stream';
 import type * as z from 'zod';
-import { errorMessage } from '../../base/error.js';
-import { abortWith } from '../../base/io/abort-with.js';
-import { readBounded } from '../../base/io/read-bounded.js';
-import { watchStreamed } from '../../base/io/stream-garbage.js';
-import { IdleTimeout, watchPauses } from '../../base/io/watch-pauses.js';
-import { parseJson } from '../../base/json.js';
-import { type OperationOutcome, readOutcome } from '../../model/operation-outcome.js';
-import { compareApiVersions } from '../core/version.js';
-import { ApiError, notSupported } from '../wire/errors.js';
-import { readUpgradeBody, readUpgradeHead } from './http.js';
-import { watchClose } from './long-operation.js';
-import type { TunnelPool } from './tunnel-pool.js';
+import { errorMessage } from '../../base/error.ts';
+import { abortWith } from '../../base/io/abort-with.ts';
+import { readBounded } from '../../base/io/read-bounded.ts';
+import { watchStreamed } from '../../base/io/stream-garbage.ts';
+import { IdleTimeout, watchPauses } from '../../base/io/watch-pauses.ts';
+import { parseJson } from '../../base/json.ts';
+import { type OperationOutcome, readOutcome } from '../../model/operation-outcome.ts';
+import { compareApiVersions } from '../core/version.ts';
+import { ApiError, notSupported } from '../wire/errors.ts';
+import { readUpgradeBody, readUpgradeHead } from './http.ts';
+import { watchClose } from './long-operation.ts';
+import type { TunnelPool } from './tunnel-pool.ts';
 
 /** Another server of Docker's API: this host's engine, or the agent of another node. */
 export interface Upstream {

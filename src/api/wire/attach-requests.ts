@@ -1,8 +1,8 @@
 import * as z from 'zod';
-import { findMacProblem } from '../../model/requested-mac.js';
-import { badRequest } from './errors.js';
-import { isAddress, listOf, read, whole, withoutAbsent } from './fields.js';
-import type { AttachRequest, DetachRequest } from './records.js';
+import { findMacProblem } from '../../model/requested-mac.ts';
+import { badRequest } from './errors.ts';
+import { isAddress, listOf, read, whole, withoutAbsent } from './fields.ts';
+import type { AttachRequest, DetachRequest } from './records.ts';
 
 export const ALIASES_MAX = 64;
 /** `IFNAMSIZ` is 16, with a terminating zero. */

@@ -1,5 +1,5 @@
-import type { ConfigObject, SecretObject, SecretSpec } from '../../model/swarm-model.js';
-import { metaJson, orAbsent } from './go-json.js';
+import type { ConfigObject, SecretObject, SecretSpec } from '../../model/swarm-model.ts';
+import { metaJson, orAbsent } from './go-json.ts';
 
 /** Omits the secret's contents. */
 export function secretJson({ spec, ...meta }: SecretObject) {

@@ -1,8 +1,8 @@
 import * as z from 'zod';
-import { lowerKeywords } from '../../model/labels.js';
-import type { SecretSpec } from '../../model/swarm-model.js';
-import type { BlobUpdate } from '../../model/swarm-requests.js';
-import { labels, optionalObject, read, refuseUnsupported, text } from './fields.js';
+import { lowerKeywords } from '../../model/labels.ts';
+import type { SecretSpec } from '../../model/swarm-model.ts';
+import type { BlobUpdate } from '../../model/swarm-requests.ts';
+import { labels, optionalObject, read, refuseUnsupported, text } from './fields.ts';
 
 const BASE64 = /^(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$/;
 

@@ -1,8 +1,8 @@
-import type { ClusterObject, ClusterSpec } from '../../model/swarm-model.js';
-import { DEFAULT_CLUSTER_CA } from '../../model/swarm-model.js';
-import { list, metaJson, number } from './go-json.js';
-import type { LocalSwarm } from './records.js';
-import { nanosecondsOf } from './time.js';
+import type { ClusterObject, ClusterSpec } from '../../model/swarm-model.ts';
+import { DEFAULT_CLUSTER_CA } from '../../model/swarm-model.ts';
+import { list, metaJson, number } from './go-json.ts';
+import type { LocalSwarm } from './records.ts';
+import { nanosecondsOf } from './time.ts';
 
 /** The cluster in `GET /info`: without join tokens. */
 export function clusterInfoJson(cluster: ClusterObject) {

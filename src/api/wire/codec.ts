@@ -1,7 +1,7 @@
 /** Each field of a service's spec is declared once, with its name in Docker's JSON and the way to read and write it. */
 import * as z from 'zod';
-import * as fields from './fields.js';
-import { goFlag, goText, list, map, nanoseconds, number } from './go-json.js';
+import * as fields from './fields.ts';
+import { goFlag, goText, list, map, nanoseconds, number } from './go-json.ts';
 
 export interface Codec<Value, Json = unknown> {
   readonly schema: z.ZodType<Value>;

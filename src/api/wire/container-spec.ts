@@ -6,8 +6,8 @@ import type {
   HealthConfig,
   Mount,
   SecretReference,
-} from '../../model/service-model.js';
-import type { ConfigId, SecretId } from '../../model/swarm-model.js';
+} from '../../model/service-model.ts';
+import type { ConfigId, SecretId } from '../../model/swarm-model.ts';
 import {
   DURATION,
   DURATION_POINTER,
@@ -22,8 +22,8 @@ import {
   sliceOf,
   struct,
   verbatim,
-} from './codec.js';
-import { badRequest } from './errors.js';
+} from './codec.ts';
+import { badRequest } from './errors.ts';
 import {
   count,
   flag,
@@ -33,7 +33,7 @@ import {
   text,
   whole,
   withoutAbsent,
-} from './fields.js';
+} from './fields.ts';
 
 const MOUNT_TYPES = ['bind', 'volume', 'tmpfs', 'npipe', 'cluster', 'image'] as const;
 const PROPAGATIONS = ['rprivate', 'private', 'rshared', 'shared', 'rslave', 'slave'] as const;

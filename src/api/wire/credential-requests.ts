@@ -1,9 +1,9 @@
 import * as z from 'zod';
-import { ADMIN_RIGHTS, type CredentialRequest, ROLES } from '../../model/access.js';
-import { describeGrantForm, parseGrant } from '../../model/grants.js';
-import { badRequest } from './errors.js';
-import { read } from './fields.js';
-import { pathSegment } from './shoal-requests.js';
+import { ADMIN_RIGHTS, type CredentialRequest, ROLES } from '../../model/access.ts';
+import { describeGrantForm, parseGrant } from '../../model/grants.ts';
+import { badRequest } from './errors.ts';
+import { read } from './fields.ts';
+import { pathSegment } from './shoal-requests.ts';
 
 const CERTIFICATE_DAYS_MAX = 3_650;
 const DAY_MS = 86_400_000;

@@ -1,5 +1,5 @@
-import { asList, asObject, asText, asTexts, type JsonValue } from './json-values.js';
-import type { OverlayEndpoint } from './records.js';
+import { asList, asObject, asText, asTexts, type JsonValue } from './json-values.ts';
+import type { OverlayEndpoint } from './records.ts';
 
 /** Label of sandbox containers, which are hidden from users; see the `engine` runtime. */
 export const HIDDEN_SANDBOX_LABEL = 'com.docker.shoal.sandbox';

@@ -1,7 +1,7 @@
-import { unreachable } from '../../base/assert.js';
-import { AgentError, errorMessage } from '../../base/error.js';
-import type { Rights } from '../../model/access.js';
-import { type ObjectKind, SwarmError, type SwarmErrorDetail } from '../../model/swarm-error.js';
+import { unreachable } from '../../base/assert.ts';
+import { AgentError, errorMessage } from '../../base/error.ts';
+import type { Rights } from '../../model/access.ts';
+import { type ObjectKind, SwarmError, type SwarmErrorDetail } from '../../model/swarm-error.ts';
 
 const API_STATUS = {
   API_BAD_REQUEST: 400,

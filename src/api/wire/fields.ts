@@ -1,9 +1,9 @@
 import ipaddr from 'ipaddr.js';
 import * as z from 'zod';
-import { SwarmError } from '../../model/swarm-error.js';
-import { badRequest } from './errors.js';
-import { goFlag, goText, list, orAbsent } from './go-json.js';
-import { withMemberNames } from './member-names.js';
+import { SwarmError } from '../../model/swarm-error.ts';
+import { badRequest } from './errors.ts';
+import { goFlag, goText, list, orAbsent } from './go-json.ts';
+import { withMemberNames } from './member-names.ts';
 
 /**
  * Schemas for fields of request bodies. As in Go, names match in any letter case, unknown fields are ignored and

@@ -1,5 +1,5 @@
-import type { ObjectMeta } from '../../model/swarm-model.js';
-import { formatTimeMs, nanosecondsOf } from './time.js';
+import type { ObjectMeta } from '../../model/swarm-model.ts';
+import { formatTimeMs, nanosecondsOf } from './time.ts';
 
 /**
  * Go's `omitempty`: maps empty values to `undefined`, which `JSON.stringify` omits. Go does not omit empty

@@ -1,12 +1,12 @@
-import { spanText } from '../../base/docker-units.js';
+import { spanText } from '../../base/docker-units.ts';
 import {
   type ContainerPort,
   inspectedPortsJson,
   listedPortsJson,
-} from '../../model/container-ports.js';
-import type { TaskId } from '../../model/swarm-model.js';
-import type { TaskProcess, TaskRun, TaskStats } from '../../model/task-process.js';
-import { formatTimeMs, TIME_ZERO } from './time.js';
+} from '../../model/container-ports.ts';
+import type { TaskId } from '../../model/swarm-model.ts';
+import type { TaskProcess, TaskRun, TaskStats } from '../../model/task-process.ts';
+import { formatTimeMs, TIME_ZERO } from './time.ts';
 
 const STATUS = { prepared: 'created', running: 'running', exited: 'exited' } as const;
 

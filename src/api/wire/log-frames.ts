@@ -1,7 +1,7 @@
-import { entryOf } from '../../base/collections.js';
-import type { LogRecord } from '../../model/task-process.js';
-import type { TaskLogRecord } from './records.js';
-import { formatTimeMs } from './time.js';
+import { entryOf } from '../../base/collections.ts';
+import type { LogRecord } from '../../model/task-process.ts';
+import type { TaskLogRecord } from './records.ts';
+import { formatTimeMs } from './time.ts';
 
 /**
  * Docker's multiplexed stream. Each frame has one line:

@@ -1,9 +1,9 @@
-import { ENCRYPTION_OPTION, readEncryption } from '../../model/encryption.js';
-import { type ServiceObject, type TaskObject, taskName } from '../../model/service-model.js';
-import type { AttachmentObject, NetworkObject, NodeView } from '../../model/swarm-model.js';
-import { list } from './go-json.js';
-import type { LocalAttachment } from './records.js';
-import { formatTimeMs, TIME_ZERO } from './time.js';
+import { ENCRYPTION_OPTION, readEncryption } from '../../model/encryption.ts';
+import { type ServiceObject, type TaskObject, taskName } from '../../model/service-model.ts';
+import type { AttachmentObject, NetworkObject, NodeView } from '../../model/swarm-model.ts';
+import { list } from './go-json.ts';
+import type { LocalAttachment } from './records.ts';
+import { formatTimeMs, TIME_ZERO } from './time.ts';
 
 export const VNI_OPTION = 'com.docker.network.driver.overlay.vxlanid_list';
 

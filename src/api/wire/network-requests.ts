@@ -1,14 +1,14 @@
 import * as z from 'zod';
-import { DSCP_OPTION, parseDscpOption } from '../../model/dscp.js';
-import { ENCRYPTION_OPTION } from '../../model/encryption.js';
-import { lowerKeywords } from '../../model/labels.js';
+import { DSCP_OPTION, parseDscpOption } from '../../model/dscp.ts';
+import { ENCRYPTION_OPTION } from '../../model/encryption.ts';
+import { lowerKeywords } from '../../model/labels.ts';
 import {
   MULTICAST_MBIT_MAX,
   MULTICAST_OPTION,
   parseMulticastMbit,
-} from '../../model/multicast-limit.js';
-import type { NetworkSpec, SubnetSpec } from '../../model/swarm-model.js';
-import { badRequest } from './errors.js';
+} from '../../model/multicast-limit.ts';
+import type { NetworkSpec, SubnetSpec } from '../../model/swarm-model.ts';
+import { badRequest } from './errors.ts';
 import {
   flag,
   isAddress,
@@ -19,7 +19,7 @@ import {
   read,
   refuseUnsupported,
   text,
-} from './fields.js';
+} from './fields.ts';
 
 export const SUBNETS_MAX = 64;
 

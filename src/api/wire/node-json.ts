@@ -1,7 +1,7 @@
-import { RUNTIME_PLUGIN } from '../../model/host-image.js';
-import type { NodeView } from '../../model/swarm-model.js';
-import { goFlag, goText, list, metaJson, orAbsent } from './go-json.js';
-import { genericResourceJson } from './spec-parts.js';
+import { RUNTIME_PLUGIN } from '../../model/host-image.ts';
+import type { NodeView } from '../../model/swarm-model.ts';
+import { goFlag, goText, list, metaJson, orAbsent } from './go-json.ts';
+import { genericResourceJson } from './spec-parts.ts';
 
 /** `GET /nodes/{id}`. Omits the empty fields that Go omits. */
 export function nodeJson(node: NodeView) {

@@ -1,5 +1,5 @@
-import type { FlowItem, ItemStatus } from '../../model/listings.js';
-import type { ObjectKind } from '../../model/swarm-error.js';
+import type { FlowItem, ItemStatus } from '../../model/listings.ts';
+import type { ObjectKind } from '../../model/swarm-error.ts';
 import type {
   AttachmentObject,
   ClusterObject,
@@ -8,8 +8,8 @@ import type {
   Labels,
   NodeAvailability,
   ObjectMeta,
-} from '../../model/swarm-model.js';
-import type { LogRange, LogRecord } from '../../model/task-process.js';
+} from '../../model/swarm-model.ts';
+import type { LogRange, LogRecord } from '../../model/task-process.ts';
 
 /** Facts about this host and agent, for `docker info` and `docker version`. */
 export interface HostFacts {

@@ -1,10 +1,10 @@
 /** Removes from Docker's JSON what only admins and the deployers of a stack may read (ADR 66). */
-import { type Caller, mayChangeStack } from '../../model/access.js';
-import { isHashLabel } from '../../model/labels.js';
-import { NAMESPACE_LABEL } from '../../model/service-model.js';
-import type { Labels } from '../../model/swarm-model.js';
-import { badRequest } from './errors.js';
-import { asObject, asTexts } from './json-values.js';
+import { type Caller, mayChangeStack } from '../../model/access.ts';
+import { isHashLabel } from '../../model/labels.ts';
+import { NAMESPACE_LABEL } from '../../model/service-model.ts';
+import type { Labels } from '../../model/swarm-model.ts';
+import { badRequest } from './errors.ts';
+import { asObject, asTexts } from './json-values.ts';
 
 export const REDACTION_MARK = '(hidden-by-shoal)';
 

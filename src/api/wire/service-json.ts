@@ -1,4 +1,4 @@
-import { findNextRunMs } from '../../model/job-schedule.js';
+import { findNextRunMs } from '../../model/job-schedule.ts';
 import type {
   JobSchedule,
   ServiceEndpoint,
@@ -8,14 +8,14 @@ import type {
   TaskSpec,
   UpdateStatus,
   VirtualIp,
-} from '../../model/service-model.js';
-import { withDockerOrder } from '../../model/update-config.js';
-import type { BehindReplica } from '../../model/updates/behind.js';
-import { withRemedy } from '../../model/updates/texts.js';
-import type { UpdateFinding, UpdateVerdict } from '../../model/updates/verdict.js';
-import { containerCodec } from './container-spec.js';
-import { goText, list, metaJson, number, sorted } from './go-json.js';
-import { byFamily } from './network-json.js';
+} from '../../model/service-model.ts';
+import { withDockerOrder } from '../../model/update-config.ts';
+import type { BehindReplica } from '../../model/updates/behind.ts';
+import { withRemedy } from '../../model/updates/texts.ts';
+import type { UpdateFinding, UpdateVerdict } from '../../model/updates/verdict.ts';
+import { containerCodec } from './container-spec.ts';
+import { goText, list, metaJson, number, sorted } from './go-json.ts';
+import { byFamily } from './network-json.ts';
 import {
   endpointCodec,
   logDriverCodec,
@@ -25,8 +25,8 @@ import {
   resourcesCodec,
   restartCodec,
   updateCodec,
-} from './spec-parts.js';
-import { formatTimeMs } from './time.js';
+} from './spec-parts.ts';
+import { formatTimeMs } from './time.ts';
 
 /** `Spec` of a task, and a service's `TaskTemplate` without `Runtime`. */
 export const taskSpecJson = (spec: TaskSpec) => ({

@@ -1,14 +1,14 @@
 import * as z from 'zod';
-import { lowerKeywords } from '../../model/labels.js';
+import { lowerKeywords } from '../../model/labels.ts';
 import type {
   NetworkTarget,
   ServiceMode,
   ServiceSpec,
   TaskSpec,
-} from '../../model/service-model.js';
-import { withDockerOrder } from '../../model/update-config.js';
-import { checkCredentialSource, containerCodec } from './container-spec.js';
-import { badRequest } from './errors.js';
+} from '../../model/service-model.ts';
+import { withDockerOrder } from '../../model/update-config.ts';
+import { checkCredentialSource, containerCodec } from './container-spec.ts';
+import { badRequest } from './errors.ts';
 import {
   labels,
   nonZero,
@@ -17,7 +17,7 @@ import {
   read,
   text,
   withoutAbsent,
-} from './fields.js';
+} from './fields.ts';
 import {
   endpointCodec,
   logDriverCodec,
@@ -26,7 +26,7 @@ import {
   resourcesCodec,
   restartCodec,
   updateCodec,
-} from './spec-parts.js';
+} from './spec-parts.ts';
 
 const modeBody = z.object({
   Replicated: z.object({ Replicas: optionalWhole }).nullish(),

@@ -1,17 +1,17 @@
 import * as z from 'zod';
-import type { Parsed } from '../../base/parsed.js';
-import { RESERVED_VIPS_MAX } from '../../model/fixed-vips.js';
-import { ROUTES_PER_NETWORK_MAX } from '../../model/network-routes.js';
+import type { Parsed } from '../../base/parsed.ts';
+import { RESERVED_VIPS_MAX } from '../../model/fixed-vips.ts';
+import { ROUTES_PER_NETWORK_MAX } from '../../model/network-routes.ts';
 import {
   CAUSE_CHARS_MAX,
   DEPENDENCIES_MAX,
   type DeployLockRef,
   RELEASE_OUTCOMES,
-} from '../../model/releases.js';
-import { PATH_CHARS_MAX } from '../../model/service-model.js';
-import { badRequest } from './errors.js';
-import { flag, read } from './fields.js';
-import type { FlowsQuery, HistoryQuery } from './records.js';
+} from '../../model/releases.ts';
+import { PATH_CHARS_MAX } from '../../model/service-model.ts';
+import { badRequest } from './errors.ts';
+import { flag, read } from './fields.ts';
+import type { FlowsQuery, HistoryQuery } from './records.ts';
 
 const LIMIT_MAX = 10_000;
 const LIMIT_DEFAULT = 100;

@@ -10,8 +10,8 @@ import type {
   RestartPolicy,
   TaskSpec,
   UpdateConfig,
-} from '../../model/service-model.js';
-import type { GenericResource, NetworkId } from '../../model/swarm-model.js';
+} from '../../model/service-model.ts';
+import type { GenericResource, NetworkId } from '../../model/swarm-model.ts';
 import {
   DURATION,
   DURATION_POINTER,
@@ -25,9 +25,9 @@ import {
   sliceOf,
   struct,
   verbatim,
-} from './codec.js';
-import { nonEmptyList, nonZero, oneOf, optionalWhole, text, whole } from './fields.js';
-import { goText, list, number } from './go-json.js';
+} from './codec.ts';
+import { nonEmptyList, nonZero, oneOf, optionalWhole, text, whole } from './fields.ts';
+import { goText, list, number } from './go-json.ts';
 
 /** Zero is written, but not stored. */
 const zeroIfAbsent = (value?: number) => value ?? 0;

@@ -1,9 +1,9 @@
 import * as z from 'zod';
-import { STACK_CHECK_OBJECTS_MAX } from '../../model/releases.js';
-import { readBlob } from './blob-requests.js';
-import { read } from './fields.js';
-import { readNetworkSpec } from './network-requests.js';
-import { readServiceSpec } from './service-requests.js';
+import { STACK_CHECK_OBJECTS_MAX } from '../../model/releases.ts';
+import { readBlob } from './blob-requests.ts';
+import { read } from './fields.ts';
+import { readNetworkSpec } from './network-requests.ts';
+import { readServiceSpec } from './service-requests.ts';
 
 const entries = z
   .array(z.object({ spec: z.unknown(), auth: z.string().optional() }))

@@ -1,9 +1,9 @@
 import * as z from 'zod';
-import { lowerKeywords } from '../../model/labels.js';
-import type { ClusterSpec, ExternalCa, NodeSpec } from '../../model/swarm-model.js';
-import { DEFAULT_CLUSTER_SPEC, DEFAULT_SUBNET_SIZE } from '../../model/swarm-model.js';
-import type { Rotation } from '../../model/swarm-requests.js';
-import { badRequest } from './errors.js';
+import { lowerKeywords } from '../../model/labels.ts';
+import type { ClusterSpec, ExternalCa, NodeSpec } from '../../model/swarm-model.ts';
+import { DEFAULT_CLUSTER_SPEC, DEFAULT_SUBNET_SIZE } from '../../model/swarm-model.ts';
+import type { Rotation } from '../../model/swarm-requests.ts';
+import { badRequest } from './errors.ts';
 import {
   flag,
   isCidr,
@@ -13,9 +13,9 @@ import {
   optionalObject,
   read,
   text,
-} from './fields.js';
-import type { InitRequest, JoinRequest } from './records.js';
-import { durationMsOf } from './time.js';
+} from './fields.ts';
+import type { InitRequest, JoinRequest } from './records.ts';
+import { durationMsOf } from './time.ts';
 
 const DEFAULT_LISTEN_ADDRESS = '0.0.0.0:2377';
 const DEFAULT_DATA_PATH_PORT = 4789;

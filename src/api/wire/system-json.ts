@@ -1,8 +1,8 @@
-import { localSwarmJson, swarmWarnings } from './cluster-json.js';
-import { list } from './go-json.js';
-import type { HostFacts, LocalSwarm, SwarmEvent } from './records.js';
-import { genericResourceJson } from './spec-parts.js';
-import { formatTimeMs, formatTimeNs } from './time.js';
+import { localSwarmJson, swarmWarnings } from './cluster-json.ts';
+import { list } from './go-json.ts';
+import type { HostFacts, LocalSwarm, SwarmEvent } from './records.ts';
+import { genericResourceJson } from './spec-parts.ts';
+import { formatTimeMs, formatTimeNs } from './time.ts';
 
 export const API_VERSION = '1.51';
 /** The newest API version that all releases of Shoal serve. Used between nodes, and for requests that name no version. */

@@ -1,15 +1,15 @@
-import { readHold } from '../../model/clusters.js';
-import { nextAttemptAtMs } from '../../model/restart-delay.js';
-import type { TaskObject, TaskStatus } from '../../model/service-model.js';
-import type { NetworkObject } from '../../model/swarm-model.js';
-import { writeReason } from '../../model/task-reasons.js';
-import { describeClusterWait } from '../../model/updates/texts.js';
-import { goFlag, goText, list, map, metaJson, number, sorted } from './go-json.js';
-import { byFamily, VNI_OPTION } from './network-json.js';
-import { taskSpecJson } from './service-json.js';
-import { genericResourceJson, portsCodec } from './spec-parts.js';
-import { readShownStates } from './task-states.js';
-import { formatTimeMs } from './time.js';
+import { readHold } from '../../model/clusters.ts';
+import { nextAttemptAtMs } from '../../model/restart-delay.ts';
+import type { TaskObject, TaskStatus } from '../../model/service-model.ts';
+import type { NetworkObject } from '../../model/swarm-model.ts';
+import { writeReason } from '../../model/task-reasons.ts';
+import { describeClusterWait } from '../../model/updates/texts.ts';
+import { goFlag, goText, list, map, metaJson, number, sorted } from './go-json.ts';
+import { byFamily, VNI_OPTION } from './network-json.ts';
+import { taskSpecJson } from './service-json.ts';
+import { genericResourceJson, portsCodec } from './spec-parts.ts';
+import { readShownStates } from './task-states.ts';
+import { formatTimeMs } from './time.ts';
 
 /** A task's copy of a network, whose format is not that of `GET /networks`. */
 export const taskNetworkJson = (network: NetworkObject) => ({

@@ -1,6 +1,6 @@
-import type { TaskObject } from '../../model/service-model.js';
-import { isWanted } from '../../model/task-predicates.js';
-import { isSuspended } from '../../model/updates/switchover.js';
+import type { TaskObject } from '../../model/service-model.ts';
+import { isWanted } from '../../model/task-predicates.ts';
+import { isSuspended } from '../../model/updates/switchover.ts';
 
 /** Docker has no suspended task. Its clients see one as the stopped task of a stop-first update. */
 export function readShownStates(task: TaskObject) {

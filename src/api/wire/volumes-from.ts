@@ -5,9 +5,9 @@
  * bind-mounted. Docker Swarm passes none of these on. The precedence here is that of moby's `registerMountPoints`: a
  * later container overrides an earlier one, and the request's own mounts override both.
  */
-import { cleanPath } from '../../base/paths.js';
-import { badRequest } from './errors.js';
-import { asList, asObject, asText, asTexts, type JsonValue } from './json-values.js';
+import { cleanPath } from '../../base/paths.ts';
+import { badRequest } from './errors.ts';
+import { asList, asObject, asText, asTexts, type JsonValue } from './json-values.ts';
 
 const MODES = ['ro', 'rw', 'z', 'Z', 'consistent', 'cached', 'delegated'];
 

@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
-import { addCount, dropOldest } from '../collections.js';
-import { plainAddress, subnetOfCidr, withoutZone } from '../ip-address.js';
+import { addCount, dropOldest } from '../collections.ts';
+import { plainAddress, subnetOfCidr, withoutZone } from '../ip-address.ts';
 
 /** A client normally authenticates within this time. It may take longer while the port has room. */
 const GRACE_MS = 3_000;

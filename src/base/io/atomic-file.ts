@@ -1,6 +1,6 @@
 import { closeSync, fsyncSync, openSync, renameSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { flushedSync } from './slow-disk.js';
+import { flushedSync } from './slow-disk.ts';
 
 /**
  * Replaces a file. A crash leaves either the old or the new content.

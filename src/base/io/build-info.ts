@@ -1,6 +1,6 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { packageRoot } from './package-root.js';
+import { packageRoot } from './package-root.ts';
 
 export interface BuildInfo {
   /** Version of the package, such as `0.1.0`. */

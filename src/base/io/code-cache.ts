@@ -3,9 +3,9 @@
 import type { Stats } from 'node:fs';
 import { createRequire } from 'node:module';
 import type { Script } from 'node:vm';
-import { attempt } from '../attempt.js';
-import { FLUSH_CACHE_EVENT, isMemoryTight, STARTED_EVENT, setV8Flags } from './memory-settings.js';
-import { readWithStats } from './read-with-stats.js';
+import { attempt } from '../attempt.ts';
+import { FLUSH_CACHE_EVENT, isMemoryTight, STARTED_EVENT, setV8Flags } from './memory-settings.ts';
+import { readWithStats } from './read-with-stats.ts';
 
 // `import` would evaluate every lazy export of these modules, and so load a dozen others.
 const load = createRequire(import.meta.url);

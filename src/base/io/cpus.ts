@@ -1,6 +1,6 @@
 import { availableParallelism } from 'node:os';
 import { dirname, join } from 'node:path';
-import { readOrEmpty } from './read-or-empty.js';
+import { readOrEmpty } from './read-or-empty.ts';
 
 /** Returns how many processors this process can keep busy, given the quotas of its cgroup and all ancestors. */
 export function usableCpus(root = '/', processors = availableParallelism()): number {

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
-import { attempt } from '../attempt.js';
-import { type LimitCalls, type RaisedLimits, raiseLimits } from '../descriptor-limits.js';
+import { attempt } from '../attempt.ts';
+import { type LimitCalls, type RaisedLimits, raiseLimits } from '../descriptor-limits.ts';
 
 /** Set by `bin/shoal`, because Node raises the soft limit before any JavaScript runs. */
 const ORIGINAL_SOFT_LIMIT = 'SHOAL_STARTED_NOFILE';

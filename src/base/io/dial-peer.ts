@@ -1,12 +1,12 @@
 import dns, { type LookupAddress } from 'node:dns';
 import { once } from 'node:events';
 import { isIP, Socket } from 'node:net';
-import { errorCode, errorMessage } from '../error.js';
-import type { HostPort } from '../host-port.js';
-import { withTimeLimit } from './abort-with.js';
-import { beginAttempt } from './peer-sockets.js';
-import { loadTcpCalls } from './tcp-calls.js';
-import { untilAborted } from './until-aborted.js';
+import { errorCode, errorMessage } from '../error.ts';
+import type { HostPort } from '../host-port.ts';
+import { withTimeLimit } from './abort-with.ts';
+import { beginAttempt } from './peer-sockets.ts';
+import { loadTcpCalls } from './tcp-calls.ts';
+import { untilAborted } from './until-aborted.ts';
 
 /** Time for each of a name's addresses except the last. It allows for a slow round trip. */
 const ADDRESS_MS_MAX = 1_200;

@@ -1,5 +1,5 @@
 import { performance } from 'node:perf_hooks';
-import type { Core } from '../core.js';
+import type { Core } from '../core.ts';
 
 /** Monotonic clock in milliseconds, for the `nowMs` of cores. */
 export function nowMs(): number {

@@ -1,7 +1,7 @@
 import { mkdir, open, readdir, readFile, rename, rm } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { errorCode } from '../error.js';
-import { flushed } from './slow-disk.js';
+import { errorCode } from '../error.ts';
+import { flushed } from './slow-disk.ts';
 
 /** The files written here contain keys and tokens. */
 export const PRIVATE_FILE_MODE = 0o600;

@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process';
-import { readOrEmpty } from './read-or-empty.js';
+import { readOrEmpty } from './read-or-empty.ts';
 
 /** Id of a group of this host, given by name or number; `undefined` if there is none. */
 export function groupIdOf(name: string): number | undefined {

@@ -1,5 +1,5 @@
 import { randomBytes, randomInt } from 'node:crypto';
-import { Prng } from '../prng.js';
+import { Prng } from '../prng.ts';
 
 export const ID_CHARS = 25;
 

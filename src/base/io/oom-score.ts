@@ -1,7 +1,7 @@
 /** Decides who dies first when the host runs out of memory; see `oom_score_adj` in proc(5). */
 
 import { readFileSync, writeFileSync } from 'node:fs';
-import { attempt } from '../attempt.js';
+import { attempt } from '../attempt.ts';
 
 const PATH = '/proc/self/oom_score_adj';
 /** containerd has the same score. With -1000 the kernel could not end a process that leaks. */

@@ -6,8 +6,8 @@ import type { RequestOptions } from 'node:https';
 import { connect, isIP, type Socket } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { connect as connectTls } from 'node:tls';
-import { attempt } from '../attempt.js';
-import { errorCode } from '../error.js';
+import { attempt } from '../attempt.ts';
+import { errorCode } from '../error.ts';
 import {
   defaultPortOf,
   findProxySetting,
@@ -19,8 +19,8 @@ import {
   ProxyError,
   parseProxy,
   portOf,
-} from '../proxy-variables.js';
-import { withTimeLimit } from './abort-with.js';
+} from '../proxy-variables.ts';
+import { withTimeLimit } from './abort-with.ts';
 
 /** Behind a proxy, DNS queries for public names may be dropped. This leaves the resolver time to try its second server. */
 const LOOKUP_MS_MAX = 6000;

@@ -10,9 +10,9 @@
  */
 import type { Socket } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
-import { dropOldest, entryOf } from '../collections.js';
-import { Emitter } from '../emitter.js';
-import { plainAddress } from '../ip-address.js';
+import { dropOldest, entryOf } from '../collections.ts';
+import { Emitter } from '../emitter.ts';
+import { plainAddress } from '../ip-address.ts';
 import {
   BackoffClock,
   type HostRoute,
@@ -20,9 +20,9 @@ import {
   type LocalEnd,
   type PeerPath,
   type PeerSource,
-} from '../peer-path.js';
-import { addHousekeeping } from './housekeeping.js';
-import { loadTcpCalls, type TcpCalls } from './tcp-calls.js';
+} from '../peer-path.ts';
+import { addHousekeeping } from './housekeeping.ts';
+import { loadTcpCalls, type TcpCalls } from './tcp-calls.ts';
 
 /** Time in backoff after which a path is dead. Retransmission intervals double, so half of this is always survived. */
 const DEAD_MS = 20_000;

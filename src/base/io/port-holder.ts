@@ -1,8 +1,8 @@
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
-import { attempt } from '../attempt.js';
-import { canonicalAddress } from '../ip-address.js';
-import { listPids } from './processes.js';
-import { readOrEmpty } from './read-or-empty.js';
+import { attempt } from '../attempt.ts';
+import { canonicalAddress } from '../ip-address.ts';
+import { listPids } from './processes.ts';
+import { readOrEmpty } from './read-or-empty.ts';
 
 /** Limits the search, which blocks the event loop. */
 const PROCESSES_MAX = 5000;

@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs';
-import { readOrEmpty } from './read-or-empty.js';
+import { readOrEmpty } from './read-or-empty.ts';
 
 /** Fields of proc_pid_stat(5) from the third on; none if the process does not exist or is a zombie. */
 export function statOf(pid: number): readonly string[] {

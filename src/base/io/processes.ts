@@ -1,8 +1,8 @@
 /** Lists and inspects processes through /proc. A process can exit at any time, so reading one never throws. */
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
-import { attempt } from '../attempt.js';
-import { groupBy } from '../collections.js';
-import { statOf } from './process-stat.js';
+import { attempt } from '../attempt.ts';
+import { groupBy } from '../collections.ts';
+import { statOf } from './process-stat.ts';
 
 const listIds = (directory: string) => readdirSync(directory).map(Number).filter(Number.isInteger);
 

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
-import { attempt } from '../attempt.js';
-import { errorCode } from '../error.js';
+import { attempt } from '../attempt.ts';
+import { errorCode } from '../error.ts';
 
 /** Returns `undefined` only if the file does not exist. */
 export function readTextIfAny(path: string): string | undefined {

@@ -1,7 +1,7 @@
 /** Labels the agent's own files and sockets for containers. Engines do not label the sources of `Mounts`. */
 import { spawnSync } from 'node:child_process';
 import { existsSync, writeFileSync } from 'node:fs';
-import { attempt } from '../attempt.js';
+import { attempt } from '../attempt.ts';
 
 /** An MCS level without categories, which every container may access. */
 export const SHARED_LEVEL = 's0';

@@ -1,4 +1,4 @@
-import { assert } from '../assert.js';
+import { assert } from '../assert.ts';
 
 const SEQUENCE = 0;
 const LENGTH = 1;

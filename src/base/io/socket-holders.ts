@@ -1,9 +1,9 @@
 /** Finds the processes that hold a socket, by its inode. A process can exit at any time, so reading one never fails. */
 import { readdirSync, readlinkSync } from 'node:fs';
 import { setImmediate } from 'node:timers/promises';
-import { attempt } from '../attempt.js';
-import { listPids } from './processes.js';
-import { readOrEmpty } from './read-or-empty.js';
+import { attempt } from '../attempt.ts';
+import { listPids } from './processes.ts';
+import { readOrEmpty } from './read-or-empty.ts';
 
 /** The event loop runs after this many descriptors, which take about a millisecond. */
 const DESCRIPTORS_PER_TURN = 256;

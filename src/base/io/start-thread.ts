@@ -1,13 +1,9 @@
-import { existsSync } from 'node:fs';
 import { Worker, type WorkerOptions } from 'node:worker_threads';
-import { setV8Flags } from './memory-settings.js';
+import { setV8Flags } from './memory-settings.ts';
+import { builtProgram } from './package-root.ts';
 
-/**
- * Starts a thread of a node. A bundled `NAME.js` has a CommonJS twin, which spares the thread Node's loader of ES modules
- * (ADR 25).
- */
-export function startThread(program: URL, options: WorkerOptions): Worker {
-  const twin = new URL(program.href.replace(/\.js$/, '-launcher.cjs'));
+/** Starts a thread of a node. Its launcher is CommonJS, which spares the thread Node's loader of ES modules (ADR 25). */
+export function startThread(name: string, options: WorkerOptions): Worker {
   setV8Flags('default');
-  return new Worker(existsSync(twin) ? twin : program, options);
+  return new Worker(builtProgram(`${name}-launcher.cjs`), options);
 }

@@ -7,7 +7,7 @@
  * of a scavenge.
  */
 import type { Readable } from 'node:stream';
-import { getCollector } from './memory-settings.js';
+import { getCollector } from './memory-settings.ts';
 
 const CHECK_BYTES = 1 << 18;
 /** Well below the 8 MiB by which V8 lets even a small heap grow. Much less would promote the chunks that are in flight. */

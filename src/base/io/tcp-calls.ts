@@ -2,7 +2,7 @@
 import { closeSync } from 'node:fs';
 import { isIPv4, type Server, Socket } from 'node:net';
 import { getSystemErrorName } from 'node:util';
-import type { PeerSource, TcpProgress } from '../peer-path.js';
+import type { PeerSource, TcpProgress } from '../peer-path.ts';
 
 const AF = { INET: 2, INET6: 10 };
 const SOCK = { STREAM: 1, NONBLOCK: 0x800, CLOEXEC: 0x80000 };

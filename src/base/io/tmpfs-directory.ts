@@ -2,7 +2,7 @@
 import { execFileSync, spawnSync } from 'node:child_process';
 import { closeSync, mkdirSync, openSync, readdirSync, statfsSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { attempt } from '../attempt.js';
+import { attempt } from '../attempt.ts';
 
 /** linux/magic.h has this value. */
 const TMPFS_MAGIC = 0x0102_1994;

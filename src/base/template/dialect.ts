@@ -1,5 +1,5 @@
-import { FUNCTIONS, type Functions } from './functions.js';
-import { checkLength, TemplateError, type Value } from './value.js';
+import { FUNCTIONS, type Functions } from './functions.ts';
+import { checkLength, TemplateError, type Value } from './value.ts';
 
 /** Counts the work of templates, and throws when it is too much. No clock is involved, so all nodes stop at the same point. */
 export interface TemplateBudget {

@@ -1,7 +1,7 @@
-import { nearestWord } from '../nearest-word.js';
-import { createFormatDialect, type Dialect } from './dialect.js';
-import type { Functions } from './functions.js';
-import { type Branch, type Node, type Operand, type Pipeline, parseTemplate } from './parse.js';
+import { nearestWord } from '../nearest-word.ts';
+import { createFormatDialect, type Dialect } from './dialect.ts';
+import type { Functions } from './functions.ts';
+import { type Branch, type Node, type Operand, type Pipeline, parseTemplate } from './parse.ts';
 import {
   asCount,
   describeValue,
@@ -12,7 +12,7 @@ import {
   show,
   TemplateError,
   type Value,
-} from './value.js';
+} from './value.ts';
 
 type Jump = 'break' | 'continue' | undefined;
 

@@ -1,5 +1,5 @@
-import { printableJson } from '../printable.js';
-import { printf } from './printf.js';
+import { printableJson } from '../printable.ts';
+import { printf } from './printf.ts';
 import {
   asCount,
   checkLength,
@@ -13,7 +13,7 @@ import {
   templateList,
   templateText,
   type Value,
-} from './value.js';
+} from './value.ts';
 
 export interface TemplateFunction {
   readonly argumentsMin: number;

@@ -1,5 +1,5 @@
-import type { Dialect } from './dialect.js';
-import { TemplateError, type Value } from './value.js';
+import type { Dialect } from './dialect.ts';
+import { TemplateError, type Value } from './value.ts';
 
 // The syntax of Go's text/template, without `define`, `template` and `block`.
 

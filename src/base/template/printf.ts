@@ -1,5 +1,5 @@
-import { printable } from '../printable.js';
-import { checkLength, isComposite, scalarOf, show, type Value } from './value.js';
+import { printable } from '../printable.ts';
+import { checkLength, isComposite, scalarOf, show, type Value } from './value.ts';
 
 const VERB = /%([-+# 0]{0,5})(\*|\d{0,7})(?:\.(\*|\d{0,7}))?(.?)/gsu;
 const RADIXES: Readonly<Record<string, number>> = { d: 10, b: 2, o: 8, x: 16, X: 16 };

@@ -1,4 +1,4 @@
-import { printable } from '../printable.js';
+import { printable } from '../printable.ts';
 
 /** A value as Go's templates see it. `null` is a nil pointer, and `undefined` is a key that a map lacks. */
 export type Value = undefined | null | boolean | number | string | Named | List | TemplateFields;

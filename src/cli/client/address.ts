@@ -1,14 +1,14 @@
 // An address says where the agent is: the path of a unix socket, `ssh://…`, `tcp://…`, or `context://NAME` for a context of docker.
 import { existsSync } from 'node:fs';
-import { splitHostPort } from '../../base/host-port.js';
-import { usage } from '../error.js';
+import { splitHostPort } from '../../base/host-port.ts';
+import { usage } from '../error.ts';
 import {
   readContext,
   readCurrentContext,
   type TlsFiles,
   tlsOfVariables,
-} from './docker-context.js';
-import { formatDestination, parseDestination, type SshDestination } from './ssh-words.js';
+} from './docker-context.ts';
+import { formatDestination, parseDestination, type SshDestination } from './ssh-words.ts';
 
 export const SOCKET_DEFAULT = '/run/shoal/docker.sock';
 export const CONTEXT_SCHEME = 'context://';

@@ -1,9 +1,9 @@
 // The API answers in Docker's words, which programs match. This file turns them into those of the `shoal` command.
-import { isInSubnet, withoutPrefix } from '../../base/ip-address.js';
-import { isSlipOf, nearestWord } from '../../base/nearest-word.js';
-import { type DockerRefusal, readDockerRefusal } from '../../model/older-texts.js';
-import { readReason } from '../../model/task-reasons.js';
-import type { NetworkJson, NodeJson, TaskJson } from './docker-json.js';
+import { isInSubnet, withoutPrefix } from '../../base/ip-address.ts';
+import { isSlipOf, nearestWord } from '../../base/nearest-word.ts';
+import { type DockerRefusal, readDockerRefusal } from '../../model/older-texts.ts';
+import { readReason } from '../../model/task-reasons.ts';
+import type { NetworkJson, NodeJson, TaskJson } from './docker-json.ts';
 
 /** An error response of the server on the socket. */
 export interface Refused {

@@ -8,16 +8,16 @@ import {
 import { createInterface } from 'node:readline';
 import { type Duplex, Readable, type Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
-import { errorCode } from '../../base/error.js';
-import { readBounded } from '../../base/io/read-bounded.js';
-import { parseJson } from '../../base/json.js';
-import { printable } from '../../base/printable.js';
-import { readDockerRefusal } from '../../model/older-texts.js';
-import { CliError } from '../error.js';
-import { explainRefusal, type LookUp, nameObjects } from './advice.js';
-import { type AgentDialer, dialerOf, isAgent } from './dialer.js';
-import type { ApiResources, Json } from './docker-json.js';
-import type { RouteAnswer } from './routes.js';
+import { errorCode } from '../../base/error.ts';
+import { readBounded } from '../../base/io/read-bounded.ts';
+import { parseJson } from '../../base/json.ts';
+import { printable } from '../../base/printable.ts';
+import { readDockerRefusal } from '../../model/older-texts.ts';
+import { CliError } from '../error.ts';
+import { explainRefusal, type LookUp, nameObjects } from './advice.ts';
+import { type AgentDialer, dialerOf, isAgent } from './dialer.ts';
+import type { ApiResources, Json } from './docker-json.ts';
+import type { RouteAnswer } from './routes.ts';
 
 const RESPONSE_BYTES_MAX = 64 << 20;
 /** An error message does not wait longer than this for the names of its objects. */

@@ -6,13 +6,13 @@ import { type IncomingMessage, request } from 'node:http';
 import { connect, isIP } from 'node:net';
 import { join } from 'node:path';
 import type { Duplex } from 'node:stream';
-import { CliError, usage } from '../error.js';
-import { type AgentEndpoint, parseAgentAddress } from './address.js';
-import { nameOtherManagers } from './known-swarms.js';
-import { PendingSocket } from './pending-socket.js';
-import type { SshSettings } from './ssh.js';
-import { formatDestination } from './ssh-words.js';
-import { explainUnreachable } from './unreachable.js';
+import { CliError, usage } from '../error.ts';
+import { type AgentEndpoint, parseAgentAddress } from './address.ts';
+import { nameOtherManagers } from './known-swarms.ts';
+import { PendingSocket } from './pending-socket.ts';
+import type { SshSettings } from './ssh.ts';
+import { formatDestination } from './ssh-words.ts';
+import { explainUnreachable } from './unreachable.ts';
 
 const CONNECT_MS_MAX = 10_000;
 
@@ -64,14 +64,14 @@ export function createDialer(endpoint: AgentEndpoint, ssh: SshSettings): AgentDi
 }
 
 function sshDialer({ destination, path }: EndpointOf<'ssh'>, settings: SshSettings): AgentDialer {
-  const loaded = import('./ssh-tunnel.js').then(
+  const loaded = import('./ssh-tunnel.ts').then(
     ({ SshTunnel }) => new SshTunnel(destination, path, settings),
   );
   const name = formatDestination(destination);
   return {
     connect: () => new PendingSocket(loaded.then((tunnel) => tunnel.connect())),
     explain: async (error) => {
-      const { TunnelRefusal } = await import('./tunnel.js');
+      const { TunnelRefusal } = await import('./tunnel.ts');
       const others = nameOtherManagers(destination);
       if (error instanceof TunnelRefusal) return `on ${name}: ${error.message}${others}`;
       return error instanceof CliError ? error.message + others : explainUnreachable(name, error);

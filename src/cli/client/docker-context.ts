@@ -3,10 +3,10 @@
 import { existsSync, readdirSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
-import { readOrEmpty } from '../../base/io/read-or-empty.js';
-import { parseJson } from '../../base/json.js';
-import { nearestWord } from '../../base/nearest-word.js';
-import { usage } from '../error.js';
+import { readOrEmpty } from '../../base/io/read-or-empty.ts';
+import { parseJson } from '../../base/json.ts';
+import { nearestWord } from '../../base/nearest-word.ts';
+import { usage } from '../error.ts';
 
 export interface TlsFiles {
   /** The folder may hold `ca.pem`, `cert.pem` and `key.pem`. */

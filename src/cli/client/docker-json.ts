@@ -1,6 +1,6 @@
 // The objects of Docker's API. Most are derived from the agent's writers, of which only the types are imported.
-import type { behindJson, clusterJson, nodeJson, serviceJson, taskJson } from '../../api/index.js';
-import type { ConstrainedNode } from '../../model/constraint.js';
+import type { behindJson, clusterJson, nodeJson, serviceJson, taskJson } from '../../api/index.ts';
+import type { ConstrainedNode } from '../../model/constraint.ts';
 
 /** A JSON object of Docker's API. */
 export type Json = { readonly [key: string]: unknown };

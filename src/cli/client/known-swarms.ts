@@ -2,11 +2,11 @@
 import { existsSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { attempt } from '../../base/attempt.js';
-import { parseEditedJson } from '../../base/edited-json.js';
-import { usage } from '../error.js';
-import { parseAgentAddress } from './address.js';
-import type { SshDestination } from './ssh-words.js';
+import { attempt } from '../../base/attempt.ts';
+import { parseEditedJson } from '../../base/edited-json.ts';
+import { usage } from '../error.ts';
+import { parseAgentAddress } from './address.ts';
+import type { SshDestination } from './ssh-words.ts';
 
 export interface KnownManager {
   readonly nodeId: string;

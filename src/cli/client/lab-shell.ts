@@ -1,5 +1,5 @@
 /** Recognizes a shell that `shoal lab env` has connected to a lab, so that no command confuses the lab with a real swarm. */
-import { parseJson } from '../../base/json.js';
+import { parseJson } from '../../base/json.ts';
 
 /** The directory of the shell's lab. */
 export const LAB_DIR_VARIABLE = 'SHOAL_LAB_DIR';

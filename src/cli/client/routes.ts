@@ -1,25 +1,25 @@
 /** What the agent's routes answer. All imports are types, so a command loads nothing through this file. */
-import type { RecoveryReport } from '../../agent/swarm/recovery-report.js';
+import type { RecoveryReport } from '../../agent/swarm/recovery-report.ts';
 import type {
   FlowsAnswer,
   HostAnswer,
   LocalAttachment,
   PortItem,
   ReloadResult,
-} from '../../api/index.js';
-import type { NodeEntry } from '../../control/index.js';
-import type { CheckAnswer } from '../../features/policy/core/check.js';
-import type { SwarmFlows } from '../../features/policy/wire/flows.js';
-import type { Credential, IssuedCredential } from '../../model/access.js';
-import type { EncryptionStatus } from '../../model/encryption.js';
-import type { Fleet } from '../../model/fleets/fleet.js';
-import type { HistoryItem } from '../../model/history.js';
-import type { PathStatus } from '../../model/path-status.js';
-import type { RebalancePlan } from '../../model/rebalance.js';
-import type { StackHistory } from '../../model/releases.js';
-import type { SwarmRoom } from '../../model/swarm-room.js';
-import type { FaultList, FaultNode, ListedFault, PartState } from '../../tools/faults/index.js';
-import type { Overview, ProblemList } from '../../tools/health/problems/index.js';
+} from '../../api/index.ts';
+import type { NodeEntry } from '../../control/index.ts';
+import type { FaultList, FaultNode, ListedFault, PartState } from '../../faults/index.ts';
+import type { CheckAnswer } from '../../features/policy/core/check.ts';
+import type { SwarmFlows } from '../../features/policy/wire/flows.ts';
+import type { Overview, ProblemList } from '../../health/problems/index.ts';
+import type { Credential, IssuedCredential } from '../../model/access.ts';
+import type { EncryptionStatus } from '../../model/encryption.ts';
+import type { Fleet } from '../../model/fleets/fleet.ts';
+import type { HistoryItem } from '../../model/history.ts';
+import type { PathStatus } from '../../model/path-status.ts';
+import type { RebalancePlan } from '../../model/rebalance.ts';
+import type { StackHistory } from '../../model/releases.ts';
+import type { SwarmRoom } from '../../model/swarm-room.ts';
 
 /** The fields of a node's status that commands read. */
 export interface AgentStatus {

@@ -1,13 +1,13 @@
 import { dirname } from 'node:path/posix';
 import { type Duplex, PassThrough, type Readable } from 'node:stream';
-import { SingleFlight } from '../../base/io/single-flight.js';
-import { quoteWord } from '../../base/shell-words.js';
-import { SSH_KEY_VARIABLE } from '../../model/access.js';
-import { lacksDialStdio } from '../../model/older-texts.js';
-import { type CliError, toolFailed } from '../error.js';
-import { SshConnection, type SshExit, type SshSettings } from './ssh.js';
-import { formatDestination, formatSshLine, type SshDestination } from './ssh-words.js';
-import { GREETING, Tunnel } from './tunnel.js';
+import { SingleFlight } from '../../base/io/single-flight.ts';
+import { quoteWord } from '../../base/shell-words.ts';
+import { SSH_KEY_VARIABLE } from '../../model/access.ts';
+import { lacksDialStdio } from '../../model/older-texts.ts';
+import { type CliError, toolFailed } from '../error.ts';
+import { SshConnection, type SshExit, type SshSettings } from './ssh.ts';
+import { formatDestination, formatSshLine, type SshDestination } from './ssh-words.ts';
+import { GREETING, Tunnel } from './tunnel.ts';
 
 const GREETING_MS_MAX = 60_000;
 const EXIT_NOT_FOUND = 127;

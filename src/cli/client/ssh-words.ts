@@ -1,8 +1,8 @@
 // This file has the text that goes to `ssh` and comes from it: destinations, remote commands and error messages.
 import { isIPv6 } from 'node:net';
-import { formatHost, splitHostPort } from '../../base/host-port.js';
-import { quoteWords } from '../../base/shell-words.js';
-import { type SshFailure, usage } from '../error.js';
+import { formatHost, splitHostPort } from '../../base/host-port.ts';
+import { quoteWords } from '../../base/shell-words.ts';
+import { type SshFailure, usage } from '../error.ts';
 
 export interface SshDestination {
   readonly user: string | undefined;

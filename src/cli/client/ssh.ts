@@ -5,14 +5,14 @@ import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { Duplex, PassThrough, Readable, type Writable } from 'node:stream';
-import { SingleFlight } from '../../base/io/single-flight.js';
-import { CliError } from '../error.js';
+import { SingleFlight } from '../../base/io/single-flight.ts';
+import { CliError } from '../error.ts';
 import {
   destinationArguments,
   explainSshFailure,
   type SshDestination,
   wrapForLoginShell,
-} from './ssh-words.js';
+} from './ssh-words.ts';
 
 const CONNECT_TIMEOUT_S = 10;
 /** The shared connection of a command that was killed ends after this time. */

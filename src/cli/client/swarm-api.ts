@@ -1,11 +1,11 @@
-import { printable } from '../../base/printable.js';
-import type { RouteChanges } from '../../model/network-routes.js';
-import { DEPLOY_LOCK_HEADER, SHARERS_HEADER, type StackHistory } from '../../model/releases.js';
-import { NAMESPACE_LABEL } from '../../model/service-model.js';
-import { VERDICT_LEVEL } from '../../model/updates/verdict.js';
-import type { Overview } from '../../tools/health/problems/index.js';
-import { ignoreCliError, refusedWith } from '../error.js';
-import { AgentClient, ignoreNotFound } from './agent-client.js';
+import { printable } from '../../base/printable.ts';
+import type { Overview } from '../../health/problems/index.ts';
+import type { RouteChanges } from '../../model/network-routes.ts';
+import { DEPLOY_LOCK_HEADER, SHARERS_HEADER, type StackHistory } from '../../model/releases.ts';
+import { NAMESPACE_LABEL } from '../../model/service-model.ts';
+import { VERDICT_LEVEL } from '../../model/updates/verdict.ts';
+import { ignoreCliError, refusedWith } from '../error.ts';
+import { AgentClient, ignoreNotFound } from './agent-client.ts';
 import type {
   BlobCollection,
   BlobJson,
@@ -14,8 +14,8 @@ import type {
   ServiceJson,
   ServiceSpecJson,
   TaskJson,
-} from './docker-json.js';
-import type { AgentStatus } from './routes.js';
+} from './docker-json.ts';
+import type { AgentStatus } from './routes.ts';
 
 export const authHeader = (auth: string | undefined) =>
   auth === undefined ? {} : { 'x-registry-auth': auth };

@@ -1,7 +1,7 @@
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
-import { ignoreCliError } from '../error.js';
-import { AgentClient } from './agent-client.js';
+import { ignoreCliError } from '../error.ts';
+import { AgentClient } from './agent-client.ts';
 
 /** An engine reports a command's pid shortly after its start, and its exit code shortly after its output ends. */
 const SETTLE_MS_MAX = 5_000;

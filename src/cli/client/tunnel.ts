@@ -9,7 +9,7 @@ import {
   type ServerHttp2Stream,
 } from 'node:http2';
 import { Duplex, type Readable, type Writable } from 'node:stream';
-import { joinStreams } from '../../base/io/join-streams.js';
+import { joinStreams } from '../../base/io/join-streams.ts';
 
 /** A login script may print other lines before this one. Another protocol needs another number. */
 export const GREETING = 'shoal dial-stdio 1\n';

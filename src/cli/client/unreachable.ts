@@ -1,8 +1,8 @@
 import { existsSync, statSync } from 'node:fs';
-import { attempt } from '../../base/attempt.js';
-import { readOrEmpty } from '../../base/io/read-or-empty.js';
-import { SOCKET_DEFAULT } from './address.js';
-import { LEAVE_LAB, readLabShell } from './lab-shell.js';
+import { attempt } from '../../base/attempt.ts';
+import { readOrEmpty } from '../../base/io/read-or-empty.ts';
+import { SOCKET_DEFAULT } from './address.ts';
+import { LEAVE_LAB, readLabShell } from './lab-shell.ts';
 
 /** What this host knows about its own agent, which the configuration file or the systemd service describes. */
 export interface HostAgent {
@@ -85,8 +85,8 @@ export async function explainUnreachable(...request: Parameters<typeof adviseOnU
 }
 
 async function findHostAgent(): Promise<HostAgent> {
-  const { locateAgent } = await import('../../agent/host/locations.js');
-  const { lockHolder } = await import('../../agent/host/data-dir.js');
+  const { locateAgent } = await import('../../agent/host/locations.ts');
+  const { lockHolder } = await import('../../agent/host/data-dir.ts');
   const { socket, dataDir } = locateAgent({});
   const isService = UNIT_FOLDERS.some((folder) => existsSync(`${folder}/shoal.service`));
   return { socket, pid: lockHolder(dataDir), isService };

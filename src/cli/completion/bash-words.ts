@@ -1,5 +1,5 @@
-import { attempt } from '../../base/attempt.js';
-import { splitWords } from '../compose/words.js';
+import { attempt } from '../../base/attempt.ts';
+import { splitWords } from '../compose/words.ts';
 
 // Bash splits its words at `=` and `:`, keeps their quotes, and inserts a candidate as it is. So its script passes the whole
 // line, and gets text that is quoted for the cursor's position.

@@ -1,7 +1,7 @@
 import type { Argument, Command, Option } from 'commander';
-import { findSubcommand, pathOf, resolveCommand, ShoalCommand } from '../command-tree.js';
-import { FilterOption } from '../format/filters.js';
-import { placeholderName, takesPath } from '../path-arguments.js';
+import { findSubcommand, pathOf, resolveCommand, ShoalCommand } from '../command-tree.ts';
+import { FilterOption } from '../format/filters.ts';
+import { placeholderName, takesPath } from '../path-arguments.ts';
 
 // Completion follows the command tree. The name of an argument or of a flag's value says what it takes, so a new command
 // with `<service>` or `--node <name>` is completed without a change here.

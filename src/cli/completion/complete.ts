@@ -1,16 +1,16 @@
 import type { Command } from 'commander';
-import { attempt } from '../../base/attempt.js';
-import { printable } from '../../base/printable.js';
-import { NAMESPACE_LABEL } from '../../model/service-model.js';
-import { chooseAddress } from '../client/address.js';
-import { AgentClient } from '../client/agent-client.js';
-import { dialerOf } from '../client/dialer.js';
-import { SwarmApi } from '../client/swarm-api.js';
-import { takeHostFlags } from '../remote/host-flags.js';
-import { findDefaultAgent } from '../remote/places.js';
-import { listRunningTasks } from '../service/running-task.js';
-import { readBashLine } from './bash-words.js';
-import { type Completion, type CompletionKind, expectedAt } from './candidates.js';
+import { attempt } from '../../base/attempt.ts';
+import { printable } from '../../base/printable.ts';
+import { NAMESPACE_LABEL } from '../../model/service-model.ts';
+import { chooseAddress } from '../client/address.ts';
+import { AgentClient } from '../client/agent-client.ts';
+import { dialerOf } from '../client/dialer.ts';
+import { SwarmApi } from '../client/swarm-api.ts';
+import { takeHostFlags } from '../remote/host-flags.ts';
+import { findDefaultAgent } from '../remote/places.ts';
+import { listRunningTasks } from '../service/running-task.ts';
+import { readBashLine } from './bash-words.ts';
+import { type Completion, type CompletionKind, expectedAt } from './candidates.ts';
 
 /** A manager without a quorum answers after 1.5 s. */
 const WAIT_MS_MAX = 2_000;

@@ -1,9 +1,9 @@
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { Argument } from 'commander';
-import { packageRoot } from '../../base/io/package-root.js';
-import { findInstallMark } from '../../model/older-texts.js';
-import type { ShoalCommand } from '../command-tree.js';
+import { packageRoot } from '../../base/io/package-root.ts';
+import { findInstallMark } from '../../model/older-texts.ts';
+import type { ShoalCommand } from '../command-tree.ts';
 
 const HEADER = "# Written by 'shoal install'.\n";
 

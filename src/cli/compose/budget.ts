@@ -1,4 +1,4 @@
-import { specError } from '../error.js';
+import { specError } from '../error.ts';
 
 const TOKENS_MAX = 1_000_000;
 const VALUES_MAX = 250_000;

@@ -1,5 +1,5 @@
 // These functions see `build` before it is checked, so they keep what they do not understand.
-import { asMapping, isTree, type Tree } from './merge.js';
+import { asMapping, isTree, type Tree } from './merge.ts';
 
 /** An additional context with this prefix is the image of another service. */
 export const SERVICE_PREFIX = 'service:';

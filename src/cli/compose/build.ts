@@ -1,8 +1,8 @@
-import { familiarImageName } from '../../model/image-name.js';
-import { specError } from '../error.js';
-import type { Budget } from './budget.js';
-import { isFolder, SERVICE_PREFIX } from './build-paths.js';
-import type { Variables } from './interpolate.js';
+import { familiarImageName } from '../../model/image-name.ts';
+import { specError } from '../error.ts';
+import type { Budget } from './budget.ts';
+import { isFolder, SERVICE_PREFIX } from './build-paths.ts';
+import type { Variables } from './interpolate.ts';
 import {
   type BlobSource,
   type ComposeBuild,
@@ -10,10 +10,10 @@ import {
   type ComposeService,
   checkBuild,
   sourceOf,
-} from './model.js';
-import { type ConvertContext, labelsOf } from './names.js';
-import { resolveIn } from './read-text.js';
-import { parseBytes } from './units.js';
+} from './model.ts';
+import { type ConvertContext, labelsOf } from './names.ts';
+import { resolveIn } from './read-text.ts';
+import { parseBytes } from './units.ts';
 
 const NO_ATTESTATIONS = 'the swarm gets only the layers and the configuration of an image';
 const IGNORED = {

@@ -1,19 +1,19 @@
-import { toComponent } from '../../model/images.js';
-import type { Json } from '../client/docker-json.js';
-import { specError } from '../error.js';
-import { Budget } from './budget.js';
-import { convertBuilds, type StackBuild } from './build.js';
-import { warnIgnored } from './ignored.js';
+import { toComponent } from '../../model/images.ts';
+import type { Json } from '../client/docker-json.ts';
+import { specError } from '../error.ts';
+import { Budget } from './budget.ts';
+import { convertBuilds, type StackBuild } from './build.ts';
+import { warnIgnored } from './ignored.ts';
 import {
   type BlobSource,
   type ComposeBlob,
   type ComposeFile,
   type ComposeNetwork,
   sourceOf,
-} from './model.js';
-import { type ConvertContext, declaredName, labelsOf, nameInSwarm, stackLabels } from './names.js';
-import { convertNetworks, ServiceConverter } from './service.js';
-import { fieldsIfAny } from './spec-parts.js';
+} from './model.ts';
+import { type ConvertContext, declaredName, labelsOf, nameInSwarm, stackLabels } from './names.ts';
+import { convertNetworks, ServiceConverter } from './service.ts';
+import { fieldsIfAny } from './spec-parts.ts';
 
 /** A compose file as requests to Docker's API. */
 export interface Stack {

@@ -1,10 +1,10 @@
 /** Finds the compose files of a command without `-c`, by the rules of docker compose. */
 import { existsSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
-import { usage } from '../error.js';
-import { Budget } from './budget.js';
-import type { LoadOptions } from './load.js';
-import { readProjectVariables } from './project-variables.js';
+import { usage } from '../error.ts';
+import { Budget } from './budget.ts';
+import type { LoadOptions } from './load.ts';
+import { readProjectVariables } from './project-variables.ts';
 
 /** Both lists are in compose's order of preference. */
 const NAMES = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml'];

@@ -1,8 +1,8 @@
-import { DEVICE_LIST, isCdiKind, isCdiName, UNIT_REQUEST } from '../../model/device-values.js';
-import type { Labels } from '../../model/swarm-model.js';
-import { specError } from '../error.js';
-import type { Warn } from './interpolate.js';
-import type { ComposeDeviceRequest, ComposeService } from './model.js';
+import { DEVICE_LIST, isCdiKind, isCdiName, UNIT_REQUEST } from '../../model/device-values.ts';
+import type { Labels } from '../../model/swarm-model.ts';
+import { specError } from '../error.ts';
+import type { Warn } from './interpolate.ts';
+import type { ComposeDeviceRequest, ComposeService } from './model.ts';
 
 /** These drivers of Docker have a vendor in CDI. */
 const VENDORS: ReadonlyMap<string, string> = new Map([

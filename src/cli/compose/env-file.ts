@@ -1,7 +1,7 @@
 import { resolve } from 'node:path';
-import { splitPair } from '../../base/split-pair.js';
-import { specError } from '../error.js';
-import type { Budget } from './budget.js';
+import { splitPair } from '../../base/split-pair.ts';
+import { specError } from '../error.ts';
+import type { Budget } from './budget.ts';
 import {
   escapeDollars,
   hasLiteralDollars,
@@ -9,10 +9,10 @@ import {
   metered,
   type Variables,
   type Warn,
-} from './interpolate.js';
-import { aboutKey } from './locations.js';
-import type { ComposeService } from './model.js';
-import { inputName, readText } from './read-text.js';
+} from './interpolate.ts';
+import { aboutKey } from './locations.ts';
+import type { ComposeService } from './model.ts';
+import { inputName, readText } from './read-text.ts';
 
 const ENV_BYTES_MAX = 1 << 20;
 

@@ -1,7 +1,7 @@
-import { BUILD_KEYS, HARMLESS, IGNORED, UNSUPPORTED } from './ignored-keys.js';
-import type { Warn } from './interpolate.js';
-import type { ComposeFile, ComposeService } from './model.js';
-import { findExposedHttpPort } from './ports.js';
+import { BUILD_KEYS, HARMLESS, IGNORED, UNSUPPORTED } from './ignored-keys.ts';
+import type { Warn } from './interpolate.ts';
+import type { ComposeFile, ComposeService } from './model.ts';
+import { findExposedHttpPort } from './ports.ts';
 
 type Ignored = readonly [path: string, reason: string];
 

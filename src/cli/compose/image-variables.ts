@@ -1,9 +1,9 @@
 /** Reports the variables that make an image reference invalid, such as an unset `TAG` in `web:${TAG}`. */
-import { isImageReference } from '../../model/image-reference.js';
-import { specError } from '../error.js';
-import type { Variables } from './interpolate.js';
-import { isTree, type Tree } from './merge.js';
-import type { ComposeFile } from './model.js';
+import { isImageReference } from '../../model/image-reference.ts';
+import { specError } from '../error.ts';
+import type { Variables } from './interpolate.ts';
+import { isTree, type Tree } from './merge.ts';
+import type { ComposeFile } from './model.ts';
 
 /** A variable without a default. */
 const REFERENCE = /\$(?:\{(\w+)\}|(\w+))/g;

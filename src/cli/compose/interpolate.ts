@@ -1,5 +1,5 @@
-import { specError } from '../error.js';
-import type { Budget } from './budget.js';
+import { specError } from '../error.ts';
+import type { Budget } from './budget.ts';
 
 /** @param unset The variable's name, if the warning is about one that is not set. */
 export type Warn = (message: string, unset?: string) => void;

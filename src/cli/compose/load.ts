@@ -1,17 +1,17 @@
 import { homedir } from 'node:os';
 import { basename, dirname, resolve } from 'node:path';
 import { stringify } from 'yaml';
-import { Budget } from './budget.js';
-import { isBuilt, readBuild } from './build.js';
-import { convertStack, type Stack } from './convert.js';
-import { readEnvironment, readLabels } from './env-file.js';
-import { assertCompleteImages, type IncompleteImage } from './image-variables.js';
-import { escapeDollars, metered, type Variables, type Warn } from './interpolate.js';
-import { type Locator, located } from './locations.js';
-import { type ComposeFile, type ComposeService, checkCompose } from './model.js';
-import { Project } from './project.js';
-import { readProjectVariables, type VariableSources } from './project-variables.js';
-import { nameOfFile } from './yaml-file.js';
+import { Budget } from './budget.ts';
+import { isBuilt, readBuild } from './build.ts';
+import { convertStack, type Stack } from './convert.ts';
+import { readEnvironment, readLabels } from './env-file.ts';
+import { assertCompleteImages, type IncompleteImage } from './image-variables.ts';
+import { escapeDollars, metered, type Variables, type Warn } from './interpolate.ts';
+import { type Locator, located } from './locations.ts';
+import { type ComposeFile, type ComposeService, checkCompose } from './model.ts';
+import { Project } from './project.ts';
+import { readProjectVariables, type VariableSources } from './project-variables.ts';
+import { nameOfFile } from './yaml-file.ts';
 
 const PROJECT_VARIABLE = 'COMPOSE_PROJECT_NAME';
 const WARNINGS_MAX = 1_000;

@@ -1,4 +1,4 @@
-import { CliError, specError } from '../error.js';
+import { CliError, specError } from '../error.ts';
 
 /** Says where a key, or else its nearest parent, is written. */
 export interface Location {

@@ -1,7 +1,7 @@
-import { cleanPath } from '../../base/paths.js';
-import { splitPair } from '../../base/split-pair.js';
-import type { Budget } from './budget.js';
-import type { Locator } from './locations.js';
+import { cleanPath } from '../../base/paths.ts';
+import { splitPair } from '../../base/split-pair.ts';
+import type { Budget } from './budget.ts';
+import type { Locator } from './locations.ts';
 
 /** A YAML mapping. */
 export type Tree = { readonly [key: string]: unknown };

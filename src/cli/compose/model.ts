@@ -1,10 +1,10 @@
 import * as z from 'zod';
-import { splitPair } from '../../base/split-pair.js';
-import { specError } from '../error.js';
-import { IGNORED_KEYS } from './ignored-keys.js';
-import { formatPath } from './locations.js';
-import { isTree, type Tree } from './merge.js';
-import { DECIMAL } from './units.js';
+import { splitPair } from '../../base/split-pair.ts';
+import { specError } from '../error.ts';
+import { IGNORED_KEYS } from './ignored-keys.ts';
+import { formatPath } from './locations.ts';
+import { isTree, type Tree } from './merge.ts';
+import { DECIMAL } from './units.ts';
 
 /** An issue of zod carries only a message. The error of a union lists the forms that its variants want. */
 const WANTED_FORMS = new Map<string, string>();

@@ -1,11 +1,11 @@
 import { isIP } from 'node:net';
-import { entryOf } from '../../base/collections.js';
-import { listTcpPorts } from '../../model/container-ports.js';
-import type { PortsJson } from '../client/docker-json.js';
-import { specError } from '../error.js';
-import type { Budget } from './budget.js';
-import type { Warn } from './interpolate.js';
-import type { ComposePort, ComposeService } from './model.js';
+import { entryOf } from '../../base/collections.ts';
+import { listTcpPorts } from '../../model/container-ports.ts';
+import type { PortsJson } from '../client/docker-json.ts';
+import { specError } from '../error.ts';
+import type { Budget } from './budget.ts';
+import type { Warn } from './interpolate.ts';
+import type { ComposePort, ComposeService } from './model.ts';
 
 /** A port in Docker's API. */
 export type PortJson = PortsJson[number];

@@ -1,6 +1,6 @@
 /** Chooses the env files for interpolation, by the rules of docker compose. */
-import { type EnvFileReading, readVariables } from './env-file.js';
-import type { Variables } from './interpolate.js';
+import { type EnvFileReading, readVariables } from './env-file.ts';
+import type { Variables } from './interpolate.ts';
 
 export interface VariableSources {
   readonly env: NodeJS.ProcessEnv;

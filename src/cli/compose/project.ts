@@ -1,16 +1,16 @@
 import { dirname } from 'node:path';
-import { entryOf } from '../../base/collections.js';
-import { specError } from '../error.js';
-import { absoluteBuild, mapTree, withDefaultContexts } from './build-paths.js';
-import { type EnvFileReading, readVariables } from './env-file.js';
-import { type IncompleteImage, listIncompleteImages } from './image-variables.js';
-import { interpolate, interpolateTree, metered, type Variables } from './interpolate.js';
-import { type Locator, located } from './locations.js';
-import { isTree, type Layer, mergeLayers, replacedBelow, type Tree } from './merge.js';
-import { checkIncludes } from './model.js';
-import { resolveIn } from './read-text.js';
-import { seccompFileOf } from './security.js';
-import { nameOfFile, readYamlFile } from './yaml-file.js';
+import { entryOf } from '../../base/collections.ts';
+import { specError } from '../error.ts';
+import { absoluteBuild, mapTree, withDefaultContexts } from './build-paths.ts';
+import { type EnvFileReading, readVariables } from './env-file.ts';
+import { type IncompleteImage, listIncompleteImages } from './image-variables.ts';
+import { interpolate, interpolateTree, metered, type Variables } from './interpolate.ts';
+import { type Locator, located } from './locations.ts';
+import { isTree, type Layer, mergeLayers, replacedBelow, type Tree } from './merge.ts';
+import { checkIncludes } from './model.ts';
+import { resolveIn } from './read-text.ts';
+import { seccompFileOf } from './security.ts';
+import { nameOfFile, readYamlFile } from './yaml-file.ts';
 
 /** Nesting of `include` and `extends`. */
 const DEPTH_MAX = 32;

@@ -1,9 +1,9 @@
 import { closeSync, openSync, readSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { errorCode } from '../../base/error.js';
-import { decodeText } from '../../base/text-encoding.js';
-import { PATH_CHARS_MAX } from '../../model/service-model.js';
-import { specError } from '../error.js';
+import { errorCode } from '../../base/error.ts';
+import { decodeText } from '../../base/text-encoding.ts';
+import { PATH_CHARS_MAX } from '../../model/service-model.ts';
+import { specError } from '../error.ts';
 
 const FIRST_READ_BYTES = 16_384;
 const PIPE_RETRY_MS = 10;

@@ -1,9 +1,9 @@
-import type { Json } from '../client/docker-json.js';
-import { specError } from '../error.js';
-import type { Warn } from './interpolate.js';
-import type { ComposeService } from './model.js';
-import { fieldsIfAny } from './spec-parts.js';
-import { DECIMAL, parseBytes } from './units.js';
+import type { Json } from '../client/docker-json.ts';
+import { specError } from '../error.ts';
+import type { Warn } from './interpolate.ts';
+import type { ComposeService } from './model.ts';
+import { fieldsIfAny } from './spec-parts.ts';
+import { DECIMAL, parseBytes } from './units.ts';
 
 type Amount = string | number | null | undefined;
 type Parse = (text: string, where: string) => number;

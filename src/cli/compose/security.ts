@@ -1,11 +1,11 @@
-import { parseJson } from '../../base/json.js';
-import type { Json } from '../client/docker-json.js';
-import { specError } from '../error.js';
-import { titleCase } from '../format/units.js';
-import type { EnvFileReading } from './env-file.js';
-import { aboutKey } from './locations.js';
-import { readText, resolveIn } from './read-text.js';
-import { fieldsIfAny } from './spec-parts.js';
+import { parseJson } from '../../base/json.ts';
+import type { Json } from '../client/docker-json.ts';
+import { specError } from '../error.ts';
+import { titleCase } from '../format/units.ts';
+import type { EnvFileReading } from './env-file.ts';
+import { aboutKey } from './locations.ts';
+import { readText, resolveIn } from './read-text.ts';
+import { fieldsIfAny } from './spec-parts.ts';
 
 const PROFILE_BYTES_MAX = 1 << 20;
 const SECCOMP_MODES = new Map([

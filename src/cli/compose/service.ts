@@ -1,20 +1,20 @@
-import { withoutUndefined } from '../../base/collections.js';
-import { isHostImage } from '../../model/host-image.js';
-import { RELABEL_LABEL } from '../../model/relabel.js';
-import { IMAGE_LABEL, PREDEFINED_NETWORKS } from '../../model/service-model.js';
-import type { Json } from '../client/docker-json.js';
-import { specError } from '../error.js';
-import type { Budget } from './budget.js';
-import { convertDevices } from './devices.js';
-import type { ComposeFile, ComposeService, ComposeUpdate } from './model.js';
-import { type ConvertContext, labelsOf, nameInSwarm, stackLabels } from './names.js';
-import { BIND_LABEL, convertPorts, findExposedHttpPort } from './ports.js';
-import { convertResources } from './resources.js';
-import { convertSecurity } from './security.js';
-import { BLOB_NAMES, convertFileReference, convertMode, fieldsIfAny } from './spec-parts.js';
-import { parseBytes, parseDuration } from './units.js';
-import { checkTargets, convertTmpfs, convertVolume } from './volumes.js';
-import { splitWords } from './words.js';
+import { withoutUndefined } from '../../base/collections.ts';
+import { isHostImage } from '../../model/host-image.ts';
+import { RELABEL_LABEL } from '../../model/relabel.ts';
+import { IMAGE_LABEL, PREDEFINED_NETWORKS } from '../../model/service-model.ts';
+import type { Json } from '../client/docker-json.ts';
+import { specError } from '../error.ts';
+import type { Budget } from './budget.ts';
+import { convertDevices } from './devices.ts';
+import type { ComposeFile, ComposeService, ComposeUpdate } from './model.ts';
+import { type ConvertContext, labelsOf, nameInSwarm, stackLabels } from './names.ts';
+import { BIND_LABEL, convertPorts, findExposedHttpPort } from './ports.ts';
+import { convertResources } from './resources.ts';
+import { convertSecurity } from './security.ts';
+import { BLOB_NAMES, convertFileReference, convertMode, fieldsIfAny } from './spec-parts.ts';
+import { parseBytes, parseDuration } from './units.ts';
+import { checkTargets, convertTmpfs, convertVolume } from './volumes.ts';
+import { splitWords } from './words.ts';
 
 const HEALTH_KINDS = ['CMD', 'CMD-SHELL', 'NONE'];
 /** Compose also accepts these values of `restart` as a `restart_policy.condition`. */

@@ -1,9 +1,9 @@
 // Compose files and the flags of `service create` both become these parts of a service spec.
 
-import { withoutUndefined } from '../../base/collections.js';
-import type { Json } from '../client/docker-json.js';
-import { specError } from '../error.js';
-import type { ComposeFileReference } from './model.js';
+import { withoutUndefined } from '../../base/collections.ts';
+import type { Json } from '../client/docker-json.ts';
+import { specError } from '../error.ts';
+import type { ComposeFileReference } from './model.ts';
 
 const FILE_MODE = 0o444;
 

@@ -1,6 +1,6 @@
-import { parseByteSize } from '../../base/byte-size.js';
-import { parseDurationNs } from '../../base/duration.js';
-import { specError } from '../error.js';
+import { parseByteSize } from '../../base/byte-size.ts';
+import { parseDurationNs } from '../../base/duration.ts';
+import { specError } from '../error.ts';
 
 /** A number without sign or exponent. */
 export const DECIMAL = /^(\d+(\.\d*)?|\.\d+)$/;

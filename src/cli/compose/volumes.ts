@@ -1,14 +1,14 @@
-import { withoutUndefined } from '../../base/collections.js';
-import { NO_CLUSTER_VOLUMES } from '../../model/cluster-volumes.js';
-import { isSystemPath } from '../../model/relabel.js';
-import type { Json } from '../client/docker-json.js';
-import { specError } from '../error.js';
-import { mountPointOf } from './merge.js';
-import type { ComposeFile, ComposeVolume } from './model.js';
-import { type ConvertContext, labelsOf, nameInSwarm, stackLabels } from './names.js';
-import { resolveIn } from './read-text.js';
-import { fieldsIfAny } from './spec-parts.js';
-import { parseBytes } from './units.js';
+import { withoutUndefined } from '../../base/collections.ts';
+import { NO_CLUSTER_VOLUMES } from '../../model/cluster-volumes.ts';
+import { isSystemPath } from '../../model/relabel.ts';
+import type { Json } from '../client/docker-json.ts';
+import { specError } from '../error.ts';
+import { mountPointOf } from './merge.ts';
+import type { ComposeFile, ComposeVolume } from './model.ts';
+import { type ConvertContext, labelsOf, nameInSwarm, stackLabels } from './names.ts';
+import { resolveIn } from './read-text.ts';
+import { fieldsIfAny } from './spec-parts.ts';
+import { parseBytes } from './units.ts';
 
 interface VolumeContext extends ConvertContext {
   readonly definitions: ComposeFile['volumes'];

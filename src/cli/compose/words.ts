@@ -1,4 +1,4 @@
-import { specError } from '../error.js';
+import { specError } from '../error.ts';
 
 /** Unquoted text, an escaped character, text in single quotes, or text in double quotes. */
 const PART = /([^ \t\r\n'"\\]+)|\\(.)|'([^']*)'|"((?:[^"\\]|\\.)*)"/sy;

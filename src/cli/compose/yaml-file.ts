@@ -10,11 +10,11 @@ import {
   type ScalarTag,
   type YAMLError,
 } from 'yaml';
-import { specError } from '../error.js';
-import type { EnvFileReading } from './env-file.js';
-import { isTree, type Layer, NONE_REPLACED } from './merge.js';
-import { inputName, readText } from './read-text.js';
-import { DEPTH_MAX, TOO_DEEP, YamlTree } from './yaml-tree.js';
+import { specError } from '../error.ts';
+import type { EnvFileReading } from './env-file.ts';
+import { isTree, type Layer, NONE_REPLACED } from './merge.ts';
+import { inputName, readText } from './read-text.ts';
+import { DEPTH_MAX, TOO_DEEP, YamlTree } from './yaml-tree.ts';
 
 export const COMPOSE_BYTES_MAX = 4 << 20;
 

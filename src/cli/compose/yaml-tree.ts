@@ -9,10 +9,10 @@ import {
   type Scalar,
   visit,
 } from 'yaml';
-import { specError } from '../error.js';
-import type { Budget } from './budget.js';
-import type { Location, Locator } from './locations.js';
-import { NONE_REPLACED, type Replaced } from './merge.js';
+import { specError } from '../error.ts';
+import type { Budget } from './budget.ts';
+import type { Location, Locator } from './locations.ts';
+import { NONE_REPLACED, type Replaced } from './merge.ts';
 
 export const DEPTH_MAX = 64;
 export const TOO_DEEP = 'too many or too deeply nested values: check the brackets and aliases';

@@ -1,7 +1,7 @@
 /** Reads and prints the replicas that still run an outdated version. Managers before 0.9 list none. */
-import { printable } from '../../base/printable.js';
-import { type BehindReplica, describeBehind } from '../../model/updates/behind.js';
-import type { ServiceJson } from '../client/docker-json.js';
+import { printable } from '../../base/printable.ts';
+import { type BehindReplica, describeBehind } from '../../model/updates/behind.ts';
+import type { ServiceJson } from '../client/docker-json.ts';
 
 export const readBehind = ({ Behind = [] }: ServiceJson): BehindReplica[] =>
   Behind.map(({ Node, NodeID, Slot, Reason, Detail }) => ({

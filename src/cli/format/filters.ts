@@ -1,9 +1,9 @@
 import { Option } from 'commander';
-import { listChoices } from '../../base/list-some.js';
-import { TASK_STATES } from '../../model/service-model.js';
-import type { RequestFilters } from '../client/swarm-api.js';
-import { usage } from '../error.js';
-import { collect } from '../flags.js';
+import { listChoices } from '../../base/list-some.ts';
+import { TASK_STATES } from '../../model/service-model.ts';
+import type { RequestFilters } from '../client/swarm-api.ts';
+import { usage } from '../error.ts';
+import { collect } from '../flags.ts';
 
 /** Each key has its fixed values. A key without any takes all texts. */
 type FilterKeys = Readonly<Record<string, readonly string[]>>;

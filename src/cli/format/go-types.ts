@@ -1,13 +1,13 @@
 import { isUtf8 } from 'node:buffer';
-import { printable, printableLines } from '../../base/printable.js';
+import { printable, printableLines } from '../../base/printable.ts';
 import {
   dataText,
   type TemplateFields,
   templateText,
   type Value,
-} from '../../base/template/value.js';
-import type { Json } from '../client/docker-json.js';
-import { formatGoDuration, formatGoTime } from './units.js';
+} from '../../base/template/value.ts';
+import type { Json } from '../client/docker-json.ts';
+import { formatGoDuration, formatGoTime } from './units.ts';
 
 // Docker runs the template of `inspect` on Go's structs, and not on their JSON. So a field that the JSON omits has a zero
 // value, fields have an order, and times and durations print as Go prints them. These types restore that.

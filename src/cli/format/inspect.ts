@@ -1,13 +1,13 @@
 import type { Command } from 'commander';
-import { printableJson } from '../../base/printable.js';
-import { Template } from '../../base/template/execute.js';
-import type { AgentClient } from '../client/agent-client.js';
-import { SOCKET_FLAG } from '../command-tree.js';
-import { forEachArgument } from '../each.js';
-import { usage } from '../error.js';
-import type { SocketFlags } from '../flags.js';
-import { encodeTemplateOutput, type GoType } from './go-types.js';
-import { blamingFormat, warnIfStale } from './list.js';
+import { printableJson } from '../../base/printable.ts';
+import { Template } from '../../base/template/execute.ts';
+import type { AgentClient } from '../client/agent-client.ts';
+import { SOCKET_FLAG } from '../command-tree.ts';
+import { forEachArgument } from '../each.ts';
+import { usage } from '../error.ts';
+import type { SocketFlags } from '../flags.ts';
+import { encodeTemplateOutput, type GoType } from './go-types.ts';
+import { blamingFormat, warnIfStale } from './list.ts';
 
 export type InspectFlags = SocketFlags<'pretty', 'format'>;
 

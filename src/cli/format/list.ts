@@ -1,23 +1,23 @@
 import { type Command, Option } from 'commander';
-import { printable } from '../../base/printable.js';
-import { Template } from '../../base/template/execute.js';
-import { HEADER_FUNCTIONS } from '../../base/template/functions.js';
+import { printable } from '../../base/printable.ts';
+import { Template } from '../../base/template/execute.ts';
+import { HEADER_FUNCTIONS } from '../../base/template/functions.ts';
 import {
   checkLength,
   dataText,
   TemplateError,
   templateText,
   type Value,
-} from '../../base/template/value.js';
-import type { AgentClient } from '../client/agent-client.js';
-import { SOCKET_FLAG } from '../command-tree.js';
-import { usage } from '../error.js';
-import type { SocketFlags } from '../flags.js';
-import { printJson } from '../output.js';
-import { measure } from '../terminal/lines.js';
-import { fitTable, isWithin, measureTerminal } from '../terminal/table.js';
-import { type FilterKind, FilterOption } from './filters.js';
-import { formatGoDuration } from './units.js';
+} from '../../base/template/value.ts';
+import type { AgentClient } from '../client/agent-client.ts';
+import { SOCKET_FLAG } from '../command-tree.ts';
+import { usage } from '../error.ts';
+import type { SocketFlags } from '../flags.ts';
+import { printJson } from '../output.ts';
+import { measure } from '../terminal/lines.ts';
+import { fitTable, isWithin, measureTerminal } from '../terminal/table.ts';
+import { type FilterKind, FilterOption } from './filters.ts';
+import { formatGoDuration } from './units.ts';
 
 const CELL_CHARS_MIN = 10;
 const GAP_CHARS = 3;

@@ -1,14 +1,14 @@
-import { sizeText } from '../../base/docker-units.js';
-import { printable } from '../../base/printable.js';
+import { sizeText } from '../../base/docker-units.ts';
+import { printable } from '../../base/printable.ts';
 import type {
   BlobCollection,
   BlobJson,
   Json,
   NodeJson,
   ServiceJson,
-} from '../client/docker-json.js';
-import { decodeContent } from './go-types.js';
-import { ago, formatGoDuration, formatGoTime, titleCase } from './units.js';
+} from '../client/docker-json.ts';
+import { decodeContent } from './go-types.ts';
+import { ago, formatGoDuration, formatGoTime, titleCase } from './units.ts';
 
 // These functions write the summaries of `inspect --pretty`. Scripts search them, so their spaces and tabs are docker's.
 

@@ -1,8 +1,8 @@
 // Lists show the runs of scheduled jobs in the time zone of each job.
 
-import { attempt } from '../../base/attempt.js';
-import type { ServiceJson } from '../client/docker-json.js';
-import type { ListView } from './list.js';
+import { attempt } from '../../base/attempt.ts';
+import type { ServiceJson } from '../client/docker-json.ts';
+import type { ListView } from './list.ts';
 
 export const timezoneOf = ({ Spec }: ServiceJson) =>
   Spec.Labels?.['shoal.schedule.timezone']?.trim();

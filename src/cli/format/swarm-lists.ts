@@ -1,13 +1,13 @@
 import type { Command } from 'commander';
-import { compareNames } from '../../base/compare-names.js';
-import type { AgentClient } from '../client/agent-client.js';
-import type { ServiceJson, TaskJson } from '../client/docker-json.js';
-import { type RequestFilters, SwarmApi } from '../client/swarm-api.js';
-import { noteBehind, readBehind } from './behind.js';
-import { parseFilterFlags } from './filters.js';
-import { addListFlags, isTable, type ListFlags, printList } from './list.js';
-import { timezoneOf, withNextRuns } from './runs.js';
-import { PIPED_SERVICE_VIEW, SERVICE_VIEW, viewTasks } from './views.js';
+import { compareNames } from '../../base/compare-names.ts';
+import type { AgentClient } from '../client/agent-client.ts';
+import type { ServiceJson, TaskJson } from '../client/docker-json.ts';
+import { type RequestFilters, SwarmApi } from '../client/swarm-api.ts';
+import { noteBehind, readBehind } from './behind.ts';
+import { parseFilterFlags } from './filters.ts';
+import { addListFlags, isTable, type ListFlags, printList } from './list.ts';
+import { timezoneOf, withNextRuns } from './runs.ts';
+import { PIPED_SERVICE_VIEW, SERVICE_VIEW, viewTasks } from './views.ts';
 
 // Services, stacks and nodes share these lists.
 

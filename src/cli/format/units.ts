@@ -1,5 +1,5 @@
 // Times, as docker writes them.
-import { spanText } from '../../base/docker-units.js';
+import { spanText } from '../../base/docker-units.ts';
 
 const HOUR_MS = 3_600_000;
 

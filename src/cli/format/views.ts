@@ -1,10 +1,10 @@
-import { compareNames } from '../../base/compare-names.js';
-import { formatSpan } from '../../base/duration.js';
-import { formatHost } from '../../base/host-port.js';
-import { isBuiltImage } from '../../model/image-name.js';
-import { readLabel } from '../../model/labels.js';
-import { PATH_LABELS } from '../../model/path-status.js';
-import { isImageProgress, readReason, readUnready } from '../../model/task-reasons.js';
+import { compareNames } from '../../base/compare-names.ts';
+import { formatSpan } from '../../base/duration.ts';
+import { formatHost } from '../../base/host-port.ts';
+import { isBuiltImage } from '../../model/image-name.ts';
+import { readLabel } from '../../model/labels.ts';
+import { PATH_LABELS } from '../../model/path-status.ts';
+import { isImageProgress, readReason, readUnready } from '../../model/task-reasons.ts';
 import type {
   BlobCollection,
   BlobJson,
@@ -14,10 +14,10 @@ import type {
   PortsJson,
   ServiceJson,
   TaskJson,
-} from '../client/docker-json.js';
-import type { ListView } from './list.js';
-import { formatDueTime } from './runs.js';
-import { ago, formatGoTime, shortId, titleCase } from './units.js';
+} from '../client/docker-json.ts';
+import type { ListView } from './list.ts';
+import { formatDueTime } from './runs.ts';
+import { ago, formatGoTime, shortId, titleCase } from './units.ts';
 
 // These views have the fields and default columns of docker's lists.
 

@@ -1,5 +1,5 @@
-import type { ShoalCommand } from '../command-tree.js';
-import { HELLO_PORT, serveHello } from './responder.js';
+import type { ShoalCommand } from '../command-tree.ts';
+import { HELLO_PORT, serveHello } from './responder.ts';
 
 export function addHelloCommand(program: ShoalCommand): void {
   program

@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { hostname } from 'node:os';
-import { toolFailed, usage } from '../error.js';
+import { toolFailed, usage } from '../error.ts';
 
 /** This port needs no privileges. */
 export const HELLO_PORT = 8080;

@@ -1,6 +1,6 @@
 /** `shoal hello` without the other commands. It is bundled into one file, which the agent gives to tasks. */
-import { CliError, exitCodeOf } from '../error.js';
-import { serveHello } from './responder.js';
+import { CliError, exitCodeOf } from '../error.ts';
+import { serveHello } from './responder.ts';
 
 try {
   await serveHello(process.argv.slice(2));

@@ -7,14 +7,14 @@ import {
   type Server,
   type Socket,
 } from 'node:net';
-import { formatHostPort } from '../../base/host-port.js';
-import { joinStreams } from '../../base/io/join-streams.js';
-import { resetSocket } from '../../base/io/reset-socket.js';
-import { printable } from '../../base/printable.js';
-import type { ShoalCommand } from '../command-tree.js';
-import { CliError, toolFailed, usage } from '../error.js';
-import { addOptions, createAgentClient, type FlagValues } from '../flags.js';
-import { TaskFollower } from './task-follower.js';
+import { formatHostPort } from '../../base/host-port.ts';
+import { joinStreams } from '../../base/io/join-streams.ts';
+import { resetSocket } from '../../base/io/reset-socket.ts';
+import { printable } from '../../base/printable.ts';
+import type { ShoalCommand } from '../command-tree.ts';
+import { CliError, toolFailed, usage } from '../error.ts';
+import { addOptions, createAgentClient, type FlagValues } from '../flags.ts';
+import { TaskFollower } from './task-follower.ts';
 
 /** A node takes as many from one manager. */
 const CONNECTIONS_MAX = 128;

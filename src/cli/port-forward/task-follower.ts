@@ -1,15 +1,15 @@
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
-import { errorCode } from '../../base/error.js';
-import { SingleFlight } from '../../base/io/single-flight.js';
+import { errorCode } from '../../base/error.ts';
+import { SingleFlight } from '../../base/io/single-flight.ts';
 import {
   type AgentClient,
   isAgentUnreachable,
   isForbidden,
   refusalStatus,
-} from '../client/agent-client.js';
-import { refusedWith } from '../error.js';
-import { type ChosenTask, findRunningTask } from '../service/running-task.js';
+} from '../client/agent-client.ts';
+import { refusedWith } from '../error.ts';
+import { type ChosenTask, findRunningTask } from '../service/running-task.ts';
 
 /** A connection waits this long for a task that is being replaced, or for an agent that restarts. */
 const WAIT_MS_MAX = 30_000;

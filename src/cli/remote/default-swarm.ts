@@ -1,13 +1,13 @@
 // A command that names no agent uses the first swarm that `shoal node add` has remembered. Only reads choose the
 // manager, before the command starts. The command then talks to that one alone, so no write is sent twice.
 import { setTimeout as delay } from 'node:timers/promises';
-import { attempt } from '../../base/attempt.js';
-import { printable } from '../../base/printable.js';
-import { readLabel } from '../../model/labels.js';
-import { formatSshAddress, hasShoalVariable, isNodeMachine } from '../client/address.js';
-import { AgentClient } from '../client/agent-client.js';
-import { renewDialer } from '../client/dialer.js';
-import type { NodeJson } from '../client/docker-json.js';
+import { attempt } from '../../base/attempt.ts';
+import { printable } from '../../base/printable.ts';
+import { readLabel } from '../../model/labels.ts';
+import { formatSshAddress, hasShoalVariable, isNodeMachine } from '../client/address.ts';
+import { AgentClient } from '../client/agent-client.ts';
+import { renewDialer } from '../client/dialer.ts';
+import type { NodeJson } from '../client/docker-json.ts';
 import {
   changeKnownSwarms,
   type KnownManager,
@@ -15,11 +15,11 @@ import {
   knownSwarmsPath,
   parseManagerUrl,
   readKnownSwarms,
-} from '../client/known-swarms.js';
-import { parseDestination, type SshDestination } from '../client/ssh-words.js';
-import { query } from '../client/swarm-api.js';
-import { CliError, refusedWith } from '../error.js';
-import { namesNoSwarm } from './docker-setting.js';
+} from '../client/known-swarms.ts';
+import { parseDestination, type SshDestination } from '../client/ssh-words.ts';
+import { query } from '../client/swarm-api.ts';
+import { CliError, refusedWith } from '../error.ts';
+import { namesNoSwarm } from './docker-setting.ts';
 
 /** The next manager is tried too when one has been silent for this long, as in RFC 8305 §5. */
 const NEXT_MS = 2000;

@@ -1,6 +1,6 @@
-import { SOCKET_DEFAULT } from '../client/address.js';
-import type { ShoalCommand } from '../command-tree.js';
-import { usage } from '../error.js';
+import { SOCKET_DEFAULT } from '../client/address.ts';
+import type { ShoalCommand } from '../command-tree.ts';
+import { usage } from '../error.ts';
 
 export function addDialStdioCommand(program: ShoalCommand): void {
   program
@@ -17,7 +17,7 @@ export function addDialStdioCommand(program: ShoalCommand): void {
         throw usage(
           "this command is for internal use: run 'shoal -H ssh://USER@HOST status' instead",
         );
-      const { serveSshSession } = await import('./ssh-session.js');
+      const { serveSshSession } = await import('./ssh-session.ts');
       await serveSshSession(socket, credential);
     });
 }

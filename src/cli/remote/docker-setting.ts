@@ -2,8 +2,8 @@
 // such a setting may be passed over. Any other may be meant for a swarm, such as a forwarded socket whose tunnel is down.
 import { request } from 'node:http';
 import type { Duplex } from 'node:stream';
-import { attempt } from '../../base/attempt.js';
-import { quoteWords } from '../../base/shell-words.js';
+import { attempt } from '../../base/attempt.ts';
+import { quoteWords } from '../../base/shell-words.ts';
 import {
   addressOfContext,
   CONTEXT_SCHEME,
@@ -11,13 +11,13 @@ import {
   NODE_FOLDERS,
   parseAgentAddress,
   SOCKET_DEFAULT,
-} from '../client/address.js';
-import { AgentClient } from '../client/agent-client.js';
-import { createDialer, isAgent } from '../client/dialer.js';
-import { PendingSocket } from '../client/pending-socket.js';
-import { joinSession, SshConnection } from '../client/ssh.js';
-import type { SshDestination } from '../client/ssh-words.js';
-import { usage } from '../error.js';
+} from '../client/address.ts';
+import { AgentClient } from '../client/agent-client.ts';
+import { createDialer, isAgent } from '../client/dialer.ts';
+import { PendingSocket } from '../client/pending-socket.ts';
+import { joinSession, SshConnection } from '../client/ssh.ts';
+import type { SshDestination } from '../client/ssh-words.ts';
+import { usage } from '../error.ts';
 
 const PING_MS_MAX = 10_000;
 

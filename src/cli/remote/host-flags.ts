@@ -1,7 +1,7 @@
 // `--host` and `--context` stand before the command, as those of docker do, because several commands have a `--host` of their own.
 import type { Command } from 'commander';
-import { addressOfContext, checkHost } from '../client/address.js';
-import { usage } from '../error.js';
+import { addressOfContext, checkHost } from '../client/address.ts';
+import { usage } from '../error.ts';
 
 const FLAG = /^(?:(--host|--context)(?:=(.*))?|(-[Hc])=?(.+)?)$/s;
 

@@ -1,9 +1,9 @@
 import { existsSync } from 'node:fs';
-import { printable } from '../../base/printable.js';
-import { hasNoAgentSetting } from '../client/address.js';
-import { knownSwarmsPath } from '../client/known-swarms.js';
-import { LAB_DIR_VARIABLE, LEAVE_LAB, readLabShell, withoutLabShell } from '../client/lab-shell.js';
-import { usage } from '../error.js';
+import { printable } from '../../base/printable.ts';
+import { hasNoAgentSetting } from '../client/address.ts';
+import { knownSwarmsPath } from '../client/known-swarms.ts';
+import { LAB_DIR_VARIABLE, LEAVE_LAB, readLabShell, withoutLabShell } from '../client/lab-shell.ts';
+import { usage } from '../error.ts';
 
 /** `SHOAL_SOCKET`, which `lab env` sets, takes precedence over these. */
 const OVERRIDDEN = ['SHOAL_HOST', 'DOCKER_HOST', 'DOCKER_CONTEXT'];

@@ -9,13 +9,13 @@ import {
   isNodeMachine,
   parseAgentAddress,
   splitManagerList,
-} from '../client/address.js';
-import { knownSwarmsPath } from '../client/known-swarms.js';
-import { LAB_DIR_VARIABLE } from '../client/lab-shell.js';
-import { formatSshLine } from '../client/ssh-words.js';
-import { pathOf } from '../command-tree.js';
-import { usage } from '../error.js';
-import { guardLabShell } from './lab-guard.js';
+} from '../client/address.ts';
+import { knownSwarmsPath } from '../client/known-swarms.ts';
+import { LAB_DIR_VARIABLE } from '../client/lab-shell.ts';
+import { formatSshLine } from '../client/ssh-words.ts';
+import { pathOf } from '../command-tree.ts';
+import { usage } from '../error.ts';
+import { guardLabShell } from './lab-guard.ts';
 
 export type CommandPlace =
   /** The command only calls the agent's API, and its files are the user's. */
@@ -51,21 +51,21 @@ const CHANGE_ROLES = new Set(
 
 /** Loads the code for remembered swarms if this user has any. */
 const loadDefaultSwarm = () =>
-  existsSync(knownSwarmsPath()) ? import('./default-swarm.js') : undefined;
+  existsSync(knownSwarmsPath()) ? import('./default-swarm.ts') : undefined;
 
 /** If `address` lists several managers, returns one that responds. */
 async function chooseListed(address: string, path: string, isQuiet = false) {
   const managers = splitManagerList(address)?.map((url) => ({ nodeId: '', url }));
   if (managers === undefined) return undefined;
   if (OF_ONE_NODE.has(path)) throw usage(`'${path}' acts on one node: name only that one with -H`);
-  return (await import('./default-swarm.js')).chooseManager({ managers }, isQuiet);
+  return (await import('./default-swarm.ts')).chooseManager({ managers }, isQuiet);
 }
 
 /** @throws CliError CLI_USAGE if this node would ignore a DOCKER_CONTEXT that may name another swarm. */
 async function guardNodeContext(env: NodeJS.ProcessEnv): Promise<void> {
   const name = env['DOCKER_CONTEXT']?.trim();
   if (name && !hasShoalVariable(env) && !env['DOCKER_HOST']?.trim() && isNodeMachine())
-    await (await import('./docker-setting.js')).checkIgnoredContext(name);
+    await (await import('./docker-setting.ts')).checkIgnoredContext(name);
 }
 
 /** Returns a manager from the environment's list or of the remembered swarm, if that is the one to use. @param path The command's words. */

@@ -3,11 +3,11 @@ import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { userInfo } from 'node:os';
 import type { Readable } from 'node:stream';
-import { attempt } from '../../base/attempt.js';
-import { SSH_KEY_VARIABLE, SSH_LOGIN_HEADER, SSH_LOGIN_PATH } from '../../model/access.js';
-import { serveTunnel, TunnelRefusal } from '../client/tunnel.js';
-import { explainUnreachable, OVER_SSH } from '../client/unreachable.js';
-import { CliError } from '../error.js';
+import { attempt } from '../../base/attempt.ts';
+import { SSH_KEY_VARIABLE, SSH_LOGIN_HEADER, SSH_LOGIN_PATH } from '../../model/access.ts';
+import { serveTunnel, TunnelRefusal } from '../client/tunnel.ts';
+import { explainUnreachable, OVER_SSH } from '../client/unreachable.ts';
+import { CliError } from '../error.ts';
 
 /** A client of release 0.5 is silent until it is greeted, whereas docker sends its request at once. */
 const SILENCE_MS = 2_000;

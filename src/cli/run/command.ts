@@ -1,12 +1,12 @@
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import type { Duplex } from 'node:stream';
-import type { LocalAttachment } from '../../api/index.js';
-import { AgentError } from '../../base/error.js';
-import { splitPair } from '../../base/split-pair.js';
-import { type AgentClient, isNotFound } from '../client/agent-client.js';
-import type { ShoalCommand } from '../command-tree.js';
-import { CliError, runFailed, usage } from '../error.js';
+import type { LocalAttachment } from '../../api/index.ts';
+import { AgentError } from '../../base/error.ts';
+import { splitPair } from '../../base/split-pair.ts';
+import { type AgentClient, isNotFound } from '../client/agent-client.ts';
+import type { ShoalCommand } from '../command-tree.ts';
+import { CliError, runFailed, usage } from '../error.ts';
 import {
   addOptions,
   checkIp,
@@ -14,9 +14,9 @@ import {
   createAgentClient,
   type FlagValues,
   repeatable,
-} from '../flags.js';
-import { exitOf, forwardSignals, interruptedBy, spawnForeground } from '../foreground.js';
-import { makeSandboxFiles, type SandboxFiles, sandboxCommandLine } from './sandbox.js';
+} from '../flags.ts';
+import { exitOf, forwardSignals, interruptedBy, spawnForeground } from '../foreground.ts';
+import { makeSandboxFiles, type SandboxFiles, sandboxCommandLine } from './sandbox.ts';
 
 const RUN_FLAGS = [
   repeatable('--network <network>', 'network to attach to'),

@@ -10,9 +10,9 @@ import {
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { takeOriginalSoftLimit } from '../../base/io/descriptor-limits.js';
-import { readOrEmpty } from '../../base/io/read-or-empty.js';
-import { overlayResolvConf } from '../../model/resolv-conf.js';
+import { takeOriginalSoftLimit } from '../../base/io/descriptor-limits.ts';
+import { readOrEmpty } from '../../base/io/read-or-empty.ts';
+import { overlayResolvConf } from '../../model/resolv-conf.ts';
 
 /**
  * Prepares the new namespaces, reports `ready` on file descriptor 3, waits there until the networks are attached, and

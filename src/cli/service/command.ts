@@ -1,45 +1,45 @@
-import { isRolledBackAlone } from '../../model/updates/behind.js';
-import { containerOf, type Json, type ServiceJson } from '../client/docker-json.js';
-import { query, SwarmApi } from '../client/swarm-api.js';
-import type { ShoalCommand } from '../command-tree.js';
-import { splitWords } from '../compose/words.js';
-import { removeEach } from '../each.js';
-import { usage } from '../error.js';
+import { isRolledBackAlone } from '../../model/updates/behind.ts';
+import { containerOf, type Json, type ServiceJson } from '../client/docker-json.ts';
+import { query, SwarmApi } from '../client/swarm-api.ts';
+import type { ShoalCommand } from '../command-tree.ts';
+import { splitWords } from '../compose/words.ts';
+import { removeEach } from '../each.ts';
+import { usage } from '../error.ts';
 import {
   addOptions,
   createAgentClient,
   flagOfKey,
   repeatable,
   type SocketFlags,
-} from '../flags.js';
-import { readBehind } from '../format/behind.js';
-import { parseFilterFlags } from '../format/filters.js';
-import { serviceType } from '../format/go-types.js';
+} from '../flags.ts';
+import { readBehind } from '../format/behind.ts';
+import { parseFilterFlags } from '../format/filters.ts';
+import { serviceType } from '../format/go-types.ts';
 import {
   addInspectFlags,
   type InspectFlags,
   PRETTY_FLAG,
   printInspected,
-} from '../format/inspect.js';
-import { addListFlags, type ListFlags } from '../format/list.js';
-import { prettyService } from '../format/pretty.js';
-import { addTaskListFlags, printServices, printTasks, taskFilters } from '../format/swarm-lists.js';
-import { formatValue } from '../output.js';
-import { withBlobIds } from '../stack/blobs.js';
-import { waitConverged, waitingFor } from '../stack/wait.js';
-import { addExecCommand } from './exec.js';
+} from '../format/inspect.ts';
+import { addListFlags, type ListFlags } from '../format/list.ts';
+import { prettyService } from '../format/pretty.ts';
+import { addTaskListFlags, printServices, printTasks, taskFilters } from '../format/swarm-lists.ts';
+import { formatValue } from '../output.ts';
+import { withBlobIds } from '../stack/blobs.ts';
+import { waitConverged, waitingFor } from '../stack/wait.ts';
+import { addExecCommand } from './exec.ts';
 import {
   CREATE_FLAGS,
   type ServiceFlags,
   UPDATE_FLAGS,
   UPDATE_LISTS,
   type UpdateFlags,
-} from './flags.js';
-import { describeMissingListener, explainWaitOnce } from './hints.js';
-import { followLogs, LOG_FLAGS } from './logs.js';
-import { addRebalanceCommand } from './rebalance.js';
-import { serviceSpec } from './spec.js';
-import { isSame, removalWarnings, scaledMode, updatedSpec } from './update.js';
+} from './flags.ts';
+import { describeMissingListener, explainWaitOnce } from './hints.ts';
+import { followLogs, LOG_FLAGS } from './logs.ts';
+import { addRebalanceCommand } from './rebalance.ts';
+import { serviceSpec } from './spec.ts';
+import { isSame, removalWarnings, scaledMode, updatedSpec } from './update.ts';
 
 const CONVERGE_SECONDS = 300;
 
@@ -62,7 +62,7 @@ function networkTargets(api: SwarmApi, spec: Json, names: readonly string[]): Pr
 
 async function authOf(spec: Json, { withRegistryAuth }: CommonFlags) {
   if (!withRegistryAuth) return undefined;
-  const { registryAuthOf } = await import('../registry-auth.js');
+  const { registryAuthOf } = await import('../registry-auth.ts');
   return registryAuthOf(String(containerOf(spec)['Image']), process.env);
 }
 

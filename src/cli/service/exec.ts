@@ -1,15 +1,15 @@
 import { type Duplex, Writable } from 'node:stream';
 import { finished } from 'node:stream/promises';
-import type { AgentClient } from '../client/agent-client.js';
-import { TaskExec } from '../client/task-exec.js';
-import type { ShoalCommand } from '../command-tree.js';
-import { CliError, runFailed, usage } from '../error.js';
-import { addOptions, createAgentClient, type FlagValues, repeatable } from '../flags.js';
-import { exitCodeOfSignal, interruptedBy, onSignals } from '../foreground.js';
-import { isReaderGone, write } from '../standard-streams.js';
-import { LogDemultiplexer } from './logs.js';
-import { type ChosenTask, findRunningTask } from './running-task.js';
-import { parseEnvironment } from './values.js';
+import type { AgentClient } from '../client/agent-client.ts';
+import { TaskExec } from '../client/task-exec.ts';
+import type { ShoalCommand } from '../command-tree.ts';
+import { CliError, runFailed, usage } from '../error.ts';
+import { addOptions, createAgentClient, type FlagValues, repeatable } from '../flags.ts';
+import { exitCodeOfSignal, interruptedBy, onSignals } from '../foreground.ts';
+import { isReaderGone, write } from '../standard-streams.ts';
+import { LogDemultiplexer } from './logs.ts';
+import { type ChosenTask, findRunningTask } from './running-task.ts';
+import { parseEnvironment } from './values.ts';
 
 const FORWARDED = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'] as const;
 /** A user who interrupts this often wants to leave a command that ignores it. */

@@ -1,4 +1,4 @@
-import { type FlagValues, REGISTRY_AUTH_FLAG, repeatable } from '../flags.js';
+import { type FlagValues, REGISTRY_AUTH_FLAG, repeatable } from '../flags.ts';
 
 const FAILURE_ACTIONS = { update: 'pause, continue or rollback', rollback: 'pause or continue' };
 

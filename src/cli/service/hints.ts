@@ -1,7 +1,7 @@
 /** Hints at beginners' mistakes while `service create`, `update` and `scale` wait. */
-import { printable } from '../../base/printable.js';
-import type { SwarmApi } from '../client/swarm-api.js';
-import { ignoreCliError } from '../error.js';
+import { printable } from '../../base/printable.ts';
+import type { SwarmApi } from '../client/swarm-api.ts';
+import { ignoreCliError } from '../error.ts';
 
 /** A wrong image or constraint does not end the wait, because the user may still supply the image or the node. */
 export function explainWaitOnce(timeoutSeconds: number): () => void {

@@ -1,20 +1,20 @@
 import { PassThrough, Writable } from 'node:stream';
-import { entryOf } from '../../base/collections.js';
-import { parseDurationMs } from '../../base/duration.js';
-import { printable } from '../../base/printable.js';
-import { RawStreamReader } from '../../model/stream-frames.js';
-import { suggestName } from '../client/advice.js';
+import { entryOf } from '../../base/collections.ts';
+import { parseDurationMs } from '../../base/duration.ts';
+import { printable } from '../../base/printable.ts';
+import { RawStreamReader } from '../../model/stream-frames.ts';
+import { suggestName } from '../client/advice.ts';
 import {
   AgentClient,
   ignoreNotFound,
   isAgentUnreachable,
   isNotFound,
-} from '../client/agent-client.js';
-import type { ServiceJson, TaskJson } from '../client/docker-json.js';
-import { SwarmApi } from '../client/swarm-api.js';
-import { CliError, ignoreCliError, usage } from '../error.js';
-import { createAgentClient, type FlagValues } from '../flags.js';
-import { isReaderGone, write } from '../standard-streams.js';
+} from '../client/agent-client.ts';
+import type { ServiceJson, TaskJson } from '../client/docker-json.ts';
+import { SwarmApi } from '../client/swarm-api.ts';
+import { CliError, ignoreCliError, usage } from '../error.ts';
+import { createAgentClient, type FlagValues } from '../flags.ts';
+import { isReaderGone, write } from '../standard-streams.ts';
 
 const FOLLOW_MS = 2 ** 31 - 1;
 const READ_MS = 60_000;

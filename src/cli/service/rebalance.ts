@@ -1,21 +1,21 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { errorMessage } from '../../base/error.js';
-import { printable } from '../../base/printable.js';
+import { errorMessage } from '../../base/error.ts';
+import { printable } from '../../base/printable.ts';
 import type {
   PlannedMove,
   RebalancePlan,
   RebalanceRequest,
   SkipReason,
-} from '../../model/rebalance.js';
-import { isTerminal, type TaskState } from '../../model/service-model.js';
-import { type AgentClient, refusalStatus } from '../client/agent-client.js';
-import type { TaskJson } from '../client/docker-json.js';
-import { SwarmApi } from '../client/swarm-api.js';
-import type { ShoalCommand } from '../command-tree.js';
-import { unfinished, usage } from '../error.js';
-import { createAgentClient, type SocketFlags } from '../flags.js';
-import { interruptedBy } from '../foreground.js';
-import { formatTable, printJson } from '../output.js';
+} from '../../model/rebalance.ts';
+import { isTerminal, type TaskState } from '../../model/service-model.ts';
+import { type AgentClient, refusalStatus } from '../client/agent-client.ts';
+import type { TaskJson } from '../client/docker-json.ts';
+import { SwarmApi } from '../client/swarm-api.ts';
+import type { ShoalCommand } from '../command-tree.ts';
+import { unfinished, usage } from '../error.ts';
+import { createAgentClient, type SocketFlags } from '../flags.ts';
+import { interruptedBy } from '../foreground.ts';
+import { formatTable, printJson } from '../output.ts';
 
 const POLL_MS = 200;
 /** A plan costs the manager more than a look at two tasks. */

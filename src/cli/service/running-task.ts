@@ -1,8 +1,8 @@
-import { compareNames } from '../../base/compare-names.js';
-import type { AgentClient } from '../client/agent-client.js';
-import type { TaskJson } from '../client/docker-json.js';
-import { SwarmApi } from '../client/swarm-api.js';
-import { CliError } from '../error.js';
+import { compareNames } from '../../base/compare-names.ts';
+import type { AgentClient } from '../client/agent-client.ts';
+import type { TaskJson } from '../client/docker-json.ts';
+import { SwarmApi } from '../client/swarm-api.ts';
+import { CliError } from '../error.ts';
 
 const LISTED_TASKS_MAX = 8;
 /** As `service ps` prints it. A shorter prefix could be mistaken for a slot or a node. */

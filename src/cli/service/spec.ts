@@ -1,9 +1,9 @@
-import type { Json } from '../client/docker-json.js';
-import { convertMode, fieldsIfAny } from '../compose/spec-parts.js';
-import { parseBytes, parseDuration } from '../compose/units.js';
-import { splitWords } from '../compose/words.js';
-import { mappingOf } from '../flags.js';
-import type { ServiceFlags } from './flags.js';
+import type { Json } from '../client/docker-json.ts';
+import { convertMode, fieldsIfAny } from '../compose/spec-parts.ts';
+import { parseBytes, parseDuration } from '../compose/units.ts';
+import { splitWords } from '../compose/words.ts';
+import { mappingOf } from '../flags.ts';
+import type { ServiceFlags } from './flags.ts';
 import {
   fileOf,
   genericResourceOf,
@@ -16,7 +16,7 @@ import {
   preferenceOf,
   publishOf,
   ulimitOf,
-} from './values.js';
+} from './values.ts';
 
 type SpecFlags = Omit<ServiceFlags, 'mode'>;
 

@@ -1,6 +1,6 @@
 /** Applies `--publish-rm` and `--publish-add` to a service's ports. */
-import type { Json } from '../client/docker-json.js';
-import { parseFields, publishOf } from './values.js';
+import type { Json } from '../client/docker-json.ts';
+import { parseFields, publishOf } from './values.ts';
 
 const targetOf = (port: Json) => `${port['TargetPort']}/${port['Protocol'] ?? 'tcp'}`;
 const modeOf = (port: Json) => port['PublishMode'] || 'ingress';

@@ -1,9 +1,9 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { Json } from '../client/docker-json.js';
-import { isTree } from '../compose/merge.js';
-import { usage } from '../error.js';
-import { flagOfKey, labelsAfter, mappingOf } from '../flags.js';
-import { type ListName, UPDATE_LISTS, type UpdateFlags } from './flags.js';
+import type { Json } from '../client/docker-json.ts';
+import { isTree } from '../compose/merge.ts';
+import { usage } from '../error.ts';
+import { flagOfKey, labelsAfter, mappingOf } from '../flags.ts';
+import { type ListName, UPDATE_LISTS, type UpdateFlags } from './flags.ts';
 import {
   containerSpec,
   convertRestart,
@@ -11,8 +11,8 @@ import {
   resourcesOf,
   updateOf,
   withParallelism,
-} from './spec.js';
-import { describePorts, updatePorts } from './update-ports.js';
+} from './spec.ts';
+import { describePorts, updatePorts } from './update-ports.ts';
 import {
   fileOf,
   genericResourceOf,
@@ -22,7 +22,7 @@ import {
   parseNetworkFlag,
   preferenceOf,
   ulimitOf,
-} from './values.js';
+} from './values.ts';
 
 const touches = (flags: UpdateFlags, ...names: readonly ListName[]) =>
   names.some((name) => (flags[`${name}Add`] ?? flags[`${name}Rm`]) !== undefined);

@@ -1,13 +1,13 @@
-import { withoutUndefined } from '../../base/collections.js';
-import { splitPair } from '../../base/split-pair.js';
-import type { Json } from '../client/docker-json.js';
-import { readRawEnvFile } from '../compose/env-file.js';
-import { aboutKey } from '../compose/locations.js';
-import { convertPort, type PortJson } from '../compose/ports.js';
-import { convertFileReference, fieldsIfAny } from '../compose/spec-parts.js';
-import { parseBytes } from '../compose/units.js';
-import { specError } from '../error.js';
-import { mappingOf } from '../flags.js';
+import { withoutUndefined } from '../../base/collections.ts';
+import { splitPair } from '../../base/split-pair.ts';
+import type { Json } from '../client/docker-json.ts';
+import { readRawEnvFile } from '../compose/env-file.ts';
+import { aboutKey } from '../compose/locations.ts';
+import { convertPort, type PortJson } from '../compose/ports.ts';
+import { convertFileReference, fieldsIfAny } from '../compose/spec-parts.ts';
+import { parseBytes } from '../compose/units.ts';
+import { specError } from '../error.ts';
+import { mappingOf } from '../flags.ts';
 
 // Converters of flag values to Docker's API. All throw CLI_SPEC with the name of the flag.
 

@@ -4,13 +4,13 @@
  * the data and named the volume.
  */
 
-import { quoteWord } from '../../base/shell-words.js';
-import { isTerminal, type TaskState } from '../../model/service-model.js';
-import { containerOf, type Json, type MountJson, withContainer } from '../client/docker-json.js';
-import type { SwarmApi } from '../client/swarm-api.js';
-import type { Stack } from '../compose/convert.js';
-import { specError } from '../error.js';
-import type { PlannedService } from './step.js';
+import { quoteWord } from '../../base/shell-words.ts';
+import { isTerminal, type TaskState } from '../../model/service-model.ts';
+import { containerOf, type Json, type MountJson, withContainer } from '../client/docker-json.ts';
+import type { SwarmApi } from '../client/swarm-api.ts';
+import type { Stack } from '../compose/convert.ts';
+import { specError } from '../error.ts';
+import type { PlannedService } from './step.ts';
 
 const mountsOf = (spec: Json) => (containerOf(spec)['Mounts'] ?? []) as readonly MountJson[];
 

@@ -1,22 +1,22 @@
-import { entryOf } from '../../base/collections.js';
-import { errorMessage } from '../../base/error.js';
-import { NAMESPACE_LABEL } from '../../model/service-model.js';
-import { canonicalJson } from '../../model/spec-changes.js';
-import { readReason } from '../../model/task-reasons.js';
+import { entryOf } from '../../base/collections.ts';
+import { errorMessage } from '../../base/error.ts';
+import { NAMESPACE_LABEL } from '../../model/service-model.ts';
+import { canonicalJson } from '../../model/spec-changes.ts';
+import { readReason } from '../../model/task-reasons.ts';
 import {
   type BlobCollection,
   type BlobJson,
   containerOf,
   type Json,
   withContainer,
-} from '../client/docker-json.js';
-import type { SwarmApi } from '../client/swarm-api.js';
-import type { Stack, StackBlob } from '../compose/convert.js';
-import type { Variables } from '../compose/interpolate.js';
-import { readBytes } from '../compose/read-text.js';
-import { BLOB_NAMES } from '../compose/spec-parts.js';
-import { CliError, specError } from '../error.js';
-import type { DeployStep } from './step.js';
+} from '../client/docker-json.ts';
+import type { SwarmApi } from '../client/swarm-api.ts';
+import type { Stack, StackBlob } from '../compose/convert.ts';
+import type { Variables } from '../compose/interpolate.ts';
+import { readBytes } from '../compose/read-text.ts';
+import { BLOB_NAMES } from '../compose/spec-parts.ts';
+import { CliError, specError } from '../error.ts';
+import type { DeployStep } from './step.ts';
 
 /** Label of later versions of a secret or config; its value is the name in the compose file. */
 const VERSION_OF_LABEL = 'com.docker.shoal.version-of';
@@ -118,7 +118,7 @@ export async function matchBlob(api: SwarmApi, blob: PlannedBlob): Promise<Match
     }
   }
   const created = { ...blob, match: undefined, isKept: false };
-  const { checkBlob } = await import('../../control/store/index.js');
+  const { checkBlob } = await import('../../control/store/index.ts');
   const { Name: name, Labels: labels } = toBody(blob, versionName(created));
   checkBlob(blob.kind === 'secrets' ? 'secret' : 'config', { name, labels }, blob.data);
   return created;

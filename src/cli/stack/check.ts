@@ -1,31 +1,31 @@
-import { entryOf } from '../../base/collections.js';
-import { canSharePort } from '../../model/floating-addresses.js';
-import { IMPORT_PENDING_LABEL } from '../../model/import-pin.js';
-import { labelRefusal } from '../../model/label-problems.js';
-import { readLabel } from '../../model/labels.js';
+import { entryOf } from '../../base/collections.ts';
+import { canSharePort } from '../../model/floating-addresses.ts';
+import { IMPORT_PENDING_LABEL } from '../../model/import-pin.ts';
+import { labelRefusal } from '../../model/label-problems.ts';
+import { readLabel } from '../../model/labels.ts';
 import {
   NAMESPACE_LABEL,
   PREDEFINED_NETWORKS,
   type ServiceSpec,
-} from '../../model/service-model.js';
-import { areDisjointSites, type Site } from '../../model/sites.js';
-import type { Labels } from '../../model/swarm-model.js';
-import type { NetworkJson, ServiceJson } from '../client/docker-json.js';
-import type { SwarmApi } from '../client/swarm-api.js';
-import type { Stack, StackNetwork, StackService } from '../compose/convert.js';
-import { about, specError } from '../error.js';
-import { withBlobIds } from './blobs.js';
-import { checkClusterOrder } from './clusters.js';
+} from '../../model/service-model.ts';
+import { areDisjointSites, type Site } from '../../model/sites.ts';
+import type { Labels } from '../../model/swarm-model.ts';
+import type { NetworkJson, ServiceJson } from '../client/docker-json.ts';
+import type { SwarmApi } from '../client/swarm-api.ts';
+import type { Stack, StackNetwork, StackService } from '../compose/convert.ts';
+import { about, specError } from '../error.ts';
+import { withBlobIds } from './blobs.ts';
+import { checkClusterOrder } from './clusters.ts';
 import {
   checkDeclaredRoutes,
   declaredRoutesOf,
   planRoutes,
   type RouteUpdate,
-} from './network-routes.js';
-import { DeployOrder } from './order.js';
-import type { DeployStep, PlannedService, PlannedServices } from './step.js';
-import { networkWarnings, volumeWarnings } from './unapplied.js';
-import { planVipClaims } from './vips.js';
+} from './network-routes.ts';
+import { DeployOrder } from './order.ts';
+import type { DeployStep, PlannedService, PlannedServices } from './step.ts';
+import { networkWarnings, volumeWarnings } from './unapplied.ts';
+import { planVipClaims } from './vips.ts';
 
 interface Plan extends PlannedServices {
   readonly newNetworks: readonly StackNetwork[];
@@ -140,8 +140,8 @@ async function checkSpec(
   { spec: json }: StackService,
   present: ServiceJson | undefined,
 ): Promise<ServiceSpec> {
-  const api = await import('../../api/index.js');
-  const store = await import('../../control/store/index.js');
+  const api = await import('../../api/index.ts');
+  const store = await import('../../control/store/index.ts');
   // New secrets and configs have no id yet.
   const spec = api.readServiceSpec(
     await withBlobIds(json, async (_kind, name) => ({ id: name, name })),
@@ -155,8 +155,8 @@ async function checkSpec(
 }
 
 async function checkNetwork({ body }: StackNetwork): Promise<void> {
-  const api = await import('../../api/index.js');
-  const store = await import('../../control/store/index.js');
+  const api = await import('../../api/index.ts');
+  const store = await import('../../control/store/index.ts');
   store.checkNetworkSpec(api.readNetworkSpec(body));
 }
 

@@ -1,11 +1,11 @@
 /** Reports published ports that a node could not open, usually because another program listens on them. */
 
-import { portKeyOf } from '../../model/floating-addresses.js';
-import { readLabel } from '../../model/labels.js';
-import { namePort } from '../../model/sites.js';
-import type { ServiceJson } from '../client/docker-json.js';
-import type { SwarmApi } from '../client/swarm-api.js';
-import { ignoreCliError } from '../error.js';
+import { portKeyOf } from '../../model/floating-addresses.ts';
+import { readLabel } from '../../model/labels.ts';
+import { namePort } from '../../model/sites.ts';
+import type { ServiceJson } from '../client/docker-json.ts';
+import type { SwarmApi } from '../client/swarm-api.ts';
+import { ignoreCliError } from '../error.ts';
 
 /**
  * Returns a warning for each such port of these services. The tasks run, and other nodes may serve the port, so the

@@ -1,19 +1,19 @@
 /** What a deployment tells the user about clusters: those that `shoal.cluster` declares, and those that lack it. */
-import { groupBy } from '../../base/collections.js';
-import { declaredClusterKey, deriveMemberKey, formsCluster } from '../../model/cluster-members.js';
+import { groupBy } from '../../base/collections.ts';
+import { declaredClusterKey, deriveMemberKey, formsCluster } from '../../model/cluster-members.ts';
 import {
   type DeployedSpec,
   isTogether,
   nameAll,
   warnOfDeclared,
-} from '../../model/cluster-warnings.js';
-import { readLabel } from '../../model/labels.js';
-import { listNetworks, type ServiceSpec } from '../../model/service-model.js';
-import { isSharedAndWritable } from '../../model/update-config.js';
-import type { ServiceJson, TaskJson } from '../client/docker-json.js';
-import type { StackService } from '../compose/convert.js';
-import { specError } from '../error.js';
-import { readShownState, readShownVerdict } from './verdict.js';
+} from '../../model/cluster-warnings.ts';
+import { readLabel } from '../../model/labels.ts';
+import { listNetworks, type ServiceSpec } from '../../model/service-model.ts';
+import { isSharedAndWritable } from '../../model/update-config.ts';
+import type { ServiceJson, TaskJson } from '../client/docker-json.ts';
+import type { StackService } from '../compose/convert.ts';
+import { specError } from '../error.ts';
+import { readShownState, readShownVerdict } from './verdict.ts';
 
 function groupByKey(
   all: readonly DeployedSpec[],

@@ -1,19 +1,19 @@
 import { Option } from 'commander';
-import { groupBy } from '../../base/collections.js';
-import { compareNames } from '../../base/compare-names.js';
-import { printable } from '../../base/printable.js';
+import { groupBy } from '../../base/collections.ts';
+import { compareNames } from '../../base/compare-names.ts';
+import { printable } from '../../base/printable.ts';
 import {
   checkNoFleetFlags,
   FLEET_FLAGS,
   type FleetFlags,
   PARALLEL_FLAG,
   SITE_FLAG,
-} from '../../features/fleets/cli/flags.js';
-import { NAMESPACE_LABEL } from '../../model/service-model.js';
-import { query, SwarmApi } from '../client/swarm-api.js';
-import type { ShoalCommand } from '../command-tree.js';
-import type { Stack } from '../compose/convert.js';
-import { findComposeFiles } from '../compose/default-files.js';
+} from '../../features/fleets/cli/flags.ts';
+import { NAMESPACE_LABEL } from '../../model/service-model.ts';
+import { query, SwarmApi } from '../client/swarm-api.ts';
+import type { ShoalCommand } from '../command-tree.ts';
+import type { Stack } from '../compose/convert.ts';
+import { findComposeFiles } from '../compose/default-files.ts';
 import {
   formatCompose,
   type LoadedCompose,
@@ -22,10 +22,10 @@ import {
   toStack,
   withBuilds,
   withoutRepeats,
-} from '../compose/load.js';
-import { withLocation } from '../compose/locations.js';
-import { forEachArgument } from '../each.js';
-import { CliError, refusedWith, usage } from '../error.js';
+} from '../compose/load.ts';
+import { withLocation } from '../compose/locations.ts';
+import { forEachArgument } from '../each.ts';
+import { CliError, refusedWith, usage } from '../error.ts';
 import {
   addOptions,
   createAgentClient,
@@ -34,27 +34,27 @@ import {
   REGISTRY_AUTH_FLAG,
   repeatable,
   type SocketFlags,
-} from '../flags.js';
-import { interruptedBy } from '../foreground.js';
-import { noteBehind } from '../format/behind.js';
-import { parseFilterFlags } from '../format/filters.js';
-import { addListFlags, type ListFlags, printList, warnIfStale } from '../format/list.js';
-import { addTaskListFlags, printServices, printTasks, taskFilters } from '../format/swarm-lists.js';
-import { STACK_VIEW } from '../format/views.js';
-import { printJson } from '../output.js';
-import { registryAuthOf } from '../registry-auth.js';
-import { CONTINUE_FLAG } from '../service/flags.js';
-import { planBlobs } from './blobs.js';
-import { planStack } from './check.js';
-import { type DeployOptions, deployStack } from './deploy.js';
-import { previewStack } from './dry-run.js';
-import { type ImageOptions, RESOLVE_MODES } from './images.js';
-import { addStackLogsCommand } from './logs.js';
-import { findMissingImages } from './missing-images.js';
-import { formatReleases, requireReleases, rollBackStack } from './releases.js';
-import { removeStack } from './remove.js';
-import type { DeployStep } from './step.js';
-import { awaitStopped, waitingFor } from './wait.js';
+} from '../flags.ts';
+import { interruptedBy } from '../foreground.ts';
+import { noteBehind } from '../format/behind.ts';
+import { parseFilterFlags } from '../format/filters.ts';
+import { addListFlags, type ListFlags, printList, warnIfStale } from '../format/list.ts';
+import { addTaskListFlags, printServices, printTasks, taskFilters } from '../format/swarm-lists.ts';
+import { STACK_VIEW } from '../format/views.ts';
+import { printJson } from '../output.ts';
+import { registryAuthOf } from '../registry-auth.ts';
+import { CONTINUE_FLAG } from '../service/flags.ts';
+import { planBlobs } from './blobs.ts';
+import { planStack } from './check.ts';
+import { type DeployOptions, deployStack } from './deploy.ts';
+import { previewStack } from './dry-run.ts';
+import { type ImageOptions, RESOLVE_MODES } from './images.ts';
+import { addStackLogsCommand } from './logs.ts';
+import { findMissingImages } from './missing-images.ts';
+import { formatReleases, requireReleases, rollBackStack } from './releases.ts';
+import { removeStack } from './remove.ts';
+import type { DeployStep } from './step.ts';
+import { awaitStopped, waitingFor } from './wait.ts';
 
 const STACK_NAME = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,62}$/;
 const WAIT_SECONDS = 300;
@@ -87,7 +87,7 @@ interface StackFlags
 
 const warn = (message: string) => console.error(`warning: ${printable(message)}`);
 
-const loadFleets = () => import('../../features/fleets/cli/index.js');
+const loadFleets = () => import('../../features/fleets/cli/index.ts');
 
 function toLoadOptions(flags: FileFlags, stack?: string): LoadOptions {
   const options = { env: process.env, warn, envFiles: flags.envFile };

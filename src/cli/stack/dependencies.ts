@@ -6,14 +6,14 @@
  * therefore gives a started dependency some time to become ready. That wait only delays it, and never fails.
  */
 
-import { entryOf } from '../../base/collections.js';
-import { containerOf, type ServiceSpecJson } from '../client/docker-json.js';
-import type { SwarmApi } from '../client/swarm-api.js';
-import { about } from '../error.js';
-import type { Download } from './download-clock.js';
-import { DeployOrder } from './order.js';
-import { isJob, type ResolvedService } from './update.js';
-import { poll, readDependency, type UnmetDependency, type WaitOptions } from './wait.js';
+import { entryOf } from '../../base/collections.ts';
+import { containerOf, type ServiceSpecJson } from '../client/docker-json.ts';
+import type { SwarmApi } from '../client/swarm-api.ts';
+import { about } from '../error.ts';
+import type { Download } from './download-clock.ts';
+import { DeployOrder } from './order.ts';
+import { isJob, type ResolvedService } from './update.ts';
+import { poll, readDependency, type UnmetDependency, type WaitOptions } from './wait.ts';
 
 /** Covers a database's first start, for a dependant that connects only once. */
 export const READY_GRACE_MS = 60_000;

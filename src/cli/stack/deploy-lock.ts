@@ -1,7 +1,7 @@
 /** One deployment at a time changes a stack: the one that holds its deploy lock (ADR 64). */
 
-import { newId } from '../../base/io/ids.js';
-import { RESERVED_VIPS_MAX } from '../../model/fixed-vips.js';
+import { newId } from '../../base/io/ids.ts';
+import { RESERVED_VIPS_MAX } from '../../model/fixed-vips.ts';
 import {
   CAUSE_CHARS_MAX,
   DEPENDENCIES_MAX,
@@ -11,12 +11,12 @@ import {
   type ReleaseOrigin,
   type ReleaseResult,
   type StackHistory,
-} from '../../model/releases.js';
-import type { SwarmApi } from '../client/swarm-api.js';
-import type { StackService } from '../compose/convert.js';
-import { CliError, ignoreCliError } from '../error.js';
-import { fixedVipsOf } from './vips.js';
-import { poll, type WaitOptions } from './wait.js';
+} from '../../model/releases.ts';
+import type { SwarmApi } from '../client/swarm-api.ts';
+import type { StackService } from '../compose/convert.ts';
+import { CliError, ignoreCliError } from '../error.ts';
+import { fixedVipsOf } from './vips.ts';
+import { poll, type WaitOptions } from './wait.ts';
 
 const RENEW_MS = DEPLOY_LOCK_LEASE_MS / 4;
 

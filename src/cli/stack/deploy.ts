@@ -1,23 +1,23 @@
-import { hasReleaseFailed, type ReleaseResult, type StackHistory } from '../../model/releases.js';
-import type { SwarmApi } from '../client/swarm-api.js';
-import type { Stack } from '../compose/convert.js';
-import { about, CliError, ignoreCliError } from '../error.js';
-import { deployBlob, removeOldBlobs } from './blobs.js';
-import { whenReady } from './dependencies.js';
-import { awaitFreeStack, DeployLock } from './deploy-lock.js';
-import { checkGrants } from './grants.js';
-import { type ImageOptions, imageResolver } from './images.js';
-import { describeRouteUpdate } from './network-routes.js';
+import { hasReleaseFailed, type ReleaseResult, type StackHistory } from '../../model/releases.ts';
+import type { SwarmApi } from '../client/swarm-api.ts';
+import type { Stack } from '../compose/convert.ts';
+import { about, CliError, ignoreCliError } from '../error.ts';
+import { deployBlob, removeOldBlobs } from './blobs.ts';
+import { whenReady } from './dependencies.ts';
+import { awaitFreeStack, DeployLock } from './deploy-lock.ts';
+import { checkGrants } from './grants.ts';
+import { type ImageOptions, imageResolver } from './images.ts';
+import { describeRouteUpdate } from './network-routes.ts';
 import {
   type Deployment,
   type PlanOptions,
   planDeployment,
   type WantedStack,
   withVersions,
-} from './plan.js';
-import { deployService } from './update.js';
-import { awaitStopped, type WaitOptions } from './wait.js';
-import { DeployWatch } from './watch.js';
+} from './plan.ts';
+import { deployService } from './update.ts';
+import { awaitStopped, type WaitOptions } from './wait.ts';
+import { DeployWatch } from './watch.ts';
 
 export interface DeployOptions extends ImageOptions, PlanOptions {
   /** Accept this deployment's tasks even if they are not ready or respond with errors. */

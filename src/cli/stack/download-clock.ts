@@ -1,5 +1,5 @@
-import { entryOf } from '../../base/collections.js';
-import type { TaskJson } from '../client/docker-json.js';
+import { entryOf } from '../../base/collections.ts';
+import type { TaskJson } from '../client/docker-json.ts';
 
 /** A task that is being prepared. Its node changes the message only when the download has advanced. */
 export interface Download {

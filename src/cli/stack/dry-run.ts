@@ -1,25 +1,25 @@
 /** `stack deploy --dry-run`: checks and plans a deployment, and prints the plan instead of writing it. */
-import { attempt } from '../../base/attempt.js';
-import { groupBy } from '../../base/collections.js';
-import { compareNames } from '../../base/compare-names.js';
-import { listSome } from '../../base/list-some.js';
-import { printable } from '../../base/printable.js';
-import { hasSchedule } from '../../model/job-schedule.js';
-import { describeOrigin } from '../../model/releases.js';
-import { isTerminal, type TaskState } from '../../model/service-model.js';
-import type { NodeJson, ServiceJson, TaskJson } from '../client/docker-json.js';
-import type { SwarmApi } from '../client/swarm-api.js';
-import type { Stack } from '../compose/convert.js';
-import { BLOB_NAMES } from '../compose/spec-parts.js';
-import { type MatchedBlob, versionName } from './blobs.js';
-import type { DeployOptions } from './deploy.js';
-import { checkGrants } from './grants.js';
-import { imageResolver } from './images.js';
-import { listRouteChanges } from './network-routes.js';
-import { type Deployment, planDeployment, withVersions } from './plan.js';
-import { changesTasks, type PresentTask, predictUpdate } from './restarts.js';
-import type { DeployStep } from './step.js';
-import { isJob, previewUpdate, type ResolvedService } from './update.js';
+import { attempt } from '../../base/attempt.ts';
+import { groupBy } from '../../base/collections.ts';
+import { compareNames } from '../../base/compare-names.ts';
+import { listSome } from '../../base/list-some.ts';
+import { printable } from '../../base/printable.ts';
+import { hasSchedule } from '../../model/job-schedule.ts';
+import { describeOrigin } from '../../model/releases.ts';
+import { isTerminal, type TaskState } from '../../model/service-model.ts';
+import type { NodeJson, ServiceJson, TaskJson } from '../client/docker-json.ts';
+import type { SwarmApi } from '../client/swarm-api.ts';
+import type { Stack } from '../compose/convert.ts';
+import { BLOB_NAMES } from '../compose/spec-parts.ts';
+import { type MatchedBlob, versionName } from './blobs.ts';
+import type { DeployOptions } from './deploy.ts';
+import { checkGrants } from './grants.ts';
+import { imageResolver } from './images.ts';
+import { listRouteChanges } from './network-routes.ts';
+import { type Deployment, planDeployment, withVersions } from './plan.ts';
+import { changesTasks, type PresentTask, predictUpdate } from './restarts.ts';
+import type { DeployStep } from './step.ts';
+import { isJob, previewUpdate, type ResolvedService } from './update.ts';
 
 const TASKS_NAMED_MAX = 8;
 
@@ -47,7 +47,7 @@ export async function previewStack(api: SwarmApi, stack: Stack, options: DeployO
 
 /** Returns what a manager would warn of in the services' own settings. */
 async function predictWarnings({ services }: Deployment): Promise<string[]> {
-  const { readServiceSpec, serviceWarnings } = await import('../../api/index.js');
+  const { readServiceSpec, serviceWarnings } = await import('../../api/index.ts');
   return services
     .filter(({ isKept }) => !isKept)
     .flatMap(({ spec }) => attempt(() => serviceWarnings(readServiceSpec(spec))) ?? []);
@@ -103,7 +103,7 @@ async function describeUpdate(
   live: readonly TaskJson[],
   nodes: readonly NodeJson[],
 ): Promise<string[]> {
-  const { readServiceSpec } = await import('../../api/index.js');
+  const { readServiceSpec } = await import('../../api/index.ts');
   const { before, after } = await previewUpdate(service, present, networkIds);
   const byId = new Map(nodes.map((node) => [node.ID, node]));
   const tasks = live.map(({ Slot = 0, NodeID = '', Spec }) => ({

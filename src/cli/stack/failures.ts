@@ -1,10 +1,10 @@
-import { hasCause, readCauses, type TaskCause } from '../../model/task-causes.js';
-import { isFailedState } from '../../model/task-predicates.js';
-import type { ServiceJson, TaskJson } from '../client/docker-json.js';
-import { errorOf } from '../client/docker-json.js';
-import type { SwarmApi } from '../client/swarm-api.js';
-import { isComplete, isRunning, newestFirst, scaleOf, wasGivenUp, wasStopped } from './progress.js';
-import { readShownVerdict } from './verdict.js';
+import { hasCause, readCauses, type TaskCause } from '../../model/task-causes.ts';
+import { isFailedState } from '../../model/task-predicates.ts';
+import type { ServiceJson, TaskJson } from '../client/docker-json.ts';
+import { errorOf } from '../client/docker-json.ts';
+import type { SwarmApi } from '../client/swarm-api.ts';
+import { isComplete, isRunning, newestFirst, scaleOf, wasGivenUp, wasStopped } from './progress.ts';
+import { readShownVerdict } from './verdict.ts';
 
 const SPEC_ERRORS: readonly TaskCause[] = [
   'commandNotFound',

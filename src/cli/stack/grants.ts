@@ -1,10 +1,10 @@
-import { STACK_CHECK_OBJECTS_MAX } from '../../model/releases.js';
-import type { BlobCollection } from '../client/docker-json.js';
-import type { SwarmApi } from '../client/swarm-api.js';
-import { about } from '../error.js';
-import { previewBlob } from './blobs.js';
-import { type Deployment, type PlanOptions, withVersions } from './plan.js';
-import { isSent, previewService } from './update.js';
+import { STACK_CHECK_OBJECTS_MAX } from '../../model/releases.ts';
+import type { BlobCollection } from '../client/docker-json.ts';
+import type { SwarmApi } from '../client/swarm-api.ts';
+import { about } from '../error.ts';
+import { previewBlob } from './blobs.ts';
+import { type Deployment, type PlanOptions, withVersions } from './plan.ts';
+import { isSent, previewService } from './update.ts';
 
 /** The API's limit for a request body. */
 const REQUEST_BYTES_MAX = 4 << 20;

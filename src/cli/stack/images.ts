@@ -1,22 +1,22 @@
-import { entryOf } from '../../base/collections.js';
-import { timeoutSignal } from '../../base/io/timeout-signal.js';
-import { WorkSlots } from '../../base/io/work-slots.js';
-import { isHostImage } from '../../model/host-image.js';
-import { familiarImageName, splitRegistry } from '../../model/image-name.js';
-import { isBuiltImage, PIN_MS_MAX } from '../../model/images.js';
-import { IMAGE_LABEL } from '../../model/service-model.js';
-import { refusalStatus } from '../client/agent-client.js';
+import { entryOf } from '../../base/collections.ts';
+import { timeoutSignal } from '../../base/io/timeout-signal.ts';
+import { WorkSlots } from '../../base/io/work-slots.ts';
+import { isHostImage } from '../../model/host-image.ts';
+import { familiarImageName, splitRegistry } from '../../model/image-name.ts';
+import { isBuiltImage, PIN_MS_MAX } from '../../model/images.ts';
+import { IMAGE_LABEL } from '../../model/service-model.ts';
+import { refusalStatus } from '../client/agent-client.ts';
 import {
   containerOf,
   type DistributionJson,
   type Json,
   type PlatformJson,
   withContainer,
-} from '../client/docker-json.js';
-import type { SwarmApi } from '../client/swarm-api.js';
-import type { Warn } from '../compose/interpolate.js';
-import { CliError } from '../error.js';
-import type { PlannedService } from './step.js';
+} from '../client/docker-json.ts';
+import type { SwarmApi } from '../client/swarm-api.ts';
+import type { Warn } from '../compose/interpolate.ts';
+import { CliError } from '../error.ts';
+import type { PlannedService } from './step.ts';
 
 /** These modes say when the registry is asked for the digest of an image. */
 export const RESOLVE_MODES = ['always', 'changed', 'never'] as const;

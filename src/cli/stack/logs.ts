@@ -1,17 +1,17 @@
 /** `stack logs`: the logs of a stack's or a fleet's services, which the manager merges into one stream. */
-import { compareNames } from '../../base/compare-names.js';
-import { listSome } from '../../base/list-some.js';
-import { slugOf } from '../../model/fleets/names.js';
-import { readLabel } from '../../model/labels.js';
-import { NAMESPACE_LABEL } from '../../model/service-model.js';
-import { LOG_SERVICES_MAX } from '../../model/task-process.js';
-import { isNotFound } from '../client/agent-client.js';
-import type { ServiceJson } from '../client/docker-json.js';
-import { SwarmApi } from '../client/swarm-api.js';
-import type { ShoalCommand } from '../command-tree.js';
-import { refusedWith, usage } from '../error.js';
-import { addOptions, createAgentClient, type FlagValues, repeatable } from '../flags.js';
-import { checkLogFlags, LOG_FLAGS, printLogs } from '../service/logs.js';
+import { compareNames } from '../../base/compare-names.ts';
+import { listSome } from '../../base/list-some.ts';
+import { slugOf } from '../../model/fleets/names.ts';
+import { readLabel } from '../../model/labels.ts';
+import { NAMESPACE_LABEL } from '../../model/service-model.ts';
+import { LOG_SERVICES_MAX } from '../../model/task-process.ts';
+import { isNotFound } from '../client/agent-client.ts';
+import type { ServiceJson } from '../client/docker-json.ts';
+import { SwarmApi } from '../client/swarm-api.ts';
+import type { ShoalCommand } from '../command-tree.ts';
+import { refusedWith, usage } from '../error.ts';
+import { addOptions, createAgentClient, type FlagValues, repeatable } from '../flags.ts';
+import { checkLogFlags, LOG_FLAGS, printLogs } from '../service/logs.ts';
 
 /** Logs cross the sites' links, which may be slow or metered, so more sites than this must be named. */
 export const UNNAMED_SITES_MAX = 20;

@@ -2,11 +2,11 @@
  * A rollback leaves a service that runs once as it is. At a site that has been offline, its present version may not
  * have run yet, and would do so on the site's return although its release was withdrawn.
  */
-import { readLabel } from '../../model/labels.js';
-import type { ReleaseSummary } from '../../model/releases.js';
-import type { ServiceJson, ServiceSpecJson, TaskJson } from '../client/docker-json.js';
-import type { SwarmApi } from '../client/swarm-api.js';
-import { newestFirst } from './progress.js';
+import { readLabel } from '../../model/labels.ts';
+import type { ReleaseSummary } from '../../model/releases.ts';
+import type { ServiceJson, ServiceSpecJson, TaskJson } from '../client/docker-json.ts';
+import type { SwarmApi } from '../client/swarm-api.ts';
+import { newestFirst } from './progress.ts';
 
 const hasReachedNode = ({ Status }: TaskJson) => !['new', 'pending'].includes(Status.State);
 

@@ -1,17 +1,17 @@
 /** A service with both `image` and `build` is built if its image cannot be pulled, as in docker compose. */
 import { existsSync } from 'node:fs';
-import { timeoutSignal } from '../../base/io/timeout-signal.js';
-import { isHostImage } from '../../model/host-image.js';
-import { familiarImageName } from '../../model/image-name.js';
-import { isBuiltImage, PIN_MS_MAX } from '../../model/images.js';
-import { refusalStatus } from '../client/agent-client.js';
-import type { SwarmApi } from '../client/swarm-api.js';
-import { isFolder } from '../compose/build-paths.js';
-import { isTree } from '../compose/merge.js';
-import type { ComposeFile, ComposeService } from '../compose/model.js';
-import { resolveIn } from '../compose/read-text.js';
-import { ignoreCliError } from '../error.js';
-import { type ImageOptions, STATUS_NO_ENGINE } from './images.js';
+import { timeoutSignal } from '../../base/io/timeout-signal.ts';
+import { isHostImage } from '../../model/host-image.ts';
+import { familiarImageName } from '../../model/image-name.ts';
+import { isBuiltImage, PIN_MS_MAX } from '../../model/images.ts';
+import { refusalStatus } from '../client/agent-client.ts';
+import type { SwarmApi } from '../client/swarm-api.ts';
+import { isFolder } from '../compose/build-paths.ts';
+import { isTree } from '../compose/merge.ts';
+import type { ComposeFile, ComposeService } from '../compose/model.ts';
+import { resolveIn } from '../compose/read-text.ts';
+import { ignoreCliError } from '../error.ts';
+import { type ImageOptions, STATUS_NO_ENGINE } from './images.ts';
 
 /** Returns the services to build, by their names in the file. In doubt a service runs its image, as it did in release 0.5. */
 export async function findMissingImages(

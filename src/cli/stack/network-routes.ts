@@ -1,15 +1,15 @@
 /** Plans the changes to routes, which are the only setting of an existing network that a deployment can change. */
-import { labelCaveats } from '../../model/label-problems.js';
-import { readLabel } from '../../model/labels.js';
-import { describeServiceConflict, findRouteConflict } from '../../model/network-route-conflicts.js';
-import { formatRoute } from '../../model/network-route-syntax.js';
-import { ROUTES_LABEL } from '../../model/network-routes.js';
-import { listNetworks } from '../../model/service-model.js';
-import type { Labels } from '../../model/swarm-model.js';
-import type { NetworkJson } from '../client/docker-json.js';
-import type { Stack, StackNetwork } from '../compose/convert.js';
-import { specError } from '../error.js';
-import type { PlannedServices } from './step.js';
+import { labelCaveats } from '../../model/label-problems.ts';
+import { readLabel } from '../../model/labels.ts';
+import { describeServiceConflict, findRouteConflict } from '../../model/network-route-conflicts.ts';
+import { formatRoute } from '../../model/network-route-syntax.ts';
+import { ROUTES_LABEL } from '../../model/network-routes.ts';
+import { listNetworks } from '../../model/service-model.ts';
+import type { Labels } from '../../model/swarm-model.ts';
+import type { NetworkJson } from '../client/docker-json.ts';
+import type { Stack, StackNetwork } from '../compose/convert.ts';
+import { specError } from '../error.ts';
+import type { PlannedServices } from './step.ts';
 
 export interface RouteUpdate extends Pick<StackNetwork, 'name' | 'where'> {
   readonly id: string;

@@ -1,12 +1,12 @@
-import { declaredClusterKey, deriveMemberKey } from '../../model/cluster-members.js';
-import type { DeployedSpec } from '../../model/cluster-warnings.js';
-import type { ReleaseOrigin } from '../../model/releases.js';
-import type { BlobCollection, Json } from '../client/docker-json.js';
-import type { SwarmApi } from '../client/swarm-api.js';
-import type { Stack } from '../compose/convert.js';
-import type { Variables } from '../compose/interpolate.js';
-import { about } from '../error.js';
-import { keepAnonymousVolumes } from './anonymous-volumes.js';
+import { declaredClusterKey, deriveMemberKey } from '../../model/cluster-members.ts';
+import type { DeployedSpec } from '../../model/cluster-warnings.ts';
+import type { ReleaseOrigin } from '../../model/releases.ts';
+import type { BlobCollection, Json } from '../client/docker-json.ts';
+import type { SwarmApi } from '../client/swarm-api.ts';
+import type { Stack } from '../compose/convert.ts';
+import type { Variables } from '../compose/interpolate.ts';
+import { about } from '../error.ts';
+import { keepAnonymousVolumes } from './anonymous-volumes.ts';
 import {
   type BlobId,
   matchBlob,
@@ -14,14 +14,14 @@ import {
   planBlobs,
   versionName,
   withBlobIds,
-} from './blobs.js';
-import { planStack } from './check.js';
-import { listClusterWarnings } from './clusters.js';
-import type { imageResolver } from './images.js';
-import { changesTasks } from './restarts.js';
-import { indexSharers } from './sharers.js';
-import type { DeployStep } from './step.js';
-import { decideService, isOnlyScaled, previewUpdate, type ResolvedService } from './update.js';
+} from './blobs.ts';
+import { planStack } from './check.ts';
+import { listClusterWarnings } from './clusters.ts';
+import type { imageResolver } from './images.ts';
+import { changesTasks } from './restarts.ts';
+import { indexSharers } from './sharers.ts';
+import type { DeployStep } from './step.ts';
+import { decideService, isOnlyScaled, previewUpdate, type ResolvedService } from './update.ts';
 
 export interface PlanOptions {
   readonly steps: readonly DeployStep[];

@@ -1,25 +1,25 @@
-import { compareTaskStates, type TaskState } from '../../model/service-model.js';
+import { compareTaskStates, type TaskState } from '../../model/service-model.ts';
 import {
   hasCause,
   isBlockedByConstraints,
   listObstacles,
   type TaskError,
-} from '../../model/task-causes.js';
+} from '../../model/task-causes.ts';
 import {
   isImageProgress,
   type ObstacleCode,
   readReason,
   readUnready,
   writeReason,
-} from '../../model/task-reasons.js';
-import { describeBehind, isRolledBackAlone, isUnderWay } from '../../model/updates/behind.js';
-import type { ServiceJson, TaskJson } from '../client/docker-json.js';
-import { errorOf } from '../client/docker-json.js';
-import type { SwarmApi } from '../client/swarm-api.js';
-import { readBehind } from '../format/behind.js';
-import { describeNextRun } from '../format/runs.js';
-import { listDownloads } from './download-clock.js';
-import { describeFailedRollback, quoteHold, readShownState, readShownVerdict } from './verdict.js';
+} from '../../model/task-reasons.ts';
+import { describeBehind, isRolledBackAlone, isUnderWay } from '../../model/updates/behind.ts';
+import type { ServiceJson, TaskJson } from '../client/docker-json.ts';
+import { errorOf } from '../client/docker-json.ts';
+import type { SwarmApi } from '../client/swarm-api.ts';
+import { readBehind } from '../format/behind.ts';
+import { describeNextRun } from '../format/runs.ts';
+import { listDownloads } from './download-clock.ts';
+import { describeFailedRollback, quoteHold, readShownState, readShownVerdict } from './verdict.ts';
 
 /** These rule out the nodes on which a service is not expected to run anyway. */
 const ROUTINE_OBSTACLES: readonly ObstacleCode[] = ['unavailable', 'constraints', 'untrusted'];

@@ -1,5 +1,5 @@
-import { findFleetRelease } from '../../model/fleets/releases.js';
-import { IMPORT_PENDING_LABEL } from '../../model/import-pin.js';
+import { findFleetRelease } from '../../model/fleets/releases.ts';
+import { IMPORT_PENDING_LABEL } from '../../model/import-pin.ts';
 import {
   describeChange,
   describeOrigin,
@@ -8,16 +8,16 @@ import {
   RELEASES_LEVEL,
   type ReleaseSummary,
   type StackHistory,
-} from '../../model/releases.js';
-import type { ServiceSpecJson } from '../client/docker-json.js';
-import type { SwarmApi } from '../client/swarm-api.js';
-import type { Stack } from '../compose/convert.js';
-import { refusedWith } from '../error.js';
-import { ago } from '../format/units.js';
-import { formatTable } from '../output.js';
-import { changeStack, type DeployOptions } from './deploy.js';
-import { replaceMissedRun } from './missed-runs.js';
-import { runsOnlyOnce } from './update.js';
+} from '../../model/releases.ts';
+import type { ServiceSpecJson } from '../client/docker-json.ts';
+import type { SwarmApi } from '../client/swarm-api.ts';
+import type { Stack } from '../compose/convert.ts';
+import { refusedWith } from '../error.ts';
+import { ago } from '../format/units.ts';
+import { formatTable } from '../output.ts';
+import { changeStack, type DeployOptions } from './deploy.ts';
+import { replaceMissedRun } from './missed-runs.ts';
+import { runsOnlyOnce } from './update.ts';
 
 /** @throws CliError if the swarm keeps no releases, or the stack has none. */
 export function requireReleases(stack: string, history: StackHistory | undefined): StackHistory {

@@ -1,6 +1,6 @@
-import { printable } from '../../base/printable.js';
-import type { SwarmApi } from '../client/swarm-api.js';
-import { routedLast } from './network-routes.js';
+import { printable } from '../../base/printable.ts';
+import type { SwarmApi } from '../client/swarm-api.ts';
+import { routedLast } from './network-routes.ts';
 
 /** Removes a stack's services, secrets, configs and networks. Returns false if it has none. */
 export async function removeStack(

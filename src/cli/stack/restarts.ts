@@ -1,10 +1,10 @@
 /** Predicts what the update of a service does to its tasks, with the comparison that the updater uses. */
-import { fitsPlacement } from '../../model/constraint.js';
-import type { ServiceSpec, TaskSpec } from '../../model/service-model.js';
-import { listChangedSettings } from '../../model/spec-changes.js';
-import { hasUntrustedMark, isPlacedOn } from '../../model/untrusted.js';
-import { compareVersions, isSame } from '../../model/updates/outdated.js';
-import { type NodeJson, toConstrainedNode } from '../client/docker-json.js';
+import { fitsPlacement } from '../../model/constraint.ts';
+import type { ServiceSpec, TaskSpec } from '../../model/service-model.ts';
+import { listChangedSettings } from '../../model/spec-changes.ts';
+import { hasUntrustedMark, isPlacedOn } from '../../model/untrusted.ts';
+import { compareVersions, isSame } from '../../model/updates/outdated.ts';
+import { type NodeJson, toConstrainedNode } from '../client/docker-json.ts';
 
 export interface PresentTask {
   readonly slot: number;

@@ -1,6 +1,6 @@
-import { MultiMap } from '../../base/collections.js';
-import type { ServiceSpecJson } from '../client/docker-json.js';
-import type { StackService } from '../compose/convert.js';
+import { MultiMap } from '../../base/collections.ts';
+import type { ServiceSpecJson } from '../client/docker-json.ts';
+import type { StackService } from '../compose/convert.ts';
 
 /** This many names of 63 characters fit into the 8 KiB that proxies allow a header. */
 const NAMES_MAX = 120;

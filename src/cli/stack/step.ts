@@ -1,10 +1,10 @@
-import type { ServiceSpec } from '../../model/service-model.js';
-import type { AgentClient } from '../client/agent-client.js';
-import type { Json, ServiceJson } from '../client/docker-json.js';
-import type { SwarmApi } from '../client/swarm-api.js';
-import type { Stack, StackService } from '../compose/convert.js';
-import type { Variables } from '../compose/interpolate.js';
-import type { WaitOptions } from './wait.js';
+import type { ServiceSpec } from '../../model/service-model.ts';
+import type { AgentClient } from '../client/agent-client.ts';
+import type { Json, ServiceJson } from '../client/docker-json.ts';
+import type { SwarmApi } from '../client/swarm-api.ts';
+import type { Stack, StackService } from '../compose/convert.ts';
+import type { Variables } from '../compose/interpolate.ts';
+import type { WaitOptions } from './wait.ts';
 
 export interface PlannedService extends StackService {
   readonly present: ServiceJson | undefined;

@@ -1,8 +1,8 @@
 // Changes of the file that a deployment cannot apply, because networks and volumes stay as they were created.
 import ipaddr from 'ipaddr.js';
-import { ENCRYPTION_OPTION } from '../../model/encryption.js';
-import { ROUTES_LABEL } from '../../model/network-routes.js';
-import { NAMESPACE_LABEL } from '../../model/service-model.js';
+import { ENCRYPTION_OPTION } from '../../model/encryption.ts';
+import { ROUTES_LABEL } from '../../model/network-routes.ts';
+import { NAMESPACE_LABEL } from '../../model/service-model.ts';
 import {
   containerOf,
   isEncryptedHere,
@@ -10,8 +10,8 @@ import {
   type MountJson,
   type NetworkJson,
   type ServiceJson,
-} from '../client/docker-json.js';
-import type { Stack } from '../compose/convert.js';
+} from '../client/docker-json.ts';
+import type { Stack } from '../compose/convert.ts';
 
 type Texts = Readonly<Record<string, string>>;
 

@@ -3,11 +3,11 @@ import {
   IMPORT_CONSTRAINT_LABEL,
   lostImportConstraint,
   type Placed,
-} from '../../model/import-pin.js';
-import { RELABEL_LABEL } from '../../model/relabel.js';
-import { ignoresRepeat } from '../../model/spec-changes.js';
-import { isRolledBackAlone } from '../../model/updates/behind.js';
-import { isForbidden } from '../client/agent-client.js';
+} from '../../model/import-pin.ts';
+import { RELABEL_LABEL } from '../../model/relabel.ts';
+import { ignoresRepeat } from '../../model/spec-changes.ts';
+import { isRolledBackAlone } from '../../model/updates/behind.ts';
+import { isForbidden } from '../client/agent-client.ts';
 import {
   containerOf,
   type Json,
@@ -15,12 +15,12 @@ import {
   type ServiceSpecJson,
   type TaskJson,
   withContainer,
-} from '../client/docker-json.js';
-import type { SwarmApi } from '../client/swarm-api.js';
-import { readBehind } from '../format/behind.js';
-import { findFinalFailure } from './failures.js';
-import type { PlannedService } from './step.js';
-import { readShownState } from './verdict.js';
+} from '../client/docker-json.ts';
+import type { SwarmApi } from '../client/swarm-api.ts';
+import { readBehind } from '../format/behind.ts';
+import { findFinalFailure } from './failures.ts';
+import type { PlannedService } from './step.ts';
+import { readShownState } from './verdict.ts';
 
 /** Label of a service that runs once: the hash of the spec that it was deployed with. */
 const SPEC_HASH_LABEL = 'shoal.stack.spec-hash';
@@ -85,7 +85,7 @@ async function isStored(
   { Spec }: ServiceJson,
   networkIds: ReadonlyMap<string, string>,
 ) {
-  const { isSameRequest, readServiceSpec } = await import('../../api/index.js');
+  const { isSameRequest, readServiceSpec } = await import('../../api/index.ts');
   return isSameRequest(readServiceSpec(withNetworkIds(spec, networkIds)), readServiceSpec(Spec));
 }
 
@@ -122,7 +122,7 @@ export async function previewUpdate(
   present: ServiceJson,
   networkIds: ReadonlyMap<string, string>,
 ) {
-  const { readServiceSpec, toStoredSpec } = await import('../../api/index.js');
+  const { readServiceSpec, toStoredSpec } = await import('../../api/index.ts');
   const request = toRequest(service, service.hasFailed, () => {});
   const before = readServiceSpec(present.Spec);
   const after = toStoredSpec(readServiceSpec(withNetworkIds(request, networkIds)), {

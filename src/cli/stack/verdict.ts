@@ -1,15 +1,15 @@
 /** Displays the managers' verdict on an update. No command decides an update's outcome itself (ADR 97). */
 
-import { adviseOnRetry, isRolledBackAlone, nameNodes } from '../../model/updates/behind.js';
-import { deriveVerdict } from '../../model/updates/older-verdict.js';
-import { withRemedy } from '../../model/updates/texts.js';
+import { adviseOnRetry, isRolledBackAlone, nameNodes } from '../../model/updates/behind.ts';
+import { deriveVerdict } from '../../model/updates/older-verdict.ts';
+import { withRemedy } from '../../model/updates/texts.ts';
 import {
   readUpdateState,
   type UpdateFinding,
   type UpdateVerdict,
-} from '../../model/updates/verdict.js';
-import type { ServiceJson } from '../client/docker-json.js';
-import { readBehind } from '../format/behind.js';
+} from '../../model/updates/verdict.ts';
+import type { ServiceJson } from '../client/docker-json.ts';
+import { readBehind } from '../format/behind.ts';
 
 type VerdictJson = NonNullable<NonNullable<ServiceJson['UpdateStatus']>['Verdict']>;
 

@@ -1,10 +1,10 @@
 /** Checks a stack's fixed VIPs before anything is deployed. The managers check them again, also against tasks. */
-import { isInSubnet, withoutPrefix } from '../../base/ip-address.js';
-import { readLabel } from '../../model/labels.js';
-import type { Labels } from '../../model/swarm-model.js';
-import type { ServiceJson } from '../client/docker-json.js';
-import type { StackService } from '../compose/convert.js';
-import { specError } from '../error.js';
+import { isInSubnet, withoutPrefix } from '../../base/ip-address.ts';
+import { readLabel } from '../../model/labels.ts';
+import type { Labels } from '../../model/swarm-model.ts';
+import type { ServiceJson } from '../client/docker-json.ts';
+import type { StackService } from '../compose/convert.ts';
+import { specError } from '../error.ts';
 
 type Wanted = Pick<StackService, 'name' | 'where' | 'spec'>;
 

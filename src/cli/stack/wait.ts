@@ -1,17 +1,17 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { groupBy } from '../../base/collections.js';
-import { printable } from '../../base/printable.js';
-import { isTerminal, type TaskState } from '../../model/service-model.js';
-import { hasCause } from '../../model/task-causes.js';
-import { isAgentUnreachable } from '../client/agent-client.js';
-import type { ServiceJson, TaskJson } from '../client/docker-json.js';
-import { errorOf } from '../client/docker-json.js';
-import type { SwarmApi } from '../client/swarm-api.js';
-import type { Dependency } from '../compose/convert.js';
-import { specError } from '../error.js';
-import { describeSpared } from './clusters.js';
-import { type Download, DownloadClock } from './download-clock.js';
-import { findFinalFailure, readFailure, suggestStopFirst } from './failures.js';
+import { groupBy } from '../../base/collections.ts';
+import { printable } from '../../base/printable.ts';
+import { isTerminal, type TaskState } from '../../model/service-model.ts';
+import { hasCause } from '../../model/task-causes.ts';
+import { isAgentUnreachable } from '../client/agent-client.ts';
+import type { ServiceJson, TaskJson } from '../client/docker-json.ts';
+import { errorOf } from '../client/docker-json.ts';
+import type { SwarmApi } from '../client/swarm-api.ts';
+import type { Dependency } from '../compose/convert.ts';
+import { specError } from '../error.ts';
+import { describeSpared } from './clusters.ts';
+import { type Download, DownloadClock } from './download-clock.ts';
+import { findFinalFailure, readFailure, suggestStopFirst } from './failures.ts';
 import {
   allComplete,
   type Expected,
@@ -21,13 +21,13 @@ import {
   measureProgress,
   nameBlockers,
   scaleOf,
-} from './progress.js';
+} from './progress.ts';
 import {
   describeFailedRollback,
   describeRolledBackAlone,
   quoteHold,
   readShownVerdict,
-} from './verdict.js';
+} from './verdict.ts';
 
 const POLL_MS = 200;
 /** This leaves an agent time to restart, and the managers to elect a leader. */

@@ -1,38 +1,38 @@
 /** Decides the outcome of `stack deploy --wait`, from all services of the deployment at once. */
 
-import { entryOf, groupBy } from '../../base/collections.js';
-import { listSome } from '../../base/list-some.js';
-import { printable } from '../../base/printable.js';
-import type { ReleaseResult } from '../../model/releases.js';
-import { isTerminal, type TaskState } from '../../model/service-model.js';
-import { hasCause } from '../../model/task-causes.js';
-import { DOCKER_UPDATE } from '../../model/update-config.js';
-import type { ServiceJson, TaskJson } from '../client/docker-json.js';
-import { errorOf } from '../client/docker-json.js';
-import type { SwarmApi } from '../client/swarm-api.js';
-import type { StackService } from '../compose/convert.js';
-import { about, type CliError, specError } from '../error.js';
-import { readLastLines } from '../service/logs.js';
-import { describeClosedPorts } from './closed-ports.js';
-import { describeSpared, hasOwnFailure, isPausedByCluster } from './clusters.js';
-import { findAwaited, type StartingService, type Startup } from './crash-loops.js';
-import { type Download, listDownloads } from './download-clock.js';
+import { entryOf, groupBy } from '../../base/collections.ts';
+import { listSome } from '../../base/list-some.ts';
+import { printable } from '../../base/printable.ts';
+import type { ReleaseResult } from '../../model/releases.ts';
+import { isTerminal, type TaskState } from '../../model/service-model.ts';
+import { hasCause } from '../../model/task-causes.ts';
+import { DOCKER_UPDATE } from '../../model/update-config.ts';
+import type { ServiceJson, TaskJson } from '../client/docker-json.ts';
+import { errorOf } from '../client/docker-json.ts';
+import type { SwarmApi } from '../client/swarm-api.ts';
+import type { StackService } from '../compose/convert.ts';
+import { about, type CliError, specError } from '../error.ts';
+import { readLastLines } from '../service/logs.ts';
+import { describeClosedPorts } from './closed-ports.ts';
+import { describeSpared, hasOwnFailure, isPausedByCluster } from './clusters.ts';
+import { findAwaited, type StartingService, type Startup } from './crash-loops.ts';
+import { type Download, listDownloads } from './download-clock.ts';
 import {
   couldNotStart,
   describeEnd,
   findFinalFailure,
   readFailure,
   suggestStopFirst,
-} from './failures.js';
-import { measureProgress, nameBlockers, newestFirst } from './progress.js';
+} from './failures.ts';
+import { measureProgress, nameBlockers, newestFirst } from './progress.ts';
 import {
   describeFailedRollback,
   describeRolledBackAlone,
   quoteHold,
   readShownState,
   readShownVerdict,
-} from './verdict.js';
-import { awaitReplaced, CONTINUES, poll, type WaitOptions, waitingFor } from './wait.js';
+} from './verdict.ts';
+import { awaitReplaced, CONTINUES, poll, type WaitOptions, waitingFor } from './wait.ts';
 
 /** Outside an update the swarm restarts a task for ever. A replica that has failed this often is in a crash loop. */
 const FAILURES_MAX = 3;

@@ -1,7 +1,7 @@
 import { writeSync } from 'node:fs';
 import { emitKeypressEvents, type Key } from 'node:readline';
-import { exitCodeOfSignal } from '../foreground.js';
-import { describeTerminal, type Line, paint, type Size } from './lines.js';
+import { exitCodeOfSignal } from '../foreground.ts';
+import { describeTerminal, type Line, paint, type Size } from './lines.ts';
 
 /** These switch to xterm's alternate screen, hide the cursor and turn line wrapping off, and undo it. */
 const ENTER = '\x1b[?1049h\x1b[?25l\x1b[?7l';

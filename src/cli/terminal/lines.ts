@@ -1,5 +1,5 @@
 /** Lays out text for a terminal. All text passes through `printable`, so that users' names cannot control it. */
-import { printable } from '../../base/printable.js';
+import { printable } from '../../base/printable.ts';
 
 /** The parameters of the sequence Select Graphic Rendition (ECMA-48 §8.3.117). */
 const TONES = { good: 32, warning: 33, bad: 31, muted: 2, strong: 1, selected: 7 } as const;

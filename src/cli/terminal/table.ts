@@ -5,7 +5,7 @@
  * Otherwise columns move to labelled lines below each row: the last one that makes enough room, or else the widest. The
  * columns that identify a row, or say what has happened to it, stay as long as possible.
  */
-import { measure, wrap } from './lines.js';
+import { measure, wrap } from './lines.ts';
 
 const GAP = '  ';
 /** A text that needs more than two lines wraps only in a column of at least this width. */

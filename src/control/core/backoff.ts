@@ -1,4 +1,4 @@
-import type { Prng } from '../../base/prng.js';
+import type { Prng } from '../../base/prng.ts';
 
 /**
  * Exponential backoff from `firstMs` to `maxMs`, with random jitter: each delay is 50 to 100 % of its nominal value.

@@ -1,5 +1,5 @@
-import type { DetectedProblem } from '../../model/problem-codes.js';
-import { createProblem } from '../../model/problem-texts.js';
+import type { DetectedProblem } from '../../model/problem-codes.ts';
+import { createProblem } from '../../model/problem-texts.ts';
 
 /** Smaller differences may be delays of the network, and affect no certificate. */
 const SKEW_MS_MIN = 60_000;

@@ -1,4 +1,4 @@
-import { AgentError } from '../../base/error.js';
+import { AgentError } from '../../base/error.ts';
 
 /** Errors of the replicated state, read from the log or a snapshot. */
 export type ControlErrorDetail =

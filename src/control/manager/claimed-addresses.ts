@@ -1,8 +1,8 @@
-import { canonicalAddress } from '../../base/ip-address.js';
-import { readLabel } from '../../model/labels.js';
-import { readRoutes } from '../../model/network-routes.js';
-import type { NodeObject } from '../../model/swarm-model.js';
-import type { ReadonlyState } from '../store/index.js';
+import { canonicalAddress } from '../../base/ip-address.ts';
+import { readLabel } from '../../model/labels.ts';
+import { readRoutes } from '../../model/network-routes.ts';
+import type { NodeObject } from '../../model/swarm-model.ts';
+import type { ReadonlyState } from '../store/index.ts';
 
 type Addresses = Pick<NodeObject, 'address' | 'dataPathAddress'>;
 

@@ -1,7 +1,7 @@
-import { listNetworks } from '../../model/service-model.js';
-import { isUntrusted } from '../../model/untrusted.js';
-import type { ReadonlyState } from '../store/index.js';
-import type { KeyedAttachment } from '../wire/model.js';
+import { listNetworks } from '../../model/service-model.ts';
+import { isUntrusted } from '../../model/untrusted.ts';
+import type { ReadonlyState } from '../store/index.ts';
+import type { KeyedAttachment } from '../wire/model.ts';
 
 /**
  * Returns whether an untrusted node has given its attachment the name or alias of a service on that network. This only

@@ -1,11 +1,11 @@
-import { formatHostPort } from '../../base/host-port.js';
-import { isMetered } from '../../model/link-profile.js';
-import type { NodeId, NodeObject } from '../../model/swarm-model.js';
-import { parseCaReply, peerIdOf, readPeerCertificate } from '../identity/index.js';
-import { ask, connectTls } from '../transport/connect.js';
-import type { ControlAddress } from '../wire/model.js';
-import { ALPN_CA } from '../wire/protocol.js';
-import type { ManagerGroup } from './manager-group.js';
+import { formatHostPort } from '../../base/host-port.ts';
+import { isMetered } from '../../model/link-profile.ts';
+import type { NodeId, NodeObject } from '../../model/swarm-model.ts';
+import { parseCaReply, peerIdOf, readPeerCertificate } from '../identity/index.ts';
+import { ask, connectTls } from '../transport/connect.ts';
+import type { ControlAddress } from '../wire/model.ts';
+import { ALPN_CA } from '../wire/protocol.ts';
+import type { ManagerGroup } from './manager-group.ts';
 
 const ANSWER_MS_MAX = 2_000;
 

@@ -1,10 +1,10 @@
 import { existsSync, readdirSync } from 'node:fs';
 import { link, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { makePrivateFolder, syncFolder } from '../../base/io/durable-files.js';
-import { ASSIGNMENTS_NAME } from '../dispatch/index.js';
-import { IDENTITY_FOLDER, removeIdentity } from '../identity/index.js';
-import { STORE_FOLDER } from './manager-disk.js';
+import { makePrivateFolder, syncFolder } from '../../base/io/durable-files.ts';
+import { ASSIGNMENTS_NAME } from '../dispatch/index.ts';
+import { IDENTITY_FOLDER, removeIdentity } from '../identity/index.ts';
+import { STORE_FOLDER } from './manager-disk.ts';
 
 const ASIDE_FOLDER = 'set-aside';
 

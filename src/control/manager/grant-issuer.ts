@@ -1,13 +1,13 @@
 import { createHash, hkdfSync } from 'node:crypto';
-import { entryOf } from '../../base/collections.js';
-import { rawPublicKeyOf, type Signer, signerOf } from '../../base/io/ed25519.js';
+import { entryOf } from '../../base/collections.ts';
+import { rawPublicKeyOf, type Signer, signerOf } from '../../base/io/ed25519.ts';
 import {
   endpointStatement,
   type GrantedEndpoint,
   type GrantTerms,
   grantStatement,
   localIdOf,
-} from '../../model/endpoint-grants.js';
+} from '../../model/endpoint-grants.ts';
 import {
   describeEndpoint,
   GrantLists,
@@ -15,8 +15,8 @@ import {
   optionalTermsOf,
   type ReadonlyState,
   type StoreChange,
-} from '../store/index.js';
-import type { KeyedAttachment } from '../wire/model.js';
+} from '../store/index.ts';
+import type { KeyedAttachment } from '../wire/model.ts';
 
 const SEED_BYTES = 32;
 

@@ -1,11 +1,11 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Logger } from '../../base/logger.js';
-import { SwarmError } from '../../model/swarm-error.js';
-import { ALPN_FORWARD, ForwardClient, PROPOSE_MS_MAX } from '../forward/index.js';
-import type { TlsCredentials } from '../transport/connect.js';
-import type { ControlAddress } from '../wire/model.js';
-import { errorOf } from '../wire/refusal.js';
-import { connectManager } from './manager-connection.js';
+import type { Logger } from '../../base/logger.ts';
+import { SwarmError } from '../../model/swarm-error.ts';
+import { ALPN_FORWARD, ForwardClient, PROPOSE_MS_MAX } from '../forward/index.ts';
+import type { TlsCredentials } from '../transport/connect.ts';
+import type { ControlAddress } from '../wire/model.ts';
+import { errorOf } from '../wire/refusal.ts';
+import { connectManager } from './manager-connection.ts';
 
 /** Time for a new member's log to catch up with the leader's. */
 export const JOIN_CATCH_UP_MS_MAX = 30_000;

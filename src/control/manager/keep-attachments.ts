@@ -1,6 +1,6 @@
-import { attempt } from '../../base/attempt.js';
-import { requestAgain } from '../../model/endpoint-grants.js';
-import type { ReadonlyState, SnapshotDraft } from '../store/index.js';
+import { attempt } from '../../base/attempt.ts';
+import { requestAgain } from '../../model/endpoint-grants.ts';
+import type { ReadonlyState, SnapshotDraft } from '../store/index.ts';
 
 /**
  * Adds the containers and guests that were attached after a snapshot, so that no restored task gets their addresses.

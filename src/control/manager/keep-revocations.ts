@@ -7,13 +7,13 @@
  */
 
 import { isDeepStrictEqual } from 'node:util';
-import { listSome } from '../../base/list-some.js';
-import { ENCRYPTION_LEVEL } from '../../model/encryption.js';
-import { EXPOSURE_LEVEL, toDroppedKey } from '../../model/exposure.js';
-import type { HistoryItem } from '../../model/history.js';
-import { TRUST_LEVEL } from '../../model/trust.js';
-import { isUntrusted } from '../../model/untrusted.js';
-import { newJoinToken, parseCaState } from '../identity/index.js';
+import { listSome } from '../../base/list-some.ts';
+import { ENCRYPTION_LEVEL } from '../../model/encryption.ts';
+import { EXPOSURE_LEVEL, toDroppedKey } from '../../model/exposure.ts';
+import type { HistoryItem } from '../../model/history.ts';
+import { TRUST_LEVEL } from '../../model/trust.ts';
+import { isUntrusted } from '../../model/untrusted.ts';
+import { newJoinToken, parseCaState } from '../identity/index.ts';
 import {
   clusterLevel,
   clusterOf,
@@ -21,7 +21,7 @@ import {
   type ReadonlyState,
   type SnapshotDraft,
   secretsOf,
-} from '../store/index.js';
+} from '../store/index.ts';
 
 const LISTED_NAMES_MAX = 20;
 

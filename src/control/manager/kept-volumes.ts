@@ -2,11 +2,11 @@
  * Lists, for each node, the engine's volumes that hold the data of its pinned replicas. The node keeps them from being
  * pruned. A removed service keeps its pins but not this protection, because deleting its volume is how users start fresh.
  */
-import { entryOf, setOrDelete } from '../../base/collections.js';
-import { listPinnedVolumes, type Pin } from '../../model/pins.js';
-import type { ServiceObject } from '../../model/service-model.js';
-import type { NodeId } from '../../model/swarm-model.js';
-import type { ReadonlyState } from '../store/index.js';
+import { entryOf, setOrDelete } from '../../base/collections.ts';
+import { listPinnedVolumes, type Pin } from '../../model/pins.ts';
+import type { ServiceObject } from '../../model/service-model.ts';
+import type { NodeId } from '../../model/swarm-model.ts';
+import type { ReadonlyState } from '../store/index.ts';
 
 interface RowChange {
   readonly table: string;

@@ -1,13 +1,13 @@
 import { randomBytes } from 'node:crypto';
-import { coalesce } from '../../base/io/coalesce.js';
-import { addHousekeeping } from '../../base/io/housekeeping.js';
-import { newId } from '../../base/io/ids.js';
-import { SUPPORTED_LEVEL } from '../../model/feature-level.js';
-import { compareTaskStates, isTerminal, type TaskObject } from '../../model/service-model.js';
-import type { NetworkId, NodeId } from '../../model/swarm-model.js';
-import { hasLiveHost } from '../../model/swarm-model.js';
-import { finishRotation, listUnrotated, newJoinToken, publicTrust } from '../identity/index.js';
-import { type Member, RaftError } from '../raft/index.js';
+import { coalesce } from '../../base/io/coalesce.ts';
+import { addHousekeeping } from '../../base/io/housekeeping.ts';
+import { newId } from '../../base/io/ids.ts';
+import { SUPPORTED_LEVEL } from '../../model/feature-level.ts';
+import { compareTaskStates, isTerminal, type TaskObject } from '../../model/service-model.ts';
+import type { NetworkId, NodeId } from '../../model/swarm-model.ts';
+import { hasLiveHost } from '../../model/swarm-model.ts';
+import { finishRotation, listUnrotated, newJoinToken, publicTrust } from '../identity/index.ts';
+import { type Member, RaftError } from '../raft/index.ts';
 import {
   type CommandBody,
   isKeyStepDue,
@@ -18,10 +18,10 @@ import {
   nodesWithoutIngress,
   type ReadonlyState,
   shouldMoveIngress,
-} from '../store/index.js';
-import { formatMemberContext, parseMemberContext } from '../wire/member-context.js';
-import type { ManagerHooks } from './manager-feature.js';
-import type { ManagerGroup } from './manager-group.js';
+} from '../store/index.ts';
+import { formatMemberContext, parseMemberContext } from '../wire/member-context.ts';
+import type { ManagerHooks } from './manager-feature.ts';
+import type { ManagerGroup } from './manager-group.ts';
 
 const GOSSIP_KEY_BYTES = 32;
 const GOSSIP_KEY_LIFE_MS = 12 * 3_600_000;

@@ -1,13 +1,13 @@
-import { assert } from '../../base/assert.js';
-import { newId } from '../../base/io/ids.js';
+import { assert } from '../../base/assert.ts';
+import { newId } from '../../base/io/ids.ts';
 import {
   ACCESS_LEVEL,
   type CredentialRequest,
   type IssuedCredential,
   PUBLIC_KEY_LEVEL,
-} from '../../model/access.js';
-import type { NodeId, NodeObject, NodeSpec } from '../../model/swarm-model.js';
-import { UNTRUSTED_MARK } from '../../model/untrusted.js';
+} from '../../model/access.ts';
+import type { NodeId, NodeObject, NodeSpec } from '../../model/swarm-model.ts';
+import { UNTRUSTED_MARK } from '../../model/untrusted.ts';
 import {
   type CaServerBackend,
   type CaState,
@@ -18,10 +18,10 @@ import {
   type NodeIdentity,
   publicTrust,
   rawPublicKeyOf,
-} from '../identity/index.js';
-import { type CommandBody, clusterLevel } from '../store/index.js';
-import type { NodeRegistration } from '../wire/model.js';
-import { certifiedRoleOf, type ManagerGroup } from './manager-group.js';
+} from '../identity/index.ts';
+import { type CommandBody, clusterLevel } from '../store/index.ts';
+import type { NodeRegistration } from '../wire/model.ts';
+import { certifiedRoleOf, type ManagerGroup } from './manager-group.ts';
 
 /** Serves the CA protocol from the replicated state, on any manager. */
 export function caBackend(group: ManagerGroup): CaServerBackend {

@@ -1,9 +1,9 @@
 import * as z from 'zod';
-import type { Logger } from '../../base/logger.js';
-import type { DetectedProblem } from '../../model/problem-codes.js';
-import { formatProblem } from '../../model/problem-texts.js';
-import type { NodeId } from '../../model/swarm-model.js';
-import { findOddClock } from '../core/clock-skew.js';
+import type { Logger } from '../../base/logger.ts';
+import type { DetectedProblem } from '../../model/problem-codes.ts';
+import { formatProblem } from '../../model/problem-texts.ts';
+import type { NodeId } from '../../model/swarm-model.ts';
+import { findOddClock } from '../core/clock-skew.ts';
 
 const INTERVAL_MS = 20_000;
 /** A reading outlasts one missed exchange. */

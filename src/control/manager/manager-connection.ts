@@ -1,9 +1,9 @@
 import type { TLSSocket } from 'node:tls';
-import type { NodeId } from '../../model/swarm-model.js';
-import { readPeerCertificate } from '../identity/index.js';
-import { discardStream } from '../transport/channel.js';
-import { connectTls, type TlsCredentials } from '../transport/connect.js';
-import type { ControlAddress } from '../wire/model.js';
+import type { NodeId } from '../../model/swarm-model.ts';
+import { readPeerCertificate } from '../identity/index.ts';
+import { discardStream } from '../transport/channel.ts';
+import { connectTls, type TlsCredentials } from '../transport/connect.ts';
+import type { ControlAddress } from '../wire/model.ts';
 
 const CONNECT_MS_MAX = 3_000;
 

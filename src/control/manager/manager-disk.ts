@@ -3,12 +3,12 @@ import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import * as z from 'zod';
-import { DamagedFileError } from '../../base/damaged-file.js';
-import { makePrivateFolder, readFileIfAny, writeFileAtomic } from '../../base/io/durable-files.js';
-import { parseJson } from '../../base/json.js';
-import type { Logger } from '../../base/logger.js';
-import { IDENTITY_FOLDER, type IdentityLoadOptions, type SaveOptions } from '../identity/index.js';
-import { type DiskStorage, KeyStore, openRaftStorage } from '../raft/index.js';
+import { DamagedFileError } from '../../base/damaged-file.ts';
+import { makePrivateFolder, readFileIfAny, writeFileAtomic } from '../../base/io/durable-files.ts';
+import { parseJson } from '../../base/json.ts';
+import type { Logger } from '../../base/logger.ts';
+import { IDENTITY_FOLDER, type IdentityLoadOptions, type SaveOptions } from '../identity/index.ts';
+import { type DiskStorage, KeyStore, openRaftStorage } from '../raft/index.ts';
 
 /** Folder of the replicated state in the data folder. */
 export const STORE_FOLDER = 'control';

@@ -1,25 +1,25 @@
-import { assert } from '../../base/assert.js';
-import { newId } from '../../base/io/ids.js';
-import { IDENTITY_LEVEL } from '../../model/data-identity.js';
-import { limitServing } from '../../model/readiness.js';
-import type { TaskStatus } from '../../model/service-model.js';
-import { isKeptWithoutAgent } from '../../model/single-writers.js';
-import type { AttachmentId, NodeId } from '../../model/swarm-model.js';
-import { isForeignTask } from '../../model/trust.js';
-import { SWITCHOVER_LEVEL } from '../../model/updates/switchover.js';
-import { VERDICT_LEVEL } from '../../model/updates/verdict.js';
-import type { DispatchBackend } from '../dispatch/index.js';
-import { trustBundle } from '../identity/index.js';
-import { clusterLevel, isNewStatus, ONLY_ROW } from '../store/index.js';
-import type { KeyedAttachment } from '../wire/model.js';
-import { refuseFloatingClaim } from './claimed-addresses.js';
-import { claimsServiceName } from './claimed-names.js';
-import { GrantIssuer } from './grant-issuer.js';
-import { KeptVolumeIndex } from './kept-volumes.js';
-import { addressesOf, trustOf } from './manager-ca.js';
-import type { ManagerHooks } from './manager-feature.js';
-import type { ManagerGroup } from './manager-group.js';
-import { StatusBatches } from './status-batches.js';
+import { assert } from '../../base/assert.ts';
+import { newId } from '../../base/io/ids.ts';
+import { IDENTITY_LEVEL } from '../../model/data-identity.ts';
+import { limitServing } from '../../model/readiness.ts';
+import type { TaskStatus } from '../../model/service-model.ts';
+import { isKeptWithoutAgent } from '../../model/single-writers.ts';
+import type { AttachmentId, NodeId } from '../../model/swarm-model.ts';
+import { isForeignTask } from '../../model/trust.ts';
+import { SWITCHOVER_LEVEL } from '../../model/updates/switchover.ts';
+import { VERDICT_LEVEL } from '../../model/updates/verdict.ts';
+import type { DispatchBackend } from '../dispatch/index.ts';
+import { trustBundle } from '../identity/index.ts';
+import { clusterLevel, isNewStatus, ONLY_ROW } from '../store/index.ts';
+import type { KeyedAttachment } from '../wire/model.ts';
+import { refuseFloatingClaim } from './claimed-addresses.ts';
+import { claimsServiceName } from './claimed-names.ts';
+import { GrantIssuer } from './grant-issuer.ts';
+import { KeptVolumeIndex } from './kept-volumes.ts';
+import { addressesOf, trustOf } from './manager-ca.ts';
+import type { ManagerHooks } from './manager-feature.ts';
+import type { ManagerGroup } from './manager-group.ts';
+import { StatusBatches } from './status-batches.ts';
 
 /** Serves the dispatcher from the replicated state. */
 export function dispatchBackend(

@@ -1,8 +1,8 @@
 /** How a feature attaches to a manager. The agent passes the list of `features/manager.ts` in. */
-import type { ServiceSpec, TaskObject } from '../../model/service-model.js';
-import type { Labels } from '../../model/swarm-model.js';
-import type { CommandBody } from '../store/index.js';
-import type { AssignedCertificate } from '../wire/certificate-model.js';
+import type { ServiceSpec, TaskObject } from '../../model/service-model.ts';
+import type { Labels } from '../../model/swarm-model.ts';
+import type { CommandBody } from '../store/index.ts';
+import type { AssignedCertificate } from '../wire/certificate-model.ts';
 
 export interface ManagerHooks {
   /**

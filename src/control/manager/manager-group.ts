@@ -1,16 +1,16 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { TLSSocket } from 'node:tls';
 import * as z from 'zod';
-import { assert } from '../../base/assert.js';
-import { Emitter } from '../../base/emitter.js';
-import { formatHostPort, parseHostPort } from '../../base/host-port.js';
-import type { Logger } from '../../base/logger.js';
-import { SUPPORTED_LEVEL } from '../../model/feature-level.js';
-import type { Actor } from '../../model/history.js';
-import { currentRequest } from '../../model/io/writing-request.js';
-import { invalidRequest, SwarmError } from '../../model/swarm-error.js';
-import type { ClusterId, ClusterObject, NodeId, NodeObject } from '../../model/swarm-model.js';
-import type { ClaimKind } from '../../model/trust.js';
+import { assert } from '../../base/assert.ts';
+import { Emitter } from '../../base/emitter.ts';
+import { formatHostPort, parseHostPort } from '../../base/host-port.ts';
+import type { Logger } from '../../base/logger.ts';
+import { SUPPORTED_LEVEL } from '../../model/feature-level.ts';
+import type { Actor } from '../../model/history.ts';
+import { currentRequest } from '../../model/io/writing-request.ts';
+import { invalidRequest, SwarmError } from '../../model/swarm-error.ts';
+import type { ClusterId, ClusterObject, NodeId, NodeObject } from '../../model/swarm-model.ts';
+import type { ClaimKind } from '../../model/trust.ts';
 import {
   ALPN_FORWARD,
   ForwardClients,
@@ -21,16 +21,16 @@ import {
   type LeaderLocation,
   NotLeader,
   proposeOutcome,
-} from '../forward/index.js';
+} from '../forward/index.ts';
 import {
   type CaState,
   type NodeIdentity,
   PeerAuthorizer,
   parseCaState,
   trustBundle,
-} from '../identity/index.js';
-import type { Orchestrator, TrafficReport } from '../orchestrate/index.js';
-import type { DiskStorage, KeyStore, Member, RaftPurpose } from '../raft/index.js';
+} from '../identity/index.ts';
+import type { Orchestrator, TrafficReport } from '../orchestrate/index.ts';
+import type { DiskStorage, KeyStore, Member, RaftPurpose } from '../raft/index.ts';
 import {
   type ClusterSecrets,
   type CommandBody,
@@ -42,19 +42,19 @@ import {
   ONLY_ROW,
   secretsOf,
   type Transaction,
-} from '../store/index.js';
-import { discardStream } from '../transport/channel.js';
-import type { TlsCredentials } from '../transport/connect.js';
-import { Listener } from '../transport/listener.js';
-import { formatMemberContext, parseMemberContext } from '../wire/member-context.js';
-import type { ControlAddress } from '../wire/model.js';
-import { ALPN_CA, ALPN_DISPATCH, ALPN_RAFT, ALPN_RAFT_SNAPSHOT } from '../wire/protocol.js';
-import { JOIN_CATCH_UP_MS_MAX, joinCancelled, requestJoin } from './join-request.js';
-import { connectManager } from './manager-connection.js';
-import { type MemberFile, openStorage, writeMember } from './manager-disk.js';
-import type { ManagerHooks } from './manager-feature.js';
-import { Replica } from './replica.js';
-import { StateChecks } from './state-checks.js';
+} from '../store/index.ts';
+import { discardStream } from '../transport/channel.ts';
+import type { TlsCredentials } from '../transport/connect.ts';
+import { Listener } from '../transport/listener.ts';
+import { formatMemberContext, parseMemberContext } from '../wire/member-context.ts';
+import type { ControlAddress } from '../wire/model.ts';
+import { ALPN_CA, ALPN_DISPATCH, ALPN_RAFT, ALPN_RAFT_SNAPSHOT } from '../wire/protocol.ts';
+import { JOIN_CATCH_UP_MS_MAX, joinCancelled, requestJoin } from './join-request.ts';
+import { connectManager } from './manager-connection.ts';
+import { type MemberFile, openStorage, writeMember } from './manager-disk.ts';
+import type { ManagerHooks } from './manager-feature.ts';
+import { Replica } from './replica.ts';
+import { StateChecks } from './state-checks.ts';
 
 const NOTIFY_MS_MAX = 3_000;
 const PROBE_MS_MAX = 2_000;

@@ -1,7 +1,7 @@
-import { OperationQueue } from '../../base/io/operation-queue.js';
-import { rewrapIdentity } from '../identity/index.js';
-import { savedBy } from './manager-disk.js';
-import type { ManagerGroup } from './manager-group.js';
+import { OperationQueue } from '../../base/io/operation-queue.ts';
+import { rewrapIdentity } from '../identity/index.ts';
+import { savedBy } from './manager-disk.ts';
+import type { ManagerGroup } from './manager-group.ts';
 
 const RETRY_MS = 1_000;
 

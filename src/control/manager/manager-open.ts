@@ -1,13 +1,13 @@
 import { randomBytes } from 'node:crypto';
-import { formatHostPort } from '../../base/host-port.js';
-import { newId } from '../../base/io/ids.js';
-import { waitUntil } from '../../base/io/wait-until.js';
-import { levelOf } from '../../model/feature-level.js';
-import { DEFAULT_ADDRESS_POOL } from '../../model/surroundings.js';
-import { invalidRequest } from '../../model/swarm-error.js';
-import type { ClusterId, ClusterSpec, NetworkId, NodeId } from '../../model/swarm-model.js';
-import { DEFAULT_CLUSTER_SPEC, DEFAULT_SUBNET_SIZE } from '../../model/swarm-model.js';
-import { TRUST_LEVEL } from '../../model/trust.js';
+import { formatHostPort } from '../../base/host-port.ts';
+import { newId } from '../../base/io/ids.ts';
+import { waitUntil } from '../../base/io/wait-until.ts';
+import { levelOf } from '../../model/feature-level.ts';
+import { DEFAULT_ADDRESS_POOL } from '../../model/surroundings.ts';
+import { invalidRequest } from '../../model/swarm-error.ts';
+import type { ClusterId, ClusterSpec, NetworkId, NodeId } from '../../model/swarm-model.ts';
+import { DEFAULT_CLUSTER_SPEC, DEFAULT_SUBNET_SIZE } from '../../model/swarm-model.ts';
+import { TRUST_LEVEL } from '../../model/trust.ts';
 import {
   type CaState,
   createAuthority,
@@ -18,12 +18,12 @@ import {
   publicTrust,
   rawPublicKeyOf,
   saveIdentity,
-} from '../identity/index.js';
-import { generateUnlockKey, type KeyStore } from '../raft/index.js';
-import { type CommandBody, checkClusterSpec, checkDefaultPools, ONLY_ROW } from '../store/index.js';
-import type { ControlAddress, NodeRegistration } from '../wire/model.js';
-import { Manager } from './manager.js';
-import { issueOwnIdentity, nodeCreation } from './manager-ca.js';
+} from '../identity/index.ts';
+import { generateUnlockKey, type KeyStore } from '../raft/index.ts';
+import { type CommandBody, checkClusterSpec, checkDefaultPools, ONLY_ROW } from '../store/index.ts';
+import type { ControlAddress, NodeRegistration } from '../wire/model.ts';
+import { Manager } from './manager.ts';
+import { issueOwnIdentity, nodeCreation } from './manager-ca.ts';
 import {
   newRaftId,
   openVault,
@@ -31,9 +31,9 @@ import {
   removeState,
   savedBy,
   writeMember,
-} from './manager-disk.js';
-import { ManagerGroup, type ManagerOptions } from './manager-group.js';
-import { seedGroup } from './recovery.js';
+} from './manager-disk.ts';
+import { ManagerGroup, type ManagerOptions } from './manager-group.ts';
+import { seedGroup } from './recovery.ts';
 
 /** Docker's default. */
 const DEFAULT_DATA_PATH_PORT = 4789;

@@ -1,8 +1,8 @@
-import { formatHostPort } from '../../base/host-port.js';
-import type { Logger } from '../../base/logger.js';
-import { connectTls } from '../transport/connect.js';
-import type { ControlAddress } from '../wire/model.js';
-import { ALPN_CA } from '../wire/protocol.js';
+import { formatHostPort } from '../../base/host-port.ts';
+import type { Logger } from '../../base/logger.ts';
+import { connectTls } from '../transport/connect.ts';
+import type { ControlAddress } from '../wire/model.ts';
+import { ALPN_CA } from '../wire/protocol.ts';
 
 /** Each search asks this many members, so its cost does not grow with the swarm. */
 const MEMBERS_PER_SEARCH = 3;

@@ -1,26 +1,26 @@
-import { entryOf } from '../../base/collections.js';
-import { waitUntil } from '../../base/io/wait-until.js';
-import { readLabel } from '../../model/labels.js';
-import type { ServiceEntry } from '../../model/service-model.js';
-import { isAtSite } from '../../model/sites.js';
+import { entryOf } from '../../base/collections.ts';
+import { waitUntil } from '../../base/io/wait-until.ts';
+import { readLabel } from '../../model/labels.ts';
+import type { ServiceEntry } from '../../model/service-model.ts';
+import { isAtSite } from '../../model/sites.ts';
 import type {
   ConfigId,
   Labels,
   NetworkObject,
   SecretId,
   Templating,
-} from '../../model/swarm-model.js';
+} from '../../model/swarm-model.ts';
 import {
   type AssignmentTables,
   type NodeEntry,
   Session,
   type SessionConfig,
-} from '../dispatch/index.js';
-import type { NodeIdentity, SaveOptions } from '../identity/index.js';
-import type { AssignedCertificate } from '../wire/certificate-model.js';
-import type { KeyedAttachment } from '../wire/model.js';
-import type { AssignedBlob, AssignedTask } from '../wire/task-model.js';
-import { Renewal, type RenewalConfig } from './renewal.js';
+} from '../dispatch/index.ts';
+import type { NodeIdentity, SaveOptions } from '../identity/index.ts';
+import type { AssignedCertificate } from '../wire/certificate-model.ts';
+import type { KeyedAttachment } from '../wire/model.ts';
+import type { AssignedBlob, AssignedTask } from '../wire/task-model.ts';
+import { Renewal, type RenewalConfig } from './renewal.ts';
 
 /** Everything an agent needs to run its node, also while no manager is reachable. */
 export interface Assignments

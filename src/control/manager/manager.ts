@@ -1,44 +1,44 @@
 import type { X509Certificate } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
 import * as z from 'zod';
-import { assert } from '../../base/assert.js';
-import { entryOf } from '../../base/collections.js';
-import { formatHostPort } from '../../base/host-port.js';
-import { coalesce } from '../../base/io/coalesce.js';
-import { addHousekeeping } from '../../base/io/housekeeping.js';
-import { newId } from '../../base/io/ids.js';
-import { waitAtMost } from '../../base/io/wait-at-most.js';
-import type { Credential, CredentialRequest, IssuedCredential } from '../../model/access.js';
-import { declaredClusterKey } from '../../model/cluster-members.js';
-import { warnOfDeclared } from '../../model/cluster-warnings.js';
-import { fitsPlacement } from '../../model/constraint.js';
-import { INTENT_LEVEL } from '../../model/data-identity.js';
-import type { EncryptionRequest, EncryptionStatus } from '../../model/encryption.js';
-import { levelOf, SUPPORTED_LEVEL } from '../../model/feature-level.js';
-import { STABLE_VIP_LEVEL } from '../../model/fixed-vips.js';
-import type { HistoryItem, RequestItem } from '../../model/history.js';
-import { labelRefusal } from '../../model/label-problems.js';
-import type { LabelScope } from '../../model/labels.js';
-import type { RouteChanges } from '../../model/network-routes.js';
-import type { PinChange, ServicePins } from '../../model/pins.js';
-import type { DetectedProblem } from '../../model/problem-codes.js';
-import { formatProblem } from '../../model/problem-texts.js';
-import type { RebalancePlan, RebalanceRequest } from '../../model/rebalance.js';
+import { assert } from '../../base/assert.ts';
+import { entryOf } from '../../base/collections.ts';
+import { formatHostPort } from '../../base/host-port.ts';
+import { coalesce } from '../../base/io/coalesce.ts';
+import { addHousekeeping } from '../../base/io/housekeeping.ts';
+import { newId } from '../../base/io/ids.ts';
+import { waitAtMost } from '../../base/io/wait-at-most.ts';
+import type { Credential, CredentialRequest, IssuedCredential } from '../../model/access.ts';
+import { declaredClusterKey } from '../../model/cluster-members.ts';
+import { warnOfDeclared } from '../../model/cluster-warnings.ts';
+import { fitsPlacement } from '../../model/constraint.ts';
+import { INTENT_LEVEL } from '../../model/data-identity.ts';
+import type { EncryptionRequest, EncryptionStatus } from '../../model/encryption.ts';
+import { levelOf, SUPPORTED_LEVEL } from '../../model/feature-level.ts';
+import { STABLE_VIP_LEVEL } from '../../model/fixed-vips.ts';
+import type { HistoryItem, RequestItem } from '../../model/history.ts';
+import { labelRefusal } from '../../model/label-problems.ts';
+import type { LabelScope } from '../../model/labels.ts';
+import type { RouteChanges } from '../../model/network-routes.ts';
+import type { PinChange, ServicePins } from '../../model/pins.ts';
+import type { DetectedProblem } from '../../model/problem-codes.ts';
+import { formatProblem } from '../../model/problem-texts.ts';
+import type { RebalancePlan, RebalanceRequest } from '../../model/rebalance.ts';
 import {
   DEPENDS_ON_LEVEL,
   type DeployLockRef,
   type DeployLockRequest,
   type StackHistory,
   type StackRow,
-} from '../../model/releases.js';
+} from '../../model/releases.ts';
 import {
   NAMESPACE_LABEL,
   type ServiceObject,
   type ServiceSpec,
   type TaskObject,
-} from '../../model/service-model.js';
-import { canonicalJson, ignoresRepeat, isSameSpec } from '../../model/spec-changes.js';
-import { invalidRequest } from '../../model/swarm-error.js';
+} from '../../model/service-model.ts';
+import { canonicalJson, ignoresRepeat, isSameSpec } from '../../model/spec-changes.ts';
+import { invalidRequest } from '../../model/swarm-error.ts';
 import type {
   AttachmentObject,
   ClusterObject,
@@ -61,21 +61,21 @@ import type {
   SecretSpec,
   ServiceId,
   TaskId,
-} from '../../model/swarm-model.js';
+} from '../../model/swarm-model.ts';
 import type {
   BlobUpdate,
   RegistryAuth,
   Rotation,
   ServiceAnswer,
   ServiceUpdate,
-} from '../../model/swarm-requests.js';
-import { writeReason } from '../../model/task-reasons.js';
-import { isTrustedWith } from '../../model/untrusted.js';
-import { hasRollbackTarget } from '../../model/update-config.js';
-import { type BehindReplica, isRolledBackAlone, listBehind } from '../../model/updates/behind.js';
-import { VERDICT_LEVEL } from '../../model/updates/verdict.js';
-import { Dispatcher, type MembershipState, refuseExpired } from '../dispatch/index.js';
-import { NotLeader } from '../forward/index.js';
+} from '../../model/swarm-requests.ts';
+import { writeReason } from '../../model/task-reasons.ts';
+import { isTrustedWith } from '../../model/untrusted.ts';
+import { hasRollbackTarget } from '../../model/update-config.ts';
+import { type BehindReplica, isRolledBackAlone, listBehind } from '../../model/updates/behind.ts';
+import { VERDICT_LEVEL } from '../../model/updates/verdict.ts';
+import { Dispatcher, type MembershipState, refuseExpired } from '../dispatch/index.ts';
+import { NotLeader } from '../forward/index.ts';
 import {
   type ApiCertificate,
   type ApiCertificateRequest,
@@ -88,15 +88,15 @@ import {
   restrictedRoots,
   startRotation,
   trustBundle,
-} from '../identity/index.js';
-import type { LeaderWatch } from '../leadership/index.js';
+} from '../identity/index.ts';
+import type { LeaderWatch } from '../leadership/index.ts';
 import {
   Outdated,
   planRebalance,
   warnOfHeldDrain,
   warnOfHeldUpdate,
-} from '../orchestrate/index.js';
-import { generateUnlockKey } from '../raft/index.js';
+} from '../orchestrate/index.ts';
+import { generateUnlockKey } from '../raft/index.ts';
 import {
   addressShortage,
   type ChangeListener,
@@ -119,21 +119,21 @@ import {
   type Transaction,
   underlayBlocks,
   withNodeProblem,
-} from '../store/index.js';
-import { rootsOf } from '../transport/certificates.js';
-import { parseMemberContext } from '../wire/member-context.js';
-import { EraWatch } from './era-watch.js';
-import { LeaderTasks } from './leader-tasks.js';
-import { caBackend, issueCredential } from './manager-ca.js';
-import { ManagerClocks } from './manager-clocks.js';
-import { dispatchBackend } from './manager-dispatch.js';
-import type { ManagerHooks } from './manager-feature.js';
-import type { ManagerGroup } from './manager-group.js';
-import { ManagerLock } from './manager-lock.js';
-import { storeView } from './orchestrate-store.js';
-import { LeaderOrchestrator } from './orchestrator.js';
-import { RequestQueue } from './request-queue.js';
-import { watchLeader } from './watch-leader.js';
+} from '../store/index.ts';
+import { rootsOf } from '../transport/certificates.ts';
+import { parseMemberContext } from '../wire/member-context.ts';
+import { EraWatch } from './era-watch.ts';
+import { LeaderTasks } from './leader-tasks.ts';
+import { caBackend, issueCredential } from './manager-ca.ts';
+import { ManagerClocks } from './manager-clocks.ts';
+import { dispatchBackend } from './manager-dispatch.ts';
+import type { ManagerHooks } from './manager-feature.ts';
+import type { ManagerGroup } from './manager-group.ts';
+import { ManagerLock } from './manager-lock.ts';
+import { storeView } from './orchestrate-store.ts';
+import { LeaderOrchestrator } from './orchestrator.ts';
+import { RequestQueue } from './request-queue.ts';
+import { watchLeader } from './watch-leader.ts';
 
 /** Time to wait for a quorum before a read is served from the local state. */
 const FRESH_MS_MAX = 1_500;

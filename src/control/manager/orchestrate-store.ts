@@ -1,13 +1,13 @@
-import { levelOf } from '../../model/feature-level.js';
-import { activeLabelsOf } from '../../model/network-routes.js';
-import type { OrchestrateCommand, View, ViewChange } from '../orchestrate/index.js';
+import { levelOf } from '../../model/feature-level.ts';
+import { activeLabelsOf } from '../../model/network-routes.ts';
+import type { OrchestrateCommand, View, ViewChange } from '../orchestrate/index.ts';
 import {
   type CommandBody,
   isTaskTableFull,
   ONLY_ROW,
   type ReadonlyState,
   type StoreChange,
-} from '../store/index.js';
+} from '../store/index.ts';
 
 export const storeView = (state: ReadonlyState): View => ({
   get taskHistoryRetentionLimit() {

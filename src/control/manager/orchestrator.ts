@@ -1,20 +1,20 @@
 import { randomInt } from 'node:crypto';
-import { CoreDriver, nowMs } from '../../base/io/driver.js';
-import { addHousekeeping } from '../../base/io/housekeeping.js';
-import { newId } from '../../base/io/ids.js';
-import { Prng } from '../../base/prng.js';
-import { SwarmError } from '../../model/swarm-error.js';
-import type { TaskId } from '../../model/swarm-model.js';
+import { CoreDriver, nowMs } from '../../base/io/driver.ts';
+import { addHousekeeping } from '../../base/io/housekeeping.ts';
+import { newId } from '../../base/io/ids.ts';
+import { Prng } from '../../base/prng.ts';
+import { SwarmError } from '../../model/swarm-error.ts';
+import type { TaskId } from '../../model/swarm-model.ts';
 import {
   type CommandGroup,
   type CommandRefusal,
   Orchestrator,
   shouldCatchUp,
   type View,
-} from '../orchestrate/index.js';
-import { RaftError } from '../raft/index.js';
-import type { ManagerGroup } from './manager-group.js';
-import { commandOf, storeView, viewChanges } from './orchestrate-store.js';
+} from '../orchestrate/index.ts';
+import { RaftError } from '../raft/index.ts';
+import type { ManagerGroup } from './manager-group.ts';
+import { commandOf, storeView, viewChanges } from './orchestrate-store.ts';
 
 /** Target size of a transaction; a group is never split. */
 const TRANSACTION_COMMANDS = 256;

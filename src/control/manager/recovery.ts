@@ -1,15 +1,15 @@
 import { createHash, randomBytes } from 'node:crypto';
 import * as z from 'zod';
-import { formatHostPort } from '../../base/host-port.js';
-import { newId } from '../../base/io/ids.js';
-import { parseJson } from '../../base/json.js';
-import type { Logger } from '../../base/logger.js';
-import { ENCRYPTED_SNAPSHOT, ROTATION_ADVICE } from '../../model/snapshot-file.js';
-import { invalidRequest, SwarmError } from '../../model/swarm-error.js';
-import type { NodeId } from '../../model/swarm-model.js';
-import { savedEra } from '../dispatch/index.js';
-import { type NodeIdentity, parseCaState, publicTrust } from '../identity/index.js';
-import { forceMembership, type KeyStore, type Membership, readSnapshot } from '../raft/index.js';
+import { formatHostPort } from '../../base/host-port.ts';
+import { newId } from '../../base/io/ids.ts';
+import { parseJson } from '../../base/json.ts';
+import type { Logger } from '../../base/logger.ts';
+import { ENCRYPTED_SNAPSHOT, ROTATION_ADVICE } from '../../model/snapshot-file.ts';
+import { invalidRequest, SwarmError } from '../../model/swarm-error.ts';
+import type { NodeId } from '../../model/swarm-model.ts';
+import { savedEra } from '../dispatch/index.ts';
+import { type NodeIdentity, parseCaState, publicTrust } from '../identity/index.ts';
+import { forceMembership, type KeyStore, type Membership, readSnapshot } from '../raft/index.ts';
 import {
   clusterOf,
   editSnapshot,
@@ -17,21 +17,21 @@ import {
   ONLY_ROW,
   StoreMachine,
   secretsOf,
-} from '../store/index.js';
-import { formatMemberContext } from '../wire/member-context.js';
-import type { NodeRegistration } from '../wire/model.js';
-import { keepAttachments } from './keep-attachments.js';
-import { keepRevocations } from './keep-revocations.js';
-import type { Manager } from './manager.js';
-import { issueOwnIdentity, nodeCreation } from './manager-ca.js';
+} from '../store/index.ts';
+import { formatMemberContext } from '../wire/member-context.ts';
+import type { NodeRegistration } from '../wire/model.ts';
+import { keepAttachments } from './keep-attachments.ts';
+import { keepRevocations } from './keep-revocations.ts';
+import type { Manager } from './manager.ts';
+import { issueOwnIdentity, nodeCreation } from './manager-ca.ts';
 import {
   type MemberFile,
   newRaftId,
   openStorage,
   readMember,
   writeMember,
-} from './manager-disk.js';
-import type { ManagerGroup, ManagerOptions } from './manager-group.js';
+} from './manager-disk.ts';
+import type { ManagerGroup, ManagerOptions } from './manager-group.ts';
 
 /** Longest first line of a snapshot file. */
 const HEAD_BYTES_MAX = 4_096;

@@ -1,11 +1,11 @@
 import type { TLSSocket } from 'node:tls';
-import { Emitter } from '../../base/emitter.js';
-import { errorMessage } from '../../base/error.js';
-import { addHousekeeping } from '../../base/io/housekeeping.js';
-import { SingleFlight } from '../../base/io/single-flight.js';
-import type { Logger } from '../../base/logger.js';
-import { SwarmError } from '../../model/swarm-error.js';
-import type { Session } from '../dispatch/index.js';
+import { Emitter } from '../../base/emitter.ts';
+import { errorMessage } from '../../base/error.ts';
+import { addHousekeeping } from '../../base/io/housekeeping.ts';
+import { SingleFlight } from '../../base/io/single-flight.ts';
+import type { Logger } from '../../base/logger.ts';
+import { SwarmError } from '../../model/swarm-error.ts';
+import type { Session } from '../dispatch/index.ts';
 import {
   adoptTrust,
   type NodeIdentity,
@@ -15,10 +15,10 @@ import {
   type SaveOptions,
   saveIdentity,
   showsNewRoot,
-} from '../identity/index.js';
-import type { ControlAddress } from '../wire/model.js';
-import { renewOwnIdentity } from './manager-ca.js';
-import type { ManagerGroup } from './manager-group.js';
+} from '../identity/index.ts';
+import type { ControlAddress } from '../wire/model.ts';
+import { renewOwnIdentity } from './manager-ca.ts';
+import type { ManagerGroup } from './manager-group.ts';
 
 /** Least time between two renewals. */
 const RETRY_MS = 2_000;

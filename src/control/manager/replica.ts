@@ -1,13 +1,13 @@
 import type { Duplex } from 'node:stream';
-import { assert } from '../../base/assert.js';
-import { Emitter } from '../../base/emitter.js';
-import { newId } from '../../base/io/ids.js';
-import { waitUntil } from '../../base/io/wait-until.js';
-import type { Logger } from '../../base/logger.js';
-import { levelOf, RAFT_REST_LEVEL } from '../../model/feature-level.js';
-import { RECORD_MESSAGE, toLogFields } from '../../model/history.js';
-import { SwarmError } from '../../model/swarm-error.js';
-import type { NodeId } from '../../model/swarm-model.js';
+import { assert } from '../../base/assert.ts';
+import { Emitter } from '../../base/emitter.ts';
+import { newId } from '../../base/io/ids.ts';
+import { waitUntil } from '../../base/io/wait-until.ts';
+import type { Logger } from '../../base/logger.ts';
+import { levelOf, RAFT_REST_LEVEL } from '../../model/feature-level.ts';
+import { RECORD_MESSAGE, toLogFields } from '../../model/history.ts';
+import { SwarmError } from '../../model/swarm-error.ts';
+import type { NodeId } from '../../model/swarm-model.ts';
 import {
   type Member,
   RaftNode,
@@ -15,7 +15,7 @@ import {
   type RaftPurpose,
   type RaftStatus,
   type RaftStorage,
-} from '../raft/index.js';
+} from '../raft/index.ts';
 import {
   type BatchItem,
   type Command,
@@ -26,8 +26,8 @@ import {
   type ReadonlyState,
   type StateSnapshot,
   StoreMachine,
-} from '../store/index.js';
-import { parseMemberContext } from '../wire/member-context.js';
+} from '../store/index.ts';
+import { parseMemberContext } from '../wire/member-context.ts';
 
 /** Commands per log entry. */
 const BATCH_COMMANDS_MAX = 256;

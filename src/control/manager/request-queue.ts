@@ -1,8 +1,8 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { newId } from '../../base/io/ids.js';
-import { RECORD_LEVEL, type RequestItem } from '../../model/history.js';
-import { clusterLevel } from '../store/index.js';
-import type { ManagerGroup } from './manager-group.js';
+import { newId } from '../../base/io/ids.ts';
+import { RECORD_LEVEL, type RequestItem } from '../../model/history.ts';
+import { clusterLevel } from '../store/index.ts';
+import type { ManagerGroup } from './manager-group.ts';
 
 const WAITING_MAX = 1_000;
 const BATCH_MAX = 200;

@@ -1,10 +1,10 @@
 import { createHash } from 'node:crypto';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import * as z from 'zod';
-import { compareText } from '../../base/collections.js';
-import type { Logger } from '../../base/logger.js';
-import type { NodeId } from '../../model/swarm-model.js';
-import type { StateSnapshot } from '../store/index.js';
+import { compareText } from '../../base/collections.ts';
+import type { Logger } from '../../base/logger.ts';
+import type { NodeId } from '../../model/swarm-model.ts';
+import type { StateSnapshot } from '../store/index.ts';
 
 /** Time after which hashing yields to the event loop. */
 const SLICE_MS = 5;

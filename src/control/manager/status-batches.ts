@@ -1,4 +1,4 @@
-import type { CommandBody } from '../store/index.js';
+import type { CommandBody } from '../store/index.ts';
 
 /** A manager proposes statuses at most this often. */
 const INTERVAL_MS = 10;

@@ -1,13 +1,13 @@
-import { parseHostPort } from '../../base/host-port.js';
-import { levelOf, REACHABLE_LEADER_LEVEL } from '../../model/feature-level.js';
-import { isMetered } from '../../model/link-profile.js';
-import type { NodeId } from '../../model/swarm-model.js';
-import { isUntrusted } from '../../model/untrusted.js';
-import type { Dispatcher } from '../dispatch/index.js';
-import { LeaderWatch, type WorkerSession } from '../leadership/index.js';
-import type { ReadonlyState } from '../store/index.js';
-import { parseMemberContext } from '../wire/member-context.js';
-import type { ManagerGroup } from './manager-group.js';
+import { parseHostPort } from '../../base/host-port.ts';
+import { levelOf, REACHABLE_LEADER_LEVEL } from '../../model/feature-level.ts';
+import { isMetered } from '../../model/link-profile.ts';
+import type { NodeId } from '../../model/swarm-model.ts';
+import { isUntrusted } from '../../model/untrusted.ts';
+import type { Dispatcher } from '../dispatch/index.ts';
+import { LeaderWatch, type WorkerSession } from '../leadership/index.ts';
+import type { ReadonlyState } from '../store/index.ts';
+import { parseMemberContext } from '../wire/member-context.ts';
+import type { ManagerGroup } from './manager-group.ts';
 
 /** Exceeds the time limits of a manager's and of a worker's probe. */
 const CALL_MS_MAX = 3_500;

@@ -1,7 +1,7 @@
 /** Reconciles services with their tasks, and schedules tasks on nodes. */
-export { warnOfHeldDrain, warnOfHeldUpdate } from './core/cluster-forecast.js';
-export { type CommandRefusal, Orchestrator, type TrafficReport } from './core/orchestrator.js';
-export { Outdated } from './core/outdated.js';
-export { shouldCatchUp } from './core/own-times.js';
-export { planRebalance } from './core/rebalance.js';
-export type { CommandGroup, OrchestrateCommand, View, ViewChange } from './core/view.js';
+export { warnOfHeldDrain, warnOfHeldUpdate } from './core/cluster-forecast.ts';
+export { type CommandRefusal, Orchestrator, type TrafficReport } from './core/orchestrator.ts';
+export { Outdated } from './core/outdated.ts';
+export { shouldCatchUp } from './core/own-times.ts';
+export { planRebalance } from './core/rebalance.ts';
+export type { CommandGroup, OrchestrateCommand, View, ViewChange } from './core/view.ts';

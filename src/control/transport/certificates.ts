@@ -1,11 +1,11 @@
 import { createHash, X509Certificate } from 'node:crypto';
-import { attempt } from '../../base/attempt.js';
-import { dropOldest, entryOf } from '../../base/collections.js';
-import { splitPair } from '../../base/split-pair.js';
-import type { ClusterId, NodeId, NodeRole } from '../../model/swarm-model.js';
-import { issuerNameOf } from '../wire/der.js';
-import { pemBlocks } from '../wire/pem.js';
-import { MANAGER_NAME, WORKER_NAME } from '../wire/protocol.js';
+import { attempt } from '../../base/attempt.ts';
+import { dropOldest, entryOf } from '../../base/collections.ts';
+import { splitPair } from '../../base/split-pair.ts';
+import type { ClusterId, NodeId, NodeRole } from '../../model/swarm-model.ts';
+import { issuerNameOf } from '../wire/der.ts';
+import { pemBlocks } from '../wire/pem.ts';
+import { MANAGER_NAME, WORKER_NAME } from '../wire/protocol.ts';
 
 /** Intermediates used per chain. */
 const INTERMEDIATES_MAX = 8;

@@ -1,6 +1,6 @@
 import type { Duplex } from 'node:stream';
-import { FrameDecoder } from '../../base/frames.js';
-import { decodeJson, encodeControlFrame, MESSAGE_BYTES_MAX } from '../wire/frame.js';
+import { FrameDecoder } from '../../base/frames.ts';
+import { decodeJson, encodeControlFrame, MESSAGE_BYTES_MAX } from '../wire/frame.ts';
 
 /** Unsent bytes after which the connection to a slow peer is closed. */
 const SEND_BUFFER_BYTES_MAX = 16 << 20;

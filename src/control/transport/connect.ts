@@ -1,17 +1,17 @@
 import type { Socket } from 'node:net';
 import { connect, type TLSSocket } from 'node:tls';
-import { errorCode, errorMessage } from '../../base/error.js';
-import { formatHostPort } from '../../base/host-port.js';
-import { dialPeer } from '../../base/io/dial-peer.js';
+import { errorCode, errorMessage } from '../../base/error.ts';
+import { formatHostPort } from '../../base/host-port.ts';
+import { dialPeer } from '../../base/io/dial-peer.ts';
 import {
   QUIET_PEER_DEAD_MS,
   setPeerTimeouts,
   watchPeerSocket,
-} from '../../base/io/peer-sockets.js';
-import type { ControlAddress } from '../wire/model.js';
-import { ALPN_DISPATCH, MANAGER_NAME } from '../wire/protocol.js';
-import { Channel, discardStream } from './channel.js';
-import { verifyManager } from './verify-manager.js';
+} from '../../base/io/peer-sockets.ts';
+import type { ControlAddress } from '../wire/model.ts';
+import { ALPN_DISPATCH, MANAGER_NAME } from '../wire/protocol.ts';
+import { Channel, discardStream } from './channel.ts';
+import { verifyManager } from './verify-manager.ts';
 
 const KEEPALIVE_MS = 10_000;
 

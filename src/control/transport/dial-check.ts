@@ -1,6 +1,6 @@
-import { ALPN_CA } from '../wire/protocol.js';
-import { type ConnectOptions, connectTls } from './connect.js';
-import { ManagerExpired } from './verify-manager.js';
+import { ALPN_CA } from '../wire/protocol.ts';
+import { type ConnectOptions, connectTls } from './connect.ts';
+import { ManagerExpired } from './verify-manager.ts';
 
 /**
  * Resolves to whether a manager responds at an address. One whose certificate has expired by this node's clock does:

@@ -1,16 +1,16 @@
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
-import { errorCode } from '../../base/error.js';
-import { AcceptGuard } from '../../base/io/accept-guard.js';
-import { portHolder } from '../../base/io/port-holder.js';
-import { loadTcpCalls } from '../../base/io/tcp-calls.js';
-import { plainAddress } from '../../base/ip-address.js';
-import type { Logger } from '../../base/logger.js';
-import { SwarmError } from '../../model/swarm-error.js';
-import type { ControlAddress } from '../wire/model.js';
-import { discardStream } from './channel.js';
-import { type TlsCredentials, watchControlSocket } from './connect.js';
+import { errorCode } from '../../base/error.ts';
+import { AcceptGuard } from '../../base/io/accept-guard.ts';
+import { portHolder } from '../../base/io/port-holder.ts';
+import { loadTcpCalls } from '../../base/io/tcp-calls.ts';
+import { plainAddress } from '../../base/ip-address.ts';
+import type { Logger } from '../../base/logger.ts';
+import { SwarmError } from '../../model/swarm-error.ts';
+import type { ControlAddress } from '../wire/model.ts';
+import { discardStream } from './channel.ts';
+import { type TlsCredentials, watchControlSocket } from './connect.ts';
 
 /** Open connections; further ones are closed. */
 const CONNECTIONS_MAX = 16_384;

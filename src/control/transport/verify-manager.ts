@@ -1,5 +1,5 @@
 import type { TLSSocket } from 'node:tls';
-import { readPeerCertificate } from './certificates.js';
+import { readPeerCertificate } from './certificates.ts';
 
 /** The manager's certificate is genuine, but has expired by this node's clock. */
 export class ManagerExpired extends Error {}

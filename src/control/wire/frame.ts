@@ -1,5 +1,5 @@
-import { attempt } from '../../base/attempt.js';
-import { FRAME_HEADER_BYTES } from '../../base/frames.js';
+import { attempt } from '../../base/attempt.ts';
+import { FRAME_HEADER_BYTES } from '../../base/frames.ts';
 
 /** Largest message on the control port, except assignments. */
 export const MESSAGE_BYTES_MAX = 1 << 20;

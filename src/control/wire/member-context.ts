@@ -1,7 +1,7 @@
 import * as z from 'zod';
-import { parseJson } from '../../base/json.js';
-import type { Parsed } from '../../base/parsed.js';
-import { nodeIdSchema } from '../../model/value-schemas.js';
+import { parseJson } from '../../base/json.ts';
+import type { Parsed } from '../../base/parsed.ts';
+import { nodeIdSchema } from '../../model/value-schemas.ts';
 
 const schema = z.object({
   nodeId: nodeIdSchema,

@@ -1,15 +1,15 @@
 import * as z from 'zod';
-import type { HostPort } from '../../base/host-port.js';
-import type { Parsed } from '../../base/parsed.js';
-import type { Grant } from '../../model/endpoint-grants.js';
-import { selfDescriptionSchema } from '../../model/node-schemas.js';
+import type { HostPort } from '../../base/host-port.ts';
+import type { Parsed } from '../../base/parsed.ts';
+import type { Grant } from '../../model/endpoint-grants.ts';
+import { selfDescriptionSchema } from '../../model/node-schemas.ts';
 import type {
   AttachmentObject,
   NodeAvailability,
   NodeRole,
   NodeState,
-} from '../../model/swarm-model.js';
-import { withFallback } from './newer.js';
+} from '../../model/swarm-model.ts';
+import { withFallback } from './newer.ts';
 
 export const portSchema = z.int().min(0).max(65535);
 export const roleSchema: z.ZodType<NodeRole> = z.enum(['worker', 'manager']);

@@ -1,14 +1,14 @@
-import type { TaskHold } from '../../model/clusters.js';
+import type { TaskHold } from '../../model/clusters.ts';
 import type {
   NewTask,
   SkippedUpdate,
   TaskState,
   TaskStatus,
   UpdateStatus,
-} from '../../model/service-model.js';
-import type { GenericResource, NodeId, ServiceId, TaskId } from '../../model/swarm-model.js';
-import type { Ruling } from '../../model/updates/overdue.js';
-import type { Switchover } from '../../model/updates/switchover.js';
+} from '../../model/service-model.ts';
+import type { GenericResource, NodeId, ServiceId, TaskId } from '../../model/swarm-model.ts';
+import type { Ruling } from '../../model/updates/overdue.ts';
+import type { Switchover } from '../../model/updates/switchover.ts';
 
 /** The orchestrator's commands to the store. They are idempotent, and have no effect on removed objects. */
 export type ReconcileCommand =

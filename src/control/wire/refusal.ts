@@ -1,6 +1,6 @@
 import * as z from 'zod';
-import { SwarmError, type SwarmErrorDetail } from '../../model/swarm-error.js';
-import { textSchema } from '../../model/value-schemas.js';
+import { SwarmError, type SwarmErrorDetail } from '../../model/swarm-error.ts';
+import { textSchema } from '../../model/value-schemas.ts';
 
 /** A `SwarmError` as sent over the wire. */
 export interface Refusal {

@@ -1,19 +1,19 @@
 import * as z from 'zod';
-import type { Parsed } from '../../base/parsed.js';
+import type { Parsed } from '../../base/parsed.ts';
 import {
   PUBLISHED_PORTS_MAX,
   type TaskObject,
   type TaskStatus,
-} from '../../model/service-model.js';
-import { openPortSchema } from '../../model/service-schemas.js';
-import type { ConfigId, TaskId, Templating } from '../../model/swarm-model.js';
-import { taskContainerSchema, taskSchema, taskStatusSchema } from '../../model/task-schemas.js';
+} from '../../model/service-model.ts';
+import { openPortSchema } from '../../model/service-schemas.ts';
+import type { ConfigId, TaskId, Templating } from '../../model/swarm-model.ts';
+import { taskContainerSchema, taskSchema, taskStatusSchema } from '../../model/task-schemas.ts';
 import {
   configIdSchema,
   secretIdSchema,
   taskIdSchema,
   textSchema,
-} from '../../model/value-schemas.js';
+} from '../../model/value-schemas.ts';
 
 /** Status reports per message. */
 export const REPORTS_MAX = 1_024;

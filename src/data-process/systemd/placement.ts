@@ -12,11 +12,11 @@
 import { accessSync, constants, rmdirSync, writeFileSync } from 'node:fs';
 import { getPriority } from 'node:os';
 import { join } from 'node:path';
-import { attempt } from '../../base/attempt.js';
-import { errorCode, errorMessage } from '../../base/error.js';
-import { readOrEmpty } from '../../base/io/read-or-empty.js';
-import type { Logger } from '../../base/logger.js';
-import { findUnitCgroup, readCgroupSettings, type Scope, withScope } from './units.js';
+import { attempt } from '../../base/attempt.ts';
+import { errorCode, errorMessage } from '../../base/error.ts';
+import { readOrEmpty } from '../../base/io/read-or-empty.ts';
+import type { Logger } from '../../base/logger.ts';
+import { findUnitCgroup, readCgroupSettings, type Scope, withScope } from './units.ts';
 
 const MOUNT = '/sys/fs/cgroup';
 const NETWORK_UNIT = 'shoal-network.scope';

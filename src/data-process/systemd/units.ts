@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import type { Readable } from 'node:stream';
 import { promisify } from 'node:util';
-import { findCgroupSettings, parseCgroupKeys } from './unit-settings.js';
+import { findCgroupSettings, parseCgroupKeys } from './unit-settings.ts';
 
 const COMMAND_TIMEOUT_MS = 10_000;
 

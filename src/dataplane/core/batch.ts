@@ -1,4 +1,4 @@
-import { assert } from '../../base/assert.js';
+import { assert } from '../../base/assert.ts';
 
 /** Rows per batch: 64 received super-datagrams (GRO) of 64 segments. */
 export const ROWS_MAX = 4096;

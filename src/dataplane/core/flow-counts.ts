@@ -1,4 +1,4 @@
-import { type CountedFlow, type CountedFlows, FLOW_COUNTS_MAX } from './policy.js';
+import { type CountedFlow, type CountedFlows, FLOW_COUNTS_MAX } from './policy.ts';
 
 /** Sums flows that differ only in their count, in a bounded table. */
 export class FlowCounts {

@@ -1,6 +1,6 @@
-import type { PacketBatch } from './batch.js';
-import type { EncryptionKeys, ReplayMark } from './encryption.js';
-import type { GsoControl } from './gso-control.js';
+import type { PacketBatch } from './batch.ts';
+import type { EncryptionKeys, ReplayMark } from './encryption.ts';
+import type { GsoControl } from './gso-control.ts';
 
 /** The generation of a handler that must see every frame for now. */
 export const NO_CACHING = -1;

@@ -1,5 +1,5 @@
 /** The data process receives these rows of network policy, and reports these counts. See docs/adr/0049. */
-import { PROTOCOL_ICMP, PROTOCOL_TCP, PROTOCOL_UDP } from '../wire/ipv4.js';
+import { PROTOCOL_ICMP, PROTOCOL_TCP, PROTOCOL_UDP } from '../wire/ipv4.ts';
 
 /** Names a sender or receiver, such as `service:shop_api`. The data process only compares it. */
 type IdentityKey = string;

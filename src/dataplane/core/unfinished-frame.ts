@@ -1,10 +1,10 @@
-import { addBytes, finishChecksum } from '../wire/checksum.js';
+import { addBytes, finishChecksum } from '../wire/checksum.ts';
 import {
   ETHERNET_HEADER_BYTES,
   ETHERNET_TYPE_OFFSET,
   ETHERTYPE_IPV4,
   ETHERTYPE_IPV6,
-} from '../wire/ethernet.js';
+} from '../wire/ethernet.ts';
 import {
   decodeIpv4Header,
   IPV4_FRAGMENT_MASK,
@@ -14,11 +14,11 @@ import {
   IPV4_SOURCE_OFFSET,
   PROTOCOL_TCP,
   PROTOCOL_UDP,
-} from '../wire/ipv4.js';
-import { decodeIpv6Header, IPV6_HEADER_BYTES, IPV6_SOURCE_OFFSET } from '../wire/ipv6.js';
-import { decodeTcpHeader } from '../wire/tcp.js';
-import { UDP_HEADER_BYTES } from '../wire/udp.js';
-import { GSO_NONE, GSO_TCPV4, GSO_TCPV6 } from './batch.js';
+} from '../wire/ipv4.ts';
+import { decodeIpv6Header, IPV6_HEADER_BYTES, IPV6_SOURCE_OFFSET } from '../wire/ipv6.ts';
+import { decodeTcpHeader } from '../wire/tcp.ts';
+import { UDP_HEADER_BYTES } from '../wire/udp.ts';
+import { GSO_NONE, GSO_TCPV4, GSO_TCPV6 } from './batch.ts';
 
 /** A socket does not report the segment size of a tunnelled TCP super-frame. `ASSUMED_INNER_MTU` in the native driver. */
 export const ASSUMED_INNER_MTU_BYTES = 1280;

@@ -1,4 +1,4 @@
-import type { PacketIo } from './packet-io.js';
+import type { PacketIo } from './packet-io.ts';
 
 /** Other nodes accept VXLAN only from this node's advertised address, which need not be the source of the route. */
 export interface VtepSource {

@@ -1,7 +1,7 @@
 import { createSecretKey } from 'node:crypto';
-import { decryptAead, encryptAead } from '../../base/io/aead.js';
-import { type EncryptionKey, KEY_SALT_BYTES } from '../core/encryption.js';
-import { ENCRYPTED_HEADER_BYTES } from '../wire/encrypted.js';
+import { decryptAead, encryptAead } from '../../base/io/aead.ts';
+import { type EncryptionKey, KEY_SALT_BYTES } from '../core/encryption.ts';
+import { ENCRYPTED_HEADER_BYTES } from '../wire/encrypted.ts';
 
 const TEXT = ENCRYPTED_HEADER_BYTES;
 const headerOf = (datagram: Buffer) => datagram.subarray(0, TEXT);

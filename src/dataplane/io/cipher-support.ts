@@ -1,16 +1,16 @@
 import { createCipheriv } from 'node:crypto';
 import { readFileSync } from 'node:fs';
-import { attempt } from '../../base/attempt.js';
-import { lacksAes } from '../core/cpu-features.js';
+import { attempt } from '../../base/attempt.ts';
+import { lacksAes } from '../core/cpu-features.ts';
 import {
   CIPHER_BACKENDS,
   CIPHERS,
   type CipherImplementation,
   type CipherSupport,
   KEY_SECRET_BYTES,
-} from '../core/encryption.js';
-import type { PacketIoKind } from '../core/packet-io.js';
-import { loadNative } from './native-binding.js';
+} from '../core/encryption.ts';
+import type { PacketIoKind } from '../core/packet-io.ts';
+import { loadNative } from './native-binding.ts';
 
 let detected: CipherSupport | undefined;
 

@@ -1,8 +1,8 @@
-import { withoutPrefix } from '../../base/ip-address.js';
-import { setAddress } from './netlink/addresses.js';
-import { getLink } from './netlink/links.js';
-import { addRule, MAIN_TABLE, removeRule, setNeighbor, setRoute } from './netlink/routes.js';
-import { ignoring, withNetlink } from './netlink/socket.js';
+import { withoutPrefix } from '../../base/ip-address.ts';
+import { setAddress } from './netlink/addresses.ts';
+import { getLink } from './netlink/links.ts';
+import { addRule, MAIN_TABLE, removeRule, setNeighbor, setRoute } from './netlink/routes.ts';
+import { ignoring, withNetlink } from './netlink/socket.ts';
 
 /**
  * Policy routing for clients outside the overlay. The proxy of published ports connects to tasks from

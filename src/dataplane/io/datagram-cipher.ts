@@ -1,6 +1,6 @@
-import { assert } from '../../base/assert.js';
-import { MultiMap } from '../../base/collections.js';
-import { compareFields } from '../../base/compare-fields.js';
+import { assert } from '../../base/assert.ts';
+import { MultiMap } from '../../base/collections.ts';
+import { compareFields } from '../../base/compare-fields.ts';
 import {
   DECRYPTION_KEYS_MAX,
   type EncryptionKey,
@@ -8,17 +8,17 @@ import {
   KEY_SALT_BYTES,
   KEY_SECRET_BYTES,
   ReplayWindow,
-} from '../core/encryption.js';
+} from '../core/encryption.ts';
 import {
   ENCRYPTION_OVERHEAD_BYTES,
   encodeEncryptedHeader,
   readKeyId,
   readNonceCounter,
-} from '../wire/encrypted.js';
-import { encodeVxlanHeader, VXLAN_HEADER_BYTES } from '../wire/vxlan.js';
-import { type AeadKey, openAeadKey } from './aead-key.js';
-import type { WindowedKey } from './replay-marks.js';
-import type { StatsCounter } from './stats.js';
+} from '../wire/encrypted.ts';
+import { encodeVxlanHeader, VXLAN_HEADER_BYTES } from '../wire/vxlan.ts';
+import { type AeadKey, openAeadKey } from './aead-key.ts';
+import type { WindowedKey } from './replay-marks.ts';
+import type { StatsCounter } from './stats.ts';
 
 /** Drop reasons; each is also the name of a driver's counter. */
 type DecryptDrop =

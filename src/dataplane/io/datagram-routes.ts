@@ -1,12 +1,12 @@
-import { withoutPrefix } from '../../base/ip-address.js';
-import { CLIENT_TABLE, GATEWAY4, GATEWAY6 } from './client-routes.js';
-import { EGRESS_GROUP, findEgressLink, findSecondAddress, markEgressLink } from './egress-link.js';
-import { hasNftTable } from './netlink/nft-batch.js';
-import { addRule, listRouteEntries, MAIN_TABLE, type RoutingRule } from './netlink/routes.js';
-import { type Netlink, withNetlink } from './netlink/socket.js';
-import { replaceNftTable } from './nft.js';
-import { ROUTED_REPLIES, routeRepliesToIngress } from './routed-replies.js';
-import { replyFamilyOf } from './stray-replies.js';
+import { withoutPrefix } from '../../base/ip-address.ts';
+import { CLIENT_TABLE, GATEWAY4, GATEWAY6 } from './client-routes.ts';
+import { EGRESS_GROUP, findEgressLink, findSecondAddress, markEgressLink } from './egress-link.ts';
+import { hasNftTable } from './netlink/nft-batch.ts';
+import { addRule, listRouteEntries, MAIN_TABLE, type RoutingRule } from './netlink/routes.ts';
+import { type Netlink, withNetlink } from './netlink/socket.ts';
+import { replaceNftTable } from './nft.ts';
+import { ROUTED_REPLIES, routeRepliesToIngress } from './routed-replies.ts';
+import { replyFamilyOf } from './stray-replies.ts';
 
 const TABLE = 'shoal_datagrams';
 /** Releases up to 0.2 used this table to rewrite the addresses of replies. */

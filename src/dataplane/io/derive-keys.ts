@@ -5,7 +5,7 @@ import {
   type EncryptionKeys,
   KEY_SALT_BYTES,
   KEY_SECRET_BYTES,
-} from '../core/encryption.js';
+} from '../core/encryption.ts';
 
 /** A key shared by all members of the swarm. */
 export interface RingKey {

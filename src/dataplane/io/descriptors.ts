@@ -1,6 +1,6 @@
 /** Operations on file descriptors that Node lacks. */
 import { closeSync, openSync } from 'node:fs';
-import { calls, check } from './sys.js';
+import { calls, check } from './sys.ts';
 
 const F_DUPFD_CLOEXEC = 1030;
 const MFD_CLOEXEC = 1;

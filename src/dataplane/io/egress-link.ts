@@ -1,15 +1,15 @@
 /** The link to the egress bridge, inside a task's namespace. */
-import { withoutPrefix } from '../../base/ip-address.js';
-import { listAddresses, setAddress } from './netlink/addresses.js';
+import { withoutPrefix } from '../../base/ip-address.ts';
+import { listAddresses, setAddress } from './netlink/addresses.ts';
 import {
   addAlternativeName,
   type Link,
   listLinks,
   loosenReversePathFilter,
   setLink,
-} from './netlink/links.js';
-import { LOCAL_TABLE, listRouteEntries, MAIN_TABLE, setRoute } from './netlink/routes.js';
-import type { Netlink } from './netlink/socket.js';
+} from './netlink/links.ts';
+import { LOCAL_TABLE, listRouteEntries, MAIN_TABLE, setRoute } from './netlink/routes.ts';
+import type { Netlink } from './netlink/socket.ts';
 
 /** The alternative name of the `ethN`. Releases up to 0.2 gave the link only this name. */
 const ALTERNATIVE_NAME = 'out0';

@@ -1,8 +1,8 @@
 /** Finds the chain that drops a packet with nftables' tracing, which also covers iptables-nft, ufw and firewalld. */
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { decodeAttributes, NFGENMSG_BYTES, readNetlinkText } from './netlink/message.js';
-import { NETLINK_NETFILTER, Netlink } from './netlink/socket.js';
+import { decodeAttributes, NFGENMSG_BYTES, readNetlinkText } from './netlink/message.ts';
+import { NETLINK_NETFILTER, Netlink } from './netlink/socket.ts';
 
 // linux/netfilter/nfnetlink.h and nf_tables.h
 const NFNLGRP_NFTRACE = 9;

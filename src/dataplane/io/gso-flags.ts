@@ -1,4 +1,4 @@
-import { endpointKey, type GsoControl } from '../core/gso-control.js';
+import { endpointKey, type GsoControl } from '../core/gso-control.ts';
 
 /** A slot for each VTEP and each hop: `Driver::GSO_SLOTS` in native/packets/driver.h. */
 const SLOTS = 2 * 65_536;

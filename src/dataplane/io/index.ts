@@ -1,38 +1,38 @@
-export type { CipherImplementation, EncryptionKeys, ReplayMark } from '../core/encryption.js';
-export type { PacketIo, PacketIoConfig, PacketIoKind, PacketIoStats } from '../core/packet-io.js';
-export { chooseSource, DriverVteps, NO_SOURCE, type VtepSource } from '../core/vtep-source.js';
-export { type AeadKey, openAeadKey } from './aead-key.js';
-export { activeCipherBackends, detectCipherSupport } from './cipher-support.js';
-export { addClientRoutes, CLIENT_TABLE } from './client-routes.js';
-export { NOT_INSTALLED, runCommand } from './command.js';
-export { addDatagramRoutes } from './datagram-routes.js';
+export type { CipherImplementation, EncryptionKeys, ReplayMark } from '../core/encryption.ts';
+export type { PacketIo, PacketIoConfig, PacketIoKind, PacketIoStats } from '../core/packet-io.ts';
+export { chooseSource, DriverVteps, NO_SOURCE, type VtepSource } from '../core/vtep-source.ts';
+export { type AeadKey, openAeadKey } from './aead-key.ts';
+export { activeCipherBackends, detectCipherSupport } from './cipher-support.ts';
+export { addClientRoutes, CLIENT_TABLE } from './client-routes.ts';
+export { NOT_INSTALLED, runCommand } from './command.ts';
+export { addDatagramRoutes } from './datagram-routes.ts';
 export {
   deriveAgreedKey,
   deriveEncryptionKeys,
   derivePrivateKey,
   deriveSessionKey,
   type RingKey,
-} from './derive-keys.js';
-export { createMemoryFile, duplicate, withFileLock } from './descriptors.js';
-export * from './egress-link.js';
-export { type TracedDrop, traceDrops } from './firewall-trace.js';
-export { filterIngressLink, type TargetPorts } from './ingress-filter.js';
-export { LaneDrivers, type LaneSetup } from './lane-drivers.js';
-export { configureLink, deleteLink } from './link.js';
-export { addMulticastLink, routeMulticast } from './multicast-routes.js';
-export { lockNamespace } from './namespace-lock.js';
-export { NativePacketIo } from './native.js';
-export { loadNative, nativeUnavailableReason } from './native-binding.js';
-export { NativeKeys } from './native-keys.js';
-export * from './netlink/addresses.js';
-export * from './netlink/changes.js';
-export { forgetTranslated, forgetUntranslated } from './netlink/conntrack.js';
-export * from './netlink/filters.js';
-export * from './netlink/links.js';
-export * from './netlink/message.js';
-export { listNeighbors, listUnresolvedNeighbors, probeNeighbor } from './netlink/neighbors.js';
-export { hasNftTable } from './netlink/nft-batch.js';
-export { queryNft, queryNftSet } from './netlink/nft-sets.js';
+} from './derive-keys.ts';
+export { createMemoryFile, duplicate, withFileLock } from './descriptors.ts';
+export * from './egress-link.ts';
+export { type TracedDrop, traceDrops } from './firewall-trace.ts';
+export { filterIngressLink, type TargetPorts } from './ingress-filter.ts';
+export { LaneDrivers, type LaneSetup } from './lane-drivers.ts';
+export { configureLink, deleteLink } from './link.ts';
+export { addMulticastLink, routeMulticast } from './multicast-routes.ts';
+export { lockNamespace } from './namespace-lock.ts';
+export { NativePacketIo } from './native.ts';
+export { loadNative, nativeUnavailableReason } from './native-binding.ts';
+export { NativeKeys } from './native-keys.ts';
+export * from './netlink/addresses.ts';
+export * from './netlink/changes.ts';
+export { forgetTranslated, forgetUntranslated } from './netlink/conntrack.ts';
+export * from './netlink/filters.ts';
+export * from './netlink/links.ts';
+export * from './netlink/message.ts';
+export { listNeighbors, listUnresolvedNeighbors, probeNeighbor } from './netlink/neighbors.ts';
+export { hasNftTable } from './netlink/nft-batch.ts';
+export { queryNft, queryNftSet } from './netlink/nft-sets.ts';
 export {
   findDefaultRoute,
   findForwardingRoute,
@@ -40,27 +40,27 @@ export {
   INTERNET,
   isLocalAddress,
   matchRoute,
-} from './netlink/route-lookup.js';
-export * from './netlink/routes.js';
-export { ignoring, NETLINK_NETFILTER, Netlink, withNetlink } from './netlink/socket.js';
-export { listSilentPeers, listTcpPeers, listTcpSockets } from './netlink/tcp-diag.js';
-export * from './netns.js';
-export { replaceNftTable, runNft } from './nft.js';
-export { openPacketIo } from './open.js';
-export { addOutboundRoutes } from './outbound-routes.js';
-export { pauseProcess } from './pause-process.js';
-export { portTaken } from './portable-sys.js';
-export { InheritedSockets, listeningSockets, probeTransparentSockets } from './process-sockets.js';
-export { RawSocket } from './raw-socket.js';
-export { applyReplayMarks, readReplayMarks, type WindowedKey } from './replay-marks.js';
-export { openLaneSocket, preferNewerListener } from './reuse-port.js';
-export { NETWORK_ROUTE_METRICS, routeRepliesToIngress } from './routed-replies.js';
-export * from './socket-table.js';
-export * from './sockets.js';
-export { StaleDnat } from './stale-dnat.js';
-export { readStats, STATS_FIELDS } from './stats.js';
-export { catchStrayReplies } from './stray-replies.js';
-export { calls, check, configured, int32, isErrno, SysError } from './sys.js';
-export { createGuestTap, openPlainTap, openTap, VNET_HEADER_BYTES } from './tap.js';
-export { type UplinkBinding, UplinkRouting } from './uplink-routing.js';
-export { createWaker } from './waker.js';
+} from './netlink/route-lookup.ts';
+export * from './netlink/routes.ts';
+export { ignoring, NETLINK_NETFILTER, Netlink, withNetlink } from './netlink/socket.ts';
+export { listSilentPeers, listTcpPeers, listTcpSockets } from './netlink/tcp-diag.ts';
+export * from './netns.ts';
+export { replaceNftTable, runNft } from './nft.ts';
+export { openPacketIo } from './open.ts';
+export { addOutboundRoutes } from './outbound-routes.ts';
+export { pauseProcess } from './pause-process.ts';
+export { portTaken } from './portable-sys.ts';
+export { InheritedSockets, listeningSockets, probeTransparentSockets } from './process-sockets.ts';
+export { RawSocket } from './raw-socket.ts';
+export { applyReplayMarks, readReplayMarks, type WindowedKey } from './replay-marks.ts';
+export { openLaneSocket, preferNewerListener } from './reuse-port.ts';
+export { NETWORK_ROUTE_METRICS, routeRepliesToIngress } from './routed-replies.ts';
+export * from './socket-table.ts';
+export * from './sockets.ts';
+export { StaleDnat } from './stale-dnat.ts';
+export { readStats, STATS_FIELDS } from './stats.ts';
+export { catchStrayReplies } from './stray-replies.ts';
+export { calls, check, configured, int32, isErrno, SysError } from './sys.ts';
+export { createGuestTap, openPlainTap, openTap, VNET_HEADER_BYTES } from './tap.ts';
+export { type UplinkBinding, UplinkRouting } from './uplink-routing.ts';
+export { createWaker } from './waker.ts';

@@ -1,6 +1,6 @@
-import { subnetOfCidr, withoutPrefix } from '../../base/ip-address.js';
-import { TASK_PROBE_PORT } from '../wire/tcp.js';
-import { replaceNftTable } from './nft.js';
+import { subnetOfCidr, withoutPrefix } from '../../base/ip-address.ts';
+import { TASK_PROBE_PORT } from '../wire/tcp.ts';
+import { replaceNftTable } from './nft.ts';
 
 const TABLE = ['inet', 'shoal_ingress'] as const;
 /** Only transfers from a second port depend on these sets, so a full one costs no client its answer. */

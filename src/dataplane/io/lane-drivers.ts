@@ -1,9 +1,9 @@
 import { closeSync } from 'node:fs';
-import type { EncryptionKeys, ReplayMark } from '../core/encryption.js';
-import type { GsoControl } from '../core/gso-control.js';
-import type { PacketIo, PacketIoConfig } from '../core/packet-io.js';
-import { NativePacketIo } from './native.js';
-import type { NativeBinding } from './native-binding.js';
+import type { EncryptionKeys, ReplayMark } from '../core/encryption.ts';
+import type { GsoControl } from '../core/gso-control.ts';
+import type { PacketIo, PacketIoConfig } from '../core/packet-io.ts';
+import { NativePacketIo } from './native.ts';
+import type { NativeBinding } from './native-binding.ts';
 
 /** The sockets of a lane, which it then owns, and the memory for its `STATS_FIELDS`. */
 export interface LaneSetup {

@@ -1,7 +1,7 @@
-import { setAddress } from './netlink/addresses.js';
-import { getLink, type LinkSettings, omitLinkLocal, removeLink, setLink } from './netlink/links.js';
-import { withNetlink } from './netlink/socket.js';
-import { SysError } from './sys.js';
+import { setAddress } from './netlink/addresses.ts';
+import { getLink, type LinkSettings, omitLinkLocal, removeLink, setLink } from './netlink/links.ts';
+import { withNetlink } from './netlink/socket.ts';
+import { SysError } from './sys.ts';
 
 export interface LinkConfig extends LinkSettings {
   /** The addresses have their prefix length: `10.0.0.2/24`, `fd00::2/64`. */

@@ -8,16 +8,16 @@
  * A program that serves each interface by itself, as Avahi does, announces different addresses on each. It shows that by
  * sending on the egress link, and from then on its group and port are not copied.
  */
-import { withoutPrefix } from '../../base/ip-address.js';
-import { addressOf, egressSubnet } from '../../model/egress-subnet.js';
-import { ACCEPT, BPF, type Instruction, requireValue } from '../wire/socket-filters.js';
-import { egressMacOf } from './egress-link.js';
-import { listAddresses } from './netlink/addresses.js';
-import { setMirror } from './netlink/filters.js';
-import type { Link } from './netlink/links.js';
-import { hasNftTable } from './netlink/nft-batch.js';
-import type { Netlink } from './netlink/socket.js';
-import { replaceNftTable } from './nft.js';
+import { withoutPrefix } from '../../base/ip-address.ts';
+import { addressOf, egressSubnet } from '../../model/egress-subnet.ts';
+import { ACCEPT, BPF, type Instruction, requireValue } from '../wire/socket-filters.ts';
+import { egressMacOf } from './egress-link.ts';
+import { listAddresses } from './netlink/addresses.ts';
+import { setMirror } from './netlink/filters.ts';
+import type { Link } from './netlink/links.ts';
+import { hasNftTable } from './netlink/nft-batch.ts';
+import type { Netlink } from './netlink/socket.ts';
+import { replaceNftTable } from './nft.ts';
 
 const TABLE = 'shoal_multicast';
 /** These bits of the mark are read only for multicast on the egress link. */

@@ -6,10 +6,10 @@
  * and go in any order, and are set up by two processes.
  */
 
-import { findEgressLink } from './egress-link.js';
-import { copyMulticastToHost } from './multicast-copies.js';
-import { listAddresses } from './netlink/addresses.js';
-import { type Link, listLinks, setLink } from './netlink/links.js';
+import { findEgressLink } from './egress-link.ts';
+import { copyMulticastToHost } from './multicast-copies.ts';
+import { listAddresses } from './netlink/addresses.ts';
+import { type Link, listLinks, setLink } from './netlink/links.ts';
 import {
   type KernelRoute,
   LOCAL_TABLE,
@@ -18,8 +18,8 @@ import {
   type RouteEntry,
   removeRoute,
   setRoute,
-} from './netlink/routes.js';
-import { ignoring, type Netlink, withNetlink } from './netlink/socket.js';
+} from './netlink/routes.ts';
+import { ignoring, type Netlink, withNetlink } from './netlink/socket.ts';
 
 /** The group of the links that may get the routes. */
 const OVERLAY_GROUP = 9475;

@@ -1,10 +1,10 @@
 import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { errorMessage } from '../../base/error.js';
-import { nativePart } from '../../base/io/package-root.js';
-import type { PacketBatch } from '../core/batch.js';
-import type { PacketIoConfig } from '../core/packet-io.js';
-import type { ProxyBinding } from '../core/proxy-binding.js';
+import { errorMessage } from '../../base/error.ts';
+import { nativePart } from '../../base/io/package-root.ts';
+import type { PacketBatch } from '../core/batch.ts';
+import type { PacketIoConfig } from '../core/packet-io.ts';
+import type { ProxyBinding } from '../core/proxy-binding.ts';
 
 /** An open native driver. */
 export type NativeHandle = { readonly opaque: unique symbol };

@@ -1,4 +1,4 @@
-import { setOrDelete } from '../../base/collections.js';
+import { setOrDelete } from '../../base/collections.ts';
 import {
   CIPHER_BACKENDS,
   CIPHERS,
@@ -7,9 +7,9 @@ import {
   type EncryptionKeys,
   KEY_SALT_BYTES,
   KEY_SECRET_BYTES,
-} from '../core/encryption.js';
-import type { KeysHandle, NativeBinding } from './native-binding.js';
-import type { WindowedKey } from './replay-marks.js';
+} from '../core/encryption.ts';
+import type { KeysHandle, NativeBinding } from './native-binding.ts';
+import type { WindowedKey } from './replay-marks.ts';
 
 const KEY_ID_BYTES = 3;
 const NO_TAG = new Uint8Array(0);

@@ -1,24 +1,24 @@
-import { assert } from '../../base/assert.js';
-import { errorCode } from '../../base/error.js';
-import { isMemoryTight } from '../../base/io/memory-settings.js';
-import { PacketBatch } from '../core/batch.js';
-import type { EncryptionKeys, ReplayMark } from '../core/encryption.js';
+import { assert } from '../../base/assert.ts';
+import { errorCode } from '../../base/error.ts';
+import { isMemoryTight } from '../../base/io/memory-settings.ts';
+import { PacketBatch } from '../core/batch.ts';
+import type { EncryptionKeys, ReplayMark } from '../core/encryption.ts';
 import type {
   PacketHandler,
   PacketIo,
   PacketIoConfig,
   PacketIoKind,
   PacketIoStats,
-} from '../core/packet-io.js';
-import { NO_CACHING } from '../core/packet-io.js';
-import { parseAddress } from '../wire/address.js';
-import { GsoFlags } from './gso-flags.js';
-import type { NativeBinding, NativeHandle } from './native-binding.js';
-import { PORTS_READY, ROWS_SHIFT, UNDERLAY_READY, WOKEN } from './native-binding.js';
-import { NativeKeys } from './native-keys.js';
-import { portTaken } from './portable-sys.js';
-import { applyReplayMarks, readReplayMarks } from './replay-marks.js';
-import { readStats, STATS_FIELDS } from './stats.js';
+} from '../core/packet-io.ts';
+import { NO_CACHING } from '../core/packet-io.ts';
+import { parseAddress } from '../wire/address.ts';
+import { GsoFlags } from './gso-flags.ts';
+import type { NativeBinding, NativeHandle } from './native-binding.ts';
+import { PORTS_READY, ROWS_SHIFT, UNDERLAY_READY, WOKEN } from './native-binding.ts';
+import { NativeKeys } from './native-keys.ts';
+import { portTaken } from './portable-sys.ts';
+import { applyReplayMarks, readReplayMarks } from './replay-marks.ts';
+import { readStats, STATS_FIELDS } from './stats.ts';
 
 /** Slots for the backlog of bulk TCP (native/packets/flow-queues.h). They occupy memory only under load. */
 const QUEUE_SLOTS = isMemoryTight() ? 0 : 256;

@@ -1,7 +1,7 @@
 import { closeSync, readFileSync, statfsSync, statSync } from 'node:fs';
-import { AssertionFailed, assert } from '../../base/assert.js';
-import { openTcpListener, openTcpSocket, openUdpSocket } from './sockets.js';
-import { calls, check, isErrno, O_CLOEXEC, O_RDONLY, SysError } from './sys.js';
+import { AssertionFailed, assert } from '../../base/assert.ts';
+import { openTcpListener, openTcpSocket, openUdpSocket } from './sockets.ts';
+import { calls, check, isErrno, O_CLOEXEC, O_RDONLY, SysError } from './sys.ts';
 
 const CLONE_NEWNET = 0x4000_0000;
 /** `statfs` type of namespace files, `NSFS_MAGIC` in linux/magic.h. */

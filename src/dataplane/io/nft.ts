@@ -1,17 +1,17 @@
 import { isIPv4 } from 'node:net';
 import ipaddr from 'ipaddr.js';
-import { NOT_INSTALLED, runCommand } from './command.js';
-import { u32 } from './netlink/message.js';
+import { NOT_INSTALLED, runCommand } from './command.ts';
+import { u32 } from './netlink/message.ts';
 import {
   dumpNftTable,
   encodeDeletion,
   encodePortElements,
   hasNftTable,
   type NftTable,
-} from './netlink/nft-batch.js';
-import { NETLINK_NETFILTER, Netlink, type NetlinkRequest } from './netlink/socket.js';
-import { inNetnsOrHere, withNewNetns } from './netns.js';
-import { SysError } from './sys.js';
+} from './netlink/nft-batch.ts';
+import { NETLINK_NETFILTER, Netlink, type NetlinkRequest } from './netlink/socket.ts';
+import { inNetnsOrHere, withNewNetns } from './netns.ts';
+import { SysError } from './sys.ts';
 
 /** Rules differ by the name of the link and by the ingress network, so a node needs few. */
 const TEMPLATES_MAX = 64;

@@ -1,8 +1,8 @@
-import { SwarmError } from '../../model/swarm-error.js';
-import type { PacketIo, PacketIoConfig, PacketIoKind } from '../core/packet-io.js';
-import { type NativeDependencies, NativePacketIo } from './native.js';
-import { loadNative, nativeUnavailableReason } from './native-binding.js';
-import { PortablePacketIo } from './portable.js';
+import { SwarmError } from '../../model/swarm-error.ts';
+import type { PacketIo, PacketIoConfig, PacketIoKind } from '../core/packet-io.ts';
+import { type NativeDependencies, NativePacketIo } from './native.ts';
+import { loadNative, nativeUnavailableReason } from './native-binding.ts';
+import { PortablePacketIo } from './portable.ts';
 
 export interface OpenedPacketIo {
   readonly io: PacketIo;

@@ -1,9 +1,9 @@
-import { GATEWAY4 } from './client-routes.js';
-import type { DatagramRoutes } from './datagram-routes.js';
-import { findSecondAddress } from './egress-link.js';
-import { hasNftTable } from './netlink/nft-batch.js';
-import { withNetlink } from './netlink/socket.js';
-import { replaceNftTable } from './nft.js';
+import { GATEWAY4 } from './client-routes.ts';
+import type { DatagramRoutes } from './datagram-routes.ts';
+import { findSecondAddress } from './egress-link.ts';
+import { hasNftTable } from './netlink/nft-batch.ts';
+import { withNetlink } from './netlink/socket.ts';
+import { replaceNftTable } from './nft.ts';
 
 const TABLE = ['ip', 'shoal_outbound'] as const;
 /** Has room for all ports, so elements need no timeout. Without the flag, the kernel refuses a copy of its own rules. */

@@ -1,6 +1,6 @@
 import { closeSync } from 'node:fs';
 import { constants } from 'node:os';
-import { calls, check } from './sys.js';
+import { calls, check } from './sys.ts';
 
 const O = { ASYNC: 0o20000, CLOEXEC: 0o2000000 };
 const F = { SETFL: 4, SETOWN: 8, SETSIG: 10 };

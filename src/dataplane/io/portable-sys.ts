@@ -1,9 +1,9 @@
 import { constants } from 'node:os';
 import koffi from 'koffi';
-import { portHolder } from '../../base/io/port-holder.js';
-import { SwarmError } from '../../model/swarm-error.js';
-import { AF, bindSocket, openSocket, SOCK, setSocketOption, trySocketOption } from './sockets.js';
-import { calls, configured, isErrno } from './sys.js';
+import { portHolder } from '../../base/io/port-holder.ts';
+import { SwarmError } from '../../model/swarm-error.ts';
+import { AF, bindSocket, openSocket, SOCK, setSocketOption, trySocketOption } from './sockets.ts';
+import { calls, configured, isErrno } from './sys.ts';
 
 /**
  * IP_PMTUDISC_OMIT, the same value for IPv6: leave DF clear, ignore path MTU messages, which can be forged, and fragment

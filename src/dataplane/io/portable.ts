@@ -2,10 +2,10 @@ import { createSocket, type RemoteInfo, type Socket } from 'node:dgram';
 import { closeSync } from 'node:fs';
 import { isIPv6 } from 'node:net';
 import { performance } from 'node:perf_hooks';
-import { withoutUndefined } from '../../base/collections.js';
-import { literalLookup } from '../../base/io/literal-lookup.js';
-import { type Poll, pollReadable } from '../../base/io/poll-readable.js';
-import { withoutZone } from '../../base/ip-address.js';
+import { withoutUndefined } from '../../base/collections.ts';
+import { literalLookup } from '../../base/io/literal-lookup.ts';
+import { type Poll, pollReadable } from '../../base/io/poll-readable.ts';
+import { withoutZone } from '../../base/ip-address.ts';
 import {
   GSO_NONE,
   NOT_ENCRYPTED,
@@ -13,26 +13,26 @@ import {
   ROW_NEEDS_CHECKSUM,
   TO_PORT,
   TO_VTEP_ENCRYPTED,
-} from '../core/batch.js';
-import type { EncryptionKeys, ReplayMark } from '../core/encryption.js';
-import type { PacketHandler, PacketIo, PacketIoConfig, PacketIoStats } from '../core/packet-io.js';
-import { type Offload, pendingOffload } from '../core/unfinished-frame.js';
-import { parseAddress } from '../wire/address.js';
-import { addBytes, finishChecksum } from '../wire/checksum.js';
-import { ENCRYPTED_MARKER } from '../wire/encrypted.js';
-import { encodeVxlanHeader, VXLAN_HEADER_BYTES } from '../wire/vxlan.js';
-import { DatagramCipher } from './datagram-cipher.js';
+} from '../core/batch.ts';
+import type { EncryptionKeys, ReplayMark } from '../core/encryption.ts';
+import type { PacketHandler, PacketIo, PacketIoConfig, PacketIoStats } from '../core/packet-io.ts';
+import { type Offload, pendingOffload } from '../core/unfinished-frame.ts';
+import { parseAddress } from '../wire/address.ts';
+import { addBytes, finishChecksum } from '../wire/checksum.ts';
+import { ENCRYPTED_MARKER } from '../wire/encrypted.ts';
+import { encodeVxlanHeader, VXLAN_HEADER_BYTES } from '../wire/vxlan.ts';
+import { DatagramCipher } from './datagram-cipher.ts';
 import {
   adoptVxlanSocket,
   FAILED,
   openVxlanSocket,
   readFrame,
   writeFrame,
-} from './portable-sys.js';
-import { applyReplayMarks, readReplayMarks } from './replay-marks.js';
-import { socketDrops } from './sockets.js';
-import { StatsCounter } from './stats.js';
-import { VNET_HEADER_BYTES } from './tap.js';
+} from './portable-sys.ts';
+import { applyReplayMarks, readReplayMarks } from './replay-marks.ts';
+import { socketDrops } from './sockets.ts';
+import { StatsCounter } from './stats.ts';
+import { VNET_HEADER_BYTES } from './tap.ts';
 
 /** Frames or datagrams per batch. */
 const ROWS_PER_BATCH = 64;

@@ -3,10 +3,10 @@ import { closeSync, fstatSync } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import { setTimeout as delay, setImmediate } from 'node:timers/promises';
 import ipaddr from 'ipaddr.js';
-import { withoutZone } from '../../base/ip-address.js';
-import { PROTOCOL_TCP, PROTOCOL_UDP } from '../wire/ipv4.js';
-import { AF, readSocketOption, trySocketOption } from './sockets.js';
-import { calls, int32 } from './sys.js';
+import { withoutZone } from '../../base/ip-address.ts';
+import { PROTOCOL_TCP, PROTOCOL_UDP } from '../wire/ipv4.ts';
+import { AF, readSocketOption, trySocketOption } from './sockets.ts';
+import { calls, int32 } from './sys.ts';
 
 /** Opens the network namespace of a socket; linux/sockios.h. */
 const SIOCGSKNS = 0x894c;

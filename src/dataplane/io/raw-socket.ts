@@ -1,6 +1,6 @@
 import { close } from 'node:fs';
-import { type Poll, pollReadable } from '../../base/io/poll-readable.js';
-import type { Instruction } from '../wire/socket-filters.js';
+import { type Poll, pollReadable } from '../../base/io/poll-readable.ts';
+import type { Instruction } from '../wire/socket-filters.ts';
 import {
   AF,
   attachFilter,
@@ -11,8 +11,8 @@ import {
   SOCK,
   setSocketOption,
   trySocketOption,
-} from './sockets.js';
-import { calls, check, configured, int32 } from './sys.js';
+} from './sockets.ts';
+import { calls, check, configured, int32 } from './sys.ts';
 
 const PACKET_OUTGOING = 4;
 const ETH_P_ALL = 3;

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
-import { entryOf } from '../../base/collections.js';
-import type { EncryptionKey, ReplayMark, ReplayWindow } from '../core/encryption.js';
+import { entryOf } from '../../base/collections.ts';
+import type { EncryptionKey, ReplayMark, ReplayWindow } from '../core/encryption.ts';
 
 const FINGERPRINT_BYTES = 12;
 

@@ -1,7 +1,7 @@
 import { closeSync, fchownSync } from 'node:fs';
-import { LANE_MARKER, LANES_MAX } from '../wire/encrypted.js';
-import { BPF, type Instruction } from '../wire/socket-filters.js';
-import { inNetns } from './netns.js';
+import { LANE_MARKER, LANES_MAX } from '../wire/encrypted.ts';
+import { BPF, type Instruction } from '../wire/socket-filters.ts';
+import { inNetns } from './netns.ts';
 import {
   AF,
   attachFilter,
@@ -11,8 +11,8 @@ import {
   openTcpSocket,
   SOCK,
   setSocketOption,
-} from './sockets.js';
-import { calls, check, configured, isErrno } from './sys.js';
+} from './sockets.ts';
+import { calls, check, configured, isErrno } from './sys.ts';
 
 /** Selects the socket whose position in the group is the datagram's lane. */
 const BY_LANE: readonly Instruction[] = [

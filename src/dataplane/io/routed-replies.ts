@@ -1,9 +1,9 @@
-import { withoutPrefix } from '../../base/ip-address.js';
-import { isPrefixWithin } from '../../model/network-route-syntax.js';
-import { CLIENT_TABLE } from './client-routes.js';
-import { findEgressLink } from './egress-link.js';
-import { listAddresses } from './netlink/addresses.js';
-import { loosenReversePathFilter, queryLink } from './netlink/links.js';
+import { withoutPrefix } from '../../base/ip-address.ts';
+import { isPrefixWithin } from '../../model/network-route-syntax.ts';
+import { CLIENT_TABLE } from './client-routes.ts';
+import { findEgressLink } from './egress-link.ts';
+import { listAddresses } from './netlink/addresses.ts';
+import { loosenReversePathFilter, queryLink } from './netlink/links.ts';
 import {
   addRule,
   type KernelRoute,
@@ -11,8 +11,8 @@ import {
   type RouteEntry,
   removeRoute,
   setRoute,
-} from './netlink/routes.js';
-import { ignoring, type Netlink } from './netlink/socket.js';
+} from './netlink/routes.ts';
+import { ignoring, type Netlink } from './netlink/socket.ts';
 
 /** These metrics identify the routes of `shoal.routes` in a client's namespace, also for the next process. */
 export const NETWORK_ROUTE_METRICS = { via: 9474, unreachable: 9475 };

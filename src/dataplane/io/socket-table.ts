@@ -1,11 +1,11 @@
 /** Reads the sockets of a namespace from `/proc/net/tcp` and its kin, proc(5). Each `table` is the text of such a file. */
 import { readFileSync } from 'node:fs';
-import { errorCode } from '../../base/error.js';
-import { canonicalAddress } from '../../base/ip-address.js';
-import type { AcceptedConnection } from '../core/policy.js';
-import { listTcpListeners } from './netlink/tcp-diag.js';
-import { inNetnsOrHere } from './netns.js';
-import { isErrno } from './sys.js';
+import { errorCode } from '../../base/error.ts';
+import { canonicalAddress } from '../../base/ip-address.ts';
+import type { AcceptedConnection } from '../core/policy.ts';
+import { listTcpListeners } from './netlink/tcp-diag.ts';
+import { inNetnsOrHere } from './netns.ts';
+import { isErrno } from './sys.ts';
 
 /** `st` of listening sockets: TCP_LISTEN; for unconnected UDP sockets TCP_CLOSE. */
 const LISTENING = { tcp: '0A', udp: '07' } as const;

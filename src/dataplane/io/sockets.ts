@@ -3,8 +3,8 @@ import { closeSync } from 'node:fs';
 import { isIP, isIPv4 } from 'node:net';
 import ipaddr from 'ipaddr.js';
 import koffi from 'koffi';
-import { assert } from '../../base/assert.js';
-import { encodeInstructions, type Instruction } from '../wire/socket-filters.js';
+import { assert } from '../../base/assert.ts';
+import { encodeInstructions, type Instruction } from '../wire/socket-filters.ts';
 import {
   calls,
   check,
@@ -14,7 +14,7 @@ import {
   int32,
   O_CLOEXEC,
   O_NONBLOCK,
-} from './sys.js';
+} from './sys.ts';
 
 export const AF = { UNIX: 1, INET: 2, INET6: 10, NETLINK: 16, PACKET: 17 } as const;
 export const SOCK = { STREAM: 1, DGRAM: 2, RAW: 3 } as const;

@@ -6,12 +6,12 @@
 
 import { readFileSync } from 'node:fs';
 import { setImmediate } from 'node:timers/promises';
-import { attempt } from '../../base/attempt.js';
-import { deleteEntry, listUdpDnat } from './netlink/conntrack.js';
-import { isLocalAddress } from './netlink/route-lookup.js';
-import { NETLINK_NETFILTER, type Netlink, withNetlink } from './netlink/socket.js';
-import { inNetnsOrHere } from './netns.js';
-import { AF } from './sockets.js';
+import { attempt } from '../../base/attempt.ts';
+import { deleteEntry, listUdpDnat } from './netlink/conntrack.ts';
+import { isLocalAddress } from './netlink/route-lookup.ts';
+import { NETLINK_NETFILTER, type Netlink, withNetlink } from './netlink/socket.ts';
+import { inNetnsOrHere } from './netns.ts';
+import { AF } from './sockets.ts';
 
 const ANY_ADDRESS = '::';
 

@@ -1,5 +1,5 @@
-import { assert } from '../../base/assert.js';
-import { type PacketIoStats, STATS_FIELDS } from '../core/packet-io.js';
+import { assert } from '../../base/assert.ts';
+import { type PacketIoStats, STATS_FIELDS } from '../core/packet-io.ts';
 
 export { STATS_FIELDS };
 

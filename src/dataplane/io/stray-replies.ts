@@ -1,9 +1,9 @@
-import { subnetOfCidr, withoutPrefix } from '../../base/ip-address.js';
-import { GATEWAY4, GATEWAY6 } from './client-routes.js';
-import { getLink, loosenReversePathFilter } from './netlink/links.js';
-import { LOCAL_TABLE, setRoute } from './netlink/routes.js';
-import { withNetlink } from './netlink/socket.js';
-import { replaceNftTable } from './nft.js';
+import { subnetOfCidr, withoutPrefix } from '../../base/ip-address.ts';
+import { GATEWAY4, GATEWAY6 } from './client-routes.ts';
+import { getLink, loosenReversePathFilter } from './netlink/links.ts';
+import { LOCAL_TABLE, setRoute } from './netlink/routes.ts';
+import { withNetlink } from './netlink/socket.ts';
+import { replaceNftTable } from './nft.ts';
 
 const TABLE = 'shoal_replies';
 

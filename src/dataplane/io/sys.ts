@@ -1,8 +1,8 @@
 import { closeSync, writeSync } from 'node:fs';
 import { constants } from 'node:os';
 import koffi from 'koffi';
-import { assert } from '../../base/assert.js';
-import { AgentError, errorCode } from '../../base/error.js';
+import { assert } from '../../base/assert.ts';
+import { AgentError, errorCode } from '../../base/error.ts';
 
 export type SysErrorDetail =
   /** `errno` is the name (`EBUSY`), or the number if it has none. */

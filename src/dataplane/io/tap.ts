@@ -1,6 +1,6 @@
 import { closeSync } from 'node:fs';
-import { assert } from '../../base/assert.js';
-import { inNetnsOrHere } from './netns.js';
+import { assert } from '../../base/assert.ts';
+import { inNetnsOrHere } from './netns.ts';
 import {
   calls,
   check,
@@ -12,7 +12,7 @@ import {
   O_CLOEXEC,
   O_NONBLOCK,
   O_RDWR,
-} from './sys.js';
+} from './sys.ts';
 
 // linux/if_tun.h
 const TUNSETIFF = 0x4004_54ca;

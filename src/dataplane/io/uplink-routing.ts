@@ -1,10 +1,10 @@
-import { attempt } from '../../base/attempt.js';
-import { entryOf } from '../../base/collections.js';
-import type { UplinkObstacle } from '../../model/uplinks.js';
-import { decodeAddress, queryAddresses } from './netlink/addresses.js';
-import { queryLink } from './netlink/links.js';
-import { findRoute, INTERNET, isLocalAddress, matchRoute } from './netlink/route-lookup.js';
-import { Netlink } from './netlink/socket.js';
+import { attempt } from '../../base/attempt.ts';
+import { entryOf } from '../../base/collections.ts';
+import type { UplinkObstacle } from '../../model/uplinks.ts';
+import { decodeAddress, queryAddresses } from './netlink/addresses.ts';
+import { queryLink } from './netlink/links.ts';
+import { findRoute, INTERNET, isLocalAddress, matchRoute } from './netlink/route-lookup.ts';
+import { Netlink } from './netlink/socket.ts';
 
 /** Results are kept this long, in case a notification of the kernel is lost. */
 const CACHE_MS = 10_000;

@@ -1,7 +1,7 @@
 import { closeSync } from 'node:fs';
 import type { Worker } from 'node:worker_threads';
-import { duplicate } from './descriptors.js';
-import { signalEventfd } from './sys.js';
+import { duplicate } from './descriptors.ts';
+import { signalEventfd } from './sys.ts';
 
 /**
  * Returns a function that wakes a packet thread, and does nothing after the thread has exited.

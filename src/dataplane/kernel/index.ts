@@ -1,4 +1,4 @@
-export { withKernelIo, withKernelTotals } from './core/stats.js';
+export { withKernelIo, withKernelTotals } from './core/stats.ts';
 
 export {
   attachEgress,
@@ -8,9 +8,9 @@ export {
   createMap,
   linkProgram,
   loadProgram,
-} from './io/bpf.js';
+} from './io/bpf.ts';
 
-export { DEVICE_NAME, removeKernelPath, removeUnusedKernelPath } from './io/devices.js';
-export { KernelPath } from './io/kernel-path.js';
-export { kernelUnavailableReason } from './io/programs.js';
-export { UPCALL_TAP } from './io/start.js';
+export { DEVICE_NAME, removeKernelPath, removeUnusedKernelPath } from './io/devices.ts';
+export { KernelPath } from './io/kernel-path.ts';
+export { kernelUnavailableReason } from './io/programs.ts';
+export { UPCALL_TAP } from './io/start.ts';

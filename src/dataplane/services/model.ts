@@ -1,11 +1,11 @@
 /** The model of a service that all executors share: frontends, the policy of their flows, and backends. */
 
-import type { BindTo } from '../../base/address-ranges.js';
-import type { Access } from '../../model/access-labels.js';
-import type { AddressMode } from '../../model/floating-addresses.js';
-import type { LabelValue } from '../../model/labels.js';
-import type { BackendEntry, Ticket } from './balance/backend-set.js';
-import type { BalanceConfig } from './balance/config.js';
+import type { BindTo } from '../../base/address-ranges.ts';
+import type { Access } from '../../model/access-labels.ts';
+import type { AddressMode } from '../../model/floating-addresses.ts';
+import type { LabelValue } from '../../model/labels.ts';
+import type { BackendEntry, Ticket } from './balance/backend-set.ts';
+import type { BalanceConfig } from './balance/config.ts';
 
 export type PortProtocol = 'tcp' | 'udp';
 

@@ -1,11 +1,11 @@
 /** Describes VIPs and published ports to the kernel path. An address is four words, with IPv4 mapped into IPv6. */
 
-import type { AddressRange } from '../../base/address-ranges.js';
-import type { OutcomeTally } from '../../model/outcomes.js';
-import type { Ticket } from './balance/backend-set.js';
-import type { Balancer } from './balance/balancer.js';
-import type { OpenFlow } from './model.js';
-import type { KernelObstacle } from './policy.js';
+import type { AddressRange } from '../../base/address-ranges.ts';
+import type { OutcomeTally } from '../../model/outcomes.ts';
+import type { Ticket } from './balance/backend-set.ts';
+import type { Balancer } from './balance/balancer.ts';
+import type { OpenFlow } from './model.ts';
+import type { KernelObstacle } from './policy.ts';
 
 export interface FrontendId {
   /** `vni` is 0 for a published port. */

@@ -2,10 +2,10 @@
  * The rules of flows to services. The executors `kernel`, `vtep` and `proxy` apply them and have none of their own.
  * Where they differ, the reason is here, and the difference is in docs/internals/data-path.md.
  */
-import type { Access } from '../../model/access-labels.js';
-import type { Ticket } from './balance/backend-set.js';
-import type { Balancer } from './balance/balancer.js';
-import type { PublishedPort } from './model.js';
+import type { Access } from '../../model/access-labels.ts';
+import type { Ticket } from './balance/backend-set.ts';
+import type { Balancer } from './balance/balancer.ts';
+import type { PublishedPort } from './model.ts';
 
 const MINUTE_MS = 60_000;
 

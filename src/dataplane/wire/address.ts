@@ -1,6 +1,6 @@
 import ipaddr from 'ipaddr.js';
-import { attempt } from '../../base/attempt.js';
-import { isDottedDecimal } from '../../base/ip-address.js';
+import { attempt } from '../../base/attempt.ts';
+import { isDottedDecimal } from '../../base/ip-address.ts';
 
 /** Addresses on the packet path are IPv6, or IPv4 as `::ffff:a.b.c.d` (RFC 4291 §2.5.5.2). */
 export const ADDRESS_BYTES = 16;

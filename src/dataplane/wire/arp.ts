@@ -1,5 +1,5 @@
-import { assert } from '../../base/assert.js';
-import { ETHERTYPE_IPV4, writeMac } from './ethernet.js';
+import { assert } from '../../base/assert.ts';
+import { ETHERTYPE_IPV4, writeMac } from './ethernet.ts';
 
 /**
  * ARP for IPv4 over Ethernet, RFC 826. Big-endian, 28 bytes:

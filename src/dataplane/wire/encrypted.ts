@@ -1,5 +1,5 @@
-import { assert } from '../../base/assert.js';
-import { LANES_MAX } from '../../model/lanes.js';
+import { assert } from '../../base/assert.ts';
+import { LANES_MAX } from '../../model/lanes.ts';
 
 /**
  * VXLAN datagram encrypted with AES-256-GCM. The big-endian header of 12 bytes is authenticated, not encrypted:

@@ -1,5 +1,5 @@
-import { assert } from '../../base/assert.js';
-import type { Brand } from '../../base/brand.js';
+import { assert } from '../../base/assert.ts';
+import type { Brand } from '../../base/brand.ts';
 
 /**
  * Ethernet II header, IEEE 802.3 §3.1, without preamble and frame check sequence. 14 bytes:

@@ -1,5 +1,5 @@
-import { assert } from '../../base/assert.js';
-import { addBytes, finishChecksum } from './checksum.js';
+import { assert } from '../../base/assert.ts';
+import { addBytes, finishChecksum } from './checksum.ts';
 
 /**
  * ICMP, RFC 792; "fragmentation needed" with the next hop's MTU, RFC 1191 §4. 8 bytes, then the

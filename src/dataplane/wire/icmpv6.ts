@@ -1,11 +1,11 @@
-import { assert } from '../../base/assert.js';
-import { addBytes, finishChecksum } from './checksum.js';
+import { assert } from '../../base/assert.ts';
+import { addBytes, finishChecksum } from './checksum.ts';
 import {
   IPV6_HEADER_BYTES,
   IPV6_MTU_MIN_BYTES,
   PROTOCOL_ICMPV6,
   pseudoHeaderSum6,
-} from './ipv6.js';
+} from './ipv6.ts';
 
 /**
  * ICMPv6, RFC 4443 §2.1; "packet too big", §3.2. 8 bytes, then the quoted packet:

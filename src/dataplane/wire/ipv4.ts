@@ -1,5 +1,5 @@
-import { assert } from '../../base/assert.js';
-import { addBytes, finishChecksum } from './checksum.js';
+import { assert } from '../../base/assert.ts';
+import { addBytes, finishChecksum } from './checksum.ts';
 
 /**
  * IPv4 header, RFC 791 §3.1. Big-endian, 20 to 60 bytes:

@@ -1,5 +1,5 @@
-import { assert } from '../../base/assert.js';
-import { addBytes } from './checksum.js';
+import { assert } from '../../base/assert.ts';
+import { addBytes } from './checksum.ts';
 
 /**
  * IPv6 header, RFC 8200 §3. Big-endian, 40 bytes:

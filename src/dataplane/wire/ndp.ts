@@ -1,6 +1,6 @@
-import { assert } from '../../base/assert.js';
-import { writeMac } from './ethernet.js';
-import { completeIcmpv6Checksum } from './icmpv6.js';
+import { assert } from '../../base/assert.ts';
+import { writeMac } from './ethernet.ts';
+import { completeIcmpv6Checksum } from './icmpv6.ts';
 import {
   IPV6_FRAGMENT_BYTES,
   IPV6_FRAGMENT_MASK,
@@ -9,7 +9,7 @@ import {
   IPV6_NEXT_HEADER_OFFSET,
   PROTOCOL_FRAGMENT,
   PROTOCOL_ICMPV6,
-} from './ipv6.js';
+} from './ipv6.ts';
 
 /**
  * Neighbour solicitation and advertisement, RFC 4861 §4.3 and §4.4. 24 bytes, then options:

@@ -1,5 +1,5 @@
 /** Builds and reads the ARP and neighbour discovery frames that probe and announce an address. */
-import { ADDRESS_BYTES, formatAddress, parseAddress } from './address.js';
+import { ADDRESS_BYTES, formatAddress, parseAddress } from './address.ts';
 import {
   ARP_BYTES,
   ARP_REQUEST,
@@ -7,7 +7,7 @@ import {
   ARP_SENDER_MAC_OFFSET,
   decodeArp,
   encodeArp,
-} from './arp.js';
+} from './arp.ts';
 import {
   ETHERNET_HEADER_BYTES,
   ETHERNET_SOURCE_OFFSET,
@@ -17,8 +17,8 @@ import {
   encodeEthernetHeader,
   macOf,
   readMac,
-} from './ethernet.js';
-import { completeIcmpv6Checksum } from './icmpv6.js';
+} from './ethernet.ts';
+import { completeIcmpv6Checksum } from './icmpv6.ts';
 import {
   decodeIpv6Header,
   encodeIpv6Header,
@@ -27,7 +27,7 @@ import {
   IPV6_NEXT_HEADER_OFFSET,
   IPV6_SOURCE_OFFSET,
   PROTOCOL_ICMPV6,
-} from './ipv6.js';
+} from './ipv6.ts';
 import {
   decodeNdp,
   encodeNeighborAdvertisement,
@@ -38,8 +38,8 @@ import {
   NEIGHBOR_ADVERTISEMENT,
   NEIGHBOR_ADVERTISEMENT_BYTES,
   NEIGHBOR_SOLICITATION,
-} from './ndp.js';
-import { BPF, DROP, type Instruction, matchAny, requireValue } from './socket-filters.js';
+} from './ndp.ts';
+import { BPF, DROP, type Instruction, matchAny, requireValue } from './socket-filters.ts';
 
 export const BROADCAST_MAC = 2 ** 48 - 1;
 

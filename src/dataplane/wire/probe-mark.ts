@@ -1,4 +1,4 @@
-import { TCP_HEADER_BYTES } from './tcp.js';
+import { TCP_HEADER_BYTES } from './tcp.ts';
 
 /** The probes of `shoal doctor` have this mark in their transport header. Its last byte names the sender. */
 export const PROBE_MARK = 0x0204_0300;

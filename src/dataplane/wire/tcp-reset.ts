@@ -1,25 +1,25 @@
-import { addBytes, finishChecksum } from './checksum.js';
+import { addBytes, finishChecksum } from './checksum.ts';
 import {
   ETHERNET_HEADER_BYTES,
   ETHERTYPE_IPV4,
   ETHERTYPE_IPV6,
   encodeEthernetHeader,
-} from './ethernet.js';
-import { encodeIpv4Header, IPV4_HEADER_BYTES, PROTOCOL_TCP, pseudoHeaderSum4 } from './ipv4.js';
+} from './ethernet.ts';
+import { encodeIpv4Header, IPV4_HEADER_BYTES, PROTOCOL_TCP, pseudoHeaderSum4 } from './ipv4.ts';
 import {
   encodeIpv6Header,
   IPV6_DESTINATION_OFFSET,
   IPV6_HEADER_BYTES,
   IPV6_SOURCE_OFFSET,
   pseudoHeaderSum6,
-} from './ipv6.js';
+} from './ipv6.ts';
 import {
   TCP_ACK,
   TCP_CHECKSUM_OFFSET,
   TCP_HEADER_BYTES,
   TCP_RST,
   TCP_WINDOW_OFFSET,
-} from './tcp.js';
+} from './tcp.ts';
 
 /** A TCP reset, RFC 9293 §3.5.2. */
 export interface Reset {

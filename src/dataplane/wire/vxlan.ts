@@ -1,5 +1,5 @@
-import { assert } from '../../base/assert.js';
-import type { Brand } from '../../base/brand.js';
+import { assert } from '../../base/assert.ts';
+import type { Brand } from '../../base/brand.ts';
 
 /**
  * VXLAN header, RFC 7348 §5. Big-endian, 8 bytes:

@@ -1,13 +1,13 @@
-import type { NodeFeature } from '../../agent/swarm/node-feature.js';
-import { type Call, readingRoute } from '../../api/index.js';
-import type { HANDLERS } from './node/handlers.js';
-import { findAlerts } from './node/state.js';
-import { watchAlerts } from './node/watch.js';
+import type { NodeFeature } from '../../agent/swarm/node-feature.ts';
+import { type Call, readingRoute } from '../../api/index.ts';
+import type { HANDLERS } from './node/handlers.ts';
+import { findAlerts } from './node/state.ts';
+import { watchAlerts } from './node/watch.ts';
 
 export const alertsOnNode: NodeFeature = {
   open(agent) {
     const handle = (name: keyof typeof HANDLERS) => async (call: Call) =>
-      (await import('./node/handlers.js')).HANDLERS[name](agent, call);
+      (await import('./node/handlers.ts')).HANDLERS[name](agent, call);
     return {
       routes: [
         readingRoute('GET', '/shoal/v1/alerts', handle('status')),

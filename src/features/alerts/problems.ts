@@ -1,5 +1,5 @@
-import type { FeatureProblems } from '../../tools/health/problems/core/rule.js';
-import { failedAlerts, failedHeartbeats } from './core/alert-rules.js';
+import type { FeatureProblems } from '../../health/problems/core/rule.ts';
+import { failedAlerts, failedHeartbeats } from './core/alert-rules.ts';
 
 export const alertsProblems: FeatureProblems = {
   rules: { alert_failed: failedAlerts, heartbeat_failed: failedHeartbeats },

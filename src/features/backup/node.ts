@@ -1,16 +1,16 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import type { NodeFeature } from '../../agent/swarm/node-feature.js';
-import { type Call, plainRoute, readingRoute } from '../../api/index.js';
-import { BACKUP_LEVEL } from '../../model/backup/state.js';
-import { levelOf } from '../../model/feature-level.js';
-import { startScheduler } from './leader/scheduler.js';
-import type { HANDLERS } from './node/handlers.js';
-import { releaseLeftMounts } from './node/mounted-volumes.js';
-import { removeScratch } from './node/scratch.js';
-import { findBackups } from './node/state.js';
-import type { RESTORE_HANDLERS } from './restore/handlers.js';
-import { checkFences } from './restore/node/fences.js';
+import type { NodeFeature } from '../../agent/swarm/node-feature.ts';
+import { type Call, plainRoute, readingRoute } from '../../api/index.ts';
+import { BACKUP_LEVEL } from '../../model/backup/state.ts';
+import { levelOf } from '../../model/feature-level.ts';
+import { startScheduler } from './leader/scheduler.ts';
+import type { HANDLERS } from './node/handlers.ts';
+import { releaseLeftMounts } from './node/mounted-volumes.ts';
+import { removeScratch } from './node/scratch.ts';
+import { findBackups } from './node/state.ts';
+import type { RESTORE_HANDLERS } from './restore/handlers.ts';
+import { checkFences } from './restore/node/fences.ts';
 
 export const backupOnNode: NodeFeature = {
   removeFiles: removeScratch,
@@ -18,13 +18,13 @@ export const backupOnNode: NodeFeature = {
     const { dataDir } = agent.config;
     removeScratch(dataDir);
     if (existsSync(join(dataDir, 'backup-copy')))
-      import('./copy/index.js')
+      import('./copy/index.ts')
         .then(({ removeStaleCopies }) => removeStaleCopies(dataDir))
         .catch((err) => agent.log.warn({ err }, 'stale backup copies not removed'));
     const handle = (name: keyof typeof HANDLERS) => async (call: Call) =>
-      (await import('./node/handlers.js')).HANDLERS[name](agent, call);
+      (await import('./node/handlers.ts')).HANDLERS[name](agent, call);
     const restore = (name: keyof typeof RESTORE_HANDLERS) => async (call: Call) =>
-      (await import('./restore/handlers.js')).RESTORE_HANDLERS[name](agent, call);
+      (await import('./restore/handlers.ts')).RESTORE_HANDLERS[name](agent, call);
     return {
       routes: [
         readingRoute('GET', '/shoal/v1/backup', handle('status')),
@@ -54,7 +54,7 @@ export const backupOnNode: NodeFeature = {
             if (manager === undefined || levelOf(manager.cluster()) < BACKUP_LEVEL) return {};
             const row = findBackups(manager);
             if (row === undefined && manager.pins().length === 0) return {};
-            const { describeBackups } = await import('./core/status.js');
+            const { describeBackups } = await import('./core/status.ts');
             return { backups: describeBackups(manager, row, atMs) };
           },
         };

@@ -1,5 +1,5 @@
-import type { FeatureProblems } from '../../tools/health/problems/core/rule.js';
-import { failedBackups, missingBackups, overdueBackups } from './core/backup-rules.js';
+import type { FeatureProblems } from '../../health/problems/core/rule.ts';
+import { failedBackups, missingBackups, overdueBackups } from './core/backup-rules.ts';
 
 export const backupProblems: FeatureProblems = {
   rules: {

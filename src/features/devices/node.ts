@@ -1,8 +1,8 @@
-import type { NodeFeature } from '../../agent/swarm/node-feature.js';
-import { listNamedDevices } from '../../model/devices.js';
-import { isTerminal } from '../../model/service-model.js';
-import { DeviceWatch } from './node/node-devices.js';
-import { withDevices } from './node/task-devices.js';
+import type { NodeFeature } from '../../agent/swarm/node-feature.ts';
+import { listNamedDevices } from '../../model/devices.ts';
+import { isTerminal } from '../../model/service-model.ts';
+import { DeviceWatch } from './node/node-devices.ts';
+import { withDevices } from './node/task-devices.ts';
 
 export const devicesOnNode: NodeFeature = {
   open: ({ config: { cdiFolders }, log }) => ({

@@ -1,11 +1,11 @@
 /** Prints what a node has received, with the commands that replace it. */
-import { printable } from '../../base/printable.js';
-import { quoteWord } from '../../base/shell-words.js';
-import type { AgentClient } from '../../cli/client/agent-client.js';
-import type { ShoalCommand } from '../../cli/command-tree.js';
-import { createAgentClient, type SocketFlags } from '../../cli/flags.js';
-import { printJson } from '../../cli/output.js';
-import type { ExposureReport, HeldItem } from './report.js';
+import { printable } from '../../base/printable.ts';
+import { quoteWord } from '../../base/shell-words.ts';
+import type { AgentClient } from '../../cli/client/agent-client.ts';
+import type { ShoalCommand } from '../../cli/command-tree.ts';
+import { createAgentClient, type SocketFlags } from '../../cli/flags.ts';
+import { printJson } from '../../cli/output.ts';
+import type { ExposureReport, HeldItem } from './report.ts';
 
 const TITLES: Readonly<Record<HeldItem['kind'], string>> = {
   manager: 'as a manager, the CA key and every other credential of that time',

@@ -3,9 +3,9 @@
  * under a random key of the swarm, which is kept with the CA's key and never leaves the managers.
  */
 import { createHash, createHmac, createPublicKey, randomBytes } from 'node:crypto';
-import { entryOf } from '../../base/collections.js';
-import type { ExposedItem } from '../../model/exposure.js';
-import { readKeys } from '../../model/io/key-files.js';
+import { entryOf } from '../../base/collections.ts';
+import type { ExposedItem } from '../../model/exposure.ts';
+import { readKeys } from '../../model/io/key-files.ts';
 
 const FINGERPRINT_CHARS = 22;
 const PLACE_CHARS = 8;

@@ -1,17 +1,17 @@
 /** Derives the credentials of tasks, proxies, managers and backups from the store. */
 import { createHash } from 'node:crypto';
-import { entryOf } from '../../base/collections.js';
-import { parseCaState } from '../../control/identity/index.js';
-import type { AssignedCertificate } from '../../control/index.js';
-import { ONLY_ROW, type ReadonlyState, secretsOf } from '../../control/store/index.js';
-import type { RepositoryAccess } from '../../model/backup/settings.js';
-import type { ExposedItem } from '../../model/exposure.js';
-import { accountsIdOf, readRoutes, toRoutedServices } from '../../model/https/http-routes.js';
-import { splitRegistry } from '../../model/image-name.js';
-import { parseLogin } from '../../model/registry-login.js';
-import type { TaskObject, TaskSpec } from '../../model/service-model.js';
-import { splitEnvironment } from './core/variables.js';
-import { type Credential, digestKeys, digestValue } from './fingerprints.js';
+import { entryOf } from '../../base/collections.ts';
+import { parseCaState } from '../../control/identity/index.ts';
+import type { AssignedCertificate } from '../../control/index.ts';
+import { ONLY_ROW, type ReadonlyState, secretsOf } from '../../control/store/index.ts';
+import type { RepositoryAccess } from '../../model/backup/settings.ts';
+import type { ExposedItem } from '../../model/exposure.ts';
+import { accountsIdOf, readRoutes, toRoutedServices } from '../../model/https/http-routes.ts';
+import { splitRegistry } from '../../model/image-name.ts';
+import { parseLogin } from '../../model/registry-login.ts';
+import type { TaskObject, TaskSpec } from '../../model/service-model.ts';
+import { splitEnvironment } from './core/variables.ts';
+import { type Credential, digestKeys, digestValue } from './fingerprints.ts';
 
 const NAME_CHARS_MAX = 300;
 const KEY_CHARS = 22;

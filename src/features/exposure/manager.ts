@@ -1,29 +1,29 @@
-import { entryOf } from '../../base/collections.js';
+import { entryOf } from '../../base/collections.ts';
 import type {
   AssignedCertificate,
   ManagerFeature,
   ManagerHooks,
   ManagerParts,
-} from '../../control/index.js';
+} from '../../control/index.ts';
 import {
   clusterLevel,
   ONLY_ROW,
   type ReadonlyState,
   type StoreChange,
   secretsOf,
-} from '../../control/store/index.js';
-import type { RepositoryAccess } from '../../model/backup/settings.js';
+} from '../../control/store/index.ts';
+import type { RepositoryAccess } from '../../model/backup/settings.ts';
 import {
   EXPOSURE_LEVEL,
   type ExposedItem,
   type Exposure,
   FINGERPRINT_LEVEL,
-} from '../../model/exposure.js';
-import { isProxy, isProxyTask } from '../../model/https/http-routes.js';
-import { compareTaskStates, type TaskObject } from '../../model/service-model.js';
-import { NODE_LEFT_MESSAGE, type NodeObject } from '../../model/swarm-model.js';
-import { isUntrusted } from '../../model/untrusted.js';
-import { type Credential, lacksFingerprint, newFingerprintKey, toItem } from './fingerprints.js';
+} from '../../model/exposure.ts';
+import { isProxy, isProxyTask } from '../../model/https/http-routes.ts';
+import { compareTaskStates, type TaskObject } from '../../model/service-model.ts';
+import { NODE_LEFT_MESSAGE, type NodeObject } from '../../model/swarm-model.ts';
+import { isUntrusted } from '../../model/untrusted.ts';
+import { type Credential, lacksFingerprint, newFingerprintKey, toItem } from './fingerprints.ts';
 import {
   listManagerItems,
   listProxyItems,
@@ -31,8 +31,8 @@ import {
   listStoreItems,
   listTaskItems,
   makeItem,
-} from './items.js';
-import { Uses } from './uses.js';
+} from './items.ts';
+import { Uses } from './uses.ts';
 
 /** Rows of credentials that the swarm no longer uses. Older ones are dropped. */
 export const RETIRED_MAX = 2048;

@@ -1,8 +1,8 @@
-import { defineProblems } from '../../model/problem-texts.js';
-import { type FeatureProblems, SWARM } from '../../tools/health/problems/core/rule.js';
-import { isPlainWord, listWords } from '../../tools/health/problems/core/words.js';
+import { type FeatureProblems, SWARM } from '../../health/problems/core/rule.ts';
+import { isPlainWord, listWords } from '../../health/problems/core/words.ts';
+import { defineProblems } from '../../model/problem-texts.ts';
 
-declare module '../../tools/health/problems/core/facts.js' {
+declare module '../../health/problems/core/facts.ts' {
   interface Facts {
     /** The hostnames of removed nodes that had credentials which are still valid. */
     readonly exposedRemovals?: readonly string[] | undefined;

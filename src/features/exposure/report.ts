@@ -1,20 +1,20 @@
 /** Compares what a node has received with what the swarm still uses. */
 
-import { compareText, entryOf } from '../../base/collections.js';
-import type { Manager } from '../../control/index.js';
-import type { ReadonlyState } from '../../control/store/index.js';
+import { compareText, entryOf } from '../../base/collections.ts';
+import type { Manager } from '../../control/index.ts';
+import type { ReadonlyState } from '../../control/store/index.ts';
 import {
   EXPOSURE_KINDS,
   type ExposedItem,
   type Exposure,
   toDroppedKey,
-} from '../../model/exposure.js';
-import { readRoutes, toRoutedServices } from '../../model/https/http-routes.js';
-import type { FileTarget } from '../../model/service-model.js';
-import { SwarmError } from '../../model/swarm-error.js';
-import { type Labels, NODE_LEFT_MESSAGE } from '../../model/swarm-model.js';
-import { ExposureRecorder } from './manager.js';
-import type { Use, Uses } from './uses.js';
+} from '../../model/exposure.ts';
+import { readRoutes, toRoutedServices } from '../../model/https/http-routes.ts';
+import type { FileTarget } from '../../model/service-model.ts';
+import { SwarmError } from '../../model/swarm-error.ts';
+import { type Labels, NODE_LEFT_MESSAGE } from '../../model/swarm-model.ts';
+import { ExposureRecorder } from './manager.ts';
+import type { Use, Uses } from './uses.ts';
 
 /** `status` mentions a removal for this long, because most removed nodes were not stolen. */
 const NOTE_MS = 7 * 86_400_000;

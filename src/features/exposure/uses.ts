@@ -1,16 +1,16 @@
 /** Finds every place at which the swarm still uses a recorded value. */
-import { entryOf } from '../../base/collections.js';
-import type { AssignedCertificate } from '../../control/index.js';
-import type { ReadonlyState } from '../../control/store/index.js';
-import type { ExposedItem, Exposure } from '../../model/exposure.js';
+import { entryOf } from '../../base/collections.ts';
+import type { AssignedCertificate } from '../../control/index.ts';
+import type { ReadonlyState } from '../../control/store/index.ts';
+import type { ExposedItem, Exposure } from '../../model/exposure.ts';
 import {
   deriveSites,
   listNamesToCertify,
   toRoutedServices,
-} from '../../model/https/http-routes.js';
-import { isTerminal } from '../../model/service-model.js';
-import { type Credential, identityOf, lacksFingerprint, toItem } from './fingerprints.js';
-import { listKeyItems, listLoginItems, listSharedItems, listSpecItems, makeItem } from './items.js';
+} from '../../model/https/http-routes.ts';
+import { isTerminal } from '../../model/service-model.ts';
+import { type Credential, identityOf, lacksFingerprint, toItem } from './fingerprints.ts';
+import { listKeyItems, listLoginItems, listSharedItems, listSpecItems, makeItem } from './items.ts';
 
 /** Bounds the hashes that are tried for the TLS keys of older rows. */
 const KEY_TRIALS_MAX = 10_000;

@@ -1,8 +1,8 @@
-import type { NodeFeature } from '../../agent/swarm/node-feature.js';
-import { json, readingRoute } from '../../api/index.js';
-import { type FleetQuery, listFleets } from '../../model/fleets/list.js';
-import { readHistory } from '../../tools/health/problems/core/history-facts.js';
-import { SteadyClock } from './core/steady-clock.js';
+import type { NodeFeature } from '../../agent/swarm/node-feature.ts';
+import { json, readingRoute } from '../../api/index.ts';
+import { readHistory } from '../../health/problems/core/history-facts.ts';
+import { type FleetQuery, listFleets } from '../../model/fleets/list.ts';
+import { SteadyClock } from './core/steady-clock.ts';
 
 /** Serves the state of each fleet's sites, and adds it to the facts of the list of problems. */
 export const fleetsOnNode: NodeFeature = {

@@ -1,5 +1,5 @@
-import type { FeatureProblems } from '../../tools/health/problems/core/rule.js';
-import { absentSites, describeFleets, orphanedSites } from './core/site-rules.js';
+import type { FeatureProblems } from '../../health/problems/core/rule.ts';
+import { absentSites, describeFleets, orphanedSites } from './core/site-rules.ts';
 
 export const fleetsProblems: FeatureProblems = {
   rules: { site_absent: absentSites, site_orphaned: orphanedSites },

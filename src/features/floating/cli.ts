@@ -1,11 +1,11 @@
-import { canonicalAddress } from '../../base/ip-address.js';
-import { printable } from '../../base/printable.js';
-import type { ShoalCommand } from '../../cli/command-tree.js';
-import { usage } from '../../cli/error.js';
-import { createAgentClient, type SocketFlags } from '../../cli/flags.js';
-import { formatTable, printJson } from '../../cli/output.js';
-import { type AddressOverview, listWords } from '../../tools/health/problems/index.js';
-import { readOverview } from '../../tools/health/status/read-overview.js';
+import { canonicalAddress } from '../../base/ip-address.ts';
+import { printable } from '../../base/printable.ts';
+import type { ShoalCommand } from '../../cli/command-tree.ts';
+import { usage } from '../../cli/error.ts';
+import { createAgentClient, type SocketFlags } from '../../cli/flags.ts';
+import { formatTable, printJson } from '../../cli/output.ts';
+import { type AddressOverview, listWords } from '../../health/problems/index.ts';
+import { readOverview } from '../../health/status/read-overview.ts';
 
 export function formatAddresses(addresses: readonly AddressOverview[]): string {
   return formatTable(

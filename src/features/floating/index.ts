@@ -1,3 +1,3 @@
-export type { ProbedService } from './core/task-probes.js';
-export * from './io/floating-addresses.js';
-export { type ProbeSource, TaskProber } from './io/task-prober.js';
+export type { ProbedService } from './core/task-probes.ts';
+export * from './io/floating-addresses.ts';
+export { type ProbeSource, TaskProber } from './io/task-prober.ts';

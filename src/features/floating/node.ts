@@ -1,11 +1,11 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { NodeFeature } from '../../agent/swarm/node-feature.js';
-import type { SwarmView } from '../../agent/swarm/swarm-view.js';
-import { addCount } from '../../base/collections.js';
-import { canonicalAddress } from '../../base/ip-address.js';
-import type { Assignments } from '../../control/index.js';
-import { readLabel } from '../../model/labels.js';
-import { declareMetrics } from '../../tools/metrics/node/declare.js';
+import type { NodeFeature } from '../../agent/swarm/node-feature.ts';
+import type { SwarmView } from '../../agent/swarm/swarm-view.ts';
+import { addCount } from '../../base/collections.ts';
+import { canonicalAddress } from '../../base/ip-address.ts';
+import type { Assignments } from '../../control/index.ts';
+import { declareMetrics } from '../../health/metrics/node/declare.ts';
+import { readLabel } from '../../model/labels.ts';
 
 export const floatingOnNode: NodeFeature = {
   open: ({ node }) => ({

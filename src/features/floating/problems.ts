@@ -1,5 +1,5 @@
-import type { FeatureProblems } from '../../tools/health/problems/core/rule.js';
-import { ADDRESS_RULES, describeAddresses } from './core/address-rules.js';
+import type { FeatureProblems } from '../../health/problems/core/rule.ts';
+import { ADDRESS_RULES, describeAddresses } from './core/address-rules.ts';
 
 export const floatingProblems: FeatureProblems = {
   rules: ADDRESS_RULES,

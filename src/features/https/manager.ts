@@ -1,22 +1,22 @@
-import type { ManagerFeature, ManagerHooks, ManagerParts } from '../../control/index.js';
-import type { CommandBody } from '../../control/store/index.js';
-import { isProxy, isProxyTask } from '../../model/https/http-routes.js';
-import { readLabel } from '../../model/labels.js';
-import { NAMESPACE_LABEL, type ServiceSpec, type TaskObject } from '../../model/service-model.js';
-import { invalidRequest } from '../../model/swarm-error.js';
-import type { Labels } from '../../model/swarm-model.js';
-import { warnOfKeySpread } from './core/key-spread.js';
-import { findLevelFault, findManagedProxy } from './core/managed-proxy.js';
-import { HostCertificates } from './manager/host-certificates.js';
-import { LeaderCertificates } from './manager/leader-certificates.js';
+import type { ManagerFeature, ManagerHooks, ManagerParts } from '../../control/index.ts';
+import type { CommandBody } from '../../control/store/index.ts';
+import { isProxy, isProxyTask } from '../../model/https/http-routes.ts';
+import { readLabel } from '../../model/labels.ts';
+import { NAMESPACE_LABEL, type ServiceSpec, type TaskObject } from '../../model/service-model.ts';
+import { invalidRequest } from '../../model/swarm-error.ts';
+import type { Labels } from '../../model/swarm-model.ts';
+import { warnOfKeySpread } from './core/key-spread.ts';
+import { findLevelFault, findManagedProxy } from './core/managed-proxy.ts';
+import { HostCertificates } from './manager/host-certificates.ts';
+import { LeaderCertificates } from './manager/leader-certificates.ts';
 import {
   checkOwnCertificate,
   listNodeCertificates,
   readAccounts,
-} from './manager/own-certificates.js';
-import { ProxyReconciler } from './manager/proxy-reconciler.js';
-import { type ProxyNodes, UpdateWatch } from './manager/update-watch.js';
-import { warnOfWideKey } from './manager/wide-keys.js';
+} from './manager/own-certificates.ts';
+import { ProxyReconciler } from './manager/proxy-reconciler.ts';
+import { type ProxyNodes, UpdateWatch } from './manager/update-watch.ts';
+import { warnOfWideKey } from './manager/wide-keys.ts';
 
 export const httpsOnManager: ManagerFeature = (manager, wake) =>
   new HttpsManager(manager, wake, process.env['SHOAL_ACME_DIRECTORY'] ?? 'letsencrypt');

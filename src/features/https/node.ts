@@ -1,16 +1,16 @@
-import type { AgentParts, NodeFeature } from '../../agent/swarm/node-feature.js';
-import type { OwnNode } from '../../agent/swarm/swarm-view.js';
-import { askAgent, json, plainRoute, type Route, readBody, readingRoute } from '../../api/index.js';
-import type { Metrics } from '../../base/io/metrics.js';
-import { listProbedRoutes } from '../../model/https/http-routes.js';
-import { declareMetrics } from '../../tools/metrics/node/declare.js';
-import { HttpsManager } from './manager.js';
-import { NodeProxies } from './node/node-proxies.js';
-import { ProxyFiles, removeProxyFiles } from './node/proxy-files.js';
-import { ProxyRequests } from './node/proxy-requests.js';
-import { addRequestMetrics } from './node/request-metrics.js';
-import { ERROR_COUNTS_PATH, errorAnswer, errorQuestion } from './wire/error-counts.js';
-import { REPLAY_PATH, replayRequest, replayResponse } from './wire/replay.js';
+import type { AgentParts, NodeFeature } from '../../agent/swarm/node-feature.ts';
+import type { OwnNode } from '../../agent/swarm/swarm-view.ts';
+import { askAgent, json, plainRoute, type Route, readBody, readingRoute } from '../../api/index.ts';
+import type { Metrics } from '../../base/io/metrics.ts';
+import { declareMetrics } from '../../health/metrics/node/declare.ts';
+import { listProbedRoutes } from '../../model/https/http-routes.ts';
+import { HttpsManager } from './manager.ts';
+import { NodeProxies } from './node/node-proxies.ts';
+import { ProxyFiles, removeProxyFiles } from './node/proxy-files.ts';
+import { ProxyRequests } from './node/proxy-requests.ts';
+import { addRequestMetrics } from './node/request-metrics.ts';
+import { ERROR_COUNTS_PATH, errorAnswer, errorQuestion } from './wire/error-counts.ts';
+import { REPLAY_PATH, replayRequest, replayResponse } from './wire/replay.ts';
 
 export const httpsOnNode: NodeFeature = {
   open({ config, node, nodes, log, gatherFacts }) {
@@ -78,7 +78,7 @@ export const httpsOnNode: NodeFeature = {
             requests.update();
           },
           async report() {
-            const { reportHttp } = await import('./node/http-facts.js');
+            const { reportHttp } = await import('./node/http-facts.ts');
             const recent = await requests.report();
             return {
               ...reportHttp(proxies, swarm),
@@ -87,7 +87,7 @@ export const httpsOnNode: NodeFeature = {
             };
           },
           async facts() {
-            const { gatherCertificates, gatherHttp } = await import('./node/http-facts.js');
+            const { gatherCertificates, gatherHttp } = await import('./node/http-facts.ts');
             return { http: gatherHttp(swarm), ...gatherCertificates(swarm) };
           },
           close(forget) {
@@ -121,7 +121,7 @@ function addCertificateMetrics(metrics: Metrics, node: OwnNode): void {
 /** The answer is never older than the request, because a client may have changed a route just before. */
 const listingRoute = (gatherFacts: AgentParts['gatherFacts']): Route =>
   readingRoute('GET', '/shoal/v1/https/routes', async () => {
-    const { listHttpRoutes } = await import('./core/http-rules.js');
+    const { listHttpRoutes } = await import('./core/http-rules.ts');
     return json(listHttpRoutes(await gatherFacts()));
   });
 

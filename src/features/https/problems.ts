@@ -1,6 +1,6 @@
-import type { FeatureProblems } from '../../tools/health/problems/core/rule.js';
-import { CERTIFICATE_RULES } from './core/certificate-rules.js';
-import { HTTP_RULES, listHttpRoutes } from './core/http-rules.js';
+import type { FeatureProblems } from '../../health/problems/core/rule.ts';
+import { CERTIFICATE_RULES } from './core/certificate-rules.ts';
+import { HTTP_RULES, listHttpRoutes } from './core/http-rules.ts';
 
 export const httpsProblems: FeatureProblems = {
   rules: { ...CERTIFICATE_RULES, ...HTTP_RULES },

@@ -1,5 +1,5 @@
-import type { NodeFeature } from '../../agent/swarm/node-feature.js';
-import { NodeImages } from './node/node-images.js';
+import type { NodeFeature } from '../../agent/swarm/node-feature.ts';
+import { NodeImages } from './node/node-images.ts';
 
 export const imagesOnNode: NodeFeature = {
   open(agent) {

@@ -1,10 +1,10 @@
 import type { Command } from 'commander';
-import { SwarmApi } from '../../cli/client/swarm-api.js';
-import { resolveCommand, SOCKET_FLAG } from '../../cli/command-tree.js';
-import { specError } from '../../cli/error.js';
-import { createAgentClient, type SocketFlags } from '../../cli/flags.js';
-import { allComplete, lastError } from '../../cli/stack/progress.js';
-import { poll, waitingFor } from '../../cli/stack/wait.js';
+import { SwarmApi } from '../../cli/client/swarm-api.ts';
+import { resolveCommand, SOCKET_FLAG } from '../../cli/command-tree.ts';
+import { specError } from '../../cli/error.ts';
+import { createAgentClient, type SocketFlags } from '../../cli/flags.ts';
+import { allComplete, lastError } from '../../cli/stack/progress.ts';
+import { poll, waitingFor } from '../../cli/stack/wait.ts';
 
 async function run(name: string, flags: SocketFlags<'detach' | 'quiet'>): Promise<void> {
   const client = createAgentClient(flags);

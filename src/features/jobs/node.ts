@@ -1,5 +1,5 @@
-import type { NodeFeature } from '../../agent/swarm/node-feature.js';
-import { json, readingRoute } from '../../api/index.js';
+import type { NodeFeature } from '../../agent/swarm/node-feature.ts';
+import { json, readingRoute } from '../../api/index.ts';
 
 /** Serves the route of `shoal service run`. */
 export const jobsOnNode: NodeFeature = {

@@ -1,5 +1,5 @@
-import type { FeatureProblems } from '../../tools/health/problems/core/rule.js';
-import { failedRuns, lateRuns } from './core/run-rules.js';
+import type { FeatureProblems } from '../../health/problems/core/rule.ts';
+import { failedRuns, lateRuns } from './core/run-rules.ts';
 
 export const jobsProblems: FeatureProblems = {
   rules: { run_failed: failedRuns, run_late: lateRuns },

@@ -1,10 +1,10 @@
-import type { NodeFeature } from '../../agent/swarm/node-feature.js';
-import type { OwnNode } from '../../agent/swarm/swarm-view.js';
-import { json, plainRoute, type Route, type SwarmNodes } from '../../api/index.js';
-import { NODE_FLOWS_PATH, SWARM_FLOWS_PATH } from './index.js';
-import { findFlowRecorder, NodePolicy } from './node/node-policy.js';
+import type { NodeFeature } from '../../agent/swarm/node-feature.ts';
+import type { OwnNode } from '../../agent/swarm/swarm-view.ts';
+import { json, plainRoute, type Route, type SwarmNodes } from '../../api/index.ts';
+import { NODE_FLOWS_PATH, SWARM_FLOWS_PATH } from './index.ts';
+import { findFlowRecorder, NodePolicy } from './node/node-policy.ts';
 
-const load = () => import('./node/swarm-flows.js');
+const load = () => import('./node/swarm-flows.ts');
 
 export const policyOnNode: NodeFeature = {
   open(agent) {

@@ -1,4 +1,4 @@
-import type { FeatureProblems } from '../../tools/health/problems/core/rule.js';
-import { POLICY_RULES } from './core/problem-rules.js';
+import type { FeatureProblems } from '../../health/problems/core/rule.ts';
+import { POLICY_RULES } from './core/problem-rules.ts';
 
 export const policyProblems: FeatureProblems = { rules: POLICY_RULES };

@@ -1,5 +1,5 @@
-import type { ManagerFeature } from '../../control/index.js';
-import { attachGateways } from '../../control/store/index.js';
+import type { ManagerFeature } from '../../control/index.ts';
+import { attachGateways } from '../../control/store/index.ts';
 
 /** The leader keeps the routes' gateways up to date. Changes to nodes and networks already wake its tasks. */
 export const routesOnManager: ManagerFeature = (group) => {

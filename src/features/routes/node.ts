@@ -1,7 +1,7 @@
-import type { NodeFeature } from '../../agent/swarm/node-feature.js';
-import { ROUTES_LABEL } from '../../model/network-routes.js';
-import { RouteRows } from './node/route-rows.js';
-import { RouterNamespaces } from './node/router-namespaces.js';
+import type { NodeFeature } from '../../agent/swarm/node-feature.ts';
+import { ROUTES_LABEL } from '../../model/network-routes.ts';
+import { RouteRows } from './node/route-rows.ts';
+import { RouterNamespaces } from './node/router-namespaces.ts';
 
 export const routesOnNode: NodeFeature = {
   open: (agent) => ({
@@ -14,7 +14,7 @@ export const routesOnNode: NodeFeature = {
         onAssignments: () => routers.update(),
         async report() {
           if (listRouted().length === 0) return {};
-          return (await import('./node/route-report.js')).reportRoutes(swarm, routers.errors);
+          return (await import('./node/route-report.ts')).reportRoutes(swarm, routers.errors);
         },
         facts: async () => ({ routedNetworks: listRouted() }),
         close: () => routers.close(),

@@ -1,6 +1,6 @@
-import type { FeatureProblems } from '../../tools/health/problems/core/rule.js';
-import { NETWORK_ROUTE_RULES } from './core/problem-rules.js';
-import { describeRoutes } from './core/route-health.js';
+import type { FeatureProblems } from '../../health/problems/core/rule.ts';
+import { NETWORK_ROUTE_RULES } from './core/problem-rules.ts';
+import { describeRoutes } from './core/route-health.ts';
 
 export const routesProblems: FeatureProblems = {
   rules: NETWORK_ROUTE_RULES,

@@ -1,11 +1,11 @@
-import type { NodeFeature } from '../../agent/swarm/node-feature.js';
-import { NAMESPACE_LABEL } from '../../model/service-model.js';
-import { describeUse } from './core/data-use.js';
-import { prepareService } from './node/existing-data.js';
-import { openVolumes } from './node/routes.js';
-import { ShareWatch } from './node/share-watch.js';
-import { shareSurvey } from './node/survey.js';
-import { DataGuard } from './storage/data-guard.js';
+import type { NodeFeature } from '../../agent/swarm/node-feature.ts';
+import { NAMESPACE_LABEL } from '../../model/service-model.ts';
+import { describeUse } from './core/data-use.ts';
+import { prepareService } from './node/existing-data.ts';
+import { openVolumes } from './node/routes.ts';
+import { ShareWatch } from './node/share-watch.ts';
+import { shareSurvey } from './node/survey.ts';
+import { DataGuard } from './storage/data-guard.ts';
 
 export const volumesOnNode: NodeFeature = {
   open(agent) {
@@ -33,7 +33,7 @@ export const volumesOnNode: NodeFeature = {
             shares.seek(swarm.assignments.nodes.flatMap(({ soughtShares = [] }) => soughtShares)),
           close: () => shares.close(),
           async facts({ services, nodes }) {
-            const { waitsForData } = await import('./core/volume-rules.js');
+            const { waitsForData } = await import('./core/volume-rules.ts');
             const isNeeded = services.some(
               ({ stored, tasks, volumesAtRisk = [] }) =>
                 stored &&

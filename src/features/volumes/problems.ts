@@ -1,5 +1,5 @@
-import type { FeatureProblems } from '../../tools/health/problems/core/rule.js';
-import { unpinnedVolumes, waitingReplicas } from './core/volume-rules.js';
+import type { FeatureProblems } from '../../health/problems/core/rule.ts';
+import { unpinnedVolumes, waitingReplicas } from './core/volume-rules.ts';
 
 export const volumesProblems: FeatureProblems = {
   rules: { volume_waiting: waitingReplicas, volume_unpinned: unpinnedVolumes },

@@ -12,10 +12,10 @@
  * Invariant for callers: once a fact is true on a member, it stays true until that member restarts. This lets
  * concurrent waits share both requests and results.
  */
-import { unreachable } from '../../base/assert.js';
-import { MultiMap } from '../../base/collections.js';
-import type { Core } from '../../base/core.js';
-import { ROUND_FACTS_MAX } from '../wire/round.js';
+import { unreachable } from '../../base/assert.ts';
+import { MultiMap } from '../../base/collections.ts';
+import type { Core } from '../../base/core.ts';
+import { ROUND_FACTS_MAX } from '../wire/round.ts';
 
 /**
  * Maximum concurrent requests per member. A member holds a request open until it has something to confirm (a long

@@ -13,9 +13,9 @@
  * Steps 2 and 3 resemble Scuttlebutt reconciliation: https://www.cs.cornell.edu/home/rvr/papers/flowgossip.pdf
  */
 
-import { assert, unreachable } from '../../base/assert.js';
-import { compareFields } from '../../base/compare-fields.js';
-import { type Delta, EVENTS_MAX, eventBytes, type RecordEvent } from '../wire/record-delta.js';
+import { assert, unreachable } from '../../base/assert.ts';
+import { compareFields } from '../../base/compare-fields.ts';
+import { type Delta, EVENTS_MAX, eventBytes, type RecordEvent } from '../wire/record-delta.ts';
 import {
   type DeltaPart,
   type ExchangeMessage,
@@ -24,8 +24,8 @@ import {
   type TopicDigest,
   type TopicVector,
   VECTOR_OWNERS_MAX,
-} from '../wire/record-exchange.js';
-import type { Merged, RecordTable } from './record-table.js';
+} from '../wire/record-exchange.ts';
+import type { Merged, RecordTable } from './record-table.ts';
 
 /** Target size of one page of writes. Well below the message size limit, because the last write may overshoot it. */
 const PAGE_BYTES = 256 * 1024;

@@ -1,6 +1,6 @@
-import { MultiMap } from '../../base/collections.js';
-import type { MemberId, MemberUpdate } from '../wire/update.js';
-import { overrides } from './update.js';
+import { MultiMap } from '../../base/collections.ts';
+import type { MemberId, MemberUpdate } from '../wire/update.ts';
+import { overrides } from './update.ts';
 
 interface Broadcast {
   readonly update: MemberUpdate;

@@ -1,4 +1,4 @@
-import { assert } from '../../base/assert.js';
+import { assert } from '../../base/assert.ts';
 
 /** Intervals, timeouts and limits of SWIM in one data center: round trips below 10 ms, little loss. Other profiles derive from it. */
 const LAN = {

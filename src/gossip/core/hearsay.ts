@@ -7,14 +7,14 @@
  *
  * This protects only members that authenticate their packets. For an older one, anybody could forge the response.
  */
-import { entryOf } from '../../base/collections.js';
-import { type MemberEndpoint, sameEndpoint } from '../wire/endpoint.js';
-import type { Incarnation, MemberId, MemberUpdate } from '../wire/update.js';
-import type { SwimConfig } from './config.js';
-import { isActiveMember, type KnownMember, type MemberTable } from './member-table.js';
-import { type SwimOutbox, updateMessage } from './outbox.js';
-import { type GossipRoute, streamRoute } from './reachability.js';
-import { isConfirmation, isInactive, overrides } from './update.js';
+import { entryOf } from '../../base/collections.ts';
+import { type MemberEndpoint, sameEndpoint } from '../wire/endpoint.ts';
+import type { Incarnation, MemberId, MemberUpdate } from '../wire/update.ts';
+import type { SwimConfig } from './config.ts';
+import { isActiveMember, type KnownMember, type MemberTable } from './member-table.ts';
+import { type SwimOutbox, updateMessage } from './outbox.ts';
+import { type GossipRoute, streamRoute } from './reachability.ts';
+import { isConfirmation, isInactive, overrides } from './update.ts';
 
 /** What the managers say about another member. */
 export interface RosterEntry {

@@ -1,5 +1,5 @@
-import type { MemberId } from '../wire/update.js';
-import type { SwimConfig } from './config.js';
+import type { MemberId } from '../wire/update.ts';
+import type { SwimConfig } from './config.ts';
 
 /**
  * Local health awareness (Lifeguard §IV.A): 0 is healthy. The score rises when this member misses

@@ -1,10 +1,10 @@
-import type { Prng } from '../../base/prng.js';
-import { sameEndpoint } from '../wire/endpoint.js';
-import { DIGEST_BUCKETS } from '../wire/packet.js';
-import type { MemberId, MemberUpdate } from '../wire/update.js';
-import type { Suspicion } from './lifeguard.js';
-import { PeerReachability } from './reachability.js';
-import { bucketOf, ringPositionOf, updateHash } from './update.js';
+import type { Prng } from '../../base/prng.ts';
+import { sameEndpoint } from '../wire/endpoint.ts';
+import { DIGEST_BUCKETS } from '../wire/packet.ts';
+import type { MemberId, MemberUpdate } from '../wire/update.ts';
+import type { Suspicion } from './lifeguard.ts';
+import { PeerReachability } from './reachability.ts';
+import { bucketOf, ringPositionOf, updateHash } from './update.ts';
 
 const DRAWS_PER_WANTED = 4;
 

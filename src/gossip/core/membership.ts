@@ -22,36 +22,36 @@
  * SWIM (§4.2 for suspicion): https://www.cs.cornell.edu/projects/Quicksilver/public_pdfs/SWIM.pdf
  * Lifeguard: https://arxiv.org/abs/1707.00788
  */
-import { unreachable } from '../../base/assert.js';
-import type { Core } from '../../base/core.js';
-import type { Prng } from '../../base/prng.js';
-import { type MemberEndpoint, sameEndpoint } from '../wire/endpoint.js';
-import type { Packet, SwimMessage } from '../wire/packet.js';
+import { unreachable } from '../../base/assert.ts';
+import type { Core } from '../../base/core.ts';
+import type { Prng } from '../../base/prng.ts';
+import { type MemberEndpoint, sameEndpoint } from '../wire/endpoint.ts';
+import type { Packet, SwimMessage } from '../wire/packet.ts';
 import {
   INCARNATION_MAX,
   type Incarnation,
   type MemberId,
   type MemberState,
   type MemberUpdate,
-} from '../wire/update.js';
-import { BroadcastQueue, retransmitLimit } from './broadcast-queue.js';
-import type { SwimConfig } from './config.js';
-import { type Claim, HEARSAY_INCARNATION_MAX, Hearsay, type Roster } from './hearsay.js';
-import { Awareness, Suspicion } from './lifeguard.js';
+} from '../wire/update.ts';
+import { BroadcastQueue, retransmitLimit } from './broadcast-queue.ts';
+import type { SwimConfig } from './config.ts';
+import { type Claim, HEARSAY_INCARNATION_MAX, Hearsay, type Roster } from './hearsay.ts';
+import { Awareness, Suspicion } from './lifeguard.ts';
 import {
   currentUpdate,
   isActiveMember,
   isAlive,
   type KnownMember,
   MemberTable,
-} from './member-table.js';
-import { correctEndpoint, forwardMove, requestMoves } from './moves.js';
-import { type Neighbour, NeighbourSearch } from './neighbour-search.js';
-import { type Connect, type Self, type Send, SwimOutbox, updateMessage } from './outbox.js';
-import { type ConnectResult, type ProbeFailure, Prober, type RoundTrip } from './probe.js';
-import { type GossipRoute, streamRoute } from './reachability.js';
-import { StateSync } from './state-sync.js';
-import { isConfirmation, isInactive, overrides } from './update.js';
+} from './member-table.ts';
+import { correctEndpoint, forwardMove, requestMoves } from './moves.ts';
+import { type Neighbour, NeighbourSearch } from './neighbour-search.ts';
+import { type Connect, type Self, type Send, SwimOutbox, updateMessage } from './outbox.ts';
+import { type ConnectResult, type ProbeFailure, Prober, type RoundTrip } from './probe.ts';
+import { type GossipRoute, streamRoute } from './reachability.ts';
+import { StateSync } from './state-sync.ts';
+import { isConfirmation, isInactive, overrides } from './update.ts';
 
 export type SwimInput =
   | { readonly kind: 'timeout' }

@@ -1,4 +1,4 @@
-import type { DialTarget } from './record-dialer.js';
+import type { DialTarget } from './record-dialer.ts';
 
 export interface MeteredLinks {
   /** Members behind a metered link; may include this one. */

@@ -3,19 +3,19 @@
  * behind a NAT or firewall, because its mappings and streams are gone. A member that misses the address would declare
  * its owner dead, and behind a metered link it syncs only once an hour.
  */
-import type { Prng } from '../../base/prng.js';
-import { type MemberEndpoint, sameEndpoint } from '../wire/endpoint.js';
-import type { MemberUpdate } from '../wire/update.js';
+import type { Prng } from '../../base/prng.ts';
+import { type MemberEndpoint, sameEndpoint } from '../wire/endpoint.ts';
+import type { MemberUpdate } from '../wire/update.ts';
 import {
   currentUpdate,
   isActiveMember,
   isAlive,
   type KnownMember,
   type MemberTable,
-} from './member-table.js';
-import { type SwimOutbox, updateMessage } from './outbox.js';
-import { directRoute, type GossipRoute, streamRoute } from './reachability.js';
-import type { StateSync } from './state-sync.js';
+} from './member-table.ts';
+import { type SwimOutbox, updateMessage } from './outbox.ts';
+import { directRoute, type GossipRoute, streamRoute } from './reachability.ts';
+import type { StateSync } from './state-sync.ts';
 
 /** Approximate number of members that forward a move to each of these members. */
 const FORWARDERS = 8;

@@ -1,8 +1,8 @@
-import { compareText } from '../../base/collections.js';
-import type { MemberId } from '../wire/update.js';
-import type { MemberTable } from './member-table.js';
-import type { SwimOutbox } from './outbox.js';
-import type { GossipRoute } from './reachability.js';
+import { compareText } from '../../base/collections.ts';
+import type { MemberId } from '../wire/update.ts';
+import type { MemberTable } from './member-table.ts';
+import type { SwimOutbox } from './outbox.ts';
+import type { GossipRoute } from './reachability.ts';
 
 /** The pause between two passes doubles up to these limits. The first one leaves time for an ordinary join. */
 const PAUSE_MS = { first: 2_000, alone: 8_000, max: 300_000 };

@@ -1,13 +1,13 @@
-import type { MemberEndpoint } from '../wire/endpoint.js';
+import type { MemberEndpoint } from '../wire/endpoint.ts';
 import {
   type Packet,
   packetHeaderBytes,
   type SwimMessage,
   swimMessageBytes,
-} from '../wire/packet.js';
-import type { Incarnation, MemberId, MemberUpdate } from '../wire/update.js';
-import type { BroadcastQueue } from './broadcast-queue.js';
-import type { GossipRoute } from './reachability.js';
+} from '../wire/packet.ts';
+import type { Incarnation, MemberId, MemberUpdate } from '../wire/update.ts';
+import type { BroadcastQueue } from './broadcast-queue.ts';
+import type { GossipRoute } from './reachability.ts';
 
 /** This member. */
 export interface Self {

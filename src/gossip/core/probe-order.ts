@@ -1,5 +1,5 @@
-import type { Prng } from '../../base/prng.js';
-import type { MemberId } from '../wire/update.js';
+import type { Prng } from '../../base/prng.ts';
+import type { MemberId } from '../wire/update.ts';
 
 /**
  * Round-robin over a shuffled list that is reshuffled after each pass (SWIM §4.3). Each member is

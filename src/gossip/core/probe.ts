@@ -17,24 +17,24 @@
  * SWIM §3.1: https://www.cs.cornell.edu/projects/Quicksilver/public_pdfs/SWIM.pdf
  * Lifeguard (nacks and local health): https://arxiv.org/abs/1707.00788
  */
-import type { Prng } from '../../base/prng.js';
-import { type MemberEndpoint, sameEndpoint } from '../wire/endpoint.js';
-import type { Packet, SwimMessage } from '../wire/packet.js';
-import type { MemberId } from '../wire/update.js';
-import type { SwimConfig } from './config.js';
-import type { Awareness } from './lifeguard.js';
+import type { Prng } from '../../base/prng.ts';
+import { type MemberEndpoint, sameEndpoint } from '../wire/endpoint.ts';
+import type { Packet, SwimMessage } from '../wire/packet.ts';
+import type { MemberId } from '../wire/update.ts';
+import type { SwimConfig } from './config.ts';
+import type { Awareness } from './lifeguard.ts';
 import {
   currentUpdate,
   isActiveMember,
   isAlive,
   type KnownMember,
   type MemberTable,
-} from './member-table.js';
-import { type Self, type SwimOutbox, updateMessage } from './outbox.js';
-import { ProbeOrder } from './probe-order.js';
-import { directRoute, type GossipRoute } from './reachability.js';
-import { RingWatch } from './ring-watch.js';
-import { type SilenceRound, SilenceTests } from './silence.js';
+} from './member-table.ts';
+import { type Self, type SwimOutbox, updateMessage } from './outbox.ts';
+import { ProbeOrder } from './probe-order.ts';
+import { directRoute, type GossipRoute } from './reachability.ts';
+import { RingWatch } from './ring-watch.ts';
+import { type SilenceRound, SilenceTests } from './silence.ts';
 
 // The two low bits of a ping's sequence number are flags. The ack echoes them, which tells us which ping got through.
 /** Sequence number flag: the ping went through a relay or NAT mapping instead of to the advertised address. */

@@ -1,5 +1,5 @@
-import { type MemberEndpoint, sameEndpoint } from '../wire/endpoint.js';
-import type { MemberId, MemberUpdate } from '../wire/update.js';
+import { type MemberEndpoint, sameEndpoint } from '../wire/endpoint.ts';
+import type { MemberId, MemberUpdate } from '../wire/update.ts';
 
 /** Destination or source of a packet: a UDP endpoint, or a stream. */
 export interface GossipRoute extends MemberEndpoint {

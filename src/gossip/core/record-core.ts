@@ -15,27 +15,27 @@
  *
  * See ADR 51 for the choice of mechanisms, and ADR 60 for the behaviour under overload.
  */
-import { unreachable } from '../../base/assert.js';
-import { addCount, sumOf } from '../../base/collections.js';
-import type { Core } from '../../base/core.js';
-import { Prng } from '../../base/prng.js';
-import { type Delta, DIRECTORY, eventBytes } from '../wire/record-delta.js';
-import type { ExchangeMessage } from '../wire/record-exchange.js';
-import type { RoundMessage } from '../wire/round.js';
-import type { AcknowledgementRequest } from './acknowledgements.js';
-import { AntiEntropy, type ExchangeEnd } from './anti-entropy.js';
-import { Lag } from './lag.js';
-import { type DialTarget, RecordDialer, type RecordMember } from './record-dialer.js';
+import { unreachable } from '../../base/assert.ts';
+import { addCount, sumOf } from '../../base/collections.ts';
+import type { Core } from '../../base/core.ts';
+import { Prng } from '../../base/prng.ts';
+import { type Delta, DIRECTORY, eventBytes } from '../wire/record-delta.ts';
+import type { ExchangeMessage } from '../wire/record-exchange.ts';
+import type { RoundMessage } from '../wire/round.ts';
+import type { AcknowledgementRequest } from './acknowledgements.ts';
+import { AntiEntropy, type ExchangeEnd } from './anti-entropy.ts';
+import { Lag } from './lag.ts';
+import { type DialTarget, RecordDialer, type RecordMember } from './record-dialer.ts';
 import {
   type Hash,
   type Merged,
   type RecordAuthenticator,
   RecordTable,
   type TopicChange,
-} from './record-table.js';
-import { Redelivery } from './redelivery.js';
-import { MESH_MEMBERS_MAX } from './rings.js';
-import { type AnswerProofs, type RoundPayload, Rounds, type RoundsReady } from './rounds.js';
+} from './record-table.ts';
+import { Redelivery } from './redelivery.ts';
+import { MESH_MEMBERS_MAX } from './rings.ts';
+import { type AnswerProofs, type RoundPayload, Rounds, type RoundsReady } from './rounds.ts';
 
 export type { RecordMember };
 

@@ -1,8 +1,8 @@
-import { assert } from '../../base/assert.js';
-import { entryOf } from '../../base/collections.js';
-import type { Prng } from '../../base/prng.js';
-import type { MemberStatus } from './restarts.js';
-import { MESH_MEMBERS_MAX, neighboursOn, RINGS } from './rings.js';
+import { assert } from '../../base/assert.ts';
+import { entryOf } from '../../base/collections.ts';
+import type { Prng } from '../../base/prng.ts';
+import type { MemberStatus } from './restarts.ts';
+import { MESH_MEMBERS_MAX, neighboursOn, RINGS } from './rings.ts';
 
 /** This many rings include the members across a metered link. */
 const METERED_RINGS = 2;

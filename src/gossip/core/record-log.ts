@@ -1,6 +1,6 @@
-import { assert } from '../../base/assert.js';
-import type { Delta, RecordEvent } from '../wire/record-delta.js';
-import { encodeSealedWrite, SEAL_KEY } from '../wire/record-seal.js';
+import { assert } from '../../base/assert.ts';
+import type { Delta, RecordEvent } from '../wire/record-delta.ts';
+import { encodeSealedWrite, SEAL_KEY } from '../wire/record-seal.ts';
 
 /** A collision-resistant hash of 32 bytes, such as SHA-256. */
 export type Hash = (bytes: Uint8Array) => Uint8Array;

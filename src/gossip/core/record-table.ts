@@ -17,19 +17,19 @@
  *
  * Per-owner versioning resembles Scuttlebutt: https://www.cs.cornell.edu/home/rvr/papers/flowgossip.pdf
  */
-import { assert } from '../../base/assert.js';
-import { ByteWriter, UINT48_MAX } from '../../base/bytes.js';
-import { compareText, MultiMap, setOrDelete } from '../../base/collections.js';
+import { assert } from '../../base/assert.ts';
+import { ByteWriter, UINT48_MAX } from '../../base/bytes.ts';
+import { compareText, MultiMap, setOrDelete } from '../../base/collections.ts';
 import {
   type Delta,
   DIRECTORY,
   decodeSubscription,
   encodeSubscription,
   type Subscription,
-} from '../wire/record-delta.js';
-import type { OwnerVersion, TopicDigest } from '../wire/record-exchange.js';
-import { encodeSeal, readSeal, SEAL_KEY, sealStatement } from '../wire/record-seal.js';
-import { type Hash, RecordLog } from './record-log.js';
+} from '../wire/record-delta.ts';
+import type { OwnerVersion, TopicDigest } from '../wire/record-exchange.ts';
+import { encodeSeal, readSeal, SEAL_KEY, sealStatement } from '../wire/record-seal.ts';
+import { type Hash, RecordLog } from './record-log.ts';
 
 export type { Hash };
 

@@ -6,7 +6,7 @@
  *
  * Only the latest write of a topic is kept. A receiver that lacks an earlier one sees the gap, and fetches it.
  */
-import type { Delta } from '../wire/record-delta.js';
+import type { Delta } from '../wire/record-delta.ts';
 
 /** The delay before each repetition. After the last one, the member is left to anti-entropy. */
 const DELAYS_MS = [5_000, 15_000, 45_000];

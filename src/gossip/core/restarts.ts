@@ -1,9 +1,9 @@
-import type { Core } from '../../base/core.js';
-import type { MemberEndpoint } from '../wire/endpoint.js';
-import type { MemberState } from '../wire/update.js';
-import type { MembershipChange } from './membership.js';
-import type { Connect } from './outbox.js';
-import type { ConnectResult } from './probe.js';
+import type { Core } from '../../base/core.ts';
+import type { MemberEndpoint } from '../wire/endpoint.ts';
+import type { MemberState } from '../wire/update.ts';
+import type { MembershipChange } from './membership.ts';
+import type { Connect } from './outbox.ts';
+import type { ConnectResult } from './probe.ts';
 
 /**
  * SWIM's state, or `restarting`: the process has exited and its host is up, or it is dead to SWIM and its data path

@@ -1,12 +1,12 @@
-import type { Prng } from '../../base/prng.js';
-import type { Packet } from '../wire/packet.js';
-import type { MemberId } from '../wire/update.js';
-import type { SwimConfig } from './config.js';
-import type { Awareness } from './lifeguard.js';
-import type { KnownMember, MemberTable } from './member-table.js';
-import type { SwimOutbox } from './outbox.js';
-import { directRoute } from './reachability.js';
-import { ringPositionOf } from './update.js';
+import type { Prng } from '../../base/prng.ts';
+import type { Packet } from '../wire/packet.ts';
+import type { MemberId } from '../wire/update.ts';
+import type { SwimConfig } from './config.ts';
+import type { Awareness } from './lifeguard.ts';
+import type { KnownMember, MemberTable } from './member-table.ts';
+import type { SwimOutbox } from './outbox.ts';
+import { directRoute } from './reachability.ts';
+import { ringPositionOf } from './update.ts';
 
 /** A heartbeat is overdue after this many intervals. */
 const OVERDUE_INTERVALS = 1.075;

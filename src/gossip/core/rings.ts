@@ -4,7 +4,7 @@
  * One ring keeps the graph connected. Several independent ones make it a random regular graph, whose diameter is
  * logarithmic. Each member has two neighbours per ring at any size, and a new member changes one link of each ring.
  */
-import { compareText, entryOf } from '../../base/collections.js';
+import { compareText, entryOf } from '../../base/collections.ts';
 
 export const RINGS = 3;
 /** Up to this many members are all connected to each other, which needs no more connections than the rings. */

@@ -4,7 +4,7 @@ import type {
   RoundOutcome,
   RoundRequest,
   TreeMember,
-} from '../wire/round.js';
+} from '../wire/round.ts';
 
 export const ANSWERED: RoundOutcome = { verdict: 'answered', lacking: [] };
 const UNREACHED: RoundOutcome = { verdict: 'unreached', lacking: [] };

@@ -1,7 +1,7 @@
-import { entryOf } from '../../base/collections.js';
-import type { TreeMember } from '../wire/round.js';
-import type { RecordMember } from './record-dialer.js';
-import { MESH_MEMBERS_MAX, RINGS, ringNeighbours } from './rings.js';
+import { entryOf } from '../../base/collections.ts';
+import type { TreeMember } from '../wire/round.ts';
+import type { RecordMember } from './record-dialer.ts';
+import { MESH_MEMBERS_MAX, RINGS, ringNeighbours } from './rings.ts';
 
 /** Up to this many subscribers, the ring of their topic is about as short as the way through other members. */
 const TOPIC_RING_MEMBERS_MAX = 16;

@@ -17,8 +17,8 @@
  *
  * ADR 51 has the costs and the rejected alternatives.
  */
-import { groupBy } from '../../base/collections.js';
-import type { Delta } from '../wire/record-delta.js';
+import { groupBy } from '../../base/collections.ts';
+import type { Delta } from '../wire/record-delta.ts';
 import type {
   OutcomeRun,
   ProvenReport,
@@ -26,13 +26,13 @@ import type {
   RoundReport,
   RoundRequest,
   TreeMember,
-} from '../wire/round.js';
-import type { AcknowledgementInput, AcknowledgementRequest } from './acknowledgements.js';
-import type { RecordMember } from './record-dialer.js';
-import type { MissedWrite } from './redelivery.js';
-import { ANSWERED, RoundHop } from './round-hop.js';
-import { RoundTrees } from './round-tree.js';
-import { SilentMembers } from './silent-members.js';
+} from '../wire/round.ts';
+import type { AcknowledgementInput, AcknowledgementRequest } from './acknowledgements.ts';
+import type { RecordMember } from './record-dialer.ts';
+import type { MissedWrite } from './redelivery.ts';
+import { ANSWERED, RoundHop } from './round-hop.ts';
+import { RoundTrees } from './round-tree.ts';
+import { SilentMembers } from './silent-members.ts';
 
 /**
  * If its subtree has not responded within this time, a member sends its parent a partial report to show it is alive.

@@ -1,6 +1,6 @@
-import type { MemberId } from '../wire/update.js';
-import type { SwimConfig } from './config.js';
-import type { KnownMember } from './member-table.js';
+import type { MemberId } from '../wire/update.ts';
+import type { SwimConfig } from './config.ts';
+import type { KnownMember } from './member-table.ts';
 
 /** With 5 % loss in each direction, all these connections to a running host fail once in a million tests. */
 const ROUNDS = 6;

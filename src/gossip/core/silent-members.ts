@@ -1,4 +1,4 @@
-import { SILENT_MEMBERS_MAX, type SilentMember } from '../wire/round.js';
+import { SILENT_MEMBERS_MAX, type SilentMember } from '../wire/round.ts';
 
 /** This many members can become silent at once, and then one in each interval. */
 const BURST_MEMBERS = 3;

@@ -1,11 +1,11 @@
-import type { Prng } from '../../base/prng.js';
-import type { SwimMessage } from '../wire/packet.js';
-import type { MemberUpdate } from '../wire/update.js';
-import type { SwimConfig } from './config.js';
-import { currentUpdate, type KnownMember, type MemberTable } from './member-table.js';
-import { type SwimOutbox, updateMessage } from './outbox.js';
-import type { GossipRoute } from './reachability.js';
-import { bucketOf } from './update.js';
+import type { Prng } from '../../base/prng.ts';
+import type { SwimMessage } from '../wire/packet.ts';
+import type { MemberUpdate } from '../wire/update.ts';
+import type { SwimConfig } from './config.ts';
+import { currentUpdate, type KnownMember, type MemberTable } from './member-table.ts';
+import { type SwimOutbox, updateMessage } from './outbox.ts';
+import type { GossipRoute } from './reachability.ts';
+import { bucketOf } from './update.ts';
 
 interface Sync {
   readonly to: GossipRoute;

@@ -1,6 +1,6 @@
-import { sameEndpoint } from '../wire/endpoint.js';
-import { DIGEST_BUCKETS } from '../wire/packet.js';
-import type { MemberState, MemberUpdate } from '../wire/update.js';
+import { sameEndpoint } from '../wire/endpoint.ts';
+import { DIGEST_BUCKETS } from '../wire/packet.ts';
+import type { MemberState, MemberUpdate } from '../wire/update.ts';
 
 const RANK: Readonly<Record<MemberState, number>> = { alive: 0, suspect: 1, dead: 2, left: 3 };
 

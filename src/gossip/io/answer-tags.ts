@@ -1,7 +1,7 @@
 import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
-import type { AnswerProofs } from '../core/rounds.js';
-import { NONCE_BYTES, PROOF_BYTES } from '../wire/round.js';
-import { PairKeys } from './pair-keys.js';
+import type { AnswerProofs } from '../core/rounds.ts';
+import { NONCE_BYTES, PROOF_BYTES } from '../wire/round.ts';
+import { PairKeys } from './pair-keys.ts';
 
 const tagOf = (key: Buffer, nonce: Uint8Array, facts: readonly string[]) =>
   createHmac('sha256', key)

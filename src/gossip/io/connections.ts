@@ -2,23 +2,23 @@ import { EventEmitter, once } from 'node:events';
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Connection, MultiaddrConnection, PeerId } from '@libp2p/interface';
-import { addCount } from '../../base/collections.js';
-import { errorCode } from '../../base/error.js';
-import { newPrng } from '../../base/io/ids.js';
+import { addCount } from '../../base/collections.ts';
+import { errorCode } from '../../base/error.ts';
+import { newPrng } from '../../base/io/ids.ts';
 import {
   backoffMsOf,
   QUIET_PEER_DEAD_MS,
   setPeerTimeouts,
   watchPeerSocket,
-} from '../../base/io/peer-sockets.js';
-import type { Logger } from '../../base/logger.js';
-import { type LinkFailure, LinkFailures } from '../core/link-failures.js';
-import type { RecordInput, RecordMember } from '../core/record-core.js';
-import type { DialTarget } from '../core/record-dialer.js';
-import { dialAddress, HANDSHAKE_MS_MAX, type Libp2pNode, upgradeCircuit } from './libp2p-node.js';
-import { socketOf } from './libp2p-workarounds.js';
-import { probeTcp } from './tcp-probe.js';
-import { unreachableMember } from './tunnel.js';
+} from '../../base/io/peer-sockets.ts';
+import type { Logger } from '../../base/logger.ts';
+import { type LinkFailure, LinkFailures } from '../core/link-failures.ts';
+import type { RecordInput, RecordMember } from '../core/record-core.ts';
+import type { DialTarget } from '../core/record-dialer.ts';
+import { dialAddress, HANDSHAKE_MS_MAX, type Libp2pNode, upgradeCircuit } from './libp2p-node.ts';
+import { socketOf } from './libp2p-workarounds.ts';
+import { probeTcp } from './tcp-probe.ts';
+import { unreachableMember } from './tunnel.ts';
 
 /** This time allows three attempts of TCP's own handshake. */
 const CONNECT_MS_MAX = 4_000;

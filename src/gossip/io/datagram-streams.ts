@@ -1,8 +1,8 @@
 import { type Duplex, PassThrough } from 'node:stream';
-import { ByteReader, ByteWriter } from '../../base/bytes.js';
-import { encodeFrame, FrameDecoder } from '../../base/frames.js';
-import type { Connections } from './connections.js';
-import { type TunnelKind, Tunnels } from './tunnel.js';
+import { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import { encodeFrame, FrameDecoder } from '../../base/frames.ts';
+import type { Connections } from './connections.ts';
+import { type TunnelKind, Tunnels } from './tunnel.ts';
 
 /** Each frame has a length byte and the id of the member to forward it to, if any, then the datagram. */
 const DATAGRAMS: TunnelKind = { protocol: '/shoal/swim/1', perMemberMax: 4 };

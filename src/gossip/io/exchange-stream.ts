@@ -1,13 +1,13 @@
 import type { Stream } from '@libp2p/interface';
-import { toError } from '../../base/error.js';
-import { encodeFrame, FrameDecoder } from '../../base/frames.js';
+import { toError } from '../../base/error.ts';
+import { encodeFrame, FrameDecoder } from '../../base/frames.ts';
 import {
   decodeExchange,
   EXCHANGE_MESSAGE_BYTES_MAX,
   type ExchangeDrop,
   type ExchangeMessage,
   encodeExchange,
-} from '../wire/record-exchange.js';
+} from '../wire/record-exchange.ts';
 
 /** Closes leaked streams. The core times out earlier. */
 const INACTIVITY_MS = 60_000;

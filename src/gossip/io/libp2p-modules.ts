@@ -7,4 +7,4 @@ export { tcp } from '@libp2p/tcp';
 export { yamux } from '@libp2p/yamux';
 export { multiaddr } from '@multiformats/multiaddr';
 export { createLibp2p } from 'libp2p';
-export { CircuitConnection } from './circuit-connection.js';
+export { CircuitConnection } from './circuit-connection.ts';

@@ -4,14 +4,14 @@ import type { Duplex } from 'node:stream';
 import type { Message } from '@libp2p/gossipsub';
 import type { MultiaddrConnection, PeerId, PrivateKey, Upgrader } from '@libp2p/interface';
 import type { Multiaddr } from '@multiformats/multiaddr';
-import { AcceptGuard } from '../../base/io/accept-guard.js';
-import { dialPeer } from '../../base/io/dial-peer.js';
-import { rawPublicKeyOf } from '../../base/io/ed25519.js';
-import { watchPeerSocket } from '../../base/io/peer-sockets.js';
-import { portHolder } from '../../base/io/port-holder.js';
-import { loadTcpCalls } from '../../base/io/tcp-calls.js';
-import { SwarmError } from '../../model/swarm-error.js';
-import { connectGossipsub, IN_PLACE_OF_IDENTIFY } from './gossipsub-peers.js';
+import { AcceptGuard } from '../../base/io/accept-guard.ts';
+import { dialPeer } from '../../base/io/dial-peer.ts';
+import { rawPublicKeyOf } from '../../base/io/ed25519.ts';
+import { watchPeerSocket } from '../../base/io/peer-sockets.ts';
+import { portHolder } from '../../base/io/port-holder.ts';
+import { loadTcpCalls } from '../../base/io/tcp-calls.ts';
+import { SwarmError } from '../../model/swarm-error.ts';
+import { connectGossipsub, IN_PLACE_OF_IDENTIFY } from './gossipsub-peers.ts';
 import {
   disablePeerStore,
   gatherWrites,
@@ -19,10 +19,10 @@ import {
   NO_LOGS,
   socketOf,
   withSocketHooks,
-} from './libp2p-workarounds.js';
+} from './libp2p-workarounds.ts';
 
 /** Only a member of a swarm needs libp2p, so it is loaded on demand. */
-const modules = () => import('./libp2p-modules.js');
+const modules = () => import('./libp2p-modules.ts');
 
 /** The limit covers both directions. Records use up to 80 connections, and a hub has one with each member. */
 const CONNECTIONS_MAX = 4_096;

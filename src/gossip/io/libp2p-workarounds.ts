@@ -11,8 +11,8 @@ import type {
   Transport,
 } from '@libp2p/interface';
 import type { Multiaddr } from '@multiformats/multiaddr';
-import { attempt } from '../../base/attempt.js';
-import { toError } from '../../base/error.js';
+import { attempt } from '../../base/attempt.ts';
+import { toError } from '../../base/error.ts';
 
 const ignore = () => {};
 const NO_LOG: Logger = Object.assign(() => {}, {

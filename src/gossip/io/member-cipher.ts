@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
-import { AEAD_TAG_BYTES, decryptAead, encryptAead } from '../../base/io/aead.js';
-import type { Roster } from '../core/hearsay.js';
+import { AEAD_TAG_BYTES, decryptAead, encryptAead } from '../../base/io/aead.ts';
+import type { Roster } from '../core/hearsay.ts';
 import {
   type DecodedPacket,
   decodePacket,
@@ -8,7 +8,7 @@ import {
   PAIR_CIPHER_MESSAGE,
   type Packet,
   type PacketDrop,
-} from '../wire/packet.js';
+} from '../wire/packet.ts';
 import {
   type DecryptDrop,
   ENCRYPTION_BYTES,
@@ -16,9 +16,9 @@ import {
   NONCE_BYTES,
   NonceSource,
   PacketCipher,
-} from './packet-cipher.js';
-import { PacketTags, TAG_MESSAGE_BYTES } from './packet-tags.js';
-import { PairKeys } from './pair-keys.js';
+} from './packet-cipher.ts';
+import { PacketTags, TAG_MESSAGE_BYTES } from './packet-tags.ts';
+import { PairKeys } from './pair-keys.ts';
 
 /**
  * A packet under the static key of its sender and receiver: AES-256-GCM, with the first seven bytes as additional

@@ -1,16 +1,16 @@
-import { Emitter } from '../../base/emitter.js';
-import { CoreDriver } from '../../base/io/driver.js';
-import type { MembershipChange } from '../core/membership.js';
-import type { RoundTrip } from '../core/probe.js';
+import { Emitter } from '../../base/emitter.ts';
+import { CoreDriver } from '../../base/io/driver.ts';
+import type { MembershipChange } from '../core/membership.ts';
+import type { RoundTrip } from '../core/probe.ts';
 import {
   type ExpectedMember,
   type MemberStatus,
   Restarts,
   type RestartsInput,
   type RestartsReady,
-} from '../core/restarts.js';
-import type { MemberState } from '../wire/update.js';
-import { probeTcp } from './tcp-probe.js';
+} from '../core/restarts.ts';
+import type { MemberState } from '../wire/update.ts';
+import { probeTcp } from './tcp-probe.ts';
 
 export interface GossipMember {
   readonly id: string;

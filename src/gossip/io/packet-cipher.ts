@@ -1,6 +1,6 @@
 import { createSecretKey, type KeyObject, randomBytes } from 'node:crypto';
-import { assert } from '../../base/assert.js';
-import { AEAD_TAG_BYTES, decryptAead, encryptAead } from '../../base/io/aead.js';
+import { assert } from '../../base/assert.ts';
+import { AEAD_TAG_BYTES, decryptAead, encryptAead } from '../../base/io/aead.ts';
 
 /** A gossip key, distributed by the managers. */
 export interface GossipKey {

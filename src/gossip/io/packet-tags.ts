@@ -1,7 +1,7 @@
 import { createHmac, timingSafeEqual } from 'node:crypto';
-import type { Roster } from '../core/hearsay.js';
-import { TAG_BYTES, TAG_HEADER } from '../wire/packet.js';
-import { PairKeys } from './pair-keys.js';
+import type { Roster } from '../core/hearsay.ts';
+import { TAG_BYTES, TAG_HEADER } from '../wire/packet.ts';
+import { PairKeys } from './pair-keys.ts';
 
 const LABEL = 'shoal swim tag 1';
 

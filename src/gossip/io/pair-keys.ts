@@ -1,6 +1,6 @@
 import { hkdfSync } from 'node:crypto';
-import { keyAgreement } from '../../base/io/ed25519.js';
-import type { Roster } from '../core/hearsay.js';
+import { keyAgreement } from '../../base/io/ed25519.ts';
+import type { Roster } from '../core/hearsay.ts';
 
 const KEY_BYTES = 32;
 

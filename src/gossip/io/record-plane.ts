@@ -1,23 +1,23 @@
 import { createHash, randomInt } from 'node:crypto';
 import type { Message, PublishResult, TopicValidatorResult } from '@libp2p/gossipsub';
 import type { Connection, PeerId, Stream } from '@libp2p/interface';
-import { utf8Bytes } from '../../base/bytes.js';
-import { addCount } from '../../base/collections.js';
-import { withTimeLimit } from '../../base/io/abort-with.js';
-import { CoreDriver } from '../../base/io/driver.js';
-import { onPathChange } from '../../base/io/peer-sockets.js';
-import type { Logger } from '../../base/logger.js';
-import { SwarmError } from '../../model/swarm-error.js';
-import type { AcknowledgementRequest } from '../core/acknowledgements.js';
-import type { LinkFailure } from '../core/link-failures.js';
+import { utf8Bytes } from '../../base/bytes.ts';
+import { addCount } from '../../base/collections.ts';
+import { withTimeLimit } from '../../base/io/abort-with.ts';
+import { CoreDriver } from '../../base/io/driver.ts';
+import { onPathChange } from '../../base/io/peer-sockets.ts';
+import type { Logger } from '../../base/logger.ts';
+import { SwarmError } from '../../model/swarm-error.ts';
+import type { AcknowledgementRequest } from '../core/acknowledgements.ts';
+import type { LinkFailure } from '../core/link-failures.ts';
 import {
   RecordCore,
   type RecordInput,
   type RecordMember,
   type RecordReady,
-} from '../core/record-core.js';
-import type { GossipRecord, RecordAuthenticator } from '../core/record-table.js';
-import type { AnswerProofs, RoundQuestion, RoundResult } from '../core/rounds.js';
+} from '../core/record-core.ts';
+import type { GossipRecord, RecordAuthenticator } from '../core/record-table.ts';
+import type { AnswerProofs, RoundQuestion, RoundResult } from '../core/rounds.ts';
 import {
   type Delta,
   type DeltaDrop,
@@ -27,12 +27,12 @@ import {
   KEY_BYTES_MAX,
   TOPIC_BYTES_MAX,
   VALUE_BYTES_MAX,
-} from '../wire/record-delta.js';
-import type { ExchangeDrop } from '../wire/record-exchange.js';
-import { Connections, type ConnectionsOptions, type Hub, type PortPair } from './connections.js';
-import { DatagramStreams } from './datagram-streams.js';
-import { ExchangeStream } from './exchange-stream.js';
-import { paceHeartbeat } from './heartbeat-pace.js';
+} from '../wire/record-delta.ts';
+import type { ExchangeDrop } from '../wire/record-exchange.ts';
+import { Connections, type ConnectionsOptions, type Hub, type PortPair } from './connections.ts';
+import { DatagramStreams } from './datagram-streams.ts';
+import { ExchangeStream } from './exchange-stream.ts';
+import { paceHeartbeat } from './heartbeat-pace.ts';
 import {
   createLibp2pNode,
   type Libp2pNode,
@@ -40,11 +40,11 @@ import {
   STREAM_OPEN_MS_MAX,
   startNode,
   upgradeCircuit,
-} from './libp2p-node.js';
-import { Relay } from './relay.js';
-import { ROUND_PROTOCOL, RoundLinks } from './round-links.js';
-import { loadStallCheck, type StallCheck } from './stall-check.js';
-import { PORT_TUNNEL, REQUEST_TUNNEL, Tunnels } from './tunnel.js';
+} from './libp2p-node.ts';
+import { Relay } from './relay.ts';
+import { ROUND_PROTOCOL, RoundLinks } from './round-links.ts';
+import { loadStallCheck, type StallCheck } from './stall-check.ts';
+import { PORT_TUNNEL, REQUEST_TUNNEL, Tunnels } from './tunnel.ts';
 
 const EXCHANGE_PROTOCOL = '/shoal/ae/1';
 const TOPIC_PREFIX = '/shoal/n/';

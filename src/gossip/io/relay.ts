@@ -1,7 +1,7 @@
 import type { Duplex } from 'node:stream';
-import { MEMBER_ID_BYTES_MAX } from '../wire/update.js';
-import type { Connections } from './connections.js';
-import { type TunnelKind, Tunnels } from './tunnel.js';
+import { MEMBER_ID_BYTES_MAX } from '../wire/update.ts';
+import type { Connections } from './connections.ts';
+import { type TunnelKind, Tunnels } from './tunnel.ts';
 
 const CIRCUITS_PER_MEMBER_MAX = 256;
 /**

@@ -1,14 +1,14 @@
 import type { Stream } from '@libp2p/interface';
-import { encodeFrame, FrameDecoder } from '../../base/frames.js';
-import { withTimeLimit } from '../../base/io/abort-with.js';
+import { encodeFrame, FrameDecoder } from '../../base/frames.ts';
+import { withTimeLimit } from '../../base/io/abort-with.ts';
 import {
   decodeRound,
   encodeRound,
   ROUND_MESSAGE_BYTES_MAX,
   type RoundMessage,
-} from '../wire/round.js';
-import type { Connections } from './connections.js';
-import { HANDSHAKE_MS_MAX } from './libp2p-node.js';
+} from '../wire/round.ts';
+import type { Connections } from './connections.ts';
+import { HANDSHAKE_MS_MAX } from './libp2p-node.ts';
 
 export const ROUND_PROTOCOL = '/shoal/round/1';
 /** A link to a member that does not read fails at this backlog. */

@@ -1,7 +1,7 @@
 import type { Connection } from '@libp2p/interface';
-import { loadTcpCalls } from '../../base/io/tcp-calls.js';
-import { isInBackoff } from '../../base/peer-path.js';
-import { socketOf } from './libp2p-workarounds.js';
+import { loadTcpCalls } from '../../base/io/tcp-calls.ts';
+import { isInBackoff } from '../../base/peer-path.ts';
+import { socketOf } from './libp2p-workarounds.ts';
 
 /** A proxy on the path may acknowledge data that it never delivers, so even a working socket gets only this long. */
 const SILENCE_MS_MAX = 60_000;

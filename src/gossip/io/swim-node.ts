@@ -1,28 +1,28 @@
 import { createSocket, type RemoteInfo, type Socket } from 'node:dgram';
 import { lookup as resolveName } from 'node:dns';
 import { isIP } from 'node:net';
-import { bindUdp } from '../../base/io/bind-udp.js';
-import { CoreDriver, nowMs } from '../../base/io/driver.js';
-import { newPrng } from '../../base/io/ids.js';
-import { canonicalAddress } from '../../base/ip-address.js';
-import { PROFILES, type SwimProfile } from '../core/config.js';
-import { FloodGuard } from '../core/flood-guard.js';
-import type { Roster } from '../core/hearsay.js';
+import { bindUdp } from '../../base/io/bind-udp.ts';
+import { CoreDriver, nowMs } from '../../base/io/driver.ts';
+import { newPrng } from '../../base/io/ids.ts';
+import { canonicalAddress } from '../../base/ip-address.ts';
+import { PROFILES, type SwimProfile } from '../core/config.ts';
+import { FloodGuard } from '../core/flood-guard.ts';
+import type { Roster } from '../core/hearsay.ts';
 import {
   type MembershipChange,
   type SwimInput,
   SwimMembership,
   type SwimReady,
-} from '../core/membership.js';
-import type { Connect, Send } from '../core/outbox.js';
-import type { RoundTrip } from '../core/probe.js';
-import { streamRoute } from '../core/reachability.js';
-import type { MemberEndpoint } from '../wire/endpoint.js';
-import type { PacketDrop } from '../wire/packet.js';
-import type { MemberId } from '../wire/update.js';
-import { MemberCipher, OVERHEAD_BYTES, type SenderDrop } from './member-cipher.js';
-import type { DecryptDrop, GossipKey } from './packet-cipher.js';
-import { probeTcp } from './tcp-probe.js';
+} from '../core/membership.ts';
+import type { Connect, Send } from '../core/outbox.ts';
+import type { RoundTrip } from '../core/probe.ts';
+import { streamRoute } from '../core/reachability.ts';
+import type { MemberEndpoint } from '../wire/endpoint.ts';
+import type { PacketDrop } from '../wire/packet.ts';
+import type { MemberId } from '../wire/update.ts';
+import { MemberCipher, OVERHEAD_BYTES, type SenderDrop } from './member-cipher.ts';
+import type { DecryptDrop, GossipKey } from './packet-cipher.ts';
+import { probeTcp } from './tcp-probe.ts';
 
 /** This must be plain data, because it is passed to a worker thread. */
 export interface SwimNodeConfig {

@@ -1,21 +1,21 @@
 import { parentPort, workerData } from 'node:worker_threads';
-import { assert } from '../../base/assert.js';
-import { errorMessage } from '../../base/error.js';
-import { nowMs } from '../../base/io/driver.js';
-import { finishThreadStart } from '../../base/io/memory-settings.js';
-import { recheck, setSourceChooser } from '../../base/io/peer-sockets.js';
-import { SharedJson } from '../../base/io/shared-json.js';
-import type { PeerSource } from '../../base/peer-path.js';
-import type { RoundTrip } from '../core/probe.js';
-import type { MemberId } from '../wire/update.js';
-import type { GossipKey } from './packet-cipher.js';
+import { assert } from '../../base/assert.ts';
+import { errorMessage } from '../../base/error.ts';
+import { nowMs } from '../../base/io/driver.ts';
+import { finishThreadStart } from '../../base/io/memory-settings.ts';
+import { recheck, setSourceChooser } from '../../base/io/peer-sockets.ts';
+import { SharedJson } from '../../base/io/shared-json.ts';
+import type { PeerSource } from '../../base/peer-path.ts';
+import type { RoundTrip } from '../core/probe.ts';
+import type { MemberId } from '../wire/update.ts';
+import type { GossipKey } from './packet-cipher.ts';
 import {
   type SwimCommand,
   type SwimEvent,
   SwimNode,
   type SwimNodeConfig,
   type SwimNodeStats,
-} from './swim-node.js';
+} from './swim-node.ts';
 
 /** Messages to the worker. */
 export type ToSwimWorker =

@@ -1,10 +1,10 @@
 import type { Worker } from 'node:worker_threads';
-import { portHolder } from '../../base/io/port-holder.js';
-import { SharedJson } from '../../base/io/shared-json.js';
-import { startThread } from '../../base/io/start-thread.js';
-import { SwarmError } from '../../model/swarm-error.js';
-import type { SwimEvent, SwimNodeConfig, SwimNodeStats } from './swim-node.js';
-import type { FromSwimWorker, ToSwimWorker } from './swim-worker.js';
+import { portHolder } from '../../base/io/port-holder.ts';
+import { SharedJson } from '../../base/io/shared-json.ts';
+import { startThread } from '../../base/io/start-thread.ts';
+import { SwarmError } from '../../model/swarm-error.ts';
+import type { SwimEvent, SwimNodeConfig, SwimNodeStats } from './swim-node.ts';
+import type { FromSwimWorker, ToSwimWorker } from './swim-worker.ts';
 
 /** Limit for starting the worker, which loads only a few small modules. */
 const WORKER_START_MS_MAX = 30_000;
@@ -19,9 +19,8 @@ export class Swim {
 
   /** @throws SwarmError SWARM_PORT_TAKEN, SWARM_BAD_ADDRESS */
   static async open(config: SwimNodeConfig, onEvent: (event: SwimEvent) => void): Promise<Swim> {
-    const url = new URL('./swim-worker.js', import.meta.url);
     const resourceLimits = { maxYoungGenerationSizeMb: 3 };
-    const worker = startThread(url, { workerData: config, resourceLimits });
+    const worker = startThread('swim-worker', { workerData: config, resourceLimits });
     let timer: NodeJS.Timeout | undefined;
     try {
       return await new Promise((resolve, reject) => {

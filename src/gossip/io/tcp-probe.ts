@@ -1,7 +1,7 @@
 import { isIP, type Socket } from 'node:net';
-import { dialPeer } from '../../base/io/dial-peer.js';
-import type { ConnectResult } from '../core/probe.js';
-import type { MemberEndpoint } from '../wire/endpoint.js';
+import { dialPeer } from '../../base/io/dial-peer.ts';
+import type { ConnectResult } from '../core/probe.ts';
+import type { MemberEndpoint } from '../wire/endpoint.ts';
 
 /** First message of both sides of a libp2p connection: receiving it proves that the process runs. */
 const GREETING = Buffer.from('\x13/multistream/1.0.0\n', 'latin1');

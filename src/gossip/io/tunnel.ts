@@ -1,9 +1,9 @@
 import { Duplex } from 'node:stream';
 import type { Connection, Stream } from '@libp2p/interface';
-import { addCount } from '../../base/collections.js';
-import { withTimeLimit } from '../../base/io/abort-with.js';
-import { noteStreamed } from '../../base/io/stream-garbage.js';
-import { SwarmError } from '../../model/swarm-error.js';
+import { addCount } from '../../base/collections.ts';
+import { withTimeLimit } from '../../base/io/abort-with.ts';
+import { noteStreamed } from '../../base/io/stream-garbage.ts';
+import { SwarmError } from '../../model/swarm-error.ts';
 
 export interface TunnelKind {
   readonly protocol: string;

@@ -1,7 +1,7 @@
 import ipaddr from 'ipaddr.js';
-import { assert } from '../../base/assert.js';
-import type { ByteReader, ByteWriter } from '../../base/bytes.js';
-import { canonicalAddress } from '../../base/ip-address.js';
+import { assert } from '../../base/assert.ts';
+import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import { canonicalAddress } from '../../base/ip-address.ts';
 
 /** A member's address and port, for UDP and TCP. */
 export interface MemberEndpoint {

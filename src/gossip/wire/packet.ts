@@ -1,6 +1,6 @@
-import { unreachable } from '../../base/assert.js';
-import { ByteReader, ByteWriter } from '../../base/bytes.js';
-import { decodeEndpoint, encodeEndpoint, endpointBytes, type MemberEndpoint } from './endpoint.js';
+import { unreachable } from '../../base/assert.ts';
+import { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import { decodeEndpoint, encodeEndpoint, endpointBytes, type MemberEndpoint } from './endpoint.ts';
 import {
   decodeMemberId,
   decodeUpdate,
@@ -10,7 +10,7 @@ import {
   type MemberId,
   type MemberUpdate,
   updateBytes,
-} from './update.js';
+} from './update.ts';
 
 /** A gossip datagram after decryption. */
 export interface Packet {

@@ -1,6 +1,6 @@
-import { assert } from '../../base/assert.js';
-import { ByteReader, utf8Bytes } from '../../base/bytes.js';
-import { codec } from '../../base/codec.js';
+import { assert } from '../../base/assert.ts';
+import { ByteReader, utf8Bytes } from '../../base/bytes.ts';
+import { codec } from '../../base/codec.ts';
 
 export const VALUE_BYTES_MAX = 4096;
 export const KEY_BYTES_MAX = 255;

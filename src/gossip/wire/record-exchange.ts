@@ -1,7 +1,7 @@
-import { assert } from '../../base/assert.js';
-import { ByteReader } from '../../base/bytes.js';
-import { codec } from '../../base/codec.js';
-import { sumOf } from '../../base/collections.js';
+import { assert } from '../../base/assert.ts';
+import { ByteReader } from '../../base/bytes.ts';
+import { codec } from '../../base/codec.ts';
+import { sumOf } from '../../base/collections.ts';
 import {
   DELTA_EVENTS,
   DELTA_HEAD,
@@ -9,7 +9,7 @@ import {
   isValidDelta,
   namesFit,
   type RecordEvent,
-} from './record-delta.js';
+} from './record-delta.ts';
 
 export const EXCHANGE_MESSAGE_BYTES_MAX = 1 << 20;
 export const DIGEST_BYTES = 32;

@@ -8,8 +8,8 @@
  *
  * Older releases relay it as an ordinary record. The zeros keep them from reading it as a subscription.
  */
-import { ByteWriter } from '../../base/bytes.js';
-import type { Delta, DeltaHead } from './record-delta.js';
+import { ByteWriter } from '../../base/bytes.ts';
+import type { Delta, DeltaHead } from './record-delta.ts';
 
 /** No attachment or network has this id. */
 export const SEAL_KEY = '~';

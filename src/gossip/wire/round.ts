@@ -1,6 +1,6 @@
-import { codec } from '../../base/codec.js';
-import { DELTA, type Delta } from './record-delta.js';
-import { EXCHANGE_TOPICS_MAX, TOPIC_DIGEST, type TopicDigest } from './record-exchange.js';
+import { codec } from '../../base/codec.ts';
+import { DELTA, type Delta } from './record-delta.ts';
+import { EXCHANGE_TOPICS_MAX, TOPIC_DIGEST, type TopicDigest } from './record-exchange.ts';
 
 /** This holds the largest tree with the longest names, the largest delta, and the longest facts. */
 export const ROUND_MESSAGE_BYTES_MAX = 2 << 20;

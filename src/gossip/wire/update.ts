@@ -1,6 +1,6 @@
-import type { Brand } from '../../base/brand.js';
-import type { ByteReader, ByteWriter } from '../../base/bytes.js';
-import { decodeEndpoint, encodeEndpoint, endpointBytes, type MemberEndpoint } from './endpoint.js';
+import type { Brand } from '../../base/brand.ts';
+import type { ByteReader, ByteWriter } from '../../base/bytes.ts';
+import { decodeEndpoint, encodeEndpoint, endpointBytes, type MemberEndpoint } from './endpoint.ts';
 
 /** 1 to `MEMBER_ID_BYTES_MAX` printable ASCII characters without spaces: the node's id. */
 export type MemberId = Brand<string, 'MemberId'>;

@@ -1,6 +1,6 @@
 /** The store's alert row and its transitions. Managers replay them, so their results must not change. */
-import type { ProblemObjectKind } from '../problem-codes.js';
-import type { AlertSettings, AlertSeverity, Channel } from './settings.js';
+import type { ProblemObjectKind } from '../problem-codes.ts';
+import type { AlertSettings, AlertSeverity, Channel } from './settings.ts';
 
 export const ALERT_LEVEL = 10;
 export const OPEN_ALERTS_MAX = 1000;

@@ -1,8 +1,8 @@
 /** The paths in the label `shoal.backup.files` that name a part of a mount. */
-import { cleanPath, isBelow } from '../../base/paths.js';
-import { readLabel } from '../labels.js';
-import { listDataMounts, type Mounting, selectsTarget } from '../pins.js';
-import type { Mount } from '../service-model.js';
+import { cleanPath, isBelow } from '../../base/paths.ts';
+import { readLabel } from '../labels.ts';
+import { listDataMounts, type Mounting, selectsTarget } from '../pins.ts';
+import type { Mount } from '../service-model.ts';
 
 /** Returns the mount in which a task sees a path, if that is writable local data and not excluded from backups. */
 export function findHoldingMount(spec: Mounting, path: string): Mount | undefined {

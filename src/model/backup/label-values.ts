@@ -1,4 +1,4 @@
-import type { Syntax } from '../label-values.js';
+import type { Syntax } from '../label-values.ts';
 
 export const SHELL_COMMAND: Syntax<string> = {
   wanted: 'a shell command of at most 4096 characters',

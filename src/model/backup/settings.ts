@@ -1,8 +1,8 @@
 /** The backup configuration. The CLI and the API validate it with the same schemas. */
 import * as z from 'zod';
-import type { Parsed } from '../../base/parsed.js';
-import { CRON_PATTERN, TIME_ZONE } from '../cron.js';
-import type { Syntax } from '../label-values.js';
+import type { Parsed } from '../../base/parsed.ts';
+import { CRON_PATTERN, TIME_ZONE } from '../cron.ts';
+import type { Syntax } from '../label-values.ts';
 
 type Location =
   | { readonly kind: 'directory' | 's3' }

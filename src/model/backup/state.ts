@@ -4,15 +4,15 @@ import {
   GROUP_SWITCH_LEVEL,
   type GroupSwitch,
   type SwitchEvent,
-} from './group-switches.js';
+} from './group-switches.ts';
 import {
   advanceRotation,
   NEW_ROTATION,
   type PartCheck,
   ROTATION_LEVEL,
   type Rotation,
-} from './rotation.js';
-import type { BackupSettings } from './settings.js';
+} from './rotation.ts';
+import type { BackupSettings } from './settings.ts';
 
 export const BACKUP_LEVEL = 10;
 export const DUMP_REPORT_LEVEL = 11;

@@ -1,10 +1,10 @@
 /** A fleet is a set of stacks, one for each site, that come from one compose file. Only its services' labels store it. */
 
-import { spanText } from '../../base/docker-units.js';
-import { listSome } from '../../base/list-some.js';
-import { readLabel } from '../labels.js';
-import type { ReleaseResult } from '../releases.js';
-import type { Labels } from '../swarm-model.js';
+import { spanText } from '../../base/docker-units.ts';
+import { listSome } from '../../base/list-some.ts';
+import { readLabel } from '../labels.ts';
+import type { ReleaseResult } from '../releases.ts';
+import type { Labels } from '../swarm-model.ts';
 
 /** What needs a person comes first. docs/reference/fleets.md explains each state. */
 export const SITE_STATES = [

@@ -1,16 +1,16 @@
 /** Derives the state of one site from the services, tasks and releases of its instance. */
-import { hasReleaseFailed, type Release } from '../releases.js';
-import type { ServiceObject, TaskObject } from '../service-model.js';
-import { isSameSpec } from '../spec-changes.js';
-import type { NodeObject } from '../swarm-model.js';
-import { hasCause, isInterruption } from '../task-causes.js';
-import { isFailedState, isLive } from '../task-predicates.js';
-import { resolveUpdate } from '../update-config.js';
-import { type BehindReplica, isRolledBackAlone } from '../updates/behind.js';
-import { isSame } from '../updates/outdated.js';
-import { readUpdateState } from '../updates/verdict.js';
-import type { FleetSite, SiteState } from './fleet.js';
-import { findFleetRelease } from './releases.js';
+import { hasReleaseFailed, type Release } from '../releases.ts';
+import type { ServiceObject, TaskObject } from '../service-model.ts';
+import { isSameSpec } from '../spec-changes.ts';
+import type { NodeObject } from '../swarm-model.ts';
+import { hasCause, isInterruption } from '../task-causes.ts';
+import { isFailedState, isLive } from '../task-predicates.ts';
+import { resolveUpdate } from '../update-config.ts';
+import { type BehindReplica, isRolledBackAlone } from '../updates/behind.ts';
+import { isSame } from '../updates/outdated.ts';
+import { readUpdateState } from '../updates/verdict.ts';
+import type { FleetSite, SiteState } from './fleet.ts';
+import { findFleetRelease } from './releases.ts';
 
 export type SiteNode = Omit<NodeObject, 'manager'>;
 

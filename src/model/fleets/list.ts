@@ -1,10 +1,10 @@
 /** Finds the fleets in the swarm's objects. The CLI, the status page and the list of problems all show this result. */
-import { entryOf, groupBy } from '../../base/collections.js';
-import { compareNames } from '../../base/compare-names.js';
-import { readLabel } from '../labels.js';
-import { describeChange, hasReleaseFailed, type StackRow } from '../releases.js';
-import { NAMESPACE_LABEL, type ServiceObject } from '../service-model.js';
-import { foldSiteValue } from '../sites.js';
+import { entryOf, groupBy } from '../../base/collections.ts';
+import { compareNames } from '../../base/compare-names.ts';
+import { readLabel } from '../labels.ts';
+import { describeChange, hasReleaseFailed, type StackRow } from '../releases.ts';
+import { NAMESPACE_LABEL, type ServiceObject } from '../service-model.ts';
+import { foldSiteValue } from '../sites.ts';
 import {
   type Fleet,
   type FleetRelease,
@@ -13,14 +13,14 @@ import {
   holdsFleet,
   isUsualSite,
   SITE_STATES,
-} from './fleet.js';
+} from './fleet.ts';
 import {
   canTakeTasks,
   describeInstance,
   type SiteNode,
   type TaskSource,
-} from './instance-state.js';
-import { nameInstance } from './names.js';
+} from './instance-state.ts';
+import { nameInstance } from './names.ts';
 
 /** A manager has this interface. */
 export interface FleetSource extends TaskSource {

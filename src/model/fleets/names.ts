@@ -1,4 +1,4 @@
-import { foldSiteValue } from '../sites.js';
+import { foldSiteValue } from '../sites.ts';
 
 /** 32-bit FNV-1a. Stack names contain its result, so it must not change. */
 function hashOf(text: string): string {

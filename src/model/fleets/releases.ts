@@ -1,5 +1,5 @@
 /** Relates the releases of an instance, which each stack counts itself, to those of its fleet. */
-import { hasReleaseFailed, type ReleaseOrigin, type ReleaseResult } from '../releases.js';
+import { hasReleaseFailed, type ReleaseOrigin, type ReleaseResult } from '../releases.ts';
 
 interface Numbered extends ReleaseResult {
   readonly number: number;

@@ -1,6 +1,6 @@
-import type { Release } from '../releases.js';
-import { isTerminal, type ServiceObject, type TaskObject } from '../service-model.js';
-import { findReleaseInEffect, runsOnce } from './instance-state.js';
+import type { Release } from '../releases.ts';
+import { isTerminal, type ServiceObject, type TaskObject } from '../service-model.ts';
+import { findReleaseInEffect, runsOnce } from './instance-state.ts';
 
 /**
  * Returns whether a service runs once, and its last run belongs to a release that is no longer in effect. A rollback

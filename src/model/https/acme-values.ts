@@ -1,7 +1,7 @@
 /** This file has the syntax of the labels `shoal.acme.*`. */
-import { formatHostPort, splitHostPort } from '../../base/host-port.js';
-import { canonicalAddress } from '../../base/ip-address.js';
-import type { Syntax } from '../label-values.js';
+import { formatHostPort, splitHostPort } from '../../base/host-port.ts';
+import { canonicalAddress } from '../../base/ip-address.ts';
+import type { Syntax } from '../label-values.ts';
 
 const DIRECTORIES = new Map([
   ['letsencrypt', 'https://acme-v02.api.letsencrypt.org/directory'],

@@ -1,11 +1,11 @@
 /** The store and `shoal stack deploy` share these rules. Those of a released level must not change. */
 
-import { ROUTE_LEVEL, readLabel } from '../labels.js';
-import { findRouteNetwork } from '../route-networks.js';
-import { listNetworks, type ServiceSpec } from '../service-model.js';
-import type { Site } from '../sites.js';
-import type { Labels } from '../swarm-model.js';
-import { isProxy, isWildcard, listClaimedHosts, mapRedirects, PROXY_PORTS } from './http-routes.js';
+import { ROUTE_LEVEL, readLabel } from '../labels.ts';
+import { findRouteNetwork } from '../route-networks.ts';
+import { listNetworks, type ServiceSpec } from '../service-model.ts';
+import type { Site } from '../sites.ts';
+import type { Labels } from '../swarm-model.ts';
+import { isProxy, isWildcard, listClaimedHosts, mapRedirects, PROXY_PORTS } from './http-routes.ts';
 
 /** Returns why the names of a service cannot be served, whatever other services there are. */
 export function findSpecFault(spec: ServiceSpec, level: number): string | undefined {

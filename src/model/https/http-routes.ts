@@ -1,18 +1,18 @@
 /** This file defines what the labels `shoal.http.*` mean. Managers and nodes derive the same routes from it. */
-import type { AddressRange } from '../../base/address-ranges.js';
-import { compareText } from '../../base/collections.js';
-import { LABELS, readLabel } from '../labels.js';
-import { readHttpPorts, withTaskPorts } from '../readiness.js';
-import { findRouteNetwork } from '../route-networks.js';
+import type { AddressRange } from '../../base/address-ranges.ts';
+import { compareText } from '../../base/collections.ts';
+import { LABELS, readLabel } from '../labels.ts';
+import { readHttpPorts, withTaskPorts } from '../readiness.ts';
+import { findRouteNetwork } from '../route-networks.ts';
 import {
   listNetworks,
   NAMESPACE_LABEL,
   type ServiceEntry,
   type ServiceObject,
   type TaskObject,
-} from '../service-model.js';
-import type { Labels, NetworkId, ServiceId } from '../swarm-model.js';
-import type { CertificateSource, TaskProtocol } from './http-values.js';
+} from '../service-model.ts';
+import type { Labels, NetworkId, ServiceId } from '../swarm-model.ts';
+import type { CertificateSource, TaskProtocol } from './http-values.ts';
 
 export const HTTP_LEVEL = LABELS['shoal.http.host'].level;
 /** Caddy listens at these ports inside its task. */

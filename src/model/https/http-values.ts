@@ -1,7 +1,7 @@
 /** This file has the syntax of the labels `shoal.http.*`. Rules of the store read them, so it must not change. */
 
-import { attempt } from '../../base/attempt.js';
-import { anyCase, oneOfSyntax, positive, type Syntax } from '../label-values.js';
+import { attempt } from '../../base/attempt.ts';
+import { anyCase, oneOfSyntax, positive, type Syntax } from '../label-values.ts';
 
 const SERVICE_HOSTS_MAX = 256;
 /** RFC 1035 §2.3.4 sets this limit. */

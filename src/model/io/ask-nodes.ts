@@ -1,4 +1,4 @@
-import { mapConcurrently } from '../../base/io/map-concurrently.js';
+import { mapConcurrently } from '../../base/io/map-concurrently.ts';
 
 const NODE_CONCURRENCY = 64;
 

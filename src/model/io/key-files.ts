@@ -1,7 +1,7 @@
 /** Finds the certificates and private keys in a user's file, in PEM or DER. */
 
 import { createPrivateKey, type KeyObject } from 'node:crypto';
-import { attempt } from '../../base/attempt.js';
+import { attempt } from '../../base/attempt.ts';
 
 export const BLOCKS_MAX = 32;
 const DER_SEQUENCE = 0x30;

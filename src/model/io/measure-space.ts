@@ -1,6 +1,6 @@
 import { type StatsFs, statfsSync } from 'node:fs';
 import { statfs } from 'node:fs/promises';
-import type { DiskSpace } from '../disk-space.js';
+import type { DiskSpace } from '../disk-space.ts';
 
 function toDiskSpace(path: string, stats: StatsFs): DiskSpace {
   const { bsize, bavail, blocks, ffree: freeInodes, files: totalInodes } = stats;

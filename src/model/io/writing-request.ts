@@ -1,6 +1,6 @@
 /** Tells the manager whose request it serves, without a parameter in each route and method (ADR 67). */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import type { Actor } from '../history.js';
+import type { Actor } from '../history.ts';
 
 export interface WritingRequest {
   readonly actor: Actor;

@@ -1,14 +1,14 @@
 /** Lists the replicas that still run an outdated version, for every report on a service. */
-import { groupBy } from '../../base/collections.js';
-import { compareNames } from '../../base/compare-names.js';
-import { listSome } from '../../base/list-some.js';
-import { hasRuntime, runtimeOfImage } from '../host-image.js';
-import { compareTaskStates, type ServiceObject, type TaskObject } from '../service-model.js';
-import type { NodeObject } from '../swarm-model.js';
-import { awaitsSwitch, isLive, isServing, isWanted } from '../task-predicates.js';
-import { readVerdict } from './older-verdict.js';
-import { Outdated } from './outdated.js';
-import { isSuspended } from './switchover.js';
+import { groupBy } from '../../base/collections.ts';
+import { compareNames } from '../../base/compare-names.ts';
+import { listSome } from '../../base/list-some.ts';
+import { hasRuntime, runtimeOfImage } from '../host-image.ts';
+import { compareTaskStates, type ServiceObject, type TaskObject } from '../service-model.ts';
+import type { NodeObject } from '../swarm-model.ts';
+import { awaitsSwitch, isLive, isServing, isWanted } from '../task-predicates.ts';
+import { readVerdict } from './older-verdict.ts';
+import { Outdated } from './outdated.ts';
+import { isSuspended } from './switchover.ts';
 
 /**
  * The update is still at work on a replica that is `waiting` for its turn, `preparing` its new task, or `switching` to

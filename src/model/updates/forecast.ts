@@ -1,12 +1,12 @@
 /** Tells `service inspect` what the next update will do with a task that does not become ready. */
-import type { ServiceSpec } from '../service-model.js';
-import { type EffectiveUpdate, hasWritableVolume } from '../update-config.js';
+import type { ServiceSpec } from '../service-model.ts';
+import { type EffectiveUpdate, hasWritableVolume } from '../update-config.ts';
 import {
   decideOverdue,
   type OverdueFacts,
   type OverduePolicy,
   readExplicitTimeoutMs,
-} from './overdue.js';
+} from './overdue.ts';
 
 export type UnreadyAction = EffectiveUpdate['failureAction'] | 'hold' | 'accept';
 

@@ -1,7 +1,7 @@
 /** Derives a verdict from the state and message of an update that has none, as below `VERDICT_LEVEL`. */
-import type { UpdateStatus } from '../service-model.js';
-import { readReason } from '../task-reasons.js';
-import type { UpdateFinding, UpdateVerdict } from './verdict.js';
+import type { UpdateStatus } from '../service-model.ts';
+import { readReason } from '../task-reasons.ts';
+import type { UpdateFinding, UpdateVerdict } from './verdict.ts';
 
 export function deriveVerdict(state: string, message: string): UpdateVerdict {
   const kind = state.startsWith('rollback') ? ({ isRollback: true } as const) : {};

@@ -1,11 +1,11 @@
 /** Decides which tasks an update must replace. The updater and every report on an update share this comparison. */
-import { entryOf } from '../../base/collections.js';
-import { fitsPlacement } from '../constraint.js';
-import { isUnplugged } from '../devices.js';
-import type { PortConfig, ServiceObject, TaskObject } from '../service-model.js';
-import type { NodeObject } from '../swarm-model.js';
-import { readSocketRights } from '../task-socket.js';
-import { isTrustedWith } from '../untrusted.js';
+import { entryOf } from '../../base/collections.ts';
+import { fitsPlacement } from '../constraint.ts';
+import { isUnplugged } from '../devices.ts';
+import type { PortConfig, ServiceObject, TaskObject } from '../service-model.ts';
+import type { NodeObject } from '../swarm-model.ts';
+import { readSocketRights } from '../task-socket.ts';
+import { isTrustedWith } from '../untrusted.ts';
 
 type Difference = 'none' | 'placement' | 'task';
 

@@ -5,9 +5,9 @@
  * opens. So a task fails only if the user has asked for that or it is known to help, and only once it is idle.
  */
 import * as z from 'zod';
-import type { Parsed } from '../../base/parsed.js';
-import { invalidLabels, readLabel } from '../labels.js';
-import type { Labels } from '../swarm-model.js';
+import type { Parsed } from '../../base/parsed.ts';
+import { invalidLabels, readLabel } from '../labels.ts';
+import type { Labels } from '../swarm-model.ts';
 
 /** Shares of the timeout. Unlike 502 to 504, a 500 seldom means "not yet"; a 404 does in an application server. */
 const ERROR_SHARES = { internalError: 1 / 6, otherError: 1 / 2 };

@@ -6,8 +6,8 @@
  * its container, addresses and secrets, and its node can start it again.
  */
 import * as z from 'zod';
-import type { Parsed } from '../../base/parsed.js';
-import { nodeIdSchema, taskIdSchema } from '../value-schemas.js';
+import type { Parsed } from '../../base/parsed.ts';
+import { nodeIdSchema, taskIdSchema } from '../value-schemas.ts';
 
 /** The feature level of switchovers, and of replicas that keep their version. */
 export const SWITCHOVER_LEVEL = 12;

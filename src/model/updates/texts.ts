@@ -1,9 +1,9 @@
 /** Explains held updates and overdue tasks. */
-import type { ClusterWait } from '../clusters.js';
-import type { TaskObject } from '../service-model.js';
-import { readReason } from '../task-reasons.js';
-import type { OverdueReport, OverdueWaitReason, Ruling } from './overdue.js';
-import type { HoldCause, UpdateVerdict } from './verdict.js';
+import type { ClusterWait } from '../clusters.ts';
+import type { TaskObject } from '../service-model.ts';
+import { readReason } from '../task-reasons.ts';
+import type { OverdueReport, OverdueWaitReason, Ruling } from './overdue.ts';
+import type { HoldCause, UpdateVerdict } from './verdict.ts';
 
 export const HOLD_FINDINGS: Record<HoldCause, string> = {
   comparing: 'the versions are being compared',

@@ -1,6 +1,6 @@
-import { runtimeOfImage } from '../../model/host-image.js';
-import { writeReason } from '../../model/task-reasons.js';
-import type { RuntimeKind } from './runtime.js';
+import { runtimeOfImage } from '../../model/host-image.ts';
+import { writeReason } from '../../model/task-reasons.ts';
+import type { RuntimeKind } from './runtime.ts';
 
 /** The runtime for an image. With `refusal`, this node cannot run it. */
 export function chooseRuntime(

@@ -1,5 +1,5 @@
-import type { Core } from '../../base/core.js';
-import type { Health, HealthConfig } from '../../model/service-model.js';
+import type { Core } from '../../base/core.ts';
+import type { Health, HealthConfig } from '../../model/service-model.ts';
 
 /** Docker's defaults, used for absent and zero values. */
 export const HEALTH_DEFAULTS = {

@@ -1,8 +1,8 @@
 /** The contents of `/etc/hosts` and `/etc/resolv.conf`, for every runtime. */
-import { NAME_SERVER_ADDRESS, resolverOptions, searchLines } from '../../model/resolv-conf.js';
-import type { ContainerSpec } from '../../model/service-model.js';
-import type { RuntimeTask } from './runtime.js';
-import { rejected } from './runtime-error.js';
+import { NAME_SERVER_ADDRESS, resolverOptions, searchLines } from '../../model/resolv-conf.ts';
+import type { ContainerSpec } from '../../model/service-model.ts';
+import type { RuntimeTask } from './runtime.ts';
+import { rejected } from './runtime-error.ts';
 
 export interface NameSettings extends Pick<RuntimeTask, 'network' | 'hosts'> {
   readonly container: Pick<ContainerSpec, 'dns' | 'hosts'>;

@@ -1,6 +1,6 @@
-import { compareTaskStates, type TaskState } from '../../model/service-model.js';
-import type { StopOptions } from '../../model/task-process.js';
-import { awaitsPredecessor, isCancelled } from './switchover.js';
+import { compareTaskStates, type TaskState } from '../../model/service-model.ts';
+import type { StopOptions } from '../../model/task-process.ts';
+import { awaitsPredecessor, isCancelled } from './switchover.ts';
 import {
   isBefore,
   isConnected,
@@ -11,8 +11,8 @@ import {
   shouldStop,
   type TaskEntry,
   unnumberedPorts,
-} from './task-entry.js';
-import type { ActionDraft, DataCheck } from './task-input.js';
+} from './task-entry.ts';
+import type { ActionDraft, DataCheck } from './task-input.ts';
 
 export type TaskStep =
   /** Starts an action, which times out after `timeoutMs` unless that is `undefined`. */

@@ -1,17 +1,17 @@
 /** What a node decides itself while no manager is reachable: it restarts tasks, and finishes what the leader began. */
-import { plannedDelayMs } from '../../model/restart-delay.js';
-import type { TaskId } from '../../model/swarm-model.js';
-import { RESTARTS_REMEMBERED_MAX } from './restart.js';
+import { plannedDelayMs } from '../../model/restart-delay.ts';
+import type { TaskId } from '../../model/swarm-model.ts';
+import { RESTARTS_REMEMBERED_MAX } from './restart.ts';
 import {
   findStartCondition,
   isPreparingAhead,
   mayRevert,
   needsOutcome,
   switchoverOf,
-} from './switchover.js';
-import { isEnded, shouldRun, type TaskEntry } from './task-entry.js';
-import type { TaskOutputs } from './task-outputs.js';
-import type { TaskTransitions } from './task-transitions.js';
+} from './switchover.ts';
+import { isEnded, shouldRun, type TaskEntry } from './task-entry.ts';
+import type { TaskOutputs } from './task-outputs.ts';
+import type { TaskTransitions } from './task-transitions.ts';
 
 interface Decision {
   /**

@@ -1,8 +1,8 @@
 /** Turns the polls of an unready task into the facts that a ruling needs. */
-import type { Predecessor } from '../../model/readiness.js';
-import type { Evidence } from '../../model/readiness-evidence.js';
-import type { OverdueFacts } from '../../model/updates/overdue.js';
-import { doesBetter, isWarmingUp, isWorse, type Lack } from './readiness.js';
+import type { Predecessor } from '../../model/readiness.ts';
+import type { Evidence } from '../../model/readiness-evidence.ts';
+import type { OverdueFacts } from '../../model/updates/overdue.ts';
+import { doesBetter, isWarmingUp, isWorse, type Lack } from './readiness.ts';
 
 /** How long an observation counts: a measurement of the task's activity, or a failure of the previous task. */
 export const OBSERVATION_MS = 30_000;

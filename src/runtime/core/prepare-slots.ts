@@ -1,4 +1,4 @@
-import type { TaskId } from '../../model/swarm-model.js';
+import type { TaskId } from '../../model/swarm-model.ts';
 
 /** Limits concurrent preparations; further tasks wait in the order in which they were queued. */
 export class PrepareSlots {

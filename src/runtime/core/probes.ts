@@ -1,10 +1,10 @@
 /** Derives the probes of a task, and the ports that it reports, from its service and its sockets (ADR 62). */
-import { type CheckConfig, readCheck } from '../../model/check-labels.js';
-import { readLabel } from '../../model/labels.js';
-import { type Predecessor, SERVED_PORTS_MAX } from '../../model/readiness.js';
-import type { ProbeAnswer } from '../../model/readiness-evidence.js';
-import type { PortConfig, TaskObject } from '../../model/service-model.js';
-import type { Labels } from '../../model/swarm-model.js';
+import { type CheckConfig, readCheck } from '../../model/check-labels.ts';
+import { readLabel } from '../../model/labels.ts';
+import { type Predecessor, SERVED_PORTS_MAX } from '../../model/readiness.ts';
+import type { ProbeAnswer } from '../../model/readiness-evidence.ts';
+import type { PortConfig, TaskObject } from '../../model/service-model.ts';
+import type { Labels } from '../../model/swarm-model.ts';
 
 /** The first response of a program can be slow, because it compiles or fills caches. */
 export const PROBE_TIMEOUT_MS = 10_000;

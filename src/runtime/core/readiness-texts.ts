@@ -1,9 +1,9 @@
 /** Writes the messages of a task that is not ready, or is ready with a warning. */
-import type { ProbeAnswer } from '../../model/readiness-evidence.js';
-import { writeReason } from '../../model/task-reasons.js';
-import { type OverdueReport, REPORT_CHARS_MAX } from '../../model/updates/overdue.js';
-import type { TaskListeners } from './probes.js';
-import { type Assessment, isWorse, type Lack } from './readiness.js';
+import type { ProbeAnswer } from '../../model/readiness-evidence.ts';
+import { writeReason } from '../../model/task-reasons.ts';
+import { type OverdueReport, REPORT_CHARS_MAX } from '../../model/updates/overdue.ts';
+import type { TaskListeners } from './probes.ts';
+import { type Assessment, isWorse, type Lack } from './readiness.ts';
 
 const NAMED_PORTS_MAX = 8;
 const WARNINGS_MAX = 3;

@@ -5,10 +5,10 @@
  * may listen on some port. So a shortfall blocks a task only if the user has declared the port, clients use it, or
  * another task does better. Any other shortfall delays the task for a bounded time, and then becomes a warning.
  */
-import type { Predecessor } from '../../model/readiness.js';
-import type { Evidence, ProbeAnswer, Witness } from '../../model/readiness-evidence.js';
-import type { PortConfig } from '../../model/service-model.js';
-import { passesProbe, routeOfProbe, type TaskListeners, type TaskProbe } from './probes.js';
+import type { Predecessor } from '../../model/readiness.ts';
+import type { Evidence, ProbeAnswer, Witness } from '../../model/readiness-evidence.ts';
+import type { PortConfig } from '../../model/service-model.ts';
+import { passesProbe, routeOfProbe, type TaskListeners, type TaskProbe } from './probes.ts';
 
 /** Time for a task to open its published ports, and with `shoal.ready-timeout=off` for everything else. */
 export const LISTEN_GRACE_MS = 5000;

@@ -3,9 +3,9 @@ import {
   isAttempt,
   plannedDelayMs,
   RECOVERED_MS,
-} from '../../model/restart-delay.js';
-import { compareTaskStates, type TaskObject, type TaskStatus } from '../../model/service-model.js';
-import type { RuntimeTask } from './runtime.js';
+} from '../../model/restart-delay.ts';
+import { compareTaskStates, type TaskObject, type TaskStatus } from '../../model/service-model.ts';
+import type { RuntimeTask } from './runtime.ts';
 
 /** A task is stored at most this long after the leader has chosen its start time. */
 const COMMIT_MS_MAX = 1000;

@@ -1,4 +1,4 @@
-import { AgentError } from '../../base/error.js';
+import { AgentError } from '../../base/error.ts';
 
 export type RuntimeErrorDetail =
   /** The task can never work as specified: a malformed mount, an option this runtime lacks. */

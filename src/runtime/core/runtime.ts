@@ -1,6 +1,6 @@
-import type { DeviceMapping } from '../../model/device-values.js';
-import type { ContainerSpec, Health, Resources } from '../../model/service-model.js';
-import type { ConfigId, SecretId, TaskId } from '../../model/swarm-model.js';
+import type { DeviceMapping } from '../../model/device-values.ts';
+import type { ContainerSpec, Health, Resources } from '../../model/service-model.ts';
+import type { ConfigId, SecretId, TaskId } from '../../model/swarm-model.ts';
 import type {
   LogRange,
   LogRecord,
@@ -8,7 +8,7 @@ import type {
   TaskExit,
   TaskInsight,
   TaskRun,
-} from '../../model/task-process.js';
+} from '../../model/task-process.ts';
 
 export type RuntimeKind = 'host' | 'engine';
 
@@ -155,4 +155,4 @@ export type RuntimeEvent =
       readonly output: string;
     };
 
-export type * from '../../model/task-process.js';
+export type * from '../../model/task-process.ts';

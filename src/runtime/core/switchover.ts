@@ -8,10 +8,10 @@
  * - A stop-first successor is neither attached nor started while its predecessor has a process.
  * - Without a manager, the node gives up a successor that fails, if the update would be rolled back.
  */
-import { plannedDelayMs } from '../../model/restart-delay.js';
-import { isTerminal } from '../../model/service-model.js';
-import type { TaskId } from '../../model/swarm-model.js';
-import { isEnded, shouldRun, shouldStop, type TaskEntry } from './task-entry.js';
+import { plannedDelayMs } from '../../model/restart-delay.ts';
+import { isTerminal } from '../../model/service-model.ts';
+import type { TaskId } from '../../model/swarm-model.ts';
+import { isEnded, shouldRun, shouldStop, type TaskEntry } from './task-entry.ts';
 
 export const switchoverOf = ({ assigned }: TaskEntry) => assigned?.task.switchover;
 

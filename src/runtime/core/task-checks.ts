@@ -1,7 +1,7 @@
-import { unreachable } from '../../base/assert.js';
-import type { Core } from '../../base/core.js';
-import { Prng } from '../../base/prng.js';
-import type { CheckConfig } from '../../model/check-labels.js';
+import { unreachable } from '../../base/assert.ts';
+import type { Core } from '../../base/core.ts';
+import { Prng } from '../../base/prng.ts';
+import type { CheckConfig } from '../../model/check-labels.ts';
 
 /** Concurrent checks of a node; further due checks wait. */
 export const CHECKS_AT_ONCE_MAX = 32;

@@ -1,5 +1,5 @@
-import { unreachable } from '../../base/assert.js';
-import type { Core } from '../../base/core.js';
+import { unreachable } from '../../base/assert.ts';
+import type { Core } from '../../base/core.ts';
 import {
   compareTaskStates,
   type Health,
@@ -7,14 +7,14 @@ import {
   NODE_TASKS_MAX,
   type TaskObject,
   type TaskState,
-} from '../../model/service-model.js';
-import type { TaskId } from '../../model/swarm-model.js';
-import type { StopOptions } from '../../model/task-process.js';
-import { writeReason } from '../../model/task-reasons.js';
-import { nextStep, type TaskStep, WIRE_MS_MAX } from './next-step.js';
-import { OfflineRules } from './offline-rules.js';
-import { PrepareSlots } from './prepare-slots.js';
-import type { KnownTask, RuntimeKind } from './runtime.js';
+} from '../../model/service-model.ts';
+import type { TaskId } from '../../model/swarm-model.ts';
+import type { StopOptions } from '../../model/task-process.ts';
+import { writeReason } from '../../model/task-reasons.ts';
+import { nextStep, type TaskStep, WIRE_MS_MAX } from './next-step.ts';
+import { OfflineRules } from './offline-rules.ts';
+import { PrepareSlots } from './prepare-slots.ts';
+import type { KnownTask, RuntimeKind } from './runtime.ts';
 import {
   isCancelled,
   isMonitored,
@@ -23,7 +23,7 @@ import {
   needsOutcome,
   switchoverOf,
   takesOver,
-} from './switchover.js';
+} from './switchover.ts';
 import {
   hostPorts,
   isBefore,
@@ -40,7 +40,7 @@ import {
   portKey,
   shouldStop,
   TaskEntry,
-} from './task-entry.js';
+} from './task-entry.ts';
 import type {
   ActionOutcome,
   DataCheck,
@@ -50,9 +50,9 @@ import type {
   TaskInput,
   TaskReady,
   WatchReport,
-} from './task-input.js';
-import { TaskOutputs } from './task-outputs.js';
-import { mayRunTwice, planRestart, restoreStatus, TaskTransitions } from './task-transitions.js';
+} from './task-input.ts';
+import { TaskOutputs } from './task-outputs.ts';
+import { mayRunTwice, planRestart, restoreStatus, TaskTransitions } from './task-transitions.ts';
 
 /** At most this many ended tasks keep their files and logs. */
 export const ENDED_KEPT_MAX = 500;

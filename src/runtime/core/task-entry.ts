@@ -1,6 +1,6 @@
-import type { DataUse, TaskData } from '../../model/data-identity.js';
-import { listData } from '../../model/pins.js';
-import type { TaskServing } from '../../model/readiness.js';
+import type { DataUse, TaskData } from '../../model/data-identity.ts';
+import { listData } from '../../model/pins.ts';
+import type { TaskServing } from '../../model/readiness.ts';
 import {
   compareTaskStates,
   type Health,
@@ -8,11 +8,11 @@ import {
   type PortConfig,
   type TaskObject,
   type TaskState,
-} from '../../model/service-model.js';
-import type { TaskId } from '../../model/swarm-model.js';
-import type { StopOptions } from '../../model/task-process.js';
-import type { RuntimeKind } from './runtime.js';
-import type { ActionDraft, RuntimeAssignment, TaskStatusDraft } from './task-input.js';
+} from '../../model/service-model.ts';
+import type { TaskId } from '../../model/swarm-model.ts';
+import type { StopOptions } from '../../model/task-process.ts';
+import type { RuntimeKind } from './runtime.ts';
+import type { ActionDraft, RuntimeAssignment, TaskStatusDraft } from './task-input.ts';
 
 /**
  * The task's state in the runtime. `unknown`: the runtime's tasks have not been listed yet. `partial`: resources may be

@@ -1,10 +1,10 @@
-import type { DataUse, TaskData } from '../../model/data-identity.js';
-import type { TaskServing } from '../../model/readiness.js';
-import type { Health, PortConfig, TaskObject, TaskStatus } from '../../model/service-model.js';
-import type { TaskId } from '../../model/swarm-model.js';
-import type { StopOptions, TaskExit } from '../../model/task-process.js';
-import type { Switchover } from '../../model/updates/switchover.js';
-import type { KnownTask, PreparedTask, RunningTask, RuntimeKind } from './runtime.js';
+import type { DataUse, TaskData } from '../../model/data-identity.ts';
+import type { TaskServing } from '../../model/readiness.ts';
+import type { Health, PortConfig, TaskObject, TaskStatus } from '../../model/service-model.ts';
+import type { TaskId } from '../../model/swarm-model.ts';
+import type { StopOptions, TaskExit } from '../../model/task-process.ts';
+import type { Switchover } from '../../model/updates/switchover.ts';
+import type { KnownTask, PreparedTask, RunningTask, RuntimeKind } from './runtime.ts';
 
 /** Inputs and outputs of `TaskCore`. */
 

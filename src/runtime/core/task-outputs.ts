@@ -1,13 +1,13 @@
-import type { TaskState } from '../../model/service-model.js';
-import type { TaskId } from '../../model/swarm-model.js';
+import type { TaskState } from '../../model/service-model.ts';
+import type { TaskId } from '../../model/swarm-model.ts';
 import {
   hasNetworks,
   type PendingAction,
   type PendingKind,
   statusOf,
   type TaskEntry,
-} from './task-entry.js';
-import type { ActionDraft, TaskAction, TaskReady } from './task-input.js';
+} from './task-entry.ts';
+import type { ActionDraft, TaskAction, TaskReady } from './task-input.ts';
 
 /** Collects the outputs of `TaskCore`, and records in each entry what it waits for. */
 export class TaskOutputs {

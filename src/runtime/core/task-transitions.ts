@@ -1,13 +1,13 @@
-import { unreachable } from '../../base/assert.js';
-import { nextDelayMs, plannedDelayMs } from '../../model/restart-delay.js';
-import { isTerminal, type TaskState } from '../../model/service-model.js';
-import type { TaskId } from '../../model/swarm-model.js';
-import { readReason, writeReason } from '../../model/task-reasons.js';
-import { isSuspended } from '../../model/updates/switchover.js';
-import { WIRE_MS_MAX } from './next-step.js';
-import { mayRestart } from './restart.js';
-import type { RunningTask } from './runtime.js';
-import { isMonitored } from './switchover.js';
+import { unreachable } from '../../base/assert.ts';
+import { nextDelayMs, plannedDelayMs } from '../../model/restart-delay.ts';
+import { isTerminal, type TaskState } from '../../model/service-model.ts';
+import type { TaskId } from '../../model/swarm-model.ts';
+import { readReason, writeReason } from '../../model/task-reasons.ts';
+import { isSuspended } from '../../model/updates/switchover.ts';
+import { WIRE_MS_MAX } from './next-step.ts';
+import { mayRestart } from './restart.ts';
+import type { RunningTask } from './runtime.ts';
+import { isMonitored } from './switchover.ts';
 import {
   isBefore,
   isEnded,
@@ -19,9 +19,9 @@ import {
   shouldRun,
   shouldStop,
   type TaskEntry,
-} from './task-entry.js';
-import type { ActionOutcome, RememberedTask } from './task-input.js';
-import type { TaskOutputs } from './task-outputs.js';
+} from './task-entry.ts';
+import type { ActionOutcome, RememberedTask } from './task-input.ts';
+import type { TaskOutputs } from './task-outputs.ts';
 
 /** After a successful stop, wait this long for the runtime's exit event before ending the task without an exit code. */
 const EXIT_MS_MAX = 1000;

@@ -1,21 +1,21 @@
-export { DownloadInterrupted, type ResumeOrder, type Resumer } from './io/download.js';
-export { EngineError, type EngineSocket } from './io/engine-client.js';
-export { EngineImages, type ImageDistribution, type RegistryConfig } from './io/engine-images.js';
-export { EngineRuntime, type EngineRuntimeConfig } from './io/engine-runtime.js';
-export { EngineStorage } from './io/engine-storage.js';
-export type { ImageOrder, ImagePeers, ImageSource, NewImage } from './io/images.js';
-export { SANDBOX_IMAGE } from './io/images.js';
-export { imageParts, pullImage, TransientPullError } from './io/pull.js';
-export { type UserContainer, UserContainers } from './io/user-containers.js';
-export { watchVolumes } from './io/volume-events.js';
-export { VolumeMounter } from './io/volume-mounter.js';
+export { DownloadInterrupted, type ResumeOrder, type Resumer } from './io/download.ts';
+export { EngineError, type EngineSocket } from './io/engine-client.ts';
+export { EngineImages, type ImageDistribution, type RegistryConfig } from './io/engine-images.ts';
+export { EngineRuntime, type EngineRuntimeConfig } from './io/engine-runtime.ts';
+export { EngineStorage } from './io/engine-storage.ts';
+export type { ImageOrder, ImagePeers, ImageSource, NewImage } from './io/images.ts';
+export { SANDBOX_IMAGE } from './io/images.ts';
+export { imageParts, pullImage, TransientPullError } from './io/pull.ts';
+export { type UserContainer, UserContainers } from './io/user-containers.ts';
+export { watchVolumes } from './io/volume-events.ts';
+export { VolumeMounter } from './io/volume-mounter.ts';
 export {
   KEEPER_LABEL,
   OWNER_LABEL,
   requestedOfSandbox,
   sandboxName,
   TASK_LABEL,
-} from './wire/container-json.js';
+} from './wire/container-json.ts';
 export {
   SHORT_ID_CHARS,
   type ShownContainer,
@@ -27,4 +27,4 @@ export {
   userSearchDomains,
   userSysctls,
   withoutFilesOf,
-} from './wire/user-container.js';
+} from './wire/user-container.ts';

@@ -1,3 +1,3 @@
-export { CGROUP_PARENT, findOomEvents } from './core/cgroups.js';
-export { readCgroupLayout } from './io/cgroup-tree.js';
-export { type HostRuntimeOptions, openHostRuntime } from './io/host-runtime.js';
+export { CGROUP_PARENT, findOomEvents } from './core/cgroups.ts';
+export { readCgroupLayout } from './io/cgroup-tree.ts';
+export { type HostRuntimeOptions, openHostRuntime } from './io/host-runtime.ts';

@@ -2,9 +2,9 @@ import { randomInt } from 'node:crypto';
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
-import { dropOldest } from '../../base/collections.js';
-import { errorCode } from '../../base/error.js';
-import type { PortConfig } from '../../model/service-model.js';
+import { dropOldest } from '../../base/collections.ts';
+import { errorCode } from '../../base/error.ts';
+import type { PortConfig } from '../../model/service-model.ts';
 
 /** The kernel's default ephemeral range, from which Docker allocates too. */
 const PORT_FIRST = 32_768;

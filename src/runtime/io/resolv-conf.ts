@@ -1,5 +1,5 @@
 import { readFile, stat, writeFile } from 'node:fs/promises';
-import { NAME_SERVER_ADDRESS } from '../../model/resolv-conf.js';
+import { NAME_SERVER_ADDRESS } from '../../model/resolv-conf.ts';
 
 /** A task can write to its file. */
 const FILE_BYTES_MAX = 65_536;

@@ -1,12 +1,12 @@
-import { waitAtMost } from '../../base/io/wait-at-most.js';
-import type { Logger } from '../../base/logger.js';
-import { type ContainerSpec, isTerminal, type TaskStatus } from '../../model/service-model.js';
-import type { TaskId } from '../../model/swarm-model.js';
-import { writeReason } from '../../model/task-reasons.js';
-import { GRACE_MS, STOP_EXTRA_MS_MAX } from '../core/next-step.js';
-import type { Runtime } from '../core/runtime.js';
-import { TaskJournal } from './task-journal.js';
-import type { TaskNetworks, WorkerTaskReport } from './worker.js';
+import { waitAtMost } from '../../base/io/wait-at-most.ts';
+import type { Logger } from '../../base/logger.ts';
+import { type ContainerSpec, isTerminal, type TaskStatus } from '../../model/service-model.ts';
+import type { TaskId } from '../../model/swarm-model.ts';
+import { writeReason } from '../../model/task-reasons.ts';
+import { GRACE_MS, STOP_EXTRA_MS_MAX } from '../core/next-step.ts';
+import type { Runtime } from '../core/runtime.ts';
+import { TaskJournal } from './task-journal.ts';
+import type { TaskNetworks, WorkerTaskReport } from './worker.ts';
 
 /** This time is enough for other nodes to stop sending new flows. Open connections do not delay a shutdown. */
 const DRAIN_MS_MAX = 2000;

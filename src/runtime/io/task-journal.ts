@@ -1,13 +1,13 @@
 import { existsSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import * as z from 'zod';
-import { errorMessage } from '../../base/error.js';
-import { writeFileAtomically } from '../../base/io/atomic-file.js';
-import { readOrEmpty } from '../../base/io/read-or-empty.js';
-import { parseJson } from '../../base/json.js';
-import type { Logger } from '../../base/logger.js';
-import { compareTaskStates, isTerminal, type TaskStatus } from '../../model/service-model.js';
-import type { TaskId } from '../../model/swarm-model.js';
-import { taskStatusSchema } from '../../model/task-schemas.js';
+import { errorMessage } from '../../base/error.ts';
+import { writeFileAtomically } from '../../base/io/atomic-file.ts';
+import { readOrEmpty } from '../../base/io/read-or-empty.ts';
+import { parseJson } from '../../base/json.ts';
+import type { Logger } from '../../base/logger.ts';
+import { compareTaskStates, isTerminal, type TaskStatus } from '../../model/service-model.ts';
+import type { TaskId } from '../../model/swarm-model.ts';
+import { taskStatusSchema } from '../../model/task-schemas.ts';
 
 /** Combines status changes in quick succession into one write. */
 const WRITE_DELAY_MS = 200;

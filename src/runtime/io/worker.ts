@@ -1,23 +1,23 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
-import { unreachable } from '../../base/assert.js';
-import { errorMessage } from '../../base/error.js';
-import { CoreDriver } from '../../base/io/driver.js';
-import type { Logger } from '../../base/logger.js';
-import type { TaskData } from '../../model/data-identity.js';
-import { isAttempt } from '../../model/restart-delay.js';
+import { unreachable } from '../../base/assert.ts';
+import { errorMessage } from '../../base/error.ts';
+import { CoreDriver } from '../../base/io/driver.ts';
+import type { Logger } from '../../base/logger.ts';
+import type { TaskData } from '../../model/data-identity.ts';
+import { isAttempt } from '../../model/restart-delay.ts';
 import {
   isTerminal,
   type TaskObject,
   type TaskState,
   type TaskStatus,
-} from '../../model/service-model.js';
-import type { TaskId } from '../../model/swarm-model.js';
-import { withCauses } from '../../model/task-causes.js';
-import type { StopOptions, TaskExit } from '../../model/task-process.js';
-import { writeReason } from '../../model/task-reasons.js';
-import { isSuspended, type Switchover } from '../../model/updates/switchover.js';
-import { describeAttempt, isBackingOff, restartOf } from '../core/restart.js';
+} from '../../model/service-model.ts';
+import type { TaskId } from '../../model/swarm-model.ts';
+import { withCauses } from '../../model/task-causes.ts';
+import type { StopOptions, TaskExit } from '../../model/task-process.ts';
+import { writeReason } from '../../model/task-reasons.ts';
+import { isSuspended, type Switchover } from '../../model/updates/switchover.ts';
+import { describeAttempt, isBackingOff, restartOf } from '../core/restart.ts';
 import type {
   LogRange,
   LogRecord,
@@ -25,9 +25,9 @@ import type {
   RuntimeEvent,
   RuntimeKind,
   RuntimeTask,
-} from '../core/runtime.js';
-import { failed, RuntimeError, taskNotFound } from '../core/runtime-error.js';
-import { TaskCore, type TaskCoreConfig } from '../core/task-core.js';
+} from '../core/runtime.ts';
+import { failed, RuntimeError, taskNotFound } from '../core/runtime-error.ts';
+import { TaskCore, type TaskCoreConfig } from '../core/task-core.ts';
 import type {
   ActionOutcome,
   AnsweredAction,
@@ -39,9 +39,9 @@ import type {
   TaskInput,
   TaskReady,
   WatchReport,
-} from '../core/task-input.js';
-import { FreePorts } from './free-ports.js';
-import { TaskJournal } from './task-journal.js';
+} from '../core/task-input.ts';
+import { FreePorts } from './free-ports.ts';
+import { TaskJournal } from './task-journal.ts';
 
 /** Creates the interfaces of tasks and publishes their endpoints to other nodes. */
 export interface TaskNetworks {

@@ -3,13 +3,13 @@ import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import type { ContainerSwarm } from '../../../src/agent/api/container-interfaces.js';
-import { EngineNetworks } from '../../../src/agent/api/container-networks.js';
-import { openLog } from '../../../src/agent/host/log.js';
-import type { Attachment } from '../../../src/agent/network/attachment.js';
-import { makeTempDir } from '../../support/cleanup/index.js';
-import { taskObject } from '../../support/tasks.js';
-import { until } from '../../support/until.js';
+import type { ContainerSwarm } from '../../../src/agent/api/container-interfaces.ts';
+import { EngineNetworks } from '../../../src/agent/api/container-networks.ts';
+import { openLog } from '../../../src/agent/host/log.ts';
+import type { Attachment } from '../../../src/agent/network/attachment.ts';
+import { makeTempDir } from '../../support/cleanup/index.ts';
+import { taskObject } from '../../support/tasks.ts';
+import { until } from '../../support/until.ts';
 
 const unused = () => {
   throw new Error('the test does not expect this call');

@@ -1,9 +1,9 @@
 import t from 'tap';
-import { eventOf } from '../../../src/agent/api/swarm-events.js';
-import type { StoreChange } from '../../../src/control/index.js';
-import type { ServiceId } from '../../../src/model/swarm-model.js';
-import { networkObject, nodeObject, serviceObject } from '../../api/fake-backend.js';
-import { type Json, recordedEvents } from '../../api/recorded.js';
+import { eventOf } from '../../../src/agent/api/swarm-events.ts';
+import type { StoreChange } from '../../../src/control/index.ts';
+import type { ServiceId } from '../../../src/model/swarm-model.ts';
+import { networkObject, nodeObject, serviceObject } from '../../api/fake-backend.ts';
+import { type Json, recordedEvents } from '../../api/recorded.ts';
 
 const NOW_MS = 1_800_000_000_000;
 const web = serviceObject('s'.repeat(25) as ServiceId, {

@@ -7,9 +7,9 @@ import {
   parseRemote,
   resolveAddress,
   resolveAddresses,
-} from '../../../src/agent/host/addresses.js';
-import { updateAddresses } from '../../../src/agent/host/home-address.js';
-import { formatHostPort } from '../../../src/base/host-port.js';
+} from '../../../src/agent/host/addresses.ts';
+import { updateAddresses } from '../../../src/agent/host/home-address.ts';
+import { formatHostPort } from '../../../src/base/host-port.ts';
 
 const HOST: readonly HostAddress[] = [
   { interfaceName: 'lo', address: '127.0.0.1', family: 'IPv4', loopback: true },

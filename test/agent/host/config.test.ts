@@ -2,8 +2,8 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Command } from 'commander';
 import t from 'tap';
-import { addAgentFlags } from '../../../src/agent/command.js';
-import { CONFIG_KEYS, loadConfig, parseConfig } from '../../../src/agent/host/config.js';
+import { addAgentFlags } from '../../../src/agent/command.ts';
+import { CONFIG_KEYS, loadConfig, parseConfig } from '../../../src/agent/host/config.ts';
 
 t.test('each key has a flag, and each flag a key', async (t) => {
   const flags = addAgentFlags(new Command()).options.map((option) => option.name());

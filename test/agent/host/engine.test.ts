@@ -1,11 +1,11 @@
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { loadConfig } from '../../../src/agent/host/config.js';
-import { Engine } from '../../../src/agent/host/engine.js';
-import { openLog } from '../../../src/agent/host/log.js';
-import { Runtimes } from '../../../src/agent/tasks/runtimes.js';
-import { FakeEngine } from '../../support/fake-engine.js';
-import { until } from '../../support/until.js';
+import { loadConfig } from '../../../src/agent/host/config.ts';
+import { Engine } from '../../../src/agent/host/engine.ts';
+import { openLog } from '../../../src/agent/host/log.ts';
+import { Runtimes } from '../../../src/agent/tasks/runtimes.ts';
+import { FakeEngine } from '../../support/fake-engine.ts';
+import { until } from '../../support/until.ts';
 
 const log = openLog({ logLevel: 'silent' } as never);
 

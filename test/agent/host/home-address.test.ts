@@ -1,8 +1,8 @@
 import t from 'tap';
-import { type HostAddress, resolveAddresses } from '../../../src/agent/host/addresses.js';
-import { inferHome, isAtHome, updateAddresses } from '../../../src/agent/host/home-address.js';
-import type { SavedSwarm } from '../../../src/agent/host/state-file.js';
-import { fc } from '../../support/properties.js';
+import { type HostAddress, resolveAddresses } from '../../../src/agent/host/addresses.ts';
+import { inferHome, isAtHome, updateAddresses } from '../../../src/agent/host/home-address.ts';
+import type { SavedSwarm } from '../../../src/agent/host/state-file.ts';
+import { fc } from '../../support/properties.ts';
 
 /** Each entry is `INTERFACE=ADDRESS`, in a /24. */
 const hostOf = (...entries: string[]): HostAddress[] =>

@@ -1,10 +1,10 @@
 import type { NetworkInterfaceInfo } from 'node:os';
 import t from 'tap';
-import { hostAddresses, underlayMtuBytes } from '../../../src/agent/host/interfaces.js';
-import { INGRESS_IFNAME } from '../../../src/dataplane/host/index.js';
-import { inNetns } from '../../../src/dataplane/io/netns.js';
-import { makeNetns } from '../../support/netns-fixture.js';
-import { skipUnless } from '../../support/prerequisites.js';
+import { hostAddresses, underlayMtuBytes } from '../../../src/agent/host/interfaces.ts';
+import { INGRESS_IFNAME } from '../../../src/dataplane/host/index.ts';
+import { inNetns } from '../../../src/dataplane/io/netns.ts';
+import { makeNetns } from '../../support/netns-fixture.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
 
 const at = (address: string): NetworkInterfaceInfo => ({
   address,

@@ -4,12 +4,12 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { resolveAddresses } from '../../../src/agent/host/addresses.js';
-import { parseConfig } from '../../../src/agent/host/config.js';
-import { lockDataDir } from '../../../src/agent/host/data-dir.js';
-import { findListenProblems } from '../../../src/agent/host/listen-check.js';
-import { STATE_FILE, StateFile } from '../../../src/agent/host/state-file.js';
-import { scratch } from '../../cli/shoal.js';
+import { resolveAddresses } from '../../../src/agent/host/addresses.ts';
+import { parseConfig } from '../../../src/agent/host/config.ts';
+import { lockDataDir } from '../../../src/agent/host/data-dir.ts';
+import { findListenProblems } from '../../../src/agent/host/listen-check.ts';
+import { STATE_FILE, StateFile } from '../../../src/agent/host/state-file.ts';
+import { scratch } from '../../cli/shoal.ts';
 
 async function makeHost(t: Test) {
   const dir = scratch(t);

@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { locateAgent } from '../../../src/agent/host/locations.js';
+import { locateAgent } from '../../../src/agent/host/locations.ts';
 
 t.test('finds the data folder and the sockets in a file that the agent refuses', async (t) => {
   const config = join(t.testdir(), 'agent.json');

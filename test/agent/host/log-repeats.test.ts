@@ -1,5 +1,5 @@
 import t from 'tap';
-import { LogRepeats } from '../../../src/agent/host/log-repeats.js';
+import { LogRepeats } from '../../../src/agent/host/log-repeats.ts';
 
 /** Logs once a second for an hour, and returns what was written. */
 function logForAnHour(level: string, fieldsAt: (second: number) => object) {

@@ -1,8 +1,8 @@
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { LogOutput, openLog } from '../../../src/agent/host/log.js';
-import { readFileTail, takeLastLines } from '../../../src/agent/host/log-tail.js';
+import { LogOutput, openLog } from '../../../src/agent/host/log.ts';
+import { readFileTail, takeLastLines } from '../../../src/agent/host/log-tail.ts';
 
 t.test('a line about another node has the key node once', async (t) => {
   const logFile = join(t.testdir(), 'log');

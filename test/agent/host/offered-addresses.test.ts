@@ -1,6 +1,6 @@
 import t from 'tap';
-import { chooseOfferedAddresses } from '../../../src/agent/host/offered-addresses.js';
-import { decodeOtherAddresses, OTHER_ADDRESSES_LABEL } from '../../../src/model/other-addresses.js';
+import { chooseOfferedAddresses } from '../../../src/agent/host/offered-addresses.ts';
+import { decodeOtherAddresses, OTHER_ADDRESSES_LABEL } from '../../../src/model/other-addresses.ts';
 
 const HOST =
   `lo 127.0.0.1, eth0 192.168.1.11, eth0 10.1.0.11, wwan0 100.64.0.11, tun0 10.8.0.2, docker0 172.17.0.1,

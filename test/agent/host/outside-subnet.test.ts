@@ -1,5 +1,5 @@
 import t from 'tap';
-import { checkOutsideSubnet } from '../../../src/agent/host/preflight.js';
+import { checkOutsideSubnet } from '../../../src/agent/host/preflight.ts';
 
 const link = (cidr: string) => [
   { cidr, address: '', netmask: '', family: 'IPv4', mac: '', internal: false } as const,

@@ -3,9 +3,9 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer } from 'node:net';
 import { buffer, text } from 'node:stream/consumers';
 import t from 'tap';
-import { openPullProxy } from '../../../src/agent/host/pull-proxy.js';
-import { Throttle } from '../../../src/base/io/throttle.js';
-import { freePort } from '../../support/free-port.js';
+import { openPullProxy } from '../../../src/agent/host/pull-proxy.ts';
+import { Throttle } from '../../../src/base/io/throttle.ts';
+import { freePort } from '../../support/free-port.ts';
 
 t.test('a throttle spaces bytes evenly and saves no credit while idle', async (t) => {
   const throttle = new Throttle(10_000);

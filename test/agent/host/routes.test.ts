@@ -1,8 +1,8 @@
 import t from 'tap';
-import { parseGateways, parseRoutes } from '../../../src/agent/host/routes.js';
-import { parseCidr } from '../../../src/control/store/core/ip.js';
-import { deriveSurroundings, SURROUNDINGS_MAX } from '../../../src/model/surroundings.js';
-import { fc } from '../../support/properties.js';
+import { parseGateways, parseRoutes } from '../../../src/agent/host/routes.ts';
+import { parseCidr } from '../../../src/control/store/core/ip.ts';
+import { deriveSurroundings, SURROUNDINGS_MAX } from '../../../src/model/surroundings.ts';
+import { fc } from '../../support/properties.ts';
 
 const TABLE = `Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT
 eth0 00000000 0100000A 0003 0 0 100 00000000 0 0 0

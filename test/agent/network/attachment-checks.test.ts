@@ -2,8 +2,8 @@ import t from 'tap';
 import {
   assertHostAddress,
   sharedNameWarnings,
-} from '../../../src/agent/network/attachment-checks.js';
-import type { NetworkId } from '../../../src/model/swarm-model.js';
+} from '../../../src/agent/network/attachment-checks.ts';
+import type { NetworkId } from '../../../src/model/swarm-model.ts';
 
 t.test('the ends of a subnet are rejected with their cause', async (t) => {
   const network = { name: 'mesh', subnets: [{ subnet: '10.9.0.0/23' }, { subnet: 'fd09::/120' }] };

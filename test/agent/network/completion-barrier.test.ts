@@ -1,6 +1,6 @@
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
-import { CompletionBarrier } from '../../../src/agent/network/completion-barrier.js';
+import { CompletionBarrier } from '../../../src/agent/network/completion-barrier.ts';
 
 t.test('overlapping operations end together, each with its own outcome', async (t) => {
   const barrier = new CompletionBarrier();

@@ -1,5 +1,5 @@
 import t, { type Test } from 'tap';
-import { openLog } from '../../../src/agent/host/log.js';
+import { openLog } from '../../../src/agent/host/log.ts';
 import {
   type AcknowledgedFact,
   type AcknowledgementDependencies,
@@ -7,12 +7,12 @@ import {
   decodeFact,
   encodeFact,
   NodeAcknowledgements,
-} from '../../../src/agent/peers/acknowledgements.js';
-import type { AcknowledgementRequest } from '../../../src/gossip/core/acknowledgements.js';
-import type { RoundChannel } from '../../../src/gossip/index.js';
-import { fc } from '../../support/properties.js';
-import { until } from '../../support/until.js';
-import { useVirtualClock, type VirtualClock } from '../../support/virtual-clock.js';
+} from '../../../src/agent/peers/acknowledgements.ts';
+import type { AcknowledgementRequest } from '../../../src/gossip/core/acknowledgements.ts';
+import type { RoundChannel } from '../../../src/gossip/index.ts';
+import { fc } from '../../support/properties.ts';
+import { until } from '../../support/until.ts';
+import { useVirtualClock, type VirtualClock } from '../../support/virtual-clock.ts';
 
 const log = openLog({ logLevel: 'silent' } as never);
 const never = new AbortController().signal;

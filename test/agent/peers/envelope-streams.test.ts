@@ -1,8 +1,8 @@
 import { PassThrough } from 'node:stream';
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
-import { readEnvelopes } from '../../../src/agent/peers/envelope-streams.js';
-import { encodeFrames, splitFrames } from '../../../src/base/frames.js';
+import { readEnvelopes } from '../../../src/agent/peers/envelope-streams.ts';
+import { encodeFrames, splitFrames } from '../../../src/base/frames.ts';
 
 function open() {
   const stream = new PassThrough();

@@ -1,10 +1,10 @@
 import { once } from 'node:events';
 import { setImmediate } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { type LogBlock, LogMerge, type NodeLogItem } from '../../../src/agent/peers/log-merge.js';
-import { itemsOf } from '../../support/blocks.js';
-import { fuzzRuns } from '../../support/fuzz.js';
-import { fc } from '../../support/properties.js';
+import { type LogBlock, LogMerge, type NodeLogItem } from '../../../src/agent/peers/log-merge.ts';
+import { itemsOf } from '../../support/blocks.ts';
+import { fuzzRuns } from '../../support/fuzz.ts';
+import { fc } from '../../support/properties.ts';
 
 const HOUR_MS = 3_600_000;
 

@@ -3,8 +3,8 @@ import { type IncomingMessage, request } from 'node:http';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import t from 'tap';
-import { openLog } from '../../../src/agent/host/log.js';
-import { PeerServer } from '../../../src/agent/peers/peer-server.js';
+import { openLog } from '../../../src/agent/host/log.ts';
+import { PeerServer } from '../../../src/agent/peers/peer-server.ts';
 import {
   API_VERSION,
   ApiServer,
@@ -12,10 +12,10 @@ import {
   PEER_HEADER,
   PEER_ROLE_HEADER,
   type Route,
-} from '../../../src/api/index.js';
-import { FakeBackend } from '../../api/fake-backend.js';
-import { call, temporaryFolder } from '../../api/harness.js';
-import { Planes } from '../../gossip/io/planes.js';
+} from '../../../src/api/index.ts';
+import { FakeBackend } from '../../api/fake-backend.ts';
+import { call, temporaryFolder } from '../../api/harness.ts';
+import { Planes } from '../../gossip/io/planes.ts';
 
 const log = openLog({ logLevel: 'silent' } as never);
 const planes = new Planes();

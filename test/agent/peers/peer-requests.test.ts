@@ -1,23 +1,23 @@
 import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
 import t, { type Test } from 'tap';
-import { openLog } from '../../../src/agent/host/log.js';
-import type { ReadTaskLog } from '../../../src/agent/peers/local-logs.js';
+import { openLog } from '../../../src/agent/host/log.ts';
+import type { ReadTaskLog } from '../../../src/agent/peers/local-logs.ts';
 import {
   encodeLogFrames,
   HEARTBEAT_FRAME,
   logFrameReader,
-} from '../../../src/agent/peers/log-frames.js';
-import type { NodeLogItem } from '../../../src/agent/peers/log-merge.js';
-import { PeerClient } from '../../../src/agent/peers/peer-client.js';
-import { PEER_JSON_BYTES_MAX } from '../../../src/agent/peers/peer-protocol.js';
-import { PeerServer, type PeerServerOptions } from '../../../src/agent/peers/peer-server.js';
-import { chunks } from '../../../src/base/collections.js';
-import type { LogRange, LogRecord } from '../../../src/runtime/index.js';
-import { Planes } from '../../gossip/io/planes.js';
-import { itemsOf } from '../../support/blocks.js';
-import { fuzzRuns } from '../../support/fuzz.js';
-import { fc } from '../../support/properties.js';
+} from '../../../src/agent/peers/log-frames.ts';
+import type { NodeLogItem } from '../../../src/agent/peers/log-merge.ts';
+import { PeerClient } from '../../../src/agent/peers/peer-client.ts';
+import { PEER_JSON_BYTES_MAX } from '../../../src/agent/peers/peer-protocol.ts';
+import { PeerServer, type PeerServerOptions } from '../../../src/agent/peers/peer-server.ts';
+import { chunks } from '../../../src/base/collections.ts';
+import type { LogRange, LogRecord } from '../../../src/runtime/index.ts';
+import { Planes } from '../../gossip/io/planes.ts';
+import { itemsOf } from '../../support/blocks.ts';
+import { fuzzRuns } from '../../support/fuzz.ts';
+import { fc } from '../../support/properties.ts';
 
 let tunnelCount = 0;
 const never = new AbortController().signal;

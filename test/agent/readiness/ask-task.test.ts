@@ -3,9 +3,9 @@ import { createServer, type IncomingMessage, type OutgoingHttpHeaders } from 'no
 import { createServer as createH2cServer } from 'node:http2';
 import { type AddressInfo, createServer as createTcpServer, type Server } from 'node:net';
 import t, { type Test } from 'tap';
-import { askTask } from '../../../src/agent/readiness/ask-task.js';
-import { openTcpClientInNetns } from '../../../src/dataplane/io/index.js';
-import type { TaskProbe } from '../../../src/runtime/index.js';
+import { askTask } from '../../../src/agent/readiness/ask-task.ts';
+import { openTcpClientInNetns } from '../../../src/dataplane/io/index.ts';
+import type { TaskProbe } from '../../../src/runtime/index.ts';
 
 type Application = (request: IncomingMessage) => [number, OutgoingHttpHeaders?];
 

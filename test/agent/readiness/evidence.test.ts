@@ -1,10 +1,10 @@
 import t from 'tap';
-import { gatherEvidence } from '../../../src/agent/readiness/gather-evidence.js';
-import { TaskSamples } from '../../../src/agent/readiness/task-samples.js';
-import { isTaskWorking } from '../../../src/agent/tasks/task-activity.js';
-import type { TaskObject, TaskState } from '../../../src/model/service-model.js';
-import type { NodeId } from '../../../src/model/swarm-model.js';
-import { MESH, type TaskOverrides, taskId, taskObject } from '../../support/tasks.js';
+import { gatherEvidence } from '../../../src/agent/readiness/gather-evidence.ts';
+import { TaskSamples } from '../../../src/agent/readiness/task-samples.ts';
+import { isTaskWorking } from '../../../src/agent/tasks/task-activity.ts';
+import type { TaskObject, TaskState } from '../../../src/model/service-model.ts';
+import type { NodeId } from '../../../src/model/swarm-model.ts';
+import { MESH, type TaskOverrides, taskId, taskObject } from '../../support/tasks.ts';
 
 /** A task's number is also its creation time, and the only port of its sample. */
 const numbered = (number: number, slot: number, state: TaskState, more: TaskOverrides = {}) =>

@@ -1,14 +1,14 @@
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
-import { NodeReadiness } from '../../../src/agent/readiness/node-readiness.js';
-import { listProbedRoutes } from '../../../src/model/https/http-routes.js';
-import type { Predecessor, TaskServing } from '../../../src/model/readiness.js';
-import type { Evidence, ProbeAnswer, Witness } from '../../../src/model/readiness-evidence.js';
-import type { PortConfig } from '../../../src/model/service-model.js';
-import type { Labels } from '../../../src/model/swarm-model.js';
-import { findCauses } from '../../../src/model/task-reasons.js';
-import { type OverduePolicy, type Ruling, ruleOn } from '../../../src/model/updates/overdue.js';
-import { MESH, taskObject } from '../../support/tasks.js';
+import { NodeReadiness } from '../../../src/agent/readiness/node-readiness.ts';
+import { listProbedRoutes } from '../../../src/model/https/http-routes.ts';
+import type { Predecessor, TaskServing } from '../../../src/model/readiness.ts';
+import type { Evidence, ProbeAnswer, Witness } from '../../../src/model/readiness-evidence.ts';
+import type { PortConfig } from '../../../src/model/service-model.ts';
+import type { Labels } from '../../../src/model/swarm-model.ts';
+import { findCauses } from '../../../src/model/task-reasons.ts';
+import { type OverduePolicy, type Ruling, ruleOn } from '../../../src/model/updates/overdue.ts';
+import { MESH, taskObject } from '../../support/tasks.ts';
 
 interface Case {
   readonly labels?: Labels;

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { describeAdvertiseConflict } from '../../../src/agent/swarm/advertise-conflict.js';
+import { describeAdvertiseConflict } from '../../../src/agent/swarm/advertise-conflict.ts';
 
 const OWN = {
   hostname: 'b',

@@ -1,13 +1,13 @@
 import { cpSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { CloneGuard } from '../../../src/agent/swarm/clone-guard.js';
+import { CloneGuard } from '../../../src/agent/swarm/clone-guard.ts';
 import {
   describeHost,
   findOrigin,
   type HostRecord,
-} from '../../../src/agent/swarm/identity-origin.js';
-import { World } from '../../control/manager/managers.js';
+} from '../../../src/agent/swarm/identity-origin.ts';
+import { World } from '../../control/manager/managers.ts';
 
 t.test(
   'a copy of a data folder is refused while the original has a session with any manager',

@@ -1,14 +1,14 @@
 import { setTimeout as delay, setImmediate } from 'node:timers/promises';
 import t from 'tap';
-import type { Log } from '../../../src/agent/host/log.js';
-import { EncryptionReport } from '../../../src/agent/swarm/encryption-report.js';
+import type { Log } from '../../../src/agent/host/log.ts';
+import { EncryptionReport } from '../../../src/agent/swarm/encryption-report.ts';
 import {
   type EncryptionFacts,
   obstacleWarnings,
   plainPathWarnings,
-} from '../../../src/agent/swarm/encryption-warnings.js';
-import type { NetworkObject } from '../../../src/model/swarm-model.js';
-import { networkSpec, silent } from '../../control/support.js';
+} from '../../../src/agent/swarm/encryption-warnings.ts';
+import type { NetworkObject } from '../../../src/model/swarm-model.ts';
+import { networkSpec, silent } from '../../control/support.ts';
 
 function factsOf(own: string, peer: string, more: object = {}): EncryptionFacts {
   const network = (name: string, vni: number, fields = {}) =>

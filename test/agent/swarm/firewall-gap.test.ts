@@ -1,6 +1,6 @@
 import t from 'tap';
-import { describeFirewallGap } from '../../../src/agent/swarm/firewall-gap.js';
-import { severityOf } from '../../../src/model/problem-codes.js';
+import { describeFirewallGap } from '../../../src/agent/swarm/firewall-gap.ts';
+import { severityOf } from '../../../src/model/problem-codes.ts';
 
 const EXPOSED =
   'so tasks can forge overlay traffic through the data port, unpublished ports are open on the ingress network, and tasks have no egress';

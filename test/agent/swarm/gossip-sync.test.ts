@@ -1,6 +1,6 @@
 import t from 'tap';
-import { GossipSync } from '../../../src/agent/swarm/gossip-sync.js';
-import type { Roster } from '../../../src/gossip/index.js';
+import { GossipSync } from '../../../src/agent/swarm/gossip-sync.ts';
+import type { Roster } from '../../../src/gossip/index.ts';
 
 const NODES = [
   { id: 'boss', role: 'manager', hasPairKeys: true },

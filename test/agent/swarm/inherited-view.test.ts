@@ -1,7 +1,7 @@
 import t from 'tap';
-import { InheritedView } from '../../../src/agent/swarm/inherited-view.js';
-import { Rows } from '../../../src/data-process/rows.js';
-import type { OwnerState } from '../../../src/dataplane/overlay/index.js';
+import { InheritedView } from '../../../src/agent/swarm/inherited-view.ts';
+import { Rows } from '../../../src/data-process/rows.ts';
+import type { OwnerState } from '../../../src/dataplane/overlay/index.ts';
 
 const OWNERS = ['heard', 'unsubscribed', 'removed', 'unreachable', 'restarting'];
 

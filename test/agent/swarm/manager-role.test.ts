@@ -1,10 +1,10 @@
 import { once } from 'node:events';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import t from 'tap';
-import type { SavedSwarm } from '../../../src/agent/host/state-file.js';
-import { ManagerRole, type ManagerRoleOptions } from '../../../src/agent/swarm/manager-role.js';
-import type { SwarmParts } from '../../../src/agent/swarm/swarm-view.js';
-import { silentLogger } from '../../../src/base/logger.js';
+import type { SavedSwarm } from '../../../src/agent/host/state-file.ts';
+import { ManagerRole, type ManagerRoleOptions } from '../../../src/agent/swarm/manager-role.ts';
+import type { SwarmParts } from '../../../src/agent/swarm/swarm-view.ts';
+import { silentLogger } from '../../../src/base/logger.ts';
 
 t.test('a demotion ends a promotion in progress; a renewed certificate does not', async (t) => {
   const listeners: ((identity: unknown) => void)[] = [];

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { areInternal, attachableNetwork, findNetwork } from '../../../src/agent/swarm/networks.js';
-import type { NetworkObject } from '../../../src/model/swarm-model.js';
+import { areInternal, attachableNetwork, findNetwork } from '../../../src/agent/swarm/networks.ts';
+import type { NetworkObject } from '../../../src/model/swarm-model.ts';
 
 const network = (id: string, spec: Partial<NetworkObject['spec']> = {}, isSealed = false) =>
   ({

@@ -1,10 +1,10 @@
 import { setImmediate as turn } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { NodePaths } from '../../../src/agent/swarm/node-paths.js';
-import { labelsOfPaths } from '../../../src/agent/swarm/path-reasons.js';
-import { type DataRowChange, Rows } from '../../../src/data-process/rows.js';
-import type { PathReport } from '../../../src/dataplane/paths/index.js';
-import { endpointOf } from '../../support/overlay.js';
+import { NodePaths } from '../../../src/agent/swarm/node-paths.ts';
+import { labelsOfPaths } from '../../../src/agent/swarm/path-reasons.ts';
+import { type DataRowChange, Rows } from '../../../src/data-process/rows.ts';
+import type { PathReport } from '../../../src/dataplane/paths/index.ts';
+import { endpointOf } from '../../support/overlay.ts';
 
 const HOME = '192.168.1.10';
 const RELAYED = {

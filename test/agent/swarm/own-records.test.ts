@@ -1,9 +1,9 @@
 import { readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { OwnRecords, type OwnRecordsOptions } from '../../../src/agent/swarm/own-records.js';
-import { silentLogger } from '../../../src/base/logger.js';
-import { decodeEndpointRecord, type EndpointRecord } from '../../../src/dataplane/overlay/index.js';
+import { OwnRecords, type OwnRecordsOptions } from '../../../src/agent/swarm/own-records.ts';
+import { silentLogger } from '../../../src/base/logger.ts';
+import { decodeEndpointRecord, type EndpointRecord } from '../../../src/dataplane/overlay/index.ts';
 
 const endpoint = (netns: string, more: Partial<EndpointRecord> = {}) => ({
   netns,

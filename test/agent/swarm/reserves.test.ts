@@ -1,5 +1,5 @@
 import t from 'tap';
-import { Reserves } from '../../../src/agent/swarm/reserves.js';
+import { Reserves } from '../../../src/agent/swarm/reserves.ts';
 
 interface Task {
   readonly version?: number;

@@ -1,8 +1,8 @@
 import t from 'tap';
-import { mergeTopics, SiteTopics } from '../../../src/agent/swarm/site-topics.js';
-import type { Records } from '../../../src/gossip/index.js';
-import { TOPIC_BYTES_MAX } from '../../../src/gossip/wire/record-delta.js';
-import { SITES_LEVEL } from '../../../src/model/sites.js';
+import { mergeTopics, SiteTopics } from '../../../src/agent/swarm/site-topics.ts';
+import type { Records } from '../../../src/gossip/index.ts';
+import { TOPIC_BYTES_MAX } from '../../../src/gossip/wire/record-delta.ts';
+import { SITES_LEVEL } from '../../../src/model/sites.ts';
 
 const service = (id: string, site: string | undefined, isOpen = true) => ({
   id,

@@ -1,7 +1,7 @@
 import { setImmediate } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { Subscriptions } from '../../../src/agent/swarm/subscriptions.js';
-import { until } from '../../support/until.js';
+import { Subscriptions } from '../../../src/agent/swarm/subscriptions.ts';
+import { until } from '../../support/until.ts';
 
 function open(t: Test, lingerMs: number) {
   const task = (networkId: string, desiredState: string) => ({

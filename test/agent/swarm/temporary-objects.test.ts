@@ -1,18 +1,18 @@
 import t from 'tap';
-import { TemporaryObjects } from '../../../src/agent/swarm/temporary-objects.js';
-import { silentLogger } from '../../../src/base/logger.js';
-import type { Manager } from '../../../src/control/index.js';
-import { nameWorkspace } from '../../../src/features/backup/restore/core/staging.js';
-import { withLoader } from '../../../src/features/backup/restore/manager/tasks.js';
-import { GAMEDAY_LEASE_LABEL, GAMEDAY_SERVICE } from '../../../src/model/fault-names.js';
-import type { ServiceSpec } from '../../../src/model/service-model.js';
+import { TemporaryObjects } from '../../../src/agent/swarm/temporary-objects.ts';
+import { silentLogger } from '../../../src/base/logger.ts';
+import { openBenchRun } from '../../../src/bench/node/runs.ts';
+import type { Manager } from '../../../src/control/index.ts';
+import { nameWorkspace } from '../../../src/features/backup/restore/core/staging.ts';
+import { withLoader } from '../../../src/features/backup/restore/manager/tasks.ts';
+import { GAMEDAY_LEASE_LABEL, GAMEDAY_SERVICE } from '../../../src/model/fault-names.ts';
+import type { ServiceSpec } from '../../../src/model/service-model.ts';
 import {
   BENCH_LABEL,
   IMPORT_PROBE,
   TEMPORARY_LABEL,
-} from '../../../src/model/temporary-objects.js';
-import { openBenchRun } from '../../../src/tools/bench/node/runs.js';
-import { until } from '../../support/until.js';
+} from '../../../src/model/temporary-objects.ts';
+import { until } from '../../support/until.ts';
 
 const never = new AbortController().signal;
 const idOf = (owner: string) => owner.padEnd(25, '0');

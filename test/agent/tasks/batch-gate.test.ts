@@ -1,6 +1,6 @@
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
-import { BatchGate } from '../../../src/agent/tasks/batch-gate.js';
+import { BatchGate } from '../../../src/agent/tasks/batch-gate.ts';
 
 t.test('the first callers of each burst pass at once, all others together', async (t) => {
   let nowMs = 5000;

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { awaitHandover } from '../../../src/agent/tasks/handover.js';
-import { taskObject } from '../../support/tasks.js';
+import { awaitHandover } from '../../../src/agent/tasks/handover.ts';
+import { taskObject } from '../../support/tasks.ts';
 
 const task = taskObject({ networks: [{ networkId: 'n', attachmentId: 'a' }] as never });
 

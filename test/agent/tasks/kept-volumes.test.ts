@@ -1,6 +1,6 @@
 import { setImmediate as settle } from 'node:timers/promises';
 import t from 'tap';
-import { KeptVolumes } from '../../../src/agent/tasks/kept-volumes.js';
+import { KeptVolumes } from '../../../src/agent/tasks/kept-volumes.ts';
 
 t.test(
   'the keepers follow the assignments, and are repaired only while that is needed',

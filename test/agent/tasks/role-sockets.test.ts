@@ -2,10 +2,10 @@ import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
-import { RoleSockets } from '../../../src/agent/tasks/role-sockets.js';
-import { silentLogger } from '../../../src/base/logger.js';
-import { temporaryFolder } from '../../api/harness.js';
-import { taskObject } from '../../support/tasks.js';
+import { RoleSockets } from '../../../src/agent/tasks/role-sockets.ts';
+import { silentLogger } from '../../../src/base/logger.ts';
+import { temporaryFolder } from '../../api/harness.ts';
+import { taskObject } from '../../support/tasks.ts';
 
 t.test('the connections of a task end with its socket', async (t) => {
   const accepted: Socket[] = [];

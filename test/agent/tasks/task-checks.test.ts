@@ -2,10 +2,10 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { createServer as createTcpServer, type Server } from 'node:net';
 import t, { type Test } from 'tap';
-import { NodeChecks } from '../../../src/agent/tasks/task-checks.js';
-import { openTcpClientInNetns } from '../../../src/dataplane/io/index.js';
-import { readCheck } from '../../../src/model/check-labels.js';
-import { freePort } from '../../support/free-port.js';
+import { NodeChecks } from '../../../src/agent/tasks/task-checks.ts';
+import { openTcpClientInNetns } from '../../../src/dataplane/io/index.ts';
+import { readCheck } from '../../../src/model/check-labels.ts';
+import { freePort } from '../../support/free-port.ts';
 
 async function listening(t: Test, server: Server): Promise<number> {
   const port = await freePort();

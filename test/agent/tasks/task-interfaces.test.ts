@@ -3,8 +3,8 @@ import t from 'tap';
 import {
   TaskInterfaces,
   type TaskInterfacesDependencies,
-} from '../../../src/agent/tasks/task-interfaces.js';
-import { taskObject } from '../../support/tasks.js';
+} from '../../../src/agent/tasks/task-interfaces.ts';
+import { taskObject } from '../../support/tasks.ts';
 
 const NETWORKS = [
   {

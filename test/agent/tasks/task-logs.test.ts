@@ -3,12 +3,12 @@ import { setImmediate } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import t from 'tap';
-import type { LogBlock, NodeLogItem } from '../../../src/agent/peers/log-merge.js';
-import { type TaskLogSources, taskLogs } from '../../../src/agent/tasks/task-logs.js';
-import type { TaskLogQuery, TaskLogRecord } from '../../../src/api/index.js';
-import type { TaskObject, TaskState } from '../../../src/model/service-model.js';
-import type { LogRange } from '../../../src/runtime/index.js';
-import { itemsOf } from '../../support/blocks.js';
+import type { LogBlock, NodeLogItem } from '../../../src/agent/peers/log-merge.ts';
+import { type TaskLogSources, taskLogs } from '../../../src/agent/tasks/task-logs.ts';
+import type { TaskLogQuery, TaskLogRecord } from '../../../src/api/index.ts';
+import type { TaskObject, TaskState } from '../../../src/model/service-model.ts';
+import type { LogRange } from '../../../src/runtime/index.ts';
+import { itemsOf } from '../../support/blocks.ts';
 
 interface TaskOptions {
   readonly node?: string;

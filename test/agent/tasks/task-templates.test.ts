@@ -1,8 +1,8 @@
 import t from 'tap';
-import { missingBlobOf, runtimeTaskOf } from '../../../src/agent/tasks/runtime-task.js';
-import type { ConfigId, SecretId } from '../../../src/model/swarm-model.js';
-import { expandContainer } from '../../../src/model/templates.js';
-import { MESH, type TaskOverrides, taskId, taskObject } from '../../support/tasks.js';
+import { missingBlobOf, runtimeTaskOf } from '../../../src/agent/tasks/runtime-task.ts';
+import type { ConfigId, SecretId } from '../../../src/model/swarm-model.ts';
+import { expandContainer } from '../../../src/model/templates.ts';
+import { MESH, type TaskOverrides, taskId, taskObject } from '../../support/tasks.ts';
 
 const NODE = { id: 'n1', hostname: 'alpha', os: 'linux', architecture: 'x86_64' };
 const NO_BLOBS = { secrets: new Map(), configs: new Map() };

@@ -4,14 +4,14 @@ import {
   parseCpuTime,
   parseTraffic,
   readCounters,
-} from '../../../src/agent/tasks/usage-counters.js';
+} from '../../../src/agent/tasks/usage-counters.ts';
 import {
   type Counters,
   type UsageReading,
   UsageSampler,
   usageBetween,
-} from '../../../src/agent/tasks/usage-sampler.js';
-import type { Runtime } from '../../../src/runtime/index.js';
+} from '../../../src/agent/tasks/usage-sampler.ts';
+import type { Runtime } from '../../../src/runtime/index.ts';
 
 const WEB = { id: 'a', serviceId: 's', serviceName: 'web', name: 'web.1' };
 const reading = (node: Counters, counters?: Counters): UsageReading => ({

@@ -1,10 +1,10 @@
 import t from 'tap';
-import type { SavedAttachment } from '../../../src/agent/host/state-file.js';
-import { LostAttachments } from '../../../src/agent/trust/lost-attachments.js';
-import { silentLogger } from '../../../src/base/logger.js';
-import type { ClusterFacts } from '../../../src/control/index.js';
-import { localIdOf } from '../../../src/model/endpoint-grants.js';
-import { createAttachment, SeededStore } from '../../control/store/core/seeded-store.js';
+import type { SavedAttachment } from '../../../src/agent/host/state-file.ts';
+import { LostAttachments } from '../../../src/agent/trust/lost-attachments.ts';
+import { silentLogger } from '../../../src/base/logger.ts';
+import type { ClusterFacts } from '../../../src/control/index.ts';
+import { localIdOf } from '../../../src/model/endpoint-grants.ts';
+import { createAttachment, SeededStore } from '../../control/store/core/seeded-store.ts';
 
 for (const mac of [undefined, '52:54:00:12:34:56'])
   t.test(`an attachment that a restore has lost is requested again: MAC ${mac}`, async (t) => {

@@ -1,12 +1,12 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
-import { PeerTrust } from '../../../src/agent/trust/peer-trust.js';
-import { RejectedClaims } from '../../../src/agent/trust/rejected-claims.js';
-import { clusterOf } from '../../../src/control/store/index.js';
-import type { NodeId, NodeState } from '../../../src/model/swarm-model.js';
-import { listTrustObstacles, TRUST_LEVEL } from '../../../src/model/trust.js';
-import { nodeOf } from '../../control/orchestrate/objects.js';
-import { SeededStore } from '../../control/store/core/seeded-store.js';
+import { PeerTrust } from '../../../src/agent/trust/peer-trust.ts';
+import { RejectedClaims } from '../../../src/agent/trust/rejected-claims.ts';
+import { clusterOf } from '../../../src/control/store/index.ts';
+import type { NodeId, NodeState } from '../../../src/model/swarm-model.ts';
+import { listTrustObstacles, TRUST_LEVEL } from '../../../src/model/trust.ts';
+import { nodeOf } from '../../control/orchestrate/objects.ts';
+import { SeededStore } from '../../control/store/core/seeded-store.ts';
 
 const facts = (isOn: boolean, ...legacy: string[]) => ({
   cluster: isOn ? { enforcesTrust: true as const } : {},

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { loadConfig } from '../../../src/agent/host/config.js';
-import { decodeUplinks, encodeUplinks } from '../../../src/model/uplinks.js';
-import { fc } from '../../support/properties.js';
+import { loadConfig } from '../../../src/agent/host/config.ts';
+import { decodeUplinks, encodeUplinks } from '../../../src/model/uplinks.ts';
+import { fc } from '../../support/properties.ts';
 
 t.test('the option takes a list in any usual spelling', async (t) => {
   for (const uplinks of ['eth0,wwan0', ' eth0, wwan0,\r\n', 'eth0 wwan0', ['eth0', 'wwan0']])

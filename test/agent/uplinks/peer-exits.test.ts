@@ -1,6 +1,6 @@
 import t from 'tap';
-import { PeerExits } from '../../../src/agent/uplinks/peer-exits.js';
-import { decodeUplinks } from '../../../src/model/uplinks.js';
+import { PeerExits } from '../../../src/agent/uplinks/peer-exits.ts';
+import { decodeUplinks } from '../../../src/model/uplinks.ts';
 
 const [CLOUD, TILL, LAN] = ['203.0.113.1', '10.2.0.12', '10.1.0.7'];
 

@@ -1,8 +1,8 @@
 import { mock } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { TcpWatch } from '../../../src/agent/uplinks/tcp-watch.js';
-import { encodeUplinks } from '../../../src/model/uplinks.js';
+import { TcpWatch } from '../../../src/agent/uplinks/tcp-watch.ts';
+import { encodeUplinks } from '../../../src/model/uplinks.ts';
 
 const STEP_MS = 100;
 

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { withStoredForm } from '../../../src/api/core/equal-spec.js';
-import { readServiceSpec } from '../../../src/api/wire/service-requests.js';
-import type { ServiceObject } from '../../../src/model/service-model.js';
+import { withStoredForm } from '../../../src/api/core/equal-spec.ts';
+import { readServiceSpec } from '../../../src/api/wire/service-requests.ts';
+import type { ServiceObject } from '../../../src/model/service-model.ts';
 
 type Json = Record<string, unknown>;
 

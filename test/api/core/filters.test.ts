@@ -5,9 +5,9 @@ import {
   matchesLabels,
   matchesPattern,
   parseFilters,
-} from '../../../src/api/core/filters.js';
-import { fc } from '../../support/properties.js';
-import { runs } from '../runs.js';
+} from '../../../src/api/core/filters.ts';
+import { fc } from '../../support/properties.ts';
+import { runs } from '../runs.ts';
 
 const KNOWN = ['label', 'name', 'dangling'];
 

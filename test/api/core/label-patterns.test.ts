@@ -1,10 +1,10 @@
 import t from 'tap';
-import { labelPatternWarnings, withLabelPatterns } from '../../../src/api/core/label-patterns.js';
-import { blockingConstraints, fitsPlacement } from '../../../src/model/constraint.js';
-import type { ServiceSpec } from '../../../src/model/service-model.js';
-import { isPlacedOn } from '../../../src/model/untrusted.js';
-import { nodeOf } from '../../control/orchestrate/objects.js';
-import { buildService } from '../../control/orchestrate/sketches.js';
+import { labelPatternWarnings, withLabelPatterns } from '../../../src/api/core/label-patterns.ts';
+import { blockingConstraints, fitsPlacement } from '../../../src/model/constraint.ts';
+import type { ServiceSpec } from '../../../src/model/service-model.ts';
+import { isPlacedOn } from '../../../src/model/untrusted.ts';
+import { nodeOf } from '../../control/orchestrate/objects.ts';
+import { buildService } from '../../control/orchestrate/sketches.ts';
 
 const NODES = [
   nodeOf('shop', { labels: { site: 'berlin' }, engineLabels: { site: 'berlin' } }),

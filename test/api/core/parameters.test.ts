@@ -4,7 +4,7 @@ import {
   GRACE_MS_MAX,
   parseStop,
   requestedVersion,
-} from '../../../src/api/core/parameters.js';
+} from '../../../src/api/core/parameters.ts';
 
 t.test('reads query parameters like Docker', async (t) => {
   const query = new URLSearchParams('a=1&b=0&c=False&d=yes&e=&version=12&bad=-1');

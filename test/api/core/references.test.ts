@@ -1,6 +1,6 @@
 import t from 'tap';
-import { resolve } from '../../../src/api/core/references.js';
-import type { SwarmError } from '../../../src/model/swarm-error.js';
+import { resolve } from '../../../src/api/core/references.ts';
+import type { SwarmError } from '../../../src/model/swarm-error.ts';
 
 interface Thing {
   readonly id: string;

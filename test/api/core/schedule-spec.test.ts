@@ -1,8 +1,8 @@
 import t from 'tap';
-import { lostScheduleWarnings } from '../../../src/api/core/schedule-spec.js';
-import { checkServiceSpec, serviceWarnings } from '../../../src/api/core/service-spec.js';
-import type { ServiceSpec, TaskSpec } from '../../../src/model/service-model.js';
-import type { Labels } from '../../../src/model/swarm-model.js';
+import { lostScheduleWarnings } from '../../../src/api/core/schedule-spec.ts';
+import { checkServiceSpec, serviceWarnings } from '../../../src/api/core/service-spec.ts';
+import type { ServiceSpec, TaskSpec } from '../../../src/model/service-model.ts';
+import type { Labels } from '../../../src/model/swarm-model.ts';
 
 const NIGHT = '0 3 * * *';
 const jobOf = (labels: Labels, ofContainer: Labels = {}, task = {}): ServiceSpec => ({

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { checkServiceSpec } from '../../../src/api/core/service-spec.js';
-import type { ContainerSpec, ServiceSpec } from '../../../src/model/service-model.js';
+import { checkServiceSpec } from '../../../src/api/core/service-spec.ts';
+import type { ContainerSpec, ServiceSpec } from '../../../src/model/service-model.ts';
 
 const task = (over: object, container: object = {}): ServiceSpec => ({
   name: 'web',

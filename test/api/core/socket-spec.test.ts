@@ -1,10 +1,10 @@
 import t from 'tap';
-import { checkServiceSpec } from '../../../src/api/core/service-spec.js';
-import { lostRoleWarnings, socketWarnings } from '../../../src/api/core/socket-spec.js';
-import { nodeLevelNeed, swarmLevelNeed } from '../../../src/model/label-levels.js';
-import type { ContainerSpec, ServiceSpec } from '../../../src/model/service-model.js';
-import type { Labels } from '../../../src/model/swarm-model.js';
-import { readSocketRights } from '../../../src/model/task-socket.js';
+import { checkServiceSpec } from '../../../src/api/core/service-spec.ts';
+import { lostRoleWarnings, socketWarnings } from '../../../src/api/core/socket-spec.ts';
+import { nodeLevelNeed, swarmLevelNeed } from '../../../src/model/label-levels.ts';
+import type { ContainerSpec, ServiceSpec } from '../../../src/model/service-model.ts';
+import type { Labels } from '../../../src/model/swarm-model.ts';
+import { readSocketRights } from '../../../src/model/task-socket.ts';
 
 const LABEL = 'shoal.docker-socket';
 const STACK = { 'com.docker.stack.namespace': 'shop' };

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { checkServiceSpec } from '../../../src/api/core/service-spec.js';
-import type { TaskSpec } from '../../../src/model/service-model.js';
-import { serviceSpec } from '../../control/store/core/commands.js';
+import { checkServiceSpec } from '../../../src/api/core/service-spec.ts';
+import type { TaskSpec } from '../../../src/model/service-model.ts';
+import { serviceSpec } from '../../control/store/core/commands.ts';
 
 const container = (more: object) => ({ container: { image: 'host', ...more } });
 const placed = (placement: object) => ({ ...container({}), placement });

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { StackFiles } from '../../../src/api/core/stack-files.js';
-import { NAMESPACE_LABEL } from '../../../src/model/service-model.js';
-import { serviceSpec } from '../../control/store/core/commands.js';
+import { StackFiles } from '../../../src/api/core/stack-files.ts';
+import { NAMESPACE_LABEL } from '../../../src/model/service-model.ts';
+import { serviceSpec } from '../../control/store/core/commands.ts';
 
 const SHOP = [`${NAMESPACE_LABEL}=shop`];
 const createSpec = (name: string, stack = 'shop') =>

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { compareApiVersions, splitVersion } from '../../../src/api/core/version.js';
+import { compareApiVersions, splitVersion } from '../../../src/api/core/version.ts';
 
 t.test('splits the version off the path', async (t) => {
   t.same(splitVersion('/v1.45/nodes'), { version: '1.45', route: '/nodes' });

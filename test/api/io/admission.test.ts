@@ -10,13 +10,13 @@ import {
   matchRoute,
   type RouteRule,
   UPGRADE_RULES,
-} from '../../../src/api/core/route-table.js';
-import { adminCaller, authorize } from '../../../src/api/io/admission.js';
-import { AgentError } from '../../../src/base/error.js';
-import { ADMIN_RIGHTS, ROLES, type Role } from '../../../src/model/access.js';
-import type { ServiceId } from '../../../src/model/swarm-model.js';
-import { specOf } from '../core/deployer/scopes.js';
-import { FakeBackend, serviceObject } from '../fake-backend.js';
+} from '../../../src/api/core/route-table.ts';
+import { adminCaller, authorize } from '../../../src/api/io/admission.ts';
+import { AgentError } from '../../../src/base/error.ts';
+import { ADMIN_RIGHTS, ROLES, type Role } from '../../../src/model/access.ts';
+import type { ServiceId } from '../../../src/model/swarm-model.ts';
+import { specOf } from '../core/deployer/scopes.ts';
+import { FakeBackend, serviceObject } from '../fake-backend.ts';
 
 const RULES: Readonly<Record<string, RouteRule>> = { ...AGENT_RULES, ...ENGINE_RULES };
 const VERSION = 20;

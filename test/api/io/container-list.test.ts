@@ -3,10 +3,10 @@ import { createServer } from 'node:http';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { ApiServer, type ContainerBackend } from '../../../src/api/index.js';
-import { silentLogger } from '../../../src/base/logger.js';
-import { FakeBackend } from '../fake-backend.js';
-import { call, temporaryFolder } from '../harness.js';
+import { ApiServer, type ContainerBackend } from '../../../src/api/index.ts';
+import { silentLogger } from '../../../src/base/logger.ts';
+import { FakeBackend } from '../fake-backend.ts';
+import { call, temporaryFolder } from '../harness.ts';
 
 const SANDBOX = { 'com.docker.shoal.sandbox': 't1' };
 

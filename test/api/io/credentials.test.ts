@@ -6,12 +6,12 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
-import { awaitGreeting } from '../../../src/cli/client/ssh-tunnel.js';
-import { Tunnel } from '../../../src/cli/client/tunnel.js';
-import { ADMIN_RIGHTS, SSH_LOGIN_PATH } from '../../../src/model/access.js';
-import { shoalCommand, startShoal } from '../../cli/shoal.js';
-import { ed25519Key } from '../../support/ssh-key.js';
-import { serve, temporaryFolder } from '../harness.js';
+import { awaitGreeting } from '../../../src/cli/client/ssh-tunnel.ts';
+import { Tunnel } from '../../../src/cli/client/tunnel.ts';
+import { ADMIN_RIGHTS, SSH_LOGIN_PATH } from '../../../src/model/access.ts';
+import { shoalCommand, startShoal } from '../../cli/shoal.ts';
+import { ed25519Key } from '../../support/ssh-key.ts';
+import { serve, temporaryFolder } from '../harness.ts';
 
 const PATH = '/shoal/v1/credentials';
 const VIEWER = { kind: 'ssh', name: 'ci', role: 'viewer' };

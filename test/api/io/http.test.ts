@@ -2,9 +2,9 @@ import { once } from 'node:events';
 import { Agent, request } from 'node:http';
 import { connect } from 'node:net';
 import t from 'tap';
-import { BODY_BYTES_MAX, HEAD_BYTES_MAX } from '../../../src/api/io/http.js';
-import { AT_MS, FakeBackend } from '../fake-backend.js';
-import { call, serve } from '../harness.js';
+import { BODY_BYTES_MAX, HEAD_BYTES_MAX } from '../../../src/api/io/http.ts';
+import { AT_MS, FakeBackend } from '../fake-backend.ts';
+import { call, serve } from '../harness.ts';
 
 /** Reads a raw connection until it closes. */
 function converse(socketPath: string, sent: string): Promise<string> {

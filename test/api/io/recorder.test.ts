@@ -1,13 +1,13 @@
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { classifyRequest } from '../../../src/api/core/recorded-requests.js';
-import { AGENT_RULES } from '../../../src/api/core/route-table.js';
-import { silentLogger } from '../../../src/base/logger.js';
-import { ADMIN_RIGHTS, type Caller } from '../../../src/model/access.js';
-import { RECORD_MESSAGE } from '../../../src/model/history.js';
-import { FakeBackend } from '../fake-backend.js';
-import { call, serve, temporaryFolder } from '../harness.js';
+import { classifyRequest } from '../../../src/api/core/recorded-requests.ts';
+import { AGENT_RULES } from '../../../src/api/core/route-table.ts';
+import { silentLogger } from '../../../src/base/logger.ts';
+import { ADMIN_RIGHTS, type Caller } from '../../../src/model/access.ts';
+import { RECORD_MESSAGE } from '../../../src/model/history.ts';
+import { FakeBackend } from '../fake-backend.ts';
+import { call, serve, temporaryFolder } from '../harness.ts';
 
 const ADMIN: Caller = { ...ADMIN_RIGHTS, name: 'ann', via: 'certificate', from: '192.0.2.7' };
 

@@ -3,9 +3,9 @@ import { connect, createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { type Caller, SSH_LOGIN_PATH } from '../../../src/model/access.js';
-import { taskObject } from '../../support/tasks.js';
-import { serve, temporaryFolder } from '../harness.js';
+import { type Caller, SSH_LOGIN_PATH } from '../../../src/model/access.ts';
+import { taskObject } from '../../support/tasks.ts';
+import { serve, temporaryFolder } from '../harness.ts';
 
 t.setTimeout(120_000);
 

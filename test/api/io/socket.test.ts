@@ -3,10 +3,10 @@ import { chmodSync, existsSync, lstatSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
-import { ApiServer } from '../../../src/api/index.js';
-import { silentLogger } from '../../../src/base/logger.js';
-import { FakeBackend } from '../fake-backend.js';
-import { call, temporaryFolder } from '../harness.js';
+import { ApiServer } from '../../../src/api/index.ts';
+import { silentLogger } from '../../../src/base/logger.ts';
+import { FakeBackend } from '../fake-backend.ts';
+import { call, temporaryFolder } from '../harness.ts';
 
 const open = (socketPath: string) =>
   ApiServer.listen({ socketPath }, { backend: FakeBackend.manager(), log: silentLogger });

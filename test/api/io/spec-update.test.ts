@@ -1,18 +1,18 @@
 import { isDeepStrictEqual } from 'node:util';
 import t from 'tap';
-import type { ApiBackend } from '../../../src/api/index.js';
-import { STATUS_COMMANDS, updateSpec } from '../../../src/api/io/spec-update.js';
-import type { CommandBody, SingleCommand } from '../../../src/control/store/core/command.js';
-import { decide } from '../../../src/control/store/core/decide.js';
-import { History } from '../../../src/control/store/core/history.js';
-import { StoreMachine } from '../../../src/control/store/core/machine.js';
-import { State } from '../../../src/control/store/core/state.js';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
-import { SwarmError } from '../../../src/model/swarm-error.js';
-import { play, readLogs } from '../../compatibility/golden-log.js';
-import { serviceId, serviceSpec } from '../../control/store/core/commands.js';
-import { clusterCreate } from '../../control/support.js';
-import { serve } from '../harness.js';
+import type { ApiBackend } from '../../../src/api/index.ts';
+import { STATUS_COMMANDS, updateSpec } from '../../../src/api/io/spec-update.ts';
+import type { CommandBody, SingleCommand } from '../../../src/control/store/core/command.ts';
+import { decide } from '../../../src/control/store/core/decide.ts';
+import { History } from '../../../src/control/store/core/history.ts';
+import { StoreMachine } from '../../../src/control/store/core/machine.ts';
+import { State } from '../../../src/control/store/core/state.ts';
+import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
+import { SwarmError } from '../../../src/model/swarm-error.ts';
+import { play, readLogs } from '../../compatibility/golden-log.ts';
+import { serviceId, serviceSpec } from '../../control/store/core/commands.ts';
+import { clusterCreate } from '../../control/support.ts';
+import { serve } from '../harness.ts';
 
 const BODY = {
   Name: 'web',

@@ -4,18 +4,18 @@ import { request } from 'node:http';
 import { request as requestTls } from 'node:https';
 import { join } from 'node:path';
 import t from 'tap';
-import { admitUnlisted } from '../../../src/api/index.js';
-import { privateKeyOf, rawPublicKeyOf } from '../../../src/base/io/ed25519.js';
+import { admitUnlisted } from '../../../src/api/index.ts';
+import { privateKeyOf, rawPublicKeyOf } from '../../../src/base/io/ed25519.ts';
 import {
   createAuthority,
   initialCaState,
   issueApiCertificate,
-} from '../../../src/control/identity/index.js';
-import { issueNodeCertificate } from '../../../src/control/identity/io/authority.js';
-import { CLIENT_NAME } from '../../../src/control/wire/protocol.js';
-import type { ClusterId, NodeId } from '../../../src/model/swarm-model.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { serve, temporaryFolder } from '../harness.js';
+} from '../../../src/control/identity/index.ts';
+import { issueNodeCertificate } from '../../../src/control/identity/io/authority.ts';
+import { CLIENT_NAME } from '../../../src/control/wire/protocol.ts';
+import type { ClusterId, NodeId } from '../../../src/model/swarm-model.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { serve, temporaryFolder } from '../harness.ts';
 
 const NOW_MS = Date.now();
 const clusterId = 'c'.repeat(25) as ClusterId;

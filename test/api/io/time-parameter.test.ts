@@ -1,5 +1,5 @@
 import t from 'tap';
-import { parseTimeMs } from '../../../src/api/io/time-parameter.js';
+import { parseTimeMs } from '../../../src/api/io/time-parameter.ts';
 
 t.test('parses dates, local without a time zone', async (t) => {
   t.equal(parseTimeMs('2026-01-31T15:04:05.5Z', 0), Date.UTC(2026, 0, 31, 15, 4, 5, 500));

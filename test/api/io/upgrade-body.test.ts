@@ -1,7 +1,7 @@
 import type { IncomingMessage } from 'node:http';
 import { PassThrough } from 'node:stream';
 import t from 'tap';
-import { readUpgradeBody } from '../../../src/api/io/http.js';
+import { readUpgradeBody } from '../../../src/api/io/http.ts';
 
 /** As on Node 20, which leaves the body of an upgrade request on the connection. */
 const requestWith = (bytes: number) =>

@@ -4,7 +4,7 @@ import { type AddressInfo, connect } from 'node:net';
 import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import t from 'tap';
-import { splice, type Upstream } from '../../../src/api/io/upstream.js';
+import { splice, type Upstream } from '../../../src/api/io/upstream.ts';
 
 const echo: Upstream = {
   name: 'echo',

@@ -6,9 +6,9 @@ import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { requestChunks, requestOperation } from '../../../src/api/io/upstream.js';
-import { IdleTimeout, watchPauses } from '../../../src/base/io/watch-pauses.js';
-import { temporaryFolder } from '../harness.js';
+import { requestChunks, requestOperation } from '../../../src/api/io/upstream.ts';
+import { IdleTimeout, watchPauses } from '../../../src/base/io/watch-pauses.ts';
+import { temporaryFolder } from '../harness.ts';
 
 async function serve(t: Test, listener: RequestListener) {
   const socket = join(temporaryFolder(t), 'api');

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { apiRefusal, swarmRefusal } from '../../../src/api/wire/errors.js';
-import type { SwarmErrorDetail } from '../../../src/model/swarm-error.js';
+import { apiRefusal, swarmRefusal } from '../../../src/api/wire/errors.ts';
+import type { SwarmErrorDetail } from '../../../src/model/swarm-error.ts';
 
 t.test("maps each error to Docker's status and message", async (t) => {
   const rpc = (code: string, text: string) => `rpc error: code = ${code} desc = ${text}`;

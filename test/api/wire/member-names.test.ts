@@ -1,10 +1,10 @@
 import t from 'tap';
-import { connectRequest, requestedEndpoints } from '../../../src/api/wire/engine-json.js';
-import { engineRequest } from '../../../src/api/wire/member-names.js';
-import { readNetworkSpec } from '../../../src/api/wire/network-requests.js';
-import { readServiceSpec } from '../../../src/api/wire/service-requests.js';
-import { exactly } from '../../support/exactly.js';
-import { call, serve } from '../harness.js';
+import { connectRequest, requestedEndpoints } from '../../../src/api/wire/engine-json.ts';
+import { engineRequest } from '../../../src/api/wire/member-names.ts';
+import { readNetworkSpec } from '../../../src/api/wire/network-requests.ts';
+import { readServiceSpec } from '../../../src/api/wire/service-requests.ts';
+import { exactly } from '../../support/exactly.ts';
+import { call, serve } from '../harness.ts';
 
 /** The value with the first letter of each member name in lower case, as some Python clients send it. */
 function lowered(value: unknown, keep: ReadonlySet<string>): unknown {

@@ -1,14 +1,14 @@
 import t from 'tap';
-import { readAttach, readDetach } from '../../../src/api/wire/attach-requests.js';
-import { readNetworkSpec } from '../../../src/api/wire/network-requests.js';
+import { readAttach, readDetach } from '../../../src/api/wire/attach-requests.ts';
+import { readNetworkSpec } from '../../../src/api/wire/network-requests.ts';
 import {
   readClusterSpec,
   readInit,
   readJoin,
   readNodeSpec,
-} from '../../../src/api/wire/swarm-requests.js';
-import type { NodeSpec } from '../../../src/model/swarm-model.js';
-import { DEFAULT_CLUSTER_SPEC } from '../../../src/model/swarm-model.js';
+} from '../../../src/api/wire/swarm-requests.ts';
+import type { NodeSpec } from '../../../src/model/swarm-model.ts';
+import { DEFAULT_CLUSTER_SPEC } from '../../../src/model/swarm-model.ts';
 
 const refuses = (
   t: {

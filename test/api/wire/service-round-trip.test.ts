@@ -1,10 +1,10 @@
 import t from 'tap';
-import { serviceJson } from '../../../src/api/wire/service-json.js';
-import { readServiceSpec } from '../../../src/api/wire/service-requests.js';
-import type { ServiceId } from '../../../src/model/swarm-model.js';
-import { fc } from '../../support/properties.js';
-import { serviceObject } from '../fake-backend.js';
-import { runs } from '../runs.js';
+import { serviceJson } from '../../../src/api/wire/service-json.ts';
+import { readServiceSpec } from '../../../src/api/wire/service-requests.ts';
+import type { ServiceId } from '../../../src/model/swarm-model.ts';
+import { fc } from '../../support/properties.ts';
+import { serviceObject } from '../fake-backend.ts';
+import { runs } from '../runs.ts';
 
 /** Covers every flag of `docker service create`. */
 

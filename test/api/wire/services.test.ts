@@ -1,10 +1,10 @@
 import t from 'tap';
-import { withDefaults } from '../../../src/api/core/service-spec.js';
-import { serviceJson } from '../../../src/api/wire/service-json.js';
-import { readServiceSpec } from '../../../src/api/wire/service-requests.js';
-import type { ServiceId } from '../../../src/model/swarm-model.js';
-import { serviceObject } from '../fake-backend.js';
-import { type Json, recordedSpecs, recordings } from '../recorded.js';
+import { withDefaults } from '../../../src/api/core/service-spec.ts';
+import { serviceJson } from '../../../src/api/wire/service-json.ts';
+import { readServiceSpec } from '../../../src/api/wire/service-requests.ts';
+import type { ServiceId } from '../../../src/model/swarm-model.ts';
+import { serviceObject } from '../fake-backend.ts';
+import { type Json, recordedSpecs, recordings } from '../recorded.ts';
 
 const shown = (spec: Json): Json =>
   JSON.parse(JSON.stringify(serviceJson(serviceObject('s' as ServiceId, readServiceSpec(spec)))))

@@ -4,9 +4,9 @@ import {
   formatTimeMs,
   formatTimeNs,
   nanosecondsOf,
-} from '../../../src/api/wire/time.js';
-import { fc } from '../../support/properties.js';
-import { runs } from '../runs.js';
+} from '../../../src/api/wire/time.ts';
+import { fc } from '../../support/properties.ts';
+import { runs } from '../runs.ts';
 
 t.test('formats times like Go', async (t) => {
   const cases: readonly (readonly [number, string])[] = [

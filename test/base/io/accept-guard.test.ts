@@ -1,8 +1,8 @@
 import { EventEmitter } from 'node:events';
 import type { Socket } from 'node:net';
 import t, { type Test } from 'tap';
-import { AcceptGuard } from '../../../src/base/io/accept-guard.js';
-import { useVirtualClock } from '../../support/virtual-clock.js';
+import { AcceptGuard } from '../../../src/base/io/accept-guard.ts';
+import { useVirtualClock } from '../../support/virtual-clock.ts';
 
 function openGuard(t: Test) {
   const clock = useVirtualClock(t);

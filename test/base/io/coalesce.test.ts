@@ -1,6 +1,6 @@
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
-import { coalesce } from '../../../src/base/io/coalesce.js';
+import { coalesce } from '../../../src/base/io/coalesce.ts';
 
 t.test('requests share the next run, which starts after the current one', async (t) => {
   const ends: (() => void)[] = [];

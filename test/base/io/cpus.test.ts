@@ -1,8 +1,8 @@
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import t from 'tap';
-import { usableCpus } from '../../../src/base/io/cpus.js';
-import { makeTempDir } from '../../support/cleanup/index.js';
+import { usableCpus } from '../../../src/base/io/cpus.ts';
+import { makeTempDir } from '../../support/cleanup/index.ts';
 
 const V1 = '4:memory:/m\n3:cpuset:/\n2:cpu,cpuacct:/a\n0::/\n';
 const v1 = (quota: string) => ({

@@ -7,8 +7,8 @@ import {
   finishThreadStart,
   getCollector,
   setV8Flags,
-} from '../../../src/base/io/memory-settings.js';
-import { packageRoot } from '../../../src/base/io/package-root.js';
+} from '../../../src/base/io/memory-settings.ts';
+import { packageRoot } from '../../../src/base/io/package-root.ts';
 
 const FUNCTIONS = 5000;
 

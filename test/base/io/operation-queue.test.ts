@@ -1,6 +1,6 @@
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
-import { OperationQueue } from '../../../src/base/io/operation-queue.js';
+import { OperationQueue } from '../../../src/base/io/operation-queue.ts';
 
 t.test('overlaps only consecutive operations with different keys, also if they fail', async (t) => {
   const queue = new OperationQueue();

@@ -4,20 +4,20 @@ import { once } from 'node:events';
 import { createServer, type Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { followHostRoutes } from '../../../src/agent/host/route-watch.js';
-import { dialPeer } from '../../../src/base/io/dial-peer.js';
+import { followHostRoutes } from '../../../src/agent/host/route-watch.ts';
+import { dialPeer } from '../../../src/base/io/dial-peer.ts';
 import {
   onPathChange,
   recheck,
   setPeerTimeouts,
   setSourceChooser,
   watchPeerSocket,
-} from '../../../src/base/io/peer-sockets.js';
-import { openTcpListenerInNetns } from '../../../src/dataplane/io/index.js';
-import { enterNewNetns, inside, ip, makeNetns } from '../../support/netns-fixture.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { SILENT } from '../../support/storage-model.js';
-import { until } from '../../support/until.js';
+} from '../../../src/base/io/peer-sockets.ts';
+import { openTcpListenerInNetns } from '../../../src/dataplane/io/index.ts';
+import { enterNewNetns, inside, ip, makeNetns } from '../../support/netns-fixture.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { SILENT } from '../../support/storage-model.ts';
+import { until } from '../../support/until.ts';
 
 const skip = skipUnless('root', 'nft');
 const PEER = { address: '10.9.9.9', port: 7000 };

@@ -4,10 +4,10 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import t, { type Test } from 'tap';
-import { packageRoot } from '../../../src/base/io/package-root.js';
-import { pollReadable } from '../../../src/base/io/poll-readable.js';
-import { makeTempDir } from '../../support/cleanup/index.js';
-import { until } from '../../support/until.js';
+import { packageRoot } from '../../../src/base/io/package-root.ts';
+import { pollReadable } from '../../../src/base/io/poll-readable.ts';
+import { makeTempDir } from '../../support/cleanup/index.ts';
+import { until } from '../../support/until.ts';
 
 /** Polls a pipe, and reads one byte at each call. */
 function pollPipe(t: Test, onByte: () => void) {

@@ -7,7 +7,7 @@ import {
   listThreads,
   parentPid,
   withDescendants,
-} from '../../../src/base/io/processes.js';
+} from '../../../src/base/io/processes.ts';
 
 t.test('a process is found while it runs, and reads as empty afterwards', async (t) => {
   const child = spawn('sh', ['-c', "sh -c 'echo $$; read line'; true"]);

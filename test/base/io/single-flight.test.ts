@@ -1,5 +1,5 @@
 import t from 'tap';
-import { SingleFlight } from '../../../src/base/io/single-flight.js';
+import { SingleFlight } from '../../../src/base/io/single-flight.ts';
 
 t.test('concurrent callers share a run, and later ones start another', async (t) => {
   const flight = new SingleFlight<number>();

@@ -2,12 +2,12 @@ import { Readable, Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { GCProfiler, getHeapStatistics } from 'node:v8';
 import t from 'tap';
-import { setV8Flags } from '../../../src/base/io/memory-settings.js';
+import { setV8Flags } from '../../../src/base/io/memory-settings.ts';
 import {
   GARBAGE_BYTES_MAX,
   noteStreamed,
   watchStreamed,
-} from '../../../src/base/io/stream-garbage.js';
+} from '../../../src/base/io/stream-garbage.ts';
 
 const CHUNK_BYTES = 1 << 16;
 const CHUNKS = 1024;

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { Emitter } from '../../../src/base/emitter.js';
-import { waitUntil } from '../../../src/base/io/wait-until.js';
+import { Emitter } from '../../../src/base/emitter.ts';
+import { waitUntil } from '../../../src/base/io/wait-until.ts';
 
 t.test('checks at once and at each event, until the condition holds', async (t) => {
   const changed = new Emitter();

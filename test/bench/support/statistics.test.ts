@@ -5,7 +5,7 @@ import {
   formatPairedRatio,
   type PairedRatio,
   pairRatio,
-} from '../../../bench/support/statistics.js';
+} from '../../../bench/support/statistics.ts';
 
 const ranks = (count: number) => Array.from({ length: count }, (_, at) => count - at);
 

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { changeAt, makeOverview, makeProblem } from '../../cli/overviews.js';
-import { CalmChecker } from './checker.js';
-import { STRAY_TARGET } from './stack.js';
+import { changeAt, makeOverview, makeProblem } from '../../cli/overviews.ts';
+import { CalmChecker } from './checker.ts';
+import { STRAY_TARGET } from './stack.ts';
 
 const healthy = makeOverview(3, 1);
 

@@ -1,8 +1,8 @@
-import { entryOf } from '../../../src/base/collections.js';
-import type { Overview } from '../../../src/tools/health/problems/index.js';
-import type { CaseResult } from '../cases.js';
-import type { PeerCounts } from '../programs/calm-peer.js';
-import { STRAY_TARGET } from './stack.js';
+import { entryOf } from '../../../src/base/collections.ts';
+import type { Overview } from '../../../src/health/problems/index.ts';
+import type { CaseResult } from '../cases.ts';
+import type { PeerCounts } from '../programs/calm-peer.ts';
+import { STRAY_TARGET } from './stack.ts';
 
 /** A run in which more polls or requests fail was no healthy one, and proves nothing. */
 const FAILED_SHARE_MAX = 0.25;

@@ -1,7 +1,7 @@
 /** The healthy stack of `npm run chaos -- calm`, its clients, and the changes that it goes through. */
 
-import { programPath } from '../lab-programs.js';
-import type { PeerRole, PeerTarget } from '../programs/calm-peer.js';
+import { programPath } from '../lab-programs.ts';
+import type { PeerRole, PeerTarget } from '../programs/calm-peer.ts';
 
 const order = (name: string) => ({ update_config: { order: name } });
 const named = (name: string) => ({

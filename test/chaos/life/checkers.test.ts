@@ -1,8 +1,8 @@
 import { readFileSync } from 'node:fs';
 import t from 'tap';
-import { exactly } from '../../support/exactly.js';
-import { checkInvariants, Observations } from './checkers.js';
-import type { Probe } from './names.js';
+import { exactly } from '../../support/exactly.ts';
+import { checkInvariants, Observations } from './checkers.ts';
+import type { Probe } from './names.ts';
 
 const NEVER = Number.POSITIVE_INFINITY;
 

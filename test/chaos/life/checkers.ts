@@ -9,7 +9,7 @@ import {
   REQUEST_MS_MAX,
   type Request,
   type TaskReport,
-} from './names.js';
+} from './names.ts';
 
 export type CheckerName = 'data' | 'isolation' | 'service' | 'truth' | 'recovery';
 

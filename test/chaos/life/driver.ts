@@ -1,11 +1,11 @@
 /** Performs steps on a site as its operator would: repeats what has failed, and follows the remedies of `status`. */
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Finished } from '../../e2e/support/process.js';
-import type { CheckerName, Observations, Period } from './checkers.js';
-import { type Fault, findFault } from './faults.js';
-import type { RunLogs } from './logs.js';
-import { GATEWAYS, type Host, PROBES, type Probe } from './names.js';
-import type { Observers, Placement } from './observers.js';
+import type { Finished } from '../../e2e/support/process.ts';
+import type { CheckerName, Observations, Period } from './checkers.ts';
+import { type Fault, findFault } from './faults.ts';
+import type { RunLogs } from './logs.ts';
+import { GATEWAYS, type Host, PROBES, type Probe } from './names.ts';
+import type { Observers, Placement } from './observers.ts';
 import {
   ADD_ROUTE,
   type Command,
@@ -13,10 +13,10 @@ import {
   findOperation,
   listForbidden,
   type Operation,
-} from './operations.js';
-import type { Step } from './plan.js';
-import type { Site } from './site.js';
-import { writeRepository } from './sources.js';
+} from './operations.ts';
+import type { Step } from './plan.ts';
+import type { Site } from './site.ts';
+import { writeRepository } from './sources.ts';
 
 /** After the last fault, a command must succeed and the swarm must work within this time. */
 const PATIENCE_MS = 240_000;

@@ -1,6 +1,6 @@
 /** What the injector does, as commands on the laptop, and which failed requests each fault can explain. */
-import { type Duty, HIDDEN, type Host, LIST_PROCESSES } from './names.js';
-import { wireOf } from './site.js';
+import { type Duty, HIDDEN, type Host, LIST_PROCESSES } from './names.ts';
+import { wireOf } from './site.ts';
 
 export interface Fault {
   begin(host: Host): string;

@@ -1,8 +1,8 @@
 /** The registry and the adjustable clock, which both worlds of `life` give their hosts. */
 import { join } from 'node:path';
-import { packageRoot } from '../../../src/base/io/package-root.js';
-import { must } from '../../e2e/support/process.js';
-import { LAPTOP, REGISTRY } from './names.js';
+import { packageRoot } from '../../../src/base/io/package-root.ts';
+import { must } from '../../e2e/support/process.ts';
+import { LAPTOP, REGISTRY } from './names.ts';
 
 export const [REGISTRY_NAME = ''] = REGISTRY.split(':');
 

@@ -1,6 +1,6 @@
 /** The checker of recovery compares the hosts of the empty swarm before and after a run, by asking their kernels. */
-import { HOSTS, LIST_PROCESSES } from './names.js';
-import type { Site } from './site.js';
+import { HOSTS, LIST_PROCESSES } from './names.ts';
+import type { Site } from './site.ts';
 
 /** The first task creates the bridge, the lanes and the subfolders, which stay. Logs and images have limits of their own. */
 const INVENTORY = `

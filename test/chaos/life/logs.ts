@@ -1,9 +1,9 @@
 /** Writes what is needed to find the cause of a failure without repeating the run. */
 import { appendFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { formatTime, type Observations } from './checkers.js';
-import { HOSTS } from './names.js';
-import type { Site } from './site.js';
+import { formatTime, type Observations } from './checkers.ts';
+import { HOSTS } from './names.ts';
+import type { Site } from './site.ts';
 
 /** The commands that need a manager only print an error on a worker. */
 export const SURVEY = `set +e; exec 2>&1

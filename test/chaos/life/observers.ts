@@ -5,12 +5,12 @@ import { get, type IncomingMessage } from 'node:http';
 import { createInterface } from 'node:readline';
 import { text as readText } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
-import { builtProgram } from '../../../src/base/io/package-root.js';
-import type { Teardown } from '../../e2e/support/process.js';
-import { hasFailed, type Observations } from './checkers.js';
-import type { RunLogs } from './logs.js';
-import { FLOATING, HOSTS, type Host, MANAGERS, PROBES, SECRET_TEXT, SHOP } from './names.js';
-import type { Site } from './site.js';
+import { builtProgram } from '../../../src/base/io/package-root.ts';
+import type { Teardown } from '../../e2e/support/process.ts';
+import { hasFailed, type Observations } from './checkers.ts';
+import type { RunLogs } from './logs.ts';
+import { FLOATING, HOSTS, type Host, MANAGERS, PROBES, SECRET_TEXT, SHOP } from './names.ts';
+import type { Site } from './site.ts';
 
 const STATUS_EVERY_MS = 10_000;
 const RECONNECT_MS = 500;

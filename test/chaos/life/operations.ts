@@ -11,8 +11,8 @@ import {
   PARTNER,
   type Probe,
   SHOP,
-} from './names.js';
-import { DEPLOYER_GRANTS, POSTGRES } from './sources.js';
+} from './names.ts';
+import { DEPLOYER_GRANTS, POSTGRES } from './sources.ts';
 
 export interface Command {
   /** This is repeated until it exits with 0. */

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
-import { findFault } from './faults.js';
+import { Prng } from '../../../src/base/prng.ts';
+import { findFault } from './faults.ts';
 import {
   ALL_PAIRS,
   chooseStep,
@@ -9,7 +9,7 @@ import {
   parseStep,
   type Step,
   shrinkSteps,
-} from './plan.js';
+} from './plan.ts';
 
 t.test(
   'twenty seeds of fourteen steps cover all pairs, and each step can be read back',

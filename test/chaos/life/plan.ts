@@ -1,8 +1,8 @@
 /** Chooses steps. A step is one operation, and the faults that meet it. */
-import type { Prng } from '../../../src/base/prng.js';
-import { canJoin, FAULT_NAMES, type FaultName, findFault } from './faults.js';
-import { DUTIES, type Duty, HOSTS, type Host, MANAGERS } from './names.js';
-import { findOperation, OPERATION_NAMES, type OperationName } from './operations.js';
+import type { Prng } from '../../../src/base/prng.ts';
+import { canJoin, FAULT_NAMES, type FaultName, findFault } from './faults.ts';
+import { DUTIES, type Duty, HOSTS, type Host, MANAGERS } from './names.ts';
+import { findOperation, OPERATION_NAMES, type OperationName } from './operations.ts';
 
 export interface Step {
   readonly operation: OperationName;

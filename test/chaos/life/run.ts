@@ -1,17 +1,17 @@
 /** One run: boots a site, sets up the swarm, performs steps until a checker objects, and removes everything. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { quoteWords } from '../../../src/base/shell-words.js';
-import { progress } from '../../support/command-line.js';
-import { withTeardown } from '../../support/teardown.js';
-import { packReleased } from '../released.js';
-import { checkInvariants, type Finding, formatTime, hasFailed, Observations } from './checkers.js';
-import { awaitAll, Driver, Stuck } from './driver.js';
-import { countRunning, type Inventory, listLeftovers, takeInventory } from './leftovers.js';
-import { RunLogs } from './logs.js';
-import { Observers } from './observers.js';
-import { listRoleSetUp, listSetUp } from './operations.js';
-import { formatStep, listPairs, type Step } from './plan.js';
-import { PROXY_IMAGE, Site } from './site.js';
+import { quoteWords } from '../../../src/base/shell-words.ts';
+import { progress } from '../../support/command-line.ts';
+import { withTeardown } from '../../support/teardown.ts';
+import { packReleased } from '../released.ts';
+import { checkInvariants, type Finding, formatTime, hasFailed, Observations } from './checkers.ts';
+import { awaitAll, Driver, Stuck } from './driver.ts';
+import { countRunning, type Inventory, listLeftovers, takeInventory } from './leftovers.ts';
+import { RunLogs } from './logs.ts';
+import { Observers } from './observers.ts';
+import { listRoleSetUp, listSetUp } from './operations.ts';
+import { formatStep, listPairs, type Step } from './plan.ts';
+import { PROXY_IMAGE, Site } from './site.ts';
 
 /**
  * A killed task's unacknowledged connections keep its namespace, and so its egress port. Linux drops such an orphan at

@@ -3,20 +3,20 @@ import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
-import { scratch } from '../../e2e/support/lab.js';
-import { raiseBuilder } from '../../e2e/support/newcomer.js';
-import { launch, must, type Running, start, type Teardown } from '../../e2e/support/process.js';
-import { type SshHost, SshHosts } from '../../e2e/support/ssh-hosts.js';
-import { importCaddyImage } from '../../support/caddy.js';
-import { importImage } from '../../support/image.js';
-import { Pebble } from '../../support/pebble.js';
-import { until } from '../../support/until.js';
+import { scratch } from '../../e2e/support/lab.ts';
+import { raiseBuilder } from '../../e2e/support/newcomer.ts';
+import { launch, must, type Running, start, type Teardown } from '../../e2e/support/process.ts';
+import { type SshHost, SshHosts } from '../../e2e/support/ssh-hosts.ts';
+import { importCaddyImage } from '../../support/caddy.ts';
+import { importImage } from '../../support/image.ts';
+import { Pebble } from '../../support/pebble.ts';
+import { until } from '../../support/until.ts';
 import {
   compileClockLibrary,
   createRegistryCertificate,
   REGISTRY_NAME,
   startRegistry,
-} from './fixtures.js';
+} from './fixtures.ts';
 import {
   addressOf,
   BLOG,
@@ -30,8 +30,8 @@ import {
   PARTNER,
   REGISTRY,
   SHOP,
-} from './names.js';
-import { BASE_IMAGE, writeSources } from './sources.js';
+} from './names.ts';
+import { BASE_IMAGE, writeSources } from './sources.ts';
 
 export const PROXY_IMAGE = `${REGISTRY}/proxy:2`;
 

@@ -1,9 +1,9 @@
 /** The files on the laptop: the stack `shop`, which a deployer builds, and `data` and `blog`, which an admin deploys. */
 import { chmodSync, cpSync, existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { compileLoad } from '../../support/compile.js';
-import { TEST_IMAGE } from '../../support/image.js';
-import { createCheapRepository } from '../../support/restic.js';
+import { compileLoad } from '../../support/compile.ts';
+import { TEST_IMAGE } from '../../support/image.ts';
+import { createCheapRepository } from '../../support/restic.ts';
 import {
   BLOG,
   FLOATING,
@@ -14,7 +14,7 @@ import {
   SECRET_TEXT,
   SHOP,
   UDP_PORT,
-} from './names.js';
+} from './names.ts';
 
 const VERSIONS = '/usr/lib/postgresql';
 const [version] = existsSync(VERSIONS) ? readdirSync(VERSIONS) : [];

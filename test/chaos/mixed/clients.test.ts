@@ -1,5 +1,5 @@
 import t from 'tap';
-import { isWrong } from './clients.js';
+import { isWrong } from './clients.ts';
 
 t.test("another service's answer is wrong, except at the VIP of a removed service", async (t) => {
   for (const [way, answer, isRemoved, expected] of [

@@ -2,13 +2,13 @@
 import { type ChildProcessByStdio, spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
-import { netnsPath, runIp } from '../../../src/tools/lab/tools.js';
-import type { TestLab } from '../../e2e/support/lab.js';
-import { addNetns } from '../../support/netns.js';
-import { programPath } from '../lab-programs.js';
-import type { Answer, Request } from '../programs/name-client.js';
-import { NODES, type NodeName, type Service } from './plan.js';
-import { clientNetns, type Swarm, TASK_PORT } from './swarm.js';
+import { netnsPath, runIp } from '../../../src/lab/tools.ts';
+import type { TestLab } from '../../e2e/support/lab.ts';
+import { addNetns } from '../../support/netns.ts';
+import { programPath } from '../lab-programs.ts';
+import type { Answer, Request } from '../programs/name-client.ts';
+import { NODES, type NodeName, type Service } from './plan.ts';
+import { clientNetns, type Swarm, TASK_PORT } from './swarm.ts';
 
 const OUTSIDE_CIDR = '10.213.255.1/16';
 /** The ports and names of this many removed services are still asked. */

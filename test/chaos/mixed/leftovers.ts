@@ -1,15 +1,15 @@
 /** Counts what services and networks put on the nodes, by asking the kernel rather than the agents. */
 import { closeSync, readdirSync } from 'node:fs';
-import { commandLineOf } from '../../../src/base/io/processes.js';
-import { findProxies, findStandbys } from '../../../src/data-process/processes.js';
-import { filterProgramId, getLink, withNetlink } from '../../../src/dataplane/io/index.js';
-import { BpfMap, mapsOfProgram, openProgram } from '../../../src/dataplane/kernel/io/bpf.js';
-import { loadedMapName, MAPS } from '../../../src/dataplane/kernel/wire/layout.js';
-import { netnsPath, runTool } from '../../../src/tools/lab/tools.js';
-import { pidsIn } from '../../../src/tools/lab/wire.js';
-import type { TestLab } from '../../e2e/support/lab.js';
-import { NODES, type NodeName } from './plan.js';
-import { clientNetns } from './swarm.js';
+import { commandLineOf } from '../../../src/base/io/processes.ts';
+import { findProxies, findStandbys } from '../../../src/data-process/processes.ts';
+import { filterProgramId, getLink, withNetlink } from '../../../src/dataplane/io/index.ts';
+import { BpfMap, mapsOfProgram, openProgram } from '../../../src/dataplane/kernel/io/bpf.ts';
+import { loadedMapName, MAPS } from '../../../src/dataplane/kernel/wire/layout.ts';
+import { netnsPath, runTool } from '../../../src/lab/tools.ts';
+import { pidsIn } from '../../../src/lab/wire.ts';
+import type { TestLab } from '../../e2e/support/lab.ts';
+import { NODES, type NodeName } from './plan.ts';
+import { clientNetns } from './swarm.ts';
 
 const KERNEL_PATH_LINK = 'shoal-vxlan';
 const INGRESS_LINK = 'shoal-ingress';

@@ -9,7 +9,7 @@ import {
   SERVICES_MAX,
   type Service,
   TASKS_MAX,
-} from './plan.js';
+} from './plan.ts';
 
 t.test('the seed alone decides the plan, and a shorter plan is its start', async (t) => {
   const { managers, steps } = createPlan(7, 100);

@@ -1,5 +1,5 @@
 /** The operations and faults of `npm run chaos -- mixed`, as a pure function of the seed. */
-import { Prng } from '../../../src/base/prng.js';
+import { Prng } from '../../../src/base/prng.ts';
 
 export const NODES = ['node1', 'node2', 'node3'] as const;
 export type NodeName = (typeof NODES)[number];

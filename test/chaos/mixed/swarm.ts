@@ -1,11 +1,11 @@
 /** Performs the steps of a plan on a lab. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { findProxies, isRunning } from '../../../src/data-process/processes.js';
-import type { LabDriver } from '../../../src/tools/lab/agent.js';
-import { netnsPath } from '../../../src/tools/lab/tools.js';
-import type { TestLab } from '../../e2e/support/lab.js';
-import { compileLoad } from '../../support/compile.js';
-import { call, outcomeOf, type WriteOutcome } from '../api.js';
+import { findProxies, isRunning } from '../../../src/data-process/processes.ts';
+import type { LabDriver } from '../../../src/lab/agent.ts';
+import { netnsPath } from '../../../src/lab/tools.ts';
+import type { TestLab } from '../../e2e/support/lab.ts';
+import { compileLoad } from '../../support/compile.ts';
+import { call, outcomeOf, type WriteOutcome } from '../api.ts';
 import {
   connectedNodes,
   type Fault,
@@ -15,7 +15,7 @@ import {
   type NodeName,
   type Service,
   type Step,
-} from './plan.js';
+} from './plan.ts';
 
 export const TASK_PORT = 80;
 export const WAIT_MS_MAX = 60_000;

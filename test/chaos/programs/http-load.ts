@@ -7,7 +7,7 @@ import { createSocket, type Socket as UdpSocket } from 'node:dgram';
 import { connect, type Socket } from 'node:net';
 import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
-import { quantileOf } from '../../../src/base/quantile.js';
+import { quantileOf } from '../../../src/base/quantile.ts';
 
 export interface LoadOptions {
   /** `ADDRESS:PORT`, used in turn. */

@@ -17,7 +17,7 @@ import {
   REQUEST_MS_MAX,
   SHOP,
   UDP_PORT,
-} from '../life/names.js';
+} from '../life/names.ts';
 
 const secureContext = createSecureContext({ ca: readFileSync(process.argv[2] ?? '') });
 const print = (value: object) => process.stdout.write(`${JSON.stringify(value)}\n`);

@@ -17,7 +17,7 @@ import {
   type Store,
   siteOf,
   VISIT_EVERY_MS,
-} from '../shops/names.js';
+} from '../shops/names.ts';
 
 const site = process.argv[2];
 const print = (value: object) => process.stdout.write(`${JSON.stringify(value)}\n`);

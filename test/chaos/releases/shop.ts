@@ -2,11 +2,11 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { packageRoot } from '../../../src/base/io/package-root.js';
-import { type Finished, must, start, type Teardown } from '../../e2e/support/process.js';
-import { TEST_IMAGE } from '../../support/image.js';
-import { until } from '../../support/until.js';
-import type { CaseResult } from '../cases.js';
+import { packageRoot } from '../../../src/base/io/package-root.ts';
+import { type Finished, must, start, type Teardown } from '../../e2e/support/process.ts';
+import { TEST_IMAGE } from '../../support/image.ts';
+import { until } from '../../support/until.ts';
+import type { CaseResult } from '../cases.ts';
 
 export const SHOP_HOST = 'shop.example.org';
 const PATH = '/cart/';

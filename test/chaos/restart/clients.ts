@@ -1,14 +1,14 @@
-import { netnsPath } from '../../../src/tools/lab/tools.js';
-import type { TestLab } from '../../e2e/support/lab.js';
-import { compileLoad } from '../../support/compile.js';
-import { outputOf } from '../../support/run.js';
-import type { CaseResult } from '../cases.js';
-import { startLoad, startProgram } from '../lab-programs.js';
-import type { BroadcastOptions, StreamReport } from '../programs/broadcast-stream.js';
-import type { OpenFlowsOptions, OpenFlowsReport } from '../programs/open-flows.js';
-import { findVip } from '../services.js';
-import { addEndpoint, PORTS, taskAddresses } from './swarm.js';
-import { prioritizeProbe } from './task-weights.js';
+import { netnsPath } from '../../../src/lab/tools.ts';
+import type { TestLab } from '../../e2e/support/lab.ts';
+import { compileLoad } from '../../support/compile.ts';
+import { outputOf } from '../../support/run.ts';
+import type { CaseResult } from '../cases.ts';
+import { startLoad, startProgram } from '../lab-programs.ts';
+import type { BroadcastOptions, StreamReport } from '../programs/broadcast-stream.ts';
+import type { OpenFlowsOptions, OpenFlowsReport } from '../programs/open-flows.ts';
+import { findVip } from '../services.ts';
+import { addEndpoint, PORTS, taskAddresses } from './swarm.ts';
+import { prioritizeProbe } from './task-weights.ts';
 
 export const CLIENTS = ['outside', 'vip', 'direct', 'proxy', 'broadcast'] as const;
 type ClientName = (typeof CLIENTS)[number];

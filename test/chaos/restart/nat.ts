@@ -1,8 +1,8 @@
-import type { Lab } from '../../../src/tools/lab/lab.js';
-import { ADDRESS_PREFIX_BITS, readState, writeState } from '../../../src/tools/lab/state.js';
-import { runIp } from '../../../src/tools/lab/tools.js';
-import { addNetns } from '../../support/netns.js';
-import { outputOf } from '../../support/run.js';
+import type { Lab } from '../../../src/lab/lab.ts';
+import { ADDRESS_PREFIX_BITS, readState, writeState } from '../../../src/lab/state.ts';
+import { runIp } from '../../../src/lab/tools.ts';
+import { addNetns } from '../../support/netns.ts';
+import { outputOf } from '../../support/run.ts';
 
 /**
  * Puts each node but the first behind a router of its own, before the agents start. The router takes the node's link and

@@ -1,12 +1,12 @@
-import { AgentClient } from '../../../src/cli/client/agent-client.js';
-import { netnsPath } from '../../../src/tools/lab/tools.js';
-import type { TestLab } from '../../e2e/support/lab.js';
-import { compileLoad } from '../../support/compile.js';
-import { encryptIngress } from '../../support/ingress-network.js';
-import { addNetns } from '../../support/netns.js';
-import { until } from '../../support/until.js';
-import { bodyOf, call } from '../api.js';
-import { docker } from '../services.js';
+import { AgentClient } from '../../../src/cli/client/agent-client.ts';
+import { netnsPath } from '../../../src/lab/tools.ts';
+import type { TestLab } from '../../e2e/support/lab.ts';
+import { compileLoad } from '../../support/compile.ts';
+import { encryptIngress } from '../../support/ingress-network.ts';
+import { addNetns } from '../../support/netns.ts';
+import { until } from '../../support/until.ts';
+import { bodyOf, call } from '../api.ts';
+import { docker } from '../services.ts';
 
 /** The services listen on these ports and publish them. */
 export const PORTS = { web: 80, echo: 81 } as const;

@@ -1,9 +1,9 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { attempt } from '../../../src/base/attempt.js';
-import { readOrEmpty } from '../../../src/base/io/read-or-empty.js';
-import { applyPriority } from '../../../src/data-process/priority.js';
-import { CGROUP_PARENT, readCgroupLayout } from '../../../src/runtime/host/index.js';
+import { attempt } from '../../../src/base/attempt.ts';
+import { readOrEmpty } from '../../../src/base/io/read-or-empty.ts';
+import { applyPriority } from '../../../src/data-process/priority.ts';
+import { CGROUP_PARENT, readCgroupLayout } from '../../../src/runtime/host/index.ts';
 
 /**
  * Gives each host task the same CPU weight as each load generator.

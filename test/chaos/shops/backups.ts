@@ -1,9 +1,9 @@
 /** The operator's backups, which go by SFTP to a directory of the console. */
-import { createCheapRepository } from '../../support/restic.js';
-import { addressOf, CONSOLE, type Store } from './names.js';
-import { Stuck } from './observations.js';
-import { CLAIM_MS, type OperationContext } from './operator.js';
-import { wipeStore } from './stores.js';
+import { createCheapRepository } from '../../support/restic.ts';
+import { addressOf, CONSOLE, type Store } from './names.ts';
+import { Stuck } from './observations.ts';
+import { CLAIM_MS, type OperationContext } from './operator.ts';
+import { wipeStore } from './stores.ts';
 
 const PASSWORD = 'secret';
 const SET_UP = `cd /root

@@ -6,7 +6,7 @@ import {
   claimOfSite,
   claimOfStatus,
   claimOfWait,
-} from './claims.js';
+} from './claims.ts';
 
 const deployed = { service: 'till', version: 'v2' } as const;
 

@@ -7,8 +7,8 @@ import {
   type Site,
   type Stack,
   siteOf,
-} from './names.js';
-import type { Claim, Period, Release } from './observations.js';
+} from './names.ts';
+import type { Claim, Period, Release } from './observations.ts';
 
 type Statement = Omit<Claim, keyof Period>;
 type Deployed = Pick<Release, 'service' | 'version'>;

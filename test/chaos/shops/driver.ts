@@ -1,10 +1,10 @@
 /** Performs a step: runs its operation, injects its faults at their moment, and compares the reports with the answers. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { until, WaitTimeout } from '../../support/until.js';
-import { listExcuses } from './checkers/outages.js';
-import { checkClaim } from './checkers/truth.js';
-import { type FaultContext, findFault, listAffected } from './faults.js';
-import type { Log } from './logs.js';
+import { until, WaitTimeout } from '../../support/until.ts';
+import { listExcuses } from './checkers/outages.ts';
+import { checkClaim } from './checkers/truth.ts';
+import { type FaultContext, findFault, listAffected } from './faults.ts';
+import type { Log } from './logs.ts';
 import {
   CONSOLE,
   NEIGHBOURS,
@@ -17,14 +17,14 @@ import {
   type Site,
   STORES,
   siteOf,
-} from './names.js';
-import { LINK_BYTES_PER_SECOND } from './network.js';
-import { type Observations, overlaps, type Request, Stuck } from './observations.js';
-import { findOperation } from './operations.js';
-import { CLAIM_MS, type Operator, type TaskRow } from './operator.js';
-import type { Step } from './step.js';
-import { readStore } from './stores.js';
-import type { World } from './world.js';
+} from './names.ts';
+import { LINK_BYTES_PER_SECOND } from './network.ts';
+import { type Observations, overlaps, type Request, Stuck } from './observations.ts';
+import { findOperation } from './operations.ts';
+import { CLAIM_MS, type Operator, type TaskRow } from './operator.ts';
+import type { Step } from './step.ts';
+import { readStore } from './stores.ts';
+import type { World } from './world.ts';
 
 const DOWN_MS_MAX = 90_000;
 const SETTLE_MS_MAX = 240_000;

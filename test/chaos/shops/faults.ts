@@ -1,10 +1,10 @@
 /** The faults. Each acts on the step's victim, or on the victim's site. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { addressOf, MANAGERS, type NodeName, nodesAt, siteOf } from './names.js';
-import { uplinksOf } from './network.js';
-import type { Disturbance } from './observations.js';
-import type { Operator } from './operator.js';
-import type { World } from './world.js';
+import { addressOf, MANAGERS, type NodeName, nodesAt, siteOf } from './names.ts';
+import { uplinksOf } from './network.ts';
+import type { Disturbance } from './observations.ts';
+import type { Operator } from './operator.ts';
+import type { World } from './world.ts';
 
 export interface FaultContext {
   readonly world: World;

@@ -1,12 +1,12 @@
 /** Writes what is needed to find the cause of a failure without repeating the run. */
 import { appendFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { progress } from '../../support/command-line.js';
-import { formatTime } from '../life/checkers.js';
-import { SURVEY } from '../life/logs.js';
-import { NODES, PROBES } from './names.js';
-import { type Observations, type Request, requestsOf } from './observations.js';
-import type { World } from './world.js';
+import { progress } from '../../support/command-line.ts';
+import { formatTime } from '../life/checkers.ts';
+import { SURVEY } from '../life/logs.ts';
+import { NODES, PROBES } from './names.ts';
+import { type Observations, type Request, requestsOf } from './observations.ts';
+import type { World } from './world.ts';
 
 export type Log = (file: string, text: string) => void;
 

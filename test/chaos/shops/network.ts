@@ -2,7 +2,7 @@
  * Scripts that build the network. The laptop's bridge is the internet, and each uplink of a shop is a NAT router in a
  * namespace of the laptop, with a rate limit in both directions.
  */
-import { LAPTOP } from '../life/names.js';
+import { LAPTOP } from '../life/names.ts';
 import {
   addressOf,
   type Layout,
@@ -12,7 +12,7 @@ import {
   type Site,
   SUBNETS,
   siteOf,
-} from './names.js';
+} from './names.ts';
 
 export interface Uplink {
   /** Names the router's namespace, and the laptop's end of its cable. */

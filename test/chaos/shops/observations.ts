@@ -1,5 +1,5 @@
 /** What clients and commands have shown, and what the driver has done. Times are of a clock that no fault steps. */
-import type { NodeName, Probe, ServiceName, Site, Store } from './names.js';
+import type { NodeName, Probe, ServiceName, Site, Store } from './names.ts';
 
 export interface Finding {
   readonly checker:

@@ -1,7 +1,7 @@
 /** What the stacks of the head office's data stores add to a plain service. */
 import { join } from 'node:path';
-import { packageRoot } from '../../../src/base/io/package-root.js';
-import { CONSOLE, type ServiceName, STORE_PORTS } from './names.js';
+import { packageRoot } from '../../../src/base/io/package-root.ts';
+import { CONSOLE, type ServiceName, STORE_PORTS } from './names.ts';
 
 // This file runs from `dist`, which has no copy of the scripts.
 const { TOOLS_CACHE } = await import(join(packageRoot(), 'scripts/tool-paths.mjs'));

@@ -1,8 +1,8 @@
 /** What the operator does in a step. Each step begins and ends with a working version of every service. */
-import { backUp } from './backups.js';
-import { findService, SITES, type Store } from './names.js';
-import type { OperationContext } from './operator.js';
-import type { Step } from './step.js';
+import { backUp } from './backups.ts';
+import { findService, SITES, type Store } from './names.ts';
+import type { OperationContext } from './operator.ts';
+import type { Step } from './step.ts';
 
 export interface Operation {
   /** Runs before any fault, and returns the part that the faults meet. */

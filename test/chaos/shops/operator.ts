@@ -8,8 +8,8 @@ import {
   claimOfSite,
   claimOfStatus,
   claimOfWait,
-} from './claims.js';
-import type { Log } from './logs.js';
+} from './claims.ts';
+import type { Log } from './logs.ts';
 import {
   CONSOLE,
   FLEET_LABEL,
@@ -20,9 +20,9 @@ import {
   type NodeName,
   type ServiceName,
   siteOf,
-} from './names.js';
-import { type Claim, type Observations, Stuck } from './observations.js';
-import { secretNameOf } from './office.js';
+} from './names.ts';
+import { type Claim, type Observations, Stuck } from './observations.ts';
+import { secretNameOf } from './office.ts';
 import {
   type Deployment,
   FIRST_VERSION,
@@ -30,8 +30,8 @@ import {
   formatStack,
   LATE_CRASH_SECONDS,
   pushImage,
-} from './stacks.js';
-import type { World } from './world.js';
+} from './stacks.ts';
+import type { World } from './world.ts';
 
 /** The answers of this long after a command's exit are compared with what it said. */
 export const CLAIM_MS = 2_000;

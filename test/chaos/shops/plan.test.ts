@@ -1,8 +1,8 @@
 import t from 'tap';
-import { FAULT_NAMES } from './faults.js';
-import { SERVICE_NAMES, STORES } from './names.js';
-import { planSteps, SCENE_COUNT } from './plan.js';
-import { formatStep, makeStep, parseStep } from './step.js';
+import { FAULT_NAMES } from './faults.ts';
+import { SERVICE_NAMES, STORES } from './names.ts';
+import { planSteps, SCENE_COUNT } from './plan.ts';
+import { formatStep, makeStep, parseStep } from './step.ts';
 
 const steps = Array.from({ length: 50 }, (_, seed) => planSteps(seed + 1, SCENE_COUNT)).flat();
 

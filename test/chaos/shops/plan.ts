@@ -2,8 +2,8 @@
  * Chooses a seed's steps. A run has time for only a few, so it deals them from a shuffled deck of scenes, each of which
  * draws its own details. To extend the plan, add a scene.
  */
-import { Prng } from '../../../src/base/prng.js';
-import type { FaultName } from './faults.js';
+import { Prng } from '../../../src/base/prng.ts';
+import type { FaultName } from './faults.ts';
 import {
   type CONSOLE,
   findService,
@@ -15,8 +15,8 @@ import {
   type Shop,
   STORES,
   siteOf,
-} from './names.js';
-import { makeStep, type Step } from './step.js';
+} from './names.ts';
+import { makeStep, type Step } from './step.ts';
 
 type Pick = <const Item>(items: readonly Item[]) => Item;
 type Scene = (pick: Pick) => Partial<Step>;

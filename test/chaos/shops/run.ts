@@ -1,14 +1,14 @@
 /** One run: boots the world, installs Shoal and the stacks, performs the steps, and removes everything. */
 import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
-import { builtProgram } from '../../../src/base/io/package-root.js';
-import { quoteWords } from '../../../src/base/shell-words.js';
-import { progress } from '../../support/command-line.js';
-import { findPortableNode } from '../../support/portable-node.js';
-import { withTeardown } from '../../support/teardown.js';
-import { checkInvariants } from './checkers/index.js';
-import { Driver } from './driver.js';
-import { type Log, logAnswers, logNodes, openLog } from './logs.js';
+import { builtProgram } from '../../../src/base/io/package-root.ts';
+import { quoteWords } from '../../../src/base/shell-words.ts';
+import { progress } from '../../support/command-line.ts';
+import { findPortableNode } from '../../support/portable-node.ts';
+import { withTeardown } from '../../support/teardown.ts';
+import { checkInvariants } from './checkers/index.ts';
+import { Driver } from './driver.ts';
+import { type Log, logAnswers, logNodes, openLog } from './logs.ts';
 import {
   FLEET_LABEL,
   type Layout,
@@ -17,13 +17,13 @@ import {
   SERVICE_NAMES,
   SITES,
   siteOf,
-} from './names.js';
-import { type Finding, Observations, Stuck } from './observations.js';
-import { Operator } from './operator.js';
-import { pushFirstImages } from './stacks.js';
-import { formatStep, type Step } from './step.js';
-import { createBucket } from './stores.js';
-import { World } from './world.js';
+} from './names.ts';
+import { type Finding, Observations, Stuck } from './observations.ts';
+import { Operator } from './operator.ts';
+import { pushFirstImages } from './stacks.ts';
+import { formatStep, type Step } from './step.ts';
+import { createBucket } from './stores.ts';
+import { World } from './world.ts';
 
 const METER_EVERY_MS = 5_000;
 

@@ -1,18 +1,18 @@
 /** The images and compose files of the shops. Every task serves a page that says what it is. */
-import { importImage } from '../../support/image.js';
-import { until } from '../../support/until.js';
-import { REGISTRY } from '../life/names.js';
+import { importImage } from '../../support/image.ts';
+import { until } from '../../support/until.ts';
+import { REGISTRY } from '../life/names.ts';
 import {
   CONSOLE,
   findService,
   NEIGHBOUR_MTU_BYTES,
   NEIGHBOURS,
   type ServiceName,
-} from './names.js';
-import { LINK_BYTES_PER_SECOND } from './network.js';
-import type { Release } from './observations.js';
-import { findAdditions, OFFICE_FILES } from './office.js';
-import type { World } from './world.js';
+} from './names.ts';
+import { LINK_BYTES_PER_SECOND } from './network.ts';
+import type { Release } from './observations.ts';
+import { findAdditions, OFFICE_FILES } from './office.ts';
+import type { World } from './world.ts';
 
 export const FIRST_VERSION = 'v0';
 /** A download must take clearly longer than any restart, or the checker could not tell them apart. */

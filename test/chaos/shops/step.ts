@@ -1,5 +1,5 @@
 /** A step is one operation and the faults that meet it, written as `OPERATION[+FAULT...][,SETTING=VALUE...]`. */
-import { FAULT_NAMES, type FaultName, findFault } from './faults.js';
+import { FAULT_NAMES, type FaultName, findFault } from './faults.ts';
 import {
   CONSOLE,
   findService,
@@ -9,9 +9,9 @@ import {
   SHOPS,
   SITES,
   siteOf,
-} from './names.js';
-import { uplinksOf } from './network.js';
-import { OPERATION_NAMES, type OperationName } from './operations.js';
+} from './names.ts';
+import { uplinksOf } from './network.ts';
+import { OPERATION_NAMES, type OperationName } from './operations.ts';
 
 /** The first value of each setting is its default. */
 const CHOICES = {

@@ -1,9 +1,9 @@
 /** Reads and empties the data stores with their own protocols, from the laptop. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { addressOf, BUCKET, CONSOLE, MANAGERS, STORE_PORTS, type Store } from './names.js';
-import type { Observations } from './observations.js';
-import { MINIO_LOGIN } from './office.js';
-import type { World } from './world.js';
+import { addressOf, BUCKET, CONSOLE, MANAGERS, STORE_PORTS, type Store } from './names.ts';
+import type { Observations } from './observations.ts';
+import { MINIO_LOGIN } from './office.ts';
+import type { World } from './world.ts';
 
 const WAIT_MS_MAX = 120_000;
 const RETRY_MS = 2_000;

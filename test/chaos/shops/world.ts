@@ -1,22 +1,22 @@
 /** Six hosts with systemd and Docker, their routers, and a laptop that stands in for the internet and has the registry. */
 import { readFileSync, writeFileSync } from 'node:fs';
-import { quoteWords } from '../../../src/base/shell-words.js';
-import { scratch } from '../../e2e/support/lab.js';
+import { quoteWords } from '../../../src/base/shell-words.ts';
+import { scratch } from '../../e2e/support/lab.ts';
 import {
   type Finished,
   launch,
   must,
   type Running,
   type Teardown,
-} from '../../e2e/support/process.js';
-import { type SshHost, SshHosts } from '../../e2e/support/ssh-hosts.js';
+} from '../../e2e/support/process.ts';
+import { type SshHost, SshHosts } from '../../e2e/support/ssh-hosts.ts';
 import {
   compileClockLibrary,
   createRegistryCertificate,
   REGISTRY_NAME,
   startRegistry,
-} from '../life/fixtures.js';
-import { LAPTOP, REGISTRY } from '../life/names.js';
+} from '../life/fixtures.ts';
+import { LAPTOP, REGISTRY } from '../life/names.ts';
 import {
   addressOf,
   CONSOLE,
@@ -25,7 +25,7 @@ import {
   type NodeName,
   type Site,
   siteOf,
-} from './names.js';
+} from './names.ts';
 import {
   addRouter,
   atSite,
@@ -39,8 +39,8 @@ import {
   UPLINKS,
   type Uplink,
   uplinksOf,
-} from './network.js';
-import type { MeterReading } from './observations.js';
+} from './network.ts';
+import type { MeterReading } from './observations.ts';
 
 interface NftObject {
   readonly counter?: { readonly name: string; readonly packets: number; readonly bytes: number };

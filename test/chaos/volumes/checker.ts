@@ -2,8 +2,8 @@
 import { spawn } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { TestEngine } from '../../support/engine.js';
-import { bodyOf, call } from '../api.js';
+import type { TestEngine } from '../../support/engine.ts';
+import { bodyOf, call } from '../api.ts';
 
 const LOOK_MS = 250;
 const WRITE_MS = 50;

@@ -1,10 +1,10 @@
 /** Each operation begins with a database that takes rows. None destroys the last copy of a row by the operator's own hand. */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import type { Prng } from '../../../src/base/prng.js';
-import { until } from '../../support/until.js';
-import { settle, untilWaits } from './remedies.js';
-import { MANAGER, PATIENCE_MS, type Site, VOLUME, WORKERS } from './site.js';
+import type { Prng } from '../../../src/base/prng.ts';
+import { until } from '../../support/until.ts';
+import { settle, untilWaits } from './remedies.ts';
+import { MANAGER, PATIENCE_MS, type Site, VOLUME, WORKERS } from './site.ts';
 
 const NAMES = ['db', 'postgres', 'store'];
 

@@ -1,10 +1,10 @@
 /** The operator reads the problem of a waiting replica, and takes the way out that keeps the newest data. */
 
-import type { Problem, ProblemList } from '../../../src/tools/health/problems/wire/overview.js';
-import { progress } from '../../support/command-line.js';
-import { until } from '../../support/until.js';
-import { bodyOf, call } from '../api.js';
-import { PATIENCE_MS, type Site, VOLUME } from './site.js';
+import type { Problem, ProblemList } from '../../../src/health/problems/wire/overview.ts';
+import { progress } from '../../support/command-line.ts';
+import { until } from '../../support/until.ts';
+import { bodyOf, call } from '../api.ts';
+import { PATIENCE_MS, type Site, VOLUME } from './site.ts';
 
 async function listProblems(site: Site): Promise<readonly Problem[]> {
   return bodyOf<ProblemList>(await call(site.socket, 'GET', '/shoal/v1/problems'))?.problems ?? [];

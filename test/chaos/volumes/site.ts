@@ -9,19 +9,19 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
-import { builtProgram } from '../../../src/base/io/package-root.js';
-import { labRunDir } from '../../../src/base/io/run-directory.js';
-import { findProxies } from '../../../src/data-process/processes.js';
-import type { LabDriver } from '../../../src/tools/lab/agent.js';
-import type { Lab } from '../../../src/tools/lab/lab.js';
-import { formSwarm } from '../../../src/tools/lab/swarm.js';
-import type { TestLab } from '../../e2e/support/lab.js';
-import { launch, run } from '../../e2e/support/process.js';
-import { progress } from '../../support/command-line.js';
-import type { TestEngine } from '../../support/engine.js';
-import { TEST_IMAGE } from '../../support/image.js';
-import { until } from '../../support/until.js';
-import { Checker } from './checker.js';
+import { builtProgram } from '../../../src/base/io/package-root.ts';
+import { labRunDir } from '../../../src/base/io/run-directory.ts';
+import { findProxies } from '../../../src/data-process/processes.ts';
+import type { LabDriver } from '../../../src/lab/agent.ts';
+import type { Lab } from '../../../src/lab/lab.ts';
+import { formSwarm } from '../../../src/lab/swarm.ts';
+import type { TestLab } from '../../e2e/support/lab.ts';
+import { launch, run } from '../../e2e/support/process.ts';
+import { progress } from '../../support/command-line.ts';
+import type { TestEngine } from '../../support/engine.ts';
+import { TEST_IMAGE } from '../../support/image.ts';
+import { until } from '../../support/until.ts';
+import { Checker } from './checker.ts';
 
 export const MANAGER = 'node1';
 export const WORKERS = ['node2', 'node3'] as const;

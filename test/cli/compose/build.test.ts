@@ -1,9 +1,9 @@
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { containerOf } from '../../../src/cli/client/docker-json.js';
-import { formatCompose, loadCompose, toStack } from '../../../src/cli/compose/load.js';
-import { exactly } from '../../support/exactly.js';
+import { containerOf } from '../../../src/cli/client/docker-json.ts';
+import { formatCompose, loadCompose, toStack } from '../../../src/cli/compose/load.ts';
+import { exactly } from '../../support/exactly.ts';
 
 type Files = Parameters<Test['testdir']>[0];
 

@@ -1,8 +1,8 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { type LoadOptions, loadCompose } from '../../../src/cli/compose/load.js';
-import { scratch } from '../shoal.js';
+import { type LoadOptions, loadCompose } from '../../../src/cli/compose/load.ts';
+import { scratch } from '../shoal.ts';
 
 t.test('finds env files as docker compose 5.5 does', async (t) => {
   const root = scratch(t);

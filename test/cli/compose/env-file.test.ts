@@ -1,7 +1,7 @@
 import t from 'tap';
-import { parseEnvFile } from '../../../src/cli/compose/env-file.js';
-import { interpolate } from '../../../src/cli/compose/interpolate.js';
-import { exactly } from '../../support/exactly.js';
+import { parseEnvFile } from '../../../src/cli/compose/env-file.ts';
+import { interpolate } from '../../../src/cli/compose/interpolate.ts';
+import { exactly } from '../../support/exactly.ts';
 
 /** Parsed values with variables substituted from `outer`; `undefined` for bare names. */
 function valuesOf(text: string, outer: Readonly<Record<string, string>> = {}) {

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { interpolate } from '../../../src/cli/compose/interpolate.js';
-import { CliError } from '../../../src/cli/error.js';
-import { fc } from '../../support/properties.js';
+import { interpolate } from '../../../src/cli/compose/interpolate.ts';
+import { CliError } from '../../../src/cli/error.ts';
+import { fc } from '../../support/properties.ts';
 
 const SET: Readonly<Record<string, string>> = { A: 'a', EMPTY: '', N: 'A' };
 

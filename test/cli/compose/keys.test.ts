@@ -3,12 +3,12 @@ import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import t from 'tap';
 import { parse } from 'yaml';
-import type { Json } from '../../../src/cli/client/docker-json.js';
-import { formatCompose, loadCompose, toStack } from '../../../src/cli/compose/load.js';
-import { isTree } from '../../../src/cli/compose/merge.js';
-import { CliError } from '../../../src/cli/error.js';
-import { exactly } from '../../support/exactly.js';
-import { emptyEachScalar } from './empty-scalars.js';
+import type { Json } from '../../../src/cli/client/docker-json.ts';
+import { formatCompose, loadCompose, toStack } from '../../../src/cli/compose/load.ts';
+import { isTree } from '../../../src/cli/compose/merge.ts';
+import { CliError } from '../../../src/cli/error.ts';
+import { exactly } from '../../support/exactly.ts';
+import { emptyEachScalar } from './empty-scalars.ts';
 
 const folder = t.testdir({
   'a.env': 'A="1"',

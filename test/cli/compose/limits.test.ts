@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { scratch, shoalCommand } from '../shoal.js';
+import { scratch, shoalCommand } from '../shoal.ts';
 
 /** The slowest case takes about 4 s of processor time, which depends little on the machine's load. */
 const CAPS = ['--core=0', '--cpu=20', '--data=1500000000'];

@@ -2,14 +2,14 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import t, { type Test } from 'tap';
-import type { Json } from '../../../src/cli/client/docker-json.js';
-import type { Stack } from '../../../src/cli/compose/convert.js';
-import { formatCompose, loadCompose, toStack } from '../../../src/cli/compose/load.js';
-import { checkCompose } from '../../../src/cli/compose/model.js';
-import { parseBytes, parseDuration } from '../../../src/cli/compose/units.js';
-import { CliError } from '../../../src/cli/error.js';
-import { exactly } from '../../support/exactly.js';
-import { fc } from '../../support/properties.js';
+import type { Json } from '../../../src/cli/client/docker-json.ts';
+import type { Stack } from '../../../src/cli/compose/convert.ts';
+import { formatCompose, loadCompose, toStack } from '../../../src/cli/compose/load.ts';
+import { checkCompose } from '../../../src/cli/compose/model.ts';
+import { parseBytes, parseDuration } from '../../../src/cli/compose/units.ts';
+import { CliError } from '../../../src/cli/error.ts';
+import { exactly } from '../../support/exactly.ts';
+import { fc } from '../../support/properties.ts';
 
 type Files = Readonly<Record<string, string>>;
 

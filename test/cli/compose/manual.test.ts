@@ -1,11 +1,11 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { packageRoot } from '../../../src/base/io/package-root.js';
-import { loadCompose, toStack } from '../../../src/cli/compose/load.js';
-import { labelWarnings } from '../../../src/model/label-problems.js';
-import type { Labels } from '../../../src/model/swarm-model.js';
-import { exactly } from '../../support/exactly.js';
+import { packageRoot } from '../../../src/base/io/package-root.ts';
+import { loadCompose, toStack } from '../../../src/cli/compose/load.ts';
+import { labelWarnings } from '../../../src/model/label-problems.ts';
+import type { Labels } from '../../../src/model/swarm-model.ts';
+import { exactly } from '../../support/exactly.ts';
 
 const folder = t.testdir({});
 const SERVICE = 'services:\n  web:\n    image: nginx\n';

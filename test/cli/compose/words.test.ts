@@ -1,7 +1,7 @@
 import t from 'tap';
-import { splitWords } from '../../../src/cli/compose/words.js';
-import { CliError } from '../../../src/cli/error.js';
-import { fc } from '../../support/properties.js';
+import { splitWords } from '../../../src/cli/compose/words.ts';
+import { CliError } from '../../../src/cli/error.ts';
+import { fc } from '../../support/properties.ts';
 
 t.test('splits commands as the docker CLI does', async (t) => {
   const rows = [

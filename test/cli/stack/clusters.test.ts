@@ -1,7 +1,7 @@
 import t from 'tap';
-import { checkClusterOrder, listClusterWarnings } from '../../../src/cli/stack/clusters.js';
-import type { ServiceSpec } from '../../../src/model/service-model.js';
-import type { NetworkId } from '../../../src/model/swarm-model.js';
+import { checkClusterOrder, listClusterWarnings } from '../../../src/cli/stack/clusters.ts';
+import type { ServiceSpec } from '../../../src/model/service-model.ts';
+import type { NetworkId } from '../../../src/model/swarm-model.ts';
 
 type Change = (n: number) => Partial<ServiceSpec> & { container?: object; network?: string };
 

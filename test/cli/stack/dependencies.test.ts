@@ -1,9 +1,9 @@
 import t from 'tap';
 import { parse } from 'yaml';
-import { convertStack } from '../../../src/cli/compose/convert.js';
-import { checkCompose } from '../../../src/cli/compose/model.js';
-import { DependencyGate, READY_GRACE_MS } from '../../../src/cli/stack/dependencies.js';
-import type { ResolvedService } from '../../../src/cli/stack/update.js';
+import { convertStack } from '../../../src/cli/compose/convert.ts';
+import { checkCompose } from '../../../src/cli/compose/model.ts';
+import { DependencyGate, READY_GRACE_MS } from '../../../src/cli/stack/dependencies.ts';
+import type { ResolvedService } from '../../../src/cli/stack/update.ts';
 
 const task = (State: string, status = {}, DesiredState = 'running', Slot = 1) => ({
   Slot,

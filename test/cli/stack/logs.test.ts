@@ -1,8 +1,8 @@
 import t from 'tap';
-import type { ServiceJson } from '../../../src/cli/client/docker-json.js';
-import { selectServices, UNNAMED_SITES_MAX } from '../../../src/cli/stack/logs.js';
-import { NAMESPACE_LABEL } from '../../../src/model/service-model.js';
-import { LOG_SERVICES_MAX } from '../../../src/model/task-process.js';
+import type { ServiceJson } from '../../../src/cli/client/docker-json.ts';
+import { selectServices, UNNAMED_SITES_MAX } from '../../../src/cli/stack/logs.ts';
+import { NAMESPACE_LABEL } from '../../../src/model/service-model.ts';
+import { LOG_SERVICES_MAX } from '../../../src/model/task-process.ts';
 
 const service = (stack: string, name: string, labels = {}): Pick<ServiceJson, 'Spec'> => ({
   Spec: {

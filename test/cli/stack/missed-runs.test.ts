@@ -1,8 +1,8 @@
 import t from 'tap';
-import type { ServiceJson } from '../../../src/cli/client/docker-json.js';
-import type { SwarmApi } from '../../../src/cli/client/swarm-api.js';
-import { replaceMissedRun } from '../../../src/cli/stack/missed-runs.js';
-import type { ReleaseSummary } from '../../../src/model/releases.js';
+import type { ServiceJson } from '../../../src/cli/client/docker-json.ts';
+import type { SwarmApi } from '../../../src/cli/client/swarm-api.ts';
+import { replaceMissedRun } from '../../../src/cli/stack/missed-runs.ts';
+import type { ReleaseSummary } from '../../../src/model/releases.ts';
 
 const AT_SITE = { 'shoal.site': 'site=paris' };
 

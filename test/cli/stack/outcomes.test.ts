@@ -1,8 +1,8 @@
 /** `stack deploy --wait` and the waits of `shoal service` must end alike. */
 import t from 'tap';
-import { DownloadClock } from '../../../src/cli/stack/download-clock.js';
-import { waitConverged, waitingFor } from '../../../src/cli/stack/wait.js';
-import { DeployWatch } from '../../../src/cli/stack/watch.js';
+import { DownloadClock } from '../../../src/cli/stack/download-clock.ts';
+import { waitConverged, waitingFor } from '../../../src/cli/stack/wait.ts';
+import { DeployWatch } from '../../../src/cli/stack/watch.ts';
 
 interface Scene {
   readonly service: object;

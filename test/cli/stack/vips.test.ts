@@ -1,5 +1,5 @@
 import t from 'tap';
-import { planVipClaims } from '../../../src/cli/stack/vips.js';
+import { planVipClaims } from '../../../src/cli/stack/vips.ts';
 
 const PRESENT = {
   Spec: { Name: 'db' },

@@ -1,6 +1,6 @@
 import t from 'tap';
-import type { ServiceJson, TaskJson } from '../../../src/cli/client/docker-json.js';
-import { awaitReplaced, waitingFor } from '../../../src/cli/stack/wait.js';
+import type { ServiceJson, TaskJson } from '../../../src/cli/client/docker-json.ts';
+import { awaitReplaced, waitingFor } from '../../../src/cli/stack/wait.ts';
 
 const NODES = [
   { ID: 'n1', Status: { State: 'ready' } },

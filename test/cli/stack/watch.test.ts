@@ -1,10 +1,10 @@
 import { join } from 'node:path';
 import t from 'tap';
-import { CliError } from '../../../src/cli/error.js';
-import { readDependency, waitingFor } from '../../../src/cli/stack/wait.js';
-import { DeployWatch } from '../../../src/cli/stack/watch.js';
-import { writeReason } from '../../../src/model/task-reasons.js';
-import { makeTempDir } from '../../support/cleanup/index.js';
+import { CliError } from '../../../src/cli/error.ts';
+import { readDependency, waitingFor } from '../../../src/cli/stack/wait.ts';
+import { DeployWatch } from '../../../src/cli/stack/watch.ts';
+import { writeReason } from '../../../src/model/task-reasons.ts';
+import { makeTempDir } from '../../support/cleanup/index.ts';
 
 const EXIT = 'task: non-zero exit (1)';
 /** Nothing listens here, so tasks have no log. */

@@ -15,8 +15,8 @@ import {
   toService,
   withDeploy,
   withLabels,
-} from './script.js';
-import { UPDATE_CASES } from './update-cases.js';
+} from './script.ts';
+import { UPDATE_CASES } from './update-cases.ts';
 
 const scale = (replicas: number) => sh(`shoal service scale $WEB=${replicas}`);
 const REMOVE = sh('shoal stack rm --detach=false $STACK');

@@ -1,9 +1,9 @@
 import type { Test } from 'tap';
-import { builtProgram } from '../../../src/base/io/package-root.js';
-import { CORRECTIONS } from './corrections.js';
-import { Baseline, digestCase, type Recording, readRecording } from './outcomes.js';
-import { runCases } from './run-cases.js';
-import type { Case } from './script.js';
+import { builtProgram } from '../../../src/base/io/package-root.ts';
+import { CORRECTIONS } from './corrections.ts';
+import { Baseline, digestCase, type Recording, readRecording } from './outcomes.ts';
+import { runCases } from './run-cases.ts';
+import type { Case } from './script.ts';
 
 /**
  * Runs the cases with the current build, and asserts for each that it has the expected outcome.

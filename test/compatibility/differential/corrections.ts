@@ -1,5 +1,5 @@
-import type { ChangeName } from '../../../src/tools/setup/core/changes/table.js';
-import type { Correction } from './outcomes.js';
+import type { ChangeName } from '../../../src/setup/core/changes/table.ts';
+import type { Correction } from './outcomes.ts';
 
 /**
  * The only permitted differences from the recorded release. A reason must say why the old result was wrong: a better

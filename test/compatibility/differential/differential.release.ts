@@ -2,11 +2,11 @@
 // @covers src/features/https src/features/volumes
 import { mkdirSync } from 'node:fs';
 import t from 'tap';
-import { BUILD_INFO } from '../../../src/base/io/build-info.js';
-import { CASES } from './cases.js';
-import { compareWithRelease } from './compare.js';
-import { writeRecording } from './outcomes.js';
-import { missingTools } from './run-cases.js';
+import { BUILD_INFO } from '../../../src/base/io/build-info.ts';
+import { CASES } from './cases.ts';
+import { compareWithRelease } from './compare.ts';
+import { writeRecording } from './outcomes.ts';
+import { missingTools } from './run-cases.ts';
 
 t.test(
   'stacks and scripts do what they did on the newest release',

@@ -1,12 +1,12 @@
 /** `npm run test:differential`: compares chosen cases with the recording, or records them. */
 import { join } from 'node:path';
-import { builtProgram } from '../../../src/base/io/package-root.js';
-import { buildReleased, RELEASES } from '../../chaos/released.js';
-import { namesOf, progress, readOptions, refuse } from '../../support/command-line.js';
-import { CASES } from './cases.js';
-import { CORRECTIONS } from './corrections.js';
-import { Baseline, digestCase, RECORDING_PATH, readRecording, writeRecording } from './outcomes.js';
-import { missingTools, runCases } from './run-cases.js';
+import { builtProgram } from '../../../src/base/io/package-root.ts';
+import { buildReleased, RELEASES } from '../../chaos/released.ts';
+import { namesOf, progress, readOptions, refuse } from '../../support/command-line.ts';
+import { CASES } from './cases.ts';
+import { CORRECTIONS } from './corrections.ts';
+import { Baseline, digestCase, RECORDING_PATH, readRecording, writeRecording } from './outcomes.ts';
+import { missingTools, runCases } from './run-cases.ts';
 
 const HELP = `Usage: npm run test:differential -- [options]
 

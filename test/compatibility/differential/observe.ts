@@ -1,11 +1,11 @@
 /** Describes a service's settled state in one line, without IDs, times or messages. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { AgentClient } from '../../../src/cli/client/agent-client.js';
-import type { ServiceJson, TaskJson } from '../../../src/cli/client/docker-json.js';
-import { SwarmApi } from '../../../src/cli/client/swarm-api.js';
-import { curl } from '../../e2e/support/https.js';
-import type { TestLab } from '../../e2e/support/lab.js';
-import type { Netns } from '../../e2e/support/netns.js';
+import { AgentClient } from '../../../src/cli/client/agent-client.ts';
+import type { ServiceJson, TaskJson } from '../../../src/cli/client/docker-json.ts';
+import { SwarmApi } from '../../../src/cli/client/swarm-api.ts';
+import { curl } from '../../e2e/support/https.ts';
+import type { TestLab } from '../../e2e/support/lab.ts';
+import type { Netns } from '../../e2e/support/netns.ts';
 
 const POLL_MS = 2000;
 /** Consecutive equal samples that count as settled. A recording needs more, because it cannot know what to wait for. */

@@ -1,10 +1,10 @@
 import { readdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import t from 'tap';
-import { CHANGES, LISTED_RELEASES } from '../../../src/tools/setup/core/changes/table.js';
-import { RELEASES } from '../../chaos/released.js';
-import { CASES, SAMPLE } from './cases.js';
-import { CORRECTIONS } from './corrections.js';
+import { CHANGES, LISTED_RELEASES } from '../../../src/setup/core/changes/table.ts';
+import { RELEASES } from '../../chaos/released.ts';
+import { CASES, SAMPLE } from './cases.ts';
+import { CORRECTIONS } from './corrections.ts';
 import {
   Baseline,
   type Correction,
@@ -12,8 +12,8 @@ import {
   type Outcome,
   RECORDING_PATH,
   readRecording,
-} from './outcomes.js';
-import { sh } from './script.js';
+} from './outcomes.ts';
+import { sh } from './script.ts';
 
 const CASE = { name: 'web', steps: [sh('a'), sh('b')] };
 const RECORDED = { a: 'exit 0', b: 'exit 0' };

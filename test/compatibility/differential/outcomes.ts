@@ -1,7 +1,7 @@
 /** The recorded outcomes, and the rules by which a run is compared with them. */
 import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
-import type { Case } from './script.js';
+import type { Case } from './script.ts';
 
 /** The result of each step, by `NUMBER. TITLE`. */
 export type Outcome = Readonly<Record<string, string>>;

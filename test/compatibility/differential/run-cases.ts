@@ -1,14 +1,14 @@
 /** Runs cases with one build, which supplies both the agents and the CLI. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { mapConcurrently } from '../../../src/base/io/map-concurrently.js';
-import { withLab } from '../../chaos/with-lab.js';
-import type { Netns } from '../../e2e/support/netns.js';
-import type { Teardown } from '../../e2e/support/process.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { observeSettled } from './observe.js';
-import type { Baseline, Outcome } from './outcomes.js';
-import type { Case } from './script.js';
-import { openWorkspace, type WorkspaceOptions } from './workspace.js';
+import { mapConcurrently } from '../../../src/base/io/map-concurrently.ts';
+import { withLab } from '../../chaos/with-lab.ts';
+import type { Netns } from '../../e2e/support/netns.ts';
+import type { Teardown } from '../../e2e/support/process.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { observeSettled } from './observe.ts';
+import type { Baseline, Outcome } from './outcomes.ts';
+import type { Case } from './script.ts';
+import { openWorkspace, type WorkspaceOptions } from './workspace.ts';
 
 /** Cases mostly wait, so many can run concurrently if their starts are staggered. */
 const CONCURRENT_CASES = 32;

@@ -14,7 +14,7 @@ import {
   toCases,
   withDeploy,
   withLabels,
-} from './script.js';
+} from './script.ts';
 
 const ROLL_BACK = [sh('shoal service rollback $WEB'), observe()];
 const TURN_TIMEOUT_OFF = [

@@ -5,9 +5,9 @@ import { createServer as createHttpServer } from 'node:http';
 import { connect, createServer, type Server } from 'node:net';
 import { join, resolve } from 'node:path';
 import { pipeline, Transform } from 'node:stream';
-import { AgentClient } from '../../../src/cli/client/agent-client.js';
-import { scratch, type TestLab } from '../../e2e/support/lab.js';
-import { type Finished, run, type Teardown } from '../../e2e/support/process.js';
+import { AgentClient } from '../../../src/cli/client/agent-client.ts';
+import { scratch, type TestLab } from '../../e2e/support/lab.ts';
+import { type Finished, run, type Teardown } from '../../e2e/support/process.ts';
 
 /** Longer than the CLI's own timeouts. */
 const COMMAND_MS_MAX = 420_000;

@@ -1,7 +1,7 @@
 import type { Test } from 'tap';
-import { curl } from '../../e2e/support/https.js';
-import type { TestLab } from '../../e2e/support/lab.js';
-import { until } from '../../support/until.js';
+import { curl } from '../../e2e/support/https.ts';
+import type { TestLab } from '../../e2e/support/lab.ts';
+import { until } from '../../support/until.ts';
 
 /** The data of 0.5 also has a pin, a scheduled job, and a service with a host name, its own certificate and a floating address. */
 export async function checkAdditionsOf05(t: Test, lab: TestLab): Promise<void> {

@@ -1,10 +1,10 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
-import { curl } from '../../e2e/support/https.js';
-import { shoalArgv, type TestLab } from '../../e2e/support/lab.js';
-import { run } from '../../e2e/support/process.js';
-import { until } from '../../support/until.js';
+import { curl } from '../../e2e/support/https.ts';
+import { shoalArgv, type TestLab } from '../../e2e/support/lab.ts';
+import { run } from '../../e2e/support/process.ts';
+import { until } from '../../support/until.ts';
 
 export const TLS_ADDRESS = '127.0.0.1:2376';
 

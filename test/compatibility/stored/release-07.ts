@@ -1,13 +1,13 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
-import { silentLogger } from '../../../src/base/logger.js';
-import { parseSnapshotFile } from '../../../src/control/index.js';
-import { inspectSnapshot } from '../../../src/control/store/index.js';
-import { locateFence } from '../../../src/features/backup/restore/node/fences.js';
-import { PullLedger } from '../../../src/features/images/node/pull-ledger.js';
-import { shoalArgv, type TestLab } from '../../e2e/support/lab.js';
-import { until } from '../../support/until.js';
+import { silentLogger } from '../../../src/base/logger.ts';
+import { parseSnapshotFile } from '../../../src/control/index.ts';
+import { inspectSnapshot } from '../../../src/control/store/index.ts';
+import { locateFence } from '../../../src/features/backup/restore/node/fences.ts';
+import { PullLedger } from '../../../src/features/images/node/pull-ledger.ts';
+import { shoalArgv, type TestLab } from '../../e2e/support/lab.ts';
+import { until } from '../../support/until.ts';
 
 /**
  * The store of 0.7 also has backups, alerts, routes, public keys, fixed and retained VIPs, and a standby. The log after the

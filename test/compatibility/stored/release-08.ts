@@ -7,25 +7,25 @@ import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
-import { OwnRecords } from '../../../src/agent/swarm/own-records.js';
-import { silentLogger } from '../../../src/base/logger.js';
-import type { TaskJson } from '../../../src/cli/client/docker-json.js';
-import { AssignmentsFile, savedEra } from '../../../src/control/dispatch/io/assignments-file.js';
-import { loadIdentity } from '../../../src/control/identity/index.js';
-import { loadedBy, reopenVault } from '../../../src/control/manager/manager-disk.js';
-import type { KeyStore } from '../../../src/control/raft/index.js';
+import { OwnRecords } from '../../../src/agent/swarm/own-records.ts';
+import { silentLogger } from '../../../src/base/logger.ts';
+import type { TaskJson } from '../../../src/cli/client/docker-json.ts';
+import { AssignmentsFile, savedEra } from '../../../src/control/dispatch/io/assignments-file.ts';
+import { loadIdentity } from '../../../src/control/identity/index.ts';
+import { loadedBy, reopenVault } from '../../../src/control/manager/manager-disk.ts';
+import type { KeyStore } from '../../../src/control/raft/index.ts';
 import {
   clusterOf,
   type ReadonlyState,
   type StoreChange,
-} from '../../../src/control/store/index.js';
-import { HostRecord } from '../../../src/dataplane/host/io/record.js';
-import { PinFile } from '../../../src/features/routes/io/pin-file.js';
-import { hostPortLinkId } from '../../../src/model/host-port-subnet.js';
-import { TaskJournal } from '../../../src/runtime/io/task-journal.js';
-import { shoalArgv, type TestLab } from '../../e2e/support/lab.js';
-import { until } from '../../support/until.js';
-import { findService, replayStore } from './replay.js';
+} from '../../../src/control/store/index.ts';
+import { HostRecord } from '../../../src/dataplane/host/io/record.ts';
+import { PinFile } from '../../../src/features/routes/io/pin-file.ts';
+import { hostPortLinkId } from '../../../src/model/host-port-subnet.ts';
+import { TaskJournal } from '../../../src/runtime/io/task-journal.ts';
+import { shoalArgv, type TestLab } from '../../e2e/support/lab.ts';
+import { until } from '../../support/until.ts';
+import { findService, replayStore } from './replay.ts';
 
 const MANAGER = '5rtp63rzruhm7nyt5hf6dcsjn';
 const WORKER = '592sqotosfxwg508vtvwkq3le';

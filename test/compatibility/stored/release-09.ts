@@ -6,26 +6,26 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
-import { STATE_FILE, StateFile } from '../../../src/agent/host/state-file.js';
-import { hostRecordSchema } from '../../../src/agent/swarm/identity-origin.js';
-import { silentLogger } from '../../../src/base/logger.js';
-import type { TaskJson } from '../../../src/cli/client/docker-json.js';
-import { AssignmentsFile } from '../../../src/control/dispatch/io/assignments-file.js';
-import { loadIdentity } from '../../../src/control/identity/index.js';
-import { loadedBy, reopenVault } from '../../../src/control/manager/manager-disk.js';
-import type { KeyStore } from '../../../src/control/raft/index.js';
-import type { ReadonlyState, StoreChange } from '../../../src/control/store/index.js';
-import { HostRecord } from '../../../src/dataplane/host/io/record.js';
+import { STATE_FILE, StateFile } from '../../../src/agent/host/state-file.ts';
+import { hostRecordSchema } from '../../../src/agent/swarm/identity-origin.ts';
+import { silentLogger } from '../../../src/base/logger.ts';
+import type { TaskJson } from '../../../src/cli/client/docker-json.ts';
+import { AssignmentsFile } from '../../../src/control/dispatch/io/assignments-file.ts';
+import { loadIdentity } from '../../../src/control/identity/index.ts';
+import { loadedBy, reopenVault } from '../../../src/control/manager/manager-disk.ts';
+import type { KeyStore } from '../../../src/control/raft/index.ts';
+import type { ReadonlyState, StoreChange } from '../../../src/control/store/index.ts';
+import { HostRecord } from '../../../src/dataplane/host/io/record.ts';
 import {
   locateJournal,
   requireRevertible,
-} from '../../../src/features/backup/restore/node/journal.js';
-import { MountDisks } from '../../../src/features/volumes/storage/mount-disks.js';
-import { Shares } from '../../../src/features/volumes/storage/shares.js';
-import { TaskJournal } from '../../../src/runtime/io/task-journal.js';
-import type { TestLab } from '../../e2e/support/lab.js';
-import { until } from '../../support/until.js';
-import { findService, replayStore } from './replay.js';
+} from '../../../src/features/backup/restore/node/journal.ts';
+import { MountDisks } from '../../../src/features/volumes/storage/mount-disks.ts';
+import { Shares } from '../../../src/features/volumes/storage/shares.ts';
+import { TaskJournal } from '../../../src/runtime/io/task-journal.ts';
+import type { TestLab } from '../../e2e/support/lab.ts';
+import { until } from '../../support/until.ts';
+import { findService, replayStore } from './replay.ts';
 
 const MANAGER = '6m8h8myup584bclq47vwnvgce';
 const SHARE = { source: '/srv/share', type: 'fuse.rclone' };

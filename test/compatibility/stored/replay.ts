@@ -1,12 +1,12 @@
-import { silentLogger } from '../../../src/base/logger.js';
-import { openStorage } from '../../../src/control/manager/manager-disk.js';
-import { type KeyStore, readSnapshot } from '../../../src/control/raft/index.js';
+import { silentLogger } from '../../../src/base/logger.ts';
+import { openStorage } from '../../../src/control/manager/manager-disk.ts';
+import { type KeyStore, readSnapshot } from '../../../src/control/raft/index.ts';
 import {
   inspectSnapshot,
   type ReadonlyState,
   type StoreChange,
   StoreMachine,
-} from '../../../src/control/store/index.js';
+} from '../../../src/control/store/index.ts';
 
 export const findService = (state: ReadonlyState, name: string) =>
   [...state.rows('service')].find(({ spec }) => spec.name === name);

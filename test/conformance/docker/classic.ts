@@ -1,12 +1,12 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { packageRoot } from '../../../src/base/io/package-root.js';
-import { Lab } from '../../../src/tools/lab/lab.js';
-import { makeTempDir } from '../../support/cleanup/index.js';
-import { TEST_IMAGE as IMAGE, importTestImage } from '../../support/image.js';
-import { keepLabLogs } from '../../support/logs.js';
-import { execute, type Finished } from '../../support/run.js';
+import { packageRoot } from '../../../src/base/io/package-root.ts';
+import { Lab } from '../../../src/lab/lab.ts';
+import { makeTempDir } from '../../support/cleanup/index.ts';
+import { TEST_IMAGE as IMAGE, importTestImage } from '../../support/image.ts';
+import { keepLabLogs } from '../../support/logs.ts';
+import { execute, type Finished } from '../../support/run.ts';
 import {
   expectWithin,
   must,
@@ -15,7 +15,7 @@ import {
   mustSucceed,
   oneLine,
   type Statement,
-} from './expect.js';
+} from './expect.ts';
 
 const NODES = ['node1', 'node2', 'node3'];
 const SHOAL = [process.execPath, join(packageRoot(), 'dist/main.js')];

@@ -1,19 +1,19 @@
 import { writeFileSync } from 'node:fs';
-import { progress, readOptions, refuse } from '../../support/command-line.js';
+import { progress, readOptions, refuse } from '../../support/command-line.ts';
 import {
   ENGINE_TOOLS,
   requireRoot,
   requireTools,
   whyMissing,
-} from '../../support/require-tools.js';
-import { CLASSIC_STATEMENTS, ClassicTarget } from './classic.js';
-import { engineStatements } from './engine.js';
-import { EngineTarget } from './engine-target.js';
-import { Difference, type Statement } from './expect.js';
-import { StackTarget } from './stack-target.js';
-import { STACK_STATEMENTS } from './stacks.js';
-import { STATEMENTS } from './statements.js';
-import { type EngineOptions, engineTarget, labTarget } from './target.js';
+} from '../../support/require-tools.ts';
+import { CLASSIC_STATEMENTS, ClassicTarget } from './classic.ts';
+import { engineStatements } from './engine.ts';
+import { EngineTarget } from './engine-target.ts';
+import { Difference, type Statement } from './expect.ts';
+import { StackTarget } from './stack-target.ts';
+import { STACK_STATEMENTS } from './stacks.ts';
+import { STATEMENTS } from './statements.ts';
+import { type EngineOptions, engineTarget, labTarget } from './target.ts';
 
 const HELP = `npm run conformance: documented behaviour of Docker Swarm, checked with the docker CLI
 

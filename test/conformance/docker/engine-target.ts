@@ -1,14 +1,14 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { Lab } from '../../../src/tools/lab/lab.js';
-import { netnsPath } from '../../../src/tools/lab/tools.js';
-import { makeTempDir } from '../../support/cleanup/index.js';
-import { TestEngine } from '../../support/engine.js';
-import { importTestImage } from '../../support/image.js';
-import { keepLabLogs } from '../../support/logs.js';
-import { execute, type Finished } from '../../support/run.js';
-import { mustSucceed } from './expect.js';
+import { Lab } from '../../../src/lab/lab.ts';
+import { netnsPath } from '../../../src/lab/tools.ts';
+import { makeTempDir } from '../../support/cleanup/index.ts';
+import { TestEngine } from '../../support/engine.ts';
+import { importTestImage } from '../../support/image.ts';
+import { keepLabLogs } from '../../support/logs.ts';
+import { execute, type Finished } from '../../support/run.ts';
+import { mustSucceed } from './expect.ts';
 
 /** A swarm of one node whose agent was started before its Docker engine. The engine has `TEST_IMAGE`, and is stopped. */
 export class EngineTarget {

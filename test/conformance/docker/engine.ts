@@ -1,9 +1,9 @@
 import { join } from 'node:path';
-import { API_VERSION } from '../../../src/api/index.js';
-import { packageRoot } from '../../../src/base/io/package-root.js';
-import { TEST_IMAGE as IMAGE } from '../../support/image.js';
-import { type Tool, whyMissing } from '../../support/require-tools.js';
-import type { EngineTarget } from './engine-target.js';
+import { API_VERSION } from '../../../src/api/index.ts';
+import { packageRoot } from '../../../src/base/io/package-root.ts';
+import { TEST_IMAGE as IMAGE } from '../../support/image.ts';
+import { type Tool, whyMissing } from '../../support/require-tools.ts';
+import type { EngineTarget } from './engine-target.ts';
 import {
   expectWithin,
   must,
@@ -12,7 +12,7 @@ import {
   mustSucceed,
   oneLine,
   type Statement,
-} from './expect.js';
+} from './expect.ts';
 
 interface State {
   events?: () => string;

@@ -1,4 +1,4 @@
-import { until, WaitTimeout } from '../../support/until.js';
+import { until, WaitTimeout } from '../../support/until.ts';
 
 /** The swarm behaves differently than the statement. */
 export class Difference extends Error {}

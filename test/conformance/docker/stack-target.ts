@@ -1,12 +1,12 @@
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { builtProgram } from '../../../src/base/io/package-root.js';
-import { AgentClient } from '../../../src/cli/client/agent-client.js';
-import { SwarmApi } from '../../../src/cli/client/swarm-api.js';
-import { makeTempDir } from '../../support/cleanup/index.js';
-import { execute, type Finished } from '../../support/run.js';
-import { must, mustSucceed, oneLine } from './expect.js';
-import { labTarget, type SwarmTarget } from './target.js';
+import { builtProgram } from '../../../src/base/io/package-root.ts';
+import { AgentClient } from '../../../src/cli/client/agent-client.ts';
+import { SwarmApi } from '../../../src/cli/client/swarm-api.ts';
+import { makeTempDir } from '../../support/cleanup/index.ts';
+import { execute, type Finished } from '../../support/run.ts';
+import { must, mustSucceed, oneLine } from './expect.ts';
+import { labTarget, type SwarmTarget } from './target.ts';
 
 /** A swarm of one node, and a folder for compose files. */
 export class StackTarget {

@@ -1,9 +1,9 @@
 import { statSync } from 'node:fs';
 import { isDeepStrictEqual } from 'node:util';
-import { containerOf } from '../../../src/cli/client/docker-json.js';
-import type { Finished } from '../../support/run.js';
-import { expectWithin, must, mustMatch, type Statement } from './expect.js';
-import type { StackTarget } from './stack-target.js';
+import { containerOf } from '../../../src/cli/client/docker-json.ts';
+import type { Finished } from '../../support/run.ts';
+import { expectWithin, must, mustMatch, type Statement } from './expect.ts';
+import type { StackTarget } from './stack-target.ts';
 
 /** Keys of a service that runs until it is stopped. */
 const SLEEP = 'image: host, command: sleep 1000, stop_grace_period: 100ms';

@@ -6,8 +6,8 @@ import {
   mustSucceed,
   oneLine,
   type Statement,
-} from './expect.js';
-import type { SwarmTarget } from './target.js';
+} from './expect.ts';
+import type { SwarmTarget } from './target.ts';
 
 interface State {
   /** Join token of workers. */

@@ -1,8 +1,8 @@
 import { rmSync } from 'node:fs';
-import { Lab } from '../../../src/tools/lab/lab.js';
-import { makeTempDir } from '../../support/cleanup/index.js';
-import { keepLabLogs } from '../../support/logs.js';
-import { execute, type Finished } from '../../support/run.js';
+import { Lab } from '../../../src/lab/lab.ts';
+import { makeTempDir } from '../../support/cleanup/index.ts';
+import { keepLabLogs } from '../../support/logs.ts';
+import { execute, type Finished } from '../../support/run.ts';
 
 interface TargetNode {
   /** `DOCKER_HOST` of the node. */

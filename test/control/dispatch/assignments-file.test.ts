@@ -1,18 +1,18 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import type { AssignmentTables } from '../../../src/control/dispatch/core/assignments.js';
-import { chooseSaveTime } from '../../../src/control/dispatch/core/restart-changes.js';
+import type { AssignmentTables } from '../../../src/control/dispatch/core/assignments.ts';
+import { chooseSaveTime } from '../../../src/control/dispatch/core/restart-changes.ts';
 import {
   ASSIGNMENTS_NAME,
   AssignmentsFile,
   savedKeptVolumes,
-} from '../../../src/control/dispatch/io/assignments-file.js';
-import type { AssignedTask } from '../../../src/control/wire/task-model.js';
-import { taskObject } from '../../support/tasks.js';
-import { until } from '../../support/until.js';
-import { nodeId, silent } from '../support.js';
-import { Cluster, DISPATCH_WAIT } from './cluster-support.js';
+} from '../../../src/control/dispatch/io/assignments-file.ts';
+import type { AssignedTask } from '../../../src/control/wire/task-model.ts';
+import { taskObject } from '../../support/tasks.ts';
+import { until } from '../../support/until.ts';
+import { nodeId, silent } from '../support.ts';
+import { Cluster, DISPATCH_WAIT } from './cluster-support.ts';
 
 const task = (id: string, more: Partial<AssignedTask> = {}): AssignedTask => ({
   ...taskObject({ id }),

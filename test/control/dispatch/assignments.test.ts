@@ -1,5 +1,5 @@
 import t from 'tap';
-import { formatHostPort, parseHostPort } from '../../../src/base/host-port.js';
+import { formatHostPort, parseHostPort } from '../../../src/base/host-port.ts';
 import {
   type AssignmentTables,
   applyAssignmentChange,
@@ -10,27 +10,27 @@ import {
   projectShared,
   type ServiceChange,
   splitChange,
-} from '../../../src/control/dispatch/core/assignments.js';
+} from '../../../src/control/dispatch/core/assignments.ts';
 import {
   NO_OWN_ASSIGNMENTS,
   type OwnSource,
   projectOwn,
-} from '../../../src/control/dispatch/core/own-assignments.js';
-import { type Removal, Removals } from '../../../src/control/dispatch/core/removals.js';
+} from '../../../src/control/dispatch/core/own-assignments.ts';
+import { type Removal, Removals } from '../../../src/control/dispatch/core/removals.ts';
 import {
   parseAgentMessage,
   parseAssignmentsChange,
   parseManagerMessage,
-} from '../../../src/control/dispatch/wire/messages.js';
-import type { CommandBody } from '../../../src/control/store/core/command.js';
-import { ONLY_ROW } from '../../../src/control/store/core/state.js';
-import { ASSIGNMENTS_BYTES_MAX, encodeControlFrame } from '../../../src/control/wire/frame.js';
-import type { AssignedTask } from '../../../src/control/wire/task-model.js';
-import type { TaskState, TaskStatus } from '../../../src/model/service-model.js';
-import type { NetworkObject, NodeId, NodeObject } from '../../../src/model/swarm-model.js';
-import { exactly } from '../../support/exactly.js';
-import { fc } from '../../support/properties.js';
-import { configId, secretId, serviceId, serviceSpec, taskId } from '../store/core/commands.js';
+} from '../../../src/control/dispatch/wire/messages.ts';
+import type { CommandBody } from '../../../src/control/store/core/command.ts';
+import { ONLY_ROW } from '../../../src/control/store/core/state.ts';
+import { ASSIGNMENTS_BYTES_MAX, encodeControlFrame } from '../../../src/control/wire/frame.ts';
+import type { AssignedTask } from '../../../src/control/wire/task-model.ts';
+import type { TaskState, TaskStatus } from '../../../src/model/service-model.ts';
+import type { NetworkObject, NodeId, NodeObject } from '../../../src/model/swarm-model.ts';
+import { exactly } from '../../support/exactly.ts';
+import { fc } from '../../support/properties.ts';
+import { configId, secretId, serviceId, serviceSpec, taskId } from '../store/core/commands.ts';
 import {
   attachmentId,
   Bench,
@@ -39,7 +39,7 @@ import {
   node,
   nodeId,
   REGISTRATION,
-} from '../support.js';
+} from '../support.ts';
 
 const FUZZ_FACTOR = Number(process.env['FUZZ_FACTOR'] ?? 1);
 const SECRET = Buffer.alloc(32).toString('base64');

@@ -2,25 +2,25 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
-import { newId } from '../../../src/base/io/ids.js';
-import { Dispatcher, Session, type SessionConfig } from '../../../src/control/dispatch/index.js';
+import { newId } from '../../../src/base/io/ids.ts';
+import { Dispatcher, Session, type SessionConfig } from '../../../src/control/dispatch/index.ts';
 import {
   createAuthority,
   type NodeIdentity,
   readPeerCertificate,
-} from '../../../src/control/identity/index.js';
-import type { Authority } from '../../../src/control/identity/io/authority.js';
-import type { CommandBody } from '../../../src/control/store/core/command.js';
-import { decide } from '../../../src/control/store/core/decide.js';
-import { ONLY_ROW, State, type StoreChange } from '../../../src/control/store/core/state.js';
-import type { ControlAddress } from '../../../src/control/wire/model.js';
-import type { TaskReport } from '../../../src/control/wire/task-model.js';
-import { SwarmError } from '../../../src/model/swarm-error.js';
-import type { AttachmentId, NodeId } from '../../../src/model/swarm-model.js';
-import { makeTempDir } from '../../support/cleanup/index.js';
-import type { Wait } from '../../support/until.js';
-import { issueIdentity } from '../identity/world.js';
-import { CLUSTER_SPEC, clusterCreate, node, nodeId, REGISTRATION, silent } from '../support.js';
+} from '../../../src/control/identity/index.ts';
+import type { Authority } from '../../../src/control/identity/io/authority.ts';
+import type { CommandBody } from '../../../src/control/store/core/command.ts';
+import { decide } from '../../../src/control/store/core/decide.ts';
+import { ONLY_ROW, State, type StoreChange } from '../../../src/control/store/core/state.ts';
+import type { ControlAddress } from '../../../src/control/wire/model.ts';
+import type { TaskReport } from '../../../src/control/wire/task-model.ts';
+import { SwarmError } from '../../../src/model/swarm-error.ts';
+import type { AttachmentId, NodeId } from '../../../src/model/swarm-model.ts';
+import { makeTempDir } from '../../support/cleanup/index.ts';
+import type { Wait } from '../../support/until.ts';
+import { issueIdentity } from '../identity/world.ts';
+import { CLUSTER_SPEC, clusterCreate, node, nodeId, REGISTRATION, silent } from '../support.ts';
 
 export const HOST = '127.0.0.1';
 

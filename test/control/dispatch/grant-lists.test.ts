@@ -4,10 +4,10 @@ import {
   applyAssignmentChange,
   changeSince,
   fullChange,
-} from '../../../src/control/dispatch/core/assignments.js';
-import { NO_OWN_ASSIGNMENTS } from '../../../src/control/dispatch/core/own-assignments.js';
-import { chooseSaveTime } from '../../../src/control/dispatch/core/restart-changes.js';
-import { World } from '../../sim/stolen-world.js';
+} from '../../../src/control/dispatch/core/assignments.ts';
+import { NO_OWN_ASSIGNMENTS } from '../../../src/control/dispatch/core/own-assignments.ts';
+import { chooseSaveTime } from '../../../src/control/dispatch/core/restart-changes.ts';
+import { World } from '../../sim/stolen-world.ts';
 
 const NO_ROWS = { networks: [], nodes: [], services: [] };
 

@@ -1,10 +1,10 @@
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
+import { Prng } from '../../../src/base/prng.ts';
 import {
   Liveness,
   type LivenessInput,
   type MembershipState,
-} from '../../../src/control/dispatch/core/liveness.js';
+} from '../../../src/control/dispatch/core/liveness.ts';
 import {
   MOVE_CONNECT_MS_MAX,
   MOVE_JITTER_MS,
@@ -12,13 +12,13 @@ import {
   STALE_BEAT_MS,
   STALE_FIRST_MS,
   silenceMsMax,
-} from '../../../src/control/dispatch/core/session-timers.js';
-import type { CommandBody } from '../../../src/control/store/core/command.js';
-import { decide } from '../../../src/control/store/core/decide.js';
-import { State } from '../../../src/control/store/core/state.js';
-import type { NodeId } from '../../../src/model/swarm-model.js';
-import { scaledToSample, seedCount } from '../../support/seeds.js';
-import { clusterCreate, node, nodeId } from '../support.js';
+} from '../../../src/control/dispatch/core/session-timers.ts';
+import type { CommandBody } from '../../../src/control/store/core/command.ts';
+import { decide } from '../../../src/control/store/core/decide.ts';
+import { State } from '../../../src/control/store/core/state.ts';
+import type { NodeId } from '../../../src/model/swarm-model.ts';
+import { scaledToSample, seedCount } from '../../support/seeds.ts';
+import { clusterCreate, node, nodeId } from '../support.ts';
 
 const HEARTBEAT_MS = 5_000;
 

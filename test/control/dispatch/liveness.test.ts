@@ -4,9 +4,9 @@ import {
   type LivenessInput,
   type MembershipState,
   type NodeRow,
-} from '../../../src/control/dispatch/core/liveness.js';
-import type { NodeId, NodeState } from '../../../src/model/swarm-model.js';
-import { nodeId } from '../support.js';
+} from '../../../src/control/dispatch/core/liveness.ts';
+import type { NodeId, NodeState } from '../../../src/model/swarm-model.ts';
+import { nodeId } from '../support.ts';
 
 const ME = nodeId('me');
 const OTHER = nodeId('other');

@@ -1,9 +1,9 @@
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
+import { Prng } from '../../../src/base/prng.ts';
 import {
   type KnownManagers,
   ManagerChoice,
-} from '../../../src/control/dispatch/core/manager-choice.js';
+} from '../../../src/control/dispatch/core/manager-choice.ts';
 
 const at = (n: number) => ({ address: `10.0.0.${n}`, port: 2377 });
 const KNOWN: KnownManagers = {

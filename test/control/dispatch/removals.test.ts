@@ -1,7 +1,7 @@
 import t from 'tap';
-import { Removals } from '../../../src/control/dispatch/core/removals.js';
-import { exactly } from '../../support/exactly.js';
-import { attachmentId, networkId, nodeId } from '../support.js';
+import { Removals } from '../../../src/control/dispatch/core/removals.ts';
+import { exactly } from '../../support/exactly.ts';
+import { attachmentId, networkId, nodeId } from '../support.ts';
 
 const network = (n: number) => ({ table: 'network', id: networkId(n) }) as const;
 

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { SecretCipher } from '../../../src/control/dispatch/io/secret-cipher.js';
-import { assignedSecretSchema } from '../../../src/control/wire/task-model.js';
-import { secretId } from '../store/core/commands.js';
+import { SecretCipher } from '../../../src/control/dispatch/io/secret-cipher.ts';
+import { assignedSecretSchema } from '../../../src/control/wire/task-model.ts';
+import { secretId } from '../store/core/commands.ts';
 
 t.test('a saved secret opens only unchanged, and with the key of its node', async (t) => {
   const secret = { id: secretId(1), name: 'word', data: 'czNjcmV0' };

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { Bench, node, nodeId } from '../support.js';
+import { Bench, node, nodeId } from '../support.ts';
 
 const a = nodeId('a');
 const session = (manager: string, number: number) => ({ manager: nodeId(manager), number });

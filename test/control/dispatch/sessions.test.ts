@@ -1,12 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
-import { newId } from '../../../src/base/io/ids.js';
-import type { AttachmentId } from '../../../src/model/swarm-model.js';
-import { NODE_SHUT_DOWN_MESSAGE } from '../../../src/model/swarm-model.js';
-import { until } from '../../support/until.js';
-import { useVirtualClock } from '../../support/virtual-clock.js';
-import { attachmentId, networkId, networkSpec, nodeId, REGISTRATION } from '../support.js';
-import { Cluster, DISPATCH_WAIT, HOST } from './cluster-support.js';
+import { newId } from '../../../src/base/io/ids.ts';
+import type { AttachmentId } from '../../../src/model/swarm-model.ts';
+import { NODE_SHUT_DOWN_MESSAGE } from '../../../src/model/swarm-model.ts';
+import { until } from '../../support/until.ts';
+import { useVirtualClock } from '../../support/virtual-clock.ts';
+import { attachmentId, networkId, networkSpec, nodeId, REGISTRATION } from '../support.ts';
+import { Cluster, DISPATCH_WAIT, HOST } from './cluster-support.ts';
 
 const a = nodeId('a');
 

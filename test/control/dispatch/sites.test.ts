@@ -4,32 +4,32 @@ import { join } from 'node:path';
 import { duplexPair } from 'node:stream';
 import { isDeepStrictEqual } from 'node:util';
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
-import { ASSIGNMENTS_NAME, type Session } from '../../../src/control/dispatch/index.js';
-import type { ManagerMessage } from '../../../src/control/dispatch/wire/messages.js';
-import { GrantIssuer } from '../../../src/control/manager/grant-issuer.js';
-import type { CommandBody } from '../../../src/control/store/core/command.js';
-import { Channel } from '../../../src/control/transport/channel.js';
-import type { ServiceSpec } from '../../../src/model/service-model.js';
-import { constraintOfSite, SITES_LEVEL } from '../../../src/model/sites.js';
+import { Prng } from '../../../src/base/prng.ts';
+import { ASSIGNMENTS_NAME, type Session } from '../../../src/control/dispatch/index.ts';
+import type { ManagerMessage } from '../../../src/control/dispatch/wire/messages.ts';
+import { GrantIssuer } from '../../../src/control/manager/grant-issuer.ts';
+import type { CommandBody } from '../../../src/control/store/core/command.ts';
+import { Channel } from '../../../src/control/transport/channel.ts';
+import type { ServiceSpec } from '../../../src/model/service-model.ts';
+import { constraintOfSite, SITES_LEVEL } from '../../../src/model/sites.ts';
 import type {
   NetworkSpec,
   NodeId,
   NodeSpec,
   ServiceId,
   TaskId,
-} from '../../../src/model/swarm-model.js';
-import { until } from '../../support/until.js';
-import { serviceSpec } from '../store/core/commands.js';
+} from '../../../src/model/swarm-model.ts';
+import { until } from '../../support/until.ts';
+import { serviceSpec } from '../store/core/commands.ts';
 import {
   createService,
   INGRESS,
   portOf,
   publishing,
   SeededStore,
-} from '../store/core/seeded-store.js';
-import { attachmentId, networkId, networkSpec, node, nodeId, REGISTRATION } from '../support.js';
-import { Cluster, DISPATCH_WAIT, HOST, type Log } from './cluster-support.js';
+} from '../store/core/seeded-store.ts';
+import { attachmentId, networkId, networkSpec, node, nodeId, REGISTRATION } from '../support.ts';
+import { Cluster, DISPATCH_WAIT, HOST, type Log } from './cluster-support.ts';
 
 const SELF = nodeId('a');
 const serviceId = (name: string) => name.padStart(25, '0') as ServiceId;

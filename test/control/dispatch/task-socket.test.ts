@@ -2,10 +2,10 @@ import t from 'tap';
 import {
   NO_OWN_ASSIGNMENTS,
   projectOwn,
-} from '../../../src/control/dispatch/core/own-assignments.js';
-import type { TaskObject } from '../../../src/model/service-model.js';
-import { expandContainer } from '../../../src/model/templates.js';
-import { taskOf } from '../orchestrate/objects.js';
+} from '../../../src/control/dispatch/core/own-assignments.ts';
+import type { TaskObject } from '../../../src/model/service-model.ts';
+import { expandContainer } from '../../../src/model/templates.ts';
+import { taskOf } from '../orchestrate/objects.ts';
 
 const NODE = { id: 'n', hostname: 'n', architecture: 'x86_64', os: 'linux' };
 const none = () => undefined;

@@ -1,14 +1,14 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
-import { ASSIGNMENTS_NAME } from '../../../src/control/dispatch/index.js';
-import { AssignmentsFile } from '../../../src/control/dispatch/io/assignments-file.js';
-import { ONLY_ROW } from '../../../src/control/store/index.js';
-import type { TaskState, TaskStatus } from '../../../src/model/service-model.js';
-import { until } from '../../support/until.js';
-import { secretId, serviceId, serviceSpec, taskId } from '../store/core/commands.js';
-import { CLUSTER_SPEC, networkId, networkSpec, nodeId, silent } from '../support.js';
-import { Cluster, DISPATCH_WAIT, type Log } from './cluster-support.js';
+import { ASSIGNMENTS_NAME } from '../../../src/control/dispatch/index.ts';
+import { AssignmentsFile } from '../../../src/control/dispatch/io/assignments-file.ts';
+import { ONLY_ROW } from '../../../src/control/store/index.ts';
+import type { TaskState, TaskStatus } from '../../../src/model/service-model.ts';
+import { until } from '../../support/until.ts';
+import { secretId, serviceId, serviceSpec, taskId } from '../store/core/commands.ts';
+import { CLUSTER_SPEC, networkId, networkSpec, nodeId, silent } from '../support.ts';
+import { Cluster, DISPATCH_WAIT, type Log } from './cluster-support.ts';
 
 const a = nodeId('a');
 const SECRET = Buffer.from('do not tell').toString('base64');

@@ -1,19 +1,19 @@
 import { duplexPair } from 'node:stream';
 import t from 'tap';
-import { NotLeader } from '../../../src/control/forward/io/local-calls.js';
-import { ForwardServer } from '../../../src/control/forward/io/server.js';
+import { NotLeader } from '../../../src/control/forward/io/local-calls.ts';
+import { ForwardServer } from '../../../src/control/forward/io/server.ts';
 import {
   FORWARD_BYTES_MAX,
   type ProposeOutcome,
   parseForwardRequest,
   parseForwardResponse,
-} from '../../../src/control/forward/wire/messages.js';
-import { encodeControlFrame } from '../../../src/control/wire/frame.js';
-import { SwarmError } from '../../../src/model/swarm-error.js';
-import { fc } from '../../support/properties.js';
-import { until } from '../../support/until.js';
-import { silent } from '../support.js';
-import { echo, FORWARD_WAIT, ME, OTHER, Pair } from './support.js';
+} from '../../../src/control/forward/wire/messages.ts';
+import { encodeControlFrame } from '../../../src/control/wire/frame.ts';
+import { SwarmError } from '../../../src/model/swarm-error.ts';
+import { fc } from '../../support/properties.ts';
+import { until } from '../../support/until.ts';
+import { silent } from '../support.ts';
+import { echo, FORWARD_WAIT, ME, OTHER, Pair } from './support.ts';
 
 const FUZZ_FACTOR = Number(process.env['FUZZ_FACTOR'] ?? 1);
 const COMMAND = { kind: 'network_remove', ref: 'x', atMs: 1 };

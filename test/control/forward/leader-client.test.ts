@@ -1,19 +1,19 @@
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
-import { AgentError } from '../../../src/base/error.js';
-import { ForwardClient } from '../../../src/control/forward/io/client.js';
+import { AgentError } from '../../../src/base/error.ts';
+import { ForwardClient } from '../../../src/control/forward/io/client.ts';
 import {
   LeaderClient,
   type LeaderLocation,
-} from '../../../src/control/forward/io/leader-client.js';
-import { proposeOutcome } from '../../../src/control/forward/io/local-calls.js';
-import type { ProposeOutcome } from '../../../src/control/forward/wire/messages.js';
-import { SwarmError } from '../../../src/model/swarm-error.js';
-import type { NodeId } from '../../../src/model/swarm-model.js';
-import { until } from '../../support/until.js';
-import { useVirtualClock } from '../../support/virtual-clock.js';
-import { nodeId, silent } from '../support.js';
-import { FORWARD_WAIT, Pair } from './support.js';
+} from '../../../src/control/forward/io/leader-client.ts';
+import { proposeOutcome } from '../../../src/control/forward/io/local-calls.ts';
+import type { ProposeOutcome } from '../../../src/control/forward/wire/messages.ts';
+import { SwarmError } from '../../../src/model/swarm-error.ts';
+import type { NodeId } from '../../../src/model/swarm-model.ts';
+import { until } from '../../support/until.ts';
+import { useVirtualClock } from '../../support/virtual-clock.ts';
+import { nodeId, silent } from '../support.ts';
+import { FORWARD_WAIT, Pair } from './support.ts';
 
 const A = nodeId('a');
 const B = nodeId('b');

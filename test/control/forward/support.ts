@@ -1,9 +1,9 @@
 import { type Duplex, duplexPair } from 'node:stream';
-import { ForwardClient } from '../../../src/control/forward/io/client.js';
-import type { ForwardMethod, Propose } from '../../../src/control/forward/io/local-calls.js';
-import { ForwardServer } from '../../../src/control/forward/io/server.js';
-import type { Wait } from '../../support/until.js';
-import { nodeId, silent } from '../support.js';
+import { ForwardClient } from '../../../src/control/forward/io/client.ts';
+import type { ForwardMethod, Propose } from '../../../src/control/forward/io/local-calls.ts';
+import { ForwardServer } from '../../../src/control/forward/io/server.ts';
+import type { Wait } from '../../support/until.ts';
+import { nodeId, silent } from '../support.ts';
 
 export const FORWARD_WAIT: Wait = { timeoutMs: 5_000, pollMs: 2 };
 

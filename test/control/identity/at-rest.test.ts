@@ -10,14 +10,14 @@ import {
   rawPublicKeyOf,
   rewrapIdentity,
   saveIdentity,
-} from '../../../src/control/identity/index.js';
-import { issueNodeCertificate } from '../../../src/control/identity/io/authority.js';
-import type { Unwrap, Wrap } from '../../../src/control/identity/io/identity.js';
-import { loadedBy, openVault, savedBy } from '../../../src/control/manager/manager-disk.js';
-import { generateUnlockKey } from '../../../src/control/raft/index.js';
-import { fc } from '../../support/properties.js';
-import { nodeId, withFolder } from '../support.js';
-import { clusterId, DAY_MS } from './world.js';
+} from '../../../src/control/identity/index.ts';
+import { issueNodeCertificate } from '../../../src/control/identity/io/authority.ts';
+import type { Unwrap, Wrap } from '../../../src/control/identity/io/identity.ts';
+import { loadedBy, openVault, savedBy } from '../../../src/control/manager/manager-disk.ts';
+import { generateUnlockKey } from '../../../src/control/raft/index.ts';
+import { fc } from '../../support/properties.ts';
+import { nodeId, withFolder } from '../support.ts';
+import { clusterId, DAY_MS } from './world.ts';
 
 const NOW_MS = Date.UTC(2026, 10, 20);
 

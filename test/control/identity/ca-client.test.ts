@@ -5,10 +5,10 @@ import {
   issueCertificate,
   loadIdentity,
   rawPublicKeyOf,
-} from '../../../src/control/identity/index.js';
-import type { ClusterId } from '../../../src/model/swarm-model.js';
-import { nodeId } from '../support.js';
-import { CaWorld, clusterId, DAY_MS } from './world.js';
+} from '../../../src/control/identity/index.ts';
+import type { ClusterId } from '../../../src/model/swarm-model.ts';
+import { nodeId } from '../support.ts';
+import { CaWorld, clusterId, DAY_MS } from './world.ts';
 
 t.test('a wrong certificate in a renewal never replaces the saved identity', async (t) => {
   await CaWorld.run(async (world) => {

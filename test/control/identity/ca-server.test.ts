@@ -9,18 +9,18 @@ import {
   newJoinToken,
   rawPublicKeyOf,
   renewalReason,
-} from '../../../src/control/identity/index.js';
-import { issueNodeCertificate } from '../../../src/control/identity/io/authority.js';
-import { makeRequest } from '../../../src/control/identity/io/keys.js';
-import { digestOf } from '../../../src/control/transport/certificates.js';
-import { Channel } from '../../../src/control/transport/channel.js';
-import { ask, connectTls } from '../../../src/control/transport/connect.js';
-import { encodeControlFrame } from '../../../src/control/wire/frame.js';
-import { ALPN_CA } from '../../../src/control/wire/protocol.js';
-import type { NodeId } from '../../../src/model/swarm-model.js';
-import { until, type Wait } from '../../support/until.js';
-import { REGISTRATION } from '../support.js';
-import { CaWorld, clusterId, codeOf, DAY_MS, HOST } from './world.js';
+} from '../../../src/control/identity/index.ts';
+import { issueNodeCertificate } from '../../../src/control/identity/io/authority.ts';
+import { makeRequest } from '../../../src/control/identity/io/keys.ts';
+import { digestOf } from '../../../src/control/transport/certificates.ts';
+import { Channel } from '../../../src/control/transport/channel.ts';
+import { ask, connectTls } from '../../../src/control/transport/connect.ts';
+import { encodeControlFrame } from '../../../src/control/wire/frame.ts';
+import { ALPN_CA } from '../../../src/control/wire/protocol.ts';
+import type { NodeId } from '../../../src/model/swarm-model.ts';
+import { until, type Wait } from '../../support/until.ts';
+import { REGISTRATION } from '../support.ts';
+import { CaWorld, clusterId, codeOf, DAY_MS, HOST } from './world.ts';
 
 const WAIT: Wait = { timeoutMs: 20_000, pollMs: 5 };
 

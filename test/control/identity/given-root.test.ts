@@ -1,16 +1,16 @@
 import { createPrivateKey, generateKeyPairSync } from 'node:crypto';
 import t from 'tap';
-import { issuingRoot } from '../../../src/control/identity/core/ca-state.js';
+import { issuingRoot } from '../../../src/control/identity/core/ca-state.ts';
 import {
   type CaState,
   createAuthority,
   initialCaState,
   refuseExternalCas,
   startRotation,
-} from '../../../src/control/identity/index.js';
-import type { GivenRoot } from '../../../src/model/swarm-requests.js';
-import { NOW_MS, rootOf } from './roots.js';
-import { CaWorld, codeOf, DAY_MS } from './world.js';
+} from '../../../src/control/identity/index.ts';
+import type { GivenRoot } from '../../../src/model/swarm-requests.ts';
+import { NOW_MS, rootOf } from './roots.ts';
+import { CaWorld, codeOf, DAY_MS } from './world.ts';
 
 async function refusalOf(state: CaState, given: GivenRoot): Promise<string> {
   try {

@@ -15,21 +15,21 @@ import {
   rawPublicKeyOf,
   removeIdentity,
   saveIdentity,
-} from '../../../src/control/identity/index.js';
-import { issueNodeCertificate, issuerFacts } from '../../../src/control/identity/io/authority.js';
-import { renewalAtMs } from '../../../src/control/identity/io/identity.js';
-import { checkRequest, makeRequest } from '../../../src/control/identity/io/keys.js';
-import { parseCaReply, parseCaRequest } from '../../../src/control/identity/wire/ca-messages.js';
+} from '../../../src/control/identity/index.ts';
+import { issueNodeCertificate, issuerFacts } from '../../../src/control/identity/io/authority.ts';
+import { renewalAtMs } from '../../../src/control/identity/io/identity.ts';
+import { checkRequest, makeRequest } from '../../../src/control/identity/io/keys.ts';
+import { parseCaReply, parseCaRequest } from '../../../src/control/identity/wire/ca-messages.ts';
 import {
   formatJoinToken,
   joinSecret,
   parseJoinToken,
-} from '../../../src/control/identity/wire/token.js';
-import { digestOf, readNodeCertificate } from '../../../src/control/transport/certificates.js';
-import type { ClusterId } from '../../../src/model/swarm-model.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { fc } from '../../support/properties.js';
-import { nodeId, withFolder } from '../support.js';
+} from '../../../src/control/identity/wire/token.ts';
+import { digestOf, readNodeCertificate } from '../../../src/control/transport/certificates.ts';
+import type { ClusterId } from '../../../src/model/swarm-model.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { fc } from '../../support/properties.ts';
+import { nodeId, withFolder } from '../support.ts';
 
 const FUZZ_FACTOR = Number(process.env['FUZZ_FACTOR'] ?? 1);
 const NOW_MS = Date.UTC(2026, 10, 20);

@@ -12,17 +12,17 @@ import {
   showsNewRoot,
   startRotation,
   trustBundle,
-} from '../../../src/control/identity/index.js';
-import { authorizePeer, type PeerRule } from '../../../src/control/identity/io/peer-authorizer.js';
-import type { ShowsCertificate } from '../../../src/control/transport/certificates.js';
-import { connectTls } from '../../../src/control/transport/connect.js';
-import { issuerNameOf } from '../../../src/control/wire/der.js';
-import { joinPem, pemBlocks } from '../../../src/control/wire/pem.js';
-import { ALPN_DISPATCH } from '../../../src/control/wire/protocol.js';
-import type { ClusterId, NodeId, NodeRole } from '../../../src/model/swarm-model.js';
-import { fc } from '../../support/properties.js';
-import { nodeId } from '../support.js';
-import { CaWorld, clusterId, DAY_MS } from './world.js';
+} from '../../../src/control/identity/index.ts';
+import { authorizePeer, type PeerRule } from '../../../src/control/identity/io/peer-authorizer.ts';
+import type { ShowsCertificate } from '../../../src/control/transport/certificates.ts';
+import { connectTls } from '../../../src/control/transport/connect.ts';
+import { issuerNameOf } from '../../../src/control/wire/der.ts';
+import { joinPem, pemBlocks } from '../../../src/control/wire/pem.ts';
+import { ALPN_DISPATCH } from '../../../src/control/wire/protocol.ts';
+import type { ClusterId, NodeId, NodeRole } from '../../../src/model/swarm-model.ts';
+import { fc } from '../../support/properties.ts';
+import { nodeId } from '../support.ts';
+import { CaWorld, clusterId, DAY_MS } from './world.ts';
 
 const FUZZ_FACTOR = Number(process.env['FUZZ_FACTOR'] ?? 1);
 const NOW_MS = Date.UTC(2026, 10, 20);

@@ -1,6 +1,6 @@
 import { KeyObject, webcrypto } from 'node:crypto';
-import type { GivenRoot } from '../../../src/model/swarm-requests.js';
-import { DAY_MS } from './world.js';
+import type { GivenRoot } from '../../../src/model/swarm-requests.ts';
+import { DAY_MS } from './world.ts';
 
 export const NOW_MS = Date.now();
 

@@ -3,7 +3,7 @@ import { randomBytes, X509Certificate } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
-import { graceRoots } from '../../../src/control/identity/core/ca-state.js';
+import { graceRoots } from '../../../src/control/identity/core/ca-state.ts';
 import {
   adoptTrust,
   type CaState,
@@ -18,14 +18,14 @@ import {
   rawPublicKeyOf,
   startRotation,
   trustBundle,
-} from '../../../src/control/identity/index.js';
-import { readNodeCertificate } from '../../../src/control/transport/certificates.js';
-import { pemBlocks } from '../../../src/control/wire/pem.js';
-import type { NodeRole } from '../../../src/model/swarm-model.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { fc } from '../../support/properties.js';
-import { nodeId, withFolder } from '../support.js';
-import { clusterId, DAY_MS } from './world.js';
+} from '../../../src/control/identity/index.ts';
+import { readNodeCertificate } from '../../../src/control/transport/certificates.ts';
+import { pemBlocks } from '../../../src/control/wire/pem.ts';
+import type { NodeRole } from '../../../src/model/swarm-model.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { fc } from '../../support/properties.ts';
+import { nodeId, withFolder } from '../support.ts';
+import { clusterId, DAY_MS } from './world.ts';
 
 const FUZZ_FACTOR = Number(process.env['FUZZ_FACTOR'] ?? 1);
 const NOW_MS = Date.UTC(2026, 10, 20);

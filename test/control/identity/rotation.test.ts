@@ -4,7 +4,7 @@ import {
   cancelRotation,
   graceRoots,
   issuingRoot,
-} from '../../../src/control/identity/core/ca-state.js';
+} from '../../../src/control/identity/core/ca-state.ts';
 import {
   adoptTrust,
   issueCertificate,
@@ -18,10 +18,10 @@ import {
   renewalReason,
   rotationDelayMs,
   trustBundle,
-} from '../../../src/control/identity/index.js';
-import { digestOf } from '../../../src/control/transport/certificates.js';
-import { pemBlocks } from '../../../src/control/wire/pem.js';
-import { CaWorld, clusterId, codeOf, DAY_MS } from './world.js';
+} from '../../../src/control/identity/index.ts';
+import { digestOf } from '../../../src/control/transport/certificates.ts';
+import { pemBlocks } from '../../../src/control/wire/pem.ts';
+import { CaWorld, clusterId, codeOf, DAY_MS } from './world.ts';
 
 const waiting = (world: CaWorld, ...nodes: NodeIdentity[]) =>
   listUnrotated(

@@ -3,7 +3,7 @@ import { rm } from 'node:fs/promises';
 import type { AddressInfo, Socket } from 'node:net';
 import { join } from 'node:path';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
-import type { Logger } from '../../../src/base/logger.js';
+import type { Logger } from '../../../src/base/logger.ts';
 import {
   CaServer,
   type CaServerBackend,
@@ -22,17 +22,17 @@ import {
   renewIdentity,
   startRotation,
   trustBundle,
-} from '../../../src/control/identity/index.js';
+} from '../../../src/control/identity/index.ts';
 import {
   type Authority,
   issueNodeCertificate,
-} from '../../../src/control/identity/io/authority.js';
-import { connectTls } from '../../../src/control/transport/connect.js';
-import { ALPN_CA, ALPN_DISPATCH } from '../../../src/control/wire/protocol.js';
-import type { ClusterId, NodeId, NodeRole } from '../../../src/model/swarm-model.js';
-import type { GivenRoot } from '../../../src/model/swarm-requests.js';
-import { makeTempDir } from '../../support/cleanup/index.js';
-import { nodeId, REGISTRATION } from '../support.js';
+} from '../../../src/control/identity/io/authority.ts';
+import { connectTls } from '../../../src/control/transport/connect.ts';
+import { ALPN_CA, ALPN_DISPATCH } from '../../../src/control/wire/protocol.ts';
+import type { ClusterId, NodeId, NodeRole } from '../../../src/model/swarm-model.ts';
+import type { GivenRoot } from '../../../src/model/swarm-requests.ts';
+import { makeTempDir } from '../../support/cleanup/index.ts';
+import { nodeId, REGISTRATION } from '../support.ts';
 
 export const DAY_MS = 86_400_000;
 export const HOST = '127.0.0.1';

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
-import type { ManagerSession, NodeIdentity } from '../../../src/control/index.js';
-import { SITES_LEVEL } from '../../../src/model/sites.js';
-import { until } from '../../support/until.js';
-import { useVirtualClock } from '../../support/virtual-clock.js';
-import { serviceSpec } from '../store/core/commands.js';
-import { portOf, publishing } from '../store/core/seeded-store.js';
-import { networkSpec } from '../support.js';
-import { attachRequest, MANAGER_WAIT, World } from './managers.js';
+import type { ManagerSession, NodeIdentity } from '../../../src/control/index.ts';
+import { SITES_LEVEL } from '../../../src/model/sites.ts';
+import { until } from '../../support/until.ts';
+import { useVirtualClock } from '../../support/virtual-clock.ts';
+import { serviceSpec } from '../store/core/commands.ts';
+import { portOf, publishing } from '../store/core/seeded-store.ts';
+import { networkSpec } from '../support.ts';
+import { attachRequest, MANAGER_WAIT, World } from './managers.ts';
 
 t.test('an agent starts without a manager, and reconnects when it restarts', async (t) => {
   await World.run({}, async (world) => {

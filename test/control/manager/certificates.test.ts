@@ -4,17 +4,17 @@ import {
   issueCertificate,
   makeIdentity,
   rawPublicKeyOf,
-} from '../../../src/control/identity/index.js';
+} from '../../../src/control/identity/index.ts';
 import {
   createManager,
   loadIdentity,
   ManagerSession,
   openManager,
   openVault,
-} from '../../../src/control/index.js';
-import { until } from '../../support/until.js';
-import { REGISTRATION, silent, withFolder } from '../support.js';
-import { HOST, MANAGER_WAIT, startJoin, World } from './managers.js';
+} from '../../../src/control/index.ts';
+import { until } from '../../support/until.ts';
+import { REGISTRATION, silent, withFolder } from '../support.ts';
+import { HOST, MANAGER_WAIT, startJoin, World } from './managers.ts';
 
 const DAY_MS = 86_400_000;
 

@@ -1,11 +1,11 @@
 import { X509Certificate } from 'node:crypto';
 import t from 'tap';
-import { chooseValidity, createAuthority } from '../../../src/control/identity/index.js';
-import { loadIdentity, type NodeIdentity } from '../../../src/control/index.js';
-import type { GivenRoot } from '../../../src/model/swarm-requests.js';
-import { until } from '../../support/until.js';
-import { rootOf } from '../identity/roots.js';
-import { MANAGER_WAIT, World } from './managers.js';
+import { chooseValidity, createAuthority } from '../../../src/control/identity/index.ts';
+import { loadIdentity, type NodeIdentity } from '../../../src/control/index.ts';
+import type { GivenRoot } from '../../../src/model/swarm-requests.ts';
+import { until } from '../../support/until.ts';
+import { rootOf } from '../identity/roots.ts';
+import { MANAGER_WAIT, World } from './managers.ts';
 
 const DAY_MS = 86_400_000;
 const YEAR_MS = 365 * DAY_MS;

@@ -1,15 +1,15 @@
 import t from 'tap';
-import { rawPublicKeyOf } from '../../../src/control/identity/index.js';
+import { rawPublicKeyOf } from '../../../src/control/identity/index.ts';
 import {
   createAuthority,
   issueNodeCertificate,
-} from '../../../src/control/identity/io/authority.js';
-import { createManager, type joinSwarm } from '../../../src/control/index.js';
-import { connectTls } from '../../../src/control/transport/connect.js';
-import { Listener } from '../../../src/control/transport/listener.js';
-import { until } from '../../support/until.js';
-import { REGISTRATION, silent } from '../support.js';
-import { HOST, MANAGER_WAIT, World } from './managers.js';
+} from '../../../src/control/identity/io/authority.ts';
+import { createManager, type joinSwarm } from '../../../src/control/index.ts';
+import { connectTls } from '../../../src/control/transport/connect.ts';
+import { Listener } from '../../../src/control/transport/listener.ts';
+import { until } from '../../support/until.ts';
+import { REGISTRATION, silent } from '../support.ts';
+import { HOST, MANAGER_WAIT, World } from './managers.ts';
 
 const DAY_MS = 86_400_000;
 

@@ -2,10 +2,10 @@ import { randomBytes } from 'node:crypto';
 import { connect, type Socket } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import t from 'tap';
-import { encodeControlFrame } from '../../../src/control/wire/frame.js';
-import { until } from '../../support/until.js';
-import { REGISTRATION } from '../support.js';
-import { HOST, MANAGER_WAIT, World } from './managers.js';
+import { encodeControlFrame } from '../../../src/control/wire/frame.ts';
+import { until } from '../../support/until.ts';
+import { REGISTRATION } from '../support.ts';
+import { HOST, MANAGER_WAIT, World } from './managers.ts';
 
 t.test('garbage on the control port does not disturb others', async (t) => {
   await World.run({}, async (world) => {

@@ -11,12 +11,12 @@ import {
   restoreGroup,
   saveSnapshotFile,
   settleRecovered,
-} from '../../../src/control/index.js';
-import { issueOwnIdentity } from '../../../src/control/manager/manager-ca.js';
-import type { SnapshotFile } from '../../../src/control/manager/recovery.js';
-import { until } from '../../support/until.js';
-import { networkSpec, REGISTRATION } from '../support.js';
-import { HOST, MANAGER_WAIT, type ManagerHost, World } from './managers.js';
+} from '../../../src/control/index.ts';
+import { issueOwnIdentity } from '../../../src/control/manager/manager-ca.ts';
+import type { SnapshotFile } from '../../../src/control/manager/recovery.ts';
+import { until } from '../../support/until.ts';
+import { networkSpec, REGISTRATION } from '../support.ts';
+import { HOST, MANAGER_WAIT, type ManagerHost, World } from './managers.ts';
 
 const OTHER_HOST = '127.0.0.2';
 const WAIT_MS = 30_000;

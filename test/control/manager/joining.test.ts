@@ -1,13 +1,13 @@
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
-import { createManager, forgetSwarm, loadIdentity } from '../../../src/control/index.js';
-import { SwarmError } from '../../../src/model/swarm-error.js';
-import { freePort } from '../../support/free-port.js';
-import { until } from '../../support/until.js';
-import { useVirtualClock } from '../../support/virtual-clock.js';
-import { networkSpec, REGISTRATION, silent, withFolder } from '../support.js';
-import { attachRequest, filesBelow, HOST, MANAGER_WAIT, World } from './managers.js';
+import { createManager, forgetSwarm, loadIdentity } from '../../../src/control/index.ts';
+import { SwarmError } from '../../../src/model/swarm-error.ts';
+import { freePort } from '../../support/free-port.ts';
+import { until } from '../../support/until.ts';
+import { useVirtualClock } from '../../support/virtual-clock.ts';
+import { networkSpec, REGISTRATION, silent, withFolder } from '../support.ts';
+import { attachRequest, filesBelow, HOST, MANAGER_WAIT, World } from './managers.ts';
 
 t.test('a worker joins, receives assignments, allocates addresses, and leaves', async (t) => {
   await World.run({}, async (world) => {

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { KeptVolumeIndex } from '../../../src/control/manager/kept-volumes.js';
-import { pinnedSpec, TestStore } from '../store/core/test-store.js';
-import { nodeId } from '../support.js';
+import { KeptVolumeIndex } from '../../../src/control/manager/kept-volumes.ts';
+import { pinnedSpec, TestStore } from '../store/core/test-store.ts';
+import { nodeId } from '../support.ts';
 
 function onEngine(name: string, mounts: string) {
   const spec = pinnedSpec(name, mounts);

@@ -1,11 +1,11 @@
 import t from 'tap';
-import { StateChecks } from '../../../src/control/manager/state-checks.js';
-import { inspectSnapshot } from '../../../src/control/store/index.js';
-import { levelOf, SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
-import type { NodeState } from '../../../src/model/swarm-model.js';
-import { until } from '../../support/until.js';
-import { networkSpec, nodeId, silent } from '../support.js';
-import { MANAGER_WAIT, type ManagerHost, World } from './managers.js';
+import { StateChecks } from '../../../src/control/manager/state-checks.ts';
+import { inspectSnapshot } from '../../../src/control/store/index.ts';
+import { levelOf, SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
+import type { NodeState } from '../../../src/model/swarm-model.ts';
+import { until } from '../../support/until.ts';
+import { networkSpec, nodeId, silent } from '../support.ts';
+import { MANAGER_WAIT, type ManagerHost, World } from './managers.ts';
 
 const WAIT_MS = 30_000;
 

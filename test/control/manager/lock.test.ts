@@ -2,9 +2,9 @@ import { randomBytes } from 'node:crypto';
 import { copyFile, mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
-import { type KeyStore, openVault, RaftStorageError } from '../../../src/control/index.js';
-import { until } from '../../support/until.js';
-import { networkSpec } from '../support.js';
+import { type KeyStore, openVault, RaftStorageError } from '../../../src/control/index.ts';
+import { until } from '../../support/until.ts';
+import { networkSpec } from '../support.ts';
 import {
   filesBelow,
   MANAGER_WAIT,
@@ -12,7 +12,7 @@ import {
   overlaysOf,
   refusalOf,
   World,
-} from './managers.js';
+} from './managers.ts';
 
 /** Secrets that must not appear in any file. */
 function secretsIn(world: World, planted: string): Map<string, string> {

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { ManagerClocks } from '../../../src/control/manager/manager-clocks.js';
-import type { NodeId } from '../../../src/model/swarm-model.js';
-import { silent } from '../support.js';
+import { ManagerClocks } from '../../../src/control/manager/manager-clocks.ts';
+import type { NodeId } from '../../../src/model/swarm-model.ts';
+import { silent } from '../support.ts';
 
 const YEAR_MS = 365 * 86_400_000;
 

@@ -1,14 +1,14 @@
 import { createServer, type TLSSocket } from 'node:tls';
 import t from 'tap';
-import { ALPN_FORWARD, ForwardClients } from '../../../src/control/forward/index.js';
-import { ForwardServer } from '../../../src/control/forward/io/server.js';
-import { createAuthority, type NodeIdentity } from '../../../src/control/identity/index.js';
-import { connectManager } from '../../../src/control/manager/manager-connection.js';
-import type { ControlAddress } from '../../../src/control/wire/model.js';
-import { until } from '../../support/until.js';
-import { echo, FORWARD_WAIT, ME, OTHER } from '../forward/support.js';
-import { issueIdentity } from '../identity/world.js';
-import { nodeId, silent } from '../support.js';
+import { ALPN_FORWARD, ForwardClients } from '../../../src/control/forward/index.ts';
+import { ForwardServer } from '../../../src/control/forward/io/server.ts';
+import { createAuthority, type NodeIdentity } from '../../../src/control/identity/index.ts';
+import { connectManager } from '../../../src/control/manager/manager-connection.ts';
+import type { ControlAddress } from '../../../src/control/wire/model.ts';
+import { until } from '../../support/until.ts';
+import { echo, FORWARD_WAIT, ME, OTHER } from '../forward/support.ts';
+import { issueIdentity } from '../identity/world.ts';
+import { nodeId, silent } from '../support.ts';
 
 const HOST = '127.0.0.1';
 

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { silentLogger } from '../../../src/base/logger.js';
-import { dispatchBackend } from '../../../src/control/manager/manager-dispatch.js';
-import type { NodeId } from '../../../src/model/swarm-model.js';
+import { silentLogger } from '../../../src/base/logger.ts';
+import { dispatchBackend } from '../../../src/control/manager/manager-dispatch.ts';
+import type { NodeId } from '../../../src/model/swarm-model.ts';
 
 t.test('a state of a node that was not saved is not confirmed', async (t) => {
   const error = new Error('no quorum');

@@ -1,8 +1,8 @@
 import t from 'tap';
-import { type ControlAddress, ManagerSearch } from '../../../src/control/index.js';
-import { Listener } from '../../../src/control/transport/listener.js';
-import { ALPN_CA } from '../../../src/control/wire/protocol.js';
-import { HOST, World } from './managers.js';
+import { type ControlAddress, ManagerSearch } from '../../../src/control/index.ts';
+import { Listener } from '../../../src/control/transport/listener.ts';
+import { ALPN_CA } from '../../../src/control/wire/protocol.ts';
+import { HOST, World } from './managers.ts';
 
 type Config = ConstructorParameters<typeof ManagerSearch>[0];
 

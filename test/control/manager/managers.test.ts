@@ -1,11 +1,11 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
-import { loadIdentity } from '../../../src/control/index.js';
-import { freePort } from '../../support/free-port.js';
-import { until } from '../../support/until.js';
-import { networkSpec } from '../support.js';
-import { MANAGER_WAIT, overlaysOf, World } from './managers.js';
+import { loadIdentity } from '../../../src/control/index.ts';
+import { freePort } from '../../support/free-port.ts';
+import { until } from '../../support/until.ts';
+import { networkSpec } from '../support.ts';
+import { MANAGER_WAIT, overlaysOf, World } from './managers.ts';
 
 t.test('three managers replicate the state; each reads its own writes', async (t) => {
   await World.run({ managers: 3 }, async (world) => {

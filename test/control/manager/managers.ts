@@ -17,19 +17,19 @@ import {
   openManager,
   openVault,
   savedBy,
-} from '../../../src/control/index.js';
-import type { AttachmentRequest } from '../../../src/control/wire/model.js';
-import { exposureOnManager } from '../../../src/features/exposure/manager.js';
+} from '../../../src/control/index.ts';
+import type { AttachmentRequest } from '../../../src/control/wire/model.ts';
+import { exposureOnManager } from '../../../src/features/exposure/manager.ts';
 import {
   listNodeCertificates,
   listProxyCertificates,
-} from '../../../src/features/https/manager/own-certificates.js';
-import { HttpsManager } from '../../../src/features/https/manager.js';
-import type { ClusterSpec, NetworkObject, NodeId } from '../../../src/model/swarm-model.js';
-import { makeTempDir } from '../../support/cleanup/index.js';
-import { freePort } from '../../support/free-port.js';
-import { until, type Wait } from '../../support/until.js';
-import { REGISTRATION } from '../support.js';
+} from '../../../src/features/https/manager/own-certificates.ts';
+import { HttpsManager } from '../../../src/features/https/manager.ts';
+import type { ClusterSpec, NetworkObject, NodeId } from '../../../src/model/swarm-model.ts';
+import { makeTempDir } from '../../support/cleanup/index.ts';
+import { freePort } from '../../support/free-port.ts';
+import { until, type Wait } from '../../support/until.ts';
+import { REGISTRATION } from '../support.ts';
 
 export const HOST = '127.0.0.1';
 

@@ -1,7 +1,7 @@
 import t from 'tap';
-import type { ServiceSpec } from '../../../src/model/service-model.js';
-import { until } from '../../support/until.js';
-import { MANAGER_WAIT, World } from './managers.js';
+import type { ServiceSpec } from '../../../src/model/service-model.ts';
+import { until } from '../../support/until.ts';
+import { MANAGER_WAIT, World } from './managers.ts';
 
 function serviceSpec(name: string, replicas: number, more: Partial<ServiceSpec> = {}): ServiceSpec {
   return {

@@ -2,28 +2,28 @@ import { randomBytes } from 'node:crypto';
 import { connect } from 'node:net';
 import type { TLSSocket } from 'node:tls';
 import t from 'tap';
-import { ALPN_FORWARD } from '../../../src/control/forward/wire/messages.js';
+import { ALPN_FORWARD } from '../../../src/control/forward/wire/messages.ts';
 import {
   createAuthority,
   initialCaState,
   issueCertificate,
   makeIdentity,
   rawPublicKeyOf,
-} from '../../../src/control/identity/index.js';
-import type { NodeIdentity } from '../../../src/control/index.js';
-import { ask, connectTls } from '../../../src/control/transport/connect.js';
-import { encodeControlFrame } from '../../../src/control/wire/frame.js';
+} from '../../../src/control/identity/index.ts';
+import type { NodeIdentity } from '../../../src/control/index.ts';
+import { ask, connectTls } from '../../../src/control/transport/connect.ts';
+import { encodeControlFrame } from '../../../src/control/wire/frame.ts';
 import {
   ALPN_CA,
   ALPN_DISPATCH,
   ALPN_RAFT,
   ALPN_RAFT_SNAPSHOT,
-} from '../../../src/control/wire/protocol.js';
-import type { ClusterId } from '../../../src/model/swarm-model.js';
-import { until } from '../../support/until.js';
-import { useVirtualClock } from '../../support/virtual-clock.js';
-import { networkSpec } from '../support.js';
-import { HOST, MANAGER_WAIT, World } from './managers.js';
+} from '../../../src/control/wire/protocol.ts';
+import type { ClusterId } from '../../../src/model/swarm-model.ts';
+import { until } from '../../support/until.ts';
+import { useVirtualClock } from '../../support/virtual-clock.ts';
+import { networkSpec } from '../support.ts';
+import { HOST, MANAGER_WAIT, World } from './managers.ts';
 
 const MANAGER_PROTOCOLS = [ALPN_RAFT, ALPN_RAFT_SNAPSHOT, ALPN_FORWARD];
 const DAY_MS = 86_400_000;

@@ -1,8 +1,8 @@
 import t from 'tap';
-import { until } from '../../support/until.js';
-import { useVirtualClock } from '../../support/virtual-clock.js';
-import { networkSpec } from '../support.js';
-import { MANAGER_WAIT, overlaysOf, World } from './managers.js';
+import { until } from '../../support/until.ts';
+import { useVirtualClock } from '../../support/virtual-clock.ts';
+import { networkSpec } from '../support.ts';
+import { MANAGER_WAIT, overlaysOf, World } from './managers.ts';
 
 /** Creates a network. After a restart without quorum the last log entry is not known to be committed, hence the second write. */
 async function write(world: World): Promise<void> {

@@ -1,8 +1,8 @@
 import t from 'tap';
-import type { RequestItem } from '../../../src/model/history.js';
-import { runAsRequest } from '../../../src/model/io/writing-request.js';
-import { until } from '../../support/until.js';
-import { MANAGER_WAIT, World } from './managers.js';
+import type { RequestItem } from '../../../src/model/history.ts';
+import { runAsRequest } from '../../../src/model/io/writing-request.ts';
+import { until } from '../../support/until.ts';
+import { MANAGER_WAIT, World } from './managers.ts';
 
 const WAIT_MS = 60_000;
 const actor = { by: 'ci\u202e', role: 'admin', via: 'certificate', on: 'a' } as const;

@@ -14,17 +14,17 @@ import {
   saveSnapshotFile,
   settleRecovered,
   storedEra,
-} from '../../../src/control/index.js';
-import { clusterOf, inspectSnapshot, secretsOf } from '../../../src/control/store/index.js';
-import { reportExposure } from '../../../src/features/exposure/report.js';
-import { ACCESS_LEVEL, ADMIN_RIGHTS } from '../../../src/model/access.js';
-import { DEFAULT_SETTINGS } from '../../../src/model/backup/settings.js';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
-import { ROTATION_ADVICE } from '../../../src/model/snapshot-file.js';
-import type { Rotation } from '../../../src/model/swarm-requests.js';
-import { until } from '../../support/until.js';
-import { networkSpec, REGISTRATION } from '../support.js';
-import { HOST, MANAGER_WAIT, type ManagerHost, overlaysOf, refusalOf, World } from './managers.js';
+} from '../../../src/control/index.ts';
+import { clusterOf, inspectSnapshot, secretsOf } from '../../../src/control/store/index.ts';
+import { reportExposure } from '../../../src/features/exposure/report.ts';
+import { ACCESS_LEVEL, ADMIN_RIGHTS } from '../../../src/model/access.ts';
+import { DEFAULT_SETTINGS } from '../../../src/model/backup/settings.ts';
+import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
+import { ROTATION_ADVICE } from '../../../src/model/snapshot-file.ts';
+import type { Rotation } from '../../../src/model/swarm-requests.ts';
+import { until } from '../../support/until.ts';
+import { networkSpec, REGISTRATION } from '../support.ts';
+import { HOST, MANAGER_WAIT, type ManagerHost, overlaysOf, refusalOf, World } from './managers.ts';
 
 /** Options of a recovery. The manager must be closed. */
 async function optionsOf(world: World, host: ManagerHost) {

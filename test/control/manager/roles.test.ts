@@ -1,15 +1,15 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import t, { type Test } from 'tap';
-import { loadIdentity } from '../../../src/control/index.js';
-import { certifiedRoleOf } from '../../../src/control/manager/manager-group.js';
-import type { ControlAddress } from '../../../src/control/wire/model.js';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
-import { freePort } from '../../support/free-port.js';
-import { until } from '../../support/until.js';
-import { useVirtualClock } from '../../support/virtual-clock.js';
-import { networkSpec } from '../support.js';
-import { HOST, MANAGER_WAIT, type ManagerHost, overlaysOf, World } from './managers.js';
+import { loadIdentity } from '../../../src/control/index.ts';
+import { certifiedRoleOf } from '../../../src/control/manager/manager-group.ts';
+import type { ControlAddress } from '../../../src/control/wire/model.ts';
+import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
+import { freePort } from '../../support/free-port.ts';
+import { until } from '../../support/until.ts';
+import { useVirtualClock } from '../../support/virtual-clock.ts';
+import { networkSpec } from '../support.ts';
+import { HOST, MANAGER_WAIT, type ManagerHost, overlaysOf, World } from './managers.ts';
 
 /** Closes a demoted manager, as its agent does. */
 async function becomeWorker(host: ManagerHost): Promise<void> {

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { until } from '../../support/until.js';
-import { networkSpec } from '../support.js';
-import { MANAGER_WAIT, overlaysOf, World } from './managers.js';
+import { until } from '../../support/until.ts';
+import { networkSpec } from '../support.ts';
+import { MANAGER_WAIT, overlaysOf, World } from './managers.ts';
 
 t.test('the root CA is replaced without interruption', async (t) => {
   await World.run({ managers: 3 }, async (world) => {

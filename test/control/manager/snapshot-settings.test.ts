@@ -1,8 +1,8 @@
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { until } from '../../support/until.js';
-import { MANAGER_WAIT, World } from './managers.js';
+import { until } from '../../support/until.ts';
+import { MANAGER_WAIT, World } from './managers.ts';
 
 t.test("takes and keeps snapshots as the swarm's spec says", async (t) => {
   await World.run({ managers: 1 }, async (world) => {

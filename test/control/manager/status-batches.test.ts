@@ -1,7 +1,7 @@
 import t from 'tap';
-import { StatusBatches, type StatusCommand } from '../../../src/control/manager/status-batches.js';
-import { VirtualTime } from '../../sim/fleet/virtual-time.js';
-import { taskId } from '../store/core/commands.js';
+import { StatusBatches, type StatusCommand } from '../../../src/control/manager/status-batches.ts';
+import { VirtualTime } from '../../sim/fleet/virtual-time.ts';
+import { taskId } from '../store/core/commands.ts';
 
 const report = (message = '', first = 1, length = 1): StatusCommand => ({
   kind: 'task_status',

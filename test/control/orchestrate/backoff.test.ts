@@ -1,14 +1,14 @@
 import t from 'tap';
-import { nextAttemptAtMs, nextDelayMs } from '../../../src/model/restart-delay.js';
+import { nextAttemptAtMs, nextDelayMs } from '../../../src/model/restart-delay.ts';
 import {
   NAMESPACE_LABEL,
   type RestartPolicy,
   type TaskObject,
   type TaskState,
-} from '../../../src/model/service-model.js';
-import { taskObject } from '../../support/tasks.js';
-import { serviceId } from '../store/core/commands.js';
-import { VirtualSwarm } from './virtual-swarm.js';
+} from '../../../src/model/service-model.ts';
+import { taskObject } from '../../support/tasks.ts';
+import { serviceId } from '../store/core/commands.ts';
+import { VirtualSwarm } from './virtual-swarm.ts';
 
 const ID = serviceId(1);
 

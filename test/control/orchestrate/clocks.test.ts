@@ -1,11 +1,11 @@
 import t from 'tap';
-import { commandOf } from '../../../src/control/manager/orchestrate-store.js';
-import { shouldCatchUp } from '../../../src/control/orchestrate/core/own-times.js';
-import { isFinished, isWanted } from '../../../src/control/orchestrate/core/task-state.js';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
-import type { TaskState } from '../../../src/model/service-model.js';
-import type { ServiceId } from '../../../src/model/swarm-model.js';
-import { VirtualSwarm } from './virtual-swarm.js';
+import { commandOf } from '../../../src/control/manager/orchestrate-store.ts';
+import { shouldCatchUp } from '../../../src/control/orchestrate/core/own-times.ts';
+import { isFinished, isWanted } from '../../../src/control/orchestrate/core/task-state.ts';
+import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
+import type { TaskState } from '../../../src/model/service-model.ts';
+import type { ServiceId } from '../../../src/model/swarm-model.ts';
+import { VirtualSwarm } from './virtual-swarm.ts';
 
 const id = 'web'.padEnd(25, '0') as ServiceId;
 const STEP_MS = 250;

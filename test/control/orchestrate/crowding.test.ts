@@ -1,11 +1,11 @@
 import t from 'tap';
-import { TASKS_MAX } from '../../../src/control/store/core/limits.js';
-import type { TaskSpec } from '../../../src/model/service-model.js';
-import type { NetworkId, TaskId } from '../../../src/model/swarm-model.js';
-import { serviceId } from '../store/core/commands.js';
-import { networkId, networkSpec } from '../support.js';
-import { nodeOf } from './objects.js';
-import { VirtualSwarm } from './virtual-swarm.js';
+import { TASKS_MAX } from '../../../src/control/store/core/limits.ts';
+import type { TaskSpec } from '../../../src/model/service-model.ts';
+import type { NetworkId, TaskId } from '../../../src/model/swarm-model.ts';
+import { serviceId } from '../store/core/commands.ts';
+import { networkId, networkSpec } from '../support.ts';
+import { nodeOf } from './objects.ts';
+import { VirtualSwarm } from './virtual-swarm.ts';
 
 /** One service that is too large must not keep another from replacing its crashed task. */
 

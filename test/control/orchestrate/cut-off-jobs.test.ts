@@ -1,10 +1,10 @@
 import t from 'tap';
-import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.js';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
-import type { RestartPolicy, ServiceMode } from '../../../src/model/service-model.js';
-import type { Labels, NodeId, ServiceId } from '../../../src/model/swarm-model.js';
-import { ClusterWorld } from '../../sim/cluster/world.js';
-import { nodeOf } from './objects.js';
+import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.ts';
+import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
+import type { RestartPolicy, ServiceMode } from '../../../src/model/service-model.ts';
+import type { Labels, NodeId, ServiceId } from '../../../src/model/swarm-model.ts';
+import { ClusterWorld } from '../../sim/cluster/world.ts';
+import { nodeOf } from './objects.ts';
 
 const ID = 'jobx'.padEnd(25, '0') as ServiceId;
 const A = 'a' as NodeId;

@@ -4,12 +4,12 @@ import {
   hasReturnedTask,
   mayOutliveRun,
   settleCutOff,
-} from '../../../src/control/orchestrate/core/cut-off.js';
+} from '../../../src/control/orchestrate/core/cut-off.ts';
 import {
   NODE_LEFT_MESSAGE,
   NODE_SHUT_DOWN_MESSAGE,
   type TaskId,
-} from '../../../src/model/swarm-model.js';
+} from '../../../src/model/swarm-model.ts';
 import {
   ago,
   avoiding,
@@ -24,7 +24,7 @@ import {
   PINNED,
   task,
   taskIn,
-} from './sketches.js';
+} from './sketches.ts';
 
 const withA = (a: NodeSketch) => ({ nodes: { a, b: {} } });
 const downFor = (ms: number) => withA({ ...DOWN, unreachableAtMs: ago(ms) });

@@ -1,10 +1,10 @@
 import t from 'tap';
-import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.js';
-import type { ServiceMode } from '../../../src/model/service-model.js';
-import type { Labels, NodeDevices, NodeId, ServiceId } from '../../../src/model/swarm-model.js';
-import { ClusterWorld } from '../../sim/cluster/world.js';
-import { exactly } from '../../support/exactly.js';
-import { nodeOf } from './objects.js';
+import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.ts';
+import type { ServiceMode } from '../../../src/model/service-model.ts';
+import type { Labels, NodeDevices, NodeId, ServiceId } from '../../../src/model/swarm-model.ts';
+import { ClusterWorld } from '../../sim/cluster/world.ts';
+import { exactly } from '../../support/exactly.ts';
+import { nodeOf } from './objects.ts';
 
 const SERIAL = { 'shoal.devices': '/dev/ttyUSB0:/dev/modem' };
 const has = (...present: string[]): NodeDevices => ({ present, missing: [], units: [] });

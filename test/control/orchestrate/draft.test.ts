@@ -1,14 +1,14 @@
 // The working copy of a service's tasks: the commands that it records, and how it presents the stored rows.
 
 import t from 'tap';
-import { isSame, Outdated } from '../../../src/control/orchestrate/core/outdated.js';
-import { OwnTimes } from '../../../src/control/orchestrate/core/own-times.js';
-import type { TaskAssignment } from '../../../src/control/orchestrate/core/scheduler.js';
-import { isWanted, slotRows } from '../../../src/control/orchestrate/core/task-state.js';
-import { fitsPlacement } from '../../../src/model/constraint.js';
-import type { ServiceObject } from '../../../src/model/service-model.js';
-import type { NodeId, TaskId } from '../../../src/model/swarm-model.js';
-import { START_FIRST_LEVEL } from '../../../src/model/update-config.js';
+import { isSame, Outdated } from '../../../src/control/orchestrate/core/outdated.ts';
+import { OwnTimes } from '../../../src/control/orchestrate/core/own-times.ts';
+import type { TaskAssignment } from '../../../src/control/orchestrate/core/scheduler.ts';
+import { isWanted, slotRows } from '../../../src/control/orchestrate/core/task-state.ts';
+import { fitsPlacement } from '../../../src/model/constraint.ts';
+import type { ServiceObject } from '../../../src/model/service-model.ts';
+import type { NodeId, TaskId } from '../../../src/model/swarm-model.ts';
+import { START_FIRST_LEVEL } from '../../../src/model/update-config.ts';
 import {
   ago,
   avoiding,
@@ -25,7 +25,7 @@ import {
   type Sketch,
   task,
   taskIn,
-} from './sketches.js';
+} from './sketches.ts';
 
 const ON_A = { nodeId: 'a' as NodeId, assignedResources: [] };
 const VIEWER = { serviceLabels: { 'shoal.docker-socket': 'viewer' } };

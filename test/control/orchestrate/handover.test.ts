@@ -1,17 +1,17 @@
 // Drains, moves and start-first updates keep a task until its successor can take over.
 
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
-import type { Draft } from '../../../src/control/orchestrate/core/draft.js';
-import { settleDrains } from '../../../src/control/orchestrate/core/drains.js';
-import { settleMoves } from '../../../src/control/orchestrate/core/moves.js';
-import { GroupScheduler } from '../../../src/control/orchestrate/core/scheduler.js';
+import { Prng } from '../../../src/base/prng.ts';
+import type { Draft } from '../../../src/control/orchestrate/core/draft.ts';
+import { settleDrains } from '../../../src/control/orchestrate/core/drains.ts';
+import { settleMoves } from '../../../src/control/orchestrate/core/moves.ts';
+import { GroupScheduler } from '../../../src/control/orchestrate/core/scheduler.ts';
 import {
   slotsAwaitingStop,
   stopBlockingTasks,
-} from '../../../src/control/orchestrate/core/start-first.js';
-import type { UpdateState } from '../../../src/model/service-model.js';
-import type { TaskId } from '../../../src/model/swarm-model.js';
+} from '../../../src/control/orchestrate/core/start-first.ts';
+import type { UpdateState } from '../../../src/model/service-model.ts';
+import type { TaskId } from '../../../src/model/swarm-model.ts';
 import {
   ago,
   buildDraft,
@@ -30,7 +30,7 @@ import {
   START_FIRST,
   task,
   taskIn,
-} from './sketches.js';
+} from './sketches.ts';
 
 const OLD = 'old@a running';
 const STALE = { staleSinceMs: NOW_MS };

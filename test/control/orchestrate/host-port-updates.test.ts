@@ -1,11 +1,11 @@
 // A task that waits for the host port of the task that it replaces is no failure, and must not be shown as one.
 
 import t from 'tap';
-import type { ServiceSpec, TaskObject, TaskStatus } from '../../../src/model/service-model.js';
-import { findReplacedInPlace, SWITCHOVER_LEVEL } from '../../../src/model/updates/switchover.js';
-import { serviceId, serviceSpec } from '../store/core/commands.js';
-import { nodeOf } from './objects.js';
-import { VirtualSwarm } from './virtual-swarm.js';
+import type { ServiceSpec, TaskObject, TaskStatus } from '../../../src/model/service-model.ts';
+import { findReplacedInPlace, SWITCHOVER_LEVEL } from '../../../src/model/updates/switchover.ts';
+import { serviceId, serviceSpec } from '../store/core/commands.ts';
+import { nodeOf } from './objects.ts';
+import { VirtualSwarm } from './virtual-swarm.ts';
 
 const ID = serviceId(1);
 const PORT = { protocol: 'tcp', targetPort: 80, publishedPort: 80, publishMode: 'host' } as const;

@@ -1,11 +1,11 @@
-import { Prng } from '../../../src/base/prng.js';
+import { Prng } from '../../../src/base/prng.ts';
 import {
   Orchestrator,
   type OrchestratorConfig,
-} from '../../../src/control/orchestrate/core/orchestrator.js';
-import type { CommandGroup, ViewChange } from '../../../src/control/orchestrate/core/view.js';
-import type { ServiceObject } from '../../../src/model/service-model.js';
-import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../src/model/swarm-model.js';
+} from '../../../src/control/orchestrate/core/orchestrator.ts';
+import type { CommandGroup, ViewChange } from '../../../src/control/orchestrate/core/view.ts';
+import type { ServiceObject } from '../../../src/model/service-model.ts';
+import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../src/model/swarm-model.ts';
 import {
   buildState,
   buildTask,
@@ -13,7 +13,7 @@ import {
   NOW_MS,
   type Sketch,
   type TaskSketch,
-} from './sketches.js';
+} from './sketches.ts';
 
 /** An orchestrator on a sketched state. Its commands are not applied, so a test makes each change itself. */
 export class Leader {

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { MemberTurns } from '../../../src/control/orchestrate/core/member-turns.js';
-import type { Member } from '../../../src/control/orchestrate/core/members.js';
+import { MemberTurns } from '../../../src/control/orchestrate/core/member-turns.ts';
+import type { Member } from '../../../src/control/orchestrate/core/members.ts';
 
 const CONDITIONS = {
   u: 'up',

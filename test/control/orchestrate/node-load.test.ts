@@ -1,10 +1,10 @@
 // What tasks take from their nodes, and which of them a node can no longer keep.
 
 import t from 'tap';
-import { noncompliantTasks } from '../../../src/control/orchestrate/core/enforcer.js';
-import { hostPortsOf } from '../../../src/control/orchestrate/core/node-load.js';
-import type { Resources } from '../../../src/model/service-model.js';
-import type { GenericResource, NodeId } from '../../../src/model/swarm-model.js';
+import { noncompliantTasks } from '../../../src/control/orchestrate/core/enforcer.ts';
+import { hostPortsOf } from '../../../src/control/orchestrate/core/node-load.ts';
+import type { Resources } from '../../../src/model/service-model.ts';
+import type { GenericResource, NodeId } from '../../../src/model/swarm-model.ts';
 import {
   ago,
   amountOf,
@@ -24,7 +24,7 @@ import {
   type TaskSketch,
   task,
   UNPLUGGED,
-} from './sketches.js';
+} from './sketches.ts';
 
 const A = 'a' as NodeId;
 const WINDOW_MS = 300_000;

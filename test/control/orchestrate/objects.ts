@@ -1,5 +1,5 @@
-import type { TaskObject, TaskSpec } from '../../../src/model/service-model.js';
-import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../src/model/swarm-model.js';
+import type { TaskObject, TaskSpec } from '../../../src/model/service-model.ts';
+import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../src/model/swarm-model.ts';
 
 const META = { version: 1, createdAtMs: 0, updatedAtMs: 0 };
 

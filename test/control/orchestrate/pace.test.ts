@@ -1,11 +1,11 @@
 // When many nodes change at once, the leader works through their services at a pace, and others do not wait for that.
 
 import t from 'tap';
-import type { TaskState } from '../../../src/model/service-model.js';
-import type { NodeId, NodeObject } from '../../../src/model/swarm-model.js';
-import { serviceId } from '../store/core/commands.js';
-import { nodeOf } from './objects.js';
-import { VirtualSwarm } from './virtual-swarm.js';
+import type { TaskState } from '../../../src/model/service-model.ts';
+import type { NodeId, NodeObject } from '../../../src/model/swarm-model.ts';
+import { serviceId } from '../store/core/commands.ts';
+import { nodeOf } from './objects.ts';
+import { VirtualSwarm } from './virtual-swarm.ts';
 
 const SERVICES = 3_000;
 const SITE = ['a', 'b'] as NodeId[];

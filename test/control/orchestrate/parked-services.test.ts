@@ -3,14 +3,14 @@
 import assert from 'node:assert/strict';
 import { mock } from 'node:test';
 import t from 'tap';
-import { commandOf } from '../../../src/control/manager/orchestrate-store.js';
-import { ParkedServices } from '../../../src/control/orchestrate/core/parked-services.js';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
-import { NODE_TASKS_MAX, type TaskSpec } from '../../../src/model/service-model.js';
-import type { ServiceId } from '../../../src/model/swarm-model.js';
-import { fc } from '../../support/properties.js';
-import { Leader } from './leader.js';
-import { nodeOf } from './objects.js';
+import { commandOf } from '../../../src/control/manager/orchestrate-store.ts';
+import { ParkedServices } from '../../../src/control/orchestrate/core/parked-services.ts';
+import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
+import { NODE_TASKS_MAX, type TaskSpec } from '../../../src/model/service-model.ts';
+import type { ServiceId } from '../../../src/model/swarm-model.ts';
+import { fc } from '../../support/properties.ts';
+import { Leader } from './leader.ts';
+import { nodeOf } from './objects.ts';
 import {
   buildService,
   PAUSED,
@@ -19,8 +19,8 @@ import {
   type ServiceSketch,
   type Sketch,
   task,
-} from './sketches.js';
-import { VirtualSwarm } from './virtual-swarm.js';
+} from './sketches.ts';
+import { VirtualSwarm } from './virtual-swarm.ts';
 
 const NOWHERE = { placement: { constraints: ['node.hostname==b'] } };
 const UNSATISFIED = 'no suitable node (scheduling constraints not satisfied on 1 node)';

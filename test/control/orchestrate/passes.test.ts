@@ -1,8 +1,8 @@
 // What a pass of the orchestrator decides beyond the rules of one service.
 
 import t from 'tap';
-import { AGENT_RESTARTING_MESSAGE } from '../../../src/model/swarm-model.js';
-import { Leader } from './leader.js';
+import { AGENT_RESTARTING_MESSAGE } from '../../../src/model/swarm-model.ts';
+import { Leader } from './leader.ts';
 import {
   ago,
   avoiding,
@@ -22,7 +22,7 @@ import {
   START_FIRST,
   task,
   UNPLUGGED,
-} from './sketches.js';
+} from './sketches.ts';
 
 const ONLY_A = { nodes: { a: {} } };
 const READY = { state: 'ready', stateMessage: '' } as const;

@@ -1,14 +1,14 @@
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
-import { PinHolds } from '../../../src/control/orchestrate/core/pin-holds.js';
+import { Prng } from '../../../src/base/prng.ts';
+import { PinHolds } from '../../../src/control/orchestrate/core/pin-holds.ts';
 import {
   findCommonPins,
   type ReplicaPin,
-} from '../../../src/control/orchestrate/core/pin-places.js';
-import { PinScheduler } from '../../../src/control/orchestrate/core/pins.js';
-import { GroupScheduler } from '../../../src/control/orchestrate/core/scheduler.js';
-import type { Mount } from '../../../src/model/service-model.js';
-import { NODE_LEFT_MESSAGE } from '../../../src/model/swarm-model.js';
+} from '../../../src/control/orchestrate/core/pin-places.ts';
+import { PinScheduler } from '../../../src/control/orchestrate/core/pins.ts';
+import { GroupScheduler } from '../../../src/control/orchestrate/core/scheduler.ts';
+import type { Mount } from '../../../src/model/service-model.ts';
+import { NODE_LEFT_MESSAGE } from '../../../src/model/swarm-model.ts';
 import {
   ago,
   amountOf,
@@ -28,7 +28,7 @@ import {
   type ServiceSketch,
   type Sketch,
   taskIn,
-} from './sketches.js';
+} from './sketches.ts';
 
 const DAY_MS = 24 * 3_600_000;
 const toMount = (source: string): Mount => ({

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
-import { commandOf } from '../../../src/control/manager/orchestrate-store.js';
-import { isFinished, isWanted } from '../../../src/control/orchestrate/core/task-state.js';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
-import type { ServiceSpec } from '../../../src/model/service-model.js';
-import type { NodeId, ServiceId } from '../../../src/model/swarm-model.js';
-import { nodeOf } from './objects.js';
-import { VirtualSwarm } from './virtual-swarm.js';
+import { commandOf } from '../../../src/control/manager/orchestrate-store.ts';
+import { isFinished, isWanted } from '../../../src/control/orchestrate/core/task-state.ts';
+import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
+import type { ServiceSpec } from '../../../src/model/service-model.ts';
+import type { NodeId, ServiceId } from '../../../src/model/swarm-model.ts';
+import { nodeOf } from './objects.ts';
+import { VirtualSwarm } from './virtual-swarm.ts';
 
 interface Options {
   readonly label?: string;

@@ -1,20 +1,20 @@
 // The edges of the scheduler's filters and rankings. `scheduler.test.ts` has the common cases.
 
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
-import { offersDevices } from '../../../src/control/orchestrate/core/devices.js';
-import { GroupScheduler } from '../../../src/control/orchestrate/core/scheduler.js';
-import { IMAGES_LEVEL } from '../../../src/model/images.js';
+import { Prng } from '../../../src/base/prng.ts';
+import { offersDevices } from '../../../src/control/orchestrate/core/devices.ts';
+import { GroupScheduler } from '../../../src/control/orchestrate/core/scheduler.ts';
+import { IMAGES_LEVEL } from '../../../src/model/images.ts';
 import {
   type Mount,
   NODE_TASKS_MAX,
   type Platform,
   PUBLISHED_PORTS_MAX,
   type TaskSpec,
-} from '../../../src/model/service-model.js';
-import type { Labels, NetworkId, NodeId } from '../../../src/model/swarm-model.js';
-import { TEMPLATES_LEVEL } from '../../../src/model/template-level.js';
-import { pluginsWith } from './objects.js';
+} from '../../../src/model/service-model.ts';
+import type { Labels, NetworkId, NodeId } from '../../../src/model/swarm-model.ts';
+import { TEMPLATES_LEVEL } from '../../../src/model/template-level.ts';
+import { pluginsWith } from './objects.ts';
 import {
   avoiding,
   buildLoads,
@@ -28,7 +28,7 @@ import {
   type NodeSketch,
   type ServiceSketch,
   type Sketch,
-} from './sketches.js';
+} from './sketches.ts';
 
 const A = 'a' as NodeId;
 

@@ -1,10 +1,10 @@
 import t from 'tap';
-import type { Draft } from '../../../src/control/orchestrate/core/draft.js';
-import { findPredecessor } from '../../../src/control/orchestrate/core/serving.js';
-import type { TaskServing } from '../../../src/model/readiness.js';
-import type { TaskState } from '../../../src/model/service-model.js';
-import { type TaskOverrides, taskObject } from '../../support/tasks.js';
-import { nodeOf } from './objects.js';
+import type { Draft } from '../../../src/control/orchestrate/core/draft.ts';
+import { findPredecessor } from '../../../src/control/orchestrate/core/serving.ts';
+import type { TaskServing } from '../../../src/model/readiness.ts';
+import type { TaskState } from '../../../src/model/service-model.ts';
+import { type TaskOverrides, taskObject } from '../../support/tasks.ts';
+import { nodeOf } from './objects.ts';
 
 const NOW_MS = 100_000;
 const LEADER = { tcp: [2181, 2888], udp: [], startupMs: 4000 };

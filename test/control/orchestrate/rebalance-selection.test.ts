@@ -1,9 +1,9 @@
 // Which services and tasks a rebalance may move. `rebalance.test.ts` checks where they go.
 
 import t from 'tap';
-import { planRebalance } from '../../../src/control/orchestrate/index.js';
-import type { RebalancePlan } from '../../../src/model/rebalance.js';
-import type { TaskId } from '../../../src/model/swarm-model.js';
+import { planRebalance } from '../../../src/control/orchestrate/index.ts';
+import type { RebalancePlan } from '../../../src/model/rebalance.ts';
+import type { TaskId } from '../../../src/model/swarm-model.ts';
 import {
   avoiding,
   buildService,
@@ -15,7 +15,7 @@ import {
   PINNED,
   type Sketch,
   task,
-} from './sketches.js';
+} from './sketches.ts';
 
 const CROWDED = ['t.1@a running', 't.2@a running'];
 

@@ -1,10 +1,10 @@
 import t from 'tap';
-import { planRebalance, type View } from '../../../src/control/orchestrate/index.js';
-import type { RebalancePlan, RebalanceRequest } from '../../../src/model/rebalance.js';
-import type { ServiceObject, TaskObject, TaskSpec } from '../../../src/model/service-model.js';
-import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../src/model/swarm-model.js';
-import { fc } from '../../support/properties.js';
-import { nodeOf, taskOf } from './objects.js';
+import { planRebalance, type View } from '../../../src/control/orchestrate/index.ts';
+import type { RebalancePlan, RebalanceRequest } from '../../../src/model/rebalance.ts';
+import type { ServiceObject, TaskObject, TaskSpec } from '../../../src/model/service-model.ts';
+import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../src/model/swarm-model.ts';
+import { fc } from '../../support/properties.ts';
+import { nodeOf, taskOf } from './objects.ts';
 
 interface Placed extends Partial<TaskSpec> {
   /** Each letter is the node of one task. */

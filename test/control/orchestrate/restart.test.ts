@@ -1,14 +1,14 @@
 import t from 'tap';
-import type { Draft } from '../../../src/control/orchestrate/core/draft.js';
-import { findFirstFailure } from '../../../src/control/orchestrate/core/first-failure.js';
-import { reap } from '../../../src/control/orchestrate/core/reaper.js';
+import type { Draft } from '../../../src/control/orchestrate/core/draft.ts';
+import { findFirstFailure } from '../../../src/control/orchestrate/core/first-failure.ts';
+import { reap } from '../../../src/control/orchestrate/core/reaper.ts';
 import {
   restart,
   shouldRestart,
   startReady,
-} from '../../../src/control/orchestrate/core/restart.js';
-import type { RestartPolicy } from '../../../src/model/service-model.js';
-import type { TaskId } from '../../../src/model/swarm-model.js';
+} from '../../../src/control/orchestrate/core/restart.ts';
+import type { RestartPolicy } from '../../../src/model/service-model.ts';
+import type { TaskId } from '../../../src/model/swarm-model.ts';
 import {
   ago,
   buildDraft,
@@ -25,7 +25,7 @@ import {
   task,
   taskIn,
   UNPLUGGED,
-} from './sketches.js';
+} from './sketches.ts';
 
 const restartT = (draft: Draft) => restart(draft, taskIn(draft, 't'), [...draft.tasks.values()]);
 const mayRestartT = (draft: Draft) =>

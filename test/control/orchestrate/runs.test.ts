@@ -1,9 +1,9 @@
 import t from 'tap';
-import type { Draft } from '../../../src/control/orchestrate/core/draft.js';
-import { reconcileRuns } from '../../../src/control/orchestrate/core/runs.js';
-import type { JobSchedule } from '../../../src/model/service-model.js';
-import type { Labels } from '../../../src/model/swarm-model.js';
-import { pluginsWith } from './objects.js';
+import type { Draft } from '../../../src/control/orchestrate/core/draft.ts';
+import { reconcileRuns } from '../../../src/control/orchestrate/core/runs.ts';
+import type { JobSchedule } from '../../../src/model/service-model.ts';
+import type { Labels } from '../../../src/model/swarm-model.ts';
+import { pluginsWith } from './objects.ts';
 import {
   ago,
   avoiding,
@@ -17,7 +17,7 @@ import {
   type Sketch,
   type TaskSketch,
   task,
-} from './sketches.js';
+} from './sketches.ts';
 
 const HOUR_MS = 3_600_000;
 const hourly = (more: Labels = {}) => ({ labels: { 'shoal.schedule': '0 * * * *', ...more } });

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
-import { commandOf } from '../../../src/control/manager/orchestrate-store.js';
-import { isFinished, isWanted } from '../../../src/control/orchestrate/core/task-state.js';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
-import type { ServiceMode, TaskState } from '../../../src/model/service-model.js';
-import type { ServiceId } from '../../../src/model/swarm-model.js';
-import { publicReason } from '../../../src/tools/page/core/disclosure.js';
-import { nodeOf, pluginsWith } from './objects.js';
-import { VirtualSwarm } from './virtual-swarm.js';
+import { commandOf } from '../../../src/control/manager/orchestrate-store.ts';
+import { isFinished, isWanted } from '../../../src/control/orchestrate/core/task-state.ts';
+import { publicReason } from '../../../src/health/page/core/disclosure.ts';
+import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
+import type { ServiceMode, TaskState } from '../../../src/model/service-model.ts';
+import type { ServiceId } from '../../../src/model/swarm-model.ts';
+import { nodeOf, pluginsWith } from './objects.ts';
+import { VirtualSwarm } from './virtual-swarm.ts';
 
 const id = 'web'.padEnd(25, '0') as ServiceId;
 const ONE: ServiceMode = { kind: 'replicated', replicas: 1 };

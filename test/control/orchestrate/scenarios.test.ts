@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import { playScenario } from '../../sim/cluster/scenario.js';
+import { playScenario } from '../../sim/cluster/scenario.ts';
 
 const folder = fileURLToPath(new URL('../../scenarios/orchestrate/', import.meta.url));
 

@@ -1,10 +1,10 @@
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
-import { FAILURES_TOLERATED, NodeLoads } from '../../../src/control/orchestrate/core/node-load.js';
-import { GroupScheduler } from '../../../src/control/orchestrate/core/scheduler.js';
-import type { Placement, ServiceObject, TaskObject } from '../../../src/model/service-model.js';
-import type { GenericResource, NetworkId, NodeObject } from '../../../src/model/swarm-model.js';
-import { nodeOf, type TaskOptions, taskOf } from './objects.js';
+import { Prng } from '../../../src/base/prng.ts';
+import { FAILURES_TOLERATED, NodeLoads } from '../../../src/control/orchestrate/core/node-load.ts';
+import { GroupScheduler } from '../../../src/control/orchestrate/core/scheduler.ts';
+import type { Placement, ServiceObject, TaskObject } from '../../../src/model/service-model.ts';
+import type { GenericResource, NetworkId, NodeObject } from '../../../src/model/swarm-model.ts';
+import { nodeOf, type TaskOptions, taskOf } from './objects.ts';
 
 /** Uses a private field, as the store's view does. */
 class TestView {

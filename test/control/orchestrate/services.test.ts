@@ -1,13 +1,13 @@
 import t from 'tap';
-import type { Draft } from '../../../src/control/orchestrate/core/draft.js';
-import { withdrawStranded } from '../../../src/control/orchestrate/core/runtimes.js';
+import type { Draft } from '../../../src/control/orchestrate/core/draft.ts';
+import { withdrawStranded } from '../../../src/control/orchestrate/core/runtimes.ts';
 import {
   reconcileGlobal,
   reconcileGlobalJob,
   reconcileReplicated,
   reconcileReplicatedJob,
-} from '../../../src/control/orchestrate/core/services.js';
-import { pluginsWith } from './objects.js';
+} from '../../../src/control/orchestrate/core/services.ts';
+import { pluginsWith } from './objects.ts';
 import {
   ago,
   avoiding,
@@ -29,7 +29,7 @@ import {
   START_FIRST,
   type TaskSketch,
   task,
-} from './sketches.js';
+} from './sketches.ts';
 
 const scaleTo = (replicas: number) => (draft: Draft) => reconcileReplicated(draft, replicas);
 const onlyA = (a: NodeSketch) => ({ nodes: { a } });

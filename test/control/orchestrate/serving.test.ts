@@ -1,7 +1,7 @@
 import t from 'tap';
-import { findPredecessor, followHttpPorts } from '../../../src/control/orchestrate/core/serving.js';
-import type { TaskServing } from '../../../src/model/readiness.js';
-import { ago, buildDraft, checker, type Sketch, type TaskSketch, task } from './sketches.js';
+import { findPredecessor, followHttpPorts } from '../../../src/control/orchestrate/core/serving.ts';
+import type { TaskServing } from '../../../src/model/readiness.ts';
+import { ago, buildDraft, checker, type Sketch, type TaskSketch, task } from './sketches.ts';
 
 const OLD = 'old@a running outdated';
 const SITE = { labels: { 'shoal.http.host': 'a.example' } };

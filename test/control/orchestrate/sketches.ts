@@ -4,18 +4,18 @@ import {
   AssumedLoads,
   Draft,
   type DraftScope,
-} from '../../../src/control/orchestrate/core/draft.js';
-import { NodeLoads } from '../../../src/control/orchestrate/core/node-load.js';
-import { OwnTimes } from '../../../src/control/orchestrate/core/own-times.js';
-import { Stacks } from '../../../src/control/orchestrate/core/stacks.js';
+} from '../../../src/control/orchestrate/core/draft.ts';
+import { NodeLoads } from '../../../src/control/orchestrate/core/node-load.ts';
+import { OwnTimes } from '../../../src/control/orchestrate/core/own-times.ts';
+import { Stacks } from '../../../src/control/orchestrate/core/stacks.ts';
 import type {
   CommandGroup,
   OrchestrateCommand,
   View,
-} from '../../../src/control/orchestrate/core/view.js';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
-import type { Pin, ServicePins } from '../../../src/model/pins.js';
-import type { TaskServing } from '../../../src/model/readiness.js';
+} from '../../../src/control/orchestrate/core/view.ts';
+import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
+import type { Pin, ServicePins } from '../../../src/model/pins.ts';
+import type { TaskServing } from '../../../src/model/readiness.ts';
 import type {
   JobSchedule,
   ServiceEndpoint,
@@ -24,15 +24,15 @@ import type {
   TaskObject,
   TaskSpec,
   TaskState,
-} from '../../../src/model/service-model.js';
+} from '../../../src/model/service-model.ts';
 import type {
   NodeDevices,
   NodeId,
   NodeObject,
   ServiceId,
   TaskId,
-} from '../../../src/model/swarm-model.js';
-import { type NodeOptions, nodeOf, taskOf } from './objects.js';
+} from '../../../src/model/swarm-model.ts';
+import { type NodeOptions, nodeOf, taskOf } from './objects.ts';
 
 /** A full hour. Objects date from time 0 unless their sketch says otherwise. */
 export const NOW_MS = Date.UTC(2030, 0, 1, 12);

@@ -3,17 +3,17 @@ import {
   awaitBusyNodes,
   awaitNodes,
   StaleNodes,
-} from '../../../src/control/orchestrate/core/stale-nodes.js';
-import { storeDecision } from '../../../src/control/orchestrate/core/update-status.js';
-import { withoutWait } from '../../../src/control/orchestrate/core/update-waits.js';
-import type { UpdateStatus } from '../../../src/model/service-model.js';
+} from '../../../src/control/orchestrate/core/stale-nodes.ts';
+import { storeDecision } from '../../../src/control/orchestrate/core/update-status.ts';
+import { withoutWait } from '../../../src/control/orchestrate/core/update-waits.ts';
+import type { UpdateStatus } from '../../../src/model/service-model.ts';
 import {
   AGENT_RESTARTING_MESSAGE,
   AGENT_STALLED_MESSAGE,
   type NetworkId,
   type NodeId,
-} from '../../../src/model/swarm-model.js';
-import { HOLD_LEVEL } from '../../../src/model/update-config.js';
+} from '../../../src/model/swarm-model.ts';
+import { HOLD_LEVEL } from '../../../src/model/update-config.ts';
 import {
   ago,
   buildDraft,
@@ -27,7 +27,7 @@ import {
   type Sketch,
   type TaskSketch,
   task,
-} from './sketches.js';
+} from './sketches.ts';
 
 const RESTARTING = { state: 'disconnected', stateMessage: AGENT_RESTARTING_MESSAGE } as const;
 const STALLED = { state: 'disconnected', stateMessage: AGENT_STALLED_MESSAGE } as const;

@@ -1,15 +1,15 @@
 // When the orchestrator makes a pass, and which services it reconciles in it.
 
 import t from 'tap';
-import type { OrchestrateCommand } from '../../../src/control/orchestrate/core/view.js';
-import type { UpdateState } from '../../../src/model/service-model.js';
+import type { OrchestrateCommand } from '../../../src/control/orchestrate/core/view.ts';
+import type { UpdateState } from '../../../src/model/service-model.ts';
 import {
   AGENT_RESTARTING_MESSAGE,
   type NodeObject,
   type ServiceId,
   type TaskId,
-} from '../../../src/model/swarm-model.js';
-import { Leader } from './leader.js';
+} from '../../../src/model/swarm-model.ts';
+import { Leader } from './leader.ts';
 import {
   avoiding,
   buildNode,
@@ -24,7 +24,7 @@ import {
   type Sketch,
   type TaskSketch,
   task,
-} from './sketches.js';
+} from './sketches.ts';
 
 const STEADY = { tasks: ['t@a running'] };
 const READY = { state: 'ready', stateMessage: '' } as const;

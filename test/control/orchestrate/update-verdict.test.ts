@@ -1,13 +1,13 @@
 import t from 'tap';
-import { serviceJson } from '../../../src/api/wire/service-json.js';
-import { describeFailedRollback, quoteHold } from '../../../src/cli/stack/verdict.js';
-import { reconcileReplicated } from '../../../src/control/orchestrate/core/services.js';
-import { slotsOf } from '../../../src/control/orchestrate/core/slots.js';
-import { Stacks } from '../../../src/control/orchestrate/core/stacks.js';
-import { update } from '../../../src/control/orchestrate/core/updater.js';
-import type { ServiceObject, TaskStatus, UpdateStatus } from '../../../src/model/service-model.js';
-import { writeReason } from '../../../src/model/task-reasons.js';
-import type { Standing, TrafficFinding } from '../../../src/model/updates/verdict.js';
+import { serviceJson } from '../../../src/api/wire/service-json.ts';
+import { describeFailedRollback, quoteHold } from '../../../src/cli/stack/verdict.ts';
+import { reconcileReplicated } from '../../../src/control/orchestrate/core/services.ts';
+import { slotsOf } from '../../../src/control/orchestrate/core/slots.ts';
+import { Stacks } from '../../../src/control/orchestrate/core/stacks.ts';
+import { update } from '../../../src/control/orchestrate/core/updater.ts';
+import type { ServiceObject, TaskStatus, UpdateStatus } from '../../../src/model/service-model.ts';
+import { writeReason } from '../../../src/model/task-reasons.ts';
+import type { Standing, TrafficFinding } from '../../../src/model/updates/verdict.ts';
 import {
   ago,
   buildDraft,
@@ -16,7 +16,7 @@ import {
   PUBLISHED,
   type Sketch,
   task,
-} from './sketches.js';
+} from './sketches.ts';
 
 const TEXTS = { lack: 'port 80 is closed', ports: 'no port', fix: 'see its logs' };
 const overdue = {

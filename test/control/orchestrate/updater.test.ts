@@ -1,9 +1,9 @@
 import t from 'tap';
-import type { Draft } from '../../../src/control/orchestrate/core/draft.js';
-import { slotsOf } from '../../../src/control/orchestrate/core/slots.js';
-import { update } from '../../../src/control/orchestrate/core/updater.js';
-import type { UpdateConfig, UpdateState, UpdateStatus } from '../../../src/model/service-model.js';
-import { deriveVerdict } from '../../../src/model/updates/older-verdict.js';
+import type { Draft } from '../../../src/control/orchestrate/core/draft.ts';
+import { slotsOf } from '../../../src/control/orchestrate/core/slots.ts';
+import { update } from '../../../src/control/orchestrate/core/updater.ts';
+import type { UpdateConfig, UpdateState, UpdateStatus } from '../../../src/model/service-model.ts';
+import { deriveVerdict } from '../../../src/model/updates/older-verdict.ts';
 import {
   ago,
   buildDraft,
@@ -16,7 +16,7 @@ import {
   START_FIRST,
   type TaskSketch,
   task,
-} from './sketches.js';
+} from './sketches.ts';
 
 const advance = (draft: Draft) => update(draft, slotsOf(draft).occupied);
 

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
-import { Prng } from '../../../src/base/prng.js';
-import { commandOf } from '../../../src/control/manager/orchestrate-store.js';
-import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.js';
-import type { CommandBody } from '../../../src/control/store/core/command.js';
-import type { ServiceSpec, TaskSpec } from '../../../src/model/service-model.js';
-import type { ServiceId, TaskId } from '../../../src/model/swarm-model.js';
-import { ClusterStore } from '../../sim/cluster/store.js';
-import { serviceSpec } from '../store/core/commands.js';
-import { nodeOf } from './objects.js';
+import { Prng } from '../../../src/base/prng.ts';
+import { commandOf } from '../../../src/control/manager/orchestrate-store.ts';
+import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.ts';
+import type { CommandBody } from '../../../src/control/store/core/command.ts';
+import type { ServiceSpec, TaskSpec } from '../../../src/model/service-model.ts';
+import type { ServiceId, TaskId } from '../../../src/model/swarm-model.ts';
+import { ClusterStore } from '../../sim/cluster/store.ts';
+import { serviceSpec } from '../store/core/commands.ts';
+import { nodeOf } from './objects.ts';
 
 /** A store and its orchestrator, on virtual time. */
 export class VirtualSwarm {

@@ -1,6 +1,6 @@
-import { assert } from '../../../src/base/assert.js';
-import { type RaftConfig, raftConfig } from '../../../src/control/raft/core/config.js';
-import { Raft } from '../../../src/control/raft/core/raft.js';
+import { assert } from '../../../src/base/assert.ts';
+import { type RaftConfig, raftConfig } from '../../../src/control/raft/core/config.ts';
+import { Raft } from '../../../src/control/raft/core/raft.ts';
 import type {
   HardState,
   LogEntry,
@@ -14,8 +14,8 @@ import type {
   RaftRestart,
   RaftStatus,
   SnapshotMeta,
-} from '../../../src/control/raft/core/types.js';
-import { decodeMembers } from '../../../src/control/raft/wire/members.js';
+} from '../../../src/control/raft/core/types.ts';
+import { decodeMembers } from '../../../src/control/raft/wire/members.ts';
 
 export const raftId = (id: number) => id as RaftId;
 

@@ -1,8 +1,8 @@
-import { assert } from '../../../src/base/assert.js';
-import type { RaftConfig } from '../../../src/control/raft/core/config.js';
-import type { MemberChange, RaftMessage } from '../../../src/control/raft/core/types.js';
-import { Group, type GroupMember, raftId } from './group.js';
-import { messageText, readyText, statusText } from './transcript.js';
+import { assert } from '../../../src/base/assert.ts';
+import type { RaftConfig } from '../../../src/control/raft/core/config.ts';
+import type { MemberChange, RaftMessage } from '../../../src/control/raft/core/types.ts';
+import { Group, type GroupMember, raftId } from './group.ts';
+import { messageText, readyText, statusText } from './transcript.ts';
 
 type Command = (scenario: Scenario, args: readonly string[]) => void;
 

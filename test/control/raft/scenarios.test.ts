@@ -1,8 +1,8 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import { Scenario } from './scenario.js';
-import { formatScenario, parseScenario } from './transcript.js';
+import { Scenario } from './scenario.ts';
+import { formatScenario, parseScenario } from './transcript.ts';
 
 /**
  * Scenarios of a few members, as tests and documentation. UPDATE_SCENARIOS=1 rewrites the transcripts, for review as a

@@ -1,4 +1,4 @@
-import { assert, unreachable } from '../../../src/base/assert.js';
+import { assert, unreachable } from '../../../src/base/assert.ts';
 import type {
   LogEntry,
   Membership,
@@ -7,8 +7,8 @@ import type {
   RaftPersist,
   RaftReady,
   RaftStatus,
-} from '../../../src/control/raft/core/types.js';
-import { decodeMembers } from '../../../src/control/raft/wire/members.js';
+} from '../../../src/control/raft/core/types.ts';
+import { decodeMembers } from '../../../src/control/raft/wire/members.ts';
 
 // Transcripts of scenario files, one line per event. `index@term` is a log position.
 

@@ -2,15 +2,15 @@ import { once } from 'node:events';
 import { connect } from 'node:net';
 import { Duplex } from 'node:stream';
 import t from 'tap';
-import { createAuthority } from '../../../src/control/identity/index.js';
-import { Channel } from '../../../src/control/transport/channel.js';
-import { connectTls } from '../../../src/control/transport/connect.js';
-import { Listener } from '../../../src/control/transport/listener.js';
-import { ALPN_CA } from '../../../src/control/wire/protocol.js';
-import { SILENT } from '../../support/storage-model.js';
-import { until } from '../../support/until.js';
-import { HOST, issueIdentity } from '../identity/world.js';
-import { nodeId } from '../support.js';
+import { createAuthority } from '../../../src/control/identity/index.ts';
+import { Channel } from '../../../src/control/transport/channel.ts';
+import { connectTls } from '../../../src/control/transport/connect.ts';
+import { Listener } from '../../../src/control/transport/listener.ts';
+import { ALPN_CA } from '../../../src/control/wire/protocol.ts';
+import { SILENT } from '../../support/storage-model.ts';
+import { until } from '../../support/until.ts';
+import { HOST, issueIdentity } from '../identity/world.ts';
+import { nodeId } from '../support.ts';
 
 const WAIT = { timeoutMs: 20_000, pollMs: 5 };
 

@@ -1,17 +1,17 @@
 import { randomBytes } from 'node:crypto';
 import t from 'tap';
-import { makeIdentity, rawPublicKeyOf } from '../../../src/control/identity/index.js';
-import { issueNodeCertificate } from '../../../src/control/identity/io/authority.js';
-import { authorizePeer } from '../../../src/control/identity/io/peer-authorizer.js';
-import { connectTls } from '../../../src/control/transport/connect.js';
-import { canDialManager } from '../../../src/control/transport/dial-check.js';
-import { Listener } from '../../../src/control/transport/listener.js';
-import { ALPN_CA } from '../../../src/control/wire/protocol.js';
-import type { NodeRole } from '../../../src/model/swarm-model.js';
-import { until } from '../../support/until.js';
-import { NOW_MS, rootOf } from '../identity/roots.js';
-import { clusterId, DAY_MS, HOST } from '../identity/world.js';
-import { nodeId, silent } from '../support.js';
+import { makeIdentity, rawPublicKeyOf } from '../../../src/control/identity/index.ts';
+import { issueNodeCertificate } from '../../../src/control/identity/io/authority.ts';
+import { authorizePeer } from '../../../src/control/identity/io/peer-authorizer.ts';
+import { connectTls } from '../../../src/control/transport/connect.ts';
+import { canDialManager } from '../../../src/control/transport/dial-check.ts';
+import { Listener } from '../../../src/control/transport/listener.ts';
+import { ALPN_CA } from '../../../src/control/wire/protocol.ts';
+import type { NodeRole } from '../../../src/model/swarm-model.ts';
+import { until } from '../../support/until.ts';
+import { NOW_MS, rootOf } from '../identity/roots.ts';
+import { clusterId, DAY_MS, HOST } from '../identity/world.ts';
+import { nodeId, silent } from '../support.ts';
 
 const EXPIRED = { fromMs: NOW_MS - 400 * DAY_MS, toMs: NOW_MS - 300 * DAY_MS };
 // Both have the same name, as the roots of one swarm do.

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { FrameDecoder } from '../../../src/base/frames.js';
-import { decodeJson, encodeControlFrame } from '../../../src/control/wire/frame.js';
+import { FrameDecoder } from '../../../src/base/frames.ts';
+import { decodeJson, encodeControlFrame } from '../../../src/control/wire/frame.ts';
 
 t.test('a frame is a length and JSON', async (t) => {
   const frame = encodeControlFrame({ a: 'é' });

@@ -2,13 +2,13 @@ import t from 'tap';
 import {
   parseAgentMessage,
   parseManagerMessage,
-} from '../../../src/control/dispatch/wire/messages.js';
+} from '../../../src/control/dispatch/wire/messages.ts';
 import {
   parseForwardRequest,
   parseForwardResponse,
-} from '../../../src/control/forward/wire/messages.js';
-import { fc } from '../../support/properties.js';
-import { node, nodeId, REGISTRATION } from '../support.js';
+} from '../../../src/control/forward/wire/messages.ts';
+import { fc } from '../../support/properties.ts';
+import { node, nodeId, REGISTRATION } from '../support.ts';
 
 const assignments = (tables: object) => ({
   kind: 'assignments',

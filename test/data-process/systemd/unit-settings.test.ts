@@ -2,12 +2,12 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { packageRoot } from '../../../src/base/io/package-root.js';
+import { packageRoot } from '../../../src/base/io/package-root.ts';
 import {
   findCgroupSettings,
   parseCgroupKeys,
-} from '../../../src/data-process/systemd/unit-settings.js';
-import { skipUnless } from '../../support/prerequisites.js';
+} from '../../../src/data-process/systemd/unit-settings.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
 
 const SYSTEMD = '/lib/systemd/systemd';
 const PACKAGED = readFileSync(join(packageRoot(), 'packaging/shoal.service'), 'utf8');

@@ -1,10 +1,10 @@
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
-import { GSO_NONE, GSO_TCPV4 } from '../../../src/dataplane/core/batch.js';
-import { pendingOffload } from '../../../src/dataplane/core/unfinished-frame.js';
-import { checksum, ethernet, ipv4, viewOf } from '../../support/frames.js';
-import { fuzzRuns } from '../../support/fuzz.js';
-import { damage, randomFrame } from '../../support/random-frames.js';
+import { Prng } from '../../../src/base/prng.ts';
+import { GSO_NONE, GSO_TCPV4 } from '../../../src/dataplane/core/batch.ts';
+import { pendingOffload } from '../../../src/dataplane/core/unfinished-frame.ts';
+import { checksum, ethernet, ipv4, viewOf } from '../../support/frames.ts';
+import { fuzzRuns } from '../../support/fuzz.ts';
+import { damage, randomFrame } from '../../support/random-frames.ts';
 
 const host = { mac: '02:00:00:00:00:01', ip: '10.0.0.1', ip6: 'fd00::1' };
 const offloadOf = (frame: Buffer) => pendingOffload(viewOf(frame), 0, frame.length);

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { DriverVteps, type PacketIo } from '../../../src/dataplane/io/index.js';
+import { DriverVteps, type PacketIo } from '../../../src/dataplane/io/index.ts';
 
 t.test('only nodes of the same family get datagrams from the advertised address', async (t) => {
   const sources = new Map<number, string | undefined>();

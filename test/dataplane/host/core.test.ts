@@ -1,15 +1,15 @@
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
-import { chainScript, isChainInPlace } from '../../../src/dataplane/host/core/chains.js';
+import { Prng } from '../../../src/base/prng.ts';
+import { chainScript, isChainInPlace } from '../../../src/dataplane/host/core/chains.ts';
 import {
   hasUnmanagedRules,
   isSameConfiguration,
-} from '../../../src/dataplane/host/core/firewalld.js';
-import { type HostItem, itemName } from '../../../src/dataplane/host/core/items.js';
-import { portRules } from '../../../src/dataplane/host/core/masquerade.js';
-import { rulePriorities } from '../../../src/dataplane/host/core/rule-order.js';
-import { isContested, Wanted } from '../../../src/dataplane/host/core/wanted.js';
-import { isEgressSubnet, portCountOf } from '../../../src/model/egress-subnet.js';
+} from '../../../src/dataplane/host/core/firewalld.ts';
+import { type HostItem, itemName } from '../../../src/dataplane/host/core/items.ts';
+import { portRules } from '../../../src/dataplane/host/core/masquerade.ts';
+import { rulePriorities } from '../../../src/dataplane/host/core/rule-order.ts';
+import { isContested, Wanted } from '../../../src/dataplane/host/core/wanted.ts';
+import { isEgressSubnet, portCountOf } from '../../../src/model/egress-subnet.ts';
 
 const GUARD: HostItem = { kind: 'rule', isV6: false, priority: 993, inputLink: 'eth0' };
 const SETTING: HostItem = {

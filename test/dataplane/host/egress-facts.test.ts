@@ -1,6 +1,6 @@
 import t from 'tap';
-import { readFamily } from '../../../src/dataplane/host/io/egress-facts.js';
-import type { HostReader } from '../../../src/dataplane/host/io/kernel-items.js';
+import { readFamily } from '../../../src/dataplane/host/io/egress-facts.ts';
+import type { HostReader } from '../../../src/dataplane/host/io/kernel-items.ts';
 
 const LINKS = [
   { index: 2, name: 'fake-nic', kind: '' },

@@ -4,11 +4,11 @@ import { rmSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import { makeTempDir } from '../../support/cleanup/index.js';
-import { inside, linkByVeth, makeNetns } from '../../support/netns-fixture.js';
-import { findProgram, skipUnless } from '../../support/prerequisites.js';
+import { makeTempDir } from '../../support/cleanup/index.ts';
+import { inside, linkByVeth, makeNetns } from '../../support/netns-fixture.ts';
+import { findProgram, skipUnless } from '../../support/prerequisites.ts';
 
-const AGENT = fileURLToPath(new URL('./host-agent.js', import.meta.url));
+const AGENT = fileURLToPath(new URL('./host-agent.ts', import.meta.url));
 
 /** The programs that a host has, and the files that provide them. */
 const iptablesOf = (variant: string) =>

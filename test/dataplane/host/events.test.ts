@@ -1,10 +1,10 @@
 import t from 'tap';
-import { type HostEvent, watchHost } from '../../../src/dataplane/host/io/events.js';
-import { inNetnsOrHere } from '../../../src/dataplane/io/index.js';
-import { Netns } from '../../e2e/support/netns.js';
-import { EVENT_TIMEOUT_MS } from '../../e2e/support/process.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { until } from '../../support/until.js';
+import { type HostEvent, watchHost } from '../../../src/dataplane/host/io/events.ts';
+import { inNetnsOrHere } from '../../../src/dataplane/io/index.ts';
+import { Netns } from '../../e2e/support/netns.ts';
+import { EVENT_TIMEOUT_MS } from '../../e2e/support/process.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { until } from '../../support/until.ts';
 
 for (const [state, count] of [
   ['stale', 0],

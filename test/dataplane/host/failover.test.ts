@@ -1,12 +1,12 @@
 import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
-import { tcpSocketIn } from '../../../src/data-process/ingress-driver.js';
-import { ask, serve } from '../../e2e/support/route-lab.js';
-import { linkByVeth, makeNetns } from '../../support/netns-fixture.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { until } from '../../support/until.js';
-import { hold, makeSite, shell } from './site.js';
+import { tcpSocketIn } from '../../../src/data-process/ingress-driver.ts';
+import { ask, serve } from '../../e2e/support/route-lab.ts';
+import { linkByVeth, makeNetns } from '../../support/netns-fixture.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { until } from '../../support/until.ts';
+import { hold, makeSite, shell } from './site.ts';
 
 const skip = skipUnless('root', 'nft');
 const [INTERNET, INTERNET6] = ['198.51.100.9', '2001:db8:99::9'];

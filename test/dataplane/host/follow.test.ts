@@ -1,9 +1,9 @@
 import { rmSync } from 'node:fs';
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
-import { silentLogger } from '../../../src/base/logger.js';
-import { type HostItem, HostState } from '../../../src/dataplane/host/index.js';
-import { makeTempDir } from '../../support/cleanup/index.js';
+import { silentLogger } from '../../../src/base/logger.ts';
+import { type HostItem, HostState } from '../../../src/dataplane/host/index.ts';
+import { makeTempDir } from '../../support/cleanup/index.ts';
 
 /** Its link does not exist, so nothing is written to the kernel. */
 const ITEM: HostItem = {

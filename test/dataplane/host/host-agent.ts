@@ -10,10 +10,10 @@ import {
   type NamespaceReach,
   ReachFilter,
   removeHostState,
-} from '../../../src/dataplane/host/index.js';
-import { netnsIdentity } from '../../../src/dataplane/io/index.js';
-import { REACH_RULES } from '../../../src/model/policy-rules.js';
-import { decodeUplinks, type UplinkReport } from '../../../src/model/uplinks.js';
+} from '../../../src/dataplane/host/index.ts';
+import { netnsIdentity } from '../../../src/dataplane/io/index.ts';
+import { REACH_RULES } from '../../../src/model/policy-rules.ts';
+import { decodeUplinks, type UplinkReport } from '../../../src/model/uplinks.ts';
 
 // The runner fails a test only on the warnings of the test's own process.
 process.on('warning', (warning) => {

@@ -3,11 +3,11 @@ import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
-import { inside, linkByVeth } from '../../support/netns-fixture.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { until } from '../../support/until.js';
-import { makeSite, reaches, shell } from './site.js';
+import { Prng } from '../../../src/base/prng.ts';
+import { inside, linkByVeth } from '../../support/netns-fixture.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { until } from '../../support/until.ts';
+import { makeSite, reaches, shell } from './site.ts';
 
 const skip = skipUnless('root', 'nft', 'iptables-nft', 'iptables-legacy', 'ping');
 const hasIpv6Egress = existsSync('/proc/sys/net/ipv6/conf/all/force_forwarding');

@@ -5,7 +5,7 @@ import {
   acceptReplies,
   HostState,
   IngressRouting,
-} from '../../../src/dataplane/host/index.js';
+} from '../../../src/dataplane/host/index.ts';
 
 const [dataDir = '', cidr = ''] = process.argv.slice(2);
 const print = (...values: unknown[]) => process.stderr.write(`${JSON.stringify(values)}\n`);

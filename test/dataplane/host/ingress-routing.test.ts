@@ -2,10 +2,10 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import { inside, linkByVeth, makeNetns } from '../../support/netns-fixture.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { ask, cannotMakeTask, configure, serve } from '../../support/task-namespace.js';
-import { until } from '../../support/until.js';
+import { inside, linkByVeth, makeNetns } from '../../support/netns-fixture.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { ask, cannotMakeTask, configure, serve } from '../../support/task-namespace.ts';
+import { until } from '../../support/until.ts';
 
 const skip = cannotMakeTask || skipUnless('iptables');
 const [HOST, NODE, TASK, CLIENT] = ['10.0.5.10', '10.0.0.2', '10.0.0.5', '203.0.113.9'];
@@ -47,7 +47,7 @@ t.test('the ingress subnet is also in use behind the gateway', { skip }, async (
   resolveNode();
   await Promise.all([host, task, vpc].map((one) => serve(t, one)));
 
-  const program = fileURLToPath(new URL('./ingress-host.js', import.meta.url));
+  const program = fileURLToPath(new URL('./ingress-host.ts', import.meta.url));
   const argv = [process.execPath, ...process.execArgv, program, t.testdir(), `${NODE}/24`];
   const child = spawn('ip', ['netns', 'exec', host.name, ...argv], {
     stdio: ['pipe', 'pipe', 'inherit'],

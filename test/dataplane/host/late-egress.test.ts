@@ -1,10 +1,10 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { hideFirewallTools, IPTABLES } from '../../support/hidden-firewall.js';
-import { findProgram, skipUnless } from '../../support/prerequisites.js';
-import { until } from '../../support/until.js';
-import { makeSite, reaches, shell } from './site.js';
+import { hideFirewallTools, IPTABLES } from '../../support/hidden-firewall.ts';
+import { findProgram, skipUnless } from '../../support/prerequisites.ts';
+import { until } from '../../support/until.ts';
+import { makeSite, reaches, shell } from './site.ts';
 
 const skip = skipUnless('root', 'nft', 'iptables', 'sysctl', 'ping');
 const [CLIENT, SERVER] = ['192.0.2.2', '10.1.0.2'];

@@ -1,7 +1,7 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { createProbe } from '../../../src/dataplane/host/io/probe.js';
+import { createProbe } from '../../../src/dataplane/host/io/probe.ts';
 
 t.test("a probe remembers a program's result until the program changes", async (t) => {
   const { PATH } = process.env;

@@ -2,11 +2,11 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import t from 'tap';
-import { findReachRule } from '../../../src/features/policy/index.js';
-import { REACH_RULES } from '../../../src/model/policy-rules.js';
-import { inside } from '../../support/netns-fixture.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { makeSite, reaches, shell } from './site.js';
+import { findReachRule } from '../../../src/features/policy/index.ts';
+import { REACH_RULES } from '../../../src/model/policy-rules.ts';
+import { inside } from '../../support/netns-fixture.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { makeSite, reaches, shell } from './site.ts';
 
 const skip = skipUnless('root', 'nft', 'python3');
 

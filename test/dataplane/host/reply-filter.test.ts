@@ -1,6 +1,6 @@
 import t from 'tap';
-import { replyFilter } from '../../../src/dataplane/host/core/reply-filter.js';
-import { inside, linkByVeth, makeNetns } from '../../support/netns-fixture.js';
+import { replyFilter } from '../../../src/dataplane/host/core/reply-filter.ts';
+import { inside, linkByVeth, makeNetns } from '../../support/netns-fixture.ts';
 import {
   ask,
   askAsUser,
@@ -8,7 +8,7 @@ import {
   configure,
   serve,
   cannotMakeTask as skip,
-} from '../../support/task-namespace.js';
+} from '../../support/task-namespace.ts';
 
 /** Prints whether a datagram from the task to an address of the host arrives at a socket that is bound to it. */
 const BOUND = `

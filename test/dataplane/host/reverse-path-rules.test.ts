@@ -1,9 +1,9 @@
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import { inside, linkByVeth, makeNetns } from '../../support/netns-fixture.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { cannotMakeTask, configure } from '../../support/task-namespace.js';
-import { until } from '../../support/until.js';
+import { inside, linkByVeth, makeNetns } from '../../support/netns-fixture.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { cannotMakeTask, configure } from '../../support/task-namespace.ts';
+import { until } from '../../support/until.ts';
 
 const skip = cannotMakeTask || skipUnless('iptables', 'nft');
 const [PEER, PEER6] = ['203.0.113.1', '2001:db8:9::1'];
@@ -55,7 +55,7 @@ t.test(
     sh('sysctl -qw net.ipv4.conf.all.rp_filter=0 net.ipv4.conf.wwan0.rp_filter=0');
     const replies = (peer: string) =>
       sh(`ping -qc1 -W1 -I wwan0 ${peer} >/dev/null && echo yes || :`) !== '';
-    const program = fileURLToPath(new URL('./reverse-path-host.js', import.meta.url));
+    const program = fileURLToPath(new URL('./reverse-path-host.ts', import.meta.url));
     // Resolve the neighbours before any rule can interfere.
     for (const peer of [PEER, PEER6]) await until(`${peer} replies`, 30_000, () => replies(peer));
     for (const [firewall, families] of CASES) {

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { egressItems } from '../../../src/dataplane/host/core/egress-items.js';
-import { firewallRules } from '../../../src/dataplane/services/kernel/core/firewall-rules.js';
+import { egressItems } from '../../../src/dataplane/host/core/egress-items.ts';
+import { firewallRules } from '../../../src/dataplane/services/kernel/core/firewall-rules.ts';
 
 t.test('a kernel without limits or dynamic sets keeps its tables', async (t) => {
   const priorities = { noForwarding: 3, localDelivery: 2, egressReplies: 1 } as never;

@@ -3,10 +3,10 @@ import { once } from 'node:events';
 import { rmSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
-import { makeTempDir } from '../../support/cleanup/index.js';
-import { inside, linkByVeth, makeNetns } from '../../support/netns-fixture.js';
+import { makeTempDir } from '../../support/cleanup/index.ts';
+import { inside, linkByVeth, makeNetns } from '../../support/netns-fixture.ts';
 
-const AGENT = fileURLToPath(new URL('./host-agent.js', import.meta.url));
+const AGENT = fileURLToPath(new URL('./host-agent.ts', import.meta.url));
 
 type Teardown = Parameters<typeof makeNetns>[0];
 type Netns = ReturnType<typeof makeNetns>;

@@ -1,12 +1,12 @@
 import { createSocket } from 'node:dgram';
 import { on, once } from 'node:events';
 import t from 'tap';
-import { sourcePortTable } from '../../../src/dataplane/host/core/source-port-items.js';
-import { selectOwnedPorts, type UdpPort } from '../../../src/dataplane/host/core/source-ports.js';
-import { openUdpInNetns, runNft } from '../../../src/dataplane/io/index.js';
-import { linkByVeth, makeNetns } from '../../support/netns-fixture.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { shell } from './site.js';
+import { sourcePortTable } from '../../../src/dataplane/host/core/source-port-items.ts';
+import { selectOwnedPorts, type UdpPort } from '../../../src/dataplane/host/core/source-ports.ts';
+import { openUdpInNetns, runNft } from '../../../src/dataplane/io/index.ts';
+import { linkByVeth, makeNetns } from '../../support/netns-fixture.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { shell } from './site.ts';
 
 const port = (
   publishedPort: number,

@@ -1,10 +1,10 @@
 /** Egress follows the host's uplink: its MTU, its address families, its gateways and its firewall. */
 import { once } from 'node:events';
 import t from 'tap';
-import { inside, linkByVeth } from '../../support/netns-fixture.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { until } from '../../support/until.js';
-import { hold, makeSite, reaches, shell } from './site.js';
+import { inside, linkByVeth } from '../../support/netns-fixture.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { until } from '../../support/until.ts';
+import { hold, makeSite, reaches, shell } from './site.ts';
 
 const skip = skipUnless('root', 'nft', 'iptables-nft', 'ping', 'python3');
 /** Far shorter than the interval of the sweep, so only an event can have caused the change. */

@@ -10,9 +10,9 @@ import {
   OVERLAY_PROBES,
   PROTOCOL_TCP,
   PROTOCOL_UDP,
-} from '../../../src/dataplane/inspect/index.js';
-import { fuzzRuns } from '../../support/fuzz.js';
-import { fc } from '../../support/properties.js';
+} from '../../../src/dataplane/inspect/index.ts';
+import { fuzzRuns } from '../../support/fuzz.ts';
+import { fc } from '../../support/properties.ts';
 
 const options = { seed: 1, numRuns: fuzzRuns(300) };
 const from = { mac: '02:00:00:00:00:01', address: '10.0.0.1' };

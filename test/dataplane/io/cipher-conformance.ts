@@ -2,16 +2,16 @@
 import assert from 'node:assert/strict';
 import { createCipheriv } from 'node:crypto';
 import type { Test } from 'tap';
-import { Prng } from '../../../src/base/prng.js';
+import { Prng } from '../../../src/base/prng.ts';
 import {
   CIPHER_BACKENDS,
   CIPHERS,
   type CipherImplementation,
   type EncryptionKey,
-} from '../../../src/dataplane/core/encryption.js';
-import type { NativeBinding } from '../../../src/dataplane/io/native-binding.js';
-import { NativeKeys } from '../../../src/dataplane/io/native-keys.js';
-import { fuzzRuns } from '../../support/fuzz.js';
+} from '../../../src/dataplane/core/encryption.ts';
+import type { NativeBinding } from '../../../src/dataplane/io/native-binding.ts';
+import { NativeKeys } from '../../../src/dataplane/io/native-keys.ts';
+import { fuzzRuns } from '../../support/fuzz.ts';
 
 const [HEADER, TAG] = [12, 16];
 const prng = new Prng(1);

@@ -1,8 +1,8 @@
 import t from 'tap';
-import { addClientRoutes } from '../../../src/dataplane/io/client-routes.js';
-import { configureLink } from '../../../src/dataplane/io/link.js';
-import { makeNetns } from '../../support/netns-fixture.js';
-import { skipUnless } from '../../support/prerequisites.js';
+import { addClientRoutes } from '../../../src/dataplane/io/client-routes.ts';
+import { configureLink } from '../../../src/dataplane/io/link.ts';
+import { makeNetns } from '../../support/netns-fixture.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
 
 const skip = skipUnless('root');
 

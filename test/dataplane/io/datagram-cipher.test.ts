@@ -1,10 +1,10 @@
 import t from 'tap';
-import { REPLAY_WINDOW_MAX, ReplayWindow } from '../../../src/dataplane/core/encryption.js';
-import { DatagramCipher } from '../../../src/dataplane/io/datagram-cipher.js';
-import { deriveEncryptionKeys } from '../../../src/dataplane/io/derive-keys.js';
-import { StatsCounter } from '../../../src/dataplane/io/stats.js';
-import { fuzzRuns } from '../../support/fuzz.js';
-import { fc } from '../../support/properties.js';
+import { REPLAY_WINDOW_MAX, ReplayWindow } from '../../../src/dataplane/core/encryption.ts';
+import { DatagramCipher } from '../../../src/dataplane/io/datagram-cipher.ts';
+import { deriveEncryptionKeys } from '../../../src/dataplane/io/derive-keys.ts';
+import { StatsCounter } from '../../../src/dataplane/io/stats.ts';
+import { fuzzRuns } from '../../support/fuzz.ts';
+import { fc } from '../../support/properties.ts';
 
 t.test('the replay window accepts each counter once, and none that is too old', async (t) => {
   // Steps within a word, around the window's size, and far beyond.

@@ -1,12 +1,12 @@
 import t from 'tap';
-import { inside } from '../../support/netns-fixture.js';
+import { inside } from '../../support/netns-fixture.ts';
 import {
   ask,
   configure,
   makeTask,
   serve,
   cannotMakeTask as skip,
-} from '../../support/task-namespace.js';
+} from '../../support/task-namespace.ts';
 
 const PORTS = { tcp: [80], udp: [80, 7000, 7001] };
 const SUBSTITUTE = /^(169\.254\.95\.\d+|fd53:686f:616c::\w+)$/;

@@ -5,12 +5,12 @@ import {
   hasForeignFilters,
   removeFilter,
   setFilter,
-} from '../../../src/dataplane/io/netlink/filters.js';
-import { Netlink } from '../../../src/dataplane/io/netlink/socket.js';
-import { loadProgram } from '../../../src/dataplane/kernel/index.js';
-import { GATE_FILTER, RECEIVE_FILTER } from '../../../src/dataplane/kernel/io/devices.js';
-import { instruction, OPCODES, skipWithoutBpf } from '../../support/bpf.js';
-import { inside, makeNetns } from '../../support/netns-fixture.js';
+} from '../../../src/dataplane/io/netlink/filters.ts';
+import { Netlink } from '../../../src/dataplane/io/netlink/socket.ts';
+import { loadProgram } from '../../../src/dataplane/kernel/index.ts';
+import { GATE_FILTER, RECEIVE_FILTER } from '../../../src/dataplane/kernel/io/devices.ts';
+import { instruction, OPCODES, skipWithoutBpf } from '../../support/bpf.ts';
+import { inside, makeNetns } from '../../support/netns-fixture.ts';
 
 const skip = skipWithoutBpf();
 const LO = 1;

@@ -3,17 +3,17 @@ import assert from 'node:assert/strict';
 import { closeSync, writeSync } from 'node:fs';
 import koffi from 'koffi';
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
+import { Prng } from '../../../src/base/prng.ts';
 import {
   calls,
   int32,
   loadNative,
   NativePacketIo,
   nativeUnavailableReason,
-} from '../../../src/dataplane/io/index.js';
-import { signalEventfd } from '../../../src/dataplane/io/sys.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { ACK, superFrame, TCP, UDP, VNET_BYTES } from '../../support/super-frames.js';
+} from '../../../src/dataplane/io/index.ts';
+import { signalEventfd } from '../../../src/dataplane/io/sys.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { ACK, superFrame, TCP, UDP, VNET_BYTES } from '../../support/super-frames.ts';
 
 const binding = loadNative()!;
 const skip = (binding === undefined && nativeUnavailableReason()) || skipUnless('root');

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { TASK_PROBE_PORT } from '../../../src/dataplane/wire/tcp.js';
-import { inside } from '../../support/netns-fixture.js';
+import { TASK_PROBE_PORT } from '../../../src/dataplane/wire/tcp.ts';
+import { inside } from '../../support/netns-fixture.ts';
 import {
   ask,
   askBriefly,
@@ -8,7 +8,7 @@ import {
   makeTask,
   serve,
   cannotMakeTask as skip,
-} from '../../support/task-namespace.js';
+} from '../../support/task-namespace.ts';
 
 const PEERS = [
   ['10.11.0.2', '10.11.0.5'],

@@ -3,8 +3,8 @@ import { createDecipheriv } from 'node:crypto';
 import { closeSync } from 'node:fs';
 import koffi from 'koffi';
 import t, { type Test } from 'tap';
-import type { EncryptionKeys, ReplayMark } from '../../../src/dataplane/core/encryption.js';
-import { endpointKey } from '../../../src/dataplane/core/gso-control.js';
+import type { EncryptionKeys, ReplayMark } from '../../../src/dataplane/core/encryption.ts';
+import { endpointKey } from '../../../src/dataplane/core/gso-control.ts';
 import {
   boundPort,
   calls,
@@ -23,16 +23,16 @@ import {
   readStats,
   STATS_FIELDS,
   VNET_HEADER_BYTES,
-} from '../../../src/dataplane/io/index.js';
-import { setSocketOption } from '../../../src/dataplane/io/sockets.js';
-import { decode, encode, offsetsOf, sizeOf } from '../../../src/dataplane/kernel/wire/layout.js';
-import { addressWords } from '../../../src/dataplane/services/ports/client-address.js';
-import { matchAny } from '../../../src/dataplane/wire/socket-filters.js';
-import { countLanes } from '../../../src/model/lanes.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { fc } from '../../support/properties.js';
-import { frames, superFrame } from '../../support/super-frames.js';
-import { until, type Wait } from '../../support/until.js';
+} from '../../../src/dataplane/io/index.ts';
+import { setSocketOption } from '../../../src/dataplane/io/sockets.ts';
+import { decode, encode, offsetsOf, sizeOf } from '../../../src/dataplane/kernel/wire/layout.ts';
+import { addressWords } from '../../../src/dataplane/services/ports/client-address.ts';
+import { matchAny } from '../../../src/dataplane/wire/socket-filters.ts';
+import { countLanes } from '../../../src/model/lanes.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { fc } from '../../support/properties.ts';
+import { frames, superFrame } from '../../support/super-frames.ts';
+import { until, type Wait } from '../../support/until.ts';
 
 const binding = loadNative()!;
 const skip = binding === undefined && nativeUnavailableReason();

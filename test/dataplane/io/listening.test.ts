@@ -1,15 +1,15 @@
 import { closeSync } from 'node:fs';
 import t from 'tap';
-import { openTcpListenerInNetns } from '../../../src/dataplane/io/index.js';
-import { listTcpListeners } from '../../../src/dataplane/io/netlink/tcp-diag.js';
+import { openTcpListenerInNetns } from '../../../src/dataplane/io/index.ts';
+import { listTcpListeners } from '../../../src/dataplane/io/netlink/tcp-diag.ts';
 import {
   countClientsIn,
   listClientsIn,
   listeningPorts,
   listeningPortsIn,
-} from '../../../src/dataplane/io/socket-table.js';
-import { inside, makeNetns } from '../../support/netns-fixture.js';
-import { skipUnless } from '../../support/prerequisites.js';
+} from '../../../src/dataplane/io/socket-table.ts';
+import { inside, makeNetns } from '../../support/netns-fixture.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
 
 t.test('reads listening ports from /proc/net, except on loopback', async (t) => {
   const table = [

@@ -1,9 +1,9 @@
 import t, { type Test } from 'tap';
-import { configureEgressLink, egressMacOf } from '../../../src/dataplane/io/egress-link.js';
-import { addMulticastLink, routeMulticast } from '../../../src/dataplane/io/multicast-routes.js';
-import { withNetlink } from '../../../src/dataplane/io/netlink/socket.js';
-import { makeNetns } from '../../support/netns-fixture.js';
-import { skipUnless } from '../../support/prerequisites.js';
+import { configureEgressLink, egressMacOf } from '../../../src/dataplane/io/egress-link.ts';
+import { addMulticastLink, routeMulticast } from '../../../src/dataplane/io/multicast-routes.ts';
+import { withNetlink } from '../../../src/dataplane/io/netlink/socket.ts';
+import { makeNetns } from '../../support/netns-fixture.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
 
 const skip = skipUnless('root', 'ip', 'nft');
 const EGRESS = '172.31.0.2/21';

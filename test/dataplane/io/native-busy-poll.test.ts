@@ -1,8 +1,8 @@
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import t from 'tap';
-import { packageRoot } from '../../../src/base/io/package-root.js';
-import { loadNative, nativeUnavailableReason } from '../../../src/dataplane/io/native-binding.js';
+import { packageRoot } from '../../../src/base/io/package-root.ts';
+import { loadNative, nativeUnavailableReason } from '../../../src/dataplane/io/native-binding.ts';
 
 const skip = loadNative() === undefined && nativeUnavailableReason();
 const [QUICK, SLOW, NEVER] = [20, 200, 10_000];

@@ -1,11 +1,10 @@
 // The release workflow also runs this file with the Node that the packages contain.
 import t from 'tap';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { NODE_MAJOR } from '../../../scripts/package/node.mjs';
-import { CIPHERS } from '../../../src/dataplane/core/encryption.js';
-import { activeCipherBackends } from '../../../src/dataplane/io/cipher-support.js';
-import { loadNative, nativeUnavailableReason } from '../../../src/dataplane/io/native-binding.js';
-import { cipherConformance } from './cipher-conformance.js';
+import { CIPHERS } from '../../../src/dataplane/core/encryption.ts';
+import { activeCipherBackends } from '../../../src/dataplane/io/cipher-support.ts';
+import { loadNative, nativeUnavailableReason } from '../../../src/dataplane/io/native-binding.ts';
+import { cipherConformance } from './cipher-conformance.ts';
 
 const native = loadNative();
 const skip = native === undefined && nativeUnavailableReason();

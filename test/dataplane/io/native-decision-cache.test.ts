@@ -6,8 +6,8 @@ import assert from 'node:assert/strict';
 import { closeSync, writeSync } from 'node:fs';
 import koffi from 'koffi';
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
-import type { PacketBatch } from '../../../src/dataplane/core/batch.js';
+import { Prng } from '../../../src/base/prng.ts';
+import type { PacketBatch } from '../../../src/dataplane/core/batch.ts';
 import {
   boundPort,
   calls,
@@ -18,22 +18,22 @@ import {
   NativeKeys,
   NativePacketIo,
   nativeUnavailableReason,
-} from '../../../src/dataplane/io/index.js';
-import { AF, bindSocket, openSocket, SOCK } from '../../../src/dataplane/io/sockets.js';
-import { signalEventfd } from '../../../src/dataplane/io/sys.js';
-import type { OverlayInputs } from '../../../src/dataplane/overlay/core/inputs.js';
-import { PathCounters } from '../../../src/dataplane/paths/core/counters.js';
-import { PathHandler } from '../../../src/dataplane/paths/core/path-handler.js';
-import { deriveTables } from '../../support/derive-tables.js';
-import { diffTables, NOTHING_PUBLISHED } from '../../support/diff-tables.js';
+} from '../../../src/dataplane/io/index.ts';
+import { AF, bindSocket, openSocket, SOCK } from '../../../src/dataplane/io/sockets.ts';
+import { signalEventfd } from '../../../src/dataplane/io/sys.ts';
+import type { OverlayInputs } from '../../../src/dataplane/overlay/core/inputs.ts';
+import { PathCounters } from '../../../src/dataplane/paths/core/counters.ts';
+import { PathHandler } from '../../../src/dataplane/paths/core/path-handler.ts';
+import { deriveTables } from '../../support/derive-tables.ts';
+import { diffTables, NOTHING_PUBLISHED } from '../../support/diff-tables.ts';
 import {
   endpointOf,
   identityOfEndpoint,
   macOfEndpoint,
   portOf,
   vtepAddressOf,
-} from '../../support/overlay.js';
-import { ACK, superFrame, TCP, UDP, VNET_BYTES } from '../../support/super-frames.js';
+} from '../../support/overlay.ts';
+import { ACK, superFrame, TCP, UDP, VNET_BYTES } from '../../support/super-frames.ts';
 import {
   frameOf,
   ofService,
@@ -42,7 +42,7 @@ import {
   VIP_MAC_TEXT,
   VipBench,
   vipInputs,
-} from '../../support/vips.js';
+} from '../../support/vips.ts';
 
 const binding = loadNative()!;
 const skip = binding === undefined && nativeUnavailableReason();

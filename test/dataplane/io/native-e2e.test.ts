@@ -1,21 +1,21 @@
 import { readFileSync } from 'node:fs';
 import t, { type Test } from 'tap';
-import { NativePacketIo } from '../../../src/dataplane/io/native.js';
-import { loadNative, nativeUnavailableReason } from '../../../src/dataplane/io/native-binding.js';
-import { inNetns } from '../../../src/dataplane/io/netns.js';
-import { openTap } from '../../../src/dataplane/io/tap.js';
-import { recordIperf } from '../../support/iperf.js';
-import { SCRATCH_MAC } from '../../support/native-host.js';
+import { NativePacketIo } from '../../../src/dataplane/io/native.ts';
+import { loadNative, nativeUnavailableReason } from '../../../src/dataplane/io/native-binding.ts';
+import { inNetns } from '../../../src/dataplane/io/netns.ts';
+import { openTap } from '../../../src/dataplane/io/tap.ts';
+import { recordIperf } from '../../support/iperf.ts';
+import { SCRATCH_MAC } from '../../support/native-host.ts';
 import {
   configureApp,
   type Lab,
   makeLab,
   startKernel,
   startNative,
-} from '../../support/native-lab.js';
-import { inside, ip } from '../../support/netns-fixture.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { checkTcp, checkUdp, type Route } from '../../support/transfer.js';
+} from '../../support/native-lab.ts';
+import { inside, ip } from '../../support/netns-fixture.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { checkTcp, checkUdp, type Route } from '../../support/transfer.ts';
 
 const skip =
   skipUnless('root', 'ping') || (loadNative() === undefined && nativeUnavailableReason());

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { nativeUnavailableReason } from '../../../src/dataplane/io/native-binding.js';
-import { fc } from '../../support/properties.js';
-import { loadSegmentsAddon } from '../../support/segments-addon.js';
+import { nativeUnavailableReason } from '../../../src/dataplane/io/native-binding.ts';
+import { fc } from '../../support/properties.ts';
+import { loadSegmentsAddon } from '../../support/segments-addon.ts';
 import {
   ACK,
   CWR,
@@ -17,7 +17,7 @@ import {
   UDP,
   VNET_BYTES,
   VXLAN_BYTES,
-} from '../../support/super-frames.js';
+} from '../../support/super-frames.ts';
 
 const native = loadSegmentsAddon();
 const skip = native === undefined ? nativeUnavailableReason() : false;

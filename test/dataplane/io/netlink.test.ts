@@ -6,17 +6,17 @@ import {
   listLinks,
   removeLinks,
   setLink,
-} from '../../../src/dataplane/io/netlink/links.js';
+} from '../../../src/dataplane/io/netlink/links.ts';
 import {
   attribute,
   decodeAttributes,
   decodeNetlinkMessages,
   encodeNetlinkMessage,
-} from '../../../src/dataplane/io/netlink/message.js';
-import { withNetlink } from '../../../src/dataplane/io/netlink/socket.js';
-import { makeNetns } from '../../support/netns-fixture.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { fc } from '../../support/properties.js';
+} from '../../../src/dataplane/io/netlink/message.ts';
+import { withNetlink } from '../../../src/dataplane/io/netlink/socket.ts';
+import { makeNetns } from '../../support/netns-fixture.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { fc } from '../../support/properties.ts';
 
 const skip = skipUnless('root');
 

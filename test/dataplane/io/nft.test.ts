@@ -7,11 +7,11 @@ import {
   addOutboundRoutes,
   catchStrayReplies,
   filterIngressLink,
-} from '../../../src/dataplane/io/index.js';
-import { Netlink } from '../../../src/dataplane/io/netlink/socket.js';
-import { runNft } from '../../../src/dataplane/io/nft.js';
-import { inside, makeNetns } from '../../support/netns-fixture.js';
-import { cannotMakeTask } from '../../support/task-namespace.js';
+} from '../../../src/dataplane/io/index.ts';
+import { Netlink } from '../../../src/dataplane/io/netlink/socket.ts';
+import { runNft } from '../../../src/dataplane/io/nft.ts';
+import { inside, makeNetns } from '../../support/netns-fixture.ts';
+import { cannotMakeTask } from '../../support/task-namespace.ts';
 
 /** Gives a new namespace all tables of a task, twice, and returns them as nft lists them. */
 async function publish(t: Test, host: number, ports: number[]): Promise<string> {

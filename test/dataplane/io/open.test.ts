@@ -2,11 +2,11 @@ import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { fstatSync } from 'node:fs';
 import t from 'tap';
-import { loadNative } from '../../../src/dataplane/io/native-binding.js';
-import { openPacketIo } from '../../../src/dataplane/io/open.js';
-import { openVxlanSocket } from '../../../src/dataplane/io/portable-sys.js';
-import { STATS_FIELDS } from '../../../src/dataplane/io/stats.js';
-import { SwarmError } from '../../../src/model/swarm-error.js';
+import { loadNative } from '../../../src/dataplane/io/native-binding.ts';
+import { openPacketIo } from '../../../src/dataplane/io/open.ts';
+import { openVxlanSocket } from '../../../src/dataplane/io/portable-sys.ts';
+import { STATS_FIELDS } from '../../../src/dataplane/io/stats.ts';
+import { SwarmError } from '../../../src/model/swarm-error.ts';
 
 const poll = () => false;
 const config = { udpPort: 0, receiveBufferBytes: 65_536, busyPollMicros: 0, sourcePorts: 2 };

@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { closeSync, openSync } from 'node:fs';
 import { createServer } from 'node:net';
 import t from 'tap';
-import { listeningSockets } from '../../../src/dataplane/io/index.js';
+import { listeningSockets } from '../../../src/dataplane/io/index.ts';
 
 async function listen() {
   const server = createServer().listen(0, '127.0.0.1');

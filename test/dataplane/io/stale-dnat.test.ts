@@ -1,9 +1,9 @@
 import { createSocket, type Socket } from 'node:dgram';
 import { once } from 'node:events';
 import t from 'tap';
-import { openUdpInNetns, StaleDnat } from '../../../src/dataplane/io/index.js';
-import { inside, linkByVeth, makeNetns } from '../../support/netns-fixture.js';
-import { skipUnless } from '../../support/prerequisites.js';
+import { openUdpInNetns, StaleDnat } from '../../../src/dataplane/io/index.ts';
+import { inside, linkByVeth, makeNetns } from '../../support/netns-fixture.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
 
 const skip = skipUnless('root', 'nft');
 

@@ -1,9 +1,9 @@
 import { generateKeyPairSync } from 'node:crypto';
 import t, { type Test } from 'tap';
-import { inside } from '../../support/netns-fixture.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { setSysctl } from '../../support/sysctl.js';
-import { ask, cannotMakeTask, configure, makeTask, serve } from '../../support/task-namespace.js';
+import { inside } from '../../support/netns-fixture.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { setSysctl } from '../../support/sysctl.ts';
+import { ask, cannotMakeTask, configure, makeTask, serve } from '../../support/task-namespace.ts';
 
 const SUBSTITUTE = /^(169\.254\.95\.\d+|fd53:686f:616c::\w+)$/;
 const CLIENTS = ['198.51.100.7', '2001:db8::7'];

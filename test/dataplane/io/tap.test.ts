@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import { closeSync, readSync, writeSync } from 'node:fs';
 import t from 'tap';
-import { configureLink, deleteLink } from '../../../src/dataplane/io/link.js';
+import { configureLink, deleteLink } from '../../../src/dataplane/io/link.ts';
 import {
   freeLinkName,
   inNetns,
@@ -11,11 +11,11 @@ import {
   netnsPathOfPid,
   openTcpListenerInNetns,
   openUdpInNetns,
-} from '../../../src/dataplane/io/netns.js';
-import { SysError } from '../../../src/dataplane/io/sys.js';
-import { openTap, VNET_HEADER_BYTES } from '../../../src/dataplane/io/tap.js';
-import { makeNetns } from '../../support/netns-fixture.js';
-import { skipUnless } from '../../support/prerequisites.js';
+} from '../../../src/dataplane/io/netns.ts';
+import { SysError } from '../../../src/dataplane/io/sys.ts';
+import { openTap, VNET_HEADER_BYTES } from '../../../src/dataplane/io/tap.ts';
+import { makeNetns } from '../../support/netns-fixture.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
 
 const skip = skipUnless('root');
 

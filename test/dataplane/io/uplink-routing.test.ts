@@ -1,7 +1,7 @@
 import t from 'tap';
-import { inNetnsOrHere, UplinkRouting } from '../../../src/dataplane/io/index.js';
-import { Netns } from '../../e2e/support/netns.js';
-import { skipUnless } from '../../support/prerequisites.js';
+import { inNetnsOrHere, UplinkRouting } from '../../../src/dataplane/io/index.ts';
+import { Netns } from '../../e2e/support/netns.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
 
 const PEER = '203.0.113.1';
 const HOST = `ip link set lo up; n=0

@@ -2,8 +2,8 @@ import { once } from 'node:events';
 import { closeSync, fstatSync } from 'node:fs';
 import { Worker } from 'node:worker_threads';
 import t from 'tap';
-import { createMemoryFile, duplicate } from '../../../src/dataplane/io/descriptors.js';
-import { createWaker } from '../../../src/dataplane/io/waker.js';
+import { createMemoryFile, duplicate } from '../../../src/dataplane/io/descriptors.ts';
+import { createWaker } from '../../../src/dataplane/io/waker.ts';
 
 t.test('a late signal never reaches a file that has reused the descriptor', async (t) => {
   // Unlike an eventfd, a file shows each write in its size.

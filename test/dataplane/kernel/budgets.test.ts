@@ -2,18 +2,18 @@
 
 import { strictEqual } from 'node:assert';
 import t, { type Test } from 'tap';
-import { runProgram } from '../../../src/dataplane/kernel/io/bpf.js';
-import { BpfPolicyMaps } from '../../../src/dataplane/kernel/io/policy-maps.js';
-import type { ProgramName } from '../../../src/dataplane/kernel/io/programs.js';
-import { BYTECODE } from '../../../src/dataplane/kernel/wire/bytecode.js';
-import { CONSTANTS, encode, indexKey, PRESENT } from '../../../src/dataplane/kernel/wire/layout.js';
-import { addressWords } from '../../../src/dataplane/services/ports/client-address.js';
-import { skipWithoutBpf } from '../../support/bpf.js';
-import { loadCountedPrograms } from '../../support/counted-programs.js';
-import { bytes, ethernet, ip4, ipv4, mac, udp } from '../../support/frames.js';
-import { CLIENT, FlowRig, frameOf, macOf, VIP } from '../../support/kernel-flows.js';
-import { toUpdate } from '../../support/policy-paths.js';
-import { ACK, SYN } from '../../support/vips.js';
+import { runProgram } from '../../../src/dataplane/kernel/io/bpf.ts';
+import { BpfPolicyMaps } from '../../../src/dataplane/kernel/io/policy-maps.ts';
+import type { ProgramName } from '../../../src/dataplane/kernel/io/programs.ts';
+import { BYTECODE } from '../../../src/dataplane/kernel/wire/bytecode.ts';
+import { CONSTANTS, encode, indexKey, PRESENT } from '../../../src/dataplane/kernel/wire/layout.ts';
+import { addressWords } from '../../../src/dataplane/services/ports/client-address.ts';
+import { skipWithoutBpf } from '../../support/bpf.ts';
+import { loadCountedPrograms } from '../../support/counted-programs.ts';
+import { bytes, ethernet, ip4, ipv4, mac, udp } from '../../support/frames.ts';
+import { CLIENT, FlowRig, frameOf, macOf, VIP } from '../../support/kernel-flows.ts';
+import { toUpdate } from '../../support/policy-paths.ts';
+import { ACK, SYN } from '../../support/vips.ts';
 
 const INSTRUCTIONS_MAX: Record<string, number> = {
   from_balancer: 2750,

@@ -4,31 +4,31 @@
 import { deepStrictEqual as same } from 'node:assert';
 import { closeSync } from 'node:fs';
 import t, { type Test } from 'tap';
-import { Prng } from '../../../src/base/prng.js';
-import { PacketBatch, TO_PORT } from '../../../src/dataplane/core/batch.js';
-import { isErrno } from '../../../src/dataplane/io/sys.js';
-import { KernelTables } from '../../../src/dataplane/kernel/core/kernel-tables.js';
-import { withKernelTotals } from '../../../src/dataplane/kernel/core/stats.js';
+import { Prng } from '../../../src/base/prng.ts';
+import { PacketBatch, TO_PORT } from '../../../src/dataplane/core/batch.ts';
+import { isErrno } from '../../../src/dataplane/io/sys.ts';
+import { KernelTables } from '../../../src/dataplane/kernel/core/kernel-tables.ts';
+import { withKernelTotals } from '../../../src/dataplane/kernel/core/stats.ts';
 import {
   linkProgram,
   loadProgram,
   programId,
   runProgram,
-} from '../../../src/dataplane/kernel/io/bpf.js';
-import { Programs } from '../../../src/dataplane/kernel/io/programs.js';
-import { BYTECODE } from '../../../src/dataplane/kernel/wire/bytecode.js';
-import { CONSTANTS, encode, indexKey } from '../../../src/dataplane/kernel/wire/layout.js';
+} from '../../../src/dataplane/kernel/io/bpf.ts';
+import { Programs } from '../../../src/dataplane/kernel/io/programs.ts';
+import { BYTECODE } from '../../../src/dataplane/kernel/wire/bytecode.ts';
+import { CONSTANTS, encode, indexKey } from '../../../src/dataplane/kernel/wire/layout.ts';
 import {
   newOverlayCounters,
   readOverlayStats,
-} from '../../../src/dataplane/overlay/core/counters.js';
-import { DEFAULT_SEGMENT_LIMITS } from '../../../src/dataplane/overlay/core/vtep.js';
-import { addressWords } from '../../../src/dataplane/services/ports/client-address.js';
-import { ServiceVtep } from '../../../src/dataplane/services/vtep/index.js';
-import { parseAddress } from '../../../src/dataplane/wire/address.js';
-import { skipWithoutBpf, withTunnelKey } from '../../support/bpf.js';
-import { deriveTables } from '../../support/derive-tables.js';
-import { diffTables, NOTHING_PUBLISHED } from '../../support/diff-tables.js';
+} from '../../../src/dataplane/overlay/core/counters.ts';
+import { DEFAULT_SEGMENT_LIMITS } from '../../../src/dataplane/overlay/core/vtep.ts';
+import { addressWords } from '../../../src/dataplane/services/ports/client-address.ts';
+import { ServiceVtep } from '../../../src/dataplane/services/vtep/index.ts';
+import { parseAddress } from '../../../src/dataplane/wire/address.ts';
+import { skipWithoutBpf, withTunnelKey } from '../../support/bpf.ts';
+import { deriveTables } from '../../support/derive-tables.ts';
+import { diffTables, NOTHING_PUBLISHED } from '../../support/diff-tables.ts';
 import {
   bytes,
   checksum,
@@ -38,8 +38,8 @@ import {
   ipv4,
   ipv6,
   udp,
-} from '../../support/frames.js';
-import { fuzzRuns } from '../../support/fuzz.js';
+} from '../../support/frames.ts';
+import { fuzzRuns } from '../../support/fuzz.ts';
 import {
   endpointOf,
   identityOfEndpoint,
@@ -47,8 +47,8 @@ import {
   macOfEndpoint,
   portOf,
   vtepAddressOf,
-} from '../../support/overlay.js';
-import { damage, pick, randomFrame } from '../../support/random-frames.js';
+} from '../../support/overlay.ts';
+import { damage, pick, randomFrame } from '../../support/random-frames.ts';
 
 const skip = skipWithoutBpf();
 const station = (n: number) => ({ mac: macOfEndpoint(n), ip: `10.0.1.${n}`, ip6: `fd00:1::${n}` });

@@ -3,10 +3,10 @@
 import { deepStrictEqual as same } from 'node:assert';
 import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { Prng } from '../../../src/base/prng.js';
-import { markProbeSequence } from '../../../src/dataplane/core/policy.js';
-import { KernelPolicy } from '../../../src/dataplane/kernel/core/kernel-policy.js';
-import { BpfPolicyMaps } from '../../../src/dataplane/kernel/io/policy-maps.js';
+import { Prng } from '../../../src/base/prng.ts';
+import { markProbeSequence } from '../../../src/dataplane/core/policy.ts';
+import { KernelPolicy } from '../../../src/dataplane/kernel/core/kernel-policy.ts';
+import { BpfPolicyMaps } from '../../../src/dataplane/kernel/io/policy-maps.ts';
 import {
   type CountedFlows,
   FLOW_COUNTS_MAX,
@@ -16,18 +16,18 @@ import {
   REFUSALS_PER_SECOND,
   SESSION_CHECK_MS,
   SESSION_IDLE_MS,
-} from '../../../src/dataplane/overlay/index.js';
+} from '../../../src/dataplane/overlay/index.ts';
 import {
   evaluatePolicy,
   parsePolicyIdentity,
   readPolicy,
   resolveSource,
-} from '../../../src/features/policy/index.js';
-import { skipWithoutBpf } from '../../support/bpf.js';
-import { arp, bytes, EXTENSION_HEADERS, ethernet, ipv4, ipv6 } from '../../support/frames.js';
-import { fuzzRuns } from '../../support/fuzz.js';
-import { CLIENT, FlowRig, frameOf, macOf, VIP as RIG_VIP } from '../../support/kernel-flows.js';
-import { macOfEndpoint } from '../../support/overlay.js';
+} from '../../../src/features/policy/index.ts';
+import { skipWithoutBpf } from '../../support/bpf.ts';
+import { arp, bytes, EXTENSION_HEADERS, ethernet, ipv4, ipv6 } from '../../support/frames.ts';
+import { fuzzRuns } from '../../support/fuzz.ts';
+import { CLIENT, FlowRig, frameOf, macOf, VIP as RIG_VIP } from '../../support/kernel-flows.ts';
+import { macOfEndpoint } from '../../support/overlay.ts';
 import {
   macNumber,
   type PolicyPath,
@@ -35,8 +35,8 @@ import {
   ThreadPath,
   toUpdate,
   VNI,
-} from '../../support/policy-paths.js';
-import { damage, pick } from '../../support/random-frames.js';
+} from '../../support/policy-paths.ts';
+import { damage, pick } from '../../support/random-frames.ts';
 import {
   ACK,
   RST,
@@ -48,7 +48,7 @@ import {
   VIP,
   VIP_MAC_TEXT,
   VIP6,
-} from '../../support/vips.js';
+} from '../../support/vips.ts';
 
 const skip = skipWithoutBpf();
 const kernel = skip ? undefined : new ProgramPath(t);

@@ -2,20 +2,20 @@ import { spawnSync } from 'node:child_process';
 import { closeSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import * as policy from '../../../src/dataplane/core/policy.js';
+import * as policy from '../../../src/dataplane/core/policy.ts';
 import {
   BpfMap,
   bindMap,
   createMap,
   mapInfo,
   programId,
-} from '../../../src/dataplane/kernel/io/bpf.js';
+} from '../../../src/dataplane/kernel/io/bpf.ts';
 import {
   kernelUnavailableReason,
   type ProgramName,
   Programs,
-} from '../../../src/dataplane/kernel/io/programs.js';
-import { BYTECODE } from '../../../src/dataplane/kernel/wire/bytecode.js';
+} from '../../../src/dataplane/kernel/io/programs.ts';
+import { BYTECODE } from '../../../src/dataplane/kernel/wire/bytecode.ts';
 import {
   CONSTANTS,
   encode,
@@ -25,16 +25,16 @@ import {
   type MapName,
   OLD_ENDPOINTS,
   sizeMap,
-} from '../../../src/dataplane/kernel/wire/layout.js';
-import { KERNEL_DROPS, STRUCTS } from '../../../src/dataplane/kernel/wire/structs.js';
-import { OVERLAY_DROPS } from '../../../src/dataplane/overlay/core/counters.js';
+} from '../../../src/dataplane/kernel/wire/layout.ts';
+import { KERNEL_DROPS, STRUCTS } from '../../../src/dataplane/kernel/wire/structs.ts';
+import { OVERLAY_DROPS } from '../../../src/dataplane/overlay/core/counters.ts';
 import {
   FDB_ENTRIES_MAX,
   NEIGHBORS_MAX,
   PORTS_MAX,
-} from '../../../src/dataplane/overlay/core/tables.js';
-import { chooseKernelFlows, KERNEL_FLOWS } from '../../../src/model/kernel-flows.js';
-import { skipWithoutBpf } from '../../support/bpf.js';
+} from '../../../src/dataplane/overlay/core/tables.ts';
+import { chooseKernelFlows, KERNEL_FLOWS } from '../../../src/model/kernel-flows.ts';
+import { skipWithoutBpf } from '../../support/bpf.ts';
 
 const { BPF_FOLDER, BYTECODE_FILE, STRUCTS_FILE, clangVersion, compileBytecode, sourceHash } =
   await import(new URL('../../../scripts/bpf.mjs', import.meta.url).href);

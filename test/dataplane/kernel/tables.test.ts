@@ -1,18 +1,18 @@
 import { deepStrictEqual as same } from 'node:assert';
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
-import { AdoptedIdentities } from '../../../src/dataplane/kernel/core/adopted-identities.js';
+import { Prng } from '../../../src/base/prng.ts';
+import { AdoptedIdentities } from '../../../src/dataplane/kernel/core/adopted-identities.ts';
 import {
   KernelTables,
   type UnderlayRoute,
-} from '../../../src/dataplane/kernel/core/kernel-tables.js';
-import { CONSTANTS, decode } from '../../../src/dataplane/kernel/wire/layout.js';
-import type { OverlayInputs } from '../../../src/dataplane/overlay/core/inputs.js';
-import { deriveTables } from '../../support/derive-tables.js';
-import { diffTables, NOTHING_PUBLISHED } from '../../support/diff-tables.js';
-import { fuzzRuns } from '../../support/fuzz.js';
-import { endpointOf, identityOfEndpoint, inputsOf, portOf } from '../../support/overlay.js';
-import { pick } from '../../support/random-frames.js';
+} from '../../../src/dataplane/kernel/core/kernel-tables.ts';
+import { CONSTANTS, decode } from '../../../src/dataplane/kernel/wire/layout.ts';
+import type { OverlayInputs } from '../../../src/dataplane/overlay/core/inputs.ts';
+import { deriveTables } from '../../support/derive-tables.ts';
+import { diffTables, NOTHING_PUBLISHED } from '../../support/diff-tables.ts';
+import { fuzzRuns } from '../../support/fuzz.ts';
+import { endpointOf, identityOfEndpoint, inputsOf, portOf } from '../../support/overlay.ts';
+import { pick } from '../../support/random-frames.ts';
 
 class FakeMap {
   readonly values = new Map<string, Buffer>();

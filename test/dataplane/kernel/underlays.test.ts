@@ -1,8 +1,8 @@
 import t from 'tap';
-import { inNetnsOrHere } from '../../../src/dataplane/io/index.js';
-import { Underlays } from '../../../src/dataplane/kernel/io/underlays.js';
-import { Netns } from '../../e2e/support/netns.js';
-import { skipUnless } from '../../support/prerequisites.js';
+import { inNetnsOrHere } from '../../../src/dataplane/io/index.ts';
+import { Underlays } from '../../../src/dataplane/kernel/io/underlays.ts';
+import { Netns } from '../../e2e/support/netns.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
 
 const VTEPS = Array.from({ length: 40 }, (_, i) => `10.9.0.${10 + i}`);
 

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { overlayEndToEnd } from '../../support/overlay-e2e.js';
-import { skipUnless } from '../../support/prerequisites.js';
+import { overlayEndToEnd } from '../../support/overlay-e2e.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
 
 const skip = skipUnless('root', 'ping', 'ethtool');
 if (!skip) overlayEndToEnd('portable');

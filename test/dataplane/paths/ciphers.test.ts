@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
-import { lacksAes } from '../../../src/dataplane/core/cpu-features.js';
-import type { CipherSupport, EncryptionKeys } from '../../../src/dataplane/core/encryption.js';
-import { DatagramCipher } from '../../../src/dataplane/io/datagram-cipher.js';
-import { deriveEncryptionKeys, deriveSessionKey } from '../../../src/dataplane/io/derive-keys.js';
-import { loadNative } from '../../../src/dataplane/io/native-binding.js';
-import { RingCipher } from '../../../src/dataplane/paths/io/cipher.js';
-import { VtepKeys } from '../../../src/dataplane/paths/io/vtep-keys.js';
-import { keysOf } from '../../sim/paths-world.js';
+import { lacksAes } from '../../../src/dataplane/core/cpu-features.ts';
+import type { CipherSupport, EncryptionKeys } from '../../../src/dataplane/core/encryption.ts';
+import { DatagramCipher } from '../../../src/dataplane/io/datagram-cipher.ts';
+import { deriveEncryptionKeys, deriveSessionKey } from '../../../src/dataplane/io/derive-keys.ts';
+import { loadNative } from '../../../src/dataplane/io/native-binding.ts';
+import { RingCipher } from '../../../src/dataplane/paths/io/cipher.ts';
+import { VtepKeys } from '../../../src/dataplane/paths/io/vtep-keys.ts';
+import { keysOf } from '../../sim/paths-world.ts';
 
 const [AES, CHACHA] = ['aes-256-gcm', 'chacha20-poly1305'] as const;
 const RING = [1, 2, 3].map((fill) => ({ secret: Buffer.alloc(32, fill) }));

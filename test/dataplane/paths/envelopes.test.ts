@@ -2,21 +2,21 @@ import assert from 'node:assert/strict';
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
-import { loadNative } from '../../../src/dataplane/io/native-binding.js';
-import { fragmentsOf, Reassembly } from '../../../src/dataplane/paths/core/fragments.js';
-import { clampMss } from '../../../src/dataplane/paths/core/tcp-mss.js';
-import { RingCipher } from '../../../src/dataplane/paths/io/cipher.js';
-import { EnvelopeSockets } from '../../../src/dataplane/paths/io/sockets.js';
+import { Prng } from '../../../src/base/prng.ts';
+import { loadNative } from '../../../src/dataplane/io/native-binding.ts';
+import { fragmentsOf, Reassembly } from '../../../src/dataplane/paths/core/fragments.ts';
+import { clampMss } from '../../../src/dataplane/paths/core/tcp-mss.ts';
+import { RingCipher } from '../../../src/dataplane/paths/io/cipher.ts';
+import { EnvelopeSockets } from '../../../src/dataplane/paths/io/sockets.ts';
 import {
   decodePathMessage,
   encodePathMessage,
   type PathMessage,
-} from '../../../src/dataplane/paths/wire/messages.js';
-import { keysOf, PathsWorld } from '../../sim/paths-world.js';
-import { bytes, checksum, ethernet, ipv4, viewOf } from '../../support/frames.js';
-import { fuzzRuns } from '../../support/fuzz.js';
-import { skipUnless } from '../../support/prerequisites.js';
+} from '../../../src/dataplane/paths/wire/messages.ts';
+import { keysOf, PathsWorld } from '../../sim/paths-world.ts';
+import { bytes, checksum, ethernet, ipv4, viewOf } from '../../support/frames.ts';
+import { fuzzRuns } from '../../support/fuzz.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
 
 const body = bytes('aabb');
 const MESSAGES: readonly (readonly [PathMessage, string])[] = [

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
-import { Handshake } from '../../../src/dataplane/paths/core/handshake.js';
-import { generateEphemeralKey } from '../../../src/dataplane/paths/io/ephemeral-key.js';
-import type { HandshakeFields } from '../../../src/dataplane/paths/wire/messages.js';
-import { fuzzRuns } from '../../support/fuzz.js';
+import { Prng } from '../../../src/base/prng.ts';
+import { Handshake } from '../../../src/dataplane/paths/core/handshake.ts';
+import { generateEphemeralKey } from '../../../src/dataplane/paths/io/ephemeral-key.ts';
+import type { HandshakeFields } from '../../../src/dataplane/paths/wire/messages.ts';
+import { fuzzRuns } from '../../support/fuzz.ts';
 
 const SECRET = Buffer.alloc(32, 1);
 const keyOf = (self: string, peer: string, secret = SECRET) =>

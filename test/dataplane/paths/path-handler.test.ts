@@ -1,8 +1,8 @@
 import t from 'tap';
-import { PacketBatch, TO_PORT } from '../../../src/dataplane/core/batch.js';
-import { PathCounters } from '../../../src/dataplane/paths/core/counters.js';
-import { PathHandler } from '../../../src/dataplane/paths/core/path-handler.js';
-import { ethernet, ipv4, ipv6 } from '../../support/frames.js';
+import { PacketBatch, TO_PORT } from '../../../src/dataplane/core/batch.ts';
+import { PathCounters } from '../../../src/dataplane/paths/core/counters.ts';
+import { PathHandler } from '../../../src/dataplane/paths/core/path-handler.ts';
+import { ethernet, ipv4, ipv6 } from '../../support/frames.ts';
 
 const [PLAIN, ENCRYPTED, INGRESS] = [1, 2, 3];
 const [ORDINARY, NARROW, RELAYED] = [0, 1, 2];

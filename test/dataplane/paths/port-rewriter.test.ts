@@ -4,12 +4,12 @@ import { readFileSync } from 'node:fs';
 import { release } from 'node:os';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import { calls, encodeSocketAddress, int32 } from '../../../src/dataplane/io/index.js';
-import { inNetns, openUdpInNetns } from '../../../src/dataplane/io/netns.js';
-import { PortRewriter } from '../../../src/dataplane/paths/io/port-rewriter.js';
-import { skipWithoutBpf } from '../../support/bpf.js';
-import { inside, linkByVeth, makeNetns } from '../../support/netns-fixture.js';
-import { skipUnless } from '../../support/prerequisites.js';
+import { calls, encodeSocketAddress, int32 } from '../../../src/dataplane/io/index.ts';
+import { inNetns, openUdpInNetns } from '../../../src/dataplane/io/netns.ts';
+import { PortRewriter } from '../../../src/dataplane/paths/io/port-rewriter.ts';
+import { skipWithoutBpf } from '../../support/bpf.ts';
+import { inside, linkByVeth, makeNetns } from '../../support/netns-fixture.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
 
 const [IPPROTO_UDP, UDP_SEGMENT] = [17, 103];
 const DATA_PORT = 4789;

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
-import { DatagramCipher } from '../../../src/dataplane/io/datagram-cipher.js';
-import { deriveEncryptionKeys, deriveSessionKey } from '../../../src/dataplane/io/derive-keys.js';
-import { SHARED_KEYS_GRACE_MS } from '../../../src/dataplane/paths/core/key-scopes.js';
-import { RingCipher } from '../../../src/dataplane/paths/io/cipher.js';
-import { VtepKeys } from '../../../src/dataplane/paths/io/vtep-keys.js';
-import { keysOf } from '../../sim/paths-world.js';
+import { DatagramCipher } from '../../../src/dataplane/io/datagram-cipher.ts';
+import { deriveEncryptionKeys, deriveSessionKey } from '../../../src/dataplane/io/derive-keys.ts';
+import { SHARED_KEYS_GRACE_MS } from '../../../src/dataplane/paths/core/key-scopes.ts';
+import { RingCipher } from '../../../src/dataplane/paths/io/cipher.ts';
+import { VtepKeys } from '../../../src/dataplane/paths/io/vtep-keys.ts';
+import { keysOf } from '../../sim/paths-world.ts';
 
 const ringOf = (...fills: number[]) => fills.map((fill) => ({ secret: Buffer.alloc(32, fill) }));
 const RING = ringOf(1, 2, 3);

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { ReportFilter } from '../../../src/dataplane/paths/core/report-filter.js';
+import { ReportFilter } from '../../../src/dataplane/paths/core/report-filter.ts';
 
 const peer = { id: 'b' };
 const WORKING = { peer, state: 'working', route: { kind: 'vxlan' }, rttMs: 1, loss: 0 };

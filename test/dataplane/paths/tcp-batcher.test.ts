@@ -1,6 +1,6 @@
 import t from 'tap';
-import { splitFrames } from '../../../src/base/frames.js';
-import { TcpBatcher } from '../../../src/dataplane/paths/core/tcp-batcher.js';
+import { splitFrames } from '../../../src/base/frames.ts';
+import { TcpBatcher } from '../../../src/dataplane/paths/core/tcp-batcher.ts';
 
 function open() {
   const sent: string[] = [];

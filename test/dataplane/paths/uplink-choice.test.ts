@@ -1,8 +1,8 @@
 /** The rules and intervals of `UplinkChoice` that `test/sim/uplinks.test.ts` cannot see in the traffic. */
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
-import { UplinkChoice } from '../../../src/dataplane/paths/core/uplink-choice.js';
-import { encodeUplinks, type UplinkObstacle } from '../../../src/model/uplinks.js';
+import { Prng } from '../../../src/base/prng.ts';
+import { UplinkChoice } from '../../../src/dataplane/paths/core/uplink-choice.ts';
+import { encodeUplinks, type UplinkObstacle } from '../../../src/model/uplinks.ts';
 
 /** A node whose checks are answered immediately, unless their uplink is silent. */
 function node(names = ['eth0', 'wwan0']) {

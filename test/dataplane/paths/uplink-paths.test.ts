@@ -1,15 +1,15 @@
 /** Which uplinks a path may use, and which peers a node asks to prove its uplinks. */
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
-import { Path } from '../../../src/dataplane/paths/core/path.js';
+import { Prng } from '../../../src/base/prng.ts';
+import { Path } from '../../../src/dataplane/paths/core/path.ts';
 import {
   type DirectRoute,
   type PathRoute,
   TCP,
   VXLAN,
-} from '../../../src/dataplane/paths/core/route.js';
-import { UplinkPaths } from '../../../src/dataplane/paths/core/uplink-paths.js';
-import type { PathProbe } from '../../../src/dataplane/paths/wire/messages.js';
+} from '../../../src/dataplane/paths/core/route.ts';
+import { UplinkPaths } from '../../../src/dataplane/paths/core/uplink-paths.ts';
+import type { PathProbe } from '../../../src/dataplane/paths/wire/messages.ts';
 
 const [ADVERTISED, MAPPED, NEIGHBOUR] = ['192.0.2.1', '198.51.100.1', '10.0.0.2'];
 const udp = (address: string, fields = {}): DirectRoute => ({

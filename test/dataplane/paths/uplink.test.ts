@@ -1,7 +1,7 @@
 /** What the checks show about one uplink: its replies, its queue, its hold-down and its loss. */
 import t from 'tap';
-import { Uplink } from '../../../src/dataplane/paths/core/uplink.js';
-import { LossTrials } from '../../../src/dataplane/paths/core/uplink-loss.js';
+import { Uplink } from '../../../src/dataplane/paths/core/uplink.ts';
+import { LossTrials } from '../../../src/dataplane/paths/core/uplink-loss.ts';
 
 let lastId = 0;
 

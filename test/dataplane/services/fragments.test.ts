@@ -6,12 +6,12 @@ import {
   EARLY_FRAGMENT_MS,
   EARLY_PACKETS_MAX,
   EarlyFragments,
-} from '../../../src/dataplane/services/early-fragments.js';
-import { skipWithoutBpf } from '../../support/bpf.js';
-import { checksum, checksum6, ipv4, ipv6 } from '../../support/frames.js';
-import { CLIENT, FlowRig, frameOf, VIP } from '../../support/kernel-flows.js';
-import { endpointOf, macOfEndpoint as M, portOf } from '../../support/overlay.js';
-import * as vips from '../../support/vips.js';
+} from '../../../src/dataplane/services/early-fragments.ts';
+import { skipWithoutBpf } from '../../support/bpf.ts';
+import { checksum, checksum6, ipv4, ipv6 } from '../../support/frames.ts';
+import { CLIENT, FlowRig, frameOf, VIP } from '../../support/kernel-flows.ts';
+import { endpointOf, macOfEndpoint as M, portOf } from '../../support/overlay.ts';
+import * as vips from '../../support/vips.ts';
 
 const skip = skipWithoutBpf();
 const ORDERS = ['012', '021', '102', '120', '201', '210'].map((text) => Array.from(text, Number));

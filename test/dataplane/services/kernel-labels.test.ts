@@ -1,7 +1,7 @@
 import t from 'tap';
-import { PortTable } from '../../../src/dataplane/services/ports/port-table.js';
-import { derivePublishedPorts } from '../../../src/dataplane/services/ports/published-ports.js';
-import { LABEL_NAMES, LABELS, type Label } from '../../../src/model/labels.js';
+import { PortTable } from '../../../src/dataplane/services/ports/port-table.ts';
+import { derivePublishedPorts } from '../../../src/dataplane/services/ports/published-ports.ts';
+import { LABEL_NAMES, LABELS, type Label } from '../../../src/model/labels.ts';
 
 /** Each label without a list of words accepts at least one of these. */
 const SAMPLES = [

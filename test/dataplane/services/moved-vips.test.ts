@@ -1,9 +1,9 @@
 import t from 'tap';
-import { DEFAULT_BALANCE } from '../../../src/dataplane/services/balance/config.js';
-import { KernelVips } from '../../../src/dataplane/services/kernel/core/kernel-vips.js';
-import { ServiceTables } from '../../../src/dataplane/services/kernel/core/service-tables.js';
-import { VipServices } from '../../../src/dataplane/services/vtep/core/vip-services.js';
-import { memoryMaps } from '../../support/memory-maps.js';
+import { DEFAULT_BALANCE } from '../../../src/dataplane/services/balance/config.ts';
+import { KernelVips } from '../../../src/dataplane/services/kernel/core/kernel-vips.ts';
+import { ServiceTables } from '../../../src/dataplane/services/kernel/core/service-tables.ts';
+import { VipServices } from '../../../src/dataplane/services/vtep/core/vip-services.ts';
+import { memoryMaps } from '../../support/memory-maps.ts';
 
 const service = (serviceId: string, ...addresses: number[]) => ({
   vni: 1,

@@ -1,15 +1,15 @@
 import t from 'tap';
-import { silentLogger } from '../../../src/base/logger.js';
-import type { FlowOffload, FlowService } from '../../../src/dataplane/services/offload.js';
+import { silentLogger } from '../../../src/base/logger.ts';
+import type { FlowOffload, FlowService } from '../../../src/dataplane/services/offload.ts';
 import {
   choosePath,
   connectTimeoutMs,
   type KernelObstacle,
-} from '../../../src/dataplane/services/policy.js';
-import { NodePorts } from '../../../src/dataplane/services/ports/node-ports.js';
-import { PortTable } from '../../../src/dataplane/services/ports/port-table.js';
-import { derivePublishedPorts } from '../../../src/dataplane/services/ports/published-ports.js';
-import { exactly } from '../../support/exactly.js';
+} from '../../../src/dataplane/services/policy.ts';
+import { NodePorts } from '../../../src/dataplane/services/ports/node-ports.ts';
+import { PortTable } from '../../../src/dataplane/services/ports/port-table.ts';
+import { derivePublishedPorts } from '../../../src/dataplane/services/ports/published-ports.ts';
+import { exactly } from '../../support/exactly.ts';
 
 const OPEN = { key: 'tcp/80', serviceId: 's1', openAt: ['::'], omittedCount: 0 };
 const PORT = { protocol: 'tcp', publishedPort: 80, targetPort: 8080 };

@@ -1,20 +1,20 @@
 // The same segments through each table that follows TCP connections.
 
 import t from 'tap';
-import { CONSTANTS, decode, encode } from '../../../src/dataplane/kernel/wire/layout.js';
-import { IDLE_MS } from '../../../src/dataplane/services/policy.js';
-import { skipWithoutBpf } from '../../support/bpf.js';
-import { mac } from '../../support/frames.js';
-import { CLIENT, FlowRig, frameOf, macOf, VIP } from '../../support/kernel-flows.js';
+import { CONSTANTS, decode, encode } from '../../../src/dataplane/kernel/wire/layout.ts';
+import { IDLE_MS } from '../../../src/dataplane/services/policy.ts';
+import { skipWithoutBpf } from '../../support/bpf.ts';
+import { mac } from '../../support/frames.ts';
+import { CLIENT, FlowRig, frameOf, macOf, VIP } from '../../support/kernel-flows.ts';
 import {
   endpointOf,
   inputsOf,
   macOfEndpoint as M,
   NETWORK_ID,
   portOf,
-} from '../../support/overlay.js';
-import { ENDINGS, HANDSHAKE, type Line } from '../../support/tcp-endings.js';
-import * as vips from '../../support/vips.js';
+} from '../../support/overlay.ts';
+import { ENDINGS, HANDSHAKE, type Line } from '../../support/tcp-endings.ts';
+import * as vips from '../../support/vips.ts';
 
 const skip = skipWithoutBpf();
 const RETURN_ENDINGS = ENDINGS.filter(({ hasStrayDown }) => !hasStrayDown);

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { formatAddress, parseAddress } from '../../../src/dataplane/wire/address.js';
-import { ARP_REPLY, decodeArp, encodeArp } from '../../../src/dataplane/wire/arp.js';
-import { addBytes, finishChecksum } from '../../../src/dataplane/wire/checksum.js';
+import { formatAddress, parseAddress } from '../../../src/dataplane/wire/address.ts';
+import { ARP_REPLY, decodeArp, encodeArp } from '../../../src/dataplane/wire/arp.ts';
+import { addBytes, finishChecksum } from '../../../src/dataplane/wire/checksum.ts';
 import {
   encodeEthernetHeader,
   formatMac,
@@ -9,24 +9,24 @@ import {
   macLow,
   macOf,
   parseMac,
-} from '../../../src/dataplane/wire/ethernet.js';
-import { encodeIcmpError } from '../../../src/dataplane/wire/icmp.js';
-import { encodeIcmpv6Error } from '../../../src/dataplane/wire/icmpv6.js';
+} from '../../../src/dataplane/wire/ethernet.ts';
+import { encodeIcmpError } from '../../../src/dataplane/wire/icmp.ts';
+import { encodeIcmpv6Error } from '../../../src/dataplane/wire/icmpv6.ts';
 import {
   decodeIpv4Header,
   encodeIpv4Header,
   pseudoHeaderSum4,
-} from '../../../src/dataplane/wire/ipv4.js';
+} from '../../../src/dataplane/wire/ipv4.ts';
 import {
   decodeIpv6Header,
   encodeIpv6Header,
   isUnspecified6,
   pseudoHeaderSum6,
-} from '../../../src/dataplane/wire/ipv6.js';
-import { decodeNdp, encodeNeighborAdvertisement } from '../../../src/dataplane/wire/ndp.js';
-import { decodeTcpHeader } from '../../../src/dataplane/wire/tcp.js';
-import { swapPorts } from '../../../src/dataplane/wire/udp.js';
-import { decodeVxlanHeader, encodeVxlanHeader } from '../../../src/dataplane/wire/vxlan.js';
+} from '../../../src/dataplane/wire/ipv6.ts';
+import { decodeNdp, encodeNeighborAdvertisement } from '../../../src/dataplane/wire/ndp.ts';
+import { decodeTcpHeader } from '../../../src/dataplane/wire/tcp.ts';
+import { swapPorts } from '../../../src/dataplane/wire/udp.ts';
+import { decodeVxlanHeader, encodeVxlanHeader } from '../../../src/dataplane/wire/vxlan.ts';
 import {
   bytes,
   checksum,
@@ -34,9 +34,9 @@ import {
   checksumUnderTest,
   ip6,
   viewOf,
-} from '../../support/frames.js';
-import { fuzzRuns } from '../../support/fuzz.js';
-import { fc } from '../../support/properties.js';
+} from '../../support/frames.ts';
+import { fuzzRuns } from '../../support/fuzz.ts';
+import { fc } from '../../support/properties.ts';
 
 t.test('decodes the VXLAN header of RFC 7348', async (t) => {
   const cases = [

@@ -1,8 +1,8 @@
 import { dirname } from 'node:path';
-import { type Lab, type LabOptions, startLab } from '../../../src/tools/lab/api/index.js';
-import { makeTempDir } from '../../support/cleanup/index.js';
-import { keepLabLogs } from '../../support/logs.js';
-import type { Teardown } from './process.js';
+import { type Lab, type LabOptions, startLab } from '../../../src/lab/api/index.ts';
+import { makeTempDir } from '../../support/cleanup/index.ts';
+import { keepLabLogs } from '../../support/logs.ts';
+import type { Teardown } from './process.ts';
 
 let ownedDir: string | undefined;
 

@@ -1,5 +1,5 @@
 import type { Test } from 'tap';
-import type { Finished } from './process.js';
+import type { Finished } from './process.ts';
 
 type Asserts = Pick<Test, 'equal' | 'match' | 'not'>;
 

@@ -1,9 +1,9 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { chromium } from 'playwright-core';
-import { until } from '../../support/until.js';
-import { scratch, shoalArgv, type TestLab } from './lab.js';
-import { start, type Teardown } from './process.js';
+import { until } from '../../support/until.ts';
+import { scratch, shoalArgv, type TestLab } from './lab.ts';
+import { start, type Teardown } from './process.ts';
 
 const TIMEOUT_MS = 90_000;
 

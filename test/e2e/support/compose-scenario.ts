@@ -1,9 +1,9 @@
 import { chmodSync, existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { packageRoot } from '../../../src/base/io/package-root.js';
-import type { reportJson } from '../../../src/tools/faults/gameday/report.js';
-import { scratch, shoalArgv } from './lab.js';
-import { start, type Teardown } from './process.js';
+import { packageRoot } from '../../../src/base/io/package-root.ts';
+import type { reportJson } from '../../../src/gameday/report.ts';
+import { scratch, shoalArgv } from './lab.ts';
+import { start, type Teardown } from './process.ts';
 
 export const LOSSY_STORE = join(packageRoot(), 'test/e2e/support/lossy-store');
 

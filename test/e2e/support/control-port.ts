@@ -1,7 +1,7 @@
-import { until } from '../../support/until.js';
-import type { TestLab } from './lab.js';
-import { leaderOf } from './managers.js';
-import { EVENT_TIMEOUT_MS } from './process.js';
+import { until } from '../../support/until.ts';
+import type { TestLab } from './lab.ts';
+import { leaderOf } from './managers.ts';
+import { EVENT_TIMEOUT_MS } from './process.ts';
 
 /** Drops what arrives at a node's control port, from one address if given. @returns Removes the rule. */
 export async function closePort(lab: TestLab, node: string, from?: string) {

@@ -1,5 +1,5 @@
-import type { DoctorReport } from '../../../src/tools/health/diagnose/cli/doctor.js';
-import type { Finished } from './process.js';
+import type { DoctorReport } from '../../../src/health/diagnose/cli/doctor.ts';
+import type { Finished } from './process.ts';
 
 /** The findings of `shoal doctor --json`, one line each: `SEVERITY CAUSE NODE [<FROM|>TO]: TEXT => REMEDY`. */
 export function findingsOf({ stdout, stderr }: Finished): string[] {

@@ -4,11 +4,11 @@
  *   cloud ── backbone ─┬─ fibre ── eth0 ──┬─ shop
  *                      └─ lte ─── wwan0 ──┘
  */
-import { activeUplink, type UplinkStatus } from '../../../src/model/uplinks.js';
-import { until } from '../../support/until.js';
-import { driver } from './lab.js';
-import { must, type Teardown } from './process.js';
-import { Topology } from './topology.js';
+import { activeUplink, type UplinkStatus } from '../../../src/model/uplinks.ts';
+import { until } from '../../support/until.ts';
+import { driver } from './lab.ts';
+import { must, type Teardown } from './process.ts';
+import { Topology } from './topology.ts';
 
 export const CUTS = ['carrier loss', 'removed route', 'silent drop', 'one-way drop'] as const;
 export type Cut = (typeof CUTS)[number];

@@ -1,9 +1,9 @@
 import { readFileSync } from 'node:fs';
-import type { AddressOverview, Overview } from '../../../src/tools/health/problems/index.js';
-import { until } from '../../support/until.js';
-import type { TestLab } from './lab.js';
-import type { Netns } from './netns.js';
-import { EVENT_TIMEOUT_MS, must, type Teardown } from './process.js';
+import type { AddressOverview, Overview } from '../../../src/health/problems/index.ts';
+import { until } from '../../support/until.ts';
+import type { TestLab } from './lab.ts';
+import type { Netns } from './netns.ts';
+import { EVENT_TIMEOUT_MS, must, type Teardown } from './process.ts';
 
 /** Sends its name for each line or datagram, and closes when the client does. */
 const SERVER = `const name = process.argv[1] + '\\n';

@@ -1,8 +1,8 @@
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
-import { tcpSocketIn } from '../../../src/data-process/ingress-driver.js';
-import { openUdpInNetns } from '../../../src/dataplane/io/index.js';
-import type { Teardown } from './process.js';
+import { tcpSocketIn } from '../../../src/data-process/ingress-driver.ts';
+import { openUdpInNetns } from '../../../src/dataplane/io/index.ts';
+import type { Teardown } from './process.ts';
 
 /**
  * On ports 80 and 81 it greets with its node and the client's address and port, then echoes. A datagram `close` closes

@@ -1,7 +1,7 @@
 import type { Test } from 'tap';
-import { until } from '../../support/until.js';
-import { connectIn, datagramsIn } from './flow-clients.js';
-import type { TestLab } from './lab.js';
+import { until } from '../../support/until.ts';
+import { connectIn, datagramsIn } from './flow-clients.ts';
+import type { TestLab } from './lab.ts';
 
 export const CLIENT = ['10.213.0.200', 'fd00:213::200'] as const;
 export const TIMEOUT_MS = 120_000;

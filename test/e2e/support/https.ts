@@ -1,8 +1,8 @@
 import { join } from 'node:path';
-import { packageRoot } from '../../../src/base/io/package-root.js';
-import { until } from '../../support/until.js';
-import type { Netns } from './netns.js';
-import type { Teardown } from './process.js';
+import { packageRoot } from '../../../src/base/io/package-root.ts';
+import { until } from '../../support/until.ts';
+import type { Netns } from './netns.ts';
+import type { Teardown } from './process.ts';
 
 const fixture = (name: string) => join(packageRoot(), 'test/fixtures', name);
 

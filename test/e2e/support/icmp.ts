@@ -3,9 +3,9 @@ import { createSocket, type Socket } from 'node:dgram';
 import { once } from 'node:events';
 import { isIP, isIPv6 } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { inNetns } from '../../../src/dataplane/io/netns.js';
-import { calls, check, int32, O_CLOEXEC } from '../../../src/dataplane/io/sys.js';
-import { setSysctl } from '../../support/sysctl.js';
+import { inNetns } from '../../../src/dataplane/io/netns.ts';
+import { calls, check, int32, O_CLOEXEC } from '../../../src/dataplane/io/sys.ts';
+import { setSysctl } from '../../support/sysctl.ts';
 
 export interface PingOptions {
   readonly count?: number;

@@ -1,10 +1,10 @@
 import { randomBytes } from 'node:crypto';
 import type { Test } from 'tap';
-import { TestEngine } from '../../support/engine.js';
-import { TEST_IMAGE } from '../../support/image.js';
-import { TestLab } from './lab.js';
-import { must } from './process.js';
-import { SourceFolder } from './source-folder.js';
+import { TestEngine } from '../../support/engine.ts';
+import { TEST_IMAGE } from '../../support/image.ts';
+import { TestLab } from './lab.ts';
+import { must } from './process.ts';
+import { SourceFolder } from './source-folder.ts';
 
 const MB = 1_000_000;
 

@@ -1,7 +1,7 @@
-import type { Lab } from '../../../src/tools/lab/lab.js';
-import { setSysctl } from '../../support/sysctl.js';
-import { Netns } from './netns.js';
-import { must, type Teardown } from './process.js';
+import type { Lab } from '../../../src/lab/lab.ts';
+import { setSysctl } from '../../support/sysctl.ts';
+import { Netns } from './netns.ts';
+import { must, type Teardown } from './process.ts';
 
 /** Adds a host on the lab's underlay that is not a node. */
 export async function addLabHost(t: Teardown, lab: Lab, cidrs: readonly string[]): Promise<Netns> {

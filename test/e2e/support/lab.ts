@@ -1,16 +1,16 @@
 import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { builtProgram } from '../../../src/base/io/package-root.js';
-import { AgentClient } from '../../../src/cli/client/agent-client.js';
-import type { PathStatus } from '../../../src/model/path-status.js';
-import { Lab, type LabUpOptions } from '../../../src/tools/lab/lab.js';
-import { nodesByName } from '../../../src/tools/lab/swarm.js';
-import { makeTempDir } from '../../support/cleanup/index.js';
-import { keepLabLogs } from '../../support/logs.js';
-import { until } from '../../support/until.js';
-import { addLabHost } from './lab-host.js';
-import { Netns } from './netns.js';
-import { type Finished, must, run, type Teardown } from './process.js';
+import { builtProgram } from '../../../src/base/io/package-root.ts';
+import { AgentClient } from '../../../src/cli/client/agent-client.ts';
+import { Lab, type LabUpOptions } from '../../../src/lab/lab.ts';
+import { nodesByName } from '../../../src/lab/swarm.ts';
+import type { PathStatus } from '../../../src/model/path-status.ts';
+import { makeTempDir } from '../../support/cleanup/index.ts';
+import { keepLabLogs } from '../../support/logs.ts';
+import { until } from '../../support/until.ts';
+import { addLabHost } from './lab-host.ts';
+import { Netns } from './netns.ts';
+import { type Finished, must, run, type Teardown } from './process.ts';
 
 /** The clients of a chaos run may take this long. */
 const COMMAND_MS_MAX = 2 * 60 * 60_000;

@@ -1,19 +1,19 @@
 /** Creates one resource of each kind that needs root, prints them as JSON, and waits to be killed. */
 import { mkdirSync, realpathSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { withDescendants } from '../../../src/base/io/processes.js';
-import { labRunDir } from '../../../src/base/io/run-directory.js';
-import type { TaskJson } from '../../../src/cli/client/docker-json.js';
-import { Lab } from '../../../src/tools/lab/lab.js';
-import { netnsPath } from '../../../src/tools/lab/tools.js';
-import { pidsIn } from '../../../src/tools/lab/wire.js';
-import { TestEngine } from '../../support/engine.js';
-import { TEST_IMAGE } from '../../support/image.js';
-import { MemoryGroup } from '../../support/memory-group.js';
-import { until } from '../../support/until.js';
-import { scratch, TestLab } from './lab.js';
-import { Netns } from './netns.js';
-import { must, type Teardown } from './process.js';
+import { withDescendants } from '../../../src/base/io/processes.ts';
+import { labRunDir } from '../../../src/base/io/run-directory.ts';
+import type { TaskJson } from '../../../src/cli/client/docker-json.ts';
+import { Lab } from '../../../src/lab/lab.ts';
+import { netnsPath } from '../../../src/lab/tools.ts';
+import { pidsIn } from '../../../src/lab/wire.ts';
+import { TestEngine } from '../../support/engine.ts';
+import { TEST_IMAGE } from '../../support/image.ts';
+import { MemoryGroup } from '../../support/memory-group.ts';
+import { until } from '../../support/until.ts';
+import { scratch, TestLab } from './lab.ts';
+import { Netns } from './netns.ts';
+import { must, type Teardown } from './process.ts';
 
 export interface Leaks {
   readonly pids: readonly number[];

@@ -1,9 +1,9 @@
 import type { Test } from 'tap';
-import { builtProgram } from '../../../src/base/io/package-root.js';
-import type { LoadOptions, LoadReport } from '../../chaos/programs/http-load.js';
-import { until } from '../../support/until.js';
-import type { TestLab } from './lab.js';
-import { EVENT_TIMEOUT_MS, start } from './process.js';
+import { builtProgram } from '../../../src/base/io/package-root.ts';
+import type { LoadOptions, LoadReport } from '../../chaos/programs/http-load.ts';
+import { until } from '../../support/until.ts';
+import type { TestLab } from './lab.ts';
+import { EVENT_TIMEOUT_MS, start } from './process.ts';
 
 /**
  * On a busy machine the tasks cannot keep up with a fixed rate. Without a limit, their accept queues outlast any drain

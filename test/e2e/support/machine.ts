@@ -1,7 +1,7 @@
 import { dirname } from 'node:path';
-import { until } from '../../support/until.js';
-import { scratch } from './lab.js';
-import { EVENT_TIMEOUT_MS, must, start, type Teardown } from './process.js';
+import { until } from '../../support/until.ts';
+import { scratch } from './lab.ts';
+import { EVENT_TIMEOUT_MS, must, start, type Teardown } from './process.ts';
 
 const BOOT = `
   mount -t tmpfs changes "$0"

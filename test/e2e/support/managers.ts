@@ -1,7 +1,7 @@
-import { until } from '../../support/until.js';
-import { TestLab } from './lab.js';
-import { EVENT_TIMEOUT_MS, must, type Teardown } from './process.js';
-import { cli } from './swarm-cli.js';
+import { until } from '../../support/until.ts';
+import { TestLab } from './lab.ts';
+import { EVENT_TIMEOUT_MS, must, type Teardown } from './process.ts';
+import { cli } from './swarm-cli.ts';
 
 export const MANAGERS = ['node1', 'node2', 'node3'] as const;
 export const ALL_REACHABLE = ['Leader', 'Reachable', 'Reachable'] as const;

@@ -1,6 +1,6 @@
-import { until } from '../../support/until.js';
-import { type Endpoint, TestLab } from './lab.js';
-import type { Teardown } from './process.js';
+import { until } from '../../support/until.ts';
+import { type Endpoint, TestLab } from './lab.ts';
+import type { Teardown } from './process.ts';
 
 export const NODES = ['node1', 'node2', 'node3'] as const;
 export type NodeName = (typeof NODES)[number];

@@ -1,7 +1,7 @@
 import { createSocket } from 'node:dgram';
 import dns from 'dns-packet';
-import { openUdpInNetns } from '../../../src/dataplane/io/index.js';
-import type { Teardown } from './process.js';
+import { openUdpInNetns } from '../../../src/dataplane/io/index.ts';
+import type { Teardown } from './process.ts';
 
 /** @param answer Returns `undefined` to stay silent. */
 export function serveNames(

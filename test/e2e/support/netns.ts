@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
-import { addNetns, deleteNetns } from '../../support/netns.js';
-import { Pinger, type PingOptions } from './icmp.js';
+import { addNetns, deleteNetns } from '../../support/netns.ts';
+import { Pinger, type PingOptions } from './icmp.ts';
 import {
   type Finished,
   launch,
@@ -10,7 +10,7 @@ import {
   run,
   start,
   type Teardown,
-} from './process.js';
+} from './process.ts';
 
 /** A network namespace, in place of an application's host. */
 export class Netns {

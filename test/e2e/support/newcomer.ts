@@ -1,17 +1,17 @@
 // What a newcomer has: a laptop with Node and git, and the site of the README.
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { packageRoot } from '../../../src/base/io/package-root.js';
-import { quoteWords } from '../../../src/base/shell-words.js';
-import { type Pace, SHOP_HOST, Shop } from '../../chaos/releases/shop.js';
-import { CADDY_IMAGE, importCaddyImage } from '../../support/caddy.js';
-import { TestEngine } from '../../support/engine.js';
-import { Pebble } from '../../support/pebble.js';
-import { findPortableNode } from '../../support/portable-node.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { scratch } from './lab.js';
-import { must, type Teardown } from './process.js';
-import { cannotRunSshHosts, LAPTOP_ADDRESS, type SshHost, type SshHosts } from './ssh-hosts.js';
+import { packageRoot } from '../../../src/base/io/package-root.ts';
+import { quoteWords } from '../../../src/base/shell-words.ts';
+import { type Pace, SHOP_HOST, Shop } from '../../chaos/releases/shop.ts';
+import { CADDY_IMAGE, importCaddyImage } from '../../support/caddy.ts';
+import { TestEngine } from '../../support/engine.ts';
+import { Pebble } from '../../support/pebble.ts';
+import { findPortableNode } from '../../support/portable-node.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { scratch } from './lab.ts';
+import { must, type Teardown } from './process.ts';
+import { cannotRunSshHosts, LAPTOP_ADDRESS, type SshHost, type SshHosts } from './ssh-hosts.ts';
 
 export const cannotRunNewcomer = cannotRunSshHosts || skipUnless('engine', 'acme', 'caddy');
 

@@ -1,10 +1,10 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { PathStatus } from '../../../src/model/path-status.js';
-import type { LabUpOptions } from '../../../src/tools/lab/lab.js';
-import { until } from '../../support/until.js';
-import type { Endpoint } from './lab.js';
-import { EVENT_TIMEOUT_MS, run, type Teardown } from './process.js';
-import type { Topology } from './topology.js';
+import type { LabUpOptions } from '../../../src/lab/lab.ts';
+import type { PathStatus } from '../../../src/model/path-status.ts';
+import { until } from '../../support/until.ts';
+import type { Endpoint } from './lab.ts';
+import { EVENT_TIMEOUT_MS, run, type Teardown } from './process.ts';
+import type { Topology } from './topology.ts';
 
 export const PATH_TIMEOUT_MS = 3 * EVENT_TIMEOUT_MS;
 

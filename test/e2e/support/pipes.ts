@@ -2,10 +2,10 @@ import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Test } from 'tap';
-import { mapConcurrently } from '../../../src/base/io/map-concurrently.js';
-import { until } from '../../support/until.js';
-import { shoalArgv, type TestLab } from './lab.js';
-import { launch } from './process.js';
+import { mapConcurrently } from '../../../src/base/io/map-concurrently.ts';
+import { until } from '../../support/until.ts';
+import { shoalArgv, type TestLab } from './lab.ts';
+import { launch } from './process.ts';
 
 const PIPE_BYTES = 65_536;
 

@@ -2,20 +2,20 @@
 import { existsSync, mkdirSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
-import { MULTICAST_OPTION } from '../../../src/model/multicast-limit.js';
 import type {
   Overview,
   Problem,
   ProblemCode,
   Severity,
-} from '../../../src/tools/health/problems/index.js';
-import type { LabUpOptions } from '../../../src/tools/lab/lab.js';
-import { Pebble } from '../../support/pebble.js';
-import { createCheapRepository } from '../../support/restic.js';
-import { until } from '../../support/until.js';
-import { driver, scratch, shoalArgv, type TestLab } from './lab.js';
-import { Netns } from './netns.js';
-import { EVENT_TIMEOUT_MS, must, run, start, type Teardown } from './process.js';
+} from '../../../src/health/problems/index.ts';
+import type { LabUpOptions } from '../../../src/lab/lab.ts';
+import { MULTICAST_OPTION } from '../../../src/model/multicast-limit.ts';
+import { Pebble } from '../../support/pebble.ts';
+import { createCheapRepository } from '../../support/restic.ts';
+import { until } from '../../support/until.ts';
+import { driver, scratch, shoalArgv, type TestLab } from './lab.ts';
+import { Netns } from './netns.ts';
+import { EVENT_TIMEOUT_MS, must, run, start, type Teardown } from './process.ts';
 
 export interface Case {
   readonly code: ProblemCode;

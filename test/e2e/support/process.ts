@@ -1,6 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process';
-import { ownProcesses } from '../../support/cleanup/index.js';
-import { keepLog } from '../../support/logs.js';
+import { ownProcesses } from '../../support/cleanup/index.ts';
+import { keepLog } from '../../support/logs.ts';
 
 /** A test, or the file's root test. */
 export type Teardown = { teardown(work: () => unknown): unknown; passing?(): boolean };

@@ -3,9 +3,9 @@ import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { stripVTControlCharacters } from 'node:util';
 import type { Test } from 'tap';
-import { packageRoot } from '../../../src/base/io/package-root.js';
-import { labFolder } from './lab.js';
-import { run } from './process.js';
+import { packageRoot } from '../../../src/base/io/package-root.ts';
+import { labFolder } from './lab.ts';
+import { run } from './process.ts';
 
 const README = readFileSync(join(packageRoot(), 'README.md'), 'utf8');
 const OUTPUT_LINES_MAX = 60;

@@ -1,14 +1,14 @@
 /** Each case causes a problem in the lab of remedies.test.ts, and follows its remedy. node1 is the only manager. */
 import { cpSync, existsSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { AgentClient } from '../../../src/cli/client/agent-client.js';
-import { buildReleased, hasReleasedSource } from '../../chaos/released.js';
-import { Pebble } from '../../support/pebble.js';
-import { createCheapRepository } from '../../support/restic.js';
-import { until } from '../../support/until.js';
-import { driver, scratch, shoalArgv } from './lab.js';
-import { type Bed, CASES, LISTEN, SERVER } from './problem-cases.js';
-import { EVENT_TIMEOUT_MS, must, start } from './process.js';
+import { AgentClient } from '../../../src/cli/client/agent-client.ts';
+import { buildReleased, hasReleasedSource } from '../../chaos/released.ts';
+import { Pebble } from '../../support/pebble.ts';
+import { createCheapRepository } from '../../support/restic.ts';
+import { until } from '../../support/until.ts';
+import { driver, scratch, shoalArgv } from './lab.ts';
+import { type Bed, CASES, LISTEN, SERVER } from './problem-cases.ts';
+import { EVENT_TIMEOUT_MS, must, start } from './process.ts';
 
 /** Runs the remedy's command that starts with these words. @returns Its output. */
 export type Paste = (

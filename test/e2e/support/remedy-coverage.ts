@@ -1,8 +1,8 @@
 /** Accounts for each problem row whose remedy has a command: a test follows it, or a list says why none does. */
-import { rows } from '../../support/problem-rows.js';
-import { findLines } from '../../support/remedies.js';
-import { CASES } from './problem-cases.js';
-import { REMEDY_CASES } from './remedy-cases.js';
+import { rows } from '../../support/problem-rows.ts';
+import { findLines } from '../../support/remedies.ts';
+import { CASES } from './problem-cases.ts';
+import { REMEDY_CASES } from './remedy-cases.ts';
 
 /** A case of `npm run test:problems` follows the remedy, and nothing else ends the problem. */
 export const FOLLOWED: ReadonlySet<string> = new Set([

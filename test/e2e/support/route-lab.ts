@@ -8,14 +8,14 @@
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
-import { tcpSocketIn, udpSocketIn } from '../../../src/data-process/ingress-driver.js';
-import { openTcpListenerInNetns, openUdpInNetns } from '../../../src/dataplane/io/index.js';
-import { runIp } from '../../../src/tools/lab/tools.js';
-import { until } from '../../support/until.js';
-import { greetingOf } from './flow-clients.js';
-import { TestLab } from './lab.js';
-import { Netns } from './netns.js';
-import { EVENT_TIMEOUT_MS, type Teardown } from './process.js';
+import { tcpSocketIn, udpSocketIn } from '../../../src/data-process/ingress-driver.ts';
+import { openTcpListenerInNetns, openUdpInNetns } from '../../../src/dataplane/io/index.ts';
+import { runIp } from '../../../src/lab/tools.ts';
+import { until } from '../../support/until.ts';
+import { greetingOf } from './flow-clients.ts';
+import { TestLab } from './lab.ts';
+import { Netns } from './netns.ts';
+import { EVENT_TIMEOUT_MS, type Teardown } from './process.ts';
 
 export const FAMILIES = [4, 6] as const;
 export type Family = (typeof FAMILIES)[number];

@@ -1,8 +1,8 @@
 /** The truth table of routes: sources, destinations, policies, protocols and address families. */
 import type { Test } from 'tap';
-import { connectIn, datagramsIn } from './flow-clients.js';
-import { hostOf } from './lab.js';
-import { must } from './process.js';
+import { connectIn, datagramsIn } from './flow-clients.ts';
+import { hostOf } from './lab.ts';
+import { must } from './process.ts';
 import {
   ask,
   DEVICE,
@@ -13,7 +13,7 @@ import {
   type RouteLab,
   serve,
   untilReply,
-} from './route-lab.js';
+} from './route-lab.ts';
 
 const FLOATING = 100;
 const SILENCE = { timeoutMs: 500 };

@@ -1,7 +1,7 @@
 import type { Test } from 'tap';
-import { until } from '../../support/until.js';
-import type { TestLab } from './lab.js';
-import { EVENT_TIMEOUT_MS, start } from './process.js';
+import { until } from '../../support/until.ts';
+import type { TestLab } from './lab.ts';
+import { EVENT_TIMEOUT_MS, start } from './process.ts';
 
 const CONVERGED_MS_MAX = 90_000;
 

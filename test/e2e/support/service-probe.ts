@@ -1,11 +1,11 @@
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import dns from 'dns-packet';
-import { openUdpInNetns } from '../../../src/dataplane/io/netns.js';
-import { until } from '../../support/until.js';
-import type { TestLab } from './lab.js';
-import type { Netns } from './netns.js';
-import { EVENT_TIMEOUT_MS, run } from './process.js';
+import { openUdpInNetns } from '../../../src/dataplane/io/netns.ts';
+import { until } from '../../support/until.ts';
+import type { TestLab } from './lab.ts';
+import type { Netns } from './netns.ts';
+import { EVENT_TIMEOUT_MS, run } from './process.ts';
 
 const DNS_RETRY_MS = 5_000;
 

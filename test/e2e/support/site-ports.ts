@@ -1,5 +1,5 @@
-import { echoService } from './floating.js';
-import type { TestLab } from './lab.js';
+import { echoService } from './floating.ts';
+import type { TestLab } from './lab.ts';
 
 /** Creates a service, named after its site, that answers with that name on port 7000 over TCP and UDP. */
 export function createAtSite(lab: TestLab, site: string, ...more: readonly string[]) {

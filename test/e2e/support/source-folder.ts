@@ -1,8 +1,8 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { TestEngine } from '../../support/engine.js';
-import { scratch, shoalArgv } from './lab.js';
-import { type Running, start, type Teardown } from './process.js';
+import type { TestEngine } from '../../support/engine.ts';
+import { scratch, shoalArgv } from './lab.ts';
+import { type Running, start, type Teardown } from './process.ts';
 
 /** A developer's folder with a compose file, on a machine whose engine is not a node's. */
 export class SourceFolder {

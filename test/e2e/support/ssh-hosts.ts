@@ -1,10 +1,10 @@
-import { findPortableNode } from '../../support/portable-node.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { CHEAP_SSH_ALGORITHMS } from '../../support/ssh-key.js';
-import { scratch, shoalArgv } from './lab.js';
-import { Machine } from './machine.js';
-import { type Finished, must, run, type Teardown } from './process.js';
-import { cannotBootSystemd, SystemdHost } from './systemd-host.js';
+import { findPortableNode } from '../../support/portable-node.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { CHEAP_SSH_ALGORITHMS } from '../../support/ssh-key.ts';
+import { scratch, shoalArgv } from './lab.ts';
+import { Machine } from './machine.ts';
+import { type Finished, must, run, type Teardown } from './process.ts';
+import { cannotBootSystemd, SystemdHost } from './systemd-host.ts';
 
 export const cannotRunSshHosts =
   skipUnless('lab', 'ssh', 'sshd', 'sudo', 'setpriv', 'pivot_root') || cannotBootSystemd;

@@ -1,7 +1,7 @@
 // Commands that `docker` and `shoal` have in common, for labs that must also run without Docker.
-import { findProgram } from '../../support/prerequisites.js';
-import type { TestLab } from './lab.js';
-import type { Finished } from './process.js';
+import { findProgram } from '../../support/prerequisites.ts';
+import type { TestLab } from './lab.ts';
+import type { Finished } from './process.ts';
 
 /** Prefers the docker CLI, because it also checks that the API is compatible. */
 export const SWARM_CLI = findProgram('docker') === undefined ? 'shoal' : 'docker';

@@ -1,12 +1,12 @@
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { removeCgroup } from '../../../src/tools/lab/cgroups.js';
-import { own } from '../../support/cleanup/index.js';
-import { keepLog } from '../../support/logs.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { until } from '../../support/until.js';
-import { scratch } from './lab.js';
-import { type Finished, launch, must, type Running, run, type Teardown } from './process.js';
+import { removeCgroup } from '../../../src/lab/cgroups.ts';
+import { own } from '../../support/cleanup/index.ts';
+import { keepLog } from '../../support/logs.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { until } from '../../support/until.ts';
+import { scratch } from './lab.ts';
+import { type Finished, launch, must, type Running, run, type Teardown } from './process.ts';
 
 const BOOT_MS_MAX = 90_000;
 

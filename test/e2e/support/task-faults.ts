@@ -3,12 +3,12 @@ import { spawn } from 'node:child_process';
 import { createSocket, type Socket } from 'node:dgram';
 import { createInterface } from 'node:readline';
 import type { Test } from 'tap';
-import { statOf } from '../../../src/base/io/process-stat.js';
-import type { AgentClient } from '../../../src/cli/client/agent-client.js';
-import { openUdpInNetns } from '../../../src/dataplane/io/index.js';
-import { addFaults, removeFaults } from '../../../src/tools/faults/cli.js';
-import { until } from '../../support/until.js';
-import type { TestLab } from './lab.js';
+import { statOf } from '../../../src/base/io/process-stat.ts';
+import type { AgentClient } from '../../../src/cli/client/agent-client.ts';
+import { openUdpInNetns } from '../../../src/dataplane/io/index.ts';
+import { addFaults, removeFaults } from '../../../src/faults/cli.ts';
+import { until } from '../../support/until.ts';
+import type { TestLab } from './lab.ts';
 
 const WAIT_MS = 60_000;
 const DELAY_MS = 100;

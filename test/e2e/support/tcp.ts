@@ -1,6 +1,6 @@
-import { until } from '../../support/until.js';
-import type { Netns } from './netns.js';
-import type { Running, Teardown } from './process.js';
+import { until } from '../../support/until.ts';
+import type { Netns } from './netns.ts';
+import type { Running, Teardown } from './process.ts';
 
 const SERVER = `
 require('node:net').createServer((s) => { s.pipe(s); s.on('error', () => {}); }).listen(7007, '::', () => console.log('listening'));

@@ -1,12 +1,12 @@
 import { join } from 'node:path';
-import { labRunDir } from '../../../src/base/io/run-directory.js';
-import type { LabUpOptions } from '../../../src/tools/lab/lab.js';
-import { type LabNode, prefixOf, readState, writeState } from '../../../src/tools/lab/state.js';
-import { netnsPath, runIp } from '../../../src/tools/lab/tools.js';
-import { addNetns } from '../../support/netns.js';
-import { until } from '../../support/until.js';
-import { driver, hostOf, labFolder, TestLab } from './lab.js';
-import { EVENT_TIMEOUT_MS, must, type Teardown } from './process.js';
+import { labRunDir } from '../../../src/base/io/run-directory.ts';
+import type { LabUpOptions } from '../../../src/lab/lab.ts';
+import { type LabNode, prefixOf, readState, writeState } from '../../../src/lab/state.ts';
+import { netnsPath, runIp } from '../../../src/lab/tools.ts';
+import { addNetns } from '../../support/netns.ts';
+import { until } from '../../support/until.ts';
+import { driver, hostOf, labFolder, TestLab } from './lab.ts';
+import { EVENT_TIMEOUT_MS, must, type Teardown } from './process.ts';
 
 export interface SitePlan {
   /** Their addresses end with 1, 2, … */

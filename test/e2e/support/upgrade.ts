@@ -1,8 +1,8 @@
 import type { Test } from 'tap';
-import { builtProgram } from '../../../src/base/io/package-root.js';
-import { hasReleasedSource, type Release } from '../../chaos/released.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { run } from './process.js';
+import { builtProgram } from '../../../src/base/io/package-root.ts';
+import { hasReleasedSource, type Release } from '../../chaos/released.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { run } from './process.ts';
 
 /** Adds a test that runs `chaos -- upgrade` from a release, and expects these results of its cases. */
 export function testUpgrade(

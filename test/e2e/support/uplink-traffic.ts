@@ -1,9 +1,9 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { until } from '../../support/until.js';
-import type { DualUplinkSite } from './dual-uplink.js';
-import { scratch } from './lab.js';
-import type { Teardown } from './process.js';
+import { until } from '../../support/until.ts';
+import type { DualUplinkSite } from './dual-uplink.ts';
+import { scratch } from './lab.ts';
+import type { Teardown } from './process.ts';
 
 const WAIT_MS = 120_000;
 /** Sends numbered blocks at up to 16 Mbit/s on one connection, and prints a line for every ten that are echoed intact. */

@@ -1,7 +1,7 @@
-import type { TaskJson } from '../../../src/cli/client/docker-json.js';
-import { hasFailed } from '../../../src/tools/import/core/inventory.js';
-import { until } from '../../support/until.js';
-import type { TestLab } from './lab.js';
+import type { TaskJson } from '../../../src/cli/client/docker-json.ts';
+import { hasFailed } from '../../../src/setup/import/core/inventory.ts';
+import { until } from '../../support/until.ts';
+import type { TestLab } from './lab.ts';
 
 /** Runs the commands of a user of volumes on the lab's first node. */
 export function createVolumeUser(lab: TestLab) {

@@ -1,17 +1,17 @@
 /** Follows crashes at long intervals from the store's tasks and history through the real rules to the messages. */
 import t from 'tap';
-import type { HistoryItem } from '../../../src/model/history.js';
-import { type TaskObject, taskName } from '../../../src/model/service-model.js';
-import { writeReason } from '../../../src/model/task-reasons.js';
-import { readHistory } from '../../../src/tools/health/problems/core/history-facts.js';
+import { readHistory } from '../../../src/health/problems/core/history-facts.ts';
 import {
   buildOverview,
   evaluateHealth,
   type Facts,
   findProblems,
-} from '../../../src/tools/health/problems/index.js';
-import { ago, makeFacts, makeService, makeTask } from '../../tools/health/problems/facts.js';
-import { Leader } from './leader.js';
+} from '../../../src/health/problems/index.ts';
+import type { HistoryItem } from '../../../src/model/history.ts';
+import { type TaskObject, taskName } from '../../../src/model/service-model.ts';
+import { writeReason } from '../../../src/model/task-reasons.ts';
+import { ago, makeFacts, makeService, makeTask } from '../../health/problems/facts.ts';
+import { Leader } from './leader.ts';
 
 const EXIT = 'task: non-zero exit (1)';
 const OOM = 'task: non-zero exit (137): out of memory';

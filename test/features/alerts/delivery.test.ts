@@ -5,15 +5,15 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
-import { readSettings } from '../../../src/features/alerts/cli/settings.js';
-import { describeAlerts } from '../../../src/features/alerts/core/status.js';
-import { deliver } from '../../../src/features/alerts/node/deliver.js';
-import { encodeMessage } from '../../../src/features/alerts/wire/formats.js';
-import type { FiringAlert } from '../../../src/features/alerts/wire/message.js';
-import type { AlertSettings } from '../../../src/model/alerts/settings.js';
-import { configure } from '../../../src/model/alerts/state.js';
-import { ALERT_SETTINGS, makeAlert } from './samples.js';
+import { Prng } from '../../../src/base/prng.ts';
+import { readSettings } from '../../../src/features/alerts/cli/settings.ts';
+import { describeAlerts } from '../../../src/features/alerts/core/status.ts';
+import { deliver } from '../../../src/features/alerts/node/deliver.ts';
+import { encodeMessage } from '../../../src/features/alerts/wire/formats.ts';
+import type { FiringAlert } from '../../../src/features/alerts/wire/message.ts';
+import type { AlertSettings } from '../../../src/model/alerts/settings.ts';
+import { configure } from '../../../src/model/alerts/state.ts';
+import { ALERT_SETTINGS, makeAlert } from './samples.ts';
 
 const web = { ...makeAlert('web'), remedy: 'run ssh root@node2', evidence: ['exit 3'] };
 const encode = (format: AlertSettings['format'], firing: FiringAlert[] = [web], node = 'node1') =>

@@ -1,11 +1,11 @@
-import { Notifier } from '../../../src/features/alerts/core/notifier.js';
-import { observeAsLeader } from '../../../src/features/alerts/core/observation.js';
-import type { Message } from '../../../src/features/alerts/wire/message.js';
-import type { AlertSettings } from '../../../src/model/alerts/settings.js';
-import { type AlertRow, applyRecord, configure } from '../../../src/model/alerts/state.js';
-import { type Facts, findProblems } from '../../../src/tools/health/problems/index.js';
-import { NOW_MS } from '../../tools/health/problems/facts.js';
-import { ALERT_SETTINGS } from './samples.js';
+import { Notifier } from '../../../src/features/alerts/core/notifier.ts';
+import { observeAsLeader } from '../../../src/features/alerts/core/observation.ts';
+import type { Message } from '../../../src/features/alerts/wire/message.ts';
+import { type Facts, findProblems } from '../../../src/health/problems/index.ts';
+import type { AlertSettings } from '../../../src/model/alerts/settings.ts';
+import { type AlertRow, applyRecord, configure } from '../../../src/model/alerts/state.ts';
+import { NOW_MS } from '../../health/problems/facts.ts';
+import { ALERT_SETTINGS } from './samples.ts';
 
 const CHECK_MS = 15_000;
 

@@ -1,14 +1,14 @@
 /** Runs the real problem rules, so that a change in how they fold or name problems shows here. */
 import t from 'tap';
-import { findMaintenance } from '../../../src/features/alerts/core/drains.js';
+import { findMaintenance } from '../../../src/features/alerts/core/drains.ts';
 import {
   keyOf,
   observeAsLeader,
   observeWithoutQuorum,
-} from '../../../src/features/alerts/core/observation.js';
-import type { HistoryItem } from '../../../src/model/history.js';
-import { writeNoNode, writeReason } from '../../../src/model/task-reasons.js';
-import { type Facts, findProblems } from '../../../src/tools/health/problems/index.js';
+} from '../../../src/features/alerts/core/observation.ts';
+import { type Facts, findProblems } from '../../../src/health/problems/index.ts';
+import type { HistoryItem } from '../../../src/model/history.ts';
+import { writeNoNode, writeReason } from '../../../src/model/task-reasons.ts';
 import {
   ago,
   down,
@@ -16,8 +16,8 @@ import {
   makeService,
   makeTask,
   reporting,
-} from '../../tools/health/problems/facts.js';
-import { makeAlert } from './samples.js';
+} from '../../health/problems/facts.ts';
+import { makeAlert } from './samples.ts';
 
 function observe(facts: Facts, drainedSeconds = 600) {
   const drain: Partial<HistoryItem> = {

@@ -2,16 +2,16 @@ import dns from 'node:dns';
 import { createServer } from 'node:http';
 import { text } from 'node:stream/consumers';
 import t, { type Test } from 'tap';
-import { findProxy, isReachable } from '../../../src/base/io/outbound-proxy.js';
-import { deliver } from '../../../src/features/alerts/node/deliver.js';
+import { findProxy, isReachable } from '../../../src/base/io/outbound-proxy.ts';
+import { deliver } from '../../../src/features/alerts/node/deliver.ts';
 import {
   listenOnLoopback,
   setProxyVariables,
   startForwardProxy,
   stubLookups,
-} from '../../support/forward-proxy.js';
-import { freePort } from '../../support/free-port.js';
-import { useVirtualClock } from '../../support/virtual-clock.js';
+} from '../../support/forward-proxy.ts';
+import { freePort } from '../../support/free-port.ts';
+import { useVirtualClock } from '../../support/virtual-clock.ts';
 
 const send = async (url: string, signal = new AbortController().signal) =>
   (await deliver(url, { headers: {}, body: 'alert' }, signal)).error;

@@ -1,12 +1,8 @@
 /** Follows a rollback from the store's state through the real rules to the messages, with the default settings. */
 import t from 'tap';
-import type { UpdateStatus } from '../../../src/model/service-model.js';
-import { writeReason } from '../../../src/model/task-reasons.js';
-import {
-  buildOverview,
-  evaluateHealth,
-  findProblems,
-} from '../../../src/tools/health/problems/index.js';
+import { buildOverview, evaluateHealth, findProblems } from '../../../src/health/problems/index.ts';
+import type { UpdateStatus } from '../../../src/model/service-model.ts';
+import { writeReason } from '../../../src/model/task-reasons.ts';
 import {
   ago,
   makeFacts,
@@ -14,8 +10,8 @@ import {
   makeService,
   makeTask,
   NOW_MS,
-} from '../../tools/health/problems/facts.js';
-import { Leader } from './leader.js';
+} from '../../health/problems/facts.ts';
+import { Leader } from './leader.ts';
 
 const ERROR = 'task: non-zero exit (3)';
 const old = makeTask('running', 9000);

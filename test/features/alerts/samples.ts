@@ -1,5 +1,5 @@
-import { type AlertSettings, DEFAULT_SETTINGS } from '../../../src/model/alerts/settings.js';
-import type { OpenAlert } from '../../../src/model/alerts/state.js';
+import { type AlertSettings, DEFAULT_SETTINGS } from '../../../src/model/alerts/settings.ts';
+import type { OpenAlert } from '../../../src/model/alerts/state.ts';
 
 export const ALERT_SETTINGS: AlertSettings = {
   ...DEFAULT_SETTINGS,

@@ -1,11 +1,11 @@
 /** Three managers' notifiers, one store and one receiver, on virtual time. Times are minutes unless named otherwise. */
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
-import { type Delivery, Notifier } from '../../../src/features/alerts/core/notifier.js';
-import type { Message } from '../../../src/features/alerts/wire/message.js';
-import { applyRecord, configure, OPEN_ALERTS_MAX } from '../../../src/model/alerts/state.js';
-import type { Problem } from '../../../src/tools/health/problems/index.js';
-import { ALERT_SETTINGS, makeAlert } from './samples.js';
+import { Prng } from '../../../src/base/prng.ts';
+import { type Delivery, Notifier } from '../../../src/features/alerts/core/notifier.ts';
+import type { Message } from '../../../src/features/alerts/wire/message.ts';
+import type { Problem } from '../../../src/health/problems/index.ts';
+import { applyRecord, configure, OPEN_ALERTS_MAX } from '../../../src/model/alerts/state.ts';
+import { ALERT_SETTINGS, makeAlert } from './samples.ts';
 
 const STEP = 0.25;
 const OK = { error: '' };

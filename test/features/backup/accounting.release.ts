@@ -2,13 +2,13 @@
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import type { BackupStatus } from '../../../src/features/backup/core/status.js';
-import type { ProblemList } from '../../../src/tools/health/problems/index.js';
-import { scratch, TestLab } from '../../e2e/support/lab.js';
-import { createVolumeUser } from '../../e2e/support/volumes.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { createCheapRepository } from '../../support/restic.js';
-import { until } from '../../support/until.js';
+import type { BackupStatus } from '../../../src/features/backup/core/status.ts';
+import type { ProblemList } from '../../../src/health/problems/index.ts';
+import { scratch, TestLab } from '../../e2e/support/lab.ts';
+import { createVolumeUser } from '../../e2e/support/volumes.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { createCheapRepository } from '../../support/restic.ts';
+import { until } from '../../support/until.ts';
 
 const skip = skipUnless('lab', 'restic');
 

@@ -8,27 +8,27 @@ import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'no
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
-import { AgentClient } from '../../../src/cli/client/agent-client.js';
-import { parseSnapshotFile } from '../../../src/control/index.js';
-import type { Backup } from '../../../src/features/backup/core/catalog.js';
-import type { BackupStatus } from '../../../src/features/backup/core/status.js';
-import { decryptState } from '../../../src/features/backup/restic/keys.js';
-import { scratch, shoalArgv, TestLab } from '../../e2e/support/lab.js';
-import { createVolumeUser } from '../../e2e/support/volumes.js';
-import { dockerAt } from '../../support/engine.js';
-import { importImage, importTestImage, TEST_IMAGE } from '../../support/image.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { TOOLS_CACHE } from '../../support/tools.js';
-import { until } from '../../support/until.js';
+import { Prng } from '../../../src/base/prng.ts';
+import { AgentClient } from '../../../src/cli/client/agent-client.ts';
+import { parseSnapshotFile } from '../../../src/control/index.ts';
+import type { Backup } from '../../../src/features/backup/core/catalog.ts';
+import type { BackupStatus } from '../../../src/features/backup/core/status.ts';
+import { decryptState } from '../../../src/features/backup/restic/keys.ts';
+import { scratch, shoalArgv, TestLab } from '../../e2e/support/lab.ts';
+import { createVolumeUser } from '../../e2e/support/volumes.ts';
+import { dockerAt } from '../../support/engine.ts';
+import { importImage, importTestImage, TEST_IMAGE } from '../../support/image.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { TOOLS_CACHE } from '../../support/tools.ts';
+import { until } from '../../support/until.ts';
 import {
   checkPostgres,
   checkSqlite,
   describeDatabases,
   POSTGRES,
   PSQL,
-} from './support/databases.js';
-import { MINIO, PASSWORD, startRepository } from './support/servers.js';
+} from './support/databases.ts';
+import { MINIO, PASSWORD, startRepository } from './support/servers.ts';
 
 const SEED = Number(process.env['SHOAL_BACKUP_SEED'] ?? 1);
 const ROUNDS = Number(process.env['SHOAL_BACKUP_ROUNDS'] ?? 6);

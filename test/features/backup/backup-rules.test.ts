@@ -3,11 +3,11 @@ import {
   failedBackups,
   missingBackups,
   overdueBackups,
-} from '../../../src/features/backup/core/backup-rules.js';
-import type { BackupStatus, ItemStatus } from '../../../src/features/backup/core/status.js';
-import { DEFAULT_SETTINGS } from '../../../src/model/backup/settings.js';
-import { makeContext } from '../../tools/health/problems/context.js';
-import { ago, makeService, makeTask } from '../../tools/health/problems/facts.js';
+} from '../../../src/features/backup/core/backup-rules.ts';
+import type { BackupStatus, ItemStatus } from '../../../src/features/backup/core/status.ts';
+import { DEFAULT_SETTINGS } from '../../../src/model/backup/settings.ts';
+import { makeContext } from '../../health/problems/context.ts';
+import { ago, makeService, makeTask } from '../../health/problems/facts.ts';
 
 const SWARM = { kind: 'swarm', name: 'swarm' };
 

@@ -1,8 +1,8 @@
 import t from 'tap';
-import { findDoubt } from '../../../src/features/backup/core/doubts.js';
-import { planReplicas } from '../../../src/features/backup/core/replicas.js';
-import type { TaskObject, TaskState } from '../../../src/model/service-model.js';
-import { buildSwarm, PINNED, runningTask } from './support/swarm.js';
+import { findDoubt } from '../../../src/features/backup/core/doubts.ts';
+import { planReplicas } from '../../../src/features/backup/core/replicas.ts';
+import type { TaskObject, TaskState } from '../../../src/model/service-model.ts';
+import { buildSwarm, PINNED, runningTask } from './support/swarm.ts';
 
 const NOW_MS = 1_000_000;
 const DUMP = { 'shoal.backup.dump': 'pg_dump' };

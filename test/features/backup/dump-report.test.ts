@@ -1,17 +1,17 @@
 import { mkdirSync, symlinkSync, truncateSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import t from 'tap';
-import { formatInventory } from '../../../src/features/backup/cli/inventory.js';
-import { listDumpWarnings } from '../../../src/features/backup/core/dump-warnings.js';
-import { listMounts } from '../../../src/features/backup/core/inventory.js';
-import { planReplicas } from '../../../src/features/backup/core/replicas.js';
-import { keepCopiedPaths, reportDump } from '../../../src/features/backup/node/dump-report.js';
-import { replicaSchema } from '../../../src/features/backup/wire/manifest.js';
-import { replicaResponse } from '../../../src/features/backup/wire/requests.js';
-import type { DumpReport } from '../../../src/model/backup/state.js';
-import type { Mount } from '../../../src/model/service-model.js';
-import { makeTempDir } from '../../support/cleanup/index.js';
-import { buildSwarm, mount, PINNED, savedItem } from './support/swarm.js';
+import { formatInventory } from '../../../src/features/backup/cli/inventory.ts';
+import { listDumpWarnings } from '../../../src/features/backup/core/dump-warnings.ts';
+import { listMounts } from '../../../src/features/backup/core/inventory.ts';
+import { planReplicas } from '../../../src/features/backup/core/replicas.ts';
+import { keepCopiedPaths, reportDump } from '../../../src/features/backup/node/dump-report.ts';
+import { replicaSchema } from '../../../src/features/backup/wire/manifest.ts';
+import { replicaResponse } from '../../../src/features/backup/wire/requests.ts';
+import type { DumpReport } from '../../../src/model/backup/state.ts';
+import type { Mount } from '../../../src/model/service-model.ts';
+import { makeTempDir } from '../../support/cleanup/index.ts';
+import { buildSwarm, mount, PINNED, savedItem } from './support/swarm.ts';
 
 const MIB = 2 ** 20;
 const { signal } = new AbortController();

@@ -3,11 +3,11 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { scratch, shoalArgv, TestLab } from '../../e2e/support/lab.js';
-import { must } from '../../e2e/support/process.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { createCheapRepository } from '../../support/restic.js';
-import { until } from '../../support/until.js';
+import { scratch, shoalArgv, TestLab } from '../../e2e/support/lab.ts';
+import { must } from '../../e2e/support/process.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { createCheapRepository } from '../../support/restic.ts';
+import { until } from '../../support/until.ts';
 
 const timeout = 900_000;
 const skip = skipUnless('lab', 'restic', 'redis-server', 'sqlite3');

@@ -9,12 +9,12 @@ import {
 } from 'node:fs';
 import { dirname, join } from 'node:path';
 import t, { type Test } from 'tap';
-import { serviceWarnings } from '../../../src/api/core/service-spec.js';
-import { nameStaged } from '../../../src/features/backup/restore/core/staging.js';
-import { Workspace } from '../../../src/features/backup/restore/node/workspace.js';
-import { openHostStore } from '../../../src/features/volumes/storage/stores.js';
-import type { ServiceSpec } from '../../../src/model/service-model.js';
-import { scratch } from '../../e2e/support/lab.js';
+import { serviceWarnings } from '../../../src/api/core/service-spec.ts';
+import { nameStaged } from '../../../src/features/backup/restore/core/staging.ts';
+import { Workspace } from '../../../src/features/backup/restore/node/workspace.ts';
+import { openHostStore } from '../../../src/features/volumes/storage/stores.ts';
+import type { ServiceSpec } from '../../../src/model/service-model.ts';
+import { scratch } from '../../e2e/support/lab.ts';
 
 const read = (path: string) => readFileSync(path, 'utf8');
 function write(path: string, text: string) {

@@ -1,13 +1,13 @@
 import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { makeTempDir } from '../../support/cleanup/index.js';
-import { exactly } from '../../support/exactly.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { run } from '../../support/run.js';
-import { TOOLS_CACHE } from '../../support/tools.js';
-import { createFileKinds, describeTree, FILE_TOOLS } from './support/file-kinds.js';
-import { options, RESTIC, setUp } from './support/repository.js';
+import { makeTempDir } from '../../support/cleanup/index.ts';
+import { exactly } from '../../support/exactly.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { run } from '../../support/run.ts';
+import { TOOLS_CACHE } from '../../support/tools.ts';
+import { createFileKinds, describeTree, FILE_TOOLS } from './support/file-kinds.ts';
+import { options, RESTIC, setUp } from './support/repository.ts';
 
 const CURRENT = join(TOOLS_CACHE, 'restic/bin/restic');
 const needing = (restic: string) => ({

@@ -2,18 +2,18 @@ import { randomBytes } from 'node:crypto';
 import { existsSync, readdirSync, statfsSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { planReserve } from '../../../src/features/backup/core/full-repository.js';
+import { planReserve } from '../../../src/features/backup/core/full-repository.ts';
 import {
   classifyResticError,
   isFutileRetry,
-} from '../../../src/features/backup/core/restic-script.js';
-import { Maintenance } from '../../../src/features/backup/leader/maintenance.js';
-import { ResticError } from '../../../src/features/backup/restic/process.js';
-import type { Repository } from '../../../src/features/backup/restic/repository.js';
-import { makeTempDir } from '../../support/cleanup/index.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { TOOLS_CACHE } from '../../support/tools.js';
-import { options, RESTIC, setUp } from './support/repository.js';
+} from '../../../src/features/backup/core/restic-script.ts';
+import { Maintenance } from '../../../src/features/backup/leader/maintenance.ts';
+import { ResticError } from '../../../src/features/backup/restic/process.ts';
+import type { Repository } from '../../../src/features/backup/restic/repository.ts';
+import { makeTempDir } from '../../support/cleanup/index.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { TOOLS_CACHE } from '../../support/tools.ts';
+import { options, RESTIC, setUp } from './support/repository.ts';
 
 const MIB = 1 << 20;
 const CURRENT = join(TOOLS_CACHE, 'restic/bin/restic');

@@ -1,9 +1,9 @@
 import t from 'tap';
-import { backupWarnings } from '../../../src/api/core/backup-spec.js';
-import { listMounts } from '../../../src/features/backup/core/inventory.js';
-import { type PinnedState, planReplicas } from '../../../src/features/backup/core/replicas.js';
-import type { ItemState } from '../../../src/model/backup/state.js';
-import { buildSwarm, mount, PINNED, runningTask, type Sketch, savedItem } from './support/swarm.js';
+import { backupWarnings } from '../../../src/api/core/backup-spec.ts';
+import { listMounts } from '../../../src/features/backup/core/inventory.ts';
+import { type PinnedState, planReplicas } from '../../../src/features/backup/core/replicas.ts';
+import type { ItemState } from '../../../src/model/backup/state.ts';
+import { buildSwarm, mount, PINNED, runningTask, type Sketch, savedItem } from './support/swarm.ts';
 
 const PER_NODE = { 'shoal.backup.per-node': 'true' };
 const GLOBAL: Sketch = { mode: 'global', labels: PER_NODE, nodes: ['b', 'a'] };

@@ -2,17 +2,17 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync
 import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { backupWarnings } from '../../../src/api/core/backup-spec.js';
-import { describeChanges } from '../../../src/features/backup/core/changes.js';
-import { parseReadError } from '../../../src/features/backup/core/read-errors.js';
-import { planReplicas } from '../../../src/features/backup/core/replicas.js';
-import { InPlaceRead } from '../../../src/features/backup/node/in-place.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { createFileKinds, describeTree, FILE_TOOLS } from './support/file-kinds.js';
-import { saveSources } from './support/replica.js';
-import { MANIFEST, options, RESTIC, setUp } from './support/repository.js';
-import { buildSwarm, mount, PINNED } from './support/swarm.js';
-import { checkSymlinkSwap } from './support/symlink-swap.js';
+import { backupWarnings } from '../../../src/api/core/backup-spec.ts';
+import { describeChanges } from '../../../src/features/backup/core/changes.ts';
+import { parseReadError } from '../../../src/features/backup/core/read-errors.ts';
+import { planReplicas } from '../../../src/features/backup/core/replicas.ts';
+import { InPlaceRead } from '../../../src/features/backup/node/in-place.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { createFileKinds, describeTree, FILE_TOOLS } from './support/file-kinds.ts';
+import { saveSources } from './support/replica.ts';
+import { MANIFEST, options, RESTIC, setUp } from './support/repository.ts';
+import { buildSwarm, mount, PINNED } from './support/swarm.ts';
+import { checkSymlinkSwap } from './support/symlink-swap.ts';
 
 /** Longer than the lag of file timestamps, so that earlier writes do not count as changes. */
 const SETTLE_MS = 50;

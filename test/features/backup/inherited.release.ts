@@ -2,12 +2,12 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import type { BackupStatus } from '../../../src/features/backup/core/status.js';
-import { scratch, TestLab } from '../../e2e/support/lab.js';
-import { createVolumeUser } from '../../e2e/support/volumes.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { createCheapRepository } from '../../support/restic.js';
-import { until } from '../../support/until.js';
+import type { BackupStatus } from '../../../src/features/backup/core/status.ts';
+import { scratch, TestLab } from '../../e2e/support/lab.ts';
+import { createVolumeUser } from '../../e2e/support/volumes.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { createCheapRepository } from '../../support/restic.ts';
+import { until } from '../../support/until.ts';
 
 t.test(
   'a rebuilt swarm lists the backup from which it was restored',

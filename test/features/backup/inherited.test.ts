@@ -1,10 +1,10 @@
 import t from 'tap';
-import type { Backup } from '../../../src/features/backup/core/catalog.js';
-import { mayBeInherited } from '../../../src/features/backup/core/schedule.js';
-import { findInheritedResults } from '../../../src/features/backup/leader/inherited.js';
-import { manifestSchema } from '../../../src/features/backup/wire/manifest.js';
-import { DEFAULT_SETTINGS } from '../../../src/model/backup/settings.js';
-import { applyEvent, type BackupRow, configure } from '../../../src/model/backup/state.js';
+import type { Backup } from '../../../src/features/backup/core/catalog.ts';
+import { mayBeInherited } from '../../../src/features/backup/core/schedule.ts';
+import { findInheritedResults } from '../../../src/features/backup/leader/inherited.ts';
+import { manifestSchema } from '../../../src/features/backup/wire/manifest.ts';
+import { DEFAULT_SETTINGS } from '../../../src/model/backup/settings.ts';
+import { applyEvent, type BackupRow, configure } from '../../../src/model/backup/state.ts';
 
 const settings = { ...DEFAULT_SETTINGS, access: { repository: '/backups', password: 'p' } };
 const configured = configure(undefined, { settings, repositoryId: 'r', era: 0 }, 0);

@@ -3,21 +3,21 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import t from 'tap';
-import type { AgentConfig } from '../../../src/agent/host/config.js';
-import { isRepositoryMissing } from '../../../src/features/backup/core/restic-script.js';
-import { wrapCommand } from '../../../src/features/backup/core/task-script.js';
-import { ownApi } from '../../../src/features/backup/node/call-node.js';
-import { runInTask } from '../../../src/features/backup/node/task-command.js';
-import { obtainImage } from '../../../src/features/backup/restic/container.js';
+import type { AgentConfig } from '../../../src/agent/host/config.ts';
+import { isRepositoryMissing } from '../../../src/features/backup/core/restic-script.ts';
+import { wrapCommand } from '../../../src/features/backup/core/task-script.ts';
+import { ownApi } from '../../../src/features/backup/node/call-node.ts';
+import { runInTask } from '../../../src/features/backup/node/task-command.ts';
+import { obtainImage } from '../../../src/features/backup/restic/container.ts';
 import {
   parseCertificates,
   parseHostKeys,
   parsePrivateKey,
   parseS3Credentials,
-} from '../../../src/features/backup/wire/credentials.js';
-import { accessSchema, parseLocation } from '../../../src/model/backup/settings.js';
-import { makeTempDir } from '../../support/cleanup/index.js';
-import { fc } from '../../support/properties.js';
+} from '../../../src/features/backup/wire/credentials.ts';
+import { accessSchema, parseLocation } from '../../../src/model/backup/settings.ts';
+import { makeTempDir } from '../../support/cleanup/index.ts';
+import { fc } from '../../support/properties.ts';
 
 t.test('repository locations', async (t) => {
   t.strictSame(parseLocation('sftp://me@[fd00::1]:23//srv'), {

@@ -1,9 +1,9 @@
 import t from 'tap';
-import { formatInventory } from '../../../src/features/backup/cli/inventory.js';
-import { listMounts } from '../../../src/features/backup/core/inventory.js';
-import { type PinnedState, planReplicas } from '../../../src/features/backup/core/replicas.js';
-import type { ItemState } from '../../../src/model/backup/state.js';
-import { buildSwarm, mount, PINNED, runningTask, type Sketch, savedItem } from './support/swarm.js';
+import { formatInventory } from '../../../src/features/backup/cli/inventory.ts';
+import { listMounts } from '../../../src/features/backup/core/inventory.ts';
+import { type PinnedState, planReplicas } from '../../../src/features/backup/core/replicas.ts';
+import type { ItemState } from '../../../src/model/backup/state.ts';
+import { buildSwarm, mount, PINNED, runningTask, type Sketch, savedItem } from './support/swarm.ts';
 
 const DUMP = { ...PINNED, 'shoal.backup.dump': 'pg_dump' };
 const PIN = 'unsaved: add the label shoal.volumes=pinned';

@@ -1,11 +1,11 @@
 /** Runs the leader's and the nodes' sides of a joint copy in this process, with copies that only take time. */
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
-import { canCopyJointly, listCopiedClusters } from '../../../src/features/backup/core/clusters.js';
-import { planReplicas } from '../../../src/features/backup/core/replicas.js';
-import { conductCopies } from '../../../src/features/backup/leader/joint-copy.js';
-import { Barriers } from '../../../src/features/backup/node/barriers.js';
-import { buildSwarm, mount, PINNED, type Sketch } from './support/swarm.js';
+import { canCopyJointly, listCopiedClusters } from '../../../src/features/backup/core/clusters.ts';
+import { planReplicas } from '../../../src/features/backup/core/replicas.ts';
+import { conductCopies } from '../../../src/features/backup/leader/joint-copy.ts';
+import { Barriers } from '../../../src/features/backup/node/barriers.ts';
+import { buildSwarm, mount, PINNED, type Sketch } from './support/swarm.ts';
 
 const { signal } = new AbortController();
 

@@ -1,11 +1,11 @@
 import t from 'tap';
-import { decryptStored } from '../../../src/base/io/aead.js';
+import { decryptStored } from '../../../src/base/io/aead.ts';
 import {
   decryptState,
   deriveNodeAccess,
   encryptState,
-} from '../../../src/features/backup/restic/keys.js';
-import { nodeAccessSchema } from '../../../src/model/backup/settings.js';
+} from '../../../src/features/backup/restic/keys.ts';
+import { nodeAccessSchema } from '../../../src/model/backup/settings.ts';
 
 const ID = 'a'.repeat(64);
 const ACCESS = { repository: '/backups', password: 'secret' };

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { LockWait } from '../../../src/features/backup/restic/lock-wait.js';
-import { ResticError } from '../../../src/features/backup/restic/process.js';
+import { LockWait } from '../../../src/features/backup/restic/lock-wait.ts';
+import { ResticError } from '../../../src/features/backup/restic/process.ts';
 
 function setUp(totalMs: number) {
   const calls: string[] = [];

@@ -3,12 +3,12 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { buildReleased, hasReleasedSource } from '../../chaos/released.js';
-import { scratch, shoalArgv, TestLab } from '../../e2e/support/lab.js';
-import { run } from '../../e2e/support/process.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { until } from '../../support/until.js';
-import { MINIO, startRepository } from './support/servers.js';
+import { buildReleased, hasReleasedSource } from '../../chaos/released.ts';
+import { scratch, shoalArgv, TestLab } from '../../e2e/support/lab.ts';
+import { run } from '../../e2e/support/process.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { until } from '../../support/until.ts';
+import { MINIO, startRepository } from './support/servers.ts';
 
 const timeout = 1_800_000;
 const WAIT = { timeoutMs: 240_000, pollMs: 1_000 };

@@ -4,11 +4,11 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { parse } from 'yaml';
-import { scratch, shoalArgv, TestLab } from '../../e2e/support/lab.js';
-import { must } from '../../e2e/support/process.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { createCheapRepository } from '../../support/restic.js';
-import { until } from '../../support/until.js';
+import { scratch, shoalArgv, TestLab } from '../../e2e/support/lab.ts';
+import { must } from '../../e2e/support/process.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { createCheapRepository } from '../../support/restic.ts';
+import { until } from '../../support/until.ts';
 import {
   type Database,
   describeMariadb,
@@ -18,7 +18,7 @@ import {
   SECRETS,
   SOCKETS,
   SQLITE,
-} from './support/database-images.js';
+} from './support/database-images.ts';
 
 type Labels = Record<string, string>;
 

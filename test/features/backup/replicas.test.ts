@@ -1,13 +1,13 @@
 import { createHash } from 'node:crypto';
 import t from 'tap';
-import { planReplicas } from '../../../src/features/backup/core/replicas.js';
-import type { ItemState } from '../../../src/model/backup/state.js';
-import type { Pin } from '../../../src/model/pins.js';
-import type { Mount, ServiceObject, TaskObject } from '../../../src/model/service-model.js';
-import type { Labels, NodeId } from '../../../src/model/swarm-model.js';
-import { serviceSpec } from '../../control/store/core/commands.js';
-import { taskObject } from '../../support/tasks.js';
-import { makeClaim, makePin } from '../volumes/builders.js';
+import { planReplicas } from '../../../src/features/backup/core/replicas.ts';
+import type { ItemState } from '../../../src/model/backup/state.ts';
+import type { Pin } from '../../../src/model/pins.ts';
+import type { Mount, ServiceObject, TaskObject } from '../../../src/model/service-model.ts';
+import type { Labels, NodeId } from '../../../src/model/swarm-model.ts';
+import { serviceSpec } from '../../control/store/core/commands.ts';
+import { taskObject } from '../../support/tasks.ts';
+import { makeClaim, makePin } from '../volumes/builders.ts';
 
 const DUMP = { 'shoal.backup.dump': 'pg_dump' };
 const { claims: _, ...UNCLAIMED } = makePin();

@@ -2,10 +2,10 @@ import { randomBytes } from 'node:crypto';
 import { chmodSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { start } from '../../e2e/support/process.js';
-import { makeTempDir } from '../../support/cleanup/index.js';
-import { until } from '../../support/until.js';
-import { MANIFEST, options, RESTIC, setUp } from './support/repository.js';
+import { start } from '../../e2e/support/process.ts';
+import { makeTempDir } from '../../support/cleanup/index.ts';
+import { until } from '../../support/until.ts';
+import { MANIFEST, options, RESTIC, setUp } from './support/repository.ts';
 
 t.test(
   'a backup restores, and one that reuses a damaged blob is not good',

@@ -5,9 +5,9 @@ import {
   explainResticError,
   findRetriedError,
   isFutileRetry,
-} from '../../../src/features/backup/core/restic-script.js';
-import { checkRepository, DamageError } from '../../../src/features/backup/restic/check.js';
-import type { RepositoryAccess } from '../../../src/model/backup/settings.js';
+} from '../../../src/features/backup/core/restic-script.ts';
+import { checkRepository, DamageError } from '../../../src/features/backup/restic/check.ts';
+import type { RepositoryAccess } from '../../../src/model/backup/settings.ts';
 
 const S3 = { accessKeyId: 'id', secretAccessKey: "it's secret" };
 const SSH = { privateKey: 'private', hostKeys: ['ssh-ed25519 A', 'ssh-rsa B'] };

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { ErrorLog } from '../../../src/features/backup/core/error-log.js';
-import { explainResticError } from '../../../src/features/backup/core/restic-script.js';
-import { RestoreErrors } from '../../../src/features/backup/core/restore-errors.js';
+import { ErrorLog } from '../../../src/features/backup/core/error-log.ts';
+import { explainResticError } from '../../../src/features/backup/core/restic-script.ts';
+import { RestoreErrors } from '../../../src/features/backup/core/restore-errors.ts';
 
 const json = (item: string, message: string) => JSON.stringify({ item, error: { message } });
 const total = (count: number) => `Fatal: There were ${count} errors`;

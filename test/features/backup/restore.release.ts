@@ -3,13 +3,13 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { scratch, shoalArgv, TestLab } from '../../e2e/support/lab.js';
-import { run } from '../../e2e/support/process.js';
-import { importTestImage, TEST_IMAGE } from '../../support/image.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { createCheapRepository } from '../../support/restic.js';
-import { until } from '../../support/until.js';
-import { POSTGRES, PSQL } from './support/databases.js';
+import { scratch, shoalArgv, TestLab } from '../../e2e/support/lab.ts';
+import { run } from '../../e2e/support/process.ts';
+import { importTestImage, TEST_IMAGE } from '../../support/image.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { createCheapRepository } from '../../support/restic.ts';
+import { until } from '../../support/until.ts';
+import { POSTGRES, PSQL } from './support/databases.ts';
 
 const timeout = 1_800_000;
 const WAIT = { timeoutMs: 300_000, pollMs: 500 };

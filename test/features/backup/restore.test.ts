@@ -1,23 +1,23 @@
 import { mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { readCredential } from '../../../src/api/wire/credential-requests.js';
-import type { Backup } from '../../../src/features/backup/core/catalog.js';
+import { readCredential } from '../../../src/api/wire/credential-requests.ts';
+import type { Backup } from '../../../src/features/backup/core/catalog.ts';
 import {
   listSharing,
   planPinChanges,
   type ServicePin,
-} from '../../../src/features/backup/restore/core/pin-changes.js';
+} from '../../../src/features/backup/restore/core/pin-changes.ts';
 import {
   chooseBackups,
   matchHosts,
-} from '../../../src/features/backup/restore/core/rebuild-plan.js';
-import { describeLoader, nameStaged } from '../../../src/features/backup/restore/core/staging.js';
-import { Workspace } from '../../../src/features/backup/restore/node/workspace.js';
-import { openHostStore, type VolumeStore } from '../../../src/features/volumes/storage/stores.js';
-import type { ServiceSpec } from '../../../src/model/service-model.js';
-import type { NodeId } from '../../../src/model/swarm-model.js';
-import { scratch } from '../../e2e/support/lab.js';
+} from '../../../src/features/backup/restore/core/rebuild-plan.ts';
+import { describeLoader, nameStaged } from '../../../src/features/backup/restore/core/staging.ts';
+import { Workspace } from '../../../src/features/backup/restore/node/workspace.ts';
+import { openHostStore, type VolumeStore } from '../../../src/features/volumes/storage/stores.ts';
+import type { ServiceSpec } from '../../../src/model/service-model.ts';
+import type { NodeId } from '../../../src/model/swarm-model.ts';
+import { scratch } from '../../e2e/support/lab.ts';
 
 const toSources = (names: readonly string[]) => names.map((name) => ({ name, source: name }));
 const JOB = {

@@ -4,13 +4,13 @@ import {
   listGood,
   parseSnapshots,
   type Snapshot,
-} from '../../../src/features/backup/core/catalog.js';
+} from '../../../src/features/backup/core/catalog.ts';
 import {
   formatRetention,
   parseRetention,
   selectExpired,
-} from '../../../src/features/backup/core/retention.js';
-import { fc } from '../../support/properties.js';
+} from '../../../src/features/backup/core/retention.ts';
+import { fc } from '../../support/properties.ts';
 
 const DAY_MS = 86_400_000;
 const HEADER = {

@@ -1,22 +1,22 @@
 import { chmodSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { failedBackups } from '../../../src/features/backup/core/backup-rules.js';
+import { failedBackups } from '../../../src/features/backup/core/backup-rules.ts';
 import {
   chooseVerifyMode,
   describeRotation,
   findNextPart,
   formatVerification,
   isPartDue,
-} from '../../../src/features/backup/core/verification.js';
-import { Maintenance } from '../../../src/features/backup/leader/maintenance.js';
-import { ROTATION_PARTS } from '../../../src/model/backup/rotation.js';
-import { type BackupSettings, DEFAULT_SETTINGS } from '../../../src/model/backup/settings.js';
-import { applyEvent, type BackupRow, configure } from '../../../src/model/backup/state.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { TOOLS_CACHE } from '../../support/tools.js';
-import { makeContext } from '../../tools/health/problems/context.js';
-import { options, RESTIC, setUp } from './support/repository.js';
+} from '../../../src/features/backup/core/verification.ts';
+import { Maintenance } from '../../../src/features/backup/leader/maintenance.ts';
+import { ROTATION_PARTS } from '../../../src/model/backup/rotation.ts';
+import { type BackupSettings, DEFAULT_SETTINGS } from '../../../src/model/backup/settings.ts';
+import { applyEvent, type BackupRow, configure } from '../../../src/model/backup/state.ts';
+import { makeContext } from '../../health/problems/context.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { TOOLS_CACHE } from '../../support/tools.ts';
+import { options, RESTIC, setUp } from './support/repository.ts';
 
 const DAY_MS = 86_400_000;
 const access = { repository: '/backups', password: 'p' };

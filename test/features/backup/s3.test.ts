@@ -4,11 +4,11 @@ import { createServer, type IncomingMessage, STATUS_CODES } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { parseProxy } from '../../../src/base/proxy-variables.js';
-import { describeProxy, findEndpoint } from '../../../src/features/backup/core/restic-proxy.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { TOOLS_CACHE } from '../../support/tools.js';
-import { options, RESTIC, setUp } from './support/repository.js';
+import { parseProxy } from '../../../src/base/proxy-variables.ts';
+import { describeProxy, findEndpoint } from '../../../src/features/backup/core/restic-proxy.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { TOOLS_CACHE } from '../../support/tools.ts';
+import { options, RESTIC, setUp } from './support/repository.ts';
 
 const CURRENT = join(TOOLS_CACHE, 'restic/bin/restic');
 const s3 = { accessKeyId: 'id', secretAccessKey: 'secret' };

@@ -1,11 +1,11 @@
 import { mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import t from 'tap';
-import { nameStaged } from '../../../src/features/backup/restore/core/staging.js';
-import { addSavedPaths } from '../../../src/features/backup/restore/node/saved-paths.js';
-import { Workspace } from '../../../src/features/backup/restore/node/workspace.js';
-import { openHostStore } from '../../../src/features/volumes/storage/stores.js';
-import { makeTempDir } from '../../support/cleanup/index.js';
+import { nameStaged } from '../../../src/features/backup/restore/core/staging.ts';
+import { addSavedPaths } from '../../../src/features/backup/restore/node/saved-paths.ts';
+import { Workspace } from '../../../src/features/backup/restore/node/workspace.ts';
+import { openHostStore } from '../../../src/features/volumes/storage/stores.ts';
+import { makeTempDir } from '../../support/cleanup/index.ts';
 
 function write(root: string, text: string, ...paths: string[]) {
   for (const path of paths) {

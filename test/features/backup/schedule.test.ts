@@ -3,9 +3,9 @@ import {
   failedBackups,
   missingBackups,
   overdueBackups,
-} from '../../../src/features/backup/core/backup-rules.js';
-import { HoldWatch } from '../../../src/features/backup/core/hold-watch.js';
-import { planReplicas } from '../../../src/features/backup/core/replicas.js';
+} from '../../../src/features/backup/core/backup-rules.ts';
+import { HoldWatch } from '../../../src/features/backup/core/hold-watch.ts';
+import { planReplicas } from '../../../src/features/backup/core/replicas.ts';
 import {
   findNextRunMs,
   hasNewSettings,
@@ -14,16 +14,16 @@ import {
   isPending,
   isPruneDeferred,
   planEvent,
-} from '../../../src/features/backup/core/schedule.js';
-import { describeBackups } from '../../../src/features/backup/core/status.js';
-import { DEFAULT_SETTINGS } from '../../../src/model/backup/settings.js';
+} from '../../../src/features/backup/core/schedule.ts';
+import { describeBackups } from '../../../src/features/backup/core/status.ts';
+import type { RuleContext } from '../../../src/health/problems/core/rule.ts';
+import { DEFAULT_SETTINGS } from '../../../src/model/backup/settings.ts';
 import {
   applyEvent,
   type BackupEvent,
   type BackupRow,
   configure,
-} from '../../../src/model/backup/state.js';
-import type { RuleContext } from '../../../src/tools/health/problems/core/rule.js';
+} from '../../../src/model/backup/state.ts';
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 3_600_000;

@@ -1,9 +1,9 @@
 import t from 'tap';
-import { listMounts } from '../../../src/features/backup/core/inventory.js';
-import { planReplicas } from '../../../src/features/backup/core/replicas.js';
-import type { ItemState } from '../../../src/model/backup/state.js';
-import { nodeOf } from '../../control/orchestrate/objects.js';
-import { buildSwarm, mount, PINNED, type Sketch, savedItem } from './support/swarm.js';
+import { listMounts } from '../../../src/features/backup/core/inventory.ts';
+import { planReplicas } from '../../../src/features/backup/core/replicas.ts';
+import type { ItemState } from '../../../src/model/backup/state.ts';
+import { nodeOf } from '../../control/orchestrate/objects.ts';
+import { buildSwarm, mount, PINNED, type Sketch, savedItem } from './support/swarm.ts';
 
 const DATA = '/mnt/nfs/db';
 const SHARED = { 'shoal.backup.shared': 'true' };

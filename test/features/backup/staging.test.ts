@@ -1,7 +1,7 @@
 import t from 'tap';
-import { describeLoader, nameStaged } from '../../../src/features/backup/restore/core/staging.js';
-import type { Mount, TaskSpec } from '../../../src/model/service-model.js';
-import { serviceSpec } from '../../control/store/core/commands.js';
+import { describeLoader, nameStaged } from '../../../src/features/backup/restore/core/staging.ts';
+import type { Mount, TaskSpec } from '../../../src/model/service-model.ts';
+import { serviceSpec } from '../../control/store/core/commands.ts';
 
 const JOB = {
   item: 'db.2',

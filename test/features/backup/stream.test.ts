@@ -3,10 +3,10 @@ import { once } from 'node:events';
 import { mkdirSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { listGood } from '../../../src/features/backup/core/catalog.js';
-import { selectExpired } from '../../../src/features/backup/core/retention.js';
-import type { Producer } from '../../../src/features/backup/restic/pipe.js';
-import { MANIFEST, options, RESTIC, setUp } from './support/repository.js';
+import { listGood } from '../../../src/features/backup/core/catalog.ts';
+import { selectExpired } from '../../../src/features/backup/core/retention.ts';
+import type { Producer } from '../../../src/features/backup/restic/pipe.ts';
+import { MANIFEST, options, RESTIC, setUp } from './support/repository.ts';
 
 /** Exceeds a pipe's buffer, so the write ends only after restic has started to read. */
 const ROWS = randomBytes(1 << 20);

@@ -3,9 +3,9 @@ import { createServer } from 'node:http';
 import { join } from 'node:path';
 import { type Duplex, Readable } from 'node:stream';
 import t, { type Test } from 'tap';
-import type { AgentConfig } from '../../../src/agent/host/config.js';
-import { runInTask } from '../../../src/features/backup/node/task-command.js';
-import { temporaryFolder } from '../../api/harness.js';
+import type { AgentConfig } from '../../../src/agent/host/config.ts';
+import { runInTask } from '../../../src/features/backup/node/task-command.ts';
+import { temporaryFolder } from '../../api/harness.ts';
 
 const COMMAND = { containerId: 'c', command: 'load' };
 

@@ -4,11 +4,11 @@ import { mkdirSync, readdirSync } from 'node:fs';
 import { request } from 'node:http';
 import { join } from 'node:path';
 import t from 'tap';
-import { TreeCheck } from '../../../src/features/backup/core/tree-check.js';
-import { offerRepository } from '../../../src/features/backup/transit/server.js';
-import { makeTempDir } from '../../support/cleanup/index.js';
-import { until } from '../../support/until.js';
-import { startManager } from './support/transit.js';
+import { TreeCheck } from '../../../src/features/backup/core/tree-check.ts';
+import { offerRepository } from '../../../src/features/backup/transit/server.ts';
+import { makeTempDir } from '../../support/cleanup/index.ts';
+import { until } from '../../support/until.ts';
+import { startManager } from './support/transit.ts';
 
 const NAME = createHash('sha256').update('rows').digest('hex');
 

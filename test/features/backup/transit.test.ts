@@ -1,12 +1,12 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, symlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import t from 'tap';
-import { receiveBackup } from '../../../src/features/backup/transit/receive.js';
-import { withRelay } from '../../../src/features/backup/transit/relay.js';
-import { findBackup, Transit } from '../../../src/features/backup/transit/transit.js';
-import { TOOLS_CACHE } from '../../support/tools.js';
-import { MANIFEST, options, setUp } from './support/repository.js';
-import { startManager } from './support/transit.js';
+import { receiveBackup } from '../../../src/features/backup/transit/receive.ts';
+import { withRelay } from '../../../src/features/backup/transit/relay.ts';
+import { findBackup, Transit } from '../../../src/features/backup/transit/transit.ts';
+import { TOOLS_CACHE } from '../../support/tools.ts';
+import { MANIFEST, options, setUp } from './support/repository.ts';
+import { startManager } from './support/transit.ts';
 
 /** The lab of untrusted nodes uses the installed restic, which is older. */
 const CURRENT = join(TOOLS_CACHE, 'restic/bin/restic');

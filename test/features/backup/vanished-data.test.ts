@@ -6,13 +6,13 @@ import {
   listEmptyWarnings,
   listHeldBackups,
   listLastFilled,
-} from '../../../src/features/backup/core/vanished-data.js';
-import { checkDisks, surveySources } from '../../../src/features/backup/node/survey-sources.js';
-import { MountDisks } from '../../../src/features/volumes/storage/mount-disks.js';
-import type { Success } from '../../../src/model/backup/state.js';
-import { makeTempDir } from '../../support/cleanup/index.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { run } from '../../support/run.js';
+} from '../../../src/features/backup/core/vanished-data.ts';
+import { checkDisks, surveySources } from '../../../src/features/backup/node/survey-sources.ts';
+import { MountDisks } from '../../../src/features/volumes/storage/mount-disks.ts';
+import type { Success } from '../../../src/model/backup/state.ts';
+import { makeTempDir } from '../../support/cleanup/index.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { run } from '../../support/run.ts';
 
 const SOURCE = { name: '_a', source: '/mnt/a' };
 const disks = (...mounted: string[]) => new Set(mounted);

@@ -1,11 +1,11 @@
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { encodeTar, encodeTarHeader, tarPaddingBytes } from '../../../src/base/tar.js';
-import { formatEvidence } from '../../../src/features/backup/cli/evidence.js';
-import { ArchiveCensus } from '../../../src/features/backup/core/archive-census.js';
-import { ListingCensus } from '../../../src/features/backup/core/listing-census.js';
-import { options, RESTIC, setUp } from './support/repository.js';
+import { encodeTar, encodeTarHeader, tarPaddingBytes } from '../../../src/base/tar.ts';
+import { formatEvidence } from '../../../src/features/backup/cli/evidence.ts';
+import { ArchiveCensus } from '../../../src/features/backup/core/archive-census.ts';
+import { ListingCensus } from '../../../src/features/backup/core/listing-census.ts';
+import { options, RESTIC, setUp } from './support/repository.ts';
 
 function entry(name: string, content: string, patches: Record<number, string> = {}): Buffer {
   const head = encodeTarHeader(name, 0o600, content.length).fill(' ', 148, 156);

@@ -2,15 +2,15 @@ import { renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { pino } from 'pino';
 import t from 'tap';
-import { runtimeTaskOf } from '../../../src/agent/tasks/runtime-task.js';
-import { Prng } from '../../../src/base/prng.js';
-import { DeviceWatch } from '../../../src/features/devices/node/node-devices.js';
-import { withDevices } from '../../../src/features/devices/node/task-devices.js';
-import { DEVICE_LIST, UNIT_REQUEST } from '../../../src/model/device-values.js';
-import { formatProblem } from '../../../src/model/problem-texts.js';
-import type { Labels, NodeId } from '../../../src/model/swarm-model.js';
-import { containerJson } from '../../../src/runtime/engine/wire/container-json.js';
-import { taskOf } from '../../control/orchestrate/objects.js';
+import { runtimeTaskOf } from '../../../src/agent/tasks/runtime-task.ts';
+import { Prng } from '../../../src/base/prng.ts';
+import { DeviceWatch } from '../../../src/features/devices/node/node-devices.ts';
+import { withDevices } from '../../../src/features/devices/node/task-devices.ts';
+import { DEVICE_LIST, UNIT_REQUEST } from '../../../src/model/device-values.ts';
+import { formatProblem } from '../../../src/model/problem-texts.ts';
+import type { Labels, NodeId } from '../../../src/model/swarm-model.ts';
+import { containerJson } from '../../../src/runtime/engine/wire/container-json.ts';
+import { taskOf } from '../../control/orchestrate/objects.ts';
 
 /** This has the shape of the file that nvidia-ctk writes. */
 const GPUS = `

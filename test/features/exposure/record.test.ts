@@ -1,12 +1,12 @@
 import t from 'tap';
-import { formatExposure } from '../../../src/features/exposure/cli.js';
-import { RETIRED_MAX, recordRepository } from '../../../src/features/exposure/manager.js';
-import { listExposedRemovals, reportExposure } from '../../../src/features/exposure/report.js';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
-import type { SecretId } from '../../../src/model/swarm-model.js';
-import { MANAGER_WAIT, World } from '../../control/manager/managers.js';
-import { serviceSpec } from '../../control/store/core/commands.js';
-import { until } from '../../support/until.js';
+import { formatExposure } from '../../../src/features/exposure/cli.ts';
+import { RETIRED_MAX, recordRepository } from '../../../src/features/exposure/manager.ts';
+import { listExposedRemovals, reportExposure } from '../../../src/features/exposure/report.ts';
+import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
+import type { SecretId } from '../../../src/model/swarm-model.ts';
+import { MANAGER_WAIT, World } from '../../control/manager/managers.ts';
+import { serviceSpec } from '../../control/store/core/commands.ts';
+import { until } from '../../support/until.ts';
 
 /** Adds a worker with a service that has a secret and a registry login, all called `name`. */
 async function addWorker(world: World, name: string, target = name) {

@@ -1,22 +1,22 @@
 /** The record follows a value to each of its uses, also from the rows of feature level 11. */
 import { createPrivateKey } from 'node:crypto';
 import t from 'tap';
-import { secretsOf } from '../../../src/control/store/index.js';
-import { formatExposure } from '../../../src/features/exposure/cli.js';
-import { splitEnvironment } from '../../../src/features/exposure/core/variables.js';
-import { lacksFingerprint } from '../../../src/features/exposure/fingerprints.js';
-import { makeItem } from '../../../src/features/exposure/items.js';
-import { listExposedRemovals, reportExposure } from '../../../src/features/exposure/report.js';
-import type { ExposedItem } from '../../../src/model/exposure.js';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
-import type { ContainerSpec } from '../../../src/model/service-model.js';
-import type { SecretId } from '../../../src/model/swarm-model.js';
-import { MANAGER_WAIT, World } from '../../control/manager/managers.js';
-import { serviceSpec } from '../../control/store/core/commands.js';
-import { networkSpec } from '../../control/support.js';
-import { issue } from '../../support/certificates.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { until } from '../../support/until.js';
+import { secretsOf } from '../../../src/control/store/index.ts';
+import { formatExposure } from '../../../src/features/exposure/cli.ts';
+import { splitEnvironment } from '../../../src/features/exposure/core/variables.ts';
+import { lacksFingerprint } from '../../../src/features/exposure/fingerprints.ts';
+import { makeItem } from '../../../src/features/exposure/items.ts';
+import { listExposedRemovals, reportExposure } from '../../../src/features/exposure/report.ts';
+import type { ExposedItem } from '../../../src/model/exposure.ts';
+import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
+import type { ContainerSpec } from '../../../src/model/service-model.ts';
+import type { SecretId } from '../../../src/model/swarm-model.ts';
+import { MANAGER_WAIT, World } from '../../control/manager/managers.ts';
+import { serviceSpec } from '../../control/store/core/commands.ts';
+import { networkSpec } from '../../control/support.ts';
+import { issue } from '../../support/certificates.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { until } from '../../support/until.ts';
 
 const NOWHERE = 'node.id==none';
 

@@ -1,10 +1,10 @@
 /** What a rollout needs of the swarm's limits and addresses, and what the store says that it has. */
 import t from 'tap';
-import { describeRoom } from '../../../src/control/store/index.js';
-import { checkFleetCapacity } from '../../../src/features/fleets/cli/capacity.js';
-import type { SwarmRoom } from '../../../src/model/swarm-room.js';
-import { INGRESS, portOf, publishing, SeededStore } from '../../control/store/core/seeded-store.js';
-import { clusterCreate } from '../../control/support.js';
+import { describeRoom } from '../../../src/control/store/index.ts';
+import { checkFleetCapacity } from '../../../src/features/fleets/cli/capacity.ts';
+import type { SwarmRoom } from '../../../src/model/swarm-room.ts';
+import { INGRESS, portOf, publishing, SeededStore } from '../../control/store/core/seeded-store.ts';
+import { clusterCreate } from '../../control/support.ts';
 
 const PARALLEL = 2;
 const WEB = { EndpointSpec: { Ports: [{ TargetPort: 80 }] } };

@@ -1,16 +1,16 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import t, { type Test } from 'tap';
-import type { ServiceSpecJson } from '../../../src/cli/client/docker-json.js';
-import { listBlindSpots } from '../../../src/features/fleets/cli/canary.js';
-import { checkSiteValues } from '../../../src/features/fleets/cli/conflicts.js';
-import { parseFleetFlags } from '../../../src/features/fleets/cli/flags.js';
-import { selectSites } from '../../../src/features/fleets/cli/fleet-api.js';
-import { loadInstances } from '../../../src/features/fleets/cli/load.js';
-import { formatSites } from '../../../src/features/fleets/cli/table.js';
-import type { Fleet, FleetSite } from '../../../src/model/fleets/fleet.js';
-import { slugOf } from '../../../src/model/fleets/names.js';
-import { scratch } from '../../cli/shoal.js';
+import type { ServiceSpecJson } from '../../../src/cli/client/docker-json.ts';
+import { listBlindSpots } from '../../../src/features/fleets/cli/canary.ts';
+import { checkSiteValues } from '../../../src/features/fleets/cli/conflicts.ts';
+import { parseFleetFlags } from '../../../src/features/fleets/cli/flags.ts';
+import { selectSites } from '../../../src/features/fleets/cli/fleet-api.ts';
+import { loadInstances } from '../../../src/features/fleets/cli/load.ts';
+import { formatSites } from '../../../src/features/fleets/cli/table.ts';
+import type { Fleet, FleetSite } from '../../../src/model/fleets/fleet.ts';
+import { slugOf } from '../../../src/model/fleets/names.ts';
+import { scratch } from '../../cli/shoal.ts';
 
 const siteOf = (site: string, more: Partial<FleetSite> = {}): FleetSite => ({
   ...{ site, state: 'serving', release: 7, isModified: false, isHeld: false },

@@ -1,11 +1,11 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 
 import t from 'tap';
-import { rollOut, type SiteOutcome } from '../../../src/features/fleets/cli/rollout.js';
-import { SteadyClock } from '../../../src/features/fleets/core/steady-clock.js';
-import { planWork } from '../../../src/features/fleets/core/work.js';
-import { findReturnTarget } from '../../../src/model/fleets/releases.js';
-import { fc } from '../../support/properties.js';
+import { rollOut, type SiteOutcome } from '../../../src/features/fleets/cli/rollout.ts';
+import { SteadyClock } from '../../../src/features/fleets/core/steady-clock.ts';
+import { planWork } from '../../../src/features/fleets/core/work.ts';
+import { findReturnTarget } from '../../../src/model/fleets/releases.ts';
+import { fc } from '../../support/properties.ts';
 
 const BEHAVIOURS = ['passes', 'fails', 'offline', 'lost', 'returns', 'relapses'] as const;
 type Behaviour = (typeof BEHAVIOURS)[number];

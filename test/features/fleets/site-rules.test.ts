@@ -1,9 +1,9 @@
 import t from 'tap';
-import type { FleetSite } from '../../../src/model/fleets/fleet.js';
-import { buildOverview, findProblems } from '../../../src/tools/health/problems/index.js';
-import { buildTables } from '../../../src/tools/health/status/tables.js';
-import { ago, makeFacts, makeService } from '../../tools/health/problems/facts.js';
-import { makeFleetOverview } from '../../tools/page/fleets.js';
+import { buildOverview, findProblems } from '../../../src/health/problems/index.ts';
+import { buildTables } from '../../../src/health/status/tables.ts';
+import type { FleetSite } from '../../../src/model/fleets/fleet.ts';
+import { makeFleetOverview } from '../../health/page/fleets.ts';
+import { ago, makeFacts, makeService } from '../../health/problems/facts.ts';
 
 function list(changes: readonly Partial<FleetSite>[], disclose?: () => string) {
   const sites = changes.map((one) => ({ state: 'absent', nodes: ['node4'], ...one }) as FleetSite);

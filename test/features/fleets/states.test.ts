@@ -1,6 +1,6 @@
 import t from 'tap';
-import { listFleets } from '../../../src/model/fleets/list.js';
-import { listBehind } from '../../../src/model/updates/behind.js';
+import { listFleets } from '../../../src/model/fleets/list.ts';
+import { listBehind } from '../../../src/model/updates/behind.ts';
 
 const STACK = 'shop-a';
 const labelsOf = (stack: string) => ({

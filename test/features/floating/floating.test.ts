@@ -1,22 +1,22 @@
 import t from 'tap';
-import { derivePublishedPorts } from '../../../src/dataplane/services/index.js';
+import { derivePublishedPorts } from '../../../src/dataplane/services/index.ts';
 import {
   decodeAnswer,
   encodeAnnouncement,
   encodeProbe,
-} from '../../../src/dataplane/wire/neighbor-frames.js';
-import type { CandidateInputs } from '../../../src/features/floating/core/candidate.js';
-import { AddressElection } from '../../../src/features/floating/core/election.js';
-import { findSite } from '../../../src/features/floating/core/sites.js';
-import { TaskProbes } from '../../../src/features/floating/core/task-probes.js';
+} from '../../../src/dataplane/wire/neighbor-frames.ts';
+import type { CandidateInputs } from '../../../src/features/floating/core/candidate.ts';
+import { AddressElection } from '../../../src/features/floating/core/election.ts';
+import { findSite } from '../../../src/features/floating/core/sites.ts';
+import { TaskProbes } from '../../../src/features/floating/core/task-probes.ts';
 import {
   decodeFloatingMessage,
   encodeFloatingMessage,
-} from '../../../src/features/floating/wire/messages.js';
-import { FLOATING_ADDRESSES } from '../../../src/model/floating-addresses.js';
-import { labelRefusal } from '../../../src/model/label-problems.js';
-import { fuzzRuns } from '../../support/fuzz.js';
-import { fc } from '../../support/properties.js';
+} from '../../../src/features/floating/wire/messages.ts';
+import { FLOATING_ADDRESSES } from '../../../src/model/floating-addresses.ts';
+import { labelRefusal } from '../../../src/model/label-problems.ts';
+import { fuzzRuns } from '../../support/fuzz.ts';
+import { fc } from '../../support/properties.ts';
 
 const RUNS = { seed: 53, numRuns: fuzzRuns(500) };
 

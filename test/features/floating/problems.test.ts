@@ -1,19 +1,19 @@
 import t from 'tap';
-import { formatAddresses, selectFloatingAddresses } from '../../../src/features/floating/cli.js';
+import { formatAddresses, selectFloatingAddresses } from '../../../src/features/floating/cli.ts';
 import {
   buildOverview,
   type Facts,
   findProblems,
   type NodeFacts,
   type ReportedAddress,
-} from '../../../src/tools/health/problems/index.js';
+} from '../../../src/health/problems/index.ts';
 import {
   makeFacts,
   makeService,
   makeTask,
   NOW_MS,
   reporting,
-} from '../../tools/health/problems/facts.js';
+} from '../../health/problems/facts.ts';
 
 const ADDRESS = '2001:db8::10';
 const says = (state: string, more: Partial<ReportedAddress> = {}) =>

@@ -3,15 +3,15 @@
 import { createHash } from 'node:crypto';
 import { createServer } from 'node:net';
 import t, { type Test } from 'tap';
-import { endProxies } from '../../../src/data-process/processes.js';
-import { openTcpListenerInNetns } from '../../../src/dataplane/io/index.js';
-import { refused, succeeded } from '../../e2e/support/assertions.js';
-import { type Attached, hostOf, shared, shoalArgv } from '../../e2e/support/lab.js';
-import { DEVICE, FAMILIES, LANS, lanAddress, startRouteLab } from '../../e2e/support/route-lab.js';
-import { cannotBoot } from '../../kernels/shell-guest.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { until } from '../../support/until.js';
-import { bootModel, bootQemu, RUN_DHCP, type Shell, withNames } from './machines.js';
+import { endProxies } from '../../../src/data-process/processes.ts';
+import { openTcpListenerInNetns } from '../../../src/dataplane/io/index.ts';
+import { refused, succeeded } from '../../e2e/support/assertions.ts';
+import { type Attached, hostOf, shared, shoalArgv } from '../../e2e/support/lab.ts';
+import { DEVICE, FAMILIES, LANS, lanAddress, startRouteLab } from '../../e2e/support/route-lab.ts';
+import { cannotBoot } from '../../kernels/shell-guest.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { until } from '../../support/until.ts';
+import { bootModel, bootQemu, RUN_DHCP, type Shell, withNames } from './machines.ts';
 
 const skip = skipUnless('lab', 'native', 'busybox', 'curl', 'ping');
 const WAIT = { timeoutMs: 120_000, pollMs: 1000 };

@@ -1,11 +1,11 @@
 import t from 'tap';
-import { readAttach } from '../../../src/api/wire/attach-requests.js';
-import { levelRefusal } from '../../../src/control/store/core/level.js';
-import { answerDhcp } from '../../../src/features/guests/core/lease.js';
-import type { Guest } from '../../../src/features/guests/model/guest.js';
-import { decodeDhcpRequest } from '../../../src/features/guests/wire/dhcp.js';
-import { attachmentId, Bench, node, nodeId } from '../../control/support.js';
-import { fc } from '../../support/properties.js';
+import { readAttach } from '../../../src/api/wire/attach-requests.ts';
+import { levelRefusal } from '../../../src/control/store/core/level.ts';
+import { answerDhcp } from '../../../src/features/guests/core/lease.ts';
+import type { Guest } from '../../../src/features/guests/model/guest.ts';
+import { decodeDhcpRequest } from '../../../src/features/guests/wire/dhcp.ts';
+import { attachmentId, Bench, node, nodeId } from '../../control/support.ts';
+import { fc } from '../../support/properties.ts';
 
 const mac = '52:54:00:ab:cd:ef';
 const GUEST: Guest = {

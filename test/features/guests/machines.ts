@@ -1,14 +1,14 @@
 /** Two kinds of guest behind a TAP: a cheap model, and a real virtual machine. */
 import { spawn } from 'node:child_process';
 import { closeSync, mkdirSync } from 'node:fs';
-import { inNetns, openPlainTap } from '../../../src/dataplane/io/index.js';
-import { scratch } from '../../e2e/support/lab.js';
-import { Netns } from '../../e2e/support/netns.js';
-import type { Teardown } from '../../e2e/support/process.js';
-import { KERNELS_CACHE } from '../../kernels/machine.js';
-import { fetchKernel } from '../../kernels/packages.js';
-import { X64 } from '../../kernels/platforms.js';
-import { ShellGuest } from '../../kernels/shell-guest.js';
+import { inNetns, openPlainTap } from '../../../src/dataplane/io/index.ts';
+import { scratch } from '../../e2e/support/lab.ts';
+import { Netns } from '../../e2e/support/netns.ts';
+import type { Teardown } from '../../e2e/support/process.ts';
+import { KERNELS_CACHE } from '../../kernels/machine.ts';
+import { fetchKernel } from '../../kernels/packages.ts';
+import { X64 } from '../../kernels/platforms.ts';
+import { ShellGuest } from '../../kernels/shell-guest.ts';
 
 /** Runs a script in the guest, in a writable directory. Throws if it fails. */
 export type Shell = (script: string) => Promise<string>;

@@ -5,18 +5,18 @@ import {
   lostProtectionWarnings,
   protectionRefusal,
   protectionWarnings,
-} from '../../../src/api/core/name-protection.js';
-import { parseRanges } from '../../../src/base/address-ranges.js';
-import { Prng } from '../../../src/base/prng.js';
-import { formatRoutes } from '../../../src/features/https/cli/routes.js';
-import { formatRange, matchRanges } from '../../../src/features/https/core/address-patterns.js';
-import { readHtpasswd } from '../../../src/features/https/core/htpasswd.js';
-import { listRoutedPorts } from '../../../src/model/https/http-routes.js';
-import { labelRefusal } from '../../../src/model/label-problems.js';
-import type { Labels } from '../../../src/model/swarm-model.js';
-import { serviceSpec } from '../../control/store/core/commands.js';
-import { ACCOUNT } from '../../e2e/support/https.js';
-import { exactly } from '../../support/exactly.js';
+} from '../../../src/api/core/name-protection.ts';
+import { parseRanges } from '../../../src/base/address-ranges.ts';
+import { Prng } from '../../../src/base/prng.ts';
+import { formatRoutes } from '../../../src/features/https/cli/routes.ts';
+import { formatRange, matchRanges } from '../../../src/features/https/core/address-patterns.ts';
+import { readHtpasswd } from '../../../src/features/https/core/htpasswd.ts';
+import { listRoutedPorts } from '../../../src/model/https/http-routes.ts';
+import { labelRefusal } from '../../../src/model/label-problems.ts';
+import type { Labels } from '../../../src/model/swarm-model.ts';
+import { serviceSpec } from '../../control/store/core/commands.ts';
+import { ACCOUNT } from '../../e2e/support/https.ts';
+import { exactly } from '../../support/exactly.ts';
 
 const HOST = { 'shoal.http.host': 'a.example' };
 

@@ -3,10 +3,10 @@ import {
   describeRotation,
   formatCertificates,
   selectOrdered,
-} from '../../../src/features/https/cli/command.js';
-import type { CertificateStatus } from '../../../src/features/https/core/certificate-status.js';
-import { findProblems } from '../../../src/tools/health/problems/index.js';
-import { ago, makeFacts, NOW_MS } from '../../tools/health/problems/facts.js';
+} from '../../../src/features/https/cli/command.ts';
+import type { CertificateStatus } from '../../../src/features/https/core/certificate-status.ts';
+import { findProblems } from '../../../src/health/problems/index.ts';
+import { ago, makeFacts, NOW_MS } from '../../health/problems/facts.ts';
 
 const DAY_MS = 86_400_000;
 const NEW: CertificateStatus = { name: 'shop.test', issuer: 'https://ca.test/dir', isDue: true };

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { describeOpenRoutes } from '../../../src/features/https/cli/routes.js';
-import type { RouteStatus } from '../../../src/features/https/wire/route-status.js';
+import { describeOpenRoutes } from '../../../src/features/https/cli/routes.ts';
+import type { RouteStatus } from '../../../src/features/https/wire/route-status.ts';
 
 const route = (host: string, state: RouteStatus['state'], reason?: string): RouteStatus => ({
   host,

@@ -1,17 +1,17 @@
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
+import { Prng } from '../../../src/base/prng.ts';
 import {
   deriveSites,
   listNamesToCertify,
   type RoutedService,
-} from '../../../src/model/https/http-routes.js';
+} from '../../../src/model/https/http-routes.ts';
 import {
   CERTIFICATE_SOURCE,
   HOST_NAMES,
   PATH_PREFIX,
-} from '../../../src/model/https/http-values.js';
-import { labelRefusal } from '../../../src/model/label-problems.js';
-import type { NetworkId, ServiceId } from '../../../src/model/swarm-model.js';
+} from '../../../src/model/https/http-values.ts';
+import { labelRefusal } from '../../../src/model/label-problems.ts';
+import type { NetworkId, ServiceId } from '../../../src/model/swarm-model.ts';
 
 const NETWORK = 'net' as NetworkId;
 

@@ -3,13 +3,8 @@ import {
   type HttpFacts,
   listHttpRoutes,
   type RouteFacts,
-} from '../../../src/features/https/core/http-rules.js';
-import {
-  type Facts,
-  findProblems,
-  type NodeReport,
-} from '../../../src/tools/health/problems/index.js';
-import { exactly } from '../../support/exactly.js';
+} from '../../../src/features/https/core/http-rules.ts';
+import { type Facts, findProblems, type NodeReport } from '../../../src/health/problems/index.ts';
 import {
   ago,
   makeFacts,
@@ -17,7 +12,8 @@ import {
   makeTask,
   NOW_MS,
   reporting,
-} from '../../tools/health/problems/facts.js';
+} from '../../health/problems/facts.ts';
+import { exactly } from '../../support/exactly.ts';
 
 const ROUTE: RouteFacts = {
   host: 'shop.example',

@@ -4,12 +4,12 @@ import { X509Certificate } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { packageRoot } from '../../../src/base/io/package-root.js';
-import { appArgv, curl } from '../../e2e/support/https.js';
-import { scratch, shoalArgv, TestLab } from '../../e2e/support/lab.js';
-import { Pebble } from '../../support/pebble.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { until } from '../../support/until.js';
+import { packageRoot } from '../../../src/base/io/package-root.ts';
+import { appArgv, curl } from '../../e2e/support/https.ts';
+import { scratch, shoalArgv, TestLab } from '../../e2e/support/lab.ts';
+import { Pebble } from '../../support/pebble.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { until } from '../../support/until.ts';
 
 const skip = skipUnless('lab', 'caddy', 'curl', 'openssl', 'pebble', 'lego');
 const page = readFileSync(join(packageRoot(), 'docs/reference/certificates.md'), 'utf8');

@@ -1,12 +1,12 @@
 import { execFileSync } from 'node:child_process';
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
+import { Prng } from '../../../src/base/prng.ts';
 import {
   coversHost,
   readOwnCertificate,
-} from '../../../src/features/https/manager/own-certificate.js';
-import { issue } from '../../support/certificates.js';
-import { skipUnless } from '../../support/prerequisites.js';
+} from '../../../src/features/https/manager/own-certificate.ts';
+import { issue } from '../../support/certificates.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
 
 const skip = skipUnless('openssl');
 if (skip) t.plan(0, skip);

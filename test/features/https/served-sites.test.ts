@@ -3,7 +3,7 @@ import {
   digestPartOf,
   digestSites,
   type ServedSite,
-} from '../../../src/features/https/core/served-sites.js';
+} from '../../../src/features/https/core/served-sites.ts';
 
 t.test('a new certificate changes only the part of the digest that covers its name', async (t) => {
   const hosts = Array.from({ length: 200 }, (_, index) => `n${index}.test`);

@@ -1,11 +1,11 @@
 import t from 'tap';
-import type { ServiceJson } from '../../../src/cli/client/docker-json.js';
-import type { StackService } from '../../../src/cli/compose/convert.js';
+import type { ServiceJson } from '../../../src/cli/client/docker-json.ts';
+import type { StackService } from '../../../src/cli/compose/convert.ts';
 import {
   listSecretNames,
   planRoutes,
   withSecretVersions,
-} from '../../../src/features/https/cli/stack-routes.js';
+} from '../../../src/features/https/cli/stack-routes.ts';
 
 const labelsOf = (host: string, path = '/') => ({
   'shoal.http.host': host,

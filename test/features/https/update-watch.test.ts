@@ -2,19 +2,19 @@ import t from 'tap';
 import {
   findSoleAccuser,
   type NodeCounts,
-} from '../../../src/features/https/core/second-opinion.js';
-import type { ProxyNodes } from '../../../src/features/https/manager/update-watch.js';
-import { HttpsManager } from '../../../src/features/https/manager.js';
-import { levelOf, SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
+} from '../../../src/features/https/core/second-opinion.ts';
+import type { ProxyNodes } from '../../../src/features/https/manager/update-watch.ts';
+import { HttpsManager } from '../../../src/features/https/manager.ts';
+import { levelOf, SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
 import {
   NAMESPACE_LABEL,
   type ServiceSpec,
   type UpdateStatus,
-} from '../../../src/model/service-model.js';
-import { readReason } from '../../../src/model/task-reasons.js';
-import { MANAGER_WAIT, type ManagerHost, World } from '../../control/manager/managers.js';
-import { networkSpec } from '../../control/support.js';
-import { until } from '../../support/until.js';
+} from '../../../src/model/service-model.ts';
+import { readReason } from '../../../src/model/task-reasons.ts';
+import { MANAGER_WAIT, type ManagerHost, World } from '../../control/manager/managers.ts';
+import { networkSpec } from '../../control/support.ts';
+import { until } from '../../support/until.ts';
 
 const WAIT_MS = 60_000;
 const SKEW_MS = 1_800_000;

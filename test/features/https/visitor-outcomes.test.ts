@@ -1,5 +1,5 @@
 import t from 'tap';
-import { VisitorOutcomes } from '../../../src/features/https/core/visitor-outcomes.js';
+import { VisitorOutcomes } from '../../../src/features/https/core/visitor-outcomes.ts';
 
 /** Each request is `client path status`, a second after the one before. Returns the outcome of the last one. */
 function visit(requests: string, hasHeuristics = true, site = new VisitorOutcomes()) {

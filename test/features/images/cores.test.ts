@@ -1,21 +1,21 @@
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
+import { Prng } from '../../../src/base/prng.ts';
 import {
   chooseTurn,
   type PeerOffer,
   rankSources,
-} from '../../../src/features/images/core/choices.js';
+} from '../../../src/features/images/core/choices.ts';
 import {
   findSources,
   listBuiltImages,
   listReplicaHolders,
   mayHave,
-} from '../../../src/features/images/core/directory.js';
-import { sourcesAnswer } from '../../../src/features/images/wire/protocol.js';
-import { formatBuiltImage } from '../../../src/model/images.js';
-import { fuzzRuns } from '../../support/fuzz.js';
-import { type NodeOptions, nodeView, State } from './node/bed.js';
-import { digestOf } from './node/fake-engine.js';
+} from '../../../src/features/images/core/directory.ts';
+import { sourcesAnswer } from '../../../src/features/images/wire/protocol.ts';
+import { formatBuiltImage } from '../../../src/model/images.ts';
+import { fuzzRuns } from '../../support/fuzz.ts';
+import { type NodeOptions, nodeView, State } from './node/bed.ts';
+import { digestOf } from './node/fake-engine.ts';
 
 const BUILT = formatBuiltImage('web', digestOf('config'));
 

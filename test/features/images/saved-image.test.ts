@@ -3,20 +3,20 @@ import { createReadStream, mkdtempSync, readdirSync, readFileSync, writeFileSync
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
-import { decodeTarHeader, encodeTarHeader } from '../../../src/base/tar.js';
-import { packImage, unpackSavedImage } from '../../../src/features/images/io/saved-image.js';
-import { isImageReference } from '../../../src/model/image-reference.js';
+import { Prng } from '../../../src/base/prng.ts';
+import { decodeTarHeader, encodeTarHeader } from '../../../src/base/tar.ts';
+import { packImage, unpackSavedImage } from '../../../src/features/images/io/saved-image.ts';
+import { isImageReference } from '../../../src/model/image-reference.ts';
 import {
   formatBuiltImage,
   isLocalTag,
   localTagOf,
   parseBuiltImage,
-} from '../../../src/model/images.js';
-import { temporaryFolder } from '../../api/harness.js';
-import { fuzzRuns } from '../../support/fuzz.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { createImage, digestOf, saveImage } from './node/fake-engine.js';
+} from '../../../src/model/images.ts';
+import { temporaryFolder } from '../../api/harness.ts';
+import { fuzzRuns } from '../../support/fuzz.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { createImage, digestOf, saveImage } from './node/fake-engine.ts';
 
 const root = temporaryFolder(t);
 const layers = [Buffer.alloc(1024), Buffer.from('x'.repeat(700)), Buffer.alloc(1024)];

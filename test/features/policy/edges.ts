@@ -2,7 +2,7 @@ import {
   FLOW_WINDOW_MS,
   type SwarmEdge,
   type SwarmFlows,
-} from '../../../src/features/policy/index.js';
+} from '../../../src/features/policy/index.ts';
 
 export const NOW_MS = 1_800_000_000_000;
 

@@ -1,9 +1,9 @@
 import { appendFileSync, existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import type { Logger } from '../../../src/base/logger.js';
-import { parseTcpConnections } from '../../../src/dataplane/io/socket-table.js';
-import { formatSwarmFlows } from '../../../src/features/policy/cli/flows.js';
+import type { Logger } from '../../../src/base/logger.ts';
+import { parseTcpConnections } from '../../../src/dataplane/io/socket-table.ts';
+import { formatSwarmFlows } from '../../../src/features/policy/cli/flows.ts';
 import {
   describeGaps,
   EDGES_MAX,
@@ -16,12 +16,12 @@ import {
   nodeFlowsSchema,
   PAIR_PORTS_MAX,
   SERIES_MAX,
-} from '../../../src/features/policy/index.js';
-import { FLOW_FILE, FlowFile } from '../../../src/features/policy/node/flow-recorder.js';
-import { exactly } from '../../support/exactly.js';
-import { fuzzRuns } from '../../support/fuzz.js';
-import { fc } from '../../support/properties.js';
-import { makeAnswer, makeEdge, NOW_MS } from './edges.js';
+} from '../../../src/features/policy/index.ts';
+import { FLOW_FILE, FlowFile } from '../../../src/features/policy/node/flow-recorder.ts';
+import { exactly } from '../../support/exactly.ts';
+import { fuzzRuns } from '../../support/fuzz.ts';
+import { fc } from '../../support/properties.ts';
+import { makeAnswer, makeEdge, NOW_MS } from './edges.ts';
 
 const range = (count: number) => Array.from({ length: count }, (_, i) => i);
 const sum = (edges: readonly { count: number }[]) =>

@@ -1,18 +1,12 @@
 import t from 'tap';
-import type { SwarmView } from '../../../src/agent/swarm/swarm-view.js';
-import { checkFlow } from '../../../src/features/policy/index.js';
-import { checkPolicies, findUnprotected } from '../../../src/features/policy/node/flow-report.js';
-import type { Labels } from '../../../src/model/swarm-model.js';
-import { checkedSwarmOf } from '../../../src/tools/health/diagnose/node/policy-check.js';
-import { findProblems, type RefusedFlow } from '../../../src/tools/health/problems/index.js';
-import { exactly } from '../../support/exactly.js';
-import {
-  ago,
-  makeFacts,
-  makeService,
-  makeTask,
-  reporting,
-} from '../../tools/health/problems/facts.js';
+import type { SwarmView } from '../../../src/agent/swarm/swarm-view.ts';
+import { checkFlow } from '../../../src/features/policy/index.ts';
+import { checkPolicies, findUnprotected } from '../../../src/features/policy/node/flow-report.ts';
+import { checkedSwarmOf } from '../../../src/health/diagnose/node/policy-check.ts';
+import { findProblems, type RefusedFlow } from '../../../src/health/problems/index.ts';
+import type { Labels } from '../../../src/model/swarm-model.ts';
+import { ago, makeFacts, makeService, makeTask, reporting } from '../../health/problems/facts.ts';
+import { exactly } from '../../support/exactly.ts';
 
 const refused = (more: Partial<RefusedFlow> = {}): RefusedFlow => ({
   service: 'db',

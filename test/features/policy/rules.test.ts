@@ -3,10 +3,10 @@ import {
   lostPolicyWarnings,
   refuseUnenforceable,
   weakerDefaultWarnings,
-} from '../../../src/api/core/policy-refusal.js';
-import { serviceWarnings } from '../../../src/api/core/service-spec.js';
-import { Prng } from '../../../src/base/prng.js';
-import { formatCheck } from '../../../src/features/policy/cli/command.js';
+} from '../../../src/api/core/policy-refusal.ts';
+import { serviceWarnings } from '../../../src/api/core/service-spec.ts';
+import { Prng } from '../../../src/base/prng.ts';
+import { formatCheck } from '../../../src/features/policy/cli/command.ts';
 import {
   type CheckedService,
   type CheckedSwarm,
@@ -14,8 +14,8 @@ import {
   readIngressPolicy,
   readPolicy,
   readReach,
-} from '../../../src/features/policy/index.js';
-import { labelRefusal } from '../../../src/model/label-problems.js';
+} from '../../../src/features/policy/index.ts';
+import { labelRefusal } from '../../../src/model/label-problems.ts';
 import {
   ACCEPT_RULES,
   formatAcceptRule,
@@ -23,10 +23,10 @@ import {
   joinRules,
   REACH_RULES,
   RULES_MAX,
-} from '../../../src/model/policy-rules.js';
-import { NAMESPACE_LABEL } from '../../../src/model/service-model.js';
-import type { Labels } from '../../../src/model/swarm-model.js';
-import { exactly } from '../../support/exactly.js';
+} from '../../../src/model/policy-rules.ts';
+import { NAMESPACE_LABEL } from '../../../src/model/service-model.ts';
+import type { Labels } from '../../../src/model/swarm-model.ts';
+import { exactly } from '../../support/exactly.ts';
 
 const accept = (text: string) => ACCEPT_RULES.parse(text)?.map(formatAcceptRule);
 const reach = (text: string) => REACH_RULES.parse(text)?.map(formatReachRule);

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { parse, parseAllDocuments } from 'yaml';
-import { formatOverride } from '../../../src/features/policy/cli/suggest.js';
+import { formatOverride } from '../../../src/features/policy/cli/suggest.ts';
 import {
   evaluatePolicy,
   findPolicyFlaws,
@@ -10,13 +10,13 @@ import {
   readReach,
   type SwarmEdge,
   suggestLabels,
-} from '../../../src/features/policy/index.js';
-import { NAMESPACE_LABEL } from '../../../src/model/service-model.js';
-import type { Labels } from '../../../src/model/swarm-model.js';
-import { exactly } from '../../support/exactly.js';
-import { fuzzRuns } from '../../support/fuzz.js';
-import { fc } from '../../support/properties.js';
-import { makeAnswer, makeEdge, NOW_MS } from './edges.js';
+} from '../../../src/features/policy/index.ts';
+import { NAMESPACE_LABEL } from '../../../src/model/service-model.ts';
+import type { Labels } from '../../../src/model/swarm-model.ts';
+import { exactly } from '../../support/exactly.ts';
+import { fuzzRuns } from '../../support/fuzz.ts';
+import { fc } from '../../support/properties.ts';
+import { makeAnswer, makeEdge, NOW_MS } from './edges.ts';
 
 const SHOP = { [NAMESPACE_LABEL]: 'shop' };
 /** Short names such as `any` and `5` would be read as something else, and `api` is also a service outside the stack. */

@@ -1,15 +1,15 @@
 import t, { type Test } from 'tap';
-import { netnsIdentity } from '../../../src/dataplane/io/index.js';
-import { setClientRoutes } from '../../../src/features/routes/io/client-namespace.js';
-import { TrafficWatch } from '../../../src/features/routes/io/traffic-watch.js';
+import { netnsIdentity } from '../../../src/dataplane/io/index.ts';
+import { setClientRoutes } from '../../../src/features/routes/io/client-namespace.ts';
+import { TrafficWatch } from '../../../src/features/routes/io/traffic-watch.ts';
 import {
   ask,
   configure,
   makeTask,
   serve,
   cannotMakeTask as skip,
-} from '../../support/task-namespace.js';
-import { until } from '../../support/until.js';
+} from '../../support/task-namespace.ts';
+import { until } from '../../support/until.ts';
 
 const PORTS = { tcp: [], udp: [80, 7000, 7001] };
 const FAMILIES = [

@@ -1,18 +1,18 @@
 import t from 'tap';
-import { formatAddresses } from '../../../src/features/floating/cli.js';
-import { describeAddresses } from '../../../src/features/floating/core/address-rules.js';
-import { type CheckedSwarm, checkFlow } from '../../../src/features/policy/core/check.js';
-import type { NodeId } from '../../../src/model/swarm-model.js';
-import { explainRouteTrace } from '../../../src/tools/health/diagnose/core/route-trace.js';
-import type { RouteTraced } from '../../../src/tools/health/diagnose/wire/trace.js';
+import { formatAddresses } from '../../../src/features/floating/cli.ts';
+import { describeAddresses } from '../../../src/features/floating/core/address-rules.ts';
+import { type CheckedSwarm, checkFlow } from '../../../src/features/policy/core/check.ts';
+import { explainRouteTrace } from '../../../src/health/diagnose/core/route-trace.ts';
+import type { RouteTraced } from '../../../src/health/diagnose/wire/trace.ts';
 import {
   type Facts,
   findProblems,
   type NodeFacts,
   type NodeReport,
-} from '../../../src/tools/health/problems/index.js';
-import { networkId, networkSpec } from '../../control/support.js';
-import { makeFacts, NOW_MS, reporting } from '../../tools/health/problems/facts.js';
+} from '../../../src/health/problems/index.ts';
+import type { NodeId } from '../../../src/model/swarm-model.ts';
+import { networkId, networkSpec } from '../../control/support.ts';
+import { makeFacts, NOW_MS, reporting } from '../../health/problems/facts.ts';
 
 const prefix = '192.168.1.0/24';
 const key = { networkId: networkId(1), prefix };

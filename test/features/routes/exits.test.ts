@@ -1,14 +1,14 @@
 import { rmSync } from 'node:fs';
 import t, { type Test } from 'tap';
-import { silentLogger } from '../../../src/base/logger.js';
-import { withNetlink } from '../../../src/dataplane/io/index.js';
-import { rateExits } from '../../../src/features/routes/core/exits.js';
-import { findHiddenSubnets } from '../../../src/features/routes/core/hidden-subnets.js';
-import { RoutingReader } from '../../../src/features/routes/io/host-reachability.js';
-import { PinFile } from '../../../src/features/routes/io/pin-file.js';
-import { makeTempDir } from '../../support/cleanup/index.js';
-import { inside, makeNetns } from '../../support/netns-fixture.js';
-import { skipUnless } from '../../support/prerequisites.js';
+import { silentLogger } from '../../../src/base/logger.ts';
+import { withNetlink } from '../../../src/dataplane/io/index.ts';
+import { rateExits } from '../../../src/features/routes/core/exits.ts';
+import { findHiddenSubnets } from '../../../src/features/routes/core/hidden-subnets.ts';
+import { RoutingReader } from '../../../src/features/routes/io/host-reachability.ts';
+import { PinFile } from '../../../src/features/routes/io/pin-file.ts';
+import { makeTempDir } from '../../support/cleanup/index.ts';
+import { inside, makeNetns } from '../../support/netns-fixture.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
 
 const skip = skipUnless('root');
 const FAMILIES = {

@@ -1,6 +1,6 @@
 import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
-import { RouterNamespaces } from '../../../src/features/routes/node/router-namespaces.js';
+import { RouterNamespaces } from '../../../src/features/routes/node/router-namespaces.ts';
 
 t.test('a failed pass is logged, and does not prevent the next', async (t) => {
   const warnings: string[] = [];

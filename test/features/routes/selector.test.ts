@@ -1,20 +1,20 @@
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
-import { planClientRoutes } from '../../../src/features/routes/core/client-plan.js';
-import type { RouteGateway } from '../../../src/features/routes/core/rows.js';
+import { Prng } from '../../../src/base/prng.ts';
+import { planClientRoutes } from '../../../src/features/routes/core/client-plan.ts';
+import type { RouteGateway } from '../../../src/features/routes/core/rows.ts';
 import {
   FAILBACK_MS,
   GatewaySelector,
   REST_INTERVAL_MS,
-} from '../../../src/features/routes/core/selector.js';
+} from '../../../src/features/routes/core/selector.ts';
 import {
   decodeGatewayMessage,
   encodeGatewayMessage,
   GATEWAY_STATES,
   type GatewayState,
-} from '../../../src/features/routes/wire/messages.js';
-import { fuzzRuns } from '../../support/fuzz.js';
-import { fc } from '../../support/properties.js';
+} from '../../../src/features/routes/wire/messages.ts';
+import { fuzzRuns } from '../../support/fuzz.ts';
+import { fc } from '../../support/properties.ts';
 
 const PREFIX = '192.168.1.0/24';
 

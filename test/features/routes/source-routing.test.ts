@@ -1,11 +1,11 @@
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import { shell } from '../../dataplane/host/site.js';
-import { inside, makeNetns } from '../../support/netns-fixture.js';
-import { skipUnless } from '../../support/prerequisites.js';
+import { shell } from '../../dataplane/host/site.ts';
+import { inside, makeNetns } from '../../support/netns-fixture.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
 
 const skip = skipUnless('root', 'sysctl');
-const PROGRAM = fileURLToPath(new URL('./source-host.js', import.meta.url));
+const PROGRAM = fileURLToPath(new URL('./source-host.ts', import.meta.url));
 
 t.test("a route's source address leaves as the host's own packets do", { skip }, async (t) => {
   const host = makeNetns(t);

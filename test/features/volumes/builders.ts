@@ -1,7 +1,7 @@
 /** Builds the survey of a swarm's volumes. By default the replica db.1 is pinned to node a, and has run on `data`. */
-import type { DataMark, PinClaim } from '../../../src/model/data-identity.js';
-import type { NodeId } from '../../../src/model/swarm-model.js';
-import type { NodeVolume, NodeVolumes, SwarmVolumes } from '../../../src/model/volumes.js';
+import type { DataMark, PinClaim } from '../../../src/model/data-identity.ts';
+import type { NodeId } from '../../../src/model/swarm-model.ts';
+import type { NodeVolume, NodeVolumes, SwarmVolumes } from '../../../src/model/volumes.ts';
 
 type ListedPin = SwarmVolumes['pins'][number];
 

@@ -3,8 +3,8 @@ import {
   checkNodeData,
   isUnlisted,
   listCopies,
-} from '../../../src/features/volumes/core/data-copies.js';
-import { makeClaim, makeMark, makePin, makeVolume, makeVolumeNode, VERSION } from './builders.js';
+} from '../../../src/features/volumes/core/data-copies.ts';
+import { makeClaim, makeMark, makePin, makeVolume, makeVolumeNode, VERSION } from './builders.ts';
 
 const DOWN = { error: 'it is down' };
 const NO_ENGINE = { isEngineAway: true };

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { describeUse } from '../../../src/features/volumes/core/data-use.js';
-import { NAMESPACE_LABEL } from '../../../src/model/service-model.js';
-import { type TaskOverrides, taskId, taskObject } from '../../support/tasks.js';
+import { describeUse } from '../../../src/features/volumes/core/data-use.ts';
+import { NAMESPACE_LABEL } from '../../../src/model/service-model.ts';
+import { type TaskOverrides, taskId, taskObject } from '../../support/tasks.ts';
 
 const DATA = { type: 'volume', source: 'data-{{.Task.Slot}}', target: '/d' } as const;
 const mounting = (more: TaskOverrides = {}) =>

@@ -4,11 +4,11 @@ import {
   listAbandoned,
   listReplacements,
   planResets,
-} from '../../../src/features/volumes/core/fresh-starts.js';
-import type { NodeId } from '../../../src/model/swarm-model.js';
-import type { SwarmVolumes } from '../../../src/model/volumes.js';
-import { serviceSpec } from '../../control/store/core/commands.js';
-import { makeClaim, makeMark, makePin, makeVolume, makeVolumeNode } from './builders.js';
+} from '../../../src/features/volumes/core/fresh-starts.ts';
+import type { NodeId } from '../../../src/model/swarm-model.ts';
+import type { SwarmVolumes } from '../../../src/model/volumes.ts';
+import { serviceSpec } from '../../control/store/core/commands.ts';
+import { makeClaim, makeMark, makePin, makeVolume, makeVolumeNode } from './builders.ts';
 
 const DATA = { name: 'data', runtime: 'engine' } as const;
 const DOWN = { error: 'it is down' };

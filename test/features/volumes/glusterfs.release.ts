@@ -7,13 +7,13 @@ import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
-import { attempt } from '../../../src/base/attempt.js';
-import { labFolder, scratch, shoalArgv, TestLab } from '../../e2e/support/lab.js';
-import { must, run, start, type Teardown } from '../../e2e/support/process.js';
-import { createVolumeUser } from '../../e2e/support/volumes.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { createCheapRepository } from '../../support/restic.js';
-import { until } from '../../support/until.js';
+import { attempt } from '../../../src/base/attempt.ts';
+import { labFolder, scratch, shoalArgv, TestLab } from '../../e2e/support/lab.ts';
+import { must, run, start, type Teardown } from '../../e2e/support/process.ts';
+import { createVolumeUser } from '../../e2e/support/volumes.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { createCheapRepository } from '../../support/restic.ts';
+import { until } from '../../support/until.ts';
 
 const VERSIONS = '/usr/lib/postgresql';
 const [version] = existsSync(VERSIONS) ? readdirSync(VERSIONS) : [];

@@ -1,8 +1,8 @@
 import t from 'tap';
-import { chooseVolumeNode, listRows, locate } from '../../../src/features/volumes/cli/inventory.js';
-import { moveVolumes } from '../../../src/features/volumes/cli/move.js';
-import { chooseFormat } from '../../../src/features/volumes/cli/transfer.js';
-import { exactly } from '../../support/exactly.js';
+import { chooseVolumeNode, listRows, locate } from '../../../src/features/volumes/cli/inventory.ts';
+import { moveVolumes } from '../../../src/features/volumes/cli/move.ts';
+import { chooseFormat } from '../../../src/features/volumes/cli/transfer.ts';
+import { exactly } from '../../support/exactly.ts';
 
 const node = (id: string, more = {}) => ({ id, hostname: id, volumes: [], runtimes: [], ...more });
 const pin = { service: 'db', slot: 1, nodeId: 'a', hostname: 'a', data: ['data'], version: 1 };

@@ -1,7 +1,7 @@
 import t from 'tap';
-import type { AgentClient } from '../../../src/cli/client/agent-client.js';
-import { moveVolumes } from '../../../src/features/volumes/cli/move.js';
-import type { SwarmVolumes } from '../../../src/model/volumes.js';
+import type { AgentClient } from '../../../src/cli/client/agent-client.ts';
+import { moveVolumes } from '../../../src/features/volumes/cli/move.ts';
+import type { SwarmVolumes } from '../../../src/model/volumes.ts';
 
 const volume = { name: 'data', runtime: 'host', labels: {}, users: ['db.1'] };
 const all = {

@@ -3,10 +3,10 @@ import { createServer, type ServerResponse } from 'node:http';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
-import { Engine } from '../../../src/agent/host/engine.js';
-import { ShareWatch } from '../../../src/features/volumes/node/share-watch.js';
-import { scratch } from '../../e2e/support/lab.js';
-import { until } from '../../support/until.js';
+import { Engine } from '../../../src/agent/host/engine.ts';
+import { ShareWatch } from '../../../src/features/volumes/node/share-watch.ts';
+import { scratch } from '../../e2e/support/lab.ts';
+import { until } from '../../support/until.ts';
 
 const POLL_MS = 10;
 

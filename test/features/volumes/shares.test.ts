@@ -1,18 +1,18 @@
 import { realpathSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { listWarnings } from '../../../src/features/volumes/core/warnings.js';
-import { listShares, Shares } from '../../../src/features/volumes/storage/shares.js';
-import type { Mount, ServiceSpec, TaskObject } from '../../../src/model/service-model.js';
+import { listWarnings } from '../../../src/features/volumes/core/warnings.ts';
+import { listShares, Shares } from '../../../src/features/volumes/storage/shares.ts';
+import type { Mount, ServiceSpec, TaskObject } from '../../../src/model/service-model.ts';
 import {
   listRequiredShares,
   listSharedMounts,
   mayHaveShare,
   type Share,
-} from '../../../src/model/shared-storage.js';
-import type { NodeId } from '../../../src/model/swarm-model.js';
-import { nodeOf, taskOf } from '../../control/orchestrate/objects.js';
-import { serviceSpec } from '../../control/store/core/commands.js';
+} from '../../../src/model/shared-storage.ts';
+import type { NodeId } from '../../../src/model/swarm-model.ts';
+import { nodeOf, taskOf } from '../../control/orchestrate/objects.ts';
+import { serviceSpec } from '../../control/store/core/commands.ts';
 
 const NFS: Share = { source: '/mnt/nfs', type: 'nfs4' };
 const bind = (source: string, more = {}): Mount => ({

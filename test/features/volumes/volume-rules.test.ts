@@ -1,19 +1,19 @@
 import t from 'tap';
-import type { ItemStatus } from '../../../src/features/backup/core/status.js';
+import type { ItemStatus } from '../../../src/features/backup/core/status.ts';
 import {
   unpinnedVolumes,
   waitingReplicas,
-} from '../../../src/features/volumes/core/volume-rules.js';
-import { DEFAULT_SETTINGS } from '../../../src/model/backup/settings.js';
-import type { DataWait } from '../../../src/model/data-identity.js';
-import type { TaskObject } from '../../../src/model/service-model.js';
-import { writeObstacle, writeReason } from '../../../src/model/task-reasons.js';
-import type { SwarmVolumes } from '../../../src/model/volumes.js';
-import type { RuleContext } from '../../../src/tools/health/problems/core/rule.js';
-import type { TaskOverrides } from '../../support/tasks.js';
-import { makeContext } from '../../tools/health/problems/context.js';
-import { ago, down, makeService, makeTask } from '../../tools/health/problems/facts.js';
-import { makeMark, makePin, makeVolume, makeVolumeNode } from './builders.js';
+} from '../../../src/features/volumes/core/volume-rules.ts';
+import type { RuleContext } from '../../../src/health/problems/core/rule.ts';
+import { DEFAULT_SETTINGS } from '../../../src/model/backup/settings.ts';
+import type { DataWait } from '../../../src/model/data-identity.ts';
+import type { TaskObject } from '../../../src/model/service-model.ts';
+import { writeObstacle, writeReason } from '../../../src/model/task-reasons.ts';
+import type { SwarmVolumes } from '../../../src/model/volumes.ts';
+import { makeContext } from '../../health/problems/context.ts';
+import { ago, down, makeService, makeTask } from '../../health/problems/facts.ts';
+import type { TaskOverrides } from '../../support/tasks.ts';
+import { makeMark, makePin, makeVolume, makeVolumeNode } from './builders.ts';
 
 const ON_NODE4 = { node: 'node4' };
 const NODE_DOWN = writeReason('dataNodeDown', ON_NODE4);

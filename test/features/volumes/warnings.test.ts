@@ -1,15 +1,15 @@
 import t from 'tap';
-import { listWarnings } from '../../../src/features/volumes/core/warnings.js';
-import { INTENT_LEVEL } from '../../../src/model/data-identity.js';
-import type { FileServices } from '../../../src/model/pins.js';
+import { listWarnings } from '../../../src/features/volumes/core/warnings.ts';
+import { INTENT_LEVEL } from '../../../src/model/data-identity.ts';
+import type { FileServices } from '../../../src/model/pins.ts';
 import {
   type Mount,
   NAMESPACE_LABEL,
   type ServiceSpec,
   type TaskSpec,
-} from '../../../src/model/service-model.js';
-import { serviceSpec } from '../../control/store/core/commands.js';
-import { makeClaim, makePin } from './builders.js';
+} from '../../../src/model/service-model.ts';
+import { serviceSpec } from '../../control/store/core/commands.ts';
+import { makeClaim, makePin } from './builders.ts';
 
 const PINNED = { 'shoal.volumes': 'pinned' };
 const DATA = { type: 'volume', source: 'data', target: '/d' } as const;

@@ -4,9 +4,9 @@ import {
   type AcknowledgementInput,
   Acknowledgements,
   REQUEST_FACTS_MAX,
-} from '../../../src/gossip/core/acknowledgements.js';
-import { fuzzRuns } from '../../support/fuzz.js';
-import { fc } from '../../support/properties.js';
+} from '../../../src/gossip/core/acknowledgements.ts';
+import { fuzzRuns } from '../../support/fuzz.ts';
+import { fc } from '../../support/properties.ts';
 
 /** Drives a core and formats its output as short strings. */
 class Driven {

@@ -1,15 +1,15 @@
 import t from 'tap';
-import { AntiEntropy } from '../../../src/gossip/core/anti-entropy.js';
-import { RecordTable } from '../../../src/gossip/core/record-table.js';
-import { EVENTS_MAX } from '../../../src/gossip/wire/record-delta.js';
+import { AntiEntropy } from '../../../src/gossip/core/anti-entropy.ts';
+import { RecordTable } from '../../../src/gossip/core/record-table.ts';
+import { EVENTS_MAX } from '../../../src/gossip/wire/record-delta.ts';
 import {
   type DeltaPart,
   type ExchangeMessage,
   VECTOR_OWNERS_MAX,
-} from '../../../src/gossip/wire/record-exchange.js';
-import { sha256 } from '../../sim/records-world.js';
-import { namesOf } from './bench.js';
-import { deltaOf } from './record-bench.js';
+} from '../../../src/gossip/wire/record-exchange.ts';
+import { sha256 } from '../../sim/records-world.ts';
+import { namesOf } from './bench.ts';
+import { deltaOf } from './record-bench.ts';
 
 const NET = 'net';
 

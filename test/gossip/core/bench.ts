@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { Prng } from '../../../src/base/prng.js';
+import { Prng } from '../../../src/base/prng.ts';
 
 const TIMERS_MAX = 100_000;
 

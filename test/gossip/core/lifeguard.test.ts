@@ -1,12 +1,12 @@
 import t from 'tap';
-import { PROFILES } from '../../../src/gossip/core/config.js';
+import { PROFILES } from '../../../src/gossip/core/config.ts';
 import {
   Awareness,
   Suspicion,
   suspicionMs,
   suspicionMsMin,
-} from '../../../src/gossip/core/lifeguard.js';
-import type { MemberId } from '../../../src/gossip/wire/update.js';
+} from '../../../src/gossip/core/lifeguard.ts';
+import type { MemberId } from '../../../src/gossip/wire/update.ts';
 
 const lan = PROFILES.lan;
 

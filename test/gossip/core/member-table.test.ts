@@ -1,11 +1,11 @@
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
-import { currentUpdate, isAlive } from '../../../src/gossip/core/member-table.js';
-import { PeerReachability, streamRoute } from '../../../src/gossip/core/reachability.js';
-import { ringPositionOf } from '../../../src/gossip/core/update.js';
-import { namesOf } from './bench.js';
-import { at, id, showUpdate, update } from './swim-notation.js';
-import { SwimParts } from './swim-parts.js';
+import { Prng } from '../../../src/base/prng.ts';
+import { currentUpdate, isAlive } from '../../../src/gossip/core/member-table.ts';
+import { PeerReachability, streamRoute } from '../../../src/gossip/core/reachability.ts';
+import { ringPositionOf } from '../../../src/gossip/core/update.ts';
+import { namesOf } from './bench.ts';
+import { at, id, showUpdate, update } from './swim-notation.ts';
+import { SwimParts } from './swim-parts.ts';
 
 const namesIn = (members: Iterable<{ update: { member: string } }>) =>
   Array.from(members, ({ update }) => update.member).sort();

@@ -1,11 +1,11 @@
-import { PROFILES, type SwimConfig } from '../../../src/gossip/core/config.js';
-import { type SwimInput, SwimMembership } from '../../../src/gossip/core/membership.js';
-import { updateMessage } from '../../../src/gossip/core/outbox.js';
-import type { ConnectResult } from '../../../src/gossip/core/probe.js';
-import type { SwimMessage } from '../../../src/gossip/wire/packet.js';
-import { SteadyPrng, TimedBench } from './bench.js';
-import { at, id, packet, showUpdate, update, Wiretap } from './swim-notation.js';
-import { NEVER_MS } from './swim-parts.js';
+import { PROFILES, type SwimConfig } from '../../../src/gossip/core/config.ts';
+import { type SwimInput, SwimMembership } from '../../../src/gossip/core/membership.ts';
+import { updateMessage } from '../../../src/gossip/core/outbox.ts';
+import type { ConnectResult } from '../../../src/gossip/core/probe.ts';
+import type { SwimMessage } from '../../../src/gossip/wire/packet.ts';
+import { SteadyPrng, TimedBench } from './bench.ts';
+import { at, id, packet, showUpdate, update, Wiretap } from './swim-notation.ts';
+import { NEVER_MS } from './swim-parts.ts';
 
 /** No probes and no pings to failed members, and one digest per sync. Without probes, a suspicion has no timeout. */
 const QUIET = {

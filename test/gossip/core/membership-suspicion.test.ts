@@ -1,8 +1,8 @@
 import t from 'tap';
-import type { SwimInput } from '../../../src/gossip/core/membership.js';
-import { namesOf, timesOf } from './bench.js';
-import { CHANGES, MembershipBench, PROBING } from './membership-bench.js';
-import { id } from './swim-notation.js';
+import type { SwimInput } from '../../../src/gossip/core/membership.ts';
+import { namesOf, timesOf } from './bench.ts';
+import { CHANGES, MembershipBench, PROBING } from './membership-bench.ts';
+import { id } from './swim-notation.ts';
 
 const PINGS = /\d ann: ping/;
 const PINGS_AND_CHANGES = /\d ann: ping|\)$/;

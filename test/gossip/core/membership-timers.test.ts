@@ -1,9 +1,9 @@
 import t from 'tap';
-import type { SwimConfig } from '../../../src/gossip/core/config.js';
-import { updateMessage } from '../../../src/gossip/core/outbox.js';
-import { namesOf, timesOf } from './bench.js';
-import { CHANGES, MembershipBench } from './membership-bench.js';
-import { at, update } from './swim-notation.js';
+import type { SwimConfig } from '../../../src/gossip/core/config.ts';
+import { updateMessage } from '../../../src/gossip/core/outbox.ts';
+import { namesOf, timesOf } from './bench.ts';
+import { CHANGES, MembershipBench } from './membership-bench.ts';
+import { at, update } from './swim-notation.ts';
 
 const DIGESTS = /digest/;
 const recipientsOf = (lines: readonly string[]) => lines.map((line) => line.split(':')[0]);

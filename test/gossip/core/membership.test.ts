@@ -1,11 +1,11 @@
 import t from 'tap';
-import { updateMessage } from '../../../src/gossip/core/outbox.js';
-import { streamRoute } from '../../../src/gossip/core/reachability.js';
-import { DIGEST_BUCKETS } from '../../../src/gossip/wire/packet.js';
-import { INCARNATION_MAX } from '../../../src/gossip/wire/update.js';
-import { namesOf, timesOf } from './bench.js';
-import { CHANGES, MembershipBench, PROBING } from './membership-bench.js';
-import { at, id, packet, update } from './swim-notation.js';
+import { updateMessage } from '../../../src/gossip/core/outbox.ts';
+import { streamRoute } from '../../../src/gossip/core/reachability.ts';
+import { DIGEST_BUCKETS } from '../../../src/gossip/wire/packet.ts';
+import { INCARNATION_MAX } from '../../../src/gossip/wire/update.ts';
+import { namesOf, timesOf } from './bench.ts';
+import { CHANGES, MembershipBench, PROBING } from './membership-bench.ts';
+import { at, id, packet, update } from './swim-notation.ts';
 
 const changesIn = (lines: readonly string[]) => lines.filter((line) => CHANGES.test(line));
 const told = (...updates: string[]) => updates.map(update).map(updateMessage);

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { timesOf } from './bench.js';
-import { at, id, packet } from './swim-notation.js';
-import { NEVER_MS, ProberBench } from './swim-parts.js';
+import { timesOf } from './bench.ts';
+import { at, id, packet } from './swim-notation.ts';
+import { NEVER_MS, ProberBench } from './swim-parts.ts';
 
 /** The prober may go idle 2.5 s after the last disturbance, which is at its third probe. */
 const SOON_IDLE = { restAfterIntervals: 2.5, probeIntervalMs: 1000 };

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { namesOf, timesOf } from './bench.js';
-import { at, id, packet, update } from './swim-notation.js';
-import { NEVER_MS, ProberBench } from './swim-parts.js';
+import { namesOf, timesOf } from './bench.ts';
+import { at, id, packet, update } from './swim-notation.ts';
+import { NEVER_MS, ProberBench } from './swim-parts.ts';
 
 const TRIO = ['ann', 'bob', 'cat'];
 

@@ -1,15 +1,15 @@
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
-import { BroadcastQueue, retransmitLimit } from '../../../src/gossip/core/broadcast-queue.js';
-import { FLOOD_LIMITS, FloodGuard } from '../../../src/gossip/core/flood-guard.js';
-import { ProbeOrder } from '../../../src/gossip/core/probe-order.js';
+import { Prng } from '../../../src/base/prng.ts';
+import { BroadcastQueue, retransmitLimit } from '../../../src/gossip/core/broadcast-queue.ts';
+import { FLOOD_LIMITS, FloodGuard } from '../../../src/gossip/core/flood-guard.ts';
+import { ProbeOrder } from '../../../src/gossip/core/probe-order.ts';
 import type {
   Incarnation,
   MemberId,
   MemberState,
   MemberUpdate,
-} from '../../../src/gossip/wire/update.js';
-import { namesOf, SteadyPrng } from './bench.js';
+} from '../../../src/gossip/wire/update.ts';
+import { namesOf, SteadyPrng } from './bench.ts';
 
 function update(
   member: string,

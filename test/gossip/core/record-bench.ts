@@ -3,16 +3,16 @@ import {
   type RecordCounter,
   type RecordInput,
   type RecordMember,
-} from '../../../src/gossip/core/record-core.js';
+} from '../../../src/gossip/core/record-core.ts';
 import {
   type Delta,
   DIRECTORY,
   encodeSubscription,
-} from '../../../src/gossip/wire/record-delta.js';
-import type { ExchangeMessage } from '../../../src/gossip/wire/record-exchange.js';
-import { sha256 } from '../../sim/records-world.js';
-import { TimedBench } from './bench.js';
-import { member, showRoundMessage } from './rounds-bench.js';
+} from '../../../src/gossip/wire/record-delta.ts';
+import type { ExchangeMessage } from '../../../src/gossip/wire/record-exchange.ts';
+import { sha256 } from '../../sim/records-world.ts';
+import { TimedBench } from './bench.ts';
+import { member, showRoundMessage } from './rounds-bench.ts';
 
 export const NET = 'net';
 

@@ -3,10 +3,10 @@ import {
   RecordCore,
   type RecordInput,
   type RecordReady,
-} from '../../../src/gossip/core/record-core.js';
-import { neighboursOn, RINGS } from '../../../src/gossip/core/rings.js';
-import { DIRECTORY } from '../../../src/gossip/wire/record-delta.js';
-import { sha256 } from '../../sim/records-world.js';
+} from '../../../src/gossip/core/record-core.ts';
+import { neighboursOn, RINGS } from '../../../src/gossip/core/rings.ts';
+import { DIRECTORY } from '../../../src/gossip/wire/record-delta.ts';
+import { sha256 } from '../../sim/records-world.ts';
 
 const NET = 'net';
 const OTHERS = ['b', 'c', 'd'];

@@ -1,15 +1,15 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
-import { type DialTarget, RecordDialer } from '../../../src/gossip/core/record-dialer.js';
+import { Prng } from '../../../src/base/prng.ts';
+import { type DialTarget, RecordDialer } from '../../../src/gossip/core/record-dialer.ts';
 import {
   MESH_MEMBERS_MAX,
   neighboursOn,
   RINGS,
   ringNeighbours,
-} from '../../../src/gossip/core/rings.js';
-import { fc } from '../../support/properties.js';
-import { namesOf, SteadyPrng } from './bench.js';
+} from '../../../src/gossip/core/rings.ts';
+import { fc } from '../../support/properties.ts';
+import { namesOf, SteadyPrng } from './bench.ts';
 
 const targetsOf = (...ids: string[]) =>
   new Map(ids.map((id): [string, DialTarget] => [id, { id, address: id, port: 7946 }]));

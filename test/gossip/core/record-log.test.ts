@@ -1,6 +1,6 @@
 import t from 'tap';
-import { RecordLog } from '../../../src/gossip/core/record-log.js';
-import type { Delta } from '../../../src/gossip/wire/record-delta.js';
+import { RecordLog } from '../../../src/gossip/core/record-log.ts';
+import type { Delta } from '../../../src/gossip/wire/record-delta.ts';
 
 const EPOCH = 10;
 const valueFor = (write: string) => (write.startsWith('+') ? Uint8Array.of(1) : undefined);

@@ -1,13 +1,13 @@
 import t from 'tap';
-import { Lag } from '../../../src/gossip/core/lag.js';
-import { meteredMembers } from '../../../src/gossip/core/metered.js';
-import type { RecordInput, RecordMember } from '../../../src/gossip/core/record-core.js';
-import { neighboursOn, RINGS } from '../../../src/gossip/core/rings.js';
-import type { Delta } from '../../../src/gossip/wire/record-delta.js';
-import type { ExchangeMessage } from '../../../src/gossip/wire/record-exchange.js';
-import { namesOf, timesOf } from './bench.js';
-import { deltaOf, directoryOf, NET, RecordBench } from './record-bench.js';
-import { member, requestOf } from './rounds-bench.js';
+import { Lag } from '../../../src/gossip/core/lag.ts';
+import { meteredMembers } from '../../../src/gossip/core/metered.ts';
+import type { RecordInput, RecordMember } from '../../../src/gossip/core/record-core.ts';
+import { neighboursOn, RINGS } from '../../../src/gossip/core/rings.ts';
+import type { Delta } from '../../../src/gossip/wire/record-delta.ts';
+import type { ExchangeMessage } from '../../../src/gossip/wire/record-exchange.ts';
+import { namesOf, timesOf } from './bench.ts';
+import { deltaOf, directoryOf, NET, RecordBench } from './record-bench.ts';
+import { member, requestOf } from './rounds-bench.ts';
 
 const OPENS = /open/;
 const DIGEST_NOTICES = /^\S+ \w+: digests/;

@@ -1,14 +1,14 @@
 import t from 'tap';
-import { UINT48_MAX } from '../../../src/base/bytes.js';
-import { RECORD_LIMITS, RecordTable } from '../../../src/gossip/core/record-table.js';
+import { UINT48_MAX } from '../../../src/base/bytes.ts';
+import { RECORD_LIMITS, RecordTable } from '../../../src/gossip/core/record-table.ts';
 import {
   type Delta,
   DIRECTORY,
   encodeSubscription,
-} from '../../../src/gossip/wire/record-delta.js';
-import { sha256 } from '../../sim/records-world.js';
-import { fc } from '../../support/properties.js';
-import { deltaOf, directoryOf } from './record-bench.js';
+} from '../../../src/gossip/wire/record-delta.ts';
+import { sha256 } from '../../sim/records-world.ts';
+import { fc } from '../../support/properties.ts';
+import { deltaOf, directoryOf } from './record-bench.ts';
 
 const RUNS = { numRuns: 150 * Number(process.env['FUZZ_FACTOR'] ?? 1) };
 const NET = 'net';

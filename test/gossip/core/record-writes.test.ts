@@ -1,10 +1,10 @@
 import t from 'tap';
-import type { RecordInput } from '../../../src/gossip/core/record-core.js';
-import { RECORD_LIMITS } from '../../../src/gossip/core/record-table.js';
-import { eventBytes } from '../../../src/gossip/wire/record-delta.js';
-import { namesOf } from './bench.js';
-import { deltaOf, directoryOf, NET, RecordBench } from './record-bench.js';
-import { member, requestOf } from './rounds-bench.js';
+import type { RecordInput } from '../../../src/gossip/core/record-core.ts';
+import { RECORD_LIMITS } from '../../../src/gossip/core/record-table.ts';
+import { eventBytes } from '../../../src/gossip/wire/record-delta.ts';
+import { namesOf } from './bench.ts';
+import { deltaOf, directoryOf, NET, RecordBench } from './record-bench.ts';
+import { member, requestOf } from './rounds-bench.ts';
 
 const SENT = /gossip|request/;
 const ASK: RecordInput = { kind: 'ask', requests: [{ request: 1, member: 'b', facts: ['x'] }] };

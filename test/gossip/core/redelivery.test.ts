@@ -1,6 +1,6 @@
 import t from 'tap';
-import { Redelivery } from '../../../src/gossip/core/redelivery.js';
-import type { Delta } from '../../../src/gossip/wire/record-delta.js';
+import { Redelivery } from '../../../src/gossip/core/redelivery.ts';
+import type { Delta } from '../../../src/gossip/wire/record-delta.ts';
 
 const deltaOf = (epoch: number, to: number): Delta => ({
   topic: 'net',

@@ -1,8 +1,8 @@
 import t from 'tap';
-import type { ConnectResult } from '../../../src/gossip/core/probe.js';
-import { Restarts, type RestartsInput } from '../../../src/gossip/core/restarts.js';
-import type { MemberState, MemberUpdate } from '../../../src/gossip/wire/update.js';
-import { namesOf } from './bench.js';
+import type { ConnectResult } from '../../../src/gossip/core/probe.ts';
+import { Restarts, type RestartsInput } from '../../../src/gossip/core/restarts.ts';
+import type { MemberState, MemberUpdate } from '../../../src/gossip/wire/update.ts';
+import { namesOf } from './bench.ts';
 
 const endpoint = { address: '192.0.2.1', port: 7946 };
 const grace = (graceMs: number, ids = ['a'], isMonitored = false): RestartsInput => ({

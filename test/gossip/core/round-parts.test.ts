@@ -1,12 +1,12 @@
 import t from 'tap';
-import type { RecordMember } from '../../../src/gossip/core/record-dialer.js';
-import { neighboursOn, RINGS, ringNeighbours } from '../../../src/gossip/core/rings.js';
-import { ANSWERED, RoundHop } from '../../../src/gossip/core/round-hop.js';
-import { RoundTrees, type TreeRequest } from '../../../src/gossip/core/round-tree.js';
-import { SilentMembers } from '../../../src/gossip/core/silent-members.js';
-import { SILENT_MEMBERS_MAX, type TreeMember } from '../../../src/gossip/wire/round.js';
-import { namesOf } from './bench.js';
-import { member, requestOf, run, showTree } from './rounds-bench.js';
+import type { RecordMember } from '../../../src/gossip/core/record-dialer.ts';
+import { neighboursOn, RINGS, ringNeighbours } from '../../../src/gossip/core/rings.ts';
+import { ANSWERED, RoundHop } from '../../../src/gossip/core/round-hop.ts';
+import { RoundTrees, type TreeRequest } from '../../../src/gossip/core/round-tree.ts';
+import { SilentMembers } from '../../../src/gossip/core/silent-members.ts';
+import { SILENT_MEMBERS_MAX, type TreeMember } from '../../../src/gossip/wire/round.ts';
+import { namesOf } from './bench.ts';
+import { member, requestOf, run, showTree } from './rounds-bench.ts';
 
 const hopOf = (tree: string) => new RoundHop(requestOf(tree));
 

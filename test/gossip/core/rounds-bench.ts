@@ -1,13 +1,13 @@
-import type { RecordMember } from '../../../src/gossip/core/record-dialer.js';
-import { Rounds } from '../../../src/gossip/core/rounds.js';
-import type { Delta } from '../../../src/gossip/wire/record-delta.js';
+import type { RecordMember } from '../../../src/gossip/core/record-dialer.ts';
+import { Rounds } from '../../../src/gossip/core/rounds.ts';
+import type { Delta } from '../../../src/gossip/wire/record-delta.ts';
 import type {
   OutcomeRun,
   RoundMessage,
   RoundRequest,
   TreeMember,
-} from '../../../src/gossip/wire/round.js';
-import { TimedBench } from './bench.js';
+} from '../../../src/gossip/wire/round.ts';
+import { TimedBench } from './bench.ts';
 
 export const DELTA: Delta = { topic: 'net', owner: 'a', epoch: 1, from: 0, to: 1, events: [] };
 

@@ -1,9 +1,9 @@
 import t from 'tap';
-import type { RecordMember } from '../../../src/gossip/core/record-dialer.js';
-import { neighboursOn } from '../../../src/gossip/core/rings.js';
-import { Rounds, SILENT_MS } from '../../../src/gossip/core/rounds.js';
-import { timesOf } from './bench.js';
-import { DELTA, member, RoundsBench, requestOf, run } from './rounds-bench.js';
+import type { RecordMember } from '../../../src/gossip/core/record-dialer.ts';
+import { neighboursOn } from '../../../src/gossip/core/rings.ts';
+import { Rounds, SILENT_MS } from '../../../src/gossip/core/rounds.ts';
+import { timesOf } from './bench.ts';
+import { DELTA, member, RoundsBench, requestOf, run } from './rounds-bench.ts';
 
 const IDS = ['a', 'b', 'c'];
 

@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import { playScenario } from '../../sim/gossip-scenario.js';
+import { playScenario } from '../../sim/gossip-scenario.ts';
 
 const SEEDS = Number(process.env['SIM_SEEDS'] ?? 3);
 const folder = fileURLToPath(new URL('../../scenarios/gossip/', import.meta.url));

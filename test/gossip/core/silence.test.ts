@@ -1,10 +1,10 @@
 import t from 'tap';
-import { PROFILES } from '../../../src/gossip/core/config.js';
-import { RingWatch } from '../../../src/gossip/core/ring-watch.js';
-import { SilenceTests } from '../../../src/gossip/core/silence.js';
-import { namesOf, TimedBench, timesOf } from './bench.js';
-import { id, packet } from './swim-notation.js';
-import { SwimParts } from './swim-parts.js';
+import { PROFILES } from '../../../src/gossip/core/config.ts';
+import { RingWatch } from '../../../src/gossip/core/ring-watch.ts';
+import { SilenceTests } from '../../../src/gossip/core/silence.ts';
+import { namesOf, TimedBench, timesOf } from './bench.ts';
+import { id, packet } from './swim-notation.ts';
+import { SwimParts } from './swim-parts.ts';
 
 class SilenceBench extends TimedBench {
   readonly parts = new SwimParts(['ann', 'bob']);

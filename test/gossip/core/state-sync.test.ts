@@ -1,13 +1,13 @@
 import t from 'tap';
-import { PROFILES, type SwimConfig } from '../../../src/gossip/core/config.js';
-import { correctEndpoint, forwardMove, requestMoves } from '../../../src/gossip/core/moves.js';
-import { updateMessage } from '../../../src/gossip/core/outbox.js';
-import { streamRoute } from '../../../src/gossip/core/reachability.js';
-import { StateSync } from '../../../src/gossip/core/state-sync.js';
-import { DIGEST_BUCKETS, swimPacketBytes } from '../../../src/gossip/wire/packet.js';
-import { namesOf, TimedBench, timesOf } from './bench.js';
-import { at, id, packet, update } from './swim-notation.js';
-import { SwimParts } from './swim-parts.js';
+import { PROFILES, type SwimConfig } from '../../../src/gossip/core/config.ts';
+import { correctEndpoint, forwardMove, requestMoves } from '../../../src/gossip/core/moves.ts';
+import { updateMessage } from '../../../src/gossip/core/outbox.ts';
+import { streamRoute } from '../../../src/gossip/core/reachability.ts';
+import { StateSync } from '../../../src/gossip/core/state-sync.ts';
+import { DIGEST_BUCKETS, swimPacketBytes } from '../../../src/gossip/wire/packet.ts';
+import { namesOf, TimedBench, timesOf } from './bench.ts';
+import { at, id, packet, update } from './swim-notation.ts';
+import { SwimParts } from './swim-parts.ts';
 
 const OWN = update('me alive 0');
 const ALL_DIFFERENT = Array.from({ length: DIGEST_BUCKETS }, () => 1);

@@ -5,15 +5,15 @@
  * The local member is `me`. On the ring, it is followed by `ann`, `bob`, `cat` and `ed`, in this order.
  */
 import assert from 'node:assert/strict';
-import type { Connect, Send } from '../../../src/gossip/core/outbox.js';
-import type { MemberEndpoint } from '../../../src/gossip/wire/endpoint.js';
-import type { Packet, SwimMessage } from '../../../src/gossip/wire/packet.js';
+import type { Connect, Send } from '../../../src/gossip/core/outbox.ts';
+import type { MemberEndpoint } from '../../../src/gossip/wire/endpoint.ts';
+import type { Packet, SwimMessage } from '../../../src/gossip/wire/packet.ts';
 import type {
   Incarnation,
   MemberId,
   MemberState,
   MemberUpdate,
-} from '../../../src/gossip/wire/update.js';
+} from '../../../src/gossip/wire/update.ts';
 
 const UPDATE = /^(\S+) (\w+) (\d+)(?: at (\S+))?(?: by (\S+))?( exited)?( silent)?(?: age (\d+))?$/;
 

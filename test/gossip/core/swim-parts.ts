@@ -1,12 +1,12 @@
-import { BroadcastQueue } from '../../../src/gossip/core/broadcast-queue.js';
-import { PROFILES, type SwimConfig } from '../../../src/gossip/core/config.js';
-import { Awareness, Suspicion } from '../../../src/gossip/core/lifeguard.js';
-import { type KnownMember, MemberTable } from '../../../src/gossip/core/member-table.js';
-import { type Self, SwimOutbox } from '../../../src/gossip/core/outbox.js';
-import { type ConnectResult, type ProbeFailure, Prober } from '../../../src/gossip/core/probe.js';
-import type { Incarnation } from '../../../src/gossip/wire/update.js';
-import { SteadyPrng, TimedBench } from './bench.js';
-import { at, id, packet, showSend, update, Wiretap } from './swim-notation.js';
+import { BroadcastQueue } from '../../../src/gossip/core/broadcast-queue.ts';
+import { PROFILES, type SwimConfig } from '../../../src/gossip/core/config.ts';
+import { Awareness, Suspicion } from '../../../src/gossip/core/lifeguard.ts';
+import { type KnownMember, MemberTable } from '../../../src/gossip/core/member-table.ts';
+import { type Self, SwimOutbox } from '../../../src/gossip/core/outbox.ts';
+import { type ConnectResult, type ProbeFailure, Prober } from '../../../src/gossip/core/probe.ts';
+import type { Incarnation } from '../../../src/gossip/wire/update.ts';
+import { SteadyPrng, TimedBench } from './bench.ts';
+import { at, id, packet, showSend, update, Wiretap } from './swim-notation.ts';
 
 /** An interval that switches a periodic activity off. */
 export const NEVER_MS = 1e12;

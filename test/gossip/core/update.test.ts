@@ -1,13 +1,13 @@
 import t from 'tap';
-import { bucketOf, overrides, updateHash } from '../../../src/gossip/core/update.js';
-import { DIGEST_BUCKETS } from '../../../src/gossip/wire/packet.js';
+import { bucketOf, overrides, updateHash } from '../../../src/gossip/core/update.ts';
+import { DIGEST_BUCKETS } from '../../../src/gossip/wire/packet.ts';
 import type {
   Incarnation,
   MemberId,
   MemberState,
   MemberUpdate,
-} from '../../../src/gossip/wire/update.js';
-import { fc } from '../../support/properties.js';
+} from '../../../src/gossip/wire/update.ts';
+import { fc } from '../../support/properties.ts';
 
 const FUZZ = Number(process.env['FUZZ_FACTOR'] ?? 1);
 

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { Connections } from '../../../src/gossip/io/connections.js';
-import { type Libp2pNode, libp2pPeerId } from '../../../src/gossip/io/libp2p-node.js';
-import { log, seedOf } from './planes.js';
+import { Connections } from '../../../src/gossip/io/connections.ts';
+import { type Libp2pNode, libp2pPeerId } from '../../../src/gossip/io/libp2p-node.ts';
+import { log, seedOf } from './planes.ts';
 
 const PEERS = new Map([
   ['relay', await libp2pPeerId(seedOf('relay'))],

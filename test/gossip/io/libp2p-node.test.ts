@@ -1,14 +1,14 @@
 import { once } from 'node:events';
 import t from 'tap';
-import { paceHeartbeat } from '../../../src/gossip/io/heartbeat-pace.js';
+import { paceHeartbeat } from '../../../src/gossip/io/heartbeat-pace.ts';
 import {
   createLibp2pNode,
   dialAddress,
   listenPort,
   startNode,
-} from '../../../src/gossip/io/libp2p-node.js';
-import { until } from '../../support/until.js';
-import { seedOf } from './planes.js';
+} from '../../../src/gossip/io/libp2p-node.ts';
+import { until } from '../../support/until.ts';
+import { seedOf } from './planes.ts';
 
 async function openNode(id: string) {
   const node = await createLibp2pNode({

@@ -1,12 +1,12 @@
 import t from 'tap';
-import type { RosterEntry } from '../../../src/gossip/core/hearsay.js';
-import { MemberCipher } from '../../../src/gossip/io/member-cipher.js';
-import { PacketCipher } from '../../../src/gossip/io/packet-cipher.js';
-import { PacketTags } from '../../../src/gossip/io/packet-tags.js';
-import { encodePacket, type Packet } from '../../../src/gossip/wire/packet.js';
-import { keysOf } from '../../sim/paths-world.js';
-import { fuzzRuns } from '../../support/fuzz.js';
-import { fc } from '../../support/properties.js';
+import type { RosterEntry } from '../../../src/gossip/core/hearsay.ts';
+import { MemberCipher } from '../../../src/gossip/io/member-cipher.ts';
+import { PacketCipher } from '../../../src/gossip/io/packet-cipher.ts';
+import { PacketTags } from '../../../src/gossip/io/packet-tags.ts';
+import { encodePacket, type Packet } from '../../../src/gossip/wire/packet.ts';
+import { keysOf } from '../../sim/paths-world.ts';
+import { fuzzRuns } from '../../support/fuzz.ts';
+import { fc } from '../../support/properties.ts';
 
 const ringOf = (id: number) => [{ id, secret: new Uint8Array(32).fill(id) }];
 const packetOf = (from: string, kind: 'ping' | 'ack' = 'ping') =>

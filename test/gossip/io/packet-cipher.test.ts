@@ -3,8 +3,8 @@ import {
   ENCRYPTION_BYTES,
   type GossipKey,
   PacketCipher,
-} from '../../../src/gossip/io/packet-cipher.js';
-import { fc } from '../../support/properties.js';
+} from '../../../src/gossip/io/packet-cipher.ts';
+import { fc } from '../../support/properties.ts';
 
 const FUZZ = Number(process.env['FUZZ_FACTOR'] ?? 1);
 const key = (id: number): GossipKey => ({ id, secret: new Uint8Array(32).fill(id) });

@@ -1,8 +1,8 @@
 import t from 'tap';
-import { rawPublicKeyOf } from '../../../src/base/io/ed25519.js';
-import { PacketTags } from '../../../src/gossip/io/packet-tags.js';
-import { decodePacket, encodePacket } from '../../../src/gossip/wire/packet.js';
-import { at, packet } from '../core/swim-notation.js';
+import { rawPublicKeyOf } from '../../../src/base/io/ed25519.ts';
+import { PacketTags } from '../../../src/gossip/io/packet-tags.ts';
+import { decodePacket, encodePacket } from '../../../src/gossip/wire/packet.ts';
+import { at, packet } from '../core/swim-notation.ts';
 
 const seedOf = (name: string) => Buffer.alloc(32, name);
 

@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
 import { inspect } from 'node:util';
-import type { Logger } from '../../../src/base/logger.js';
-import type { RecordMember } from '../../../src/gossip/core/record-core.js';
-import { RecordPlane, type RecordPlaneConfig } from '../../../src/gossip/io/record-plane.js';
+import type { Logger } from '../../../src/base/logger.ts';
+import type { RecordMember } from '../../../src/gossip/core/record-core.ts';
+import { RecordPlane, type RecordPlaneConfig } from '../../../src/gossip/io/record-plane.ts';
 
 const quiet = () => {};
 export const log: Logger = {

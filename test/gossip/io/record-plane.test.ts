@@ -1,10 +1,10 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
-import { quantileOf } from '../../../src/base/quantile.js';
-import { libp2pPeerId } from '../../../src/gossip/io/libp2p-node.js';
-import { SwarmError } from '../../../src/model/swarm-error.js';
-import { until } from '../../support/until.js';
-import { openPlane, Planes, seedOf, valueAt } from './planes.js';
+import { quantileOf } from '../../../src/base/quantile.ts';
+import { libp2pPeerId } from '../../../src/gossip/io/libp2p-node.ts';
+import { SwarmError } from '../../../src/model/swarm-error.ts';
+import { until } from '../../support/until.ts';
+import { openPlane, Planes, seedOf, valueAt } from './planes.ts';
 
 const NET = 'net';
 const bytes = (value: string) => Buffer.from(value);

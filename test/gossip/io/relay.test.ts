@@ -2,10 +2,10 @@ import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { buffer } from 'node:stream/consumers';
 import t from 'tap';
-import { encodeFrame } from '../../../src/base/frames.js';
-import { Prng } from '../../../src/base/prng.js';
-import { until } from '../../support/until.js';
-import { openPlane, Planes, text, valueAt } from './planes.js';
+import { encodeFrame } from '../../../src/base/frames.ts';
+import { Prng } from '../../../src/base/prng.ts';
+import { until } from '../../support/until.ts';
+import { openPlane, Planes, text, valueAt } from './planes.ts';
 
 const { signal } = new AbortController();
 const planes = new Planes();

@@ -3,10 +3,10 @@ import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Test } from 'tap';
-import type { RecordMember } from '../../../src/gossip/core/record-core.js';
-import { until } from '../../support/until.js';
-import { useVirtualClock } from '../../support/virtual-clock.js';
-import { openPlane } from './planes.js';
+import type { RecordMember } from '../../../src/gossip/core/record-core.ts';
+import { until } from '../../support/until.ts';
+import { useVirtualClock } from '../../support/virtual-clock.ts';
+import { openPlane } from './planes.ts';
 
 /** The largest jump of the clock that a plane does not take for a pause of its own process. */
 const STEP_MS = 200;

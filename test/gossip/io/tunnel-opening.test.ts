@@ -1,8 +1,8 @@
 /** Opening a tunnel waits for a member that is slow or has just joined, but not for one that is gone. */
 import { setImmediate } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { until } from '../../support/until.js';
-import { checkEcho, openSlowLink } from './slow-link.js';
+import { until } from '../../support/until.ts';
+import { checkEcho, openSlowLink } from './slow-link.ts';
 
 const UNREACHABLE = /^node b is unreachable/;
 

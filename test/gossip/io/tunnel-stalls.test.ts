@@ -3,11 +3,11 @@ import { execFileSync } from 'node:child_process';
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { listRetransmitting } from '../../../src/dataplane/io/socket-table.js';
-import { enterNewNetns } from '../../support/netns-fixture.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { until } from '../../support/until.js';
-import { checkEcho, openSlowLink } from './slow-link.js';
+import { listRetransmitting } from '../../../src/dataplane/io/socket-table.ts';
+import { enterNewNetns } from '../../support/netns-fixture.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { until } from '../../support/until.ts';
+import { checkEcho, openSlowLink } from './slow-link.ts';
 
 const skip = skipUnless('root', 'nft');
 

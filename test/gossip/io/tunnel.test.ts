@@ -3,8 +3,8 @@ import { createServer, request } from 'node:http';
 import type { Duplex, Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import t, { type Test } from 'tap';
-import { until } from '../../support/until.js';
-import { Planes } from './planes.js';
+import { until } from '../../support/until.ts';
+import { Planes } from './planes.ts';
 
 const never = new AbortController().signal;
 

@@ -1,11 +1,11 @@
 import { execFileSync } from 'node:child_process';
 import t from 'tap';
-import { recheck, setSourceChooser } from '../../../src/base/io/peer-sockets.js';
-import { enterNewNetns } from '../../support/netns-fixture.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { until } from '../../support/until.js';
-import { openPlane, valueAt } from './planes.js';
-import { checkEcho } from './slow-link.js';
+import { recheck, setSourceChooser } from '../../../src/base/io/peer-sockets.ts';
+import { enterNewNetns } from '../../support/netns-fixture.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { until } from '../../support/until.ts';
+import { openPlane, valueAt } from './planes.ts';
+import { checkEcho } from './slow-link.ts';
 
 const skip = skipUnless('root', 'nft');
 const [CLOUD, FIBRE, LTE] = ['127.0.0.10', '127.0.0.11', '127.0.0.12'] as const;

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { canonicalAddress } from '../../../src/base/ip-address.js';
-import type { MemberEndpoint } from '../../../src/gossip/wire/endpoint.js';
+import { canonicalAddress } from '../../../src/base/ip-address.ts';
+import type { MemberEndpoint } from '../../../src/gossip/wire/endpoint.ts';
 import {
   DIGEST_BUCKETS,
   decodePacket,
@@ -9,9 +9,9 @@ import {
   type SwimMessage,
   swimMessageBytes,
   swimPacketBytes,
-} from '../../../src/gossip/wire/packet.js';
-import type { Incarnation, MemberId, MemberUpdate } from '../../../src/gossip/wire/update.js';
-import { fc } from '../../support/properties.js';
+} from '../../../src/gossip/wire/packet.ts';
+import type { Incarnation, MemberId, MemberUpdate } from '../../../src/gossip/wire/update.ts';
+import { fc } from '../../support/properties.ts';
 
 const FUZZ = Number(process.env['FUZZ_FACTOR'] ?? 1);
 

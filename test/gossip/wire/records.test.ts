@@ -5,14 +5,14 @@ import {
   decodeSubscription,
   encodeGossip,
   encodeSubscription,
-} from '../../../src/gossip/wire/record-delta.js';
+} from '../../../src/gossip/wire/record-delta.ts';
 import {
   decodeExchange,
   EXCHANGE_MESSAGE_BYTES_MAX,
   type ExchangeMessage,
   encodeExchange,
-} from '../../../src/gossip/wire/record-exchange.js';
-import { fc } from '../../support/properties.js';
+} from '../../../src/gossip/wire/record-exchange.ts';
+import { fc } from '../../support/properties.ts';
 
 const RUNS = { numRuns: 200 * Number(process.env['FUZZ_FACTOR'] ?? 1) };
 

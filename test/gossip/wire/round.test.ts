@@ -1,9 +1,9 @@
 import { isDeepStrictEqual } from 'node:util';
 import t from 'tap';
-import { Rounds } from '../../../src/gossip/core/rounds.js';
-import { decodeRound, encodeRound, type RoundMessage } from '../../../src/gossip/wire/round.js';
-import { fuzzRuns } from '../../support/fuzz.js';
-import { fc } from '../../support/properties.js';
+import { Rounds } from '../../../src/gossip/core/rounds.ts';
+import { decodeRound, encodeRound, type RoundMessage } from '../../../src/gossip/wire/round.ts';
+import { fuzzRuns } from '../../support/fuzz.ts';
+import { fc } from '../../support/properties.ts';
 
 const member = (id: string, size: number) => ({ id, size, isAsked: id !== 'c' });
 const events = [{ key: 'k', seq: 2, value: Buffer.from('v') }];

@@ -1,8 +1,8 @@
 import t from 'tap';
-import type { TaskObject } from '../../../src/model/service-model.js';
-import type { NodeId, TaskId } from '../../../src/model/swarm-model.js';
-import { describeBehind, listBehind } from '../../../src/model/updates/behind.js';
-import { pluginsWith } from '../../control/orchestrate/objects.js';
+import type { TaskObject } from '../../../src/model/service-model.ts';
+import type { NodeId, TaskId } from '../../../src/model/swarm-model.ts';
+import { describeBehind, listBehind } from '../../../src/model/updates/behind.ts';
+import { pluginsWith } from '../../control/orchestrate/objects.ts';
 import {
   avoiding,
   buildState,
@@ -12,7 +12,7 @@ import {
   PAUSED,
   type Sketch,
   task,
-} from '../../control/orchestrate/sketches.js';
+} from '../../control/orchestrate/sketches.ts';
 
 function list(sketch: Sketch): string[] {
   const { services, tasks, nodes } = buildState(sketch);

@@ -1,13 +1,13 @@
 import t from 'tap';
-import { describeUnreadyActions, withDefaults } from '../../../src/api/core/service-spec.js';
-import type { ServiceObject, ServiceSpec } from '../../../src/model/service-model.js';
+import { describeUnreadyActions, withDefaults } from '../../../src/api/core/service-spec.ts';
+import type { ServiceObject, ServiceSpec } from '../../../src/model/service-model.ts';
 import {
   decideOverdue,
   isOverdue,
   type OverdueFacts,
   ruleOn,
-} from '../../../src/model/updates/overdue.js';
-import { mountingSpec } from '../../control/store/core/test-store.js';
+} from '../../../src/model/updates/overdue.ts';
+import { mountingSpec } from '../../control/store/core/test-store.ts';
 
 const IDLE = {
   symptom: 'starting',

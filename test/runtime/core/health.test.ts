@@ -1,13 +1,13 @@
 import t from 'tap';
-import type { HealthConfig } from '../../../src/model/service-model.js';
+import type { HealthConfig } from '../../../src/model/service-model.ts';
 import {
   HEALTH_DEFAULTS,
   HealthMonitor,
   hasHealthCheck,
   healthCommand,
   healthTimeoutMs,
-} from '../../../src/runtime/core/health.js';
-import { fc } from '../../support/properties.js';
+} from '../../../src/runtime/core/health.ts';
+import { fc } from '../../support/properties.ts';
 
 const TEST = ['CMD', 'check'];
 

@@ -1,7 +1,7 @@
 import t from 'tap';
-import type { ServiceId } from '../../../src/model/swarm-model.js';
-import { describeAttempt, isBackingOff, restartOf } from '../../../src/runtime/core/restart.js';
-import { type TaskOverrides, taskObject } from '../../support/tasks.js';
+import type { ServiceId } from '../../../src/model/swarm-model.ts';
+import { describeAttempt, isBackingOff, restartOf } from '../../../src/runtime/core/restart.ts';
+import { type TaskOverrides, taskObject } from '../../support/tasks.ts';
 
 const NOW = taskObject().createdAtMs;
 const REPLACEMENT = { desiredState: 'ready', startsAtMs: NOW + 4990 } as const;

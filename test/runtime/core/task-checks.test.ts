@@ -1,8 +1,8 @@
 import t from 'tap';
-import { readCheck } from '../../../src/model/check-labels.js';
-import { CHECKS_AT_ONCE_MAX, TaskChecks } from '../../../src/runtime/core/task-checks.js';
-import { exactly } from '../../support/exactly.js';
-import { fc } from '../../support/properties.js';
+import { readCheck } from '../../../src/model/check-labels.ts';
+import { CHECKS_AT_ONCE_MAX, TaskChecks } from '../../../src/runtime/core/task-checks.ts';
+import { exactly } from '../../support/exactly.ts';
+import { fc } from '../../support/properties.ts';
 
 const PORTS = [{ protocol: 'tcp', targetPort: 80 }];
 

@@ -1,23 +1,23 @@
 import t from 'tap';
-import { Prng } from '../../../src/base/prng.js';
+import { Prng } from '../../../src/base/prng.ts';
 import {
   compareTaskStates,
   isTerminal,
   type TaskObject,
   type TaskState,
-} from '../../../src/model/service-model.js';
-import type { TaskId } from '../../../src/model/swarm-model.js';
-import type { KnownTask } from '../../../src/runtime/core/runtime.js';
-import { TaskCore } from '../../../src/runtime/core/task-core.js';
+} from '../../../src/model/service-model.ts';
+import type { TaskId } from '../../../src/model/swarm-model.ts';
+import type { KnownTask } from '../../../src/runtime/core/runtime.ts';
+import { TaskCore } from '../../../src/runtime/core/task-core.ts';
 import type {
   ActionOutcome,
   RememberedTask,
   TaskAction,
   TaskInput,
-} from '../../../src/runtime/core/task-input.js';
-import { fuzzRuns } from '../../support/fuzz.js';
-import { fc } from '../../support/properties.js';
-import { MESH, taskId, taskObject } from '../../support/tasks.js';
+} from '../../../src/runtime/core/task-input.ts';
+import { fuzzRuns } from '../../support/fuzz.ts';
+import { fc } from '../../support/properties.ts';
+import { MESH, taskId, taskObject } from '../../support/tasks.ts';
 
 const CONFIG = { preparesMax: 2, prepareSlotMs: 5000, isolatedMs: 10_000 };
 const NAMES = ['a', 'b', 'c', 'd'];

@@ -1,17 +1,17 @@
 import t from 'tap';
-import type { DataUse } from '../../../src/model/data-identity.js';
-import type { TaskObject } from '../../../src/model/service-model.js';
-import type { TaskId } from '../../../src/model/swarm-model.js';
-import type { KnownTask } from '../../../src/runtime/core/runtime.js';
-import { ENDED_KEPT_MAX, KEPT_TASKS_MAX, TaskCore } from '../../../src/runtime/core/task-core.js';
+import type { DataUse } from '../../../src/model/data-identity.ts';
+import type { TaskObject } from '../../../src/model/service-model.ts';
+import type { TaskId } from '../../../src/model/swarm-model.ts';
+import type { KnownTask } from '../../../src/runtime/core/runtime.ts';
+import { ENDED_KEPT_MAX, KEPT_TASKS_MAX, TaskCore } from '../../../src/runtime/core/task-core.ts';
 import type {
   ActionOutcome,
   RememberedTask,
   RuntimeAssignment,
   TaskAction,
-} from '../../../src/runtime/core/task-input.js';
-import { exactly } from '../../support/exactly.js';
-import { MESH, taskId, taskObject } from '../../support/tasks.js';
+} from '../../../src/runtime/core/task-input.ts';
+import { exactly } from '../../support/exactly.ts';
+import { MESH, taskId, taskObject } from '../../support/tasks.ts';
 
 const CONFIG = { preparesMax: 2, prepareSlotMs: 10_000, isolatedMs: 10_000 };
 const ID = taskId('task');

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { EngineClient } from '../../../src/runtime/engine/io/engine-client.js';
-import { FakeEngine } from '../../support/fake-engine.js';
+import { EngineClient } from '../../../src/runtime/engine/io/engine-client.ts';
+import { FakeEngine } from '../../support/fake-engine.ts';
 
 const engine = new FakeEngine(() => ({}));
 const client = new EngineClient(engine.socketPath);

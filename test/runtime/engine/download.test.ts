@@ -3,14 +3,14 @@ import { createServer, type ServerResponse } from 'node:http';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { silentLogger } from '../../../src/base/logger.js';
-import { writeReason } from '../../../src/model/task-reasons.js';
-import { EngineClient, EngineError } from '../../../src/runtime/engine/io/engine-client.js';
-import { Images, type PullLimits } from '../../../src/runtime/engine/io/images.js';
-import { isTransientFailure } from '../../../src/runtime/engine/wire/pull-failure.js';
-import { type Resumer, type RuntimeTask, TransientPullError } from '../../../src/runtime/index.js';
-import { temporaryFolder } from '../../api/harness.js';
-import { until } from '../../support/until.js';
+import { silentLogger } from '../../../src/base/logger.ts';
+import { writeReason } from '../../../src/model/task-reasons.ts';
+import { EngineClient, EngineError } from '../../../src/runtime/engine/io/engine-client.ts';
+import { Images, type PullLimits } from '../../../src/runtime/engine/io/images.ts';
+import { isTransientFailure } from '../../../src/runtime/engine/wire/pull-failure.ts';
+import { type Resumer, type RuntimeTask, TransientPullError } from '../../../src/runtime/index.ts';
+import { temporaryFolder } from '../../api/harness.ts';
+import { until } from '../../support/until.ts';
 
 const HOUR_MS = 3_600_000;
 const LIMITS: PullLimits = {

@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import t from 'tap';
-import { EngineClient } from '../../../src/runtime/engine/io/engine-client.js';
-import { temporaryFolder } from '../../api/harness.js';
+import { EngineClient } from '../../../src/runtime/engine/io/engine-client.ts';
+import { temporaryFolder } from '../../api/harness.ts';
 
 t.test('a request reaches the engine once, although it closes idle connections', async (t) => {
   const seen: string[] = [];

@@ -3,19 +3,19 @@ import { createServer, type ServerResponse } from 'node:http';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { WorkSlots } from '../../../src/base/io/work-slots.js';
-import { silentLogger } from '../../../src/base/logger.js';
-import { EngineClient, EngineError } from '../../../src/runtime/engine/io/engine-client.js';
-import { Images } from '../../../src/runtime/engine/io/images.js';
+import { WorkSlots } from '../../../src/base/io/work-slots.ts';
+import { silentLogger } from '../../../src/base/logger.ts';
+import { MachineImages } from '../../../src/lab/node/machine-images.ts';
+import { EngineClient, EngineError } from '../../../src/runtime/engine/io/engine-client.ts';
+import { Images } from '../../../src/runtime/engine/io/images.ts';
 import type {
   EngineImages,
   ImagePeers,
   ImageSource,
   RuntimeTask,
-} from '../../../src/runtime/index.js';
-import { MachineImages } from '../../../src/tools/lab/node/machine-images.js';
-import { temporaryFolder } from '../../api/harness.js';
-import { until } from '../../support/until.js';
+} from '../../../src/runtime/index.ts';
+import { temporaryFolder } from '../../api/harness.ts';
+import { until } from '../../support/until.ts';
 
 const never = new AbortController().signal;
 /** Longer than any test: a task that waited this long would fail it. */

@@ -4,7 +4,7 @@ import {
   mayBeUnbounded,
   withDockerRotation,
   withPodmanLimit,
-} from '../../../src/runtime/engine/wire/log-rotation.js';
+} from '../../../src/runtime/engine/wire/log-rotation.ts';
 
 const UNSET = { name: '' };
 const jsonFile = (options = {}) => ({ name: 'json-file', options });

@@ -1,7 +1,7 @@
 import { appendFileSync, readFileSync, statSync } from 'node:fs';
 import t from 'tap';
-import { type NameSettings, resolvConfOf } from '../../../src/runtime/core/name-files.js';
-import { NameFiles } from '../../../src/runtime/engine/io/name-files.js';
+import { type NameSettings, resolvConfOf } from '../../../src/runtime/core/name-files.ts';
+import { NameFiles } from '../../../src/runtime/engine/io/name-files.ts';
 
 const sandbox = { pid: 0, netns: '', hostname: 'web.example.org' };
 const settings: NameSettings = {

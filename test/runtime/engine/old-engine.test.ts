@@ -1,11 +1,11 @@
 import { existsSync } from 'node:fs';
 import t from 'tap';
-import { silentLogger } from '../../../src/base/logger.js';
-import type { ContainerSpec, Mount } from '../../../src/model/service-model.js';
-import { EngineClient } from '../../../src/runtime/engine/io/engine-client.js';
-import { handleMissingFields } from '../../../src/runtime/engine/io/old-engine.js';
-import type { RuntimeTask } from '../../../src/runtime/index.js';
-import { FakeEngine } from '../../support/fake-engine.js';
+import { silentLogger } from '../../../src/base/logger.ts';
+import type { ContainerSpec, Mount } from '../../../src/model/service-model.ts';
+import { EngineClient } from '../../../src/runtime/engine/io/engine-client.ts';
+import { handleMissingFields } from '../../../src/runtime/engine/io/old-engine.ts';
+import type { RuntimeTask } from '../../../src/runtime/index.ts';
+import { FakeEngine } from '../../support/fake-engine.ts';
 
 const engine = new FakeEngine(() => ({ json: { Version: '20.10.24', ApiVersion: '1.41' } }));
 await engine.start();

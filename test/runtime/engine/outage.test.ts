@@ -1,12 +1,12 @@
 import { mkdirSync, readdirSync } from 'node:fs';
 import t, { type Test } from 'tap';
-import { newId } from '../../../src/base/io/ids.js';
-import { silentLogger } from '../../../src/base/logger.js';
-import { EngineRuntime } from '../../../src/runtime/engine/index.js';
-import { SANDBOX_LABEL, TASK_LABEL } from '../../../src/runtime/engine/wire/container-json.js';
-import type { RuntimeTask } from '../../../src/runtime/index.js';
-import { FakeEngine } from '../../support/fake-engine.js';
-import { skipUnless } from '../../support/prerequisites.js';
+import { newId } from '../../../src/base/io/ids.ts';
+import { silentLogger } from '../../../src/base/logger.ts';
+import { EngineRuntime } from '../../../src/runtime/engine/index.ts';
+import { SANDBOX_LABEL, TASK_LABEL } from '../../../src/runtime/engine/wire/container-json.ts';
+import type { RuntimeTask } from '../../../src/runtime/index.ts';
+import { FakeEngine } from '../../support/fake-engine.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
 
 const never = new AbortController().signal;
 

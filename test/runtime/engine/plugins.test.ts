@@ -1,11 +1,11 @@
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { DescriptionWatch } from '../../../src/runtime/engine/io/description-watch.js';
-import { EngineClient } from '../../../src/runtime/engine/io/engine-client.js';
-import { listManagedPlugins } from '../../../src/runtime/engine/io/engine-plugins.js';
-import { FakeEngine } from '../../support/fake-engine.js';
-import { until } from '../../support/until.js';
+import { DescriptionWatch } from '../../../src/runtime/engine/io/description-watch.ts';
+import { EngineClient } from '../../../src/runtime/engine/io/engine-client.ts';
+import { listManagedPlugins } from '../../../src/runtime/engine/io/engine-plugins.ts';
+import { FakeEngine } from '../../support/fake-engine.ts';
+import { until } from '../../support/until.ts';
 
 async function open(t: Test) {
   const fake = new FakeEngine(() => ({}));

@@ -1,7 +1,7 @@
 import type { IncomingMessage } from 'node:http';
 import { Readable } from 'node:stream';
 import t from 'tap';
-import { pullImage } from '../../../src/runtime/engine/io/pull.js';
+import { pullImage } from '../../../src/runtime/engine/io/pull.ts';
 
 /** Delivers the body one byte at a time. */
 async function respond(statusCode: number, body: string) {

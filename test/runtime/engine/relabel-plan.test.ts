@@ -1,13 +1,13 @@
 import t from 'tap';
-import { isSystemPath, RELABEL_LIST } from '../../../src/model/relabel.js';
-import type { ContainerSpec } from '../../../src/model/service-model.js';
-import type { TaskId } from '../../../src/model/swarm-model.js';
-import type { RuntimeTask } from '../../../src/runtime/core/runtime.js';
+import { isSystemPath, RELABEL_LIST } from '../../../src/model/relabel.ts';
+import type { ContainerSpec } from '../../../src/model/service-model.ts';
+import type { TaskId } from '../../../src/model/swarm-model.ts';
+import type { RuntimeTask } from '../../../src/runtime/core/runtime.ts';
 import {
   listPrivateSources,
   planRelabelling,
-} from '../../../src/runtime/engine/io/relabel-plan.js';
-import { fc } from '../../support/properties.js';
+} from '../../../src/runtime/engine/io/relabel-plan.ts';
+import { fc } from '../../support/properties.ts';
 
 const taskOf = (label: string, more: Partial<ContainerSpec> = {}, service = 'db'): RuntimeTask => ({
   id: 'id' as TaskId,

@@ -4,9 +4,9 @@ import { rmSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import t from 'tap';
-import { EngineClient } from '../../../src/runtime/engine/io/engine-client.js';
-import { findSandbox, startSandbox } from '../../../src/runtime/engine/io/sandbox.js';
-import { makeTempDir } from '../../support/cleanup/index.js';
+import { EngineClient } from '../../../src/runtime/engine/io/engine-client.ts';
+import { findSandbox, startSandbox } from '../../../src/runtime/engine/io/sandbox.ts';
+import { makeTempDir } from '../../support/cleanup/index.ts';
 
 t.test('identifies the process of a sandbox by its command line', async (t) => {
   const dir = makeTempDir('shoal-sandbox-');

@@ -5,8 +5,8 @@ import {
   splitCreate,
   userPorts,
   userSandboxJson,
-} from '../../../src/runtime/engine/wire/user-container.js';
-import { exactly } from '../../support/exactly.js';
+} from '../../../src/runtime/engine/wire/user-container.ts';
+import { exactly } from '../../support/exactly.ts';
 
 type Json = Readonly<Record<string, unknown>>;
 const isOverlay = (ref: string) => ref === 'mesh';

@@ -1,14 +1,14 @@
 import { connect } from 'node:net';
 import t from 'tap';
-import { requestJson } from '../../../src/api/index.js';
-import { openEngineStore } from '../../../src/features/volumes/storage/stores.js';
-import { EngineClient } from '../../../src/runtime/engine/io/engine-client.js';
-import { Images } from '../../../src/runtime/engine/io/images.js';
-import { VolumeKeepers } from '../../../src/runtime/engine/io/volume-keepers.js';
-import { TestEngine } from '../../support/engine.js';
-import { importTestImage, TEST_IMAGE } from '../../support/image.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { until } from '../../support/until.js';
+import { requestJson } from '../../../src/api/index.ts';
+import { openEngineStore } from '../../../src/features/volumes/storage/stores.ts';
+import { EngineClient } from '../../../src/runtime/engine/io/engine-client.ts';
+import { Images } from '../../../src/runtime/engine/io/images.ts';
+import { VolumeKeepers } from '../../../src/runtime/engine/io/volume-keepers.ts';
+import { TestEngine } from '../../support/engine.ts';
+import { importTestImage, TEST_IMAGE } from '../../support/image.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { until } from '../../support/until.ts';
 
 for (const kind of ['docker', 'podman'] as const) {
   const skip = kind === 'podman' ? skipUnless('engine', 'podman') : skipUnless('engine');

@@ -1,15 +1,15 @@
 import t from 'tap';
-import { RawStreamReader } from '../../../src/model/stream-frames.js';
-import { imageParts } from '../../../src/runtime/engine/io/pull.js';
-import { containerJson, sandboxJson } from '../../../src/runtime/engine/wire/container-json.js';
-import { hasEndedWithSandbox, inspectJson } from '../../../src/runtime/engine/wire/inspect-json.js';
-import { pauseProgram } from '../../../src/runtime/engine/wire/pause-image.js';
-import { LineReader, splitTimestamp } from '../../../src/runtime/engine/wire/raw-stream.js';
-import type { RuntimeTask } from '../../../src/runtime/index.js';
-import { parseNanos } from '../../../src/runtime/wire/timestamp.js';
-import { exactly } from '../../support/exactly.js';
-import { fuzzRuns } from '../../support/fuzz.js';
-import { fc } from '../../support/properties.js';
+import { RawStreamReader } from '../../../src/model/stream-frames.ts';
+import { imageParts } from '../../../src/runtime/engine/io/pull.ts';
+import { containerJson, sandboxJson } from '../../../src/runtime/engine/wire/container-json.ts';
+import { hasEndedWithSandbox, inspectJson } from '../../../src/runtime/engine/wire/inspect-json.ts';
+import { pauseProgram } from '../../../src/runtime/engine/wire/pause-image.ts';
+import { LineReader, splitTimestamp } from '../../../src/runtime/engine/wire/raw-stream.ts';
+import type { RuntimeTask } from '../../../src/runtime/index.ts';
+import { parseNanos } from '../../../src/runtime/wire/timestamp.ts';
+import { exactly } from '../../support/exactly.ts';
+import { fuzzRuns } from '../../support/fuzz.ts';
+import { fc } from '../../support/properties.ts';
 
 t.test('parses timestamps to the nanosecond, in any time zone', async (t) => {
   const cases = [

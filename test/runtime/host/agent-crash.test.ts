@@ -3,10 +3,10 @@ import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import { silentLogger } from '../../../src/base/logger.js';
-import { openHostRuntime } from '../../../src/runtime/index.js';
-import { makeTempDir, own } from '../../support/cleanup/index.js';
-import { skipUnless } from '../../support/prerequisites.js';
+import { silentLogger } from '../../../src/base/logger.ts';
+import { openHostRuntime } from '../../../src/runtime/index.ts';
+import { makeTempDir, own } from '../../support/cleanup/index.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
 
 const root = dirname(dirname(dirname(dirname(fileURLToPath(import.meta.url)))));
 const CGROUP = `shl-crash-${process.pid}`;

@@ -1,13 +1,13 @@
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { silentLogger } from '../../../src/base/logger.js';
-import { TaskDirectories } from '../../../src/runtime/host/io/task-directories.js';
-import { openHostRuntime, type Runtime } from '../../../src/runtime/index.js';
-import { newTaskId } from '../../conformance/runtime.js';
-import { scratch } from '../../e2e/support/lab.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { until } from '../../support/until.js';
+import { silentLogger } from '../../../src/base/logger.ts';
+import { TaskDirectories } from '../../../src/runtime/host/io/task-directories.ts';
+import { openHostRuntime, type Runtime } from '../../../src/runtime/index.ts';
+import { newTaskId } from '../../conformance/runtime.ts';
+import { scratch } from '../../e2e/support/lab.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { until } from '../../support/until.ts';
 
 const { signal } = new AbortController();
 

@@ -1,16 +1,16 @@
 import { constants } from 'node:os';
 import t from 'tap';
-import { resolvConfOf } from '../../../src/runtime/core/name-files.js';
-import type { RuntimeTask } from '../../../src/runtime/core/runtime.js';
-import { capabilitiesOf } from '../../../src/runtime/host/core/capabilities.js';
-import { cgroupLayoutOf, cgroupPlanOf } from '../../../src/runtime/host/core/cgroups.js';
-import { signalOf } from '../../../src/runtime/host/core/linux.js';
-import { logOptionsOf } from '../../../src/runtime/host/core/log-options.js';
-import { environmentOf } from '../../../src/runtime/host/core/task-plan.js';
-import { usageOf } from '../../../src/runtime/host/core/usage.js';
-import { resolveUser } from '../../../src/runtime/host/core/users.js';
-import { decodePlan, encodePlan, type PlanRecord } from '../../../src/runtime/host/wire/plan.js';
-import { fc } from '../../support/properties.js';
+import { resolvConfOf } from '../../../src/runtime/core/name-files.ts';
+import type { RuntimeTask } from '../../../src/runtime/core/runtime.ts';
+import { capabilitiesOf } from '../../../src/runtime/host/core/capabilities.ts';
+import { cgroupLayoutOf, cgroupPlanOf } from '../../../src/runtime/host/core/cgroups.ts';
+import { signalOf } from '../../../src/runtime/host/core/linux.ts';
+import { logOptionsOf } from '../../../src/runtime/host/core/log-options.ts';
+import { environmentOf } from '../../../src/runtime/host/core/task-plan.ts';
+import { usageOf } from '../../../src/runtime/host/core/usage.ts';
+import { resolveUser } from '../../../src/runtime/host/core/users.ts';
+import { decodePlan, encodePlan, type PlanRecord } from '../../../src/runtime/host/wire/plan.ts';
+import { fc } from '../../support/properties.ts';
 
 const UNIFIED =
   '30 23 0:26 / /sys/fs/cgroup rw,nosuid - cgroup2 cgroup2 rw,nsdelegate,memory_recursiveprot\n';

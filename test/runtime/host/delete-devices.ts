@@ -1,9 +1,9 @@
 /** The child process of `devices.test.ts`. It prints what a root task could do to its private copy of /dev. */
 import { existsSync, readdirSync, rmSync } from 'node:fs';
-import { silentLogger } from '../../../src/base/logger.js';
-import type { TaskId } from '../../../src/model/swarm-model.js';
-import { openHostRuntime } from '../../../src/runtime/index.js';
-import { run } from '../../support/run.js';
+import { silentLogger } from '../../../src/base/logger.ts';
+import type { TaskId } from '../../../src/model/swarm-model.ts';
+import { openHostRuntime } from '../../../src/runtime/index.ts';
+import { run } from '../../support/run.ts';
 
 const [shim, dataDir = '', name] = process.argv.slice(2) as ['native' | 'portable', string, string];
 if (!existsSync('/dev/private-copy')) throw new Error("this /dev is the machine's own");

@@ -1,10 +1,10 @@
 import { join } from 'node:path';
 import t from 'tap';
-import { packageRoot } from '../../../src/base/io/package-root.js';
-import { newTaskId } from '../../conformance/runtime.js';
-import { must } from '../../e2e/support/process.js';
-import { makeTempDir } from '../../support/cleanup/index.js';
-import { skipUnless } from '../../support/prerequisites.js';
+import { packageRoot } from '../../../src/base/io/package-root.ts';
+import { newTaskId } from '../../conformance/runtime.ts';
+import { must } from '../../e2e/support/process.ts';
+import { makeTempDir } from '../../support/cleanup/index.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
 
 /** Replaces /dev in a private mount namespace, because a failure of this test deletes device files. */
 const WITH_PRIVATE_DEV = `
@@ -20,7 +20,7 @@ for (const shim of ['native', 'portable'] as const) {
     const output = await must([
       ...['unshare', '--mount', '--propagation', 'private'],
       ...['sh', '-ec', WITH_PRIVATE_DEV, makeTempDir('shl-dev-')],
-      ...[process.execPath, '--import', join(packageRoot(), 'scripts/test-loader/typescript.mjs')],
+      process.execPath,
       join(packageRoot(), 'test/runtime/host/delete-devices.ts'),
       ...[shim, makeTempDir('shl-devices-'), newTaskId()],
     ]);

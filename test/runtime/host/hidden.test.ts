@@ -12,14 +12,14 @@ import {
 import { createServer } from 'node:net';
 import { dirname, join } from 'node:path';
 import t, { type Test } from 'tap';
-import { silentLogger } from '../../../src/base/logger.js';
-import type { ContainerSpec } from '../../../src/model/service-model.js';
-import type { ConfigId, SecretId, TaskId } from '../../../src/model/swarm-model.js';
-import { openHostRuntime } from '../../../src/runtime/index.js';
-import { newTaskId } from '../../conformance/runtime.js';
-import { makeTempDir } from '../../support/cleanup/index.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { until } from '../../support/until.js';
+import { silentLogger } from '../../../src/base/logger.ts';
+import type { ContainerSpec } from '../../../src/model/service-model.ts';
+import type { ConfigId, SecretId, TaskId } from '../../../src/model/swarm-model.ts';
+import { openHostRuntime } from '../../../src/runtime/index.ts';
+import { newTaskId } from '../../conformance/runtime.ts';
+import { makeTempDir } from '../../support/cleanup/index.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { until } from '../../support/until.ts';
 
 const never = new AbortController().signal;
 const FILE = { uid: '0', gid: '0', mode: 0o444 };

@@ -1,8 +1,8 @@
 import { chmodSync, chownSync, mkdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { checkBindSources, hostFactsOf } from '../../../src/runtime/host/io/host-facts.js';
-import { skipUnless } from '../../support/prerequisites.js';
+import { checkBindSources, hostFactsOf } from '../../../src/runtime/host/io/host-facts.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
 
 const skip = skipUnless('root');
 

@@ -1,12 +1,12 @@
 import { appendFileSync, readdirSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import type { LogRange, LogRecord } from '../../../src/runtime/core/runtime.js';
-import { type LogSource, readLogs } from '../../../src/runtime/host/io/log-reader.js';
-import { parseLogRecord } from '../../../src/runtime/host/wire/log-record.js';
-import { itemsOf } from '../../support/blocks.js';
-import { makeTempDir } from '../../support/cleanup/index.js';
-import { fc } from '../../support/properties.js';
+import type { LogRange, LogRecord } from '../../../src/runtime/core/runtime.ts';
+import { type LogSource, readLogs } from '../../../src/runtime/host/io/log-reader.ts';
+import { parseLogRecord } from '../../../src/runtime/host/wire/log-record.ts';
+import { itemsOf } from '../../support/blocks.ts';
+import { makeTempDir } from '../../support/cleanup/index.ts';
+import { fc } from '../../support/properties.ts';
 
 const never = new AbortController().signal;
 const START_MS = Date.UTC(2026, 1, 28, 23, 59, 59);

@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import t from 'tap';
-import { portableScriptsOf } from '../../../src/runtime/host/core/portable-script.js';
-import { skipUnless } from '../../support/prerequisites.js';
+import { portableScriptsOf } from '../../../src/runtime/host/core/portable-script.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
 
 t.test('a mount that vanishes while it is detached does not fail the task', async (t) => {
   const lines = portableScriptsOf([['x', 'proc']])?.setup.split('\n') ?? [];

@@ -2,8 +2,8 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import t from 'tap';
-import { usageOfProcesses } from '../../../src/runtime/host/io/process.js';
-import { skipUnless } from '../../support/prerequisites.js';
+import { usageOfProcesses } from '../../../src/runtime/host/io/process.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
 
 const skip = skipUnless('root');
 

@@ -1,16 +1,16 @@
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { silentLogger } from '../../../src/base/logger.js';
-import type { TaskId } from '../../../src/model/swarm-model.js';
-import { type Runtime, stopForShutdown } from '../../../src/runtime/index.js';
-import { newTaskId } from '../../conformance/runtime.js';
-import { scratch } from '../../e2e/support/lab.js';
-import { EVENT_TIMEOUT_MS } from '../../e2e/support/process.js';
-import { hostRuntimeBed } from '../../support/host-runtime-bed.js';
-import { skipUnless } from '../../support/prerequisites.js';
-import { taskObject } from '../../support/tasks.js';
-import { until } from '../../support/until.js';
+import { silentLogger } from '../../../src/base/logger.ts';
+import type { TaskId } from '../../../src/model/swarm-model.ts';
+import { type Runtime, stopForShutdown } from '../../../src/runtime/index.ts';
+import { newTaskId } from '../../conformance/runtime.ts';
+import { scratch } from '../../e2e/support/lab.ts';
+import { EVENT_TIMEOUT_MS } from '../../e2e/support/process.ts';
+import { hostRuntimeBed } from '../../support/host-runtime-bed.ts';
+import { skipUnless } from '../../support/prerequisites.ts';
+import { taskObject } from '../../support/tasks.ts';
+import { until } from '../../support/until.ts';
 
 const parentOf = (pid: number) =>
   Number(/^PPid:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]);

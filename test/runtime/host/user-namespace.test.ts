@@ -1,6 +1,6 @@
 import t from 'tap';
-import { parseUserNamespace } from '../../../src/runtime/host/core/user-namespace.js';
-import { resolveUser } from '../../../src/runtime/host/core/users.js';
+import { parseUserNamespace } from '../../../src/runtime/host/core/user-namespace.ts';
+import { resolveUser } from '../../../src/runtime/host/core/users.ts';
 
 const PASSWD = 'root:x:0:0::/root:/bin/sh\nnobody:x:65534:65534::/:/bin/false\n';
 /** As on Alpine, root has supplementary groups. */

@@ -2,8 +2,8 @@ import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import t from 'tap';
-import { FreePorts } from '../../../src/runtime/io/free-ports.js';
-import { freePort } from '../../support/free-port.js';
+import { FreePorts } from '../../../src/runtime/io/free-ports.ts';
+import { freePort } from '../../support/free-port.ts';
 
 t.test('skips ports that are open, allocated or reserved by the caller', async (t) => {
   const server = createServer().listen(0, '127.0.0.1');

@@ -3,10 +3,10 @@ import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
 import { mock } from 'node:test';
 import t from 'tap';
-import { silentLogger } from '../../../src/base/logger.js';
-import type { TaskStatus } from '../../../src/model/service-model.js';
-import type { TaskId } from '../../../src/model/swarm-model.js';
-import { TaskJournal } from '../../../src/runtime/io/task-journal.js';
+import { silentLogger } from '../../../src/base/logger.ts';
+import type { TaskStatus } from '../../../src/model/service-model.ts';
+import type { TaskId } from '../../../src/model/swarm-model.ts';
+import { TaskJournal } from '../../../src/runtime/io/task-journal.ts';
 
 t.test('waits for the disk only while it has the only record of an end', async (t) => {
   const syncs = t.capture(fs, 'fsyncSync', fs.fsyncSync);

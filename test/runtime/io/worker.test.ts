@@ -2,20 +2,20 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setImmediate } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { silentLogger } from '../../../src/base/logger.js';
-import { type TaskObject, taskName } from '../../../src/model/service-model.js';
-import type { TaskId } from '../../../src/model/swarm-model.js';
-import { chooseRuntime } from '../../../src/runtime/core/choose-runtime.js';
-import { RuntimeError } from '../../../src/runtime/core/runtime-error.js';
+import { silentLogger } from '../../../src/base/logger.ts';
+import { type TaskObject, taskName } from '../../../src/model/service-model.ts';
+import type { TaskId } from '../../../src/model/swarm-model.ts';
+import { chooseRuntime } from '../../../src/runtime/core/choose-runtime.ts';
+import { RuntimeError } from '../../../src/runtime/core/runtime-error.ts';
 import {
   TaskWorker,
   WORKER_CONFIG,
   type WorkerTaskReport,
-} from '../../../src/runtime/io/worker.js';
-import { itemsOf } from '../../support/blocks.js';
-import { makeTempDir } from '../../support/cleanup/index.js';
-import { FakeRuntime } from '../../support/fake-runtime.js';
-import { MESH, taskId, taskObject } from '../../support/tasks.js';
+} from '../../../src/runtime/io/worker.ts';
+import { itemsOf } from '../../support/blocks.ts';
+import { makeTempDir } from '../../support/cleanup/index.ts';
+import { FakeRuntime } from '../../support/fake-runtime.ts';
+import { MESH, taskId, taskObject } from '../../support/tasks.ts';
 
 const ID = taskId('task');
 

@@ -3,11 +3,10 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
-// biome-ignore lint/correctness/useImportExtensions: The file is not compiled from TypeScript.
 import { buildBinary, listCppSources, root } from '../../../scripts/setup.mjs';
-import { DEBUG_FLAGS, OUTPUT_DIRECTORY, SANITIZER_FLAGS } from '../build.js';
-import { runWithoutAslr } from '../run.js';
-import { writeSeeds } from './seeds.js';
+import { DEBUG_FLAGS, OUTPUT_DIRECTORY, SANITIZER_FLAGS } from '../build.ts';
+import { runWithoutAslr } from '../run.ts';
+import { writeSeeds } from './seeds.ts';
 
 /** The targets, and the outcomes (see `reach` in harness.h) that mutated inputs must produce. */
 const TARGETS = {

@@ -1,8 +1,8 @@
 // Generates the fuzzers' seed corpus, in the format that harness.h describes.
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fc } from '../../support/properties.js';
-import { type Frame, frames, superFrame, TCP } from '../../support/super-frames.js';
+import { fc } from '../../support/properties.ts';
+import { type Frame, frames, superFrame, TCP } from '../../support/super-frames.ts';
 
 /** The targets use six mode bits. */
 const MODES = 64;

@@ -1,16 +1,16 @@
-import type { ViewChange } from '../../../src/control/orchestrate/core/view.js';
-import type { CommandBody } from '../../../src/control/store/core/command.js';
+import type { ViewChange } from '../../../src/control/orchestrate/core/view.ts';
+import type { CommandBody } from '../../../src/control/store/core/command.ts';
 import {
   compareTaskStates,
   isTerminal,
   type ServiceObject,
   type TaskObject,
-} from '../../../src/model/service-model.js';
-import type { NodeId, ServiceId, TaskId } from '../../../src/model/swarm-model.js';
-import { Violation } from '../raft/violation.js';
-import type { SimNode } from './node.js';
-import { RunChecker } from './runs.js';
-import type { ClusterWorld } from './world.js';
+} from '../../../src/model/service-model.ts';
+import type { NodeId, ServiceId, TaskId } from '../../../src/model/swarm-model.ts';
+import { Violation } from '../raft/violation.ts';
+import type { SimNode } from './node.ts';
+import { RunChecker } from './runs.ts';
+import type { ClusterWorld } from './world.ts';
 
 /** Nodes unreachable within this time may still run tasks that were replaced. */
 const UNREACHABLE_MS = 75_000;

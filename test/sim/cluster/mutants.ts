@@ -1,4 +1,4 @@
-import type { Edit } from '../../support/mutate.js';
+import type { Edit } from '../../support/mutate.ts';
 
 /** A deliberate bug that the simulation must detect. */
 export interface Mutant {

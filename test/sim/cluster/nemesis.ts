@@ -3,10 +3,10 @@ import type {
   ServiceObject,
   ServiceSpec,
   UpdateConfig,
-} from '../../../src/model/service-model.js';
-import type { NodeId, ServiceId } from '../../../src/model/swarm-model.js';
-import { nodeOf } from '../../control/orchestrate/objects.js';
-import type { ClusterWorld } from './world.js';
+} from '../../../src/model/service-model.ts';
+import type { NodeId, ServiceId } from '../../../src/model/swarm-model.ts';
+import { nodeOf } from '../../control/orchestrate/objects.ts';
+import type { ClusterWorld } from './world.ts';
 
 /** Changes services at random, and injects faults into nodes and leaders. */
 export class Nemesis {

@@ -1,17 +1,17 @@
-import type { Prng } from '../../../src/base/prng.js';
-import type { TaskServing } from '../../../src/model/readiness.js';
+import type { Prng } from '../../../src/base/prng.ts';
+import type { TaskServing } from '../../../src/model/readiness.ts';
 import {
   compareTaskStates,
   isTerminal,
   type TaskObject,
   type TaskState,
   type TaskStatus,
-} from '../../../src/model/service-model.js';
-import type { NodeId, TaskId } from '../../../src/model/swarm-model.js';
-import { isOverdue } from '../../../src/model/updates/overdue.js';
-import { OverdueTracker } from '../../../src/runtime/core/overdue-tracker.js';
-import type { Scheduler } from '../raft/scheduler.js';
-import { Violation } from '../raft/violation.js';
+} from '../../../src/model/service-model.ts';
+import type { NodeId, TaskId } from '../../../src/model/swarm-model.ts';
+import { isOverdue } from '../../../src/model/updates/overdue.ts';
+import { OverdueTracker } from '../../../src/runtime/core/overdue-tracker.ts';
+import type { Scheduler } from '../raft/scheduler.ts';
+import { Violation } from '../raft/violation.ts';
 
 /** Durations on a node. */
 export interface NodeTiming {

@@ -1,13 +1,13 @@
-import type { ViewChange } from '../../../src/control/orchestrate/core/view.js';
-import type { CommandBody } from '../../../src/control/store/core/command.js';
-import { findPin } from '../../../src/model/pins.js';
-import type { ServiceSpec, TaskObject } from '../../../src/model/service-model.js';
-import type { NodeId, ServiceId, TaskId } from '../../../src/model/swarm-model.js';
-import { Violation } from '../raft/violation.js';
-import { Nemesis } from './nemesis.js';
-import type { SimNode } from './node.js';
-import { conditionsOf } from './run.js';
-import { ClusterWorld, type OrchestratorClass } from './world.js';
+import type { ViewChange } from '../../../src/control/orchestrate/core/view.ts';
+import type { CommandBody } from '../../../src/control/store/core/command.ts';
+import { findPin } from '../../../src/model/pins.ts';
+import type { ServiceSpec, TaskObject } from '../../../src/model/service-model.ts';
+import type { NodeId, ServiceId, TaskId } from '../../../src/model/swarm-model.ts';
+import { Violation } from '../raft/violation.ts';
+import { Nemesis } from './nemesis.ts';
+import type { SimNode } from './node.ts';
+import { conditionsOf } from './run.ts';
+import { ClusterWorld, type OrchestratorClass } from './world.ts';
 
 const NAMES = ['db', 'queue'];
 const FAULTS_MS = 90_000;

@@ -1,12 +1,12 @@
-import { Prng } from '../../../src/base/prng.js';
+import { Prng } from '../../../src/base/prng.ts';
 import {
   isTerminal,
   type ServiceObject,
   type TaskObject,
-} from '../../../src/model/service-model.js';
-import { Violation } from '../raft/violation.js';
-import { Nemesis } from './nemesis.js';
-import { ClusterWorld, type Conditions, type OrchestratorClass } from './world.js';
+} from '../../../src/model/service-model.ts';
+import { Violation } from '../raft/violation.ts';
+import { Nemesis } from './nemesis.ts';
+import { ClusterWorld, type Conditions, type OrchestratorClass } from './world.ts';
 
 export interface RunOptions {
   readonly orchestrator: OrchestratorClass;

@@ -1,5 +1,5 @@
-import type { ServiceObject, TaskObject } from '../../../src/model/service-model.js';
-import { Violation } from '../raft/violation.js';
+import type { ServiceObject, TaskObject } from '../../../src/model/service-model.ts';
+import { Violation } from '../raft/violation.ts';
 
 /** Checks the invariants of scheduled jobs by the processes that nodes start. */
 export class RunChecker {

@@ -1,12 +1,12 @@
-import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.js';
-import type { ServiceSpec, TaskObject, UpdateConfig } from '../../../src/model/service-model.js';
+import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.ts';
+import type { ServiceSpec, TaskObject, UpdateConfig } from '../../../src/model/service-model.ts';
 import {
   NODE_SHUT_DOWN_MESSAGE,
   type NodeId,
   type ServiceId,
-} from '../../../src/model/swarm-model.js';
-import { nodeOf } from '../../control/orchestrate/objects.js';
-import { ClusterWorld } from './world.js';
+} from '../../../src/model/swarm-model.ts';
+import { nodeOf } from '../../control/orchestrate/objects.ts';
+import { ClusterWorld } from './world.ts';
 
 /**
  * Orchestration scenarios as text. One command per line, `#` starts a comment, times are in seconds:

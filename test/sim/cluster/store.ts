@@ -1,11 +1,11 @@
-import { storeView, viewChanges } from '../../../src/control/manager/orchestrate-store.js';
-import type { View, ViewChange } from '../../../src/control/orchestrate/core/view.js';
-import type { CommandBody } from '../../../src/control/store/core/command.js';
-import { apply } from '../../../src/control/store/core/decide.js';
-import { clusterOf } from '../../../src/control/store/core/decision.js';
-import { State } from '../../../src/control/store/core/state.js';
-import { SwarmError } from '../../../src/model/swarm-error.js';
-import { clusterCreate } from '../../control/support.js';
+import { storeView, viewChanges } from '../../../src/control/manager/orchestrate-store.ts';
+import type { View, ViewChange } from '../../../src/control/orchestrate/core/view.ts';
+import type { CommandBody } from '../../../src/control/store/core/command.ts';
+import { apply } from '../../../src/control/store/core/decide.ts';
+import { clusterOf } from '../../../src/control/store/core/decision.ts';
+import { State } from '../../../src/control/store/core/state.ts';
+import { SwarmError } from '../../../src/model/swarm-error.ts';
+import { clusterCreate } from '../../control/support.ts';
 
 const StoreView = class {
   constructor(state: State) {

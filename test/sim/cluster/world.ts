@@ -1,17 +1,17 @@
-import { Prng } from '../../../src/base/prng.js';
-import { commandOf } from '../../../src/control/manager/orchestrate-store.js';
+import { Prng } from '../../../src/base/prng.ts';
+import { commandOf } from '../../../src/control/manager/orchestrate-store.ts';
 import type {
   CommandRefusal,
   Orchestrator,
-} from '../../../src/control/orchestrate/core/orchestrator.js';
-import type { CommandGroup, ViewChange } from '../../../src/control/orchestrate/core/view.js';
-import type { CommandBody } from '../../../src/control/store/core/command.js';
-import type { TaskObject } from '../../../src/model/service-model.js';
-import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../src/model/swarm-model.js';
-import { Scheduler } from '../raft/scheduler.js';
-import { Checker } from './checker.js';
-import { type NodeTiming, SimNode } from './node.js';
-import { ClusterStore } from './store.js';
+} from '../../../src/control/orchestrate/core/orchestrator.ts';
+import type { CommandGroup, ViewChange } from '../../../src/control/orchestrate/core/view.ts';
+import type { CommandBody } from '../../../src/control/store/core/command.ts';
+import type { TaskObject } from '../../../src/model/service-model.ts';
+import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../src/model/swarm-model.ts';
+import { Scheduler } from '../raft/scheduler.ts';
+import { Checker } from './checker.ts';
+import { type NodeTiming, SimNode } from './node.ts';
+import { ClusterStore } from './store.ts';
 
 export type OrchestratorClass = typeof Orchestrator;
 

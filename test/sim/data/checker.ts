@@ -1,6 +1,6 @@
-import type { TaskObject } from '../../../src/model/service-model.js';
-import type { TaskId } from '../../../src/model/swarm-model.js';
-import { type Container, type Copy, type Host, volumeOf } from './host.js';
+import type { TaskObject } from '../../../src/model/service-model.ts';
+import type { TaskId } from '../../../src/model/swarm-model.ts';
+import { type Container, type Copy, type Host, volumeOf } from './host.ts';
 
 /** Knows the last write to each volume and of each replica from the processes that have run, without pins and marks. */
 export class Checker {

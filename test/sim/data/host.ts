@@ -1,13 +1,13 @@
-import { LocalVolumes } from '../../../src/features/volumes/storage/local-volumes.js';
+import { LocalVolumes } from '../../../src/features/volumes/storage/local-volumes.ts';
 import {
   Marks,
   type StoredCopy,
   type StoredMark,
-} from '../../../src/features/volumes/storage/marks.js';
-import type { StoredVolume } from '../../../src/features/volumes/storage/stores.js';
-import { listData, toMounting } from '../../../src/model/pins.js';
-import type { TaskObject } from '../../../src/model/service-model.js';
-import type { TaskId } from '../../../src/model/swarm-model.js';
+} from '../../../src/features/volumes/storage/marks.ts';
+import type { StoredVolume } from '../../../src/features/volumes/storage/stores.ts';
+import { listData, toMounting } from '../../../src/model/pins.ts';
+import type { TaskObject } from '../../../src/model/service-model.ts';
+import type { TaskId } from '../../../src/model/swarm-model.ts';
 
 /** One copy of a volume. Each write adds a row with a number of its own. */
 export interface Copy {

@@ -1,16 +1,16 @@
 import { isDeepStrictEqual } from 'node:util';
-import { describeUse } from '../../../src/features/volumes/core/data-use.js';
-import { DataGuard } from '../../../src/features/volumes/storage/data-guard.js';
-import type { LocalVolumes } from '../../../src/features/volumes/storage/local-volumes.js';
-import { isTerminal, type TaskObject, type TaskStatus } from '../../../src/model/service-model.js';
-import type { TaskId } from '../../../src/model/swarm-model.js';
-import { TaskCore } from '../../../src/runtime/core/task-core.js';
-import type { ActionOutcome, TaskAction, TaskInput } from '../../../src/runtime/core/task-input.js';
-import { WORKER_CONFIG } from '../../../src/runtime/io/worker.js';
-import { SimNode } from '../cluster/node.js';
-import type { ClusterWorld } from '../cluster/world.js';
-import type { Checker } from './checker.js';
-import { type Host, volumeOf } from './host.js';
+import { describeUse } from '../../../src/features/volumes/core/data-use.ts';
+import { DataGuard } from '../../../src/features/volumes/storage/data-guard.ts';
+import type { LocalVolumes } from '../../../src/features/volumes/storage/local-volumes.ts';
+import { isTerminal, type TaskObject, type TaskStatus } from '../../../src/model/service-model.ts';
+import type { TaskId } from '../../../src/model/swarm-model.ts';
+import { TaskCore } from '../../../src/runtime/core/task-core.ts';
+import type { ActionOutcome, TaskAction, TaskInput } from '../../../src/runtime/core/task-input.ts';
+import { WORKER_CONFIG } from '../../../src/runtime/io/worker.ts';
+import { SimNode } from '../cluster/node.ts';
+import type { ClusterWorld } from '../cluster/world.ts';
+import type { Checker } from './checker.ts';
+import { type Host, volumeOf } from './host.ts';
 
 const TICK_MS = 250;
 

@@ -1,22 +1,22 @@
-import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.js';
-import { SUPERSEDE_MS } from '../../../src/features/volumes/node/handover.js';
-import { IDENTITY_LEVEL, INTENT_LEVEL } from '../../../src/model/data-identity.js';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
+import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.ts';
+import { SUPERSEDE_MS } from '../../../src/features/volumes/node/handover.ts';
+import { IDENTITY_LEVEL, INTENT_LEVEL } from '../../../src/model/data-identity.ts';
+import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
 import {
   NAMESPACE_LABEL,
   type ServiceObject,
   type ServiceSpec,
   type TaskObject,
-} from '../../../src/model/service-model.js';
-import type { NodeId, ServiceId } from '../../../src/model/swarm-model.js';
-import { nodeOf } from '../../control/orchestrate/objects.js';
-import { conditionsOf } from '../cluster/run.js';
-import type { ClusterStore } from '../cluster/store.js';
-import { ClusterWorld } from '../cluster/world.js';
-import { Checker, nameReplica } from './checker.js';
-import { type Copy, Host, volumeOf } from './host.js';
-import { DataNode } from './node.js';
-import { User } from './user.js';
+} from '../../../src/model/service-model.ts';
+import type { NodeId, ServiceId } from '../../../src/model/swarm-model.ts';
+import { nodeOf } from '../../control/orchestrate/objects.ts';
+import { conditionsOf } from '../cluster/run.ts';
+import type { ClusterStore } from '../cluster/store.ts';
+import { ClusterWorld } from '../cluster/world.ts';
+import { Checker, nameReplica } from './checker.ts';
+import { type Copy, Host, volumeOf } from './host.ts';
+import { DataNode } from './node.ts';
+import { User } from './user.ts';
 
 const OPERATIONS = 30;
 const REPLICAS_MAX = 2;

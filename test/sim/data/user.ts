@@ -1,19 +1,19 @@
-import { ApiError } from '../../../src/api/index.js';
-import { CliError } from '../../../src/cli/error.js';
-import { moveVolumes } from '../../../src/features/volumes/cli/move.js';
-import { removeVolumes, setPins } from '../../../src/features/volumes/cli/pins.js';
-import { RemoteVolume } from '../../../src/features/volumes/cli/transfer.js';
-import { prepareService } from '../../../src/features/volumes/node/existing-data.js';
-import { Handover } from '../../../src/features/volumes/node/handover.js';
-import { surveyPins } from '../../../src/features/volumes/node/survey.js';
-import { listData, type PinChange } from '../../../src/model/pins.js';
-import type { ServiceSpec } from '../../../src/model/service-model.js';
-import type { NodeId, ServiceId } from '../../../src/model/swarm-model.js';
-import type { SwarmVolumes } from '../../../src/model/volumes.js';
-import type { ClusterWorld } from '../cluster/world.js';
-import type { Checker } from './checker.js';
-import { volumeOf } from './host.js';
-import type { DataNode } from './node.js';
+import { ApiError } from '../../../src/api/index.ts';
+import { CliError } from '../../../src/cli/error.ts';
+import { moveVolumes } from '../../../src/features/volumes/cli/move.ts';
+import { removeVolumes, setPins } from '../../../src/features/volumes/cli/pins.ts';
+import { RemoteVolume } from '../../../src/features/volumes/cli/transfer.ts';
+import { prepareService } from '../../../src/features/volumes/node/existing-data.ts';
+import { Handover } from '../../../src/features/volumes/node/handover.ts';
+import { surveyPins } from '../../../src/features/volumes/node/survey.ts';
+import { listData, type PinChange } from '../../../src/model/pins.ts';
+import type { ServiceSpec } from '../../../src/model/service-model.ts';
+import type { NodeId, ServiceId } from '../../../src/model/swarm-model.ts';
+import type { SwarmVolumes } from '../../../src/model/volumes.ts';
+import type { ClusterWorld } from '../cluster/world.ts';
+import type { Checker } from './checker.ts';
+import { volumeOf } from './host.ts';
+import type { DataNode } from './node.ts';
 
 const refuse = (message: string) => new ApiError({ code: 'API_CONFLICT' }, message);
 

@@ -1,10 +1,10 @@
-import { Prng } from '../../../src/base/prng.js';
-import { quantileOf } from '../../../src/base/quantile.js';
-import type { MembershipState } from '../../../src/control/dispatch/index.js';
-import type { CommandBody } from '../../../src/control/store/core/command.js';
-import type { ServiceSpec } from '../../../src/model/service-model.js';
-import type { NetworkId, ServiceId } from '../../../src/model/swarm-model.js';
-import { clusterCreate, networkSpec, node } from '../../control/support.js';
+import { Prng } from '../../../src/base/prng.ts';
+import { quantileOf } from '../../../src/base/quantile.ts';
+import type { MembershipState } from '../../../src/control/dispatch/index.ts';
+import type { CommandBody } from '../../../src/control/store/core/command.ts';
+import type { ServiceSpec } from '../../../src/model/service-model.ts';
+import type { NetworkId, ServiceId } from '../../../src/model/swarm-model.ts';
+import { clusterCreate, networkSpec, node } from '../../control/support.ts';
 import {
   type FleetSize,
   idOf,
@@ -16,10 +16,10 @@ import {
   rackOf,
   takeCounts,
   thirdOf,
-} from './counts.js';
-import { FleetManager } from './manager.js';
-import { VirtualTime } from './virtual-time.js';
-import { FleetWorker } from './worker.js';
+} from './counts.ts';
+import { FleetManager } from './manager.ts';
+import { VirtualTime } from './virtual-time.ts';
+import { FleetWorker } from './worker.ts';
 
 const SERVICES_PER_NODE = 5;
 const REPLICAS = 6;

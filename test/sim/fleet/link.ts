@@ -1,6 +1,6 @@
 import { Duplex } from 'node:stream';
-import type { Counts } from './counts.js';
-import type { Process, VirtualTime } from './virtual-time.js';
+import type { Counts } from './counts.ts';
+import type { Process, VirtualTime } from './virtual-time.ts';
 
 /** One way, within a data centre. */
 export const LATENCY_MS = 0.25;

@@ -1,6 +1,6 @@
-import { quantileOf } from '../../../src/base/quantile.js';
-import type { MemberState } from '../../../src/gossip/wire/update.js';
-import { everyMs, QUIET, SwimWorld } from '../swim-world.js';
+import { quantileOf } from '../../../src/base/quantile.ts';
+import type { MemberState } from '../../../src/gossip/wire/update.ts';
+import { everyMs, QUIET, SwimWorld } from '../swim-world.ts';
 import {
   Counts,
   type FleetSize,
@@ -13,7 +13,7 @@ import {
   rackOf,
   takeCounts,
   thirdOf,
-} from './counts.js';
+} from './counts.ts';
 
 const SCENARIO_MS_MAX = 120_000;
 /** Members rest again this long after a change. */

@@ -1,7 +1,7 @@
-import { quantileOf } from '../../../src/base/quantile.js';
-import { DIRECTORY } from '../../../src/gossip/wire/record-delta.js';
-import type { SimNode } from '../records-world.js';
-import { RoundsWorld, TOPIC } from '../rounds-world.js';
+import { quantileOf } from '../../../src/base/quantile.ts';
+import { DIRECTORY } from '../../../src/gossip/wire/record-delta.ts';
+import type { SimNode } from '../records-world.ts';
+import { RoundsWorld, TOPIC } from '../rounds-world.ts';
 import {
   type FleetSize,
   idOf,
@@ -12,7 +12,7 @@ import {
   rackOf,
   takeCounts,
   thirdOf,
-} from './counts.js';
+} from './counts.ts';
 
 const HUBS = 3;
 /** Besides the ingress network, a node is on this many others, each with this many nodes and tasks of each node. */

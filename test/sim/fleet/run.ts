@@ -1,7 +1,7 @@
-import { runControl } from './control.js';
-import type { FleetSize, Report } from './counts.js';
-import { runMembership } from './membership.js';
-import { runRecords } from './records.js';
+import { runControl } from './control.ts';
+import type { FleetSize, Report } from './counts.ts';
+import { runMembership } from './membership.ts';
+import { runRecords } from './records.ts';
 
 export const FLEET_PARTS = {
   control: runControl,

@@ -1,9 +1,9 @@
 /** The record traffic of one site in a fleet, with the real record cores and the agent's choice of topics. */
-import { SiteTopics } from '../../../src/agent/swarm/site-topics.js';
-import { SITES_LEVEL } from '../../../src/model/sites.js';
-import type { SimNode } from '../records-world.js';
-import { RoundsWorld, TOPIC } from '../rounds-world.js';
-import { idOf } from './counts.js';
+import { SiteTopics } from '../../../src/agent/swarm/site-topics.ts';
+import { SITES_LEVEL } from '../../../src/model/sites.ts';
+import type { SimNode } from '../records-world.ts';
+import { RoundsWorld, TOPIC } from '../rounds-world.ts';
+import { idOf } from './counts.ts';
 
 const HUBS = 3;
 const RECORD_BYTES = 600;

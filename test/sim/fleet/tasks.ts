@@ -1,13 +1,13 @@
-import { CoreDriver } from '../../../src/base/io/driver.js';
-import type { Prng } from '../../../src/base/prng.js';
-import type { AssignedTask, TaskReport } from '../../../src/control/wire/task-model.js';
-import { TaskCore } from '../../../src/runtime/core/task-core.js';
+import { CoreDriver } from '../../../src/base/io/driver.ts';
+import type { Prng } from '../../../src/base/prng.ts';
+import type { AssignedTask, TaskReport } from '../../../src/control/wire/task-model.ts';
+import { TaskCore } from '../../../src/runtime/core/task-core.ts';
 import type {
   ActionOutcome,
   TaskAction,
   TaskInput,
   TaskReady,
-} from '../../../src/runtime/core/task-input.js';
+} from '../../../src/runtime/core/task-input.ts';
 
 /** A task of the host runtime takes about this long for each action, with the confirmations of other nodes. */
 const ACTION_MS: Partial<Record<TaskAction['kind'], number>> = {

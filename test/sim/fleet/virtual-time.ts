@@ -1,4 +1,4 @@
-import { Scheduler } from '../raft/scheduler.js';
+import { Scheduler } from '../raft/scheduler.ts';
 
 /** A process that timers belong to. */
 export interface Process {

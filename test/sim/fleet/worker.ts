@@ -1,23 +1,23 @@
-import { FRAME_HEADER_BYTES } from '../../../src/base/frames.js';
-import type { Prng } from '../../../src/base/prng.js';
+import { FRAME_HEADER_BYTES } from '../../../src/base/frames.ts';
+import type { Prng } from '../../../src/base/prng.ts';
 import {
   type AssignmentTables,
   applyAssignmentChange,
-} from '../../../src/control/dispatch/core/assignments.js';
-import { TaskReports } from '../../../src/control/dispatch/io/task-reports.js';
-import type { AgentMessage, ManagerMessage } from '../../../src/control/dispatch/wire/messages.js';
-import { decodeJson, encodeControlFrame } from '../../../src/control/wire/frame.js';
-import type { NodeRegistration } from '../../../src/control/wire/model.js';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
-import type { NodeId } from '../../../src/model/swarm-model.js';
-import { pluginsWith } from '../../control/orchestrate/objects.js';
-import { REGISTRATION } from '../../control/support.js';
-import { addressOf, Counts, idOf } from './counts.js';
-import { type Host, LATENCY_MS, LinkEnd } from './link.js';
-import type { FleetManager } from './manager.js';
-import { SimulatedTasks } from './tasks.js';
-import { uncounted } from './thread-time.js';
-import type { VirtualTime } from './virtual-time.js';
+} from '../../../src/control/dispatch/core/assignments.ts';
+import { TaskReports } from '../../../src/control/dispatch/io/task-reports.ts';
+import type { AgentMessage, ManagerMessage } from '../../../src/control/dispatch/wire/messages.ts';
+import { decodeJson, encodeControlFrame } from '../../../src/control/wire/frame.ts';
+import type { NodeRegistration } from '../../../src/control/wire/model.ts';
+import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
+import type { NodeId } from '../../../src/model/swarm-model.ts';
+import { pluginsWith } from '../../control/orchestrate/objects.ts';
+import { REGISTRATION } from '../../control/support.ts';
+import { addressOf, Counts, idOf } from './counts.ts';
+import { type Host, LATENCY_MS, LinkEnd } from './link.ts';
+import type { FleetManager } from './manager.ts';
+import { SimulatedTasks } from './tasks.ts';
+import { uncounted } from './thread-time.ts';
+import type { VirtualTime } from './virtual-time.ts';
 
 const HEARTBEAT_MS = 5_000;
 const RETRY_MS = 2_000;

@@ -10,13 +10,13 @@ import type {
   RaftStatus,
   SnapshotMeta,
   Term,
-} from '../../../src/control/raft/core/types.js';
-import { decodeMembers } from '../../../src/control/raft/wire/members.js';
-import type { Coverage } from './coverage.js';
-import type { Disk } from './disk.js';
-import { LogImage } from './log-image.js';
-import { chainOf, hashOfEntry, nameOf } from './machine.js';
-import { Violation } from './violation.js';
+} from '../../../src/control/raft/core/types.ts';
+import { decodeMembers } from '../../../src/control/raft/wire/members.ts';
+import type { Coverage } from './coverage.ts';
+import type { Disk } from './disk.ts';
+import { LogImage } from './log-image.ts';
+import { chainOf, hashOfEntry, nameOf } from './machine.ts';
+import { Violation } from './violation.ts';
 
 interface Committed {
   readonly term: Term;

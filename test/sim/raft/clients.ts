@@ -1,9 +1,9 @@
-import type { Prng } from '../../../src/base/prng.js';
-import type { RaftId } from '../../../src/control/raft/core/types.js';
-import type { Operation, Witnessed } from '../../chaos/linearizability.js';
-import type { Request } from './machine.js';
-import type { Reply, SimNode } from './node.js';
-import type { Scheduler } from './scheduler.js';
+import type { Prng } from '../../../src/base/prng.ts';
+import type { RaftId } from '../../../src/control/raft/core/types.ts';
+import type { Operation, Witnessed } from '../../chaos/linearizability.ts';
+import type { Request } from './machine.ts';
+import type { Reply, SimNode } from './node.ts';
+import type { Scheduler } from './scheduler.ts';
 
 export interface ClientConfig {
   readonly count: number;

@@ -1,10 +1,10 @@
-import { Prng } from '../../../src/base/prng.js';
-import type { RaftConfig } from '../../../src/control/raft/core/config.js';
-import type { ClientConfig } from './clients.js';
-import type { DiskConfig } from './disk.js';
-import { FAULT_KINDS, type NemesisConfig } from './nemesis.js';
-import type { NetworkConfig } from './network.js';
-import type { ShellConfig } from './node.js';
+import { Prng } from '../../../src/base/prng.ts';
+import type { RaftConfig } from '../../../src/control/raft/core/config.ts';
+import type { ClientConfig } from './clients.ts';
+import type { DiskConfig } from './disk.ts';
+import { FAULT_KINDS, type NemesisConfig } from './nemesis.ts';
+import type { NetworkConfig } from './network.ts';
+import type { ShellConfig } from './node.ts';
 
 /** Configuration of one run, derived from its seed. */
 export interface RunConfig {

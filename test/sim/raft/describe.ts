@@ -1,5 +1,5 @@
-import type { LogEntry, RaftMessage, RaftPersist } from '../../../src/control/raft/core/types.js';
-import { nameOf } from './machine.js';
+import type { LogEntry, RaftMessage, RaftPersist } from '../../../src/control/raft/core/types.ts';
+import { nameOf } from './machine.ts';
 
 /** One line of a trace. */
 export function describe(message: RaftMessage): string {

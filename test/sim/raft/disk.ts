@@ -1,7 +1,7 @@
 import { crc32 } from 'node:zlib';
-import type { Prng } from '../../../src/base/prng.js';
-import type { RaftRestart, SnapshotMeta } from '../../../src/control/raft/core/types.js';
-import type { StorageWrite } from '../../../src/control/raft/io/storage/storage.js';
+import type { Prng } from '../../../src/base/prng.ts';
+import type { RaftRestart, SnapshotMeta } from '../../../src/control/raft/core/types.ts';
+import type { StorageWrite } from '../../../src/control/raft/io/storage/storage.ts';
 import {
   decodeEntries,
   decodeHardState,
@@ -9,12 +9,12 @@ import {
   encodeEntries,
   encodeHardState,
   encodeSnapshotMeta,
-} from '../../control/raft/wire/codecs.js';
-import type { Coverage } from './coverage.js';
-import { LogImage } from './log-image.js';
-import type { MachineImage } from './machine.js';
-import type { Scheduler } from './scheduler.js';
-import { Violation } from './violation.js';
+} from '../../control/raft/wire/codecs.ts';
+import type { Coverage } from './coverage.ts';
+import { LogImage } from './log-image.ts';
+import type { MachineImage } from './machine.ts';
+import type { Scheduler } from './scheduler.ts';
+import { Violation } from './violation.ts';
 
 export interface DiskConfig {
   /** Duration of a flush, uniformly distributed. */

@@ -4,9 +4,9 @@ import type {
   LogIndex,
   SnapshotMeta,
   Term,
-} from '../../../src/control/raft/core/types.js';
-import type { StorageWrite } from '../../../src/control/raft/io/storage/storage.js';
-import { Violation } from './violation.js';
+} from '../../../src/control/raft/core/types.ts';
+import type { StorageWrite } from '../../../src/control/raft/io/storage/storage.ts';
+import { Violation } from './violation.ts';
 
 const NO_STATE: HardState = { term: 0, vote: 0, commitIndex: 0 };
 

@@ -1,5 +1,5 @@
-import type { LogEntry, LogIndex, RaftId } from '../../../src/control/raft/core/types.js';
-import type { Model } from '../../chaos/linearizability.js';
+import type { LogEntry, LogIndex, RaftId } from '../../../src/control/raft/core/types.ts';
+import type { Model } from '../../chaos/linearizability.ts';
 
 /** An operation on one key. Written values are unique. */
 export type Request =

@@ -1,5 +1,5 @@
-import type { Edit } from '../../support/mutate.js';
-import type { DiskConfig } from './disk.js';
+import type { Edit } from '../../support/mutate.ts';
+import type { DiskConfig } from './disk.ts';
 
 /** A faulty version of the core or the disk that the simulation must detect. */
 export interface Mutant {

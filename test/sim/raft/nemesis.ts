@@ -1,8 +1,8 @@
-import type { Prng } from '../../../src/base/prng.js';
-import type { RaftId } from '../../../src/control/raft/core/types.js';
-import type { Network } from './network.js';
-import type { SimNode } from './node.js';
-import type { Scheduler } from './scheduler.js';
+import type { Prng } from '../../../src/base/prng.ts';
+import type { RaftId } from '../../../src/control/raft/core/types.ts';
+import type { Network } from './network.ts';
+import type { SimNode } from './node.ts';
+import type { Scheduler } from './scheduler.ts';
 
 /** What a nemesis can influence. */
 export interface Victims {

@@ -1,6 +1,6 @@
-import type { Prng } from '../../../src/base/prng.js';
-import type { RaftId, RaftMessage } from '../../../src/control/raft/core/types.js';
-import type { Scheduler } from './scheduler.js';
+import type { Prng } from '../../../src/base/prng.ts';
+import type { RaftId, RaftMessage } from '../../../src/control/raft/core/types.ts';
+import type { Scheduler } from './scheduler.ts';
 
 export interface NetworkConfig {
   /** One-way delay, uniformly distributed. */

@@ -1,5 +1,5 @@
-import type { Prng } from '../../../src/base/prng.js';
-import type { RaftConfig } from '../../../src/control/raft/core/config.js';
+import type { Prng } from '../../../src/base/prng.ts';
+import type { RaftConfig } from '../../../src/control/raft/core/config.ts';
 import type {
   LogEntry,
   LogIndex,
@@ -15,12 +15,12 @@ import type {
   RaftStatus,
   SnapshotMeta,
   Term,
-} from '../../../src/control/raft/core/types.js';
-import { decodeMembers } from '../../../src/control/raft/wire/members.js';
-import type { Checker } from './checker.js';
-import type { CoveredEvent } from './coverage.js';
-import { describeWrite } from './describe.js';
-import type { Disk } from './disk.js';
+} from '../../../src/control/raft/core/types.ts';
+import { decodeMembers } from '../../../src/control/raft/wire/members.ts';
+import type { Checker } from './checker.ts';
+import type { CoveredEvent } from './coverage.ts';
+import { describeWrite } from './describe.ts';
+import type { Disk } from './disk.ts';
 import {
   EMPTY_IMAGE,
   encodeCommand,
@@ -28,9 +28,9 @@ import {
   type MachineImage,
   nameOf,
   type Request,
-} from './machine.js';
-import type { Scheduler } from './scheduler.js';
-import { Violation } from './violation.js';
+} from './machine.ts';
+import type { Scheduler } from './scheduler.ts';
+import { Violation } from './violation.ts';
 
 /** Interface of the core that the simulation uses; also implemented by mutants. */
 export interface RaftCore {

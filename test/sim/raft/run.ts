@@ -1,10 +1,10 @@
-import { checkIndexOrder, checkLinearizable } from '../../chaos/linearizability.js';
-import { configOf, type RunConfig } from './config.js';
-import type { CoveredEvent } from './coverage.js';
-import { MODEL } from './machine.js';
-import type { RaftClass } from './node.js';
-import { Violation } from './violation.js';
-import { RaftWorld } from './world.js';
+import { checkIndexOrder, checkLinearizable } from '../../chaos/linearizability.ts';
+import { configOf, type RunConfig } from './config.ts';
+import type { CoveredEvent } from './coverage.ts';
+import { MODEL } from './machine.ts';
+import type { RaftClass } from './node.ts';
+import { Violation } from './violation.ts';
+import { RaftWorld } from './world.ts';
 
 export interface RunOptions {
   readonly raft: RaftClass;

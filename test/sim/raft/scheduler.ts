@@ -1,4 +1,4 @@
-import { Violation } from './violation.js';
+import { Violation } from './violation.ts';
 
 interface Event {
   readonly atMs: number;

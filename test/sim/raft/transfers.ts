@@ -1,10 +1,10 @@
-import type { Prng } from '../../../src/base/prng.js';
-import type { RaftId, Term } from '../../../src/control/raft/core/types.js';
-import type { CoveredEvent } from './coverage.js';
-import type { StoredSnapshot } from './disk.js';
-import type { Network } from './network.js';
-import type { SimNode } from './node.js';
-import type { Scheduler } from './scheduler.js';
+import type { Prng } from '../../../src/base/prng.ts';
+import type { RaftId, Term } from '../../../src/control/raft/core/types.ts';
+import type { CoveredEvent } from './coverage.ts';
+import type { StoredSnapshot } from './disk.ts';
+import type { Network } from './network.ts';
+import type { SimNode } from './node.ts';
+import type { Scheduler } from './scheduler.ts';
 
 export interface TransferWorld {
   readonly scheduler: Scheduler;

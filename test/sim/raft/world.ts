@@ -1,25 +1,25 @@
-import { assert } from '../../../src/base/assert.js';
-import { Prng } from '../../../src/base/prng.js';
+import { assert } from '../../../src/base/assert.ts';
+import { Prng } from '../../../src/base/prng.ts';
 import type {
   MemberChange,
   Membership,
   RaftId,
   RaftMessage,
-} from '../../../src/control/raft/core/types.js';
-import { decodeMessages, encodeMessages } from '../../../src/control/raft/wire/message.js';
-import { Checker } from './checker.js';
-import { Clients } from './clients.js';
-import type { RunConfig } from './config.js';
-import { Coverage, type CoveredEvent } from './coverage.js';
-import { describe } from './describe.js';
-import { Disk } from './disk.js';
-import { hashOf, nameOf } from './machine.js';
-import { Nemesis, type Victims } from './nemesis.js';
-import { Network } from './network.js';
-import { type RaftClass, SimNode, type Surroundings } from './node.js';
-import { Scheduler } from './scheduler.js';
-import { Transfers } from './transfers.js';
-import { Violation } from './violation.js';
+} from '../../../src/control/raft/core/types.ts';
+import { decodeMessages, encodeMessages } from '../../../src/control/raft/wire/message.ts';
+import { Checker } from './checker.ts';
+import { Clients } from './clients.ts';
+import type { RunConfig } from './config.ts';
+import { Coverage, type CoveredEvent } from './coverage.ts';
+import { describe } from './describe.ts';
+import { Disk } from './disk.ts';
+import { hashOf, nameOf } from './machine.ts';
+import { Nemesis, type Victims } from './nemesis.ts';
+import { Network } from './network.ts';
+import { type RaftClass, SimNode, type Surroundings } from './node.ts';
+import { Scheduler } from './scheduler.ts';
+import { Transfers } from './transfers.ts';
+import { Violation } from './violation.ts';
 
 export interface WorldOptions {
   readonly raft: RaftClass;

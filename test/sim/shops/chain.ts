@@ -1,12 +1,12 @@
-import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.js';
-import type { CommandBody } from '../../../src/control/store/core/command.js';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.js';
-import type { ServiceObject, ServiceSpec } from '../../../src/model/service-model.js';
-import type { NodeId, ServiceId } from '../../../src/model/swarm-model.js';
-import { nodeOf } from '../../control/orchestrate/objects.js';
-import { ClusterWorld } from '../cluster/world.js';
-import { Violation } from '../raft/violation.js';
-import { BOOT_MS, imageOf, ShopNode } from './node.js';
+import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.ts';
+import type { CommandBody } from '../../../src/control/store/core/command.ts';
+import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
+import type { ServiceObject, ServiceSpec } from '../../../src/model/service-model.ts';
+import type { NodeId, ServiceId } from '../../../src/model/swarm-model.ts';
+import { nodeOf } from '../../control/orchestrate/objects.ts';
+import { ClusterWorld } from '../cluster/world.ts';
+import { Violation } from '../raft/violation.ts';
+import { BOOT_MS, imageOf, ShopNode } from './node.ts';
 
 export interface ChainOptions {
   /** The nodes of each site. Those of `cloud` have a fast link. */

@@ -1,6 +1,6 @@
-import { Violation } from '../raft/violation.js';
-import { Chain, OutageClock, type Shape, siteService } from './chain.js';
-import { BOOT_MS, type Flaw, imageOf } from './node.js';
+import { Violation } from '../raft/violation.ts';
+import { Chain, OutageClock, type Shape, siteService } from './chain.ts';
+import { BOOT_MS, type Flaw, imageOf } from './node.ts';
 
 export const FAULTS = ['cut', 'kill', 'reboot', 'cut+kill', 'cut+reboot'] as const;
 export const DOWNLOAD_MS = 90_000;

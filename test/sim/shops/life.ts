@@ -1,7 +1,7 @@
-import type { ServiceSpec } from '../../../src/model/service-model.js';
-import { Violation } from '../raft/violation.js';
-import { Chain, type Shape, siteService } from './chain.js';
-import { BOOT_MS, imageOf, type ShopNode } from './node.js';
+import type { ServiceSpec } from '../../../src/model/service-model.ts';
+import { Violation } from '../raft/violation.ts';
+import { Chain, type Shape, siteService } from './chain.ts';
+import { BOOT_MS, imageOf, type ShopNode } from './node.ts';
 
 const SITES = { cloud: ['m1', 'm2', 'm3'], paris: ['paris1', 'paris2'], lyon: ['lyon1'] };
 const SHOPS = ['paris', 'lyon'];

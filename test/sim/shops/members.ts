@@ -1,6 +1,6 @@
-import type { ServiceSpec, TaskObject, UpdateConfig } from '../../../src/model/service-model.js';
-import { Chain, siteService } from './chain.js';
-import { imageOf, type ShopNode } from './node.js';
+import type { ServiceSpec, TaskObject, UpdateConfig } from '../../../src/model/service-model.ts';
+import { Chain, siteService } from './chain.ts';
+import { imageOf, type ShopNode } from './node.ts';
 
 export const LAYOUTS = ['services', 'replicas', 'unpinned', 'global'] as const;
 export type Layout = (typeof LAYOUTS)[number];

@@ -1,17 +1,17 @@
 import { isDeepStrictEqual } from 'node:util';
-import { differsForNode } from '../../../src/control/dispatch/core/own-assignments.js';
-import { isTerminal, type TaskObject, type TaskStatus } from '../../../src/model/service-model.js';
-import type { TaskId } from '../../../src/model/swarm-model.js';
-import { writeReason } from '../../../src/model/task-reasons.js';
-import { TaskCore } from '../../../src/runtime/core/task-core.js';
+import { differsForNode } from '../../../src/control/dispatch/core/own-assignments.ts';
+import { isTerminal, type TaskObject, type TaskStatus } from '../../../src/model/service-model.ts';
+import type { TaskId } from '../../../src/model/swarm-model.ts';
+import { writeReason } from '../../../src/model/task-reasons.ts';
+import { TaskCore } from '../../../src/runtime/core/task-core.ts';
 import type {
   ActionOutcome,
   AnsweredAction,
   TaskInput,
-} from '../../../src/runtime/core/task-input.js';
-import { WORKER_CONFIG } from '../../../src/runtime/io/worker.js';
-import { SimNode } from '../cluster/node.js';
-import type { ClusterWorld } from '../cluster/world.js';
+} from '../../../src/runtime/core/task-input.ts';
+import { WORKER_CONFIG } from '../../../src/runtime/io/worker.ts';
+import { SimNode } from '../cluster/node.ts';
+import type { ClusterWorld } from '../cluster/world.ts';
 
 /** An agent notices a dead link after three missed heartbeats. */
 const SESSION_MS = 15_000;

@@ -1,9 +1,9 @@
 /** Releases that a fleet's rollout writes, without waiting, for a site whose nodes are all down. */
-import { isTerminal, NAMESPACE_LABEL, type ServiceSpec } from '../../../src/model/service-model.js';
-import { isWanted } from '../../../src/model/task-predicates.js';
-import { Violation } from '../raft/violation.js';
-import { Chain, OutageClock, type Shape, siteService } from './chain.js';
-import { imageOf } from './node.js';
+import { isTerminal, NAMESPACE_LABEL, type ServiceSpec } from '../../../src/model/service-model.ts';
+import { isWanted } from '../../../src/model/task-predicates.ts';
+import { Violation } from '../raft/violation.ts';
+import { Chain, OutageClock, type Shape, siteService } from './chain.ts';
+import { imageOf } from './node.ts';
 
 export const STACK = 'shop-paris';
 export const DOWNLOAD_MS = 60_000;

@@ -1,7 +1,7 @@
-import type { ServiceSpec } from '../../../src/model/service-model.js';
-import { isSuspended } from '../../../src/model/updates/switchover.js';
-import { Violation } from '../raft/violation.js';
-import { Chain, siteService } from './chain.js';
+import type { ServiceSpec } from '../../../src/model/service-model.ts';
+import { isSuspended } from '../../../src/model/updates/switchover.ts';
+import { Violation } from '../raft/violation.ts';
+import { Chain, siteService } from './chain.ts';
 
 const SITES = { paris: ['a', 'b'], lyon: ['c', 'd'] };
 const DOWNLOAD_MS = 20_000;

@@ -1,11 +1,11 @@
 import { existsSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
-import { builtProgram } from '../../../src/base/io/package-root.js';
-import { recordProcess } from '../../../src/tools/lab/process.js';
-import { launch, run } from '../../e2e/support/process.js';
-import { until } from '../until.js';
-import { makeTempDir, own } from './index.js';
+import { builtProgram } from '../../../src/base/io/package-root.ts';
+import { recordProcess } from '../../../src/lab/process.ts';
+import { launch, run } from '../../e2e/support/process.ts';
+import { until } from '../until.ts';
+import { makeTempDir, own } from './index.ts';
 
 const OWNER = fileURLToPath(new URL('./leaky-owner.ts', import.meta.url));
 /** A directory, the ledger and three processes. */

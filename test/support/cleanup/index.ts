@@ -4,16 +4,16 @@ import { existsSync, mkdtempSync, realpathSync, rmSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { attempt } from '../../../src/base/attempt.js';
-import { builtProgram } from '../../../src/base/io/package-root.js';
-import { removeUnusedMounts } from '../../../src/tools/lab/run-directories.js';
+import { attempt } from '../../../src/base/attempt.ts';
+import { builtProgram } from '../../../src/base/io/package-root.ts';
+import { removeUnusedMounts } from '../../../src/lab/run-directories.ts';
 import {
   appendResource,
   LEDGER_VARIABLE,
   listOwnedPids,
   listResources,
   type Resource,
-} from './ledger.js';
+} from './ledger.ts';
 
 const REAPER = builtProgram('test/support/cleanup/reaper.js');
 /** `read` returns when the owner's end of the pipe closes. Until then, the only cost is a sleeping shell. */

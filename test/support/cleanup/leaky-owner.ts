@@ -1,7 +1,7 @@
 /** `leaky-owner.ts MODE`: creates resources, prints them as JSON, and never removes them itself. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { disownAll, makeTempDir, ownProcesses } from './index.js';
+import { disownAll, makeTempDir, ownProcesses } from './index.ts';
 
 const [, self = '', mode] = process.argv;
 

@@ -5,9 +5,9 @@
  */
 import { appendFileSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { attempt } from '../../../src/base/attempt.js';
-import { listPids } from '../../../src/base/io/processes.js';
-import { readOrEmpty } from '../../../src/base/io/read-or-empty.js';
+import { attempt } from '../../../src/base/attempt.ts';
+import { listPids } from '../../../src/base/io/processes.ts';
+import { readOrEmpty } from '../../../src/base/io/read-or-empty.ts';
 
 export const LEDGER_VARIABLE = 'SHOAL_TEST_LEDGER';
 

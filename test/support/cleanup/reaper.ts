@@ -2,20 +2,20 @@
 import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, readlinkSync, rmSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import { attempt } from '../../../src/base/attempt.js';
-import { withDescendants } from '../../../src/base/io/processes.js';
-import { readOrEmpty } from '../../../src/base/io/read-or-empty.js';
-import { listCgroupPids, removeCgroup } from '../../../src/tools/lab/cgroups.js';
+import { attempt } from '../../../src/base/attempt.ts';
+import { withDescendants } from '../../../src/base/io/processes.ts';
+import { readOrEmpty } from '../../../src/base/io/read-or-empty.ts';
+import { listCgroupPids, removeCgroup } from '../../../src/lab/cgroups.ts';
 import {
   isLabProcessRunning,
   type ProcessRecord,
   recordProcess,
-} from '../../../src/tools/lab/process.js';
-import { removeUnusedMounts } from '../../../src/tools/lab/run-directories.js';
-import { prefixOf } from '../../../src/tools/lab/state.js';
-import { keepLabLogs } from '../logs.js';
-import { until } from '../until.js';
-import { listOwnedPids, listResources, listSubdirectories, type Resource } from './ledger.js';
+} from '../../../src/lab/process.ts';
+import { removeUnusedMounts } from '../../../src/lab/run-directories.ts';
+import { prefixOf } from '../../../src/lab/state.ts';
+import { keepLabLogs } from '../logs.ts';
+import { until } from '../until.ts';
+import { listOwnedPids, listResources, listSubdirectories, type Resource } from './ledger.ts';
 
 const KILL_TIMEOUT_MS = 20_000;
 /** How far below an owned directory labs and host runtimes are found. */
@@ -88,7 +88,7 @@ const readNetns = (pid: number): string | undefined =>
   attempt(() => readlinkSync(`/proc/${pid}/ns/net`));
 
 async function removeLab(dir: string): Promise<void> {
-  const { Lab } = await import('../../../src/tools/lab/lab.js');
+  const { Lab } = await import('../../../src/lab/lab.ts');
   attempt(() => keepLabLogs(dir));
   // A node's data directory may be a mount point, which `down` cannot delete.
   await new Lab({ dir }).down().catch(() => {
@@ -98,17 +98,17 @@ async function removeLab(dir: string): Promise<void> {
 }
 
 async function removeEngine(dir: string): Promise<void> {
-  const { LabEngine } = await import('../../../src/tools/lab/engine.js');
+  const { LabEngine } = await import('../../../src/lab/engine.ts');
   unmountBelow(dir);
   await new LabEngine({ dir }).remove();
 }
 
 /** Tasks and data processes are designed to outlive their agent, and have environments of their own. */
 async function removeHostTasks(dataDir: string): Promise<void> {
-  const { endProxies } = await import('../../../src/data-process/processes.js');
-  const { silentLogger } = await import('../../../src/base/logger.js');
-  const { openHostRuntime } = await import('../../../src/runtime/index.js');
-  const { FILE_REMOVERS } = await import('../../../src/features/files.js');
+  const { endProxies } = await import('../../../src/data-process/processes.ts');
+  const { silentLogger } = await import('../../../src/base/logger.ts');
+  const { openHostRuntime } = await import('../../../src/runtime/index.ts');
+  const { FILE_REMOVERS } = await import('../../../src/features/files.ts');
   const agentDirs = basename(dataDir) === 'host' ? [dirname(dataDir)] : [];
   for (const dir of agentDirs) await endProxies(dir);
   const runtime = await openHostRuntime({ dataDir, log: silentLogger });

@@ -2,10 +2,10 @@
  * The DNS names that a deployer's service may claim: its name, its aliases and its tasks' hostname. On a network that
  * others use, such a name would also answer for their services, or for a name on the internet.
  */
-import { groupBy } from '../../../base/collections.js';
-import { listNetworks, type ServiceSpec } from '../../../model/service-model.js';
-import { type DeployerScope, type ScopeViolation, stackOf, violation } from './scope.js';
-import { FIXED_FIELDS } from './task.js';
+import { groupBy } from '../../../base/collections.ts';
+import { listNetworks, type ServiceSpec } from '../../../model/service-model.ts';
+import { type DeployerScope, type ScopeViolation, stackOf, violation } from './scope.ts';
+import { FIXED_FIELDS } from './task.ts';
 
 interface Claim {
   readonly kind: 'alias' | 'hostname';

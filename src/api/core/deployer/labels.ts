@@ -1,9 +1,9 @@
 /** The labels that a deployer may set. Any other `shoal.*` label needs a grant. */
-import { type LabelName, readLabel } from '../../../model/labels.js';
-import { isPolicyLabel } from '../../../model/policy-rules.js';
-import { NAMESPACE_LABEL } from '../../../model/service-model.js';
-import type { Labels } from '../../../model/swarm-model.js';
-import { type DeployerScope, type ScopeViolation, violation } from './scope.js';
+import { type LabelName, readLabel } from '../../../model/labels.ts';
+import { isPolicyLabel } from '../../../model/policy-rules.ts';
+import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
+import type { Labels } from '../../../model/swarm-model.ts';
+import { type DeployerScope, type ScopeViolation, violation } from './scope.ts';
 
 /** These labels affect only their own object. `service.ts` checks the host names and secrets that some of them name. */
 const FREE_LABELS: ReadonlySet<string> = new Set<LabelName>([

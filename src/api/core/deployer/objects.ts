@@ -1,8 +1,8 @@
 /** What a deployer's networks, secrets and configs may have. */
 import ipaddr from 'ipaddr.js';
-import { NAMESPACE_LABEL } from '../../../model/service-model.js';
-import type { NetworkSpec, SecretSpec, SubnetSpec } from '../../../model/swarm-model.js';
-import { labelViolations } from './labels.js';
+import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
+import type { NetworkSpec, SecretSpec, SubnetSpec } from '../../../model/swarm-model.ts';
+import { labelViolations } from './labels.ts';
 import {
   type DeployerScope,
   eachItem,
@@ -13,7 +13,7 @@ import {
   type ScopeViolation,
   stackOf,
   violation,
-} from './scope.js';
+} from './scope.ts';
 
 type Named = Pick<SecretSpec, 'name' | 'labels'>;
 

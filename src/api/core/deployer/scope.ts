@@ -1,10 +1,10 @@
 /** What belongs to a deployer, and how a spec is compared with a list of what it may contain. */
-import { ownsStack, type Rights } from '../../../model/access.js';
-import type { Grant } from '../../../model/grants.js';
-import type { StackRow } from '../../../model/releases.js';
-import { NAMESPACE_LABEL, type ServiceObject } from '../../../model/service-model.js';
-import type * as model from '../../../model/swarm-model.js';
-import type { Labels } from '../../../model/swarm-model.js';
+import { ownsStack, type Rights } from '../../../model/access.ts';
+import type { Grant } from '../../../model/grants.ts';
+import type { StackRow } from '../../../model/releases.ts';
+import { NAMESPACE_LABEL, type ServiceObject } from '../../../model/service-model.ts';
+import type * as model from '../../../model/swarm-model.ts';
+import type { Labels } from '../../../model/swarm-model.ts';
 
 /** An object of the swarm, or one that a deployment is about to create. */
 export interface Identified<Spec> {

@@ -1,18 +1,18 @@
 /** What a deployer's services may have and claim. */
-import { isHostImage } from '../../../model/host-image.js';
-import { familiarImageName } from '../../../model/image-name.js';
-import { isBuiltImage } from '../../../model/images.js';
-import { readLabel } from '../../../model/labels.js';
+import { isHostImage } from '../../../model/host-image.ts';
+import { familiarImageName } from '../../../model/image-name.ts';
+import { isBuiltImage } from '../../../model/images.ts';
+import { readLabel } from '../../../model/labels.ts';
 import type {
   PortConfig,
   ServiceObject,
   ServiceSpec,
   UpdateConfig,
-} from '../../../model/service-model.js';
-import type { Labels } from '../../../model/swarm-model.js';
-import { dnsNameViolations } from './dns-names.js';
-import { labelViolations } from './labels.js';
-import { identityViolations } from './objects.js';
+} from '../../../model/service-model.ts';
+import type { Labels } from '../../../model/swarm-model.ts';
+import { dnsNameViolations } from './dns-names.ts';
+import { labelViolations } from './labels.ts';
+import { identityViolations } from './objects.ts';
 import {
   type DeployerScope,
   eachItem,
@@ -21,8 +21,8 @@ import {
   type ScopeViolation,
   stackOf,
   violation,
-} from './scope.js';
-import { networkRule, objectViolations, taskRule } from './task.js';
+} from './scope.ts';
+import { networkRule, objectViolations, taskRule } from './task.ts';
 
 /** Lower ports are the host's own, and include those of the HTTP proxy. */
 const FREE_PORT_FIRST = 1024;

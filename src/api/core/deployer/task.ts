@@ -1,7 +1,7 @@
 /** What the tasks of a deployer may have. */
-import { canonicalCapability } from '../../../model/capabilities.js';
-import { isHostImage } from '../../../model/host-image.js';
-import { isVolumeName } from '../../../model/pins.js';
+import { canonicalCapability } from '../../../model/capabilities.ts';
+import { isHostImage } from '../../../model/host-image.ts';
+import { isVolumeName } from '../../../model/pins.ts';
 import type {
   ContainerSpec,
   FileTarget,
@@ -10,10 +10,10 @@ import type {
   Resources,
   ServiceSpec,
   TaskSpec,
-} from '../../../model/service-model.js';
-import type { SecretSpec } from '../../../model/swarm-model.js';
-import { isAmbiguousVolume } from '../../../model/volumes.js';
-import { labelViolations } from './labels.js';
+} from '../../../model/service-model.ts';
+import type { SecretSpec } from '../../../model/swarm-model.ts';
+import { isAmbiguousVolume } from '../../../model/volumes.ts';
+import { labelViolations } from './labels.ts';
 import {
   type DeployerScope,
   eachItem,
@@ -24,7 +24,7 @@ import {
   type ScopeViolation,
   stackOf,
   violation,
-} from './scope.js';
+} from './scope.ts';
 
 /** Docker and podman give these to every container, so a service that drops all may add them again. */
 const DEFAULT_CAPABILITIES =

@@ -1,20 +1,20 @@
-import { labelWarnings } from '../../../model/label-problems.js';
-import type { ConfigObject, Labels, SecretObject } from '../../../model/swarm-model.js';
-import { type ApiBackend, requireManager } from '../../core/backend.js';
-import { blobViolations } from '../../core/deployer/objects.js';
-import { parseFilters } from '../../core/filters.js';
-import { requestedVersion } from '../../core/parameters.js';
-import { resolve } from '../../core/references.js';
+import { labelWarnings } from '../../../model/label-problems.ts';
+import type { ConfigObject, Labels, SecretObject } from '../../../model/swarm-model.ts';
+import { type ApiBackend, requireManager } from '../../core/backend.ts';
+import { blobViolations } from '../../core/deployer/objects.ts';
+import { parseFilters } from '../../core/filters.ts';
+import { requestedVersion } from '../../core/parameters.ts';
+import { resolve } from '../../core/references.ts';
 import {
   CONFIG_FILTERS,
   SECRET_FILTERS,
   selectBlobs,
   stackOfFilters,
-} from '../../core/selection.js';
-import type { SwarmManager } from '../../core/swarm-manager.js';
-import { configJson, secretJson } from '../../wire/blob-json.js';
-import { readBlob, readBlobUpdate } from '../../wire/blob-requests.js';
-import { isOwnObject } from '../../wire/redact.js';
+} from '../../core/selection.ts';
+import type { SwarmManager } from '../../core/swarm-manager.ts';
+import { configJson, secretJson } from '../../wire/blob-json.ts';
+import { readBlob, readBlobUpdate } from '../../wire/blob-requests.ts';
+import { isOwnObject } from '../../wire/redact.ts';
 import {
   type Call,
   changingRoute,
@@ -23,8 +23,8 @@ import {
   type Route,
   readingRoute,
   routeWith,
-} from '../call.js';
-import { assertWithinScope } from '../deployer.js';
+} from '../call.ts';
+import { assertWithinScope } from '../deployer.ts';
 
 /** Describes what differs between secrets and configs. */
 interface Kind<Blob extends SecretObject | ConfigObject> {

@@ -1,8 +1,8 @@
-import { onAbort } from '../../../base/io/abort-with.js';
-import type { ClassicCommands } from '../../core/backend.js';
-import { read } from '../../wire/fields.js';
-import { discoveryBody, manageBody } from '../../wire/shoal-requests.js';
-import { json, plainRoute, type Route } from '../call.js';
+import { onAbort } from '../../../base/io/abort-with.ts';
+import type { ClassicCommands } from '../../core/backend.ts';
+import { read } from '../../wire/fields.ts';
+import { discoveryBody, manageBody } from '../../wire/shoal-requests.ts';
+import { json, plainRoute, type Route } from '../call.ts';
 
 /** Interval of status lines to the client of `shoal swarm manage`. */
 const STATUS_INTERVAL_MS = 10_000;

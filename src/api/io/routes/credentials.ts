@@ -1,23 +1,23 @@
 import type { Duplex } from 'node:stream';
-import { errorCode } from '../../../base/error.js';
+import { errorCode } from '../../../base/error.ts';
 import {
   type Caller,
   isSameRights,
   SSH_LOGIN_HEADER,
   SSH_LOGIN_PATH,
-} from '../../../model/access.js';
-import { type ApiBackend, requireManager } from '../../core/backend.js';
-import { flagOf } from '../../core/parameters.js';
-import { resolveCredential } from '../../core/references.js';
+} from '../../../model/access.ts';
+import { type ApiBackend, requireManager } from '../../core/backend.ts';
+import { flagOf } from '../../core/parameters.ts';
+import { resolveCredential } from '../../core/references.ts';
 import {
   readClientCertificate,
   readCredential,
   readPublicKey,
   readSshLogin,
-} from '../../wire/credential-requests.js';
-import { conflict } from '../../wire/errors.js';
-import { empty, json, plainRoute, type Route, readingRoute } from '../call.js';
-import { admitCredential } from '../credentials.js';
+} from '../../wire/credential-requests.ts';
+import { conflict } from '../../wire/errors.ts';
+import { empty, json, plainRoute, type Route, readingRoute } from '../call.ts';
+import { admitCredential } from '../credentials.ts';
 
 /** @param setCaller Sets the caller of a connection's further requests. */
 export function credentialRoutes(

@@ -1,34 +1,34 @@
-import { errorCode } from '../../../base/error.js';
-import { listSome } from '../../../base/list-some.js';
-import { labelCaveats, labelWarnings } from '../../../model/label-problems.js';
-import { mtuWarnings, optionWarnings } from '../../../model/network-options.js';
+import { errorCode } from '../../../base/error.ts';
+import { listSome } from '../../../base/list-some.ts';
+import { labelCaveats, labelWarnings } from '../../../model/label-problems.ts';
+import { mtuWarnings, optionWarnings } from '../../../model/network-options.ts';
 import {
   isGatewayAttachment,
   ROUTES_LABEL,
   readRoutes,
   selectNodes,
-} from '../../../model/network-routes.js';
-import { formatProblem } from '../../../model/problem-texts.js';
-import { PREDEFINED_NETWORKS } from '../../../model/service-model.js';
-import type { NetworkObject } from '../../../model/swarm-model.js';
-import { type ApiBackend, requireManager } from '../../core/backend.js';
-import { networkViolations } from '../../core/deployer/objects.js';
-import { violation } from '../../core/deployer/scope.js';
-import { parseFilters } from '../../core/filters.js';
-import { flagOf } from '../../core/parameters.js';
-import { resolve } from '../../core/references.js';
+} from '../../../model/network-routes.ts';
+import { formatProblem } from '../../../model/problem-texts.ts';
+import { PREDEFINED_NETWORKS } from '../../../model/service-model.ts';
+import type { NetworkObject } from '../../../model/swarm-model.ts';
+import { type ApiBackend, requireManager } from '../../core/backend.ts';
+import { networkViolations } from '../../core/deployer/objects.ts';
+import { violation } from '../../core/deployer/scope.ts';
+import { parseFilters } from '../../core/filters.ts';
+import { flagOf } from '../../core/parameters.ts';
+import { resolve } from '../../core/references.ts';
 import {
   isSelectedForPrune,
   NETWORK_FILTERS,
   PRUNE_FILTERS,
   selectNetworks,
-} from '../../core/selection.js';
-import type { SwarmManager } from '../../core/swarm-manager.js';
-import { badRequest } from '../../wire/errors.js';
-import { read } from '../../wire/fields.js';
-import { networkInspectJson, networkJson, predefinedNetworkJson } from '../../wire/network-json.js';
-import { readNetworkSpec } from '../../wire/network-requests.js';
-import { encryptionBody, routeChangesBody } from '../../wire/shoal-requests.js';
+} from '../../core/selection.ts';
+import type { SwarmManager } from '../../core/swarm-manager.ts';
+import { badRequest } from '../../wire/errors.ts';
+import { read } from '../../wire/fields.ts';
+import { networkInspectJson, networkJson, predefinedNetworkJson } from '../../wire/network-json.ts';
+import { readNetworkSpec } from '../../wire/network-requests.ts';
+import { encryptionBody, routeChangesBody } from '../../wire/shoal-requests.ts';
 import {
   type Call,
   empty,
@@ -37,9 +37,9 @@ import {
   type Reply,
   type Route,
   readingRoute,
-} from '../call.js';
-import { assertWithinScope } from '../deployer.js';
-import { parseTimeMs } from '../time-parameter.js';
+} from '../call.ts';
+import { assertWithinScope } from '../deployer.ts';
+import { parseTimeMs } from '../time-parameter.ts';
 
 const LISTED_SELECTORS_MAX = 8;
 

@@ -1,15 +1,15 @@
-import { labelWarnings } from '../../../model/label-problems.js';
-import type { NodeView } from '../../../model/swarm-model.js';
-import { isUntrusted } from '../../../model/untrusted.js';
-import { type ApiBackend, requireManager } from '../../core/backend.js';
-import { parseFilters } from '../../core/filters.js';
-import { flagOf, requestedVersion } from '../../core/parameters.js';
-import { resolve } from '../../core/references.js';
-import { NODE_FILTERS, selectNodes } from '../../core/selection.js';
-import { nodeJson } from '../../wire/node-json.js';
-import { readNodeSpec } from '../../wire/swarm-requests.js';
-import { changingRoute, empty, json, type Route, readingRoute } from '../call.js';
-import { updateSpec } from '../spec-update.js';
+import { labelWarnings } from '../../../model/label-problems.ts';
+import type { NodeView } from '../../../model/swarm-model.ts';
+import { isUntrusted } from '../../../model/untrusted.ts';
+import { type ApiBackend, requireManager } from '../../core/backend.ts';
+import { parseFilters } from '../../core/filters.ts';
+import { flagOf, requestedVersion } from '../../core/parameters.ts';
+import { resolve } from '../../core/references.ts';
+import { NODE_FILTERS, selectNodes } from '../../core/selection.ts';
+import { nodeJson } from '../../wire/node-json.ts';
+import { readNodeSpec } from '../../wire/swarm-requests.ts';
+import { changingRoute, empty, json, type Route, readingRoute } from '../call.ts';
+import { updateSpec } from '../spec-update.ts';
 
 const MARKED_LATE =
   'tasks that no constraint places on this node will leave it; if its disk may still have the worker join token, TLS keys, secrets or backup credentials from before, replace those';

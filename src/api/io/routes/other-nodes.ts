@@ -1,9 +1,9 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { resolve } from '../../core/references.js';
-import { apiNotFound } from '../../wire/errors.js';
-import { type Call, json, plainRoute, type Reply, type Route } from '../call.js';
-import { forward, type Upstream } from '../upstream.js';
-import { SHOAL_PREFIX } from './shoal.js';
+import { resolve } from '../../core/references.ts';
+import { apiNotFound } from '../../wire/errors.ts';
+import { type Call, json, plainRoute, type Reply, type Route } from '../call.ts';
+import { forward, type Upstream } from '../upstream.ts';
+import { SHOAL_PREFIX } from './shoal.ts';
 
 /** Set by the receiving end of a tunnel: id and role of the authenticated node that sent the request. */
 export const PEER_HEADER = 'shoal-peer';

@@ -1,44 +1,44 @@
 import { randomInt } from 'node:crypto';
 import { networkInterfaces } from 'node:os';
-import { withoutUndefined } from '../../../base/collections.js';
-import { errorCode } from '../../../base/error.js';
-import { levelOf } from '../../../model/feature-level.js';
+import { withoutUndefined } from '../../../base/collections.ts';
+import { errorCode } from '../../../base/error.ts';
+import { levelOf } from '../../../model/feature-level.ts';
 import {
   IMPORT_CONSTRAINT_LABEL,
   IMPORT_PENDING_LABEL,
   lostImportConstraint,
   NO_NODE,
-} from '../../../model/import-pin.js';
-import { type FileServices, isPinned } from '../../../model/pins.js';
-import { SHARERS_HEADER } from '../../../model/releases.js';
+} from '../../../model/import-pin.ts';
+import { type FileServices, isPinned } from '../../../model/pins.ts';
+import { SHARERS_HEADER } from '../../../model/releases.ts';
 import {
   listNetworks,
   PREDEFINED_NETWORKS,
   type ServiceObject,
   type ServiceSpec,
-} from '../../../model/service-model.js';
-import type { ServiceUpdate } from '../../../model/swarm-requests.js';
-import { LOG_SERVICES_MAX } from '../../../model/task-process.js';
+} from '../../../model/service-model.ts';
+import type { ServiceUpdate } from '../../../model/swarm-requests.ts';
+import { LOG_SERVICES_MAX } from '../../../model/task-process.ts';
 import {
   type BehindReplica,
   describeBehind,
   isRolledBackAlone,
-} from '../../../model/updates/behind.js';
-import { type ApiBackend, requireManager } from '../../core/backend.js';
-import { withStoredForm } from '../../core/equal-spec.js';
-import { parseFilters } from '../../core/filters.js';
-import { labelPatternWarnings, withLabelPatterns } from '../../core/label-patterns.js';
-import { lostProtectionWarnings } from '../../core/name-protection.js';
-import { flagOf, requestedVersion } from '../../core/parameters.js';
-import { lostPolicyWarnings, refuseUnenforceable } from '../../core/policy-refusal.js';
-import { resolve } from '../../core/references.js';
-import { lostScheduleWarnings, withScheduleDefaults } from '../../core/schedule-spec.js';
+} from '../../../model/updates/behind.ts';
+import { type ApiBackend, requireManager } from '../../core/backend.ts';
+import { withStoredForm } from '../../core/equal-spec.ts';
+import { parseFilters } from '../../core/filters.ts';
+import { labelPatternWarnings, withLabelPatterns } from '../../core/label-patterns.ts';
+import { lostProtectionWarnings } from '../../core/name-protection.ts';
+import { flagOf, requestedVersion } from '../../core/parameters.ts';
+import { lostPolicyWarnings, refuseUnenforceable } from '../../core/policy-refusal.ts';
+import { resolve } from '../../core/references.ts';
+import { lostScheduleWarnings, withScheduleDefaults } from '../../core/schedule-spec.ts';
 import {
   countTasks,
   SERVICE_FILTERS,
   selectServices,
   stackOfFilters,
-} from '../../core/selection.js';
+} from '../../core/selection.ts';
 import {
   adjustForVersion,
   checkImageMounts,
@@ -47,14 +47,14 @@ import {
   randomName,
   serviceWarnings,
   withDefaults,
-} from '../../core/service-spec.js';
-import { lostRoleWarnings } from '../../core/socket-spec.js';
-import { StackFiles } from '../../core/stack-files.js';
-import { badRequest } from '../../wire/errors.js';
-import { goText } from '../../wire/go-json.js';
-import { assertNotRedacted, isOwnObject, showLabels, showSpec } from '../../wire/redact.js';
-import { behindJson, serviceJson } from '../../wire/service-json.js';
-import { readServiceSpec } from '../../wire/service-requests.js';
+} from '../../core/service-spec.ts';
+import { lostRoleWarnings } from '../../core/socket-spec.ts';
+import { StackFiles } from '../../core/stack-files.ts';
+import { badRequest } from '../../wire/errors.ts';
+import { goText } from '../../wire/go-json.ts';
+import { assertNotRedacted, isOwnObject, showLabels, showSpec } from '../../wire/redact.ts';
+import { behindJson, serviceJson } from '../../wire/service-json.ts';
+import { readServiceSpec } from '../../wire/service-requests.ts';
 import {
   type Call,
   empty,
@@ -63,11 +63,11 @@ import {
   type Route,
   readingRoute,
   routeWith,
-} from '../call.js';
-import { admitService, admitUpdate } from '../deployer.js';
-import { cacheJson, jsonList } from '../json-cache.js';
-import type { LogStreams } from '../logs.js';
-import { updateSpec } from '../spec-update.js';
+} from '../call.ts';
+import { admitService, admitUpdate } from '../deployer.ts';
+import { cacheJson, jsonList } from '../json-cache.ts';
+import type { LogStreams } from '../logs.ts';
+import { updateSpec } from '../spec-update.ts';
 
 /** Generated names tried until one is free. */
 const NAME_ATTEMPTS_MAX = 8;

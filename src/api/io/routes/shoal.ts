@@ -1,15 +1,15 @@
-import { type ApiBackend, requireManager } from '../../core/backend.js';
-import { selectHistory } from '../../core/selection.js';
-import { readAttach, readDetach } from '../../wire/attach-requests.js';
-import { read } from '../../wire/fields.js';
+import { type ApiBackend, requireManager } from '../../core/backend.ts';
+import { selectHistory } from '../../core/selection.ts';
+import { readAttach, readDetach } from '../../wire/attach-requests.ts';
+import { read } from '../../wire/fields.ts';
 import {
   pathBody,
   readFlowsQuery,
   readHistoryQuery,
   recoverBody,
-} from '../../wire/shoal-requests.js';
-import { type Call, json, plainRoute, type Route, readingRoute, replacingRoute } from '../call.js';
-import { streamed } from '../http.js';
+} from '../../wire/shoal-requests.ts';
+import { type Call, json, plainRoute, type Route, readingRoute, replacingRoute } from '../call.ts';
+import { streamed } from '../http.ts';
 
 /** Path prefix of Shoal's own routes. Their error responses also have a `code`. */
 export const SHOAL_PREFIX = '/shoal/v1/';

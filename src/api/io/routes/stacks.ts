@@ -1,12 +1,12 @@
-import { type ApiBackend, requireManager } from '../../core/backend.js';
-import { apiNotFound } from '../../wire/errors.js';
-import { read } from '../../wire/fields.js';
-import { showSpec } from '../../wire/redact.js';
-import { serviceSpecJson } from '../../wire/service-json.js';
-import { deployLockBody, readDeployLockRef } from '../../wire/shoal-requests.js';
-import { readStackWrites } from '../../wire/stack-check.js';
-import { empty, json, plainRoute, type Route, readingRoute } from '../call.js';
-import { admitStack } from '../stack-check.js';
+import { type ApiBackend, requireManager } from '../../core/backend.ts';
+import { apiNotFound } from '../../wire/errors.ts';
+import { read } from '../../wire/fields.ts';
+import { showSpec } from '../../wire/redact.ts';
+import { serviceSpecJson } from '../../wire/service-json.ts';
+import { deployLockBody, readDeployLockRef } from '../../wire/shoal-requests.ts';
+import { readStackWrites } from '../../wire/stack-check.ts';
+import { empty, json, plainRoute, type Route, readingRoute } from '../call.ts';
+import { admitStack } from '../stack-check.ts';
 
 /** No route here changes a service: a rollback reads a release, and writes through Docker's routes. */
 export function stackRoutes(backend: ApiBackend): Route[] {

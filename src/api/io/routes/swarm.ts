@@ -1,12 +1,12 @@
-import { labelWarnings } from '../../../model/label-problems.js';
-import { SwarmError } from '../../../model/swarm-error.js';
-import type { ClusterObject, NodeView } from '../../../model/swarm-model.js';
-import { type ApiBackend, requireManager } from '../../core/backend.js';
-import { flagOf, requestedVersion } from '../../core/parameters.js';
-import { refuseUnenforceable, weakerDefaultWarnings } from '../../core/policy-refusal.js';
-import { clusterJson } from '../../wire/cluster-json.js';
-import { REDACTION_MARK } from '../../wire/redact.js';
-import { readClusterSpec, readInit, readJoin, readUnlock } from '../../wire/swarm-requests.js';
+import { labelWarnings } from '../../../model/label-problems.ts';
+import { SwarmError } from '../../../model/swarm-error.ts';
+import type { ClusterObject, NodeView } from '../../../model/swarm-model.ts';
+import { type ApiBackend, requireManager } from '../../core/backend.ts';
+import { flagOf, requestedVersion } from '../../core/parameters.ts';
+import { refuseUnenforceable, weakerDefaultWarnings } from '../../core/policy-refusal.ts';
+import { clusterJson } from '../../wire/cluster-json.ts';
+import { REDACTION_MARK } from '../../wire/redact.ts';
+import { readClusterSpec, readInit, readJoin, readUnlock } from '../../wire/swarm-requests.ts';
 import {
   changingRoute,
   empty,
@@ -15,8 +15,8 @@ import {
   type Route,
   readingRoute,
   replacingRoute,
-} from '../call.js';
-import { updateSpec } from '../spec-update.js';
+} from '../call.ts';
+import { updateSpec } from '../spec-update.ts';
 
 export function swarmRoutes(backend: ApiBackend): Route[] {
   const requireCluster = (): ClusterObject => {

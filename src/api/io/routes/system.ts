@@ -1,8 +1,8 @@
-import type { ApiBackend } from '../../core/backend.js';
-import { swarmHeaderOf } from '../../wire/cluster-json.js';
-import { infoJson, versionJson } from '../../wire/system-json.js';
-import { json, plainRoute, type Reply, type Route } from '../call.js';
-import type { EventStreams } from '../events.js';
+import type { ApiBackend } from '../../core/backend.ts';
+import { swarmHeaderOf } from '../../wire/cluster-json.ts';
+import { infoJson, versionJson } from '../../wire/system-json.ts';
+import { json, plainRoute, type Reply, type Route } from '../call.ts';
+import type { EventStreams } from '../events.ts';
 
 export function systemRoutes(backend: ApiBackend, events: EventStreams): Route[] {
   const ping = (): Reply => ({

@@ -1,15 +1,15 @@
-import { type TaskObject, taskName } from '../../../model/service-model.js';
-import { type ApiBackend, requireManager } from '../../core/backend.js';
-import { type Filters, parseFilters } from '../../core/filters.js';
-import { resolve } from '../../core/references.js';
-import { selectTasks, stackOfFilters, TASK_FILTERS } from '../../core/selection.js';
-import { isOwnObject, redact, showLabels } from '../../wire/redact.js';
-import { taskJson } from '../../wire/task-json.js';
-import { type Call, type Reply, type Route, readingRoute } from '../call.js';
-import { cacheJson, jsonList } from '../json-cache.js';
-import type { LogStreams } from '../logs.js';
-import { findSwarmNode } from './nodes.js';
-import { findService } from './services.js';
+import { type TaskObject, taskName } from '../../../model/service-model.ts';
+import { type ApiBackend, requireManager } from '../../core/backend.ts';
+import { type Filters, parseFilters } from '../../core/filters.ts';
+import { resolve } from '../../core/references.ts';
+import { selectTasks, stackOfFilters, TASK_FILTERS } from '../../core/selection.ts';
+import { isOwnObject, redact, showLabels } from '../../wire/redact.ts';
+import { taskJson } from '../../wire/task-json.ts';
+import { type Call, type Reply, type Route, readingRoute } from '../call.ts';
+import { cacheJson, jsonList } from '../json-cache.ts';
+import type { LogStreams } from '../logs.ts';
+import { findSwarmNode } from './nodes.ts';
+import { findService } from './services.ts';
 
 export function taskRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
   const networkOf = (id: string) => backend.manager?.network(id);

@@ -1,6 +1,6 @@
-import { BUILT_HOST } from '../../../model/images.js';
-import { apiNotFound, notSupported } from '../../wire/errors.js';
-import { json, type Method, type Reply, type Route, type ServedRoute } from '../call.js';
+import { BUILT_HOST } from '../../../model/images.ts';
+import { apiNotFound, notSupported } from '../../wire/errors.ts';
+import { json, type Method, type Reply, type Route, type ServedRoute } from '../call.ts';
 
 const VERBS: readonly Method[] = ['POST', 'PUT', 'DELETE', 'GET', 'HEAD'];
 const USAGE = { LayersSize: 0, Images: [], Containers: [], Volumes: [], BuildCache: [] };

@@ -12,23 +12,23 @@
  * - An agent keeps a secret or config only while one of its tasks refers to it. So removals need not be sent, but a
  *   task must never arrive later than its secrets.
  */
-import { setOrDelete } from '../../../base/collections.js';
-import { parseHostPort } from '../../../base/host-port.js';
-import { declaredClusterKey, deriveMemberKey } from '../../../model/cluster-members.js';
-import { listNamedDevices, readDevices } from '../../../model/devices.js';
-import type { GrantList } from '../../../model/endpoint-grants.js';
-import { DATA_PROCESS_LEVEL, levelOf, RINGLESS_LEVEL } from '../../../model/feature-level.js';
-import { readLabel } from '../../../model/labels.js';
-import { isMetered } from '../../../model/link-profile.js';
-import { decodeOtherAddresses } from '../../../model/other-addresses.js';
-import { isPolicyLabel } from '../../../model/policy-rules.js';
-import { withTaskPorts } from '../../../model/readiness.js';
+import { setOrDelete } from '../../../base/collections.ts';
+import { parseHostPort } from '../../../base/host-port.ts';
+import { declaredClusterKey, deriveMemberKey } from '../../../model/cluster-members.ts';
+import { listNamedDevices, readDevices } from '../../../model/devices.ts';
+import type { GrantList } from '../../../model/endpoint-grants.ts';
+import { DATA_PROCESS_LEVEL, levelOf, RINGLESS_LEVEL } from '../../../model/feature-level.ts';
+import { readLabel } from '../../../model/labels.ts';
+import { isMetered } from '../../../model/link-profile.ts';
+import { decodeOtherAddresses } from '../../../model/other-addresses.ts';
+import { isPolicyLabel } from '../../../model/policy-rules.ts';
+import { withTaskPorts } from '../../../model/readiness.ts';
 import {
   listNetworks,
   type ServiceEntry,
   type ServiceObject,
-} from '../../../model/service-model.js';
-import { DEFAULT_ADDRESS_POOL } from '../../../model/surroundings.js';
+} from '../../../model/service-model.ts';
+import { DEFAULT_ADDRESS_POOL } from '../../../model/surroundings.ts';
 import type {
   AttachmentId,
   ClusterObject,
@@ -38,20 +38,20 @@ import type {
   NodeObject,
   ServiceId,
   TaskId,
-} from '../../../model/swarm-model.js';
+} from '../../../model/swarm-model.ts';
 import {
   hasLiveHost,
   NODE_LEFT_MESSAGE,
   NODE_SHUT_DOWN_MESSAGE,
-} from '../../../model/swarm-model.js';
-import { isLegacy } from '../../../model/trust.js';
-import { isUntrusted } from '../../../model/untrusted.js';
-import { isRollingBack } from '../../../model/update-config.js';
-import type { GossipKeyText } from '../../wire/model.js';
-import type { AssignmentsChange, ClusterFacts, NodeEntry, TableChange } from '../wire/messages.js';
-import { restartGraceMsOf } from './liveness.js';
-import { type OwnAssignments, referencesOf } from './own-assignments.js';
-import type { Removal } from './removals.js';
+} from '../../../model/swarm-model.ts';
+import { isLegacy } from '../../../model/trust.ts';
+import { isUntrusted } from '../../../model/untrusted.ts';
+import { isRollingBack } from '../../../model/update-config.ts';
+import type { GossipKeyText } from '../../wire/model.ts';
+import type { AssignmentsChange, ClusterFacts, NodeEntry, TableChange } from '../wire/messages.ts';
+import { restartGraceMsOf } from './liveness.ts';
+import { type OwnAssignments, referencesOf } from './own-assignments.ts';
+import type { Removal } from './removals.ts';
 
 /** The cluster state that is sent to every node. Rows are immutable: a changed row is a new object. */
 export interface SharedAssignments {

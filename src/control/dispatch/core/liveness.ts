@@ -19,17 +19,17 @@
  *
  * See ADR 28 and ADR 52. `session-timers.ts` derives the timeouts.
  */
-import { entryOf } from '../../../base/collections.js';
-import type { Core } from '../../../base/core.js';
-import { readLabel } from '../../../model/labels.js';
-import { heartbeatMsOf, isMetered } from '../../../model/link-profile.js';
+import { entryOf } from '../../../base/collections.ts';
+import type { Core } from '../../../base/core.ts';
+import { readLabel } from '../../../model/labels.ts';
+import { heartbeatMsOf, isMetered } from '../../../model/link-profile.ts';
 import {
   AGENT_RESTARTING_MESSAGE,
   AGENT_STALLED_MESSAGE,
   HOST_UP_MESSAGE,
   type NodeId,
   type NodeObject,
-} from '../../../model/swarm-model.js';
+} from '../../../model/swarm-model.ts';
 import {
   DEAD_PROBE_MS,
   ELECTION_MS,
@@ -37,7 +37,7 @@ import {
   reconnectMsMax,
   SUSPECT_PROBE_MS,
   silenceMsMax,
-} from './session-timers.js';
+} from './session-timers.ts';
 
 /**
  * State of a node according to gossip. `restarting`: its host is up, but its agent is not running. `stalled`: its host

@@ -1,6 +1,6 @@
-import { dropOldest } from '../../../base/collections.js';
-import type { Prng } from '../../../base/prng.js';
-import type { ControlAddress } from '../../wire/model.js';
+import { dropOldest } from '../../../base/collections.ts';
+import type { Prng } from '../../../base/prng.ts';
+import type { ControlAddress } from '../../wire/model.ts';
 
 /** Remembered addresses of former managers. */
 const FORMER_MAX = 32;

@@ -1,11 +1,11 @@
-import { setOrDelete } from '../../../base/collections.js';
-import { compareFields } from '../../../base/compare-fields.js';
-import { readLabel } from '../../../model/labels.js';
+import { setOrDelete } from '../../../base/collections.ts';
+import { compareFields } from '../../../base/compare-fields.ts';
+import { readLabel } from '../../../model/labels.ts';
 import {
   compareTaskStates,
   type ServiceObject,
   type TaskObject,
-} from '../../../model/service-model.js';
+} from '../../../model/service-model.ts';
 import type {
   AttachmentId,
   ConfigId,
@@ -13,16 +13,16 @@ import type {
   SecretId,
   SecretSpec,
   TaskId,
-} from '../../../model/swarm-model.js';
-import { guardFromOldNodes } from '../../../model/task-socket.js';
-import type { AssignedCertificate } from '../../wire/certificate-model.js';
-import type { KeyedAttachment } from '../../wire/model.js';
+} from '../../../model/swarm-model.ts';
+import { guardFromOldNodes } from '../../../model/task-socket.ts';
+import type { AssignedCertificate } from '../../wire/certificate-model.ts';
+import type { KeyedAttachment } from '../../wire/model.ts';
 import type {
   AssignedBlob,
   AssignedConfig,
   AssignedSecret,
   AssignedTask,
-} from '../../wire/task-model.js';
+} from '../../wire/task-model.ts';
 
 /** Assignments of one node. Unchanged entries keep their identity, which makes comparisons cheap. */
 export interface OwnAssignments {

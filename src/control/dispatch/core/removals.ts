@@ -1,11 +1,11 @@
-import { entryOf, groupBy } from '../../../base/collections.js';
+import { entryOf, groupBy } from '../../../base/collections.ts';
 import type {
   AttachmentId,
   NetworkId,
   NodeId,
   ServiceId,
   TaskId,
-} from '../../../model/swarm-model.js';
+} from '../../../model/swarm-model.ts';
 
 /** Remembered removals. An agent that missed more receives all assignments. */
 const REMOVALS_MAX = 16_384;

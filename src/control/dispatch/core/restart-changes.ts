@@ -1,7 +1,7 @@
-import { isAttempt } from '../../../model/restart-delay.js';
-import { compareTaskStates } from '../../../model/service-model.js';
-import type { AssignedTask } from '../../wire/task-model.js';
-import type { AssignmentTables } from './assignments.js';
+import { isAttempt } from '../../../model/restart-delay.ts';
+import { compareTaskStates } from '../../../model/service-model.ts';
+import type { AssignedTask } from '../../wire/task-model.ts';
+import type { AssignmentTables } from './assignments.ts';
 
 const isStopped = (task: AssignedTask) => compareTaskStates(task.desiredState, 'shutdown') >= 0;
 const isToRun = (task: AssignedTask) => task.desiredState !== 'ready' && !isStopped(task);

@@ -7,16 +7,16 @@
  * - another site's service if both are on one network other than the ingress network;
  * - everything if it is a manager, whose status page and problem rules cover the swarm.
  */
-import { MultiMap, setOrDelete } from '../../../base/collections.js';
-import type { GrantList } from '../../../model/endpoint-grants.js';
-import type { ServiceEntry } from '../../../model/service-model.js';
-import { siteOfNetwork, siteOfService } from '../../../model/site-rows.js';
-import { foldSite } from '../../../model/sites.js';
-import type { NetworkId, NetworkObject, NodeId, ServiceId } from '../../../model/swarm-model.js';
-import type { AssignmentsChange, TableChange } from '../wire/messages.js';
-import { type AssignmentsSource, diffTable, type SharedAssignments } from './assignments.js';
-import type { OwnAssignments } from './own-assignments.js';
-import { reduceNetwork, reduceService } from './withheld-labels.js';
+import { MultiMap, setOrDelete } from '../../../base/collections.ts';
+import type { GrantList } from '../../../model/endpoint-grants.ts';
+import type { ServiceEntry } from '../../../model/service-model.ts';
+import { siteOfNetwork, siteOfService } from '../../../model/site-rows.ts';
+import { foldSite } from '../../../model/sites.ts';
+import type { NetworkId, NetworkObject, NodeId, ServiceId } from '../../../model/swarm-model.ts';
+import type { AssignmentsChange, TableChange } from '../wire/messages.ts';
+import { type AssignmentsSource, diffTable, type SharedAssignments } from './assignments.ts';
+import type { OwnAssignments } from './own-assignments.ts';
+import { reduceNetwork, reduceService } from './withheld-labels.ts';
 
 /** The rows that one node gets in addition to the shared assignments. */
 export interface SiteView {

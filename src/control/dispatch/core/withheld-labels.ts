@@ -2,11 +2,11 @@
  * An untrusted node gets all labels only of the services whose tasks it runs. Of other services and of networks it gets
  * those that it acts on, because any other may hold a command or a password.
  */
-import { entryOf } from '../../../base/collections.js';
-import type { LABELS, LabelName } from '../../../model/labels.js';
-import { NAMESPACE_LABEL, type ServiceEntry } from '../../../model/service-model.js';
-import type { Labels, NetworkObject } from '../../../model/swarm-model.js';
-import type { AssignmentsChange } from '../wire/messages.js';
+import { entryOf } from '../../../base/collections.ts';
+import type { LABELS, LabelName } from '../../../model/labels.ts';
+import { NAMESPACE_LABEL, type ServiceEntry } from '../../../model/service-model.ts';
+import type { Labels, NetworkObject } from '../../../model/swarm-model.ts';
+import type { AssignmentsChange } from '../wire/messages.ts';
 
 type ScopeOf<Name extends LabelName> = (typeof LABELS)[Name]['scopes'][number];
 type AssignedLabel = {

@@ -1,11 +1,11 @@
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
-import { entryOf } from '../../../base/collections.js';
-import { formatHostPort } from '../../../base/host-port.js';
-import type { NodeId } from '../../../model/swarm-model.js';
-import type { Channel } from '../../transport/channel.js';
-import { encodeControlFrame } from '../../wire/frame.js';
-import type { ControlAddress, NodeRegistration } from '../../wire/model.js';
+import { entryOf } from '../../../base/collections.ts';
+import { formatHostPort } from '../../../base/host-port.ts';
+import type { NodeId } from '../../../model/swarm-model.ts';
+import type { Channel } from '../../transport/channel.ts';
+import { encodeControlFrame } from '../../wire/frame.ts';
+import type { ControlAddress, NodeRegistration } from '../../wire/model.ts';
 import {
   type AssignmentsSince,
   type AssignmentsSource,
@@ -16,17 +16,17 @@ import {
   PART_CHARS_MAX,
   type SharedAssignments,
   splitChange,
-} from '../core/assignments.js';
-import { NO_OWN_ASSIGNMENTS, type OwnAssignments } from '../core/own-assignments.js';
-import { DIAL_RESULT_MS_MAX, QUERY_PROBE_MS } from '../core/session-timers.js';
+} from '../core/assignments.ts';
+import { NO_OWN_ASSIGNMENTS, type OwnAssignments } from '../core/own-assignments.ts';
+import { DIAL_RESULT_MS_MAX, QUERY_PROBE_MS } from '../core/session-timers.ts';
 import {
   diffSiteViews,
   type HeldSiteRows,
   NO_SITE_VIEW,
   type SiteView,
-} from '../core/site-assignments.js';
-import { withholdLabels } from '../core/withheld-labels.js';
-import type { AssignmentsChange, ManagerMessage } from '../wire/messages.js';
+} from '../core/site-assignments.ts';
+import { withholdLabels } from '../core/withheld-labels.ts';
+import type { AssignmentsChange, ManagerMessage } from '../wire/messages.ts';
 
 /** Issuer of the certificate that authenticated the connection. */
 export interface PeerFacts {

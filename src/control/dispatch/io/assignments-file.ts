@@ -5,16 +5,16 @@ import {
   readFileIfAny,
   removeTemporaries,
   writeFileAtomic,
-} from '../../../base/io/durable-files.js';
-import { parseJson } from '../../../base/json.js';
-import type { Logger } from '../../../base/logger.js';
-import { assignedCertificateSchema } from '../../wire/certificate-model.js';
-import { type ControlAddress, controlAddressSchema } from '../../wire/model.js';
-import { assignedSecretSchema } from '../../wire/task-model.js';
-import { type AssignmentTables, applyAssignmentChange, fullChange } from '../core/assignments.js';
-import { chooseSaveTime } from '../core/restart-changes.js';
-import { parseAssignmentsChange, type TableChange } from '../wire/messages.js';
-import { SecretCipher } from './secret-cipher.js';
+} from '../../../base/io/durable-files.ts';
+import { parseJson } from '../../../base/json.ts';
+import type { Logger } from '../../../base/logger.ts';
+import { assignedCertificateSchema } from '../../wire/certificate-model.ts';
+import { type ControlAddress, controlAddressSchema } from '../../wire/model.ts';
+import { assignedSecretSchema } from '../../wire/task-model.ts';
+import { type AssignmentTables, applyAssignmentChange, fullChange } from '../core/assignments.ts';
+import { chooseSaveTime } from '../core/restart-changes.ts';
+import { parseAssignmentsChange, type TableChange } from '../wire/messages.ts';
+import { SecretCipher } from './secret-cipher.ts';
 
 export const ASSIGNMENTS_NAME = 'assignments.json';
 

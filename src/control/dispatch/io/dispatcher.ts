@@ -15,17 +15,17 @@
  */
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
-import { isSameSet } from '../../../base/collections.js';
-import { Emitter } from '../../../base/emitter.js';
-import { CoreDriver } from '../../../base/io/driver.js';
-import { waitUntil } from '../../../base/io/wait-until.js';
-import type { Logger } from '../../../base/logger.js';
-import { heartbeatMsOf } from '../../../model/link-profile.js';
+import { isSameSet } from '../../../base/collections.ts';
+import { Emitter } from '../../../base/emitter.ts';
+import { CoreDriver } from '../../../base/io/driver.ts';
+import { waitUntil } from '../../../base/io/wait-until.ts';
+import type { Logger } from '../../../base/logger.ts';
+import { heartbeatMsOf } from '../../../model/link-profile.ts';
 import {
   NAMESPACE_LABEL,
   type ServiceObject,
   type TaskObject,
-} from '../../../model/service-model.js';
+} from '../../../model/service-model.ts';
 import {
   type AttachmentId,
   type NetworkObject,
@@ -34,56 +34,56 @@ import {
   type NodeObject,
   type NodeSession,
   type ServiceId,
-} from '../../../model/swarm-model.js';
-import { isUntrusted } from '../../../model/untrusted.js';
-import { Channel } from '../../transport/channel.js';
-import type { CertificateRow } from '../../wire/certificate-model.js';
+} from '../../../model/swarm-model.ts';
+import { isUntrusted } from '../../../model/untrusted.ts';
+import { Channel } from '../../transport/channel.ts';
+import type { CertificateRow } from '../../wire/certificate-model.ts';
 import type {
   AttachmentRequest,
   ControlAddress,
   KeyedAttachment,
   NodeRegistration,
-} from '../../wire/model.js';
-import { UNSUPPORTED_REQUEST, type Unsupported } from '../../wire/newer.js';
-import { NOT_NOW, refusalOf } from '../../wire/refusal.js';
-import type { TaskReport } from '../../wire/task-model.js';
+} from '../../wire/model.ts';
+import { UNSUPPORTED_REQUEST, type Unsupported } from '../../wire/newer.ts';
+import { NOT_NOW, refusalOf } from '../../wire/refusal.ts';
+import type { TaskReport } from '../../wire/task-model.ts';
 import {
   type AssignmentsSource,
   diffShared,
   projectShared,
   type ServiceChange,
   type SharedAssignments,
-} from '../core/assignments.js';
+} from '../core/assignments.ts';
 import {
   Liveness,
   type LivenessInput,
   type LivenessReady,
   type LivenessReport,
   type MembershipState,
-} from '../core/liveness.js';
+} from '../core/liveness.ts';
 import {
   differsForNode,
   NO_OWN_ASSIGNMENTS,
   type OwnAssignments,
   type OwnSource,
   projectOwn,
-} from '../core/own-assignments.js';
-import { Removals } from '../core/removals.js';
-import { CATCH_UP_MS_MAX, PROVISIONAL_AFTER_MS } from '../core/session-timers.js';
-import { SiteAssignments } from '../core/site-assignments.js';
+} from '../core/own-assignments.ts';
+import { Removals } from '../core/removals.ts';
+import { CATCH_UP_MS_MAX, PROVISIONAL_AFTER_MS } from '../core/session-timers.ts';
+import { SiteAssignments } from '../core/site-assignments.ts';
 import {
   type AgentMessage,
   type GoodbyeReason,
   type Heartbeat,
   parseAgentMessage,
   type SessionQuery,
-} from '../wire/messages.js';
+} from '../wire/messages.ts';
 import {
   AgentSession,
   type NodeAssignments,
   type PeerFacts,
   SharedChange,
-} from './agent-session.js';
+} from './agent-session.ts';
 
 const HELLO_MS_MAX = 5_000;
 /** Maximum requests in flight per agent. An agent that exceeds it is disconnected. */

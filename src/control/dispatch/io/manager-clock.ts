@@ -1,7 +1,7 @@
-import type { Logger } from '../../../base/logger.js';
-import type { DetectedProblem } from '../../../model/problem-codes.js';
-import { formatProblem } from '../../../model/problem-texts.js';
-import { findSkew } from '../../core/clock-skew.js';
+import type { Logger } from '../../../base/logger.ts';
+import type { DetectedProblem } from '../../../model/problem-codes.ts';
+import { formatProblem } from '../../../model/problem-texts.ts';
+import { findSkew } from '../../core/clock-skew.ts';
 
 /** The time of the managers, by which certificates expire. Setting this node's clock does not affect it. */
 export class ManagerClock {

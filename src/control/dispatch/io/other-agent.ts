@@ -1,8 +1,8 @@
-import { ask, connectTls, type TlsCredentials } from '../../transport/connect.js';
-import type { ControlAddress } from '../../wire/model.js';
-import { ALPN_DISPATCH } from '../../wire/protocol.js';
-import { QUERY_MS_MAX } from '../core/session-timers.js';
-import { parseManagerMessage, type SessionQuery } from '../wire/messages.js';
+import { ask, connectTls, type TlsCredentials } from '../../transport/connect.ts';
+import type { ControlAddress } from '../../wire/model.ts';
+import { ALPN_DISPATCH } from '../../wire/protocol.ts';
+import { QUERY_MS_MAX } from '../core/session-timers.ts';
+import { parseManagerMessage, type SessionQuery } from '../wire/messages.ts';
 
 /** Delays the start of a node that boots while it is cut off. */
 const CONNECT_MS_MAX = 2_000;

@@ -1,8 +1,8 @@
 import { createSecretKey, hkdfSync, type KeyObject } from 'node:crypto';
 import type * as z from 'zod';
-import { entryOf } from '../../../base/collections.js';
-import { decryptStored, encryptStored } from '../../../base/io/aead.js';
-import { parseJson } from '../../../base/json.js';
+import { entryOf } from '../../../base/collections.ts';
+import { decryptStored, encryptStored } from '../../../base/io/aead.ts';
+import { parseJson } from '../../../base/json.ts';
 
 const NO_AAD = new Uint8Array(0);
 

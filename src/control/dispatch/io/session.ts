@@ -1,35 +1,35 @@
 import { randomBytes } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
-import { Emitter } from '../../../base/emitter.js';
-import { errorMessage } from '../../../base/error.js';
-import { formatHostPort } from '../../../base/host-port.js';
-import { onPathChange } from '../../../base/io/peer-sockets.js';
-import type { Logger } from '../../../base/logger.js';
-import { Prng } from '../../../base/prng.js';
-import { SwarmError } from '../../../model/swarm-error.js';
-import type { AttachmentId } from '../../../model/swarm-model.js';
-import { hasUntrustedMark } from '../../../model/untrusted.js';
-import { Backoff } from '../../core/backoff.js';
-import { Channel } from '../../transport/channel.js';
+import { Emitter } from '../../../base/emitter.ts';
+import { errorMessage } from '../../../base/error.ts';
+import { formatHostPort } from '../../../base/host-port.ts';
+import { onPathChange } from '../../../base/io/peer-sockets.ts';
+import type { Logger } from '../../../base/logger.ts';
+import { Prng } from '../../../base/prng.ts';
+import { SwarmError } from '../../../model/swarm-error.ts';
+import type { AttachmentId } from '../../../model/swarm-model.ts';
+import { hasUntrustedMark } from '../../../model/untrusted.ts';
+import { Backoff } from '../../core/backoff.ts';
+import { Channel } from '../../transport/channel.ts';
 import {
   connectTls,
   describeFailure,
   NO_ANSWER,
   type TlsCredentials,
-} from '../../transport/connect.js';
-import { canDialManager } from '../../transport/dial-check.js';
-import { ASSIGNMENTS_BYTES_MAX } from '../../wire/frame.js';
+} from '../../transport/connect.ts';
+import { canDialManager } from '../../transport/dial-check.ts';
+import { ASSIGNMENTS_BYTES_MAX } from '../../wire/frame.ts';
 import type {
   AttachmentRequest,
   ControlAddress,
   KeyedAttachment,
   NodeRegistration,
-} from '../../wire/model.js';
-import { ALPN_DISPATCH } from '../../wire/protocol.js';
-import { errorOf } from '../../wire/refusal.js';
-import type { TaskReport } from '../../wire/task-model.js';
-import { type AssignmentTables, applyAssignmentChange } from '../core/assignments.js';
-import { ManagerChoice } from '../core/manager-choice.js';
+} from '../../wire/model.ts';
+import { ALPN_DISPATCH } from '../../wire/protocol.ts';
+import { errorOf } from '../../wire/refusal.ts';
+import type { TaskReport } from '../../wire/task-model.ts';
+import { type AssignmentTables, applyAssignmentChange } from '../core/assignments.ts';
+import { ManagerChoice } from '../core/manager-choice.ts';
 import {
   DEAD_PROBE_MS,
   DIAL_CHECK_MS,
@@ -41,12 +41,12 @@ import {
   silenceMsMax,
   staleMsMax,
   WELCOME_MS_MAX,
-} from '../core/session-timers.js';
-import { listSiteRows } from '../core/site-assignments.js';
-import { type AgentMessage, type ManagerMessage, parseManagerMessage } from '../wire/messages.js';
-import { AssignmentsFile } from './assignments-file.js';
-import { ManagerClock } from './manager-clock.js';
-import { TaskReports } from './task-reports.js';
+} from '../core/session-timers.ts';
+import { listSiteRows } from '../core/site-assignments.ts';
+import { type AgentMessage, type ManagerMessage, parseManagerMessage } from '../wire/messages.ts';
+import { AssignmentsFile } from './assignments-file.ts';
+import { ManagerClock } from './manager-clock.ts';
+import { TaskReports } from './task-reports.ts';
 
 const CONNECT_MS_MAX = 5_000;
 const RETRY_FIRST_MS = 100;

@@ -1,6 +1,6 @@
-import type { TaskStatus } from '../../../model/service-model.js';
-import type { TaskId } from '../../../model/swarm-model.js';
-import { REPORTS_MAX, type TaskReport } from '../../wire/task-model.js';
+import type { TaskStatus } from '../../../model/service-model.ts';
+import type { TaskId } from '../../../model/swarm-model.ts';
+import { REPORTS_MAX, type TaskReport } from '../../wire/task-model.ts';
 
 /** Least time between two messages; reports in between are batched. */
 const INTERVAL_MS = 100;

@@ -1,8 +1,8 @@
 import * as z from 'zod';
-import type { Parsed } from '../../../base/parsed.js';
-import { grantListSchema, grantSchema } from '../../../model/endpoint-grants.js';
-import { networkSchema } from '../../../model/network-schemas.js';
-import { serviceEntrySchema } from '../../../model/service-schemas.js';
+import type { Parsed } from '../../../base/parsed.ts';
+import { grantListSchema, grantSchema } from '../../../model/endpoint-grants.ts';
+import { networkSchema } from '../../../model/network-schemas.ts';
+import { serviceEntrySchema } from '../../../model/service-schemas.ts';
 import {
   attachmentIdSchema,
   clusterIdSchema,
@@ -14,8 +14,8 @@ import {
   serviceIdSchema,
   taskIdSchema,
   textSchema,
-} from '../../../model/value-schemas.js';
-import { assignedCertificateSchema } from '../../wire/certificate-model.js';
+} from '../../../model/value-schemas.ts';
+import { assignedCertificateSchema } from '../../wire/certificate-model.ts';
 import {
   availabilitySchema,
   controlAddressSchema,
@@ -24,21 +24,21 @@ import {
   portSchema,
   registrationSchema,
   roleSchema,
-} from '../../wire/model.js';
+} from '../../wire/model.ts';
 import {
   type OnUnknown,
   parseTolerantly,
   type Unsupported,
   withFallback,
-} from '../../wire/newer.js';
-import { refusalSchema } from '../../wire/refusal.js';
+} from '../../wire/newer.ts';
+import { refusalSchema } from '../../wire/refusal.ts';
 import {
   assignedConfigSchema,
   assignedSecretSchema,
   assignedTaskSchema,
   REPORTS_MAX,
   reportSchema,
-} from '../../wire/task-model.js';
+} from '../../wire/task-model.ts';
 
 const NAME_CHARS_MAX = 255;
 const ALIASES_MAX = 64;

@@ -1,12 +1,12 @@
 import type { Duplex } from 'node:stream';
-import { newPrng } from '../../../base/io/ids.js';
-import { onPathChange } from '../../../base/io/peer-sockets.js';
-import type { Logger } from '../../../base/logger.js';
-import { Backoff } from '../../core/backoff.js';
-import { Channel, discardStream } from '../../transport/channel.js';
-import { corkForThisTick } from '../../transport/cork.js';
-import { encodeControlFrame } from '../../wire/frame.js';
-import type { Refusal } from '../../wire/refusal.js';
+import { newPrng } from '../../../base/io/ids.ts';
+import { onPathChange } from '../../../base/io/peer-sockets.ts';
+import type { Logger } from '../../../base/logger.ts';
+import { Backoff } from '../../core/backoff.ts';
+import { Channel, discardStream } from '../../transport/channel.ts';
+import { corkForThisTick } from '../../transport/cork.ts';
+import { encodeControlFrame } from '../../wire/frame.ts';
+import type { Refusal } from '../../wire/refusal.ts';
 import {
   type CallOutcome,
   FORWARD_BYTES_MAX,
@@ -14,7 +14,7 @@ import {
   type ForwardResponse,
   type ProposeOutcome,
   parseForwardResponse,
-} from '../wire/messages.js';
+} from '../wire/messages.ts';
 
 /** Requests sent and not yet answered. */
 const OUTSTANDING_MAX = 1_024;

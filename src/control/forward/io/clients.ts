@@ -1,9 +1,9 @@
 import type { Duplex } from 'node:stream';
-import type { Logger } from '../../../base/logger.js';
-import type { NodeId } from '../../../model/swarm-model.js';
-import type { ControlAddress } from '../../wire/model.js';
-import type { LeaderHint } from '../wire/messages.js';
-import { ForwardClient } from './client.js';
+import type { Logger } from '../../../base/logger.ts';
+import type { NodeId } from '../../../model/swarm-model.ts';
+import type { ControlAddress } from '../../wire/model.ts';
+import type { LeaderHint } from '../wire/messages.ts';
+import { ForwardClient } from './client.ts';
 
 export interface ForwardClientsConfig {
   readonly log: Logger;

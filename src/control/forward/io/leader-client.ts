@@ -1,13 +1,13 @@
-import { Emitter } from '../../../base/emitter.js';
-import { withTimeLimit } from '../../../base/io/abort-with.js';
-import { newId } from '../../../base/io/ids.js';
-import { waitUntil } from '../../../base/io/wait-until.js';
-import { SwarmError } from '../../../model/swarm-error.js';
-import type { NodeId } from '../../../model/swarm-model.js';
-import { errorOf } from '../../wire/refusal.js';
-import type { CallOutcome, LeaderHint, ProposeOutcome } from '../wire/messages.js';
-import type { ForwardClient, RequestOptions, Unanswered } from './client.js';
-import { callMethod, type ForwardMethods, type Propose } from './local-calls.js';
+import { Emitter } from '../../../base/emitter.ts';
+import { withTimeLimit } from '../../../base/io/abort-with.ts';
+import { newId } from '../../../base/io/ids.ts';
+import { waitUntil } from '../../../base/io/wait-until.ts';
+import { SwarmError } from '../../../model/swarm-error.ts';
+import type { NodeId } from '../../../model/swarm-model.ts';
+import { errorOf } from '../../wire/refusal.ts';
+import type { CallOutcome, LeaderHint, ProposeOutcome } from '../wire/messages.ts';
+import type { ForwardClient, RequestOptions, Unanswered } from './client.ts';
+import { callMethod, type ForwardMethods, type Propose } from './local-calls.ts';
 
 /** Time without a known leader after which a request fails. */
 const NO_LEADER_MS_MAX = 5_000;

@@ -1,13 +1,13 @@
-import { AgentError } from '../../../base/error.js';
-import type { Logger } from '../../../base/logger.js';
-import type { NodeId } from '../../../model/swarm-model.js';
-import { refusalOf } from '../../wire/refusal.js';
+import { AgentError } from '../../../base/error.ts';
+import type { Logger } from '../../../base/logger.ts';
+import type { NodeId } from '../../../model/swarm-model.ts';
+import { refusalOf } from '../../wire/refusal.ts';
 import {
   type CallOutcome,
   type LeaderHint,
   type ProposeOutcome,
   reasonOf,
-} from '../wire/messages.js';
+} from '../wire/messages.ts';
 
 /** Proposes a command to the local raft node. Never rejects. */
 export type Propose = (dedupe: string, command: unknown, from: NodeId) => Promise<ProposeOutcome>;

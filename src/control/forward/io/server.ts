@@ -1,9 +1,9 @@
 import type { Duplex } from 'node:stream';
-import type { NodeId } from '../../../model/swarm-model.js';
-import { Channel, discardStream } from '../../transport/channel.js';
-import { corkForThisTick } from '../../transport/cork.js';
-import { encodeControlFrame } from '../../wire/frame.js';
-import { UNSUPPORTED_REQUEST } from '../../wire/newer.js';
+import type { NodeId } from '../../../model/swarm-model.ts';
+import { Channel, discardStream } from '../../transport/channel.ts';
+import { corkForThisTick } from '../../transport/cork.ts';
+import { encodeControlFrame } from '../../wire/frame.ts';
+import { UNSUPPORTED_REQUEST } from '../../wire/newer.ts';
 import {
   type CallOutcome,
   FORWARD_BYTES_MAX,
@@ -11,8 +11,8 @@ import {
   type ForwardResponse,
   type ProposeOutcome,
   parseForwardRequest,
-} from '../wire/messages.js';
-import { callMethod, type ForwardMethods, type Propose } from './local-calls.js';
+} from '../wire/messages.ts';
+import { callMethod, type ForwardMethods, type Propose } from './local-calls.ts';
 
 /** Unanswered requests per manager; further ones are answered `busy`. */
 const REQUESTS_MAX = 4_096;

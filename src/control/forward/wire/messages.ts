@@ -1,10 +1,10 @@
 import * as z from 'zod';
-import { errorMessage } from '../../../base/error.js';
-import type { Parsed } from '../../../base/parsed.js';
-import { nodeIdSchema } from '../../../model/value-schemas.js';
-import { controlAddressSchema } from '../../wire/model.js';
-import { parseTolerantly, type Unsupported } from '../../wire/newer.js';
-import { refusalSchema } from '../../wire/refusal.js';
+import { errorMessage } from '../../../base/error.ts';
+import type { Parsed } from '../../../base/parsed.ts';
+import { nodeIdSchema } from '../../../model/value-schemas.ts';
+import { controlAddressSchema } from '../../wire/model.ts';
+import { parseTolerantly, type Unsupported } from '../../wire/newer.ts';
+import { refusalSchema } from '../../wire/refusal.ts';
 
 /**
  * ALPN name of requests between managers, mainly to the raft leader. Requests are pipelined and

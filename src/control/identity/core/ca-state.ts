@@ -1,6 +1,6 @@
-import { assert } from '../../../base/assert.js';
-import { joinPem } from '../../wire/pem.js';
-import type { CaState, RetiredRoot } from '../wire/ca-state.js';
+import { assert } from '../../../base/assert.ts';
+import { joinPem } from '../../wire/pem.ts';
+import type { CaState, RetiredRoot } from '../wire/ca-state.ts';
 
 /**
  * Time after a rotation in which certificates of the old root CA can still be renewed, for nodes that were

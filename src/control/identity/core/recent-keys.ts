@@ -1,4 +1,4 @@
-import { dropOldest } from '../../../base/collections.js';
+import { dropOldest } from '../../../base/collections.ts';
 
 /** The last `max` distinct keys, to log a repeated event once. */
 export class RecentKeys {

@@ -1,9 +1,9 @@
-import { discardStream } from '../../transport/channel.js';
-import { type ConnectOptions, connectTls } from '../../transport/connect.js';
-import { ManagerExpired } from '../../transport/verify-manager.js';
-import { ALPN_CA } from '../../wire/protocol.js';
-import { parseJoinToken } from '../wire/token.js';
-import { fetchRoot } from './ca-client.js';
+import { discardStream } from '../../transport/channel.ts';
+import { type ConnectOptions, connectTls } from '../../transport/connect.ts';
+import { ManagerExpired } from '../../transport/verify-manager.ts';
+import { ALPN_CA } from '../../wire/protocol.ts';
+import { parseJoinToken } from '../wire/token.ts';
+import { fetchRoot } from './ca-client.ts';
 
 /** What identifies the swarm's managers: its root CAs, or before the join a token, which is never sent. */
 export type ManagerTrust = { readonly caPem: string } | { readonly token: string };

@@ -1,21 +1,21 @@
 import { KeyObject, randomBytes, webcrypto, X509Certificate } from 'node:crypto';
 import type { Extension, JsonGeneralName, Name, PublicKeyType } from '@peculiar/x509';
-import { assert } from '../../../base/assert.js';
-import { spkiOf } from '../../../base/io/ed25519.js';
-import type { ClusterId, NodeId, NodeRole } from '../../../model/swarm-model.js';
-import { BACKDATE_MS, digestOf, type IssuerFacts } from '../../transport/certificates.js';
-import { joinPem } from '../../wire/pem.js';
+import { assert } from '../../../base/assert.ts';
+import { spkiOf } from '../../../base/io/ed25519.ts';
+import type { ClusterId, NodeId, NodeRole } from '../../../model/swarm-model.ts';
+import { BACKDATE_MS, digestOf, type IssuerFacts } from '../../transport/certificates.ts';
+import { joinPem } from '../../wire/pem.ts';
 import {
   API_NAME,
   CLIENT_NAME,
   MANAGER_NAME,
   RESTRICTED_NAME,
   WORKER_NAME,
-} from '../../wire/protocol.js';
-import { issuerChain, issuingRoot, trustBundle } from '../core/ca-state.js';
-import type { CaState } from '../wire/ca-state.js';
-import { formatJoinToken, joinSecret } from '../wire/token.js';
-import { loadX509, pemOf, signerOf, wholeSeconds, type X509 } from './x509.js';
+} from '../../wire/protocol.ts';
+import { issuerChain, issuingRoot, trustBundle } from '../core/ca-state.ts';
+import type { CaState } from '../wire/ca-state.ts';
+import { formatJoinToken, joinSecret } from '../wire/token.ts';
+import { loadX509, pemOf, signerOf, wholeSeconds, type X509 } from './x509.ts';
 
 const DAY_MS = 86_400_000;
 const CA_LIFE_MS = 20 * 365 * DAY_MS;

@@ -1,23 +1,23 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { DamagedFileError } from '../../../base/damaged-file.js';
+import { DamagedFileError } from '../../../base/damaged-file.ts';
 import {
   makePrivateFolder,
   readFileIfAny,
   writeFileAtomic,
-} from '../../../base/io/durable-files.js';
-import { privateKeyOf, rawPublicKeyOf } from '../../../base/io/ed25519.js';
-import { KeyedQueue } from '../../../base/io/operation-queue.js';
-import { parseJson } from '../../../base/json.js';
-import type { NodeRole } from '../../../model/swarm-model.js';
+} from '../../../base/io/durable-files.ts';
+import { privateKeyOf, rawPublicKeyOf } from '../../../base/io/ed25519.ts';
+import { KeyedQueue } from '../../../base/io/operation-queue.ts';
+import { parseJson } from '../../../base/json.ts';
+import type { NodeRole } from '../../../model/swarm-model.ts';
 import {
   type CertifiedNode,
   certificatesOf,
   publicKeyOf,
   readNodeCertificate,
   rootsOf,
-} from '../../transport/certificates.js';
-import { peerIdOf } from '../core/peer-id.js';
+} from '../../transport/certificates.ts';
+import { peerIdOf } from '../core/peer-id.ts';
 
 const SEED_BYTES = 32;
 export const IDENTITY_FOLDER = 'identity';

@@ -1,7 +1,7 @@
 import { createPublicKey, sign, verify } from 'node:crypto';
-import { attempt } from '../../../base/attempt.js';
-import { privateKeyOf, rawPublicKeyOf, spkiOf } from '../../../base/io/ed25519.js';
-import { type CertificateRequest, requestStatement } from '../wire/ca-messages.js';
+import { attempt } from '../../../base/attempt.ts';
+import { privateKeyOf, rawPublicKeyOf, spkiOf } from '../../../base/io/ed25519.ts';
+import { type CertificateRequest, requestStatement } from '../wire/ca-messages.ts';
 
 const KEY_BYTES = 32;
 

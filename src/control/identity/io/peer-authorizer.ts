@@ -1,5 +1,5 @@
-import type { Logger } from '../../../base/logger.js';
-import type { ClusterId, NodeId, NodeRole } from '../../../model/swarm-model.js';
+import type { Logger } from '../../../base/logger.ts';
+import type { ClusterId, NodeId, NodeRole } from '../../../model/swarm-model.ts';
 import {
   BACKDATE_MS,
   type CertifiedNode,
@@ -7,9 +7,9 @@ import {
   readNodeCertificate,
   type ShowsCertificate,
   shownBy,
-} from '../../transport/certificates.js';
-import { RecentKeys } from '../core/recent-keys.js';
-import type { NodeIdentity } from './identity.js';
+} from '../../transport/certificates.ts';
+import { RecentKeys } from '../core/recent-keys.ts';
+import type { NodeIdentity } from './identity.ts';
 
 /** Rejected peers that are remembered, to log each once. */
 const LOGGED_MAX = 1_024;

@@ -1,15 +1,15 @@
 import { createPrivateKey, type X509Certificate } from 'node:crypto';
-import { assert } from '../../../base/assert.js';
-import { attempt } from '../../../base/attempt.js';
-import { SwarmError } from '../../../model/swarm-error.js';
-import type { ExternalCa } from '../../../model/swarm-model.js';
-import type { GivenRoot } from '../../../model/swarm-requests.js';
-import { certificatesOf, publicKeyOf } from '../../transport/certificates.js';
-import { pemBlocks } from '../../wire/pem.js';
-import { cancelRotation } from '../core/ca-state.js';
-import type { CaState } from '../wire/ca-state.js';
-import { type Authority, createAuthority, crossSign } from './authority.js';
-import { canSign, loadX509 } from './x509.js';
+import { assert } from '../../../base/assert.ts';
+import { attempt } from '../../../base/attempt.ts';
+import { SwarmError } from '../../../model/swarm-error.ts';
+import type { ExternalCa } from '../../../model/swarm-model.ts';
+import type { GivenRoot } from '../../../model/swarm-requests.ts';
+import { certificatesOf, publicKeyOf } from '../../transport/certificates.ts';
+import { pemBlocks } from '../../wire/pem.ts';
+import { cancelRotation } from '../core/ca-state.ts';
+import type { CaState } from '../wire/ca-state.ts';
+import { type Authority, createAuthority, crossSign } from './authority.ts';
+import { canSign, loadX509 } from './x509.ts';
 
 export interface RotationRequest {
   readonly atMs: number;

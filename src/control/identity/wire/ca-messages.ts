@@ -1,8 +1,8 @@
 import * as z from 'zod';
-import type { Parsed } from '../../../base/parsed.js';
-import { clusterIdSchema, nodeIdSchema } from '../../../model/value-schemas.js';
-import { controlAddressSchema, registrationSchema, roleSchema } from '../../wire/model.js';
-import { refusalSchema } from '../../wire/refusal.js';
+import type { Parsed } from '../../../base/parsed.ts';
+import { clusterIdSchema, nodeIdSchema } from '../../../model/value-schemas.ts';
+import { controlAddressSchema, registrationSchema, roleSchema } from '../../wire/model.ts';
+import { refusalSchema } from '../../wire/refusal.ts';
 
 /** The text to sign. Bound to one swarm and distinct from other uses of the node's key. */
 export function requestStatement(caDigest: string, publicKey: string): string {

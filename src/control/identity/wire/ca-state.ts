@@ -1,5 +1,5 @@
 import * as z from 'zod';
-import type { Parsed } from '../../../base/parsed.js';
+import type { Parsed } from '../../../base/parsed.ts';
 
 const rotationSchema = z.object({
   rootPem: z.string(),

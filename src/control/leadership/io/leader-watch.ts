@@ -1,10 +1,10 @@
 import * as z from 'zod';
-import type { Logger } from '../../../base/logger.js';
-import { chooseSuccessor, type DialGraph } from '../core/better-leader.js';
-import { HoldDown } from '../core/hold-down.js';
-import { DialSurvey, type DialSurveyConfig } from './dial-survey.js';
-import type { MemberStatus, RaftMember } from './raft-member.js';
-import { WorkerCheck, type WorkerSession } from './worker-check.js';
+import type { Logger } from '../../../base/logger.ts';
+import { chooseSuccessor, type DialGraph } from '../core/better-leader.ts';
+import { HoldDown } from '../core/hold-down.ts';
+import { DialSurvey, type DialSurveyConfig } from './dial-survey.ts';
+import type { MemberStatus, RaftMember } from './raft-member.ts';
+import { WorkerCheck, type WorkerSession } from './worker-check.ts';
 
 export type { WorkerSession };
 

@@ -1,14 +1,14 @@
 /** Tells the author of a drain or an update, right after the write, that a declared cluster will hold it. */
 
-import { declaredClusterKey } from '../../../model/cluster-members.js';
-import { CLUSTERS_LEVEL } from '../../../model/clusters.js';
-import type { ServiceObject } from '../../../model/service-model.js';
-import type { NodeId, ServiceId } from '../../../model/swarm-model.js';
-import { describeClusterWait } from '../../../model/updates/texts.js';
-import { Cluster, ClusterIndex } from './clusters.js';
-import { OwnTimes } from './own-times.js';
-import { isDrained } from './task-state.js';
-import type { View } from './view.js';
+import { declaredClusterKey } from '../../../model/cluster-members.ts';
+import { CLUSTERS_LEVEL } from '../../../model/clusters.ts';
+import type { ServiceObject } from '../../../model/service-model.ts';
+import type { NodeId, ServiceId } from '../../../model/swarm-model.ts';
+import { describeClusterWait } from '../../../model/updates/texts.ts';
+import { Cluster, ClusterIndex } from './clusters.ts';
+import { OwnTimes } from './own-times.ts';
+import { isDrained } from './task-state.ts';
+import type { View } from './view.ts';
 
 const WARNINGS_MAX = 10;
 

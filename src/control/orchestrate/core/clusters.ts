@@ -5,20 +5,20 @@
  * time, so only the stops of the current pass are missing there, and `MemberTurns` records those.
  */
 
-import { entryOf } from '../../../base/collections.js';
-import { declaredClusterKey } from '../../../model/cluster-members.js';
-import type { ClusterWait } from '../../../model/clusters.js';
-import { levelOf } from '../../../model/feature-level.js';
-import { readLabel } from '../../../model/labels.js';
-import type { ServiceObject, TaskObject } from '../../../model/service-model.js';
-import type { NodeId, ServiceId, TaskId } from '../../../model/swarm-model.js';
-import { hasRollbackTarget, isRollingBack } from '../../../model/update-config.js';
-import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.js';
-import type { ClusterGate, Draft, DraftScope } from './draft.js';
-import { describeAbsence, MemberTurns } from './member-turns.js';
-import { listMembers, type Member } from './members.js';
-import { isSame } from './outdated.js';
-import { stopLimitMs } from './restart.js';
+import { entryOf } from '../../../base/collections.ts';
+import { declaredClusterKey } from '../../../model/cluster-members.ts';
+import type { ClusterWait } from '../../../model/clusters.ts';
+import { levelOf } from '../../../model/feature-level.ts';
+import { readLabel } from '../../../model/labels.ts';
+import type { ServiceObject, TaskObject } from '../../../model/service-model.ts';
+import type { NodeId, ServiceId, TaskId } from '../../../model/swarm-model.ts';
+import { hasRollbackTarget, isRollingBack } from '../../../model/update-config.ts';
+import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.ts';
+import type { ClusterGate, Draft, DraftScope } from './draft.ts';
+import { describeAbsence, MemberTurns } from './member-turns.ts';
+import { listMembers, type Member } from './members.ts';
+import { isSame } from './outdated.ts';
+import { stopLimitMs } from './restart.ts';
 import {
   isDown,
   isDrained,
@@ -27,8 +27,8 @@ import {
   isWanted,
   keyOf,
   type SlotKey,
-} from './task-state.js';
-import { isPaused, withoutWait } from './update-waits.js';
+} from './task-state.ts';
+import { isPaused, withoutWait } from './update-waits.ts';
 
 /**
  * A deployment writes the members of a `together` cluster one by one. They switch this long after the last write, or

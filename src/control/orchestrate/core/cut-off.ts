@@ -1,16 +1,16 @@
-import { readLabel } from '../../../model/labels.js';
-import { compareTaskStates, isTerminal, type TaskObject } from '../../../model/service-model.js';
+import { readLabel } from '../../../model/labels.ts';
+import { compareTaskStates, isTerminal, type TaskObject } from '../../../model/service-model.ts';
 import {
   NODE_LEFT_MESSAGE,
   NODE_SHUT_DOWN_MESSAGE,
   type NodeObject,
-} from '../../../model/swarm-model.js';
-import type { Draft } from './draft.js';
-import { keepAfterMove } from './kept-versions.js';
-import { hasTakenOver, isAllowed, Outdated } from './outdated.js';
-import { shouldRestart } from './restart.js';
-import { findHostLossMs } from './single-writers.js';
-import { supportsSwitchover } from './switchovers.js';
+} from '../../../model/swarm-model.ts';
+import type { Draft } from './draft.ts';
+import { keepAfterMove } from './kept-versions.ts';
+import { hasTakenOver, isAllowed, Outdated } from './outdated.ts';
+import { shouldRestart } from './restart.ts';
+import { findHostLossMs } from './single-writers.ts';
+import { supportsSwitchover } from './switchovers.ts';
 import {
   hasStarted,
   isDown,
@@ -21,7 +21,7 @@ import {
   isWanted,
   keyOf,
   slotRows,
-} from './task-state.js';
+} from './task-state.ts';
 
 // Decides what happens to the tasks of a node that is down.
 //

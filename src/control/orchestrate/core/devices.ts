@@ -4,12 +4,12 @@ import {
   isOfKind,
   lacksDevice,
   readDevices,
-} from '../../../model/devices.js';
-import { levelOf } from '../../../model/feature-level.js';
-import { nodeLevelNeed } from '../../../model/label-levels.js';
-import type { TaskSpec } from '../../../model/service-model.js';
-import type { GenericResource, NodeObject } from '../../../model/swarm-model.js';
-import type { NodeLoad } from './node-load.js';
+} from '../../../model/devices.ts';
+import { levelOf } from '../../../model/feature-level.ts';
+import { nodeLevelNeed } from '../../../model/label-levels.ts';
+import type { TaskSpec } from '../../../model/service-model.ts';
+import type { GenericResource, NodeObject } from '../../../model/swarm-model.ts';
+import type { NodeLoad } from './node-load.ts';
 
 /** Returns the units that a task would reserve on a node; `undefined` if too few are free. */
 export function chooseUnits(load: NodeLoad, spec: TaskSpec): GenericResource[] | undefined {

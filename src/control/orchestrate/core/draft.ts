@@ -1,6 +1,6 @@
-import type { ClusterWait, TaskHold } from '../../../model/clusters.js';
-import { isPinned, type ServicePins } from '../../../model/pins.js';
-import type { Predecessor } from '../../../model/readiness.js';
+import type { ClusterWait, TaskHold } from '../../../model/clusters.ts';
+import { isPinned, type ServicePins } from '../../../model/pins.ts';
+import type { Predecessor } from '../../../model/readiness.ts';
 import {
   compareTaskStates,
   copyVersion,
@@ -11,19 +11,19 @@ import {
   type TaskState,
   type TaskStatus,
   type UpdateStatus,
-} from '../../../model/service-model.js';
-import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../model/swarm-model.js';
-import { withCauses } from '../../../model/task-causes.js';
-import { writeReason } from '../../../model/task-reasons.js';
-import { START_FIRST_LEVEL } from '../../../model/update-config.js';
-import type { Ruling } from '../../../model/updates/overdue.js';
-import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.js';
-import type { TrafficFinding } from '../../../model/updates/verdict.js';
-import { isActive, type NodeLoads } from './node-load.js';
-import type { OwnTimes } from './own-times.js';
-import type { TaskAssignment } from './scheduler.js';
-import type { Stacks } from './stacks.js';
-import type { OrchestrateCommand, View } from './view.js';
+} from '../../../model/service-model.ts';
+import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../model/swarm-model.ts';
+import { withCauses } from '../../../model/task-causes.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
+import { START_FIRST_LEVEL } from '../../../model/update-config.ts';
+import type { Ruling } from '../../../model/updates/overdue.ts';
+import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.ts';
+import type { TrafficFinding } from '../../../model/updates/verdict.ts';
+import { isActive, type NodeLoads } from './node-load.ts';
+import type { OwnTimes } from './own-times.ts';
+import type { TaskAssignment } from './scheduler.ts';
+import type { Stacks } from './stacks.ts';
+import type { OrchestrateCommand, View } from './view.ts';
 
 /** A node whose data process serves without an agent: see `stale-nodes.ts`. */
 export interface StaleNode {

@@ -3,21 +3,21 @@
  * stop-first, it serves until its replacement is prepared.
  */
 
-import type { TaskObject } from '../../../model/service-model.js';
-import { isSingleWriter } from '../../../model/single-writers.js';
+import type { TaskObject } from '../../../model/service-model.ts';
+import { isSingleWriter } from '../../../model/single-writers.ts';
 import {
   type EffectiveUpdate,
   OVERLAP_MS_MAX,
   resolveUpdate,
-} from '../../../model/update-config.js';
-import type { Draft, TaskOptions } from './draft.js';
-import { keepAfterMove } from './kept-versions.js';
-import { PENDING_CHECK_MS } from './moves.js';
-import { shouldRestart } from './restart.js';
-import { findPredecessor } from './serving.js';
-import { awaitNodes } from './stale-nodes.js';
-import { supportsSwitchover } from './switchovers.js';
-import { isDown, isInvalid, isWanted, slotRows } from './task-state.js';
+} from '../../../model/update-config.ts';
+import type { Draft, TaskOptions } from './draft.ts';
+import { keepAfterMove } from './kept-versions.ts';
+import { PENDING_CHECK_MS } from './moves.ts';
+import { shouldRestart } from './restart.ts';
+import { findPredecessor } from './serving.ts';
+import { awaitNodes } from './stale-nodes.ts';
+import { supportsSwitchover } from './switchovers.ts';
+import { isDown, isInvalid, isWanted, slotRows } from './task-state.ts';
 
 /** A drain must end also if replacements keep failing. A new leader begins this time again. */
 const DRAIN_MS_MAX = 5 * 60_000;

@@ -1,16 +1,16 @@
-import { addCount } from '../../../base/collections.js';
-import { fitsPlacement } from '../../../model/constraint.js';
-import { isUnplugged, listReservedUnits } from '../../../model/devices.js';
-import { readLabel } from '../../../model/labels.js';
-import { compareTaskStates, isTerminal, type TaskObject } from '../../../model/service-model.js';
-import { isAtSite } from '../../../model/sites.js';
-import type { GenericResource, NodeObject, TaskId } from '../../../model/swarm-model.js';
-import { isTrustedWith } from '../../../model/untrusted.js';
-import { findReplacedInPlace } from '../../../model/updates/switchover.js';
-import { isActive } from './node-load.js';
-import { lacksShare } from './shares.js';
-import { hasStarted } from './task-state.js';
-import type { View } from './view.js';
+import { addCount } from '../../../base/collections.ts';
+import { fitsPlacement } from '../../../model/constraint.ts';
+import { isUnplugged, listReservedUnits } from '../../../model/devices.ts';
+import { readLabel } from '../../../model/labels.ts';
+import { compareTaskStates, isTerminal, type TaskObject } from '../../../model/service-model.ts';
+import { isAtSite } from '../../../model/sites.ts';
+import type { GenericResource, NodeObject, TaskId } from '../../../model/swarm-model.ts';
+import { isTrustedWith } from '../../../model/untrusted.ts';
+import { findReplacedInPlace } from '../../../model/updates/switchover.ts';
+import { isActive } from './node-load.ts';
+import { lacksShare } from './shares.ts';
+import { hasStarted } from './task-state.ts';
+import type { View } from './view.ts';
 
 /**
  * Tasks that violate the constraints, lack a device or exceed the resources of their node after it changed; newer

@@ -1,23 +1,23 @@
-import { addCount } from '../../../base/collections.js';
-import { architectures, type Constraint, satisfies } from '../../../model/constraint.js';
-import { hasDevice, readDevices } from '../../../model/devices.js';
-import { levelOf } from '../../../model/feature-level.js';
-import { hasRuntime, runtimeOfImage } from '../../../model/host-image.js';
-import { IMAGES_LEVEL, isBuiltImage } from '../../../model/images.js';
-import type { LevelNeed } from '../../../model/label-levels.js';
+import { addCount } from '../../../base/collections.ts';
+import { architectures, type Constraint, satisfies } from '../../../model/constraint.ts';
+import { hasDevice, readDevices } from '../../../model/devices.ts';
+import { levelOf } from '../../../model/feature-level.ts';
+import { hasRuntime, runtimeOfImage } from '../../../model/host-image.ts';
+import { IMAGES_LEVEL, isBuiltImage } from '../../../model/images.ts';
+import type { LevelNeed } from '../../../model/label-levels.ts';
 import {
   type Mount,
   NODE_TASKS_MAX,
   PUBLISHED_PORTS_MAX,
   type TaskObject,
   usesHostNetwork,
-} from '../../../model/service-model.js';
-import type { NetworkId, NodeObject } from '../../../model/swarm-model.js';
-import { joinObstacles, writeObstacle } from '../../../model/task-reasons.js';
-import { TEMPLATES_LEVEL } from '../../../model/template-level.js';
-import { isTrustedWith } from '../../../model/untrusted.js';
-import { chooseUnits } from './devices.js';
-import { hostPortsOf, type NodeLoad, reservesResources } from './node-load.js';
+} from '../../../model/service-model.ts';
+import type { NetworkId, NodeObject } from '../../../model/swarm-model.ts';
+import { joinObstacles, writeObstacle } from '../../../model/task-reasons.ts';
+import { TEMPLATES_LEVEL } from '../../../model/template-level.ts';
+import { isTrustedWith } from '../../../model/untrusted.ts';
+import { chooseUnits } from './devices.ts';
+import { hostPortsOf, type NodeLoad, reservesResources } from './node-load.ts';
 
 export type KnownNodeLoad = NodeLoad & { readonly node: NodeObject };
 

@@ -1,5 +1,5 @@
-import type { TaskObject } from '../../../model/service-model.js';
-import { isFailedState } from '../../../model/task-predicates.js';
+import type { TaskObject } from '../../../model/service-model.ts';
+import { isFailedState } from '../../../model/task-predicates.ts';
 
 /** A run of this length ends a crash loop. A database can spend minutes on recovery before it fails again. */
 const STABLE_MS = 600_000;

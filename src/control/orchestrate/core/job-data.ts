@@ -8,14 +8,14 @@ import {
   isPinned,
   listFollowed,
   mountsVolume,
-} from '../../../model/pins.js';
-import type { ServiceSpec } from '../../../model/service-model.js';
-import type { NodeId } from '../../../model/swarm-model.js';
-import { writeReason } from '../../../model/task-reasons.js';
-import type { Draft } from './draft.js';
-import { isAllowed } from './outdated.js';
-import { findCommonPins, type ReplicaPin } from './pin-places.js';
-import type { View } from './view.js';
+} from '../../../model/pins.ts';
+import type { ServiceSpec } from '../../../model/service-model.ts';
+import type { NodeId } from '../../../model/swarm-model.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
+import type { Draft } from './draft.ts';
+import { isAllowed } from './outdated.ts';
+import { findCommonPins, type ReplicaPin } from './pin-places.ts';
+import type { View } from './view.ts';
 
 /**
  * Returns the pins on whose nodes a job's task finds all its pinned volumes, best first, or why it must wait. The list is

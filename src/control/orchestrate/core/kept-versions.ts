@@ -3,16 +3,16 @@
  * the update's parallelism, its failure action and its preparation.
  */
 
-import { PREDEFINED_NETWORKS, type TaskObject } from '../../../model/service-model.js';
-import type { NetworkId } from '../../../model/swarm-model.js';
-import { isInterruption } from '../../../model/task-causes.js';
-import { isServing } from '../../../model/task-predicates.js';
-import { isRolledOut, resolveUpdate } from '../../../model/update-config.js';
-import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.js';
-import type { Draft } from './draft.js';
-import { isSame, Outdated } from './outdated.js';
-import { hasEndedByItself, hasFailedEarly } from './task-state.js';
-import { isPaused } from './update-waits.js';
+import { PREDEFINED_NETWORKS, type TaskObject } from '../../../model/service-model.ts';
+import type { NetworkId } from '../../../model/swarm-model.ts';
+import { isInterruption } from '../../../model/task-causes.ts';
+import { isServing } from '../../../model/task-predicates.ts';
+import { isRolledOut, resolveUpdate } from '../../../model/update-config.ts';
+import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.ts';
+import type { Draft } from './draft.ts';
+import { isSame, Outdated } from './outdated.ts';
+import { hasEndedByItself, hasFailedEarly } from './task-state.ts';
+import { isPaused } from './update-waits.ts';
 
 /** Returns whether the current spec has failed on the task's replica, which was then rolled back alone. */
 export const skipsUpdate = ({ service }: Draft, { skips }: TaskObject): boolean =>

@@ -7,9 +7,9 @@
  * - A member that does not work anyway never waits for its turn or for the majority, so a repair is not blocked.
  */
 
-import { compareNames } from '../../../base/compare-names.js';
-import type { ClusterWait } from '../../../model/clusters.js';
-import type { Member } from './members.js';
+import { compareNames } from '../../../base/compare-names.ts';
+import type { ClusterWait } from '../../../model/clusters.ts';
+import type { Member } from './members.ts';
 
 const NAMES_MAX = 3;
 

@@ -1,17 +1,17 @@
 /** Derives the state of each member of a declared cluster from the stored tasks. A member is one replica. */
 
-import { groupBy } from '../../../base/collections.js';
+import { groupBy } from '../../../base/collections.ts';
 import {
   isTerminal,
   type ServiceObject,
   slotName,
   type TaskObject,
-} from '../../../model/service-model.js';
-import { hasCause, isInterruption } from '../../../model/task-causes.js';
-import { isRolledOut, resolveUpdate } from '../../../model/update-config.js';
-import type { DraftScope } from './draft.js';
-import { restartsServedVersion } from './kept-versions.js';
-import { isAllowed, Outdated } from './outdated.js';
+} from '../../../model/service-model.ts';
+import { hasCause, isInterruption } from '../../../model/task-causes.ts';
+import { isRolledOut, resolveUpdate } from '../../../model/update-config.ts';
+import type { DraftScope } from './draft.ts';
+import { restartsServedVersion } from './kept-versions.ts';
+import { isAllowed, Outdated } from './outdated.ts';
 import {
   hasFailedEarly,
   isDown,
@@ -21,7 +21,7 @@ import {
   isWanted,
   keyOf,
   type SlotKey,
-} from './task-state.js';
+} from './task-state.ts';
 
 /**
  * - `up`: it has run for its monitor period. Only these members count towards the majority.

@@ -1,10 +1,10 @@
-import { isTerminal, type TaskObject } from '../../../model/service-model.js';
-import { isServing } from '../../../model/task-predicates.js';
-import { resolveUpdate } from '../../../model/update-config.js';
-import type { Draft } from './draft.js';
-import { Outdated } from './outdated.js';
-import { awaitNodes } from './stale-nodes.js';
-import { isDrained, isInvalid, isWanted } from './task-state.js';
+import { isTerminal, type TaskObject } from '../../../model/service-model.ts';
+import { isServing } from '../../../model/task-predicates.ts';
+import { resolveUpdate } from '../../../model/update-config.ts';
+import type { Draft } from './draft.ts';
+import { Outdated } from './outdated.ts';
+import { awaitNodes } from './stale-nodes.ts';
+import { isDrained, isInvalid, isWanted } from './task-state.ts';
 
 // The command `task_move` gives a running task a successor on another node. The leader ends each move from the tasks
 // alone, so it needs neither the client that asked nor the leader that saw it begin.

@@ -1,14 +1,14 @@
-import { addCount, entryOf, setOrDelete } from '../../../base/collections.js';
-import { type Placement, parseConstraint, satisfies } from '../../../model/constraint.js';
-import { readLabel } from '../../../model/labels.js';
+import { addCount, entryOf, setOrDelete } from '../../../base/collections.ts';
+import { type Placement, parseConstraint, satisfies } from '../../../model/constraint.ts';
+import { readLabel } from '../../../model/labels.ts';
 import {
   compareTaskStates,
   isTerminal,
   NODE_TASKS_MAX,
   type TaskObject,
   type TaskSpec,
-} from '../../../model/service-model.js';
-import { constraintOfSite } from '../../../model/sites.js';
+} from '../../../model/service-model.ts';
+import { constraintOfSite } from '../../../model/sites.ts';
 import type {
   GenericResource,
   Labels,
@@ -16,9 +16,9 @@ import type {
   NodeObject,
   ServiceId,
   TaskId,
-} from '../../../model/swarm-model.js';
-import { isFailedState } from '../../../model/task-predicates.js';
-import { findReplacedInPlace } from '../../../model/updates/switchover.js';
+} from '../../../model/swarm-model.ts';
+import { isFailedState } from '../../../model/task-predicates.ts';
+import { findReplacedInPlace } from '../../../model/updates/switchover.ts';
 
 /** Failures of a service on a node count for this time. */
 export const FAILURES_WINDOW_MS = 5 * 60_000;

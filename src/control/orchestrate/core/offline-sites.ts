@@ -2,15 +2,15 @@
  * Keeps versions that a site has missed from starting on its return. A task's spec is fixed when it is created, and an
  * update replaces tasks only in batches, so no task may wait for an offline site with a version that it has not run.
  */
-import { readLabel } from '../../../model/labels.js';
-import { findPin } from '../../../model/pins.js';
-import type { TaskObject } from '../../../model/service-model.js';
-import { SITES_LEVEL } from '../../../model/sites.js';
-import { awaitsSite } from './cut-off.js';
-import type { Draft } from './draft.js';
-import { mayCopy, restartsServedVersion } from './kept-versions.js';
-import { isAllowed, Outdated } from './outdated.js';
-import { isDown, isUntried, isWanted, type Slot, slotRows } from './task-state.js';
+import { readLabel } from '../../../model/labels.ts';
+import { findPin } from '../../../model/pins.ts';
+import type { TaskObject } from '../../../model/service-model.ts';
+import { SITES_LEVEL } from '../../../model/sites.ts';
+import { awaitsSite } from './cut-off.ts';
+import type { Draft } from './draft.ts';
+import { mayCopy, restartsServedVersion } from './kept-versions.ts';
+import { isAllowed, Outdated } from './outdated.ts';
+import { isDown, isUntried, isWanted, type Slot, slotRows } from './task-state.ts';
 
 function areAllNodesDown(draft: Draft): boolean {
   const allowed = draft.candidates().filter((node) => isAllowed(draft, node));

@@ -16,63 +16,63 @@
  * https://github.com/moby/swarmkit/blob/master/design/orchestrators.md
  */
 
-import { unreachable } from '../../../base/assert.js';
-import { entryOf } from '../../../base/collections.js';
-import { compareFields } from '../../../base/compare-fields.js';
-import type { Core } from '../../../base/core.js';
-import type { Prng } from '../../../base/prng.js';
-import { CLUSTERS_LEVEL } from '../../../model/clusters.js';
-import { isUnplugged } from '../../../model/devices.js';
-import { isManagedProxy } from '../../../model/https/http-routes.js';
+import { unreachable } from '../../../base/assert.ts';
+import { entryOf } from '../../../base/collections.ts';
+import { compareFields } from '../../../base/compare-fields.ts';
+import type { Core } from '../../../base/core.ts';
+import type { Prng } from '../../../base/prng.ts';
+import { CLUSTERS_LEVEL } from '../../../model/clusters.ts';
+import { isUnplugged } from '../../../model/devices.ts';
+import { isManagedProxy } from '../../../model/https/http-routes.ts';
 import {
   compareTaskStates,
   isTerminal,
   type ServiceObject,
   type TaskObject,
-} from '../../../model/service-model.js';
+} from '../../../model/service-model.ts';
 import {
   hasLiveHost,
   type NodeId,
   type NodeObject,
   type ServiceId,
   type TaskId,
-} from '../../../model/swarm-model.js';
-import { writeReason } from '../../../model/task-reasons.js';
-import { hasHostName } from '../../../model/update-config.js';
-import { countRetries, type TrafficFinding } from '../../../model/updates/verdict.js';
-import { Cluster, ClusterIndex, storeHolds } from './clusters.js';
-import { settleCutOff } from './cut-off.js';
-import { AssumedLoads, Draft, type DraftScope } from './draft.js';
-import { settleDrains } from './drains.js';
-import { noncompliantTasks } from './enforcer.js';
-import { settleMoves } from './moves.js';
-import { NodeLoads } from './node-load.js';
-import { withdrawUntried } from './offline-sites.js';
-import { isSame } from './outdated.js';
-import { OwnTimes } from './own-times.js';
-import { ParkedServices } from './parked-services.js';
-import { PinHolds } from './pin-holds.js';
-import type { ReplicaPin } from './pin-places.js';
-import { PinScheduler } from './pins.js';
-import { isPending, REFUSED_RETRY_MS, scheduleTasks } from './placement.js';
-import { findUnmetPrerequisite } from './prerequisites.js';
-import { reap } from './reaper.js';
-import { startReady } from './restart.js';
-import { reconcileRuns } from './runs.js';
-import { withdrawStranded } from './runtimes.js';
+} from '../../../model/swarm-model.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
+import { hasHostName } from '../../../model/update-config.ts';
+import { countRetries, type TrafficFinding } from '../../../model/updates/verdict.ts';
+import { Cluster, ClusterIndex, storeHolds } from './clusters.ts';
+import { settleCutOff } from './cut-off.ts';
+import { AssumedLoads, Draft, type DraftScope } from './draft.ts';
+import { settleDrains } from './drains.ts';
+import { noncompliantTasks } from './enforcer.ts';
+import { settleMoves } from './moves.ts';
+import { NodeLoads } from './node-load.ts';
+import { withdrawUntried } from './offline-sites.ts';
+import { isSame } from './outdated.ts';
+import { OwnTimes } from './own-times.ts';
+import { ParkedServices } from './parked-services.ts';
+import { PinHolds } from './pin-holds.ts';
+import type { ReplicaPin } from './pin-places.ts';
+import { PinScheduler } from './pins.ts';
+import { isPending, REFUSED_RETRY_MS, scheduleTasks } from './placement.ts';
+import { findUnmetPrerequisite } from './prerequisites.ts';
+import { reap } from './reaper.ts';
+import { startReady } from './restart.ts';
+import { reconcileRuns } from './runs.ts';
+import { withdrawStranded } from './runtimes.ts';
 import {
   reconcileGlobal,
   reconcileGlobalJob,
   reconcileReplicated,
   reconcileReplicatedJob,
-} from './services.js';
-import { followHttpPorts } from './serving.js';
-import { holdWriters } from './single-writers.js';
-import { Stacks } from './stacks.js';
-import { lacksAgent, StaleNodes } from './stale-nodes.js';
-import { settleSwitchovers } from './switchovers.js';
-import { isDown, isDrained, isFinished, isUpdating, isWanted } from './task-state.js';
-import type { CommandGroup, View, ViewChange } from './view.js';
+} from './services.ts';
+import { followHttpPorts } from './serving.ts';
+import { holdWriters } from './single-writers.ts';
+import { Stacks } from './stacks.ts';
+import { lacksAgent, StaleNodes } from './stale-nodes.ts';
+import { settleSwitchovers } from './switchovers.ts';
+import { isDown, isDrained, isFinished, isUpdating, isWanted } from './task-state.ts';
+import type { CommandGroup, View, ViewChange } from './view.ts';
 
 /** Debounce window: store changes within this time are reconciled in one pass. */
 const BATCH_MS = 20;

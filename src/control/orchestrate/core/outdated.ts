@@ -1,9 +1,9 @@
-import type { TaskObject } from '../../../model/service-model.js';
-import { chooseOverlapMs, resolveUpdate } from '../../../model/update-config.js';
-import { isSame } from '../../../model/updates/outdated.js';
-import type { Draft } from './draft.js';
+import type { TaskObject } from '../../../model/service-model.ts';
+import { chooseOverlapMs, resolveUpdate } from '../../../model/update-config.ts';
+import { isSame } from '../../../model/updates/outdated.ts';
+import type { Draft } from './draft.ts';
 
-export { isAllowed, isSame, Outdated } from '../../../model/updates/outdated.js';
+export { isAllowed, isSame, Outdated } from '../../../model/updates/outdated.ts';
 
 /**
  * Returns whether a task of the previous version has served beyond its update's overlap. An older task of its replica

@@ -1,6 +1,6 @@
-import type { ServiceObject, TaskObject } from '../../../model/service-model.js';
-import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../model/swarm-model.js';
-import type { View, ViewChange } from './view.js';
+import type { ServiceObject, TaskObject } from '../../../model/service-model.ts';
+import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../model/swarm-model.ts';
+import type { View, ViewChange } from './view.ts';
 
 /** A stored time is kept if the leader saw its change this close to it. */
 export const SKEW_MS_MAX = 1_000;

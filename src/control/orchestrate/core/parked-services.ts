@@ -5,13 +5,13 @@
  * that had no effect, and that read nothing but the service, its tasks, the nodes and their loads. The orchestrator
  * unparks it when one of the first two changes, and `NodeLoads.revision` covers the others.
  */
-import { readDevices } from '../../../model/devices.js';
-import type { TaskObject } from '../../../model/service-model.js';
-import type { ServiceId } from '../../../model/swarm-model.js';
-import type { Draft } from './draft.js';
-import { hostPortsOf, type NodeLoads, reservesResources } from './node-load.js';
-import { isPending } from './placement.js';
-import { isFinished, isWanted, keyOf } from './task-state.js';
+import { readDevices } from '../../../model/devices.ts';
+import type { TaskObject } from '../../../model/service-model.ts';
+import type { ServiceId } from '../../../model/swarm-model.ts';
+import type { Draft } from './draft.ts';
+import { hostPortsOf, type NodeLoads, reservesResources } from './node-load.ts';
+import { isPending } from './placement.ts';
+import { isFinished, isWanted, keyOf } from './task-state.ts';
 
 interface Parking {
   /** Its place in the scheduling order. */

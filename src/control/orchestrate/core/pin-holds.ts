@@ -3,15 +3,15 @@
  * is strict between two tasks, as in a restart or an update. That of a stopped replica only makes tasks prefer other nodes.
  */
 
-import { entryOf, groupBy } from '../../../base/collections.js';
-import { isPinned, listData, toMounting } from '../../../model/pins.js';
-import type { ServiceObject, TaskObject } from '../../../model/service-model.js';
-import type { NodeId } from '../../../model/swarm-model.js';
-import { writeObstacle } from '../../../model/task-reasons.js';
-import type { Filter, KnownNodeLoad } from './filters.js';
-import { isAllowed } from './outdated.js';
-import { isWanted } from './task-state.js';
-import type { View } from './view.js';
+import { entryOf, groupBy } from '../../../base/collections.ts';
+import { isPinned, listData, toMounting } from '../../../model/pins.ts';
+import type { ServiceObject, TaskObject } from '../../../model/service-model.ts';
+import type { NodeId } from '../../../model/swarm-model.ts';
+import { writeObstacle } from '../../../model/task-reasons.ts';
+import type { Filter, KnownNodeLoad } from './filters.ts';
+import { isAllowed } from './outdated.ts';
+import { isWanted } from './task-state.ts';
+import type { View } from './view.ts';
 
 /** Long enough for maintenance. A service that stays at zero replicas must not distort placement forever. */
 const STOPPED_HOLD_MS = 24 * 3_600_000;

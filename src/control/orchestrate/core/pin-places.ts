@@ -1,5 +1,5 @@
-import type { Pin } from '../../../model/pins.js';
-import { writeReason } from '../../../model/task-reasons.js';
+import type { Pin } from '../../../model/pins.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
 
 export type Place = Pick<Pin, 'nodeId' | 'hostname'>;
 

@@ -1,23 +1,23 @@
 /** The scheduler of a pinned service follows the pins. The store writes one with each first assignment, and refuses any other node. */
 
-import { entryOf } from '../../../base/collections.js';
+import { entryOf } from '../../../base/collections.ts';
 import {
   findPin,
   isVolumeName,
   listData,
   listFollowed,
   listHeldData,
-} from '../../../model/pins.js';
-import type { TaskObject } from '../../../model/service-model.js';
-import { NODE_LEFT_MESSAGE, type NodeId, type NodeObject } from '../../../model/swarm-model.js';
-import { writeObstacle, writeReason } from '../../../model/task-reasons.js';
-import type { Draft } from './draft.js';
-import type { Filter } from './filters.js';
-import { listSeededNodes, locateJobData } from './job-data.js';
-import { isAllowed } from './outdated.js';
-import { findCommonPins, type Place, type ReplicaPin } from './pin-places.js';
-import { GroupScheduler, type SchedulerScope, type TaskAssignment } from './scheduler.js';
-import { isFinished } from './task-state.js';
+} from '../../../model/pins.ts';
+import type { TaskObject } from '../../../model/service-model.ts';
+import { NODE_LEFT_MESSAGE, type NodeId, type NodeObject } from '../../../model/swarm-model.ts';
+import { writeObstacle, writeReason } from '../../../model/task-reasons.ts';
+import type { Draft } from './draft.ts';
+import type { Filter } from './filters.ts';
+import { listSeededNodes, locateJobData } from './job-data.ts';
+import { isAllowed } from './outdated.ts';
+import { findCommonPins, type Place, type ReplicaPin } from './pin-places.ts';
+import { GroupScheduler, type SchedulerScope, type TaskAssignment } from './scheduler.ts';
+import { isFinished } from './task-state.ts';
 
 /** Without both fields the task waits for a moment, which needs no explanation. */
 export interface PinPlacement {

@@ -1,19 +1,19 @@
 /** Assigns a service's pending tasks to nodes, or records why they cannot be placed. */
 
-import { entryOf } from '../../../base/collections.js';
-import { compareTaskStates, type TaskObject } from '../../../model/service-model.js';
-import { hasCause } from '../../../model/task-causes.js';
-import { writeNoNode } from '../../../model/task-reasons.js';
-import { awaitsSite } from './cut-off.js';
-import type { Draft } from './draft.js';
-import { hostPortsOf, isActive } from './node-load.js';
-import type { PinPlacement, PinScheduler } from './pins.js';
-import { describeUnmet } from './prerequisites.js';
-import { GroupScheduler, type SchedulerScope } from './scheduler.js';
-import { explainFence } from './single-writers.js';
-import { slotsAwaitingStop, stopBlockingTasks } from './start-first.js';
-import { isWithdrawing } from './switchovers.js';
-import { isDrained, isFinished, isUntried, isWanted, keyOf } from './task-state.js';
+import { entryOf } from '../../../base/collections.ts';
+import { compareTaskStates, type TaskObject } from '../../../model/service-model.ts';
+import { hasCause } from '../../../model/task-causes.ts';
+import { writeNoNode } from '../../../model/task-reasons.ts';
+import { awaitsSite } from './cut-off.ts';
+import type { Draft } from './draft.ts';
+import { hostPortsOf, isActive } from './node-load.ts';
+import type { PinPlacement, PinScheduler } from './pins.ts';
+import { describeUnmet } from './prerequisites.ts';
+import { GroupScheduler, type SchedulerScope } from './scheduler.ts';
+import { explainFence } from './single-writers.ts';
+import { slotsAwaitingStop, stopBlockingTasks } from './start-first.ts';
+import { isWithdrawing } from './switchovers.ts';
+import { isDrained, isFinished, isUntried, isWanted, keyOf } from './task-state.ts';
 
 /** Delay before a service is reconciled again after the store refused a command. */
 export const REFUSED_RETRY_MS = 5_000;

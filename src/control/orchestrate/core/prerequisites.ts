@@ -7,25 +7,25 @@
  * only until the version's first task has a node, so they never delay a restart or a move.
  */
 
-import { holdsFleet } from '../../../model/fleets/fleet.js';
-import { readLabel } from '../../../model/labels.js';
+import { holdsFleet } from '../../../model/fleets/fleet.ts';
+import { readLabel } from '../../../model/labels.ts';
 import {
   NAMESPACE_LABEL,
   type ServiceObject,
   type TaskObject,
-} from '../../../model/service-model.js';
-import { isAtSite, SITES_LEVEL } from '../../../model/sites.js';
-import type { Prerequisite } from '../../../model/start-order.js';
-import type { TaskId } from '../../../model/swarm-model.js';
-import { isServing } from '../../../model/task-predicates.js';
-import { writeReason } from '../../../model/task-reasons.js';
-import { isRolledOut } from '../../../model/update-config.js';
-import { readVerdict } from '../../../model/updates/older-verdict.js';
-import type { Draft, UnmetPrerequisite } from './draft.js';
-import { Outdated } from './outdated.js';
-import { hasEndedByItself, hasStarted, isUntried, isWanted, keyOf } from './task-state.js';
-import { isPaused } from './update-waits.js';
-import type { View } from './view.js';
+} from '../../../model/service-model.ts';
+import { isAtSite, SITES_LEVEL } from '../../../model/sites.ts';
+import type { Prerequisite } from '../../../model/start-order.ts';
+import type { TaskId } from '../../../model/swarm-model.ts';
+import { isServing } from '../../../model/task-predicates.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
+import { isRolledOut } from '../../../model/update-config.ts';
+import { readVerdict } from '../../../model/updates/older-verdict.ts';
+import type { Draft, UnmetPrerequisite } from './draft.ts';
+import { Outdated } from './outdated.ts';
+import { hasEndedByItself, hasStarted, isUntried, isWanted, keyOf } from './task-state.ts';
+import { isPaused } from './update-waits.ts';
+import type { View } from './view.ts';
 
 type Lack = Omit<UnmetPrerequisite, 'awaited'>;
 

@@ -1,8 +1,8 @@
-import { compareTaskStates, isTerminal, type TaskObject } from '../../../model/service-model.js';
-import type { TaskId } from '../../../model/swarm-model.js';
-import type { Draft } from './draft.js';
-import { findFirstFailure } from './first-failure.js';
-import { isFinished, isWanted, slotRows } from './task-state.js';
+import { compareTaskStates, isTerminal, type TaskObject } from '../../../model/service-model.ts';
+import type { TaskId } from '../../../model/swarm-model.ts';
+import type { Draft } from './draft.ts';
+import { findFirstFailure } from './first-failure.ts';
+import { isFinished, isWanted, slotRows } from './task-state.ts';
 
 /** Besides the first failure, a slot needs its current task and the two latest failures, which reveal the loop. */
 const FIRST_FAILURE_LIMIT_MIN = 4;

@@ -1,23 +1,23 @@
-import { groupBy } from '../../../base/collections.js';
-import { Prng } from '../../../base/prng.js';
-import { readLabel } from '../../../model/labels.js';
-import { isPinned } from '../../../model/pins.js';
+import { groupBy } from '../../../base/collections.ts';
+import { Prng } from '../../../base/prng.ts';
+import { readLabel } from '../../../model/labels.ts';
+import { isPinned } from '../../../model/pins.ts';
 import type {
   PlannedMove,
   RebalancePlan,
   RebalanceRequest,
   SkipReason,
-} from '../../../model/rebalance.js';
-import { type ServiceObject, slotName, type TaskObject } from '../../../model/service-model.js';
-import { listOwnSharedMounts } from '../../../model/single-writers.js';
-import type { NodeId, NodeObject } from '../../../model/swarm-model.js';
-import type { KnownNodeLoad } from './filters.js';
-import { NodeLoads } from './node-load.js';
-import { Outdated } from './outdated.js';
-import { PinHolds } from './pin-holds.js';
-import { GroupScheduler, type SchedulerScope } from './scheduler.js';
-import { isWanted } from './task-state.js';
-import type { View } from './view.js';
+} from '../../../model/rebalance.ts';
+import { type ServiceObject, slotName, type TaskObject } from '../../../model/service-model.ts';
+import { listOwnSharedMounts } from '../../../model/single-writers.ts';
+import type { NodeId, NodeObject } from '../../../model/swarm-model.ts';
+import type { KnownNodeLoad } from './filters.ts';
+import { NodeLoads } from './node-load.ts';
+import { Outdated } from './outdated.ts';
+import { PinHolds } from './pin-holds.ts';
+import { GroupScheduler, type SchedulerScope } from './scheduler.ts';
+import { isWanted } from './task-state.ts';
+import type { View } from './view.ts';
 
 /** A round can free room that an earlier service needed. Further rounds gain little. */
 const ROUNDS_MAX = 4;

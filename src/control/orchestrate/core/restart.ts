@@ -1,14 +1,14 @@
-import { readDevices } from '../../../model/devices.js';
-import { firstDelayMs, nextDelayMs, plannedDelayMs } from '../../../model/restart-delay.js';
-import { isTerminal, type TaskObject } from '../../../model/service-model.js';
-import { lacksDevices } from './devices.js';
-import type { Draft } from './draft.js';
-import { keepAfterExit, keepAfterMove, wasServing } from './kept-versions.js';
-import { Outdated } from './outdated.js';
-import { findPredecessor } from './serving.js';
-import { findStoppingWriter } from './single-writers.js';
-import { awaitsOrder, awaitsWithdrawal, repeatSwitchover } from './switchovers.js';
-import { isDown, isFinished, isInvalid, isWanted, keyOf, placeOf, slotRows } from './task-state.js';
+import { readDevices } from '../../../model/devices.ts';
+import { firstDelayMs, nextDelayMs, plannedDelayMs } from '../../../model/restart-delay.ts';
+import { isTerminal, type TaskObject } from '../../../model/service-model.ts';
+import { lacksDevices } from './devices.ts';
+import type { Draft } from './draft.ts';
+import { keepAfterExit, keepAfterMove, wasServing } from './kept-versions.ts';
+import { Outdated } from './outdated.ts';
+import { findPredecessor } from './serving.ts';
+import { findStoppingWriter } from './single-writers.ts';
+import { awaitsOrder, awaitsWithdrawal, repeatSwitchover } from './switchovers.ts';
+import { isDown, isFinished, isInvalid, isWanted, keyOf, placeOf, slotRows } from './task-state.ts';
 
 /**
  * A replacement waits at most this long for the previous task to stop, or its stop grace period if

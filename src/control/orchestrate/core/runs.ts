@@ -1,15 +1,15 @@
 /** Starts and ends the runs of scheduled jobs. A run is one iteration of the job. */
-import { findLastDueMs, findNextDueMs } from '../../../model/cron.js';
-import { findUnrunMs, readCalendar } from '../../../model/job-schedule.js';
-import { readLabel } from '../../../model/labels.js';
-import { isTerminal, type JobSchedule, type TaskObject } from '../../../model/service-model.js';
-import { writeReason } from '../../../model/task-reasons.js';
-import { hasReturnedTask } from './cut-off.js';
-import { lacksDevices } from './devices.js';
-import type { Draft } from './draft.js';
-import { isAllowed } from './outdated.js';
-import { findUnfitNodes } from './runtimes.js';
-import { isInvalid, isOfIteration, isWanted, slotRows } from './task-state.js';
+import { findLastDueMs, findNextDueMs } from '../../../model/cron.ts';
+import { findUnrunMs, readCalendar } from '../../../model/job-schedule.ts';
+import { readLabel } from '../../../model/labels.ts';
+import { isTerminal, type JobSchedule, type TaskObject } from '../../../model/service-model.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
+import { hasReturnedTask } from './cut-off.ts';
+import { lacksDevices } from './devices.ts';
+import type { Draft } from './draft.ts';
+import { isAllowed } from './outdated.ts';
+import { findUnfitNodes } from './runtimes.ts';
+import { isInvalid, isOfIteration, isWanted, slotRows } from './task-state.ts';
 
 /** The leader's timers do not follow a step of the wall clock, so it looks at that clock this often. */
 const CLOCK_CHECK_MS = 60_000;

@@ -1,11 +1,11 @@
 /** Handles the tasks of nodes that lack their runtime. The scheduler's filters keep new tasks off such nodes. */
-import { hasRuntime, runtimeOfImage } from '../../../model/host-image.js';
-import { compareTaskStates, type TaskObject, type TaskSpec } from '../../../model/service-model.js';
-import type { NodeObject } from '../../../model/swarm-model.js';
-import type { Draft } from './draft.js';
-import { isAllowed } from './outdated.js';
-import type { Slot } from './task-state.js';
-import { isFinished, isInvalid, isWanted } from './task-state.js';
+import { hasRuntime, runtimeOfImage } from '../../../model/host-image.ts';
+import { compareTaskStates, type TaskObject, type TaskSpec } from '../../../model/service-model.ts';
+import type { NodeObject } from '../../../model/swarm-model.ts';
+import type { Draft } from './draft.ts';
+import { isAllowed } from './outdated.ts';
+import type { Slot } from './task-state.ts';
+import { isFinished, isInvalid, isWanted } from './task-state.ts';
 
 /** An engine that restarts within this time keeps the tasks that it was preparing. */
 const RUNTIME_OUTAGE_GRACE_MS = 30_000;

@@ -15,15 +15,15 @@
  *
  * Preferences follow SwarmKit: https://github.com/moby/swarmkit/blob/master/design/topology.md
  */
-import { entryOf } from '../../../base/collections.js';
-import type { Prng } from '../../../base/prng.js';
-import { labelOf, PREFERENCES_MAX, parsePlacement } from '../../../model/constraint.js';
-import { type LevelNeed, nodeLevelNeed, proxyLevelNeed } from '../../../model/label-levels.js';
-import { type LabelValue, readLabel } from '../../../model/labels.js';
-import type { TaskObject } from '../../../model/service-model.js';
-import type { GenericResource, NetworkId, NodeId } from '../../../model/swarm-model.js';
-import { blobUsesFullSyntax, containerUsesFullSyntax } from '../../../model/template-level.js';
-import { chooseUnits } from './devices.js';
+import { entryOf } from '../../../base/collections.ts';
+import type { Prng } from '../../../base/prng.ts';
+import { labelOf, PREFERENCES_MAX, parsePlacement } from '../../../model/constraint.ts';
+import { type LevelNeed, nodeLevelNeed, proxyLevelNeed } from '../../../model/label-levels.ts';
+import { type LabelValue, readLabel } from '../../../model/labels.ts';
+import type { TaskObject } from '../../../model/service-model.ts';
+import type { GenericResource, NetworkId, NodeId } from '../../../model/swarm-model.ts';
+import { blobUsesFullSyntax, containerUsesFullSyntax } from '../../../model/template-level.ts';
+import { chooseUnits } from './devices.ts';
 import {
   explainMisfits,
   type Filter,
@@ -31,10 +31,10 @@ import {
   fitsAll,
   type KnownNodeLoad,
   READY,
-} from './filters.js';
-import { FAILURES_TOLERATED, type NodeLoads } from './node-load.js';
-import { listShareFilters, type ShareView } from './shares.js';
-import type { View } from './view.js';
+} from './filters.ts';
+import { FAILURES_TOLERATED, type NodeLoads } from './node-load.ts';
+import { listShareFilters, type ShareView } from './shares.ts';
+import type { View } from './view.ts';
 
 type Strategy = LabelValue<'shoal.strategy'>;
 

@@ -1,18 +1,18 @@
-import { isManagedProxy } from '../../../model/https/http-routes.js';
-import { isTerminal, type TaskObject } from '../../../model/service-model.js';
-import type { NodeId, NodeObject, TaskId } from '../../../model/swarm-model.js';
-import { isUntrusted, listPlacedSites } from '../../../model/untrusted.js';
-import { mayOutliveRun } from './cut-off.js';
-import { offersDevices } from './devices.js';
-import type { Draft, TaskOptions } from './draft.js';
-import { keepInVacantSlots } from './kept-versions.js';
-import { findOfflineReplicas } from './offline-sites.js';
-import { isAllowed } from './outdated.js';
-import { restart } from './restart.js';
-import { awaitsRuntime, findUnfitNodes } from './runtimes.js';
-import { expectOfAddedReplica } from './serving.js';
-import { slotsOf } from './slots.js';
-import type { Slot } from './task-state.js';
+import { isManagedProxy } from '../../../model/https/http-routes.ts';
+import { isTerminal, type TaskObject } from '../../../model/service-model.ts';
+import type { NodeId, NodeObject, TaskId } from '../../../model/swarm-model.ts';
+import { isUntrusted, listPlacedSites } from '../../../model/untrusted.ts';
+import { mayOutliveRun } from './cut-off.ts';
+import { offersDevices } from './devices.ts';
+import type { Draft, TaskOptions } from './draft.ts';
+import { keepInVacantSlots } from './kept-versions.ts';
+import { findOfflineReplicas } from './offline-sites.ts';
+import { isAllowed } from './outdated.ts';
+import { restart } from './restart.ts';
+import { awaitsRuntime, findUnfitNodes } from './runtimes.ts';
+import { expectOfAddedReplica } from './serving.ts';
+import { slotsOf } from './slots.ts';
+import type { Slot } from './task-state.ts';
 import {
   hasEndedByItself,
   isDown,
@@ -23,8 +23,8 @@ import {
   isWanted,
   type SlotKey,
   slotRows,
-} from './task-state.js';
-import { update } from './updater.js';
+} from './task-state.ts';
+import { update } from './updater.ts';
 
 /**
  * While this many tasks of a service wait for a node, it gets no more. Each pass and each election costs time for

@@ -1,13 +1,13 @@
 /** Passes on what tasks serve: to their successors in an update, and to the routes of their service (ADR 62). */
 
-import { readLabel } from '../../../model/labels.js';
-import { type Predecessor, SERVED_PORTS_MAX, type TaskServing } from '../../../model/readiness.js';
-import { isTerminal, type TaskObject } from '../../../model/service-model.js';
-import { isServing } from '../../../model/task-predicates.js';
-import { hasHostName, isRollingBack } from '../../../model/update-config.js';
-import type { Draft } from './draft.js';
-import { isSame, Outdated } from './outdated.js';
-import { isDrained, isWanted } from './task-state.js';
+import { readLabel } from '../../../model/labels.ts';
+import { type Predecessor, SERVED_PORTS_MAX, type TaskServing } from '../../../model/readiness.ts';
+import { isTerminal, type TaskObject } from '../../../model/service-model.ts';
+import { isServing } from '../../../model/task-predicates.ts';
+import { hasHostName, isRollingBack } from '../../../model/update-config.ts';
+import type { Draft } from './draft.ts';
+import { isSame, Outdated } from './outdated.ts';
+import { isDrained, isWanted } from './task-state.ts';
 
 /** Updates that overtake each other can each bring another port. */
 const HTTP_PORTS_MAX = 4;

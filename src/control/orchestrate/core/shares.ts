@@ -1,11 +1,11 @@
 /** Keeps a replica off the nodes that lack its shared storage, where it would start on an empty local directory. */
 
-import type { ServiceObject, TaskObject } from '../../../model/service-model.js';
-import { listRequiredShares, mayHaveShare } from '../../../model/shared-storage.js';
-import type { NodeObject } from '../../../model/swarm-model.js';
-import { writeObstacle } from '../../../model/task-reasons.js';
-import type { Filter } from './filters.js';
-import type { View } from './view.js';
+import type { ServiceObject, TaskObject } from '../../../model/service-model.ts';
+import { listRequiredShares, mayHaveShare } from '../../../model/shared-storage.ts';
+import type { NodeObject } from '../../../model/swarm-model.ts';
+import { writeObstacle } from '../../../model/task-reasons.ts';
+import type { Filter } from './filters.ts';
+import type { View } from './view.ts';
 
 export type ShareView = Pick<View, 'service' | 'nodes' | 'pinsOf' | 'tasksOfService'>;
 

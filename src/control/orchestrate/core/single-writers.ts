@@ -9,21 +9,21 @@
  * Both end when the host stops responding or the node is removed, and "continue anyway" overrides both.
  */
 
-import { toMounting } from '../../../model/pins.js';
-import type { TaskObject } from '../../../model/service-model.js';
-import { locateMount } from '../../../model/shared-storage.js';
+import { toMounting } from '../../../model/pins.ts';
+import type { TaskObject } from '../../../model/service-model.ts';
+import { locateMount } from '../../../model/shared-storage.ts';
 import {
   isHeld,
   isSingleWriter,
   listOwnMounts,
   mayBeWriting,
-} from '../../../model/single-writers.js';
-import { hasLiveHost } from '../../../model/swarm-model.js';
-import { writeReason } from '../../../model/task-reasons.js';
-import { resolveUpdate } from '../../../model/update-config.js';
-import type { Draft } from './draft.js';
-import { Outdated } from './outdated.js';
-import { hasStarted, isDown, isWanted, slotRows } from './task-state.js';
+} from '../../../model/single-writers.ts';
+import { hasLiveHost } from '../../../model/swarm-model.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
+import { resolveUpdate } from '../../../model/update-config.ts';
+import type { Draft } from './draft.ts';
+import { Outdated } from './outdated.ts';
+import { hasStarted, isDown, isWanted, slotRows } from './task-state.ts';
 
 const isOverridden = ({ service }: Draft) => service.updateStatus?.isUnchecked === true;
 

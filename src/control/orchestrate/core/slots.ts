@@ -1,7 +1,7 @@
-import type { TaskObject } from '../../../model/service-model.js';
-import type { Draft } from './draft.js';
-import { shouldRestart } from './restart.js';
-import { isWanted, type Slot, type SlotKey, slotRows } from './task-state.js';
+import type { TaskObject } from '../../../model/service-model.ts';
+import type { Draft } from './draft.ts';
+import { shouldRestart } from './restart.ts';
+import { isWanted, type Slot, type SlotKey, slotRows } from './task-state.ts';
 
 /** @returns The occupied slots, and the previous tasks of vacant ones. */
 export function slotsOf(draft: Draft): {

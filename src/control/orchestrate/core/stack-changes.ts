@@ -1,11 +1,11 @@
 /** Finds out whether the rest of a service's stack is still changing. Each site of a fleet is a stack of its own. */
 
-import { readHold } from '../../../model/clusters.js';
-import { readLabel } from '../../../model/labels.js';
-import { isTerminal, type ServiceObject, type TaskObject } from '../../../model/service-model.js';
-import type { Draft } from './draft.js';
-import { Outdated } from './outdated.js';
-import { isDown, isUpdating, isWanted, keyOf } from './task-state.js';
+import { readHold } from '../../../model/clusters.ts';
+import { readLabel } from '../../../model/labels.ts';
+import { isTerminal, type ServiceObject, type TaskObject } from '../../../model/service-model.ts';
+import type { Draft } from './draft.ts';
+import { Outdated } from './outdated.ts';
+import { isDown, isUpdating, isWanted, keyOf } from './task-state.ts';
 
 /**
  * A change lasts this long beyond its last sign. The docker CLI writes a stack's services one by one, and a program

@@ -1,6 +1,6 @@
-import { entryOf } from '../../../base/collections.js';
-import { NAMESPACE_LABEL, type ServiceObject } from '../../../model/service-model.js';
-import type { ServiceId } from '../../../model/swarm-model.js';
+import { entryOf } from '../../../base/collections.ts';
+import { NAMESPACE_LABEL, type ServiceObject } from '../../../model/service-model.ts';
+import type { ServiceId } from '../../../model/swarm-model.ts';
 
 interface Stack {
   readonly services: Set<ServiceId>;

@@ -5,19 +5,19 @@
  * the service has had no client there, it is *idle*, and an update proceeds without it.
  */
 
-import { taskIdOfRouteKey } from '../../../model/https/http-routes.js';
-import type { TaskObject } from '../../../model/service-model.js';
+import { taskIdOfRouteKey } from '../../../model/https/http-routes.ts';
+import type { TaskObject } from '../../../model/service-model.ts';
 import {
   AGENT_RESTARTING_MESSAGE,
   AGENT_STALLED_MESSAGE,
   INGRESS_KEY,
   type NodeId,
   type NodeObject,
-} from '../../../model/swarm-model.js';
-import { HOLD_LEVEL, isUpdateChecked } from '../../../model/update-config.js';
-import type { Draft, LinkedNode, StaleNode } from './draft.js';
-import { listHeldOutdated } from './single-writers.js';
-import { isDown, isDrained, isFinished } from './task-state.js';
+} from '../../../model/swarm-model.ts';
+import { HOLD_LEVEL, isUpdateChecked } from '../../../model/update-config.ts';
+import type { Draft, LinkedNode, StaleNode } from './draft.ts';
+import { listHeldOutdated } from './single-writers.ts';
+import { isDown, isDrained, isFinished } from './task-state.ts';
 
 /** A returning agent opens its session before it has the other nodes' endpoint records. */
 const CATCH_UP_MS = 2_000;

@@ -1,7 +1,7 @@
-import type { TaskObject } from '../../../model/service-model.js';
-import type { Draft } from './draft.js';
-import type { GroupScheduler } from './scheduler.js';
-import { isFinished, isStopping, isWanted, keyOf, type SlotKey, slotRows } from './task-state.js';
+import type { TaskObject } from '../../../model/service-model.ts';
+import type { Draft } from './draft.ts';
+import type { GroupScheduler } from './scheduler.ts';
+import { isFinished, isStopping, isWanted, keyOf, type SlotKey, slotRows } from './task-state.ts';
 
 /**
  * Resolves the deadlock of a start-first update whose new task has no node only because the slot's old task holds a host

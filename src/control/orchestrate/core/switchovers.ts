@@ -7,25 +7,25 @@
  * The other rules expect one task for each replica. Where only one of a pair matters, the other is *dormant* for the
  * pass: it counts as stopped, and is really stopped together with its partner.
  */
-import { levelOf } from '../../../model/feature-level.js';
-import { CAUSE_CHARS_MAX } from '../../../model/releases.js';
-import { isTerminal, type TaskObject } from '../../../model/service-model.js';
+import { levelOf } from '../../../model/feature-level.ts';
+import { CAUSE_CHARS_MAX } from '../../../model/releases.ts';
+import { isTerminal, type TaskObject } from '../../../model/service-model.ts';
 import {
   type EffectiveUpdate,
   hasRollbackTarget,
   isRolledOut,
   resolveUpdate,
-} from '../../../model/update-config.js';
-import { readRollbackPolicy } from '../../../model/updates/forecast.js';
+} from '../../../model/update-config.ts';
+import { readRollbackPolicy } from '../../../model/updates/forecast.ts';
 import {
   findReplacedInPlace,
   isSuspended,
   SWITCHOVER_LEVEL,
   type Switchover,
-} from '../../../model/updates/switchover.js';
-import type { Draft } from './draft.js';
-import { keepAfterExit, mayCopy, restartsServedVersion, wasServing } from './kept-versions.js';
-import { Outdated } from './outdated.js';
+} from '../../../model/updates/switchover.ts';
+import type { Draft } from './draft.ts';
+import { keepAfterExit, mayCopy, restartsServedVersion, wasServing } from './kept-versions.ts';
+import { Outdated } from './outdated.ts';
 import {
   hasFailedEarly,
   hasStarted,
@@ -36,8 +36,8 @@ import {
   keyOf,
   placeOf,
   slotRows,
-} from './task-state.js';
-import { isPaused } from './update-waits.js';
+} from './task-state.ts';
+import { isPaused } from './update-waits.ts';
 
 export type Successor = TaskObject & { readonly switchover: Switchover };
 

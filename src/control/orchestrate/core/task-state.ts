@@ -1,13 +1,13 @@
-import { groupBy } from '../../../base/collections.js';
+import { groupBy } from '../../../base/collections.ts';
 import {
   compareTaskStates,
   isTerminal,
   type TaskObject,
   type UpdateStatus,
-} from '../../../model/service-model.js';
-import type { NodeId, NodeObject } from '../../../model/swarm-model.js';
-import { isFailedState, isWanted } from '../../../model/task-predicates.js';
-import type { Draft } from './draft.js';
+} from '../../../model/service-model.ts';
+import type { NodeId, NodeObject } from '../../../model/swarm-model.ts';
+import { isFailedState, isWanted } from '../../../model/task-predicates.ts';
+import type { Draft } from './draft.ts';
 
 export { isWanted };
 

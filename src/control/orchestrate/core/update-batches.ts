@@ -5,25 +5,25 @@
  * while it is prepared, so without a delay one further batch is prepared ahead, and the update does not wait for it.
  */
 
-import { isTerminal, type TaskObject } from '../../../model/service-model.js';
-import type { Switchover } from '../../../model/updates/switchover.js';
-import type { Draft } from './draft.js';
-import { isRejected, restartsServedVersion } from './kept-versions.js';
-import { PENDING_CHECK_MS } from './moves.js';
-import { hasTakenOver, type Outdated } from './outdated.js';
-import { startTimeMs } from './restart.js';
-import { expectRepair, findPredecessor } from './serving.js';
-import { findStoppingWriter } from './single-writers.js';
+import { isTerminal, type TaskObject } from '../../../model/service-model.ts';
+import type { Switchover } from '../../../model/updates/switchover.ts';
+import type { Draft } from './draft.ts';
+import { isRejected, restartsServedVersion } from './kept-versions.ts';
+import { PENDING_CHECK_MS } from './moves.ts';
+import { hasTakenOver, type Outdated } from './outdated.ts';
+import { startTimeMs } from './restart.ts';
+import { expectRepair, findPredecessor } from './serving.ts';
+import { findStoppingWriter } from './single-writers.ts';
 import {
   awaitsWithdrawal,
   isSuccessor,
   orderSwitch,
   planSwitchover,
   type Successor,
-} from './switchovers.js';
-import type { Slot } from './task-state.js';
-import { isFinished, placeOf } from './task-state.js';
-import { isRunning, type Progress, type RolloutConfig } from './update-progress.js';
+} from './switchovers.ts';
+import type { Slot } from './task-state.ts';
+import { isFinished, placeOf } from './task-state.ts';
+import { isRunning, type Progress, type RolloutConfig } from './update-progress.ts';
 
 interface Replacement {
   readonly slot: Slot;

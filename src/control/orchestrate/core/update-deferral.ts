@@ -6,12 +6,12 @@
  * the update tries again if another service has changed since the failed attempt began. Otherwise the failure stands.
  */
 
-import type { TaskObject, UpdateStatus } from '../../../model/service-model.js';
-import { DEFERRAL_LEVEL, type Deferral } from '../../../model/updates/verdict.js';
-import type { Draft } from './draft.js';
-import { shouldRestart } from './restart.js';
-import { findStackChange } from './stack-changes.js';
-import { keyOf, slotRows } from './task-state.js';
+import type { TaskObject, UpdateStatus } from '../../../model/service-model.ts';
+import { DEFERRAL_LEVEL, type Deferral } from '../../../model/updates/verdict.ts';
+import type { Draft } from './draft.ts';
+import { shouldRestart } from './restart.ts';
+import { findStackChange } from './stack-changes.ts';
+import { keyOf, slotRows } from './task-state.ts';
 
 /** These limits end the wait in a stack that never settles, and between services that fail in turn. */
 const DEFERRAL_MS_MAX = 600_000;

@@ -1,16 +1,16 @@
 /** Derives each replica's progress in a rolling update from its stored tasks. */
 
-import { isTerminal, type TaskObject } from '../../../model/service-model.js';
-import type { TaskId } from '../../../model/swarm-model.js';
-import type { EffectiveUpdate } from '../../../model/update-config.js';
-import { isSuspended } from '../../../model/updates/switchover.js';
-import type { Deferral } from '../../../model/updates/verdict.js';
-import type { Draft } from './draft.js';
-import { skipsUpdate } from './kept-versions.js';
-import type { Outdated } from './outdated.js';
-import { SKEW_MS_MAX } from './own-times.js';
-import type { Slot } from './task-state.js';
-import { hasEndedByItself, isWanted } from './task-state.js';
+import { isTerminal, type TaskObject } from '../../../model/service-model.ts';
+import type { TaskId } from '../../../model/swarm-model.ts';
+import type { EffectiveUpdate } from '../../../model/update-config.ts';
+import { isSuspended } from '../../../model/updates/switchover.ts';
+import type { Deferral } from '../../../model/updates/verdict.ts';
+import type { Draft } from './draft.ts';
+import { skipsUpdate } from './kept-versions.ts';
+import type { Outdated } from './outdated.ts';
+import { SKEW_MS_MAX } from './own-times.ts';
+import type { Slot } from './task-state.ts';
+import { hasEndedByItself, isWanted } from './task-state.ts';
 
 export type RolloutConfig = EffectiveUpdate & { readonly overlapMs: number };
 

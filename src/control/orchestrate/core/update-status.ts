@@ -1,12 +1,12 @@
 /** Stores the decision on an update: as Docker's state and message, and from `VERDICT_LEVEL` on as a typed verdict. */
 
-import { unreachable } from '../../../base/assert.js';
-import { CAUSE_CHARS_MAX } from '../../../model/releases.js';
-import type { UpdateStatus } from '../../../model/service-model.js';
-import { readCauses } from '../../../model/task-causes.js';
-import { readReason, writeReason } from '../../../model/task-reasons.js';
-import { hasRollbackTarget, isRollingBack, isUpdateChecked } from '../../../model/update-config.js';
-import { readVerdict } from '../../../model/updates/older-verdict.js';
+import { unreachable } from '../../../base/assert.ts';
+import { CAUSE_CHARS_MAX } from '../../../model/releases.ts';
+import type { UpdateStatus } from '../../../model/service-model.ts';
+import { readCauses } from '../../../model/task-causes.ts';
+import { readReason, writeReason } from '../../../model/task-reasons.ts';
+import { hasRollbackTarget, isRollingBack, isUpdateChecked } from '../../../model/update-config.ts';
+import { readVerdict } from '../../../model/updates/older-verdict.ts';
 import {
   adviseOnCluster,
   adviseOnForcedRollback,
@@ -14,11 +14,11 @@ import {
   describeClusterWait,
   HOLD_FINDINGS,
   NO_ROLLBACK_TARGET,
-} from '../../../model/updates/texts.js';
-import type { NextStep, UpdateFinding, UpdateVerdict } from '../../../model/updates/verdict.js';
-import type { Draft } from './draft.js';
-import { isSame } from './outdated.js';
-import { describeUnmet } from './prerequisites.js';
+} from '../../../model/updates/texts.ts';
+import type { NextStep, UpdateFinding, UpdateVerdict } from '../../../model/updates/verdict.ts';
+import type { Draft } from './draft.ts';
+import { isSame } from './outdated.ts';
+import { describeUnmet } from './prerequisites.ts';
 import {
   findOutage,
   hasSwitchovers,
@@ -26,8 +26,8 @@ import {
   type Outage,
   type Rollout,
   type UpdateDecision,
-} from './update-verdict.js';
-import { describeWait } from './update-waits.js';
+} from './update-verdict.ts';
+import { describeWait } from './update-waits.ts';
 
 const OUTAGES: Record<Outage, string> = {
   stopped: 'no task is running',

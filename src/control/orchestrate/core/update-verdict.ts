@@ -5,28 +5,28 @@
  * first rule that applies wins. docs/reference/updates.md lists the outcomes for users.
  */
 
-import type { ClusterWait } from '../../../model/clusters.js';
-import type { TaskObject, UpdateStatus } from '../../../model/service-model.js';
+import type { ClusterWait } from '../../../model/clusters.ts';
+import type { TaskObject, UpdateStatus } from '../../../model/service-model.ts';
 import {
   hasRollbackTarget,
   hasWritableVolume,
   isRolledOut,
   isRollingBack,
   isUpdateChecked,
-} from '../../../model/update-config.js';
-import { readRollbackPolicy } from '../../../model/updates/forecast.js';
-import { ruleOn } from '../../../model/updates/overdue.js';
-import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.js';
-import { explainOverdue, type OverdueText } from '../../../model/updates/texts.js';
+} from '../../../model/update-config.ts';
+import { readRollbackPolicy } from '../../../model/updates/forecast.ts';
+import { ruleOn } from '../../../model/updates/overdue.ts';
+import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.ts';
+import { explainOverdue, type OverdueText } from '../../../model/updates/texts.ts';
 import {
   type HoldCause,
   type TrafficFinding,
   VERDICT_LEVEL,
-} from '../../../model/updates/verdict.js';
-import type { Draft, StaleNode, UnmetPrerequisite } from './draft.js';
-import { hasFailedEarly, isUpdating, isWanted } from './task-state.js';
-import { type DeferralDecision, deferFailure, hasDeferredErrors } from './update-deferral.js';
-import { isDone, isRunning, type Progress, type RolloutConfig } from './update-progress.js';
+} from '../../../model/updates/verdict.ts';
+import type { Draft, StaleNode, UnmetPrerequisite } from './draft.ts';
+import { hasFailedEarly, isUpdating, isWanted } from './task-state.ts';
+import { type DeferralDecision, deferFailure, hasDeferredErrors } from './update-deferral.ts';
+import { isDone, isRunning, type Progress, type RolloutConfig } from './update-progress.ts';
 
 /**
  * After the last batch, an update watches the new tasks for failures during its monitor period. If the delay between

@@ -1,11 +1,11 @@
 /** Shows in the status of an update that it waits for stale nodes (ADR 75). */
 
-import { compareText } from '../../../base/collections.js';
-import type { ServiceObject, UpdateStatus } from '../../../model/service-model.js';
-import { writeReason } from '../../../model/task-reasons.js';
-import { continueCommand } from '../../../model/updates/texts.js';
-import { type UpdateVerdict, VERDICT_LEVEL } from '../../../model/updates/verdict.js';
-import type { Draft, StaleNode } from './draft.js';
+import { compareText } from '../../../base/collections.ts';
+import type { ServiceObject, UpdateStatus } from '../../../model/service-model.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
+import { continueCommand } from '../../../model/updates/texts.ts';
+import { type UpdateVerdict, VERDICT_LEVEL } from '../../../model/updates/verdict.ts';
+import type { Draft, StaleNode } from './draft.ts';
 
 /** An agent that has been down this long is not merely restarting. The update is then paused, so that clients stop waiting. */
 const PAUSE_AFTER_MS = 30_000;

@@ -16,33 +16,33 @@
  * Compare SwarmKit's update supervisor: https://github.com/moby/swarmkit/blob/master/design/orchestrators.md
  */
 
-import type { TaskObject, UpdateStatus } from '../../../model/service-model.js';
-import type { TaskId } from '../../../model/swarm-model.js';
-import { writeReason } from '../../../model/task-reasons.js';
+import type { TaskObject, UpdateStatus } from '../../../model/service-model.ts';
+import type { TaskId } from '../../../model/swarm-model.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
 import {
   chooseOverlapMs,
   isRolledOut,
   isRollingBack,
   resolveUpdate,
-} from '../../../model/update-config.js';
-import type { Draft } from './draft.js';
-import { Outdated } from './outdated.js';
-import { restart, shouldRestart } from './restart.js';
-import { listHeldOutdated } from './single-writers.js';
-import { awaitBusyNodes, awaitNodes } from './stale-nodes.js';
-import { keepBack, retire } from './switchovers.js';
-import type { Slot } from './task-state.js';
-import { isUpdating } from './task-state.js';
-import { replaceNextBatch } from './update-batches.js';
-import { withdrawFailed } from './update-deferral.js';
+} from '../../../model/update-config.ts';
+import type { Draft } from './draft.ts';
+import { Outdated } from './outdated.ts';
+import { restart, shouldRestart } from './restart.ts';
+import { listHeldOutdated } from './single-writers.ts';
+import { awaitBusyNodes, awaitNodes } from './stale-nodes.ts';
+import { keepBack, retire } from './switchovers.ts';
+import type { Slot } from './task-state.ts';
+import { isUpdating } from './task-state.ts';
+import { replaceNextBatch } from './update-batches.ts';
+import { withdrawFailed } from './update-deferral.ts';
 import {
   isRunning,
   type Progress,
   progressOf,
   progressTasks,
   type RolloutConfig,
-} from './update-progress.js';
-import { storeDecision } from './update-status.js';
+} from './update-progress.ts';
+import { storeDecision } from './update-status.ts';
 import {
   decideUpdate,
   evaluateTraffic,
@@ -50,8 +50,8 @@ import {
   findOutage,
   hasVerdicts,
   ruleOnOverdueTasks,
-} from './update-verdict.js';
-import { withoutWait } from './update-waits.js';
+} from './update-verdict.ts';
+import { withoutWait } from './update-waits.ts';
 
 /**
  * Advances a service's rolling update by one step.

@@ -1,5 +1,5 @@
-import type { ServicePins } from '../../../model/pins.js';
-import type { ServiceObject, TaskObject, TaskStatus } from '../../../model/service-model.js';
+import type { ServicePins } from '../../../model/pins.ts';
+import type { ServiceObject, TaskObject, TaskStatus } from '../../../model/service-model.ts';
 import type {
   Labels,
   NetworkId,
@@ -7,9 +7,9 @@ import type {
   NodeObject,
   ServiceId,
   TaskId,
-} from '../../../model/swarm-model.js';
-import type { StoredBlob } from '../../../model/template-level.js';
-import type { ReconcileCommand } from '../../wire/reconcile-command.js';
+} from '../../../model/swarm-model.ts';
+import type { StoredBlob } from '../../../model/template-level.ts';
+import type { ReconcileCommand } from '../../wire/reconcile-command.ts';
 
 /** The committed state, as read by the orchestrator. */
 export interface View {

@@ -1,5 +1,5 @@
-import { assert } from '../../../base/assert.js';
-import type { RaftId } from './types.js';
+import { assert } from '../../../base/assert.ts';
+import type { RaftId } from './types.ts';
 
 /** Times in milliseconds, sizes in bytes. */
 export interface RaftConfig {

@@ -1,8 +1,8 @@
-import type { Prng } from '../../../base/prng.js';
-import type { RaftConfig } from './config.js';
-import { type VoteResult, voteResult } from './quorum.js';
-import { restSlackMs } from './rest.js';
-import type { RaftId } from './types.js';
+import type { Prng } from '../../../base/prng.ts';
+import type { RaftConfig } from './config.ts';
+import { type VoteResult, voteResult } from './quorum.ts';
+import { restSlackMs } from './rest.ts';
+import type { RaftId } from './types.ts';
 
 /**
  * Election timer, time of the last contact with the leader, and votes of the current campaign.

@@ -1,5 +1,5 @@
-import { AgentError } from '../../../base/error.js';
-import type { ProposalRefusal, RaftId } from './types.js';
+import { AgentError } from '../../../base/error.ts';
+import type { ProposalRefusal, RaftId } from './types.ts';
 
 /** Errors of the log, snapshot and key files. */
 export type RaftStorageErrorDetail =

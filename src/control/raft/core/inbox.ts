@@ -1,9 +1,9 @@
-import { unreachable } from '../../../base/assert.js';
-import type { LogPosition } from './log.js';
-import { hasVoter, membershipsIn } from './membership.js';
-import { LOG_LOST_INDEX } from './progress.js';
-import type { Roles } from './roles.js';
-import type { LogEntry, LogIndex, RaftDrop, RaftMessage, SnapshotMeta } from './types.js';
+import { unreachable } from '../../../base/assert.ts';
+import type { LogPosition } from './log.ts';
+import { hasVoter, membershipsIn } from './membership.ts';
+import { LOG_LOST_INDEX } from './progress.ts';
+import type { Roles } from './roles.ts';
+import type { LogEntry, LogIndex, RaftDrop, RaftMessage, SnapshotMeta } from './types.ts';
 
 type Message<Kind extends RaftMessage['kind']> = Extract<RaftMessage, { readonly kind: Kind }>;
 

@@ -1,11 +1,11 @@
-import { assert } from '../../../base/assert.js';
-import { bytesOf } from './log.js';
-import { Progress } from './progress.js';
-import { quorumOf, reachedByQuorum } from './quorum.js';
-import { type ConfirmedRead, ReadRounds } from './read-index.js';
-import { Rest, restIntervalMs } from './rest.js';
-import type { Outbox, RaftState } from './state.js';
-import type { FollowerStatus, LogEntry, LogIndex, RaftDrop, RaftId, RaftMessage } from './types.js';
+import { assert } from '../../../base/assert.ts';
+import { bytesOf } from './log.ts';
+import { Progress } from './progress.ts';
+import { quorumOf, reachedByQuorum } from './quorum.ts';
+import { type ConfirmedRead, ReadRounds } from './read-index.ts';
+import { Rest, restIntervalMs } from './rest.ts';
+import type { Outbox, RaftState } from './state.ts';
+import type { FollowerStatus, LogEntry, LogIndex, RaftDrop, RaftId, RaftMessage } from './types.ts';
 
 type Reply<Kind extends RaftMessage['kind']> = Extract<RaftMessage, { readonly kind: Kind }>;
 

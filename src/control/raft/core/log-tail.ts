@@ -1,5 +1,5 @@
-import { bytesOf } from './log.js';
-import type { LogEntry, LogIndex } from './types.js';
+import { bytesOf } from './log.ts';
+import type { LogEntry, LogIndex } from './types.ts';
 
 /**
  * Decides how many committed entries stay in memory, so that this member can serve a slightly lagging follower if it

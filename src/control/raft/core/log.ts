@@ -1,5 +1,5 @@
-import { assert } from '../../../base/assert.js';
-import type { LogEntry, LogIndex, Term } from './types.js';
+import { assert } from '../../../base/assert.ts';
+import type { LogEntry, LogIndex, Term } from './types.ts';
 
 /** Overhead per entry in memory and messages, so that empty entries count towards the limits too. */
 const ENTRY_OVERHEAD_BYTES = 64;

@@ -1,5 +1,5 @@
-import { assert } from '../../../base/assert.js';
-import { decodeMembers, membersFit } from '../wire/members.js';
+import { assert } from '../../../base/assert.ts';
+import { decodeMembers, membersFit } from '../wire/members.ts';
 import type {
   LogEntry,
   LogIndex,
@@ -8,7 +8,7 @@ import type {
   Membership,
   RaftId,
   SnapshotMeta,
-} from './types.js';
+} from './types.ts';
 
 /** A membership and the log index of its entry. */
 export interface MembershipEntry {

@@ -1,6 +1,6 @@
-import { assert } from '../../../base/assert.js';
-import type { RaftLog } from './log.js';
-import type { HardState, LogIndex, RaftMessage, RaftPersist, SnapshotMeta } from './types.js';
+import { assert } from '../../../base/assert.ts';
+import type { RaftLog } from './log.ts';
+import type { HardState, LogIndex, RaftMessage, RaftPersist, SnapshotMeta } from './types.ts';
 
 interface Inflight {
   readonly persistId: number;

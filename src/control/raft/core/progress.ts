@@ -1,6 +1,6 @@
-import { assert } from '../../../base/assert.js';
-import type { RaftConfig } from './config.js';
-import type { LogIndex } from './types.js';
+import { assert } from '../../../base/assert.ts';
+import type { RaftConfig } from './config.ts';
+import type { LogIndex } from './types.ts';
 
 /**
  * A rejection of this index says that the follower has lost entries that it had acknowledged. No append causes one,

@@ -1,4 +1,4 @@
-import type { RaftId } from './types.js';
+import type { RaftId } from './types.ts';
 
 /** Majority of `voters`: any two quorums share a member. */
 export function quorumOf(voters: number): number {

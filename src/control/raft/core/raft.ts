@@ -1,16 +1,16 @@
-import { assert, unreachable } from '../../../base/assert.js';
-import type { Core } from '../../../base/core.js';
-import { Prng } from '../../../base/prng.js';
-import { encodeMembers } from '../wire/members.js';
-import { type RaftConfig, validate } from './config.js';
-import { Inbox } from './inbox.js';
-import type { Leadership } from './leadership.js';
-import { bytesOf, RaftLog } from './log.js';
-import { LogTail } from './log-tail.js';
-import { applyChange, MembershipHistory, membershipsIn } from './membership.js';
-import { PendingWrites } from './pending-writes.js';
-import { Roles } from './roles.js';
-import type { RaftState } from './state.js';
+import { assert, unreachable } from '../../../base/assert.ts';
+import type { Core } from '../../../base/core.ts';
+import { Prng } from '../../../base/prng.ts';
+import { encodeMembers } from '../wire/members.ts';
+import { type RaftConfig, validate } from './config.ts';
+import { Inbox } from './inbox.ts';
+import type { Leadership } from './leadership.ts';
+import { bytesOf, RaftLog } from './log.ts';
+import { LogTail } from './log-tail.ts';
+import { applyChange, MembershipHistory, membershipsIn } from './membership.ts';
+import { PendingWrites } from './pending-writes.ts';
+import { Roles } from './roles.ts';
+import type { RaftState } from './state.ts';
 import type {
   FollowerStatus,
   HardState,
@@ -27,7 +27,7 @@ import type {
   RaftStatus,
   SnapshotMeta,
   Term,
-} from './types.js';
+} from './types.ts';
 
 /**
  * One member of a raft group: the Raft paper's algorithm, with extensions from Ongaro's thesis (pre-vote, leadership

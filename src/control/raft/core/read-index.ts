@@ -1,5 +1,5 @@
-import type { Prng } from '../../../base/prng.js';
-import type { LogIndex, RaftId } from './types.js';
+import type { Prng } from '../../../base/prng.ts';
+import type { LogIndex, RaftId } from './types.ts';
 
 /** Pending reads of one member: on the leader those without a confirmed round, on a follower those without a reply. */
 export const READS_WAITING_MAX = 65_536;

@@ -1,4 +1,4 @@
-import type { RaftConfig } from './config.js';
+import type { RaftConfig } from './config.ts';
 
 /** Consecutive calm heartbeat rounds before a leader rests. A lossy link rarely gets that far. */
 const CALM_ROUNDS_MIN = 20;

@@ -1,10 +1,10 @@
-import { assert } from '../../../base/assert.js';
-import type { Prng } from '../../../base/prng.js';
-import type { MessageBody } from '../wire/records.js';
-import { Election } from './election.js';
-import { Leadership } from './leadership.js';
-import { ForwardedReads } from './read-index.js';
-import type { Outbox, RaftState } from './state.js';
+import { assert } from '../../../base/assert.ts';
+import type { Prng } from '../../../base/prng.ts';
+import type { MessageBody } from '../wire/records.ts';
+import { Election } from './election.ts';
+import { Leadership } from './leadership.ts';
+import { ForwardedReads } from './read-index.ts';
+import type { Outbox, RaftState } from './state.ts';
 import {
   type EntryKind,
   type LogEntry,
@@ -17,7 +17,7 @@ import {
   type RaftReady,
   type RaftRole,
   type Term,
-} from './types.js';
+} from './types.ts';
 
 const NO_DATA = new Uint8Array(0);
 

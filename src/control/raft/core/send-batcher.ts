@@ -1,4 +1,4 @@
-import type { RaftId, RaftMessage } from './types.js';
+import type { RaftId, RaftMessage } from './types.ts';
 
 /** Age at which a batch is due. Far below the heartbeat interval, but long enough to span several commits. */
 export const APPEND_DELAY_MS = 20;

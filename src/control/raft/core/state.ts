@@ -1,9 +1,9 @@
-import type { MessageBody } from '../wire/records.js';
-import type { RaftConfig } from './config.js';
-import type { RaftLog } from './log.js';
-import type { MembershipHistory } from './membership.js';
-import type { PendingWrites } from './pending-writes.js';
-import type { LogIndex, RaftId, Term } from './types.js';
+import type { MessageBody } from '../wire/records.ts';
+import type { RaftConfig } from './config.ts';
+import type { RaftLog } from './log.ts';
+import type { MembershipHistory } from './membership.ts';
+import type { PendingWrites } from './pending-writes.ts';
+import type { LogIndex, RaftId, Term } from './types.ts';
 
 /** State that a member has in every role. */
 export interface RaftState {

@@ -7,9 +7,9 @@ import type {
   RaftMessage,
   SnapshotMeta,
   Term,
-} from '../wire/records.js';
+} from '../wire/records.ts';
 
-export type * from '../wire/records.js';
+export type * from '../wire/records.ts';
 
 /** Interface of the consensus core: inputs (`RaftInput`), outputs (`RaftReady`) and stored state (`RaftRestart`). */
 

@@ -1,6 +1,6 @@
-import type { WalHead, WalRecord } from '../wire/wal-record.js';
-import type { HardState, LogEntry, LogIndex, RaftRestart, SnapshotMeta, Term } from './types.js';
-import type { SegmentScan } from './wal-scan.js';
+import type { WalHead, WalRecord } from '../wire/wal-record.ts';
+import type { HardState, LogEntry, LogIndex, RaftRestart, SnapshotMeta, Term } from './types.ts';
+import type { SegmentScan } from './wal-scan.ts';
 
 /** A scanned segment with a valid head record, which describes the state of the log where the segment starts. */
 export interface RecoveredSegment extends SegmentScan {

@@ -5,8 +5,8 @@ import {
   readWalFrame,
   SEGMENT_HEADER_BYTES,
   WAL_FRAME_HEADER_BYTES,
-} from '../wire/wal-frame.js';
-import { decodeWalRecords, type WalHead, type WalRecord } from '../wire/wal-record.js';
+} from '../wire/wal-frame.ts';
+import { decodeWalRecords, type WalHead, type WalRecord } from '../wire/wal-record.ts';
 
 /** Smallest unit that a disk writes atomically. Larger sectors are multiples of it. */
 const SECTOR_BYTES = 512;

@@ -1,9 +1,9 @@
-import { assert } from '../../../base/assert.js';
-import { nowMs } from '../../../base/io/driver.js';
-import { RaftError } from '../core/errors.js';
-import type { LogEntry, LogIndex, Membership, SnapshotMeta, Term } from '../core/types.js';
-import { decodeMembers } from '../wire/members.js';
-import type { RaftStorage } from './storage/storage.js';
+import { assert } from '../../../base/assert.ts';
+import { nowMs } from '../../../base/io/driver.ts';
+import { RaftError } from '../core/errors.ts';
+import type { LogEntry, LogIndex, Membership, SnapshotMeta, Term } from '../core/types.ts';
+import { decodeMembers } from '../wire/members.ts';
+import type { RaftStorage } from './storage/storage.ts';
 
 /** Time after which applying yields to the event loop. */
 const SLICE_MS = 10;

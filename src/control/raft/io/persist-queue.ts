@@ -1,5 +1,5 @@
-import type { RaftPersist } from '../core/types.js';
-import type { RaftStorage, StorageFailure } from './storage/storage.js';
+import type { RaftPersist } from '../core/types.ts';
+import type { RaftStorage, StorageFailure } from './storage/storage.ts';
 
 /** Retry interval while the disk is full. */
 const PROBE_MS = 500;

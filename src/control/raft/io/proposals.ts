@@ -1,5 +1,5 @@
-import { assert } from '../../../base/assert.js';
-import { lostError, type RaftError, refusalError, unknownOutcome } from '../core/errors.js';
+import { assert } from '../../../base/assert.ts';
+import { lostError, type RaftError, refusalError, unknownOutcome } from '../core/errors.ts';
 import type {
   LogEntry,
   LogIndex,
@@ -7,7 +7,7 @@ import type {
   RaftId,
   SnapshotMeta,
   Term,
-} from '../core/types.js';
+} from '../core/types.ts';
 
 /** Limits for proposals that are not applied yet. */
 const PROPOSALS_MAX = 32_768;

@@ -1,7 +1,7 @@
-import { nowMs } from '../../../base/io/driver.js';
-import type { Raft } from '../core/raft.js';
-import { SendBatcher } from '../core/send-batcher.js';
-import type { LogIndex, RaftInput, RaftMessage, RaftPersist, RaftReady } from '../core/types.js';
+import { nowMs } from '../../../base/io/driver.ts';
+import type { Raft } from '../core/raft.ts';
+import { SendBatcher } from '../core/send-batcher.ts';
+import type { LogIndex, RaftInput, RaftMessage, RaftPersist, RaftReady } from '../core/types.ts';
 
 /**
  * Delayed appends are sent when the loop has been idle for this long: the writes have ended, or the quorum has stalled.

@@ -1,5 +1,5 @@
 import type { Duplex } from 'node:stream';
-import type { Logger } from '../../../base/logger.js';
+import type { Logger } from '../../../base/logger.ts';
 import type {
   FollowerStatus,
   LogIndex,
@@ -8,14 +8,14 @@ import type {
   RaftId,
   RaftStatus,
   Term,
-} from '../core/types.js';
-import type { StateMachine } from './applier.js';
-import type { Snapshotter } from './snapshotter.js';
-import type { RaftStorage, StorageStats } from './storage/storage.js';
-import type { PeerStatus } from './transport/peer.js';
-import type { SnapshotReceiver } from './transport/snapshot-receiver.js';
-import type { SnapshotSender } from './transport/snapshot-sender.js';
-import type { TransportDrop } from './transport/transport.js';
+} from '../core/types.ts';
+import type { StateMachine } from './applier.ts';
+import type { Snapshotter } from './snapshotter.ts';
+import type { RaftStorage, StorageStats } from './storage/storage.ts';
+import type { PeerStatus } from './transport/peer.ts';
+import type { SnapshotReceiver } from './transport/snapshot-receiver.ts';
+import type { SnapshotSender } from './transport/snapshot-sender.ts';
+import type { TransportDrop } from './transport/transport.ts';
 
 /** Purpose of a connection between members: messages, or one snapshot. */
 export type RaftPurpose = 'log' | 'snapshot';

@@ -1,15 +1,15 @@
 import { randomInt } from 'node:crypto';
 import type { Duplex } from 'node:stream';
 import { setTimeout as pause } from 'node:timers/promises';
-import { withoutUndefined } from '../../../base/collections.js';
-import { Emitter } from '../../../base/emitter.js';
-import { toError } from '../../../base/error.js';
-import { nowMs } from '../../../base/io/driver.js';
-import { waitUntil } from '../../../base/io/wait-until.js';
-import { Prng } from '../../../base/prng.js';
-import { raftConfig } from '../core/config.js';
-import { closedError, RaftError, refusalError, timeoutError } from '../core/errors.js';
-import { Raft } from '../core/raft.js';
+import { withoutUndefined } from '../../../base/collections.ts';
+import { Emitter } from '../../../base/emitter.ts';
+import { toError } from '../../../base/error.ts';
+import { nowMs } from '../../../base/io/driver.ts';
+import { waitUntil } from '../../../base/io/wait-until.ts';
+import { Prng } from '../../../base/prng.ts';
+import { raftConfig } from '../core/config.ts';
+import { closedError, RaftError, refusalError, timeoutError } from '../core/errors.ts';
+import { Raft } from '../core/raft.ts';
 import type {
   LogIndex,
   MemberChange,
@@ -17,18 +17,18 @@ import type {
   RaftReady,
   RaftStatus,
   SnapshotMeta,
-} from '../core/types.js';
-import { Applier, readSnapshot } from './applier.js';
-import { PersistQueue } from './persist-queue.js';
-import { Proposals } from './proposals.js';
-import { RaftLoop } from './raft-loop.js';
-import type { RaftNodeConfig, RaftNodeStatus, RaftPurpose } from './raft-node-config.js';
-import { Reads } from './reads.js';
-import { Snapshotter } from './snapshotter.js';
-import type { SnapshotReader } from './storage/storage.js';
-import { SnapshotReceiver } from './transport/snapshot-receiver.js';
-import { SnapshotSender } from './transport/snapshot-sender.js';
-import { RaftTransport } from './transport/transport.js';
+} from '../core/types.ts';
+import { Applier, readSnapshot } from './applier.ts';
+import { PersistQueue } from './persist-queue.ts';
+import { Proposals } from './proposals.ts';
+import { RaftLoop } from './raft-loop.ts';
+import type { RaftNodeConfig, RaftNodeStatus, RaftPurpose } from './raft-node-config.ts';
+import { Reads } from './reads.ts';
+import { Snapshotter } from './snapshotter.ts';
+import type { SnapshotReader } from './storage/storage.ts';
+import { SnapshotReceiver } from './transport/snapshot-receiver.ts';
+import { SnapshotSender } from './transport/snapshot-sender.ts';
+import { RaftTransport } from './transport/transport.ts';
 
 /** Largest proposal. */
 export const PROPOSAL_BYTES_MAX = 1_536 * 1_024;

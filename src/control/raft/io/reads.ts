@@ -1,6 +1,6 @@
-import { nowMs } from '../../../base/io/driver.js';
-import { RaftError } from '../core/errors.js';
-import type { LogIndex } from '../core/types.js';
+import { nowMs } from '../../../base/io/driver.ts';
+import { RaftError } from '../core/errors.ts';
+import type { LogIndex } from '../core/types.ts';
 
 /** Pending reads. */
 const READS_MAX = 65_536;

@@ -1,9 +1,9 @@
-import { nowMs } from '../../../base/io/driver.js';
-import type { Logger } from '../../../base/logger.js';
-import { closedError } from '../core/errors.js';
-import type { LogIndex, SnapshotMeta } from '../core/types.js';
-import type { Applier, StateMachine } from './applier.js';
-import type { RaftStorage } from './storage/storage.js';
+import { nowMs } from '../../../base/io/driver.ts';
+import type { Logger } from '../../../base/logger.ts';
+import { closedError } from '../core/errors.ts';
+import type { LogIndex, SnapshotMeta } from '../core/types.ts';
+import type { Applier, StateMachine } from './applier.ts';
+import type { RaftStorage } from './storage/storage.ts';
 
 /** Time after which encoding yields to the event loop. */
 const SLICE_MS = 5;

@@ -1,9 +1,9 @@
-import { assert } from '../../../base/assert.js';
-import type { ByteReader, ByteWriter } from '../../../base/bytes.js';
-import type { ByteCodec } from '../../../base/codec.js';
-import { codec } from '../../../base/codec.js';
-import { MEMBERSHIP } from './members.js';
-import type { EntryKind, HardState, LogEntry, RaftId, SnapshotMeta } from './records.js';
+import { assert } from '../../../base/assert.ts';
+import type { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import type { ByteCodec } from '../../../base/codec.ts';
+import { codec } from '../../../base/codec.ts';
+import { MEMBERSHIP } from './members.ts';
+import type { EntryKind, HardState, LogEntry, RaftId, SnapshotMeta } from './records.ts';
 
 /**
  * Encoding of log entries, hard state and snapshot metadata, shared by messages and storage. `n` is a varint:

@@ -1,6 +1,6 @@
 import * as z from 'zod';
-import { parseJson } from '../../../base/json.js';
-import { type HeaderFault, WAL_ENCRYPTION_OVERHEAD_BYTES } from './wal-frame.js';
+import { parseJson } from '../../../base/json.ts';
+import { type HeaderFault, WAL_ENCRYPTION_OVERHEAD_BYTES } from './wal-frame.ts';
 
 /**
  * Key file of a manager: JSON, version 1. Keys are plain (`key`), or all encrypted (`sealed`: nonce, ciphertext, tag)

@@ -1,7 +1,7 @@
-import { assert } from '../../../base/assert.js';
-import type { ByteCodec } from '../../../base/codec.js';
-import { codec } from '../../../base/codec.js';
-import type { Member, Membership, RaftId } from './records.js';
+import { assert } from '../../../base/assert.ts';
+import type { ByteCodec } from '../../../base/codec.ts';
+import { codec } from '../../../base/codec.ts';
+import type { Member, Membership, RaftId } from './records.ts';
 
 const { flag, list, struct, u48, varint, where } = codec;
 

@@ -1,9 +1,9 @@
-import { assert } from '../../../base/assert.js';
-import { ByteReader, ByteWriter } from '../../../base/bytes.js';
-import { codec } from '../../../base/codec.js';
-import { ENTRIES, entriesBytes, SNAPSHOT_META } from './entry.js';
-import { RAFT_ID } from './members.js';
-import type { RaftMessage } from './records.js';
+import { assert } from '../../../base/assert.ts';
+import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import { codec } from '../../../base/codec.ts';
+import { ENTRIES, entriesBytes, SNAPSHOT_META } from './entry.ts';
+import { RAFT_ID } from './members.ts';
+import type { RaftMessage } from './records.ts';
 
 /** A batch is one byte with the version, and a list of messages. Length and integrity are the transport's job. */
 export const MESSAGES_MAX = 4_096;

@@ -1,4 +1,4 @@
-import type { Brand } from '../../../base/brand.js';
+import type { Brand } from '../../../base/brand.ts';
 
 /** Records shared by messages and storage. Terms and indexes start at 1; 0 means none. */
 

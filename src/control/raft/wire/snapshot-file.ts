@@ -1,6 +1,6 @@
-import { codec } from '../../../base/codec.js';
-import { SNAPSHOT_META } from './entry.js';
-import type { SnapshotMeta } from './records.js';
+import { codec } from '../../../base/codec.ts';
+import { SNAPSHOT_META } from './entry.ts';
+import type { SnapshotMeta } from './records.ts';
 import {
   type Crc32,
   checkFileHeader,
@@ -8,7 +8,7 @@ import {
   KEY_ID_BYTES,
   SALT_BYTES,
   WAL_ENCRYPTION_OVERHEAD_BYTES,
-} from './wal-frame.js';
+} from './wal-frame.ts';
 
 /**
  * Layout of a snapshot file (docs/internals/wal-format.md). Integers are big-endian. An encrypted part is a random nonce (12),

@@ -1,7 +1,7 @@
-import { ByteReader, ByteWriter } from '../../../base/bytes.js';
-import { codec } from '../../../base/codec.js';
-import { ENTRIES, entriesBytes, HARD_STATE, SNAPSHOT_META } from './entry.js';
-import type { HardState, LogEntry, LogIndex, SnapshotMeta, Term } from './records.js';
+import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import { codec } from '../../../base/codec.ts';
+import { ENTRIES, entriesBytes, HARD_STATE, SNAPSHOT_META } from './entry.ts';
+import type { HardState, LogEntry, LogIndex, SnapshotMeta, Term } from './records.ts';
 
 /**
  * Content of a frame: records up to the end of the frame.

@@ -1,16 +1,16 @@
-import { MultiMap } from '../../../base/collections.js';
-import { withoutPrefix } from '../../../base/ip-address.js';
-import { isGatewayAttachment } from '../../../model/network-routes.js';
-import { isDeployLockHeld } from '../../../model/releases.js';
-import type { VirtualIp } from '../../../model/service-model.js';
-import type { NetworkId, NetworkObject, Subnet } from '../../../model/swarm-model.js';
-import { writeReason } from '../../../model/task-reasons.js';
-import { deriveMac, nextFreeAddress, parsedSubnet, subnetOf } from './addresses.js';
-import { change } from './decision.js';
-import { formatNumericAddress, parseNumericAddress } from './ip.js';
-import { exhausted, invalid } from './refuse.js';
-import type { AddressCursor, RetainedVip } from './rows.js';
-import type { ReadonlyState, StoreChange } from './state.js';
+import { MultiMap } from '../../../base/collections.ts';
+import { withoutPrefix } from '../../../base/ip-address.ts';
+import { isGatewayAttachment } from '../../../model/network-routes.ts';
+import { isDeployLockHeld } from '../../../model/releases.ts';
+import type { VirtualIp } from '../../../model/service-model.ts';
+import type { NetworkId, NetworkObject, Subnet } from '../../../model/swarm-model.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
+import { deriveMac, nextFreeAddress, parsedSubnet, subnetOf } from './addresses.ts';
+import { change } from './decision.ts';
+import { formatNumericAddress, parseNumericAddress } from './ip.ts';
+import { exhausted, invalid } from './refuse.ts';
+import type { AddressCursor, RetainedVip } from './rows.ts';
+import type { ReadonlyState, StoreChange } from './state.ts';
 
 const RETENTION_MS = 3_600_000;
 /** Per network; the oldest entries are dropped first. */

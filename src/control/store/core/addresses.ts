@@ -1,6 +1,6 @@
-import { assert } from '../../../base/assert.js';
-import { entryOf } from '../../../base/collections.js';
-import type { Subnet } from '../../../model/swarm-model.js';
+import { assert } from '../../../base/assert.ts';
+import { entryOf } from '../../../base/collections.ts';
+import type { Subnet } from '../../../model/swarm-model.ts';
 import {
   type Cidr,
   contains,
@@ -9,8 +9,8 @@ import {
   networkOf,
   parseCidr,
   parseNumericAddress,
-} from './ip.js';
-import { isHost } from './subnets.js';
+} from './ip.ts';
+import { isHost } from './subnets.ts';
 
 export function cidrOf(text: string): Cidr {
   const cidr = parseCidr(text);

@@ -1,4 +1,4 @@
-import { addCount } from '../../../base/collections.js';
+import { addCount } from '../../../base/collections.ts';
 import {
   isTerminal,
   type PortConfig,
@@ -6,17 +6,17 @@ import {
   type ServiceObject,
   type ServiceSpec,
   usesHostNetwork,
-} from '../../../model/service-model.js';
-import type { NetworkObject, NodeId } from '../../../model/swarm-model.js';
-import { isSame } from '../../../model/updates/outdated.js';
-import { parsedSubnet } from './addresses.js';
-import { countReplicas } from './indexes.js';
-import { clusterLevel } from './level.js';
-import { TASKS_MAX } from './limits.js';
-import { exhausted, invalid } from './refuse.js';
-import { networksOf } from './service-spec.js';
-import { siteOf, sumOnOneNode } from './sites.js';
-import type { ReadonlyState } from './state.js';
+} from '../../../model/service-model.ts';
+import type { NetworkObject, NodeId } from '../../../model/swarm-model.ts';
+import { isSame } from '../../../model/updates/outdated.ts';
+import { parsedSubnet } from './addresses.ts';
+import { countReplicas } from './indexes.ts';
+import { clusterLevel } from './level.ts';
+import { TASKS_MAX } from './limits.ts';
+import { exhausted, invalid } from './refuse.ts';
+import { networksOf } from './service-spec.ts';
+import { siteOf, sumOnOneNode } from './sites.ts';
+import type { ReadonlyState } from './state.ts';
 
 // What services share: the task table, the nodes' ports and the networks' addresses.
 

@@ -1,13 +1,13 @@
-import type { Credential } from '../../../model/access.js';
-import type { AlertConfiguration, AlertRecord } from '../../../model/alerts/state.js';
-import type { BackupConfiguration, BackupEvent } from '../../../model/backup/state.js';
-import type { EncryptionRequest } from '../../../model/encryption.js';
-import type { Exposure } from '../../../model/exposure.js';
-import type { Actor, RequestItem } from '../../../model/history.js';
-import type { RouteChanges } from '../../../model/network-routes.js';
-import type { PinChange } from '../../../model/pins.js';
-import type { DeployLockRef, DeployLockRequest } from '../../../model/releases.js';
-import type { ServiceSpec } from '../../../model/service-model.js';
+import type { Credential } from '../../../model/access.ts';
+import type { AlertConfiguration, AlertRecord } from '../../../model/alerts/state.ts';
+import type { BackupConfiguration, BackupEvent } from '../../../model/backup/state.ts';
+import type { EncryptionRequest } from '../../../model/encryption.ts';
+import type { Exposure } from '../../../model/exposure.ts';
+import type { Actor, RequestItem } from '../../../model/history.ts';
+import type { RouteChanges } from '../../../model/network-routes.ts';
+import type { PinChange } from '../../../model/pins.ts';
+import type { DeployLockRef, DeployLockRequest } from '../../../model/releases.ts';
+import type { ServiceSpec } from '../../../model/service-model.ts';
 import type {
   AttachmentId,
   ClusterObject,
@@ -27,12 +27,12 @@ import type {
   SecretSpec,
   ServiceId,
   TaskId,
-} from '../../../model/swarm-model.js';
-import type { AcmeAccount, CertificateState } from '../../wire/certificate-model.js';
-import type { AttachmentRequest } from '../../wire/model.js';
-import type { ReconcileCommand } from '../../wire/reconcile-command.js';
-import type { TaskReport } from '../../wire/task-model.js';
-import type { ClusterSecrets } from './rows.js';
+} from '../../../model/swarm-model.ts';
+import type { AcmeAccount, CertificateState } from '../../wire/certificate-model.ts';
+import type { AttachmentRequest } from '../../wire/model.ts';
+import type { ReconcileCommand } from '../../wire/reconcile-command.ts';
+import type { TaskReport } from '../../wire/task-model.ts';
+import type { ClusterSecrets } from './rows.ts';
 
 /** Observed state of a node: reported by the node, or seen by its managers. */
 export type NodeObservation = Partial<

@@ -1,8 +1,8 @@
 /** Nodes confirm each change of keys or phases by reporting the swarm's `encryptionStep`. */
-import type { NodeObject } from '../../../model/swarm-model.js';
-import { change, secretsOf } from './decision.js';
-import type { ClusterSecrets } from './rows.js';
-import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.js';
+import type { NodeObject } from '../../../model/swarm-model.ts';
+import { change, secretsOf } from './decision.ts';
+import type { ClusterSecrets } from './rows.ts';
+import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.ts';
 
 /** Stores `secrets`, and asks all nodes for a new confirmation. */
 export function nextEncryptionStep(

@@ -1,11 +1,11 @@
-import { compareText, sumOf } from '../../../base/collections.js';
-import { TRUST_LEVEL } from '../../../model/trust.js';
-import { cidrOf } from './addresses.js';
-import { type Cidr, overlaps, subnetSize } from './ip.js';
-import { clusterLevel } from './level.js';
-import { underlayBlocks } from './routes.js';
-import type { ReadonlyState } from './state.js';
-import { freeBlock, type SubnetPools } from './subnets.js';
+import { compareText, sumOf } from '../../../base/collections.ts';
+import { TRUST_LEVEL } from '../../../model/trust.ts';
+import { cidrOf } from './addresses.ts';
+import { type Cidr, overlaps, subnetSize } from './ip.ts';
+import { clusterLevel } from './level.ts';
+import { underlayBlocks } from './routes.ts';
+import type { ReadonlyState } from './state.ts';
+import { freeBlock, type SubnetPools } from './subnets.ts';
 
 /**
  * If the nodes' routes leave no room in the pools, the allocator ignores all of them. Nobody can verify a node's routes,

@@ -1,6 +1,6 @@
-import { applyRecord, configure } from '../../../model/alerts/state.js';
-import { type CommandOf, change, type Decision } from './decision.js';
-import { ONLY_ROW, type ReadonlyState } from './state.js';
+import { applyRecord, configure } from '../../../model/alerts/state.ts';
+import { type CommandOf, change, type Decision } from './decision.ts';
+import { ONLY_ROW, type ReadonlyState } from './state.ts';
 
 export function configureAlerts(
   state: ReadonlyState,

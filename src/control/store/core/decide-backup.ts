@@ -1,6 +1,6 @@
-import { applyEvent, configure } from '../../../model/backup/state.js';
-import { type CommandOf, change, type Decision } from './decision.js';
-import { ONLY_ROW, type ReadonlyState } from './state.js';
+import { applyEvent, configure } from '../../../model/backup/state.ts';
+import { type CommandOf, change, type Decision } from './decision.ts';
+import { ONLY_ROW, type ReadonlyState } from './state.ts';
 
 export function configureBackups(
   state: ReadonlyState,

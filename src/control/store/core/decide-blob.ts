@@ -1,8 +1,8 @@
-import type { ServiceObject } from '../../../model/service-model.js';
-import type { SwarmError } from '../../../model/swarm-error.js';
-import type { SecretSpec } from '../../../model/swarm-model.js';
-import { writeReason } from '../../../model/task-reasons.js';
-import { usesInLabels } from './decide-http.js';
+import type { ServiceObject } from '../../../model/service-model.ts';
+import type { SwarmError } from '../../../model/swarm-error.ts';
+import type { SecretSpec } from '../../../model/swarm-model.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
+import { usesInLabels } from './decide-http.ts';
 import {
   type CommandOf,
   change,
@@ -11,11 +11,11 @@ import {
   existing,
   newMeta,
   touched,
-} from './decision.js';
-import { checkSpecSize } from './limits.js';
-import { exhausted, invalid, refuse } from './refuse.js';
-import type { StoreRows } from './rows.js';
-import type { ReadonlyState } from './state.js';
+} from './decision.ts';
+import { checkSpecSize } from './limits.ts';
+import { exhausted, invalid, refuse } from './refuse.ts';
+import type { StoreRows } from './rows.ts';
+import type { ReadonlyState } from './state.ts';
 
 /** Secrets and configs follow the same rules; only their size limits differ. */
 export type BlobKind = 'secret' | 'config';

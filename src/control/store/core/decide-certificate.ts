@@ -1,8 +1,8 @@
 /** The leader decides what to order (`features/https/acme`). The store only keeps it from overwriting what it has not read. */
-import { type CommandOf, change, checkVersion, type Decision } from './decision.js';
-import { checkSpecSize } from './limits.js';
-import { exhausted } from './refuse.js';
-import { ONLY_ROW, type ReadonlyState } from './state.js';
+import { type CommandOf, change, checkVersion, type Decision } from './decision.ts';
+import { checkSpecSize } from './limits.ts';
+import { exhausted } from './refuse.ts';
+import { ONLY_ROW, type ReadonlyState } from './state.ts';
 
 const CERTIFICATES_MAX = 8_192;
 

@@ -1,6 +1,6 @@
-import { assert } from '../../../base/assert.js';
-import type { ClusterObject, ClusterSpec } from '../../../model/swarm-model.js';
-import { dropCredentials } from './decide-credential.js';
+import { assert } from '../../../base/assert.ts';
+import type { ClusterObject, ClusterSpec } from '../../../model/swarm-model.ts';
+import { dropCredentials } from './decide-credential.ts';
 import {
   type CommandOf,
   change,
@@ -10,12 +10,12 @@ import {
   newMeta,
   secretsOf,
   touched,
-} from './decision.js';
-import { checkSpecSize } from './limits.js';
-import { invalid, unsupported } from './refuse.js';
-import type { ClusterSecrets } from './rows.js';
-import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.js';
-import { checkDefaultPools } from './subnets.js';
+} from './decision.ts';
+import { checkSpecSize } from './limits.ts';
+import { invalid, unsupported } from './refuse.ts';
+import type { ClusterSecrets } from './rows.ts';
+import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.ts';
+import { checkDefaultPools } from './subnets.ts';
 
 const CERT_EXPIRY_MIN_MS = 3_600_000;
 const HEARTBEAT_MAX_MS = 3_600_000;

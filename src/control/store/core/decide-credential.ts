@@ -1,11 +1,11 @@
 /** A credential is revoked by removing its row, so the table has no entry that must be kept for ever. */
-import { compareText } from '../../../base/collections.js';
-import { type Credential, hasExpired } from '../../../model/access.js';
-import { KEEP_EXPIRED_LEVEL } from '../../../model/feature-level.js';
-import { type CommandOf, change, type Decision } from './decision.js';
-import { clusterLevel } from './level.js';
-import { exhausted, invalid, notFound } from './refuse.js';
-import type { ReadonlyState, StoreChange } from './state.js';
+import { compareText } from '../../../base/collections.ts';
+import { type Credential, hasExpired } from '../../../model/access.ts';
+import { KEEP_EXPIRED_LEVEL } from '../../../model/feature-level.ts';
+import { type CommandOf, change, type Decision } from './decision.ts';
+import { clusterLevel } from './level.ts';
+import { exhausted, invalid, notFound } from './refuse.ts';
+import type { ReadonlyState, StoreChange } from './state.ts';
 
 export const CREDENTIALS_MAX = 4_096;
 

@@ -4,14 +4,14 @@ import {
   type EncryptionStatus,
   isSwitching,
   readEncryption,
-} from '../../../model/encryption.js';
-import { levelOf } from '../../../model/feature-level.js';
-import { OPTION_ENCRYPTED } from '../../../model/network-options.js';
-import type { DetectedProblem } from '../../../model/problem-codes.js';
-import { createProblem, formatProblem } from '../../../model/problem-texts.js';
-import type { NetworkObject, NodeObject } from '../../../model/swarm-model.js';
-import { isUp, nextEncryptionStep, unconfirmedNodes } from './confirmations.js';
-import { findStoredNetwork } from './decide-network.js';
+} from '../../../model/encryption.ts';
+import { levelOf } from '../../../model/feature-level.ts';
+import { OPTION_ENCRYPTED } from '../../../model/network-options.ts';
+import type { DetectedProblem } from '../../../model/problem-codes.ts';
+import { createProblem, formatProblem } from '../../../model/problem-texts.ts';
+import type { NetworkObject, NodeObject } from '../../../model/swarm-model.ts';
+import { isUp, nextEncryptionStep, unconfirmedNodes } from './confirmations.ts';
+import { findStoredNetwork } from './decide-network.ts';
 import {
   type CommandOf,
   change,
@@ -19,9 +19,9 @@ import {
   type Decision,
   secretsOf,
   touched,
-} from './decision.js';
-import { precondition } from './refuse.js';
-import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.js';
+} from './decision.ts';
+import { precondition } from './refuse.ts';
+import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.ts';
 
 /** The order of rows differs between managers. */
 const byId = <Row extends { readonly id: string }>(rows: Iterable<Row>) =>

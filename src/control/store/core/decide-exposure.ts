@@ -1,10 +1,10 @@
 /** The leader decides what to record and what to drop (`features/exposure`). The store merges the lists of nodes. */
 
-import { groupBy } from '../../../base/collections.js';
-import { toDroppedKey } from '../../../model/exposure.js';
-import { type CommandOf, change, type Decision, secretsOf } from './decision.js';
+import { groupBy } from '../../../base/collections.ts';
+import { toDroppedKey } from '../../../model/exposure.ts';
+import { type CommandOf, change, type Decision, secretsOf } from './decision.ts';
 
-import { ONLY_ROW, type ReadonlyState } from './state.js';
+import { ONLY_ROW, type ReadonlyState } from './state.ts';
 
 export function recordExposure(
   state: ReadonlyState,

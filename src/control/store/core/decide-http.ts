@@ -6,7 +6,7 @@ import {
   findProxyPort,
   findSpecFault,
   keepProtections,
-} from '../../../model/https/http-checks.js';
+} from '../../../model/https/http-checks.ts';
 import {
   findInStack,
   HTTP_LEVEL,
@@ -18,9 +18,9 @@ import {
   routeKeyOf,
   taskIdOfRouteKey,
   toRoutedServices,
-} from '../../../model/https/http-routes.js';
-import { LABELS, ROUTE_LEVEL, readLabel } from '../../../model/labels.js';
-import { findRouteNetwork } from '../../../model/route-networks.js';
+} from '../../../model/https/http-routes.ts';
+import { LABELS, ROUTE_LEVEL, readLabel } from '../../../model/labels.ts';
+import { findRouteNetwork } from '../../../model/route-networks.ts';
 import {
   isTerminal,
   NAMESPACE_LABEL,
@@ -28,20 +28,20 @@ import {
   type ServiceSpec,
   taskName,
   usesHostNetwork,
-} from '../../../model/service-model.js';
-import { SwarmError } from '../../../model/swarm-error.js';
-import type { Labels } from '../../../model/swarm-model.js';
-import { isUntrusted, listPlacedSites, UNTRUSTED_LEVEL } from '../../../model/untrusted.js';
-import { AddressPlan } from './address-plan.js';
-import { isAssigned } from './decide-task.js';
-import { type CommandOf, change, clusterOf, type Decision } from './decision.js';
-import { clusterLevel } from './level.js';
-import { ATTACHMENTS_PER_NODE_MAX } from './limits.js';
-import { exhausted, invalid } from './refuse.js';
-import { networksOf } from './service-spec.js';
-import { siteOf } from './sites.js';
-import type { ReadonlyState, StoreChange } from './state.js';
-import { newAttachment } from './task-attachments.js';
+} from '../../../model/service-model.ts';
+import { SwarmError } from '../../../model/swarm-error.ts';
+import type { Labels } from '../../../model/swarm-model.ts';
+import { isUntrusted, listPlacedSites, UNTRUSTED_LEVEL } from '../../../model/untrusted.ts';
+import { AddressPlan } from './address-plan.ts';
+import { isAssigned } from './decide-task.ts';
+import { type CommandOf, change, clusterOf, type Decision } from './decision.ts';
+import { clusterLevel } from './level.ts';
+import { ATTACHMENTS_PER_NODE_MAX } from './limits.ts';
+import { exhausted, invalid } from './refuse.ts';
+import { networksOf } from './service-spec.ts';
+import { siteOf } from './sites.ts';
+import type { ReadonlyState, StoreChange } from './state.ts';
+import { newAttachment } from './task-attachments.ts';
 
 const ROUTES_MAX = 2_048;
 /** A node follows the records of at most 500 networks, and its other tasks need some of them. */

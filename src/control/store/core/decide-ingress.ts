@@ -1,9 +1,9 @@
-import { INGRESS_KEY, type NetworkSpec, type NodeObject } from '../../../model/swarm-model.js';
-import { AddressPlan } from './address-plan.js';
-import { createNetwork } from './decide-network.js';
-import { type CommandOf, change, type Decision, secretsOf } from './decision.js';
-import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.js';
-import { ingressOf, newAttachment } from './task-attachments.js';
+import { INGRESS_KEY, type NetworkSpec, type NodeObject } from '../../../model/swarm-model.ts';
+import { AddressPlan } from './address-plan.ts';
+import { createNetwork } from './decide-network.ts';
+import { type CommandOf, change, type Decision, secretsOf } from './decision.ts';
+import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.ts';
+import { ingressOf, newAttachment } from './task-attachments.ts';
 
 /** Bounds the time of one command: each node needs a search for a free address. */
 const NODES_PER_COMMAND_MAX = 256;

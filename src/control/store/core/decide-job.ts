@@ -1,6 +1,6 @@
 /** These rules keep the runs of scheduled jobs. They know no calendar: the leader names each due time. */
-import { hasSchedule, SCHEDULE_LEVEL } from '../../../model/job-schedule.js';
-import { addSpan, cutSpans, hasRun, SPANS_LEVEL } from '../../../model/run-spans.js';
+import { hasSchedule, SCHEDULE_LEVEL } from '../../../model/job-schedule.ts';
+import { addSpan, cutSpans, hasRun, SPANS_LEVEL } from '../../../model/run-spans.ts';
 import {
   compareTaskStates,
   isTerminal,
@@ -9,13 +9,13 @@ import {
   type ServiceObject,
   type ServiceSpec,
   type TaskObject,
-} from '../../../model/service-model.js';
-import { SITES_LEVEL } from '../../../model/sites.js';
-import { canonicalJson } from '../../../model/spec-changes.js';
-import { type CommandOf, change, type Decision, touched } from './decision.js';
-import { clusterLevel } from './level.js';
-import { notFound, precondition } from './refuse.js';
-import type { ReadonlyState } from './state.js';
+} from '../../../model/service-model.ts';
+import { SITES_LEVEL } from '../../../model/sites.ts';
+import { canonicalJson } from '../../../model/spec-changes.ts';
+import { type CommandOf, change, type Decision, touched } from './decision.ts';
+import { clusterLevel } from './level.ts';
+import { notFound, precondition } from './refuse.ts';
+import type { ReadonlyState } from './state.ts';
 
 /** Below the level of spans, an update forgets a due time that is further ahead than this. */
 const OLD_SKEW_MS_MAX = 3_600_000;

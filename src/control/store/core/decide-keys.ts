@@ -1,11 +1,11 @@
 /** The ring of keys for gossip and encrypted networks. Its first key encrypts, all decrypt, and the last is the next. */
-import { assert } from '../../../base/assert.js';
-import { ENCRYPTION_LEVEL } from '../../../model/encryption.js';
-import type { GossipKeyText } from '../../wire/model.js';
-import { isUp, nextEncryptionStep, unconfirmedNodes } from './confirmations.js';
-import { type CommandOf, change, type Decision, secretsOf } from './decision.js';
-import { clusterLevel } from './level.js';
-import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.js';
+import { assert } from '../../../base/assert.ts';
+import { ENCRYPTION_LEVEL } from '../../../model/encryption.ts';
+import type { GossipKeyText } from '../../wire/model.ts';
+import { isUp, nextEncryptionStep, unconfirmedNodes } from './confirmations.ts';
+import { type CommandOf, change, type Decision, secretsOf } from './decision.ts';
+import { clusterLevel } from './level.ts';
+import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.ts';
 
 /** A node that does not confirm must not keep a removed node's keys valid. */
 const CONFIRMATION_MS_MAX = 15_000;

@@ -1,23 +1,23 @@
-import { MULTICAST_DEFAULT_LEVEL } from '../../../model/feature-level.js';
-import { taskIdOfRouteKey } from '../../../model/https/http-routes.js';
-import { OPTION_ENCRYPTED } from '../../../model/network-options.js';
-import { isPrefixWithin } from '../../../model/network-route-syntax.js';
+import { MULTICAST_DEFAULT_LEVEL } from '../../../model/feature-level.ts';
+import { taskIdOfRouteKey } from '../../../model/https/http-routes.ts';
+import { OPTION_ENCRYPTED } from '../../../model/network-options.ts';
+import { isPrefixWithin } from '../../../model/network-route-syntax.ts';
 import {
   isGatewayAttachment,
   NETWORK_ROUTES_LEVEL,
   type NetworkRoute,
   ROUTES_LABEL,
   readRoutes,
-} from '../../../model/network-routes.js';
-import { findMacProblem } from '../../../model/requested-mac.js';
-import { compareTaskStates } from '../../../model/service-model.js';
-import type { NetworkObject } from '../../../model/swarm-model.js';
-import { mayAttach, UNTRUSTED_LEVEL } from '../../../model/untrusted.js';
-import type { KeyedAttachment } from '../../wire/model.js';
-import { AddressPlan } from './address-plan.js';
-import { cidrOf } from './addresses.js';
-import { makeRoom } from './crowded-pools.js';
-import { requireRoutes, setRoutes } from './decide-routes.js';
+} from '../../../model/network-routes.ts';
+import { findMacProblem } from '../../../model/requested-mac.ts';
+import { compareTaskStates } from '../../../model/service-model.ts';
+import type { NetworkObject } from '../../../model/swarm-model.ts';
+import { mayAttach, UNTRUSTED_LEVEL } from '../../../model/untrusted.ts';
+import type { KeyedAttachment } from '../../wire/model.ts';
+import { AddressPlan } from './address-plan.ts';
+import { cidrOf } from './addresses.ts';
+import { makeRoom } from './crowded-pools.ts';
+import { requireRoutes, setRoutes } from './decide-routes.ts';
 import {
   type CommandOf,
   change,
@@ -26,18 +26,18 @@ import {
   existing,
   newMeta,
   secretsOf,
-} from './decision.js';
-import { clusterLevel } from './level.js';
-import { ATTACHMENTS_PER_NODE_MAX } from './limits.js';
-import { checkNetworkSpec, INGRESS_VNI, lowestFreeVni } from './network-spec.js';
-import { listFormerSubnets } from './pinned-addresses.js';
-import { exhausted, invalid, notFound, precondition, refuse } from './refuse.js';
-import { checkIngressAgainstRoutes, checkNodeSupportsRoutes } from './route-checks.js';
-import { nearbyBlocks, underlayBlocks } from './routes.js';
-import { networksOf } from './service-spec.js';
-import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.js';
-import { allocateSubnets, type SubnetPools } from './subnets.js';
-import { isReservedKey, taskIdOfKey } from './task-attachments.js';
+} from './decision.ts';
+import { clusterLevel } from './level.ts';
+import { ATTACHMENTS_PER_NODE_MAX } from './limits.ts';
+import { checkNetworkSpec, INGRESS_VNI, lowestFreeVni } from './network-spec.ts';
+import { listFormerSubnets } from './pinned-addresses.ts';
+import { exhausted, invalid, notFound, precondition, refuse } from './refuse.ts';
+import { checkIngressAgainstRoutes, checkNodeSupportsRoutes } from './route-checks.ts';
+import { nearbyBlocks, underlayBlocks } from './routes.ts';
+import { networksOf } from './service-spec.ts';
+import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.ts';
+import { allocateSubnets, type SubnetPools } from './subnets.ts';
+import { isReservedKey, taskIdOfKey } from './task-attachments.ts';
 
 export const NETWORKS_MAX = 4_096;
 

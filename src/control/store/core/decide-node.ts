@@ -1,18 +1,18 @@
-import { KEEP_EXPIRED_LEVEL } from '../../../model/feature-level.js';
-import { isTerminal } from '../../../model/service-model.js';
+import { KEEP_EXPIRED_LEVEL } from '../../../model/feature-level.ts';
+import { isTerminal } from '../../../model/service-model.ts';
 import {
   NODE_LEFT_MESSAGE,
   type NodeDescription,
   type NodeId,
   type NodeObject,
   type NodeSpec,
-} from '../../../model/swarm-model.js';
-import { writeReason } from '../../../model/task-reasons.js';
-import { TRUST_LEVEL } from '../../../model/trust.js';
-import { hasUntrustedMark, isPlacedOn, UNTRUSTED_LEVEL } from '../../../model/untrusted.js';
-import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.js';
-import type { NodeObservation } from './command.js';
-import { startKeyReplacement } from './decide-keys.js';
+} from '../../../model/swarm-model.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
+import { TRUST_LEVEL } from '../../../model/trust.ts';
+import { hasUntrustedMark, isPlacedOn, UNTRUSTED_LEVEL } from '../../../model/untrusted.ts';
+import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.ts';
+import type { NodeObservation } from './command.ts';
+import { startKeyReplacement } from './decide-keys.ts';
 import {
   type CommandOf,
   change,
@@ -22,12 +22,12 @@ import {
   existing,
   newMeta,
   touched,
-} from './decision.js';
-import { checkManagerLevel, clusterLevel } from './level.js';
-import { checkSpecSize } from './limits.js';
-import { renameNode } from './node-names.js';
-import { exhausted, precondition, refuse } from './refuse.js';
-import type { ReadonlyState, StoreChange } from './state.js';
+} from './decision.ts';
+import { checkManagerLevel, clusterLevel } from './level.ts';
+import { checkSpecSize } from './limits.ts';
+import { renameNode } from './node-names.ts';
+import { exhausted, precondition, refuse } from './refuse.ts';
+import type { ReadonlyState, StoreChange } from './state.ts';
 
 /** Includes nodes that are down. */
 export const NODES_MAX = 16_384;

@@ -15,9 +15,9 @@
  * See ADR 54.
  */
 
-import { compareText, entryOf, groupBy } from '../../../base/collections.js';
-import { IDENTITY_LEVEL, INTENT_LEVEL } from '../../../model/data-identity.js';
-import { readLabel } from '../../../model/labels.js';
+import { compareText, entryOf, groupBy } from '../../../base/collections.ts';
+import { IDENTITY_LEVEL, INTENT_LEVEL } from '../../../model/data-identity.ts';
+import { readLabel } from '../../../model/labels.ts';
 import {
   findPin,
   isClaimOf,
@@ -30,19 +30,19 @@ import {
   type PinChange,
   type ServicePins,
   toMounting,
-} from '../../../model/pins.js';
+} from '../../../model/pins.ts';
 import {
   compareTaskStates,
   isTerminal,
   type ServiceObject,
   type TaskObject,
-} from '../../../model/service-model.js';
-import type { NodeId } from '../../../model/swarm-model.js';
-import { isWanted } from '../../../model/task-predicates.js';
-import type { SingleCommand } from './command.js';
-import { type CommandOf, change, type Decision, existing, touched } from './decision.js';
-import { taskOf } from './grant-terms.js';
-import { clusterLevel } from './level.js';
+} from '../../../model/service-model.ts';
+import type { NodeId } from '../../../model/swarm-model.ts';
+import { isWanted } from '../../../model/task-predicates.ts';
+import type { SingleCommand } from './command.ts';
+import { type CommandOf, change, type Decision, existing, touched } from './decision.ts';
+import { taskOf } from './grant-terms.ts';
+import { clusterLevel } from './level.ts';
 import {
   chooseCopies,
   claimExisting,
@@ -53,10 +53,10 @@ import {
   recordStart,
   retireReplaced,
   withIntent,
-} from './pin-claims.js';
-import { listTaskAddresses, PINNED_ADDRESSES_LEVEL } from './pinned-addresses.js';
-import { exhausted, invalid, precondition } from './refuse.js';
-import type { ReadonlyState, StoreChange } from './state.js';
+} from './pin-claims.ts';
+import { listTaskAddresses, PINNED_ADDRESSES_LEVEL } from './pinned-addresses.ts';
+import { exhausted, invalid, precondition } from './refuse.ts';
+import type { ReadonlyState, StoreChange } from './state.ts';
 
 /**
  * Maximum number of services with pins, which bind replicas to the nodes that hold their volumes. It is twice the limit

@@ -16,7 +16,7 @@
  * See ADR 64.
  */
 
-import { compareText } from '../../../base/collections.js';
+import { compareText } from '../../../base/collections.ts';
 import {
   CAUSE_CHARS_MAX,
   type DeployLockRef,
@@ -31,23 +31,23 @@ import {
   type StackHistory,
   type StackLock,
   type StackRow,
-} from '../../../model/releases.js';
+} from '../../../model/releases.ts';
 import {
   NAMESPACE_LABEL,
   type ServiceObject,
   type ServiceSpec,
-} from '../../../model/service-model.js';
-import { SITES_LEVEL } from '../../../model/sites.js';
-import { isSameSpec, listChangedSettings } from '../../../model/spec-changes.js';
-import { isWanted } from '../../../model/task-predicates.js';
-import type { BehindReplica } from '../../../model/updates/behind.js';
-import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.js';
-import { readUpdateState, VERDICT_LEVEL } from '../../../model/updates/verdict.js';
-import type { SingleCommand } from './command.js';
-import { type CommandOf, change, checkVersion, type Decision } from './decision.js';
-import { clusterLevel } from './level.js';
-import { exhausted, precondition } from './refuse.js';
-import type { ReadonlyState, StoreChange } from './state.js';
+} from '../../../model/service-model.ts';
+import { SITES_LEVEL } from '../../../model/sites.ts';
+import { isSameSpec, listChangedSettings } from '../../../model/spec-changes.ts';
+import { isWanted } from '../../../model/task-predicates.ts';
+import type { BehindReplica } from '../../../model/updates/behind.ts';
+import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.ts';
+import { readUpdateState, VERDICT_LEVEL } from '../../../model/updates/verdict.ts';
+import type { SingleCommand } from './command.ts';
+import { type CommandOf, change, checkVersion, type Decision } from './decision.ts';
+import { clusterLevel } from './level.ts';
+import { exhausted, precondition } from './refuse.ts';
+import type { ReadonlyState, StoreChange } from './state.ts';
 
 const RELEASES_MAX = 10;
 /**

@@ -1,12 +1,12 @@
-import { formatRoute, parseRoutePrefix, parseRoutes } from '../../../model/network-route-syntax.js';
-import { type NetworkRoute, ROUTES_LABEL, readRoutes } from '../../../model/network-routes.js';
-import type { NetworkObject } from '../../../model/swarm-model.js';
-import { type CommandOf, type Decision, existing, touched } from './decision.js';
-import { listMembers, putRoutedNetwork, withGateways } from './gateways.js';
-import { checkSpecSize } from './limits.js';
-import { invalid } from './refuse.js';
-import { checkRoutes } from './route-checks.js';
-import type { ReadonlyState } from './state.js';
+import { formatRoute, parseRoutePrefix, parseRoutes } from '../../../model/network-route-syntax.ts';
+import { type NetworkRoute, ROUTES_LABEL, readRoutes } from '../../../model/network-routes.ts';
+import type { NetworkObject } from '../../../model/swarm-model.ts';
+import { type CommandOf, type Decision, existing, touched } from './decision.ts';
+import { listMembers, putRoutedNetwork, withGateways } from './gateways.ts';
+import { checkSpecSize } from './limits.ts';
+import { invalid } from './refuse.ts';
+import { checkRoutes } from './route-checks.ts';
+import type { ReadonlyState } from './state.ts';
 
 /** @throws SwarmError `SWARM_INVALID`. */
 export function requireRoutes(text: string): readonly NetworkRoute[] {

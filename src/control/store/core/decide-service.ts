@@ -1,5 +1,5 @@
-import { readLabel } from '../../../model/labels.js';
-import { READINESS_LEVEL } from '../../../model/readiness.js';
+import { readLabel } from '../../../model/labels.ts';
+import { READINESS_LEVEL } from '../../../model/readiness.ts';
 import {
   type ConfigReference,
   PREDEFINED_NETWORKS,
@@ -8,19 +8,19 @@ import {
   type ServiceObject,
   type ServiceSpec,
   type UpdateStatus,
-} from '../../../model/service-model.js';
-import { SHARES_LEVEL } from '../../../model/shared-storage.js';
-import { canonicalJson } from '../../../model/spec-changes.js';
-import { SwarmError } from '../../../model/swarm-error.js';
-import type { NetworkObject } from '../../../model/swarm-model.js';
-import { writeReason } from '../../../model/task-reasons.js';
-import { hasHostName, hasRollbackTarget, hasWritableVolume } from '../../../model/update-config.js';
-import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.js';
-import { adviseOnForcedRollback, NO_ROLLBACK_TARGET } from '../../../model/updates/texts.js';
-import { checkCapacity, checkRoomForService } from './capacity.js';
-import { checkHttp, withProtections } from './decide-http.js';
-import { respecifyJob, withdrawRun } from './decide-job.js';
-import { isRepeatedSpec, isStackRollback } from './decide-release.js';
+} from '../../../model/service-model.ts';
+import { SHARES_LEVEL } from '../../../model/shared-storage.ts';
+import { canonicalJson } from '../../../model/spec-changes.ts';
+import { SwarmError } from '../../../model/swarm-error.ts';
+import type { NetworkObject } from '../../../model/swarm-model.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
+import { hasHostName, hasRollbackTarget, hasWritableVolume } from '../../../model/update-config.ts';
+import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.ts';
+import { adviseOnForcedRollback, NO_ROLLBACK_TARGET } from '../../../model/updates/texts.ts';
+import { checkCapacity, checkRoomForService } from './capacity.ts';
+import { checkHttp, withProtections } from './decide-http.ts';
+import { respecifyJob, withdrawRun } from './decide-job.ts';
+import { isRepeatedSpec, isStackRollback } from './decide-release.ts';
 import {
   type CommandOf,
   change,
@@ -29,18 +29,18 @@ import {
   existing,
   newMeta,
   touched,
-} from './decision.js';
-import { clusterLevel } from './level.js';
-import { allocatePorts } from './ports.js';
-import { invalid, notFound, precondition, refuse, unsupported } from './refuse.js';
-import { chooseTarget } from './rollback-target.js';
-import { checkServiceRoutes } from './route-checks.js';
-import { checkStoredSpec, isJob, networksOf } from './service-spec.js';
-import type { ReadonlyState, StoreChange } from './state.js';
-import { ingressOf } from './task-attachments.js';
-import { acceptStatus, continueStatus, keepRunningUpdate } from './update-status.js';
-import { allocateVips, releaseVips } from './virtual-ips.js';
-import { endSharing } from './volume-sharing.js';
+} from './decision.ts';
+import { clusterLevel } from './level.ts';
+import { allocatePorts } from './ports.ts';
+import { invalid, notFound, precondition, refuse, unsupported } from './refuse.ts';
+import { chooseTarget } from './rollback-target.ts';
+import { checkServiceRoutes } from './route-checks.ts';
+import { checkStoredSpec, isJob, networksOf } from './service-spec.ts';
+import type { ReadonlyState, StoreChange } from './state.ts';
+import { ingressOf } from './task-attachments.ts';
+import { acceptStatus, continueStatus, keepRunningUpdate } from './update-status.ts';
+import { allocateVips, releaseVips } from './virtual-ips.ts';
+import { endSharing } from './volume-sharing.ts';
 
 /** Limit of the registry credentials, in base64 characters. */
 const REGISTRY_AUTH_CHARS_MAX = 65_536;

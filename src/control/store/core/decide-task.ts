@@ -1,4 +1,4 @@
-import { assert } from '../../../base/assert.js';
+import { assert } from '../../../base/assert.ts';
 import {
   compareTaskStates,
   copyVersion,
@@ -6,18 +6,18 @@ import {
   slotName,
   type TaskObject,
   type TaskStatus,
-} from '../../../model/service-model.js';
-import { SwarmError } from '../../../model/swarm-error.js';
-import type { TaskId } from '../../../model/swarm-model.js';
-import { writeReason } from '../../../model/task-reasons.js';
-import { isSuspended, SWITCHOVER_LEVEL } from '../../../model/updates/switchover.js';
-import { checkRoomForTask } from './capacity.js';
-import { findPinOfTask, isServicePinned } from './decide-pin.js';
-import { type CommandOf, change, type Decision, existing, newMeta, touched } from './decision.js';
-import { clusterLevel } from './level.js';
-import { precondition } from './refuse.js';
-import type { ReadonlyState, StoreChange } from './state.js';
-import { attachTask, detachTask } from './task-attachments.js';
+} from '../../../model/service-model.ts';
+import { SwarmError } from '../../../model/swarm-error.ts';
+import type { TaskId } from '../../../model/swarm-model.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
+import { isSuspended, SWITCHOVER_LEVEL } from '../../../model/updates/switchover.ts';
+import { checkRoomForTask } from './capacity.ts';
+import { findPinOfTask, isServicePinned } from './decide-pin.ts';
+import { type CommandOf, change, type Decision, existing, newMeta, touched } from './decision.ts';
+import { clusterLevel } from './level.ts';
+import { precondition } from './refuse.ts';
+import type { ReadonlyState, StoreChange } from './state.ts';
+import { attachTask, detachTask } from './task-attachments.ts';
 
 // Commands for removed tasks, or for states that a task has passed, have no effect. They are not
 // refused: the leader acted on an older state, and a refusal would roll back its whole transaction.

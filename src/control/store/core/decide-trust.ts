@@ -1,6 +1,6 @@
-import { listTrustObstacles } from '../../../model/trust.js';
-import { change, clusterOf, type Decision } from './decision.js';
-import { ONLY_ROW, type ReadonlyState } from './state.js';
+import { listTrustObstacles } from '../../../model/trust.ts';
+import { change, clusterOf, type Decision } from './decision.ts';
+import { ONLY_ROW, type ReadonlyState } from './state.ts';
 
 export function isTrustDue(state: ReadonlyState): boolean {
   if (clusterOf(state).enforcesTrust) return false;

@@ -1,23 +1,23 @@
-import { SUPPORTED_LEVEL } from '../../../model/feature-level.js';
-import type { Command, CommandBody, SingleCommand } from './command.js';
-import { configureAlerts, recordAlerts } from './decide-alert.js';
-import { advanceBackups, configureBackups } from './decide-backup.js';
-import { createBlob, removeBlob, updateBlob } from './decide-blob.js';
-import { putAccount, putCertificate, requestCertificate } from './decide-certificate.js';
-import { changeCa, createCluster, updateCluster } from './decide-cluster.js';
-import { createCredential, revokeCredential, storePublicKey } from './decide-credential.js';
-import { advanceEncryption, updateEncryption } from './decide-encryption.js';
-import { recordExposure } from './decide-exposure.js';
-import { attachProxies } from './decide-http.js';
-import { attachNodesToIngress, createIngress } from './decide-ingress.js';
-import { endRun, handleDueTime, rewindSchedule, runJob } from './decide-job.js';
-import { replaceKeys, rotateGossipKeys } from './decide-keys.js';
+import { SUPPORTED_LEVEL } from '../../../model/feature-level.ts';
+import type { Command, CommandBody, SingleCommand } from './command.ts';
+import { configureAlerts, recordAlerts } from './decide-alert.ts';
+import { advanceBackups, configureBackups } from './decide-backup.ts';
+import { createBlob, removeBlob, updateBlob } from './decide-blob.ts';
+import { putAccount, putCertificate, requestCertificate } from './decide-certificate.ts';
+import { changeCa, createCluster, updateCluster } from './decide-cluster.ts';
+import { createCredential, revokeCredential, storePublicKey } from './decide-credential.ts';
+import { advanceEncryption, updateEncryption } from './decide-encryption.ts';
+import { recordExposure } from './decide-exposure.ts';
+import { attachProxies } from './decide-http.ts';
+import { attachNodesToIngress, createIngress } from './decide-ingress.ts';
+import { endRun, handleDueTime, rewindSchedule, runJob } from './decide-job.ts';
+import { replaceKeys, rotateGossipKeys } from './decide-keys.ts';
 import {
   createAttachment,
   createNetwork,
   removeAttachment,
   removeNetwork,
-} from './decide-network.js';
+} from './decide-network.ts';
 import {
   createNode,
   leaveSwarm,
@@ -26,10 +26,10 @@ import {
   resetNodeStates,
   settleNodeRole,
   updateNode,
-} from './decide-node.js';
-import { changePin, withPins } from './decide-pin.js';
-import { changeDeployLock, checkDeployLock, withReleases } from './decide-release.js';
-import { updateRoutes } from './decide-routes.js';
+} from './decide-node.ts';
+import { changePin, withPins } from './decide-pin.ts';
+import { changeDeployLock, checkDeployLock, withReleases } from './decide-release.ts';
+import { updateRoutes } from './decide-routes.ts';
 import {
   continueUpdate,
   createService,
@@ -39,7 +39,7 @@ import {
   setHttpPorts,
   setUpdateStatus,
   updateService,
-} from './decide-service.js';
+} from './decide-service.ts';
 import {
   assignTask,
   createTask,
@@ -50,15 +50,15 @@ import {
   setHold,
   setRuling,
   setSwitchover,
-} from './decide-task.js';
-import { enforceTrust } from './decide-trust.js';
-import type { CommandOf, Decision } from './decision.js';
-import { attachGateways } from './gateways.js';
-import { raiseLevel } from './level.js';
-import { moveIngress } from './move-ingress.js';
-import { invalid } from './refuse.js';
-import type { ReadonlyState, State } from './state.js';
-import { shareVolumes } from './volume-sharing.js';
+} from './decide-task.ts';
+import { enforceTrust } from './decide-trust.ts';
+import type { CommandOf, Decision } from './decision.ts';
+import { attachGateways } from './gateways.ts';
+import { raiseLevel } from './level.ts';
+import { moveIngress } from './move-ingress.ts';
+import { invalid } from './refuse.ts';
+import type { ReadonlyState, State } from './state.ts';
+import { shareVolumes } from './volume-sharing.ts';
 
 const TRANSACTION_COMMANDS_MAX = 1_024;
 

@@ -1,10 +1,10 @@
-import { assert } from '../../../base/assert.js';
-import type { ObjectKind } from '../../../model/swarm-error.js';
-import type { ObjectMeta } from '../../../model/swarm-model.js';
-import type { CommandBody, SingleCommand } from './command.js';
-import { notFound, refuse } from './refuse.js';
-import type { StoreRows, TableName } from './rows.js';
-import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.js';
+import { assert } from '../../../base/assert.ts';
+import type { ObjectKind } from '../../../model/swarm-error.ts';
+import type { ObjectMeta } from '../../../model/swarm-model.ts';
+import type { CommandBody, SingleCommand } from './command.ts';
+import { notFound, refuse } from './refuse.ts';
+import type { StoreRows, TableName } from './rows.ts';
+import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.ts';
 
 /** Changes in order, and the id of the command's main object. */
 export interface Decision {

@@ -1,12 +1,12 @@
-import { canonicalAddress } from '../../../base/ip-address.js';
-import { SWARM_ADDRESSES_MAX } from '../../../model/floating-addresses.js';
-import { LABELS, readLabel } from '../../../model/labels.js';
-import type { ServiceObject, ServiceSpec } from '../../../model/service-model.js';
-import { areDisjointSites, formatSite, type Site } from '../../../model/sites.js';
-import { clusterLevel } from './level.js';
-import { exhausted, invalid } from './refuse.js';
-import { siteOf, sumOnOneNode } from './sites.js';
-import type { ReadonlyState } from './state.js';
+import { canonicalAddress } from '../../../base/ip-address.ts';
+import { SWARM_ADDRESSES_MAX } from '../../../model/floating-addresses.ts';
+import { LABELS, readLabel } from '../../../model/labels.ts';
+import type { ServiceObject, ServiceSpec } from '../../../model/service-model.ts';
+import { areDisjointSites, formatSite, type Site } from '../../../model/sites.ts';
+import { clusterLevel } from './level.ts';
+import { exhausted, invalid } from './refuse.ts';
+import { siteOf, sumOnOneNode } from './sites.ts';
+import type { ReadonlyState } from './state.ts';
 
 /** Below the label's level the store ignores it, as older managers do. */
 export function floatingAddressesOf(

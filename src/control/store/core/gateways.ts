@@ -1,25 +1,25 @@
 /** Selects the gateway nodes of each route, and gives each of them one attachment to the route's network. */
-import { compareText } from '../../../base/collections.js';
-import { errorCode } from '../../../base/error.js';
-import { levelOf } from '../../../model/feature-level.js';
+import { compareText } from '../../../base/collections.ts';
+import { errorCode } from '../../../base/error.ts';
+import { levelOf } from '../../../model/feature-level.ts';
 import {
   GATEWAYS_PER_ROUTE_MAX,
   gatewayKeyOf,
   NETWORK_ROUTES_LEVEL,
   type NetworkRoute,
   selectNodes,
-} from '../../../model/network-routes.js';
+} from '../../../model/network-routes.ts';
 import {
   hasNodeLeft,
   type NetworkObject,
   type NodeId,
   type NodeObject,
-} from '../../../model/swarm-model.js';
-import { AddressPlan } from './address-plan.js';
-import { change, type Decision, touched } from './decision.js';
-import { ATTACHMENTS_PER_NODE_MAX } from './limits.js';
-import type { ReadonlyState, StoreChange } from './state.js';
-import { newAttachment } from './task-attachments.js';
+} from '../../../model/swarm-model.ts';
+import { AddressPlan } from './address-plan.ts';
+import { change, type Decision, touched } from './decision.ts';
+import { ATTACHMENTS_PER_NODE_MAX } from './limits.ts';
+import type { ReadonlyState, StoreChange } from './state.ts';
+import { newAttachment } from './task-attachments.ts';
 
 /** Keeps the name of the attachment within the limit of assignments. */
 const HOSTNAME_CHARS_MAX = 255;

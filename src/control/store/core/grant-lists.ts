@@ -1,18 +1,18 @@
-import { MultiMap, setOrDelete } from '../../../base/collections.js';
-import { type GrantList, type GrantTerms, shortDigest } from '../../../model/endpoint-grants.js';
-import type { TaskObject } from '../../../model/service-model.js';
-import { siteOfNetwork, siteOfService } from '../../../model/site-rows.js';
+import { MultiMap, setOrDelete } from '../../../base/collections.ts';
+import { type GrantList, type GrantTerms, shortDigest } from '../../../model/endpoint-grants.ts';
+import type { TaskObject } from '../../../model/service-model.ts';
+import { siteOfNetwork, siteOfService } from '../../../model/site-rows.ts';
 import {
   hasNodeLeft,
   type NetworkId,
   type NodeId,
   type NodeObject,
   type ServiceId,
-} from '../../../model/swarm-model.js';
-import { isLegacy } from '../../../model/trust.js';
-import type { KeyedAttachment } from '../../wire/model.js';
-import { isStarting, isStopped, judgeTasks, taskOf } from './grant-terms.js';
-import type { ReadonlyState, StoreChange } from './state.js';
+} from '../../../model/swarm-model.ts';
+import { isLegacy } from '../../../model/trust.ts';
+import type { KeyedAttachment } from '../../wire/model.ts';
+import { isStarting, isStopped, judgeTasks, taskOf } from './grant-terms.ts';
+import type { ReadonlyState, StoreChange } from './state.ts';
 
 /**
  * Maintains the grant list of each node, and decides how soon a change must reach the other nodes.

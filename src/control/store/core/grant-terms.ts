@@ -1,20 +1,20 @@
 /** Derives from the store what each attachment's node may publish, and for how long. */
-import { attempt } from '../../../base/attempt.js';
-import { entryOf } from '../../../base/collections.js';
+import { attempt } from '../../../base/attempt.ts';
+import { entryOf } from '../../../base/collections.ts';
 import {
   GRANTED_HOSTNAME_CHARS_MAX,
   type GrantedEndpoint,
   type GrantStanding,
   type GrantTerms,
-} from '../../../model/endpoint-grants.js';
-import { taskIdOfRouteKey } from '../../../model/https/http-routes.js';
-import { isGatewayAttachment } from '../../../model/network-routes.js';
-import { compareTaskStates, slotName, type TaskObject } from '../../../model/service-model.js';
-import type { NodeObject, ServiceId } from '../../../model/swarm-model.js';
-import { expandContainer } from '../../../model/templates.js';
-import type { KeyedAttachment } from '../../wire/model.js';
-import type { ReadonlyState } from './state.js';
-import { taskIdOfKey } from './task-attachments.js';
+} from '../../../model/endpoint-grants.ts';
+import { taskIdOfRouteKey } from '../../../model/https/http-routes.ts';
+import { isGatewayAttachment } from '../../../model/network-routes.ts';
+import { compareTaskStates, slotName, type TaskObject } from '../../../model/service-model.ts';
+import type { NodeObject, ServiceId } from '../../../model/swarm-model.ts';
+import { expandContainer } from '../../../model/templates.ts';
+import type { KeyedAttachment } from '../../wire/model.ts';
+import type { ReadonlyState } from './state.ts';
+import { taskIdOfKey } from './task-attachments.ts';
 
 export const taskOf = (state: ReadonlyState, { key }: KeyedAttachment) =>
   state.row('task', taskIdOfKey(key) ?? '');

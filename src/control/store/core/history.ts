@@ -1,15 +1,15 @@
-import { listSome } from '../../../base/list-some.js';
-import type { Rights } from '../../../model/access.js';
-import { type HistoryItem, RECORD_LEVEL } from '../../../model/history.js';
-import { type TaskObject, taskName } from '../../../model/service-model.js';
-import { canonicalJson, listChangedSettings } from '../../../model/spec-changes.js';
-import type { NodeObject } from '../../../model/swarm-model.js';
-import { isFailedState } from '../../../model/task-predicates.js';
-import { writeReason } from '../../../model/task-reasons.js';
-import type { SingleCommand } from './command.js';
-import type { Applied } from './decide.js';
-import type { TableName } from './rows.js';
-import type { StoreChange } from './state.js';
+import { listSome } from '../../../base/list-some.ts';
+import type { Rights } from '../../../model/access.ts';
+import { type HistoryItem, RECORD_LEVEL } from '../../../model/history.ts';
+import { type TaskObject, taskName } from '../../../model/service-model.ts';
+import { canonicalJson, listChangedSettings } from '../../../model/spec-changes.ts';
+import type { NodeObject } from '../../../model/swarm-model.ts';
+import { isFailedState } from '../../../model/task-predicates.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
+import type { SingleCommand } from './command.ts';
+import type { Applied } from './decide.ts';
+import type { TableName } from './rows.ts';
+import type { StoreChange } from './state.ts';
 
 const HISTORY_MAX = 10_000;
 /** Trimming copies the array, so it waits for this many entries beyond the limit. */

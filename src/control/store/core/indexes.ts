@@ -1,12 +1,12 @@
-import { entryOf, MultiMap, setOrDelete } from '../../../base/collections.js';
-import { withoutPrefix } from '../../../base/ip-address.js';
+import { entryOf, MultiMap, setOrDelete } from '../../../base/collections.ts';
+import { withoutPrefix } from '../../../base/ip-address.ts';
 import {
   NAMESPACE_LABEL,
   type PortConfig,
   type ServiceObject,
   type ServiceSpec,
   type TaskObject,
-} from '../../../model/service-model.js';
+} from '../../../model/service-model.ts';
 import type {
   AttachmentId,
   ConfigId,
@@ -16,9 +16,9 @@ import type {
   SecretId,
   ServiceId,
   TaskId,
-} from '../../../model/swarm-model.js';
-import type { KeyedAttachment } from '../../wire/model.js';
-import type { StoreRows, TableName } from './rows.js';
+} from '../../../model/swarm-model.ts';
+import type { KeyedAttachment } from '../../wire/model.ts';
+import type { StoreRows, TableName } from './rows.ts';
 
 export interface Publishers {
   /** Several services may publish the same port on different floating addresses, or at different sites. */

@@ -1,40 +1,40 @@
-import { compareText } from '../../../base/collections.js';
-import { ACCESS_LEVEL, PUBLIC_KEY_LEVEL } from '../../../model/access.js';
-import { ALERT_LEVEL } from '../../../model/alerts/state.js';
-import { levelOfConfiguration, levelOfEvent } from '../../../model/backup/state.js';
-import { CLUSTERS_LEVEL } from '../../../model/clusters.js';
-import { IDENTITY_LEVEL, INTENT_LEVEL } from '../../../model/data-identity.js';
-import { EXPOSURE_LEVEL, FINGERPRINT_LEVEL } from '../../../model/exposure.js';
-import { levelOf } from '../../../model/feature-level.js';
-import { STABLE_VIP_LEVEL } from '../../../model/fixed-vips.js';
-import { RECORD_LEVEL } from '../../../model/history.js';
-import { type LevelNeed, swarmLevelNeed } from '../../../model/label-levels.js';
-import { NETWORK_ROUTES_LEVEL } from '../../../model/network-routes.js';
-import { levelOfServing, READINESS_LEVEL } from '../../../model/readiness.js';
-import { DEPENDS_ON_LEVEL, RELEASES_LEVEL } from '../../../model/releases.js';
-import { REQUESTED_MAC_LEVEL } from '../../../model/requested-mac.js';
-import { SPANS_LEVEL } from '../../../model/run-spans.js';
-import type { ServiceSpec, UpdateStatus } from '../../../model/service-model.js';
-import { SHARES_LEVEL } from '../../../model/shared-storage.js';
-import { SITES_LEVEL } from '../../../model/sites.js';
-import type { SwarmError } from '../../../model/swarm-error.js';
-import type { NodeDescription, NodeObject } from '../../../model/swarm-model.js';
-import { containerUsesFullSyntax, TEMPLATES_LEVEL } from '../../../model/template-level.js';
-import { TRUST_LEVEL } from '../../../model/trust.js';
+import { compareText } from '../../../base/collections.ts';
+import { ACCESS_LEVEL, PUBLIC_KEY_LEVEL } from '../../../model/access.ts';
+import { ALERT_LEVEL } from '../../../model/alerts/state.ts';
+import { levelOfConfiguration, levelOfEvent } from '../../../model/backup/state.ts';
+import { CLUSTERS_LEVEL } from '../../../model/clusters.ts';
+import { IDENTITY_LEVEL, INTENT_LEVEL } from '../../../model/data-identity.ts';
+import { EXPOSURE_LEVEL, FINGERPRINT_LEVEL } from '../../../model/exposure.ts';
+import { levelOf } from '../../../model/feature-level.ts';
+import { STABLE_VIP_LEVEL } from '../../../model/fixed-vips.ts';
+import { RECORD_LEVEL } from '../../../model/history.ts';
+import { type LevelNeed, swarmLevelNeed } from '../../../model/label-levels.ts';
+import { NETWORK_ROUTES_LEVEL } from '../../../model/network-routes.ts';
+import { levelOfServing, READINESS_LEVEL } from '../../../model/readiness.ts';
+import { DEPENDS_ON_LEVEL, RELEASES_LEVEL } from '../../../model/releases.ts';
+import { REQUESTED_MAC_LEVEL } from '../../../model/requested-mac.ts';
+import { SPANS_LEVEL } from '../../../model/run-spans.ts';
+import type { ServiceSpec, UpdateStatus } from '../../../model/service-model.ts';
+import { SHARES_LEVEL } from '../../../model/shared-storage.ts';
+import { SITES_LEVEL } from '../../../model/sites.ts';
+import type { SwarmError } from '../../../model/swarm-error.ts';
+import type { NodeDescription, NodeObject } from '../../../model/swarm-model.ts';
+import { containerUsesFullSyntax, TEMPLATES_LEVEL } from '../../../model/template-level.ts';
+import { TRUST_LEVEL } from '../../../model/trust.ts';
 import {
   HOLD_LEVEL,
   hasHostName,
   KEPT_ORDER_LEVEL,
   START_FIRST_LEVEL,
-} from '../../../model/update-config.js';
-import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.js';
-import { VERDICT_LEVEL } from '../../../model/updates/verdict.js';
-import { REVOCATION_LEVEL } from '../../wire/certificate-model.js';
-import type { CommandBody, Transaction } from './command.js';
-import { type CommandOf, change, clusterOf, type Decision } from './decision.js';
-import { precondition, unsupported } from './refuse.js';
-import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.js';
-import { addTypedFacts } from './typed-facts.js';
+} from '../../../model/update-config.ts';
+import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.ts';
+import { VERDICT_LEVEL } from '../../../model/updates/verdict.ts';
+import { REVOCATION_LEVEL } from '../../wire/certificate-model.ts';
+import type { CommandBody, Transaction } from './command.ts';
+import { type CommandOf, change, clusterOf, type Decision } from './decision.ts';
+import { precondition, unsupported } from './refuse.ts';
+import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.ts';
+import { addTypedFacts } from './typed-facts.ts';
 
 /** A rule that changes the result of an existing command applies only from a new level on. */
 export function clusterLevel(state: ReadonlyState): number {

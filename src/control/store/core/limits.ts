@@ -1,4 +1,4 @@
-import { invalid } from './refuse.js';
+import { invalid } from './refuse.ts';
 
 /** Replicas of the whole swarm. A task table of this size, with the ended tasks kept as history, counts as full. */
 export const TASKS_MAX = 65_536;

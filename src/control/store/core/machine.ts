@@ -11,20 +11,20 @@
  * - A command that throws is rejected. Crashing would stop all managers, again at each replay.
  * - An entry that cannot be decoded stops this machine. Skipping it would silently diverge from the other managers.
  */
-import { dropOldest, entryOf } from '../../../base/collections.js';
-import type { HistoryItem } from '../../../model/history.js';
-import type { SwarmError } from '../../../model/swarm-error.js';
-import { ControlError } from '../../core/control-error.js';
-import { errorOf, type Refusal, refusalOf } from '../../wire/refusal.js';
-import { type BatchItem, decodeItems, encodeItems } from '../wire/batch.js';
-import { decodeSnapshot, encodeSnapshot, type SnapshotLine } from '../wire/snapshot.js';
-import type { Command } from './command.js';
-import { apply, isCommand } from './decide.js';
-import { change } from './decision.js';
-import { History } from './history.js';
-import { clusterLevel } from './level.js';
-import { type StoreRows, TABLE_NAMES, type TableName } from './rows.js';
-import { type ReadonlyState, State, type StateSnapshot, type StoreChange } from './state.js';
+import { dropOldest, entryOf } from '../../../base/collections.ts';
+import type { HistoryItem } from '../../../model/history.ts';
+import type { SwarmError } from '../../../model/swarm-error.ts';
+import { ControlError } from '../../core/control-error.ts';
+import { errorOf, type Refusal, refusalOf } from '../../wire/refusal.ts';
+import { type BatchItem, decodeItems, encodeItems } from '../wire/batch.ts';
+import { decodeSnapshot, encodeSnapshot, type SnapshotLine } from '../wire/snapshot.ts';
+import type { Command } from './command.ts';
+import { apply, isCommand } from './decide.ts';
+import { change } from './decision.ts';
+import { History } from './history.ts';
+import { clusterLevel } from './level.ts';
+import { type StoreRows, TABLE_NAMES, type TableName } from './rows.ts';
+import { type ReadonlyState, State, type StateSnapshot, type StoreChange } from './state.ts';
 
 /**
  * Result of a command: the id of its main object, and for a transaction the ids of all its

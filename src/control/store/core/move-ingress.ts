@@ -1,16 +1,16 @@
-import { isTerminal, type ServiceObject } from '../../../model/service-model.js';
-import { INGRESS_KEY, type NetworkObject } from '../../../model/swarm-model.js';
-import { AddressPlan } from './address-plan.js';
-import { cidrOf } from './addresses.js';
-import { deleteNetwork, poolsOf } from './decide-network.js';
-import { type CommandOf, change, type Decision, newMeta, touched } from './decision.js';
-import { formatCidr, overlaps } from './ip.js';
-import { INGRESS_VNI, lowestFreeVni } from './network-spec.js';
-import { exhausted, notFound, precondition } from './refuse.js';
-import { nearbyBlocks, subnetConflict, underlayBlocks } from './routes.js';
-import type { ReadonlyState, StoreChange } from './state.js';
-import { allocateSubnets, distantBlock, freeBlock } from './subnets.js';
-import { ingressOf } from './task-attachments.js';
+import { isTerminal, type ServiceObject } from '../../../model/service-model.ts';
+import { INGRESS_KEY, type NetworkObject } from '../../../model/swarm-model.ts';
+import { AddressPlan } from './address-plan.ts';
+import { cidrOf } from './addresses.ts';
+import { deleteNetwork, poolsOf } from './decide-network.ts';
+import { type CommandOf, change, type Decision, newMeta, touched } from './decision.ts';
+import { formatCidr, overlaps } from './ip.ts';
+import { INGRESS_VNI, lowestFreeVni } from './network-spec.ts';
+import { exhausted, notFound, precondition } from './refuse.ts';
+import { nearbyBlocks, subnetConflict, underlayBlocks } from './routes.ts';
+import type { ReadonlyState, StoreChange } from './state.ts';
+import { allocateSubnets, distantBlock, freeBlock } from './subnets.ts';
+import { ingressOf } from './task-attachments.ts';
 
 /** Returns whether the ingress network overlaps the underlay, and can move without affecting a service or a user's choice. */
 export function shouldMoveIngress(state: ReadonlyState): boolean {

@@ -1,7 +1,7 @@
-import { OPTION_ENCRYPTED, OPTION_MTU, OPTION_VNI_LIST } from '../../../model/network-options.js';
-import type { NetworkSpec } from '../../../model/swarm-model.js';
-import { checkSpecSize } from './limits.js';
-import { invalid, unsupported } from './refuse.js';
+import { OPTION_ENCRYPTED, OPTION_MTU, OPTION_VNI_LIST } from '../../../model/network-options.ts';
+import type { NetworkSpec } from '../../../model/swarm-model.ts';
+import { checkSpecSize } from './limits.ts';
+import { invalid, unsupported } from './refuse.ts';
 
 /** VNI of the ingress network; others start above it. */
 export const INGRESS_VNI = 4096;

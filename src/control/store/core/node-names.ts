@@ -3,10 +3,10 @@
  * not change its name to another node's without an admin's approval (ADR 101). A name that a node already has is never
  * questioned, and neither is the name under which it joins, which takes a token.
  */
-import { readLabel } from '../../../model/labels.js';
-import type { NodeObject } from '../../../model/swarm-model.js';
-import { isUntrusted } from '../../../model/untrusted.js';
-import type { ReadonlyState } from './state.js';
+import { readLabel } from '../../../model/labels.ts';
+import type { NodeObject } from '../../../model/swarm-model.ts';
+import { isUntrusted } from '../../../model/untrusted.ts';
+import type { ReadonlyState } from './state.ts';
 
 /** Returns the node with the name that its agent reports, or with its current one if that is refused. */
 export function renameNode(state: ReadonlyState, node: NodeObject, hostname: string): NodeObject {

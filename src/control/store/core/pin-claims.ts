@@ -1,12 +1,12 @@
 /** These rules keep the claims of a pin: what it knows about the identity of the replica's volumes (feature level 9). */
-import { compareText } from '../../../base/collections.js';
+import { compareText } from '../../../base/collections.ts';
 import {
   compareVersions,
   type PinClaim,
   type TaskClaims,
   toVersion,
-} from '../../../model/data-identity.js';
-import { CLAIMS_MAX } from '../../../model/data-values.js';
+} from '../../../model/data-identity.ts';
+import { CLAIMS_MAX } from '../../../model/data-values.ts';
 import {
   type ChosenCopy,
   isClaimOf,
@@ -15,10 +15,10 @@ import {
   overlap,
   type Pin,
   toMounting,
-} from '../../../model/pins.js';
-import type { TaskObject } from '../../../model/service-model.js';
-import type { NodeId } from '../../../model/swarm-model.js';
-import type { ReadonlyState } from './state.js';
+} from '../../../model/pins.ts';
+import type { TaskObject } from '../../../model/service-model.ts';
+import type { NodeId } from '../../../model/swarm-model.ts';
+import type { ReadonlyState } from './state.ts';
 
 const FORMER_COPIES_MAX = 8;
 

@@ -4,14 +4,14 @@
  * outlive `stack rm`. They are only preferences: `AddressPlan` never takes an address from its current holder.
  */
 
-import { findPin, type PinnedAddress } from '../../../model/pins.js';
-import type { TaskNetwork, TaskObject } from '../../../model/service-model.js';
-import type { NetworkObject } from '../../../model/swarm-model.js';
-import { findReplacedInPlace } from '../../../model/updates/switchover.js';
-import { cidrOf } from './addresses.js';
-import { formatCidr, networkOf } from './ip.js';
-import type { ReadonlyState } from './state.js';
-import type { FormerSubnets } from './subnets.js';
+import { findPin, type PinnedAddress } from '../../../model/pins.ts';
+import type { TaskNetwork, TaskObject } from '../../../model/service-model.ts';
+import type { NetworkObject } from '../../../model/swarm-model.ts';
+import { findReplacedInPlace } from '../../../model/updates/switchover.ts';
+import { cidrOf } from './addresses.ts';
+import { formatCidr, networkOf } from './ip.ts';
+import type { ReadonlyState } from './state.ts';
+import type { FormerSubnets } from './subnets.ts';
 
 export const PINNED_ADDRESSES_LEVEL = 11;
 

@@ -1,12 +1,12 @@
-import { groupBy } from '../../../base/collections.js';
-import { canSharePort } from '../../../model/floating-addresses.js';
-import type { PortConfig, ServiceObject, ServiceSpec } from '../../../model/service-model.js';
-import { areDisjointSites, type Site } from '../../../model/sites.js';
-import { writeReason } from '../../../model/task-reasons.js';
-import { checkFloatingAddresses, floatingAddressesOf } from './floating.js';
-import { exhausted, invalid } from './refuse.js';
-import { checkSite, siteOf } from './sites.js';
-import type { ReadonlyState } from './state.js';
+import { groupBy } from '../../../base/collections.ts';
+import { canSharePort } from '../../../model/floating-addresses.ts';
+import type { PortConfig, ServiceObject, ServiceSpec } from '../../../model/service-model.ts';
+import { areDisjointSites, type Site } from '../../../model/sites.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
+import { checkFloatingAddresses, floatingAddressesOf } from './floating.ts';
+import { exhausted, invalid } from './refuse.ts';
+import { checkSite, siteOf } from './sites.ts';
+import type { ReadonlyState } from './state.ts';
 
 /** Range of automatically assigned published ports, as in swarmkit. */
 const DYNAMIC_PORT_FIRST = 30_000;

@@ -1,21 +1,21 @@
-import { blockingConstraints } from '../../../model/constraint.js';
+import { blockingConstraints } from '../../../model/constraint.ts';
 import {
   isTerminal,
   type ServiceObject,
   type TaskObject,
   type TaskSpec,
-} from '../../../model/service-model.js';
-import { isKeptWithoutAgent } from '../../../model/single-writers.js';
-import { hasLiveHost } from '../../../model/swarm-model.js';
+} from '../../../model/service-model.ts';
+import { isKeptWithoutAgent } from '../../../model/single-writers.ts';
+import { hasLiveHost } from '../../../model/swarm-model.ts';
 import {
   isBlockedByConstraints,
   listObstacles,
   type TaskCause,
-} from '../../../model/task-causes.js';
-import { isLive, isOnDuty } from '../../../model/task-predicates.js';
-import { writeReason } from '../../../model/task-reasons.js';
-import { findPinOfTask } from './decide-pin.js';
-import type { ReadonlyState } from './state.js';
+} from '../../../model/task-causes.ts';
+import { isLive, isOnDuty } from '../../../model/task-predicates.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
+import { findPinOfTask } from './decide-pin.ts';
+import type { ReadonlyState } from './state.ts';
 
 /** A node accepts a task within a round trip. */
 const ACCEPT_MS_MAX = 10_000;

@@ -1,4 +1,4 @@
-import { type ObjectKind, SwarmError, type SwarmErrorDetail } from '../../../model/swarm-error.js';
+import { type ObjectKind, SwarmError, type SwarmErrorDetail } from '../../../model/swarm-error.ts';
 
 // Refusals are stored with the command's outcome and replayed by every manager: never reword them.
 

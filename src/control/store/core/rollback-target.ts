@@ -6,34 +6,34 @@
  * its ports. Its standing is read from its tasks at each write and then stored, because the task history is short.
  */
 
-import { entryOf } from '../../../base/collections.js';
-import { IMPORT_PENDING_LABEL } from '../../../model/import-pin.js';
-import { READINESS_LEVEL, usesHeuristics } from '../../../model/readiness.js';
+import { entryOf } from '../../../base/collections.ts';
+import { IMPORT_PENDING_LABEL } from '../../../model/import-pin.ts';
+import { READINESS_LEVEL, usesHeuristics } from '../../../model/readiness.ts';
 import type {
   ServiceObject,
   ServiceSpec,
   TaskObject,
   TaskSpec,
-} from '../../../model/service-model.js';
-import { canonicalJson } from '../../../model/spec-changes.js';
-import { isFailedState, isSteady } from '../../../model/task-predicates.js';
+} from '../../../model/service-model.ts';
+import { canonicalJson } from '../../../model/spec-changes.ts';
+import { isFailedState, isSteady } from '../../../model/task-predicates.ts';
 import {
   DOCKER_UPDATE,
   hasHostName,
   hasRollbackTarget,
   isRolledOut,
   resolveUpdate,
-} from '../../../model/update-config.js';
-import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.js';
+} from '../../../model/update-config.ts';
+import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.ts';
 import {
   readUpdateState,
   type Standing,
   type Standings,
   VERDICT_LEVEL,
-} from '../../../model/updates/verdict.js';
-import type { CommandOf } from './decision.js';
-import { clusterLevel } from './level.js';
-import type { ReadonlyState } from './state.js';
+} from '../../../model/updates/verdict.ts';
+import type { CommandOf } from './decision.ts';
+import { clusterLevel } from './level.ts';
+import type { ReadonlyState } from './state.ts';
 
 const RANK: Record<Standing, number> = {
   failed: 0,

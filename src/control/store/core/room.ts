@@ -1,13 +1,13 @@
-import { sumOf } from '../../../base/collections.js';
-import type { SwarmRoom } from '../../../model/swarm-room.js';
-import { cidrOf } from './addresses.js';
-import { countAddresses, servicesMaxOf } from './capacity.js';
-import { BLOBS_MAX } from './decide-blob.js';
-import { NETWORKS_MAX } from './decide-network.js';
-import { clusterOf } from './decision.js';
-import { type Cidr, networkOf, overlaps } from './ip.js';
-import { TASKS_MAX } from './limits.js';
-import type { ReadonlyState } from './state.js';
+import { sumOf } from '../../../base/collections.ts';
+import type { SwarmRoom } from '../../../model/swarm-room.ts';
+import { cidrOf } from './addresses.ts';
+import { countAddresses, servicesMaxOf } from './capacity.ts';
+import { BLOBS_MAX } from './decide-blob.ts';
+import { NETWORKS_MAX } from './decide-network.ts';
+import { clusterOf } from './decision.ts';
+import { type Cidr, networkOf, overlaps } from './ip.ts';
+import { TASKS_MAX } from './limits.ts';
+import type { ReadonlyState } from './state.ts';
 
 export function describeRoom(state: ReadonlyState): SwarmRoom {
   const { defaultAddressPool: blocks, subnetSize: prefix } = clusterOf(state);

@@ -1,25 +1,25 @@
 /** Refuses routes that cannot work. No network has routes below their feature level, so these rules need no level check. */
-import { compareText } from '../../../base/collections.js';
-import { canonicalAddress } from '../../../base/ip-address.js';
-import { levelOf } from '../../../model/feature-level.js';
-import { readLabel } from '../../../model/labels.js';
+import { compareText } from '../../../base/collections.ts';
+import { canonicalAddress } from '../../../base/ip-address.ts';
+import { levelOf } from '../../../model/feature-level.ts';
+import { readLabel } from '../../../model/labels.ts';
 import {
   describeServiceConflict,
   findEnclosingSubnet,
   findRouteConflict,
-} from '../../../model/network-route-conflicts.js';
-import { formatRoute } from '../../../model/network-route-syntax.js';
+} from '../../../model/network-route-conflicts.ts';
+import { formatRoute } from '../../../model/network-route-syntax.ts';
 import {
   NETWORK_ROUTES_LEVEL,
   type NetworkRoute,
   readRoutes,
-} from '../../../model/network-routes.js';
-import type { ServiceSpec } from '../../../model/service-model.js';
-import type { NetworkObject, NodeObject } from '../../../model/swarm-model.js';
-import { invalid, precondition } from './refuse.js';
-import { networksOf } from './service-spec.js';
-import type { ReadonlyState } from './state.js';
-import { ingressOf } from './task-attachments.js';
+} from '../../../model/network-routes.ts';
+import type { ServiceSpec } from '../../../model/service-model.ts';
+import type { NetworkObject, NodeObject } from '../../../model/swarm-model.ts';
+import { invalid, precondition } from './refuse.ts';
+import { networksOf } from './service-spec.ts';
+import type { ReadonlyState } from './state.ts';
+import { ingressOf } from './task-attachments.ts';
 
 /**
  * Checks the routes that a network's new row adds or changes. Removing a route always succeeds.

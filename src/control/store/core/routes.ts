@@ -1,13 +1,13 @@
-import { entryOf } from '../../../base/collections.js';
-import { readLabel } from '../../../model/labels.js';
-import type { DetectedProblem } from '../../../model/problem-codes.js';
-import { createProblem } from '../../../model/problem-texts.js';
-import { SURROUNDINGS_LEVEL, type Surroundings } from '../../../model/surroundings.js';
-import type { NetworkObject, NodeObject } from '../../../model/swarm-model.js';
-import { clusterOf } from './decision.js';
-import { type Cidr, overlaps, parseCidr } from './ip.js';
-import { clusterLevel } from './level.js';
-import type { ReadonlyState } from './state.js';
+import { entryOf } from '../../../base/collections.ts';
+import { readLabel } from '../../../model/labels.ts';
+import type { DetectedProblem } from '../../../model/problem-codes.ts';
+import { createProblem } from '../../../model/problem-texts.ts';
+import { SURROUNDINGS_LEVEL, type Surroundings } from '../../../model/surroundings.ts';
+import type { NetworkObject, NodeObject } from '../../../model/swarm-model.ts';
+import { clusterOf } from './decision.ts';
+import { type Cidr, overlaps, parseCidr } from './ip.ts';
+import { clusterLevel } from './level.ts';
+import type { ReadonlyState } from './state.ts';
 
 /** Addresses outside the overlays that nodes or their tasks must be able to reach. */
 export interface UnderlayBlock {

@@ -1,10 +1,10 @@
-import type { Credential } from '../../../model/access.js';
-import type { AlertRow } from '../../../model/alerts/state.js';
-import type { BackupRow } from '../../../model/backup/state.js';
-import type { ExposureRow } from '../../../model/exposure.js';
-import type { ServicePins } from '../../../model/pins.js';
-import type { StackRow } from '../../../model/releases.js';
-import type { ServiceObject, TaskObject } from '../../../model/service-model.js';
+import type { Credential } from '../../../model/access.ts';
+import type { AlertRow } from '../../../model/alerts/state.ts';
+import type { BackupRow } from '../../../model/backup/state.ts';
+import type { ExposureRow } from '../../../model/exposure.ts';
+import type { ServicePins } from '../../../model/pins.ts';
+import type { StackRow } from '../../../model/releases.ts';
+import type { ServiceObject, TaskObject } from '../../../model/service-model.ts';
 import type {
   ClusterObject,
   ConfigObject,
@@ -13,9 +13,9 @@ import type {
   NodeId,
   NodeObject,
   SecretObject,
-} from '../../../model/swarm-model.js';
-import type { AccountRow, CertificateRow } from '../../wire/certificate-model.js';
-import type { GossipKeyText, KeyedAttachment } from '../../wire/model.js';
+} from '../../../model/swarm-model.ts';
+import type { AccountRow, CertificateRow } from '../../wire/certificate-model.ts';
+import type { GossipKeyText, KeyedAttachment } from '../../wire/model.ts';
 
 /** State that only managers may read. */
 export interface ClusterSecrets {

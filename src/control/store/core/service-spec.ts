@@ -1,4 +1,4 @@
-import { isImageReference } from '../../../model/image-reference.js';
+import { isImageReference } from '../../../model/image-reference.ts';
 import {
   type ConfigReference,
   type ContainerSpec,
@@ -12,9 +12,9 @@ import {
   type ServiceSpec,
   type TaskSpec,
   type UpdateConfig,
-} from '../../../model/service-model.js';
-import { checkSpecSize, TASKS_MAX } from './limits.js';
-import { invalid } from './refuse.js';
+} from '../../../model/service-model.ts';
+import { checkSpecSize, TASKS_MAX } from './limits.ts';
+import { invalid } from './refuse.ts';
 
 const SPEC_CHARS_MAX = 262_144;
 const NAME = /^[a-zA-Z0-9](?:[-_]*[A-Za-z0-9])*$/;

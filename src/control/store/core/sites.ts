@@ -1,18 +1,18 @@
 /** Services with the label `shoal.site`. Their tasks and ports exist only on the site's nodes. */
-import { addCount, entryOf, sumOf } from '../../../base/collections.js';
-import { parseConstraint, parsePlacement } from '../../../model/constraint.js';
-import { readLabel } from '../../../model/labels.js';
-import type { ServiceSpec } from '../../../model/service-model.js';
+import { addCount, entryOf, sumOf } from '../../../base/collections.ts';
+import { parseConstraint, parsePlacement } from '../../../model/constraint.ts';
+import { readLabel } from '../../../model/labels.ts';
+import type { ServiceSpec } from '../../../model/service-model.ts';
 import {
   constraintOfSite,
   foldSiteValue,
   formatSite,
   SITES_LEVEL,
   type Site,
-} from '../../../model/sites.js';
-import { clusterLevel } from './level.js';
-import { invalid } from './refuse.js';
-import type { ReadonlyState } from './state.js';
+} from '../../../model/sites.ts';
+import { clusterLevel } from './level.ts';
+import { invalid } from './refuse.ts';
+import type { ReadonlyState } from './state.ts';
 
 /** Below the label's level the store ignores it, as older managers do. */
 export function siteOf(state: ReadonlyState, spec: ServiceSpec | undefined): Site | undefined {

@@ -1,7 +1,7 @@
-import { assert } from '../../../base/assert.js';
-import { setOrDelete } from '../../../base/collections.js';
-import { Indexes } from './indexes.js';
-import { type StoreRows, TABLE_NAMES, type TableName } from './rows.js';
+import { assert } from '../../../base/assert.ts';
+import { setOrDelete } from '../../../base/collections.ts';
+import { Indexes } from './indexes.ts';
+import { type StoreRows, TABLE_NAMES, type TableName } from './rows.ts';
 
 /** Key in single-row tables. */
 export const ONLY_ROW = 'only';

@@ -1,6 +1,6 @@
-import { DEFAULT_ADDRESS_POOL } from '../../../model/surroundings.js';
-import type { Subnet, SubnetSpec } from '../../../model/swarm-model.js';
-import { writeReason } from '../../../model/task-reasons.js';
+import { DEFAULT_ADDRESS_POOL } from '../../../model/surroundings.ts';
+import type { Subnet, SubnetSpec } from '../../../model/swarm-model.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
 import {
   type Cidr,
   contains,
@@ -13,8 +13,8 @@ import {
   parseCidr,
   parseNumericAddress,
   subnetSize,
-} from './ip.js';
-import { exhausted, invalid } from './refuse.js';
+} from './ip.ts';
+import { exhausted, invalid } from './refuse.ts';
 
 /** Smallest blocks with room for a gateway and two endpoints. */
 const PREFIX_MAX: Readonly<Record<IpFamily, number>> = { 4: 30, 6: 126 };

@@ -3,22 +3,22 @@ import {
   type TaskNetwork,
   type TaskObject,
   taskName,
-} from '../../../model/service-model.js';
+} from '../../../model/service-model.ts';
 import {
   type AttachmentId,
   INGRESS_KEY,
   type NetworkObject,
   type NodeId,
-} from '../../../model/swarm-model.js';
-import type { KeyedAttachment } from '../../wire/model.js';
-import { AddressPlan } from './address-plan.js';
-import { change, existing, newMeta } from './decision.js';
-import { derivedId } from './derived-id.js';
-import { ATTACHMENTS_PER_NODE_MAX } from './limits.js';
-import { findInheritedEndpoint, listFormerAddresses } from './pinned-addresses.js';
-import { exhausted, refuse } from './refuse.js';
-import { networksOf } from './service-spec.js';
-import type { ReadonlyState, StoreChange } from './state.js';
+} from '../../../model/swarm-model.ts';
+import type { KeyedAttachment } from '../../wire/model.ts';
+import { AddressPlan } from './address-plan.ts';
+import { change, existing, newMeta } from './decision.ts';
+import { derivedId } from './derived-id.ts';
+import { ATTACHMENTS_PER_NODE_MAX } from './limits.ts';
+import { findInheritedEndpoint, listFormerAddresses } from './pinned-addresses.ts';
+import { exhausted, refuse } from './refuse.ts';
+import { networksOf } from './service-spec.ts';
+import type { ReadonlyState, StoreChange } from './state.ts';
 
 const TASK_KEY = 'task:';
 

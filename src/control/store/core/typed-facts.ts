@@ -1,11 +1,11 @@
 /** From feature level 12 on no rule reads a message. The raise to that level converts what older rows say only in text. */
 
-import { compareText } from '../../../base/collections.js';
-import { isOlderTimeoutText } from '../../../model/older-texts.js';
-import { hasNodeLeft } from '../../../model/swarm-model.js';
-import type { UpdateFinding } from '../../../model/updates/verdict.js';
-import { change } from './decision.js';
-import type { ReadonlyState, StoreChange } from './state.js';
+import { compareText } from '../../../base/collections.ts';
+import { isOlderTimeoutText } from '../../../model/older-texts.ts';
+import { hasNodeLeft } from '../../../model/swarm-model.ts';
+import type { UpdateFinding } from '../../../model/updates/verdict.ts';
+import { change } from './decision.ts';
+import type { ReadonlyState, StoreChange } from './state.ts';
 
 const byId = (a: { readonly id: string }, b: { readonly id: string }) => compareText(a.id, b.id);
 

@@ -1,14 +1,14 @@
 /** Store rules that tie an update's status, and with it "continue anyway", to exactly one update (ADR 97). */
 
-import { usesHeuristics } from '../../../model/readiness.js';
-import type { ServiceObject, ServiceSpec, UpdateStatus } from '../../../model/service-model.js';
-import { writeReason } from '../../../model/task-reasons.js';
-import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.js';
-import { VERDICT_LEVEL } from '../../../model/updates/verdict.js';
-import { clusterLevel } from './level.js';
-import { isSameVersion, listOwnTasks } from './rollback-target.js';
-import type { ReadonlyState } from './state.js';
-import { isOlderTimeout } from './typed-facts.js';
+import { usesHeuristics } from '../../../model/readiness.ts';
+import type { ServiceObject, ServiceSpec, UpdateStatus } from '../../../model/service-model.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
+import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.ts';
+import { VERDICT_LEVEL } from '../../../model/updates/verdict.ts';
+import { clusterLevel } from './level.ts';
+import { isSameVersion, listOwnTasks } from './rollback-target.ts';
+import type { ReadonlyState } from './state.ts';
+import { isOlderTimeout } from './typed-facts.ts';
 
 /** A pause for a node's agent ends by itself. */
 const isRunning = ({ state, awaitedNodes }: UpdateStatus) =>

@@ -1,22 +1,22 @@
 /** Chooses the VIPs of a service: fixed by its label, kept, retained under its name, or new (ADR 89). */
-import { withoutPrefix } from '../../../base/ip-address.js';
-import { listNames } from '../../../model/encryption.js';
-import { STABLE_VIP_LEVEL } from '../../../model/fixed-vips.js';
-import { readLabel } from '../../../model/labels.js';
+import { withoutPrefix } from '../../../base/ip-address.ts';
+import { listNames } from '../../../model/encryption.ts';
+import { STABLE_VIP_LEVEL } from '../../../model/fixed-vips.ts';
+import { readLabel } from '../../../model/labels.ts';
 import {
   listNetworks,
   NAMESPACE_LABEL,
   type ServiceObject,
   type ServiceSpec,
   type VirtualIp,
-} from '../../../model/service-model.js';
-import { SwarmError } from '../../../model/swarm-error.js';
-import type { NetworkId, NetworkObject } from '../../../model/swarm-model.js';
-import { AddressPlan } from './address-plan.js';
-import { subnetOf } from './addresses.js';
-import { clusterLevel } from './level.js';
-import { invalid } from './refuse.js';
-import type { ReadonlyState, StoreChange } from './state.js';
+} from '../../../model/service-model.ts';
+import { SwarmError } from '../../../model/swarm-error.ts';
+import type { NetworkId, NetworkObject } from '../../../model/swarm-model.ts';
+import { AddressPlan } from './address-plan.ts';
+import { subnetOf } from './addresses.ts';
+import { clusterLevel } from './level.ts';
+import { invalid } from './refuse.ts';
+import type { ReadonlyState, StoreChange } from './state.ts';
 
 interface VipDecision {
   readonly virtualIps: readonly VirtualIp[];

@@ -1,8 +1,8 @@
 /** Records which services were deployed from one file, and may therefore write to a volume together (ADR 54). */
-import { listWrites, SHARERS_PER_SERVICE_MAX } from '../../../model/pins.js';
-import { NAMESPACE_LABEL, type ServiceObject } from '../../../model/service-model.js';
-import { type CommandOf, change, type Decision } from './decision.js';
-import type { ReadonlyState, StoreChange } from './state.js';
+import { listWrites, SHARERS_PER_SERVICE_MAX } from '../../../model/pins.ts';
+import { NAMESPACE_LABEL, type ServiceObject } from '../../../model/service-model.ts';
+import { type CommandOf, change, type Decision } from './decision.ts';
+import type { ReadonlyState, StoreChange } from './state.ts';
 
 const findLive = (state: ReadonlyState, name: string) => {
   const row = state.row('service', state.serviceByName(name) ?? '');

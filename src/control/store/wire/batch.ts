@@ -1,4 +1,4 @@
-import { decodeJson } from '../../wire/frame.js';
+import { decodeJson } from '../../wire/frame.ts';
 
 /**
  * A log entry: a format byte, then JSON, `[[dedupe, command], …]`.

@@ -1,5 +1,5 @@
-import { SUPPORTED_LEVEL } from '../../../model/feature-level.js';
-import { decodeJson } from '../../wire/frame.js';
+import { SUPPORTED_LEVEL } from '../../../model/feature-level.ts';
+import { decodeJson } from '../../wire/frame.ts';
 
 /**
  * A snapshot of the store: JSON lines, each ended by a line feed.

@@ -1,5 +1,5 @@
 /** Compares a chain with the lines that `iptables -S` prints for its table. */
-import type { ChainItem } from './items.js';
+import type { ChainItem } from './items.ts';
 
 function rulesOf(chain: string, listing: readonly string[]): string[] {
   const head = `-A ${chain} `;

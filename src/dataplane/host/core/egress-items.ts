@@ -6,8 +6,8 @@
  * a routing rule and a firewall rule, and the sysctl `requires` them: it is applied after them, and taken back while
  * one is missing.
  */
-import { addressOf, BRIDGE_ADDRESS6, SUBNET6 } from '../../../model/egress-subnet.js';
-import { DROP_USERS, EGRESS_LINKS_PREFIX } from './guard-items.js';
+import { addressOf, BRIDGE_ADDRESS6, SUBNET6 } from '../../../model/egress-subnet.ts';
+import { DROP_USERS, EGRESS_LINKS_PREFIX } from './guard-items.ts';
 import {
   type ChainItem,
   type HostItem,
@@ -16,9 +16,9 @@ import {
   LOCAL,
   MAIN,
   type SysctlItem,
-} from './items.js';
-import { type PortRule, portRules } from './masquerade.js';
-import type { RulePriorities } from './rule-order.js';
+} from './items.ts';
+import { type PortRule, portRules } from './masquerade.ts';
+import type { RulePriorities } from './rule-order.ts';
 
 export const EGRESS_BRIDGE = 'shoal-out';
 const BRIDGE = EGRESS_BRIDGE;

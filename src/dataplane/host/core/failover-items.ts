@@ -10,13 +10,13 @@
  * rules replace only that route's public part, and all earlier rules of the operator keep their effect. The reverse path
  * filter looks up replies with the same source and input link, so they pass it.
  */
-import { isInSubnet } from '../../../base/ip-address.js';
-import { isPrefixWithin } from '../../../model/network-route-syntax.js';
-import { NOT_INTERNET } from '../../../model/policy-rules.js';
-import type { UplinkStatus } from '../../../model/uplinks.js';
-import { EGRESS_BRIDGE, sampleRules } from './egress-items.js';
-import type { HostItem } from './items.js';
-import type { BridgePort } from './reach-items.js';
+import { isInSubnet } from '../../../base/ip-address.ts';
+import { isPrefixWithin } from '../../../model/network-route-syntax.ts';
+import { NOT_INTERNET } from '../../../model/policy-rules.ts';
+import type { UplinkStatus } from '../../../model/uplinks.ts';
+import { EGRESS_BRIDGE, sampleRules } from './egress-items.ts';
+import type { HostItem } from './items.ts';
+import type { BridgePort } from './reach-items.ts';
 
 export const FAILOVER_TABLE = 'shoal_failover';
 export const FAILOVER_ROUTES = 9476;

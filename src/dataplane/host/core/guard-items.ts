@@ -6,8 +6,8 @@
  * The port is closed towards all destinations. A list of nodes would miss their other addresses, and the nodes that join
  * while no agent runs. A test of the payload would see only the first datagram of a segmented send (UDP_SEGMENT).
  */
-import { SUBNET6 } from '../../../model/egress-subnet.js';
-import { type HostItem, isPlainName } from './items.js';
+import { SUBNET6 } from '../../../model/egress-subnet.ts';
+import { type HostItem, isPlainName } from './items.ts';
 
 export const GUARD_TABLE = 'shoal_guard';
 /** Matches the egress bridge and its ports. The host receives frames to link-local MACs (01:80:c2:…) on the port itself. */

@@ -7,9 +7,9 @@
  * Replies must pass the reverse path filter, which looks up their source with no output link (`__fib_validate_source`).
  * `replyFilter` therefore marks them, and a second rule resolves that lookup by the mark.
  */
-import { subnetOfCidr } from '../../../base/ip-address.js';
-import { HOST_PORT_SUBNET } from '../../../model/host-port-subnet.js';
-import { type HostItem, MAIN } from './items.js';
+import { subnetOfCidr } from '../../../base/ip-address.ts';
+import { HOST_PORT_SUBNET } from '../../../model/host-port-subnet.ts';
+import { type HostItem, MAIN } from './items.ts';
 
 /** The host's own interface in the ingress network. */
 export const INGRESS_IFNAME = 'shoal-ingress';

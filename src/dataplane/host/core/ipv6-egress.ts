@@ -1,5 +1,5 @@
 /** Decides whether and how tasks get IPv6 egress (ADR 77). */
-import { defineProblems } from '../../../model/problem-texts.js';
+import { defineProblems } from '../../../model/problem-texts.ts';
 
 export interface Ipv6Facts {
   readonly isDisabledOnNewLinks: boolean;

@@ -5,10 +5,10 @@
  * Every packet is evaluated, in both directions, by the connection as the task has opened it. So a connection ends with its
  * permission, and connections that the host opens towards a task are not affected.
  */
-import { groupBy } from '../../../base/collections.js';
-import { INTERNET6, NOT_INTERNET, type ReachRule } from '../../../model/policy-rules.js';
-import { EGRESS_BRIDGE } from './egress-items.js';
-import type { TableItem } from './items.js';
+import { groupBy } from '../../../base/collections.ts';
+import { INTERNET6, NOT_INTERNET, type ReachRule } from '../../../model/policy-rules.ts';
+import { EGRESS_BRIDGE } from './egress-items.ts';
+import type { TableItem } from './items.ts';
 
 export const REACH_TABLE = 'shoal_reach';
 

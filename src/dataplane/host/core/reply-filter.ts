@@ -1,7 +1,7 @@
-import { subnetOfCidr, withoutPrefix } from '../../../base/ip-address.js';
-import { DROP_USERS } from './guard-items.js';
-import { REPLY_MARK } from './ingress-items.js';
-import type { TableItem } from './items.js';
+import { subnetOfCidr, withoutPrefix } from '../../../base/ip-address.ts';
+import { DROP_USERS } from './guard-items.ts';
+import { REPLY_MARK } from './ingress-items.ts';
+import type { TableItem } from './items.ts';
 
 /**
  * Closes the host's own ports towards the ingress network, where only replies to the proxy belong. Each task has such a

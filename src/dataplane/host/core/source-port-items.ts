@@ -5,12 +5,12 @@
  * of an earlier task, and no packet finds them once the table is gone. Each task has its own table, because replacing a
  * table empties its sets.
  */
-import { hashText } from '../../core/hash.js';
-import { EGRESS_BRIDGE } from './egress-items.js';
-import { EGRESS_LINKS_PREFIX } from './guard-items.js';
-import type { TableItem } from './items.js';
-import type { BridgePort } from './reach-items.js';
-import type { UdpPort } from './source-ports.js';
+import { hashText } from '../../core/hash.ts';
+import { EGRESS_BRIDGE } from './egress-items.ts';
+import { EGRESS_LINKS_PREFIX } from './guard-items.ts';
+import type { TableItem } from './items.ts';
+import type { BridgePort } from './reach-items.ts';
+import type { UdpPort } from './source-ports.ts';
 
 /** The upper half of the zones, since other programs count from 1. */
 const FIRST_ZONE = 0x8000;

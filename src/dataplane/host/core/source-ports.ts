@@ -1,6 +1,6 @@
 /** Decides which tasks may use a published UDP port as their source port outside the swarm (ADR 89). */
-import { entryOf } from '../../../base/collections.js';
-import type { PortConfig } from '../../../model/service-model.js';
+import { entryOf } from '../../../base/collections.ts';
+import type { PortConfig } from '../../../model/service-model.ts';
 
 export type UdpPort = Pick<PortConfig, 'targetPort' | 'publishedPort' | 'publishMode'>;
 

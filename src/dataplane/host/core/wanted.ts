@@ -1,5 +1,5 @@
-import { MultiMap, setOrDelete } from '../../../base/collections.js';
-import { type HostItem, itemName, type Topic, topicsOf } from './items.js';
+import { MultiMap, setOrDelete } from '../../../base/collections.ts';
+import { type HostItem, itemName, type Topic, topicsOf } from './items.ts';
 
 /** A few reloads of a firewall cause fewer repairs of one item than this. */
 const FIGHT_REPAIRS = 12;

@@ -5,10 +5,10 @@
  * The sockets are read from the task's namespace, because conntrack forgets a flow together with its uplink's address.
  */
 import { setTimeout as delay } from 'node:timers/promises';
-import { decodeAddress, egressMacOf, listTcpSockets, RawSocket } from '../../io/index.js';
-import { parseMac } from '../../wire/ethernet.js';
-import { encodeProbe } from '../../wire/tcp-reset.js';
-import type { BridgePort } from '../core/reach-items.js';
+import { decodeAddress, egressMacOf, listTcpSockets, RawSocket } from '../../io/index.ts';
+import { parseMac } from '../../wire/ethernet.ts';
+import { encodeProbe } from '../../wire/tcp-reset.ts';
+import type { BridgePort } from '../core/reach-items.ts';
 
 /** A burst must fit into the kernel's backlog of 1000 packets. */
 const BURST_MAX = 200;

@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
-import { attempt } from '../../../base/attempt.js';
-import { OperationQueue } from '../../../base/io/operation-queue.js';
-import { withoutPrefix } from '../../../base/ip-address.js';
+import { attempt } from '../../../base/attempt.ts';
+import { OperationQueue } from '../../../base/io/operation-queue.ts';
+import { withoutPrefix } from '../../../base/ip-address.ts';
 import {
   address6Of,
   addressOf,
@@ -10,7 +10,7 @@ import {
   egressSubnet,
   findOverlap,
   portCountOf,
-} from '../../../model/egress-subnet.js';
+} from '../../../model/egress-subnet.ts';
 import {
   addVeth,
   configureEgressLink,
@@ -32,18 +32,18 @@ import {
   setEgressMtu,
   setLink,
   withNetlink,
-} from '../../io/index.js';
+} from '../../io/index.ts';
 import {
   EGRESS_BRIDGE,
   EGRESS_TABLE,
   type EgressFacts,
   egressItems,
   formerEgressItems,
-} from '../core/egress-items.js';
-import { EGRESS_LINKS_PREFIX } from '../core/guard-items.js';
-import { createIpv6Problem, planIpv6 } from '../core/ipv6-egress.js';
-import { itemName } from '../core/items.js';
-import type { BridgePort } from '../core/reach-items.js';
+} from '../core/egress-items.ts';
+import { EGRESS_LINKS_PREFIX } from '../core/guard-items.ts';
+import { createIpv6Problem, planIpv6 } from '../core/ipv6-egress.ts';
+import { itemName } from '../core/items.ts';
+import type { BridgePort } from '../core/reach-items.ts';
 import {
   hasIpv6Address,
   reachedByHost,
@@ -51,12 +51,12 @@ import {
   readIpv6,
   readOverlaps,
   UPLINKS_MAX,
-} from './egress-facts.js';
-import { hasFirewallTool, usesTable } from './firewall-tools.js';
-import { needsPolicy } from './firewalld.js';
-import type { HostState } from './host-state.js';
-import type { HostReader } from './kernel-items.js';
-import { hasNftables, hasNftSampling } from './nftables.js';
+} from './egress-facts.ts';
+import { hasFirewallTool, usesTable } from './firewall-tools.ts';
+import { needsPolicy } from './firewalld.ts';
+import type { HostState } from './host-state.ts';
+import type { HostReader } from './kernel-items.ts';
+import { hasNftables, hasNftSampling } from './nftables.ts';
 
 export const EGRESS_OWNER = 'egress';
 const OWNER = EGRESS_OWNER;

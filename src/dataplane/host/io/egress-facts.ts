@@ -1,18 +1,18 @@
 /** Reads what the egress bridge needs to know about the host. */
 
 import { networkInterfaces } from 'node:os';
-import { readOrEmpty } from '../../../base/io/read-or-empty.js';
-import { findOverlap } from '../../../model/egress-subnet.js';
-import { linkNames, listRouteEntries, withNetlink } from '../../io/index.js';
-import { dockerBridges } from '../core/chains.js';
+import { readOrEmpty } from '../../../base/io/read-or-empty.ts';
+import { findOverlap } from '../../../model/egress-subnet.ts';
+import { linkNames, listRouteEntries, withNetlink } from '../../io/index.ts';
+import { dockerBridges } from '../core/chains.ts';
 import {
   EGRESS_BRIDGE,
   type FamilyFacts,
   forwardingSetting,
   type Uplink,
-} from '../core/egress-items.js';
-import { FAILOVER_ROUTES } from '../core/failover-items.js';
-import type { Ipv6Facts } from '../core/ipv6-egress.js';
+} from '../core/egress-items.ts';
+import { FAILOVER_ROUTES } from '../core/failover-items.ts';
+import type { Ipv6Facts } from '../core/ipv6-egress.ts';
 import {
   type HostItem,
   isShoalLink,
@@ -20,10 +20,10 @@ import {
   LOOPBACK_INDEX,
   MAIN,
   OWN_FORWARDING,
-} from '../core/items.js';
-import { forwardingPrograms, hasIp6tablesNat } from './iptables.js';
-import type { HostReader } from './kernel-items.js';
-import { readSysctl, readSysctl6 } from './sysctls.js';
+} from '../core/items.ts';
+import { forwardingPrograms, hasIp6tablesNat } from './iptables.ts';
+import type { HostReader } from './kernel-items.ts';
+import { readSysctl, readSysctl6 } from './sysctls.ts';
 
 /** Each uplink has two routing rules, which every route lookup passes. */
 export const UPLINKS_MAX = 128;

@@ -1,15 +1,15 @@
 import { isDeepStrictEqual } from 'node:util';
-import { coalesce } from '../../../base/io/coalesce.js';
-import type { Logger } from '../../../base/logger.js';
-import { activeUplink, type UplinkReport } from '../../../model/uplinks.js';
+import { coalesce } from '../../../base/io/coalesce.ts';
+import type { Logger } from '../../../base/logger.ts';
+import { activeUplink, type UplinkReport } from '../../../model/uplinks.ts';
 import {
   findForwardingRoute,
   forgetTranslated,
   queryAddresses,
   queryLink,
   withNetlink,
-} from '../../io/index.js';
-import { EGRESS_BRIDGE } from '../core/egress-items.js';
+} from '../../io/index.ts';
+import { EGRESS_BRIDGE } from '../core/egress-items.ts';
 import {
   addressesOf,
   type BackupExit,
@@ -19,16 +19,16 @@ import {
   failoverTable,
   movesPrivateRanges,
   steeringItems,
-} from '../core/failover-items.js';
-import type { HostItem } from '../core/items.js';
-import type { BridgePort } from '../core/reach-items.js';
-import { probeConnections } from './connection-probes.js';
-import type { EgressBridge } from './egress-bridge.js';
-import { readFailoverFacts } from './failover-facts.js';
-import type { HostState } from './host-state.js';
-import { hasIp6tablesNat } from './iptables.js';
-import type { HostReader } from './kernel-items.js';
-import { hasNftables, hasNftSampling } from './nftables.js';
+} from '../core/failover-items.ts';
+import type { HostItem } from '../core/items.ts';
+import type { BridgePort } from '../core/reach-items.ts';
+import { probeConnections } from './connection-probes.ts';
+import type { EgressBridge } from './egress-bridge.ts';
+import { readFailoverFacts } from './failover-facts.ts';
+import type { HostState } from './host-state.ts';
+import { hasIp6tablesNat } from './iptables.ts';
+import type { HostReader } from './kernel-items.ts';
+import { hasNftables, hasNftSampling } from './nftables.ts';
 
 const OWNER = 'egress failover';
 /**

@@ -1,4 +1,4 @@
-import { addHousekeeping } from '../../../base/io/housekeeping.js';
+import { addHousekeeping } from '../../../base/io/housekeeping.ts';
 import {
   decodeAttributes,
   decodeFilterQdisc,
@@ -9,8 +9,8 @@ import {
   Netlink,
   type NetlinkMessage,
   RTM,
-} from '../../io/index.js';
-import { legacyLayout } from './iptables.js';
+} from '../../io/index.ts';
+import { legacyLayout } from './iptables.ts';
 
 // Turns the kernel's notifications into events for `HostState`. The numbers are those of linux/rtnetlink.h.
 /** RTNLGRP_LINK, NEIGH, TC; IFADDR, ROUTE, RULE and NETCONF of both families. */

@@ -9,10 +9,10 @@ import {
   type Netlink,
   queryAddresses,
   queryLink,
-} from '../../io/index.js';
-import { DEFAULT_PREFIX_MAX, type FailoverFacts, type UplinkExit } from '../core/failover-items.js';
-import { MAIN } from '../core/items.js';
-import type { HostReader } from './kernel-items.js';
+} from '../../io/index.ts';
+import { DEFAULT_PREFIX_MAX, type FailoverFacts, type UplinkExit } from '../core/failover-items.ts';
+import { MAIN } from '../core/items.ts';
+import type { HostReader } from './kernel-items.ts';
 
 const MAIN_PRIORITY = 32_766;
 /** An uplink's table may hold the routes of a BGP session. */

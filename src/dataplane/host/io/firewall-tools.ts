@@ -1,9 +1,9 @@
 /** Decides which firewall tools the host has. The operator may install or remove them at any time. */
-import type { FirewallGap } from '../../../model/problem-texts.js';
-import { GUARD_TABLE } from '../core/guard-items.js';
-import type { TableItem } from '../core/items.js';
-import { hasIptables } from './iptables.js';
-import { hasNftables, hasNftRules, probeNft } from './nftables.js';
+import type { FirewallGap } from '../../../model/problem-texts.ts';
+import { GUARD_TABLE } from '../core/guard-items.ts';
+import type { TableItem } from '../core/items.ts';
+import { hasIptables } from './iptables.ts';
+import { hasNftables, hasNftRules, probeNft } from './nftables.ts';
 
 /** Returns what the host has instead of a working nft, or `undefined` if it has one. */
 export async function findFirewallGap(): Promise<FirewallGap | undefined> {

@@ -1,12 +1,12 @@
 /** Installs the policy that lets tasks pass firewalld, whose nftables table rejects what other tables accept. */
 import { existsSync, readdirSync } from 'node:fs';
 import { rename, rm, writeFile } from 'node:fs/promises';
-import { attempt } from '../../../base/attempt.js';
-import { readOrEmpty } from '../../../base/io/read-or-empty.js';
-import { NOT_INSTALLED, runCommand, SysError } from '../../io/index.js';
-import { hasUnmanagedRules, isSameConfiguration, policyFile, richRule } from '../core/firewalld.js';
-import type { FirewalldItem } from '../core/items.js';
-import { hasNftChain } from './nftables.js';
+import { attempt } from '../../../base/attempt.ts';
+import { readOrEmpty } from '../../../base/io/read-or-empty.ts';
+import { NOT_INSTALLED, runCommand, SysError } from '../../io/index.ts';
+import { hasUnmanagedRules, isSameConfiguration, policyFile, richRule } from '../core/firewalld.ts';
+import type { FirewalldItem } from '../core/items.ts';
+import { hasNftChain } from './nftables.ts';
 
 const ZONES = '/etc/firewalld/zones';
 /** firewalld has policies since 0.9. */

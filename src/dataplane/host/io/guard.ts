@@ -1,10 +1,10 @@
 import { existsSync } from 'node:fs';
-import { addHousekeeping } from '../../../base/io/housekeeping.js';
-import type { Logger } from '../../../base/logger.js';
-import { createProblem, type FirewallGap } from '../../../model/problem-texts.js';
-import { GUARD_TABLE, guardItems } from '../core/guard-items.js';
-import { canLoadRules, findFirewallGap, usesTable } from './firewall-tools.js';
-import type { HostState } from './host-state.js';
+import { addHousekeeping } from '../../../base/io/housekeeping.ts';
+import type { Logger } from '../../../base/logger.ts';
+import { createProblem, type FirewallGap } from '../../../model/problem-texts.ts';
+import { GUARD_TABLE, guardItems } from '../core/guard-items.ts';
+import { canLoadRules, findFirewallGap, usesTable } from './firewall-tools.ts';
+import type { HostState } from './host-state.ts';
 
 export const GUARD_OWNER = 'data port guard';
 /** A check starts no process unless a program has changed. */

@@ -1,10 +1,10 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { addCount, setOrDelete } from '../../../base/collections.js';
-import type { Logger } from '../../../base/logger.js';
-import type { ItemStatus } from '../../../model/listings.js';
-import type { DetectedProblem } from '../../../model/problem-codes.js';
-import { createProblem } from '../../../model/problem-texts.js';
-import { lockNamespace, SysError, withNetlink } from '../../io/index.js';
+import { addCount, setOrDelete } from '../../../base/collections.ts';
+import type { Logger } from '../../../base/logger.ts';
+import type { ItemStatus } from '../../../model/listings.ts';
+import type { DetectedProblem } from '../../../model/problem-codes.ts';
+import { createProblem } from '../../../model/problem-texts.ts';
+import { lockNamespace, SysError, withNetlink } from '../../io/index.ts';
 import {
   describeItem,
   type HostItem,
@@ -15,12 +15,12 @@ import {
   type LinkItem,
   outlivesLinks,
   type Topic,
-} from '../core/items.js';
-import { isContested, Wanted, type WantedEntry } from '../core/wanted.js';
-import { type HostEvent, watchHost } from './events.js';
-import { legacyLayout } from './iptables.js';
-import { type HostReader, type ItemMemory, KernelItems } from './kernel-items.js';
-import { HostRecord } from './record.js';
+} from '../core/items.ts';
+import { isContested, Wanted, type WantedEntry } from '../core/wanted.ts';
+import { type HostEvent, watchHost } from './events.ts';
+import { legacyLayout } from './iptables.ts';
+import { type HostReader, type ItemMemory, KernelItems } from './kernel-items.ts';
+import { HostRecord } from './record.ts';
 
 /** Events come in bursts, and Shoal's own changes cause some. */
 const EVENT_DELAY_MS = 100;

@@ -2,10 +2,10 @@ import {
   hostPortFallbackItem,
   ingressPolicyItems,
   ingressRouteItems,
-} from '../core/ingress-items.js';
-import type { HostItem } from '../core/items.js';
-import type { HostState } from './host-state.js';
-import { checksReversePath } from './reverse-path-rules.js';
+} from '../core/ingress-items.ts';
+import type { HostItem } from '../core/items.ts';
+import type { HostState } from './host-state.ts';
+import { checksReversePath } from './reverse-path-rules.ts';
 
 const OWNER = 'routes of the proxy';
 const ROUTE_OWNER = 'ingress route of the proxy';

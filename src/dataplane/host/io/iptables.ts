@@ -1,7 +1,7 @@
 /** Reads and writes iptables. Listing a table that does not exist would create it, so its existence is asked first. */
 import { closeSync, existsSync, openSync, readSync } from 'node:fs';
-import { entryOf } from '../../../base/collections.js';
-import { isInstalled } from '../../../base/io/is-installed.js';
+import { entryOf } from '../../../base/collections.ts';
+import { isInstalled } from '../../../base/io/is-installed.ts';
 import {
   AF,
   calls,
@@ -9,11 +9,11 @@ import {
   readSocketOption,
   runCommand,
   SysError,
-} from '../../io/index.js';
-import { chainScript } from '../core/chains.js';
-import type { ChainItem } from '../core/items.js';
-import { hasNftChain } from './nftables.js';
-import { createProbe } from './probe.js';
+} from '../../io/index.ts';
+import { chainScript } from '../core/chains.ts';
+import type { ChainItem } from '../core/items.ts';
+import { hasNftChain } from './nftables.ts';
+import { createProbe } from './probe.ts';
 
 const SOCK_RAW_CLOEXEC = 3 | 0o2000000;
 const IPPROTO_RAW = 255;

@@ -1,7 +1,7 @@
 /** Finds, applies and removes single items. */
 
 import { writeFile } from 'node:fs/promises';
-import { entryOf } from '../../../base/collections.js';
+import { entryOf } from '../../../base/collections.ts';
 import {
   addBridge,
   addRule,
@@ -34,8 +34,8 @@ import {
   setLink,
   setNeighbor,
   setRoute,
-} from '../../io/index.js';
-import { hasTraces, isChainInPlace } from '../core/chains.js';
+} from '../../io/index.ts';
+import { hasTraces, isChainInPlace } from '../core/chains.ts';
 import {
   type ChainItem,
   describeItem,
@@ -44,12 +44,12 @@ import {
   hasNoHop,
   type LinkItem,
   type RouteItem,
-} from '../core/items.js';
-import { type RulePriorities, rulePriorities } from '../core/rule-order.js';
-import { addPolicy, hasPolicy, removePolicy } from './firewalld.js';
-import { listChains, writeChain } from './iptables.js';
-import { deleteTable, fingerprintTable, loadTable } from './nftables.js';
-import { readSysctl, readSysctl6, setIpv6Forwarding, sysctlPath } from './sysctls.js';
+} from '../core/items.ts';
+import { type RulePriorities, rulePriorities } from '../core/rule-order.ts';
+import { addPolicy, hasPolicy, removePolicy } from './firewalld.ts';
+import { listChains, writeChain } from './iptables.ts';
+import { deleteTable, fingerprintTable, loadTable } from './nftables.ts';
+import { readSysctl, readSysctl6, setIpv6Forwarding, sysctlPath } from './sysctls.ts';
 
 /** Deleting what does not exist gives these errors. The last two come from a kernel without IPv6. */
 const ABSENT = ['ENOENT', 'ESRCH', 'ENODEV', 'EADDRNOTAVAIL', 'EAFNOSUPPORT', 'ENOTSUP'];

@@ -1,14 +1,14 @@
-import { attempt } from '../../../base/attempt.js';
-import { errorMessage } from '../../../base/error.js';
-import { OperationQueue } from '../../../base/io/operation-queue.js';
-import type { Logger } from '../../../base/logger.js';
-import type { DetectedProblem } from '../../../model/problem-codes.js';
-import { createProblem } from '../../../model/problem-texts.js';
-import { netnsIdentity } from '../../io/index.js';
-import type { EgressBridge } from './egress-bridge.js';
-import { hasFirewallTool } from './firewall-tools.js';
-import { hasNftables } from './nftables.js';
-import type { ReachFilter } from './reach-filter.js';
+import { attempt } from '../../../base/attempt.ts';
+import { errorMessage } from '../../../base/error.ts';
+import { OperationQueue } from '../../../base/io/operation-queue.ts';
+import type { Logger } from '../../../base/logger.ts';
+import type { DetectedProblem } from '../../../model/problem-codes.ts';
+import { createProblem } from '../../../model/problem-texts.ts';
+import { netnsIdentity } from '../../io/index.ts';
+import type { EgressBridge } from './egress-bridge.ts';
+import { hasFirewallTool } from './firewall-tools.ts';
+import { hasNftables } from './nftables.ts';
+import type { ReachFilter } from './reach-filter.ts';
 
 interface Waiting {
   readonly netns: string;

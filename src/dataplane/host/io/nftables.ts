@@ -7,9 +7,9 @@ import {
   queryNft,
   runCommand,
   runNft,
-} from '../../io/index.js';
-import type { TableItem } from '../core/items.js';
-import { createProbe } from './probe.js';
+} from '../../io/index.ts';
+import type { TableItem } from '../core/items.ts';
+import { createProbe } from './probe.ts';
 
 const GET = { TABLE: 0x0a01, CHAIN: 0x0a04, RULE: 0x0a07 };
 const NFTA_CHAIN_NAME = 3;

@@ -1,6 +1,6 @@
-import { queryNftSet } from '../../io/index.js';
-import { EGRESS_TABLE, REACHED, TRIED } from '../core/egress-items.js';
-import { FAILOVER_TABLE } from '../core/failover-items.js';
+import { queryNftSet } from '../../io/index.ts';
+import { EGRESS_TABLE, REACHED, TRIED } from '../core/egress-items.ts';
+import { FAILOVER_TABLE } from '../core/failover-items.ts';
 
 /** The kernel keeps the ages in ticks of up to 10 ms, and the two sets are read one after the other. */
 const SLACK_MS = 200;

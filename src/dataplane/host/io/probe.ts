@@ -1,7 +1,7 @@
 import { statSync } from 'node:fs';
-import { attempt } from '../../../base/attempt.js';
-import { findInstalled } from '../../../base/io/is-installed.js';
-import { NOT_INSTALLED, runCommand } from '../../io/index.js';
+import { attempt } from '../../../base/attempt.ts';
+import { findInstalled } from '../../../base/io/is-installed.ts';
+import { NOT_INSTALLED, runCommand } from '../../io/index.ts';
 
 const ERROR_LENGTH_MAX = 200;
 

@@ -1,10 +1,10 @@
 /** The proxy connects to tasks from the client's own address, so its node must accept replies to any address. */
 
-import { HOST_PORT_GATEWAY6 } from '../../../model/host-port-subnet.js';
-import { CLIENT_TABLE, removeRoute, removeRule, withNetlink } from '../../io/index.js';
-import { type HostItem, LOOPBACK_INDEX } from '../core/items.js';
-import { replyFilter } from '../core/reply-filter.js';
-import type { HostState } from './host-state.js';
+import { HOST_PORT_GATEWAY6 } from '../../../model/host-port-subnet.ts';
+import { CLIENT_TABLE, removeRoute, removeRule, withNetlink } from '../../io/index.ts';
+import { type HostItem, LOOPBACK_INDEX } from '../core/items.ts';
+import { replyFilter } from '../core/reply-filter.ts';
+import type { HostState } from './host-state.ts';
 
 /**
  * Source address of neighbour solicitations on the proxy's node. The link-local address that the kernel

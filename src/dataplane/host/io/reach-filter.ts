@@ -1,9 +1,9 @@
-import { OperationQueue } from '../../../base/io/operation-queue.js';
-import type { DetectedProblem } from '../../../model/problem-codes.js';
-import { createProblem } from '../../../model/problem-texts.js';
-import { type BridgePort, type ReachPolicy, reachItems } from '../core/reach-items.js';
-import type { EgressBridge } from './egress-bridge.js';
-import type { HostState } from './host-state.js';
+import { OperationQueue } from '../../../base/io/operation-queue.ts';
+import type { DetectedProblem } from '../../../model/problem-codes.ts';
+import { createProblem } from '../../../model/problem-texts.ts';
+import { type BridgePort, type ReachPolicy, reachItems } from '../core/reach-items.ts';
+import type { EgressBridge } from './egress-bridge.ts';
+import type { HostState } from './host-state.ts';
 
 const OWNER = 'shoal.reach';
 

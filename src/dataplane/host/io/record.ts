@@ -1,11 +1,11 @@
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import * as z from 'zod';
-import { errorCode, errorMessage } from '../../../base/error.js';
-import { bootId } from '../../../base/io/process-stat.js';
-import type { Logger } from '../../../base/logger.js';
-import { netnsIdentity } from '../../io/index.js';
-import type { HostItem } from '../core/items.js';
+import { errorCode, errorMessage } from '../../../base/error.ts';
+import { bootId } from '../../../base/io/process-stat.ts';
+import type { Logger } from '../../../base/logger.ts';
+import { netnsIdentity } from '../../io/index.ts';
+import type { HostItem } from '../core/items.ts';
 
 const FILE = 'host-state.json';
 

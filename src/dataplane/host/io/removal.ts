@@ -1,7 +1,7 @@
-import { guardItems } from '../core/guard-items.js';
-import { removeFormerEgress } from './egress-bridge.js';
-import type { HostState } from './host-state.js';
-import { removeFormerReplies } from './proxy-replies.js';
+import { guardItems } from '../core/guard-items.ts';
+import { removeFormerEgress } from './egress-bridge.ts';
+import type { HostState } from './host-state.ts';
+import { removeFormerReplies } from './proxy-replies.ts';
 
 /**
  * Takes back all that agents have put on the host: what is declared or recorded, and what earlier releases left without

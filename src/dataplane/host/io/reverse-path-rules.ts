@@ -9,9 +9,9 @@ import {
   NLM_F_DUMP,
   queryNft,
   readNetlinkText,
-} from '../../io/index.js';
-import { listChains, programsWithChain } from './iptables.js';
-import type { HostReader } from './kernel-items.js';
+} from '../../io/index.ts';
+import { listChains, programsWithChain } from './iptables.ts';
+import type { HostReader } from './kernel-items.ts';
 
 const GET = { CHAIN: 0x0a04, RULE: 0x0a07 };
 const CHAIN = { TABLE: 1, HOOK: 4, TYPE: 7 };

@@ -1,11 +1,11 @@
-import { attempt } from '../../../base/attempt.js';
-import { OperationQueue } from '../../../base/io/operation-queue.js';
-import { netnsIdentity } from '../../io/index.js';
-import { sourcePortTable } from '../core/source-port-items.js';
-import type { UdpServer } from '../core/source-ports.js';
-import type { EgressBridge } from './egress-bridge.js';
-import type { HostState } from './host-state.js';
-import { hasNftables, isLoadable } from './nftables.js';
+import { attempt } from '../../../base/attempt.ts';
+import { OperationQueue } from '../../../base/io/operation-queue.ts';
+import { netnsIdentity } from '../../io/index.ts';
+import { sourcePortTable } from '../core/source-port-items.ts';
+import type { UdpServer } from '../core/source-ports.ts';
+import type { EgressBridge } from './egress-bridge.ts';
+import type { HostState } from './host-state.ts';
+import { hasNftables, isLoadable } from './nftables.ts';
 
 const OWNER = 'UDP source ports';
 /** Every packet of the host passes each table. */

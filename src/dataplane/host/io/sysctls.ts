@@ -1,8 +1,8 @@
 /** Reads the sysctls of links, and switches IPv6 forwarding for the whole host (ADR 77). */
 import { readFileSync, writeFileSync } from 'node:fs';
-import { attempt } from '../../../base/attempt.js';
-import { linkNames, SysError } from '../../io/index.js';
-import { OWN_FORWARDING, type SysctlItem } from '../core/items.js';
+import { attempt } from '../../../base/attempt.ts';
+import { linkNames, SysError } from '../../io/index.ts';
+import { OWN_FORWARDING, type SysctlItem } from '../core/items.ts';
 
 export const sysctlPath = ({ isV6, link, name }: Pick<SysctlItem, 'isV6' | 'link' | 'name'>) =>
   `/proc/sys/net/${isV6 ? 'ipv6' : 'ipv4'}/conf/${link}/${name}`;

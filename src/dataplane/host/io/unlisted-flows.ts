@@ -1,6 +1,6 @@
 import ipaddr from 'ipaddr.js';
-import { queryNftSet } from '../../io/index.js';
-import { REACH_TABLE, UNLISTED_MS, unlistedSetOf } from '../core/reach-items.js';
+import { queryNftSet } from '../../io/index.ts';
+import { REACH_TABLE, UNLISTED_MS, unlistedSetOf } from '../core/reach-items.ts';
 
 const IPPROTO_TCP = 6;
 

@@ -1,6 +1,6 @@
-import { type HostItem, itemName } from '../core/items.js';
-import type { HostState } from './host-state.js';
-import { readSysctl } from './sysctls.js';
+import { type HostItem, itemName } from '../core/items.ts';
+import type { HostState } from './host-state.ts';
+import { readSysctl } from './sysctls.ts';
 
 const OWNER = 'uplinks';
 const RP_FILTER = { name: 'rp_filter', strict: '1', loose: '2' };

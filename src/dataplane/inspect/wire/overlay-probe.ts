@@ -2,27 +2,27 @@
  * TCP segments through an overlay that differ in the work they leave to the network card. Each frame follows a
  * `struct virtio_net_hdr`. The source port holds sender and kind, the acknowledgement number the id of the run.
  */
-import { addBytes, finishChecksum } from '../../wire/checksum.js';
+import { addBytes, finishChecksum } from '../../wire/checksum.ts';
 import {
   ETHERNET_HEADER_BYTES,
   ETHERTYPE_IPV4,
   encodeEthernetHeader,
   parseMac,
-} from '../../wire/ethernet.js';
+} from '../../wire/ethernet.ts';
 import {
   encodeIpv4Header,
   IPV4_HEADER_BYTES,
   PROTOCOL_TCP,
   pseudoHeaderSum4,
-} from '../../wire/ipv4.js';
-import { matchAny } from '../../wire/socket-filters.js';
+} from '../../wire/ipv4.ts';
+import { matchAny } from '../../wire/socket-filters.ts';
 import {
   TCP_ACK,
   TCP_CHECKSUM_OFFSET,
   TCP_DATA_OFFSET_OFFSET,
   TCP_HEADER_BYTES,
-} from '../../wire/tcp.js';
-import { addressBytes, viewOf } from './packets.js';
+} from '../../wire/tcp.ts';
+import { addressBytes, viewOf } from './packets.ts';
 
 /**
  * `segmented`: a super-frame. `offloaded`: small, with an unfinished checksum. `full`: as large as the MTU. `small`.

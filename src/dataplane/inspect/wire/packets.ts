@@ -1,17 +1,17 @@
 import ipaddr from 'ipaddr.js';
-import { ETHERNET_HEADER_BYTES } from '../../wire/ethernet.js';
+import { ETHERNET_HEADER_BYTES } from '../../wire/ethernet.ts';
 import {
   IPV4_HEADER_BYTES,
   IPV4_PROTOCOL_OFFSET,
   IPV4_SOURCE_OFFSET,
   PROTOCOL_TCP,
   PROTOCOL_UDP,
-} from '../../wire/ipv4.js';
-import { IPV6_HEADER_BYTES, IPV6_NEXT_HEADER_OFFSET, IPV6_SOURCE_OFFSET } from '../../wire/ipv6.js';
-import { matchAny } from '../../wire/socket-filters.js';
-import { TCP_FLAGS_OFFSET, TCP_HEADER_BYTES, TCP_RST, TCP_SYN } from '../../wire/tcp.js';
-import { UDP_HEADER_BYTES } from '../../wire/udp.js';
-import { VXLAN_HEADER_BYTES } from '../../wire/vxlan.js';
+} from '../../wire/ipv4.ts';
+import { IPV6_HEADER_BYTES, IPV6_NEXT_HEADER_OFFSET, IPV6_SOURCE_OFFSET } from '../../wire/ipv6.ts';
+import { matchAny } from '../../wire/socket-filters.ts';
+import { TCP_FLAGS_OFFSET, TCP_HEADER_BYTES, TCP_RST, TCP_SYN } from '../../wire/tcp.ts';
+import { UDP_HEADER_BYTES } from '../../wire/udp.ts';
+import { VXLAN_HEADER_BYTES } from '../../wire/vxlan.ts';
 
 export const IP_HEADERS_BYTES = [IPV4_HEADER_BYTES, IPV6_HEADER_BYTES] as const;
 const SEQUENCE_OFFSET = 4;

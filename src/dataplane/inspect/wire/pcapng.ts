@@ -1,5 +1,5 @@
 /** Blocks of a pcapng file (draft-ietf-opsawg-pcapng), little-endian, with times in microseconds. */
-import { addressBytes } from './packets.js';
+import { addressBytes } from './packets.ts';
 
 const BLOCK = { section: 0x0a0d_0d0a, link: 1, names: 4, statistics: 5, packet: 6 } as const;
 const OPTION = { application: 4, linkName: 2, linkDescription: 3, flags: 2, drops: 7 } as const;

@@ -3,12 +3,12 @@
  * option, a maximum segment size of 768 + SENDER, so an ordinary connection attempt serves as a probe. Datagrams
  * continue with the id of the run.
  */
-import { PROTOCOL_TCP, PROTOCOL_UDP } from '../../wire/ipv4.js';
-import { MARK_AT, PROBE_MARK } from '../../wire/probe-mark.js';
-import { matchAny } from '../../wire/socket-filters.js';
-import { TCP_ACK, TCP_FLAGS_OFFSET, TCP_SYN } from '../../wire/tcp.js';
-import { UDP_HEADER_BYTES } from '../../wire/udp.js';
-import { IP_HEADERS_BYTES } from './packets.js';
+import { PROTOCOL_TCP, PROTOCOL_UDP } from '../../wire/ipv4.ts';
+import { MARK_AT, PROBE_MARK } from '../../wire/probe-mark.ts';
+import { matchAny } from '../../wire/socket-filters.ts';
+import { TCP_ACK, TCP_FLAGS_OFFSET, TCP_SYN } from '../../wire/tcp.ts';
+import { UDP_HEADER_BYTES } from '../../wire/udp.ts';
+import { IP_HEADERS_BYTES } from './packets.ts';
 
 const MARK_MASK = 0xffff_ff00;
 

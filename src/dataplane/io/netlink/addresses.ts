@@ -1,7 +1,7 @@
 import ipaddr from 'ipaddr.js';
-import { canonicalAddress } from '../../../base/ip-address.js';
-import { AF } from '../sockets.js';
-import { findLink, type Link } from './links.js';
+import { canonicalAddress } from '../../../base/ip-address.ts';
+import { AF } from '../sockets.ts';
+import { findLink, type Link } from './links.ts';
 import {
   attribute,
   decodeAttributes,
@@ -10,8 +10,8 @@ import {
   RTM,
   u8,
   u32,
-} from './message.js';
-import type { Netlink, NetlinkRequest } from './socket.js';
+} from './message.ts';
+import type { Netlink, NetlinkRequest } from './socket.ts';
 
 // linux/if_addr.h
 const IFADDRMSG_BYTES = 8;

@@ -1,9 +1,9 @@
-import { AF } from '../sockets.js';
-import { isErrno } from '../sys.js';
-import { isAboutFloatingAddress } from './addresses.js';
-import { decodeLinkName } from './links.js';
-import { decodeAttributes, type NetlinkMessage, RTM, u32 } from './message.js';
-import { Netlink } from './socket.js';
+import { AF } from '../sockets.ts';
+import { isErrno } from '../sys.ts';
+import { isAboutFloatingAddress } from './addresses.ts';
+import { decodeLinkName } from './links.ts';
+import { decodeAttributes, type NetlinkMessage, RTM, u32 } from './message.ts';
+import { Netlink } from './socket.ts';
 
 // linux/rtnetlink.h
 /** RTNLGRP_LINK, TC, IPV4_IFADDR, IPV4_ROUTE, IPV4_RULE, IPV6_ROUTE, IPV6_RULE. */

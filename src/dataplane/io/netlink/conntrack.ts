@@ -1,10 +1,10 @@
 /** The kernel's table of tracked connections; linux/netfilter/nfnetlink_conntrack.h. */
 import ipaddr from 'ipaddr.js';
-import { PROTOCOL_TCP, PROTOCOL_UDP } from '../../wire/ipv4.js';
-import { AF } from '../sockets.js';
-import { decodeAddress } from './addresses.js';
-import { attribute, decodeAttributes, NFGENMSG_BYTES, NLA_F_NESTED, u8, u32 } from './message.js';
-import { ignoring, NETLINK_NETFILTER, type Netlink, withNetlink } from './socket.js';
+import { PROTOCOL_TCP, PROTOCOL_UDP } from '../../wire/ipv4.ts';
+import { AF } from '../sockets.ts';
+import { decodeAddress } from './addresses.ts';
+import { attribute, decodeAttributes, NFGENMSG_BYTES, NLA_F_NESTED, u8, u32 } from './message.ts';
+import { ignoring, NETLINK_NETFILTER, type Netlink, withNetlink } from './socket.ts';
 
 const IPCTNL_MSG_CT_GET = 0x0101;
 const IPCTNL_MSG_CT_DELETE = 0x0102;

@@ -1,4 +1,4 @@
-import { encodeInstructions, type Instruction } from '../../wire/socket-filters.js';
+import { encodeInstructions, type Instruction } from '../../wire/socket-filters.ts';
 import {
   attribute,
   be16,
@@ -9,8 +9,8 @@ import {
   RTM,
   readNetlinkText,
   u32,
-} from './message.js';
-import { ignoring, type Netlink } from './socket.js';
+} from './message.ts';
+import { ignoring, type Netlink } from './socket.ts';
 
 // linux/rtnetlink.h, linux/pkt_sched.h and linux/pkt_cls.h
 const TCMSG_BYTES = 20;

@@ -1,6 +1,6 @@
 import { closeSync } from 'node:fs';
-import { openNetns } from '../netns.js';
-import { AF } from '../sockets.js';
+import { openNetns } from '../netns.ts';
+import { AF } from '../sockets.ts';
 import {
   attribute,
   be16,
@@ -13,8 +13,8 @@ import {
   readNetlinkText,
   u8,
   u32,
-} from './message.js';
-import { ignoring, type Netlink, type NetlinkRequest } from './socket.js';
+} from './message.ts';
+import { ignoring, type Netlink, type NetlinkRequest } from './socket.ts';
 
 // linux/rtnetlink.h and linux/if_link.h
 const IFINFOMSG_BYTES = 16;

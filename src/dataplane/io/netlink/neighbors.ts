@@ -1,7 +1,7 @@
 /** Reads a neighbour table, rtnetlink(7). The offsets are those of linux/neighbour.h. */
-import { decodeAddress, encodeAddress } from './addresses.js';
-import { attribute, decodeAttributes, NLM_F_DUMP, RTM, u8, u32 } from './message.js';
-import { Netlink } from './socket.js';
+import { decodeAddress, encodeAddress } from './addresses.ts';
+import { attribute, decodeAttributes, NLM_F_DUMP, RTM, u8, u32 } from './message.ts';
+import { Netlink } from './socket.ts';
 
 const NDMSG = { link: 4, state: 8, bytes: 12 };
 const NDA = { DST: 1, CACHEINFO: 3 };

@@ -1,8 +1,8 @@
 /** Copies tables of nftables through netlink; linux/netfilter/nf_tables.h. */
-import { chunks } from '../../../base/collections.js';
-import { attribute, be16, NLM_F_CREATE, NLM_F_DUMP, netlinkText, u32 } from './message.js';
-import { type NftFamily, nftHeader, queryNftIn } from './nft-sets.js';
-import type { NetlinkRequest } from './socket.js';
+import { chunks } from '../../../base/collections.ts';
+import { attribute, be16, NLM_F_CREATE, NLM_F_DUMP, netlinkText, u32 } from './message.ts';
+import { type NftFamily, nftHeader, queryNftIn } from './nft-sets.ts';
+import type { NetlinkRequest } from './socket.ts';
 
 /** Each kind has three message types in a row: NEW, GET and DEL. */
 const NEW = {

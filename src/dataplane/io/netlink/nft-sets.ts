@@ -5,8 +5,8 @@ import {
   NFGENMSG_BYTES,
   NLM_F_DUMP,
   netlinkText,
-} from './message.js';
-import { NETLINK_NETFILTER, Netlink } from './socket.js';
+} from './message.ts';
+import { NETLINK_NETFILTER, Netlink } from './socket.ts';
 
 // linux/netfilter/nf_tables.h
 const NFT_MSG_GETSETELEM = 0x0a0d;

@@ -1,7 +1,7 @@
-import { isErrno } from '../sys.js';
-import { decodeAddress, encodeAddress } from './addresses.js';
-import { attribute, decodeAttributes, optional, RTM, u8, u32 } from './message.js';
-import { ignoring, type Netlink } from './socket.js';
+import { isErrno } from '../sys.ts';
+import { decodeAddress, encodeAddress } from './addresses.ts';
+import { attribute, decodeAttributes, optional, RTM, u8, u32 } from './message.ts';
+import { ignoring, type Netlink } from './socket.ts';
 
 // linux/rtnetlink.h
 const RTMSG_BYTES = 12;

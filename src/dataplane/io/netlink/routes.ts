@@ -1,5 +1,5 @@
-import { AF } from '../sockets.js';
-import { decodeAddress, encodeAddress } from './addresses.js';
+import { AF } from '../sockets.ts';
+import { decodeAddress, encodeAddress } from './addresses.ts';
 import {
   attribute,
   decodeAttributes,
@@ -10,9 +10,9 @@ import {
   readNetlinkText,
   u8,
   u32,
-} from './message.js';
-import { decodeHops, type NextHop } from './route-lookup.js';
-import { ignoring, type Netlink } from './socket.js';
+} from './message.ts';
+import { decodeHops, type NextHop } from './route-lookup.ts';
+import { ignoring, type Netlink } from './socket.ts';
 
 // linux/rtnetlink.h, linux/fib_rules.h and linux/neighbour.h
 /** The size of `struct rtmsg`, `struct fib_rule_hdr` and `struct ndmsg`. */

@@ -1,9 +1,9 @@
 import { close, closeSync } from 'node:fs';
-import { assert } from '../../../base/assert.js';
-import { attempt } from '../../../base/attempt.js';
-import { type Poll, pollReadable } from '../../../base/io/poll-readable.js';
-import { ACCEPT, BPF, DROP } from '../../wire/socket-filters.js';
-import { inNetnsOrHere } from '../netns.js';
+import { assert } from '../../../base/assert.ts';
+import { attempt } from '../../../base/attempt.ts';
+import { type Poll, pollReadable } from '../../../base/io/poll-readable.ts';
+import { ACCEPT, BPF, DROP } from '../../wire/socket-filters.ts';
+import { inNetnsOrHere } from '../netns.ts';
 import {
   AF,
   attachFilter,
@@ -12,8 +12,8 @@ import {
   SOCK,
   socketDrops,
   trySocketOption,
-} from '../sockets.js';
-import { calls, check, errnoError, isErrno } from '../sys.js';
+} from '../sockets.ts';
+import { calls, check, errnoError, isErrno } from '../sys.ts';
 import {
   decodeAttributes,
   decodeNetlinkMessages,
@@ -25,7 +25,7 @@ import {
   NLM_F_REPLACE,
   readNetlinkText,
   u32,
-} from './message.js';
+} from './message.ts';
 
 const NETLINK_ROUTE = 0;
 export const NETLINK_NETFILTER = 12;

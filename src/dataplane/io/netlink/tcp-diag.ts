@@ -1,8 +1,8 @@
 /** Reads the state of TCP sockets, sock_diag(7). The offsets are those of linux/inet_diag.h and linux/tcp.h. */
-import { AF } from '../sockets.js';
-import { decodeAddress } from './addresses.js';
-import { decodeAttributes, NLM_F_DUMP, u8, u32 } from './message.js';
-import { Netlink } from './socket.js';
+import { AF } from '../sockets.ts';
+import { decodeAddress } from './addresses.ts';
+import { decodeAttributes, NLM_F_DUMP, u8, u32 } from './message.ts';
+import { Netlink } from './socket.ts';
 
 const NETLINK_SOCK_DIAG = 4;
 const SOCK_DIAG_BY_FAMILY = 20;

@@ -1,7 +1,7 @@
-import { entryOf } from '../../../base/collections.js';
-import type { TablesUpdate } from '../../overlay/index.js';
-import { CONSTANTS, decode } from '../wire/layout.js';
-import type { ByteMap } from './mirror.js';
+import { entryOf } from '../../../base/collections.ts';
+import type { TablesUpdate } from '../../overlay/index.ts';
+import { CONSTANTS, decode } from '../wire/layout.ts';
+import type { ByteMap } from './mirror.ts';
 
 type Words = readonly number[];
 

@@ -1,4 +1,4 @@
-import { dropOldest, setOrDelete } from '../../../base/collections.js';
+import { dropOldest, setOrDelete } from '../../../base/collections.ts';
 import {
   ANY_SOURCE,
   type CountedFlow,
@@ -8,9 +8,9 @@ import {
   type PolicyRule,
   type PolicyUpdate,
   UNKNOWN_IDENTITY,
-} from '../../core/policy.js';
-import { parseAddress } from '../../wire/address.js';
-import { PROTOCOL_ICMP, PROTOCOL_TCP, PROTOCOL_UDP } from '../../wire/ipv4.js';
+} from '../../core/policy.ts';
+import { parseAddress } from '../../wire/address.ts';
+import { PROTOCOL_ICMP, PROTOCOL_TCP, PROTOCOL_UDP } from '../../wire/ipv4.ts';
 import {
   CONSTANTS,
   decode,
@@ -19,8 +19,8 @@ import {
   PRESENT,
   readU64,
   readWords,
-} from '../wire/layout.js';
-import { type ByteMap, Mirror } from './mirror.js';
+} from '../wire/layout.ts';
+import { type ByteMap, Mirror } from './mirror.ts';
 
 const { RULE_BITS, VERDICT_AUDITED, VERDICT_DENIED } = CONSTANTS;
 const PORT_BITS = 16;

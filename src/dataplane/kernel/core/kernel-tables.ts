@@ -1,7 +1,7 @@
-import { copiesDscp } from '../../../model/dscp.js';
-import { overlayMtuBytes, type TablesUpdate } from '../../overlay/index.js';
-import { CONSTANTS, decode, encode, indexKey, PRESENT } from '../wire/layout.js';
-import { type ByteMap, Mirror } from './mirror.js';
+import { copiesDscp } from '../../../model/dscp.ts';
+import { overlayMtuBytes, type TablesUpdate } from '../../overlay/index.ts';
+import { CONSTANTS, decode, encode, indexKey, PRESENT } from '../wire/layout.ts';
+import { type ByteMap, Mirror } from './mirror.ts';
 
 const {
   COPY_DSCP,

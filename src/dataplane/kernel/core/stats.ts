@@ -1,8 +1,8 @@
 /** Adds the kernel path's counters to those of the packet thread, so that metrics mean the same on both paths. */
-import type { PacketIoStats } from '../../core/packet-io.js';
-import type { OverlayStats } from '../../overlay/index.js';
-import { VXLAN_HEADER_BYTES } from '../../wire/vxlan.js';
-import type { KernelCounters, KernelDrops } from '../wire/layout.js';
+import type { PacketIoStats } from '../../core/packet-io.ts';
+import type { OverlayStats } from '../../overlay/index.ts';
+import { VXLAN_HEADER_BYTES } from '../../wire/vxlan.ts';
+import type { KernelCounters, KernelDrops } from '../wire/layout.ts';
 
 function add<Name extends string>(
   base: Readonly<Record<Name, number>>,

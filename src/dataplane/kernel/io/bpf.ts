@@ -3,10 +3,10 @@
 import { readFileSync } from 'node:fs';
 import { constants } from 'node:os';
 import koffi from 'koffi';
-import { errorMessage } from '../../../base/error.js';
-import { calls, check, isErrno } from '../../io/index.js';
-import type { ByteMap } from '../core/mirror.js';
-import type { MapShape } from '../wire/layout.js';
+import { errorMessage } from '../../../base/error.ts';
+import { calls, check, isErrno } from '../../io/index.ts';
+import type { ByteMap } from '../core/mirror.ts';
+import type { MapShape } from '../wire/layout.ts';
 
 const SYSCALLS: Partial<Record<string, number>> = { x64: 321, arm64: 280 };
 

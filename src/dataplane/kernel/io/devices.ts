@@ -3,7 +3,7 @@
  * found by name.
  */
 import { closeSync, openSync, write } from 'node:fs';
-import type { HostItem } from '../../host/index.js';
+import type { HostItem } from '../../host/index.ts';
 import {
   addExternalVxlan,
   findLink,
@@ -18,9 +18,9 @@ import {
   setFilter,
   setLink,
   withNetlink,
-} from '../../io/index.js';
-import { CONSTANTS } from '../wire/layout.js';
-import type { Programs } from './programs.js';
+} from '../../io/index.ts';
+import { CONSTANTS } from '../wire/layout.ts';
+import type { Programs } from './programs.ts';
 
 export const DEVICE_NAME = 'shoal-vxlan';
 export const BALANCER_NAME = 'shoal-flows';

@@ -1,10 +1,10 @@
 import { randomInt } from 'node:crypto';
 import { release } from 'node:os';
-import type { HostState } from '../../host/index.js';
-import { addExternalVxlan, findLink, type Netlink, removeLinks } from '../../io/index.js';
-import { CONSTANTS } from '../wire/layout.js';
-import { attachAndBringUp, GRO_NAME, linkItems } from './devices.js';
-import type { Programs } from './programs.js';
+import type { HostState } from '../../host/index.ts';
+import { addExternalVxlan, findLink, type Netlink, removeLinks } from '../../io/index.ts';
+import { CONSTANTS } from '../wire/layout.ts';
+import { attachAndBringUp, GRO_NAME, linkItems } from './devices.ts';
+import type { Programs } from './programs.ts';
 
 export const GRO_OWNER = 'kernel path: GRO';
 /** The dynamic ports (RFC 6335 §6) among those that Linux gives to clients. */

@@ -1,8 +1,8 @@
 import { once } from 'node:events';
 import { closeSync, openSync } from 'node:fs';
-import { errorMessage } from '../../../base/error.js';
-import { OperationQueue } from '../../../base/io/operation-queue.js';
-import type { HostState } from '../../host/index.js';
+import { errorMessage } from '../../../base/error.ts';
+import { OperationQueue } from '../../../base/io/operation-queue.ts';
+import type { HostState } from '../../host/index.ts';
 import {
   boundPort,
   findLink,
@@ -15,18 +15,18 @@ import {
   watchIpsec,
   watchNetwork,
   withNetlink,
-} from '../../io/index.js';
-import type { CountedFlows, PolicyUpdate, TablesUpdate } from '../../overlay/index.js';
-import { AdoptedIdentities } from '../core/adopted-identities.js';
-import { KernelTables } from '../core/kernel-tables.js';
+} from '../../io/index.ts';
+import type { CountedFlows, PolicyUpdate, TablesUpdate } from '../../overlay/index.ts';
+import { AdoptedIdentities } from '../core/adopted-identities.ts';
+import { KernelTables } from '../core/kernel-tables.ts';
 import {
   CONSTANTS,
   encode,
   indexKey,
   type KernelCounters,
   type KernelDrops,
-} from '../wire/layout.js';
-import { attachSocketLookup } from './bpf.js';
+} from '../wire/layout.ts';
+import { attachSocketLookup } from './bpf.ts';
 import {
   attachAndBringUp,
   BALANCER_NAME,
@@ -35,14 +35,14 @@ import {
   GRO_NAME,
   linkItems,
   openBalancer,
-} from './devices.js';
-import { GRO_OWNER, keepGroDevice } from './gro-device.js';
-import { LANES_OWNER, LaneLinks } from './lane-links.js';
-import { BpfPolicyMaps } from './policy-maps.js';
-import type { Programs } from './programs.js';
-import { type Started, type StartOptions, start } from './start.js';
-import { Underlays } from './underlays.js';
-import { type VethRequest, Veths } from './veths.js';
+} from './devices.ts';
+import { GRO_OWNER, keepGroDevice } from './gro-device.ts';
+import { LANES_OWNER, LaneLinks } from './lane-links.ts';
+import { BpfPolicyMaps } from './policy-maps.ts';
+import type { Programs } from './programs.ts';
+import { type Started, type StartOptions, start } from './start.ts';
+import { Underlays } from './underlays.ts';
+import { type VethRequest, Veths } from './veths.ts';
 
 /**
  * If the tables stay incomplete, an earlier process's entries go this long after the start or the last adoption of a

@@ -1,11 +1,11 @@
 import { closeSync } from 'node:fs';
-import type { HostState } from '../../host/index.js';
-import { duplicate, type Netlink, openLaneSocket, openTap } from '../../io/index.js';
-import { Mirror } from '../core/mirror.js';
-import { encode, indexKey, MAPS } from '../wire/layout.js';
-import { attachAndBringUp, LANE_PREFIX, linkItems } from './devices.js';
-import type { Programs } from './programs.js';
-import type { Inherited } from './start.js';
+import type { HostState } from '../../host/index.ts';
+import { duplicate, type Netlink, openLaneSocket, openTap } from '../../io/index.ts';
+import { Mirror } from '../core/mirror.ts';
+import { encode, indexKey, MAPS } from '../wire/layout.ts';
+import { attachAndBringUp, LANE_PREFIX, linkItems } from './devices.ts';
+import type { Programs } from './programs.ts';
+import type { Inherited } from './start.ts';
 
 export const LANES_OWNER = 'kernel path: lanes';
 

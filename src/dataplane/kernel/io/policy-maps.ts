@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
-import type { CountedFlows } from '../../core/policy.js';
-import { KernelPolicy } from '../core/kernel-policy.js';
-import { decode, encode, indexKey } from '../wire/layout.js';
-import type { Programs } from './programs.js';
+import type { CountedFlows } from '../../core/policy.ts';
+import { KernelPolicy } from '../core/kernel-policy.ts';
+import { decode, encode, indexKey } from '../wire/layout.ts';
+import type { Programs } from './programs.ts';
 
 /** Adopted maps and their counts hold these numbers, so later versions must keep them. */
 const hashName = (name: string) => createHash('sha256').update(name).digest().readUIntBE(0, 6) || 1;

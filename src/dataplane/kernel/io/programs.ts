@@ -1,13 +1,13 @@
 import { createHash } from 'node:crypto';
 import { closeSync } from 'node:fs';
 import { availableParallelism, release } from 'node:os';
-import { attempt } from '../../../base/attempt.js';
-import { errorMessage } from '../../../base/error.js';
-import { KERNEL_FLOWS } from '../../../model/kernel-flows.js';
-import type { HostItem } from '../../host/index.js';
-import { duplicate, isErrno } from '../../io/index.js';
-import { ETHERNET_TYPE_OFFSET, ETHERTYPE_IPV4 } from '../../wire/ethernet.js';
-import { BYTECODE } from '../wire/bytecode.js';
+import { attempt } from '../../../base/attempt.ts';
+import { errorMessage } from '../../../base/error.ts';
+import { KERNEL_FLOWS } from '../../../model/kernel-flows.ts';
+import type { HostItem } from '../../host/index.ts';
+import { duplicate, isErrno } from '../../io/index.ts';
+import { ETHERNET_TYPE_OFFSET, ETHERTYPE_IPV4 } from '../../wire/ethernet.ts';
+import { BYTECODE } from '../wire/bytecode.ts';
 import {
   CONSTANTS,
   decode,
@@ -21,7 +21,7 @@ import {
   type MapName,
   OLD_ENDPOINTS,
   sizeMap,
-} from '../wire/layout.js';
+} from '../wire/layout.ts';
 import {
   BpfMap,
   bindMap,
@@ -34,7 +34,7 @@ import {
   openProgram,
   programId,
   runProgram,
-} from './bpf.js';
+} from './bpf.ts';
 
 export type ProgramName = keyof typeof BYTECODE;
 type Bytecode = Readonly<Record<ProgramName, Compiled<MapName>>>;

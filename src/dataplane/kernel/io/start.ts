@@ -9,9 +9,9 @@ import {
   type Netlink,
   portTaken,
   withNetlink,
-} from '../../io/index.js';
-import { BYTECODE } from '../wire/bytecode.js';
-import { indexKey } from '../wire/layout.js';
+} from '../../io/index.ts';
+import { BYTECODE } from '../wire/bytecode.ts';
+import { indexKey } from '../wire/layout.ts';
 import {
   attachAndBringUp,
   BALANCER_NAME,
@@ -20,8 +20,8 @@ import {
   lockKernelPath,
   openBalancer,
   removeDevices,
-} from './devices.js';
-import { Programs } from './programs.js';
+} from './devices.ts';
+import { Programs } from './programs.ts';
 
 /** Descriptors of an earlier process: `Programs.loaded`, and `UPCALL_TAP` if it still has that open. */
 export type Inherited = Readonly<Record<string, number>>;

@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { HostState } from '../../host/index.js';
+import type { HostState } from '../../host/index.ts';
 import {
   chooseSource,
   filterProgramId,
@@ -11,13 +11,13 @@ import {
   queryLink,
   removeFilter,
   type VtepSource,
-} from '../../io/index.js';
-import { parseAddress } from '../../wire/address.js';
-import type { UnderlayRoute } from '../core/kernel-tables.js';
-import { Mirror } from '../core/mirror.js';
-import { indexKey, PRESENT } from '../wire/layout.js';
-import { isOwnLink, RECEIVE_FILTER } from './devices.js';
-import type { Programs } from './programs.js';
+} from '../../io/index.ts';
+import { parseAddress } from '../../wire/address.ts';
+import type { UnderlayRoute } from '../core/kernel-tables.ts';
+import { Mirror } from '../core/mirror.ts';
+import { indexKey, PRESENT } from '../wire/layout.ts';
+import { isOwnLink, RECEIVE_FILTER } from './devices.ts';
+import type { Programs } from './programs.ts';
 
 /** This bounds the cost at rest. In a larger swarm, the probes of a busy path find a lower MTU before its turn comes. */
 const ROUTES_IN_TURN = 16;

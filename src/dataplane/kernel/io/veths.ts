@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { closeSync } from 'node:fs';
-import type { HostItem } from '../../host/index.js';
+import type { HostItem } from '../../host/index.ts';
 import {
   addVeth,
   duplicate,
@@ -12,8 +12,8 @@ import {
   openTap,
   removeLinks,
   withNetlink,
-} from '../../io/index.js';
-import type { KernelPortLinks } from '../core/kernel-tables.js';
+} from '../../io/index.ts';
+import type { KernelPortLinks } from '../core/kernel-tables.ts';
 import {
   attachAndBringUp,
   LINK_MTU_BYTES,
@@ -22,8 +22,8 @@ import {
   tagOf,
   tapName,
   vethName,
-} from './devices.js';
-import type { Programs } from './programs.js';
+} from './devices.ts';
+import type { Programs } from './programs.ts';
 
 export interface VethRequest {
   /** Namespace file of the endpoint; `undefined`: the agent's own. */

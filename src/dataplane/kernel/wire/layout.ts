@@ -1,8 +1,8 @@
 /** The maps, and the encoding of their keys and values. */
-import { KERNEL_FLOWS } from '../../../model/kernel-flows.js';
-import { FLOW_COUNTS_MAX, SESSIONS_MAX } from '../../core/policy.js';
-import { LANES_MAX } from '../../wire/encrypted.js';
-import { CONSTANTS, KERNEL_DROPS, STRUCTS } from './structs.js';
+import { KERNEL_FLOWS } from '../../../model/kernel-flows.ts';
+import { FLOW_COUNTS_MAX, SESSIONS_MAX } from '../../core/policy.ts';
+import { LANES_MAX } from '../../wire/encrypted.ts';
+import { CONSTANTS, KERNEL_DROPS, STRUCTS } from './structs.ts';
 
 export { CONSTANTS };
 

@@ -4,8 +4,8 @@
  * The key is the whole query except its id, so a response is reused only for the same spelling, flags (RD, CD, DO), EDNS
  * options and size limit. It is replayed byte for byte, apart from its id and its TTLs, which count down.
  */
-import { messageId } from '../wire/dns.js';
-import { type Lifetimes, readLifetimes } from '../wire/lifetimes.js';
+import { messageId } from '../wire/dns.ts';
+import { type Lifetimes, readLifetimes } from '../wire/lifetimes.ts';
 
 /**
  * A response is kept for at most this long, whatever its TTL. Nobody can flush this cache, and it must soon follow a

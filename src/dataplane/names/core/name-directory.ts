@@ -1,7 +1,7 @@
-import { entryOf, MultiMap, setOrDelete } from '../../../base/collections.js';
-import { canonicalAddress } from '../../../base/ip-address.js';
-import { formsCluster } from '../../../model/cluster-members.js';
-import { isEncodableName } from '../wire/dns.js';
+import { entryOf, MultiMap, setOrDelete } from '../../../base/collections.ts';
+import { canonicalAddress } from '../../../base/ip-address.ts';
+import { formsCluster } from '../../../model/cluster-members.ts';
+import { isEncodableName } from '../wire/dns.ts';
 import {
   ADDRESSES_MAX,
   addressOfPointer,
@@ -11,7 +11,7 @@ import {
   type Names,
   type NetworkNames,
   serviceOfSlot,
-} from './name-table.js';
+} from './name-table.ts';
 import {
   type ClientService,
   fitness,
@@ -22,7 +22,7 @@ import {
   ownAliases,
   serviceNames,
   shortNameOf,
-} from './service-names.js';
+} from './service-names.ts';
 
 /** Labels that can precede the name of a service, as in `_http._tcp.tasks.web`. */
 const PREFIX_LABELS_MAX = 3;

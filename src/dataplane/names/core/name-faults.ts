@@ -1,6 +1,6 @@
 /** Decides which injected faults apply to a query. */
-import type { DnsFault } from '../../../model/fault-subscription.js';
-import { canonicalName, type Names } from './name-table.js';
+import type { DnsFault } from '../../../model/fault-subscription.ts';
+import { canonicalName, type Names } from './name-table.ts';
 
 /** What `tasks.web` and `_http._tcp.web` put before a service's name. */
 const SERVICE_PREFIX = /^(?:tasks|_[^.]+\._(?:tcp|udp|sctp))\./;

@@ -1,6 +1,6 @@
-import { entryOf } from '../../../base/collections.js';
-import { canonicalAddress } from '../../../base/ip-address.js';
-import { isEncodableName } from '../wire/dns.js';
+import { entryOf } from '../../../base/collections.ts';
+import { canonicalAddress } from '../../../base/ip-address.ts';
+import { isEncodableName } from '../wire/dns.ts';
 
 export interface NameEntry {
   readonly name: string;

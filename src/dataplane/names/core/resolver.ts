@@ -12,8 +12,8 @@
  * the requested type gets an empty NOERROR (NODATA), because NXDOMAIN would deny all types:
  * https://www.rfc-editor.org/rfc/rfc2308#section-2.2
  */
-import type { Prng } from '../../../base/prng.js';
-import type { LookupResult } from '../../../model/outcomes.js';
+import type { Prng } from '../../../base/prng.ts';
+import type { LookupResult } from '../../../model/outcomes.ts';
 import {
   type DnsDrop,
   type DnsQuery,
@@ -24,8 +24,8 @@ import {
   type Rcode,
   UDP_PAYLOAD_BYTES_MAX,
   UDP_PAYLOAD_BYTES_MIN,
-} from '../wire/dns.js';
-import { canonicalName, type NameHit, NameIndex, type Names, serviceOfSlot } from './name-table.js';
+} from '../wire/dns.ts';
+import { canonicalName, type NameHit, NameIndex, type Names, serviceOfSlot } from './name-table.ts';
 
 /**
  * TTL of all local DNS records. It is short so that clients forget a removed task's address within seconds. The extra

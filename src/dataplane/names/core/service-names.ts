@@ -1,7 +1,7 @@
-import { groupBy } from '../../../base/collections.js';
-import { areDisjointSites, type Site } from '../../../model/sites.js';
-import { hashText } from '../../core/hash.js';
-import { canonicalName, type NamedPort, type NameEntry, type NetworkNames } from './name-table.js';
+import { groupBy } from '../../../base/collections.ts';
+import { areDisjointSites, type Site } from '../../../model/sites.ts';
+import { hashText } from '../../core/hash.ts';
+import { canonicalName, type NamedPort, type NameEntry, type NetworkNames } from './name-table.ts';
 
 export interface NamedService {
   readonly id: string;

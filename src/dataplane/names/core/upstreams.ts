@@ -1,5 +1,5 @@
 import ipaddr from 'ipaddr.js';
-import { NAME_SERVER_ADDRESS } from '../../../model/resolv-conf.js';
+import { NAME_SERVER_ADDRESS } from '../../../model/resolv-conf.ts';
 
 /** The same limit as in the C library (`MAXNS`). */
 export const UPSTREAMS_MAX = 3;

@@ -2,18 +2,18 @@ import { randomInt } from 'node:crypto';
 import { createSocket, type Socket as UdpSocket } from 'node:dgram';
 import { isIPv6, Socket } from 'node:net';
 import { networkInterfaces } from 'node:os';
-import { withTimeLimit } from '../../../base/io/abort-with.js';
-import { untilAborted } from '../../../base/io/until-aborted.js';
-import type { DnsTransport } from '../core/resolver.js';
+import { withTimeLimit } from '../../../base/io/abort-with.ts';
+import { untilAborted } from '../../../base/io/until-aborted.ts';
+import type { DnsTransport } from '../core/resolver.ts';
 import {
   encodeAddressQuery,
   isLameResponse,
   isResponseTo,
   messageId,
   withMessageId,
-} from '../wire/dns.js';
-import { DNS_PORT } from '../wire/reply-packet.js';
-import { frameMessage, MessageSplitter } from './stream-messages.js';
+} from '../wire/dns.ts';
+import { DNS_PORT } from '../wire/reply-packet.ts';
+import { frameMessage, MessageSplitter } from './stream-messages.ts';
 
 const ATTEMPT_TIMEOUT_MS = 1_500;
 /** Passes through the list of upstream servers: datagrams may be lost. */

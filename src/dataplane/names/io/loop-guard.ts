@@ -7,16 +7,16 @@
  * process holds both the query's socket and the server's.
  */
 import { networkInterfaces } from 'node:os';
-import { readOrEmpty } from '../../../base/io/read-or-empty.js';
+import { readOrEmpty } from '../../../base/io/read-or-empty.ts';
 import {
   findSocketHolders,
   listChildren,
   listSocketInodes,
-} from '../../../base/io/socket-holders.js';
-import { canonicalAddress } from '../../../base/ip-address.js';
-import type { DnsTransport } from '../core/resolver.js';
-import { parseUpstreams } from '../core/upstreams.js';
-import { parseUpstream } from './forwarder.js';
+} from '../../../base/io/socket-holders.ts';
+import { canonicalAddress } from '../../../base/ip-address.ts';
+import type { DnsTransport } from '../core/resolver.ts';
+import { parseUpstreams } from '../core/upstreams.ts';
+import { parseUpstream } from './forwarder.ts';
 
 const RESOLVED_STUB = '127.0.0.53';
 /** The servers of systemd-resolved, without those that serve only some domains; systemd-resolved(8). */

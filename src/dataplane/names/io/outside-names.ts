@@ -1,5 +1,5 @@
-import { encodeAddressQuery, hasAnswers, isEncodableName, isLameResponse } from '../wire/dns.js';
-import { qualifyName } from './search-domains.js';
+import { encodeAddressQuery, hasAnswers, isEncodableName, isLameResponse } from '../wire/dns.ts';
+import { qualifyName } from './search-domains.ts';
 
 const REFRESH_MS = 10_000;
 const NAMES_MAX = 1024;

@@ -1,6 +1,6 @@
-import type { DnsFault } from '../../../model/fault-subscription.js';
-import { judgeQuery, type QueryContext } from '../core/name-faults.js';
-import { decodeRequest, encodeReply, UDP_PAYLOAD_BYTES_MIN } from '../wire/dns.js';
+import type { DnsFault } from '../../../model/fault-subscription.ts';
+import { judgeQuery, type QueryContext } from '../core/name-faults.ts';
+import { decodeRequest, encodeReply, UDP_PAYLOAD_BYTES_MIN } from '../wire/dns.ts';
 
 /** The delayed queries of one resolver. Further ones are dropped, as by an overloaded server. */
 export const HELD_MAX = { queries: 4096, bytes: 1024 * 1024 };

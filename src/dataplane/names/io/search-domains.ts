@@ -5,8 +5,8 @@
  * the search domains last, but musl never tries them for a name with at least `ndots` dots. The resolver therefore
  * searches in glibc's order, and replies with a CNAME, so that clients still learn the canonical name.
  */
-import { canonicalName } from '../core/name-table.js';
-import type { DnsTransport } from '../core/resolver.js';
+import { canonicalName } from '../core/name-table.ts';
+import type { DnsTransport } from '../core/resolver.ts';
 import {
   type DnsRecord,
   decodeAddresses,
@@ -14,7 +14,7 @@ import {
   isEncodableName,
   isNoError,
   isTruncated,
-} from '../wire/dns.js';
+} from '../wire/dns.ts';
 
 /** The traditional limit of the C library (`MAXDNSRCH`). */
 const SEARCH_DOMAINS_MAX = 6;

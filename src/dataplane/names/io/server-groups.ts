@@ -1,7 +1,7 @@
-import { withTimeLimit } from '../../../base/io/abort-with.js';
-import type { DnsTransport } from '../core/resolver.js';
-import { isLameResponse } from '../wire/dns.js';
-import { forwardQuery, QUERY_TIMEOUT_MS, type UpstreamSockets } from './forwarder.js';
+import { withTimeLimit } from '../../../base/io/abort-with.ts';
+import type { DnsTransport } from '../core/resolver.ts';
+import { isLameResponse } from '../wire/dns.ts';
+import { forwardQuery, QUERY_TIMEOUT_MS, type UpstreamSockets } from './forwarder.ts';
 
 /**
  * How long a group may stay silent before the next one is asked too. `trusted` lets it try its second server.

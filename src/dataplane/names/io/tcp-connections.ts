@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net';
-import { frameMessage, MessageSplitter } from './stream-messages.js';
+import { frameMessage, MessageSplitter } from './stream-messages.ts';
 
 /** Open connections; a further one evicts the one whose last query is the oldest. */
 const CONNECTIONS_MAX = 64;

@@ -1,7 +1,7 @@
 import { decode, encode } from 'dns-packet';
 import ipaddr from 'ipaddr.js';
-import { assert } from '../../../base/assert.js';
-import { attempt } from '../../../base/attempt.js';
+import { assert } from '../../../base/assert.ts';
+import { attempt } from '../../../base/attempt.ts';
 
 /**
  * DNS messages, RFC 1035 §4, as needed by a stub resolver. `dns-packet` decodes. Encoding is done here, because

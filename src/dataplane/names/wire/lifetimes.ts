@@ -1,5 +1,5 @@
 /** Finds out for how long an upstream server's response is valid. */
-import { isTruncated, LABEL_BYTES_MAX, questionEnd } from './dns.js';
+import { isTruncated, LABEL_BYTES_MAX, questionEnd } from './dns.ts';
 
 const [NOERROR, NXDOMAIN] = [0, 3];
 const [TYPE_SOA, TYPE_OPT] = [6, 41];

@@ -1,4 +1,4 @@
-import { encodeIpv4Header, IPV4_HEADER_BYTES, PROTOCOL_UDP } from '../../wire/ipv4.js';
+import { encodeIpv4Header, IPV4_HEADER_BYTES, PROTOCOL_UDP } from '../../wire/ipv4.ts';
 
 export const DNS_PORT = 53;
 const UDP_HEADER_BYTES = 8;

@@ -1,12 +1,12 @@
-import { OUTPUTS_MAX, type PacketBatch } from '../../core/batch.js';
+import { OUTPUTS_MAX, type PacketBatch } from '../../core/batch.ts';
 import {
   ARP_REQUEST,
   ARP_SENDER_ADDRESS_OFFSET,
   ARP_SENDER_MAC_OFFSET,
   ARP_TARGET_ADDRESS_OFFSET,
   decodeArp,
-} from '../../wire/arp.js';
-import { ETHERNET_HEADER_BYTES } from '../../wire/ethernet.js';
+} from '../../wire/arp.ts';
+import { ETHERNET_HEADER_BYTES } from '../../wire/ethernet.ts';
 import {
   decodeIpv6Header,
   IPV6_DESTINATION_OFFSET,
@@ -14,7 +14,7 @@ import {
   IPV6_SOURCE_OFFSET,
   isMulticast6,
   PROTOCOL_ICMPV6,
-} from '../../wire/ipv6.js';
+} from '../../wire/ipv6.ts';
 import {
   decodeNdp,
   hidesNdp,
@@ -22,16 +22,16 @@ import {
   NEIGHBOR_ADVERTISEMENT,
   NEIGHBOR_SOLICITATION,
   ROUTER_SOLICITATION,
-} from '../../wire/ndp.js';
-import { type CounterWriter, type OverlayDrop, REPLY_INDEX } from './counters.js';
+} from '../../wire/ndp.ts';
+import { type CounterWriter, type OverlayDrop, REPLY_INDEX } from './counters.ts';
 import {
   ADVERTISEMENT_FRAME_BYTES,
   ARP_REPLY_BYTES,
   writeAdvertisement,
   writeArpReply,
-} from './replies.js';
-import type { SegmentState, SegmentTable } from './segments.js';
-import { ABSENT } from './word-table.js';
+} from './replies.ts';
+import type { SegmentState, SegmentTable } from './segments.ts';
+import { ABSENT } from './word-table.ts';
 
 /**
  * Answers ARP and neighbour discovery of local endpoints from the tables, so that they need not be

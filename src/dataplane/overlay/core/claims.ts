@@ -1,9 +1,9 @@
-import { withoutPrefix } from '../../../base/ip-address.js';
-import { isHostPortLink } from '../../../model/host-port-subnet.js';
-import type { BackendState } from '../../services/balance/backend-set.js';
-import { parseAddress } from '../../wire/address.js';
-import { type Mac, parseMac } from '../../wire/ethernet.js';
-import { type EndpointRecord, endpointStateOf } from '../wire/endpoint-record.js';
+import { withoutPrefix } from '../../../base/ip-address.ts';
+import { isHostPortLink } from '../../../model/host-port-subnet.ts';
+import type { BackendState } from '../../services/balance/backend-set.ts';
+import { parseAddress } from '../../wire/address.ts';
+import { type Mac, parseMac } from '../../wire/ethernet.ts';
+import { type EndpointRecord, endpointStateOf } from '../wire/endpoint-record.ts';
 import {
   addressIn,
   type DeriveStats,
@@ -12,9 +12,9 @@ import {
   type OwnerState,
   type SegmentPlan,
   type StaticVtep,
-} from './inputs.js';
-import type { Claim } from './segment-claims.js';
-import { type FdbEntry, type VtepAddress, type VtepKey, vtepKey } from './tables.js';
+} from './inputs.ts';
+import type { Claim } from './segment-claims.ts';
+import { type FdbEntry, type VtepAddress, type VtepKey, vtepKey } from './tables.ts';
 
 /** What one input of the tables yields: claims, and a reason for each part that is left out in any case. */
 export type Claims = readonly (Claim | keyof DeriveStats)[];

@@ -1,4 +1,4 @@
-import { assert } from '../../../base/assert.js';
+import { assert } from '../../../base/assert.ts';
 
 /**
  * Reasons for dropping a frame or datagram; each is also the name of a counter. Every row of a batch

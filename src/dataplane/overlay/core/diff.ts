@@ -1,7 +1,7 @@
-import type { PacketIo } from '../../core/packet-io.js';
-import type { BackendEntry } from '../../services/balance/backend-set.js';
-import type { BalanceConfig } from '../../services/balance/config.js';
-import { PORTS_MAX, type SegmentSettings, VTEPS_MAX } from './tables.js';
+import type { PacketIo } from '../../core/packet-io.ts';
+import type { BackendEntry } from '../../services/balance/backend-set.ts';
+import type { BalanceConfig } from '../../services/balance/config.ts';
+import { PORTS_MAX, type SegmentSettings, VTEPS_MAX } from './tables.ts';
 
 /** An address as four big-endian 32-bit words, IPv4 mapped into IPv6. */
 export type AddressWords = readonly [number, number, number, number];

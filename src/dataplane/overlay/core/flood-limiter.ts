@@ -1,12 +1,12 @@
-import { MULTICAST_MBIT_DEFAULT } from '../../../model/multicast-limit.js';
-import { TokenBucket } from '../../core/token-bucket.js';
+import { MULTICAST_MBIT_DEFAULT } from '../../../model/multicast-limit.ts';
+import { TokenBucket } from '../../core/token-bucket.ts';
 import {
   ETHERNET_HEADER_BYTES,
   ETHERNET_TYPE_OFFSET,
   ETHERTYPE_IPV4,
   ETHERTYPE_IPV6,
   MAC_GROUP_BIT_HIGH,
-} from '../../wire/ethernet.js';
+} from '../../wire/ethernet.ts';
 import {
   decodeIpv4Header,
   IPV4_FRAGMENT_MASK,
@@ -15,14 +15,14 @@ import {
   IPV4_MORE_FRAGMENTS,
   IPV4_PROTOCOL_OFFSET,
   PROTOCOL_UDP,
-} from '../../wire/ipv4.js';
+} from '../../wire/ipv4.ts';
 import {
   decodeIpv6Header,
   IPV6_FRAGMENT_BYTES,
   IPV6_FRAGMENT_MASK,
   IPV6_HEADER_BYTES,
   PROTOCOL_FRAGMENT,
-} from '../../wire/ipv6.js';
+} from '../../wire/ipv6.ts';
 
 /** A smaller frame takes as long to replicate, so it counts as this many bytes. */
 const FRAME_BYTES_MIN = 1000;

@@ -1,10 +1,10 @@
-import { OUTPUTS_MAX, type PacketBatch } from '../../core/batch.js';
-import { ETHERNET_TYPE_OFFSET, writeMac } from '../../wire/ethernet.js';
-import { type Reset, resetFrameBytes, writeReset } from '../../wire/tcp-reset.js';
-import type { CounterWriter } from './counters.js';
-import { FlowHasher } from './inner.js';
-import type { SegmentState, SegmentTable } from './segments.js';
-import { ABSENT } from './word-table.js';
+import { OUTPUTS_MAX, type PacketBatch } from '../../core/batch.ts';
+import { ETHERNET_TYPE_OFFSET, writeMac } from '../../wire/ethernet.ts';
+import { type Reset, resetFrameBytes, writeReset } from '../../wire/tcp-reset.ts';
+import type { CounterWriter } from './counters.ts';
+import { FlowHasher } from './inner.ts';
+import type { SegmentState, SegmentTable } from './segments.ts';
+import { ABSENT } from './word-table.ts';
 
 /** Generated frames are never fragments, so it keeps no state. */
 const flows = new FlowHasher();

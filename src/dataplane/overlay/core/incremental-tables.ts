@@ -1,5 +1,5 @@
-import { compareText, entryOf, MultiMap, setOrDelete } from '../../../base/collections.js';
-import { type Claims, claimsOfPort, claimsOfRecord, claimsOfStaticVtep } from './claims.js';
+import { compareText, entryOf, MultiMap, setOrDelete } from '../../../base/collections.ts';
+import { type Claims, claimsOfPort, claimsOfRecord, claimsOfStaticVtep } from './claims.ts';
 import {
   canonicalVip,
   type DeriveStats,
@@ -13,11 +13,11 @@ import {
   planSegments,
   type StaticVtep,
   selectOwnAddresses,
-} from './inputs.js';
-import { byPrecedence, type Claim, firstOf, SegmentClaims } from './segment-claims.js';
-import { TableUsage } from './table-usage.js';
-import { type TablesChange, TableWriter } from './table-writer.js';
-import { type PortEntry, TABLE_LIMITS, type TableLimits, type VtepKey, vtepKey } from './tables.js';
+} from './inputs.ts';
+import { byPrecedence, type Claim, firstOf, SegmentClaims } from './segment-claims.ts';
+import { TableUsage } from './table-usage.ts';
+import { type TablesChange, TableWriter } from './table-writer.ts';
+import { type PortEntry, TABLE_LIMITS, type TableLimits, type VtepKey, vtepKey } from './tables.ts';
 
 export type NodeSettings = Pick<
   OverlayInputs,

@@ -1,7 +1,7 @@
 import ipaddr from 'ipaddr.js';
-import { isDottedDecimal, withoutPrefix } from '../../../base/ip-address.js';
-import { hashText } from '../../core/hash.js';
-import { formatAddress } from '../../wire/address.js';
+import { isDottedDecimal, withoutPrefix } from '../../../base/ip-address.ts';
+import { hashText } from '../../core/hash.ts';
+import { formatAddress } from '../../wire/address.ts';
 
 const PREFIX_BITS = 64;
 const PREFIX_BYTES = PREFIX_BITS / 8;

@@ -1,5 +1,5 @@
-import { GSO_NONE, GSO_TCPV4, GSO_TCPV6, GSO_UDP_L4 } from '../../core/batch.js';
-import { ETHERNET_HEADER_BYTES, ETHERTYPE_IPV4, ETHERTYPE_IPV6 } from '../../wire/ethernet.js';
+import { GSO_NONE, GSO_TCPV4, GSO_TCPV6, GSO_UDP_L4 } from '../../core/batch.ts';
+import { ETHERNET_HEADER_BYTES, ETHERTYPE_IPV4, ETHERTYPE_IPV6 } from '../../wire/ethernet.ts';
 import {
   decodeIpv4Header,
   IPV4_DESTINATION_OFFSET,
@@ -11,7 +11,7 @@ import {
   IPV4_SOURCE_OFFSET,
   PROTOCOL_TCP,
   PROTOCOL_UDP,
-} from '../../wire/ipv4.js';
+} from '../../wire/ipv4.ts';
 import {
   decodeIpv6Header,
   IPV6_FRAGMENT_BYTES,
@@ -19,9 +19,9 @@ import {
   IPV6_HEADER_BYTES,
   IPV6_SOURCE_OFFSET,
   PROTOCOL_FRAGMENT,
-} from '../../wire/ipv6.js';
-import { decodeTcpHeader } from '../../wire/tcp.js';
-import { UDP_HEADER_BYTES } from '../../wire/udp.js';
+} from '../../wire/ipv6.ts';
+import { decodeTcpHeader } from '../../wire/tcp.ts';
+import { UDP_HEADER_BYTES } from '../../wire/udp.ts';
 
 /** Fragmented packets in progress; a sender emits the fragments of one right after each other. A power of 2. */
 const FRAGMENTED_MAX = 256;

@@ -1,30 +1,30 @@
 /** What the tables are derived from, and the decisions that depend on one input alone. */
 
 import ipaddr from 'ipaddr.js';
-import { attempt } from '../../../base/attempt.js';
-import { compareText } from '../../../base/collections.js';
-import { DSCP_OPTION, parseDscpOption } from '../../../model/dscp.js';
+import { attempt } from '../../../base/attempt.ts';
+import { compareText } from '../../../base/collections.ts';
+import { DSCP_OPTION, parseDscpOption } from '../../../model/dscp.ts';
 import {
   type EncryptionFields,
   isSwitching,
   readEncryption,
   sendsEncrypted,
-} from '../../../model/encryption.js';
-import { MULTICAST_OPTION, parseMulticastMbit } from '../../../model/multicast-limit.js';
-import type { BalanceConfig } from '../../services/balance/config.js';
-import { parseAddress } from '../../wire/address.js';
-import { parseMac } from '../../wire/ethernet.js';
-import { IPV6_MTU_MIN_BYTES } from '../../wire/ipv6.js';
-import type { EndpointRecord } from '../wire/endpoint-record.js';
-import { ingressSubnets } from './ingress-addresses.js';
-import { type AddressFamily, overlayMtuBytes } from './mtu.js';
+} from '../../../model/encryption.ts';
+import { MULTICAST_OPTION, parseMulticastMbit } from '../../../model/multicast-limit.ts';
+import type { BalanceConfig } from '../../services/balance/config.ts';
+import { parseAddress } from '../../wire/address.ts';
+import { parseMac } from '../../wire/ethernet.ts';
+import { IPV6_MTU_MIN_BYTES } from '../../wire/ipv6.ts';
+import type { EndpointRecord } from '../wire/endpoint-record.ts';
+import { ingressSubnets } from './ingress-addresses.ts';
+import { type AddressFamily, overlayMtuBytes } from './mtu.ts';
 import {
   type EndpointIdentity,
   OWN_ADDRESSES_MAX,
   SEGMENTS_MAX,
   type SegmentSettings,
   type VtepAddress,
-} from './tables.js';
+} from './tables.ts';
 
 export interface OverlayNetwork extends EncryptionFields {
   readonly id: string;

@@ -1,9 +1,9 @@
-import { ENCRYPTION_OVERHEAD_BYTES } from '../../wire/encrypted.js';
-import { ETHERNET_HEADER_BYTES } from '../../wire/ethernet.js';
-import { IPV4_HEADER_BYTES } from '../../wire/ipv4.js';
-import { IPV6_HEADER_BYTES, IPV6_MTU_MIN_BYTES } from '../../wire/ipv6.js';
-import { UDP_HEADER_BYTES } from '../../wire/udp.js';
-import { VXLAN_HEADER_BYTES } from '../../wire/vxlan.js';
+import { ENCRYPTION_OVERHEAD_BYTES } from '../../wire/encrypted.ts';
+import { ETHERNET_HEADER_BYTES } from '../../wire/ethernet.ts';
+import { IPV4_HEADER_BYTES } from '../../wire/ipv4.ts';
+import { IPV6_HEADER_BYTES, IPV6_MTU_MIN_BYTES } from '../../wire/ipv6.ts';
+import { UDP_HEADER_BYTES } from '../../wire/udp.ts';
+import { VXLAN_HEADER_BYTES } from '../../wire/vxlan.ts';
 
 const OUTER_IP_BYTES = { ipv4: IPV4_HEADER_BYTES, ipv6: IPV6_HEADER_BYTES } as const;
 

@@ -3,7 +3,7 @@ import {
   PROBE_SEQUENCE_BITS,
   SESSION_ECHO_REPLY,
   SESSION_UNREADABLE,
-} from '../../core/policy.js';
+} from '../../core/policy.ts';
 import {
   ETHERNET_HEADER_BYTES,
   ETHERNET_SOURCE_OFFSET,
@@ -11,9 +11,9 @@ import {
   ETHERTYPE_ARP,
   ETHERTYPE_IPV4,
   ETHERTYPE_IPV6,
-} from '../../wire/ethernet.js';
-import { ICMP_ECHO_REPLY, ICMP_ECHO_REQUEST } from '../../wire/icmp.js';
-import { ICMPV6_ECHO_REPLY, ICMPV6_ECHO_REQUEST } from '../../wire/icmpv6.js';
+} from '../../wire/ethernet.ts';
+import { ICMP_ECHO_REPLY, ICMP_ECHO_REQUEST } from '../../wire/icmp.ts';
+import { ICMPV6_ECHO_REPLY, ICMPV6_ECHO_REQUEST } from '../../wire/icmpv6.ts';
 import {
   decodeIpv4Header,
   IPV4_FRAGMENT_MASK,
@@ -23,7 +23,7 @@ import {
   PROTOCOL_ICMP,
   PROTOCOL_TCP,
   PROTOCOL_UDP,
-} from '../../wire/ipv4.js';
+} from '../../wire/ipv4.ts';
 import {
   decodeIpv6Header,
   IPV6_FRAGMENT_BYTES,
@@ -32,9 +32,9 @@ import {
   IPV6_PAYLOAD_LENGTH_OFFSET,
   PROTOCOL_FRAGMENT,
   PROTOCOL_ICMPV6,
-} from '../../wire/ipv6.js';
-import { TCP_ACK, TCP_FLAGS_OFFSET, TCP_HEADER_BYTES, TCP_RST, TCP_SYN } from '../../wire/tcp.js';
-import { UDP_HEADER_BYTES } from '../../wire/udp.js';
+} from '../../wire/ipv6.ts';
+import { TCP_ACK, TCP_FLAGS_OFFSET, TCP_HEADER_BYTES, TCP_RST, TCP_SYN } from '../../wire/tcp.ts';
+import { UDP_HEADER_BYTES } from '../../wire/udp.ts';
 
 // The kinds of frames.
 /** Policy does not apply: ARP, neighbour discovery, group membership, ICMP errors, TCP resets and later fragments. */

@@ -1,5 +1,5 @@
-import type { PacketBatch } from '../../core/batch.js';
-import { FlowCounts } from '../../core/flow-counts.js';
+import type { PacketBatch } from '../../core/batch.ts';
+import { FlowCounts } from '../../core/flow-counts.ts';
 import {
   type AcceptedConnection,
   type FlowVerdict,
@@ -9,23 +9,23 @@ import {
   SESSION_IDLE_MS,
   SESSIONS_MAX,
   UNKNOWN_IDENTITY,
-} from '../../core/policy.js';
-import { MAC_GROUP_BIT_HIGH, macHigh, macLow, macOf } from '../../wire/ethernet.js';
-import { PROTOCOL_TCP, PROTOCOL_UDP } from '../../wire/ipv4.js';
-import { PORT_INDEXES_MAX } from './diff.js';
+} from '../../core/policy.ts';
+import { MAC_GROUP_BIT_HIGH, macHigh, macLow, macOf } from '../../wire/ethernet.ts';
+import { PROTOCOL_TCP, PROTOCOL_UDP } from '../../wire/ipv4.ts';
+import { PORT_INDEXES_MAX } from './diff.ts';
 import {
   FRAME_DATAGRAM,
   FRAME_EXEMPT,
   FRAME_SEGMENT,
   FRAME_SYN,
   PolicyFlowKey,
-} from './policy-flow-key.js';
-import { PolicyTable } from './policy-table.js';
-import { Refusals } from './refusals.js';
-import type { SegmentState } from './segments.js';
-import { type VtepParts, writeVipSource } from './service-stages.js';
-import { type SessionKey, type SessionPeer, Sessions } from './sessions.js';
-import { ABSENT } from './word-table.js';
+} from './policy-flow-key.ts';
+import { PolicyTable } from './policy-table.ts';
+import { Refusals } from './refusals.ts';
+import type { SegmentState } from './segments.ts';
+import { type VtepParts, writeVipSource } from './service-stages.ts';
+import { type SessionKey, type SessionPeer, Sessions } from './sessions.ts';
+import { ABSENT } from './word-table.ts';
 
 /** Describes a session for another process. The MAC is that of its port. */
 export type SavedSession = SessionKey & {

@@ -1,4 +1,4 @@
-import { entryOf, groupBy } from '../../../base/collections.js';
+import { entryOf, groupBy } from '../../../base/collections.ts';
 import {
   ANY_SOURCE,
   type FlowProtocol,
@@ -6,9 +6,9 @@ import {
   type IdentityPolicy,
   type PolicyRule,
   type PolicyUpdate,
-} from '../../core/policy.js';
-import { parseAddress } from '../../wire/address.js';
-import type { SessionPeer } from './sessions.js';
+} from '../../core/policy.ts';
+import { parseAddress } from '../../wire/address.ts';
+import type { SessionPeer } from './sessions.ts';
 
 interface Compiled extends IdentityPolicy {
   readonly bySource: ReadonlyMap<string, readonly PolicyRule[]>;

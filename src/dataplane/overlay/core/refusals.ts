@@ -1,25 +1,25 @@
-import type { PacketBatch } from '../../core/batch.js';
-import { REFUSAL_WINDOW, REFUSALS_PER_SECOND, SESSION_UNREADABLE } from '../../core/policy.js';
-import { TokenBucket } from '../../core/token-bucket.js';
+import type { PacketBatch } from '../../core/batch.ts';
+import { REFUSAL_WINDOW, REFUSALS_PER_SECOND, SESSION_UNREADABLE } from '../../core/policy.ts';
+import { TokenBucket } from '../../core/token-bucket.ts';
 import {
   ETHERNET_HEADER_BYTES,
   ETHERNET_SOURCE_OFFSET,
   ETHERNET_TYPE_OFFSET,
   ETHERTYPE_IPV4,
   readMac,
-} from '../../wire/ethernet.js';
-import { IPV4_SOURCE_OFFSET, PROTOCOL_TCP } from '../../wire/ipv4.js';
-import { IPV6_SOURCE_OFFSET } from '../../wire/ipv6.js';
-import { decodeTcpHeader, TCP_ACK, TCP_FIN, TCP_FLAGS_OFFSET, TCP_SYN } from '../../wire/tcp.js';
-import { type Reset, resetFrameBytes, writeReset } from '../../wire/tcp-reset.js';
-import { swapPorts } from '../../wire/udp.js';
-import { REPLY_INDEX } from './counters.js';
-import { GeneratedFrames } from './generated-frames.js';
-import { FRAME_EXEMPT, PolicyFlowKey } from './policy-flow-key.js';
-import { errorFrameBytes, maySendError, writeProhibited } from './replies.js';
-import type { SegmentState } from './segments.js';
-import type { VipStage, VtepParts } from './service-stages.js';
-import { ABSENT } from './word-table.js';
+} from '../../wire/ethernet.ts';
+import { IPV4_SOURCE_OFFSET, PROTOCOL_TCP } from '../../wire/ipv4.ts';
+import { IPV6_SOURCE_OFFSET } from '../../wire/ipv6.ts';
+import { decodeTcpHeader, TCP_ACK, TCP_FIN, TCP_FLAGS_OFFSET, TCP_SYN } from '../../wire/tcp.ts';
+import { type Reset, resetFrameBytes, writeReset } from '../../wire/tcp-reset.ts';
+import { swapPorts } from '../../wire/udp.ts';
+import { REPLY_INDEX } from './counters.ts';
+import { GeneratedFrames } from './generated-frames.ts';
+import { FRAME_EXEMPT, PolicyFlowKey } from './policy-flow-key.ts';
+import { errorFrameBytes, maySendError, writeProhibited } from './replies.ts';
+import type { SegmentState } from './segments.ts';
+import type { VipStage, VtepParts } from './service-stages.ts';
+import { ABSENT } from './word-table.ts';
 
 /** Answers denied frames in the name of their destination, for both data paths. */
 export class Refusals {

@@ -1,11 +1,11 @@
-import { OUTPUTS_MAX, type PacketBatch } from '../../core/batch.js';
+import { OUTPUTS_MAX, type PacketBatch } from '../../core/batch.ts';
 import {
   ARP_BYTES,
   ARP_REPLY,
   ARP_SENDER_ADDRESS_OFFSET,
   ARP_TARGET_ADDRESS_OFFSET,
   encodeArp,
-} from '../../wire/arp.js';
+} from '../../wire/arp.ts';
 import {
   ETHERNET_HEADER_BYTES,
   ETHERNET_SOURCE_OFFSET,
@@ -16,19 +16,19 @@ import {
   encodeEthernetHeader,
   MAC_GROUP_BIT_HIGH,
   readMac,
-} from '../../wire/ethernet.js';
+} from '../../wire/ethernet.ts';
 import {
   encodeIcmpError,
   ICMP_HEADER_BYTES,
   ICMP_QUOTE_BYTES_MAX,
   isIcmpError,
-} from '../../wire/icmp.js';
+} from '../../wire/icmp.ts';
 import {
   encodeIcmpv6Error,
   ICMPV6_HEADER_BYTES,
   ICMPV6_QUOTE_BYTES_MAX,
   isIcmpv6Error,
-} from '../../wire/icmpv6.js';
+} from '../../wire/icmpv6.ts';
 import {
   decodeIpv4Header,
   encodeIpv4Header,
@@ -40,7 +40,7 @@ import {
   IPV4_PROTOCOL_OFFSET,
   IPV4_SOURCE_OFFSET,
   PROTOCOL_ICMP,
-} from '../../wire/ipv4.js';
+} from '../../wire/ipv4.ts';
 import {
   decodeIpv6Header,
   encodeIpv6Header,
@@ -50,7 +50,7 @@ import {
   isMulticast6,
   isUnspecified6,
   PROTOCOL_ICMPV6,
-} from '../../wire/ipv6.js';
+} from '../../wire/ipv6.ts';
 import {
   encodeNeighborAdvertisement,
   NDP_HOP_LIMIT,
@@ -58,7 +58,7 @@ import {
   NDP_SOLICITED,
   NDP_TARGET_OFFSET,
   NEIGHBOR_ADVERTISEMENT_BYTES,
-} from '../../wire/ndp.js';
+} from '../../wire/ndp.ts';
 
 /**
  * Replies of the VTEP to local endpoints. The `write…` functions read the frame at `offset` of the

@@ -4,13 +4,13 @@ import {
   MultiMap,
   setOrDelete,
   setSorted,
-} from '../../../base/collections.js';
-import type { BackendState } from '../../services/balance/backend-set.js';
-import type { BalanceConfig } from '../../services/balance/config.js';
-import { TaskSelection } from '../../services/balance/task-selection.js';
-import type { Mac } from '../../wire/ethernet.js';
-import type { DeriveStats, SegmentPlan } from './inputs.js';
-import type { TableWriter } from './table-writer.js';
+} from '../../../base/collections.ts';
+import type { BackendState } from '../../services/balance/backend-set.ts';
+import type { BalanceConfig } from '../../services/balance/config.ts';
+import { TaskSelection } from '../../services/balance/task-selection.ts';
+import type { Mac } from '../../wire/ethernet.ts';
+import type { DeriveStats, SegmentPlan } from './inputs.ts';
+import type { TableWriter } from './table-writer.ts';
 import {
   type FdbEntry,
   FLOOD_MAX,
@@ -21,7 +21,7 @@ import {
   type VipBackend,
   type VtepAddress,
   type VtepKey,
-} from './tables.js';
+} from './tables.ts';
 
 /** The entries that an endpoint or a configured VTEP gets in a segment, unless a claim with precedence has them. */
 export interface Claim {

@@ -1,7 +1,7 @@
-import { assert } from '../../../base/assert.js';
-import { copiesDscp } from '../../../model/dscp.js';
-import { TokenBucket } from '../../core/token-bucket.js';
-import { type Mac, macHigh, macLow, macOf } from '../../wire/ethernet.js';
+import { assert } from '../../../base/assert.ts';
+import { copiesDscp } from '../../../model/dscp.ts';
+import { TokenBucket } from '../../core/token-bucket.ts';
+import { type Mac, macHigh, macLow, macOf } from '../../wire/ethernet.ts';
 import {
   type AddressWords,
   type FdbSet,
@@ -11,8 +11,8 @@ import {
   type TablesUpdate,
   VTEP_INDEXES_MAX,
   type VtepSet,
-} from './diff.js';
-import { FloodLimiter, type FloodLimits } from './flood-limiter.js';
+} from './diff.ts';
+import { FloodLimiter, type FloodLimits } from './flood-limiter.ts';
 import {
   FDB_ENTRIES_MAX,
   NEIGHBORS_MAX,
@@ -20,8 +20,8 @@ import {
   PORTS_MAX,
   SEGMENTS_MAX,
   VTEPS_MAX,
-} from './tables.js';
-import { ABSENT, WordTable } from './word-table.js';
+} from './tables.ts';
+import { ABSENT, WordTable } from './word-table.ts';
 
 /** Rate limits of one segment. */
 export interface SegmentLimits extends FloodLimits {

@@ -1,11 +1,11 @@
 /** Where the VTEP passes frames to load balancing. `services/vtep` implements these stages. */
-import type { PacketBatch } from '../../core/batch.js';
-import { ETHERNET_SOURCE_OFFSET, macHigh, macLow } from '../../wire/ethernet.js';
-import type { BatchClock } from './batch-clock.js';
-import type { CounterWriter } from './counters.js';
-import type { TablesUpdate } from './diff.js';
-import type { SegmentState, SegmentTable } from './segments.js';
-import { VIP_MAC } from './tables.js';
+import type { PacketBatch } from '../../core/batch.ts';
+import { ETHERNET_SOURCE_OFFSET, macHigh, macLow } from '../../wire/ethernet.ts';
+import type { BatchClock } from './batch-clock.ts';
+import type { CounterWriter } from './counters.ts';
+import type { TablesUpdate } from './diff.ts';
+import type { SegmentState, SegmentTable } from './segments.ts';
+import { VIP_MAC } from './tables.ts';
 
 export const VIP_MAC_HIGH = macHigh(VIP_MAC);
 export const VIP_MAC_LOW = macLow(VIP_MAC) | 0;

@@ -1,6 +1,6 @@
-import { finishHash, mixHash } from '../../core/hash.js';
-import { type EndpointPolicyIdentity, SESSIONS_MAX } from '../../core/policy.js';
-import type { PolicyFlowKey } from './policy-flow-key.js';
+import { finishHash, mixHash } from '../../core/hash.ts';
+import { type EndpointPolicyIdentity, SESSIONS_MAX } from '../../core/policy.ts';
+import type { PolicyFlowKey } from './policy-flow-key.ts';
 
 /** A key can be in this many slots. A new one replaces the oldest of them. */
 const WAYS = 8;

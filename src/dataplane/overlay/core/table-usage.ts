@@ -1,7 +1,7 @@
-import { addCount } from '../../../base/collections.js';
-import type { Claims } from './claims.js';
-import type { OverlayService } from './inputs.js';
-import type { TableLimits, VtepKey } from './tables.js';
+import { addCount } from '../../../base/collections.ts';
+import type { Claims } from './claims.ts';
+import type { OverlayService } from './inputs.ts';
+import type { TableLimits, VtepKey } from './tables.ts';
 
 type TableDemand = OverlayService | { readonly claims: Claims };
 

@@ -1,10 +1,10 @@
-import { assert } from '../../../base/assert.js';
-import { setOrDelete, setSorted } from '../../../base/collections.js';
-import { compareFields } from '../../../base/compare-fields.js';
-import { type BalanceRow, encodeBalance, sameBalance } from '../../services/balance/config.js';
-import { parseAddress } from '../../wire/address.js';
-import type { Mac } from '../../wire/ethernet.js';
-import type { AddressWords, TablesUpdate, VipBackendSet } from './diff.js';
+import { assert } from '../../../base/assert.ts';
+import { setOrDelete, setSorted } from '../../../base/collections.ts';
+import { compareFields } from '../../../base/compare-fields.ts';
+import { type BalanceRow, encodeBalance, sameBalance } from '../../services/balance/config.ts';
+import { parseAddress } from '../../wire/address.ts';
+import type { Mac } from '../../wire/ethernet.ts';
+import type { AddressWords, TablesUpdate, VipBackendSet } from './diff.ts';
 import type {
   FdbEntry,
   PortEntry,
@@ -14,7 +14,7 @@ import type {
   VipBackend,
   VtepAddress,
   VtepKey,
-} from './tables.js';
+} from './tables.ts';
 
 type Entry<List extends `${string}Set` & keyof TablesUpdate> = TablesUpdate[List][number];
 type VipId = Pick<Entry<'vipsSet'>, 'vni' | 'serviceId'>;

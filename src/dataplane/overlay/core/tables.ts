@@ -1,6 +1,6 @@
-import type { BackendEntry } from '../../services/balance/backend-set.js';
-import type { BalanceConfig } from '../../services/balance/config.js';
-import { formatMac, type Mac, macOf } from '../../wire/ethernet.js';
+import type { BackendEntry } from '../../services/balance/backend-set.ts';
+import type { BalanceConfig } from '../../services/balance/config.ts';
+import { formatMac, type Mac, macOf } from '../../wire/ethernet.ts';
 
 // Limits over all segments. `IncrementalTables` decides what a full table refuses.
 export const FDB_ENTRIES_MAX = 65_536;

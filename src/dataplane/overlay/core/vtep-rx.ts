@@ -6,8 +6,8 @@ import {
   ROW_CONSUMED,
   ROW_FROM_ENVELOPE,
   ROW_NEEDS_CHECKSUM,
-} from '../../core/batch.js';
-import { ASSUMED_INNER_MTU_BYTES } from '../../core/unfinished-frame.js';
+} from '../../core/batch.ts';
+import { ASSUMED_INNER_MTU_BYTES } from '../../core/unfinished-frame.ts';
 import {
   ETHERNET_HEADER_BYTES,
   ETHERNET_SOURCE_OFFSET,
@@ -15,14 +15,14 @@ import {
   ETHERTYPE_QINQ,
   ETHERTYPE_VLAN,
   MAC_GROUP_BIT_HIGH,
-} from '../../wire/ethernet.js';
-import { decodeVxlanHeader, VXLAN_HEADER_BYTES } from '../../wire/vxlan.js';
-import type { CounterWriter, OverlayDrop } from './counters.js';
-import { packetBytes } from './inner.js';
-import type { PolicyStage } from './policy-stage.js';
-import type { SegmentState, SegmentTable } from './segments.js';
-import { type ClientStage, isVipMac, type VipStage, type VtepParts } from './service-stages.js';
-import { ABSENT } from './word-table.js';
+} from '../../wire/ethernet.ts';
+import { decodeVxlanHeader, VXLAN_HEADER_BYTES } from '../../wire/vxlan.ts';
+import type { CounterWriter, OverlayDrop } from './counters.ts';
+import { packetBytes } from './inner.ts';
+import type { PolicyStage } from './policy-stage.ts';
+import type { SegmentState, SegmentTable } from './segments.ts';
+import { type ClientStage, isVipMac, type VipStage, type VtepParts } from './service-stages.ts';
+import { ABSENT } from './word-table.ts';
 
 /** An Ethernet frame may exceed the MTU by its header and a VLAN tag that was removed on the way. */
 const FRAME_OVERHEAD_BYTES_MAX = ETHERNET_HEADER_BYTES + 4;

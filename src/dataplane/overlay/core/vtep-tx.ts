@@ -1,5 +1,5 @@
-import { GSO_NONE, OUTPUTS_MAX, type PacketBatch } from '../../core/batch.js';
-import { REFUSAL_MAC } from '../../core/policy.js';
+import { GSO_NONE, OUTPUTS_MAX, type PacketBatch } from '../../core/batch.ts';
+import { REFUSAL_MAC } from '../../core/policy.ts';
 import {
   ETHERNET_HEADER_BYTES,
   ETHERNET_SOURCE_OFFSET,
@@ -13,14 +13,14 @@ import {
   macHigh,
   macLow,
   readMac,
-} from '../../wire/ethernet.js';
-import { ArpNdProxy } from './arp-nd.js';
-import type { BatchClock } from './batch-clock.js';
-import { type CounterWriter, REPLY_INDEX, TOTAL_INDEX } from './counters.js';
-import { FlowHasher, packetBytes } from './inner.js';
-import type { PolicyStage } from './policy-stage.js';
-import { emitTooBig, maySendTooBig } from './replies.js';
-import type { SegmentState, SegmentTable } from './segments.js';
+} from '../../wire/ethernet.ts';
+import { ArpNdProxy } from './arp-nd.ts';
+import type { BatchClock } from './batch-clock.ts';
+import { type CounterWriter, REPLY_INDEX, TOTAL_INDEX } from './counters.ts';
+import { FlowHasher, packetBytes } from './inner.ts';
+import type { PolicyStage } from './policy-stage.ts';
+import { emitTooBig, maySendTooBig } from './replies.ts';
+import type { SegmentState, SegmentTable } from './segments.ts';
 import {
   type ClientStage,
   isVipMac,
@@ -28,8 +28,8 @@ import {
   VIP_RETURN,
   type VipStage,
   type VtepParts,
-} from './service-stages.js';
-import { ABSENT } from './word-table.js';
+} from './service-stages.ts';
+import { ABSENT } from './word-table.ts';
 
 /**
  * Frames from local ports. ARP, neighbour discovery and VIPs are handled here; known unicast is sent

@@ -1,13 +1,13 @@
-import type { PacketBatch } from '../../core/batch.js';
-import { type CachePolicy, NO_CACHING, type PacketHandler } from '../../core/packet-io.js';
-import { BatchClock } from './batch-clock.js';
-import { CounterWriter, TOTAL_INDEX } from './counters.js';
-import { LANE_PORT, type TablesUpdate } from './diff.js';
-import { PolicyStage } from './policy-stage.js';
-import { type SegmentLimits, SegmentTable } from './segments.js';
-import type { ClientStage, VipStage, VtepParts } from './service-stages.js';
-import { VtepRx } from './vtep-rx.js';
-import { VtepTx } from './vtep-tx.js';
+import type { PacketBatch } from '../../core/batch.ts';
+import { type CachePolicy, NO_CACHING, type PacketHandler } from '../../core/packet-io.ts';
+import { BatchClock } from './batch-clock.ts';
+import { CounterWriter, TOTAL_INDEX } from './counters.ts';
+import { LANE_PORT, type TablesUpdate } from './diff.ts';
+import { PolicyStage } from './policy-stage.ts';
+import { type SegmentLimits, SegmentTable } from './segments.ts';
+import type { ClientStage, VipStage, VtepParts } from './service-stages.ts';
+import { VtepRx } from './vtep-rx.ts';
+import { VtepTx } from './vtep-tx.ts';
 
 export interface VtepConfig {
   /** These limits apply to each segment. */

@@ -1,5 +1,5 @@
-import { assert } from '../../../base/assert.js';
-import { mixHash } from '../../core/hash.js';
+import { assert } from '../../../base/assert.ts';
+import { mixHash } from '../../core/hash.ts';
 
 /** Returned by a lookup that finds no entry. */
 export const ABSENT = -1;

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
-import { formatMac } from '../../wire/ethernet.js';
-import type { EndpointRecord } from '../wire/endpoint-record.js';
+import { formatMac } from '../../wire/ethernet.ts';
+import type { EndpointRecord } from '../wire/endpoint-record.ts';
 
 /**
  * Returns a locally administered unicast MAC that says for whom a frame is meant. `mac` cannot: it follows from the

@@ -1,11 +1,11 @@
 import ipaddr from 'ipaddr.js';
 import * as z from 'zod';
-import { assert } from '../../../base/assert.js';
-import { attempt } from '../../../base/attempt.js';
-import { isDottedDecimal } from '../../../base/ip-address.js';
-import { grantSchema } from '../../../model/endpoint-grants.js';
-import { formatMac, MAC_GROUP_BIT_HIGH, macHigh, parseMac } from '../../wire/ethernet.js';
-import { VNI_MAX } from '../../wire/vxlan.js';
+import { assert } from '../../../base/assert.ts';
+import { attempt } from '../../../base/attempt.ts';
+import { isDottedDecimal } from '../../../base/ip-address.ts';
+import { grantSchema } from '../../../model/endpoint-grants.ts';
+import { formatMac, MAC_GROUP_BIT_HIGH, macHigh, parseMac } from '../../wire/ethernet.ts';
+import { VNI_MAX } from '../../wire/vxlan.ts';
 
 /** Size of an encoded record without its grant; an endpoint with a few aliases needs a quarter. */
 export const ENDPOINT_RECORD_BYTES_MAX = 2048;

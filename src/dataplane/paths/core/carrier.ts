@@ -1,14 +1,14 @@
-import { entryOf } from '../../../base/collections.js';
-import type { Prng } from '../../../base/prng.js';
-import type { UplinkReport } from '../../../model/uplinks.js';
-import { endpointKey } from '../../core/gso-control.js';
-import { TokenBucket } from '../../core/token-bucket.js';
-import { ETHERNET_HEADER_BYTES } from '../../wire/ethernet.js';
-import { IPV4_HEADER_BYTES } from '../../wire/ipv4.js';
-import { IPV6_HEADER_BYTES, IPV6_MTU_MIN_BYTES } from '../../wire/ipv6.js';
-import { UDP_HEADER_BYTES } from '../../wire/udp.js';
-import { VXLAN_HEADER_BYTES } from '../../wire/vxlan.js';
-import { ENVELOPE_OVERHEAD_BYTES } from '../wire/envelope.js';
+import { entryOf } from '../../../base/collections.ts';
+import type { Prng } from '../../../base/prng.ts';
+import type { UplinkReport } from '../../../model/uplinks.ts';
+import { endpointKey } from '../../core/gso-control.ts';
+import { TokenBucket } from '../../core/token-bucket.ts';
+import { ETHERNET_HEADER_BYTES } from '../../wire/ethernet.ts';
+import { IPV4_HEADER_BYTES } from '../../wire/ipv4.ts';
+import { IPV6_HEADER_BYTES, IPV6_MTU_MIN_BYTES } from '../../wire/ipv6.ts';
+import { UDP_HEADER_BYTES } from '../../wire/udp.ts';
+import { VXLAN_HEADER_BYTES } from '../../wire/vxlan.ts';
+import { ENVELOPE_OVERHEAD_BYTES } from '../wire/envelope.ts';
 import {
   decodePathMessage,
   encodePathMessage,
@@ -18,19 +18,19 @@ import {
   type PathMessage,
   type PathProbe,
   type UdpEndpoint,
-} from '../wire/messages.js';
-import type { PathCounters } from './counters.js';
-import { fragmentsOf, PATH_MESSAGE_BYTES_MAX, Reassembly } from './fragments.js';
-import type { GsoTrial } from './gso-check.js';
-import { type GsoRequest, GsoWatch } from './gso-watch.js';
-import type { Path } from './path.js';
-import { PathFinder } from './path-finder.js';
-import type { LocalNode, PathInput, SavedRoutes } from './path-inputs.js';
-import { isDirect, type PathRoute, pinOf, TCP, VXLAN } from './route.js';
-import { roundMs } from './schedule.js';
-import type { PathSessions } from './sessions.js';
-import { SilenceWatch } from './silence-watch.js';
-import type { UplinkHost } from './uplink-paths.js';
+} from '../wire/messages.ts';
+import type { PathCounters } from './counters.ts';
+import { fragmentsOf, PATH_MESSAGE_BYTES_MAX, Reassembly } from './fragments.ts';
+import type { GsoTrial } from './gso-check.ts';
+import { type GsoRequest, GsoWatch } from './gso-watch.ts';
+import type { Path } from './path.ts';
+import { PathFinder } from './path-finder.ts';
+import type { LocalNode, PathInput, SavedRoutes } from './path-inputs.ts';
+import { isDirect, type PathRoute, pinOf, TCP, VXLAN } from './route.ts';
+import { roundMs } from './schedule.ts';
+import type { PathSessions } from './sessions.ts';
+import { SilenceWatch } from './silence-watch.ts';
+import type { UplinkHost } from './uplink-paths.ts';
 
 /** Probes have their own limit, so that a saturated relay is not taken for a broken one. */
 const RELAYED_PROBE_BYTES_PER_SECOND = 2_000_000;

@@ -1,6 +1,6 @@
-import { UNDERLAY_MTU_AMPLE_BYTES } from '../../overlay/index.js';
-import type { PathReport } from './carrier.js';
-import type { LocalNode } from './path-inputs.js';
+import { UNDERLAY_MTU_AMPLE_BYTES } from '../../overlay/index.ts';
+import type { PathReport } from './carrier.ts';
+import type { LocalNode } from './path-inputs.ts';
 
 /** Returns whether some frames on this path cannot be sent as VXLAN. */
 export function needsDetour({ route, mtuBytes }: PathReport, local: LocalNode): boolean {

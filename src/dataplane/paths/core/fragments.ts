@@ -1,5 +1,5 @@
-import { dropOldest } from '../../../base/collections.js';
-import { FRAGMENT_HEADER_BYTES, type Fragment } from '../wire/messages.js';
+import { dropOldest } from '../../../base/collections.ts';
+import { FRAGMENT_HEADER_BYTES, type Fragment } from '../wire/messages.ts';
 
 /** This many incomplete messages are kept, for all peers together. A further one replaces the oldest. */
 const PENDING_MAX = 128;

@@ -1,4 +1,4 @@
-import type { Prng } from '../../../base/prng.js';
+import type { Prng } from '../../../base/prng.ts';
 
 /**
  * The segments of a batch, as shares of the path MTU. Kernels and NICs treat a shorter last segment separately, and

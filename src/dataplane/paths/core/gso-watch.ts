@@ -1,6 +1,6 @@
-import type { Core } from '../../../base/core.js';
-import type { Prng } from '../../../base/prng.js';
-import { GsoCheck, type GsoTrial } from './gso-check.js';
+import type { Core } from '../../../base/core.ts';
+import type { Prng } from '../../../base/prng.ts';
+import { GsoCheck, type GsoTrial } from './gso-check.ts';
 
 /** The pause between two checks of a path: while it carries batches, and while GSO is off. */
 const PAUSES_MS = {

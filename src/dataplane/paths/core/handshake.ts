@@ -14,7 +14,7 @@
  * - An ephemeral key yields at most one agreement. A replayed message therefore never installs a key for a second time,
  *   which would empty its replay window.
  */
-import type { HandshakeFields } from '../wire/messages.js';
+import type { HandshakeFields } from '../wire/messages.ts';
 
 export const REKEY_MS = 8 * 3_600_000;
 /** The one that the peer sends under, its successor, and a spare for a handshake that is repeated. */

@@ -1,5 +1,5 @@
-import { isPinned, type PathRoute, type RouteAttempt, TCP } from './route.js';
-import type { RouteCandidates } from './route-candidates.js';
+import { isPinned, type PathRoute, type RouteAttempt, TCP } from './route.ts';
+import type { RouteCandidates } from './route-candidates.ts';
 
 /** The first rounds are short, because a relay may need one of them to move its own path. */
 export const FAST_ROUNDS = { count: 8, ms: 100 };

@@ -1,4 +1,4 @@
-import type { PathRoute, RouteAttempt } from './route.js';
+import type { PathRoute, RouteAttempt } from './route.ts';
 
 /** Every path is assumed to pass this size (RFC 791). */
 export const MTU_MIN_BYTES = 576;

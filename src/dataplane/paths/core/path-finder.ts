@@ -1,12 +1,12 @@
-import { compareText } from '../../../base/collections.js';
-import { compareFields } from '../../../base/compare-fields.js';
-import type { Core } from '../../../base/core.js';
-import type { Prng } from '../../../base/prng.js';
-import type { PathProbe, UdpEndpoint } from '../wire/messages.js';
-import { FAST_ROUNDS, MoveSearch } from './move-search.js';
-import { MTU_MIN_BYTES, MtuSearch } from './mtu-search.js';
-import { Path, type PeerEntry } from './path.js';
-import type { LocalNode, PathInput, PathReady, SavedRoutes } from './path-inputs.js';
+import { compareText } from '../../../base/collections.ts';
+import { compareFields } from '../../../base/compare-fields.ts';
+import type { Core } from '../../../base/core.ts';
+import type { Prng } from '../../../base/prng.ts';
+import type { PathProbe, UdpEndpoint } from '../wire/messages.ts';
+import { FAST_ROUNDS, MoveSearch } from './move-search.ts';
+import { MTU_MIN_BYTES, MtuSearch } from './mtu-search.ts';
+import { Path, type PeerEntry } from './path.ts';
+import type { LocalNode, PathInput, PathReady, SavedRoutes } from './path-inputs.ts';
 import {
   type AllowedRoutes,
   compareRoutes,
@@ -16,10 +16,10 @@ import {
   type PathRoute,
   type RouteAttempt,
   unpinned,
-} from './route.js';
-import { RouteCandidates } from './route-candidates.js';
-import { isOffered } from './route-ranks.js';
-import { RouteSearch } from './route-search.js';
+} from './route.ts';
+import { RouteCandidates } from './route-candidates.ts';
+import { isOffered } from './route-ranks.ts';
+import { RouteSearch } from './route-search.ts';
 import {
   countFollowUps,
   delayMs,
@@ -31,9 +31,9 @@ import {
   roundMs,
   searchMode,
   UNMETERED,
-} from './schedule.js';
-import type { SavedUplink, UplinkChoice } from './uplink-choice.js';
-import { type UplinkHost, UplinkPaths } from './uplink-paths.js';
+} from './schedule.ts';
+import type { SavedUplink, UplinkChoice } from './uplink-choice.ts';
+import { type UplinkHost, UplinkPaths } from './uplink-paths.ts';
 
 const SEARCHES_MAX = 64;
 /** Routine searches start in groups of this size, this far apart. */

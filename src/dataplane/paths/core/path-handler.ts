@@ -10,35 +10,35 @@ import {
   TO_PEER_MESSAGE,
   TO_PORT,
   TO_VTEP_ENCRYPTED,
-} from '../../core/batch.js';
+} from '../../core/batch.ts';
 import {
   type CachePolicy,
   NO_CACHING,
   type PacketHandler,
   type PacketIo,
-} from '../../core/packet-io.js';
-import { TokenBucket } from '../../core/token-bucket.js';
-import { emitTooBig, maySendTooBig, packetBytes, type TablesUpdate } from '../../overlay/index.js';
-import { ADDRESS_BYTES, formatAddress } from '../../wire/address.js';
-import { ENCRYPTION_OVERHEAD_BYTES } from '../../wire/encrypted.js';
+} from '../../core/packet-io.ts';
+import { TokenBucket } from '../../core/token-bucket.ts';
+import { emitTooBig, maySendTooBig, packetBytes, type TablesUpdate } from '../../overlay/index.ts';
+import { ADDRESS_BYTES, formatAddress } from '../../wire/address.ts';
+import { ENCRYPTION_OVERHEAD_BYTES } from '../../wire/encrypted.ts';
 import {
   ETHERNET_HEADER_BYTES,
   ETHERNET_TYPE_OFFSET,
   ETHERTYPE_IPV6,
-} from '../../wire/ethernet.js';
-import { IPV6_MTU_MIN_BYTES } from '../../wire/ipv6.js';
-import { encodeVxlanHeader, VXLAN_HEADER_BYTES } from '../../wire/vxlan.js';
-import { ENVELOPE_HEADER_BYTES, ENVELOPE_MARKER, PORT_BIT_OFFSET } from '../wire/envelope.js';
+} from '../../wire/ethernet.ts';
+import { IPV6_MTU_MIN_BYTES } from '../../wire/ipv6.ts';
+import { encodeVxlanHeader, VXLAN_HEADER_BYTES } from '../../wire/vxlan.ts';
+import { ENVELOPE_HEADER_BYTES, ENVELOPE_MARKER, PORT_BIT_OFFSET } from '../wire/envelope.ts';
 import {
   FORWARD_HEADER_BYTES,
   FRAME_MESSAGE_HEADER_BYTES,
   readForwardTarget,
   readFrameVni,
   type UdpEndpoint,
-} from '../wire/messages.js';
-import type { Carrier, Hop, ReceivedFrame } from './carrier.js';
-import type { PathCounters } from './counters.js';
-import { clampMss, findTcp } from './tcp-mss.js';
+} from '../wire/messages.ts';
+import type { Carrier, Hop, ReceivedFrame } from './carrier.ts';
+import type { PathCounters } from './counters.ts';
+import { clampMss, findTcp } from './tcp-mss.ts';
 
 const ICMP_PER_SECOND = 100;
 /** So many jumbo frames fit the scratch area of a batch. */

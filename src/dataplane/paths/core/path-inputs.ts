@@ -1,8 +1,8 @@
 /** The inputs and outputs of `PathFinder`. */
-import type { PathProbe, UdpEndpoint } from '../wire/messages.js';
-import type { Path, PeerEntry, SavedPath } from './path.js';
-import type { AllowedRoutes, PathRoute, RouteAttempt } from './route.js';
-import type { SavedUplink } from './uplink-choice.js';
+import type { PathProbe, UdpEndpoint } from '../wire/messages.ts';
+import type { Path, PeerEntry, SavedPath } from './path.ts';
+import type { AllowedRoutes, PathRoute, RouteAttempt } from './route.ts';
+import type { SavedUplink } from './uplink-choice.ts';
 
 export interface LocalNode {
   /** The advertised data path address, in canonical form. */

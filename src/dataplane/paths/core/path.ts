@@ -1,6 +1,6 @@
-import type { AnnouncedUplink, PathProbe, UdpEndpoint } from '../wire/messages.js';
-import type { SearchMode } from './route.js';
-import { compareRoutes, isSameRoute, type PathRoute, pinOf, VXLAN } from './route.js';
+import type { AnnouncedUplink, PathProbe, UdpEndpoint } from '../wire/messages.ts';
+import type { SearchMode } from './route.ts';
+import { compareRoutes, isSameRoute, type PathRoute, pinOf, VXLAN } from './route.ts';
 
 /** NATs forget idle UDP flows after 30 s or more. */
 export const NAT_MEMORY_MS = 28_000;

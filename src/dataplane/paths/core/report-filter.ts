@@ -1,4 +1,4 @@
-import type { PathReport } from './carrier.js';
+import type { PathReport } from './carrier.ts';
 
 /** Repeats are at least this far apart. The second limit keeps their number from growing with the swarm. */
 const REPEAT_MS = { ofPeer: 60_000, ofAny: 15_000 };

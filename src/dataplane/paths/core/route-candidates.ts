@@ -1,8 +1,8 @@
-import type { Path } from './path.js';
-import { type DirectRoute, isPinned, type PathRoute, routeKey, VXLAN } from './route.js';
-import { classifyRoute, rankRoute } from './route-ranks.js';
-import { EAGER_SEARCHES } from './schedule.js';
-import type { UplinkPaths } from './uplink-paths.js';
+import type { Path } from './path.ts';
+import { type DirectRoute, isPinned, type PathRoute, routeKey, VXLAN } from './route.ts';
+import { classifyRoute, rankRoute } from './route-ranks.ts';
+import { EAGER_SEARCHES } from './schedule.ts';
+import type { UplinkPaths } from './uplink-paths.ts';
 
 /** After the first few searches, only one in this many tries the standbys, which may cost money. */
 const THOROUGH_SEARCH_PERIOD = 16;

@@ -1,6 +1,6 @@
 /** Orders the routes to one peer, as ICE orders candidate pairs (RFC 8445 §5.1.2). See ADR 110. */
-import type { Path, PeerEntry } from './path.js';
-import type { PathRoute } from './route.js';
+import type { Path, PeerEntry } from './path.ts';
+import type { PathRoute } from './route.ts';
 
 /**
  * Best first. A *pinned* route uses another uplink than the active one.

@@ -1,4 +1,4 @@
-import { entryOf } from '../../../base/collections.js';
+import { entryOf } from '../../../base/collections.ts';
 import {
   isSameRoute,
   type PathRoute,
@@ -6,8 +6,8 @@ import {
   routeKey,
   type SearchMode,
   TCP,
-} from './route.js';
-import type { RouteCandidates } from './route-candidates.js';
+} from './route.ts';
+import type { RouteCandidates } from './route-candidates.ts';
 
 /**
  * Gives the first round that tries other routes, random relays, TCP and the last resorts. A search gives up after `rounds` without any

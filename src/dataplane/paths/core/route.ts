@@ -1,4 +1,4 @@
-import type { UdpEndpoint } from '../wire/messages.js';
+import type { UdpEndpoint } from '../wire/messages.ts';
 
 /** A direct route follows the active uplink, unless it is *pinned* to the one named here. */
 interface Pin {

@@ -1,7 +1,7 @@
 /** Decides when paths are probed. The cost at rest does not grow with the swarm: the interval per peer does. */
-import { NAT_MEMORY_MS, type Path } from './path.js';
-import type { SearchMode } from './route.js';
-import { isPinned } from './route.js';
+import { NAT_MEMORY_MS, type Path } from './path.ts';
+import type { SearchMode } from './route.ts';
+import { isPinned } from './route.ts';
 
 export interface Pace {
   /** This time lies between two routine probes of one node, over all its peers. */

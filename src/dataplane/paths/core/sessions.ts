@@ -13,11 +13,11 @@
  * Invariant: a node sends only under a key that the peer has confirmed. Until then it uses the *pair keys*, which both
  * nodes derive from the ring without any message, so no frame waits for the negotiation.
  */
-import { entryOf } from '../../../base/collections.js';
-import { CIPHERS, type CipherName, type CipherSupport } from '../../core/encryption.js';
-import { NO_ECHO, SESSION_ECHO_BYTES, type SessionOffer } from '../wire/messages.js';
-import { type AgreedKeys, type EphemeralKey, Handshake, NO_AGREED_KEYS } from './handshake.js';
-import { KeyScopes } from './key-scopes.js';
+import { entryOf } from '../../../base/collections.ts';
+import { CIPHERS, type CipherName, type CipherSupport } from '../../core/encryption.ts';
+import { NO_ECHO, SESSION_ECHO_BYTES, type SessionOffer } from '../wire/messages.ts';
+import { type AgreedKeys, type EphemeralKey, Handshake, NO_AGREED_KEYS } from './handshake.ts';
+import { KeyScopes } from './key-scopes.ts';
 
 const ECHO_DIGITS = 2 * SESSION_ECHO_BYTES;
 

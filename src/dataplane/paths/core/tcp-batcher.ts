@@ -5,8 +5,8 @@
  * immediately; those that follow it wait until the main thread acknowledges the previous batch. The packet thread has
  * no precise timer, so the main thread sets the pace: it delays each acknowledgement by `tcpWindowMs`.
  */
-import { entryOf } from '../../../base/collections.js';
-import { encodeFrames, FRAME_HEADER_BYTES } from '../../../base/frames.js';
+import { entryOf } from '../../../base/collections.ts';
+import { encodeFrames, FRAME_HEADER_BYTES } from '../../../base/frames.ts';
 
 const WINDOW_MS = { interactive: 2, bulk: 10 };
 const BULK_BYTES = 2048;

@@ -1,25 +1,25 @@
-import { adjustChecksum } from '../../wire/checksum.js';
+import { adjustChecksum } from '../../wire/checksum.ts';
 import {
   ETHERNET_HEADER_BYTES,
   ETHERNET_TYPE_OFFSET,
   ETHERTYPE_IPV4,
   ETHERTYPE_IPV6,
-} from '../../wire/ethernet.js';
+} from '../../wire/ethernet.ts';
 import {
   decodeIpv4Header,
   IPV4_FRAGMENT_MASK,
   IPV4_FRAGMENT_OFFSET,
   IPV4_PROTOCOL_OFFSET,
   PROTOCOL_TCP,
-} from '../../wire/ipv4.js';
-import { decodeIpv6Header, IPV6_HEADER_BYTES } from '../../wire/ipv6.js';
+} from '../../wire/ipv4.ts';
+import { decodeIpv6Header, IPV6_HEADER_BYTES } from '../../wire/ipv6.ts';
 import {
   decodeTcpHeader,
   TCP_CHECKSUM_OFFSET,
   TCP_FLAGS_OFFSET,
   TCP_HEADER_BYTES,
   TCP_SYN,
-} from '../../wire/tcp.js';
+} from '../../wire/tcp.ts';
 
 // RFC 9293 §3.2
 const OPTION_END = 0;

@@ -1,9 +1,9 @@
-import type { Prng } from '../../../base/prng.js';
-import type { UplinkObstacle, UplinkReport, UplinkStatus } from '../../../model/uplinks.js';
-import type { PathProbe } from '../wire/messages.js';
-import { Uplink } from './uplink.js';
-import { LossTrials } from './uplink-loss.js';
-import { PROBE_PACE, type UplinkPace } from './uplink-pace.js';
+import type { Prng } from '../../../base/prng.ts';
+import type { UplinkObstacle, UplinkReport, UplinkStatus } from '../../../model/uplinks.ts';
+import type { PathProbe } from '../wire/messages.ts';
+import { Uplink } from './uplink.ts';
+import { LossTrials } from './uplink-loss.ts';
+import { PROBE_PACE, type UplinkPace } from './uplink-pace.ts';
 
 /** A failed uplink is checked after this share of the time since it failed. */
 const BACKOFF_SHARE = 0.1;

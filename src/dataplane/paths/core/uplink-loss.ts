@@ -1,5 +1,5 @@
 /** Measures the loss of uplinks, and decides whether a standby is clearly better than a lossy one (ADR 110). */
-import type { UplinkStatus } from '../../../model/uplinks.js';
+import type { UplinkStatus } from '../../../model/uplinks.ts';
 
 /** Loss is counted over this many checks, of at most this age. */
 const WINDOW = { checks: 50, ms: 600_000 };

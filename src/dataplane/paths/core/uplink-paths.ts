@@ -1,11 +1,11 @@
-import type { Prng } from '../../../base/prng.js';
-import type { UplinkObstacle } from '../../../model/uplinks.js';
-import type { PathProbe, UdpEndpoint } from '../wire/messages.js';
-import { NAT_MEMORY_MS, type Path } from './path.js';
-import type { LocalNode } from './path-inputs.js';
-import { type DirectRoute, isDirect, isPinned, type PathRoute, pinOf, unpinned } from './route.js';
-import { classifyRoute } from './route-ranks.js';
-import { UplinkChoice } from './uplink-choice.js';
+import type { Prng } from '../../../base/prng.ts';
+import type { UplinkObstacle } from '../../../model/uplinks.ts';
+import type { PathProbe, UdpEndpoint } from '../wire/messages.ts';
+import { NAT_MEMORY_MS, type Path } from './path.ts';
+import type { LocalNode } from './path-inputs.ts';
+import { type DirectRoute, isDirect, isPinned, type PathRoute, pinOf, unpinned } from './route.ts';
+import { classifyRoute } from './route-ranks.ts';
+import { UplinkChoice } from './uplink-choice.ts';
 
 /** Continuous traffic is reported at least this often: by the carrier, and for VXLAN by the kernel's counters. */
 const TRAFFIC_PERIOD_MS = { envelopes: 2100, vxlan: 6000 };

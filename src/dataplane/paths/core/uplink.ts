@@ -1,6 +1,6 @@
-import type { UplinkObstacle, UplinkStatus } from '../../../model/uplinks.js';
-import type { UdpEndpoint } from '../wire/messages.js';
-import { LossWindow } from './uplink-loss.js';
+import type { UplinkObstacle, UplinkStatus } from '../../../model/uplinks.ts';
+import type { UdpEndpoint } from '../wire/messages.ts';
+import { LossWindow } from './uplink-loss.ts';
 
 const NEVER = Number.NEGATIVE_INFINITY;
 /** An uplink that has failed must work for this long before traffic returns. Each further failure doubles the time. */

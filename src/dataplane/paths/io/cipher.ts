@@ -1,6 +1,6 @@
 import { createHash, randomBytes } from 'node:crypto';
-import { keyAgreement } from '../../../base/io/ed25519.js';
-import type { CipherSupport, EncryptionKeys, ReplayMark } from '../../core/encryption.js';
+import { keyAgreement } from '../../../base/io/ed25519.ts';
+import type { CipherSupport, EncryptionKeys, ReplayMark } from '../../core/encryption.ts';
 import {
   applyReplayMarks,
   deriveAgreedKey,
@@ -11,22 +11,22 @@ import {
   type RingKey,
   readReplayMarks,
   type WindowedKey,
-} from '../../io/index.js';
-import type { EnvelopeCipher } from '../core/carrier.js';
-import type { AgreedKeys } from '../core/handshake.js';
-import type { KeyScope } from '../core/key-scopes.js';
-import { PathSessions } from '../core/sessions.js';
+} from '../../io/index.ts';
+import type { EnvelopeCipher } from '../core/carrier.ts';
+import type { AgreedKeys } from '../core/handshake.ts';
+import type { KeyScope } from '../core/key-scopes.ts';
+import { PathSessions } from '../core/sessions.ts';
 import {
   ENVELOPE_HEADER_BYTES,
   ENVELOPE_MARKER,
   ENVELOPE_OVERHEAD_BYTES,
   NODE_TAG_BYTES,
   SENDER_OFFSET,
-} from '../wire/envelope.js';
-import { SESSION_BYTES } from '../wire/messages.js';
-import { generateEphemeralKey } from './ephemeral-key.js';
-import { deriveFrameKeys } from './frame-keys.js';
-import { messageOf, PortableKeys } from './portable-keys.js';
+} from '../wire/envelope.ts';
+import { SESSION_BYTES } from '../wire/messages.ts';
+import { generateEphemeralKey } from './ephemeral-key.ts';
+import { deriveFrameKeys } from './frame-keys.ts';
+import { messageOf, PortableKeys } from './portable-keys.ts';
 
 const LABEL = 'shoal path 1';
 const STATIC_LABEL = 'shoal static path 1';

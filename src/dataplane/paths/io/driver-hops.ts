@@ -1,6 +1,6 @@
 import { closeSync } from 'node:fs';
-import { entryOf } from '../../../base/collections.js';
-import { compareFields } from '../../../base/compare-fields.js';
+import { entryOf } from '../../../base/collections.ts';
+import { compareFields } from '../../../base/compare-fields.ts';
 import {
   boundPort,
   chooseSource,
@@ -9,14 +9,14 @@ import {
   SOCK,
   trySocketOption,
   type VtepSource,
-} from '../../io/index.js';
-import type { Hop } from '../core/carrier.js';
-import type { EnvelopeOffload } from '../core/path-handler.js';
-import type { UdpEndpoint } from '../wire/messages.js';
-import type { RingCipher } from './cipher.js';
-import { PortRewriter } from './port-rewriter.js';
-import { familyOf, openEnvelopeSocket, type SocketFamily, setSendOptions } from './sockets.js';
-import type { UplinkSteering } from './uplink-steering.js';
+} from '../../io/index.ts';
+import type { Hop } from '../core/carrier.ts';
+import type { EnvelopeOffload } from '../core/path-handler.ts';
+import type { UdpEndpoint } from '../wire/messages.ts';
+import type { RingCipher } from './cipher.ts';
+import { PortRewriter } from './port-rewriter.ts';
+import { familyOf, openEnvelopeSocket, type SocketFamily, setSendOptions } from './sockets.ts';
+import type { UplinkSteering } from './uplink-steering.ts';
 
 /** A choice of the socket holds for this long. The carrier makes new hops at least every second while frames flow. */
 const CHOICE_MS = 1000;

@@ -5,9 +5,9 @@ import {
   hkdfSync,
   type KeyObject,
 } from 'node:crypto';
-import { KEY_SECRET_BYTES } from '../../core/encryption.js';
-import type { EphemeralKey } from '../core/handshake.js';
-import { SESSION_ECHO_BYTES, SHARE_BYTES } from '../wire/messages.js';
+import { KEY_SECRET_BYTES } from '../../core/encryption.ts';
+import type { EphemeralKey } from '../core/handshake.ts';
+import { SESSION_ECHO_BYTES, SHARE_BYTES } from '../wire/messages.ts';
 
 const LABEL = 'shoal agreement 1';
 /** The prefix of SubjectPublicKeyInfo for X25519 (RFC 8410). */

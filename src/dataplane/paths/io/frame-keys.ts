@@ -1,6 +1,6 @@
-import type { EncryptionKey, EncryptionKeys } from '../../core/encryption.js';
-import { deriveAgreedKey, deriveSessionKey } from '../../io/index.js';
-import type { PathSessions } from '../core/sessions.js';
+import type { EncryptionKey, EncryptionKeys } from '../../core/encryption.ts';
+import { deriveAgreedKey, deriveSessionKey } from '../../io/index.ts';
+import type { PathSessions } from '../core/sessions.ts';
 
 /**
  * Derives the keys of a peer's frames that follow from its probes. A confirmed agreement encrypts, or else this node's

@@ -1,9 +1,9 @@
 import { randomInt } from 'node:crypto';
-import { splitFrames } from '../../../base/frames.js';
-import { nowMs } from '../../../base/io/driver.js';
-import { Prng } from '../../../base/prng.js';
-import type { UplinkReport } from '../../../model/uplinks.js';
-import type { PacketHandler, PacketIo } from '../../core/packet-io.js';
+import { splitFrames } from '../../../base/frames.ts';
+import { nowMs } from '../../../base/io/driver.ts';
+import { Prng } from '../../../base/prng.ts';
+import type { UplinkReport } from '../../../model/uplinks.ts';
+import type { PacketHandler, PacketIo } from '../../core/packet-io.ts';
 import {
   detectCipherSupport,
   loadNative,
@@ -11,18 +11,18 @@ import {
   NativePacketIo,
   type RingKey,
   type VtepSource,
-} from '../../io/index.js';
-import { Carrier, type CarrierInput, type PathReport } from '../core/carrier.js';
-import { PathCounters } from '../core/counters.js';
-import { type Detour, PathHandler } from '../core/path-handler.js';
-import type { SavedRoutes } from '../core/path-inputs.js';
-import { ReportFilter } from '../core/report-filter.js';
-import { TcpBatcher } from '../core/tcp-batcher.js';
-import { type PeerMarks, RingCipher } from './cipher.js';
-import { DriverHops } from './driver-hops.js';
-import { EnvelopeSockets } from './sockets.js';
-import { UplinkSteering } from './uplink-steering.js';
-import { VtepKeys } from './vtep-keys.js';
+} from '../../io/index.ts';
+import { Carrier, type CarrierInput, type PathReport } from '../core/carrier.ts';
+import { PathCounters } from '../core/counters.ts';
+import { type Detour, PathHandler } from '../core/path-handler.ts';
+import type { SavedRoutes } from '../core/path-inputs.ts';
+import { ReportFilter } from '../core/report-filter.ts';
+import { TcpBatcher } from '../core/tcp-batcher.ts';
+import { type PeerMarks, RingCipher } from './cipher.ts';
+import { DriverHops } from './driver-hops.ts';
+import { EnvelopeSockets } from './sockets.ts';
+import { UplinkSteering } from './uplink-steering.ts';
+import { VtepKeys } from './vtep-keys.ts';
 
 export interface PathPlaneConfig {
   readonly self: string;

@@ -7,11 +7,11 @@ import {
   Netlink,
   readSocketOption,
   SOCK,
-} from '../../io/index.js';
-import { attachEgress, BpfMap, createMap, linkProgram, loadProgram } from '../../kernel/index.js';
-import { BYTECODE } from '../wire/bytecode.js';
-import type { UdpEndpoint } from '../wire/messages.js';
-import { familyOf, openEnvelopeSocket, type SocketFamily } from './sockets.js';
+} from '../../io/index.ts';
+import { attachEgress, BpfMap, createMap, linkProgram, loadProgram } from '../../kernel/index.ts';
+import { BYTECODE } from '../wire/bytecode.ts';
+import type { UdpEndpoint } from '../wire/messages.ts';
+import { familyOf, openEnvelopeSocket, type SocketFamily } from './sockets.ts';
 
 /** `struct sender` of bpf/source-port.c, for each family. */
 const SENDERS = { type: 'hash', keyBytes: 8, valueBytes: 8, entriesMax: 2 } as const;

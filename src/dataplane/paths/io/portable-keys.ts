@@ -1,5 +1,5 @@
-import { type EncryptionKey, type EncryptionKeys, ReplayWindow } from '../../core/encryption.js';
-import { type AeadKey, openAeadKey, type WindowedKey } from '../../io/index.js';
+import { type EncryptionKey, type EncryptionKeys, ReplayWindow } from '../../core/encryption.ts';
+import { type AeadKey, openAeadKey, type WindowedKey } from '../../io/index.ts';
 import {
   AUTHENTICATED_OFFSET,
   COUNTER_OFFSET,
@@ -9,7 +9,7 @@ import {
   KEY_ID_OFFSET,
   PORT_BIT_OFFSET,
   SENDER_OFFSET,
-} from '../wire/envelope.js';
+} from '../wire/envelope.ts';
 
 interface Key {
   readonly key: EncryptionKey;

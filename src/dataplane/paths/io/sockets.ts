@@ -1,5 +1,5 @@
 import { closeSync } from 'node:fs';
-import { entryOf } from '../../../base/collections.js';
+import { entryOf } from '../../../base/collections.ts';
 import {
   AF,
   attachFilter,
@@ -15,11 +15,11 @@ import {
   trySocketOption,
   type UplinkBinding,
   type VtepSource,
-} from '../../io/index.js';
-import { PROTOCOL_UDP } from '../../wire/ipv4.js';
-import { DROP } from '../../wire/socket-filters.js';
-import { UDP_CHECKSUM_OFFSET, UDP_HEADER_BYTES } from '../../wire/udp.js';
-import type { UdpEndpoint } from '../wire/messages.js';
+} from '../../io/index.ts';
+import { PROTOCOL_UDP } from '../../wire/ipv4.ts';
+import { DROP } from '../../wire/socket-filters.ts';
+import { UDP_CHECKSUM_OFFSET, UDP_HEADER_BYTES } from '../../wire/udp.ts';
+import type { UdpEndpoint } from '../wire/messages.ts';
 
 const IPV4 = { index: 0, domain: AF.INET as number, any: '0.0.0.0' };
 const IPV6 = { index: 1, domain: AF.INET6, any: '::' };

@@ -1,6 +1,6 @@
-import type { UplinkObstacle } from '../../../model/uplinks.js';
-import { chooseSource, NO_SOURCE, type UplinkBinding, UplinkRouting } from '../../io/index.js';
-import type { UplinkHost } from '../core/uplink-paths.js';
+import type { UplinkObstacle } from '../../../model/uplinks.ts';
+import { chooseSource, NO_SOURCE, type UplinkBinding, UplinkRouting } from '../../io/index.ts';
+import type { UplinkHost } from '../core/uplink-paths.ts';
 
 /** The packet thread's view of the uplinks. Without any, it has no socket, and leaves all to the host's routing. */
 export class UplinkSteering implements UplinkHost {

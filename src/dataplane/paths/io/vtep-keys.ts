@@ -1,8 +1,8 @@
-import { MultiMap } from '../../../base/collections.js';
-import { derivePrivateKey, type EncryptionKeys, type PacketIo } from '../../io/index.js';
-import type { PathSessions } from '../core/sessions.js';
-import type { RingCipher } from './cipher.js';
-import { deriveFrameKeys } from './frame-keys.js';
+import { MultiMap } from '../../../base/collections.ts';
+import { derivePrivateKey, type EncryptionKeys, type PacketIo } from '../../io/index.ts';
+import type { PathSessions } from '../core/sessions.ts';
+import type { RingCipher } from './cipher.ts';
+import { deriveFrameKeys } from './frame-keys.ts';
 
 export interface PeerKeysUpdate {
   readonly index: number;

@@ -1,9 +1,9 @@
 /** The plaintext of an envelope: a type byte, then the fields in the order of `encodePathMessage`. */
 
-import { ByteReader, ByteWriter } from '../../../base/bytes.js';
-import { isUplinkName } from '../../../model/uplinks.js';
-import { ADDRESS_BYTES, formatAddress, parseAddress } from '../../wire/address.js';
-import { NODE_TAG_BYTES } from './envelope.js';
+import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
+import { isUplinkName } from '../../../model/uplinks.ts';
+import { ADDRESS_BYTES, formatAddress, parseAddress } from '../../wire/address.ts';
+import { NODE_TAG_BYTES } from './envelope.ts';
 
 export interface UdpEndpoint {
   readonly address: string;

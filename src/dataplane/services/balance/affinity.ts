@@ -1,5 +1,5 @@
-import { NO_BACKEND, type Ticket } from './backend-set.js';
-import { ClientCache } from './client-cache.js';
+import { NO_BACKEND, type Ticket } from './backend-set.ts';
+import { ClientCache } from './client-cache.ts';
 
 /** Clients per service; a further one replaces the entry of its bucket that expires first. */
 export const AFFINITY_CLIENTS_MAX = 16_384;

@@ -1,6 +1,6 @@
-import { assert } from '../../../base/assert.js';
-import { compareText } from '../../../base/collections.js';
-import { hashText } from '../../core/hash.js';
+import { assert } from '../../../base/assert.ts';
+import { compareText } from '../../../base/collections.ts';
+import { hashText } from '../../core/hash.ts';
 
 /** Backends per service; further ones are left out, the same ones on every node. */
 export const BACKENDS_MAX = 1024;

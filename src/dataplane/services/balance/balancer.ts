@@ -17,9 +17,9 @@
  *
  * Maglev hashing: https://research.google/pubs/pub44824/
  */
-import { Prng } from '../../../base/prng.js';
-import { finishHash, hashAddress, mixHash } from '../../core/hash.js';
-import { AffinityTable } from './affinity.js';
+import { Prng } from '../../../base/prng.ts';
+import { finishHash, hashAddress, mixHash } from '../../core/hash.ts';
+import { AffinityTable } from './affinity.ts';
 import {
   type BackendEntry,
   BackendSet,
@@ -29,16 +29,16 @@ import {
   type Ticket,
   trialOf,
   withTrial,
-} from './backend-set.js';
+} from './backend-set.ts';
 import {
   type BalanceConfig,
   needsChoicePerFlow,
   RESPONSE_TIMEOUT_MS,
   sameBalance,
-} from './config.js';
-import { maglevTable } from './maglev.js';
-import { Outliers } from './outliers.js';
-import { ResponseTimes } from './response-times.js';
+} from './config.ts';
+import { maglevTable } from './maglev.ts';
+import { Outliers } from './outliers.ts';
+import { ResponseTimes } from './response-times.ts';
 
 /** Smallest share of its weight that a backend gets during slow start. */
 const SLOW_START_SHARE_MIN = 0.1;

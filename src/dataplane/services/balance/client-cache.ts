@@ -1,4 +1,4 @@
-import { hashAddress } from '../../core/hash.js';
+import { hashAddress } from '../../core/hash.ts';
 
 const WAYS = 4;
 

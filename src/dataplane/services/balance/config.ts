@@ -1,5 +1,5 @@
-import { compareFields } from '../../../base/compare-fields.js';
-import { type LabelValue, readLabel } from '../../../model/labels.js';
+import { compareFields } from '../../../base/compare-fields.ts';
+import { type LabelValue, readLabel } from '../../../model/labels.ts';
 
 export type BalanceMethod = LabelValue<'shoal.balance'>;
 

@@ -1,6 +1,6 @@
-import { readLabel } from '../../../model/labels.js';
-import type { Labels } from '../../../model/swarm-model.js';
-import { type BalanceConfig, DEFAULT_BALANCE } from './config.js';
+import { readLabel } from '../../../model/labels.ts';
+import type { Labels } from '../../../model/swarm-model.ts';
+import { type BalanceConfig, DEFAULT_BALANCE } from './config.ts';
 
 export function balanceOfLabels(labels: Labels): BalanceConfig {
   const method = readLabel('shoal.balance', labels);

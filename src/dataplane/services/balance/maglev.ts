@@ -1,4 +1,4 @@
-import { finishHash, mixHash } from '../../core/hash.js';
+import { finishHash, mixHash } from '../../core/hash.ts';
 
 /** Primes. With 100 entries per backend, about 1 % of the entries change when a backend does. */
 const SIZES = [1009, 5003, 20_011, 65_537] as const;

@@ -13,8 +13,8 @@
  * Each node decides from its own flows (ADR 19). Envoy has a similar mechanism:
  * https://www.envoyproxy.io/docs/envoy/latest/intro/arch_overview/upstream/outlier
  */
-import { grown, TRIAL_MAX } from './backend-set.js';
-import { EJECTION_MS_MAX, type OutlierConfig, RESPONSE_TIMEOUT_MS } from './config.js';
+import { grown, TRIAL_MAX } from './backend-set.ts';
+import { EJECTION_MS_MAX, type OutlierConfig, RESPONSE_TIMEOUT_MS } from './config.ts';
 
 /**
  * Only a limited number of backends may be ejected at a time. Backends that are slow but still working may use this

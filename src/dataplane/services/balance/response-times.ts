@@ -12,9 +12,9 @@
  * Invariants: no backend is an outlier while it is warming up, or while most backends are slow or unmeasured. Recording
  * a response is O(1); the medians are cached, and recomputed only after slow responses. See ADR 19.
  */
-import { type BackendSet, grown } from './backend-set.js';
-import { RESPONSE_TIMEOUT_MS } from './config.js';
-import type { Outliers } from './outliers.js';
+import { type BackendSet, grown } from './backend-set.ts';
+import { RESPONSE_TIMEOUT_MS } from './config.ts';
+import type { Outliers } from './outliers.ts';
 
 /** Upper bounds of the histogram's buckets, a factor of √2 apart; the last one is the response timeout. */
 const BOUNDS_MS = [100, 141, 200, 283, 400, 566, 800, RESPONSE_TIMEOUT_MS] as const;

@@ -1,5 +1,5 @@
-import { MultiMap, setSorted } from '../../../base/collections.js';
-import { BACKENDS_MAX } from './backend-set.js';
+import { MultiMap, setSorted } from '../../../base/collections.ts';
+import { BACKENDS_MAX } from './backend-set.ts';
 
 /**
  * The tasks of one service, of which the `BACKENDS_MAX` with the lowest ids are its backends. A task has several

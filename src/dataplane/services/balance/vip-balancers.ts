@@ -1,8 +1,8 @@
-import { hashText } from '../../core/hash.js';
-import type { VipOutliers } from '../model.js';
-import { Balancer } from './balancer.js';
-import type { BalanceConfig } from './config.js';
-import { type AddressedBackend, VipClusters } from './vip-clusters.js';
+import { hashText } from '../../core/hash.ts';
+import type { VipOutliers } from '../model.ts';
+import { Balancer } from './balancer.ts';
+import type { BalanceConfig } from './config.ts';
+import { type AddressedBackend, VipClusters } from './vip-clusters.ts';
 
 interface VipId {
   readonly vni: number;

@@ -1,6 +1,6 @@
-import { MultiMap, setOrDelete } from '../../../base/collections.js';
-import { formsCluster } from '../../../model/cluster-members.js';
-import type { BackendEntry } from './backend-set.js';
+import { MultiMap, setOrDelete } from '../../../base/collections.ts';
+import { formsCluster } from '../../../model/cluster-members.ts';
+import type { BackendEntry } from './backend-set.ts';
 
 type Words = readonly number[];
 

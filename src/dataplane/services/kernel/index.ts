@@ -1,2 +1,2 @@
-export { findDetour } from './io/detours.js';
-export { KernelFlows } from './io/kernel-flows.js';
+export { findDetour } from './io/detours.ts';
+export { KernelFlows } from './io/kernel-flows.ts';

@@ -1,5 +1,5 @@
-import { withoutZone } from '../../../base/ip-address.js';
-import { parseAddress } from '../../wire/address.js';
+import { withoutZone } from '../../../base/ip-address.ts';
+import { parseAddress } from '../../wire/address.ts';
 
 /** The four words of an address, IPv4 as `::ffff:a.b.c.d`; zeros if it is invalid. */
 export function addressWords(address: string): Int32Array {

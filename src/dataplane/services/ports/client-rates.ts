@@ -1,5 +1,5 @@
-import { ClientCache } from '../balance/client-cache.js';
-import { reduceToClient } from './client-address.js';
+import { ClientCache } from '../balance/client-cache.ts';
+import { reduceToClient } from './client-address.ts';
 
 /**
  * Each published port tracks this many clients. A further one replaces the least recently active one of its hash

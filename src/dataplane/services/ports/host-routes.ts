@@ -2,7 +2,7 @@
  * Decides how a host-mode port reaches its task (ADR 103): through the ingress network, which preserves the client's
  * address, or by a connection that the proxy opens inside the task's namespace, which does not.
  */
-import type { Backend, PortProtocol, PublishedPort } from '../model.js';
+import type { Backend, PortProtocol, PublishedPort } from '../model.ts';
 
 /** Returns the addresses at which a namespace listens on a port. */
 export type FindListeners = (

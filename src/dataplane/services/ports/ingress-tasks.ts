@@ -1,6 +1,6 @@
-import { entryOf, setOrDelete } from '../../../base/collections.js';
-import { TaskSelection } from '../balance/task-selection.js';
-import type { IngressEndpoint } from './published-ports.js';
+import { entryOf, setOrDelete } from '../../../base/collections.ts';
+import { TaskSelection } from '../balance/task-selection.ts';
+import type { IngressEndpoint } from './published-ports.ts';
 
 type Selection = TaskSelection<IngressEndpoint>;
 

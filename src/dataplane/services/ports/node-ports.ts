@@ -1,8 +1,8 @@
-import { entryOf, setOrDelete } from '../../../base/collections.js';
-import type { Logger } from '../../../base/logger.js';
-import type { DetectedProblem } from '../../../model/problem-codes.js';
-import { createProblem, formatProblem } from '../../../model/problem-texts.js';
-import { PROTOCOL_TCP, PROTOCOL_UDP } from '../../wire/ipv4.js';
+import { entryOf, setOrDelete } from '../../../base/collections.ts';
+import type { Logger } from '../../../base/logger.ts';
+import type { DetectedProblem } from '../../../model/problem-codes.ts';
+import { createProblem, formatProblem } from '../../../model/problem-texts.ts';
+import { PROTOCOL_TCP, PROTOCOL_UDP } from '../../wire/ipv4.ts';
 import {
   type Backend,
   BIND_ADDRESSES_MAX,
@@ -12,19 +12,19 @@ import {
   type PortProtocol,
   type PortState,
   type PublishedPort,
-} from '../model.js';
+} from '../model.ts';
 import {
   type FlowBackend,
   type FlowOffload,
   type FlowService,
   type FrontendId,
   numberOfAddress,
-} from '../offload.js';
-import { choosePath, type KernelObstacle } from '../policy.js';
-import { addressWords } from './client-address.js';
-import { isInside } from './host-routes.js';
-import type { TasksChange } from './ingress-tasks.js';
-import type { ListenerChanges, PortTable } from './port-table.js';
+} from '../offload.ts';
+import { choosePath, type KernelObstacle } from '../policy.ts';
+import { addressWords } from './client-address.ts';
+import { isInside } from './host-routes.ts';
+import type { TasksChange } from './ingress-tasks.ts';
+import type { ListenerChanges, PortTable } from './port-table.ts';
 
 export interface NodePortsOptions {
   readonly log: Logger;

@@ -15,11 +15,11 @@
  */
 
 import ipaddr from 'ipaddr.js';
-import { rangesInclude } from '../../../base/address-ranges.js';
-import { groupBy } from '../../../base/collections.js';
-import { compareFields } from '../../../base/compare-fields.js';
-import { formatHostPort } from '../../../base/host-port.js';
-import type { FlowItem } from '../../../model/listings.js';
+import { rangesInclude } from '../../../base/address-ranges.ts';
+import { groupBy } from '../../../base/collections.ts';
+import { compareFields } from '../../../base/compare-fields.ts';
+import { formatHostPort } from '../../../base/host-port.ts';
+import type { FlowItem } from '../../../model/listings.ts';
 import {
   EXPECTED_MS,
   type FlowOutcome,
@@ -27,10 +27,10 @@ import {
   type OutcomeTally,
   type PortOutcomes,
   packPort,
-} from '../../../model/outcomes.js';
-import { hashText } from '../../core/hash.js';
-import { NO_BACKEND, type Ticket } from '../balance/backend-set.js';
-import { Balancer } from '../balance/balancer.js';
+} from '../../../model/outcomes.ts';
+import { hashText } from '../../core/hash.ts';
+import { NO_BACKEND, type Ticket } from '../balance/backend-set.ts';
+import { Balancer } from '../balance/balancer.ts';
 import {
   type Backend,
   type BackendResponse,
@@ -42,8 +42,8 @@ import {
   type OpenFlow,
   type PortName,
   type PublishedPort,
-} from '../model.js';
-import { type BlockedClient, type FlowCounters, numberOfAddress } from '../offload.js';
+} from '../model.ts';
+import { type BlockedClient, type FlowCounters, numberOfAddress } from '../offload.ts';
 import {
   ATTEMPTS_MAX,
   choosePath,
@@ -51,9 +51,9 @@ import {
   findLimit,
   IDLE_MS,
   keepsBackend,
-} from '../policy.js';
-import { addressWords } from './client-address.js';
-import { ClientRates } from './client-rates.js';
+} from '../policy.ts';
+import { addressWords } from './client-address.ts';
+import { ClientRates } from './client-rates.ts';
 import {
   chooseHostRoute,
   type FindListeners,
@@ -61,9 +61,9 @@ import {
   isInside,
   isProvisional,
   routedBackend,
-} from './host-routes.js';
-import type { TasksChange } from './ingress-tasks.js';
-import { backendsOf } from './published-ports.js';
+} from './host-routes.ts';
+import type { TasksChange } from './ingress-tasks.ts';
+import { backendsOf } from './published-ports.ts';
 
 /** Address ranges whose clients can keep their source IP. Loopback and link-local mean something else inside a task. */
 const CLIENT_RANGES: ReadonlySet<string> = new Set([

@@ -1,6 +1,6 @@
-import { addCounts, MultiMap } from '../../../base/collections.js';
-import { PUBLISHED_PORTS_MAX } from '../../../model/service-model.js';
-import type { PortStats } from './port-table.js';
+import { addCounts, MultiMap } from '../../../base/collections.ts';
+import { PUBLISHED_PORTS_MAX } from '../../../model/service-model.ts';
+import type { PortStats } from './port-table.ts';
 
 const COUNTS = [
   'accepted',

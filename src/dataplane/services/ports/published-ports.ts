@@ -1,15 +1,15 @@
-import type { BindTo } from '../../../base/address-ranges.js';
-import { compareText, entryOf, MultiMap } from '../../../base/collections.js';
-import { OPEN_ACCESS, readAccess } from '../../../model/access-labels.js';
-import { portKeyOf } from '../../../model/floating-addresses.js';
-import { invalidLabelWarnings } from '../../../model/label-problems.js';
-import { readLabel } from '../../../model/labels.js';
-import { PUBLISHED_PORTS_MAX } from '../../../model/service-model.js';
-import { hashText } from '../../core/hash.js';
-import { BACKENDS_MAX, type BackendState } from '../balance/backend-set.js';
-import { type BalanceConfig, DEFAULT_BALANCE } from '../balance/config.js';
-import { balanceOfLabels } from '../balance/labels.js';
-import type { Backend, PortProtocol, PublishedPort } from '../model.js';
+import type { BindTo } from '../../../base/address-ranges.ts';
+import { compareText, entryOf, MultiMap } from '../../../base/collections.ts';
+import { OPEN_ACCESS, readAccess } from '../../../model/access-labels.ts';
+import { portKeyOf } from '../../../model/floating-addresses.ts';
+import { invalidLabelWarnings } from '../../../model/label-problems.ts';
+import { readLabel } from '../../../model/labels.ts';
+import { PUBLISHED_PORTS_MAX } from '../../../model/service-model.ts';
+import { hashText } from '../../core/hash.ts';
+import { BACKENDS_MAX, type BackendState } from '../balance/backend-set.ts';
+import { type BalanceConfig, DEFAULT_BALANCE } from '../balance/config.ts';
+import { balanceOfLabels } from '../balance/labels.ts';
+import type { Backend, PortProtocol, PublishedPort } from '../model.ts';
 
 export interface IngressService {
   readonly id: string;

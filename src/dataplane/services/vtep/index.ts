@@ -1,1 +1,1 @@
-export { type SavedFlows, ServiceVtep } from './core/service-vtep.js';
+export { type SavedFlows, ServiceVtep } from './core/service-vtep.ts';

@@ -1,10 +1,10 @@
 import { type Command, Option } from 'commander';
-import type { ShoalCommand } from '../../../cli/command-tree.js';
-import { createAgentClient } from '../../../cli/flags.js';
-import { ALERT_SEVERITIES, DEFAULT_SETTINGS, FORMATS } from '../../../model/alerts/settings.js';
-import { formatSettings, listAlerts } from './list.js';
-import { readSettings, type SetupFlags } from './settings.js';
-import { testAlerts } from './test.js';
+import type { ShoalCommand } from '../../../cli/command-tree.ts';
+import { createAgentClient } from '../../../cli/flags.ts';
+import { ALERT_SEVERITIES, DEFAULT_SETTINGS, FORMATS } from '../../../model/alerts/settings.ts';
+import { formatSettings, listAlerts } from './list.ts';
+import { readSettings, type SetupFlags } from './settings.ts';
+import { testAlerts } from './test.ts';
 
 export function addAlertCommands(program: ShoalCommand): void {
   const alert = program

@@ -1,11 +1,11 @@
-import { formatSpan } from '../../../base/duration.js';
-import { printableLines } from '../../../base/printable.js';
-import type { AgentClient } from '../../../cli/client/agent-client.js';
-import { formatTable, printJson } from '../../../cli/output.js';
-import { formatUtc } from '../../../model/cron.js';
-import type { AlertStatus } from '../core/status.js';
+import { formatSpan } from '../../../base/duration.ts';
+import { printableLines } from '../../../base/printable.ts';
+import type { AgentClient } from '../../../cli/client/agent-client.ts';
+import { formatTable, printJson } from '../../../cli/output.ts';
+import { formatUtc } from '../../../model/cron.ts';
+import type { AlertStatus } from '../core/status.ts';
 
-declare module '../../../cli/client/routes.js' {
+declare module '../../../cli/client/routes.ts' {
   interface ShoalAnswers {
     'GET alerts': AlertStatus;
     'POST alerts': AlertStatus;

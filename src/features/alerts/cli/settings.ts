@@ -1,7 +1,7 @@
-import { readText } from '../../../cli/compose/read-text.js';
-import { usage } from '../../../cli/error.js';
-import { parseDurationFlag } from '../../../cli/flags.js';
-import { type Channel, settingsSchema } from '../../../model/alerts/settings.js';
+import { readText } from '../../../cli/compose/read-text.ts';
+import { usage } from '../../../cli/error.ts';
+import { parseDurationFlag } from '../../../cli/flags.ts';
+import { type Channel, settingsSchema } from '../../../model/alerts/settings.ts';
 
 const FILE_BYTES_MAX = 16_384;
 

@@ -1,11 +1,11 @@
-import { compareNames } from '../../../base/compare-names.js';
-import { errorMessage } from '../../../base/error.js';
-import type { AgentClient } from '../../../cli/client/agent-client.js';
-import { refusedWith } from '../../../cli/error.js';
-import { formatTable } from '../../../cli/output.js';
-import { CHANNELS } from '../../../model/alerts/settings.js';
-import type { DeliveryErrors } from '../../../model/alerts/state.js';
-import { readOutcome } from '../../../model/operation-outcome.js';
+import { compareNames } from '../../../base/compare-names.ts';
+import { errorMessage } from '../../../base/error.ts';
+import type { AgentClient } from '../../../cli/client/agent-client.ts';
+import { refusedWith } from '../../../cli/error.ts';
+import { formatTable } from '../../../cli/output.ts';
+import { CHANNELS } from '../../../model/alerts/settings.ts';
+import type { DeliveryErrors } from '../../../model/alerts/state.ts';
+import { readOutcome } from '../../../model/operation-outcome.ts';
 
 async function testFrom(client: AgentClient, nodeId: string): Promise<Partial<DeliveryErrors>> {
   const outcome = await client

@@ -1,8 +1,8 @@
-import type { DeliveryErrors } from '../../../model/alerts/state.js';
-import { defineProblems } from '../../../model/problem-texts.js';
-import type { Rule } from '../../../tools/health/problems/core/rule.js';
+import type { Rule } from '../../../health/problems/core/rule.ts';
+import type { DeliveryErrors } from '../../../model/alerts/state.ts';
+import { defineProblems } from '../../../model/problem-texts.ts';
 
-declare module '../../../tools/health/problems/core/facts.js' {
+declare module '../../../health/problems/core/facts.ts' {
   interface Facts {
     /** Delivery errors of the webhook and the heartbeat. Absent on workers. */
     readonly alertErrors?: DeliveryErrors | undefined;

@@ -1,11 +1,11 @@
 /** Recognizes the problems that an operator expects after draining a node. */
 
-import type { HistoryItem } from '../../../model/history.js';
-import type { ProblemCode } from '../../../model/problem-codes.js';
-import { isTerminal, type TaskObject } from '../../../model/service-model.js';
-import { hasCause } from '../../../model/task-causes.js';
-import { readReason } from '../../../model/task-reasons.js';
-import type { Facts, NodeFacts, Problem } from '../../../tools/health/problems/index.js';
+import type { Facts, NodeFacts, Problem } from '../../../health/problems/index.ts';
+import type { HistoryItem } from '../../../model/history.ts';
+import type { ProblemCode } from '../../../model/problem-codes.ts';
+import { isTerminal, type TaskObject } from '../../../model/service-model.ts';
+import { hasCause } from '../../../model/task-causes.ts';
+import { readReason } from '../../../model/task-reasons.ts';
 
 /** After this, the drain may have been forgotten, or is permanent, as on a dedicated manager. */
 const MAINTENANCE_MS = 3_600_000;

@@ -5,12 +5,12 @@
  * and recorded afterwards, because the worst problems stop the store's writes. Until the store has a record, it is
  * overlaid on the row. All times are monotonic.
  */
-import { CHANNELS, type Channel } from '../../../model/alerts/settings.js';
-import type { AlertRecord, AlertRow, OpenAlert } from '../../../model/alerts/state.js';
-import type { Message } from '../wire/message.js';
-import type { Observation } from './observation.js';
-import { deriveTiming } from './timing.js';
-import { type OpenAlerts, Tracker } from './tracker.js';
+import { CHANNELS, type Channel } from '../../../model/alerts/settings.ts';
+import type { AlertRecord, AlertRow, OpenAlert } from '../../../model/alerts/state.ts';
+import type { Message } from '../wire/message.ts';
+import type { Observation } from './observation.ts';
+import { deriveTiming } from './timing.ts';
+import { type OpenAlerts, Tracker } from './tracker.ts';
 
 const BURST_MESSAGES = 6;
 /** A channel becomes a problem after this many consecutive failures. */

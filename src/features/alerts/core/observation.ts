@@ -1,17 +1,13 @@
 /** Turns the problem list into what one manager may alert on. */
-import type { AlertSeverity } from '../../../model/alerts/settings.js';
-import type { OpenAlert } from '../../../model/alerts/state.js';
-import type { ProblemCode } from '../../../model/problem-codes.js';
-import { PROBLEMS_MAX } from '../../../tools/health/problems/core/problems.js';
-import { isRolledBack } from '../../../tools/health/problems/core/rollback-rules.js';
-import { isUnreachable } from '../../../tools/health/problems/core/rule.js';
-import type {
-  Facts,
-  NodeFacts,
-  Problem,
-  ServiceFacts,
-} from '../../../tools/health/problems/index.js';
-import { findPlanned } from './drains.js';
+
+import { PROBLEMS_MAX } from '../../../health/problems/core/problems.ts';
+import { isRolledBack } from '../../../health/problems/core/rollback-rules.ts';
+import { isUnreachable } from '../../../health/problems/core/rule.ts';
+import type { Facts, NodeFacts, Problem, ServiceFacts } from '../../../health/problems/index.ts';
+import type { AlertSeverity } from '../../../model/alerts/settings.ts';
+import type { OpenAlert } from '../../../model/alerts/state.ts';
+import type { ProblemCode } from '../../../model/problem-codes.ts';
+import { findPlanned } from './drains.ts';
 
 export interface Observation {
   readonly hasQuorum: boolean;

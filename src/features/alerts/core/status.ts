@@ -1,6 +1,6 @@
-import type { Channel } from '../../../model/alerts/settings.js';
-import type { AlertRow } from '../../../model/alerts/state.js';
-import { toPublicAlert } from '../wire/message.js';
+import type { Channel } from '../../../model/alerts/settings.ts';
+import type { AlertRow } from '../../../model/alerts/state.ts';
+import { toPublicAlert } from '../wire/message.ts';
 
 /** The API's view of the row. It names each field, so that no URL can get into it. */
 export function describeAlerts(row: AlertRow | undefined) {

@@ -6,11 +6,12 @@
  * restarts at each recovery would miss that. Only observed time counts, so clock steps and elections fire nothing.
  * An event, such as a rollback, is due when it is first seen.
  */
-import { OPEN_ALERTS_MAX, type OpenAlert } from '../../../model/alerts/state.js';
-import type { Problem } from '../../../tools/health/problems/index.js';
-import { type FiringAlert, truncate } from '../wire/message.js';
-import { isEvent, keyOf, type Observation } from './observation.js';
-import type { Timing } from './timing.js';
+
+import type { Problem } from '../../../health/problems/index.ts';
+import { OPEN_ALERTS_MAX, type OpenAlert } from '../../../model/alerts/state.ts';
+import { type FiringAlert, truncate } from '../wire/message.ts';
+import { isEvent, keyOf, type Observation } from './observation.ts';
+import type { Timing } from './timing.ts';
 
 const DRAIN_RATE = 0.1;
 const TRACKS_MAX = 2 * OPEN_ALERTS_MAX;

@@ -1,12 +1,12 @@
 import { request as httpRequest, type IncomingMessage } from 'node:http';
 import { request as httpsRequest } from 'node:https';
-import { errorCode } from '../../../base/error.js';
-import { withTimeLimit } from '../../../base/io/abort-with.js';
-import { describeProxyStatus, findProxy, routeRequest } from '../../../base/io/outbound-proxy.js';
-import { type HttpProxy, ProxyError } from '../../../base/proxy-variables.js';
-import type { Delivery } from '../core/notifier.js';
-import { REQUEST_TIMEOUT_MS } from '../core/timing.js';
-import type { Payload } from '../wire/formats.js';
+import { errorCode } from '../../../base/error.ts';
+import { withTimeLimit } from '../../../base/io/abort-with.ts';
+import { describeProxyStatus, findProxy, routeRequest } from '../../../base/io/outbound-proxy.ts';
+import { type HttpProxy, ProxyError } from '../../../base/proxy-variables.ts';
+import type { Delivery } from '../core/notifier.ts';
+import { REQUEST_TIMEOUT_MS } from '../core/timing.ts';
+import type { Payload } from '../wire/formats.ts';
 
 const CAUSES: Readonly<Record<string, string>> = {
   ABORT_ERR: `no response within ${REQUEST_TIMEOUT_MS / 1000} s`,

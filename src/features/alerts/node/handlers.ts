@@ -1,4 +1,4 @@
-import type { AgentParts } from '../../../agent/swarm/node-feature.js';
+import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
 import {
   type Call,
   conflict,
@@ -6,12 +6,12 @@ import {
   longOperation,
   type Reply,
   readBody,
-} from '../../../api/index.js';
-import { CHANNELS, DEFAULT_SETTINGS, settingsSchema } from '../../../model/alerts/settings.js';
-import { describeAlerts } from '../core/status.js';
-import { encodeMessage } from '../wire/formats.js';
-import { deliver } from './deliver.js';
-import { findAlerts } from './state.js';
+} from '../../../api/index.ts';
+import { CHANNELS, DEFAULT_SETTINGS, settingsSchema } from '../../../model/alerts/settings.ts';
+import { describeAlerts } from '../core/status.ts';
+import { encodeMessage } from '../wire/formats.ts';
+import { deliver } from './deliver.ts';
+import { findAlerts } from './state.ts';
 
 const notConfigured = () =>
   conflict("alerts are not configured: run 'shoal alert setup --webhook-file FILE'");

@@ -1,15 +1,15 @@
-import type { AgentParts } from '../../../agent/swarm/node-feature.js';
-import type { Manager } from '../../../control/index.js';
-import type { AlertRow } from '../../../model/alerts/state.js';
-import { type FirstSeen, findProblems } from '../../../tools/health/problems/index.js';
-import { findMaintenance } from '../core/drains.js';
-import { Notifier } from '../core/notifier.js';
-import { type Observation, observeAsLeader, observeWithoutQuorum } from '../core/observation.js';
-import { deriveTiming } from '../core/timing.js';
-import { encodeMessage } from '../wire/formats.js';
-import type { Message } from '../wire/message.js';
-import { deliver } from './deliver.js';
-import { findAlerts } from './state.js';
+import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
+import type { Manager } from '../../../control/index.ts';
+import { type FirstSeen, findProblems } from '../../../health/problems/index.ts';
+import type { AlertRow } from '../../../model/alerts/state.ts';
+import { findMaintenance } from '../core/drains.ts';
+import { Notifier } from '../core/notifier.ts';
+import { type Observation, observeAsLeader, observeWithoutQuorum } from '../core/observation.ts';
+import { deriveTiming } from '../core/timing.ts';
+import { encodeMessage } from '../wire/formats.ts';
+import type { Message } from '../wire/message.ts';
+import { deliver } from './deliver.ts';
+import { findAlerts } from './state.ts';
 
 /** Drives a `Notifier` on one manager until `stop` aborts. Checks, requests and store writes never wait for each other. */
 export class Sender {

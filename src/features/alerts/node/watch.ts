@@ -1,8 +1,8 @@
-import type { AgentParts } from '../../../agent/swarm/node-feature.js';
-import { addHousekeeping } from '../../../base/io/housekeeping.js';
-import type { Manager } from '../../../control/index.js';
-import type { Sender } from './sender.js';
-import { findAlerts } from './state.js';
+import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
+import { addHousekeeping } from '../../../base/io/housekeeping.ts';
+import type { Manager } from '../../../control/index.ts';
+import type { Sender } from './sender.ts';
+import { findAlerts } from './state.ts';
 
 interface Running {
   readonly manager: Manager;
@@ -22,7 +22,7 @@ export function watchAlerts(agent: AgentParts): () => void {
 
   function start(manager: Manager, generation: number): Running {
     const running: Running = { manager, generation, stop: new AbortController() };
-    import('./sender.js')
+    import('./sender.ts')
       .then(({ Sender }) => {
         running.sender = new Sender(agent, manager, generation, running.stop.signal);
       })

@@ -1,7 +1,7 @@
 /** Encodes a message for each kind of receiver. Problems quote text from users and tasks, which must stay inert. */
-import { printable } from '../../../base/printable.js';
-import type { AlertSettings } from '../../../model/alerts/settings.js';
-import { countBytes, type Message, toPublicAlert, truncate } from './message.js';
+import { printable } from '../../../base/printable.ts';
+import type { AlertSettings } from '../../../model/alerts/settings.ts';
+import { countBytes, type Message, toPublicAlert, truncate } from './message.ts';
 
 export interface Payload {
   readonly headers: Readonly<Record<string, string>>;

@@ -1,4 +1,4 @@
-import type { OpenAlert } from '../../../model/alerts/state.js';
+import type { OpenAlert } from '../../../model/alerts/state.ts';
 
 export interface FiringAlert extends OpenAlert {
   readonly remedy: string;

@@ -1,16 +1,16 @@
 import { dirname, resolve } from 'node:path';
 import type * as z from 'zod';
-import { printable } from '../../../base/printable.js';
-import { readText } from '../../../cli/compose/read-text.js';
-import { usage } from '../../../cli/error.js';
-import { accessSchema, type RepositoryAccess } from '../../../model/backup/settings.js';
-import { listCaveats } from '../core/caveats.js';
+import { printable } from '../../../base/printable.ts';
+import { readText } from '../../../cli/compose/read-text.ts';
+import { usage } from '../../../cli/error.ts';
+import { accessSchema, type RepositoryAccess } from '../../../model/backup/settings.ts';
+import { listCaveats } from '../core/caveats.ts';
 import {
   parseCertificates,
   parseHostKeys,
   parsePrivateKey,
   parseS3Credentials,
-} from '../wire/credentials.js';
+} from '../wire/credentials.ts';
 
 const FILE_BYTES_MAX = 65_536;
 

@@ -1,5 +1,5 @@
 /** Separate from `access-flags.ts`, so that `shoal node` starts without loading the schemas. */
-import type { ShoalCommand } from '../../../cli/command-tree.js';
+import type { ShoalCommand } from '../../../cli/command-tree.ts';
 
 export const addAccessOptions = (command: ShoalCommand) =>
   command

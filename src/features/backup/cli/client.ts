@@ -1,10 +1,10 @@
-import { printable } from '../../../base/printable.js';
-import type { AgentClient } from '../../../cli/client/agent-client.js';
-import { refusedWith } from '../../../cli/error.js';
-import { readOutcome } from '../../../model/operation-outcome.js';
-import type { BackupStatus } from '../core/status.js';
+import { printable } from '../../../base/printable.ts';
+import type { AgentClient } from '../../../cli/client/agent-client.ts';
+import { refusedWith } from '../../../cli/error.ts';
+import { readOutcome } from '../../../model/operation-outcome.ts';
+import type { BackupStatus } from '../core/status.ts';
 
-declare module '../../../cli/client/routes.js' {
+declare module '../../../cli/client/routes.ts' {
   interface ShoalAnswers {
     'GET backup': BackupStatus;
     'POST backup/run': { readonly after: number };

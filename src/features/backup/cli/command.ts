@@ -1,13 +1,13 @@
 import { type Command, Option } from 'commander';
-import type { ShoalCommand } from '../../../cli/command-tree.js';
-import { collect, createAgentClient } from '../../../cli/flags.js';
-import { ROTATION_PARTS } from '../../../model/backup/rotation.js';
-import { DEFAULT_SETTINGS, VERIFY_MODES } from '../../../model/backup/settings.js';
-import { formatRetention } from '../core/retention.js';
-import { addAccessOptions } from './access-options.js';
-import { listBackups } from './list.js';
-import { runBackup } from './run.js';
-import { type SetupFlags, setUpBackups } from './setup.js';
+import type { ShoalCommand } from '../../../cli/command-tree.ts';
+import { collect, createAgentClient } from '../../../cli/flags.ts';
+import { ROTATION_PARTS } from '../../../model/backup/rotation.ts';
+import { DEFAULT_SETTINGS, VERIFY_MODES } from '../../../model/backup/settings.ts';
+import { formatRetention } from '../core/retention.ts';
+import { addAccessOptions } from './access-options.ts';
+import { listBackups } from './list.ts';
+import { runBackup } from './run.ts';
+import { type SetupFlags, setUpBackups } from './setup.ts';
 
 export function addBackupCommands(program: ShoalCommand): void {
   const backup = program
@@ -77,7 +77,7 @@ export function addBackupCommands(program: ShoalCommand): void {
     .option('--scratch', 'restore into new volumes as a test, without changing the service')
     .examples('shoal backup restore shop_db', 'shoal backup restore --scratch shop_db')
     .agentAction(async function (this: Command) {
-      const { restoreServices } = await import('../restore/cli/restore.js');
+      const { restoreServices } = await import('../restore/cli/restore.ts');
       return restoreServices(createAgentClient(this.opts()), this.args, this.opts());
     });
   backup

@@ -1,7 +1,7 @@
-import { formatTable } from '../../../cli/output.js';
-import { formatBytes } from '../../../cli/terminal/units.js';
-import type { Success } from '../../../model/backup/state.js';
-import type { ItemStatus } from '../core/status.js';
+import { formatTable } from '../../../cli/output.ts';
+import { formatBytes } from '../../../cli/terminal/units.ts';
+import type { Success } from '../../../model/backup/state.ts';
+import type { ItemStatus } from '../core/status.ts';
 
 function describeVerified({ readBack }: Success): string {
   if (readBack === undefined) return 'the upload';

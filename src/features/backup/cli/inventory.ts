@@ -1,9 +1,9 @@
-import { listSome } from '../../../base/list-some.js';
-import { printable } from '../../../base/printable.js';
-import { formatTable } from '../../../cli/output.js';
-import { describeChanges } from '../core/changes.js';
-import type { MountStatus } from '../core/inventory.js';
-import type { BackupStatus } from '../core/status.js';
+import { listSome } from '../../../base/list-some.ts';
+import { printable } from '../../../base/printable.ts';
+import { formatTable } from '../../../cli/output.ts';
+import { describeChanges } from '../core/changes.ts';
+import type { MountStatus } from '../core/inventory.ts';
+import type { BackupStatus } from '../core/status.ts';
 
 const ITEMS_MAX = 3;
 

@@ -1,15 +1,15 @@
-import { printable } from '../../../base/printable.js';
-import type { AgentClient } from '../../../cli/client/agent-client.js';
-import { formatTable, printJson } from '../../../cli/output.js';
-import { formatBytes } from '../../../cli/terminal/units.js';
-import { formatUtc } from '../../../model/cron.js';
-import type { Backup } from '../core/catalog.js';
-import { formatRetention } from '../core/retention.js';
-import type { BackupStatus, ItemStatus } from '../core/status.js';
-import { formatVerification } from '../core/verification.js';
-import { operate } from './client.js';
-import { formatEvidence } from './evidence.js';
-import { formatInventory } from './inventory.js';
+import { printable } from '../../../base/printable.ts';
+import type { AgentClient } from '../../../cli/client/agent-client.ts';
+import { formatTable, printJson } from '../../../cli/output.ts';
+import { formatBytes } from '../../../cli/terminal/units.ts';
+import { formatUtc } from '../../../model/cron.ts';
+import type { Backup } from '../core/catalog.ts';
+import { formatRetention } from '../core/retention.ts';
+import type { BackupStatus, ItemStatus } from '../core/status.ts';
+import { formatVerification } from '../core/verification.ts';
+import { operate } from './client.ts';
+import { formatEvidence } from './evidence.ts';
+import { formatInventory } from './inventory.ts';
 
 export function formatSettings({
   settings,

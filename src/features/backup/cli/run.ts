@@ -1,11 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { printable } from '../../../base/printable.js';
-import { type AgentClient, isAgentUnreachable } from '../../../cli/client/agent-client.js';
-import { unfinished } from '../../../cli/error.js';
-import { formatBytes } from '../../../cli/terminal/units.js';
-import type { ItemStatus } from '../core/status.js';
-import { formatEvidence } from './evidence.js';
-import { formatInventory } from './inventory.js';
+import { printable } from '../../../base/printable.ts';
+import { type AgentClient, isAgentUnreachable } from '../../../cli/client/agent-client.ts';
+import { unfinished } from '../../../cli/error.ts';
+import { formatBytes } from '../../../cli/terminal/units.ts';
+import type { ItemStatus } from '../core/status.ts';
+import { formatEvidence } from './evidence.ts';
+import { formatInventory } from './inventory.ts';
 
 const POLL_MS = 500;
 const AGENT_UNREACHABLE_MS_MAX = 120_000;

@@ -1,15 +1,15 @@
-import { printable } from '../../../base/printable.js';
-import type { AgentClient } from '../../../cli/client/agent-client.js';
-import { refusedWith, usage } from '../../../cli/error.js';
-import { ROTATION_LEVEL } from '../../../model/backup/rotation.js';
-import { KEEP_RULES, settingsSchema } from '../../../model/backup/settings.js';
-import { parseRetention } from '../core/retention.js';
-import { chooseVerifyMode } from '../core/verification.js';
-import type { SetupResult } from '../node/setup.js';
-import { type AccessFlags, checkFlags, readAccess, warnOfCaveats } from './access-flags.js';
-import { operate } from './client.js';
-import { formatInventory } from './inventory.js';
-import { formatSettings } from './list.js';
+import { printable } from '../../../base/printable.ts';
+import type { AgentClient } from '../../../cli/client/agent-client.ts';
+import { refusedWith, usage } from '../../../cli/error.ts';
+import { ROTATION_LEVEL } from '../../../model/backup/rotation.ts';
+import { KEEP_RULES, settingsSchema } from '../../../model/backup/settings.ts';
+import { parseRetention } from '../core/retention.ts';
+import { chooseVerifyMode } from '../core/verification.ts';
+import type { SetupResult } from '../node/setup.ts';
+import { type AccessFlags, checkFlags, readAccess, warnOfCaveats } from './access-flags.ts';
+import { operate } from './client.ts';
+import { formatInventory } from './inventory.ts';
+import { formatSettings } from './list.ts';
 
 export interface SetupFlags extends AccessFlags {
   readonly schedule?: string;

@@ -1,9 +1,9 @@
-import { errorMessage } from '../../../base/error.js';
-import { inputName, readBytes } from '../../../cli/compose/read-text.js';
-import { specError, usage } from '../../../cli/error.js';
-import { SNAPSHOT_FILE_BYTES_MAX } from '../../../model/snapshot-file.js';
-import { decryptState } from '../restic/keys.js';
-import { readPassword } from './access-flags.js';
+import { errorMessage } from '../../../base/error.ts';
+import { inputName, readBytes } from '../../../cli/compose/read-text.ts';
+import { specError, usage } from '../../../cli/error.ts';
+import { SNAPSHOT_FILE_BYTES_MAX } from '../../../model/snapshot-file.ts';
+import { decryptState } from '../restic/keys.ts';
+import { readPassword } from './access-flags.ts';
 
 /** Reads a snapshot that was extracted from a backup with restic. */
 export async function readEncryptedSnapshot(file: string, passwordFile: string): Promise<Buffer> {

@@ -1,26 +1,26 @@
 /** Crash-consistent copies of live volumes. See docs/reference/backup-consistency.md. */
 import { basename, join, resolve } from 'node:path';
-import { assert } from '../../../base/assert.js';
-import { OperationQueue } from '../../../base/io/operation-queue.js';
-import { untilAborted } from '../../../base/io/until-aborted.js';
-import { reserveBytesOf } from '../../../model/disk-space.js';
-import { measureSpace } from '../../../model/io/measure-space.js';
-import { IN_PLACE_REMEDY, PAUSE_MS_MAX } from './core/limits.js';
+import { assert } from '../../../base/assert.ts';
+import { OperationQueue } from '../../../base/io/operation-queue.ts';
+import { untilAborted } from '../../../base/io/until-aborted.ts';
+import { reserveBytesOf } from '../../../model/disk-space.ts';
+import { measureSpace } from '../../../model/io/measure-space.ts';
+import { IN_PLACE_REMEDY, PAUSE_MS_MAX } from './core/limits.ts';
 import {
   type Barrier,
   type CopyOrder,
   type CopySource,
   type CopySummary,
   TREE_NAME,
-} from './core/messages.js';
+} from './core/messages.ts';
 import {
   createStaging,
   listEntries,
   locateEntry,
   removeIfEmpty,
   removeStaging,
-} from './io/staging.js';
-import { Subprocess } from './io/subprocess.js';
+} from './io/staging.ts';
+import { Subprocess } from './io/subprocess.ts';
 
 const SPACE_POLL_MS = 1_000;
 

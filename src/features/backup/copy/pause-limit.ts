@@ -1,12 +1,12 @@
 /** Keeps a pause shorter than what the writers' health checks tolerate, because an unhealthy task is replaced. */
 import * as z from 'zod';
-import type { AgentParts } from '../../../agent/swarm/node-feature.js';
-import { requestJson, type Upstream } from '../../../api/index.js';
-import { cleanPath, isBelow } from '../../../base/paths.js';
-import { listWrites, toMounting } from '../../../model/pins.js';
-import { type HealthConfig, isTerminal } from '../../../model/service-model.js';
-import { limitPauseMs } from './core/health.js';
-import type { CopySource } from './core/messages.js';
+import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
+import { requestJson, type Upstream } from '../../../api/index.ts';
+import { cleanPath, isBelow } from '../../../base/paths.ts';
+import { listWrites, toMounting } from '../../../model/pins.ts';
+import { type HealthConfig, isTerminal } from '../../../model/service-model.ts';
+import { limitPauseMs } from './core/health.ts';
+import type { CopySource } from './core/messages.ts';
 
 const containersJson = z.array(
   z.object({

@@ -8,9 +8,9 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { attempt } from '../../../base/attempt.js';
-import { listPids } from '../../../base/io/processes.js';
-import { DUMP_REMEDY, describeLongPause } from './core/limits.js';
+import { attempt } from '../../../base/attempt.ts';
+import { listPids } from '../../../base/io/processes.ts';
+import { DUMP_REMEDY, describeLongPause } from './core/limits.ts';
 import {
   type Barrier,
   type CopyOrder,
@@ -18,13 +18,13 @@ import {
   type PauseOrder,
   type PauseState,
   TREE_NAME,
-} from './core/messages.js';
-import { buildTree } from './io/build-tree.js';
-import { ContentPool } from './io/content-pool.js';
-import { listMappedInodes, locateData } from './io/processes.js';
-import { ChangedError, Scanner } from './io/scanner.js';
-import { Subprocess, serveParent } from './io/subprocess.js';
-import { dieWithParent, readFileClockNs, removeDefaultAcl } from './io/sys.js';
+} from './core/messages.ts';
+import { buildTree } from './io/build-tree.ts';
+import { ContentPool } from './io/content-pool.ts';
+import { listMappedInodes, locateData } from './io/processes.ts';
+import { ChangedError, Scanner } from './io/scanner.ts';
+import { Subprocess, serveParent } from './io/subprocess.ts';
+import { dieWithParent, readFileClockNs, removeDefaultAcl } from './io/sys.ts';
 
 const LIVE_PASSES_MAX = 5;
 const FINAL_PASSES_MAX = 10;

@@ -3,13 +3,13 @@
  * the time limit. It is separate from the copier because a process that waits for a slow disk cannot die.
  */
 import { setTimeout as delay } from 'node:timers/promises';
-import { statOf } from '../../../base/io/process-stat.js';
-import { pauseProcess } from '../../../dataplane/io/index.js';
-import type { PauseOrder, PauseState } from './core/messages.js';
-import type { Subtree } from './core/mounts.js';
-import { findWriters, isStopped, locateData } from './io/processes.js';
-import { serveParent } from './io/subprocess.js';
-import { killSelfAfter } from './io/sys.js';
+import { statOf } from '../../../base/io/process-stat.ts';
+import { pauseProcess } from '../../../dataplane/io/index.ts';
+import type { PauseOrder, PauseState } from './core/messages.ts';
+import type { Subtree } from './core/mounts.ts';
+import { findWriters, isStopped, locateData } from './io/processes.ts';
+import { serveParent } from './io/subprocess.ts';
+import { killSelfAfter } from './io/sys.ts';
 
 let data: readonly Subtree[] = [];
 let pauseMsMax = 0;

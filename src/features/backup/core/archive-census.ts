@@ -1,4 +1,4 @@
-import { decodeTarHeader, TAR_BLOCK_BYTES, tarPaddingBytes } from '../../../base/tar.js';
+import { decodeTarHeader, TAR_BLOCK_BYTES, tarPaddingBytes } from '../../../base/tar.ts';
 
 const SAMPLES_MAX = 8;
 const SAMPLE_BYTES_MAX = 256 << 10;

@@ -1,17 +1,12 @@
-import { entryOf } from '../../../base/collections.js';
-import { listSome } from '../../../base/list-some.js';
-import { formatUtc } from '../../../model/cron.js';
-import { defineProblems } from '../../../model/problem-texts.js';
-import {
-  exactly,
-  type Rule,
-  type RuleContext,
-  SWARM,
-} from '../../../tools/health/problems/core/rule.js';
-import type { MountStatus } from './inventory.js';
-import type { BackupStatus, ItemStatus } from './status.js';
+import { entryOf } from '../../../base/collections.ts';
+import { listSome } from '../../../base/list-some.ts';
+import { exactly, type Rule, type RuleContext, SWARM } from '../../../health/problems/core/rule.ts';
+import { formatUtc } from '../../../model/cron.ts';
+import { defineProblems } from '../../../model/problem-texts.ts';
+import type { MountStatus } from './inventory.ts';
+import type { BackupStatus, ItemStatus } from './status.ts';
 
-declare module '../../../tools/health/problems/core/facts.js' {
+declare module '../../../health/problems/core/facts.ts' {
   interface Facts {
     /** Only managers know it. */
     readonly backups?: BackupStatus | undefined;

@@ -5,8 +5,8 @@
  * restic cannot put a stream and files into one snapshot, so the files beside a streamed dump are a third.
  */
 import * as z from 'zod';
-import { parseJson } from '../../../base/json.js';
-import { DOUBTS, METHODS } from '../../../model/backup/state.js';
+import { parseJson } from '../../../base/json.ts';
+import { DOUBTS, METHODS } from '../../../model/backup/state.ts';
 
 const count = z
   .string()

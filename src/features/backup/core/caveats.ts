@@ -1,4 +1,4 @@
-import { CRON_PATTERN, TIME_ZONE } from '../../../model/cron.js';
+import { CRON_PATTERN, TIME_ZONE } from '../../../model/cron.ts';
 
 type Typed = Partial<Record<'repository' | 'schedule' | 'timezone', string | undefined>>;
 

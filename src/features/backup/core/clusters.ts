@@ -1,8 +1,8 @@
 /** Decides which replicas may replicate one another's data, and therefore belong together in a backup and a restore. */
-import { entryOf } from '../../../base/collections.js';
-import { declaredClusterKey, deriveMemberKey } from '../../../model/cluster-members.js';
-import type { ServiceSpec } from '../../../model/service-model.js';
-import { keyOf, type ReplicaPlan } from './replicas.js';
+import { entryOf } from '../../../base/collections.ts';
+import { declaredClusterKey, deriveMemberKey } from '../../../model/cluster-members.ts';
+import type { ServiceSpec } from '../../../model/service-model.ts';
+import { keyOf, type ReplicaPlan } from './replicas.ts';
 
 interface Saved {
   readonly item: string;

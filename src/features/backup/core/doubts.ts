@@ -1,8 +1,8 @@
 /** Marks a copy of files that may be of no use, so that it does not displace the last good backup. */
-import type { Doubt } from '../../../model/backup/state.js';
-import { readLabel } from '../../../model/labels.js';
-import { isTerminal, type TaskObject } from '../../../model/service-model.js';
-import type { PinnedState, ReplicaPlan } from './replicas.js';
+import type { Doubt } from '../../../model/backup/state.ts';
+import { readLabel } from '../../../model/labels.ts';
+import { isTerminal, type TaskObject } from '../../../model/service-model.ts';
+import type { PinnedState, ReplicaPlan } from './replicas.ts';
 
 /** A program that runs for longer can use its data, whatever stops it then. */
 const CRASH_MS_MAX = 60_000;

@@ -1,7 +1,7 @@
 /** Finds signs that a backup with a dump lacks data. These are heuristics, so they never fail a backup. */
-import { sizeText } from '../../../base/docker-units.js';
-import type { DumpReport, Success } from '../../../model/backup/state.js';
-import type { ReplicaSource } from '../wire/manifest.js';
+import { sizeText } from '../../../base/docker-units.ts';
+import type { DumpReport, Success } from '../../../model/backup/state.ts';
+import type { ReplicaSource } from '../wire/manifest.ts';
 
 /** Logs and temporary files explain any ratio below this size. */
 const REPLACED_BYTES_MIN = 16 * 2 ** 20;

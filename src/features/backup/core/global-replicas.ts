@@ -3,19 +3,19 @@
  * treat each node on which it has run as a replica, named `SERVICE.NODE_ID` like the task. A hostname would be easier
  * to read, but a replacement host would inherit it, and its empty backups would expire those of the lost node.
  */
-import { attempt } from '../../../base/attempt.js';
-import { compareText } from '../../../base/collections.js';
-import type { ItemState } from '../../../model/backup/state.js';
-import { readLabel } from '../../../model/labels.js';
-import { listData, type Pin } from '../../../model/pins.js';
+import { attempt } from '../../../base/attempt.ts';
+import { compareText } from '../../../base/collections.ts';
+import type { ItemState } from '../../../model/backup/state.ts';
+import { readLabel } from '../../../model/labels.ts';
+import { listData, type Pin } from '../../../model/pins.ts';
 import type {
   Mount,
   ServiceObject,
   ServiceSpec,
   TaskObject,
-} from '../../../model/service-model.js';
-import type { NodeObject, TaskId } from '../../../model/swarm-model.js';
-import { expandContainer } from '../../../model/templates.js';
+} from '../../../model/service-model.ts';
+import type { NodeObject, TaskId } from '../../../model/swarm-model.ts';
+import { expandContainer } from '../../../model/templates.ts';
 
 type Node = Pick<NodeObject, 'id'> & {
   readonly description: Pick<NodeObject['description'], 'hostname' | 'os' | 'architecture'>;

@@ -1,4 +1,4 @@
-import { type BackupEvent, type BackupRow, HOLD_END_LEVEL } from '../../../model/backup/state.js';
+import { type BackupEvent, type BackupRow, HOLD_END_LEVEL } from '../../../model/backup/state.ts';
 
 const TOLERANCE_MS = 60_000;
 /** The longest hold that can be requested. */

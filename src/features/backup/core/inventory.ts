@@ -3,11 +3,11 @@
  * backups, so a mount that no plan covers is listed too.
  */
 
-import { compareText, groupBy } from '../../../base/collections.js';
-import { cleanPath, parentOf } from '../../../base/paths.js';
-import type { ItemState } from '../../../model/backup/state.js';
-import { findBoundDirectory } from '../../../model/bound-volumes.js';
-import { readLabel } from '../../../model/labels.js';
+import { compareText, groupBy } from '../../../base/collections.ts';
+import { cleanPath, parentOf } from '../../../base/paths.ts';
+import type { ItemState } from '../../../model/backup/state.ts';
+import { findBoundDirectory } from '../../../model/bound-volumes.ts';
+import { readLabel } from '../../../model/labels.ts';
 import {
   chooseVolumeRuntime,
   findHolders,
@@ -18,20 +18,20 @@ import {
   type Pin,
   type ServicePins,
   selectsTarget,
-} from '../../../model/pins.js';
+} from '../../../model/pins.ts';
 import {
   isTerminal,
   type Mount,
   type ServiceObject,
   type ServiceSpec,
-} from '../../../model/service-model.js';
-import { holdsData } from '../../../model/shared-storage.js';
-import type { NodeId } from '../../../model/swarm-model.js';
-import { awaitsSwitch } from '../../../model/task-predicates.js';
-import { expandForReplica } from '../../../model/templates.js';
-import { expandForNode, isSavedPerNode, listGlobalReplicas } from './global-replicas.js';
-import { keyOf, type PinnedState, type ReplicaPlan } from './replicas.js';
-import { listShared } from './shared-replicas.js';
+} from '../../../model/service-model.ts';
+import { holdsData } from '../../../model/shared-storage.ts';
+import type { NodeId } from '../../../model/swarm-model.ts';
+import { awaitsSwitch } from '../../../model/task-predicates.ts';
+import { expandForReplica } from '../../../model/templates.ts';
+import { expandForNode, isSavedPerNode, listGlobalReplicas } from './global-replicas.ts';
+import { keyOf, type PinnedState, type ReplicaPlan } from './replicas.ts';
+import { listShared } from './shared-replicas.ts';
 
 export interface MountStatus {
   readonly service: string;

@@ -1,6 +1,6 @@
 import * as z from 'zod';
-import { compareText } from '../../../base/collections.js';
-import { parseJson } from '../../../base/json.js';
+import { compareText } from '../../../base/collections.ts';
+import { parseJson } from '../../../base/json.ts';
 
 const SAMPLES_MAX = 8;
 const SAMPLE_BYTES_MAX = 512 << 10;

@@ -1,6 +1,6 @@
 /** Interprets the errors of `restic backup --json` about files that it has left out. */
 import * as z from 'zod';
-import { parseJson } from '../../../base/json.js';
+import { parseJson } from '../../../base/json.ts';
 
 const ENOENT = 2;
 

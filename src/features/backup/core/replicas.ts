@@ -1,10 +1,10 @@
 /** Decides which pinned data is backed up, and how. */
 import { createHash } from 'node:crypto';
-import { cleanPath } from '../../../base/paths.js';
-import { listInnerPaths } from '../../../model/backup/inner-paths.js';
-import type { ItemState } from '../../../model/backup/state.js';
-import type { VolumeRuntime } from '../../../model/data-identity.js';
-import { readLabel } from '../../../model/labels.js';
+import { cleanPath } from '../../../base/paths.ts';
+import { listInnerPaths } from '../../../model/backup/inner-paths.ts';
+import type { ItemState } from '../../../model/backup/state.ts';
+import type { VolumeRuntime } from '../../../model/data-identity.ts';
+import { readLabel } from '../../../model/labels.ts';
 import {
   chooseVolumeRuntime,
   isVolumeName,
@@ -12,12 +12,12 @@ import {
   listWrites,
   type Pin,
   selectsTarget,
-} from '../../../model/pins.js';
-import type { ServiceObject, ServiceSpec, TaskObject } from '../../../model/service-model.js';
-import { DUMP_FILE } from '../wire/manifest.js';
-import type { ReplicaRequest } from '../wire/requests.js';
-import { isSavedPerNode, listGlobalReplicas } from './global-replicas.js';
-import { listEngineMounts, listSharedReplicas, type SharedState } from './shared-replicas.js';
+} from '../../../model/pins.ts';
+import type { ServiceObject, ServiceSpec, TaskObject } from '../../../model/service-model.ts';
+import { DUMP_FILE } from '../wire/manifest.ts';
+import type { ReplicaRequest } from '../wire/requests.ts';
+import { isSavedPerNode, listGlobalReplicas } from './global-replicas.ts';
+import { listEngineMounts, listSharedReplicas, type SharedState } from './shared-replicas.ts';
 
 export interface PinnedState extends SharedState {
   isUpToDate(service: ServiceObject, task: TaskObject): boolean;

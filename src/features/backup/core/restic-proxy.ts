@@ -1,5 +1,5 @@
-import type { HttpProxy } from '../../../base/proxy-variables.js';
-import { parseLocation } from '../../../model/backup/settings.js';
+import type { HttpProxy } from '../../../base/proxy-variables.ts';
+import { parseLocation } from '../../../model/backup/settings.ts';
 
 export interface ResticProxy {
   readonly variables: Readonly<Record<string, string>>;

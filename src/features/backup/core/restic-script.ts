@@ -1,7 +1,7 @@
 /** The wrapper that runs restic, both on a host and in a container, and the meaning of restic's errors. */
-import { parseJson } from '../../../base/json.js';
-import { parseLocation, type RepositoryAccess } from '../../../model/backup/settings.js';
-import { shQuote } from '../../../runtime/host/core/portable-script.js';
+import { parseJson } from '../../../base/json.ts';
+import { parseLocation, type RepositoryAccess } from '../../../model/backup/settings.ts';
+import { shQuote } from '../../../runtime/host/core/portable-script.ts';
 
 /**
  * Arguments: a private in-memory directory, the file for standard output, and the command line.

@@ -3,7 +3,7 @@
  * restic continues after both kinds, and exits with the same code and the number of errors.
  */
 import * as z from 'zod';
-import { parseJson } from '../../../base/json.js';
+import { parseJson } from '../../../base/json.ts';
 
 const WARNINGS_MAX = 20;
 const PATH_CHARS_MAX = 200;

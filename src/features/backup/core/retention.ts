@@ -1,7 +1,7 @@
-import { entryOf } from '../../../base/collections.js';
-import { KEEP_RULES, type Retention } from '../../../model/backup/settings.js';
-import { formatUtc } from '../../../model/cron.js';
-import { type Backup, isUsable, listGood, type Snapshot } from './catalog.js';
+import { entryOf } from '../../../base/collections.ts';
+import { KEEP_RULES, type Retention } from '../../../model/backup/settings.ts';
+import { formatUtc } from '../../../model/cron.ts';
+import { type Backup, isUsable, listGood, type Snapshot } from './catalog.ts';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;

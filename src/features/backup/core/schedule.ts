@@ -1,5 +1,5 @@
-import type { BackupEvent, BackupRow, ItemState } from '../../../model/backup/state.js';
-import { findNextDueMs } from '../../../model/cron.js';
+import type { BackupEvent, BackupRow, ItemState } from '../../../model/backup/state.ts';
+import { findNextDueMs } from '../../../model/cron.ts';
 
 const MINUTE_MS = 60_000;
 /** The last delay exceeds the 30 minutes after which restic considers a dead host's lock stale. */

@@ -3,16 +3,16 @@
  * that a pinned replica would have, and therefore keeps its history through a failover.
  */
 
-import { compareText } from '../../../base/collections.js';
-import { findBoundDirectory } from '../../../model/bound-volumes.js';
-import { readLabel } from '../../../model/labels.js';
+import { compareText } from '../../../base/collections.ts';
+import { findBoundDirectory } from '../../../model/bound-volumes.ts';
+import { readLabel } from '../../../model/labels.ts';
 import {
   chooseVolumeRuntime,
   type Pin,
   type ServicePins,
   selectsTarget,
-} from '../../../model/pins.js';
-import type { Mount, ServiceObject, TaskObject } from '../../../model/service-model.js';
+} from '../../../model/pins.ts';
+import type { Mount, ServiceObject, TaskObject } from '../../../model/service-model.ts';
 import {
   findShare,
   isSharedByDriver,
@@ -20,11 +20,11 @@ import {
   locateMount,
   mayHaveShare,
   type ShareStore,
-} from '../../../model/shared-storage.js';
-import { listOwnMounts } from '../../../model/single-writers.js';
-import { hasLiveHost } from '../../../model/swarm-model.js';
-import { isWanted } from '../../../model/task-predicates.js';
-import type { PlacementState } from './global-replicas.js';
+} from '../../../model/shared-storage.ts';
+import { listOwnMounts } from '../../../model/single-writers.ts';
+import { hasLiveHost } from '../../../model/swarm-model.ts';
+import { isWanted } from '../../../model/task-predicates.ts';
+import type { PlacementState } from './global-replicas.ts';
 
 export interface SharedState extends PlacementState, Pick<ShareStore, 'nodes'> {
   pins(): readonly ServicePins[];

@@ -1,14 +1,14 @@
-import type { BackupSettings } from '../../../model/backup/settings.js';
-import type { BackupRow, ItemState } from '../../../model/backup/state.js';
-import { listBuiltImages, type SwarmState } from '../../images/core/directory.js';
-import { APART_WARNING } from './clusters.js';
-import { listDoubtWarnings } from './doubts.js';
-import { listDumpWarnings } from './dump-warnings.js';
-import { listMounts, type MountStatus } from './inventory.js';
-import { type PinnedState, planReplicas } from './replicas.js';
-import { findNextRunMs, isOverdue } from './schedule.js';
-import { listEmptyWarnings } from './vanished-data.js';
-import { describeRotation, type RotationStatus } from './verification.js';
+import type { BackupSettings } from '../../../model/backup/settings.ts';
+import type { BackupRow, ItemState } from '../../../model/backup/state.ts';
+import { listBuiltImages, type SwarmState } from '../../images/core/directory.ts';
+import { APART_WARNING } from './clusters.ts';
+import { listDoubtWarnings } from './doubts.ts';
+import { listDumpWarnings } from './dump-warnings.ts';
+import { listMounts, type MountStatus } from './inventory.ts';
+import { type PinnedState, planReplicas } from './replicas.ts';
+import { findNextRunMs, isOverdue } from './schedule.ts';
+import { listEmptyWarnings } from './vanished-data.ts';
+import { describeRotation, type RotationStatus } from './verification.ts';
 
 export interface ItemStatus extends ItemState {
   readonly service?: string;

@@ -1,6 +1,6 @@
 import * as z from 'zod';
-import { entryOf } from '../../../base/collections.js';
-import { parseJson } from '../../../base/json.js';
+import { entryOf } from '../../../base/collections.ts';
+import { parseJson } from '../../../base/json.ts';
 
 /** Enough for about three million entries in one directory. */
 const MEMORY_BYTES_MAX = 256 << 20;

@@ -2,8 +2,8 @@
  * Notices data that has vanished since an earlier backup. A bind mount has no identity marker, so without its disk it
  * looks like any other directory. An empty mount may be intended, so that alone only causes a warning.
  */
-import type { Filled, ItemState, Success } from '../../../model/backup/state.js';
-import type { ReplicaSource } from '../wire/manifest.js';
+import type { Filled, ItemState, Success } from '../../../model/backup/state.ts';
+import type { ReplicaSource } from '../wire/manifest.ts';
 
 export interface SourceFacts extends Pick<ReplicaSource, 'name' | 'source'> {
   readonly isEmpty: boolean;

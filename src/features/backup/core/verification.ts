@@ -1,9 +1,9 @@
 /** Decides which part of the repository a run reads, and says what has been verified. */
 
-import { NEW_ROTATION, ROTATION_LEVEL, ROTATION_PARTS } from '../../../model/backup/rotation.js';
-import type { BackupSettings } from '../../../model/backup/settings.js';
-import type { BackupRow } from '../../../model/backup/state.js';
-import { formatUtc } from '../../../model/cron.js';
+import { NEW_ROTATION, ROTATION_LEVEL, ROTATION_PARTS } from '../../../model/backup/rotation.ts';
+import type { BackupSettings } from '../../../model/backup/settings.ts';
+import type { BackupRow } from '../../../model/backup/state.ts';
+import { formatUtc } from '../../../model/cron.ts';
 
 type VerifyMode = BackupSettings['verify'];
 

@@ -2,13 +2,13 @@
  * A run saves the swarm's state before the other items, so a state that was restored lacks the results of its own run.
  * The leader looks them up in the repository, and records the same backups that a rebuild chooses.
  */
-import type { AgentParts } from '../../../agent/swarm/node-feature.js';
-import type { Manager } from '../../../control/index.js';
-import { type BackupRow, fitToLevel, type Success } from '../../../model/backup/state.js';
-import { levelOf } from '../../../model/feature-level.js';
-import { describeBackups } from '../core/status.js';
-import { Repository } from '../restic/repository.js';
-import { chooseBackups } from '../restore/core/rebuild-plan.js';
+import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
+import type { Manager } from '../../../control/index.ts';
+import { type BackupRow, fitToLevel, type Success } from '../../../model/backup/state.ts';
+import { levelOf } from '../../../model/feature-level.ts';
+import { describeBackups } from '../core/status.ts';
+import { Repository } from '../restic/repository.ts';
+import { chooseBackups } from '../restore/core/rebuild-plan.ts';
 
 /** @param items Those that exist now. */
 export async function findInheritedResults(

@@ -5,7 +5,7 @@
  * after they elect one of themselves. So no member resumes until all are paused, and no message is received in one copy
  * that has not been sent in another. The leader takes all members through the barriers of `copy/core/messages.ts`.
  */
-import { BARRIERS } from '../copy/core/messages.js';
+import { BARRIERS } from '../copy/core/messages.ts';
 
 /** How long a cluster's members wait for each other at one step of their joint copy, before they continue without the late ones. */
 const BARRIER_MS_MAX = 30 * 60_000;

@@ -1,6 +1,6 @@
-import type { AgentParts } from '../../../agent/swarm/node-feature.js';
-import { errorMessage } from '../../../base/error.js';
-import type { GroupSwitch } from '../../../model/backup/group-switches.js';
+import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
+import { errorMessage } from '../../../base/error.ts';
+import type { GroupSwitch } from '../../../model/backup/group-switches.ts';
 
 /** Three renewals of a manager that is still at work. */
 const UNDECIDED_MS = 30_000;
@@ -34,8 +34,8 @@ export class LeftSwitches {
   }
 
   async #finish(left: GroupSwitch): Promise<void> {
-    const { finishSwitch } = await import('../restore/manager/group-switch.js');
-    const { openResolver } = await import('../restore/manager/resolver.js');
+    const { finishSwitch } = await import('../restore/manager/group-switch.ts');
+    const { openResolver } = await import('../restore/manager/resolver.ts');
     await finishSwitch(openResolver(this.#agent), left);
   }
 }

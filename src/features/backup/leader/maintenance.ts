@@ -1,11 +1,11 @@
-import { type PartCheck, ROTATION_PARTS } from '../../../model/backup/rotation.js';
-import type { Retention } from '../../../model/backup/settings.js';
-import type { Snapshot } from '../core/catalog.js';
-import { REPACK_STEPS } from '../core/full-repository.js';
-import { selectExpired } from '../core/retention.js';
-import { DamageError } from '../restic/check.js';
-import { isResticError } from '../restic/process.js';
-import type { Repository } from '../restic/repository.js';
+import { type PartCheck, ROTATION_PARTS } from '../../../model/backup/rotation.ts';
+import type { Retention } from '../../../model/backup/settings.ts';
+import type { Snapshot } from '../core/catalog.ts';
+import { REPACK_STEPS } from '../core/full-repository.ts';
+import { selectExpired } from '../core/retention.ts';
+import { DamageError } from '../restic/check.ts';
+import { isResticError } from '../restic/process.ts';
+import type { Repository } from '../restic/repository.ts';
 
 type Run = Pick<Snapshot, 'swarm' | 'era' | 'run'>;
 

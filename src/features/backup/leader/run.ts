@@ -1,12 +1,12 @@
 import { randomUUID } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { AgentParts } from '../../../agent/swarm/node-feature.js';
-import { errorMessage } from '../../../base/error.js';
-import { mapConcurrently } from '../../../base/io/map-concurrently.js';
-import { printable } from '../../../base/printable.js';
-import { type Manager, saveSnapshotFile } from '../../../control/index.js';
-import type { PartCheck } from '../../../model/backup/rotation.js';
+import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
+import { errorMessage } from '../../../base/error.ts';
+import { mapConcurrently } from '../../../base/io/map-concurrently.ts';
+import { printable } from '../../../base/printable.ts';
+import { type Manager, saveSnapshotFile } from '../../../control/index.ts';
+import type { PartCheck } from '../../../model/backup/rotation.ts';
 import {
   BACKUP_LEVEL,
   type BackupEvent,
@@ -14,43 +14,43 @@ import {
   fitToLevel,
   type ItemOutcome,
   type Success,
-} from '../../../model/backup/state.js';
-import { CLUSTERS_LEVEL } from '../../../model/clusters.js';
-import { levelOf } from '../../../model/feature-level.js';
-import { isUntrusted } from '../../../model/untrusted.js';
-import { recordRepository } from '../../exposure/manager.js';
-import { listBuiltImages } from '../../images/core/directory.js';
-import { canCopyJointly, listCopiedClusters } from '../core/clusters.js';
-import { findDoubt } from '../core/doubts.js';
-import { planReplicas, type ReplicaPlan } from '../core/replicas.js';
+} from '../../../model/backup/state.ts';
+import { CLUSTERS_LEVEL } from '../../../model/clusters.ts';
+import { levelOf } from '../../../model/feature-level.ts';
+import { isUntrusted } from '../../../model/untrusted.ts';
+import { recordRepository } from '../../exposure/manager.ts';
+import { listBuiltImages } from '../../images/core/directory.ts';
+import { canCopyJointly, listCopiedClusters } from '../core/clusters.ts';
+import { findDoubt } from '../core/doubts.ts';
+import { planReplicas, type ReplicaPlan } from '../core/replicas.ts';
 import {
   hasFailed,
   hasNewSettings,
   isCheckDue,
   isPending,
   isPruneDeferred,
-} from '../core/schedule.js';
-import { describeBackups } from '../core/status.js';
-import { listHeldBackups, listLastFilled } from '../core/vanished-data.js';
-import { findNextPart, isPartDue } from '../core/verification.js';
-import { callNode } from '../node/call-node.js';
-import { withScratch } from '../node/scratch.js';
-import { requireBackups } from '../node/state.js';
-import { deriveNodeAccess, encryptState } from '../restic/keys.js';
-import { isResticError } from '../restic/process.js';
-import { Repository } from '../restic/repository.js';
-import { receiveBackup } from '../transit/receive.js';
-import { gatherParts } from '../transit/transit.js';
-import { STATE_FILE } from '../wire/manifest.js';
+} from '../core/schedule.ts';
+import { describeBackups } from '../core/status.ts';
+import { listHeldBackups, listLastFilled } from '../core/vanished-data.ts';
+import { findNextPart, isPartDue } from '../core/verification.ts';
+import { callNode } from '../node/call-node.ts';
+import { withScratch } from '../node/scratch.ts';
+import { requireBackups } from '../node/state.ts';
+import { deriveNodeAccess, encryptState } from '../restic/keys.ts';
+import { isResticError } from '../restic/process.ts';
+import { Repository } from '../restic/repository.ts';
+import { receiveBackup } from '../transit/receive.ts';
+import { gatherParts } from '../transit/transit.ts';
+import { STATE_FILE } from '../wire/manifest.ts';
 import {
   barrierResponse,
   type ReplicaRequest,
   type RunContext,
   replicaResponse,
-} from '../wire/requests.js';
-import { conductCopies } from './joint-copy.js';
-import { Maintenance } from './maintenance.js';
-import { stageImages } from './stage-images.js';
+} from '../wire/requests.ts';
+import { conductCopies } from './joint-copy.ts';
+import { Maintenance } from './maintenance.ts';
+import { stageImages } from './stage-images.ts';
 
 const CONCURRENT_NODES = 4;
 const ERROR_CHARS_MAX = 500;

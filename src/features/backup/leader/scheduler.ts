@@ -1,13 +1,13 @@
-import type { AgentParts } from '../../../agent/swarm/node-feature.js';
-import { errorMessage } from '../../../base/error.js';
-import { addHousekeeping } from '../../../base/io/housekeeping.js';
-import type { Manager } from '../../../control/index.js';
-import { ADOPTION_LEVEL, type BackupRow } from '../../../model/backup/state.js';
-import { levelOf } from '../../../model/feature-level.js';
-import { HoldWatch } from '../core/hold-watch.js';
-import { mayBeInherited, planEvent } from '../core/schedule.js';
-import { findBackups } from '../node/state.js';
-import { LeftSwitches } from './left-switches.js';
+import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
+import { errorMessage } from '../../../base/error.ts';
+import { addHousekeeping } from '../../../base/io/housekeeping.ts';
+import type { Manager } from '../../../control/index.ts';
+import { ADOPTION_LEVEL, type BackupRow } from '../../../model/backup/state.ts';
+import { levelOf } from '../../../model/feature-level.ts';
+import { HoldWatch } from '../core/hold-watch.ts';
+import { mayBeInherited, planEvent } from '../core/schedule.ts';
+import { findBackups } from '../node/state.ts';
+import { LeftSwitches } from './left-switches.ts';
 
 /**
  * Looks for inherited results once for each configuration, because a rebuild may correct the repository's location. It
@@ -33,7 +33,7 @@ class Adoption {
     this.#key = key;
     this.#stop = new AbortController();
     const { signal } = this.#stop;
-    import('./inherited.js')
+    import('./inherited.ts')
       .then(({ adoptResults }) => adoptResults(this.#agent, manager, row, signal))
       .catch((error) =>
         this.#agent.log.info({ output: errorMessage(error) }, 'earlier backups not looked up'),
@@ -74,7 +74,7 @@ export function startScheduler(agent: AgentParts): () => void {
     const row = findBackups(manager);
     if (!row?.isRunning) return;
     work.run = row.run;
-    const { BackupRun } = await import('./run.js');
+    const { BackupRun } = await import('./run.ts');
     await new BackupRun(agent, manager, row, work.stop.signal).complete();
   }
 

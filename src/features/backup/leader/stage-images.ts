@@ -1,7 +1,7 @@
 import { copyFile, link } from 'node:fs/promises';
 import { join } from 'node:path';
-import { digestHex, parseBuiltImage } from '../../../model/images.js';
-import { BlobStore } from '../../images/node/blob-store.js';
+import { digestHex, parseBuiltImage } from '../../../model/images.ts';
+import { BlobStore } from '../../images/node/blob-store.ts';
 
 /** Hard-links the blobs of built images into `directory`, so that a concurrent sweep cannot remove them. */
 export async function stageImages(dataDir: string, wanted: readonly string[], directory: string) {

@@ -1,7 +1,7 @@
 /** The node's side of `leader/joint-copy.ts`: the barriers at which the copy of one member waits. */
 import { EventEmitter, once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
-import { BARRIERS } from '../copy/core/messages.js';
+import { BARRIERS } from '../copy/core/messages.ts';
 
 const POLL_MS = 100;
 

@@ -1,14 +1,14 @@
 import type * as z from 'zod';
-import { connectUnix } from '../../../agent/host/engine.js';
-import type { AgentParts } from '../../../agent/swarm/node-feature.js';
+import { connectUnix } from '../../../agent/host/engine.ts';
+import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
 import {
   API_VERSION_COMMON,
   requestJson,
   requestOperation,
   type Upstream,
-} from '../../../api/index.js';
-import { errorMessage } from '../../../base/error.js';
-import { OperationError, type OperationOutcome } from '../../../model/operation-outcome.js';
+} from '../../../api/index.ts';
+import { errorMessage } from '../../../base/error.ts';
+import { OperationError, type OperationOutcome } from '../../../model/operation-outcome.ts';
 
 /** This agent's own API, which serves both runtimes. */
 export const ownApi = ({ config }: Pick<AgentParts, 'config'>): Upstream => ({

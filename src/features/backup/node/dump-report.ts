@@ -1,10 +1,10 @@
 /** Finds out which files a backup has beside its dump, and how much data the dump replaces. */
 import { lstat, opendir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { sumOf } from '../../../base/collections.js';
-import { cleanPath } from '../../../base/paths.js';
-import type { DumpReport } from '../../../model/backup/state.js';
-import { REPORT_LIMITS, type ReplicaSource } from '../wire/manifest.js';
+import { sumOf } from '../../../base/collections.ts';
+import { cleanPath } from '../../../base/paths.ts';
+import type { DumpReport } from '../../../model/backup/state.ts';
+import { REPORT_LIMITS, type ReplicaSource } from '../wire/manifest.ts';
 
 /** Bounds the walk of each source. The sizes are then lower bounds. */
 const ENTRIES_MAX = 50_000;

@@ -1,14 +1,14 @@
 /** Runs a service's dump command. */
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { AgentParts } from '../../../agent/swarm/node-feature.js';
-import { errorMessage } from '../../../base/error.js';
-import { abortWith } from '../../../base/io/abort-with.js';
-import { findReserveBreach } from '../../../model/disk-space.js';
-import { measureSpace } from '../../../model/io/measure-space.js';
-import { DUMP_FILE } from '../wire/manifest.js';
-import type { ReplicaRequest } from '../wire/requests.js';
-import { runInTask } from './task-command.js';
+import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
+import { errorMessage } from '../../../base/error.ts';
+import { abortWith } from '../../../base/io/abort-with.ts';
+import { findReserveBreach } from '../../../model/disk-space.ts';
+import { measureSpace } from '../../../model/io/measure-space.ts';
+import { DUMP_FILE } from '../wire/manifest.ts';
+import type { ReplicaRequest } from '../wire/requests.ts';
+import { runInTask } from './task-command.ts';
 
 const DUMP_HOURS_MAX = 4;
 const TIME_CHECK_MS = 60_000;

@@ -1,5 +1,5 @@
 import * as z from 'zod';
-import type { AgentParts } from '../../../agent/swarm/node-feature.js';
+import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
 import {
   type Call,
   json,
@@ -7,23 +7,23 @@ import {
   PEER_HEADER,
   type Reply,
   readBody,
-} from '../../../api/index.js';
-import { OperationQueue } from '../../../base/io/operation-queue.js';
+} from '../../../api/index.ts';
+import { OperationQueue } from '../../../base/io/operation-queue.ts';
 import {
   DEFAULT_SETTINGS,
   nodeAccessSchema,
   settingsSchema,
-} from '../../../model/backup/settings.js';
-import { HOLD_MS_MAX } from '../core/hold-watch.js';
-import { describeBackups } from '../core/status.js';
-import { Repository } from '../restic/repository.js';
-import { withRelay } from '../transit/relay.js';
-import { serveTransit } from '../transit/server.js';
-import { barrierRequest, replicaRequest } from '../wire/requests.js';
-import { findBarriers, withBarriers } from './barriers.js';
-import { saveReplica } from './save-replica.js';
-import { setUp } from './setup.js';
-import { findBackups, holdBackups, requireBackups } from './state.js';
+} from '../../../model/backup/settings.ts';
+import { HOLD_MS_MAX } from '../core/hold-watch.ts';
+import { describeBackups } from '../core/status.ts';
+import { Repository } from '../restic/repository.ts';
+import { withRelay } from '../transit/relay.ts';
+import { serveTransit } from '../transit/server.ts';
+import { barrierRequest, replicaRequest } from '../wire/requests.ts';
+import { findBarriers, withBarriers } from './barriers.ts';
+import { saveReplica } from './save-replica.ts';
+import { setUp } from './setup.ts';
+import { findBackups, holdBackups, requireBackups } from './state.ts';
 
 const holdRequest = z.object({
   ms: z.int().min(0).max(HOLD_MS_MAX),

@@ -1,5 +1,5 @@
 import { readFile } from 'node:fs/promises';
-import { parseMounts } from '../../../base/mountinfo.js';
+import { parseMounts } from '../../../base/mountinfo.ts';
 
 /** mkfs creates it at the top of a disk, so it is not a service's data. */
 export const LOST_AND_FOUND = 'lost+found';

@@ -5,11 +5,11 @@
 import { constants, type Stats } from 'node:fs';
 import { lstat, mkdir, open, readdir, realpath, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { errorCode } from '../../../base/error.js';
-import { printable } from '../../../base/printable.js';
-import { parseReadError, type ReadError } from '../core/read-errors.js';
-import type { Tree } from '../restic/repository.js';
-import { CHANGE_LIMITS, type Changes, type ReplicaSource } from '../wire/manifest.js';
+import { errorCode } from '../../../base/error.ts';
+import { printable } from '../../../base/printable.ts';
+import { parseReadError, type ReadError } from '../core/read-errors.ts';
+import type { Tree } from '../restic/repository.ts';
+import { CHANGE_LIMITS, type Changes, type ReplicaSource } from '../wire/manifest.ts';
 
 /** A file's timestamp can lag behind the clock by a scheduler tick. */
 const CLOCK_LAG_MS = 20;

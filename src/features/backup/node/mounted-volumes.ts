@@ -1,9 +1,9 @@
 /** While the engine mounts a shared volume for a backup or a restore, it is treated as bound to its mount point. */
-import type { AgentParts } from '../../../agent/swarm/node-feature.js';
-import { errorMessage } from '../../../base/error.js';
-import { VolumeMounter } from '../../../runtime/index.js';
-import type { VolumeStore } from '../../volumes/storage/stores.js';
-import type { ReplicaSource } from '../wire/manifest.js';
+import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
+import { errorMessage } from '../../../base/error.ts';
+import { VolumeMounter } from '../../../runtime/index.ts';
+import type { VolumeStore } from '../../volumes/storage/stores.ts';
+import type { ReplicaSource } from '../wire/manifest.ts';
 
 const mounted = new Set<{ readonly name: string; readonly path: string }>();
 

@@ -3,9 +3,9 @@ import { createHash } from 'node:crypto';
 import { rmSync } from 'node:fs';
 import { mkdir, mkdtemp, rm } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import { attempt } from '../../../base/attempt.js';
-import { findRunDir } from '../../../base/io/run-directory.js';
-import { holdSharedTmpfs } from '../../../base/io/tmpfs-directory.js';
+import { attempt } from '../../../base/attempt.ts';
+import { findRunDir } from '../../../base/io/run-directory.ts';
+import { holdSharedTmpfs } from '../../../base/io/tmpfs-directory.ts';
 
 type Medium = 'memory' | 'disk';
 

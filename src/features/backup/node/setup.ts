@@ -1,15 +1,15 @@
-import type { AgentParts } from '../../../agent/swarm/node-feature.js';
-import { errorMessage } from '../../../base/error.js';
-import { mapConcurrently } from '../../../base/io/map-concurrently.js';
-import { type BackupSettings, parseLocation } from '../../../model/backup/settings.js';
-import { BACKUP_LEVEL, SPLIT_DUMP_LEVEL } from '../../../model/backup/state.js';
-import { levelOf } from '../../../model/feature-level.js';
-import { isUntrusted } from '../../../model/untrusted.js';
-import { recordRepository } from '../../exposure/manager.js';
-import { planReplicas } from '../core/replicas.js';
-import { Repository } from '../restic/repository.js';
-import { probeResponse } from '../wire/requests.js';
-import { callNode } from './call-node.js';
+import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
+import { errorMessage } from '../../../base/error.ts';
+import { mapConcurrently } from '../../../base/io/map-concurrently.ts';
+import { type BackupSettings, parseLocation } from '../../../model/backup/settings.ts';
+import { BACKUP_LEVEL, SPLIT_DUMP_LEVEL } from '../../../model/backup/state.ts';
+import { levelOf } from '../../../model/feature-level.ts';
+import { isUntrusted } from '../../../model/untrusted.ts';
+import { recordRepository } from '../../exposure/manager.ts';
+import { planReplicas } from '../core/replicas.ts';
+import { Repository } from '../restic/repository.ts';
+import { probeResponse } from '../wire/requests.ts';
+import { callNode } from './call-node.ts';
 
 const PROBES_MAX = 4;
 

@@ -1,7 +1,7 @@
-import { conflict } from '../../../api/index.js';
-import type { Manager } from '../../../control/index.js';
-import { ONLY_ROW } from '../../../control/store/index.js';
-import type { BackupRow } from '../../../model/backup/state.js';
+import { conflict } from '../../../api/index.ts';
+import type { Manager } from '../../../control/index.ts';
+import { ONLY_ROW } from '../../../control/store/index.ts';
+import type { BackupRow } from '../../../model/backup/state.ts';
 
 export const findBackups = ({ group }: Manager) => group.replica.state.row('backup', ONLY_ROW);
 

@@ -1,13 +1,13 @@
 /** Gathers the facts for `core/vanished-data.ts`. */
 import { opendir, realpath, stat } from 'node:fs/promises';
-import { parentOf } from '../../../base/paths.js';
-import type { Filled } from '../../../model/backup/state.js';
-import { describeWait, toDiskWait } from '../../../model/data-identity.js';
-import { MountDisks } from '../../volumes/storage/mount-disks.js';
-import { compareSources, type SourceFacts } from '../core/vanished-data.js';
-import { REPORT_LIMITS, type ReplicaSource } from '../wire/manifest.js';
-import type { ReplicaRequest } from '../wire/requests.js';
-import { LOST_AND_FOUND, readHostMounts } from './host-mounts.js';
+import { parentOf } from '../../../base/paths.ts';
+import type { Filled } from '../../../model/backup/state.ts';
+import { describeWait, toDiskWait } from '../../../model/data-identity.ts';
+import { MountDisks } from '../../volumes/storage/mount-disks.ts';
+import { compareSources, type SourceFacts } from '../core/vanished-data.ts';
+import { REPORT_LIMITS, type ReplicaSource } from '../wire/manifest.ts';
+import type { ReplicaRequest } from '../wire/requests.ts';
+import { LOST_AND_FOUND, readHostMounts } from './host-mounts.ts';
 
 async function isEmpty(path: string): Promise<boolean> {
   const stats = await stat(path);

@@ -1,11 +1,11 @@
 import { randomUUID } from 'node:crypto';
 import { addAbortSignal, type Duplex } from 'node:stream';
-import type { AgentParts } from '../../../agent/swarm/node-feature.js';
-import { errorMessage, toError } from '../../../base/error.js';
-import { AgentClient } from '../../../cli/client/agent-client.js';
-import { TaskExec } from '../../../cli/client/task-exec.js';
-import { RawStreamReader } from '../../../model/stream-frames.js';
-import { wrapCommand } from '../core/task-script.js';
+import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
+import { errorMessage, toError } from '../../../base/error.ts';
+import { AgentClient } from '../../../cli/client/agent-client.ts';
+import { TaskExec } from '../../../cli/client/task-exec.ts';
+import { RawStreamReader } from '../../../model/stream-frames.ts';
+import { wrapCommand } from '../core/task-script.ts';
 
 const ERROR_CHARS_MAX = 300;
 const REQUEST_MS_MAX = 120_000;

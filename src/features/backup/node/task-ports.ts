@@ -1,6 +1,6 @@
-import type { AgentParts } from '../../../agent/swarm/node-feature.js';
-import { listeningPorts } from '../../../dataplane/io/index.js';
-import type { TaskId } from '../../../model/swarm-model.js';
+import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
+import { listeningPorts } from '../../../dataplane/io/index.ts';
+import type { TaskId } from '../../../model/swarm-model.ts';
 
 /** Returns whether the task has a TCP port other than on loopback, or `undefined` if it is not running on this node. */
 export function isListening(

@@ -1,4 +1,4 @@
-import { type RunRestic, TRANSFER_MS_MAX } from './extract.js';
+import { type RunRestic, TRANSFER_MS_MAX } from './extract.ts';
 
 /** restic exits with 1 for any failure, so only its last message tells errors from a check that could not run. */
 const HAS_ERRORS = /Fatal: (?:repository contains errors|LoadIndex returned errors)/;

@@ -3,11 +3,11 @@ import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { finished } from 'node:stream/promises';
 import * as z from 'zod';
-import { requestJson, requestStream, type Upstream } from '../../../api/index.js';
-import { errorMessage } from '../../../base/error.js';
-import { withTimeLimit } from '../../../base/io/abort-with.js';
-import { type ImageSource, pullImage } from '../../../runtime/index.js';
-import { post } from '../node/call-node.js';
+import { requestJson, requestStream, type Upstream } from '../../../api/index.ts';
+import { errorMessage } from '../../../base/error.ts';
+import { withTimeLimit } from '../../../base/io/abort-with.ts';
+import { type ImageSource, pullImage } from '../../../runtime/index.ts';
+import { post } from '../node/call-node.ts';
 
 const DEFAULT_TAG = 'restic/restic:0.18.1';
 /** That tag's multi-platform index. The container gets the repository's credentials, so a moved tag must not replace it. */

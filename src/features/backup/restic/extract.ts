@@ -1,8 +1,8 @@
 import { realpath } from 'node:fs/promises';
 import * as z from 'zod';
-import { parseJson } from '../../../base/json.js';
-import { RestoreErrors } from '../core/restore-errors.js';
-import { isResticError, type ResticCommand } from './process.js';
+import { parseJson } from '../../../base/json.ts';
+import { RestoreErrors } from '../core/restore-errors.ts';
+import { isResticError, type ResticCommand } from './process.ts';
 
 export type RunRestic = (
   args: readonly string[],

@@ -3,9 +3,9 @@
  * encrypted once more, and workers get a second password from which the state's key cannot be derived.
  */
 import { createHash, scrypt } from 'node:crypto';
-import { decryptStored, encryptStored } from '../../../base/io/aead.js';
-import { NODE_PASSWORD_PREFIX, type RepositoryAccess } from '../../../model/backup/settings.js';
-import { ENCRYPTED_SNAPSHOT } from '../../../model/snapshot-file.js';
+import { decryptStored, encryptStored } from '../../../base/io/aead.ts';
+import { NODE_PASSWORD_PREFIX, type RepositoryAccess } from '../../../model/backup/settings.ts';
+import { ENCRYPTED_SNAPSHOT } from '../../../model/snapshot-file.ts';
 
 /** Part of the format. It is fixed, so that a forged file cannot choose the cost. Needs 32 MiB. */
 const SCRYPT_COST = { N: 2 ** 15, r: 8, p: 3, maxmem: 64 << 20 };

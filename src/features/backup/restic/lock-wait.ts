@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { isResticError } from './process.js';
+import { isResticError } from './process.ts';
 
 const FIRST_DELAY_MS = 1_000;
 const DELAY_MS_MAX = 60_000;

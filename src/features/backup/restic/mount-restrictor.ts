@@ -9,8 +9,8 @@
 import { openSync } from 'node:fs';
 import { constants } from 'node:os';
 import koffi from 'koffi';
-import { check } from '../../../dataplane/io/index.js';
-import { serveParent } from '../copy/io/subprocess.js';
+import { check } from '../../../dataplane/io/index.ts';
+import { serveParent } from '../copy/io/subprocess.ts';
 
 export interface RestrictOrder {
   /** A process in the mount namespace. */

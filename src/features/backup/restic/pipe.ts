@@ -4,8 +4,8 @@ import { Socket } from 'node:net';
 import { finished } from 'node:stream/promises';
 import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import { errorCode } from '../../../base/error.js';
-import { onAbort, withTimeLimit } from '../../../base/io/abort-with.js';
+import { errorCode } from '../../../base/error.ts';
+import { onAbort, withTimeLimit } from '../../../base/io/abort-with.ts';
 
 /** Exceeded only if the writer has outlived its wrapper. */
 const DRAIN_MS_MAX = 60_000;

@@ -5,18 +5,18 @@ import { createReadStream } from 'node:fs';
 import { open, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { text as readText } from 'node:stream/consumers';
-import type { AgentParts } from '../../../agent/swarm/node-feature.js';
-import { formatSpan } from '../../../base/duration.js';
-import { onAbort, withTimeLimit } from '../../../base/io/abort-with.js';
-import { findProxy } from '../../../base/io/outbound-proxy.js';
-import { readBounded } from '../../../base/io/read-bounded.js';
-import { untilAborted } from '../../../base/io/until-aborted.js';
-import { parseLocation, type RepositoryAccess } from '../../../model/backup/settings.js';
-import { isHostImage } from '../../../model/host-image.js';
-import { OperationError } from '../../../model/operation-outcome.js';
-import { Subprocess } from '../copy/io/subprocess.js';
-import { ErrorLog } from '../core/error-log.js';
-import { describeProxy, findEndpoint, NO_RESTIC_PROXY } from '../core/restic-proxy.js';
+import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
+import { formatSpan } from '../../../base/duration.ts';
+import { onAbort, withTimeLimit } from '../../../base/io/abort-with.ts';
+import { findProxy } from '../../../base/io/outbound-proxy.ts';
+import { readBounded } from '../../../base/io/read-bounded.ts';
+import { untilAborted } from '../../../base/io/until-aborted.ts';
+import { parseLocation, type RepositoryAccess } from '../../../model/backup/settings.ts';
+import { isHostImage } from '../../../model/host-image.ts';
+import { OperationError } from '../../../model/operation-outcome.ts';
+import { Subprocess } from '../copy/io/subprocess.ts';
+import { ErrorLog } from '../core/error-log.ts';
+import { describeProxy, findEndpoint, NO_RESTIC_PROXY } from '../core/restic-proxy.ts';
 import {
   classifyResticError,
   describeAccess,
@@ -26,11 +26,11 @@ import {
   RESTIC_SCRIPT,
   type ResticErrorKind,
   VIEWS_SCRIPT,
-} from '../core/restic-script.js';
-import { withScratch } from '../node/scratch.js';
-import { type Launch, obtainImage, removeAbandonedContainers, runContainer } from './container.js';
-import type { RestrictOrder } from './mount-restrictor.js';
-import { makeFifos, type Producer, readFifo, writeFifo } from './pipe.js';
+} from '../core/restic-script.ts';
+import { withScratch } from '../node/scratch.ts';
+import { type Launch, obtainImage, removeAbandonedContainers, runContainer } from './container.ts';
+import type { RestrictOrder } from './mount-restrictor.ts';
+import { makeFifos, type Producer, readFifo, writeFifo } from './pipe.ts';
 
 /** How long to wait for a cancelled restic. Its wrapper kills it sooner, unless the engine or a mount hangs. */
 const EXIT_GRACE_MS = 30_000;

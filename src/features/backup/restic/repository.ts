@@ -2,10 +2,10 @@ import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { parseJson } from '../../../base/json.js';
-import { parseLocation, type RepositoryAccess } from '../../../model/backup/settings.js';
-import type { Success } from '../../../model/backup/state.js';
-import { SNAPSHOT_FILE_BYTES_MAX } from '../../../model/snapshot-file.js';
+import { parseJson } from '../../../base/json.ts';
+import { parseLocation, type RepositoryAccess } from '../../../model/backup/settings.ts';
+import type { Success } from '../../../model/backup/state.ts';
+import { SNAPSHOT_FILE_BYTES_MAX } from '../../../model/snapshot-file.ts';
 import {
   type Backup,
   type BackupHeader,
@@ -13,18 +13,18 @@ import {
   listGood,
   parseSnapshots,
   type Snapshot,
-} from '../core/catalog.js';
-import { withScratch } from '../node/scratch.js';
-import { MANIFEST_FILE, type Manifest, manifestSchema, STATE_FILE } from '../wire/manifest.js';
-import { probeResponse, type RunContext } from '../wire/requests.js';
-import { checkRepository } from './check.js';
-import { extractSnapshot, type RunRestic, TRANSFER_MS_MAX, unexpectedOutput } from './extract.js';
-import { decryptState, deriveNodeAccess } from './keys.js';
-import { LockWait } from './lock-wait.js';
-import type { Producer } from './pipe.js';
-import { isResticError, type ResticCommand, type ResticHost, runRestic } from './process.js';
-import { Reserve } from './reserve.js';
-import { type Upload, verifyUploads } from './verify.js';
+} from '../core/catalog.ts';
+import { withScratch } from '../node/scratch.ts';
+import { MANIFEST_FILE, type Manifest, manifestSchema, STATE_FILE } from '../wire/manifest.ts';
+import { probeResponse, type RunContext } from '../wire/requests.ts';
+import { checkRepository } from './check.ts';
+import { extractSnapshot, type RunRestic, TRANSFER_MS_MAX, unexpectedOutput } from './extract.ts';
+import { decryptState, deriveNodeAccess } from './keys.ts';
+import { LockWait } from './lock-wait.ts';
+import type { Producer } from './pipe.ts';
+import { isResticError, type ResticCommand, type ResticHost, runRestic } from './process.ts';
+import { Reserve } from './reserve.ts';
+import { type Upload, verifyUploads } from './verify.ts';
 
 /** Newer versions of restic retry an unreachable repository for 15 minutes. */
 const PROBE_MS_MAX = 120_000;

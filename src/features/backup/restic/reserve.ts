@@ -6,11 +6,11 @@
 import { randomBytes } from 'node:crypto';
 import { readdir, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { sumOf } from '../../../base/collections.js';
-import { parseLocation } from '../../../model/backup/settings.js';
-import { planReserve } from '../core/full-repository.js';
-import { withScratch } from '../node/scratch.js';
-import type { RunRestic } from './extract.js';
+import { sumOf } from '../../../base/collections.ts';
+import { parseLocation } from '../../../model/backup/settings.ts';
+import { planReserve } from '../core/full-repository.ts';
+import { withScratch } from '../node/scratch.ts';
+import type { RunRestic } from './extract.ts';
 
 const NAME = 'shoal-reserve';
 const PARTIAL = `${NAME}.partial`;

@@ -1,14 +1,14 @@
 /** Proves that a new snapshot restores, without the disk space for a second copy. */
 import { lstat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { sumOf } from '../../../base/collections.js';
-import type { BackupMethod, ReadBack } from '../../../model/backup/state.js';
-import { LineReader } from '../../../runtime/engine/wire/raw-stream.js';
-import { ArchiveCensus } from '../core/archive-census.js';
-import { ListingCensus } from '../core/listing-census.js';
-import { withScratch } from '../node/scratch.js';
-import type { RunContext } from '../wire/requests.js';
-import { extractSnapshot, type RunRestic, TRANSFER_MS_MAX } from './extract.js';
+import { sumOf } from '../../../base/collections.ts';
+import type { BackupMethod, ReadBack } from '../../../model/backup/state.ts';
+import { LineReader } from '../../../runtime/engine/wire/raw-stream.ts';
+import { ArchiveCensus } from '../core/archive-census.ts';
+import { ListingCensus } from '../core/listing-census.ts';
+import { withScratch } from '../node/scratch.ts';
+import type { RunContext } from '../wire/requests.ts';
+import { extractSnapshot, type RunRestic, TRANSFER_MS_MAX } from './extract.ts';
 
 export interface Upload {
   readonly snapshot: string;

@@ -1,13 +1,13 @@
-import type { AgentParts } from '../../../agent/swarm/node-feature.js';
-import { type Call, longOperation, readBody } from '../../../api/index.js';
-import { KeyedQueue } from '../../../base/io/operation-queue.js';
-import { previewRestore } from './manager/preview.js';
-import { runRebuildStep } from './manager/rebuild.js';
-import { restoreGroup, revertGroup } from './manager/restore-group.js';
-import { restoreReplica } from './manager/restore-replica.js';
-import { whilePinned } from './manager/shared.js';
-import { resolveSwitch, runStep } from './node/steps.js';
-import { groupRequest, nodeRequest, rebuildRequest, restoreRequest } from './wire/requests.js';
+import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
+import { type Call, longOperation, readBody } from '../../../api/index.ts';
+import { KeyedQueue } from '../../../base/io/operation-queue.ts';
+import { previewRestore } from './manager/preview.ts';
+import { runRebuildStep } from './manager/rebuild.ts';
+import { restoreGroup, revertGroup } from './manager/restore-group.ts';
+import { restoreReplica } from './manager/restore-replica.ts';
+import { whilePinned } from './manager/shared.ts';
+import { resolveSwitch, runStep } from './node/steps.ts';
+import { groupRequest, nodeRequest, rebuildRequest, restoreRequest } from './wire/requests.ts';
 
 /** A repeated command waits until the interrupted one has cleaned up. */
 const restores = new KeyedQueue<string>();

@@ -1,15 +1,15 @@
 /** Takes a backup from an untrusted node. The node supplies the files; the id, the tags and the manifest are the manager's. */
-import { sumOf } from '../../../base/collections.js';
-import type { Success } from '../../../model/backup/state.js';
-import { type Backup, type BackupHeader, formatTags } from '../core/catalog.js';
-import { ListingCensus } from '../core/listing-census.js';
-import { TreeCheck } from '../core/tree-check.js';
-import { DamageError } from '../restic/check.js';
-import { newBackupId } from '../restic/repository.js';
-import { listEntries, readAll, readListing } from '../restic/verify.js';
-import type { Manifest } from '../wire/manifest.js';
-import type { ReplicaRequest } from '../wire/requests.js';
-import { findBackup, Transit, type TransitParts } from './transit.js';
+import { sumOf } from '../../../base/collections.ts';
+import type { Success } from '../../../model/backup/state.ts';
+import { type Backup, type BackupHeader, formatTags } from '../core/catalog.ts';
+import { ListingCensus } from '../core/listing-census.ts';
+import { TreeCheck } from '../core/tree-check.ts';
+import { DamageError } from '../restic/check.ts';
+import { newBackupId } from '../restic/repository.ts';
+import { listEntries, readAll, readListing } from '../restic/verify.ts';
+import type { Manifest } from '../wire/manifest.ts';
+import type { ReplicaRequest } from '../wire/requests.ts';
+import { findBackup, Transit, type TransitParts } from './transit.ts';
 
 type Order = Omit<ReplicaRequest, 'access'>;
 

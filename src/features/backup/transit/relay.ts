@@ -2,8 +2,8 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { forward, type SwarmNodes } from '../../../api/index.js';
-import { parseTransit, type RepositoryAccess } from '../../../model/backup/settings.js';
+import { forward, type SwarmNodes } from '../../../api/index.ts';
+import { parseTransit, type RepositoryAccess } from '../../../model/backup/settings.ts';
 
 const CONNECTIONS_MAX = 64;
 

@@ -2,19 +2,19 @@
 import { randomBytes } from 'node:crypto';
 import { mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { AgentParts } from '../../../agent/swarm/node-feature.js';
-import { withTimeLimit } from '../../../base/io/abort-with.js';
-import { NODE_PASSWORD_PREFIX, type RepositoryAccess } from '../../../model/backup/settings.js';
-import { levelOf } from '../../../model/feature-level.js';
-import type { NodeObject } from '../../../model/swarm-model.js';
-import { UNTRUSTED_LEVEL } from '../../../model/untrusted.js';
-import { type Backup, listGood } from '../core/catalog.js';
-import { withScratch } from '../node/scratch.js';
-import { TRANSFER_MS_MAX } from '../restic/extract.js';
-import type { ResticHost } from '../restic/process.js';
-import { Repository } from '../restic/repository.js';
-import { keepReserve } from '../restore/node/reserve.js';
-import { offerRepository } from './server.js';
+import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
+import { withTimeLimit } from '../../../base/io/abort-with.ts';
+import { NODE_PASSWORD_PREFIX, type RepositoryAccess } from '../../../model/backup/settings.ts';
+import { levelOf } from '../../../model/feature-level.ts';
+import type { NodeObject } from '../../../model/swarm-model.ts';
+import { UNTRUSTED_LEVEL } from '../../../model/untrusted.ts';
+import { type Backup, listGood } from '../core/catalog.ts';
+import { withScratch } from '../node/scratch.ts';
+import { TRANSFER_MS_MAX } from '../restic/extract.ts';
+import type { ResticHost } from '../restic/process.ts';
+import { Repository } from '../restic/repository.ts';
+import { keepReserve } from '../restore/node/reserve.ts';
+import { offerRepository } from './server.ts';
 
 /** For the requests to an untrusted node that read no backup. */
 export const NO_ACCESS: RepositoryAccess = {

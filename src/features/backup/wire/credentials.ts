@@ -1,5 +1,5 @@
 /** Parsers for the credential files of `shoal backup setup`. An error is returned as a string that quotes no secret. */
-import type { RepositoryAccess } from '../../../model/backup/settings.js';
+import type { RepositoryAccess } from '../../../model/backup/settings.ts';
 
 const S3_FIELDS = new Map([
   ['aws_access_key_id', 'accessKeyId'],

@@ -1,6 +1,6 @@
 import * as z from 'zod';
-import type { Parsed } from '../../../base/parsed.js';
-import { VOLUME_RUNTIMES } from '../../../model/data-values.js';
+import type { Parsed } from '../../../base/parsed.ts';
+import { VOLUME_RUNTIMES } from '../../../model/data-values.ts';
 
 export const MANIFEST_FILE = 'manifest.json';
 export const STATE_FILE = 'swarm.snapshot';

@@ -1,16 +1,16 @@
 /** Requests from a manager to the node that runs restic. */
 import * as z from 'zod';
-import type { Parsed } from '../../../base/parsed.js';
-import { nodeAccessSchema, VERIFY_MODES } from '../../../model/backup/settings.js';
-import { DOUBTS, METHODS } from '../../../model/backup/state.js';
-import { taskClaimsSchema } from '../../../model/data-schemas.js';
+import type { Parsed } from '../../../base/parsed.ts';
+import { nodeAccessSchema, VERIFY_MODES } from '../../../model/backup/settings.ts';
+import { DOUBTS, METHODS } from '../../../model/backup/state.ts';
+import { taskClaimsSchema } from '../../../model/data-schemas.ts';
 import {
   changesSchema,
   dumpReportSchema,
   filledSchema,
   readBackSchema,
   replicaSchema,
-} from './manifest.js';
+} from './manifest.ts';
 
 const runSchema = z.object({
   access: nodeAccessSchema,

@@ -1,8 +1,8 @@
 /** Reads the files of the Container Device Interface, in which vendors say what a task needs for a device. */
 import * as z from 'zod';
-import { entryOf } from '../../../base/collections.js';
-import { type DeviceMapping, isCdiKind, isCdiName } from '../../../model/device-values.js';
-import type { Mount } from '../../../model/service-model.js';
+import { entryOf } from '../../../base/collections.ts';
+import { type DeviceMapping, isCdiKind, isCdiName } from '../../../model/device-values.ts';
+import type { Mount } from '../../../model/service-model.ts';
 
 /** A device has the edits of its entry, and those that its file gives to all its devices. */
 export interface CdiDevice {

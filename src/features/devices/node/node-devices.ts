@@ -1,15 +1,15 @@
 import { readdir, readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import type { Log } from '../../../agent/host/log.js';
-import { errorMessage } from '../../../base/error.js';
-import { decodeText } from '../../../base/text-encoding.js';
-import { NAMED_DEVICES_MAX } from '../../../model/device-values.js';
-import { isOfKind } from '../../../model/devices.js';
-import type { DetectedProblem } from '../../../model/problem-codes.js';
-import { createProblem } from '../../../model/problem-texts.js';
-import type { NodeDevices } from '../../../model/swarm-model.js';
-import { type CdiDevice, groupUnits, readCdiDevices } from '../core/cdi.js';
+import type { Log } from '../../../agent/host/log.ts';
+import { errorMessage } from '../../../base/error.ts';
+import { decodeText } from '../../../base/text-encoding.ts';
+import { NAMED_DEVICES_MAX } from '../../../model/device-values.ts';
+import { isOfKind } from '../../../model/devices.ts';
+import type { DetectedProblem } from '../../../model/problem-codes.ts';
+import { createProblem } from '../../../model/problem-texts.ts';
+import type { NodeDevices } from '../../../model/swarm-model.ts';
+import { type CdiDevice, groupUnits, readCdiDevices } from '../core/cdi.ts';
 
 const POLL_MS = 1_000;
 const CDI_FILES_MAX = 256;

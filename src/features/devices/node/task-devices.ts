@@ -1,11 +1,11 @@
-import type { DeviceMapping } from '../../../model/device-values.js';
-import { isOfKind, listReservedUnits, readDevices } from '../../../model/devices.js';
-import { isHostImage } from '../../../model/host-image.js';
-import { readLabel } from '../../../model/labels.js';
-import type { Mount, TaskObject } from '../../../model/service-model.js';
-import type { RuntimeTask } from '../../../runtime/index.js';
-import { type CdiDevice, NO_ACCESS } from '../core/cdi.js';
-import type { DeviceWatch } from './node-devices.js';
+import type { DeviceMapping } from '../../../model/device-values.ts';
+import { isOfKind, listReservedUnits, readDevices } from '../../../model/devices.ts';
+import { isHostImage } from '../../../model/host-image.ts';
+import { readLabel } from '../../../model/labels.ts';
+import type { Mount, TaskObject } from '../../../model/service-model.ts';
+import type { RuntimeTask } from '../../../runtime/index.ts';
+import { type CdiDevice, NO_ACCESS } from '../core/cdi.ts';
+import type { DeviceWatch } from './node-devices.ts';
 
 export type FoundDevices = Pick<DeviceWatch, 'cdi' | 'isPseudoTerminal'>;
 

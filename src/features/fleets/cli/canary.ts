@@ -1,18 +1,18 @@
 /** Watches a canary after its update, while it still holds its deploy lock, so that a failure marks its release. */
-import { spanText } from '../../../base/docker-units.js';
-import type { ServiceSpecJson, TaskJson } from '../../../cli/client/docker-json.js';
-import type { SwarmApi } from '../../../cli/client/swarm-api.js';
-import type { Stack } from '../../../cli/compose/convert.js';
-import { specError } from '../../../cli/error.js';
-import { describeEnd } from '../../../cli/stack/failures.js';
-import type { DeployStep } from '../../../cli/stack/step.js';
-import { poll } from '../../../cli/stack/wait.js';
-import { hasCheck } from '../../../cli/stack/watch.js';
-import { portKeyOf } from '../../../model/floating-addresses.js';
-import { readLabel } from '../../../model/labels.js';
-import type { ProblemCode } from '../../../model/problem-codes.js';
-import { namePort } from '../../../model/sites.js';
-import { isFailedState } from '../../../model/task-predicates.js';
+import { spanText } from '../../../base/docker-units.ts';
+import type { ServiceSpecJson, TaskJson } from '../../../cli/client/docker-json.ts';
+import type { SwarmApi } from '../../../cli/client/swarm-api.ts';
+import type { Stack } from '../../../cli/compose/convert.ts';
+import { specError } from '../../../cli/error.ts';
+import { describeEnd } from '../../../cli/stack/failures.ts';
+import type { DeployStep } from '../../../cli/stack/step.ts';
+import { poll } from '../../../cli/stack/wait.ts';
+import { hasCheck } from '../../../cli/stack/watch.ts';
+import { portKeyOf } from '../../../model/floating-addresses.ts';
+import { readLabel } from '../../../model/labels.ts';
+import type { ProblemCode } from '../../../model/problem-codes.ts';
+import { namePort } from '../../../model/sites.ts';
+import { isFailedState } from '../../../model/task-predicates.ts';
 
 /** Gathering the problems asks every node, so it is done rarely. */
 const PROBLEMS_EVERY_MS = 15_000;

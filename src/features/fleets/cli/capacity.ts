@@ -1,9 +1,9 @@
 /** Refuses a rollout for which the swarm has no room, before its first site is changed. */
-import { addCount, groupBy, sumOf } from '../../../base/collections.js';
-import type { ServiceSpecJson } from '../../../cli/client/docker-json.js';
-import { specError } from '../../../cli/error.js';
-import type { NetworkRoom, SwarmRoom } from '../../../model/swarm-room.js';
-import type { PlannedInstance } from './plan.js';
+import { addCount, groupBy, sumOf } from '../../../base/collections.ts';
+import type { ServiceSpecJson } from '../../../cli/client/docker-json.ts';
+import { specError } from '../../../cli/error.ts';
+import type { NetworkRoom, SwarmRoom } from '../../../model/swarm-room.ts';
+import type { PlannedInstance } from './plan.ts';
 
 /** A subnet's own address, its gateway and its broadcast address. */
 const RESERVED_ADDRESSES = 3;

@@ -1,12 +1,12 @@
 /** Finds what the sites of a fleet would contend for. Each instance alone passes the check of an ordinary stack. */
-import type { Json, ServiceSpecJson } from '../../../cli/client/docker-json.js';
-import type { Stack } from '../../../cli/compose/convert.js';
-import { specError } from '../../../cli/error.js';
-import { fixedVipsOf } from '../../../cli/stack/vips.js';
-import { slugOf } from '../../../model/fleets/names.js';
-import { listClaimedHosts } from '../../../model/https/http-routes.js';
-import { readLabel } from '../../../model/labels.js';
-import { foldSiteValue, isSiteValue, SITE_CHARS_MAX } from '../../../model/sites.js';
+import type { Json, ServiceSpecJson } from '../../../cli/client/docker-json.ts';
+import type { Stack } from '../../../cli/compose/convert.ts';
+import { specError } from '../../../cli/error.ts';
+import { fixedVipsOf } from '../../../cli/stack/vips.ts';
+import { slugOf } from '../../../model/fleets/names.ts';
+import { listClaimedHosts } from '../../../model/https/http-routes.ts';
+import { readLabel } from '../../../model/labels.ts';
+import { foldSiteValue, isSiteValue, SITE_CHARS_MAX } from '../../../model/sites.ts';
 
 /** @param values Of the node label, one for each node that has it. */
 export function checkSiteValues(key: string, values: readonly string[]): void {

@@ -1,10 +1,10 @@
-import { printable } from '../../../base/printable.js';
-import type { SwarmApi } from '../../../cli/client/swarm-api.js';
-import { CliError } from '../../../cli/error.js';
-import type { DeployOptions } from '../../../cli/stack/deploy.js';
-import type { DeployLock } from '../../../cli/stack/deploy-lock.js';
-import type { Fleet } from '../../../model/fleets/fleet.js';
-import type { SwarmSnapshot } from './snapshot.js';
+import { printable } from '../../../base/printable.ts';
+import type { SwarmApi } from '../../../cli/client/swarm-api.ts';
+import { CliError } from '../../../cli/error.ts';
+import type { DeployOptions } from '../../../cli/stack/deploy.ts';
+import type { DeployLock } from '../../../cli/stack/deploy-lock.ts';
+import type { Fleet } from '../../../model/fleets/fleet.ts';
+import type { SwarmSnapshot } from './snapshot.ts';
 
 /** What the deployments of a fleet's sites share. */
 export interface SiteContext {

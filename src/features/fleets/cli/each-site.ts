@@ -1,9 +1,9 @@
-import { groupBy } from '../../../base/collections.js';
-import { compareNames } from '../../../base/compare-names.js';
-import { mapConcurrently } from '../../../base/io/map-concurrently.js';
-import { listSome } from '../../../base/list-some.js';
-import { CliError, specError } from '../../../cli/error.js';
-import { NAMED_SITES_MAX } from './fleet-api.js';
+import { groupBy } from '../../../base/collections.ts';
+import { compareNames } from '../../../base/compare-names.ts';
+import { mapConcurrently } from '../../../base/io/map-concurrently.ts';
+import { listSome } from '../../../base/list-some.ts';
+import { CliError, specError } from '../../../cli/error.ts';
+import { NAMED_SITES_MAX } from './fleet-api.ts';
 
 /** Sites that are checked at a time. This hides the latency of a remote manager. */
 const CHECKS_MAX = 8;

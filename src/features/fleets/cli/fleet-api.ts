@@ -1,13 +1,13 @@
-import { listSome } from '../../../base/list-some.js';
-import { ignoreNotFound } from '../../../cli/client/agent-client.js';
-import type { SwarmApi } from '../../../cli/client/swarm-api.js';
-import { refusedWith } from '../../../cli/error.js';
-import { awaitFreeStack, DeployLock } from '../../../cli/stack/deploy-lock.js';
-import type { WaitOptions } from '../../../cli/stack/wait.js';
-import type { Fleet, FleetSite } from '../../../model/fleets/fleet.js';
-import { slugOf } from '../../../model/fleets/names.js';
-import type { ReleaseOrigin } from '../../../model/releases.js';
-import { foldSiteValue } from '../../../model/sites.js';
+import { listSome } from '../../../base/list-some.ts';
+import { ignoreNotFound } from '../../../cli/client/agent-client.ts';
+import type { SwarmApi } from '../../../cli/client/swarm-api.ts';
+import { refusedWith } from '../../../cli/error.ts';
+import { awaitFreeStack, DeployLock } from '../../../cli/stack/deploy-lock.ts';
+import type { WaitOptions } from '../../../cli/stack/wait.ts';
+import type { Fleet, FleetSite } from '../../../model/fleets/fleet.ts';
+import { slugOf } from '../../../model/fleets/names.ts';
+import type { ReleaseOrigin } from '../../../model/releases.ts';
+import { foldSiteValue } from '../../../model/sites.ts';
 
 export const NAMED_SITES_MAX = 5;
 

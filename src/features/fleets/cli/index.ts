@@ -1,2 +1,2 @@
-export { deployFleet } from './deploy.js';
-export { isFleet, removeFleet, rollBackFleet, showFleetHistory, showSites } from './manage.js';
+export { deployFleet } from './deploy.ts';
+export { isFleet, removeFleet, rollBackFleet, showFleetHistory, showSites } from './manage.ts';

@@ -1,24 +1,24 @@
 /** Turns the compose file into one site's stack. */
 import { dirname, resolve } from 'node:path';
-import { type Json, type ServiceSpecJson, withContainer } from '../../../cli/client/docker-json.js';
-import { Budget } from '../../../cli/compose/budget.js';
-import type { Stack, StackService } from '../../../cli/compose/convert.js';
-import { readEnvValues } from '../../../cli/compose/env-file.js';
-import type { Variables, Warn } from '../../../cli/compose/interpolate.js';
+import { type Json, type ServiceSpecJson, withContainer } from '../../../cli/client/docker-json.ts';
+import { Budget } from '../../../cli/compose/budget.ts';
+import type { Stack, StackService } from '../../../cli/compose/convert.ts';
+import { readEnvValues } from '../../../cli/compose/env-file.ts';
+import type { Variables, Warn } from '../../../cli/compose/interpolate.ts';
 import {
   type LoadedCompose,
   type LoadOptions,
   loadCompose,
   toStack,
-} from '../../../cli/compose/load.js';
-import type { ComposeFile, ComposeService } from '../../../cli/compose/model.js';
-import { readProjectVariables } from '../../../cli/compose/project-variables.js';
-import { specError } from '../../../cli/error.js';
-import { nameInstance } from '../../../model/fleets/names.js';
-import { PREDEFINED_NETWORKS } from '../../../model/service-model.js';
-import { constraintOfSite, formatSite, type Site } from '../../../model/sites.js';
-import type { Labels } from '../../../model/swarm-model.js';
-import { type SiteFiles, variablesOfSite, withSiteBlobs } from './site-files.js';
+} from '../../../cli/compose/load.ts';
+import type { ComposeFile, ComposeService } from '../../../cli/compose/model.ts';
+import { readProjectVariables } from '../../../cli/compose/project-variables.ts';
+import { specError } from '../../../cli/error.ts';
+import { nameInstance } from '../../../model/fleets/names.ts';
+import { PREDEFINED_NETWORKS } from '../../../model/service-model.ts';
+import { constraintOfSite, formatSite, type Site } from '../../../model/sites.ts';
+import type { Labels } from '../../../model/swarm-model.ts';
+import { type SiteFiles, variablesOfSite, withSiteBlobs } from './site-files.ts';
 
 const CONDITIONS = {
   service_started: 'started',

@@ -1,18 +1,18 @@
 /** Loads the compose file once for each site. */
 import { join } from 'node:path';
-import { entryOf, groupBy } from '../../../base/collections.js';
-import { compareNames } from '../../../base/compare-names.js';
-import type { NodeJson } from '../../../cli/client/docker-json.js';
-import type { Stack } from '../../../cli/compose/convert.js';
-import { type LoadedCompose, type LoadOptions, withBuilds } from '../../../cli/compose/load.js';
-import { withLocation } from '../../../cli/compose/locations.js';
-import type { Fleet, FleetSite } from '../../../model/fleets/fleet.js';
-import { nameInstance } from '../../../model/fleets/names.js';
-import { foldSiteValue } from '../../../model/sites.js';
-import { checkSiteConflicts } from './conflicts.js';
-import { forEachSite } from './each-site.js';
-import { folderOf, loadInstance, toInstance } from './instance.js';
-import { findSiteFiles } from './site-files.js';
+import { entryOf, groupBy } from '../../../base/collections.ts';
+import { compareNames } from '../../../base/compare-names.ts';
+import type { NodeJson } from '../../../cli/client/docker-json.ts';
+import type { Stack } from '../../../cli/compose/convert.ts';
+import { type LoadedCompose, type LoadOptions, withBuilds } from '../../../cli/compose/load.ts';
+import { withLocation } from '../../../cli/compose/locations.ts';
+import type { Fleet, FleetSite } from '../../../model/fleets/fleet.ts';
+import { nameInstance } from '../../../model/fleets/names.ts';
+import { foldSiteValue } from '../../../model/sites.ts';
+import { checkSiteConflicts } from './conflicts.ts';
+import { forEachSite } from './each-site.ts';
+import { folderOf, loadInstance, toInstance } from './instance.ts';
+import { findSiteFiles } from './site-files.ts';
 
 export interface Instance {
   /** The site's value of the node label. */

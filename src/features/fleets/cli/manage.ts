@@ -1,27 +1,27 @@
 /** The commands that show, roll back and remove a fleet. */
-import { listSome } from '../../../base/list-some.js';
-import type { SwarmApi } from '../../../cli/client/swarm-api.js';
-import { refusedWith, specError } from '../../../cli/error.js';
-import { warnIfStale } from '../../../cli/format/list.js';
-import { printJson } from '../../../cli/output.js';
-import type { DeployOptions } from '../../../cli/stack/deploy.js';
-import { removeStack } from '../../../cli/stack/remove.js';
-import type { WaitOptions } from '../../../cli/stack/wait.js';
-import type { Fleet, FleetSite } from '../../../model/fleets/fleet.js';
-import { findNewestRelease } from '../core/work.js';
-import { createContext } from './context.js';
-import { type FleetFlags, PARALLEL_DEFAULT, parseParallel } from './flags.js';
+import { listSome } from '../../../base/list-some.ts';
+import type { SwarmApi } from '../../../cli/client/swarm-api.ts';
+import { refusedWith, specError } from '../../../cli/error.ts';
+import { warnIfStale } from '../../../cli/format/list.ts';
+import { printJson } from '../../../cli/output.ts';
+import type { DeployOptions } from '../../../cli/stack/deploy.ts';
+import { removeStack } from '../../../cli/stack/remove.ts';
+import type { WaitOptions } from '../../../cli/stack/wait.ts';
+import type { Fleet, FleetSite } from '../../../model/fleets/fleet.ts';
+import { findNewestRelease } from '../core/work.ts';
+import { createContext } from './context.ts';
+import { type FleetFlags, PARALLEL_DEFAULT, parseParallel } from './flags.ts';
 import {
   NAMED_SITES_MAX,
   readFleet,
   requireFleet,
   selectSites,
   withFleetLock,
-} from './fleet-api.js';
-import { drain } from './rollout.js';
-import { SwarmSnapshot } from './snapshot.js';
-import { formatFleetReleases, formatSites } from './table.js';
-import { withdrawRelease } from './withdraw.js';
+} from './fleet-api.ts';
+import { drain } from './rollout.ts';
+import { SwarmSnapshot } from './snapshot.ts';
+import { formatFleetReleases, formatSites } from './table.ts';
+import { withdrawRelease } from './withdraw.ts';
 
 export async function showSites(
   api: SwarmApi,

@@ -1,10 +1,10 @@
 /** Finds out whether a site can be updated now. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { ignoreCliError } from '../../../cli/error.js';
-import type { DeployOptions } from '../../../cli/stack/deploy.js';
-import type { FleetSite } from '../../../model/fleets/fleet.js';
-import type { SiteContext } from './context.js';
-import { readFleet } from './fleet-api.js';
+import { ignoreCliError } from '../../../cli/error.ts';
+import type { DeployOptions } from '../../../cli/stack/deploy.ts';
+import type { FleetSite } from '../../../model/fleets/fleet.ts';
+import type { SiteContext } from './context.ts';
+import { readFleet } from './fleet-api.ts';
 
 /** The default of `shoal.replace-after`, and time to schedule the replacements. */
 const REPLACEMENT_MS = 30_000;

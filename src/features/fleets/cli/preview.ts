@@ -1,14 +1,14 @@
 /** `stack deploy --per --dry-run`. */
-import { groupBy } from '../../../base/collections.js';
-import { listSome } from '../../../base/list-some.js';
-import { printable } from '../../../base/printable.js';
-import type { NodeJson } from '../../../cli/client/docker-json.js';
-import type { SwarmApi } from '../../../cli/client/swarm-api.js';
-import type { DeployOptions } from '../../../cli/stack/deploy.js';
-import { describeDeployment } from '../../../cli/stack/dry-run.js';
-import type { Fleet, FleetSite } from '../../../model/fleets/fleet.js';
-import { NAMED_SITES_MAX } from './fleet-api.js';
-import type { PlannedInstance } from './plan.js';
+import { groupBy } from '../../../base/collections.ts';
+import { listSome } from '../../../base/list-some.ts';
+import { printable } from '../../../base/printable.ts';
+import type { NodeJson } from '../../../cli/client/docker-json.ts';
+import type { SwarmApi } from '../../../cli/client/swarm-api.ts';
+import type { DeployOptions } from '../../../cli/stack/deploy.ts';
+import { describeDeployment } from '../../../cli/stack/dry-run.ts';
+import type { Fleet, FleetSite } from '../../../model/fleets/fleet.ts';
+import { NAMED_SITES_MAX } from './fleet-api.ts';
+import type { PlannedInstance } from './plan.ts';
 
 function describeAbsence({ awaitsNodes, nodes, offlineNodes }: FleetSite): string {
   if (offlineNodes.length === nodes.length) return 'offline, so on return';

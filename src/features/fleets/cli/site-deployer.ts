@@ -1,19 +1,19 @@
-import type { ServiceSpecJson } from '../../../cli/client/docker-json.js';
-import type { Stack } from '../../../cli/compose/convert.js';
-import { withLocation } from '../../../cli/compose/locations.js';
-import { changeStack, type DeployOptions } from '../../../cli/stack/deploy.js';
-import type { Deployment } from '../../../cli/stack/plan.js';
-import { isGoodRelease } from '../../../model/releases.js';
-import { describeRelapse, type SiteWork } from '../core/work.js';
-import { soakStep } from './canary.js';
-import type { SiteContext } from './context.js';
-import { readSiteError } from './context.js';
-import { readFleet } from './fleet-api.js';
-import type { PlannedInstance } from './plan.js';
+import type { ServiceSpecJson } from '../../../cli/client/docker-json.ts';
+import type { Stack } from '../../../cli/compose/convert.ts';
+import { withLocation } from '../../../cli/compose/locations.ts';
+import { changeStack, type DeployOptions } from '../../../cli/stack/deploy.ts';
+import type { Deployment } from '../../../cli/stack/plan.ts';
+import { isGoodRelease } from '../../../model/releases.ts';
+import { describeRelapse, type SiteWork } from '../core/work.ts';
+import { soakStep } from './canary.ts';
+import type { SiteContext } from './context.ts';
+import { readSiteError } from './context.ts';
+import { readFleet } from './fleet-api.ts';
+import type { PlannedInstance } from './plan.ts';
 
-import { isAway, readSettledSite, readSite, whileOnline } from './presence.js';
-import type { RolloutEffects, SiteOutcome } from './rollout.js';
-import { withdrawRelease } from './withdraw.js';
+import { isAway, readSettledSite, readSite, whileOnline } from './presence.ts';
+import type { RolloutEffects, SiteOutcome } from './rollout.ts';
+import { withdrawRelease } from './withdraw.ts';
 
 /** Reading all sites takes time in their number, so larger fleets are reviewed less often. */
 const REVIEW_MS_PER_SITE = 25;

@@ -1,13 +1,13 @@
 /** Finds what a site has of its own: variables, an override file, and the content of secrets and configs. */
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { groupBy } from '../../../base/collections.js';
-import type { Variables, Warn } from '../../../cli/compose/interpolate.js';
-import type { ComposeBlob, ComposeFile } from '../../../cli/compose/model.js';
-import { nameOfFile } from '../../../cli/compose/yaml-file.js';
-import { specError, usage } from '../../../cli/error.js';
-import { slugOf } from '../../../model/fleets/names.js';
-import type { Labels } from '../../../model/swarm-model.js';
+import { groupBy } from '../../../base/collections.ts';
+import type { Variables, Warn } from '../../../cli/compose/interpolate.ts';
+import type { ComposeBlob, ComposeFile } from '../../../cli/compose/model.ts';
+import { nameOfFile } from '../../../cli/compose/yaml-file.ts';
+import { specError, usage } from '../../../cli/error.ts';
+import { slugOf } from '../../../model/fleets/names.ts';
+import type { Labels } from '../../../model/swarm-model.ts';
 
 const OVERRIDE = /^(?:docker-)?compose(?:\.override)?\.ya?ml$/i;
 const BLOB_KINDS = ['secrets', 'configs'] as const;

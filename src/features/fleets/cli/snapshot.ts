@@ -1,7 +1,7 @@
-import { groupBy } from '../../../base/collections.js';
-import type { ServiceJson } from '../../../cli/client/docker-json.js';
-import type { SwarmApi } from '../../../cli/client/swarm-api.js';
-import { NAMESPACE_LABEL } from '../../../model/service-model.js';
+import { groupBy } from '../../../base/collections.ts';
+import type { ServiceJson } from '../../../cli/client/docker-json.ts';
+import type { SwarmApi } from '../../../cli/client/swarm-api.ts';
+import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
 
 /** The swarm's services at one moment. Listing them for each site would take quadratic time. */
 export class SwarmSnapshot {

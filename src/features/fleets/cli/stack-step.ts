@@ -1,8 +1,8 @@
-import type { ServiceSpecJson } from '../../../cli/client/docker-json.js';
-import { specError } from '../../../cli/error.js';
-import type { DeployStep } from '../../../cli/stack/step.js';
-import { readLabel } from '../../../model/labels.js';
-import { NAMESPACE_LABEL } from '../../../model/service-model.js';
+import type { ServiceSpecJson } from '../../../cli/client/docker-json.ts';
+import { specError } from '../../../cli/error.ts';
+import type { DeployStep } from '../../../cli/stack/step.ts';
+import { readLabel } from '../../../model/labels.ts';
+import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
 
 /** Refuses a deployment that lacks `--per`: it would run beside the fleet, or free an instance from its site. */
 export const fleetsStep: DeployStep = {

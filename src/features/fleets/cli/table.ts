@@ -1,6 +1,6 @@
-import { groupBy } from '../../../base/collections.js';
-import { ago } from '../../../cli/format/units.js';
-import { formatTable } from '../../../cli/output.js';
+import { groupBy } from '../../../base/collections.ts';
+import { ago } from '../../../cli/format/units.ts';
+import { formatTable } from '../../../cli/output.ts';
 import {
   describeSiteRelease,
   describeSiteState,
@@ -8,7 +8,7 @@ import {
   type FleetSite,
   findUsualRelease,
   isUsualSite,
-} from '../../../model/fleets/fleet.js';
+} from '../../../model/fleets/fleet.ts';
 
 /** A table of this many rows fits a terminal. */
 const ROWS_MAX = 20;

@@ -1,15 +1,15 @@
-import type { DeployOptions } from '../../../cli/stack/deploy.js';
-import { rollBackStack } from '../../../cli/stack/releases.js';
-import { removeStack } from '../../../cli/stack/remove.js';
+import type { DeployOptions } from '../../../cli/stack/deploy.ts';
+import { rollBackStack } from '../../../cli/stack/releases.ts';
+import { removeStack } from '../../../cli/stack/remove.ts';
 import {
   findFleetRelease,
   findReturnTarget,
   type ReturnGoal,
-} from '../../../model/fleets/releases.js';
-import type { SiteContext } from './context.js';
-import { readSiteError } from './context.js';
+} from '../../../model/fleets/releases.ts';
+import type { SiteContext } from './context.ts';
+import { readSiteError } from './context.ts';
 
-import { isAway, readSite, whileOnline } from './presence.js';
+import { isAway, readSite, whileOnline } from './presence.ts';
 
 /**
  * Returns a site to an earlier release.

@@ -1,14 +1,14 @@
-import { groupBy } from '../../../base/collections.js';
-import { type Fleet, type FleetSite, findUsualRelease } from '../../../model/fleets/fleet.js';
-import { slugOf } from '../../../model/fleets/names.js';
-import { defineProblems } from '../../../model/problem-texts.js';
-import { NAMESPACE_LABEL } from '../../../model/service-model.js';
-import type { Facts } from '../../../tools/health/problems/core/facts.js';
-import { conditionsOf, type Rule } from '../../../tools/health/problems/core/rule.js';
-import { isPlainWord, listWords } from '../../../tools/health/problems/core/words.js';
-import type { Overview } from '../../../tools/health/problems/wire/overview.js';
+import { groupBy } from '../../../base/collections.ts';
+import type { Facts } from '../../../health/problems/core/facts.ts';
+import { conditionsOf, type Rule } from '../../../health/problems/core/rule.ts';
+import { isPlainWord, listWords } from '../../../health/problems/core/words.ts';
+import type { Overview } from '../../../health/problems/wire/overview.ts';
+import { type Fleet, type FleetSite, findUsualRelease } from '../../../model/fleets/fleet.ts';
+import { slugOf } from '../../../model/fleets/names.ts';
+import { defineProblems } from '../../../model/problem-texts.ts';
+import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
 
-declare module '../../../tools/health/problems/core/facts.js' {
+declare module '../../../health/problems/core/facts.ts' {
   interface Facts {
     /** Absent on workers. */
     readonly fleets?: readonly Fleet[] | undefined;

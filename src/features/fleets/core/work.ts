@@ -1,6 +1,6 @@
 /** Decides what a deployment of a fleet has left to do. No rollout is stored, so this infers it from the sites. */
-import type { Fleet, FleetSite } from '../../../model/fleets/fleet.js';
-import { isGoodRelease, type ReleaseResult } from '../../../model/releases.js';
+import type { Fleet, FleetSite } from '../../../model/fleets/fleet.ts';
+import { isGoodRelease, type ReleaseResult } from '../../../model/releases.ts';
 
 interface PlannedSite {
   readonly name: string;

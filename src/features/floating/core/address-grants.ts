@@ -1,6 +1,6 @@
 /** Limits what a node may claim in the election to what the managers' assignments make possible (ADR 98). */
-import type { AddressEntry } from '../wire/messages.js';
-import { computePriority } from './priority.js';
+import type { AddressEntry } from '../wire/messages.ts';
+import { computePriority } from './priority.ts';
 
 export interface AddressGrants {
   /** These nodes run a release that does not sign its frames. */

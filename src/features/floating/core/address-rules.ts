@@ -1,26 +1,23 @@
 /** These rules compare what the nodes report about each floating address. */
 
-import { entryOf, groupBy } from '../../../base/collections.js';
-import { compareNames } from '../../../base/compare-names.js';
-import { readLabel } from '../../../model/labels.js';
-import type { DetectedProblem } from '../../../model/problem-codes.js';
-import { defineProblems } from '../../../model/problem-texts.js';
-import { foldSiteValue, type Site } from '../../../model/sites.js';
-import type { Facts, NodeFacts, ServiceFacts } from '../../../tools/health/problems/core/facts.js';
-import {
-  groupNonListeningTasks,
-  listSiteNodes,
-} from '../../../tools/health/problems/core/port-rules.js';
+import { entryOf, groupBy } from '../../../base/collections.ts';
+import { compareNames } from '../../../base/compare-names.ts';
+import type { Facts, NodeFacts, ServiceFacts } from '../../../health/problems/core/facts.ts';
+import { groupNonListeningTasks, listSiteNodes } from '../../../health/problems/core/port-rules.ts';
 import {
   conditionsOf,
   linkBetween,
   type Rule,
   type RuleContext,
   type Rules,
-} from '../../../tools/health/problems/core/rule.js';
-import { listNodes, listWords } from '../../../tools/health/problems/core/words.js';
-import type { ReportedAddress } from '../../../tools/health/problems/wire/node-report.js';
-import type { AddressOverview } from '../../../tools/health/problems/wire/overview.js';
+} from '../../../health/problems/core/rule.ts';
+import { listNodes, listWords } from '../../../health/problems/core/words.ts';
+import type { ReportedAddress } from '../../../health/problems/wire/node-report.ts';
+import type { AddressOverview } from '../../../health/problems/wire/overview.ts';
+import { readLabel } from '../../../model/labels.ts';
+import type { DetectedProblem } from '../../../model/problem-codes.ts';
+import { defineProblems } from '../../../model/problem-texts.ts';
+import { foldSiteValue, type Site } from '../../../model/sites.ts';
 
 /** An election takes up to two seconds, and the reports of nodes are not of one instant. */
 const SETTLE_MS = 5000;

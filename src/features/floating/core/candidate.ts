@@ -1,9 +1,9 @@
-import { hashText } from '../../../dataplane/core/hash.js';
-import type { AddressMode } from '../../../model/floating-addresses.js';
-import type { AddressEntry } from '../wire/messages.js';
-import { type Dependencies, HolderLosses, listStated } from './dependencies.js';
-import { FormerHolders, type HolderPeer } from './former-holders.js';
-import { Hearing } from './hearing.js';
+import { hashText } from '../../../dataplane/core/hash.ts';
+import type { AddressMode } from '../../../model/floating-addresses.ts';
+import type { AddressEntry } from '../wire/messages.ts';
+import { type Dependencies, HolderLosses, listStated } from './dependencies.ts';
+import { FormerHolders, type HolderPeer } from './former-holders.ts';
+import { Hearing } from './hearing.ts';
 import {
   computePriority,
   countServed,
@@ -11,8 +11,8 @@ import {
   type Standing,
   UNABLE,
   UNHEARD,
-} from './priority.js';
-import { BEAT_MS, LIFETIME_MS, SILENCE_MS } from './timers.js';
+} from './priority.ts';
+import { BEAT_MS, LIFETIME_MS, SILENCE_MS } from './timers.ts';
 
 /** Standbys start up to twice this much later, so that the first claim silences the others. */
 const SKEW_MS = 100;

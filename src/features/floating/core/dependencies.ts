@@ -4,8 +4,8 @@
  * reach: the holder broadcasts the services on its tasks' networks of which it reaches no task, and a standby across
  * the partition takes over only if it reaches all that the holder does, and more (ADR 53).
  */
-import { hashText } from '../../../dataplane/core/hash.js';
-import { SILENCE_MS } from './timers.js';
+import { hashText } from '../../../dataplane/core/hash.ts';
+import { SILENCE_MS } from './timers.ts';
 
 /** The holder names at most this many services. Omitting one can only prevent a move. */
 const STATED_MAX = 63;

@@ -1,10 +1,10 @@
-import { entryOf } from '../../../base/collections.js';
-import type { Core } from '../../../base/core.js';
-import type { FloatingMessage } from '../wire/messages.js';
-import { Candidate, type CandidateInputs, type CandidateOutbox, rankOf } from './candidate.js';
-import { Receipts } from './hearing.js';
-import { UNHEARD } from './priority.js';
-import { BEAT_MS, LIFETIME_MS } from './timers.js';
+import { entryOf } from '../../../base/collections.ts';
+import type { Core } from '../../../base/core.ts';
+import type { FloatingMessage } from '../wire/messages.ts';
+import { Candidate, type CandidateInputs, type CandidateOutbox, rankOf } from './candidate.ts';
+import { Receipts } from './hearing.ts';
+import { UNHEARD } from './priority.ts';
+import { BEAT_MS, LIFETIME_MS } from './timers.ts';
 
 /** A process that was stopped for this long may have lost its addresses, and another node may have them. */
 const STALL_MS = LIFETIME_MS - 3000;

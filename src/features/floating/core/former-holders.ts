@@ -1,4 +1,4 @@
-import { SILENCE_MS } from './timers.js';
+import { SILENCE_MS } from './timers.ts';
 
 /** A former holder is forgotten when it has been silent for this long. A lost one has this time to return. */
 const FORWARD_MS = 5000;

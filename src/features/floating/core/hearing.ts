@@ -1,5 +1,5 @@
 /** A link may send and not receive. So a holder needs evidence that it hears, and the standbys supply it. */
-import { BEAT_MS, SILENCE_MS } from './timers.js';
+import { BEAT_MS, SILENCE_MS } from './timers.ts';
 
 /** The node that sent the last receipt sends the next one this long after a heartbeat. */
 const RECEIPT_MS = 2.5 * BEAT_MS;

@@ -1,5 +1,5 @@
 /** These nftables tables exist only during a move, and keep the connections that former holders have. */
-import { formatMac } from '../../../dataplane/wire/ethernet.js';
+import { formatMac } from '../../../dataplane/wire/ethernet.ts';
 
 export interface MoveTable {
   readonly kind: 'table';

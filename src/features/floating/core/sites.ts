@@ -1,6 +1,6 @@
 /** Decides on which link of this host a floating address belongs. */
 import ipaddr from 'ipaddr.js';
-import type { AddressMode } from '../../../model/floating-addresses.js';
+import type { AddressMode } from '../../../model/floating-addresses.ts';
 
 export interface HostLink {
   readonly index: number;

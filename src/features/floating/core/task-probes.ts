@@ -1,4 +1,4 @@
-import type { Core } from '../../../base/core.js';
+import type { Core } from '../../../base/core.ts';
 
 const INTERVAL_MS = 1000;
 /** After a miss the node asks more tasks, and sooner. */

@@ -1,12 +1,12 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { attempt } from '../../../base/attempt.js';
-import { groupBy } from '../../../base/collections.js';
-import { errorMessage } from '../../../base/error.js';
-import { coalesce } from '../../../base/io/coalesce.js';
-import { CoreDriver, nowMs } from '../../../base/io/driver.js';
-import { addHousekeeping } from '../../../base/io/housekeeping.js';
-import type { Logger } from '../../../base/logger.js';
-import { type HostState, isShoalLink } from '../../../dataplane/host/index.js';
+import { attempt } from '../../../base/attempt.ts';
+import { groupBy } from '../../../base/collections.ts';
+import { errorMessage } from '../../../base/error.ts';
+import { coalesce } from '../../../base/io/coalesce.ts';
+import { CoreDriver, nowMs } from '../../../base/io/driver.ts';
+import { addHousekeeping } from '../../../base/io/housekeeping.ts';
+import type { Logger } from '../../../base/logger.ts';
+import { type HostState, isShoalLink } from '../../../dataplane/host/index.ts';
 import {
   findLink,
   ignoring,
@@ -16,17 +16,17 @@ import {
   removeAddress,
   setFloatingAddress,
   watchLinks,
-} from '../../../dataplane/io/index.js';
-import { formatMac, parseMac } from '../../../dataplane/wire/ethernet.js';
-import type { AddressMode } from '../../../model/floating-addresses.js';
+} from '../../../dataplane/io/index.ts';
+import { formatMac, parseMac } from '../../../dataplane/wire/ethernet.ts';
+import type { AddressMode } from '../../../model/floating-addresses.ts';
 import type {
   AddressState,
   Candidate,
   CandidateInputs,
   CandidateOutbox,
-} from '../core/candidate.js';
-import { AddressElection, type ElectionInput } from '../core/election.js';
-import type { MovedConnection } from '../core/move-tables.js';
+} from '../core/candidate.ts';
+import { AddressElection, type ElectionInput } from '../core/election.ts';
+import type { MovedConnection } from '../core/move-tables.ts';
 import {
   type FloatingSite,
   findSite,
@@ -34,11 +34,11 @@ import {
   type HostLink,
   type LinkAddress,
   type Obstacle,
-} from '../core/sites.js';
-import { LIFETIME_MS } from '../core/timers.js';
-import type { FrameTrust } from './frame-trust.js';
-import { LinkPort } from './link-port.js';
-import { Moves } from './moves.js';
+} from '../core/sites.ts';
+import { LIFETIME_MS } from '../core/timers.ts';
+import type { FrameTrust } from './frame-trust.ts';
+import { LinkPort } from './link-port.ts';
+import { Moves } from './moves.ts';
 
 const LOOPBACK_INDEX = 1;
 /** Tasks add and remove links in bursts. */

@@ -1,12 +1,12 @@
-import { entryOf, groupBy, MultiMap } from '../../../base/collections.js';
-import { withoutPrefix } from '../../../base/ip-address.js';
-import type { Logger } from '../../../base/logger.js';
-import type { Listeners } from '../../../data-process/listeners.js';
-import type { PortServiceRow } from '../../../data-process/port-rows.js';
-import type { AppliedChange, LinkRow, Rows } from '../../../data-process/rows.js';
-import type { HostState } from '../../../dataplane/host/index.js';
-import { INGRESS_IFNAME } from '../../../dataplane/host/index.js';
-import { type Dependencies, findDependencies } from '../core/dependencies.js';
+import { entryOf, groupBy, MultiMap } from '../../../base/collections.ts';
+import { withoutPrefix } from '../../../base/ip-address.ts';
+import type { Logger } from '../../../base/logger.ts';
+import type { Listeners } from '../../../data-process/listeners.ts';
+import type { PortServiceRow } from '../../../data-process/port-rows.ts';
+import type { AppliedChange, LinkRow, Rows } from '../../../data-process/rows.ts';
+import type { HostState } from '../../../dataplane/host/index.ts';
+import { INGRESS_IFNAME } from '../../../dataplane/host/index.ts';
+import { type Dependencies, findDependencies } from '../core/dependencies.ts';
 import {
   type AddressStatus,
   FloatingAddresses,
@@ -14,8 +14,8 @@ import {
   type ProbeSource,
   TaskProber,
   type WantedAddress,
-} from '../index.js';
-import { FrameTrust, type FrameTrustOptions } from './frame-trust.js';
+} from '../index.ts';
+import { FrameTrust, type FrameTrustOptions } from './frame-trust.ts';
 
 /** After a flow has failed, the node probes its tasks for this long. */
 const DOUBT_MS = 10_000;

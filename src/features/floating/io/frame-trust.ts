@@ -1,9 +1,9 @@
-import { dropOldest, entryOf } from '../../../base/collections.js';
-import { type Signer, signerOf, verifierOf } from '../../../base/io/ed25519.js';
-import { TokenBucket } from '../../../dataplane/core/token-bucket.js';
-import type { ClaimKind } from '../../../model/trust.js';
-import { type AddressGrants, exceedsGrant, type OwnPosition } from '../core/address-grants.js';
-import type { AddressEntry } from '../wire/messages.js';
+import { dropOldest, entryOf } from '../../../base/collections.ts';
+import { type Signer, signerOf, verifierOf } from '../../../base/io/ed25519.ts';
+import { TokenBucket } from '../../../dataplane/core/token-bucket.ts';
+import type { ClaimKind } from '../../../model/trust.ts';
+import { type AddressGrants, exceedsGrant, type OwnPosition } from '../core/address-grants.ts';
+import type { AddressEntry } from '../wire/messages.ts';
 
 /** Keeps this use of a node's key apart from others. */
 const LABEL = Buffer.from('shoal floating addresses 2');

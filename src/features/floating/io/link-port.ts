@@ -1,7 +1,7 @@
 import { createHmac, timingSafeEqual } from 'node:crypto';
-import { chunks } from '../../../base/collections.js';
-import { SIGNATURE_BYTES } from '../../../base/io/ed25519.js';
-import { RawSocket } from '../../../dataplane/io/index.js';
+import { chunks } from '../../../base/collections.ts';
+import { SIGNATURE_BYTES } from '../../../base/io/ed25519.ts';
+import { RawSocket } from '../../../dataplane/io/index.ts';
 import {
   ETHERNET_HEADER_BYTES,
   ETHERNET_SOURCE_OFFSET,
@@ -10,16 +10,16 @@ import {
   encodeEthernetHeader,
   parseMac,
   readMac,
-} from '../../../dataplane/wire/ethernet.js';
+} from '../../../dataplane/wire/ethernet.ts';
 import {
   answerFilter,
   BROADCAST_MAC,
   decodeAnswer,
   encodeAnnouncement,
   encodeProbe,
-} from '../../../dataplane/wire/neighbor-frames.js';
-import type { ElectionInput } from '../core/election.js';
-import type { HostLink } from '../core/sites.js';
+} from '../../../dataplane/wire/neighbor-frames.ts';
+import type { ElectionInput } from '../core/election.ts';
+import type { HostLink } from '../core/sites.ts';
 import {
   ADDRESS_ENTRIES_MAX,
   type AddressEntry,
@@ -27,8 +27,8 @@ import {
   ETHERTYPE_FLOATING,
   encodeFloatingMessage,
   floatingMessageBytes,
-} from '../wire/messages.js';
-import type { FrameTrust } from './frame-trust.js';
+} from '../wire/messages.ts';
+import type { FrameTrust } from './frame-trust.ts';
 
 const TAG_BYTES = 16;
 const BUFFER_BYTES = 256 << 10;

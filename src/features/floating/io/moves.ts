@@ -1,12 +1,12 @@
-import { type HostState, hasNftables, isPlainName } from '../../../dataplane/host/index.js';
+import { type HostState, hasNftables, isPlainName } from '../../../dataplane/host/index.ts';
 import {
   forwardTable,
   type MovedConnection,
   type MoveTable,
   muteTable,
   ownTable,
-} from '../core/move-tables.js';
-import type { FloatingSite } from '../core/sites.js';
+} from '../core/move-tables.ts';
+import type { FloatingSite } from '../core/sites.ts';
 
 const OWNER = 'moves of floating addresses';
 

@@ -1,21 +1,21 @@
 import { randomInt } from 'node:crypto';
-import { CoreDriver } from '../../../base/io/driver.js';
-import { markProbeSequence } from '../../../dataplane/core/policy.js';
-import { RawSocket } from '../../../dataplane/io/index.js';
+import { CoreDriver } from '../../../base/io/driver.ts';
+import { markProbeSequence } from '../../../dataplane/core/policy.ts';
+import { RawSocket } from '../../../dataplane/io/index.ts';
 import {
   ETHERNET_SOURCE_OFFSET,
   ETHERTYPE_IPV4,
   parseMac,
   readMac,
-} from '../../../dataplane/wire/ethernet.js';
+} from '../../../dataplane/wire/ethernet.ts';
 import {
   type ProbedService,
   type ProbeInput,
   type ProbeTarget,
   TaskProbes,
   type TaskReachability,
-} from '../core/task-probes.js';
-import { decodeTaskAnswer, encodeTaskProbe, TASK_ANSWER_FILTER } from '../wire/probe-frames.js';
+} from '../core/task-probes.ts';
+import { decodeTaskAnswer, encodeTaskProbe, TASK_ANSWER_FILTER } from '../wire/probe-frames.ts';
 
 const BUFFER_BYTES = 256 << 10;
 

@@ -1,4 +1,4 @@
-import { ADDRESS_BYTES, formatAddress, parseAddress } from '../../../dataplane/wire/address.js';
+import { ADDRESS_BYTES, formatAddress, parseAddress } from '../../../dataplane/wire/address.ts';
 
 /**
  * Nodes broadcast these messages on the link of a floating address. They have their own EtherType, so the host's IP

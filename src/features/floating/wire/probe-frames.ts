@@ -1,10 +1,10 @@
 /** A task is probed with a SYN, and then reset. The handshake never completes, so its program sees nothing. */
-import { addBytes, finishChecksum } from '../../../dataplane/wire/checksum.js';
+import { addBytes, finishChecksum } from '../../../dataplane/wire/checksum.ts';
 import {
   ETHERNET_HEADER_BYTES,
   ETHERTYPE_IPV4,
   encodeEthernetHeader,
-} from '../../../dataplane/wire/ethernet.js';
+} from '../../../dataplane/wire/ethernet.ts';
 import {
   decodeIpv4Header,
   encodeIpv4Header,
@@ -13,8 +13,8 @@ import {
   IPV4_SOURCE_OFFSET,
   PROTOCOL_TCP,
   pseudoHeaderSum4,
-} from '../../../dataplane/wire/ipv4.js';
-import { BPF, type Instruction, requireValue } from '../../../dataplane/wire/socket-filters.js';
+} from '../../../dataplane/wire/ipv4.ts';
+import { BPF, type Instruction, requireValue } from '../../../dataplane/wire/socket-filters.ts';
 import {
   TASK_PROBE_PORT,
   TCP_ACK,
@@ -24,7 +24,7 @@ import {
   TCP_HEADER_BYTES,
   TCP_RST,
   TCP_SYN,
-} from '../../../dataplane/wire/tcp.js';
+} from '../../../dataplane/wire/tcp.ts';
 
 const TTL = 64;
 const IP = ETHERNET_HEADER_BYTES;

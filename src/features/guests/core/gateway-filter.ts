@@ -1,16 +1,16 @@
-import { withoutPrefix } from '../../../base/ip-address.js';
+import { withoutPrefix } from '../../../base/ip-address.ts';
 import {
   ETHERNET_TYPE_OFFSET,
   ETHERTYPE_ARP,
   ETHERTYPE_IPV4,
   ETHERTYPE_IPV6,
-} from '../../../dataplane/wire/ethernet.js';
-import { PROTOCOL_UDP } from '../../../dataplane/wire/ipv4.js';
-import { PROTOCOL_ICMPV6 } from '../../../dataplane/wire/ipv6.js';
-import { NEIGHBOR_SOLICITATION } from '../../../dataplane/wire/ndp.js';
-import { ACCEPT, BPF, DROP, type Instruction } from '../../../dataplane/wire/socket-filters.js';
-import { GATEWAY_MAC } from '../model/guest.js';
-import { DHCP_PORTS, encodeIp } from '../wire/dhcp.js';
+} from '../../../dataplane/wire/ethernet.ts';
+import { PROTOCOL_UDP } from '../../../dataplane/wire/ipv4.ts';
+import { PROTOCOL_ICMPV6 } from '../../../dataplane/wire/ipv6.ts';
+import { NEIGHBOR_SOLICITATION } from '../../../dataplane/wire/ndp.ts';
+import { ACCEPT, BPF, DROP, type Instruction } from '../../../dataplane/wire/socket-filters.ts';
+import { GATEWAY_MAC } from '../model/guest.ts';
+import { DHCP_PORTS, encodeIp } from '../wire/dhcp.ts';
 
 /** Offsets in an Ethernet frame without IP options or extension headers. */
 const AT = {

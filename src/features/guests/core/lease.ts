@@ -1,7 +1,7 @@
 /** A stateless DHCP server: the guest's lease is its attachment. */
 import ipaddr from 'ipaddr.js';
-import { withoutPrefix } from '../../../base/ip-address.js';
-import { findIpv4, type Guest } from '../model/guest.js';
+import { withoutPrefix } from '../../../base/ip-address.ts';
+import { findIpv4, type Guest } from '../model/guest.ts';
 import {
   DHCP_OPTION,
   DHCP_TYPE,
@@ -12,7 +12,7 @@ import {
   encodeIp,
   encodeNumber,
   NO_ADDRESS,
-} from '../wire/dhcp.js';
+} from '../wire/dhcp.ts';
 
 /** The lease outlasts an outage of the server, while frequent renewals deliver new routes and a new MTU. */
 const LEASE_SECONDS = 86_400;

@@ -1,8 +1,8 @@
 import { createSocket, type Socket } from 'node:dgram';
 import { closeSync } from 'node:fs';
-import { withoutPrefix } from '../../../base/ip-address.js';
-import type { Logger } from '../../../base/logger.js';
-import { setNamespaceSysctls } from '../../../data-process/namespace-sysctls.js';
+import { withoutPrefix } from '../../../base/ip-address.ts';
+import type { Logger } from '../../../base/logger.ts';
+import { setNamespaceSysctls } from '../../../data-process/namespace-sysctls.ts';
 import {
   addVeth,
   configured,
@@ -16,13 +16,13 @@ import {
   setRoute,
   setSocketOption,
   withNetlink,
-} from '../../../dataplane/io/index.js';
-import { setClientRoutes } from '../../routes/io/client-namespace.js';
-import type { RouteNextHop } from '../../routes/io/network-routes.js';
-import { answerDhcp } from '../core/lease.js';
-import { findIpv4, GATEWAY_MAC, type Guest, gatewayLinkNames } from '../model/guest.js';
-import { DHCP_PORTS, decodeDhcpRequest } from '../wire/dhcp.js';
-import { connectGuestLinks } from './guest-links.js';
+} from '../../../dataplane/io/index.ts';
+import { setClientRoutes } from '../../routes/io/client-namespace.ts';
+import type { RouteNextHop } from '../../routes/io/network-routes.ts';
+import { answerDhcp } from '../core/lease.ts';
+import { findIpv4, GATEWAY_MAC, type Guest, gatewayLinkNames } from '../model/guest.ts';
+import { DHCP_PORTS, decodeDhcpRequest } from '../wire/dhcp.ts';
+import { connectGuestLinks } from './guest-links.ts';
 
 /** The overlay enforces the network's MTU, which can change, so the veths must not be the limit. */
 const VETH_MTU_BYTES = 65_520;

@@ -1,10 +1,10 @@
-import { setOrDelete } from '../../../base/collections.js';
-import { errorMessage } from '../../../base/error.js';
-import { KeyedQueue } from '../../../base/io/operation-queue.js';
-import type { Logger } from '../../../base/logger.js';
-import type { NameServers, NamespaceNames } from '../../../data-process/name-servers.js';
-import type { NetworkRoutes } from '../../routes/io/network-routes.js';
-import { GuestGateway } from './guest-gateway.js';
+import { setOrDelete } from '../../../base/collections.ts';
+import { errorMessage } from '../../../base/error.ts';
+import { KeyedQueue } from '../../../base/io/operation-queue.ts';
+import type { Logger } from '../../../base/logger.ts';
+import type { NameServers, NamespaceNames } from '../../../data-process/name-servers.ts';
+import type { NetworkRoutes } from '../../routes/io/network-routes.ts';
+import { GuestGateway } from './guest-gateway.ts';
 
 const RETRY_MS = 5000;
 

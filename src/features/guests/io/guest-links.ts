@@ -1,5 +1,5 @@
 /** Connects a guest's TAP to its attachment and its gateway with tc redirects, so no frame enters the host's stack. */
-import type { HostItem } from '../../../dataplane/host/index.js';
+import type { HostItem } from '../../../dataplane/host/index.ts';
 import {
   createGuestTap,
   findLink,
@@ -13,11 +13,11 @@ import {
   setLink,
   setRedirect,
   withNetlink,
-} from '../../../dataplane/io/index.js';
-import { ACCEPT } from '../../../dataplane/wire/socket-filters.js';
-import { invalidRequest } from '../../../model/swarm-error.js';
-import { buildGatewayFilter } from '../core/gateway-filter.js';
-import { type GuestLinks, gatewayLinkNames } from '../model/guest.js';
+} from '../../../dataplane/io/index.ts';
+import { ACCEPT } from '../../../dataplane/wire/socket-filters.ts';
+import { invalidRequest } from '../../../model/swarm-error.ts';
+import { buildGatewayFilter } from '../core/gateway-filter.ts';
+import { type GuestLinks, gatewayLinkNames } from '../model/guest.ts';
 
 /** Marks a TAP that Shoal has created, and therefore deletes. */
 const OWN_ALIAS = 'shoal guest';

@@ -1,18 +1,18 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { nearestWord } from '../../../base/nearest-word.js';
-import { printable } from '../../../base/printable.js';
-import type { AgentClient } from '../../../cli/client/agent-client.js';
-import type { ShoalCommand } from '../../../cli/command-tree.js';
-import { unfinished, usage } from '../../../cli/error.js';
-import { createAgentClient, type SocketFlags } from '../../../cli/flags.js';
-import { formatTable, printJson } from '../../../cli/output.js';
-import { formatUtc } from '../../../model/cron.js';
-import { canonicalHost } from '../../../model/https/http-values.js';
-import type { AccountRotation, CertificateStatus, Revocation } from '../core/certificate-status.js';
-import type { RouteStatus } from '../wire/route-status.js';
-import { addRoutesCommand } from './routes.js';
+import { nearestWord } from '../../../base/nearest-word.ts';
+import { printable } from '../../../base/printable.ts';
+import type { AgentClient } from '../../../cli/client/agent-client.ts';
+import type { ShoalCommand } from '../../../cli/command-tree.ts';
+import { unfinished, usage } from '../../../cli/error.ts';
+import { createAgentClient, type SocketFlags } from '../../../cli/flags.ts';
+import { formatTable, printJson } from '../../../cli/output.ts';
+import { formatUtc } from '../../../model/cron.ts';
+import { canonicalHost } from '../../../model/https/http-values.ts';
+import type { AccountRotation, CertificateStatus, Revocation } from '../core/certificate-status.ts';
+import type { RouteStatus } from '../wire/route-status.ts';
+import { addRoutesCommand } from './routes.ts';
 
-declare module '../../../cli/client/routes.js' {
+declare module '../../../cli/client/routes.ts' {
   interface ShoalAnswers {
     'GET certificates': CertificateStatus[];
     'POST certificates/rotate': AccountRotation;

@@ -1,9 +1,9 @@
-import { type AgentClient, ignoreNotFound } from '../../../cli/client/agent-client.js';
-import type { ShoalCommand } from '../../../cli/command-tree.js';
-import { createAgentClient, type SocketFlags } from '../../../cli/flags.js';
-import { formatTable, printJson } from '../../../cli/output.js';
-import { listWords } from '../../../tools/health/problems/core/words.js';
-import type { RouteStatus } from '../wire/route-status.js';
+import { type AgentClient, ignoreNotFound } from '../../../cli/client/agent-client.ts';
+import type { ShoalCommand } from '../../../cli/command-tree.ts';
+import { createAgentClient, type SocketFlags } from '../../../cli/flags.ts';
+import { formatTable, printJson } from '../../../cli/output.ts';
+import { listWords } from '../../../health/problems/core/words.ts';
+import type { RouteStatus } from '../wire/route-status.ts';
 
 /** An agent before 0.5 has no routes. */
 export async function fetchRoutes(client: AgentClient): Promise<RouteStatus[]> {

@@ -1,32 +1,32 @@
 /** This file has what a deployment does for the labels `shoal.http.*`. */
 
-import { printable } from '../../../base/printable.js';
-import type { Json, ServiceJson } from '../../../cli/client/docker-json.js';
-import type { SwarmApi } from '../../../cli/client/swarm-api.js';
-import type { Stack, StackService } from '../../../cli/compose/convert.js';
-import { specError } from '../../../cli/error.js';
-import type { DeployStep, PlannedServices } from '../../../cli/stack/step.js';
-import { poll, type WaitOptions } from '../../../cli/stack/wait.js';
+import { printable } from '../../../base/printable.ts';
+import type { Json, ServiceJson } from '../../../cli/client/docker-json.ts';
+import type { SwarmApi } from '../../../cli/client/swarm-api.ts';
+import type { Stack, StackService } from '../../../cli/compose/convert.ts';
+import { specError } from '../../../cli/error.ts';
+import type { DeployStep, PlannedServices } from '../../../cli/stack/step.ts';
+import { poll, type WaitOptions } from '../../../cli/stack/wait.ts';
 import {
   adviseOnTakenRoute,
   findPortConflict,
   findProxyPort,
   findSpecFault,
   type PortUser,
-} from '../../../model/https/http-checks.js';
+} from '../../../model/https/http-checks.ts';
 import {
   findInStack,
   isManagedProxy,
   isProxy,
   listClaimedHosts,
   listLabelSecrets,
-} from '../../../model/https/http-routes.js';
-import { ROUTE_LEVEL, readLabel } from '../../../model/labels.js';
-import { NAMESPACE_LABEL } from '../../../model/service-model.js';
-import type { Labels } from '../../../model/swarm-model.js';
-import { readHtpasswd } from '../core/htpasswd.js';
-import { checkFor, readOwnCertificate } from '../manager/own-certificate.js';
-import { describeOpenRoutes, describeRoute, fetchRoutes, urlOf } from './routes.js';
+} from '../../../model/https/http-routes.ts';
+import { ROUTE_LEVEL, readLabel } from '../../../model/labels.ts';
+import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
+import type { Labels } from '../../../model/swarm-model.ts';
+import { readHtpasswd } from '../core/htpasswd.ts';
+import { checkFor, readOwnCertificate } from '../manager/own-certificate.ts';
+import { describeOpenRoutes, describeRoute, fetchRoutes, urlOf } from './routes.ts';
 
 const labelsOf = (spec: Json) => (spec['Labels'] ?? {}) as Labels;
 

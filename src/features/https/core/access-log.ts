@@ -1,7 +1,7 @@
 /** This file makes Caddy send one datagram for each request, and reads it (ADR 65). */
-import { parseJson } from '../../../base/json.js';
-import type { HttpRoute } from '../../../model/https/http-routes.js';
-import type { ServedSite } from './served-sites.js';
+import { parseJson } from '../../../base/json.ts';
+import type { HttpRoute } from '../../../model/https/http-routes.ts';
+import type { ServedSite } from './served-sites.ts';
 
 /**
  * The address is the broadcast address of the task's loopback link. UDP never blocks Caddy, and a broadcast without a

@@ -2,7 +2,7 @@
  * Caddy can compare only a connection's address with ranges in all versions, and for each name apart. This file has the
  * regular expressions (RE2) that do it for the text of a header.
  */
-import type { AddressRange } from '../../../base/address-ranges.js';
+import type { AddressRange } from '../../../base/address-ranges.ts';
 
 /** The values that a byte of IPv4 or a group of IPv6 may have. */
 type Part = { readonly low: number; readonly high: number };

@@ -3,11 +3,11 @@
  * has passed a syntax without braces (`model/http-values.ts`, `htpasswd.ts`).
  */
 import { createHash } from 'node:crypto';
-import { formatHostPort } from '../../../base/host-port.js';
-import { type HttpRoute, PROXY_PORTS } from '../../../model/https/http-routes.js';
-import { ACCESS_LOGGING, REFUSALS, SKIP_OLD_UPGRADES } from './access-log.js';
-import { formatRange, matchClient, matchRanges } from './address-patterns.js';
-import type { ServedSite } from './served-sites.js';
+import { formatHostPort } from '../../../base/host-port.ts';
+import { type HttpRoute, PROXY_PORTS } from '../../../model/https/http-routes.ts';
+import { ACCESS_LOGGING, REFUSALS, SKIP_OLD_UPGRADES } from './access-log.ts';
+import { formatRange, matchClient, matchRanges } from './address-patterns.ts';
+import type { ServedSite } from './served-sites.ts';
 
 const NS_PER_SECOND = 1e9;
 /** A client has this long from its connection to its first request, if a reload falls between them. */

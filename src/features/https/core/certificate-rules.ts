@@ -1,21 +1,22 @@
 /** These rules evaluate the certificates of host names. Only managers know them. */
-import { formatUtc } from '../../../model/cron.js';
-import { defineProblems } from '../../../model/problem-texts.js';
-import { readReason } from '../../../model/task-reasons.js';
+
 import {
   exactly,
   type RuleContext,
   type Rules,
   SWARM,
-} from '../../../tools/health/problems/core/rule.js';
-import { formatSpan, listWords } from '../../../tools/health/problems/core/words.js';
+} from '../../../health/problems/core/rule.ts';
+import { formatSpan, listWords } from '../../../health/problems/core/words.ts';
+import { formatUtc } from '../../../model/cron.ts';
+import { defineProblems } from '../../../model/problem-texts.ts';
+import { readReason } from '../../../model/task-reasons.ts';
 import {
   type CertificateStatus,
   expiryNoticeMs,
   type PendingDeactivation,
-} from './certificate-status.js';
+} from './certificate-status.ts';
 
-declare module '../../../tools/health/problems/core/facts.js' {
+declare module '../../../health/problems/core/facts.ts' {
   interface Facts {
     readonly certificates?: readonly CertificateStatus[] | undefined;
     readonly deactivations?: readonly PendingDeactivation[] | undefined;

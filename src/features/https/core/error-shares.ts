@@ -1,5 +1,5 @@
 /** Detects when a service's share of 5xx responses rises during an update, and when it recovers (ADR 65). */
-import { type ErrorCounts, type ErrorInterval, INTERVALS_MAX } from '../wire/error-counts.js';
+import { type ErrorCounts, type ErrorInterval, INTERVALS_MAX } from '../wire/error-counts.ts';
 
 /** Errors come in bursts, as when an old task ends. A burst of one second lies in this many intervals of all nodes. */
 const BURST_INTERVALS = 4;

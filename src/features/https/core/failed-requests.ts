@@ -1,5 +1,5 @@
-import { REPLAYABLE, REPLAYED_REQUESTS } from '../wire/replay.js';
-import type { LoggedRequest } from './access-log.js';
+import { REPLAYABLE, REPLAYED_REQUESTS } from '../wire/replay.ts';
+import type { LoggedRequest } from './access-log.ts';
 
 const KEPT_MS = 60_000;
 

@@ -1,6 +1,6 @@
 /** This file reads the users and password hashes of an htpasswd file. No fault quotes the file, which may hold a password. */
 
-import { decodeText } from '../../../base/text-encoding.js';
+import { decodeText } from '../../../base/text-encoding.ts';
 
 const ACCOUNTS_MAX = 256;
 /** Caddy expands braces in a name. */

@@ -1,30 +1,25 @@
 /** These rules evaluate whether host names are served. Only managers have their facts. */
 
-import { groupBy } from '../../../base/collections.js';
-import { isProxy, MANAGED_PROXY_NAME } from '../../../model/https/http-routes.js';
-import { readLabel } from '../../../model/labels.js';
-import type { DetectedProblem } from '../../../model/problem-codes.js';
-import { defineProblems } from '../../../model/problem-texts.js';
-import { namePort } from '../../../model/sites.js';
-import { isSteady } from '../../../model/task-predicates.js';
-import type { Facts, NodeFacts, ServiceFacts } from '../../../tools/health/problems/core/facts.js';
+import { groupBy } from '../../../base/collections.ts';
+import type { Facts, NodeFacts, ServiceFacts } from '../../../health/problems/core/facts.ts';
 import {
   findAddressless,
   hasListener,
   keyOfPort,
   limitToUpdate,
-} from '../../../tools/health/problems/core/port-rules.js';
-import {
-  conditionsOf,
-  exactly,
-  type Rules,
-  sinceAge,
-} from '../../../tools/health/problems/core/rule.js';
-import { joinAdvice } from '../../../tools/health/problems/core/service-advice.js';
-import { listNodes, listWords } from '../../../tools/health/problems/core/words.js';
-import type { RouteStatus } from '../wire/route-status.js';
+} from '../../../health/problems/core/port-rules.ts';
+import { conditionsOf, exactly, type Rules, sinceAge } from '../../../health/problems/core/rule.ts';
+import { joinAdvice } from '../../../health/problems/core/service-advice.ts';
+import { listNodes, listWords } from '../../../health/problems/core/words.ts';
+import { isProxy, MANAGED_PROXY_NAME } from '../../../model/https/http-routes.ts';
+import { readLabel } from '../../../model/labels.ts';
+import type { DetectedProblem } from '../../../model/problem-codes.ts';
+import { defineProblems } from '../../../model/problem-texts.ts';
+import { namePort } from '../../../model/sites.ts';
+import { isSteady } from '../../../model/task-predicates.ts';
+import type { RouteStatus } from '../wire/route-status.ts';
 
-declare module '../../../tools/health/problems/core/facts.js' {
+declare module '../../../health/problems/core/facts.ts' {
   interface Facts {
     /** Only a manager has these facts, and only in a swarm with routes. */
     readonly http?: HttpFacts | undefined;

@@ -1,14 +1,14 @@
 /** Finds workers that get a site's private key only because the proxy runs everywhere by default. */
 
-import { clusterOf, type ReadonlyState } from '../../../control/store/index.js';
-import { fitsPlacement } from '../../../model/constraint.js';
-import type { HttpSite } from '../../../model/https/http-routes.js';
-import { readLabel } from '../../../model/labels.js';
-import { isTerminal, type ServiceSpec } from '../../../model/service-model.js';
-import type { Labels, NodeObject } from '../../../model/swarm-model.js';
-import { isPlacedOn } from '../../../model/untrusted.js';
-import { listWords } from '../../../tools/health/problems/core/words.js';
-import { listStoredProxies } from './managed-proxy.js';
+import { clusterOf, type ReadonlyState } from '../../../control/store/index.ts';
+import { listWords } from '../../../health/problems/core/words.ts';
+import { fitsPlacement } from '../../../model/constraint.ts';
+import type { HttpSite } from '../../../model/https/http-routes.ts';
+import { readLabel } from '../../../model/labels.ts';
+import { isTerminal, type ServiceSpec } from '../../../model/service-model.ts';
+import type { Labels, NodeObject } from '../../../model/swarm-model.ts';
+import { isPlacedOn } from '../../../model/untrusted.ts';
+import { listStoredProxies } from './managed-proxy.ts';
 
 const fits = (node: NodeObject, task: ServiceSpec['task']) => fitsPlacement(node, task.placement);
 

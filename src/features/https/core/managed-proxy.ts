@@ -6,9 +6,10 @@ import {
   clusterOf,
   decide,
   type ReadonlyState,
-} from '../../../control/store/index.js';
-import { levelOf } from '../../../model/feature-level.js';
-import { hasRuntime } from '../../../model/host-image.js';
+} from '../../../control/store/index.ts';
+import { listWords } from '../../../health/problems/core/words.ts';
+import { levelOf } from '../../../model/feature-level.ts';
+import { hasRuntime } from '../../../model/host-image.ts';
 import {
   HTTP_LEVEL,
   isManagedProxy,
@@ -17,13 +18,12 @@ import {
   PROXY_PORTS,
   readRoutes,
   toRoutedServices,
-} from '../../../model/https/http-routes.js';
-import { PROXY_LABELS, proxyLevelNeed } from '../../../model/label-levels.js';
-import { ROUTE_LEVEL, readLabel } from '../../../model/labels.js';
-import { isTerminal, type ServiceObject, type ServiceSpec } from '../../../model/service-model.js';
-import { SwarmError } from '../../../model/swarm-error.js';
-import type { Labels, ServiceId } from '../../../model/swarm-model.js';
-import { listWords } from '../../../tools/health/problems/core/words.js';
+} from '../../../model/https/http-routes.ts';
+import { PROXY_LABELS, proxyLevelNeed } from '../../../model/label-levels.ts';
+import { ROUTE_LEVEL, readLabel } from '../../../model/labels.ts';
+import { isTerminal, type ServiceObject, type ServiceSpec } from '../../../model/service-model.ts';
+import { SwarmError } from '../../../model/swarm-error.ts';
+import type { Labels, ServiceId } from '../../../model/swarm-model.ts';
 
 const DEFAULT_IMAGE = 'caddy:2.11';
 

@@ -1,19 +1,19 @@
-import { StrayFilter } from '../../../model/outcomes.js';
 import {
   LATENCY_BOUNDS_MS,
   RECENT_REQUESTS_MS,
   type RequestCounts,
   type ServiceRequests,
-} from '../../../tools/health/problems/wire/node-report.js';
+} from '../../../health/problems/wire/node-report.ts';
+import { StrayFilter } from '../../../model/outcomes.ts';
 import {
   type ErrorCounts,
   type ErrorInterval,
   INTERVAL_MS,
   INTERVALS_MAX,
   type WatchedUpdate,
-} from '../wire/error-counts.js';
-import type { LoggedRequest } from './access-log.js';
-import { FailedRequests } from './failed-requests.js';
+} from '../wire/error-counts.ts';
+import type { LoggedRequest } from './access-log.ts';
+import { FailedRequests } from './failed-requests.ts';
 
 const REMEMBERED_MAX = 128;
 const CLIENTS_MIN = 2;

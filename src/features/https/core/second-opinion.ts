@@ -5,9 +5,9 @@
  * of the service, which could fail the update anyway. If the evidence depends on any other single node, a second proxy
  * must reproduce that node's failed requests.
  */
-import type { ErrorCounts } from '../wire/error-counts.js';
-import type { ReplayFailures } from '../wire/replay.js';
-import { findErrorRise } from './error-shares.js';
+import type { ErrorCounts } from '../wire/error-counts.ts';
+import type { ReplayFailures } from '../wire/replay.ts';
+import { findErrorRise } from './error-shares.ts';
 
 export type NodeCounts = ErrorCounts & { readonly nodeId: string };
 

@@ -4,7 +4,7 @@ import {
   deriveSites,
   type HttpSite,
   type RoutedService,
-} from '../../../model/https/http-routes.js';
+} from '../../../model/https/http-routes.ts';
 
 interface Chain {
   readonly chainPem: string;

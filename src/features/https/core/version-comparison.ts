@@ -7,9 +7,9 @@
  *
  * "Old" always means the version that is being replaced, also in a rollback.
  */
-import type { HoldCause, TrafficFinding } from '../../../model/updates/verdict.js';
-import { type ErrorCounts, type ErrorInterval, INTERVAL_MS } from '../wire/error-counts.js';
-import type { ReplayFailures } from '../wire/replay.js';
+import type { HoldCause, TrafficFinding } from '../../../model/updates/verdict.ts';
+import { type ErrorCounts, type ErrorInterval, INTERVAL_MS } from '../wire/error-counts.ts';
+import type { ReplayFailures } from '../wire/replay.ts';
 import {
   type ErrorShares,
   failsClearlyMore,
@@ -20,7 +20,7 @@ import {
   measureShares,
   shareOf,
   sumAfter,
-} from './error-shares.js';
+} from './error-shares.ts';
 
 /** A verdict uses the last `kept` replays. After `initial` ones without a verdict, replaying is inconclusive. */
 const REPLAYS = { initial: 4, kept: 8, frequent: 60 };

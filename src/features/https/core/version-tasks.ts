@@ -1,14 +1,14 @@
 /** Finds the running tasks of the two versions in an update, and how they can be compared (ADR 65). */
-import { withoutPrefix } from '../../../base/ip-address.js';
-import type { Prng } from '../../../base/prng.js';
-import { Outdated } from '../../../control/orchestrate/index.js';
-import type { ReadonlyState } from '../../../control/store/index.js';
-import { levelOf } from '../../../model/feature-level.js';
-import { findRouteNetwork } from '../../../model/route-networks.js';
-import { listNetworks, type ServiceObject, type TaskObject } from '../../../model/service-model.js';
-import { HOLD_LEVEL } from '../../../model/update-config.js';
-import type { ReplayRequest } from '../wire/replay.js';
-import { listServiceTasks } from './managed-proxy.js';
+import { withoutPrefix } from '../../../base/ip-address.ts';
+import type { Prng } from '../../../base/prng.ts';
+import { Outdated } from '../../../control/orchestrate/index.ts';
+import type { ReadonlyState } from '../../../control/store/index.ts';
+import { levelOf } from '../../../model/feature-level.ts';
+import { findRouteNetwork } from '../../../model/route-networks.ts';
+import { listNetworks, type ServiceObject, type TaskObject } from '../../../model/service-model.ts';
+import { HOLD_LEVEL } from '../../../model/update-config.ts';
+import type { ReplayRequest } from '../wire/replay.ts';
+import { listServiceTasks } from './managed-proxy.ts';
 
 /** A trial must not overload the last few old tasks of a large service. */
 const NEW_TASKS_PER_OLD_MAX = 3;

@@ -2,15 +2,15 @@
  * Decides which responses of one service count as failures for the list of problems. A status code alone does not
  * tell: an API answers 401, a site may only redirect, and one client may poll a broken path of a healthy site.
  */
-import { dropOldest } from '../../../base/collections.js';
-import type { HttpRoute } from '../../../model/https/http-routes.js';
+import { dropOldest } from '../../../base/collections.ts';
+import type { HttpRoute } from '../../../model/https/http-routes.ts';
 import {
   EXPECTED_MS,
   type FlowOutcome,
   OUTCOME_WINDOW_MS,
   StrayFilter,
-} from '../../../model/outcomes.js';
-import type { LoggedRequest } from './access-log.js';
+} from '../../../model/outcomes.ts';
+import type { LoggedRequest } from './access-log.ts';
 
 const REMEMBERED_MAX = 256;
 /** What a wrong host setting or document root gives. Other 4xx are about the client's credentials or request. */

@@ -1,19 +1,19 @@
 import { createHash } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
-import { compareNames } from '../../../base/compare-names.js';
-import { mapConcurrently } from '../../../base/io/map-concurrently.js';
-import type { ManagerParts } from '../../../control/index.js';
-import { clusterLevel, ONLY_ROW, type StoreChange } from '../../../control/store/index.js';
-import { REVOCATION_LEVEL } from '../../../control/wire/certificate-model.js';
-import { ACCESS_LEVEL } from '../../../model/access.js';
+import { compareNames } from '../../../base/compare-names.ts';
+import { mapConcurrently } from '../../../base/io/map-concurrently.ts';
+import type { ManagerParts } from '../../../control/index.ts';
+import { clusterLevel, ONLY_ROW, type StoreChange } from '../../../control/store/index.ts';
+import { REVOCATION_LEVEL } from '../../../control/wire/certificate-model.ts';
+import { ACCESS_LEVEL } from '../../../model/access.ts';
 import {
   deriveSites,
   HTTP_LEVEL,
   type HttpSite,
   listNamesToCertify,
   toRoutedServices,
-} from '../../../model/https/http-routes.js';
-import { SwarmError } from '../../../model/swarm-error.js';
+} from '../../../model/https/http-routes.ts';
+import { SwarmError } from '../../../model/swarm-error.ts';
 import {
   describeOrdered,
   generateKey,
@@ -21,16 +21,16 @@ import {
   listRetired,
   readAcmeSettings,
   replaceKey,
-} from '../acme/index.js';
+} from '../acme/index.ts';
 import type {
   AccountRotation,
   CertificateStatus,
   PendingDeactivation,
   Revocation,
-} from '../core/certificate-status.js';
-import { listServiceTasks, listStoredProxies } from '../core/managed-proxy.js';
-import { listOwnSites } from './own-certificates.js';
-import { revokeUnserved } from './revocation.js';
+} from '../core/certificate-status.ts';
+import { listServiceTasks, listStoredProxies } from '../core/managed-proxy.ts';
+import { listOwnSites } from './own-certificates.ts';
+import { revokeUnserved } from './revocation.ts';
 
 /** For this time after the creation of the proxy, orders wait for all its tasks, because the issuer may ask any of them. */
 const PROXY_START_MS = 30_000;

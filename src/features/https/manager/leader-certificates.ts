@@ -1,9 +1,9 @@
-import { createSigningRequest } from '../../../control/identity/index.js';
-import type { ManagerParts } from '../../../control/index.js';
-import { RaftError } from '../../../control/raft/index.js';
-import type { CommandBody } from '../../../control/store/index.js';
-import { loadIssuance } from '../acme/index.js';
-import type { HostCertificates } from './host-certificates.js';
+import { createSigningRequest } from '../../../control/identity/index.ts';
+import type { ManagerParts } from '../../../control/index.ts';
+import { RaftError } from '../../../control/raft/index.ts';
+import type { CommandBody } from '../../../control/store/index.ts';
+import { loadIssuance } from '../acme/index.ts';
+import type { HostCertificates } from './host-certificates.ts';
 
 const WAKING_TABLES: ReadonlySet<string> = new Set([
   'cluster',

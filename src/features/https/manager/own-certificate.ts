@@ -2,9 +2,9 @@
 
 import { type KeyObject, X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
-import { attempt } from '../../../base/attempt.js';
-import { errorMessage } from '../../../base/error.js';
-import { BLOCKS_MAX, readKey, splitBlocks } from '../../../model/io/key-files.js';
+import { attempt } from '../../../base/attempt.ts';
+import { errorMessage } from '../../../base/error.ts';
+import { BLOCKS_MAX, readKey, splitBlocks } from '../../../model/io/key-files.ts';
 
 const NAMED_MAX = 4;
 /** Go's TLS server signs with these. */

@@ -1,8 +1,8 @@
 /** This file finds the certificates and accounts that the labels `shoal.http.*` name in secrets. */
 
-import { entryOf } from '../../../base/collections.js';
-import type { AssignedCertificate } from '../../../control/index.js';
-import type { ReadonlyState, SecretRow } from '../../../control/store/index.js';
+import { entryOf } from '../../../base/collections.ts';
+import type { AssignedCertificate } from '../../../control/index.ts';
+import type { ReadonlyState, SecretRow } from '../../../control/store/index.ts';
 import {
   accountsIdOf,
   deriveSites,
@@ -11,15 +11,15 @@ import {
   listClaimedHosts,
   readRoutes,
   toRoutedServices,
-} from '../../../model/https/http-routes.js';
-import { readLabel } from '../../../model/labels.js';
-import { NAMESPACE_LABEL } from '../../../model/service-model.js';
-import { invalidRequest } from '../../../model/swarm-error.js';
-import type { Labels } from '../../../model/swarm-model.js';
-import { isUntrusted, listPlacedSites } from '../../../model/untrusted.js';
-import { readHtpasswd } from '../core/htpasswd.js';
-import { limitSitesTo } from '../core/served-sites.js';
-import { checkFor, type OwnCertificate, readOwnCertificate } from './own-certificate.js';
+} from '../../../model/https/http-routes.ts';
+import { readLabel } from '../../../model/labels.ts';
+import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
+import { invalidRequest } from '../../../model/swarm-error.ts';
+import type { Labels } from '../../../model/swarm-model.ts';
+import { isUntrusted, listPlacedSites } from '../../../model/untrusted.ts';
+import { readHtpasswd } from '../core/htpasswd.ts';
+import { limitSitesTo } from '../core/served-sites.ts';
+import { checkFor, type OwnCertificate, readOwnCertificate } from './own-certificate.ts';
 
 /** A host name has a certificate from secrets, or a fault that keeps it from being served. */
 export type OwnSite = { readonly host: string; readonly serviceName: string } & (

@@ -1,17 +1,17 @@
-import { newId } from '../../../base/io/ids.js';
-import type { ManagerParts } from '../../../control/index.js';
+import { newId } from '../../../base/io/ids.ts';
+import type { ManagerParts } from '../../../control/index.ts';
 import {
   attachProxies,
   type CommandBody,
   clusterLevel,
   type StoreChange,
-} from '../../../control/store/index.js';
-import { isHostImage } from '../../../model/host-image.js';
-import { HTTP_LEVEL, isProxyTask } from '../../../model/https/http-routes.js';
-import type { ServiceObject, TaskObject } from '../../../model/service-model.js';
-import type { NodeObject, ServiceId } from '../../../model/swarm-model.js';
-import { isUntrusted } from '../../../model/untrusted.js';
-import { planProxy } from '../core/managed-proxy.js';
+} from '../../../control/store/index.ts';
+import { isHostImage } from '../../../model/host-image.ts';
+import { HTTP_LEVEL, isProxyTask } from '../../../model/https/http-routes.ts';
+import type { ServiceObject, TaskObject } from '../../../model/service-model.ts';
+import type { NodeObject, ServiceId } from '../../../model/swarm-model.ts';
+import { isUntrusted } from '../../../model/untrusted.ts';
+import { planProxy } from '../core/managed-proxy.ts';
 
 /** Returns whether the change may give the leader work for the HTTP proxy at once. */
 function concernsProxy({ table, before, after }: StoreChange): boolean {

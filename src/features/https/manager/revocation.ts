@@ -1,15 +1,15 @@
 /** Revokes the ordered certificates that no proxy serves any more, so a revocation never takes a site down. */
-import { entryOf } from '../../../base/collections.js';
-import { errorMessage } from '../../../base/error.js';
-import { timeoutSignal } from '../../../base/io/timeout-signal.js';
-import type { ManagerParts } from '../../../control/index.js';
+import { entryOf } from '../../../base/collections.ts';
+import { errorMessage } from '../../../base/error.ts';
+import { timeoutSignal } from '../../../base/io/timeout-signal.ts';
+import type { ManagerParts } from '../../../control/index.ts';
 import {
   type IssuedCertificate,
   REVOCATION_LEVEL,
-} from '../../../control/wire/certificate-model.js';
-import { invalidRequest } from '../../../model/swarm-error.js';
-import { type IssuanceView, loadClient } from '../acme/index.js';
-import type { Revocation } from '../core/certificate-status.js';
+} from '../../../control/wire/certificate-model.ts';
+import { invalidRequest } from '../../../model/swarm-error.ts';
+import { type IssuanceView, loadClient } from '../acme/index.ts';
+import type { Revocation } from '../core/certificate-status.ts';
 
 /** Shorter than the client's timeout. A repetition continues with the remaining certificates. */
 const REVOCATION_MS_MAX = 45_000;

@@ -1,14 +1,14 @@
 import { randomInt } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
-import { entryOf } from '../../../base/collections.js';
-import { coalesce } from '../../../base/io/coalesce.js';
-import { Prng } from '../../../base/prng.js';
-import type { ManagerParts, OwnClock } from '../../../control/index.js';
-import { clusterLevel, ONLY_ROW } from '../../../control/store/index.js';
-import { isProxy } from '../../../model/https/http-routes.js';
-import type { ServiceObject } from '../../../model/service-model.js';
-import { isLegacy } from '../../../model/trust.js';
-import { isUntrusted } from '../../../model/untrusted.js';
+import { entryOf } from '../../../base/collections.ts';
+import { coalesce } from '../../../base/io/coalesce.ts';
+import { Prng } from '../../../base/prng.ts';
+import type { ManagerParts, OwnClock } from '../../../control/index.ts';
+import { clusterLevel, ONLY_ROW } from '../../../control/store/index.ts';
+import { isProxy } from '../../../model/https/http-routes.ts';
+import type { ServiceObject } from '../../../model/service-model.ts';
+import { isLegacy } from '../../../model/trust.ts';
+import { isUntrusted } from '../../../model/untrusted.ts';
 import {
   HOLD_LEVEL,
   hasHostName,
@@ -16,26 +16,26 @@ import {
   isRollingBack,
   isUpdateChecked,
   resolveUpdate,
-} from '../../../model/update-config.js';
-import { countRetries, type TrafficFinding } from '../../../model/updates/verdict.js';
-import { sumAfter } from '../core/error-shares.js';
-import { listServiceTasks } from '../core/managed-proxy.js';
-import { findSoleAccuser, type NodeCounts, SecondOpinion } from '../core/second-opinion.js';
-import { VersionComparison } from '../core/version-comparison.js';
+} from '../../../model/update-config.ts';
+import { countRetries, type TrafficFinding } from '../../../model/updates/verdict.ts';
+import { sumAfter } from '../core/error-shares.ts';
+import { listServiceTasks } from '../core/managed-proxy.ts';
+import { findSoleAccuser, type NodeCounts, SecondOpinion } from '../core/second-opinion.ts';
+import { VersionComparison } from '../core/version-comparison.ts';
 import {
   canCarryTrial,
   listVersionTasks,
   planReplay,
   supportsTrial,
   type VersionTasks,
-} from '../core/version-tasks.js';
+} from '../core/version-tasks.ts';
 import {
   type ErrorCounts,
   INTERVAL_MS,
   WATCHED_UPDATES_MAX,
   type WatchedUpdate,
-} from '../wire/error-counts.js';
-import type { FailedRequest, ReplayFailures, ReplayRequest } from '../wire/replay.js';
+} from '../wire/error-counts.ts';
+import type { FailedRequest, ReplayFailures, ReplayRequest } from '../wire/replay.ts';
 
 /** A large swarm is asked less often, so that the leader sends at most 200 requests a second. */
 const ROUND_MS_PER_NODE = 5;

@@ -1,13 +1,13 @@
 /** Finds the keys of custom certificates that go to an untrusted node, and are valid for names that are not placed there. */
 
-import { groupBy } from '../../../base/collections.js';
-import { listSome } from '../../../base/list-some.js';
-import type { ReadonlyState } from '../../../control/store/index.js';
-import { listClaimedHosts } from '../../../model/https/http-routes.js';
-import type { ServiceSpec } from '../../../model/service-model.js';
-import { isPlacedOn, isUntrusted } from '../../../model/untrusted.js';
-import { hasHostName } from '../../../model/update-config.js';
-import { findOwnCertificate, listOwnSites } from './own-certificates.js';
+import { groupBy } from '../../../base/collections.ts';
+import { listSome } from '../../../base/list-some.ts';
+import type { ReadonlyState } from '../../../control/store/index.ts';
+import { listClaimedHosts } from '../../../model/https/http-routes.ts';
+import type { ServiceSpec } from '../../../model/service-model.ts';
+import { isPlacedOn, isUntrusted } from '../../../model/untrusted.ts';
+import { hasHostName } from '../../../model/update-config.ts';
+import { findOwnCertificate, listOwnSites } from './own-certificates.ts';
 
 const NAMED_MAX = 4;
 

@@ -1,8 +1,8 @@
 import { closeSync, constants, lstatSync, openSync } from 'node:fs';
-import { fetchText } from '../../../base/io/fetch-text.js';
-import { parseJson } from '../../../base/json.js';
-import { listeningPorts, preferNewerListener } from '../../../dataplane/io/index.js';
-import { PROXY_PORTS } from '../../../model/https/http-routes.js';
+import { fetchText } from '../../../base/io/fetch-text.ts';
+import { parseJson } from '../../../base/json.ts';
+import { listeningPorts, preferNewerListener } from '../../../dataplane/io/index.ts';
+import { PROXY_PORTS } from '../../../model/https/http-routes.ts';
 
 /** asm-generic/fcntl.h has this value. */
 const O_PATH = 0o10000000;

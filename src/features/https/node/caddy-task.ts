@@ -1,19 +1,19 @@
-import type { Attachments } from '../../../agent/network/attachments.js';
-import { errorMessage } from '../../../base/error.js';
-import type { Logger } from '../../../base/logger.js';
-import type { Assignments } from '../../../control/index.js';
-import { setNamespaceSysctls } from '../../../data-process/namespace-sysctls.js';
-import { isProxyTask, PROXY_PORTS, taskIdOfRouteKey } from '../../../model/https/http-routes.js';
-import { compareTaskStates, type TaskObject } from '../../../model/service-model.js';
+import type { Attachments } from '../../../agent/network/attachments.ts';
+import { errorMessage } from '../../../base/error.ts';
+import type { Logger } from '../../../base/logger.ts';
+import type { Assignments } from '../../../control/index.ts';
+import { setNamespaceSysctls } from '../../../data-process/namespace-sysctls.ts';
+import { isProxyTask, PROXY_PORTS, taskIdOfRouteKey } from '../../../model/https/http-routes.ts';
+import { compareTaskStates, type TaskObject } from '../../../model/service-model.ts';
 import {
   buildCaddyConfig,
   type CaddyInput,
   NEWER_SETTINGS,
   type NewerSetting,
-} from '../core/caddy-config.js';
-import { digestSites, listServedSites } from '../core/served-sites.js';
-import { type LoadResult, loadCaddyConfig, prepareReload } from './caddy-admin.js';
-import { type ProxyFiles, RUN_FOLDER } from './proxy-files.js';
+} from '../core/caddy-config.ts';
+import { digestSites, listServedSites } from '../core/served-sites.ts';
+import { type LoadResult, loadCaddyConfig, prepareReload } from './caddy-admin.ts';
+import { type ProxyFiles, RUN_FOLDER } from './proxy-files.ts';
 
 const SYSCTLS = {
   // The task is on the networks of all routes, and must not be a router between them.

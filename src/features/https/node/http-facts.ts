@@ -1,28 +1,28 @@
-import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
-import { entryOf } from '../../../base/collections.js';
-import { newId } from '../../../base/io/ids.js';
+import type { SwarmView } from '../../../agent/swarm/swarm-view.ts';
+import { entryOf } from '../../../base/collections.ts';
+import { newId } from '../../../base/io/ids.ts';
+import { LISTED_MAX, type NodeReport } from '../../../health/problems/index.ts';
+import { ListenWatch } from '../../../health/problems/node/listen-watch.ts';
 import {
   type HttpRoute,
   isProxy,
   listRoutedPorts,
   readRoutes,
   toRoutedServices,
-} from '../../../model/https/http-routes.js';
-import { proxyLevelNeed } from '../../../model/label-levels.js';
-import type { ServiceId } from '../../../model/swarm-model.js';
-import { isUntrusted, listPlacedSites } from '../../../model/untrusted.js';
-import { LISTED_MAX, type NodeReport } from '../../../tools/health/problems/index.js';
-import { ListenWatch } from '../../../tools/health/problems/node/listen-watch.js';
-import { evaluatePolicy, readPolicy } from '../../policy/index.js';
-import { formatRange } from '../core/address-patterns.js';
-import { createHttpProblem, type HttpFacts, type RouteFacts } from '../core/http-rules.js';
-import { listIdleHolders } from '../core/key-spread.js';
-import { listOldProxyNodes, planProxy } from '../core/managed-proxy.js';
-import { digestPartOf, digestSites, listServedSites } from '../core/served-sites.js';
-import { listOwnSites, listProxyCertificates, readAccounts } from '../manager/own-certificates.js';
-import { findWideKeys } from '../manager/wide-keys.js';
-import { HttpsManager } from '../manager.js';
-import type { NodeProxies } from './node-proxies.js';
+} from '../../../model/https/http-routes.ts';
+import { proxyLevelNeed } from '../../../model/label-levels.ts';
+import type { ServiceId } from '../../../model/swarm-model.ts';
+import { isUntrusted, listPlacedSites } from '../../../model/untrusted.ts';
+import { evaluatePolicy, readPolicy } from '../../policy/index.ts';
+import { formatRange } from '../core/address-patterns.ts';
+import { createHttpProblem, type HttpFacts, type RouteFacts } from '../core/http-rules.ts';
+import { listIdleHolders } from '../core/key-spread.ts';
+import { listOldProxyNodes, planProxy } from '../core/managed-proxy.ts';
+import { digestPartOf, digestSites, listServedSites } from '../core/served-sites.ts';
+import { listOwnSites, listProxyCertificates, readAccounts } from '../manager/own-certificates.ts';
+import { findWideKeys } from '../manager/wide-keys.ts';
+import { HttpsManager } from '../manager.ts';
+import type { NodeProxies } from './node-proxies.ts';
 
 const routedTasks = new WeakMap<NodeProxies, ListenWatch>();
 

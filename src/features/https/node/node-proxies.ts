@@ -1,16 +1,16 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { errorMessage } from '../../../base/error.js';
-import { isProxyTask } from '../../../model/https/http-routes.js';
-import type { TaskObject } from '../../../model/service-model.js';
-import type { TaskId } from '../../../model/swarm-model.js';
-import type { RuntimeTask, TaskNetworks } from '../../../runtime/index.js';
+import { errorMessage } from '../../../base/error.ts';
+import { isProxyTask } from '../../../model/https/http-routes.ts';
+import type { TaskObject } from '../../../model/service-model.ts';
+import type { TaskId } from '../../../model/swarm-model.ts';
+import type { RuntimeTask, TaskNetworks } from '../../../runtime/index.ts';
 import {
   type CaddyStatus,
   CaddyTask,
   type CaddyTaskDependencies,
   isProxySettled,
   shouldRunProxy,
-} from './caddy-task.js';
+} from './caddy-task.ts';
 
 /** A new route, its network and its certificate often arrive within this time, and then cost one reload. */
 const SETTLE_MS = 150;

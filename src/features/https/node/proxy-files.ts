@@ -1,12 +1,12 @@
 import { createHash } from 'node:crypto';
 import { chmodSync, existsSync, mkdirSync, readdirSync, rmSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { writeFileAtomically } from '../../../base/io/atomic-file.js';
-import { findRunDir, SERVICE_RUN_DIR } from '../../../base/io/run-directory.js';
-import { labelForContainers } from '../../../base/io/selinux.js';
-import { holdSharedTmpfs } from '../../../base/io/tmpfs-directory.js';
-import type { RuntimeTask } from '../../../runtime/index.js';
-import { ADMIN_SOCKET } from '../core/caddy-config.js';
+import { writeFileAtomically } from '../../../base/io/atomic-file.ts';
+import { findRunDir, SERVICE_RUN_DIR } from '../../../base/io/run-directory.ts';
+import { labelForContainers } from '../../../base/io/selinux.ts';
+import { holdSharedTmpfs } from '../../../base/io/tmpfs-directory.ts';
+import type { RuntimeTask } from '../../../runtime/index.ts';
+import { ADMIN_SOCKET } from '../core/caddy-config.ts';
 
 /** Tasks of the image `host` do not see the host's folder. A proxy's task has its own two folders at this path. */
 export const PROXY_FILES = `${SERVICE_RUN_DIR}/http`;

@@ -1,38 +1,38 @@
 import { createSocket, type Socket as UdpSocket } from 'node:dgram';
 import { Socket } from 'node:net';
-import { askTask } from '../../../agent/readiness/ask-task.js';
-import { attempt } from '../../../base/attempt.js';
-import { entryOf, groupBy } from '../../../base/collections.js';
-import { errorMessage } from '../../../base/error.js';
-import { waitAtMost } from '../../../base/io/wait-at-most.js';
-import type { Logger } from '../../../base/logger.js';
-import type { Assignments } from '../../../control/index.js';
+import { askTask } from '../../../agent/readiness/ask-task.ts';
+import { attempt } from '../../../base/attempt.ts';
+import { entryOf, groupBy } from '../../../base/collections.ts';
+import { errorMessage } from '../../../base/error.ts';
+import { waitAtMost } from '../../../base/io/wait-at-most.ts';
+import type { Logger } from '../../../base/logger.ts';
+import type { Assignments } from '../../../control/index.ts';
 import {
   listSilentPeers,
   openTcpClientInNetns,
   openUdpInNetns,
-} from '../../../dataplane/io/index.js';
-import { type HttpRoute, isProxyTask } from '../../../model/https/http-routes.js';
-import { readLabel } from '../../../model/labels.js';
-import { OutcomeTable } from '../../../model/outcomes.js';
-import { usesHeuristics } from '../../../model/readiness.js';
-import type { TaskNetworks } from '../../../runtime/index.js';
+} from '../../../dataplane/io/index.ts';
 import {
   REPORTED_PORTS_MAX,
   type ServiceRequests,
-} from '../../../tools/health/problems/wire/node-report.js';
+} from '../../../health/problems/wire/node-report.ts';
+import { type HttpRoute, isProxyTask } from '../../../model/https/http-routes.ts';
+import { readLabel } from '../../../model/labels.ts';
+import { OutcomeTable } from '../../../model/outcomes.ts';
+import { usesHeuristics } from '../../../model/readiness.ts';
+import type { TaskNetworks } from '../../../runtime/index.ts';
 import {
   ACCESS_LOG,
   findLoggedRoute,
   type LoggedRequest,
   parseAccessEntry,
-} from '../core/access-log.js';
-import { RequestCounter } from '../core/request-counter.js';
-import { listServedSites, type ServedSite } from '../core/served-sites.js';
-import { VisitorOutcomes } from '../core/visitor-outcomes.js';
-import type { ErrorCounts, WatchedUpdate } from '../wire/error-counts.js';
-import type { FailedRequest, ReplayFailures, ReplayRequest } from '../wire/replay.js';
-import { replayRequests } from './replay.js';
+} from '../core/access-log.ts';
+import { RequestCounter } from '../core/request-counter.ts';
+import { listServedSites, type ServedSite } from '../core/served-sites.ts';
+import { VisitorOutcomes } from '../core/visitor-outcomes.ts';
+import type { ErrorCounts, WatchedUpdate } from '../wire/error-counts.ts';
+import type { FailedRequest, ReplayFailures, ReplayRequest } from '../wire/replay.ts';
+import { replayRequests } from './replay.ts';
 
 /** The kernel keeps some thousand entries for a busy agent, as far as `net.core.rmem_max` allows. */
 const RECEIVE_BUFFER_BYTES = 4 << 20;

@@ -1,10 +1,10 @@
 /** Replays failed requests from the proxy's namespace, so tasks and network policy see the usual client (ADR 65). */
-import { askTask } from '../../../agent/readiness/ask-task.js';
-import { openTcpClientInNetns } from '../../../dataplane/io/index.js';
-import type { HttpRoute } from '../../../model/https/http-routes.js';
-import { passesProbe } from '../../../runtime/index.js';
-import type { LoggedRequest } from '../core/access-log.js';
-import type { ReplayFailures, ReplayRequest, ReplayTarget } from '../wire/replay.js';
+import { askTask } from '../../../agent/readiness/ask-task.ts';
+import { openTcpClientInNetns } from '../../../dataplane/io/index.ts';
+import type { HttpRoute } from '../../../model/https/http-routes.ts';
+import { passesProbe } from '../../../runtime/index.ts';
+import type { LoggedRequest } from '../core/access-log.ts';
+import type { ReplayFailures, ReplayRequest, ReplayTarget } from '../wire/replay.ts';
 
 const TIMEOUT_MS = 5_000;
 

@@ -1,7 +1,7 @@
-import type { Metrics } from '../../../base/io/metrics.js';
-import { LATENCY_BOUNDS_MS } from '../../../tools/health/problems/wire/node-report.js';
-import { declareMetrics } from '../../../tools/metrics/node/declare.js';
-import type { ProxyRequests } from './proxy-requests.js';
+import type { Metrics } from '../../../base/io/metrics.ts';
+import { declareMetrics } from '../../../health/metrics/node/declare.ts';
+import { LATENCY_BOUNDS_MS } from '../../../health/problems/wire/node-report.ts';
+import type { ProxyRequests } from './proxy-requests.ts';
 
 /** Only nodes with a task of the proxy have samples. */
 export function addRequestMetrics(metrics: Metrics, own: () => ProxyRequests | undefined): void {

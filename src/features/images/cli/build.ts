@@ -1,12 +1,12 @@
 import { randomUUID } from 'node:crypto';
 import { statSync } from 'node:fs';
-import { printable } from '../../../base/printable.js';
-import type { BuildSecret, Recipe, StackBuild } from '../../../cli/compose/build.js';
-import { isFolder } from '../../../cli/compose/build-paths.js';
-import type { Variables } from '../../../cli/compose/interpolate.js';
-import { specError } from '../../../cli/error.js';
-import { type BuiltImage, type LocalEngine, platformOf } from '../../../cli/local-engine.js';
-import { withoutVariant } from '../core/platform.js';
+import { printable } from '../../../base/printable.ts';
+import type { BuildSecret, Recipe, StackBuild } from '../../../cli/compose/build.ts';
+import { isFolder } from '../../../cli/compose/build-paths.ts';
+import type { Variables } from '../../../cli/compose/interpolate.ts';
+import { specError } from '../../../cli/error.ts';
+import { type BuiltImage, type LocalEngine, platformOf } from '../../../cli/local-engine.ts';
+import { withoutVariant } from '../core/platform.ts';
 
 const STANDARD_ERROR = 2;
 /** Docker's classic builder has none of these, and it is the default before version 23. */

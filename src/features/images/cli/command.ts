@@ -1,12 +1,12 @@
-import type { ShoalCommand } from '../../../cli/command-tree.js';
-import { readPlatform } from '../../../cli/compose/build.js';
-import { createAgentClient, type SocketFlags } from '../../../cli/flags.js';
-import { platformOf } from '../../../cli/local-engine.js';
-import { shortImageName } from '../../../model/image-name.js';
-import { formatBuiltImage } from '../../../model/images.js';
-import { choosePlatform, countPlatforms } from '../core/platform.js';
-import { withSavedImage } from './saved.js';
-import { withImageSession } from './session.js';
+import type { ShoalCommand } from '../../../cli/command-tree.ts';
+import { readPlatform } from '../../../cli/compose/build.ts';
+import { createAgentClient, type SocketFlags } from '../../../cli/flags.ts';
+import { platformOf } from '../../../cli/local-engine.ts';
+import { shortImageName } from '../../../model/image-name.ts';
+import { formatBuiltImage } from '../../../model/images.ts';
+import { choosePlatform, countPlatforms } from '../core/platform.ts';
+import { withSavedImage } from './saved.ts';
+import { withImageSession } from './session.ts';
 
 type PushFlags = SocketFlags<'quiet', 'platform'>;
 

@@ -6,9 +6,9 @@ import {
   type LocalEngine,
   lastLine,
   platformOf,
-} from '../../../cli/local-engine.js';
-import { withoutVariant } from '../core/platform.js';
-import { type SavedImage, unpackSavedImage } from '../io/saved-image.js';
+} from '../../../cli/local-engine.ts';
+import { withoutVariant } from '../core/platform.ts';
+import { type SavedImage, unpackSavedImage } from '../io/saved-image.ts';
 
 /**
  * Unpacks an image of the local engine into a temporary folder, which exists while `use` runs. Only the archive has

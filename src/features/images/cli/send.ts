@@ -3,20 +3,20 @@ import { open } from 'node:fs/promises';
 import { pipeline } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import { createGzip, gzipSync } from 'node:zlib';
-import { errorMessage } from '../../../base/error.js';
-import { AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
-import { CliError, refusedWith, unfinished } from '../../../cli/error.js';
-import { formatBytes } from '../../../cli/terminal/units.js';
+import { errorMessage } from '../../../base/error.ts';
+import { AgentClient, isNotFound } from '../../../cli/client/agent-client.ts';
+import { CliError, refusedWith, unfinished } from '../../../cli/error.ts';
+import { formatBytes } from '../../../cli/terminal/units.ts';
 import {
   type CommittedImage,
   type MissingBlobs,
   parseBuiltImage,
   UPLOAD_PATHS,
-} from '../../../model/images.js';
-import { readOutcome } from '../../../model/operation-outcome.js';
-import { type BlobFile, FILE_CHUNK_BYTES, type SavedImage } from '../io/saved-image.js';
+} from '../../../model/images.ts';
+import { readOutcome } from '../../../model/operation-outcome.ts';
+import { type BlobFile, FILE_CHUNK_BYTES, type SavedImage } from '../io/saved-image.ts';
 
-declare module '../../../cli/client/routes.js' {
+declare module '../../../cli/client/routes.ts' {
   interface ShoalAnswers {
     'POST images/missing': MissingBlobs;
   }

@@ -1,9 +1,9 @@
-import { printable } from '../../../base/printable.js';
-import type { AgentClient } from '../../../cli/client/agent-client.js';
-import type { NodeJson } from '../../../cli/client/docker-json.js';
-import { interruptedBy } from '../../../cli/foreground.js';
-import { LocalEngine } from '../../../cli/local-engine.js';
-import { ImageSender } from './send.js';
+import { printable } from '../../../base/printable.ts';
+import type { AgentClient } from '../../../cli/client/agent-client.ts';
+import type { NodeJson } from '../../../cli/client/docker-json.ts';
+import { interruptedBy } from '../../../cli/foreground.ts';
+import { LocalEngine } from '../../../cli/local-engine.ts';
+import { ImageSender } from './send.ts';
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 

@@ -1,22 +1,22 @@
-import { entryOf } from '../../../base/collections.js';
-import { errorMessage } from '../../../base/error.js';
-import { containerOf, type Json, withContainer } from '../../../cli/client/docker-json.js';
-import type { SwarmApi } from '../../../cli/client/swarm-api.js';
-import type { StackBuild } from '../../../cli/compose/build.js';
-import type { Stack, StackService } from '../../../cli/compose/convert.js';
-import type { Variables } from '../../../cli/compose/interpolate.js';
-import { about, specError } from '../../../cli/error.js';
-import { type BuiltImage, platformOf } from '../../../cli/local-engine.js';
-import type { PlannedService } from '../../../cli/stack/step.js';
-import { withLabel } from '../../../cli/stack/update.js';
-import { isHostImage } from '../../../model/host-image.js';
-import { shortImageName } from '../../../model/image-name.js';
-import { BUILT_HOST, formatBuiltImage, isBuiltImage, toComponent } from '../../../model/images.js';
-import { choosePlatform, countPlatforms, withoutVariant } from '../core/platform.js';
-import { buildImage, checkPaths, secretArguments } from './build.js';
-import { fingerprintImage, hashOf } from './fingerprint.js';
-import { withSavedImage } from './saved.js';
-import type { ImageSession } from './session.js';
+import { entryOf } from '../../../base/collections.ts';
+import { errorMessage } from '../../../base/error.ts';
+import { containerOf, type Json, withContainer } from '../../../cli/client/docker-json.ts';
+import type { SwarmApi } from '../../../cli/client/swarm-api.ts';
+import type { StackBuild } from '../../../cli/compose/build.ts';
+import type { Stack, StackService } from '../../../cli/compose/convert.ts';
+import type { Variables } from '../../../cli/compose/interpolate.ts';
+import { about, specError } from '../../../cli/error.ts';
+import { type BuiltImage, platformOf } from '../../../cli/local-engine.ts';
+import type { PlannedService } from '../../../cli/stack/step.ts';
+import { withLabel } from '../../../cli/stack/update.ts';
+import { isHostImage } from '../../../model/host-image.ts';
+import { shortImageName } from '../../../model/image-name.ts';
+import { BUILT_HOST, formatBuiltImage, isBuiltImage, toComponent } from '../../../model/images.ts';
+import { choosePlatform, countPlatforms, withoutVariant } from '../core/platform.ts';
+import { buildImage, checkPaths, secretArguments } from './build.ts';
+import { fingerprintImage, hashOf } from './fingerprint.ts';
+import { withSavedImage } from './saved.ts';
+import type { ImageSession } from './session.ts';
 
 /**
  * The label has two hashes: one of what the engine says about the image, and one of its fingerprint, which takes an

@@ -1,5 +1,5 @@
 /** A node that lacks an image decides with these pure functions whose turn it is, whom it believes and whom it asks. */
-import type { Offer } from '../wire/protocol.js';
+import type { Offer } from '../wire/protocol.ts';
 
 export interface ImagePeer {
   readonly id: string;

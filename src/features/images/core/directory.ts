@@ -1,17 +1,17 @@
 /** A manager decides with these pure functions who may have an image, who keeps it, and where it may be found. */
 
-import { compareText } from '../../../base/collections.js';
-import { fitsPlacement } from '../../../model/constraint.js';
-import { levelOf } from '../../../model/feature-level.js';
-import { IMAGES_LEVEL, isBuiltImage } from '../../../model/images.js';
-import { readLabel } from '../../../model/labels.js';
-import { isMetered } from '../../../model/link-profile.js';
-import type { StackRow } from '../../../model/releases.js';
-import { isTerminal, type ServiceObject, type TaskObject } from '../../../model/service-model.js';
-import type { ClusterObject, NodeView } from '../../../model/swarm-model.js';
-import { isTrustedWith, isUntrusted } from '../../../model/untrusted.js';
-import type { ImageSources } from '../wire/protocol.js';
-import { listSpareCopies } from './private-images.js';
+import { compareText } from '../../../base/collections.ts';
+import { fitsPlacement } from '../../../model/constraint.ts';
+import { levelOf } from '../../../model/feature-level.ts';
+import { IMAGES_LEVEL, isBuiltImage } from '../../../model/images.ts';
+import { readLabel } from '../../../model/labels.ts';
+import { isMetered } from '../../../model/link-profile.ts';
+import type { StackRow } from '../../../model/releases.ts';
+import { isTerminal, type ServiceObject, type TaskObject } from '../../../model/service-model.ts';
+import type { ClusterObject, NodeView } from '../../../model/swarm-model.ts';
+import { isTrustedWith, isUntrusted } from '../../../model/untrusted.ts';
+import type { ImageSources } from '../wire/protocol.ts';
+import { listSpareCopies } from './private-images.ts';
 
 /** These limits keep the cost of a search the same in a swarm of any size. */
 const NEAR_HOLDERS_MAX = 6;

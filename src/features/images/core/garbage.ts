@@ -1,7 +1,7 @@
 /** Decides which pulled images belong to Shoal alone, and which ones the swarm still needs (ADR 85). */
-import { groupBy } from '../../../base/collections.js';
-import { familiarImageName } from '../../../model/image-name.js';
-import { isLocalTag } from '../../../model/images.js';
+import { groupBy } from '../../../base/collections.ts';
+import { familiarImageName } from '../../../model/image-name.ts';
+import { isLocalTag } from '../../../model/images.ts';
 
 export interface PulledImage {
   /** The reference that was pulled. */

@@ -1,9 +1,9 @@
 // A service pins one image, and an image has one platform. These functions choose it.
 
-import { addCount } from '../../../base/collections.js';
-import { type NodeJson, toConstrainedNode } from '../../../cli/client/docker-json.js';
-import { specError } from '../../../cli/error.js';
-import { architectures, parsePlacement, satisfies } from '../../../model/constraint.js';
+import { addCount } from '../../../base/collections.ts';
+import { type NodeJson, toConstrainedNode } from '../../../cli/client/docker-json.ts';
+import { specError } from '../../../cli/error.ts';
+import { architectures, parsePlacement, satisfies } from '../../../model/constraint.ts';
 
 /** Returns `linux/arm64` for `linux/arm64/v8`. */
 export const withoutVariant = (platform: string) =>

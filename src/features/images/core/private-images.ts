@@ -1,14 +1,14 @@
 /** Chooses the nodes that keep an image whose registry credentials may expire (ADR 85). */
-import { compareText, groupBy } from '../../../base/collections.js';
-import { architectures } from '../../../model/constraint.js';
-import { levelOf } from '../../../model/feature-level.js';
-import { hasRuntime, isHostImage } from '../../../model/host-image.js';
-import { isBuiltImage, localTagOf } from '../../../model/images.js';
-import { isMetered } from '../../../model/link-profile.js';
-import { parseLogin } from '../../../model/registry-login.js';
-import { isTerminal, type ServiceObject, type TaskObject } from '../../../model/service-model.js';
-import type { NodeView } from '../../../model/swarm-model.js';
-import { isTrustedWith } from '../../../model/untrusted.js';
+import { compareText, groupBy } from '../../../base/collections.ts';
+import { architectures } from '../../../model/constraint.ts';
+import { levelOf } from '../../../model/feature-level.ts';
+import { hasRuntime, isHostImage } from '../../../model/host-image.ts';
+import { isBuiltImage, localTagOf } from '../../../model/images.ts';
+import { isMetered } from '../../../model/link-profile.ts';
+import { parseLogin } from '../../../model/registry-login.ts';
+import { isTerminal, type ServiceObject, type TaskObject } from '../../../model/service-model.ts';
+import type { NodeView } from '../../../model/swarm-model.ts';
+import { isTrustedWith } from '../../../model/untrusted.ts';
 
 const COPIES = 2;
 /** Older nodes accept copies of built images only. */

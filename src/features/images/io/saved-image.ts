@@ -7,15 +7,15 @@ import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { createGunzip, createZstdDecompress } from 'node:zlib';
 import * as z from 'zod';
-import { noteStreamed } from '../../../base/io/stream-garbage.js';
-import { parseJson } from '../../../base/json.js';
+import { noteStreamed } from '../../../base/io/stream-garbage.ts';
+import { parseJson } from '../../../base/json.ts';
 import {
   decodeTarHeader,
   encodeTar,
   encodeTarHeader,
   TAR_BLOCK_BYTES,
   tarPaddingBytes,
-} from '../../../base/tar.js';
+} from '../../../base/tar.ts';
 import {
   CONFIG_BYTES_MAX,
   digestHex,
@@ -23,7 +23,7 @@ import {
   type ImageConfig,
   LAYERS_MAX,
   parseImageConfig,
-} from '../../../model/images.js';
+} from '../../../model/images.ts';
 
 /** Docker writes up to four entries for a layer. */
 const ENTRIES_MAX = 8 * LAYERS_MAX;

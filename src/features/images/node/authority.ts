@@ -1,7 +1,7 @@
 import { randomInt } from 'node:crypto';
 import * as z from 'zod';
-import { ApiError } from '../../../api/index.js';
-import { chunks } from '../../../base/collections.js';
+import { ApiError } from '../../../api/index.ts';
+import { chunks } from '../../../base/collections.ts';
 import {
   findSources,
   isForeignImage,
@@ -10,8 +10,8 @@ import {
   listNeededImages,
   mayHave,
   type SwarmState,
-} from '../core/directory.js';
-import { filterNeeded } from '../core/garbage.js';
+} from '../core/directory.ts';
+import { filterNeeded } from '../core/garbage.ts';
 import {
   CANDIDATES_MAX,
   type ImageSources,
@@ -19,8 +19,8 @@ import {
   NEAR_MAX,
   PEER_PATHS,
   sourcesAnswer,
-} from '../wire/protocol.js';
-import { askManager, type ImageSwarm, type ManagerState, PeerError } from './swarm.js';
+} from '../wire/protocol.ts';
+import { askManager, type ImageSwarm, type ManagerState, PeerError } from './swarm.ts';
 
 /** A transfer has a request for each layer, and a worker asks a manager about them once in this time. */
 const GRANT_MS = 60_000;

@@ -3,17 +3,17 @@ import { createReadStream } from 'node:fs';
 import * as fs from 'node:fs/promises';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
-import { noteStreamed } from '../../../base/io/stream-garbage.js';
-import { countUsableBytes } from '../../../model/disk-space.js';
+import { noteStreamed } from '../../../base/io/stream-garbage.ts';
+import { countUsableBytes } from '../../../model/disk-space.ts';
 import {
   CONFIG_BYTES_MAX,
   digestHex,
   type ImageConfig,
   parseImageConfig,
-} from '../../../model/images.js';
-import { measureSpace } from '../../../model/io/measure-space.js';
-import { FILE_CHUNK_BYTES, type SavedImage, type unpackFiles } from '../io/saved-image.js';
-import { MARK_SUFFIX } from './download-marks.js';
+} from '../../../model/images.ts';
+import { measureSpace } from '../../../model/io/measure-space.ts';
+import { FILE_CHUNK_BYTES, type SavedImage, type unpackFiles } from '../io/saved-image.ts';
+import { MARK_SUFFIX } from './download-marks.ts';
 
 /** A blob that no service needs stays this long after its last use. */
 export const UNUSED_MS = 3_600_000;

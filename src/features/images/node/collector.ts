@@ -1,8 +1,8 @@
-import { errorMessage } from '../../../base/error.js';
-import type { EngineImages, NewImage } from '../../../runtime/index.js';
-import { filterNeeded, listOwnImages, type NamedImage } from '../core/garbage.js';
-import type { FetchParts } from './fetch.js';
-import { PullLedger } from './pull-ledger.js';
+import { errorMessage } from '../../../base/error.ts';
+import type { EngineImages, NewImage } from '../../../runtime/index.ts';
+import { filterNeeded, listOwnImages, type NamedImage } from '../core/garbage.ts';
+import type { FetchParts } from './fetch.ts';
+import { PullLedger } from './pull-ledger.ts';
 
 /** The interval between passes unless the pressure is new or follows a pull. */
 const PASS_MS = 600_000;

@@ -1,10 +1,10 @@
 /** This file resolves a tag to its registry's digest, with any engine. */
-import { ApiError, json, type Route } from '../../../api/index.js';
-import { timeoutSignal } from '../../../base/io/timeout-signal.js';
-import { isHostImage } from '../../../model/host-image.js';
-import { familiarImageName } from '../../../model/image-name.js';
-import { isBuiltImage, PIN_MS_MAX } from '../../../model/images.js';
-import { EngineError, type EngineImages, type ImageDistribution } from '../../../runtime/index.js';
+import { ApiError, json, type Route } from '../../../api/index.ts';
+import { timeoutSignal } from '../../../base/io/timeout-signal.ts';
+import { isHostImage } from '../../../model/host-image.ts';
+import { familiarImageName } from '../../../model/image-name.ts';
+import { isBuiltImage, PIN_MS_MAX } from '../../../model/images.ts';
+import { EngineError, type EngineImages, type ImageDistribution } from '../../../runtime/index.ts';
 
 const LOOK_UP_MS_MAX = 50_000;
 /** A client waits meanwhile for the answer to its update. */
@@ -19,7 +19,7 @@ async function lookUp(
   const signal = timeoutSignal(msMax);
   const answer = await engine?.distribution(image, auth, msMax);
   if (answer !== undefined) return answer;
-  const { fetchDistribution } = await import('./registry.js');
+  const { fetchDistribution } = await import('./registry.ts');
   return fetchDistribution({ image, auth, signal, config: (await engine?.registryConfig()) ?? {} });
 }
 

@@ -8,13 +8,13 @@ import {
   PEER_ROLE_HEADER,
   type Reply,
   readBody,
-} from '../../../api/index.js';
-import { untilAborted } from '../../../base/io/until-aborted.js';
-import { waitAtMost } from '../../../base/io/wait-at-most.js';
-import { watchPauses } from '../../../base/io/watch-pauses.js';
-import { WorkSlots } from '../../../base/io/work-slots.js';
-import type { Caller } from '../../../model/access.js';
-import { levelOf } from '../../../model/feature-level.js';
+} from '../../../api/index.ts';
+import { untilAborted } from '../../../base/io/until-aborted.ts';
+import { waitAtMost } from '../../../base/io/wait-at-most.ts';
+import { watchPauses } from '../../../base/io/watch-pauses.ts';
+import { WorkSlots } from '../../../base/io/work-slots.ts';
+import type { Caller } from '../../../model/access.ts';
+import { levelOf } from '../../../model/feature-level.ts';
 import {
   digestSchema,
   IMAGES_LEVEL,
@@ -22,22 +22,22 @@ import {
   LAYERS_MAX,
   type MissingBlobs,
   parseBuiltImage,
-} from '../../../model/images.js';
-import { notManager } from '../../../model/swarm-error.js';
-import type { EngineImages, ImageOrder } from '../../../runtime/index.js';
-import * as wire from '../wire/protocol.js';
-import { answerGrant, answerKept, answerSources, ImageAuthority } from './authority.js';
-import { BlobStore, type BlobStoreOptions } from './blob-store.js';
-import { ImageCollector } from './collector.js';
-import { DownloadMarks } from './download-marks.js';
-import { Fetch, type FetchOrder, type FetchParts } from './fetch.js';
-import { LocalImages } from './local-images.js';
-import { ManifestStore } from './manifest-store.js';
-import { RegistryDownloader } from './registry-download.js';
-import { ImageReplicator } from './replicator.js';
-import { ImageServer, LATER } from './server.js';
-import { SpareCopies } from './spare-copies.js';
-import { decodeBlob, type ImageSwarm } from './swarm.js';
+} from '../../../model/images.ts';
+import { notManager } from '../../../model/swarm-error.ts';
+import type { EngineImages, ImageOrder } from '../../../runtime/index.ts';
+import * as wire from '../wire/protocol.ts';
+import { answerGrant, answerKept, answerSources, ImageAuthority } from './authority.ts';
+import { BlobStore, type BlobStoreOptions } from './blob-store.ts';
+import { ImageCollector } from './collector.ts';
+import { DownloadMarks } from './download-marks.ts';
+import { Fetch, type FetchOrder, type FetchParts } from './fetch.ts';
+import { LocalImages } from './local-images.ts';
+import { ManifestStore } from './manifest-store.ts';
+import { RegistryDownloader } from './registry-download.ts';
+import { ImageReplicator } from './replicator.ts';
+import { ImageServer, LATER } from './server.ts';
+import { SpareCopies } from './spare-copies.ts';
+import { decodeBlob, type ImageSwarm } from './swarm.ts';
 
 /** A node receives this many blobs from other nodes at a time. */
 const DOWNLOADS_MAX = 2;

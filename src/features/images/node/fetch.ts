@@ -1,19 +1,19 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { ApiError } from '../../../api/index.js';
-import { errorMessage } from '../../../base/error.js';
-import type { WorkSlots } from '../../../base/io/work-slots.js';
-import type { DiskThreshold } from '../../../model/disk-space.js';
-import { CONFIG_BYTES_MAX, parseBuiltImage } from '../../../model/images.js';
-import { writeReason } from '../../../model/task-reasons.js';
-import { DownloadInterrupted, EngineError, type ImageOrder } from '../../../runtime/index.js';
+import { ApiError } from '../../../api/index.ts';
+import { errorMessage } from '../../../base/error.ts';
+import type { WorkSlots } from '../../../base/io/work-slots.ts';
+import type { DiskThreshold } from '../../../model/disk-space.ts';
+import { CONFIG_BYTES_MAX, parseBuiltImage } from '../../../model/images.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
+import { DownloadInterrupted, EngineError, type ImageOrder } from '../../../runtime/index.ts';
 import {
   chooseConfig,
   chooseTurn,
   type ImagePeer,
   type PeerOffer,
   rankSources,
-} from '../core/choices.js';
-import type { ManifestChain } from '../wire/manifests.js';
+} from '../core/choices.ts';
+import type { ManifestChain } from '../wire/manifests.ts';
 import {
   BYTES_HEADER,
   type ImageSources,
@@ -22,13 +22,13 @@ import {
   offerAnswer,
   PEER_PATHS,
   STATUS_LATER,
-} from '../wire/protocol.js';
-import type { ImageAuthority } from './authority.js';
-import { DiskFull, WrongContent } from './blob-store.js';
-import type { DownloadMarks } from './download-marks.js';
-import type { LocalImages, NeedBlob } from './local-images.js';
-import type { ManifestStore } from './manifest-store.js';
-import { askUntilDone, decodeBlob, type ImageSwarm, PeerError, request } from './swarm.js';
+} from '../wire/protocol.ts';
+import type { ImageAuthority } from './authority.ts';
+import { DiskFull, WrongContent } from './blob-store.ts';
+import type { DownloadMarks } from './download-marks.ts';
+import type { LocalImages, NeedBlob } from './local-images.ts';
+import type { ManifestStore } from './manifest-store.ts';
+import { askUntilDone, decodeBlob, type ImageSwarm, PeerError, request } from './swarm.ts';
 
 /** A node is no longer asked after this many failures without progress. */
 const FAILURES_MAX = 3;

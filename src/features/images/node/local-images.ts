@@ -1,14 +1,14 @@
-import { WorkSlots } from '../../../base/io/work-slots.js';
-import { encodeTar } from '../../../base/tar.js';
+import { WorkSlots } from '../../../base/io/work-slots.ts';
+import { encodeTar } from '../../../base/tar.ts';
 import {
   digestHex,
   isBuiltImage,
   isLocalTag,
   localTagOf,
   parseBuiltImage,
-} from '../../../model/images.js';
-import { writeReason } from '../../../model/task-reasons.js';
-import { EngineError, type EngineImages } from '../../../runtime/index.js';
+} from '../../../model/images.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
+import { EngineError, type EngineImages } from '../../../runtime/index.ts';
 import {
   IncompleteImage,
   type Manifest,
@@ -16,9 +16,9 @@ import {
   type SavedImage,
   unpackFiles,
   unpackSavedImage,
-} from '../io/saved-image.js';
-import { digestOfText } from '../wire/manifests.js';
-import { type BlobStore, type Unpack, WrongContent } from './blob-store.js';
+} from '../io/saved-image.ts';
+import { digestOfText } from '../wire/manifests.ts';
+import { type BlobStore, type Unpack, WrongContent } from './blob-store.ts';
 
 /** Requests in this time after a save get its result, so that a failing one is not repeated for each. */
 const SAVE_RESULT_MS = 30_000;

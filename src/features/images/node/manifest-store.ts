@@ -1,14 +1,14 @@
 import * as fs from 'node:fs/promises';
 import { join } from 'node:path';
-import { compareText } from '../../../base/collections.js';
-import { waitAtMost } from '../../../base/io/wait-at-most.js';
-import { digestHex } from '../../../model/images.js';
-import type { EngineImages } from '../../../runtime/index.js';
-import { listNeededImages } from '../core/directory.js';
-import { digestOfText, followChain, type ManifestChain, pinOf } from '../wire/manifests.js';
-import { PEER_PATHS, type Pulled, type PulledAnswer, pulledAnswer } from '../wire/protocol.js';
-import { fetchChain } from './registry.js';
-import { askUntilDone, type ImageSwarm, PeerError } from './swarm.js';
+import { compareText } from '../../../base/collections.ts';
+import { waitAtMost } from '../../../base/io/wait-at-most.ts';
+import { digestHex } from '../../../model/images.ts';
+import type { EngineImages } from '../../../runtime/index.ts';
+import { listNeededImages } from '../core/directory.ts';
+import { digestOfText, followChain, type ManifestChain, pinOf } from '../wire/manifests.ts';
+import { PEER_PATHS, type Pulled, type PulledAnswer, pulledAnswer } from '../wire/protocol.ts';
+import { fetchChain } from './registry.ts';
+import { askUntilDone, type ImageSwarm, PeerError } from './swarm.ts';
 
 /** A node keeps the manifests of this many images, besides those that its tasks or the services name. */
 const UNUSED_MAX = 256;

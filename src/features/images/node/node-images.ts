@@ -1,28 +1,28 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { onLinkTest } from '../../../agent/host/interfaces.js';
-import type { AgentParts } from '../../../agent/swarm/node-feature.js';
-import type { Route } from '../../../api/index.js';
-import { errorMessage } from '../../../base/error.js';
-import type { Caller } from '../../../model/access.js';
-import { type DiskThreshold, findScarceResource } from '../../../model/disk-space.js';
-import { isBuiltImage, UPLOAD_PATHS } from '../../../model/images.js';
-import { measureSpace } from '../../../model/io/measure-space.js';
-import type { DetectedProblem } from '../../../model/problem-codes.js';
-import { isTerminal } from '../../../model/service-model.js';
+import { onLinkTest } from '../../../agent/host/interfaces.ts';
+import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
+import type { Route } from '../../../api/index.ts';
+import { errorMessage } from '../../../base/error.ts';
+import type { Caller } from '../../../model/access.ts';
+import { type DiskThreshold, findScarceResource } from '../../../model/disk-space.ts';
+import { isBuiltImage, UPLOAD_PATHS } from '../../../model/images.ts';
+import { measureSpace } from '../../../model/io/measure-space.ts';
+import type { DetectedProblem } from '../../../model/problem-codes.ts';
+import { isTerminal } from '../../../model/service-model.ts';
 import {
   EngineImages,
   type ImageOrder,
   type ImagePeers,
   type NewImage,
   type Resumer,
-} from '../../../runtime/index.js';
-import type { ImagePeer } from '../core/choices.js';
-import { hasPrivateImage } from '../core/private-images.js';
-import { PEER_PATHS, TIMES } from '../wire/protocol.js';
-import { canPull, distributionRoute, pinImage } from './distribution.js';
-import { DownloadMarks } from './download-marks.js';
-import type { ImageExchange } from './exchange.js';
+} from '../../../runtime/index.ts';
+import type { ImagePeer } from '../core/choices.ts';
+import { hasPrivateImage } from '../core/private-images.ts';
+import { PEER_PATHS, TIMES } from '../wire/protocol.ts';
+import { canPull, distributionRoute, pinImage } from './distribution.ts';
+import { DownloadMarks } from './download-marks.ts';
+import type { ImageExchange } from './exchange.ts';
 
 const TICK_MS = 60_000;
 /** Spare copies follow a change this soon, because a CI job's registry token may expire with the job. */
@@ -186,7 +186,7 @@ export class NodeImages implements ImagePeers {
       node.active?.assignments.tasks
         .filter(({ desiredState }) => !isTerminal(desiredState))
         .map(({ spec }) => spec.container.image) ?? (hasLeft() ? [] : undefined);
-    this.#exchange ??= import('./exchange.js').then(
+    this.#exchange ??= import('./exchange.ts').then(
       ({ ImageExchange }) =>
         new ImageExchange({
           folder: this.#folder,

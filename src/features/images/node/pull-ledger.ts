@@ -1,11 +1,11 @@
 import * as z from 'zod';
-import { errorMessage } from '../../../base/error.js';
-import { readFileIfAny, writeFileAtomic } from '../../../base/io/durable-files.js';
-import { OperationQueue } from '../../../base/io/operation-queue.js';
-import { parseJson } from '../../../base/json.js';
-import type { Logger } from '../../../base/logger.js';
-import type { NewImage } from '../../../runtime/index.js';
-import { imageKey, type PulledImage } from '../core/garbage.js';
+import { errorMessage } from '../../../base/error.ts';
+import { readFileIfAny, writeFileAtomic } from '../../../base/io/durable-files.ts';
+import { OperationQueue } from '../../../base/io/operation-queue.ts';
+import { parseJson } from '../../../base/json.ts';
+import type { Logger } from '../../../base/logger.ts';
+import type { NewImage } from '../../../runtime/index.ts';
+import { imageKey, type PulledImage } from '../core/garbage.ts';
 
 /** Beyond this, the oldest records are dropped, and their images are never collected. */
 const RECORDS_MAX = 8192;

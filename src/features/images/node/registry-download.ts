@@ -1,16 +1,16 @@
-import { errorMessage } from '../../../base/error.js';
-import { parseJson } from '../../../base/json.js';
-import { CONFIG_BYTES_MAX, digestHex, localTagOf } from '../../../model/images.js';
+import { errorMessage } from '../../../base/error.ts';
+import { parseJson } from '../../../base/json.ts';
+import { CONFIG_BYTES_MAX, digestHex, localTagOf } from '../../../model/images.ts';
 import {
   EngineError,
   imageParts,
   type ResumeOrder,
   TransientPullError,
-} from '../../../runtime/index.js';
-import { type Manifest, ociManifestJson, unpackLayer } from '../io/saved-image.js';
-import { WrongContent } from './blob-store.js';
-import type { LocalImages, NeedBlob } from './local-images.js';
-import { openRepository, type RegistryOrder, type Repository } from './registry.js';
+} from '../../../runtime/index.ts';
+import { type Manifest, ociManifestJson, unpackLayer } from '../io/saved-image.ts';
+import { WrongContent } from './blob-store.ts';
+import type { LocalImages, NeedBlob } from './local-images.ts';
+import { openRepository, type RegistryOrder, type Repository } from './registry.ts';
 
 const MISMATCHES_MAX = 256;
 /** Podman takes seconds to report its settings, and meanwhile downloads bytes that a takeover discards. */

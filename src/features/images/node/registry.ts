@@ -7,16 +7,16 @@ import { join } from 'node:path';
 import { rootCertificates } from 'node:tls';
 import ipaddr from 'ipaddr.js';
 import * as z from 'zod';
-import { onAbort } from '../../../base/io/abort-with.js';
-import { describeError, type FetchedText, fetchText } from '../../../base/io/fetch-text.js';
-import { openResponse } from '../../../base/io/open-response.js';
-import { routeRequest } from '../../../base/io/outbound-proxy.js';
-import { watchPauses } from '../../../base/io/watch-pauses.js';
-import { parseJson } from '../../../base/json.js';
-import { findProxySetting, parseProxy } from '../../../base/proxy-variables.js';
-import { splitRegistry } from '../../../model/image-name.js';
-import { type Login, parseLogin } from '../../../model/registry-login.js';
-import { type ImageDistribution, imageParts, type RegistryConfig } from '../../../runtime/index.js';
+import { onAbort } from '../../../base/io/abort-with.ts';
+import { describeError, type FetchedText, fetchText } from '../../../base/io/fetch-text.ts';
+import { openResponse } from '../../../base/io/open-response.ts';
+import { routeRequest } from '../../../base/io/outbound-proxy.ts';
+import { watchPauses } from '../../../base/io/watch-pauses.ts';
+import { parseJson } from '../../../base/json.ts';
+import { findProxySetting, parseProxy } from '../../../base/proxy-variables.ts';
+import { splitRegistry } from '../../../model/image-name.ts';
+import { type Login, parseLogin } from '../../../model/registry-login.ts';
+import { type ImageDistribution, imageParts, type RegistryConfig } from '../../../runtime/index.ts';
 import {
   CHAIN_BYTES_MAX,
   digestOfText,
@@ -24,7 +24,7 @@ import {
   type ManifestChain,
   parseManifest,
   platformJson,
-} from '../wire/manifests.js';
+} from '../wire/manifests.ts';
 
 const HUB = 'docker.io';
 const HUB_API = 'registry-1.docker.io';

@@ -1,20 +1,20 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import * as z from 'zod';
-import { errorMessage } from '../../../base/error.js';
+import { errorMessage } from '../../../base/error.ts';
 import {
   type CommittedImage,
   isBuiltImage,
   localTagOf,
   parseBuiltImage,
-} from '../../../model/images.js';
-import type { DetectedProblem } from '../../../model/problem-codes.js';
-import { createProblem } from '../../../model/problem-texts.js';
-import type { NodeView } from '../../../model/swarm-model.js';
-import { listBuiltImages, listReplicaHolders, type SwarmState } from '../core/directory.js';
-import { PEER_PATHS } from '../wire/protocol.js';
-import { UNUSED_MS } from './blob-store.js';
-import type { FetchParts } from './fetch.js';
-import { askUntilDone, PeerError } from './swarm.js';
+} from '../../../model/images.ts';
+import type { DetectedProblem } from '../../../model/problem-codes.ts';
+import { createProblem } from '../../../model/problem-texts.ts';
+import type { NodeView } from '../../../model/swarm-model.ts';
+import { listBuiltImages, listReplicaHolders, type SwarmState } from '../core/directory.ts';
+import { PEER_PATHS } from '../wire/protocol.ts';
+import { UNUSED_MS } from './blob-store.ts';
+import type { FetchParts } from './fetch.ts';
+import { askUntilDone, PeerError } from './swarm.ts';
 
 /** Copies are checked and old images removed this often. */
 const SWEEP_MS = 600_000;

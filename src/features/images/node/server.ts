@@ -2,10 +2,10 @@ import type { ServerResponse } from 'node:http';
 import { pipeline } from 'node:stream/promises';
 import { constants, createGzip } from 'node:zlib';
 import type * as z from 'zod';
-import { ApiError, json, type Reply } from '../../../api/index.js';
-import { errorMessage } from '../../../base/error.js';
-import { waitAtMost } from '../../../base/io/wait-at-most.js';
-import { isBuiltImage } from '../../../model/images.js';
+import { ApiError, json, type Reply } from '../../../api/index.ts';
+import { errorMessage } from '../../../base/error.ts';
+import { waitAtMost } from '../../../base/io/wait-at-most.ts';
+import { isBuiltImage } from '../../../model/images.ts';
 import {
   BYTES_HEADER,
   type contentRequest,
@@ -13,8 +13,8 @@ import {
   type Offer,
   type offerRequest,
   STATUS_LATER,
-} from '../wire/protocol.js';
-import type { FetchParts } from './fetch.js';
+} from '../wire/protocol.ts';
+import type { FetchParts } from './fetch.ts';
 
 /** A node sends this many blobs at a time. Further nodes wait, and then find more sources. */
 const SENDS_MAX = 4;

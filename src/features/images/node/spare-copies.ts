@@ -1,11 +1,11 @@
 import * as z from 'zod';
-import { errorMessage } from '../../../base/error.js';
-import type { DetectedProblem } from '../../../model/problem-codes.js';
-import { defineProblems } from '../../../model/problem-texts.js';
-import { listSpareCopies, type SpareCopy } from '../core/private-images.js';
-import { PEER_PATHS } from '../wire/protocol.js';
-import type { FetchParts } from './fetch.js';
-import { askUntilDone } from './swarm.js';
+import { errorMessage } from '../../../base/error.ts';
+import type { DetectedProblem } from '../../../model/problem-codes.ts';
+import { defineProblems } from '../../../model/problem-texts.ts';
+import { listSpareCopies, type SpareCopy } from '../core/private-images.ts';
+import { PEER_PATHS } from '../wire/protocol.ts';
+import type { FetchParts } from './fetch.ts';
+import { askUntilDone } from './swarm.ts';
 
 /** A copy is verified this often, because a prune can remove it. */
 const VERIFY_MS = 600_000;

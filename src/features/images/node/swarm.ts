@@ -3,15 +3,15 @@ import type { IncomingMessage } from 'node:http';
 import { addAbortSignal, Readable } from 'node:stream';
 import { createGunzip } from 'node:zlib';
 import * as z from 'zod';
-import { readPeerJson } from '../../../agent/peers/peer-protocol.js';
-import { requestChunks, type Upstream } from '../../../api/index.js';
-import { errorMessage } from '../../../base/error.js';
-import { abortWith } from '../../../base/io/abort-with.js';
-import type { Throttle } from '../../../base/io/throttle.js';
-import type { Logger } from '../../../base/logger.js';
-import type { ImagePeer } from '../core/choices.js';
-import type { SwarmState } from '../core/directory.js';
-import { STATUS_LATER, type Times } from '../wire/protocol.js';
+import { readPeerJson } from '../../../agent/peers/peer-protocol.ts';
+import { requestChunks, type Upstream } from '../../../api/index.ts';
+import { errorMessage } from '../../../base/error.ts';
+import { abortWith } from '../../../base/io/abort-with.ts';
+import type { Throttle } from '../../../base/io/throttle.ts';
+import type { Logger } from '../../../base/logger.ts';
+import type { ImagePeer } from '../core/choices.ts';
+import type { SwarmState } from '../core/directory.ts';
+import { STATUS_LATER, type Times } from '../wire/protocol.ts';
 
 export interface ManagerState extends SwarmState {
   /** Waits for the state to be current. Resolves to its age if no quorum confirms that. */

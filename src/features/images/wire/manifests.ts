@@ -1,8 +1,8 @@
 /** The manifests of a registry prove which configuration a digest stands for. These pure functions check that chain. */
 import { createHash } from 'node:crypto';
 import * as z from 'zod';
-import { parseJson } from '../../../base/json.js';
-import { digestSchema } from '../../../model/images.js';
+import { parseJson } from '../../../base/json.ts';
+import { digestSchema } from '../../../model/images.ts';
 
 /** A chain has an index and a manifest, or one manifest for each variant of a processor. */
 export const MANIFESTS_MAX = 6;

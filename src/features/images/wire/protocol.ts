@@ -1,7 +1,7 @@
 /** Nodes ask each other for images by these routes. ADR 57 has the reasons. */
 import * as z from 'zod';
-import { digestSchema, localTagOf } from '../../../model/images.js';
-import { MANIFESTS_MAX } from './manifests.js';
+import { digestSchema, localTagOf } from '../../../model/images.ts';
+import { MANIFESTS_MAX } from './manifests.ts';
 
 export const PEER_PATHS = {
   /** A manager answers these four. */

@@ -1,16 +1,16 @@
 /** These rules evaluate the runs of scheduled jobs. Only managers know them. */
 
-import { formatUtc } from '../../../model/cron.js';
-import { findNextRunMs } from '../../../model/job-schedule.js';
-import { readLabel } from '../../../model/labels.js';
-import { defineProblems } from '../../../model/problem-texts.js';
-import { hasRun } from '../../../model/run-spans.js';
-import { isTerminal, type TaskObject } from '../../../model/service-model.js';
-import { isFailedState } from '../../../model/task-predicates.js';
-import type { NodeFacts } from '../../../tools/health/problems/core/facts.js';
-import { exactly, serviceRule } from '../../../tools/health/problems/core/rule.js';
-import { adviseOnTask } from '../../../tools/health/problems/core/task-advice.js';
-import { formatSpan } from '../../../tools/health/problems/core/words.js';
+import type { NodeFacts } from '../../../health/problems/core/facts.ts';
+import { exactly, serviceRule } from '../../../health/problems/core/rule.ts';
+import { adviseOnTask } from '../../../health/problems/core/task-advice.ts';
+import { formatSpan } from '../../../health/problems/core/words.ts';
+import { formatUtc } from '../../../model/cron.ts';
+import { findNextRunMs } from '../../../model/job-schedule.ts';
+import { readLabel } from '../../../model/labels.ts';
+import { defineProblems } from '../../../model/problem-texts.ts';
+import { hasRun } from '../../../model/run-spans.ts';
+import { isTerminal, type TaskObject } from '../../../model/service-model.ts';
+import { isFailedState } from '../../../model/task-predicates.ts';
 
 /** A run may start this long after its due time, for an election. */
 const LATE_MS = 10_000;

@@ -1,11 +1,11 @@
-import { printable } from '../../../base/printable.js';
-import { isNotFound, refusalStatus } from '../../../cli/client/agent-client.js';
-import type { ShoalCommand } from '../../../cli/command-tree.js';
-import { EXIT_FAILURE, EXIT_OK, usage } from '../../../cli/error.js';
-import { createAgentClient, type SocketFlags } from '../../../cli/flags.js';
-import { printJson } from '../../../cli/output.js';
-import type { CheckAnswer } from '../index.js';
-import { addSuggestCommand } from './suggest.js';
+import { printable } from '../../../base/printable.ts';
+import { isNotFound, refusalStatus } from '../../../cli/client/agent-client.ts';
+import type { ShoalCommand } from '../../../cli/command-tree.ts';
+import { EXIT_FAILURE, EXIT_OK, usage } from '../../../cli/error.ts';
+import { createAgentClient, type SocketFlags } from '../../../cli/flags.ts';
+import { printJson } from '../../../cli/output.ts';
+import type { CheckAnswer } from '../index.ts';
+import { addSuggestCommand } from './suggest.ts';
 
 export function formatCheck({ source, destination, ports, rulings }: CheckAnswer): string {
   const show = (key: string) => key.replace(/^service:/, '');

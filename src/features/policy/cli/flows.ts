@@ -1,15 +1,15 @@
 /** The form of `shoal flows` that shows who talks to whom in the whole swarm. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { nearestWord } from '../../../base/nearest-word.js';
-import { printable, printableJson } from '../../../base/printable.js';
-import { type AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
-import { CliError, usage } from '../../../cli/error.js';
-import { parseDurationFlag, type SocketFlags } from '../../../cli/flags.js';
-import { layOutTable, printJson } from '../../../cli/output.js';
-import { type Color, describeTerminal, paint } from '../../../cli/terminal/lines.js';
-import { formatAge } from '../../../cli/terminal/units.js';
-import { NAMESPACE_LABEL } from '../../../model/service-model.js';
-import { counted } from '../../../tools/health/problems/core/words.js';
+import { nearestWord } from '../../../base/nearest-word.ts';
+import { printable, printableJson } from '../../../base/printable.ts';
+import { type AgentClient, isNotFound } from '../../../cli/client/agent-client.ts';
+import { CliError, usage } from '../../../cli/error.ts';
+import { parseDurationFlag, type SocketFlags } from '../../../cli/flags.ts';
+import { layOutTable, printJson } from '../../../cli/output.ts';
+import { type Color, describeTerminal, paint } from '../../../cli/terminal/lines.ts';
+import { formatAge } from '../../../cli/terminal/units.ts';
+import { counted } from '../../../health/problems/core/words.ts';
+import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
 import {
   coveredFromMs,
   describeGaps,
@@ -19,7 +19,7 @@ import {
   type SwarmEdge,
   type SwarmFlows,
   VERDICTS,
-} from '../index.js';
+} from '../index.ts';
 
 export type SwarmFlowsFlags = SocketFlags<
   'follow' | 'json',

@@ -1,18 +1,18 @@
 import { stringify } from 'yaml';
-import { groupBy } from '../../../base/collections.js';
-import { compareNames } from '../../../base/compare-names.js';
-import { nearestWord } from '../../../base/nearest-word.js';
-import { printable } from '../../../base/printable.js';
-import type { ShoalCommand } from '../../../cli/command-tree.js';
-import { Budget } from '../../../cli/compose/budget.js';
-import { isTree } from '../../../cli/compose/merge.js';
-import { readYamlFile } from '../../../cli/compose/yaml-file.js';
-import { refusedWith, usage } from '../../../cli/error.js';
-import { collect, createAgentClient, type SocketFlags } from '../../../cli/flags.js';
-import { formatAge } from '../../../cli/terminal/units.js';
-import { withRouteNetworks } from '../../../model/route-networks.js';
-import { NAMESPACE_LABEL } from '../../../model/service-model.js';
-import type { NetworkId } from '../../../model/swarm-model.js';
+import { groupBy } from '../../../base/collections.ts';
+import { compareNames } from '../../../base/compare-names.ts';
+import { nearestWord } from '../../../base/nearest-word.ts';
+import { printable } from '../../../base/printable.ts';
+import type { ShoalCommand } from '../../../cli/command-tree.ts';
+import { Budget } from '../../../cli/compose/budget.ts';
+import { isTree } from '../../../cli/compose/merge.ts';
+import { readYamlFile } from '../../../cli/compose/yaml-file.ts';
+import { refusedWith, usage } from '../../../cli/error.ts';
+import { collect, createAgentClient, type SocketFlags } from '../../../cli/flags.ts';
+import { formatAge } from '../../../cli/terminal/units.ts';
+import { withRouteNetworks } from '../../../model/route-networks.ts';
+import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
+import type { NetworkId } from '../../../model/swarm-model.ts';
 import {
   coveredFromMs,
   describeGaps,
@@ -22,8 +22,8 @@ import {
   type SwarmFlows,
   type SwarmLabels,
   suggestLabels,
-} from '../index.js';
-import { fetchFlows } from './flows.js';
+} from '../index.ts';
+import { fetchFlows } from './flows.ts';
 
 interface SuggestFlags extends SuggestOptions, SocketFlags<never, 'stack' | 'since'> {
   readonly composeFile?: readonly string[];

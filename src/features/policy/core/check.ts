@@ -1,9 +1,9 @@
 /** Answers `shoal policy check`, and gives `shoal trace` its sentence about policy. */
-import { canonicalAddress } from '../../../base/ip-address.js';
-import { nearestWord } from '../../../base/nearest-word.js';
-import { readLabel } from '../../../model/labels.js';
-import { findRouteTo, isExcludedFromRoute } from '../../../model/network-route-lookup.js';
-import type { PolicyScope } from '../../../model/policy-modes.js';
+import { canonicalAddress } from '../../../base/ip-address.ts';
+import { nearestWord } from '../../../base/nearest-word.ts';
+import { readLabel } from '../../../model/labels.ts';
+import { findRouteTo, isExcludedFromRoute } from '../../../model/network-route-lookup.ts';
+import type { PolicyScope } from '../../../model/policy-modes.ts';
 import {
   formatAcceptRule,
   formatPorts,
@@ -11,10 +11,10 @@ import {
   type Ports,
   parsePorts,
   type ReachRule,
-} from '../../../model/policy-rules.js';
-import { NAMESPACE_LABEL } from '../../../model/service-model.js';
-import type { Labels } from '../../../model/swarm-model.js';
-import { formatIdentity, type Identity } from './identity.js';
+} from '../../../model/policy-rules.ts';
+import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
+import type { Labels } from '../../../model/swarm-model.ts';
+import { formatIdentity, type Identity } from './identity.ts';
 import {
   coversAddress,
   evaluatePolicy,
@@ -23,7 +23,7 @@ import {
   readPolicy,
   readReach,
   type Verdict,
-} from './policy.js';
+} from './policy.ts';
 
 export interface CheckedNetwork {
   readonly name: string;

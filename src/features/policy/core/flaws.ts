@@ -1,11 +1,11 @@
 /** This file finds labels of policy that are valid, but do not do what their author has meant. */
 
-import { nearestWord } from '../../../base/nearest-word.js';
-import { readLabel } from '../../../model/labels.js';
-import { formatAcceptRule, isPolicyLabel } from '../../../model/policy-rules.js';
-import { NAMESPACE_LABEL } from '../../../model/service-model.js';
-import type { Labels } from '../../../model/swarm-model.js';
-import { listFleetSources, resolveSource } from './policy.js';
+import { nearestWord } from '../../../base/nearest-word.ts';
+import { readLabel } from '../../../model/labels.ts';
+import { formatAcceptRule, isPolicyLabel } from '../../../model/policy-rules.ts';
+import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
+import type { Labels } from '../../../model/swarm-model.ts';
+import { listFleetSources, resolveSource } from './policy.ts';
 
 const FLAWS_MAX = 64;
 

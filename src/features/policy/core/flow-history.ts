@@ -1,4 +1,4 @@
-import { addCount } from '../../../base/collections.js';
+import { addCount } from '../../../base/collections.ts';
 import {
   type AgedEdge,
   EDGES_MAX,
@@ -9,7 +9,7 @@ import {
   MANY_OUTSIDE,
   type NodeFlows,
   OUTSIDE,
-} from '../wire/flows.js';
+} from '../wire/flows.ts';
 
 /** A pair has edges for this many ports, so that a port scan does not crowd out the other edges. */
 export const PAIR_PORTS_MAX = 64;

@@ -1,14 +1,14 @@
 /** This file defines what the labels of policy mean. All executors must agree with `evaluatePolicy`. */
 
 import ipaddr from 'ipaddr.js';
-import { readLabel } from '../../../model/labels.js';
+import { readLabel } from '../../../model/labels.ts';
 import {
   findAcceptMode,
   findReachMode,
   POLICY_SCOPES,
   type PolicyLabels,
   type PolicyScope,
-} from '../../../model/policy-modes.js';
+} from '../../../model/policy-modes.ts';
 import {
   type AcceptRule,
   INTERNET6,
@@ -17,10 +17,10 @@ import {
   type ReachRule,
   type RuleProtocol,
   type RuleSource,
-} from '../../../model/policy-rules.js';
-import { NAMESPACE_LABEL } from '../../../model/service-model.js';
-import type { Labels } from '../../../model/swarm-model.js';
-import type { Identity } from './identity.js';
+} from '../../../model/policy-rules.ts';
+import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
+import type { Labels } from '../../../model/swarm-model.ts';
+import type { Identity } from './identity.ts';
 
 export type PolicyMode = 'audit' | 'enforce';
 /** An `audited` flow passes, but would be denied in the mode `enforce`. */

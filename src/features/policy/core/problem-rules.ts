@@ -1,10 +1,7 @@
 /** These rules find flows that network policy refuses or would refuse, and labels of policy without effect. */
-import { groupBy } from '../../../base/collections.js';
-import { readLabel } from '../../../model/labels.js';
-import { type DetectedProblem, PROBLEMS } from '../../../model/problem-codes.js';
-import { defineProblems } from '../../../model/problem-texts.js';
-import type { NodeFacts, ServiceFacts } from '../../../tools/health/problems/core/facts.js';
-import { UNPROVEN_MS } from '../../../tools/health/problems/core/outcome-rules.js';
+import { groupBy } from '../../../base/collections.ts';
+import type { NodeFacts, ServiceFacts } from '../../../health/problems/core/facts.ts';
+import { UNPROVEN_MS } from '../../../health/problems/core/outcome-rules.ts';
 import {
   conditionsOf,
   earliest,
@@ -13,7 +10,7 @@ import {
   type Rules,
   SWARM,
   sinceAge,
-} from '../../../tools/health/problems/core/rule.js';
+} from '../../../health/problems/core/rule.ts';
 import {
   counted,
   formatSpan,
@@ -21,11 +18,14 @@ import {
   listNodes,
   listWords,
   shellName,
-} from '../../../tools/health/problems/core/words.js';
-import type { RefusedFlow } from '../../../tools/health/problems/wire/node-report.js';
-import type { PolicyFlaw } from './flaws.js';
+} from '../../../health/problems/core/words.ts';
+import type { RefusedFlow } from '../../../health/problems/wire/node-report.ts';
+import { readLabel } from '../../../model/labels.ts';
+import { type DetectedProblem, PROBLEMS } from '../../../model/problem-codes.ts';
+import { defineProblems } from '../../../model/problem-texts.ts';
+import type { PolicyFlaw } from './flaws.ts';
 
-declare module '../../../tools/health/problems/core/facts.js' {
+declare module '../../../health/problems/core/facts.ts' {
   interface Facts {
     /** These services enforce rules, and have running tasks on these nodes, which are too old for that. */
     readonly unprotected?: readonly {

@@ -1,7 +1,7 @@
 /** This file turns counted flows into rules. */
-import { compareNames } from '../../../base/compare-names.js';
-import { readLabel } from '../../../model/labels.js';
-import { findAcceptMode, findReachMode, listPolicyModes } from '../../../model/policy-modes.js';
+import { compareNames } from '../../../base/compare-names.ts';
+import { readLabel } from '../../../model/labels.ts';
+import { findAcceptMode, findReachMode, listPolicyModes } from '../../../model/policy-modes.ts';
 import {
   ACCEPT_RULES,
   type AcceptRule,
@@ -13,13 +13,13 @@ import {
   type Ports,
   type ReachRule,
   RULES_MAX,
-} from '../../../model/policy-rules.js';
-import { NAMESPACE_LABEL } from '../../../model/service-model.js';
-import type { Labels } from '../../../model/swarm-model.js';
-import { type Edge, formatEdgeKey, MANY_OUTSIDE, OUTSIDE, type SwarmEdge } from '../wire/flows.js';
-import { PAIR_PORTS_MAX } from './flow-history.js';
-import { formatEdgePort, formatEnd, listFlowNames } from './flows.js';
-import { parsePolicyIdentity } from './identity.js';
+} from '../../../model/policy-rules.ts';
+import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
+import type { Labels } from '../../../model/swarm-model.ts';
+import { type Edge, formatEdgeKey, MANY_OUTSIDE, OUTSIDE, type SwarmEdge } from '../wire/flows.ts';
+import { PAIR_PORTS_MAX } from './flow-history.ts';
+import { formatEdgePort, formatEnd, listFlowNames } from './flows.ts';
+import { parsePolicyIdentity } from './identity.ts';
 import {
   coversPort,
   evaluatePolicy,
@@ -27,7 +27,7 @@ import {
   type Reach,
   readPolicy,
   readReach,
-} from './policy.js';
+} from './policy.ts';
 
 /** The maps have the labels of each object by its name. */
 export interface SwarmLabels {

@@ -1,8 +1,8 @@
-import type { Assignments } from '../../../control/index.js';
-import { type Edge, OUTSIDE } from '../wire/flows.js';
-import { parsePolicyIdentity } from './identity.js';
-import { evaluatePolicy, readIngressPolicy, readPolicy, readReach } from './policy.js';
-import { reachesOutside } from './suggest.js';
+import type { Assignments } from '../../../control/index.ts';
+import { type Edge, OUTSIDE } from '../wire/flows.ts';
+import { parsePolicyIdentity } from './identity.ts';
+import { evaluatePolicy, readIngressPolicy, readPolicy, readReach } from './policy.ts';
+import { reachesOutside } from './suggest.ts';
 
 /** Returns a function that gives the verdict which a flow would get by the present labels. */
 export function createEvaluator({ services, networks, cluster }: Assignments) {

@@ -1,12 +1,12 @@
 import { appendFileSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { errorCode, errorMessage } from '../../../base/error.js';
-import { addHousekeeping } from '../../../base/io/housekeeping.js';
-import { SingleFlight } from '../../../base/io/single-flight.js';
-import { parseJson } from '../../../base/json.js';
-import type { Logger } from '../../../base/logger.js';
-import type { CountedFlows } from '../../../dataplane/overlay/index.js';
+import { errorCode, errorMessage } from '../../../base/error.ts';
+import { addHousekeeping } from '../../../base/io/housekeeping.ts';
+import { SingleFlight } from '../../../base/io/single-flight.ts';
+import { parseJson } from '../../../base/json.ts';
+import type { Logger } from '../../../base/logger.ts';
+import type { CountedFlows } from '../../../dataplane/overlay/index.ts';
 import {
   type Edge,
   FlowHistory,
@@ -15,8 +15,8 @@ import {
   flowLineSchema,
   isUsersFlow,
   type NodeFlows,
-} from '../index.js';
-import type { OutsideFlows } from './outside-flows.js';
+} from '../index.ts';
+import type { OutsideFlows } from './outside-flows.ts';
 
 export const FLOW_FILE = 'flows.jsonl';
 /** The file is written anew when its appended lines exceed the first one by this much. */

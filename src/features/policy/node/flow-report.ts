@@ -1,20 +1,20 @@
-import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
-import { entryOf, groupBy } from '../../../base/collections.js';
-import { levelOf } from '../../../model/feature-level.js';
-import { LABELS } from '../../../model/labels.js';
-import { OUTCOME_WINDOW_MS } from '../../../model/outcomes.js';
-import type { DetectedProblem } from '../../../model/problem-codes.js';
-import { createProblem } from '../../../model/problem-texts.js';
-import type { ServiceDependency } from '../../../model/releases.js';
-import { withRouteNetworks } from '../../../model/route-networks.js';
+import type { SwarmView } from '../../../agent/swarm/swarm-view.ts';
+import { entryOf, groupBy } from '../../../base/collections.ts';
 import {
   type Facts,
   type GuardedClient,
   LISTED_MAX,
   REPORTED_OUTCOMES_MAX,
   type RefusedFlow,
-} from '../../../tools/health/problems/index.js';
-import { createEvaluator } from '../core/verdicts.js';
+} from '../../../health/problems/index.ts';
+import { levelOf } from '../../../model/feature-level.ts';
+import { LABELS } from '../../../model/labels.ts';
+import { OUTCOME_WINDOW_MS } from '../../../model/outcomes.ts';
+import type { DetectedProblem } from '../../../model/problem-codes.ts';
+import { createProblem } from '../../../model/problem-texts.ts';
+import type { ServiceDependency } from '../../../model/releases.ts';
+import { withRouteNetworks } from '../../../model/route-networks.ts';
+import { createEvaluator } from '../core/verdicts.ts';
 import {
   type Edge,
   FLOW_WINDOW_MS,
@@ -26,8 +26,8 @@ import {
   parsePolicyIdentity,
   readPolicy,
   readReach,
-} from '../index.js';
-import type { FlowRecorder } from './flow-recorder.js';
+} from '../index.ts';
+import type { FlowRecorder } from './flow-recorder.ts';
 
 /** A denial is the policy at work, and is listed only while it goes on. */
 const RECENT_MS = 600_000;

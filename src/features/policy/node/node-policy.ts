@@ -1,11 +1,11 @@
-import type { AgentParts, SwarmHooks } from '../../../agent/swarm/node-feature.js';
-import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
-import type { TableSources } from '../../../agent/swarm/table-publisher.js';
-import { assert } from '../../../base/assert.js';
-import { FlowRecorder } from './flow-recorder.js';
-import { OutsideFlows } from './outside-flows.js';
-import { PolicyRows } from './policy-rows.js';
-import { TaskReach } from './task-reach.js';
+import type { AgentParts, SwarmHooks } from '../../../agent/swarm/node-feature.ts';
+import type { SwarmView } from '../../../agent/swarm/swarm-view.ts';
+import type { TableSources } from '../../../agent/swarm/table-publisher.ts';
+import { assert } from '../../../base/assert.ts';
+import { FlowRecorder } from './flow-recorder.ts';
+import { OutsideFlows } from './outside-flows.ts';
+import { PolicyRows } from './policy-rows.ts';
+import { TaskReach } from './task-reach.ts';
 
 /** Writes the rows that enforce policy on this node, and records its flows. */
 export class NodePolicy implements SwarmHooks {
@@ -54,7 +54,7 @@ export class NodePolicy implements SwarmHooks {
   async report() {
     const { flows } = this;
     const [{ checkUncountedFlows, listCalls, reportGuardedClients, reportRefusedFlows }] =
-      await Promise.all([import('./flow-report.js'), flows.refresh()]);
+      await Promise.all([import('./flow-report.ts'), flows.refresh()]);
     return {
       notices: checkUncountedFlows(flows),
       dependencies: listCalls(flows),
@@ -64,7 +64,7 @@ export class NodePolicy implements SwarmHooks {
   }
 
   async facts() {
-    const { checkPolicies, findUnprotected } = await import('./flow-report.js');
+    const { checkPolicies, findUnprotected } = await import('./flow-report.ts');
     return { unprotected: findUnprotected(this.#swarm), policyFlaws: checkPolicies(this.#swarm) };
   }
 

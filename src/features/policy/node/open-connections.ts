@@ -1,13 +1,13 @@
 import { setImmediate } from 'node:timers/promises';
-import type { OwnEndpoint } from '../../../agent/swarm/own-records.js';
-import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
-import { attempt } from '../../../base/attempt.js';
-import { entryOf, groupBy } from '../../../base/collections.js';
-import { withoutPrefix } from '../../../base/ip-address.js';
-import { currentIdentityOf } from '../../../data-process/namespaces.js';
-import { listTcpConnections, type TcpConnections } from '../../../dataplane/io/index.js';
-import type { EndpointRecord } from '../../../dataplane/overlay/index.js';
-import { createEvaluator } from '../core/verdicts.js';
+import type { OwnEndpoint } from '../../../agent/swarm/own-records.ts';
+import type { SwarmView } from '../../../agent/swarm/swarm-view.ts';
+import { attempt } from '../../../base/attempt.ts';
+import { entryOf, groupBy } from '../../../base/collections.ts';
+import { withoutPrefix } from '../../../base/ip-address.ts';
+import { currentIdentityOf } from '../../../data-process/namespaces.ts';
+import { listTcpConnections, type TcpConnections } from '../../../dataplane/io/index.ts';
+import type { EndpointRecord } from '../../../dataplane/overlay/index.ts';
+import { createEvaluator } from '../core/verdicts.ts';
 import {
   type AgedEdge,
   EDGES_MAX,
@@ -15,7 +15,7 @@ import {
   formatIdentity,
   identifyEndpoint,
   isUsersFlow,
-} from '../index.js';
+} from '../index.ts';
 
 /**
  * Lists the TCP connections that this node's endpoints have accepted from their overlay networks. A pool of connections

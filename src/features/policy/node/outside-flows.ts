@@ -1,9 +1,9 @@
 import { networkInterfaces } from 'node:os';
-import { attempt } from '../../../base/attempt.js';
-import type { DataClient } from '../../../data-process/client.js';
-import { listUnlistedFlows } from '../../../dataplane/host/index.js';
-import { inNetns } from '../../../dataplane/io/index.js';
-import { type Edge, formatIdentity, OUTSIDE, type PolicyMode } from '../index.js';
+import { attempt } from '../../../base/attempt.ts';
+import type { DataClient } from '../../../data-process/client.ts';
+import { listUnlistedFlows } from '../../../dataplane/host/index.ts';
+import { inNetns } from '../../../dataplane/io/index.ts';
+import { type Edge, formatIdentity, OUTSIDE, type PolicyMode } from '../index.ts';
 
 /** The kernel keeps the ages in ticks of up to 10 ms. */
 const SLACK_MS = 20;

@@ -1,6 +1,6 @@
-import { networkIdsOf, type TableEndpoint, vipsOn } from '../../../agent/swarm/table-inputs.js';
-import type { TableFollower, TableSources } from '../../../agent/swarm/table-publisher.js';
-import { MultiMap, setOrDelete } from '../../../base/collections.js';
+import { networkIdsOf, type TableEndpoint, vipsOn } from '../../../agent/swarm/table-inputs.ts';
+import type { TableFollower, TableSources } from '../../../agent/swarm/table-publisher.ts';
+import { MultiMap, setOrDelete } from '../../../base/collections.ts';
 import {
   ANY_SOURCE,
   type IdentityPolicy,
@@ -8,9 +8,9 @@ import {
   type PolicyRule,
   parseMac,
   type TablesChange,
-} from '../../../dataplane/overlay/index.js';
-import { NAMESPACE_LABEL, type ServiceEntry } from '../../../model/service-model.js';
-import type { Labels } from '../../../model/swarm-model.js';
+} from '../../../dataplane/overlay/index.ts';
+import { NAMESPACE_LABEL, type ServiceEntry } from '../../../model/service-model.ts';
+import type { Labels } from '../../../model/swarm-model.ts';
 import {
   type FindService,
   formatIdentity,
@@ -23,7 +23,7 @@ import {
   readIngressPolicy,
   readPolicy,
   resolveSource,
-} from '../index.js';
+} from '../index.ts';
 
 interface Place {
   readonly vni: number;

@@ -1,12 +1,12 @@
 /** This module answers questions about flows. The nodes are asked on demand, so nothing enters raft or gossip. */
 
 import * as z from 'zod';
-import type { SwarmParts } from '../../../agent/swarm/swarm-view.js';
-import { ApiError, askAgent, type SwarmNodes } from '../../../api/index.js';
-import { compareNames } from '../../../base/compare-names.js';
-import type { NodeEntry } from '../../../control/index.js';
-import { askNodes, type NoAnswer } from '../../../model/io/ask-nodes.js';
-import { NAMESPACE_LABEL } from '../../../model/service-model.js';
+import type { SwarmParts } from '../../../agent/swarm/swarm-view.ts';
+import { ApiError, askAgent, type SwarmNodes } from '../../../api/index.ts';
+import { compareNames } from '../../../base/compare-names.ts';
+import type { NodeEntry } from '../../../control/index.ts';
+import { askNodes, type NoAnswer } from '../../../model/io/ask-nodes.ts';
+import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
 import {
   type AgedEdge,
   type Edge,
@@ -20,9 +20,9 @@ import {
   SWARM_EDGES_MAX,
   type SwarmFlows,
   VERDICTS,
-} from '../index.js';
-import { findFlowRecorder } from './node-policy.js';
-import { listOpenEdges } from './open-connections.js';
+} from '../index.ts';
+import { findFlowRecorder } from './node-policy.ts';
+import { listOpenEdges } from './open-connections.ts';
 
 const ASK_MS_MAX = 4000;
 /** Nodes whose turn has not come by then are not asked. */

@@ -1,8 +1,8 @@
-import type { EgressHooks } from '../../../agent/tasks/egress-tasks.js';
-import type { Assignments } from '../../../control/index.js';
-import type { DataClient } from '../../../data-process/client.js';
-import { currentIdentityOf } from '../../../data-process/namespaces.js';
-import { readReach } from '../index.js';
+import type { EgressHooks } from '../../../agent/tasks/egress-tasks.ts';
+import type { Assignments } from '../../../control/index.ts';
+import type { DataClient } from '../../../data-process/client.ts';
+import { currentIdentityOf } from '../../../data-process/namespaces.ts';
+import { readReach } from '../index.ts';
 
 export interface TaskReachDependencies {
   readonly data: Pick<DataClient, 'set' | 'rows' | 'inherited' | 'call'>;

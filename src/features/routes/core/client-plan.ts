@@ -1,6 +1,6 @@
 /** Derives the kernel routes of one client namespace from its networks' routes and the selected gateways. */
-import { groupBy } from '../../../base/collections.js';
-import { longestFirst, type RouteClientRow, type RoutedNetworkRow, type RouteRow } from './rows.js';
+import { groupBy } from '../../../base/collections.ts';
+import { longestFirst, type RouteClientRow, type RoutedNetworkRow, type RouteRow } from './rows.ts';
 
 /** A default route is split in two, so that it wins over the namespace's own default route, whatever its metric. */
 const HALVES: Readonly<Record<string, readonly string[]>> = {

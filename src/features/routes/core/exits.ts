@@ -6,10 +6,10 @@
  * to a default route, it is *lost*, and its packets are rejected.
  */
 import ipaddr from 'ipaddr.js';
-import { isInSubnet, isPublicAddress, withoutPrefix } from '../../../base/ip-address.js';
-import { isPrefixWithin } from '../../../model/network-route-syntax.js';
-import { isDefaultPrefix } from './hidden-subnets.js';
-import { familyOf, longestFirst, prefixBits } from './rows.js';
+import { isInSubnet, isPublicAddress, withoutPrefix } from '../../../base/ip-address.ts';
+import { isPrefixWithin } from '../../../model/network-route-syntax.ts';
+import { isDefaultPrefix } from './hidden-subnets.ts';
+import { familyOf, longestFirst, prefixBits } from './rows.ts';
 
 /** With more host routes than this inside a prefix, only the prefix as a whole is rated, and nothing is pinned. */
 const INNER_ROUTES_MAX = 64;

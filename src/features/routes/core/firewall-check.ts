@@ -1,5 +1,5 @@
 /** Decides whether the firewall of a gateway's host drops a route's traffic. */
-import { formatHostPort } from '../../../base/host-port.js';
+import { formatHostPort } from '../../../base/host-port.ts';
 
 /** The check remembers this many destinations that have passed, and as many that never have. */
 const DESTINATIONS_MAX = 4;

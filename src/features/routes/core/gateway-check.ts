@@ -1,4 +1,4 @@
-import type { GatewayReport } from '../wire/messages.js';
+import type { GatewayReport } from '../wire/messages.ts';
 
 export const RETRY_MS = 250;
 const SLOW_RETRY_MS = 1000;

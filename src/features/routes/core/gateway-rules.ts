@@ -7,18 +7,18 @@
  * connections end with their route or permission.
  */
 import { createHash } from 'node:crypto';
-import type { HostItem } from '../../../dataplane/host/core/items.js';
-import { portRules } from '../../../dataplane/host/core/masquerade.js';
+import type { HostItem } from '../../../dataplane/host/core/items.ts';
+import { portRules } from '../../../dataplane/host/core/masquerade.ts';
 import {
   type BridgePort,
   chainOf,
   REFUSE_CHAIN,
   serviceRules,
-} from '../../../dataplane/host/core/reach-items.js';
-import { SUBNET6 } from '../../../model/egress-subnet.js';
-import { METADATA_PREFIXES } from '../../../model/network-route-lookup.js';
-import type { ExitGuard } from './exits.js';
-import { DNS_ROUTE, familyOf, type GatewayRow, longestFirst, type RouteRow } from './rows.js';
+} from '../../../dataplane/host/core/reach-items.ts';
+import { SUBNET6 } from '../../../model/egress-subnet.ts';
+import { METADATA_PREFIXES } from '../../../model/network-route-lookup.ts';
+import type { ExitGuard } from './exits.ts';
+import { DNS_ROUTE, familyOf, type GatewayRow, longestFirst, type RouteRow } from './rows.ts';
 
 export const OVERLAY_LINK = 'eth0';
 export const GATEWAY_TABLE = 'shoal_gateway';

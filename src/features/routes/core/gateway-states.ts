@@ -1,4 +1,4 @@
-import type { ObservedState } from './rows.js';
+import type { ObservedState } from './rows.ts';
 
 interface Description {
   /** For tables. */

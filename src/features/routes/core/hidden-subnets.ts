@@ -1,5 +1,5 @@
-import { isPrefixWithin } from '../../../model/network-route-syntax.js';
-import { familyOf, prefixBits } from './rows.js';
+import { isPrefixWithin } from '../../../model/network-route-syntax.ts';
+import { familyOf, prefixBits } from './rows.ts';
 
 /** A wider prefix, such as 10.0.0.0/8, is a summary. It is expected to contain overlays, and devices only in other parts. */
 const SITE_BITS_MIN = { ip: 16, ip6: 48 };

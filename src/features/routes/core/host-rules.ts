@@ -1,9 +1,9 @@
 /** Derives the tables with which a gateway guards and observes routed packets on its host. */
-import { EGRESS_BRIDGE } from '../../../dataplane/host/core/egress-items.js';
-import { type HostItem, isPlainName } from '../../../dataplane/host/core/items.js';
-import type { BridgePort } from '../../../dataplane/host/core/reach-items.js';
-import type { ExitGuard } from './exits.js';
-import { familyOf, longestFirst } from './rows.js';
+import { EGRESS_BRIDGE } from '../../../dataplane/host/core/egress-items.ts';
+import { type HostItem, isPlainName } from '../../../dataplane/host/core/items.ts';
+import type { BridgePort } from '../../../dataplane/host/core/reach-items.ts';
+import type { ExitGuard } from './exits.ts';
+import { familyOf, longestFirst } from './rows.ts';
 
 export const WATCH_TABLE = 'shoal_route_watch';
 export const PACKET_KINDS = ['first', 'later', 'reply'] as const;

@@ -1,5 +1,5 @@
-import { dropOldest } from '../../../base/collections.js';
-import { isInSubnet } from '../../../base/ip-address.js';
+import { dropOldest } from '../../../base/collections.ts';
+import { isInSubnet } from '../../../base/ip-address.ts';
 
 /** This many of a LAN's devices are remembered, and this many neighbours are probed at a time. */
 const DEVICES_MAX = 256;

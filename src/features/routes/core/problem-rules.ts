@@ -1,16 +1,12 @@
-import { groupBy } from '../../../base/collections.js';
-import { readLabel } from '../../../model/labels.js';
-import { ROUTES_LABEL } from '../../../model/network-routes.js';
-import type { Condition, DetectedProblem } from '../../../model/problem-codes.js';
-import { defineProblems } from '../../../model/problem-texts.js';
-import {
-  linkBetween,
-  type RuleContext,
-  type Rules,
-} from '../../../tools/health/problems/core/rule.js';
-import { listNodes, listWords } from '../../../tools/health/problems/core/words.js';
-import { describeGatewayState, isBrokenState } from './gateway-states.js';
-import { assessRoutes, type GatewayHealth, isImpaired, type RouteHealth } from './route-health.js';
+import { groupBy } from '../../../base/collections.ts';
+import { linkBetween, type RuleContext, type Rules } from '../../../health/problems/core/rule.ts';
+import { listNodes, listWords } from '../../../health/problems/core/words.ts';
+import { readLabel } from '../../../model/labels.ts';
+import { ROUTES_LABEL } from '../../../model/network-routes.ts';
+import type { Condition, DetectedProblem } from '../../../model/problem-codes.ts';
+import { defineProblems } from '../../../model/problem-texts.ts';
+import { describeGatewayState, isBrokenState } from './gateway-states.ts';
+import { assessRoutes, type GatewayHealth, isImpaired, type RouteHealth } from './route-health.ts';
 
 /** A new gateway needs a few seconds, and clients check standbys only every 5 s. */
 const SETTLE_MS = 10_000;

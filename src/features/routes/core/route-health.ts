@@ -1,14 +1,14 @@
 /** Combines the declared routes with what gateways report about themselves, and what clients observe. */
-import { groupBy } from '../../../base/collections.js';
-import { compareNames } from '../../../base/compare-names.js';
-import { gatewaysOf, type NetworkRoute, readRoutes } from '../../../model/network-routes.js';
-import type { NetworkObject } from '../../../model/swarm-model.js';
-import type { Facts, NodeFacts } from '../../../tools/health/problems/core/facts.js';
-import { REPORTED_ROUTES_MAX } from '../../../tools/health/problems/wire/node-report.js';
-import type { NetworkRouteOverview } from '../../../tools/health/problems/wire/overview.js';
-import { describeGatewayState, isBrokenState } from './gateway-states.js';
+import { groupBy } from '../../../base/collections.ts';
+import { compareNames } from '../../../base/compare-names.ts';
+import type { Facts, NodeFacts } from '../../../health/problems/core/facts.ts';
+import { REPORTED_ROUTES_MAX } from '../../../health/problems/wire/node-report.ts';
+import type { NetworkRouteOverview } from '../../../health/problems/wire/overview.ts';
+import { gatewaysOf, type NetworkRoute, readRoutes } from '../../../model/network-routes.ts';
+import type { NetworkObject } from '../../../model/swarm-model.ts';
+import { describeGatewayState, isBrokenState } from './gateway-states.ts';
 
-declare module '../../../tools/health/problems/core/facts.js' {
+declare module '../../../health/problems/core/facts.ts' {
   interface Facts {
     /** The networks that have the label `shoal.routes`. */
     readonly routedNetworks?: readonly Pick<NetworkObject, 'id' | 'spec' | 'routes'>[];

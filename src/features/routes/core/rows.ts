@@ -1,6 +1,6 @@
 /** The rows through which the agent describes routes to the data process, and the status that it gets back. */
-import type { ReachPolicy } from '../../../dataplane/host/core/reach-items.js';
-import type { GatewayState } from '../wire/messages.js';
+import type { ReachPolicy } from '../../../dataplane/host/core/reach-items.ts';
+import type { GatewayState } from '../wire/messages.ts';
 
 export interface RouteGateway {
   readonly node: string;

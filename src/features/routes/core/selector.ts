@@ -1,7 +1,7 @@
-import type { Core } from '../../../base/core.js';
-import type { GatewayReport } from '../wire/messages.js';
-import { GatewayCheck, RETRY_MS } from './gateway-check.js';
-import type { ObservedState, RoutedNetworkRow, RouteGateway, RouteRow, RouteUse } from './rows.js';
+import type { Core } from '../../../base/core.ts';
+import type { GatewayReport } from '../wire/messages.ts';
+import { GatewayCheck, RETRY_MS } from './gateway-check.ts';
+import type { ObservedState, RoutedNetworkRow, RouteGateway, RouteRow, RouteUse } from './rows.ts';
 
 /** The check interval where a result can change the choice soon. With the retries, failover takes at most 2.25 s. */
 const FAST_INTERVAL_MS = 1000;

@@ -5,10 +5,10 @@
  * is therefore repeated for the router namespace's address and the route's prefix, at the same priority.
  */
 import ipaddr from 'ipaddr.js';
-import { isInSubnet } from '../../../base/ip-address.js';
-import { EGRESS_BRIDGE } from '../../../dataplane/host/core/egress-items.js';
-import type { HostItem, RuleItem } from '../../../dataplane/host/core/items.js';
-import { isPrefixWithin } from '../../../model/network-route-syntax.js';
+import { isInSubnet } from '../../../base/ip-address.ts';
+import { EGRESS_BRIDGE } from '../../../dataplane/host/core/egress-items.ts';
+import type { HostItem, RuleItem } from '../../../dataplane/host/core/items.ts';
+import { isPrefixWithin } from '../../../model/network-route-syntax.ts';
 
 export interface SourceRoute {
   /** The router namespace's address on the egress bridge. */

@@ -1,4 +1,4 @@
-import { REST_INTERVAL_MS } from './selector.js';
+import { REST_INTERVAL_MS } from './selector.ts';
 
 /** A node stays subscribed for this long after its last query. It exceeds the probe interval of a busy metered path. */
 const SUBSCRIPTION_MS = 30_000;

@@ -1,4 +1,4 @@
-import { subnetOfCidr } from '../../../base/ip-address.js';
+import { subnetOfCidr } from '../../../base/ip-address.ts';
 import {
   ignoring,
   LOCAL_TABLE,
@@ -12,8 +12,8 @@ import {
   routeRepliesToIngress,
   setRoute,
   withNetlink,
-} from '../../../dataplane/io/index.js';
-import type { ClientRoute } from '../core/client-plan.js';
+} from '../../../dataplane/io/index.ts';
+import type { ClientRoute } from '../core/client-plan.ts';
 
 const { via: VIA_METRIC, unreachable: UNREACHABLE_METRIC } = NETWORK_ROUTE_METRICS;
 

@@ -1,12 +1,12 @@
-import { errorMessage } from '../../../base/error.js';
-import { currentIdentityOf } from '../../../data-process/namespaces.js';
-import type { Rows } from '../../../data-process/rows.js';
-import type { EgressBridge } from '../../../dataplane/host/index.js';
-import { planClientRoutes } from '../core/client-plan.js';
-import { findHiddenSubnets } from '../core/hidden-subnets.js';
-import type { ClientFailure, RouteClientRow } from '../core/rows.js';
-import type { GatewaySelector } from '../core/selector.js';
-import { setClientRoutes } from './client-namespace.js';
+import { errorMessage } from '../../../base/error.ts';
+import { currentIdentityOf } from '../../../data-process/namespaces.ts';
+import type { Rows } from '../../../data-process/rows.ts';
+import type { EgressBridge } from '../../../dataplane/host/index.ts';
+import { planClientRoutes } from '../core/client-plan.ts';
+import { findHiddenSubnets } from '../core/hidden-subnets.ts';
+import type { ClientFailure, RouteClientRow } from '../core/rows.ts';
+import type { GatewaySelector } from '../core/selector.ts';
+import { setClientRoutes } from './client-namespace.ts';
 
 /** A task can have any number of routes of its own. */
 const OTHER_ROUTES_MAX = 128;

@@ -1,13 +1,13 @@
-import { groupBy } from '../../../base/collections.js';
-import type { Logger } from '../../../base/logger.js';
-import type { BridgePort } from '../../../dataplane/host/core/reach-items.js';
-import { withNetlink } from '../../../dataplane/io/index.js';
-import { isPrefixWithin } from '../../../model/network-route-syntax.js';
-import { type ExitRating, rateExits } from '../core/exits.js';
-import { sourceOf } from '../core/host-rules.js';
-import { familyOf, type RoutedNetworkRow, type RouteRow } from '../core/rows.js';
-import { RoutingReader } from './host-reachability.js';
-import { PinFile } from './pin-file.js';
+import { groupBy } from '../../../base/collections.ts';
+import type { Logger } from '../../../base/logger.ts';
+import type { BridgePort } from '../../../dataplane/host/core/reach-items.ts';
+import { withNetlink } from '../../../dataplane/io/index.ts';
+import { isPrefixWithin } from '../../../model/network-route-syntax.ts';
+import { type ExitRating, rateExits } from '../core/exits.ts';
+import { sourceOf } from '../core/host-rules.ts';
+import { familyOf, type RoutedNetworkRow, type RouteRow } from '../core/rows.ts';
+import { RoutingReader } from './host-reachability.ts';
+import { PinFile } from './pin-file.ts';
 
 /** Rates the exits of this node's routes, and remembers their pinned subnets. */
 export class ExitWatch {

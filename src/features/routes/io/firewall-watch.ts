@@ -1,7 +1,7 @@
 import { createSocket } from 'node:dgram';
 import { Socket } from 'node:net';
-import { groupBy } from '../../../base/collections.js';
-import { canonicalAddress } from '../../../base/ip-address.js';
+import { groupBy } from '../../../base/collections.ts';
+import { canonicalAddress } from '../../../base/ip-address.ts';
 import {
   configured,
   decodeAddress,
@@ -9,12 +9,12 @@ import {
   openUdpInNetns,
   queryNftSet,
   setSocketOption,
-} from '../../../dataplane/io/index.js';
-import { PROTOCOL_UDP } from '../../../dataplane/wire/ipv4.js';
-import { findRouteTo } from '../../../model/network-route-lookup.js';
-import { FirewallCheck, type Observation, type Probe } from '../core/firewall-check.js';
-import { PACKET_KINDS, PROBE_TTL, WATCH_SETS, WATCH_TABLE } from '../core/host-rules.js';
-import { familyOf } from '../core/rows.js';
+} from '../../../dataplane/io/index.ts';
+import { PROTOCOL_UDP } from '../../../dataplane/wire/ipv4.ts';
+import { findRouteTo } from '../../../model/network-route-lookup.ts';
+import { FirewallCheck, type Observation, type Probe } from '../core/firewall-check.ts';
+import { PACKET_KINDS, PROBE_TTL, WATCH_SETS, WATCH_TABLE } from '../core/host-rules.ts';
+import { familyOf } from '../core/rows.ts';
 
 /** The kernel keeps the ages in ticks of up to 10 ms. */
 const SLACK_MS = 30;

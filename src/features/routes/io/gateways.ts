@@ -1,26 +1,26 @@
-import { errorMessage } from '../../../base/error.js';
-import { canonicalAddress, isInSubnet } from '../../../base/ip-address.js';
-import type { Logger } from '../../../base/logger.js';
-import { setNamespaceSysctls } from '../../../data-process/namespace-sysctls.js';
-import { currentIdentityOf } from '../../../data-process/namespaces.js';
-import type { Rows } from '../../../data-process/rows.js';
-import { type BridgePort, REACH_TABLE } from '../../../dataplane/host/core/reach-items.js';
+import { errorMessage } from '../../../base/error.ts';
+import { canonicalAddress, isInSubnet } from '../../../base/ip-address.ts';
+import type { Logger } from '../../../base/logger.ts';
+import { setNamespaceSysctls } from '../../../data-process/namespace-sysctls.ts';
+import { currentIdentityOf } from '../../../data-process/namespaces.ts';
+import type { Rows } from '../../../data-process/rows.ts';
+import { type BridgePort, REACH_TABLE } from '../../../dataplane/host/core/reach-items.ts';
 import {
   type EgressBridge,
   type HostState,
   hasNftSampling,
-} from '../../../dataplane/host/index.js';
+} from '../../../dataplane/host/index.ts';
 import {
   findDefaultRoute,
   forgetTranslated,
   type Netlink,
   runNft,
   withNetlink,
-} from '../../../dataplane/io/index.js';
-import { formatMac } from '../../../dataplane/wire/ethernet.js';
-import { isPrefixWithin } from '../../../model/network-route-syntax.js';
-import { parsePolicyIdentity } from '../../policy/core/identity.js';
-import type { ExitRating } from '../core/exits.js';
+} from '../../../dataplane/io/index.ts';
+import { formatMac } from '../../../dataplane/wire/ethernet.ts';
+import { isPrefixWithin } from '../../../model/network-route-syntax.ts';
+import { parsePolicyIdentity } from '../../policy/core/identity.ts';
+import type { ExitRating } from '../core/exits.ts';
 import {
   GATEWAY_TABLE,
   gatewayReachRules,
@@ -28,22 +28,22 @@ import {
   HELPER_TABLES,
   isEnforcing,
   sourceNatItems,
-} from '../core/gateway-rules.js';
-import { findHiddenSubnets } from '../core/hidden-subnets.js';
-import { exitGuardItems, firewallWatchItems } from '../core/host-rules.js';
+} from '../core/gateway-rules.ts';
+import { findHiddenSubnets } from '../core/hidden-subnets.ts';
+import { exitGuardItems, firewallWatchItems } from '../core/host-rules.ts';
 import {
   type GatewayRow,
   isServedBy,
   type RoutedNetworkRow,
   type RouteRow,
   type ServedRoute,
-} from '../core/rows.js';
-import type { GatewayReport } from '../wire/messages.js';
-import { ExitWatch } from './exit-watch.js';
-import { FirewallWatch } from './firewall-watch.js';
-import { holdsAddress } from './host-reachability.js';
-import { LanWatch } from './lan-watch.js';
-import { SourceRouting } from './source-routing.js';
+} from '../core/rows.ts';
+import type { GatewayReport } from '../wire/messages.ts';
+import { ExitWatch } from './exit-watch.ts';
+import { FirewallWatch } from './firewall-watch.ts';
+import { holdsAddress } from './host-reachability.ts';
+import { LanWatch } from './lan-watch.ts';
+import { SourceRouting } from './source-routing.ts';
 
 export const SOURCE_NAT_OWNER = 'network routes';
 export const CHECKS_OWNER = 'route checks';

@@ -1,5 +1,5 @@
-import { subnetOfCidr } from '../../../base/ip-address.js';
-import { EGRESS_BRIDGE, FAILOVER_ROUTES, isShoalLink } from '../../../dataplane/host/index.js';
+import { subnetOfCidr } from '../../../base/ip-address.ts';
+import { EGRESS_BRIDGE, FAILOVER_ROUTES, isShoalLink } from '../../../dataplane/host/index.ts';
 import {
   findForwardingRoute,
   INTERNET,
@@ -9,10 +9,10 @@ import {
   type Netlink,
   queryAddresses,
   queryLink,
-} from '../../../dataplane/io/index.js';
-import { isPrefixWithin } from '../../../model/network-route-syntax.js';
-import type { Exit, HostRouting } from '../core/exits.js';
-import { isDefaultPrefix } from '../core/hidden-subnets.js';
+} from '../../../dataplane/io/index.ts';
+import { isPrefixWithin } from '../../../model/network-route-syntax.ts';
+import type { Exit, HostRouting } from '../core/exits.ts';
+import { isDefaultPrefix } from '../core/hidden-subnets.ts';
 
 const TUNNEL_KINDS = ['wireguard', 'tun', 'ovpn', 'ovpn-dco', 'xfrm', 'vti', 'vti6'];
 /** Large routing tables are listed less often. Lookups are always current. */

@@ -1,6 +1,6 @@
-import { attempt } from '../../../base/attempt.js';
-import { listNeighbors, probeNeighbor, withNetlink } from '../../../dataplane/io/index.js';
-import { LanCheck } from '../core/lan-check.js';
+import { attempt } from '../../../base/attempt.ts';
+import { listNeighbors, probeNeighbor, withNetlink } from '../../../dataplane/io/index.ts';
+import { LanCheck } from '../core/lan-check.ts';
 
 /** Runs a `LanCheck` for each routed subnet on the host's own links. */
 export class LanWatch {

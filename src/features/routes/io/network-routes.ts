@@ -1,9 +1,9 @@
-import type { AppliedChange, RowTable } from '../../../data-process/rows.js';
-import { DNS_ROUTE, type RouteFacts, type RouteGateway } from '../core/rows.js';
-import { CHECKS_OWNER, SOURCE_NAT_OWNER } from './gateways.js';
-import { type RoutesOptions, RunningRoutes } from './running-routes.js';
-import { SOURCE_RULES_OWNER } from './source-routing.js';
-import type { WatchedClient } from './traffic-watch.js';
+import type { AppliedChange, RowTable } from '../../../data-process/rows.ts';
+import { DNS_ROUTE, type RouteFacts, type RouteGateway } from '../core/rows.ts';
+import { CHECKS_OWNER, SOURCE_NAT_OWNER } from './gateways.ts';
+import { type RoutesOptions, RunningRoutes } from './running-routes.ts';
+import { SOURCE_RULES_OWNER } from './source-routing.ts';
+import type { WatchedClient } from './traffic-watch.ts';
 
 const OWNERS = [SOURCE_NAT_OWNER, SOURCE_RULES_OWNER, CHECKS_OWNER];
 

@@ -3,10 +3,10 @@ import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import ipaddr from 'ipaddr.js';
 import * as z from 'zod';
-import { errorCode, errorMessage } from '../../../base/error.js';
-import { writeFileAtomically } from '../../../base/io/atomic-file.js';
-import type { Logger } from '../../../base/logger.js';
-import type { Pins } from '../core/exits.js';
+import { errorCode, errorMessage } from '../../../base/error.ts';
+import { writeFileAtomically } from '../../../base/io/atomic-file.ts';
+import type { Logger } from '../../../base/logger.ts';
+import type { Pins } from '../core/exits.ts';
 
 const schema = z.object({
   version: z.literal(1),

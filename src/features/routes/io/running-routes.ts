@@ -1,22 +1,22 @@
 import { isDeepStrictEqual } from 'node:util';
-import { errorMessage } from '../../../base/error.js';
-import { coalesce } from '../../../base/io/coalesce.js';
-import { CoreDriver, nowMs } from '../../../base/io/driver.js';
-import { addHousekeeping } from '../../../base/io/housekeeping.js';
-import type { SetRow } from '../../../data-process/rows.js';
-import type { RouteFacts } from '../core/rows.js';
-import { GatewaySelector, type SelectorInput, type SelectorReady } from '../core/selector.js';
-import { Subscribers } from '../core/subscribers.js';
+import { errorMessage } from '../../../base/error.ts';
+import { coalesce } from '../../../base/io/coalesce.ts';
+import { CoreDriver, nowMs } from '../../../base/io/driver.ts';
+import { addHousekeeping } from '../../../base/io/housekeeping.ts';
+import type { SetRow } from '../../../data-process/rows.ts';
+import type { RouteFacts } from '../core/rows.ts';
+import { GatewaySelector, type SelectorInput, type SelectorReady } from '../core/selector.ts';
+import { Subscribers } from '../core/subscribers.ts';
 import {
   decodeGatewayMessage,
   encodeGatewayMessage,
   type GatewayMessage,
   type GatewayReport,
   KEEPALIVE,
-} from '../wire/messages.js';
-import { RouteClients } from './clients.js';
-import { Gateways, type GatewaysOptions } from './gateways.js';
-import { TrafficWatch, type WatchedClient } from './traffic-watch.js';
+} from '../wire/messages.ts';
+import { RouteClients } from './clients.ts';
+import { Gateways, type GatewaysOptions } from './gateways.ts';
+import { TrafficWatch, type WatchedClient } from './traffic-watch.ts';
 
 const REPAIR_INTERVAL_MS = 10_000;
 const NO_ROUTES: GatewayReport = { isEnforcing: false, states: new Map() };

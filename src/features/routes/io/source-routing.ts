@@ -1,12 +1,12 @@
-import type { BridgePort } from '../../../dataplane/host/core/reach-items.js';
-import type { HostState } from '../../../dataplane/host/index.js';
-import { matchRoute, type Netlink, withNetlink } from '../../../dataplane/io/index.js';
-import { isPrefixWithin } from '../../../model/network-route-syntax.js';
-import { sampleAddresses } from '../core/exits.js';
-import { isDefaultPrefix } from '../core/hidden-subnets.js';
-import { sourceOf } from '../core/host-rules.js';
-import { familyOf, prefixBits, type RouteRow } from '../core/rows.js';
-import { type SourceRoute, sourceRuleItems } from '../core/source-rules.js';
+import type { BridgePort } from '../../../dataplane/host/core/reach-items.ts';
+import type { HostState } from '../../../dataplane/host/index.ts';
+import { matchRoute, type Netlink, withNetlink } from '../../../dataplane/io/index.ts';
+import { isPrefixWithin } from '../../../model/network-route-syntax.ts';
+import { sampleAddresses } from '../core/exits.ts';
+import { isDefaultPrefix } from '../core/hidden-subnets.ts';
+import { sourceOf } from '../core/host-rules.ts';
+import { familyOf, prefixBits, type RouteRow } from '../core/rows.ts';
+import { type SourceRoute, sourceRuleItems } from '../core/source-rules.ts';
 
 export const SOURCE_RULES_OWNER = 'source addresses of routes';
 

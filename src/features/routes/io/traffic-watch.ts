@@ -1,7 +1,7 @@
-import { canonicalAddress } from '../../../base/ip-address.js';
-import { currentIdentityOf } from '../../../data-process/namespaces.js';
-import { decodeAddress, queryNftSet, replaceNftTable } from '../../../dataplane/io/index.js';
-import { familyOf, type RouteClientRow, type RoutedNetworkRow } from '../core/rows.js';
+import { canonicalAddress } from '../../../base/ip-address.ts';
+import { currentIdentityOf } from '../../../data-process/namespaces.ts';
+import { decodeAddress, queryNftSet, replaceNftTable } from '../../../dataplane/io/index.ts';
+import { familyOf, type RouteClientRow, type RoutedNetworkRow } from '../core/rows.ts';
 
 const TABLE = ['inet', 'shoal_route_use'] as const;
 /** Elements outlast the two seconds between polls. */

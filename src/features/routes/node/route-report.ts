@@ -1,12 +1,12 @@
-import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
-import { gatewayKeyOf, readRoutes } from '../../../model/network-routes.js';
+import type { SwarmView } from '../../../agent/swarm/swarm-view.ts';
 import {
   LISTED_MAX,
   NOTICE_CHARS_MAX,
   type NodeReport,
   REPORTED_ROUTES_MAX,
-} from '../../../tools/health/problems/wire/node-report.js';
-import type { ServedRoute } from '../core/rows.js';
+} from '../../../health/problems/wire/node-report.ts';
+import { gatewayKeyOf, readRoutes } from '../../../model/network-routes.ts';
+import type { ServedRoute } from '../core/rows.ts';
 
 const NO_ADDRESS = 'the network has no free address for the gateway';
 

@@ -1,17 +1,17 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { OwnEndpoint } from '../../../agent/swarm/own-records.js';
-import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
-import type { TableEndpoint } from '../../../agent/swarm/table-inputs.js';
-import type { TableFollower, TableSources } from '../../../agent/swarm/table-publisher.js';
-import { compareText, groupBy, setOrDelete } from '../../../base/collections.js';
-import { canonicalAddress, withoutPrefix } from '../../../base/ip-address.js';
-import { identifyNamespace } from '../../../data-process/namespaces.js';
-import type { RowTable, RowTypes } from '../../../data-process/rows.js';
-import { type NetworkRoute, readRoutes } from '../../../model/network-routes.js';
-import type { ServiceEntry } from '../../../model/service-model.js';
-import type { Labels, NetworkObject } from '../../../model/swarm-model.js';
-import { guestPortName } from '../../guests/model/guest.js';
-import { readReach } from '../../policy/index.js';
+import type { OwnEndpoint } from '../../../agent/swarm/own-records.ts';
+import type { SwarmView } from '../../../agent/swarm/swarm-view.ts';
+import type { TableEndpoint } from '../../../agent/swarm/table-inputs.ts';
+import type { TableFollower, TableSources } from '../../../agent/swarm/table-publisher.ts';
+import { compareText, groupBy, setOrDelete } from '../../../base/collections.ts';
+import { canonicalAddress, withoutPrefix } from '../../../base/ip-address.ts';
+import { identifyNamespace } from '../../../data-process/namespaces.ts';
+import type { RowTable, RowTypes } from '../../../data-process/rows.ts';
+import { type NetworkRoute, readRoutes } from '../../../model/network-routes.ts';
+import type { ServiceEntry } from '../../../model/service-model.ts';
+import type { Labels, NetworkObject } from '../../../model/swarm-model.ts';
+import { guestPortName } from '../../guests/model/guest.ts';
+import { readReach } from '../../policy/index.ts';
 import {
   type GatewayRow,
   isServedBy,
@@ -19,8 +19,8 @@ import {
   type RouteClientRow,
   type RoutedNetworkRow,
   type RouteRow,
-} from '../core/rows.js';
-import { routeId } from '../wire/messages.js';
+} from '../core/rows.ts';
+import { routeId } from '../wire/messages.ts';
 
 type Swarm = SwarmView<'data' | 'endpoints' | 'identity'>;
 

@@ -1,14 +1,14 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
-import type { AgentParts } from '../../../agent/swarm/node-feature.js';
-import type { SwarmView } from '../../../agent/swarm/swarm-view.js';
-import { setOrDelete } from '../../../base/collections.js';
-import { errorMessage } from '../../../base/error.js';
-import { coalesce } from '../../../base/io/coalesce.js';
-import { addHousekeeping } from '../../../base/io/housekeeping.js';
-import { readOrEmpty } from '../../../base/io/read-or-empty.js';
-import { setNamespaceSysctls } from '../../../data-process/namespace-sysctls.js';
+import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
+import type { SwarmView } from '../../../agent/swarm/swarm-view.ts';
+import { setOrDelete } from '../../../base/collections.ts';
+import { errorMessage } from '../../../base/error.ts';
+import { coalesce } from '../../../base/io/coalesce.ts';
+import { addHousekeeping } from '../../../base/io/housekeeping.ts';
+import { readOrEmpty } from '../../../base/io/read-or-empty.ts';
+import { setNamespaceSysctls } from '../../../data-process/namespace-sysctls.ts';
 import {
   endProxy,
   findHolders,
@@ -17,11 +17,11 @@ import {
   type ProxyProcess,
   proxyProcess,
   socketStem,
-} from '../../../data-process/processes.js';
-import { inNetns, netnsPathOfPid, withNewNetns } from '../../../dataplane/io/index.js';
-import { isGatewayAttachment } from '../../../model/network-routes.js';
-import type { AttachmentObject } from '../../../model/swarm-model.js';
-import { OVERLAY_LINK } from '../core/gateway-rules.js';
+} from '../../../data-process/processes.ts';
+import { inNetns, netnsPathOfPid, withNewNetns } from '../../../dataplane/io/index.ts';
+import { isGatewayAttachment } from '../../../model/network-routes.ts';
+import type { AttachmentObject } from '../../../model/swarm-model.ts';
+import { OVERLAY_LINK } from '../core/gateway-rules.ts';
 
 const FOREVER_SECONDS = String(2 ** 31 - 1);
 /** A new namespace inherits the host's IPv4 settings. The data process enables forwarding after loading the filter. */

@@ -1,6 +1,6 @@
 /** The health check between the data processes of a client node and a gateway. It travels in authenticated envelopes. */
 import { createHash } from 'node:crypto';
-import { ByteReader, ByteWriter } from '../../../base/bytes.js';
+import { ByteReader, ByteWriter } from '../../../base/bytes.ts';
 
 /**
  * How well a gateway can serve a route, best first. The position is the value on the wire.

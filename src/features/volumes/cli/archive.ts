@@ -3,13 +3,13 @@ import { open, rename, rm } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { pipeline, type Readable } from 'node:stream';
 import { createGunzip } from 'node:zlib';
-import { PRIVATE_FILE_MODE, syncFolder } from '../../../base/io/durable-files.js';
-import { peek } from '../../../base/io/peek.js';
-import type { AgentClient } from '../../../cli/client/agent-client.js';
-import { usage } from '../../../cli/error.js';
-import { exitCodeOfSignal } from '../../../cli/foreground.js';
-import { checkReplaceable, checkWritable } from '../../../cli/output-file.js';
-import { ARCHIVE_HEAD_BYTES, parseArchiveHead, type SwarmVolumes } from '../../../model/volumes.js';
+import { PRIVATE_FILE_MODE, syncFolder } from '../../../base/io/durable-files.ts';
+import { peek } from '../../../base/io/peek.ts';
+import type { AgentClient } from '../../../cli/client/agent-client.ts';
+import { usage } from '../../../cli/error.ts';
+import { exitCodeOfSignal } from '../../../cli/foreground.ts';
+import { checkReplaceable, checkWritable } from '../../../cli/output-file.ts';
+import { ARCHIVE_HEAD_BYTES, parseArchiveHead, type SwarmVolumes } from '../../../model/volumes.ts';
 import {
   type Choice,
   checkVolumeName,
@@ -19,8 +19,8 @@ import {
   nameReplica,
   refusal,
   resolveReplica,
-} from './inventory.js';
-import { chooseFormat, describeSize, type ImportFlags, RemoteVolume } from './transfer.js';
+} from './inventory.ts';
+import { chooseFormat, describeSize, type ImportFlags, RemoteVolume } from './transfer.ts';
 
 const GZIP_MAGIC = Buffer.of(0x1f, 0x8b);
 

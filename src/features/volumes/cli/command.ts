@@ -1,18 +1,18 @@
 import { type Command, Option } from 'commander';
-import { printable } from '../../../base/printable.js';
-import { type AgentClient, isNotFound } from '../../../cli/client/agent-client.js';
-import type { ShoalCommand } from '../../../cli/command-tree.js';
-import { createAgentClient } from '../../../cli/flags.js';
-import { findNode } from '../../../cli/node-reference.js';
-import { formatTable, printJson } from '../../../cli/output.js';
-import { VOLUME_RUNTIMES } from '../../../model/data-values.js';
-import type { SwarmVolumes } from '../../../model/volumes.js';
-import { exportVolume, importVolume } from './archive.js';
-import { type Choice, explainGap, listRows, refusal } from './inventory.js';
-import { moveVolumes } from './move.js';
-import { releasePins, removeVolumes, setPins } from './pins.js';
+import { printable } from '../../../base/printable.ts';
+import { type AgentClient, isNotFound } from '../../../cli/client/agent-client.ts';
+import type { ShoalCommand } from '../../../cli/command-tree.ts';
+import { createAgentClient } from '../../../cli/flags.ts';
+import { findNode } from '../../../cli/node-reference.ts';
+import { formatTable, printJson } from '../../../cli/output.ts';
+import { VOLUME_RUNTIMES } from '../../../model/data-values.ts';
+import type { SwarmVolumes } from '../../../model/volumes.ts';
+import { exportVolume, importVolume } from './archive.ts';
+import { type Choice, explainGap, listRows, refusal } from './inventory.ts';
+import { moveVolumes } from './move.ts';
+import { releasePins, removeVolumes, setPins } from './pins.ts';
 
-declare module '../../../cli/client/routes.js' {
+declare module '../../../cli/client/routes.ts' {
   interface ShoalAnswers {
     'GET volumes': SwarmVolumes;
   }

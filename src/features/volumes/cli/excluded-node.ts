@@ -1,8 +1,8 @@
-import { printable } from '../../../base/printable.js';
-import type { AgentClient } from '../../../cli/client/agent-client.js';
-import { toConstrainedNode } from '../../../cli/client/docker-json.js';
-import { fitsPlacement } from '../../../model/constraint.js';
-import type { VolumeNode } from './inventory.js';
+import { printable } from '../../../base/printable.ts';
+import type { AgentClient } from '../../../cli/client/agent-client.ts';
+import { toConstrainedNode } from '../../../cli/client/docker-json.ts';
+import { fitsPlacement } from '../../../model/constraint.ts';
+import type { VolumeNode } from './inventory.ts';
 
 /** Warns of each service whose constraints exclude the node that its replica is about to be pinned to. */
 export async function warnIfExcluded(

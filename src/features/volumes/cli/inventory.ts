@@ -1,16 +1,16 @@
 /** These functions find what a user means in the list of all volumes and pins. */
 
-import { compareNames } from '../../../base/compare-names.js';
-import { refusedWith, usage } from '../../../cli/error.js';
-import { findNode } from '../../../cli/node-reference.js';
-import { readMark, type VolumeRuntime } from '../../../model/data-identity.js';
-import { isVolumeName } from '../../../model/pins.js';
+import { compareNames } from '../../../base/compare-names.ts';
+import { refusedWith, usage } from '../../../cli/error.ts';
+import { findNode } from '../../../cli/node-reference.ts';
+import { readMark, type VolumeRuntime } from '../../../model/data-identity.ts';
+import { isVolumeName } from '../../../model/pins.ts';
 import {
   INCOMING_PREFIX,
   isAnonymous,
   type NodeVolume,
   type SwarmVolumes,
-} from '../../../model/volumes.js';
+} from '../../../model/volumes.ts';
 
 export type VolumeNode = SwarmVolumes['nodes'][number];
 export type ListedPin = SwarmVolumes['pins'][number];

@@ -1,9 +1,9 @@
-import type { AgentClient } from '../../../cli/client/agent-client.js';
-import { describeWait } from '../../../model/data-identity.js';
-import { isVolumeName } from '../../../model/pins.js';
-import type { NodeVolume, SwarmVolumes } from '../../../model/volumes.js';
-import { checkNodeData } from '../core/data-copies.js';
-import { warnIfExcluded } from './excluded-node.js';
+import type { AgentClient } from '../../../cli/client/agent-client.ts';
+import { describeWait } from '../../../model/data-identity.ts';
+import { isVolumeName } from '../../../model/pins.ts';
+import type { NodeVolume, SwarmVolumes } from '../../../model/volumes.ts';
+import { checkNodeData } from '../core/data-copies.ts';
+import { warnIfExcluded } from './excluded-node.ts';
 import {
   type Choice,
   findAnswering,
@@ -18,8 +18,8 @@ import {
   requireAnswer,
   requireEngine,
   type VolumeNode,
-} from './inventory.js';
-import { chooseFormat, describeSize, RemoteVolume } from './transfer.js';
+} from './inventory.ts';
+import { chooseFormat, describeSize, RemoteVolume } from './transfer.ts';
 
 export interface MoveOptions extends Choice {
   readonly replace?: boolean;

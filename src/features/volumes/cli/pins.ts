@@ -1,16 +1,16 @@
-import type { AgentClient } from '../../../cli/client/agent-client.js';
-import { usage } from '../../../cli/error.js';
-import { askUser } from '../../../cli/prompt.js';
+import type { AgentClient } from '../../../cli/client/agent-client.ts';
+import { usage } from '../../../cli/error.ts';
+import { askUser } from '../../../cli/prompt.ts';
 import {
   compareVersions,
   describeWait,
   readMark,
   toDiskWait,
-} from '../../../model/data-identity.js';
-import { isClaimOf, isVolumeName } from '../../../model/pins.js';
-import type { SwarmVolumes } from '../../../model/volumes.js';
-import { checkNodeData } from '../core/data-copies.js';
-import { warnIfExcluded } from './excluded-node.js';
+} from '../../../model/data-identity.ts';
+import { isClaimOf, isVolumeName } from '../../../model/pins.ts';
+import type { SwarmVolumes } from '../../../model/volumes.ts';
+import { checkNodeData } from '../core/data-copies.ts';
+import { warnIfExcluded } from './excluded-node.ts';
 import {
   type Choice,
   findAnswering,
@@ -24,8 +24,8 @@ import {
   nameReplicas,
   refusal,
   type VolumeNode,
-} from './inventory.js';
-import { RemoteVolume } from './transfer.js';
+} from './inventory.ts';
+import { RemoteVolume } from './transfer.ts';
 
 interface Forced extends Choice {
   readonly force?: boolean;

@@ -1,19 +1,19 @@
 /** Archives pass through this process, so an interrupted command leaves nothing running on the nodes. */
 import { PassThrough, type Writable } from 'node:stream';
-import { AgentClient } from '../../../cli/client/agent-client.js';
-import { CliError } from '../../../cli/error.js';
-import { isReaderGone } from '../../../cli/standard-streams.js';
-import { formatBytes } from '../../../cli/terminal/units.js';
-import { readOutcome } from '../../../model/operation-outcome.js';
-import type { Labels } from '../../../model/swarm-model.js';
+import { AgentClient } from '../../../cli/client/agent-client.ts';
+import { CliError } from '../../../cli/error.ts';
+import { isReaderGone } from '../../../cli/standard-streams.ts';
+import { formatBytes } from '../../../cli/terminal/units.ts';
+import { counted } from '../../../health/problems/core/words.ts';
+import { readOutcome } from '../../../model/operation-outcome.ts';
+import type { Labels } from '../../../model/swarm-model.ts';
 import type {
   DigestFormat,
   ImportResult,
   NodeVolume,
   TreeSummary,
-} from '../../../model/volumes.js';
-import { counted } from '../../../tools/health/problems/core/words.js';
-import { refusal, type VolumeNode } from './inventory.js';
+} from '../../../model/volumes.ts';
+import { refusal, type VolumeNode } from './inventory.ts';
 
 /** After the last file the node looks at all files again, and sends nothing meanwhile. */
 const ARCHIVE_SILENCE_MS_MAX = 600_000;

@@ -4,9 +4,9 @@ import {
   type DataWait,
   readMark,
   type VolumeRuntime,
-} from '../../../model/data-identity.js';
-import { isClaimOf, listPinnedVolumes, type Pin } from '../../../model/pins.js';
-import type { SwarmVolumes } from '../../../model/volumes.js';
+} from '../../../model/data-identity.ts';
+import { isClaimOf, listPinnedVolumes, type Pin } from '../../../model/pins.ts';
+import type { SwarmVolumes } from '../../../model/volumes.ts';
 
 type VolumeNode = SwarmVolumes['nodes'][number];
 

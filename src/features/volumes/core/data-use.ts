@@ -1,6 +1,6 @@
 /** Describes how a task, or a replica that a spec would have, uses the data of its node. */
-import type { DataUse } from '../../../model/data-identity.js';
-import { readLabel } from '../../../model/labels.js';
+import type { DataUse } from '../../../model/data-identity.ts';
+import { readLabel } from '../../../model/labels.ts';
 import {
   chooseVolumeRuntime,
   listData,
@@ -8,10 +8,10 @@ import {
   listWrites,
   type Mounting,
   toMounting,
-} from '../../../model/pins.js';
-import { NAMESPACE_LABEL, type TaskObject } from '../../../model/service-model.js';
-import { isSharedByDriver, listLastingMounts, locateMount } from '../../../model/shared-storage.js';
-import type { Labels } from '../../../model/swarm-model.js';
+} from '../../../model/pins.ts';
+import { NAMESPACE_LABEL, type TaskObject } from '../../../model/service-model.ts';
+import { isSharedByDriver, listLastingMounts, locateMount } from '../../../model/shared-storage.ts';
+import type { Labels } from '../../../model/swarm-model.ts';
 
 /** @param labels The service's present labels, so that a change of them needs no new task. */
 export function describeUse(task: TaskObject, labels: Labels): DataUse | undefined {

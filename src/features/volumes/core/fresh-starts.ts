@@ -1,6 +1,6 @@
 /** Decides when a deployment may start a pinned replica on an empty volume. */
-import { groupBy } from '../../../base/collections.js';
-import { type PinClaim, readMark } from '../../../model/data-identity.js';
+import { groupBy } from '../../../base/collections.ts';
+import { type PinClaim, readMark } from '../../../model/data-identity.ts';
 import {
   type ChosenCopy,
   isClaimOf,
@@ -10,10 +10,10 @@ import {
   overlap,
   type Pin,
   type PinChange,
-} from '../../../model/pins.js';
-import type { ServiceSpec } from '../../../model/service-model.js';
-import type { SwarmVolumes } from '../../../model/volumes.js';
-import { checkNodeData, isUnlisted } from './data-copies.js';
+} from '../../../model/pins.ts';
+import type { ServiceSpec } from '../../../model/service-model.ts';
+import type { SwarmVolumes } from '../../../model/volumes.ts';
+import { checkNodeData, isUnlisted } from './data-copies.ts';
 
 type ListedPin = SwarmVolumes['pins'][number];
 type VolumeNode = SwarmVolumes['nodes'][number];

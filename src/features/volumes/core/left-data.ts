@@ -1,9 +1,9 @@
 /** Finds the data that the replicas of an unpinned service have left on other nodes. */
-import { chooseVolumeRuntime, isVolumeName, listWrites, toMounting } from '../../../model/pins.js';
-import { isTerminal, type TaskObject } from '../../../model/service-model.js';
-import { isWanted } from '../../../model/task-predicates.js';
-import type { SwarmVolumes } from '../../../model/volumes.js';
-import { isUnlisted } from './data-copies.js';
+import { chooseVolumeRuntime, isVolumeName, listWrites, toMounting } from '../../../model/pins.ts';
+import { isTerminal, type TaskObject } from '../../../model/service-model.ts';
+import { isWanted } from '../../../model/task-predicates.ts';
+import type { SwarmVolumes } from '../../../model/volumes.ts';
+import { isUnlisted } from './data-copies.ts';
 
 export interface LeftData {
   readonly slot: number;

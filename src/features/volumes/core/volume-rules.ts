@@ -1,29 +1,25 @@
 /** These rules evaluate whether replicas stay with their data. */
 
-import type { DataWait } from '../../../model/data-identity.js';
-import { readLabel } from '../../../model/labels.js';
-import { isVolumeName, listData, toMounting } from '../../../model/pins.js';
-import { defineProblems } from '../../../model/problem-texts.js';
+import { exactly, type RuleContext, serviceRule } from '../../../health/problems/core/rule.ts';
+import { formatSpan, shellName } from '../../../health/problems/core/words.ts';
+import type { DataWait } from '../../../model/data-identity.ts';
+import { readLabel } from '../../../model/labels.ts';
+import { isVolumeName, listData, toMounting } from '../../../model/pins.ts';
+import { defineProblems } from '../../../model/problem-texts.ts';
 import {
   isTerminal,
   NAMESPACE_LABEL,
   slotName,
   type TaskObject,
-} from '../../../model/service-model.js';
-import { hasCause, readDataWait } from '../../../model/task-causes.js';
-import { isWanted } from '../../../model/task-predicates.js';
-import { type DataWaitCode, readReason } from '../../../model/task-reasons.js';
-import type { SwarmVolumes } from '../../../model/volumes.js';
-import {
-  exactly,
-  type RuleContext,
-  serviceRule,
-} from '../../../tools/health/problems/core/rule.js';
-import { formatSpan, shellName } from '../../../tools/health/problems/core/words.js';
-import { listCopies } from './data-copies.js';
-import { adviseOnReturn, describeLeftData, findLeftData } from './left-data.js';
+} from '../../../model/service-model.ts';
+import { hasCause, readDataWait } from '../../../model/task-causes.ts';
+import { isWanted } from '../../../model/task-predicates.ts';
+import { type DataWaitCode, readReason } from '../../../model/task-reasons.ts';
+import type { SwarmVolumes } from '../../../model/volumes.ts';
+import { listCopies } from './data-copies.ts';
+import { adviseOnReturn, describeLeftData, findLeftData } from './left-data.ts';
 
-declare module '../../../tools/health/problems/core/facts.js' {
+declare module '../../../health/problems/core/facts.ts' {
   interface Facts {
     /** The volumes of all nodes. A manager asks for them while a replica waits for its data, or may have left some. */
     readonly volumes?: SwarmVolumes | undefined;

@@ -1,9 +1,9 @@
 /** What a deployment says about a service's data before any of its tasks waits or loses some. */
 
-import type { Manager } from '../../../control/index.js';
-import { findOtherWriter, INTENT_LEVEL } from '../../../model/data-identity.js';
-import { levelOf } from '../../../model/feature-level.js';
-import { readLabel } from '../../../model/labels.js';
+import type { Manager } from '../../../control/index.ts';
+import { findOtherWriter, INTENT_LEVEL } from '../../../model/data-identity.ts';
+import { levelOf } from '../../../model/feature-level.ts';
+import { readLabel } from '../../../model/labels.ts';
 import {
   choosesNodes,
   type FileServices,
@@ -12,16 +12,16 @@ import {
   listIdentified,
   listVolumes,
   overlap,
-} from '../../../model/pins.js';
-import { NAMESPACE_LABEL, type ServiceSpec } from '../../../model/service-model.js';
+} from '../../../model/pins.ts';
+import { NAMESPACE_LABEL, type ServiceSpec } from '../../../model/service-model.ts';
 import {
   gatherShareFacts,
   listExcludedShares,
   listLocalVolumesAtRisk,
-} from '../../../model/shared-storage.js';
-import { listOwnSharedMounts } from '../../../model/single-writers.js';
-import { resolveUpdate } from '../../../model/update-config.js';
-import { describeSpecUse } from './data-use.js';
+} from '../../../model/shared-storage.ts';
+import { listOwnSharedMounts } from '../../../model/single-writers.ts';
+import { resolveUpdate } from '../../../model/update-config.ts';
+import { describeSpecUse } from './data-use.ts';
 
 type Store = Pick<
   Manager,

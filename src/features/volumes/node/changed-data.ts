@@ -1,17 +1,17 @@
-import { conflict } from '../../../api/index.js';
-import type { Manager } from '../../../control/index.js';
-import { INTENT_LEVEL } from '../../../model/data-identity.js';
-import { levelOf } from '../../../model/feature-level.js';
-import { isPinned, listIdentified } from '../../../model/pins.js';
-import type { ServiceSpec } from '../../../model/service-model.js';
-import type { SwarmVolumes } from '../../../model/volumes.js';
+import { conflict } from '../../../api/index.ts';
+import type { Manager } from '../../../control/index.ts';
+import { INTENT_LEVEL } from '../../../model/data-identity.ts';
+import { levelOf } from '../../../model/feature-level.ts';
+import { isPinned, listIdentified } from '../../../model/pins.ts';
+import type { ServiceSpec } from '../../../model/service-model.ts';
+import type { SwarmVolumes } from '../../../model/volumes.ts';
 import {
   findMisplaced,
   listAbandoned,
   listReplacements,
   planResets,
-} from '../core/fresh-starts.js';
-import { surveyPins } from './survey.js';
+} from '../core/fresh-starts.ts';
+import { surveyPins } from './survey.ts';
 
 /**
  * Handles a spec that names a deleted or a new volume, before its service is created or updated.

@@ -1,9 +1,9 @@
 /** A replica without a pin may have data already: from a deployment without the label, or from an import. */
-import { conflict } from '../../../api/index.js';
-import { compareText, groupBy } from '../../../base/collections.js';
-import type { Manager } from '../../../control/index.js';
-import { levelOf } from '../../../model/feature-level.js';
-import { isHostImage } from '../../../model/host-image.js';
+import { conflict } from '../../../api/index.ts';
+import { compareText, groupBy } from '../../../base/collections.ts';
+import type { Manager } from '../../../control/index.ts';
+import { levelOf } from '../../../model/feature-level.ts';
+import { isHostImage } from '../../../model/host-image.ts';
 import {
   type FileServices,
   isPinned,
@@ -12,14 +12,14 @@ import {
   listHeldData,
   PINS_LEVEL,
   type PinChange,
-} from '../../../model/pins.js';
-import type { ServiceSpec } from '../../../model/service-model.js';
-import { listLocalVolumesAtRisk } from '../../../model/shared-storage.js';
-import type { NodeId } from '../../../model/swarm-model.js';
-import type { SwarmVolumes } from '../../../model/volumes.js';
-import { adviseOnReturn, describeLeftData, findLeftData } from '../core/left-data.js';
-import { listWarnings } from '../core/warnings.js';
-import { prepareChangedData } from './changed-data.js';
+} from '../../../model/pins.ts';
+import type { ServiceSpec } from '../../../model/service-model.ts';
+import { listLocalVolumesAtRisk } from '../../../model/shared-storage.ts';
+import type { NodeId } from '../../../model/swarm-model.ts';
+import type { SwarmVolumes } from '../../../model/volumes.ts';
+import { adviseOnReturn, describeLeftData, findLeftData } from '../core/left-data.ts';
+import { listWarnings } from '../core/warnings.ts';
+import { prepareChangedData } from './changed-data.ts';
 
 /** One transaction of the store holds the pins of this many replicas. */
 const SLOTS_MAX = 1_000;

@@ -1,8 +1,8 @@
 /** A change of a pin names the copies on which the replica goes on, and marks those that it leaves as superseded. */
-import { conflict } from '../../../api/index.js';
-import type { Manager } from '../../../control/index.js';
-import { type DataMark, IDENTITY_LEVEL, toVersion } from '../../../model/data-identity.js';
-import { levelOf } from '../../../model/feature-level.js';
+import { conflict } from '../../../api/index.ts';
+import type { Manager } from '../../../control/index.ts';
+import { type DataMark, IDENTITY_LEVEL, toVersion } from '../../../model/data-identity.ts';
+import { levelOf } from '../../../model/feature-level.ts';
 import {
   type ChosenCopy,
   findPin,
@@ -10,9 +10,9 @@ import {
   listIdentified,
   listPinnedVolumes,
   type PinChange,
-} from '../../../model/pins.js';
-import type { VolumeId } from '../storage/local-volumes.js';
-import type { MarkAnswer, MarkRequest } from '../storage/marks.js';
+} from '../../../model/pins.ts';
+import type { VolumeId } from '../storage/local-volumes.ts';
+import type { MarkAnswer, MarkRequest } from '../storage/marks.ts';
 
 /** The nodes that could not be asked to mark their copies are asked again this often. */
 export const SUPERSEDE_MS = 5_000;

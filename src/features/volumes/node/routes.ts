@@ -1,8 +1,8 @@
 import { machine } from 'node:os';
 import { join } from 'node:path';
 import * as z from 'zod';
-import type { AgentParts } from '../../../agent/swarm/node-feature.js';
-import type { OwnNode } from '../../../agent/swarm/swarm-view.js';
+import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
+import type { OwnNode } from '../../../agent/swarm/swarm-view.ts';
 import {
   admitPins,
   askAgent,
@@ -17,22 +17,22 @@ import {
   readBody,
   readingRoute,
   watchClose,
-} from '../../../api/index.js';
-import { errorMessage } from '../../../base/error.js';
-import { parseJson } from '../../../base/json.js';
-import { VOLUME_RUNTIMES } from '../../../model/data-values.js';
-import { levelOf } from '../../../model/feature-level.js';
-import { isHostImage } from '../../../model/host-image.js';
-import { isVolumeName, PINS_LEVEL, type PinChange } from '../../../model/pins.js';
-import { isTerminal, type TaskStatus, taskName } from '../../../model/service-model.js';
-import { expandContainer } from '../../../model/templates.js';
-import { DiskRecords } from '../storage/disk-records.js';
-import { LocalVolumes, type VolumeId } from '../storage/local-volumes.js';
-import { markAnswer, markRequest } from '../storage/marks.js';
-import { MountDisks } from '../storage/mount-disks.js';
-import { openEngineStore, openHostStore } from '../storage/stores.js';
-import { Handover, SUPERSEDE_MS } from './handover.js';
-import { NODE_VOLUMES_PATH, surveyPins, surveyVolumes } from './survey.js';
+} from '../../../api/index.ts';
+import { errorMessage } from '../../../base/error.ts';
+import { parseJson } from '../../../base/json.ts';
+import { VOLUME_RUNTIMES } from '../../../model/data-values.ts';
+import { levelOf } from '../../../model/feature-level.ts';
+import { isHostImage } from '../../../model/host-image.ts';
+import { isVolumeName, PINS_LEVEL, type PinChange } from '../../../model/pins.ts';
+import { isTerminal, type TaskStatus, taskName } from '../../../model/service-model.ts';
+import { expandContainer } from '../../../model/templates.ts';
+import { DiskRecords } from '../storage/disk-records.ts';
+import { LocalVolumes, type VolumeId } from '../storage/local-volumes.ts';
+import { markAnswer, markRequest } from '../storage/marks.ts';
+import { MountDisks } from '../storage/mount-disks.ts';
+import { openEngineStore, openHostStore } from '../storage/stores.ts';
+import { Handover, SUPERSEDE_MS } from './handover.ts';
+import { NODE_VOLUMES_PATH, surveyPins, surveyVolumes } from './survey.ts';
 
 /** Writing a mark waits for a disk that may just have received a copy. */
 const MARK_MS_MAX = 20_000;

@@ -1,14 +1,14 @@
 /** Keeps the shares in the node's description current, and keeps a task from starting where its share is missing. */
 import { readFile } from 'node:fs/promises';
 import { isDeepStrictEqual } from 'node:util';
-import type { AgentParts } from '../../../agent/swarm/node-feature.js';
-import { errorMessage } from '../../../base/error.js';
-import { parseMounts } from '../../../base/mountinfo.js';
-import { type DataWait, toDiskWait } from '../../../model/data-identity.js';
-import { findShare, type Share } from '../../../model/shared-storage.js';
-import { type DataCheck, watchVolumes } from '../../../runtime/index.js';
-import { listShares, Shares } from '../storage/shares.js';
-import { type EngineVolume, listEngineVolumes } from '../storage/stores.js';
+import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
+import { errorMessage } from '../../../base/error.ts';
+import { parseMounts } from '../../../base/mountinfo.ts';
+import { type DataWait, toDiskWait } from '../../../model/data-identity.ts';
+import { findShare, type Share } from '../../../model/shared-storage.ts';
+import { type DataCheck, watchVolumes } from '../../../runtime/index.ts';
+import { listShares, Shares } from '../storage/shares.ts';
+import { type EngineVolume, listEngineVolumes } from '../storage/stores.ts';
 
 const POLL_MS = 10_000;
 

@@ -1,11 +1,11 @@
-import { askAgent, type SwarmNodes } from '../../../api/index.js';
-import { SingleFlight } from '../../../base/io/single-flight.js';
-import { waitAtMost } from '../../../base/io/wait-at-most.js';
-import type { Manager } from '../../../control/index.js';
-import { nodeVolumesSchema } from '../../../model/data-schemas.js';
-import { askNodes, type NoAnswer } from '../../../model/io/ask-nodes.js';
-import { isUntrusted } from '../../../model/untrusted.js';
-import type { NodeVolumes, SwarmVolumes } from '../../../model/volumes.js';
+import { askAgent, type SwarmNodes } from '../../../api/index.ts';
+import { SingleFlight } from '../../../base/io/single-flight.ts';
+import { waitAtMost } from '../../../base/io/wait-at-most.ts';
+import type { Manager } from '../../../control/index.ts';
+import { nodeVolumesSchema } from '../../../model/data-schemas.ts';
+import { askNodes, type NoAnswer } from '../../../model/io/ask-nodes.ts';
+import { isUntrusted } from '../../../model/untrusted.ts';
+import type { NodeVolumes, SwarmVolumes } from '../../../model/volumes.ts';
 
 export const NODE_VOLUMES_PATH = '/shoal/v1/node-volumes';
 const ANSWER_MS_MAX = 10_000;

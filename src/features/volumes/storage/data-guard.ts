@@ -15,12 +15,12 @@
  */
 
 import { stat } from 'node:fs/promises';
-import type { Log } from '../../../agent/host/log.js';
-import { entryOf } from '../../../base/collections.js';
-import { errorMessage } from '../../../base/error.js';
-import { newId } from '../../../base/io/ids.js';
-import { listPids } from '../../../base/io/processes.js';
-import { waitAtMost } from '../../../base/io/wait-at-most.js';
+import type { Log } from '../../../agent/host/log.ts';
+import { entryOf } from '../../../base/collections.ts';
+import { errorMessage } from '../../../base/error.ts';
+import { newId } from '../../../base/io/ids.ts';
+import { listPids } from '../../../base/io/processes.ts';
+import { waitAtMost } from '../../../base/io/wait-at-most.ts';
 import {
   checkDataCopy,
   type DataWait,
@@ -30,17 +30,17 @@ import {
   type TaskClaim,
   type TaskData,
   toDiskWait,
-} from '../../../model/data-identity.js';
-import { WAIT_CHARS_MAX } from '../../../model/data-schemas.js';
-import { CLAIMS_MAX } from '../../../model/data-values.js';
-import type { TaskId } from '../../../model/swarm-model.js';
-import { writeReason } from '../../../model/task-reasons.js';
-import type { TemplateNode } from '../../../model/templates.js';
-import type { DataCheck } from '../../../runtime/index.js';
-import type { LocalVolumes } from './local-volumes.js';
-import { type Marks, readStoredMark, type StoredMark } from './marks.js';
-import type { MountDisks } from './mount-disks.js';
-import type { StoredVolume } from './stores.js';
+} from '../../../model/data-identity.ts';
+import { WAIT_CHARS_MAX } from '../../../model/data-schemas.ts';
+import { CLAIMS_MAX } from '../../../model/data-values.ts';
+import type { TaskId } from '../../../model/swarm-model.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
+import type { TemplateNode } from '../../../model/templates.ts';
+import type { DataCheck } from '../../../runtime/index.ts';
+import type { LocalVolumes } from './local-volumes.ts';
+import { type Marks, readStoredMark, type StoredMark } from './marks.ts';
+import type { MountDisks } from './mount-disks.ts';
+import type { StoredVolume } from './stores.ts';
 
 /**
  * How often to check whether a volume in use has become empty or non-empty, and to record that in its metadata file.

@@ -7,13 +7,13 @@ import { lstat, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import * as z from 'zod';
-import { errorCode } from '../../../base/error.js';
-import { readFileIfAny, writeFileAtomic } from '../../../base/io/durable-files.js';
-import { KeyedQueue } from '../../../base/io/operation-queue.js';
-import { parseJson } from '../../../base/json.js';
-import { VOLUME_RUNTIMES } from '../../../model/data-values.js';
-import { isClaimOf } from '../../../model/pins.js';
-import type { NodeVolume } from '../../../model/volumes.js';
+import { errorCode } from '../../../base/error.ts';
+import { readFileIfAny, writeFileAtomic } from '../../../base/io/durable-files.ts';
+import { KeyedQueue } from '../../../base/io/operation-queue.ts';
+import { parseJson } from '../../../base/json.ts';
+import { VOLUME_RUNTIMES } from '../../../model/data-values.ts';
+import { isClaimOf } from '../../../model/pins.ts';
+import type { NodeVolume } from '../../../model/volumes.ts';
 
 /** Beyond this, the oldest records are dropped. */
 const RECORDS_MAX = 4_096;

@@ -1,8 +1,8 @@
 /** Finds the shares to which symbolic links lead. A link counts as a mount point of its own. */
 import { readlink } from 'node:fs/promises';
 import { join } from 'node:path';
-import { SHARES_MAX, shareSchema } from '../../../model/node-schemas.js';
-import { findShare, type Share } from '../../../model/shared-storage.js';
+import { SHARES_MAX, shareSchema } from '../../../model/node-schemas.ts';
+import { findShare, type Share } from '../../../model/shared-storage.ts';
 
 /** The kernel's limit for one path. */
 const LINKS_MAX = 40;

@@ -1,16 +1,16 @@
 import { mkdir, rename } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
-import { ApiError, conflict } from '../../../api/index.js';
-import { errorCode, errorMessage } from '../../../base/error.js';
-import { syncFolder } from '../../../base/io/durable-files.js';
-import { newId } from '../../../base/io/ids.js';
-import { peek } from '../../../base/io/peek.js';
-import { untilAborted } from '../../../base/io/until-aborted.js';
-import type { VolumeRuntime } from '../../../model/data-identity.js';
-import { findReserveBreach } from '../../../model/disk-space.js';
-import { measureSpace } from '../../../model/io/measure-space.js';
-import type { Labels } from '../../../model/swarm-model.js';
+import { ApiError, conflict } from '../../../api/index.ts';
+import { errorCode, errorMessage } from '../../../base/error.ts';
+import { syncFolder } from '../../../base/io/durable-files.ts';
+import { newId } from '../../../base/io/ids.ts';
+import { peek } from '../../../base/io/peek.ts';
+import { untilAborted } from '../../../base/io/until-aborted.ts';
+import type { VolumeRuntime } from '../../../model/data-identity.ts';
+import { findReserveBreach } from '../../../model/disk-space.ts';
+import { measureSpace } from '../../../model/io/measure-space.ts';
+import type { Labels } from '../../../model/swarm-model.ts';
 import {
   ARCHIVE_HEAD_BYTES,
   type DigestFormat,
@@ -21,14 +21,14 @@ import {
   type NodeVolumes,
   parseArchiveHead,
   type TreeSummary,
-} from '../../../model/volumes.js';
-import type { DiskRecords } from './disk-records.js';
-import { PathShortener } from './long-paths.js';
-import { type MarkAnswer, type MarkRequest, Marks, readStoredMark } from './marks.js';
-import { isEmptyFolder, type StoredVolume, type VolumeStore } from './stores.js';
-import { loadSys } from './sys.js';
-import { pack, unpack } from './tar.js';
-import { stampTree, summarizeTree, syncTree } from './tree.js';
+} from '../../../model/volumes.ts';
+import type { DiskRecords } from './disk-records.ts';
+import { PathShortener } from './long-paths.ts';
+import { type MarkAnswer, type MarkRequest, Marks, readStoredMark } from './marks.ts';
+import { isEmptyFolder, type StoredVolume, type VolumeStore } from './stores.ts';
+import { loadSys } from './sys.ts';
+import { pack, unpack } from './tar.ts';
+import { stampTree, summarizeTree, syncTree } from './tree.ts';
 
 export type VolumeId = Pick<NodeVolume, 'name' | 'runtime'>;
 

@@ -5,7 +5,7 @@
 import { randomUUID } from 'node:crypto';
 import { rm, symlink } from 'node:fs/promises';
 import { join } from 'node:path';
-import { decodeTarHeader, TAR_BLOCK_BYTES, tarPaddingBytes } from '../../../base/tar.js';
+import { decodeTarHeader, TAR_BLOCK_BYTES, tarPaddingBytes } from '../../../base/tar.ts';
 
 /** The target of a symbolic link is a `linkpath` too. It has at most 4,095 bytes, and must stay as it is. */
 const BYTES_MAX = new Map([

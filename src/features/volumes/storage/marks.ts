@@ -2,13 +2,13 @@
 import { access, mkdir, open, opendir, readdir, rm } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import * as z from 'zod';
-import { readFileIfAny, syncFolder, writeFileAtomic } from '../../../base/io/durable-files.js';
-import { KeyedQueue } from '../../../base/io/operation-queue.js';
-import { flushed } from '../../../base/io/slow-disk.js';
-import { parseJson } from '../../../base/json.js';
-import type { DataCopy, DataMark } from '../../../model/data-identity.js';
-import { markSchema } from '../../../model/data-schemas.js';
-import type { StoredVolume } from './stores.js';
+import { readFileIfAny, syncFolder, writeFileAtomic } from '../../../base/io/durable-files.ts';
+import { KeyedQueue } from '../../../base/io/operation-queue.ts';
+import { flushed } from '../../../base/io/slow-disk.ts';
+import { parseJson } from '../../../base/json.ts';
+import type { DataCopy, DataMark } from '../../../model/data-identity.ts';
+import { markSchema } from '../../../model/data-schemas.ts';
+import type { StoredVolume } from './stores.ts';
 
 const storedMark = markSchema.extend({
   schema: z.literal(1),

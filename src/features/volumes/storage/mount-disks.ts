@@ -9,13 +9,13 @@
 import { readFile, realpath } from 'node:fs/promises';
 import { join } from 'node:path';
 import * as z from 'zod';
-import { readFileIfAny, writeFileAtomic } from '../../../base/io/durable-files.js';
-import { KeyedQueue } from '../../../base/io/operation-queue.js';
-import { parseJson } from '../../../base/json.js';
-import { parseMounts } from '../../../base/mountinfo.js';
-import { parentOf } from '../../../base/paths.js';
-import type { MountDisk } from '../../../model/data-identity.js';
-import { mountDiskSchema } from '../../../model/data-schemas.js';
+import { readFileIfAny, writeFileAtomic } from '../../../base/io/durable-files.ts';
+import { KeyedQueue } from '../../../base/io/operation-queue.ts';
+import { parseJson } from '../../../base/json.ts';
+import { parseMounts } from '../../../base/mountinfo.ts';
+import { parentOf } from '../../../base/paths.ts';
+import type { MountDisk } from '../../../model/data-identity.ts';
+import { mountDiskSchema } from '../../../model/data-schemas.ts';
 
 /** Beyond this, the oldest records are dropped. */
 const RECORDS_MAX = 4_096;

@@ -7,21 +7,21 @@
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import * as z from 'zod';
-import { compareText } from '../../../base/collections.js';
-import { readFileIfAny, writeFileAtomic } from '../../../base/io/durable-files.js';
-import { KeyedQueue } from '../../../base/io/operation-queue.js';
-import { parseJson } from '../../../base/json.js';
-import type { MountEntry } from '../../../base/mountinfo.js';
-import { findBoundDirectory } from '../../../model/bound-volumes.js';
-import { SHARES_MAX, shareSchema } from '../../../model/node-schemas.js';
+import { compareText } from '../../../base/collections.ts';
+import { readFileIfAny, writeFileAtomic } from '../../../base/io/durable-files.ts';
+import { KeyedQueue } from '../../../base/io/operation-queue.ts';
+import { parseJson } from '../../../base/json.ts';
+import type { MountEntry } from '../../../base/mountinfo.ts';
+import { findBoundDirectory } from '../../../model/bound-volumes.ts';
+import { SHARES_MAX, shareSchema } from '../../../model/node-schemas.ts';
 import {
   AUTOMOUNT,
   findShare,
   isSharedFileSystem,
   type Share,
-} from '../../../model/shared-storage.js';
-import { findLinkedShares } from './linked-shares.js';
-import type { EngineVolume } from './stores.js';
+} from '../../../model/shared-storage.ts';
+import { findLinkedShares } from './linked-shares.ts';
+import type { EngineVolume } from './stores.ts';
 
 /** A task may have been assigned here just before its share was lost, so an unused share is remembered for this long too. */
 const RECENT_MS = 60_000;

@@ -7,15 +7,15 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual, promisify } from 'node:util';
 import * as z from 'zod';
-import { conflict, requestJson, type Upstream } from '../../../api/index.js';
-import { errorCode } from '../../../base/error.js';
-import { mapConcurrently } from '../../../base/io/map-concurrently.js';
-import { findBoundDirectory } from '../../../model/bound-volumes.js';
-import type { VolumeRuntime } from '../../../model/data-identity.js';
-import { isVolumeName } from '../../../model/pins.js';
-import type { Labels } from '../../../model/swarm-model.js';
-import { isAnonymous } from '../../../model/volumes.js';
-import { KEEPER_LABEL, OWNER_LABEL } from '../../../runtime/index.js';
+import { conflict, requestJson, type Upstream } from '../../../api/index.ts';
+import { errorCode } from '../../../base/error.ts';
+import { mapConcurrently } from '../../../base/io/map-concurrently.ts';
+import { findBoundDirectory } from '../../../model/bound-volumes.ts';
+import type { VolumeRuntime } from '../../../model/data-identity.ts';
+import { isVolumeName } from '../../../model/pins.ts';
+import type { Labels } from '../../../model/swarm-model.ts';
+import { isAnonymous } from '../../../model/volumes.ts';
+import { KEEPER_LABEL, OWNER_LABEL } from '../../../runtime/index.ts';
 
 export interface StoredVolume {
   readonly name: string;

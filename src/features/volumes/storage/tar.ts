@@ -4,10 +4,10 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import type { Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
-import { errorCode } from '../../../base/error.js';
-import { noteStreamed, watchStreamed } from '../../../base/io/stream-garbage.js';
-import { untilAborted } from '../../../base/io/until-aborted.js';
-import { HOST_ATTRIBUTE } from './tree.js';
+import { errorCode } from '../../../base/error.ts';
+import { noteStreamed, watchStreamed } from '../../../base/io/stream-garbage.ts';
+import { untilAborted } from '../../../base/io/until-aborted.ts';
+import { HOST_ATTRIBUTE } from './tree.ts';
 
 const ERROR_CHARS_MAX = 300;
 /** ACLs and capabilities are extended attributes too, and keep their numeric ids in that form. */

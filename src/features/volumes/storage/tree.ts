@@ -2,8 +2,8 @@
 import { createHash, type Hash } from 'node:crypto';
 import { type BigIntStats, constants } from 'node:fs';
 import { type FileHandle, lstat, open, readdir, readlink } from 'node:fs/promises';
-import type { DigestFormat, TreeSummary } from '../../../model/volumes.js';
-import { loadSys } from './sys.js';
+import type { DigestFormat, TreeSummary } from '../../../model/volumes.ts';
+import { loadSys } from './sys.ts';
 
 /** A file's SELinux label belongs to its host, whose engine sets it at each mount. */
 export const HOST_ATTRIBUTE = 'security.selinux';

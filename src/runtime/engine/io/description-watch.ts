@@ -8,11 +8,11 @@
  */
 import { readdirSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { attempt } from '../../../base/attempt.js';
-import { coalesce } from '../../../base/io/coalesce.js';
-import { addHousekeeping } from '../../../base/io/housekeeping.js';
-import { type EngineClient, WORK_MS_MAX } from './engine-client.js';
-import { type EngineEvent, EngineEvents } from './engine-events.js';
+import { attempt } from '../../../base/attempt.ts';
+import { coalesce } from '../../../base/io/coalesce.ts';
+import { addHousekeeping } from '../../../base/io/housekeeping.ts';
+import { type EngineClient, WORK_MS_MAX } from './engine-client.ts';
+import { type EngineEvent, EngineEvents } from './engine-events.ts';
 
 const LEGACY_DIRECTORIES = [
   '/run/docker/plugins',

@@ -1,5 +1,5 @@
-import { writeReason } from '../../../model/task-reasons.js';
-import { LAYERS_MAX, type PullProgress } from './pull.js';
+import { writeReason } from '../../../model/task-reasons.ts';
+import { LAYERS_MAX, type PullProgress } from './pull.ts';
 
 const LAYER_ID = /^[0-9a-f]{12}$/;
 const DOWNLOADED = /^(?:Verifying Checksum|Download complete|Extracting|Pull complete)/;

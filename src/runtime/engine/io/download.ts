@@ -1,9 +1,9 @@
-import { errorMessage } from '../../../base/error.js';
-import type { Logger } from '../../../base/logger.js';
-import { writeReason } from '../../../model/task-reasons.js';
-import { type ByteCount, formatProgress, LayerProgress } from './download-progress.js';
-import { type EngineClient, EngineError } from './engine-client.js';
-import { Pull, type PullProgress, type PullRequest, TransientPullError } from './pull.js';
+import { errorMessage } from '../../../base/error.ts';
+import type { Logger } from '../../../base/logger.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
+import { type ByteCount, formatProgress, LayerProgress } from './download-progress.ts';
+import { type EngineClient, EngineError } from './engine-client.ts';
+import { Pull, type PullProgress, type PullRequest, TransientPullError } from './pull.ts';
 
 /** Some bytes of the image have arrived, now or earlier, and the link or the registry has failed since. */
 export class DownloadInterrupted extends EngineError {

@@ -2,11 +2,11 @@ import { once } from 'node:events';
 import { Agent, type IncomingMessage, request } from 'node:http';
 import { pipeline, Readable } from 'node:stream';
 import type { z } from 'zod';
-import { QueueLimits } from '../../../base/io/queue-limits.js';
-import { readBounded } from '../../../base/io/read-bounded.js';
-import { timeoutSignal } from '../../../base/io/timeout-signal.js';
-import { parseJson } from '../../../base/json.js';
-import { minorVersion } from '../wire/api-versions.js';
+import { QueueLimits } from '../../../base/io/queue-limits.ts';
+import { readBounded } from '../../../base/io/read-bounded.ts';
+import { timeoutSignal } from '../../../base/io/timeout-signal.ts';
+import { parseJson } from '../../../base/json.ts';
+import { minorVersion } from '../wire/api-versions.ts';
 
 const CALL_MS_MAX = 30_000;
 /** This limit applies to creating, starting and removing containers, which wait for disks. */

@@ -1,9 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { errorMessage } from '../../../base/error.js';
-import { parseJson } from '../../../base/json.js';
-import { eventJson } from '../wire/inspect-json.js';
-import { LineReader } from '../wire/raw-stream.js';
-import type { EngineClient } from './engine-client.js';
+import { errorMessage } from '../../../base/error.ts';
+import { parseJson } from '../../../base/json.ts';
+import { eventJson } from '../wire/inspect-json.ts';
+import { LineReader } from '../wire/raw-stream.ts';
+import type { EngineClient } from './engine-client.ts';
 
 const RETRY_MS_MIN = 100;
 const RETRY_MS_MAX = 5_000;

@@ -1,9 +1,9 @@
 import * as z from 'zod';
-import { SingleFlight } from '../../../base/io/single-flight.js';
-import { digestSchema, isLocalTag, localTagOf } from '../../../model/images.js';
-import { parseProgress } from '../wire/progress.js';
-import { EngineClient, EngineError, type EngineSocket, ignoreMissing } from './engine-client.js';
-import { imageParts, Pull } from './pull.js';
+import { SingleFlight } from '../../../base/io/single-flight.ts';
+import { digestSchema, isLocalTag, localTagOf } from '../../../model/images.ts';
+import { parseProgress } from '../wire/progress.ts';
+import { EngineClient, EngineError, type EngineSocket, ignoreMissing } from './engine-client.ts';
+import { imageParts, Pull } from './pull.ts';
 
 /** The classic store copies all layers before it answers a save, and unpacks them before it answers a load. */
 const ARCHIVE_MS_MAX = 3_600_000;

@@ -1,8 +1,8 @@
-import { RawStreamReader } from '../../../model/stream-frames.js';
-import type { LogRange, LogRecord } from '../../core/runtime.js';
-import { EngineLogPosition, logQuery, restQuery } from '../wire/log-position.js';
-import { LineReader, splitTimestamp } from '../wire/raw-stream.js';
-import { type EngineClient, EngineError } from './engine-client.js';
+import { RawStreamReader } from '../../../model/stream-frames.ts';
+import type { LogRange, LogRecord } from '../../core/runtime.ts';
+import { EngineLogPosition, logQuery, restQuery } from '../wire/log-position.ts';
+import { LineReader, splitTimestamp } from '../wire/raw-stream.ts';
+import { type EngineClient, EngineError } from './engine-client.ts';
 
 /**
  * Reads the log of a container. A following request is completed by a second one: when the container exits, dockerd

@@ -1,6 +1,6 @@
 import * as z from 'zod';
-import type { RuntimeDescription } from '../../core/runtime.js';
-import { type EngineClient, ignoreStatuses } from './engine-client.js';
+import type { RuntimeDescription } from '../../core/runtime.ts';
+import { type EngineClient, ignoreStatuses } from './engine-client.ts';
 
 /** The plugin types of a node's description, by the interface that a managed plugin implements. */
 const TYPES = new Map([

@@ -16,18 +16,18 @@
  */
 import { readdir } from 'node:fs/promises';
 import * as z from 'zod';
-import { errorMessage } from '../../../base/error.js';
-import { ID_CHARS } from '../../../base/io/ids.js';
-import { mapConcurrently } from '../../../base/io/map-concurrently.js';
-import { KeyedQueue } from '../../../base/io/operation-queue.js';
-import { WorkSlots } from '../../../base/io/work-slots.js';
-import type { Logger } from '../../../base/logger.js';
-import { splitPair } from '../../../base/split-pair.js';
-import { listTcpPorts } from '../../../model/container-ports.js';
-import type { Health } from '../../../model/service-model.js';
-import type { TaskId } from '../../../model/swarm-model.js';
-import type { StopOrder, TaskExit } from '../../../model/task-process.js';
-import { writeReason } from '../../../model/task-reasons.js';
+import { errorMessage } from '../../../base/error.ts';
+import { ID_CHARS } from '../../../base/io/ids.ts';
+import { mapConcurrently } from '../../../base/io/map-concurrently.ts';
+import { KeyedQueue } from '../../../base/io/operation-queue.ts';
+import { WorkSlots } from '../../../base/io/work-slots.ts';
+import type { Logger } from '../../../base/logger.ts';
+import { splitPair } from '../../../base/split-pair.ts';
+import { listTcpPorts } from '../../../model/container-ports.ts';
+import type { Health } from '../../../model/service-model.ts';
+import type { TaskId } from '../../../model/swarm-model.ts';
+import type { StopOrder, TaskExit } from '../../../model/task-process.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
 import type {
   KnownTask,
   LogRange,
@@ -39,8 +39,8 @@ import type {
   RuntimeEvent,
   RuntimeTask,
   TaskStats,
-} from '../../core/runtime.js';
-import { failed, RuntimeError, taskNotFound } from '../../core/runtime-error.js';
+} from '../../core/runtime.ts';
+import { failed, RuntimeError, taskNotFound } from '../../core/runtime-error.ts';
 import {
   containerJson,
   OWNER_LABEL,
@@ -52,7 +52,7 @@ import {
   TASK_LABEL,
   type TaskFile,
   withForwardingDns,
-} from '../wire/container-json.js';
+} from '../wire/container-json.ts';
 import {
   containerUsesHostNetwork,
   engineInfoJson,
@@ -69,9 +69,9 @@ import {
   stateOf,
   statsJson,
   taskOf,
-} from '../wire/inspect-json.js';
-import { SHORT_ID_CHARS } from '../wire/user-container.js';
-import { DescriptionWatch } from './description-watch.js';
+} from '../wire/inspect-json.ts';
+import { SHORT_ID_CHARS } from '../wire/user-container.ts';
+import { DescriptionWatch } from './description-watch.ts';
 import {
   type EngineCall,
   EngineClient,
@@ -80,20 +80,20 @@ import {
   ignoreMissing,
   ignoreStatuses,
   WORK_MS_MAX,
-} from './engine-client.js';
-import { EngineEvents } from './engine-events.js';
-import { readLog } from './engine-log.js';
-import { listManagedPlugins } from './engine-plugins.js';
-import { Images, type PullOptions, SANDBOX_IMAGE } from './images.js';
-import { LogDefaults } from './log-defaults.js';
-import { NameFiles } from './name-files.js';
-import { handleMissingFields } from './old-engine.js';
-import { relabelMounts, relabelPrivateMounts } from './relabel.js';
-import { findSandbox, type Sandbox, startSandbox } from './sandbox.js';
-import { TaskFiles } from './task-files.js';
-import { VolumeKeepers } from './volume-keepers.js';
-import { checkVolumeOwners } from './volume-owner.js';
-import { deferSeeding, seedVolumes } from './volume-seeding.js';
+} from './engine-client.ts';
+import { EngineEvents } from './engine-events.ts';
+import { readLog } from './engine-log.ts';
+import { listManagedPlugins } from './engine-plugins.ts';
+import { Images, type PullOptions, SANDBOX_IMAGE } from './images.ts';
+import { LogDefaults } from './log-defaults.ts';
+import { NameFiles } from './name-files.ts';
+import { handleMissingFields } from './old-engine.ts';
+import { relabelMounts, relabelPrivateMounts } from './relabel.ts';
+import { findSandbox, type Sandbox, startSandbox } from './sandbox.ts';
+import { TaskFiles } from './task-files.ts';
+import { VolumeKeepers } from './volume-keepers.ts';
+import { checkVolumeOwners } from './volume-owner.ts';
+import { deferSeeding, seedVolumes } from './volume-seeding.ts';
 
 /** Maximum number of concurrent engine requests when inspecting or killing many containers. */
 const INSPECTS_MAX = 16;

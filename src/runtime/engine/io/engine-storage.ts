@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import * as z from 'zod';
-import { SANDBOX_LABEL } from '../wire/container-json.js';
-import { EngineClient, type EngineSocket, ignoreMissing } from './engine-client.js';
+import { SANDBOX_LABEL } from '../wire/container-json.ts';
+import { EngineClient, type EngineSocket, ignoreMissing } from './engine-client.ts';
 
 const CONTAINERS_MAX = 512;
 /** The API does not report the root of the system's containerd, so its default is assumed. */

@@ -1,18 +1,18 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import * as z from 'zod';
-import { errorMessage } from '../../../base/error.js';
-import { abortWith } from '../../../base/io/abort-with.js';
-import { SingleFlight } from '../../../base/io/single-flight.js';
-import { untilAborted } from '../../../base/io/until-aborted.js';
-import { type Logger, silentLogger } from '../../../base/logger.js';
-import { encodeTar } from '../../../base/tar.js';
-import { BUILT_HOST, localTagOf } from '../../../model/images.js';
-import { writeReason } from '../../../model/task-reasons.js';
-import type { RuntimeTask } from '../../core/runtime.js';
-import { type PauseArchitecture, pauseProgram } from '../wire/pause-image.js';
-import { Download, DownloadInterrupted, type Resumer } from './download.js';
-import { type EngineClient, EngineError, ignoreMissing } from './engine-client.js';
-import { TransientPullError } from './pull.js';
+import { errorMessage } from '../../../base/error.ts';
+import { abortWith } from '../../../base/io/abort-with.ts';
+import { SingleFlight } from '../../../base/io/single-flight.ts';
+import { untilAborted } from '../../../base/io/until-aborted.ts';
+import { type Logger, silentLogger } from '../../../base/logger.ts';
+import { encodeTar } from '../../../base/tar.ts';
+import { BUILT_HOST, localTagOf } from '../../../model/images.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
+import type { RuntimeTask } from '../../core/runtime.ts';
+import { type PauseArchitecture, pauseProgram } from '../wire/pause-image.ts';
+import { Download, DownloadInterrupted, type Resumer } from './download.ts';
+import { type EngineClient, EngineError, ignoreMissing } from './engine-client.ts';
+import { TransientPullError } from './pull.ts';
 
 /** The tag is the version of the program in the image. */
 export const SANDBOX_IMAGE = 'shoal/sandbox:1';

@@ -1,18 +1,18 @@
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import * as z from 'zod';
-import { errorMessage } from '../../../base/error.js';
-import type { Logger } from '../../../base/logger.js';
-import type { RuntimeTask } from '../../core/runtime.js';
-import { SANDBOX_LABEL } from '../wire/container-json.js';
+import { errorMessage } from '../../../base/error.ts';
+import type { Logger } from '../../../base/logger.ts';
+import type { RuntimeTask } from '../../core/runtime.ts';
+import { SANDBOX_LABEL } from '../wire/container-json.ts';
 import {
   type LogDriver,
   mayBeUnbounded,
   withDockerRotation,
   withPodmanLimit,
-} from '../wire/log-rotation.js';
-import { type EngineClient, EngineError, ignoreMissing, WORK_MS_MAX } from './engine-client.js';
-import { type Images, SANDBOX_IMAGE } from './images.js';
+} from '../wire/log-rotation.ts';
+import { type EngineClient, EngineError, ignoreMissing, WORK_MS_MAX } from './engine-client.ts';
+import { type Images, SANDBOX_IMAGE } from './images.ts';
 
 const PODMAN_CONFIGS = ['/usr/share/containers/containers.conf', '/etc/containers/containers.conf'];
 const PODMAN_DROP_INS = '/etc/containers/containers.conf.d';

@@ -10,13 +10,13 @@ import {
   writeFile,
 } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { entryOf } from '../../../base/collections.js';
-import { labelForContainers } from '../../../base/io/selinux.js';
-import { hostsTextOf, type NameSettings, resolvConfOf } from '../../core/name-files.js';
-import { rejected } from '../../core/runtime-error.js';
-import { prependResolver } from '../../io/resolv-conf.js';
-import { ownNames, type TaskFile } from '../wire/container-json.js';
-import type { Sandbox } from './sandbox.js';
+import { entryOf } from '../../../base/collections.ts';
+import { labelForContainers } from '../../../base/io/selinux.ts';
+import { hostsTextOf, type NameSettings, resolvConfOf } from '../../core/name-files.ts';
+import { rejected } from '../../core/runtime-error.ts';
+import { prependResolver } from '../../io/resolv-conf.ts';
+import { ownNames, type TaskFile } from '../wire/container-json.ts';
+import type { Sandbox } from './sandbox.ts';
 
 const HOST_GATEWAY = 'host-gateway';
 const SAVED_RESOLV_CONF = 'resolv.conf.saved';

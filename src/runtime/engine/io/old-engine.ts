@@ -1,11 +1,11 @@
 import { mkdir, stat } from 'node:fs/promises';
-import type { Logger } from '../../../base/logger.js';
-import { writeReason } from '../../../model/task-reasons.js';
-import type { RuntimeTask } from '../../core/runtime.js';
-import { failed, rejected } from '../../core/runtime-error.js';
-import { missingFields } from '../wire/api-versions.js';
-import { engineVersionJson } from '../wire/inspect-json.js';
-import type { EngineClient } from './engine-client.js';
+import type { Logger } from '../../../base/logger.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
+import type { RuntimeTask } from '../../core/runtime.ts';
+import { failed, rejected } from '../../core/runtime-error.ts';
+import { missingFields } from '../wire/api-versions.ts';
+import { engineVersionJson } from '../wire/inspect-json.ts';
+import type { EngineClient } from './engine-client.ts';
 
 /**
  * Handles the fields of a task that its engine is too old for.

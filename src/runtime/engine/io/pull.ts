@@ -1,9 +1,9 @@
 import type { IncomingMessage } from 'node:http';
-import { abortWith } from '../../../base/io/abort-with.js';
-import { parseProgress } from '../wire/progress.js';
-import { isTransientFailure } from '../wire/pull-failure.js';
-import { LineReader } from '../wire/raw-stream.js';
-import { type EngineClient, EngineError, engineUnreachable } from './engine-client.js';
+import { abortWith } from '../../../base/io/abort-with.ts';
+import { parseProgress } from '../wire/progress.ts';
+import { isTransientFailure } from '../wire/pull-failure.ts';
+import { LineReader } from '../wire/raw-stream.ts';
+import { type EngineClient, EngineError, engineUnreachable } from './engine-client.ts';
 
 /** An image has at most 127 layers; the limit is for an engine that misbehaves. */
 export const LAYERS_MAX = 1024;

@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto';
 import { posix } from 'node:path';
-import { readLabel } from '../../../model/labels.js';
-import { RELABEL_LABEL } from '../../../model/relabel.js';
-import type { RuntimeTask } from '../../core/runtime.js';
-import type { Confinement } from '../wire/inspect-json.js';
+import { readLabel } from '../../../model/labels.ts';
+import { RELABEL_LABEL } from '../../../model/relabel.ts';
+import type { RuntimeTask } from '../../core/runtime.ts';
+import type { Confinement } from '../wire/inspect-json.ts';
 
 /** Policies define the MCS categories c0 to c1023. */
 const CATEGORIES = 1024;

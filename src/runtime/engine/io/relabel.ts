@@ -1,15 +1,15 @@
 import { execFile } from 'node:child_process';
 import { realpath } from 'node:fs/promises';
 import { promisify } from 'node:util';
-import { errorMessage } from '../../../base/error.js';
-import { buildChconArgs, hasSelinux, SHARED_LEVEL } from '../../../base/io/selinux.js';
-import type { Logger } from '../../../base/logger.js';
-import { isSystemPath } from '../../../model/relabel.js';
-import type { RuntimeTask } from '../../core/runtime.js';
-import { confinementJson, engineInfoJson } from '../wire/inspect-json.js';
-import { type EngineClient, ignoreMissing } from './engine-client.js';
-import { createBindSources } from './old-engine.js';
-import { listPrivateSources, planRelabelling } from './relabel-plan.js';
+import { errorMessage } from '../../../base/error.ts';
+import { buildChconArgs, hasSelinux, SHARED_LEVEL } from '../../../base/io/selinux.ts';
+import type { Logger } from '../../../base/logger.ts';
+import { isSystemPath } from '../../../model/relabel.ts';
+import type { RuntimeTask } from '../../core/runtime.ts';
+import { confinementJson, engineInfoJson } from '../wire/inspect-json.ts';
+import { type EngineClient, ignoreMissing } from './engine-client.ts';
+import { createBindSources } from './old-engine.ts';
+import { listPrivateSources, planRelabelling } from './relabel-plan.ts';
 
 /** chcon reports each file that it cannot label. */
 const ERROR_CHARS_MAX = 500;

@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import { setTimeout as delay } from 'node:timers/promises';
-import { inspectJson } from '../wire/inspect-json.js';
-import { type EngineClient, EngineError, ignoreMissing, WORK_MS_MAX } from './engine-client.js';
+import { inspectJson } from '../wire/inspect-json.ts';
+import { type EngineClient, EngineError, ignoreMissing, WORK_MS_MAX } from './engine-client.ts';
 
 /** Time for the process of a new container to execute its program. */
 const EXEC_POLLS_MAX = 20;

@@ -1,11 +1,11 @@
 import { chmod, chown, mkdir, rm, writeFile } from 'node:fs/promises';
 import { isAbsolute, join } from 'node:path';
-import { labelForContainers } from '../../../base/io/selinux.js';
-import { makeTmpfsDirectory } from '../../../base/io/tmpfs-directory.js';
-import type { FileTarget } from '../../../model/service-model.js';
-import type { RuntimeTask } from '../../core/runtime.js';
-import { failed } from '../../core/runtime-error.js';
-import type { TaskFile } from '../wire/container-json.js';
+import { labelForContainers } from '../../../base/io/selinux.ts';
+import { makeTmpfsDirectory } from '../../../base/io/tmpfs-directory.ts';
+import type { FileTarget } from '../../../model/service-model.ts';
+import type { RuntimeTask } from '../../core/runtime.ts';
+import { failed } from '../../core/runtime-error.ts';
+import type { TaskFile } from '../wire/container-json.ts';
 
 const SECRETS_DIR = '/run/secrets';
 

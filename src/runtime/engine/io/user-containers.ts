@@ -1,6 +1,6 @@
 import * as z from 'zod';
-import { podmanJson, SANDBOX_LABEL } from '../wire/container-json.js';
-import { inspectJson, listJson } from '../wire/inspect-json.js';
+import { podmanJson, SANDBOX_LABEL } from '../wire/container-json.ts';
+import { inspectJson, listJson } from '../wire/inspect-json.ts';
 import {
   type SandboxOptions,
   SHORT_ID_CHARS,
@@ -13,19 +13,19 @@ import {
   userSysctls,
   withAliases,
   withFiles,
-} from '../wire/user-container.js';
+} from '../wire/user-container.ts';
 import {
   type EngineCall,
   EngineClient,
   ignoreMissing,
   ignoreStatuses,
   WORK_MS_MAX,
-} from './engine-client.js';
-import { EngineEvents, type EventListener } from './engine-events.js';
-import type { EngineRuntimeConfig } from './engine-runtime.js';
-import { Images, SANDBOX_IMAGE } from './images.js';
-import { NameFiles } from './name-files.js';
-import { type Sandbox, startSandbox } from './sandbox.js';
+} from './engine-client.ts';
+import { EngineEvents, type EventListener } from './engine-events.ts';
+import type { EngineRuntimeConfig } from './engine-runtime.ts';
+import { Images, SANDBOX_IMAGE } from './images.ts';
+import { NameFiles } from './name-files.ts';
+import { type Sandbox, startSandbox } from './sandbox.ts';
 
 export interface UserContainer {
   readonly id: string;

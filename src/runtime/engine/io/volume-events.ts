@@ -1,5 +1,5 @@
-import { EngineClient, type EngineSocket } from './engine-client.js';
-import { EngineEvents } from './engine-events.js';
+import { EngineClient, type EngineSocket } from './engine-client.ts';
+import { EngineEvents } from './engine-events.ts';
 
 /** Docker calls the removal of a volume `destroy`, and Podman `remove`. A plugin brings its volumes with it. */
 const FILTERS = {

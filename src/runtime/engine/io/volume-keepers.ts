@@ -4,17 +4,17 @@
  * read-only. Its restart policy brings it back with the engine, also while no agent runs.
  */
 import * as z from 'zod';
-import { errorMessage } from '../../../base/error.js';
-import { KeyedQueue } from '../../../base/io/operation-queue.js';
-import { KEEPER_LABEL, keeperJson, keeperName } from '../wire/container-json.js';
+import { errorMessage } from '../../../base/error.ts';
+import { KeyedQueue } from '../../../base/io/operation-queue.ts';
+import { KEEPER_LABEL, keeperJson, keeperName } from '../wire/container-json.ts';
 import {
   type EngineClient,
   EngineError,
   ignoreMissing,
   ignoreStatuses,
   WORK_MS_MAX,
-} from './engine-client.js';
-import { type Images, SANDBOX_IMAGE } from './images.js';
+} from './engine-client.ts';
+import { type Images, SANDBOX_IMAGE } from './images.ts';
 
 const keepersJson = z.array(
   z.object({

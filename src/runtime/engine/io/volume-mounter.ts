@@ -5,15 +5,15 @@
 import { randomBytes } from 'node:crypto';
 import { stat } from 'node:fs/promises';
 import * as z from 'zod';
-import { KEEPER_LABEL, keeperJson } from '../wire/container-json.js';
+import { KEEPER_LABEL, keeperJson } from '../wire/container-json.ts';
 import {
   EngineClient,
   type EngineSocket,
   ignoreMissing,
   ignoreStatuses,
   WORK_MS_MAX,
-} from './engine-client.js';
-import { Images, SANDBOX_IMAGE } from './images.js';
+} from './engine-client.ts';
+import { Images, SANDBOX_IMAGE } from './images.ts';
 
 const volumeJson = z.object({ Name: z.string(), Mountpoint: z.string() });
 const stateJson = z.object({ State: z.object({ Pid: z.int() }) });

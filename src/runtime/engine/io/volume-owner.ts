@@ -1,8 +1,8 @@
 import * as z from 'zod';
-import { type Mount, NAMESPACE_LABEL } from '../../../model/service-model.js';
-import { isAmbiguousVolume } from '../../../model/volumes.js';
-import { failed } from '../../core/runtime-error.js';
-import { type EngineClient, ignoreMissing } from './engine-client.js';
+import { type Mount, NAMESPACE_LABEL } from '../../../model/service-model.ts';
+import { isAmbiguousVolume } from '../../../model/volumes.ts';
+import { failed } from '../../core/runtime-error.ts';
+import { type EngineClient, ignoreMissing } from './engine-client.ts';
 
 const volumeJson = z.object({ Labels: z.record(z.string(), z.string()).nullish() });
 

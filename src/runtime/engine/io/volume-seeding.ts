@@ -6,9 +6,9 @@
  */
 import { opendir } from 'node:fs/promises';
 import * as z from 'zod';
-import type { Mount } from '../../../model/service-model.js';
-import type { RuntimeTask } from '../../core/runtime.js';
-import { type EngineClient, ignoreMissing, WORK_MS_MAX } from './engine-client.js';
+import type { Mount } from '../../../model/service-model.ts';
+import type { RuntimeTask } from '../../core/runtime.ts';
+import { type EngineClient, ignoreMissing, WORK_MS_MAX } from './engine-client.ts';
 
 /** Lists the volumes whose seeding was deferred. Their names contain no comma. */
 const UNSEEDED_LABEL = 'com.docker.shoal.unseeded';

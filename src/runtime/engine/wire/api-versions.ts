@@ -1,5 +1,5 @@
-import type { ContainerSpec, Mount } from '../../../model/service-model.js';
-import type { RuntimeTask } from '../../core/runtime.js';
+import type { ContainerSpec, Mount } from '../../../model/service-model.ts';
+import type { RuntimeTask } from '../../core/runtime.ts';
 
 /** A field of `POST /containers/create` that an older engine would ignore without an error. */
 export type VersionedField = readonly [

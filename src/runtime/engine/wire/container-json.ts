@@ -1,22 +1,22 @@
-import { withoutUndefined as compact } from '../../../base/collections.js';
+import { withoutUndefined as compact } from '../../../base/collections.ts';
 import {
   isInterfaceSysctl,
   isNetworkSysctl,
   type Sysctls,
   UNPRIVILEGED_SYSCTLS,
-} from '../../../model/network-sysctls.js';
+} from '../../../model/network-sysctls.ts';
 import {
   NAME_SERVER_ADDRESS,
   resolverOptions,
   SECOND_NAME_SERVER_ADDRESS,
-} from '../../../model/resolv-conf.js';
+} from '../../../model/resolv-conf.ts';
 import type {
   ContainerSpec,
   HealthConfig,
   Mount,
   Resources,
-} from '../../../model/service-model.js';
-import type { RuntimeTask } from '../../core/runtime.js';
+} from '../../../model/service-model.ts';
+import type { RuntimeTask } from '../../core/runtime.ts';
 
 /** Task of a container, and the agent that manages it: a host may run several agents. */
 export const TASK_LABEL = 'com.docker.shoal.task';

@@ -1,10 +1,10 @@
 import * as z from 'zod';
-import type { Health } from '../../../model/service-model.js';
-import type { TaskId } from '../../../model/swarm-model.js';
-import type { TaskExit } from '../../../model/task-process.js';
-import type { KnownTask, TaskStats } from '../../core/runtime.js';
-import { parseNanos } from '../../wire/timestamp.js';
-import { SANDBOX_LABEL, TASK_LABEL } from './container-json.js';
+import type { Health } from '../../../model/service-model.ts';
+import type { TaskId } from '../../../model/swarm-model.ts';
+import type { TaskExit } from '../../../model/task-process.ts';
+import type { KnownTask, TaskStats } from '../../core/runtime.ts';
+import { parseNanos } from '../../wire/timestamp.ts';
+import { SANDBOX_LABEL, TASK_LABEL } from './container-json.ts';
 
 const labelsJson = z
   .record(z.string(), z.string())

@@ -1,4 +1,4 @@
-import type { LogRange, LogRecord } from '../../core/runtime.js';
+import type { LogRange, LogRecord } from '../../core/runtime.ts';
 
 /** How far records of the two streams may be out of order by time. */
 const DISORDER_NS = 2_000_000_000n;

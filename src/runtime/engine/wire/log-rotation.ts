@@ -1,5 +1,5 @@
 /** Adds a size limit to container logs that would otherwise have none (ADR 85). */
-import type { RuntimeTask } from '../../core/runtime.js';
+import type { RuntimeTask } from '../../core/runtime.ts';
 
 export type LogDriver = NonNullable<RuntimeTask['logDriver']>;
 

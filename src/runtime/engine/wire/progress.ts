@@ -1,5 +1,5 @@
 import * as z from 'zod';
-import { parseJson } from '../../../base/json.js';
+import { parseJson } from '../../../base/json.ts';
 
 /** A field of an unexpected type must not hide an error in the same message. */
 const text = z.string().catch('');

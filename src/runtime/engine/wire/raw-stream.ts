@@ -1,4 +1,4 @@
-import { parseNanos } from '../../wire/timestamp.js';
+import { parseNanos } from '../../wire/timestamp.ts';
 
 /** Engines split log messages at 16 KiB. */
 const LINE_BYTES_MAX = 1 << 20;

@@ -2,10 +2,10 @@ import {
   type ContainerPort,
   inspectedPortsJson,
   listedPortsJson,
-} from '../../../model/container-ports.js';
-import { isNetworkSysctl, type Sysctls } from '../../../model/network-sysctls.js';
-import { SECOND_NAME_SERVER_ADDRESS } from '../../../model/resolv-conf.js';
-import { fileJson, forwardingDnsOptions, SANDBOX_LABEL, type TaskFile } from './container-json.js';
+} from '../../../model/container-ports.ts';
+import { isNetworkSysctl, type Sysctls } from '../../../model/network-sysctls.ts';
+import { SECOND_NAME_SERVER_ADDRESS } from '../../../model/resolv-conf.ts';
+import { fileJson, forwardingDnsOptions, SANDBOX_LABEL, type TaskFile } from './container-json.ts';
 
 type Json = Readonly<Record<string, unknown>>;
 

@@ -1,4 +1,4 @@
-import { CAPABILITIES, canonicalCapability, isCapability } from '../../../model/capabilities.js';
+import { CAPABILITIES, canonicalCapability, isCapability } from '../../../model/capabilities.ts';
 
 /** Docker's default set. */
 const DEFAULTS = [

@@ -1,5 +1,5 @@
-import { parseMounts } from '../../../base/mountinfo.js';
-import type { Resources } from '../../../model/service-model.js';
+import { parseMounts } from '../../../base/mountinfo.ts';
+import type { Resources } from '../../../model/service-model.ts';
 
 export interface CgroupLayout {
   readonly version: 1 | 2;

@@ -1,6 +1,6 @@
-import { parseByteSize } from '../../../base/byte-size.js';
-import type { RuntimeTask } from '../../core/runtime.js';
-import { rejected } from '../../core/runtime-error.js';
+import { parseByteSize } from '../../../base/byte-size.ts';
+import type { RuntimeTask } from '../../core/runtime.ts';
+import { rejected } from '../../core/runtime-error.ts';
 
 /** `undefined`: output is discarded. */
 export type LogOptions = { readonly fileBytesMax: number; readonly filesMax: number } | undefined;

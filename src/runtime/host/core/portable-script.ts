@@ -1,6 +1,6 @@
-import { entryOf } from '../../../base/collections.js';
-import { writeReason } from '../../../model/task-reasons.js';
-import type { PlanRecord } from '../wire/plan.js';
+import { entryOf } from '../../../base/collections.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
+import type { PlanRecord } from '../wire/plan.ts';
 import {
   MS_BIND,
   MS_NODEV,
@@ -12,7 +12,7 @@ import {
   MS_REMOUNT,
   MS_SLAVE,
   RLIMITS,
-} from './linux.js';
+} from './linux.ts';
 
 /**
  * Translates a plan to scripts for `sh`, util-linux and coreutils, for machines without a compiler for the native shim.

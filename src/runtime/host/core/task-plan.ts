@@ -1,11 +1,11 @@
-import type { DescriptorLimits } from '../../../base/descriptor-limits.js';
-import { RECOVERED_MS } from '../../../model/restart-delay.js';
-import type { ContainerSpec } from '../../../model/service-model.js';
-import type { RuntimeTask } from '../../core/runtime.js';
-import { rejected } from '../../core/runtime-error.js';
-import { hasNul, type PlanRecord } from '../wire/plan.js';
-import { ALL_CAPABILITIES, capabilitiesOf } from './capabilities.js';
-import type { CgroupPlan } from './cgroups.js';
+import type { DescriptorLimits } from '../../../base/descriptor-limits.ts';
+import { RECOVERED_MS } from '../../../model/restart-delay.ts';
+import type { ContainerSpec } from '../../../model/service-model.ts';
+import type { RuntimeTask } from '../../core/runtime.ts';
+import { rejected } from '../../core/runtime-error.ts';
+import { hasNul, type PlanRecord } from '../wire/plan.ts';
+import { ALL_CAPABILITIES, capabilitiesOf } from './capabilities.ts';
+import type { CgroupPlan } from './cgroups.ts';
 import {
   CLONE_NEWIPC,
   CLONE_NEWNET,
@@ -15,11 +15,11 @@ import {
   RLIMIT_NOFILE,
   RLIMITS,
   signalOf,
-} from './linux.js';
-import { logOptionsOf } from './log-options.js';
-import type { CommandRecord, LimitRecord, TaskRecord } from './task-record.js';
-import { resolveUser } from './users.js';
-import { type ViewFacts, viewPlanOf } from './view.js';
+} from './linux.ts';
+import { logOptionsOf } from './log-options.ts';
+import type { CommandRecord, LimitRecord, TaskRecord } from './task-record.ts';
+import { resolveUser } from './users.ts';
+import { type ViewFacts, viewPlanOf } from './view.ts';
 
 const PATH_DEFAULT = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
 /** Limit on the number of a command's arguments, and of its environment variables. */

@@ -1,6 +1,6 @@
-import type { HealthConfig } from '../../../model/service-model.js';
-import type { TaskId } from '../../../model/swarm-model.js';
-import type { LogOptions } from './log-options.js';
+import type { HealthConfig } from '../../../model/service-model.ts';
+import type { TaskId } from '../../../model/swarm-model.ts';
+import type { LogOptions } from './log-options.ts';
 
 /** The file `task.json`: what a later agent needs to manage the task and to run commands inside it. */
 export interface TaskRecord {

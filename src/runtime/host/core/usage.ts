@@ -1,6 +1,6 @@
-import { withoutUndefined } from '../../../base/collections.js';
-import type { TaskProcess, TaskStats } from '../../core/runtime.js';
-import type { CgroupLayout } from './cgroups.js';
+import { withoutUndefined } from '../../../base/collections.ts';
+import type { TaskProcess, TaskStats } from '../../core/runtime.ts';
+import type { CgroupLayout } from './cgroups.ts';
 
 /** Control groups of version 1 show a value above this for "no limit". */
 const UNLIMITED = 2 ** 62;

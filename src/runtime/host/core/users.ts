@@ -1,4 +1,4 @@
-import { checkMapped, type UserNamespace } from './user-namespace.js';
+import { checkMapped, type UserNamespace } from './user-namespace.ts';
 
 const ID_MAX = 0xffff_fffe;
 

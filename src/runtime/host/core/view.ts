@@ -1,9 +1,9 @@
-import { cleanPath, isBelow, parentOf } from '../../../base/paths.js';
-import { sysctlPath, UNPRIVILEGED_SYSCTLS } from '../../../model/network-sysctls.js';
-import type { FileTarget, Mount } from '../../../model/service-model.js';
-import type { RuntimeTask } from '../../core/runtime.js';
-import { failed, rejected } from '../../core/runtime-error.js';
-import type { PlanRecord } from '../wire/plan.js';
+import { cleanPath, isBelow, parentOf } from '../../../base/paths.ts';
+import { sysctlPath, UNPRIVILEGED_SYSCTLS } from '../../../model/network-sysctls.ts';
+import type { FileTarget, Mount } from '../../../model/service-model.ts';
+import type { RuntimeTask } from '../../core/runtime.ts';
+import { failed, rejected } from '../../core/runtime-error.ts';
+import type { PlanRecord } from '../wire/plan.ts';
 import {
   MS_BIND,
   MS_NODEV,
@@ -14,8 +14,8 @@ import {
   MS_REC,
   MS_REMOUNT,
   MS_SLAVE,
-} from './linux.js';
-import { checkMapped, formatPingGroupRange, type UserNamespace } from './user-namespace.js';
+} from './linux.ts';
+import { checkMapped, formatPingGroupRange, type UserNamespace } from './user-namespace.ts';
 
 /** The mount namespace of a task, as steps of its plan. */
 

@@ -1,9 +1,9 @@
 import { mkdirSync, rmdirSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { errorCode } from '../../../base/error.js';
-import { readOrEmpty } from '../../../base/io/read-or-empty.js';
-import { type CgroupLayout, type CgroupPlan, cgroupLayoutOf } from '../core/cgroups.js';
+import { errorCode } from '../../../base/error.ts';
+import { readOrEmpty } from '../../../base/io/read-or-empty.ts';
+import { type CgroupLayout, type CgroupPlan, cgroupLayoutOf } from '../core/cgroups.ts';
 
 /** The kernel releases a control group shortly after its last process has exited. */
 const REMOVE_ATTEMPTS_MAX = 40;

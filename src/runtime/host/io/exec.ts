@@ -1,18 +1,18 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import type { Duplex } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
-import { chooseTaskOomScore } from '../../../base/io/oom-score.js';
-import { readOrEmpty } from '../../../base/io/read-or-empty.js';
-import type { ExecProcess, ExecSpec, ExecStreams } from '../../core/runtime.js';
-import { failed, RuntimeError, rejected } from '../../core/runtime-error.js';
-import { ALL_CAPABILITIES } from '../core/capabilities.js';
-import { commandRecords, environmentOf, STRINGS_MAX } from '../core/task-plan.js';
-import type { CommandRecord, TaskRecord } from '../core/task-record.js';
-import { resolveUser } from '../core/users.js';
-import { encodePlan, hasNul, type PlanRecord } from '../wire/plan.js';
-import { readUserNamespace } from './host-facts.js';
-import type { ProcessId } from './process.js';
-import { type Shim, sendPlan } from './shim.js';
+import { chooseTaskOomScore } from '../../../base/io/oom-score.ts';
+import { readOrEmpty } from '../../../base/io/read-or-empty.ts';
+import type { ExecProcess, ExecSpec, ExecStreams } from '../../core/runtime.ts';
+import { failed, RuntimeError, rejected } from '../../core/runtime-error.ts';
+import { ALL_CAPABILITIES } from '../core/capabilities.ts';
+import { commandRecords, environmentOf, STRINGS_MAX } from '../core/task-plan.ts';
+import type { CommandRecord, TaskRecord } from '../core/task-record.ts';
+import { resolveUser } from '../core/users.ts';
+import { encodePlan, hasNul, type PlanRecord } from '../wire/plan.ts';
+import { readUserNamespace } from './host-facts.ts';
+import type { ProcessId } from './process.ts';
+import { type Shim, sendPlan } from './shim.ts';
 
 const EXIT_UNKNOWN = 255;
 

@@ -1,7 +1,7 @@
-import { abortWith } from '../../../base/io/abort-with.js';
-import { CoreDriver, nowMs } from '../../../base/io/driver.js';
-import { timeoutSignal } from '../../../base/io/timeout-signal.js';
-import type { HealthConfig } from '../../../model/service-model.js';
+import { abortWith } from '../../../base/io/abort-with.ts';
+import { CoreDriver, nowMs } from '../../../base/io/driver.ts';
+import { timeoutSignal } from '../../../base/io/timeout-signal.ts';
+import type { HealthConfig } from '../../../model/service-model.ts';
 import {
   HEALTH_OUTPUT_BYTES_MAX,
   type HealthInput,
@@ -10,8 +10,8 @@ import {
   type HealthState,
   healthCommand,
   healthTimeoutMs,
-} from '../../core/health.js';
-import type { ExecProcess, ExecSpec, ExecStreams } from '../../core/runtime.js';
+} from '../../core/health.ts';
+import type { ExecProcess, ExecSpec, ExecStreams } from '../../core/runtime.ts';
 
 type Exec = (spec: ExecSpec, streams: ExecStreams, signal: AbortSignal) => Promise<ExecProcess>;
 type Change = NonNullable<HealthReady['change']>;

@@ -9,16 +9,16 @@ import {
 } from 'node:fs';
 import { constants, hostname } from 'node:os';
 import { basename, dirname, join, resolve } from 'node:path';
-import type { DescriptorLimits } from '../../../base/descriptor-limits.js';
-import { readOrEmpty } from '../../../base/io/read-or-empty.js';
-import { cleanPath, isBelow } from '../../../base/paths.js';
-import { isVolumeName } from '../../../model/pins.js';
-import type { Mount } from '../../../model/service-model.js';
-import type { RuntimeTask } from '../../core/runtime.js';
-import { rejected } from '../../core/runtime-error.js';
-import type { HostRuntimeFacts } from '../core/task-plan.js';
-import { parseUserNamespace, type UserNamespace } from '../core/user-namespace.js';
-import type { HiddenPaths } from '../core/view.js';
+import type { DescriptorLimits } from '../../../base/descriptor-limits.ts';
+import { readOrEmpty } from '../../../base/io/read-or-empty.ts';
+import { cleanPath, isBelow } from '../../../base/paths.ts';
+import { isVolumeName } from '../../../model/pins.ts';
+import type { Mount } from '../../../model/service-model.ts';
+import type { RuntimeTask } from '../../core/runtime.ts';
+import { rejected } from '../../core/runtime-error.ts';
+import type { HostRuntimeFacts } from '../core/task-plan.ts';
+import { parseUserNamespace, type UserNamespace } from '../core/user-namespace.ts';
+import type { HiddenPaths } from '../core/view.ts';
 
 const OVERFLOW_ID = 65_534;
 

@@ -3,13 +3,13 @@ import { EventEmitter } from 'node:events';
 import { chmodSync, existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { constants, release } from 'node:os';
 import { basename, join } from 'node:path';
-import type { DescriptorLimits } from '../../../base/descriptor-limits.js';
-import { chooseTaskOomScore } from '../../../base/io/oom-score.js';
-import { QueueLimits } from '../../../base/io/queue-limits.js';
-import { readOrEmpty } from '../../../base/io/read-or-empty.js';
-import type { Logger } from '../../../base/logger.js';
-import type { TaskId } from '../../../model/swarm-model.js';
-import { hostsTextOf, resolvConfOf } from '../../core/name-files.js';
+import type { DescriptorLimits } from '../../../base/descriptor-limits.ts';
+import { chooseTaskOomScore } from '../../../base/io/oom-score.ts';
+import { QueueLimits } from '../../../base/io/queue-limits.ts';
+import { readOrEmpty } from '../../../base/io/read-or-empty.ts';
+import type { Logger } from '../../../base/logger.ts';
+import type { TaskId } from '../../../model/swarm-model.ts';
+import { hostsTextOf, resolvConfOf } from '../../core/name-files.ts';
 import type {
   ExecProcess,
   ExecSpec,
@@ -26,23 +26,23 @@ import type {
   StopOrder,
   TaskProcess,
   TaskStats,
-} from '../../core/runtime.js';
-import { failed, rejected, taskNotFound } from '../../core/runtime-error.js';
-import { prependResolver } from '../../io/resolv-conf.js';
-import { CGROUP_PARENT, cgroupPlanOf } from '../core/cgroups.js';
-import { signalOf } from '../core/linux.js';
-import { taskPlanOf } from '../core/task-plan.js';
-import { usageOf } from '../core/usage.js';
-import type { HiddenPaths } from '../core/view.js';
-import { encodePlan } from '../wire/plan.js';
-import { createCgroups, readCgroupLayout, removeCgroups } from './cgroup-tree.js';
-import { checkBindSources, hostFactsOf } from './host-facts.js';
-import { HostTask } from './host-task.js';
-import { readLogs } from './log-reader.js';
-import { processesOf, usageOfProcesses } from './process.js';
-import { findShim, type Shim, startSupervisor } from './shim.js';
-import { TaskDirectories } from './task-directories.js';
-import type { TaskDirectory } from './task-directory.js';
+} from '../../core/runtime.ts';
+import { failed, rejected, taskNotFound } from '../../core/runtime-error.ts';
+import { prependResolver } from '../../io/resolv-conf.ts';
+import { CGROUP_PARENT, cgroupPlanOf } from '../core/cgroups.ts';
+import { signalOf } from '../core/linux.ts';
+import { taskPlanOf } from '../core/task-plan.ts';
+import { usageOf } from '../core/usage.ts';
+import type { HiddenPaths } from '../core/view.ts';
+import { encodePlan } from '../wire/plan.ts';
+import { createCgroups, readCgroupLayout, removeCgroups } from './cgroup-tree.ts';
+import { checkBindSources, hostFactsOf } from './host-facts.ts';
+import { HostTask } from './host-task.ts';
+import { readLogs } from './log-reader.ts';
+import { processesOf, usageOfProcesses } from './process.ts';
+import { findShim, type Shim, startSupervisor } from './shim.ts';
+import { TaskDirectories } from './task-directories.ts';
+import type { TaskDirectory } from './task-directory.ts';
 
 export interface HostRuntimeOptions {
   /** Contains the folders `tasks`, `volumes` and `trash`. */

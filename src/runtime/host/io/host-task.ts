@@ -1,8 +1,8 @@
-import { timeoutSignal } from '../../../base/io/timeout-signal.js';
-import type { Health } from '../../../model/service-model.js';
-import type { TaskId } from '../../../model/swarm-model.js';
-import { writeReason } from '../../../model/task-reasons.js';
-import { type HealthState, hasHealthCheck } from '../../core/health.js';
+import { timeoutSignal } from '../../../base/io/timeout-signal.ts';
+import type { Health } from '../../../model/service-model.ts';
+import type { TaskId } from '../../../model/swarm-model.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
+import { type HealthState, hasHealthCheck } from '../../core/health.ts';
 import type {
   ExecProcess,
   ExecSpec,
@@ -12,14 +12,14 @@ import type {
   RunningTask,
   RuntimeEvent,
   TaskExit,
-} from '../../core/runtime.js';
-import { failed } from '../../core/runtime-error.js';
-import type { TaskRecord } from '../core/task-record.js';
-import { runExec } from './exec.js';
-import { type HealthChecks, startHealthChecks } from './health-checker.js';
-import { killProcess, type ProcessId } from './process.js';
-import type { Shim } from './shim.js';
-import type { Exit, Start, TaskDirectory } from './task-directory.js';
+} from '../../core/runtime.ts';
+import { failed } from '../../core/runtime-error.ts';
+import type { TaskRecord } from '../core/task-record.ts';
+import { runExec } from './exec.ts';
+import { type HealthChecks, startHealthChecks } from './health-checker.ts';
+import { killProcess, type ProcessId } from './process.ts';
+import type { Shim } from './shim.ts';
+import type { Exit, Start, TaskDirectory } from './task-directory.ts';
 
 const EXIT_KILLED = 137;
 const HEALTH_FILE = 'health.json';

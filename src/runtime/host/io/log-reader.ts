@@ -1,8 +1,8 @@
 import { watch } from 'node:fs';
 import { type FileHandle, open, readdir, stat } from 'node:fs/promises';
-import type { LogRange, LogRecord } from '../../core/runtime.js';
-import { parseLogRecord } from '../wire/log-record.js';
-import { logNumbers } from './task-directory.js';
+import type { LogRange, LogRecord } from '../../core/runtime.ts';
+import { parseLogRecord } from '../wire/log-record.ts';
+import { logNumbers } from './task-directory.ts';
 
 const CHUNK_BYTES = 65_536;
 /** Longest line of a log file; longer ones are corrupt. */

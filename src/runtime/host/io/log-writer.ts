@@ -1,6 +1,6 @@
 import { closeSync, fstatSync, ftruncateSync, openSync, rmSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
-import type { LogOptions } from '../core/log-options.js';
+import type { LogOptions } from '../core/log-options.ts';
 
 /** Longer lines are split, as in Docker. */
 const PART_BYTES_MAX = 16_384;

@@ -23,14 +23,14 @@ import {
 import { Socket } from 'node:net';
 import { constants as osConstants } from 'node:os';
 import { dirname, join } from 'node:path';
-import { attempt } from '../../../base/attempt.js';
-import { startTimeOf } from '../../../base/io/process-stat.js';
-import { readOrEmpty } from '../../../base/io/read-or-empty.js';
-import { CLONE_NEWNET } from '../core/linux.js';
-import { type PortableScripts, portableScriptsOf, shQuote } from '../core/portable-script.js';
-import { decodePlan } from '../wire/plan.js';
-import { LineCutter, LogWriter } from './log-writer.js';
-import { killProcess, type ProcessId } from './process.js';
+import { attempt } from '../../../base/attempt.ts';
+import { startTimeOf } from '../../../base/io/process-stat.ts';
+import { readOrEmpty } from '../../../base/io/read-or-empty.ts';
+import { CLONE_NEWNET } from '../core/linux.ts';
+import { type PortableScripts, portableScriptsOf, shQuote } from '../core/portable-script.ts';
+import { decodePlan } from '../wire/plan.ts';
+import { LineCutter, LogWriter } from './log-writer.ts';
+import { killProcess, type ProcessId } from './process.ts';
 
 /** Descriptor of the pipe to the agent. */
 const AGENT = 3;

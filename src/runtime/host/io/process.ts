@@ -1,10 +1,10 @@
 import { readFileSync } from 'node:fs';
-import { attempt } from '../../../base/attempt.js';
-import { startTimeOf, statOf } from '../../../base/io/process-stat.js';
-import { listNamespaceMembers } from '../../../base/io/processes.js';
-import { readOrEmpty } from '../../../base/io/read-or-empty.js';
-import type { TaskProcess, TaskStats } from '../../core/runtime.js';
-import { processOf } from '../core/usage.js';
+import { attempt } from '../../../base/attempt.ts';
+import { startTimeOf, statOf } from '../../../base/io/process-stat.ts';
+import { listNamespaceMembers } from '../../../base/io/processes.ts';
+import { readOrEmpty } from '../../../base/io/read-or-empty.ts';
+import type { TaskProcess, TaskStats } from '../../core/runtime.ts';
+import { processOf } from '../core/usage.ts';
 
 /** `USER_HZ`, the same on every Linux that Node supports. */
 const TICKS_PER_SECOND = 100;

@@ -2,9 +2,9 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import type { Duplex } from 'node:stream';
-import { builtProgram, nativePart } from '../../../base/io/package-root.js';
-import { failed, RuntimeError } from '../../core/runtime-error.js';
-import type { ProcessId } from './process.js';
+import { builtProgram, nativePart } from '../../../base/io/package-root.ts';
+import { failed, RuntimeError } from '../../core/runtime-error.ts';
+import type { ProcessId } from './process.ts';
 
 const NATIVE_SHIM = 'shoal-shim';
 const ANSWER_BYTES_MAX = 4096;

@@ -2,11 +2,11 @@ import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, renameSync, rmdirSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
-import { errorCode } from '../../../base/error.js';
-import { SERVICE_RUN_DIR } from '../../../base/io/run-directory.js';
-import { holdSharedTmpfs } from '../../../base/io/tmpfs-directory.js';
-import type { RuntimeTask } from '../../core/runtime.js';
-import { TaskDirectory } from './task-directory.js';
+import { errorCode } from '../../../base/error.ts';
+import { SERVICE_RUN_DIR } from '../../../base/io/run-directory.ts';
+import { holdSharedTmpfs } from '../../../base/io/tmpfs-directory.ts';
+import type { RuntimeTask } from '../../core/runtime.ts';
+import { TaskDirectory } from './task-directory.ts';
 
 /** Further attempts get folders on disk. A folder in memory takes at most about 200 kB. */
 const MEMORY_FOLDERS_MAX = 256;

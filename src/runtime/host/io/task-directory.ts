@@ -13,13 +13,13 @@ import {
 } from 'node:fs';
 import { Socket } from 'node:net';
 import { join } from 'node:path';
-import { attempt } from '../../../base/attempt.js';
-import { errorCode } from '../../../base/error.js';
-import { readOrEmpty } from '../../../base/io/read-or-empty.js';
-import { parseJson } from '../../../base/json.js';
-import type { TaskExit } from '../../../model/task-process.js';
-import type { TaskRecord } from '../core/task-record.js';
-import type { ProcessId } from './process.js';
+import { attempt } from '../../../base/attempt.ts';
+import { errorCode } from '../../../base/error.ts';
+import { readOrEmpty } from '../../../base/io/read-or-empty.ts';
+import { parseJson } from '../../../base/json.ts';
+import type { TaskExit } from '../../../model/task-process.ts';
+import type { TaskRecord } from '../core/task-record.ts';
+import type { ProcessId } from './process.ts';
 
 export interface Start {
   /** Counts from 1. */

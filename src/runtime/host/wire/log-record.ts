@@ -1,5 +1,5 @@
-import type { LogRecord } from '../../core/runtime.js';
-import { parseNanos } from '../../wire/timestamp.js';
+import type { LogRecord } from '../../core/runtime.ts';
+import { parseNanos } from '../../wire/timestamp.ts';
 
 /**
  * A line of a log file, in the format of the Kubernetes CRI:

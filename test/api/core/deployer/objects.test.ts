@@ -1,16 +1,16 @@
 /** The names, labels, networks and secrets that a deployer may use. */
 import t from 'tap';
-import { labelViolations } from '../../../../src/api/core/deployer/labels.js';
+import { labelViolations } from '../../../../src/api/core/deployer/labels.ts';
 import {
   blobViolations,
   identityViolations,
   networkViolations,
-} from '../../../../src/api/core/deployer/objects.js';
-import { type DeployerScope, violation } from '../../../../src/api/core/deployer/scope.js';
-import { readNetworkSpec } from '../../../../src/api/wire/network-requests.js';
-import { LABEL_NAMES } from '../../../../src/model/labels.js';
-import { NAMESPACE_LABEL } from '../../../../src/model/service-model.js';
-import type { ClusterSpec, Labels, NetworkSpec } from '../../../../src/model/swarm-model.js';
+} from '../../../../src/api/core/deployer/objects.ts';
+import { type DeployerScope, violation } from '../../../../src/api/core/deployer/scope.ts';
+import { readNetworkSpec } from '../../../../src/api/wire/network-requests.ts';
+import { LABEL_NAMES } from '../../../../src/model/labels.ts';
+import { NAMESPACE_LABEL } from '../../../../src/model/service-model.ts';
+import type { ClusterSpec, Labels, NetworkSpec } from '../../../../src/model/swarm-model.ts';
 import {
   blobsOf,
   clusterWith,
@@ -22,7 +22,7 @@ import {
   serviceOf,
   specOf,
   stackRowOf,
-} from './scopes.js';
+} from './scopes.ts';
 
 const needsOfLabels = (labels: Labels, swarm: Partial<ClusterSpec> = {}) =>
   needsOf(labelViolations(scopeOf({ cluster: clusterWith(swarm) }), 'shop')(labels, 'labels'));

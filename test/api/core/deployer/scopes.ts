@@ -1,20 +1,20 @@
 /** Builders for the checks of a deployer of the stack `shop`. */
-import { DeployerScope, type ScopeViolation } from '../../../../src/api/core/deployer/scope.js';
-import { readNetworkSpec } from '../../../../src/api/wire/network-requests.js';
-import type { Rights } from '../../../../src/model/access.js';
-import type { StackRow } from '../../../../src/model/releases.js';
+import { DeployerScope, type ScopeViolation } from '../../../../src/api/core/deployer/scope.ts';
+import { readNetworkSpec } from '../../../../src/api/wire/network-requests.ts';
+import type { Rights } from '../../../../src/model/access.ts';
+import type { StackRow } from '../../../../src/model/releases.ts';
 import {
   NAMESPACE_LABEL,
   type ServiceObject,
   type ServiceSpec,
-} from '../../../../src/model/service-model.js';
+} from '../../../../src/model/service-model.ts';
 import type {
   ClusterObject,
   ClusterSpec,
   Labels,
   ServiceId,
-} from '../../../../src/model/swarm-model.js';
-import { CLUSTER_SPEC, serviceObject } from '../../fake-backend.js';
+} from '../../../../src/model/swarm-model.ts';
+import { CLUSTER_SPEC, serviceObject } from '../../fake-backend.ts';
 
 export const inStack = (stack: string): Labels => ({ [NAMESPACE_LABEL]: stack });
 

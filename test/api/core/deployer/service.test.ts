@@ -5,11 +5,11 @@ import {
   isSameRepository,
   listFallbackSpecs,
   serviceViolations,
-} from '../../../../src/api/core/deployer/service.js';
-import type { Release } from '../../../../src/model/releases.js';
-import type { PortConfig, ServiceSpec } from '../../../../src/model/service-model.js';
-import type { Labels, NetworkId, NodeView } from '../../../../src/model/swarm-model.js';
-import { blobsOf, needsOf, networksOf, scopeOf, serviceOf, specOf, stackRowOf } from './scopes.js';
+} from '../../../../src/api/core/deployer/service.ts';
+import type { Release } from '../../../../src/model/releases.ts';
+import type { PortConfig, ServiceSpec } from '../../../../src/model/service-model.ts';
+import type { Labels, NetworkId, NodeView } from '../../../../src/model/swarm-model.ts';
+import { blobsOf, needsOf, networksOf, scopeOf, serviceOf, specOf, stackRowOf } from './scopes.ts';
 
 const DIGEST = `sha256:${'c'.repeat(64)}`;
 

@@ -1,9 +1,9 @@
 /** What a deployer's tasks may have, and which grant allows the rest. */
 import t from 'tap';
-import { taskViolations } from '../../../../src/api/core/deployer/service.js';
-import type { ContainerSpec, Mount, TaskSpec } from '../../../../src/model/service-model.js';
-import type { ConfigId, NetworkId, SecretId } from '../../../../src/model/swarm-model.js';
-import { blobsOf, inStack, named, needsOf, networksOf, scopeOf, stackRowOf } from './scopes.js';
+import { taskViolations } from '../../../../src/api/core/deployer/service.ts';
+import type { ContainerSpec, Mount, TaskSpec } from '../../../../src/model/service-model.ts';
+import type { ConfigId, NetworkId, SecretId } from '../../../../src/model/swarm-model.ts';
+import { blobsOf, inStack, named, needsOf, networksOf, scopeOf, stackRowOf } from './scopes.ts';
 
 type Rows<Value> = readonly (readonly [Value, ...needs: string[]])[];
 

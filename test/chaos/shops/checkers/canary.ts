@@ -1,8 +1,8 @@
 /** With a release that is broken at its canary, only the canary's clients notice. */
-import { formatTime } from '../../life/checkers.js';
-import { PROBES, type Probe, siteOf } from '../names.js';
-import { type Finding, type Observations, type Release, requestsOf } from '../observations.js';
-import { listOutages } from './outages.js';
+import { formatTime } from '../../life/checkers.ts';
+import { PROBES, type Probe, siteOf } from '../names.ts';
+import { type Finding, type Observations, type Release, requestsOf } from '../observations.ts';
+import { listOutages } from './outages.ts';
 
 /** Covers the rollout and its rollback, up to the next release of any service. */
 function findEffect(seen: Observations, release: Release, probe: Probe): string | undefined {

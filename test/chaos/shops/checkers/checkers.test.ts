@@ -1,13 +1,13 @@
 import t from 'tap';
-import { type NodeName, PROBE_EVERY_MS, type ServiceName, type Store } from '../names.js';
-import { type Claim, type Disturbance, Observations, type Release } from '../observations.js';
-import { checkCanary } from './canary.js';
-import { checkQuorum, checkWriters } from './data.js';
-import { checkInvariants } from './index.js';
-import { checkMetered, checkNeighbours } from './neighbours.js';
-import { checkService } from './service.js';
-import { checkKeys, checkTogether, checkWritable } from './stores.js';
-import { checkTruth } from './truth.js';
+import { type NodeName, PROBE_EVERY_MS, type ServiceName, type Store } from '../names.ts';
+import { type Claim, type Disturbance, Observations, type Release } from '../observations.ts';
+import { checkCanary } from './canary.ts';
+import { checkQuorum, checkWriters } from './data.ts';
+import { checkInvariants } from './index.ts';
+import { checkMetered, checkNeighbours } from './neighbours.ts';
+import { checkService } from './service.ts';
+import { checkKeys, checkTogether, checkWritable } from './stores.ts';
+import { checkTruth } from './truth.ts';
 
 /** Builds observations. All times are in seconds. */
 class Story {

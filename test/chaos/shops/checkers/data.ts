@@ -1,6 +1,6 @@
 /** No operation of Shoal takes a quorum away, or starts a second writer. */
-import { formatTime } from '../../life/checkers.js';
-import { findService, PROBES } from '../names.js';
+import { formatTime } from '../../life/checkers.ts';
+import { findService, PROBES } from '../names.ts';
 import {
   type Finding,
   isInRestore,
@@ -8,8 +8,8 @@ import {
   overlaps,
   type Period,
   type Request,
-} from '../observations.js';
-import { listOutages } from './outages.js';
+} from '../observations.ts';
+import { listOutages } from './outages.ts';
 
 /** An election takes one or two seconds, and a write that went to the lost leader has to time out. */
 export const WRITE_GAP_MS_MAX = 12_000;

@@ -1,11 +1,11 @@
 /** The checkers are pure, and import nothing of the product. */
-import type { Finding, Observations } from '../observations.js';
-import { checkCanary } from './canary.js';
-import { checkQuorum, checkWriters } from './data.js';
-import { checkMetered, checkNeighbours } from './neighbours.js';
-import { checkService } from './service.js';
-import { checkKeys, checkTogether, checkWritable } from './stores.js';
-import { checkTruth } from './truth.js';
+import type { Finding, Observations } from '../observations.ts';
+import { checkCanary } from './canary.ts';
+import { checkQuorum, checkWriters } from './data.ts';
+import { checkMetered, checkNeighbours } from './neighbours.ts';
+import { checkService } from './service.ts';
+import { checkKeys, checkTogether, checkWritable } from './stores.ts';
+import { checkTruth } from './truth.ts';
 
 const CHECKERS = [
   checkService,

@@ -1,8 +1,8 @@
 /** Two nodes of a site use their own network, whatever is down outside it. */
-import { formatTime } from '../../life/checkers.js';
-import { NEIGHBOURS, type NodeName } from '../names.js';
-import { type Finding, type Observations, overlaps, type Period } from '../observations.js';
-import { RECOVERY_MS_MAX, stopsTasks } from './outages.js';
+import { formatTime } from '../../life/checkers.ts';
+import { NEIGHBOURS, type NodeName } from '../names.ts';
+import { type Finding, type Observations, overlaps, type Period } from '../observations.ts';
+import { RECOVERY_MS_MAX, stopsTasks } from './outages.ts';
 
 /** A search for a path's MTU may send a few probes of the marked size. One download takes over twenty such packets. */
 const PROBES_MAX = 4;

@@ -1,5 +1,5 @@
 /** Finds the periods in which a client was not served, although its own site had the hardware to serve it. */
-import { findService, type NodeName, type Probe, siteOf } from '../names.js';
+import { findService, type NodeName, type Probe, siteOf } from '../names.ts';
 import {
   type Answer,
   type Disturbance,
@@ -8,7 +8,7 @@ import {
   type Period,
   type Request,
   requestsOf,
-} from '../observations.js';
+} from '../observations.ts';
 
 /** A node serves again within this time after its power returns, or after its tasks were killed. */
 export const RECOVERY_MS_MAX = 30_000;

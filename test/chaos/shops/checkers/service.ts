@@ -1,6 +1,6 @@
 /** Clients at a site are served whatever happens outside it, except during a restart that the user asked for. */
-import { formatTime } from '../../life/checkers.js';
-import { findService, type NodeName, PROBES, siteOf } from '../names.js';
+import { formatTime } from '../../life/checkers.ts';
+import { findService, type NodeName, PROBES, siteOf } from '../names.ts';
 import {
   type Finding,
   isInRestore,
@@ -8,8 +8,8 @@ import {
   overlaps,
   type Period,
   type Release,
-} from '../observations.js';
-import { listOutages, type Outage, RECOVERY_MS_MAX, stopsTasks } from './outages.js';
+} from '../observations.ts';
+import { listOutages, type Outage, RECOVERY_MS_MAX, stopsTasks } from './outages.ts';
 
 /** A restart takes about 3 s on an idle machine, and the download of an image over 20 s. */
 export const RESTART_MS_MAX = 10_000;

@@ -1,6 +1,6 @@
 /** The data stores keep what they have acknowledged, also through a restore, and work when a command says so. */
-import { formatTime } from '../../life/checkers.js';
-import { findService, isStore } from '../names.js';
+import { formatTime } from '../../life/checkers.ts';
+import { findService, isStore } from '../names.ts';
 import {
   type Finding,
   type Observations,
@@ -8,9 +8,9 @@ import {
   type Period,
   type Reading,
   type Restore,
-} from '../observations.js';
-import { WRITE_GAP_MS_MAX } from './data.js';
-import { RECOVERY_MS_MAX, stopsTasks } from './outages.js';
+} from '../observations.ts';
+import { WRITE_GAP_MS_MAX } from './data.ts';
+import { RECOVERY_MS_MAX, stopsTasks } from './outages.ts';
 
 /** A restore discards the writes from the start of its backup until the members start again. */
 function findDiscarded({ requests }: Observations, restore: Restore): Period {

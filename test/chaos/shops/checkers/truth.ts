@@ -1,14 +1,14 @@
 /** What `status`, `--wait` and the history say is running is what answers the clients. */
-import { formatTime } from '../../life/checkers.js';
-import { NODES, type NodeName, PROBES } from '../names.js';
+import { formatTime } from '../../life/checkers.ts';
+import { NODES, type NodeName, PROBES } from '../names.ts';
 import {
   type Claim,
   type Finding,
   type Observations,
   overlaps,
   requestsOf,
-} from '../observations.js';
-import { listExcuses } from './outages.js';
+} from '../observations.ts';
+import { listExcuses } from './outages.ts';
 
 const isDuring = (claim: Claim, { fromMs }: { fromMs: number }) =>
   fromMs >= claim.fromMs && fromMs <= claim.untilMs;

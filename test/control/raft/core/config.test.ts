@@ -1,6 +1,6 @@
 import t from 'tap';
-import { type RaftConfig, raftConfig } from '../../../../src/control/raft/core/config.js';
-import { raftId } from '../group.js';
+import { type RaftConfig, raftConfig } from '../../../../src/control/raft/core/config.ts';
+import { raftId } from '../group.ts';
 
 t.test('the defaults are valid, and each can be overridden', async (t) => {
   const config = raftConfig({ id: raftId(1), seed: 1 });

@@ -12,8 +12,8 @@ import {
   timeoutError,
   unknownOutcome,
   wrongKey,
-} from '../../../../src/control/raft/core/errors.js';
-import { raftId } from '../group.js';
+} from '../../../../src/control/raft/core/errors.ts';
+import { raftId } from '../group.ts';
 
 t.test('thesis 6.2: a refusal redirects to the leader, unless that is changing', async (t) => {
   const detailOf = (refused: Parameters<typeof refusalError>[0]) =>

@@ -1,5 +1,5 @@
-import { assert } from '../../../../src/base/assert.js';
-import type { Group, GroupMember } from '../group.js';
+import { assert } from '../../../../src/base/assert.ts';
+import type { Group, GroupMember } from '../group.ts';
 
 /** Checks the properties of figure 3 of the Raft paper and the linearizability of reads after every step. */
 export class Invariants {

@@ -1,8 +1,8 @@
 /** A leader that removes itself leads until that entry commits, and no longer (thesis, 4.2.2). */
 import t from 'tap';
-import { encodeMembers } from '../../../../src/control/raft/wire/members.js';
-import { membersOf, raftId } from '../group.js';
-import { Single } from './single.js';
+import { encodeMembers } from '../../../../src/control/raft/wire/members.ts';
+import { membersOf, raftId } from '../group.ts';
+import { Single } from './single.ts';
 
 /** Returns a leader of three with two uncommitted entries: a command at index 2, and the removal of `id` at index 3. */
 function leaderRemoving(id: number): Single {

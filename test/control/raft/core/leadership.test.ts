@@ -1,10 +1,10 @@
 /** A leader's flow control, timers and transfers. Section numbers refer to Ongaro's thesis. */
 import t from 'tap';
-import type { RaftConfig } from '../../../../src/control/raft/core/config.js';
-import { bytesOf } from '../../../../src/control/raft/core/log.js';
-import type { MemberChange } from '../../../../src/control/raft/core/types.js';
-import { membersOf, raftId } from '../group.js';
-import { heartbeat, logOf, Single } from './single.js';
+import type { RaftConfig } from '../../../../src/control/raft/core/config.ts';
+import { bytesOf } from '../../../../src/control/raft/core/log.ts';
+import type { MemberChange } from '../../../../src/control/raft/core/types.ts';
+import { membersOf, raftId } from '../group.ts';
+import { heartbeat, logOf, Single } from './single.ts';
 
 const THREE = [1, 2, 3];
 const ELECTION_MS = 500;

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { Group } from '../group.js';
+import { Group } from '../group.ts';
 
 /** An entry counts as 100 bytes, so the tail has 10 to 20 of them. */
 function elected(): Group {

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { bytesOf, type LogPosition, RaftLog } from '../../../../src/control/raft/core/log.js';
-import type { LogEntry } from '../../../../src/control/raft/core/types.js';
+import { bytesOf, type LogPosition, RaftLog } from '../../../../src/control/raft/core/log.ts';
+import type { LogEntry } from '../../../../src/control/raft/core/types.ts';
 
 /** A log with entries of these terms after `base`. */
 function logAfter(base: LogPosition, ...terms: readonly number[]): RaftLog {

@@ -3,11 +3,11 @@ import {
   applyChange,
   MembershipHistory,
   membershipsIn,
-} from '../../../../src/control/raft/core/membership.js';
-import type { MemberChange } from '../../../../src/control/raft/core/types.js';
-import { encodeMembers } from '../../../../src/control/raft/wire/members.js';
-import { membersOf, raftId } from '../group.js';
-import { membersText } from '../transcript.js';
+} from '../../../../src/control/raft/core/membership.ts';
+import type { MemberChange } from '../../../../src/control/raft/core/types.ts';
+import { encodeMembers } from '../../../../src/control/raft/wire/members.ts';
+import { membersOf, raftId } from '../group.ts';
+import { membersText } from '../transcript.ts';
 
 const id = raftId;
 

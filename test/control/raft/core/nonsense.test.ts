@@ -1,11 +1,11 @@
 import t from 'tap';
-import { type LogEntry, RAFT_DROPS } from '../../../../src/control/raft/core/types.js';
-import { encodeMembers } from '../../../../src/control/raft/wire/members.js';
-import type { MessageBody } from '../../../../src/control/raft/wire/records.js';
-import { fc } from '../../../support/properties.js';
-import { membersOf, raftId } from '../group.js';
-import { messageArb, runs } from '../wire/arbitrary.js';
-import { append, heartbeat, logOf, Single } from './single.js';
+import { type LogEntry, RAFT_DROPS } from '../../../../src/control/raft/core/types.ts';
+import { encodeMembers } from '../../../../src/control/raft/wire/members.ts';
+import type { MessageBody } from '../../../../src/control/raft/wire/records.ts';
+import { fc } from '../../../support/properties.ts';
+import { membersOf, raftId } from '../group.ts';
+import { messageArb, runs } from '../wire/arbitrary.ts';
+import { append, heartbeat, logOf, Single } from './single.ts';
 
 const entry = (index: number, term: number, of: Partial<LogEntry> = {}): LogEntry => ({
   index,

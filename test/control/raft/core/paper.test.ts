@@ -1,7 +1,7 @@
 import t from 'tap';
-import { exactly } from '../../../support/exactly.js';
-import { Group, raftId } from '../group.js';
-import { append, ask, heartbeat, logOf, Single } from './single.js';
+import { exactly } from '../../../support/exactly.ts';
+import { Group, raftId } from '../group.ts';
+import { append, ask, heartbeat, logOf, Single } from './single.ts';
 
 /** Section 5 of "In Search of an Understandable Consensus Algorithm" (2014), statement by statement. */
 

@@ -1,13 +1,13 @@
 import t from 'tap';
-import { RaftLog } from '../../../../src/control/raft/core/log.js';
-import { PendingWrites } from '../../../../src/control/raft/core/pending-writes.js';
+import { RaftLog } from '../../../../src/control/raft/core/log.ts';
+import { PendingWrites } from '../../../../src/control/raft/core/pending-writes.ts';
 import type {
   HardState,
   LogEntry,
   RaftMessage,
   RaftPersist,
-} from '../../../../src/control/raft/core/types.js';
-import { membersOf, raftId } from '../group.js';
+} from '../../../../src/control/raft/core/types.ts';
+import { membersOf, raftId } from '../group.ts';
 
 const START: HardState = { term: 1, vote: 0, commitIndex: 0 };
 const reply: RaftMessage = {

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { raftConfig } from '../../../../src/control/raft/core/config.js';
-import { Inflights, LOG_LOST_INDEX, Progress } from '../../../../src/control/raft/core/progress.js';
-import { raftId } from '../group.js';
+import { raftConfig } from '../../../../src/control/raft/core/config.ts';
+import { Inflights, LOG_LOST_INDEX, Progress } from '../../../../src/control/raft/core/progress.ts';
+import { raftId } from '../group.ts';
 
 function progressAt(nextIndex: number, matchIndex = 0): Progress {
   const limits = { inflightMessagesMax: 3, inflightBytesMax: 1_000 };

@@ -1,8 +1,8 @@
 import t from 'tap';
-import { quorumOf, reachedByQuorum, voteResult } from '../../../../src/control/raft/core/quorum.js';
-import { fc } from '../../../support/properties.js';
-import { raftId } from '../group.js';
-import { runs } from '../wire/arbitrary.js';
+import { quorumOf, reachedByQuorum, voteResult } from '../../../../src/control/raft/core/quorum.ts';
+import { fc } from '../../../support/properties.ts';
+import { raftId } from '../group.ts';
+import { runs } from '../wire/arbitrary.ts';
 
 const votersOf = (count: number) => Array.from({ length: count }, (_, i) => raftId(i + 1));
 

@@ -1,11 +1,11 @@
 import t from 'tap';
-import { raftConfig } from '../../../../src/control/raft/core/config.js';
-import { Raft } from '../../../../src/control/raft/core/raft.js';
-import type { RaftRestart } from '../../../../src/control/raft/core/types.js';
-import { encodeMembers } from '../../../../src/control/raft/wire/members.js';
-import { exactly } from '../../../support/exactly.js';
-import { Group, membersOf, raftId } from '../group.js';
-import { append, heartbeat, logOf, Single } from './single.js';
+import { raftConfig } from '../../../../src/control/raft/core/config.ts';
+import { Raft } from '../../../../src/control/raft/core/raft.ts';
+import type { RaftRestart } from '../../../../src/control/raft/core/types.ts';
+import { encodeMembers } from '../../../../src/control/raft/wire/members.ts';
+import { exactly } from '../../../support/exactly.ts';
+import { Group, membersOf, raftId } from '../group.ts';
+import { append, heartbeat, logOf, Single } from './single.ts';
 
 const NOTHING = { term: 0, vote: 0, commitIndex: 0 } as const;
 

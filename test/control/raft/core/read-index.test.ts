@@ -1,10 +1,10 @@
 import t from 'tap';
-import { Prng } from '../../../../src/base/prng.js';
+import { Prng } from '../../../../src/base/prng.ts';
 import {
   ForwardedReads,
   READS_WAITING_MAX,
   ReadRounds,
-} from '../../../../src/control/raft/core/read-index.js';
+} from '../../../../src/control/raft/core/read-index.ts';
 
 const own = (request: number) => ({ from: 0, request }) as const;
 

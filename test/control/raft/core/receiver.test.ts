@@ -1,10 +1,10 @@
 /** The receiver's rules for terms, votes and snapshots. Section numbers refer to Ongaro's thesis. */
 import t from 'tap';
-import { noDrops, type RaftDropCounts } from '../../../../src/control/raft/core/types.js';
-import { encodeMembers } from '../../../../src/control/raft/wire/members.js';
-import type { MessageBody } from '../../../../src/control/raft/wire/records.js';
-import { membersOf, raftId } from '../group.js';
-import { append, ask, heartbeat, logOf, Single } from './single.js';
+import { noDrops, type RaftDropCounts } from '../../../../src/control/raft/core/types.ts';
+import { encodeMembers } from '../../../../src/control/raft/wire/members.ts';
+import type { MessageBody } from '../../../../src/control/raft/wire/records.ts';
+import { membersOf, raftId } from '../group.ts';
+import { append, ask, heartbeat, logOf, Single } from './single.ts';
 
 const THREE = [1, 2, 3];
 const TIMEOUT_NOW = { kind: 'timeout_now' } as const;

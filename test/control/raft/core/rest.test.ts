@@ -1,6 +1,6 @@
 import t from 'tap';
-import { sumOf } from '../../../../src/base/collections.js';
-import { Group, raftId } from '../group.js';
+import { sumOf } from '../../../../src/base/collections.ts';
+import { Group, raftId } from '../group.ts';
 
 /** A group that has been idle for long enough to rest. Its first member leads; the ids seed the timeouts. */
 function idle(mayRest = true, ids = [1, 2, 3]): Group {

@@ -1,8 +1,8 @@
 import t from 'tap';
-import { Prng } from '../../../../src/base/prng.js';
-import type { MemberChange } from '../../../../src/control/raft/core/types.js';
-import { Group, raftId } from '../group.js';
-import { Invariants } from './invariants.js';
+import { Prng } from '../../../../src/base/prng.ts';
+import type { MemberChange } from '../../../../src/control/raft/core/types.ts';
+import { Group, raftId } from '../group.ts';
+import { Invariants } from './invariants.ts';
 
 /**
  * Small groups under random schedules: delayed, duplicated, reordered and lost messages, slow disks, crashes,

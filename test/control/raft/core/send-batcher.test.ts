@@ -1,6 +1,6 @@
 import t from 'tap';
-import { APPEND_DELAY_MS, SendBatcher } from '../../../../src/control/raft/core/send-batcher.js';
-import type { RaftId, RaftMessage } from '../../../../src/control/raft/core/types.js';
+import { APPEND_DELAY_MS, SendBatcher } from '../../../../src/control/raft/core/send-batcher.ts';
+import type { RaftId, RaftMessage } from '../../../../src/control/raft/core/types.ts';
 
 const LEADER = 1 as RaftId;
 const CURRENT = 2 as RaftId;

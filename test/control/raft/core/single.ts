@@ -1,14 +1,14 @@
-import { type RaftConfig, raftConfig } from '../../../../src/control/raft/core/config.js';
-import { Raft } from '../../../../src/control/raft/core/raft.js';
+import { type RaftConfig, raftConfig } from '../../../../src/control/raft/core/config.ts';
+import { Raft } from '../../../../src/control/raft/core/raft.ts';
 import type {
   HardState,
   LogEntry,
   RaftInput,
   RaftMessage,
   RaftReady,
-} from '../../../../src/control/raft/core/types.js';
-import type { MessageBody } from '../../../../src/control/raft/wire/records.js';
-import { membersOf, raftId } from '../group.js';
+} from '../../../../src/control/raft/core/types.ts';
+import type { MessageBody } from '../../../../src/control/raft/wire/records.ts';
+import { membersOf, raftId } from '../group.ts';
 
 /** Entries with these terms, starting at index 1. */
 export const logOf = (...terms: readonly number[]): LogEntry[] =>

@@ -1,8 +1,8 @@
 import t from 'tap';
-import { assert } from '../../../../src/base/assert.js';
-import { exactly } from '../../../support/exactly.js';
-import { Group, raftId } from '../group.js';
-import { append, ask, heartbeat, logOf, Single } from './single.js';
+import { assert } from '../../../../src/base/assert.ts';
+import { exactly } from '../../../support/exactly.ts';
+import { Group, raftId } from '../group.ts';
+import { append, ask, heartbeat, logOf, Single } from './single.ts';
 
 /** Additions of "Consensus: Bridging Theory and Practice" (2014) to the paper, statement by statement. */
 

@@ -1,14 +1,14 @@
 /** Section numbers refer to Ongaro's thesis: 3.8 is about persisted state, and 5.1 about snapshots. */
 import t from 'tap';
-import type { HardState, LogEntry } from '../../../../src/control/raft/core/types.js';
+import type { HardState, LogEntry } from '../../../../src/control/raft/core/types.ts';
 import {
   isSelfContained,
   NO_SNAPSHOT,
   type RecoveredSegment,
   recover,
-} from '../../../../src/control/raft/core/wal-recovery.js';
-import type { WalHead, WalRecord } from '../../../../src/control/raft/wire/wal-record.js';
-import { membersOf, raftId } from '../group.js';
+} from '../../../../src/control/raft/core/wal-recovery.ts';
+import type { WalHead, WalRecord } from '../../../../src/control/raft/wire/wal-record.ts';
+import { membersOf, raftId } from '../group.ts';
 
 const USED_BYTES = 900;
 const snapshotAt = (index: number, term: number) => ({ index, term, members: membersOf([1, 2]) });

@@ -1,8 +1,8 @@
 /** Acknowledged state must survive (thesis, 3.8), so only an interrupted write may count as torn: see wal-format.md. */
 import { crc32 } from 'node:zlib';
 import t from 'tap';
-import { NO_HARD_STATE, NO_SNAPSHOT } from '../../../../src/control/raft/core/wal-recovery.js';
-import { isZero, scanSegment } from '../../../../src/control/raft/core/wal-scan.js';
+import { NO_HARD_STATE, NO_SNAPSHOT } from '../../../../src/control/raft/core/wal-recovery.ts';
+import { isZero, scanSegment } from '../../../../src/control/raft/core/wal-scan.ts';
 import {
   finishFrame,
   frameBytes,
@@ -10,8 +10,8 @@ import {
   WAL_FRAME_HEADER_BYTES,
   WAL_TAG_BYTES,
   writeFrameHeader,
-} from '../../../../src/control/raft/wire/wal-frame.js';
-import { encodeWalRecords, type WalRecord } from '../../../../src/control/raft/wire/wal-record.js';
+} from '../../../../src/control/raft/wire/wal-frame.ts';
+import { encodeWalRecords, type WalRecord } from '../../../../src/control/raft/wire/wal-record.ts';
 
 const SEQUENCE = 3;
 const LINK = 77;

@@ -4,16 +4,16 @@ import type {
   Member,
   RaftId,
   SnapshotMeta,
-} from '../../../../src/control/raft/core/types.js';
-import type { StateMachine } from '../../../../src/control/raft/io/applier.js';
-import { RaftNode } from '../../../../src/control/raft/io/raft-node.js';
+} from '../../../../src/control/raft/core/types.ts';
+import type { StateMachine } from '../../../../src/control/raft/io/applier.ts';
+import { RaftNode } from '../../../../src/control/raft/io/raft-node.ts';
 import type {
   RaftNodeConfig,
   RaftPurpose,
-} from '../../../../src/control/raft/io/raft-node-config.js';
-import { MemoryDisk, MemoryStorage } from '../../../support/memory-storage.js';
-import { until, type Wait } from '../../../support/until.js';
-import { Pipe } from './pipe.js';
+} from '../../../../src/control/raft/io/raft-node-config.ts';
+import { MemoryDisk, MemoryStorage } from '../../../support/memory-storage.ts';
+import { until, type Wait } from '../../../support/until.ts';
+import { Pipe } from './pipe.ts';
 
 export const idOf = (n: number): RaftId => n as RaftId;
 

@@ -1,9 +1,9 @@
 import t, { type Test } from 'tap';
-import type { RaftPersist } from '../../../../src/control/raft/core/types.js';
-import { PersistQueue } from '../../../../src/control/raft/io/persist-queue.js';
-import { MemoryDisk, MemoryStorage } from '../../../support/memory-storage.js';
-import { until } from '../../../support/until.js';
-import { RAFT_WAIT } from './cluster.js';
+import type { RaftPersist } from '../../../../src/control/raft/core/types.ts';
+import { PersistQueue } from '../../../../src/control/raft/io/persist-queue.ts';
+import { MemoryDisk, MemoryStorage } from '../../../support/memory-storage.ts';
+import { until } from '../../../support/until.ts';
+import { RAFT_WAIT } from './cluster.ts';
 
 let lastId = 0;
 

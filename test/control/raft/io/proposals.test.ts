@@ -1,7 +1,7 @@
 import t from 'tap';
-import { closedError, RaftError } from '../../../../src/control/raft/core/errors.js';
-import type { LogEntry } from '../../../../src/control/raft/core/types.js';
-import { Proposals } from '../../../../src/control/raft/io/proposals.js';
+import { closedError, RaftError } from '../../../../src/control/raft/core/errors.ts';
+import type { LogEntry } from '../../../../src/control/raft/core/types.ts';
+import { Proposals } from '../../../../src/control/raft/io/proposals.ts';
 
 const entry = (index: number, term: number): LogEntry => ({
   index,

@@ -1,8 +1,8 @@
 import t, { type Test } from 'tap';
-import { RaftError } from '../../../../src/control/raft/core/errors.js';
-import { until } from '../../../support/until.js';
-import { useVirtualClock } from '../../../support/virtual-clock.js';
-import { Cluster, type Host, ListMachine, RAFT_WAIT } from './cluster.js';
+import { RaftError } from '../../../../src/control/raft/core/errors.ts';
+import { until } from '../../../support/until.ts';
+import { useVirtualClock } from '../../../support/virtual-clock.ts';
+import { Cluster, type Host, ListMachine, RAFT_WAIT } from './cluster.ts';
 
 const bytes = (text: string) => Buffer.from(text);
 

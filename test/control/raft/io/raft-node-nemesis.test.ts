@@ -1,9 +1,9 @@
 import t from 'tap';
-import { Prng } from '../../../../src/base/prng.js';
-import { RaftError } from '../../../../src/control/raft/core/errors.js';
-import { fuzzRuns } from '../../../support/fuzz.js';
-import { until } from '../../../support/until.js';
-import { Cluster, type Host, type ListMachine, RAFT_WAIT } from './cluster.js';
+import { Prng } from '../../../../src/base/prng.ts';
+import { RaftError } from '../../../../src/control/raft/core/errors.ts';
+import { fuzzRuns } from '../../../support/fuzz.ts';
+import { until } from '../../../support/until.ts';
+import { Cluster, type Host, type ListMachine, RAFT_WAIT } from './cluster.ts';
 
 const MEMBERS = [1, 2, 3, 4, 5];
 const CLIENTS = 6;

@@ -1,9 +1,9 @@
 import t, { type Test } from 'tap';
-import { RaftError } from '../../../../src/control/raft/core/errors.js';
-import type { RaftNode } from '../../../../src/control/raft/io/raft-node.js';
-import { until } from '../../../support/until.js';
-import { useVirtualClock } from '../../../support/virtual-clock.js';
-import { Cluster, type Host, idOf, RAFT_WAIT } from './cluster.js';
+import { RaftError } from '../../../../src/control/raft/core/errors.ts';
+import type { RaftNode } from '../../../../src/control/raft/io/raft-node.ts';
+import { until } from '../../../support/until.ts';
+import { useVirtualClock } from '../../../support/virtual-clock.ts';
+import { Cluster, type Host, idOf, RAFT_WAIT } from './cluster.ts';
 
 const bytes = (text: string) => Buffer.from(text);
 

@@ -1,7 +1,7 @@
 import { mock } from 'node:test';
 import t, { type Test } from 'tap';
-import { closedError, RaftError } from '../../../../src/control/raft/core/errors.js';
-import { Reads } from '../../../../src/control/raft/io/reads.js';
+import { closedError, RaftError } from '../../../../src/control/raft/core/errors.ts';
+import { Reads } from '../../../../src/control/raft/io/reads.ts';
 
 function reads(t: Test, timeoutMs = 200) {
   const asked: number[] = [];

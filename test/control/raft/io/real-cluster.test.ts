@@ -12,10 +12,10 @@ import {
   openRaftStorage,
   RaftNode,
   type RaftPurpose,
-} from '../../../../src/control/raft/index.js';
-import { makeTempDir } from '../../../support/cleanup/index.js';
-import { until } from '../../../support/until.js';
-import { idOf, ListMachine, RAFT_WAIT, silentLog } from './cluster.js';
+} from '../../../../src/control/raft/index.ts';
+import { makeTempDir } from '../../../support/cleanup/index.ts';
+import { until } from '../../../support/until.ts';
+import { idOf, ListMachine, RAFT_WAIT, silentLog } from './cluster.ts';
 
 const NAME = 'manager';
 const PROTOCOLS: Readonly<Record<RaftPurpose, string>> = { log: 'log', snapshot: 'snapshot' };

@@ -7,8 +7,8 @@ import type {
   RaftId,
   RaftMessage,
   SnapshotMeta,
-} from '../../../../src/control/raft/wire/records.js';
-import { fc } from '../../../support/properties.js';
+} from '../../../../src/control/raft/wire/records.ts';
+import { fc } from '../../../support/properties.ts';
 
 /** Multiplied by FUZZ_FACTOR for long runs. */
 export const runs = (numRuns: number) => ({

@@ -1,11 +1,11 @@
 /** Encodes parts of messages and files on their own. The product has them only inside these. */
-import { codec } from '../../../../src/base/codec.js';
-import { ENTRIES, HARD_STATE, SNAPSHOT_META } from '../../../../src/control/raft/wire/entry.js';
+import { codec } from '../../../../src/base/codec.ts';
+import { ENTRIES, HARD_STATE, SNAPSHOT_META } from '../../../../src/control/raft/wire/entry.ts';
 import type {
   HardState,
   LogEntry,
   SnapshotMeta,
-} from '../../../../src/control/raft/wire/records.js';
+} from '../../../../src/control/raft/wire/records.ts';
 
 export const encodeEntries = (entries: readonly LogEntry[]): Uint8Array =>
   codec.encode(ENTRIES, entries);

@@ -5,9 +5,9 @@ import {
   decodeMembers,
   encodeMembers,
   MEMBERS_MAX,
-} from '../../../../src/control/raft/wire/members.js';
-import type { Member } from '../../../../src/control/raft/wire/records.js';
-import { fc } from '../../../support/properties.js';
+} from '../../../../src/control/raft/wire/members.ts';
+import type { Member } from '../../../../src/control/raft/wire/records.ts';
+import { fc } from '../../../support/properties.ts';
 import {
   entriesArb,
   hardStateArb,
@@ -15,7 +15,7 @@ import {
   raftId,
   runs,
   snapshotMetaArb,
-} from './arbitrary.js';
+} from './arbitrary.ts';
 import {
   decodeEntries,
   decodeHardState,
@@ -23,7 +23,7 @@ import {
   encodeEntries,
   encodeHardState,
   encodeSnapshotMeta,
-} from './codecs.js';
+} from './codecs.ts';
 
 t.test('the encoding of entries is stable', async (t) => {
   const entries = [

@@ -6,10 +6,10 @@ import {
   isNewerBatch,
   MESSAGES_MAX,
   messageBytes,
-} from '../../../../src/control/raft/wire/message.js';
-import type { RaftMessage } from '../../../../src/control/raft/wire/records.js';
-import { fc } from '../../../support/properties.js';
-import { messageArb, raftId, runs } from './arbitrary.js';
+} from '../../../../src/control/raft/wire/message.ts';
+import type { RaftMessage } from '../../../../src/control/raft/wire/records.ts';
+import { fc } from '../../../support/properties.ts';
+import { messageArb, raftId, runs } from './arbitrary.ts';
 
 const envelope = { from: raftId(1), to: raftId(2), term: 3 };
 const HEAD = '000000000001' + '000000000002' + '03';

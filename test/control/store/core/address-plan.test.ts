@@ -1,15 +1,15 @@
 import t from 'tap';
-import { AddressPlan } from '../../../../src/control/store/core/address-plan.js';
+import { AddressPlan } from '../../../../src/control/store/core/address-plan.ts';
 import {
   deriveMac,
   nextFreeAddress,
   subnetOf,
-} from '../../../../src/control/store/core/addresses.js';
-import { derivedId } from '../../../../src/control/store/core/derived-id.js';
-import { movedVipWarnings } from '../../../../src/control/store/core/virtual-ips.js';
-import { DEPLOY_LOCK_LEASE_MS } from '../../../../src/model/releases.js';
-import type { NetworkSpec } from '../../../../src/model/swarm-model.js';
-import { serviceSpec } from './commands.js';
+} from '../../../../src/control/store/core/addresses.ts';
+import { derivedId } from '../../../../src/control/store/core/derived-id.ts';
+import { movedVipWarnings } from '../../../../src/control/store/core/virtual-ips.ts';
+import { DEPLOY_LOCK_LEASE_MS } from '../../../../src/model/releases.ts';
+import type { NetworkSpec } from '../../../../src/model/swarm-model.ts';
+import { serviceSpec } from './commands.ts';
 import {
   createAttachment,
   createService,
@@ -19,7 +19,7 @@ import {
   publishing,
   refusalOf,
   SeededStore,
-} from './seeded-store.js';
+} from './seeded-store.ts';
 
 const DUAL = { ipv6: true, ipam: [{ subnet: '10.9.0.0/24' }, { subnet: 'fd09::/64' }] };
 /** Allocates the IPv4 addresses from .4 to .7. */

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { deriveMac } from '../../../../src/control/store/core/addresses.js';
+import { deriveMac } from '../../../../src/control/store/core/addresses.ts';
 import {
   type Cidr,
   contains,
@@ -7,10 +7,10 @@ import {
   overlaps,
   parseCidr,
   parseNumericAddress,
-} from '../../../../src/control/store/core/ip.js';
-import type { NetworkSpec, SubnetSpec } from '../../../../src/model/swarm-model.js';
-import { fc } from '../../../support/properties.js';
-import { Bench, clusterCreate, networkId, networkSpec, node, nodeId } from '../../support.js';
+} from '../../../../src/control/store/core/ip.ts';
+import type { NetworkSpec, SubnetSpec } from '../../../../src/model/swarm-model.ts';
+import { fc } from '../../../support/properties.ts';
+import { Bench, clusterCreate, networkId, networkSpec, node, nodeId } from '../../support.ts';
 
 const FUZZ_FACTOR = Number(process.env['FUZZ_FACTOR'] ?? 1);
 

@@ -1,21 +1,21 @@
 import t from 'tap';
-import type { Command, CommandBody } from '../../../../src/control/store/core/command.js';
-import { apply } from '../../../../src/control/store/core/decide.js';
-import { clusterOf } from '../../../../src/control/store/core/decision.js';
-import { derivedId } from '../../../../src/control/store/core/derived-id.js';
-import { serviceProblem } from '../../../../src/control/store/core/problems.js';
-import { ONLY_ROW, State } from '../../../../src/control/store/core/state.js';
+import type { Command, CommandBody } from '../../../../src/control/store/core/command.ts';
+import { apply } from '../../../../src/control/store/core/decide.ts';
+import { clusterOf } from '../../../../src/control/store/core/decision.ts';
+import { derivedId } from '../../../../src/control/store/core/derived-id.ts';
+import { serviceProblem } from '../../../../src/control/store/core/problems.ts';
+import { ONLY_ROW, State } from '../../../../src/control/store/core/state.ts';
 import type {
   PortConfig,
   ServiceSpec,
   TaskObject,
   TaskState,
   TaskStatus,
-} from '../../../../src/model/service-model.js';
-import { compareTaskStates, isTerminal } from '../../../../src/model/service-model.js';
-import type { NetworkId } from '../../../../src/model/swarm-model.js';
-import { exactly } from '../../../support/exactly.js';
-import { fc } from '../../../support/properties.js';
+} from '../../../../src/model/service-model.ts';
+import { compareTaskStates, isTerminal } from '../../../../src/model/service-model.ts';
+import type { NetworkId } from '../../../../src/model/swarm-model.ts';
+import { exactly } from '../../../support/exactly.ts';
+import { fc } from '../../../support/properties.ts';
 import {
   attachmentId,
   Bench,
@@ -24,8 +24,8 @@ import {
   networkSpec,
   node,
   nodeId,
-} from '../../support.js';
-import { anyCommand, serviceId, serviceSpec, taskId } from './commands.js';
+} from '../../support.ts';
+import { anyCommand, serviceId, serviceSpec, taskId } from './commands.ts';
 
 const FUZZ_FACTOR = Number(process.env['FUZZ_FACTOR'] ?? 1);
 

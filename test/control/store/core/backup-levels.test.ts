@@ -1,8 +1,8 @@
 import t from 'tap';
-import { levelRefusal } from '../../../../src/control/store/core/level.js';
-import { DEFAULT_SETTINGS, VERIFY_MODES } from '../../../../src/model/backup/settings.js';
-import { type BackupEvent, configure, fitToLevel } from '../../../../src/model/backup/state.js';
-import { SeededStore } from './seeded-store.js';
+import { levelRefusal } from '../../../../src/control/store/core/level.ts';
+import { DEFAULT_SETTINGS, VERIFY_MODES } from '../../../../src/model/backup/settings.ts';
+import { type BackupEvent, configure, fitToLevel } from '../../../../src/model/backup/state.ts';
+import { SeededStore } from './seeded-store.ts';
 
 const PLAIN = { id: 'b', atMs: 1, method: 'dump', bytes: 2 } as const;
 const dump = { bytes: 1, copied: [], replacedBytes: 9, serverBytes: 5, largest: [] };

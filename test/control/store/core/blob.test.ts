@@ -1,7 +1,7 @@
 import t from 'tap';
-import type { CommandBody } from '../../../../src/control/store/core/command.js';
-import { Bench } from '../../support.js';
-import { configId, secretId, serviceId, serviceSpec } from './commands.js';
+import type { CommandBody } from '../../../../src/control/store/core/command.ts';
+import { Bench } from '../../support.ts';
+import { configId, secretId, serviceId, serviceSpec } from './commands.ts';
 
 const base64 = (bytes: number) => Buffer.alloc(bytes, 'x').toString('base64');
 const secret = (n: number, name = `sec${n}`, data = 'eA=='): CommandBody => ({

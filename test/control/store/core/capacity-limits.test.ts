@@ -4,13 +4,13 @@ import {
   addressShortage,
   countAddresses,
   isTaskTableFull,
-} from '../../../../src/control/store/core/capacity.js';
-import { TASKS_MAX } from '../../../../src/control/store/core/limits.js';
-import type { PortConfig, ServiceSpec } from '../../../../src/model/service-model.js';
-import type { NetworkId } from '../../../../src/model/swarm-model.js';
-import { networkId, networkSpec } from '../../support.js';
-import { serviceSpec } from './commands.js';
-import { refusalOf, TestStore } from './test-store.js';
+} from '../../../../src/control/store/core/capacity.ts';
+import { TASKS_MAX } from '../../../../src/control/store/core/limits.ts';
+import type { PortConfig, ServiceSpec } from '../../../../src/model/service-model.ts';
+import type { NetworkId } from '../../../../src/model/swarm-model.ts';
+import { networkId, networkSpec } from '../../support.ts';
+import { serviceSpec } from './commands.ts';
+import { refusalOf, TestStore } from './test-store.ts';
 
 const replicas = (count: number) => ({ mode: { kind: 'replicated', replicas: count } as const });
 const on = (...targets: string[]) => ({

@@ -1,11 +1,11 @@
 import t from 'tap';
-import { addressShortage } from '../../../../src/control/store/core/capacity.js';
-import type { CommandBody } from '../../../../src/control/store/core/command.js';
-import { levelRefusal } from '../../../../src/control/store/core/level.js';
-import type { PortConfig, ServiceSpec } from '../../../../src/model/service-model.js';
-import type { NetworkId } from '../../../../src/model/swarm-model.js';
-import { Bench, networkId, node, nodeId } from '../../support.js';
-import { serviceId, serviceSpec, taskId } from './commands.js';
+import { addressShortage } from '../../../../src/control/store/core/capacity.ts';
+import type { CommandBody } from '../../../../src/control/store/core/command.ts';
+import { levelRefusal } from '../../../../src/control/store/core/level.ts';
+import type { PortConfig, ServiceSpec } from '../../../../src/model/service-model.ts';
+import type { NetworkId } from '../../../../src/model/swarm-model.ts';
+import { Bench, networkId, node, nodeId } from '../../support.ts';
+import { serviceId, serviceSpec, taskId } from './commands.ts';
 
 function benchAt(level: number): Bench {
   const bench = new Bench();

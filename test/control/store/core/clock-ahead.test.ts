@@ -1,8 +1,8 @@
 import t from 'tap';
-import { CREDENTIALS_MAX } from '../../../../src/control/store/core/decide-credential.js';
-import type { NodeId } from '../../../../src/model/swarm-model.js';
-import { credential } from './commands.js';
-import { SeededStore, summarize } from './seeded-store.js';
+import { CREDENTIALS_MAX } from '../../../../src/control/store/core/decide-credential.ts';
+import type { NodeId } from '../../../../src/model/swarm-model.ts';
+import { credential } from './commands.ts';
+import { SeededStore, summarize } from './seeded-store.ts';
 
 const YEAR_MS = 365 * 86_400_000;
 

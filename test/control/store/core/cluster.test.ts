@@ -1,22 +1,22 @@
 /** The swarm's settings and nodes, and the bounds of its tables. */
 import t from 'tap';
-import type { Command, CommandBody } from '../../../../src/control/store/core/command.js';
-import { apply } from '../../../../src/control/store/core/decide.js';
-import { change, clusterOf, secretsOf } from '../../../../src/control/store/core/decision.js';
-import { checkSpecSize } from '../../../../src/control/store/core/limits.js';
-import { encodeBatch, StoreMachine } from '../../../../src/control/store/core/machine.js';
-import { ONLY_ROW, State } from '../../../../src/control/store/core/state.js';
-import type { ClusterSpec, ConfigId, NodeId, SecretId } from '../../../../src/model/swarm-model.js';
-import { nodeOf } from '../../orchestrate/objects.js';
-import { CLUSTER_SPEC, clusterCreate } from '../../support.js';
-import { ACTOR } from './commands.js';
+import type { Command, CommandBody } from '../../../../src/control/store/core/command.ts';
+import { apply } from '../../../../src/control/store/core/decide.ts';
+import { change, clusterOf, secretsOf } from '../../../../src/control/store/core/decision.ts';
+import { checkSpecSize } from '../../../../src/control/store/core/limits.ts';
+import { encodeBatch, StoreMachine } from '../../../../src/control/store/core/machine.ts';
+import { ONLY_ROW, State } from '../../../../src/control/store/core/state.ts';
+import type { ClusterSpec, ConfigId, NodeId, SecretId } from '../../../../src/model/swarm-model.ts';
+import { nodeOf } from '../../orchestrate/objects.ts';
+import { CLUSTER_SPEC, clusterCreate } from '../../support.ts';
+import { ACTOR } from './commands.ts';
 import {
   createAttachment,
   createNetwork,
   refusalOf,
   SeededStore,
   summarize,
-} from './seeded-store.js';
+} from './seeded-store.ts';
 
 const HOUR_MS = 3_600_000;
 

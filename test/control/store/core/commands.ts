@@ -1,17 +1,17 @@
-import type { Command, CommandBody } from '../../../../src/control/store/core/command.js';
-import type { Credential } from '../../../../src/model/access.js';
-import { DEFAULT_SETTINGS } from '../../../../src/model/backup/settings.js';
-import type { DeployLockRef, DeployLockRequest } from '../../../../src/model/releases.js';
+import type { Command, CommandBody } from '../../../../src/control/store/core/command.ts';
+import type { Credential } from '../../../../src/model/access.ts';
+import { DEFAULT_SETTINGS } from '../../../../src/model/backup/settings.ts';
+import type { DeployLockRef, DeployLockRequest } from '../../../../src/model/releases.ts';
 import {
   NAMESPACE_LABEL,
   type PortConfig,
   type ServiceSpec,
   TASK_STATES,
   type TaskStatus,
-} from '../../../../src/model/service-model.js';
-import type { ConfigId, SecretId, ServiceId, TaskId } from '../../../../src/model/swarm-model.js';
-import { ALERT_SETTINGS, makeAlert } from '../../../features/alerts/samples.js';
-import { fc } from '../../../support/properties.js';
+} from '../../../../src/model/service-model.ts';
+import type { ConfigId, SecretId, ServiceId, TaskId } from '../../../../src/model/swarm-model.ts';
+import { ALERT_SETTINGS, makeAlert } from '../../../features/alerts/samples.ts';
+import { fc } from '../../../support/properties.ts';
 import {
   attachmentId,
   CLUSTER_SPEC,
@@ -20,7 +20,7 @@ import {
   networkSpec,
   node,
   nodeId,
-} from '../../support.js';
+} from '../../support.ts';
 
 const padded = (text: string) => text.padStart(25, '0');
 export const secretId = (n: number) => padded(`s${n}`) as SecretId;

@@ -1,15 +1,15 @@
 import t from 'tap';
-import { selectHistory } from '../../../../src/api/core/selection.js';
+import { selectHistory } from '../../../../src/api/core/selection.ts';
 import {
   CREDENTIALS_MAX,
   createCredential,
-} from '../../../../src/control/store/core/decide-credential.js';
-import { History } from '../../../../src/control/store/core/history.js';
-import { levelRefusal } from '../../../../src/control/store/core/level.js';
-import { ONLY_ROW } from '../../../../src/control/store/core/state.js';
-import { Bench } from '../../support.js';
-import { credential, TRUST } from './commands.js';
-import { SeededStore } from './seeded-store.js';
+} from '../../../../src/control/store/core/decide-credential.ts';
+import { History } from '../../../../src/control/store/core/history.ts';
+import { levelRefusal } from '../../../../src/control/store/core/level.ts';
+import { ONLY_ROW } from '../../../../src/control/store/core/state.ts';
+import { Bench } from '../../support.ts';
+import { credential, TRUST } from './commands.ts';
+import { SeededStore } from './seeded-store.ts';
 
 const create = (...row: Parameters<typeof credential>) =>
   ({ kind: 'credential_create', credential: credential(...row) }) as const;

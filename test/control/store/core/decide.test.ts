@@ -1,8 +1,8 @@
 import t from 'tap';
-import type { CommandBody } from '../../../../src/control/store/core/command.js';
-import { apply, decide } from '../../../../src/control/store/core/decide.js';
-import { ONLY_ROW, State } from '../../../../src/control/store/core/state.js';
-import { fc } from '../../../support/properties.js';
+import type { CommandBody } from '../../../../src/control/store/core/command.ts';
+import { apply, decide } from '../../../../src/control/store/core/decide.ts';
+import { ONLY_ROW, State } from '../../../../src/control/store/core/state.ts';
+import { fc } from '../../../support/properties.ts';
 import {
   attachmentId,
   Bench,
@@ -12,7 +12,7 @@ import {
   networkSpec,
   node,
   nodeId,
-} from '../../support.js';
+} from '../../support.ts';
 
 const FUZZ_FACTOR = Number(process.env['FUZZ_FACTOR'] ?? 1);
 

@@ -1,10 +1,10 @@
 import t from 'tap';
-import { describeEncryption } from '../../../../src/control/store/core/decide-encryption.js';
-import { secretsOf } from '../../../../src/control/store/core/decision.js';
-import { levelRefusal } from '../../../../src/control/store/core/level.js';
-import type { NodeDescription, NodeState } from '../../../../src/model/swarm-model.js';
-import { exactly } from '../../../support/exactly.js';
-import { Bench, networkId, networkSpec, node, nodeId } from '../../support.js';
+import { describeEncryption } from '../../../../src/control/store/core/decide-encryption.ts';
+import { secretsOf } from '../../../../src/control/store/core/decision.ts';
+import { levelRefusal } from '../../../../src/control/store/core/level.ts';
+import type { NodeDescription, NodeState } from '../../../../src/model/swarm-model.ts';
+import { exactly } from '../../../support/exactly.ts';
+import { Bench, networkId, networkSpec, node, nodeId } from '../../support.ts';
 
 const REQUIRE = { kind: 'encryption_update', required: true, networks: [] } as const;
 

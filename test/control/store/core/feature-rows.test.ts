@@ -1,11 +1,11 @@
 /** The rows that the store keeps for alerts, backups and certificates. */
 import t from 'tap';
-import { ONLY_ROW } from '../../../../src/control/store/core/state.js';
-import type { CertificateState } from '../../../../src/control/wire/certificate-model.js';
-import { DEFAULT_SETTINGS } from '../../../../src/model/backup/settings.js';
-import type { BackupEvent } from '../../../../src/model/backup/state.js';
-import { ALERT_SETTINGS, makeAlert } from '../../../features/alerts/samples.js';
-import { SeededStore, summarize } from './seeded-store.js';
+import { ONLY_ROW } from '../../../../src/control/store/core/state.ts';
+import type { CertificateState } from '../../../../src/control/wire/certificate-model.ts';
+import { DEFAULT_SETTINGS } from '../../../../src/model/backup/settings.ts';
+import type { BackupEvent } from '../../../../src/model/backup/state.ts';
+import { ALERT_SETTINGS, makeAlert } from '../../../features/alerts/samples.ts';
+import { SeededStore, summarize } from './seeded-store.ts';
 
 const NO_CHANGE = { id: '', changes: [] };
 const STALE = 'SWARM_OUT_OF_SEQUENCE: update out of sequence';

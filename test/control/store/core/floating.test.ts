@@ -1,12 +1,12 @@
 import t from 'tap';
-import { projectShared } from '../../../../src/control/dispatch/core/assignments.js';
-import { refuseFloatingClaim } from '../../../../src/control/manager/claimed-addresses.js';
-import type { CommandBody } from '../../../../src/control/store/core/command.js';
-import { clusterOf } from '../../../../src/control/store/core/decision.js';
-import { levelRefusal } from '../../../../src/control/store/core/level.js';
-import type { PortConfig } from '../../../../src/model/service-model.js';
-import { Bench, networkId, node, nodeId } from '../../support.js';
-import { serviceId, serviceSpec } from './commands.js';
+import { projectShared } from '../../../../src/control/dispatch/core/assignments.ts';
+import { refuseFloatingClaim } from '../../../../src/control/manager/claimed-addresses.ts';
+import type { CommandBody } from '../../../../src/control/store/core/command.ts';
+import { clusterOf } from '../../../../src/control/store/core/decision.ts';
+import { levelRefusal } from '../../../../src/control/store/core/level.ts';
+import type { PortConfig } from '../../../../src/model/service-model.ts';
+import { Bench, networkId, node, nodeId } from '../../support.ts';
+import { serviceId, serviceSpec } from './commands.ts';
 
 function benchAt(level: number): Bench {
   const bench = new Bench();

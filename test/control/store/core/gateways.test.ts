@@ -1,9 +1,9 @@
 /** Changes of a network's routes, and the attachments of their gateways. */
 import t from 'tap';
-import { listMembers } from '../../../../src/control/store/core/gateways.js';
-import { type NetworkId, NODE_LEFT_MESSAGE } from '../../../../src/model/swarm-model.js';
-import { clusterCreate } from '../../support.js';
-import { createNetwork, INGRESS, onNetworks, SeededStore, summarize } from './seeded-store.js';
+import { listMembers } from '../../../../src/control/store/core/gateways.ts';
+import { type NetworkId, NODE_LEFT_MESSAGE } from '../../../../src/model/swarm-model.ts';
+import { clusterCreate } from '../../support.ts';
+import { createNetwork, INGRESS, onNetworks, SeededStore, summarize } from './seeded-store.ts';
 
 const LAN = '192.168.1.0/24';
 const routed = (text: string) => ({ labels: { 'shoal.routes': text } });

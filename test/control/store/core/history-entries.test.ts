@@ -1,13 +1,13 @@
 /** Which changes become history entries, what those say, and which entries are kept. */
 import t from 'tap';
-import type { CommandBody } from '../../../../src/control/store/core/command.js';
-import { change } from '../../../../src/control/store/core/decision.js';
-import { History } from '../../../../src/control/store/core/history.js';
-import { ONLY_ROW } from '../../../../src/control/store/core/state.js';
-import type { HistoryItem } from '../../../../src/model/history.js';
-import { attachmentId, CLUSTER_SPEC, networkId, networkSpec, node, nodeId } from '../../support.js';
-import { ACTOR, serviceSpec } from './commands.js';
-import { TestStore } from './test-store.js';
+import type { CommandBody } from '../../../../src/control/store/core/command.ts';
+import { change } from '../../../../src/control/store/core/decision.ts';
+import { History } from '../../../../src/control/store/core/history.ts';
+import { ONLY_ROW } from '../../../../src/control/store/core/state.ts';
+import type { HistoryItem } from '../../../../src/model/history.ts';
+import { attachmentId, CLUSTER_SPEC, networkId, networkSpec, node, nodeId } from '../../support.ts';
+import { ACTOR, serviceSpec } from './commands.ts';
+import { TestStore } from './test-store.ts';
 
 /** Returns the entries of the store's last command, and those among them that are logged. */
 function record({ last }: TestStore, level = 9) {

@@ -1,15 +1,15 @@
 import t from 'tap';
-import type { Command, CommandBody } from '../../../../src/control/store/core/command.js';
-import { describeStack } from '../../../../src/control/store/core/decide-release.js';
-import { encodeBatch, StoreMachine } from '../../../../src/control/store/core/machine.js';
-import { ONLY_ROW } from '../../../../src/control/store/core/state.js';
-import type { Actor, HistoryItem } from '../../../../src/model/history.js';
-import { describeOrigin } from '../../../../src/model/releases.js';
-import { NAMESPACE_LABEL, type ServiceSpec } from '../../../../src/model/service-model.js';
-import { listChangedSettings } from '../../../../src/model/spec-changes.js';
-import { exactly } from '../../../support/exactly.js';
-import { clusterCreate } from '../../support.js';
-import { ACTOR, secretId, serviceId, serviceSpec } from './commands.js';
+import type { Command, CommandBody } from '../../../../src/control/store/core/command.ts';
+import { describeStack } from '../../../../src/control/store/core/decide-release.ts';
+import { encodeBatch, StoreMachine } from '../../../../src/control/store/core/machine.ts';
+import { ONLY_ROW } from '../../../../src/control/store/core/state.ts';
+import type { Actor, HistoryItem } from '../../../../src/model/history.ts';
+import { describeOrigin } from '../../../../src/model/releases.ts';
+import { NAMESPACE_LABEL, type ServiceSpec } from '../../../../src/model/service-model.ts';
+import { listChangedSettings } from '../../../../src/model/spec-changes.ts';
+import { exactly } from '../../../support/exactly.ts';
+import { clusterCreate } from '../../support.ts';
+import { ACTOR, secretId, serviceId, serviceSpec } from './commands.ts';
 
 const ADMIN = { by: 'ann', role: 'admin', via: 'socket', on: 'b' } as const;
 const id = serviceId(1);

@@ -1,7 +1,7 @@
 /** What the HTTP proxy needs of the store: checked labels, free ports, and attachments to the routes' networks. */
 import t from 'tap';
-import { checkHttp, withProtections } from '../../../../src/control/store/core/decide-http.js';
-import type { ServiceSpec, TaskState } from '../../../../src/model/service-model.js';
+import { checkHttp, withProtections } from '../../../../src/control/store/core/decide-http.ts';
+import type { ServiceSpec, TaskState } from '../../../../src/model/service-model.ts';
 import type {
   AttachmentId,
   Labels,
@@ -9,9 +9,9 @@ import type {
   NodeId,
   SecretId,
   ServiceId,
-} from '../../../../src/model/swarm-model.js';
-import type { TaskOptions } from '../../orchestrate/objects.js';
-import { serviceSpec } from './commands.js';
+} from '../../../../src/model/swarm-model.ts';
+import type { TaskOptions } from '../../orchestrate/objects.ts';
+import { serviceSpec } from './commands.ts';
 import {
   createAttachment,
   createService,
@@ -21,7 +21,7 @@ import {
   publishing,
   refusalOf,
   SeededStore,
-} from './seeded-store.js';
+} from './seeded-store.ts';
 
 const PROXY = { 'shoal.http.proxy': 'true' };
 

@@ -1,21 +1,21 @@
 import t from 'tap';
-import { silentLogger } from '../../../../src/base/logger.js';
-import type { ManagerGroup } from '../../../../src/control/manager/manager-group.js';
-import type { CommandBody } from '../../../../src/control/store/core/command.js';
-import { attachProxies } from '../../../../src/control/store/core/decide-http.js';
-import { clusterOf } from '../../../../src/control/store/core/decision.js';
-import { levelRefusal } from '../../../../src/control/store/core/level.js';
+import { silentLogger } from '../../../../src/base/logger.ts';
+import type { ManagerGroup } from '../../../../src/control/manager/manager-group.ts';
+import type { CommandBody } from '../../../../src/control/store/core/command.ts';
+import { attachProxies } from '../../../../src/control/store/core/decide-http.ts';
+import { clusterOf } from '../../../../src/control/store/core/decision.ts';
+import { levelRefusal } from '../../../../src/control/store/core/level.ts';
 import {
   findLevelFault,
   findManagedProxy,
   planProxy,
-} from '../../../../src/features/https/core/managed-proxy.js';
-import { ProxyReconciler } from '../../../../src/features/https/manager/proxy-reconciler.js';
-import { taskIdOfRouteKey } from '../../../../src/model/https/http-routes.js';
-import type { ServiceSpec, TaskState } from '../../../../src/model/service-model.js';
-import type { SecretId } from '../../../../src/model/swarm-model.js';
-import { Bench, networkId, node, nodeId } from '../../support.js';
-import { serviceId, serviceSpec, taskId } from './commands.js';
+} from '../../../../src/features/https/core/managed-proxy.ts';
+import { ProxyReconciler } from '../../../../src/features/https/manager/proxy-reconciler.ts';
+import { taskIdOfRouteKey } from '../../../../src/model/https/http-routes.ts';
+import type { ServiceSpec, TaskState } from '../../../../src/model/service-model.ts';
+import type { SecretId } from '../../../../src/model/swarm-model.ts';
+import { Bench, networkId, node, nodeId } from '../../support.ts';
+import { serviceId, serviceSpec, taskId } from './commands.ts';
 
 const PROXY = 9;
 

@@ -1,9 +1,9 @@
 /** How the status of a scheduled job follows its runs, its updates and a clock that was ahead. */
 import t from 'tap';
-import type { JobSchedule, ServiceSpec } from '../../../../src/model/service-model.js';
-import type { Labels } from '../../../../src/model/swarm-model.js';
-import { serviceId, serviceSpec } from './commands.js';
-import { TestStore } from './test-store.js';
+import type { JobSchedule, ServiceSpec } from '../../../../src/model/service-model.ts';
+import type { Labels } from '../../../../src/model/swarm-model.ts';
+import { serviceId, serviceSpec } from './commands.ts';
+import { TestStore } from './test-store.ts';
 
 const DAILY = { 'shoal.schedule': '@daily' };
 const NOW_MS = 10_000_000;

@@ -1,12 +1,12 @@
 import t from 'tap';
-import type { CommandBody } from '../../../../src/control/store/core/command.js';
-import { apply } from '../../../../src/control/store/core/decide.js';
-import { levelRefusal } from '../../../../src/control/store/core/level.js';
-import { State } from '../../../../src/control/store/core/state.js';
-import type { ServiceSpec } from '../../../../src/model/service-model.js';
-import type { Labels, ServiceId } from '../../../../src/model/swarm-model.js';
-import { clusterCreate } from '../../support.js';
-import { serviceSpec } from './commands.js';
+import type { CommandBody } from '../../../../src/control/store/core/command.ts';
+import { apply } from '../../../../src/control/store/core/decide.ts';
+import { levelRefusal } from '../../../../src/control/store/core/level.ts';
+import { State } from '../../../../src/control/store/core/state.ts';
+import type { ServiceSpec } from '../../../../src/model/service-model.ts';
+import type { Labels, ServiceId } from '../../../../src/model/swarm-model.ts';
+import { clusterCreate } from '../../support.ts';
+import { serviceSpec } from './commands.ts';
 
 const id = 'cron'.padEnd(25, '0') as ServiceId;
 const DAILY = { 'shoal.schedule': '@daily' };

@@ -1,10 +1,10 @@
 /** The ring of network keys, and the confirmations on which keys and networks advance. */
 import t from 'tap';
-import { unconfirmedNodes } from '../../../../src/control/store/core/confirmations.js';
-import { describeEncryption } from '../../../../src/control/store/core/decide-encryption.js';
-import { isKeyStepDue } from '../../../../src/control/store/core/decide-keys.js';
-import { ONLY_ROW } from '../../../../src/control/store/core/state.js';
-import { SeededStore, summarize } from './seeded-store.js';
+import { unconfirmedNodes } from '../../../../src/control/store/core/confirmations.ts';
+import { describeEncryption } from '../../../../src/control/store/core/decide-encryption.ts';
+import { isKeyStepDue } from '../../../../src/control/store/core/decide-keys.ts';
+import { ONLY_ROW } from '../../../../src/control/store/core/state.ts';
+import { SeededStore, summarize } from './seeded-store.ts';
 
 const encrypt = (...networks: string[]) => ({ kind: 'encryption_update', networks }) as const;
 const ADVANCE = { kind: 'encryption_advance' } as const;

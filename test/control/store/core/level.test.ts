@@ -1,32 +1,32 @@
 import t from 'tap';
-import type { CommandBody, Transaction } from '../../../../src/control/store/core/command.js';
-import { isCommand } from '../../../../src/control/store/core/decide.js';
+import type { CommandBody, Transaction } from '../../../../src/control/store/core/command.ts';
+import { isCommand } from '../../../../src/control/store/core/decide.ts';
 import {
   clusterLevel,
   levelObstacles,
   levelRefusal,
   nextLevel,
-} from '../../../../src/control/store/core/level.js';
-import { ONLY_ROW } from '../../../../src/control/store/core/state.js';
-import { SUPPORTED_LEVEL } from '../../../../src/model/feature-level.js';
+} from '../../../../src/control/store/core/level.ts';
+import { ONLY_ROW } from '../../../../src/control/store/core/state.ts';
+import { SUPPORTED_LEVEL } from '../../../../src/model/feature-level.ts';
 import type {
   ContainerSpec,
   NewTask,
   TaskSpec,
   TaskStatus,
   UpdateStatus,
-} from '../../../../src/model/service-model.js';
-import type { Labels, NodeObject } from '../../../../src/model/swarm-model.js';
-import { nodeOf } from '../../orchestrate/objects.js';
-import { CLUSTER_SPEC, nodeId } from '../../support.js';
-import { secretId, serviceId, taskId } from './commands.js';
+} from '../../../../src/model/service-model.ts';
+import type { Labels, NodeObject } from '../../../../src/model/swarm-model.ts';
+import { nodeOf } from '../../orchestrate/objects.ts';
+import { CLUSTER_SPEC, nodeId } from '../../support.ts';
+import { secretId, serviceId, taskId } from './commands.ts';
 import {
   createAttachment,
   createNetwork,
   createService,
   SeededStore,
   summarize,
-} from './seeded-store.js';
+} from './seeded-store.ts';
 
 const MANAGER = { spec: nodeOf('a', { role: 'manager' }).spec };
 const RAFT_MEMBER = { manager: { raftId: 1, address: '192.0.2.1:2377' } };

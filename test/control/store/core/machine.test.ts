@@ -1,17 +1,17 @@
 import t from 'tap';
-import type { ControlError } from '../../../../src/control/core/control-error.js';
-import type { Command, CommandBody } from '../../../../src/control/store/core/command.js';
+import type { ControlError } from '../../../../src/control/core/control-error.ts';
+import type { Command, CommandBody } from '../../../../src/control/store/core/command.ts';
 import {
   encodeBatch,
   inspectSnapshot,
   StoreMachine,
-} from '../../../../src/control/store/core/machine.js';
-import { ONLY_ROW, type StoreChange } from '../../../../src/control/store/core/state.js';
-import { SwarmError } from '../../../../src/model/swarm-error.js';
-import { exactly } from '../../../support/exactly.js';
-import { fc } from '../../../support/properties.js';
-import { clusterCreate, networkId, networkSpec, node, nodeId } from '../../support.js';
-import { anyCommand, secretId } from './commands.js';
+} from '../../../../src/control/store/core/machine.ts';
+import { ONLY_ROW, type StoreChange } from '../../../../src/control/store/core/state.ts';
+import { SwarmError } from '../../../../src/model/swarm-error.ts';
+import { exactly } from '../../../support/exactly.ts';
+import { fc } from '../../../support/properties.ts';
+import { clusterCreate, networkId, networkSpec, node, nodeId } from '../../support.ts';
+import { anyCommand, secretId } from './commands.ts';
 
 const FUZZ_FACTOR = Number(process.env['FUZZ_FACTOR'] ?? 1);
 

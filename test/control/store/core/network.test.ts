@@ -1,16 +1,16 @@
 /** Networks with their attachments, and the ingress network. */
 import t from 'tap';
-import { nodesWithoutIngress } from '../../../../src/control/store/core/decide-ingress.js';
-import { findStoredNetwork } from '../../../../src/control/store/core/decide-network.js';
-import { shouldMoveIngress } from '../../../../src/control/store/core/move-ingress.js';
-import { ONLY_ROW } from '../../../../src/control/store/core/state.js';
+import { nodesWithoutIngress } from '../../../../src/control/store/core/decide-ingress.ts';
+import { findStoredNetwork } from '../../../../src/control/store/core/decide-network.ts';
+import { shouldMoveIngress } from '../../../../src/control/store/core/move-ingress.ts';
+import { ONLY_ROW } from '../../../../src/control/store/core/state.ts';
 import type {
   AttachmentId,
   NetworkId,
   NetworkSpec,
   NodeDescription,
-} from '../../../../src/model/swarm-model.js';
-import { clusterCreate } from '../../support.js';
+} from '../../../../src/model/swarm-model.ts';
+import { clusterCreate } from '../../support.ts';
 import {
   createAttachment,
   createNetwork,
@@ -21,7 +21,7 @@ import {
   refusalOf,
   SeededStore,
   summarize,
-} from './seeded-store.js';
+} from './seeded-store.ts';
 
 /** Results must not depend on the order of rows, which differs between managers. */
 const UNORDERED = ['b', 'a', 'c'];

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { Bench, node, nodeId } from '../../support.js';
+import { Bench, node, nodeId } from '../../support.ts';
 
 /** Node 0 is a manager. */
 function open(names: string[], level = 11) {

@@ -1,8 +1,8 @@
 /** The command with which a user pins, moves or releases a replica, or chooses its data. */
 import t from 'tap';
-import type { ServiceSpec } from '../../../../src/model/service-model.js';
-import { nodeId } from '../../support.js';
-import { mountingSpec, pinnedSpec, refusalOf, TestStore } from './test-store.js';
+import type { ServiceSpec } from '../../../../src/model/service-model.ts';
+import { nodeId } from '../../support.ts';
+import { mountingSpec, pinnedSpec, refusalOf, TestStore } from './test-store.ts';
 
 const IS_RUNNING = /^db\.1 is running: stop it first/;
 const COPY = { name: 'data', runtime: 'host', generation: 0 } as const;

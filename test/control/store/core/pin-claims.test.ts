@@ -6,14 +6,14 @@ import {
   projectClaims,
   recordStart,
   retireReplaced,
-} from '../../../../src/control/store/core/pin-claims.js';
-import { State } from '../../../../src/control/store/core/state.js';
-import type { PinClaim } from '../../../../src/model/data-identity.js';
-import { CLAIMS_MAX } from '../../../../src/model/data-values.js';
-import { listIdentified, type Pin, toMounting } from '../../../../src/model/pins.js';
-import type { TaskObject } from '../../../../src/model/service-model.js';
-import { exactly } from '../../../support/exactly.js';
-import { nodeId } from '../../support.js';
+} from '../../../../src/control/store/core/pin-claims.ts';
+import { State } from '../../../../src/control/store/core/state.ts';
+import type { PinClaim } from '../../../../src/model/data-identity.ts';
+import { CLAIMS_MAX } from '../../../../src/model/data-values.ts';
+import { listIdentified, type Pin, toMounting } from '../../../../src/model/pins.ts';
+import type { TaskObject } from '../../../../src/model/service-model.ts';
+import { exactly } from '../../../support/exactly.ts';
+import { nodeId } from '../../support.ts';
 
 const version = { id: 'x', generation: 0, starts: 1 };
 /** Both helpers take mounts as `name:/target`. */

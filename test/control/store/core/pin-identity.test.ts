@@ -1,10 +1,10 @@
 /** How the store learns which volumes a pinned replica requires, and copies those claims into its tasks. */
 import t from 'tap';
-import { listSharers } from '../../../../src/control/store/core/pin-claims.js';
-import { NAMESPACE_LABEL } from '../../../../src/model/service-model.js';
-import type { TaskId } from '../../../../src/model/swarm-model.js';
-import { taskId } from './commands.js';
-import { mountingSpec, pinnedSpec, TestStore } from './test-store.js';
+import { listSharers } from '../../../../src/control/store/core/pin-claims.ts';
+import { NAMESPACE_LABEL } from '../../../../src/model/service-model.ts';
+import type { TaskId } from '../../../../src/model/swarm-model.ts';
+import { taskId } from './commands.ts';
+import { mountingSpec, pinnedSpec, TestStore } from './test-store.ts';
 
 const claim = (name: string, more: object = {}) => ({
   name,

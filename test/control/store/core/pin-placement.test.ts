@@ -1,10 +1,10 @@
 /** How assignments, service updates and a rising feature level create and remove pins. */
 import t from 'tap';
-import { findPinOfTask, isServicePinned } from '../../../../src/control/store/core/decide-pin.js';
-import type { TaskState } from '../../../../src/model/service-model.js';
-import { nodeId } from '../../support.js';
-import { serviceId, taskId } from './commands.js';
-import { mountingSpec, pinnedSpec, refusalOf, TestStore, taskStatus } from './test-store.js';
+import { findPinOfTask, isServicePinned } from '../../../../src/control/store/core/decide-pin.ts';
+import type { TaskState } from '../../../../src/model/service-model.ts';
+import { nodeId } from '../../support.ts';
+import { serviceId, taskId } from './commands.ts';
+import { mountingSpec, pinnedSpec, refusalOf, TestStore, taskStatus } from './test-store.ts';
 
 const FREE = { 'shoal.volumes': 'free' };
 

@@ -1,11 +1,11 @@
 import t from 'tap';
-import type { CommandBody } from '../../../../src/control/store/core/command.js';
-import { levelRefusal } from '../../../../src/control/store/core/level.js';
-import { listData, listVolumesAtRisk } from '../../../../src/model/pins.js';
-import type { Mount, ServiceSpec, TaskState } from '../../../../src/model/service-model.js';
-import { exactly } from '../../../support/exactly.js';
-import { Bench, node, nodeId } from '../../support.js';
-import { serviceId, serviceSpec, taskId } from './commands.js';
+import type { CommandBody } from '../../../../src/control/store/core/command.ts';
+import { levelRefusal } from '../../../../src/control/store/core/level.ts';
+import { listData, listVolumesAtRisk } from '../../../../src/model/pins.ts';
+import type { Mount, ServiceSpec, TaskState } from '../../../../src/model/service-model.ts';
+import { exactly } from '../../../support/exactly.ts';
+import { Bench, node, nodeId } from '../../support.ts';
+import { serviceId, serviceSpec, taskId } from './commands.ts';
 
 const volume = (source: string, more: Partial<Mount> = {}): Mount => ({
   type: 'volume',

@@ -1,8 +1,8 @@
 import t from 'tap';
-import { State } from '../../../../src/control/store/core/state.js';
-import type { Labels, NetworkSpec, TaskId } from '../../../../src/model/swarm-model.js';
-import { networkId, networkSpec } from '../../support.js';
-import { mountingSpec, TestStore } from './test-store.js';
+import { State } from '../../../../src/control/store/core/state.ts';
+import type { Labels, NetworkSpec, TaskId } from '../../../../src/model/swarm-model.ts';
+import { networkId, networkSpec } from '../../support.ts';
+import { mountingSpec, TestStore } from './test-store.ts';
 
 const PINNED = { 'shoal.volumes': 'pinned' };
 

@@ -1,8 +1,8 @@
 /** Published ports, and the floating addresses on which they listen. */
 import t from 'tap';
-import { allocatePorts } from '../../../../src/control/store/core/ports.js';
-import type { PortConfig } from '../../../../src/model/service-model.js';
-import { serviceSpec } from './commands.js';
+import { allocatePorts } from '../../../../src/control/store/core/ports.ts';
+import type { PortConfig } from '../../../../src/model/service-model.ts';
+import { serviceSpec } from './commands.ts';
 import {
   createService,
   INGRESS,
@@ -10,7 +10,7 @@ import {
   publishing,
   refusalOf,
   SeededStore,
-} from './seeded-store.js';
+} from './seeded-store.ts';
 
 function open(): SeededStore {
   const store = new SeededStore();

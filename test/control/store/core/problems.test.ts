@@ -3,12 +3,12 @@ import {
   constraintsInTheWay,
   serviceProblem,
   withNodeProblem,
-} from '../../../../src/control/store/core/problems.js';
-import type { ServiceSpec, TaskState } from '../../../../src/model/service-model.js';
-import type { NodeId, ServiceId } from '../../../../src/model/swarm-model.js';
-import { writeNoNode, writeObstacle } from '../../../../src/model/task-reasons.js';
-import { nodeOf, type TaskOptions, taskOf } from '../../orchestrate/objects.js';
-import { portOf, SeededStore } from './seeded-store.js';
+} from '../../../../src/control/store/core/problems.ts';
+import type { ServiceSpec, TaskState } from '../../../../src/model/service-model.ts';
+import type { NodeId, ServiceId } from '../../../../src/model/swarm-model.ts';
+import { writeNoNode, writeObstacle } from '../../../../src/model/task-reasons.ts';
+import { nodeOf, type TaskOptions, taskOf } from '../../orchestrate/objects.ts';
+import { portOf, SeededStore } from './seeded-store.ts';
 
 const SINCE_MS = 50_000;
 const TWO = { mode: { kind: 'replicated', replicas: 2 } } as const;

@@ -1,16 +1,16 @@
 /** Which writes and failures a stack's releases record, and how releases and deploy locks are bounded. */
 import t from 'tap';
-import { describeStack } from '../../../../src/control/store/core/decide-release.js';
+import { describeStack } from '../../../../src/control/store/core/decide-release.ts';
 import {
   CAUSE_CHARS_MAX,
   DEPLOY_LOCK_LEASE_MS,
   type DeployLockRef,
   describeChange,
   type ReleaseResult,
-} from '../../../../src/model/releases.js';
-import { NAMESPACE_LABEL, type ServiceSpec } from '../../../../src/model/service-model.js';
-import { ACTOR, serviceSpec, taskId } from './commands.js';
-import { refusalOf, TestStore } from './test-store.js';
+} from '../../../../src/model/releases.ts';
+import { NAMESPACE_LABEL, type ServiceSpec } from '../../../../src/model/service-model.ts';
+import { ACTOR, serviceSpec, taskId } from './commands.ts';
+import { refusalOf, TestStore } from './test-store.ts';
 
 const inStack = (stack: string) => ({ labels: { [NAMESPACE_LABEL]: stack } });
 const member = (name: string, image = 'v1', more: Partial<ServiceSpec> = {}) =>

@@ -1,24 +1,24 @@
 import t from 'tap';
-import type { CommandBody } from '../../../../src/control/store/core/command.js';
-import { apply } from '../../../../src/control/store/core/decide.js';
-import { describeStack } from '../../../../src/control/store/core/decide-release.js';
-import { levelRefusal } from '../../../../src/control/store/core/level.js';
-import { State } from '../../../../src/control/store/core/state.js';
+import type { CommandBody } from '../../../../src/control/store/core/command.ts';
+import { apply } from '../../../../src/control/store/core/decide.ts';
+import { describeStack } from '../../../../src/control/store/core/decide-release.ts';
+import { levelRefusal } from '../../../../src/control/store/core/level.ts';
+import { State } from '../../../../src/control/store/core/state.ts';
 import {
   DEPLOY_LOCK_LEASE_MS,
   type DeployLockRef,
   describeChange,
   describeOutcome,
   type ReleaseResult,
-} from '../../../../src/model/releases.js';
+} from '../../../../src/model/releases.ts';
 import {
   NAMESPACE_LABEL,
   type ServiceObject,
   type ServiceSpec,
   type UpdateState,
-} from '../../../../src/model/service-model.js';
-import { clusterCreate } from '../../support.js';
-import { serviceId, serviceSpec } from './commands.js';
+} from '../../../../src/model/service-model.ts';
+import { clusterCreate } from '../../support.ts';
+import { serviceId, serviceSpec } from './commands.ts';
 
 function createStore(level = 9) {
   const state = new State();

@@ -1,14 +1,14 @@
 import t from 'tap';
-import { levelRefusal } from '../../../../src/control/store/core/level.js';
+import { levelRefusal } from '../../../../src/control/store/core/level.ts';
 import {
   NAMESPACE_LABEL,
   type ServiceSpec,
   type UpdateStatus,
-} from '../../../../src/model/service-model.js';
-import type { TaskId } from '../../../../src/model/swarm-model.js';
-import { networkId, networkSpec } from '../../support.js';
-import { serviceSpec } from './commands.js';
-import { refusalOf, TestStore } from './test-store.js';
+} from '../../../../src/model/service-model.ts';
+import type { TaskId } from '../../../../src/model/swarm-model.ts';
+import { networkId, networkSpec } from '../../support.ts';
+import { serviceSpec } from './commands.ts';
+import { refusalOf, TestStore } from './test-store.ts';
 
 const HOUR_MS = 3_600_000;
 const OVERDUE = {

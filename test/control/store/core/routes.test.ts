@@ -1,21 +1,21 @@
 import t from 'tap';
-import { changeSince, projectShared } from '../../../../src/control/dispatch/core/assignments.js';
-import { NO_OWN_ASSIGNMENTS } from '../../../../src/control/dispatch/core/own-assignments.js';
-import { clusterOf, existing } from '../../../../src/control/store/core/decision.js';
-import { attachGateways } from '../../../../src/control/store/core/gateways.js';
-import { levelRefusal } from '../../../../src/control/store/core/level.js';
-import { State } from '../../../../src/control/store/core/state.js';
-import { nodeLevelNeed } from '../../../../src/model/label-levels.js';
+import { changeSince, projectShared } from '../../../../src/control/dispatch/core/assignments.ts';
+import { NO_OWN_ASSIGNMENTS } from '../../../../src/control/dispatch/core/own-assignments.ts';
+import { clusterOf, existing } from '../../../../src/control/store/core/decision.ts';
+import { attachGateways } from '../../../../src/control/store/core/gateways.ts';
+import { levelRefusal } from '../../../../src/control/store/core/level.ts';
+import { State } from '../../../../src/control/store/core/state.ts';
+import { nodeLevelNeed } from '../../../../src/model/label-levels.ts';
 import {
   activeLabelsOf,
   gatewayKeyOf,
   gatewaysOf,
   isGatewayAttachment,
   readRoutes,
-} from '../../../../src/model/network-routes.js';
-import type { Labels, NodeDescription } from '../../../../src/model/swarm-model.js';
-import { attachmentId, Bench, clusterCreate, networkId, node, nodeId } from '../../support.js';
-import { serviceId, serviceSpec } from './commands.js';
+} from '../../../../src/model/network-routes.ts';
+import type { Labels, NodeDescription } from '../../../../src/model/swarm-model.ts';
+import { attachmentId, Bench, clusterCreate, networkId, node, nodeId } from '../../support.ts';
+import { serviceId, serviceSpec } from './commands.ts';
 
 const LAN = '192.168.1.0/24';
 const routed = (text: string) => ({ labels: { 'shoal.routes': text } });

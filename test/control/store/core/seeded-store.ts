@@ -1,13 +1,13 @@
 /** A store whose rows can also be written directly, so that a test reaches a limit without thousands of commands. */
 import assert from 'node:assert/strict';
-import type { CommandBody } from '../../../../src/control/store/core/command.js';
-import { decide } from '../../../../src/control/store/core/decide.js';
-import { change, type Decision } from '../../../../src/control/store/core/decision.js';
-import type { StoreRows, TableName } from '../../../../src/control/store/core/rows.js';
-import { State } from '../../../../src/control/store/core/state.js';
-import type { AttachmentRequest, KeyedAttachment } from '../../../../src/control/wire/model.js';
-import type { PortConfig, ServiceSpec } from '../../../../src/model/service-model.js';
-import { SwarmError } from '../../../../src/model/swarm-error.js';
+import type { CommandBody } from '../../../../src/control/store/core/command.ts';
+import { decide } from '../../../../src/control/store/core/decide.ts';
+import { change, type Decision } from '../../../../src/control/store/core/decision.ts';
+import type { StoreRows, TableName } from '../../../../src/control/store/core/rows.ts';
+import { State } from '../../../../src/control/store/core/state.ts';
+import type { AttachmentRequest, KeyedAttachment } from '../../../../src/control/wire/model.ts';
+import type { PortConfig, ServiceSpec } from '../../../../src/model/service-model.ts';
+import { SwarmError } from '../../../../src/model/swarm-error.ts';
 import type {
   AttachmentId,
   NetworkId,
@@ -16,10 +16,10 @@ import type {
   NodeId,
   NodeObject,
   ServiceId,
-} from '../../../../src/model/swarm-model.js';
-import { nodeOf, type TaskOptions, taskOf } from '../../orchestrate/objects.js';
-import { clusterCreate, networkSpec } from '../../support.js';
-import { serviceSpec } from './commands.js';
+} from '../../../../src/model/swarm-model.ts';
+import { nodeOf, type TaskOptions, taskOf } from '../../orchestrate/objects.ts';
+import { clusterCreate, networkSpec } from '../../support.ts';
+import { serviceSpec } from './commands.ts';
 
 export const INGRESS = { ingress: true, attachable: false } as const;
 

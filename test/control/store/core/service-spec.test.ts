@@ -1,7 +1,7 @@
 /** The boundaries of what a stored spec may contain. `service.test.ts` has the wording of the refusals. */
 import t from 'tap';
-import { checkStoredSpec } from '../../../../src/control/store/core/service-spec.js';
-import { isImageReference } from '../../../../src/model/image-reference.js';
+import { checkStoredSpec } from '../../../../src/control/store/core/service-spec.ts';
+import { isImageReference } from '../../../../src/model/image-reference.ts';
 import type {
   ContainerSpec,
   HealthConfig,
@@ -9,10 +9,10 @@ import type {
   ServiceSpec,
   TaskSpec,
   UpdateConfig,
-} from '../../../../src/model/service-model.js';
-import { networkId } from '../../support.js';
-import { configId, serviceSpec } from './commands.js';
-import { refusalOf } from './test-store.js';
+} from '../../../../src/model/service-model.ts';
+import { networkId } from '../../support.ts';
+import { configId, serviceSpec } from './commands.ts';
+import { refusalOf } from './test-store.ts';
 
 type Part = Partial<ServiceSpec>;
 const check = (part: Part) => refusalOf(() => checkStoredSpec(serviceSpec('web', part)));

@@ -5,11 +5,11 @@ import {
   type ServiceSpec,
   type TaskState,
   type UpdateState,
-} from '../../../../src/model/service-model.js';
-import type { Labels } from '../../../../src/model/swarm-model.js';
-import { networkId, networkSpec } from '../../support.js';
-import { configId, serviceId, serviceSpec } from './commands.js';
-import { refusalOf, TestStore } from './test-store.js';
+} from '../../../../src/model/service-model.ts';
+import type { Labels } from '../../../../src/model/swarm-model.ts';
+import { networkId, networkSpec } from '../../support.ts';
+import { configId, serviceId, serviceSpec } from './commands.ts';
+import { refusalOf, TestStore } from './test-store.ts';
 
 const web = (image: string, more: Partial<ServiceSpec> = {}) =>
   serviceSpec('web', { task: { container: { image } }, ...more });

@@ -1,9 +1,9 @@
 import t from 'tap';
-import type { CommandBody } from '../../../../src/control/store/core/command.js';
-import type { PortConfig, ServiceSpec } from '../../../../src/model/service-model.js';
-import type { NetworkId } from '../../../../src/model/swarm-model.js';
-import { Bench, networkId } from '../../support.js';
-import { serviceId, serviceSpec } from './commands.js';
+import type { CommandBody } from '../../../../src/control/store/core/command.ts';
+import type { PortConfig, ServiceSpec } from '../../../../src/model/service-model.ts';
+import type { NetworkId } from '../../../../src/model/swarm-model.ts';
+import { Bench, networkId } from '../../support.ts';
+import { serviceId, serviceSpec } from './commands.ts';
 
 const create = (n: number, name: string, more: Partial<ServiceSpec> = {}): CommandBody => ({
   kind: 'service_create',

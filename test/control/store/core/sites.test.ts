@@ -1,9 +1,9 @@
 /** What services of different sites may share, and the constraint that keeps them apart. */
 import t from 'tap';
-import type { PortConfig, ServiceSpec } from '../../../../src/model/service-model.js';
-import { constraintOfSite, SITE_SYNTAX, SITES_LEVEL } from '../../../../src/model/sites.js';
-import type { ServiceId } from '../../../../src/model/swarm-model.js';
-import { serviceSpec } from './commands.js';
+import type { PortConfig, ServiceSpec } from '../../../../src/model/service-model.ts';
+import { constraintOfSite, SITE_SYNTAX, SITES_LEVEL } from '../../../../src/model/sites.ts';
+import type { ServiceId } from '../../../../src/model/swarm-model.ts';
+import { serviceSpec } from './commands.ts';
 import {
   createService,
   INGRESS,
@@ -11,7 +11,7 @@ import {
   portOf,
   publishing,
   SeededStore,
-} from './seeded-store.js';
+} from './seeded-store.ts';
 
 const WEB = portOf(80, 8080);
 const HOST_WEB = portOf(80, 8080, 'host');

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { NAMESPACE_LABEL } from '../../../../src/model/service-model.js';
-import { SeededStore } from './seeded-store.js';
+import { NAMESPACE_LABEL } from '../../../../src/model/service-model.ts';
+import { SeededStore } from './seeded-store.ts';
 
 const inStack = (stack: string, more = {}) => ({ labels: { [NAMESPACE_LABEL]: stack, ...more } });
 

@@ -1,26 +1,26 @@
 /** The address arithmetic, subnets and options of a new network. */
 import t from 'tap';
-import { cidrOf } from '../../../../src/control/store/core/addresses.js';
+import { cidrOf } from '../../../../src/control/store/core/addresses.ts';
 import {
   contains,
   formatCidr,
   overlaps,
   parseCidr,
   parseNumericAddress,
-} from '../../../../src/control/store/core/ip.js';
-import { checkNetworkSpec } from '../../../../src/control/store/core/network-spec.js';
-import { subnetConflict, underlayBlocks } from '../../../../src/control/store/core/routes.js';
+} from '../../../../src/control/store/core/ip.ts';
+import { checkNetworkSpec } from '../../../../src/control/store/core/network-spec.ts';
+import { subnetConflict, underlayBlocks } from '../../../../src/control/store/core/routes.ts';
 import {
   allocateSubnets,
   checkDefaultPools,
   firstFreeBlock,
   type SubnetPools,
-} from '../../../../src/control/store/core/subnets.js';
-import { OPTION_MTU, OPTION_VNI_LIST } from '../../../../src/model/network-options.js';
-import { formatProblem } from '../../../../src/model/problem-texts.js';
-import type { NetworkSpec, SubnetSpec } from '../../../../src/model/swarm-model.js';
-import { networkSpec } from '../../support.js';
-import { INGRESS, refusalOf, SeededStore } from './seeded-store.js';
+} from '../../../../src/control/store/core/subnets.ts';
+import { OPTION_MTU, OPTION_VNI_LIST } from '../../../../src/model/network-options.ts';
+import { formatProblem } from '../../../../src/model/problem-texts.ts';
+import type { NetworkSpec, SubnetSpec } from '../../../../src/model/swarm-model.ts';
+import { networkSpec } from '../../support.ts';
+import { INGRESS, refusalOf, SeededStore } from './seeded-store.ts';
 
 const POOLS: SubnetPools = {
   defaultAddressPool: ['10.0.0.0/8'],

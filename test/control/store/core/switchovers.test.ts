@@ -1,10 +1,10 @@
 import t from 'tap';
-import { State } from '../../../../src/control/store/core/state.js';
-import type { TaskState } from '../../../../src/model/service-model.js';
-import type { TaskId } from '../../../../src/model/swarm-model.js';
-import { isRolledOut } from '../../../../src/model/update-config.js';
-import { networkId, networkSpec, nodeId } from '../../support.js';
-import { pinnedSpec, TestStore } from './test-store.js';
+import { State } from '../../../../src/control/store/core/state.ts';
+import type { TaskState } from '../../../../src/model/service-model.ts';
+import type { TaskId } from '../../../../src/model/swarm-model.ts';
+import { isRolledOut } from '../../../../src/model/update-config.ts';
+import { networkId, networkSpec, nodeId } from '../../support.ts';
+import { pinnedSpec, TestStore } from './test-store.ts';
 
 const specOf = (image: string, labels = {}) => {
   const spec = pinnedSpec('db', undefined, labels);

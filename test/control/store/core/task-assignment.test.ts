@@ -1,12 +1,12 @@
 /** What a task's row gets when it is created, assigned, attached or moved. */
 import t from 'tap';
-import { isNewStatus } from '../../../../src/control/store/core/decide-task.js';
-import { ATTACHMENTS_PER_NODE_MAX } from '../../../../src/control/store/core/limits.js';
-import type { ServiceSpec } from '../../../../src/model/service-model.js';
-import type { NetworkId, NetworkSpec, TaskId } from '../../../../src/model/swarm-model.js';
-import { attachmentId, networkId, networkSpec, nodeId } from '../../support.js';
-import { serviceSpec, taskId } from './commands.js';
-import { pinnedSpec, refusalOf, TestStore, taskStatus } from './test-store.js';
+import { isNewStatus } from '../../../../src/control/store/core/decide-task.ts';
+import { ATTACHMENTS_PER_NODE_MAX } from '../../../../src/control/store/core/limits.ts';
+import type { ServiceSpec } from '../../../../src/model/service-model.ts';
+import type { NetworkId, NetworkSpec, TaskId } from '../../../../src/model/swarm-model.ts';
+import { attachmentId, networkId, networkSpec, nodeId } from '../../support.ts';
+import { serviceSpec, taskId } from './commands.ts';
+import { pinnedSpec, refusalOf, TestStore, taskStatus } from './test-store.ts';
 
 const GPU = [{ kind: 'named', name: 'gpu', value: 'a' }] as const;
 const PENDING = 'pending task scheduling';

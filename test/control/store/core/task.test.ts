@@ -1,15 +1,15 @@
 import t from 'tap';
-import type { CommandBody } from '../../../../src/control/store/core/command.js';
-import { levelRefusal } from '../../../../src/control/store/core/level.js';
+import type { CommandBody } from '../../../../src/control/store/core/command.ts';
+import { levelRefusal } from '../../../../src/control/store/core/level.ts';
 import type {
   NewTask,
   TaskObject,
   TaskState,
   TaskStatus,
-} from '../../../../src/model/service-model.js';
-import type { NodeId } from '../../../../src/model/swarm-model.js';
-import { Bench, node, nodeId } from '../../support.js';
-import { serviceId, serviceSpec, taskId } from './commands.js';
+} from '../../../../src/model/service-model.ts';
+import type { NodeId } from '../../../../src/model/swarm-model.ts';
+import { Bench, node, nodeId } from '../../support.ts';
+import { serviceId, serviceSpec, taskId } from './commands.ts';
 
 const status = (state: TaskState, more: Partial<TaskStatus> = {}): TaskStatus => ({
   state,

@@ -1,12 +1,12 @@
 /** A store with three nodes, and shorthands for the commands on services, tasks and pins. */
-import type { CommandBody } from '../../../../src/control/store/core/command.js';
-import { type Applied, apply } from '../../../../src/control/store/core/decide.js';
-import { change } from '../../../../src/control/store/core/decision.js';
-import type { StoreRows, TableName } from '../../../../src/control/store/core/rows.js';
-import { State } from '../../../../src/control/store/core/state.js';
-import type { Actor } from '../../../../src/model/history.js';
-import { findPin, type PinChange } from '../../../../src/model/pins.js';
-import type { DeployLockRef } from '../../../../src/model/releases.js';
+import type { CommandBody } from '../../../../src/control/store/core/command.ts';
+import { type Applied, apply } from '../../../../src/control/store/core/decide.ts';
+import { change } from '../../../../src/control/store/core/decision.ts';
+import type { StoreRows, TableName } from '../../../../src/control/store/core/rows.ts';
+import { State } from '../../../../src/control/store/core/state.ts';
+import type { Actor } from '../../../../src/model/history.ts';
+import { findPin, type PinChange } from '../../../../src/model/pins.ts';
+import type { DeployLockRef } from '../../../../src/model/releases.ts';
 import type {
   Mount,
   NewTask,
@@ -16,11 +16,11 @@ import type {
   TaskState,
   TaskStatus,
   UpdateState,
-} from '../../../../src/model/service-model.js';
-import { SwarmError } from '../../../../src/model/swarm-error.js';
-import type { Labels, ServiceId, TaskId } from '../../../../src/model/swarm-model.js';
-import { clusterCreate, node, nodeId } from '../../support.js';
-import { serviceId, serviceSpec, taskId } from './commands.js';
+} from '../../../../src/model/service-model.ts';
+import { SwarmError } from '../../../../src/model/swarm-error.ts';
+import type { Labels, ServiceId, TaskId } from '../../../../src/model/swarm-model.ts';
+import { clusterCreate, node, nodeId } from '../../support.ts';
+import { serviceId, serviceSpec, taskId } from './commands.ts';
 
 /** Counts rows that it does not hold, so that a test reaches a table's limit without filling it. */
 class PaddedState extends State {

@@ -1,10 +1,10 @@
 import t from 'tap';
-import { listMembers } from '../../../../src/control/store/core/gateways.js';
-import { NODE_LEFT_MESSAGE } from '../../../../src/model/swarm-model.js';
-import type { UpdateFinding } from '../../../../src/model/updates/verdict.js';
-import { nodeId } from '../../support.js';
-import { serviceId, serviceSpec } from './commands.js';
-import { TestStore } from './test-store.js';
+import { listMembers } from '../../../../src/control/store/core/gateways.ts';
+import { NODE_LEFT_MESSAGE } from '../../../../src/model/swarm-model.ts';
+import type { UpdateFinding } from '../../../../src/model/updates/verdict.ts';
+import { nodeId } from '../../support.ts';
+import { serviceId, serviceSpec } from './commands.ts';
+import { TestStore } from './test-store.ts';
 
 const TIMEOUT = 'not ready after 120 s: port 80 is closed; it listens on no port: see its logs';
 

@@ -1,15 +1,15 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
-import { withoutPrefix } from '../../../../src/base/ip-address.js';
-import { Prng } from '../../../../src/base/prng.js';
-import { apply } from '../../../../src/control/store/core/decide.js';
-import { levelRefusal } from '../../../../src/control/store/core/level.js';
-import { movedVipWarnings } from '../../../../src/control/store/core/virtual-ips.js';
-import { FIXED_VIPS } from '../../../../src/model/fixed-vips.js';
-import { NAMESPACE_LABEL, type ServiceSpec } from '../../../../src/model/service-model.js';
-import type { NetworkSpec } from '../../../../src/model/swarm-model.js';
-import { Bench, networkId, node, nodeId } from '../../support.js';
-import { serviceId, serviceSpec } from './commands.js';
+import { withoutPrefix } from '../../../../src/base/ip-address.ts';
+import { Prng } from '../../../../src/base/prng.ts';
+import { apply } from '../../../../src/control/store/core/decide.ts';
+import { levelRefusal } from '../../../../src/control/store/core/level.ts';
+import { movedVipWarnings } from '../../../../src/control/store/core/virtual-ips.ts';
+import { FIXED_VIPS } from '../../../../src/model/fixed-vips.ts';
+import { NAMESPACE_LABEL, type ServiceSpec } from '../../../../src/model/service-model.ts';
+import type { NetworkSpec } from '../../../../src/model/swarm-model.ts';
+import { Bench, networkId, node, nodeId } from '../../support.ts';
+import { serviceId, serviceSpec } from './commands.ts';
 
 const DUAL = { ipv6: true, ipam: [{ subnet: '10.9.0.0/24' }, { subnet: 'fd09::/64' }] };
 /** Has the five addresses from .2 to .6. */

@@ -1,10 +1,10 @@
 import t from 'tap';
-import { listNewSharers } from '../../../../src/control/store/core/volume-sharing.js';
-import { SHARERS_PER_SERVICE_MAX } from '../../../../src/model/pins.js';
-import { NAMESPACE_LABEL } from '../../../../src/model/service-model.js';
-import { Bench, node, nodeId } from '../../support.js';
-import { serviceId, serviceSpec, taskId } from './commands.js';
-import { mountingSpec, TestStore } from './test-store.js';
+import { listNewSharers } from '../../../../src/control/store/core/volume-sharing.ts';
+import { SHARERS_PER_SERVICE_MAX } from '../../../../src/model/pins.ts';
+import { NAMESPACE_LABEL } from '../../../../src/model/service-model.ts';
+import { Bench, node, nodeId } from '../../support.ts';
+import { serviceId, serviceSpec, taskId } from './commands.ts';
+import { mountingSpec, TestStore } from './test-store.ts';
 
 function begin(level = 10) {
   const bench = new Bench();

@@ -3,9 +3,9 @@ import {
   BATCH_FORMAT,
   decodeItems,
   encodeItems,
-} from '../../../../src/control/store/wire/batch.js';
-import { fuzzRuns } from '../../../support/fuzz.js';
-import { fc } from '../../../support/properties.js';
+} from '../../../../src/control/store/wire/batch.ts';
+import { fuzzRuns } from '../../../support/fuzz.ts';
+import { fc } from '../../../support/properties.ts';
 
 const item = fc.record({
   dedupe: fc.string(),

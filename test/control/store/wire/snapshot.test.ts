@@ -4,9 +4,9 @@ import {
   encodeSnapshot,
   SNAPSHOT_SCHEMA,
   type SnapshotLine,
-} from '../../../../src/control/store/wire/snapshot.js';
-import { fuzzRuns } from '../../../support/fuzz.js';
-import { fc } from '../../../support/properties.js';
+} from '../../../../src/control/store/wire/snapshot.ts';
+import { fuzzRuns } from '../../../support/fuzz.ts';
+import { fc } from '../../../support/properties.ts';
 
 const bytesOf = (version: number, lines: readonly SnapshotLine[]) =>
   Buffer.concat([...encodeSnapshot(version, lines)]);

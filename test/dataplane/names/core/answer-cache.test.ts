@@ -1,8 +1,8 @@
 import { type Answer, decode, encode, type Packet } from 'dns-packet';
 import t from 'tap';
-import { AnswerCache, CACHE_BYTES_MAX } from '../../../../src/dataplane/names/core/answer-cache.js';
-import { fuzzRuns } from '../../../support/fuzz.js';
-import { fc } from '../../../support/properties.js';
+import { AnswerCache, CACHE_BYTES_MAX } from '../../../../src/dataplane/names/core/answer-cache.ts';
+import { fuzzRuns } from '../../../support/fuzz.ts';
+import { fc } from '../../../support/properties.ts';
 
 const [SERVFAIL, NXDOMAIN, CHECKING_DISABLED, TRUNCATED, DNSSEC_OK] = [2, 3, 0x10, 0x200, 0x8000];
 const name = 'www.example.test';

@@ -1,9 +1,9 @@
 import t from 'tap';
-import { Prng } from '../../../../src/base/prng.js';
-import { NameDirectory, NameView } from '../../../../src/dataplane/names/core/name-directory.js';
-import { Resolver } from '../../../../src/dataplane/names/core/resolver.js';
-import type { NamedEndpoint } from '../../../../src/dataplane/names/core/service-names.js';
-import { type AnyRecordType, decode, encode } from './packets.js';
+import { Prng } from '../../../../src/base/prng.ts';
+import { NameDirectory, NameView } from '../../../../src/dataplane/names/core/name-directory.ts';
+import { Resolver } from '../../../../src/dataplane/names/core/resolver.ts';
+import type { NamedEndpoint } from '../../../../src/dataplane/names/core/service-names.ts';
+import { type AnyRecordType, decode, encode } from './packets.ts';
 
 /** `STACK_SERVICE.SLOT`, the last byte of the address, and what differs from a ready task. */
 type Task = readonly [string, number, Partial<NamedEndpoint>?];

@@ -1,18 +1,18 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
-import { setOrDelete } from '../../../../src/base/collections.js';
-import { Prng } from '../../../../src/base/prng.js';
-import { NameDirectory, NameView } from '../../../../src/dataplane/names/core/name-directory.js';
+import { setOrDelete } from '../../../../src/base/collections.ts';
+import { Prng } from '../../../../src/base/prng.ts';
+import { NameDirectory, NameView } from '../../../../src/dataplane/names/core/name-directory.ts';
 import {
   NameIndex,
   type Names,
   serviceOfSlot,
-} from '../../../../src/dataplane/names/core/name-table.js';
+} from '../../../../src/dataplane/names/core/name-table.ts';
 import {
   type NamedEndpoint,
   type NamedService,
   serviceNames,
-} from '../../../../src/dataplane/names/core/service-names.js';
+} from '../../../../src/dataplane/names/core/service-names.ts';
 
 /** Names that collide with each other's derived names. */
 const NAMES = ['web', 'WEB', 'db', 'web.1', 'tasks.web', 'db.a', 'tasks', '1'];

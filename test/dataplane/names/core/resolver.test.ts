@@ -1,11 +1,11 @@
 import t from 'tap';
-import { Prng } from '../../../../src/base/prng.js';
-import type { NameTable } from '../../../../src/dataplane/names/core/name-table.js';
-import { addressOfPointer, NameIndex } from '../../../../src/dataplane/names/core/name-table.js';
-import { Resolver } from '../../../../src/dataplane/names/core/resolver.js';
-import { needsForwarder, parseUpstreams } from '../../../../src/dataplane/names/core/upstreams.js';
-import { fc } from '../../../support/properties.js';
-import { type AnyRecordType, decode, encode } from './packets.js';
+import { Prng } from '../../../../src/base/prng.ts';
+import type { NameTable } from '../../../../src/dataplane/names/core/name-table.ts';
+import { addressOfPointer, NameIndex } from '../../../../src/dataplane/names/core/name-table.ts';
+import { Resolver } from '../../../../src/dataplane/names/core/resolver.ts';
+import { needsForwarder, parseUpstreams } from '../../../../src/dataplane/names/core/upstreams.ts';
+import { fc } from '../../../support/properties.ts';
+import { type AnyRecordType, decode, encode } from './packets.ts';
 
 const TABLE: NameTable = [
   {

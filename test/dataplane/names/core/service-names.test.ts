@@ -1,10 +1,10 @@
 import t from 'tap';
-import { NameIndex } from '../../../../src/dataplane/names/core/name-table.js';
+import { NameIndex } from '../../../../src/dataplane/names/core/name-table.ts';
 import {
   type NamedEndpoint,
   type NamedService,
   serviceNames,
-} from '../../../../src/dataplane/names/core/service-names.js';
+} from '../../../../src/dataplane/names/core/service-names.ts';
 
 const web: NamedService = {
   id: 's1',

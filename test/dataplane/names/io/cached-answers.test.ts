@@ -2,12 +2,12 @@ import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import dnsPacket from 'dns-packet';
 import t, { type Test } from 'tap';
-import { silentLogger } from '../../../../src/base/logger.js';
-import { openTcpListenerInNetns, openUdpInNetns } from '../../../../src/dataplane/io/index.js';
-import { AnswerCache, NameIndex, NameServer } from '../../../../src/dataplane/names/index.js';
-import type { NameServerConfig } from '../../../../src/dataplane/names/io/name-server.js';
-import { freePort } from '../../../support/free-port.js';
-import { decode, encode } from '../core/packets.js';
+import { silentLogger } from '../../../../src/base/logger.ts';
+import { openTcpListenerInNetns, openUdpInNetns } from '../../../../src/dataplane/io/index.ts';
+import { AnswerCache, NameIndex, NameServer } from '../../../../src/dataplane/names/index.ts';
+import type { NameServerConfig } from '../../../../src/dataplane/names/io/name-server.ts';
+import { freePort } from '../../../support/free-port.ts';
+import { decode, encode } from '../core/packets.ts';
 
 const NAME = 'www.example.test';
 

@@ -5,21 +5,21 @@ import { connect, createServer } from 'node:net';
 import { promisify } from 'node:util';
 import dnsPacket from 'dns-packet';
 import t from 'tap';
-import { silentLogger } from '../../../../src/base/logger.js';
-import { openTcpListenerInNetns, openUdpInNetns } from '../../../../src/dataplane/io/netns.js';
+import { silentLogger } from '../../../../src/base/logger.ts';
+import { openTcpListenerInNetns, openUdpInNetns } from '../../../../src/dataplane/io/netns.ts';
 import {
   NAME_SERVER_ADDRESS,
   NameIndex,
   NameServer,
-} from '../../../../src/dataplane/names/index.js';
+} from '../../../../src/dataplane/names/index.ts';
 import {
   frameMessage,
   MessageSplitter,
-} from '../../../../src/dataplane/names/io/stream-messages.js';
-import { freePort } from '../../../support/free-port.js';
-import { makeNetns } from '../../../support/netns-fixture.js';
-import { skipUnless } from '../../../support/prerequisites.js';
-import { decode, encode } from '../core/packets.js';
+} from '../../../../src/dataplane/names/io/stream-messages.ts';
+import { freePort } from '../../../support/free-port.ts';
+import { makeNetns } from '../../../support/netns-fixture.ts';
+import { skipUnless } from '../../../support/prerequisites.ts';
+import { decode, encode } from '../core/packets.ts';
 
 const skip = skipUnless('root', 'dig');
 const linuxOnly = process.platform === 'linux' ? false : 'needs Linux';

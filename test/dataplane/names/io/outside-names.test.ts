@@ -1,7 +1,7 @@
 import { setImmediate } from 'node:timers/promises';
 import dnsPacket from 'dns-packet';
 import t from 'tap';
-import { OutsideNames } from '../../../../src/dataplane/names/io/outside-names.js';
+import { OutsideNames } from '../../../../src/dataplane/names/io/outside-names.ts';
 
 function open(...records: string[]) {
   const world = { records, isDown: false, nowMs: 0, queries: 0 };

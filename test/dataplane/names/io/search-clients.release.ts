@@ -3,12 +3,12 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { NAME_SERVER_ADDRESS, overlayResolvConf } from '../../../../src/model/resolv-conf.js';
-import { scratch } from '../../../e2e/support/lab.js';
-import { must } from '../../../e2e/support/process.js';
-import { enterNewNetns } from '../../../support/netns-fixture.js';
-import { skipUnless } from '../../../support/prerequisites.js';
-import { openSearchingResolver, SEARCH_CASES } from './search-fixture.js';
+import { NAME_SERVER_ADDRESS, overlayResolvConf } from '../../../../src/model/resolv-conf.ts';
+import { scratch } from '../../../e2e/support/lab.ts';
+import { must } from '../../../e2e/support/process.ts';
+import { enterNewNetns } from '../../../support/netns-fixture.ts';
+import { skipUnless } from '../../../support/prerequisites.ts';
+import { openSearchingResolver, SEARCH_CASES } from './search-fixture.ts';
 
 const FILES = {
   'resolv.conf': overlayResolvConf('search a.test b.test'),

@@ -1,11 +1,11 @@
 import { Resolver } from 'node:dns/promises';
 import { encode, TRUNCATED_RESPONSE } from 'dns-packet';
 import t from 'tap';
-import { qualifyName, searchAddresses } from '../../../../src/dataplane/names/io/search-domains.js';
-import { decodeAddresses } from '../../../../src/dataplane/names/wire/dns.js';
-import { freePort } from '../../../support/free-port.js';
-import { fc } from '../../../support/properties.js';
-import { openSearchingResolver, SEARCH_CASES } from './search-fixture.js';
+import { qualifyName, searchAddresses } from '../../../../src/dataplane/names/io/search-domains.ts';
+import { decodeAddresses } from '../../../../src/dataplane/names/wire/dns.ts';
+import { freePort } from '../../../support/free-port.ts';
+import { fc } from '../../../support/properties.ts';
+import { openSearchingResolver, SEARCH_CASES } from './search-fixture.ts';
 
 const skip = process.platform !== 'linux' && 'needs Linux';
 const FOUND = encode({

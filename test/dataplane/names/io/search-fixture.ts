@@ -2,10 +2,10 @@
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { decode, encode } from 'dns-packet';
-import { silentLogger } from '../../../../src/base/logger.js';
-import { openTcpListenerInNetns, openUdpInNetns } from '../../../../src/dataplane/io/index.js';
-import { NameIndex, NameServer } from '../../../../src/dataplane/names/index.js';
-import type { Teardown } from '../../../e2e/support/process.js';
+import { silentLogger } from '../../../../src/base/logger.ts';
+import { openTcpListenerInNetns, openUdpInNetns } from '../../../../src/dataplane/io/index.ts';
+import { NameIndex, NameServer } from '../../../../src/dataplane/names/index.ts';
+import type { Teardown } from '../../../e2e/support/process.ts';
 
 const [SERVFAIL, NXDOMAIN] = [2, 3];
 /** The addresses of each name, or its error code. */

@@ -5,12 +5,12 @@ import t, { type Test } from 'tap';
 import {
   planBackupServers,
   type ServerPlace,
-} from '../../../../src/data-process/backup-servers.js';
+} from '../../../../src/data-process/backup-servers.ts';
 import {
   GroupForwarder,
   type ServerGroup,
-} from '../../../../src/dataplane/names/io/server-groups.js';
-import { encode } from '../core/packets.js';
+} from '../../../../src/dataplane/names/io/server-groups.ts';
+import { encode } from '../core/packets.ts';
 
 const [NOERROR, SERVFAIL, NXDOMAIN] = [0, 2, 3];
 

@@ -4,11 +4,11 @@ import t from 'tap';
 import {
   frameMessage,
   MessageSplitter,
-} from '../../../../src/dataplane/names/io/stream-messages.js';
-import { type Ask, DnsTcpConnections } from '../../../../src/dataplane/names/io/tcp-connections.js';
-import { fc } from '../../../support/properties.js';
-import { until, type Wait } from '../../../support/until.js';
-import { useVirtualClock } from '../../../support/virtual-clock.js';
+} from '../../../../src/dataplane/names/io/stream-messages.ts';
+import { type Ask, DnsTcpConnections } from '../../../../src/dataplane/names/io/tcp-connections.ts';
+import { fc } from '../../../support/properties.ts';
+import { until, type Wait } from '../../../support/until.ts';
+import { useVirtualClock } from '../../../support/virtual-clock.ts';
 
 type Teardown = { teardown(work: () => unknown): unknown };
 const SOON_MS = 10_000;

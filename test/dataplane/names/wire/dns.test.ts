@@ -6,9 +6,9 @@ import {
   encodeReply,
   isResponseTo,
   questionEnd,
-} from '../../../../src/dataplane/names/wire/dns.js';
-import { exactly } from '../../../support/exactly.js';
-import { fc } from '../../../support/properties.js';
+} from '../../../../src/dataplane/names/wire/dns.ts';
+import { exactly } from '../../../support/exactly.ts';
+import { fc } from '../../../support/properties.ts';
 
 const runs = 500 * Number(process.env['FUZZ_FACTOR'] ?? 1);
 const bytes = (hex: string) => Buffer.from(hex.replaceAll(' ', ''), 'hex');

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { FloodLimiter } from '../../../../src/dataplane/overlay/core/flood-limiter.js';
-import { ethernet, ipv4, ipv6 } from '../../../support/frames.js';
+import { FloodLimiter } from '../../../../src/dataplane/overlay/core/flood-limiter.ts';
+import { ethernet, ipv4, ipv6 } from '../../../support/frames.ts';
 
 const SOURCE = '02:42:0a:00:01:01';
 const FRAGMENT_BYTES = 1400;

@@ -1,17 +1,17 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
-import { compareText, setOrDelete } from '../../../../src/base/collections.js';
-import { Prng } from '../../../../src/base/prng.js';
-import type { TablesUpdate } from '../../../../src/dataplane/overlay/core/diff.js';
-import { IncrementalTables } from '../../../../src/dataplane/overlay/core/incremental-tables.js';
+import { compareText, setOrDelete } from '../../../../src/base/collections.ts';
+import { Prng } from '../../../../src/base/prng.ts';
+import type { TablesUpdate } from '../../../../src/dataplane/overlay/core/diff.ts';
+import { IncrementalTables } from '../../../../src/dataplane/overlay/core/incremental-tables.ts';
 import type {
   LocalPort,
   OverlayInputs,
   OverlayNetwork,
   OverlayService,
   OwnerState,
-} from '../../../../src/dataplane/overlay/core/inputs.js';
-import { TableWriter } from '../../../../src/dataplane/overlay/core/table-writer.js';
+} from '../../../../src/dataplane/overlay/core/inputs.ts';
+import { TableWriter } from '../../../../src/dataplane/overlay/core/table-writer.ts';
 import {
   NO_TABLES,
   PORTS_MAX,
@@ -19,16 +19,16 @@ import {
   type Tables,
   tablesDigest,
   VIP_MAC,
-} from '../../../../src/dataplane/overlay/core/tables.js';
-import { BACKENDS_MAX } from '../../../../src/dataplane/services/balance/backend-set.js';
-import { balanceOfLabels } from '../../../../src/dataplane/services/balance/labels.js';
-import { deriveTables } from '../../../support/derive-tables.js';
+} from '../../../../src/dataplane/overlay/core/tables.ts';
+import { BACKENDS_MAX } from '../../../../src/dataplane/services/balance/backend-set.ts';
+import { balanceOfLabels } from '../../../../src/dataplane/services/balance/labels.ts';
+import { deriveTables } from '../../../support/derive-tables.ts';
 import {
   diffTables,
   NOTHING_PUBLISHED,
   RowReceiver,
   writeTables,
-} from '../../../support/diff-tables.js';
+} from '../../../support/diff-tables.ts';
 import {
   endpointOf,
   identityOfEndpoint,
@@ -36,7 +36,7 @@ import {
   macOfEndpoint,
   portOf,
   vtepAddressOf,
-} from '../../../support/overlay.js';
+} from '../../../support/overlay.ts';
 
 const balance = balanceOfLabels({});
 const subnets = [{ subnet: '10.0.0.0/16' }, { subnet: 'fd00:1::/64' }];

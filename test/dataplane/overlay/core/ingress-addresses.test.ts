@@ -4,12 +4,12 @@ import {
   ingressAddress6,
   ingressSubnet6,
   ingressSubnets,
-} from '../../../../src/dataplane/overlay/core/ingress-addresses.js';
+} from '../../../../src/dataplane/overlay/core/ingress-addresses.ts';
 import {
   decodeEndpointRecord,
   encodeEndpointRecord,
-} from '../../../../src/dataplane/overlay/wire/endpoint-record.js';
-import { fc } from '../../../support/properties.js';
+} from '../../../../src/dataplane/overlay/wire/endpoint-record.ts';
+import { fc } from '../../../support/properties.ts';
 
 const V4 = [{ subnet: '10.11.0.0/16' }];
 const V6 = { subnet: 'fd00:1::/64' };

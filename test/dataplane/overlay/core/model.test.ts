@@ -1,32 +1,32 @@
 import t from 'tap';
-import { Prng } from '../../../../src/base/prng.js';
-import { PacketBatch, TO_PORT } from '../../../../src/dataplane/core/batch.js';
+import { Prng } from '../../../../src/base/prng.ts';
+import { PacketBatch, TO_PORT } from '../../../../src/dataplane/core/batch.ts';
 import {
   newOverlayCounters,
   readOverlayStats,
-} from '../../../../src/dataplane/overlay/core/counters.js';
-import type { OverlayInputs } from '../../../../src/dataplane/overlay/core/inputs.js';
-import type { Tables } from '../../../../src/dataplane/overlay/core/tables.js';
-import { DEFAULT_SEGMENT_LIMITS } from '../../../../src/dataplane/overlay/core/vtep.js';
-import { ServiceVtep } from '../../../../src/dataplane/services/vtep/index.js';
-import { parseAddress } from '../../../../src/dataplane/wire/address.js';
-import { parseMac } from '../../../../src/dataplane/wire/ethernet.js';
-import { deriveTables } from '../../../support/derive-tables.js';
+} from '../../../../src/dataplane/overlay/core/counters.ts';
+import type { OverlayInputs } from '../../../../src/dataplane/overlay/core/inputs.ts';
+import type { Tables } from '../../../../src/dataplane/overlay/core/tables.ts';
+import { DEFAULT_SEGMENT_LIMITS } from '../../../../src/dataplane/overlay/core/vtep.ts';
+import { ServiceVtep } from '../../../../src/dataplane/services/vtep/index.ts';
+import { parseAddress } from '../../../../src/dataplane/wire/address.ts';
+import { parseMac } from '../../../../src/dataplane/wire/ethernet.ts';
+import { deriveTables } from '../../../support/derive-tables.ts';
 import {
   diffTables,
   NOTHING_PUBLISHED,
   type PublishedTables,
-} from '../../../support/diff-tables.js';
-import { ethernet } from '../../../support/frames.js';
-import { fuzzRuns } from '../../../support/fuzz.js';
+} from '../../../support/diff-tables.ts';
+import { ethernet } from '../../../support/frames.ts';
+import { fuzzRuns } from '../../../support/fuzz.ts';
 import {
   endpointOf,
   inputsOf,
   macOfEndpoint,
   portOf,
   vtepAddressOf,
-} from '../../../support/overlay.js';
-import { fc } from '../../../support/properties.js';
+} from '../../../support/overlay.ts';
+import { fc } from '../../../support/properties.ts';
 
 const limits = { floodPerSecond: 1e9, floodBurst: 1e9, icmpPerSecond: 1e9, icmpBurst: 1e9 };
 const PAYLOAD = Buffer.alloc(40);

@@ -1,12 +1,12 @@
 import t from 'tap';
-import { ingressAddress6 } from '../../../../src/dataplane/overlay/core/ingress-addresses.js';
-import type { OverlayInputs } from '../../../../src/dataplane/overlay/core/inputs.js';
-import { overlayMtuBytes } from '../../../../src/dataplane/overlay/core/mtu.js';
-import { NO_TABLES, tablesDigest } from '../../../../src/dataplane/overlay/core/tables.js';
-import { parseMac } from '../../../../src/dataplane/wire/ethernet.js';
-import { deriveTables } from '../../../support/derive-tables.js';
-import { diffTables, NOTHING_PUBLISHED } from '../../../support/diff-tables.js';
-import { endpointOf, inputsOf, macOfEndpoint, portOf } from '../../../support/overlay.js';
+import { ingressAddress6 } from '../../../../src/dataplane/overlay/core/ingress-addresses.ts';
+import type { OverlayInputs } from '../../../../src/dataplane/overlay/core/inputs.ts';
+import { overlayMtuBytes } from '../../../../src/dataplane/overlay/core/mtu.ts';
+import { NO_TABLES, tablesDigest } from '../../../../src/dataplane/overlay/core/tables.ts';
+import { parseMac } from '../../../../src/dataplane/wire/ethernet.ts';
+import { deriveTables } from '../../../support/derive-tables.ts';
+import { diffTables, NOTHING_PUBLISHED } from '../../../support/diff-tables.ts';
+import { endpointOf, inputsOf, macOfEndpoint, portOf } from '../../../support/overlay.ts';
 
 const mac = (n: number) => parseMac(macOfEndpoint(n)) ?? 0;
 

@@ -10,18 +10,18 @@ import {
   TO_PORT,
   TO_VTEP,
   TO_VTEP_ENCRYPTED,
-} from '../../../../src/dataplane/core/batch.js';
+} from '../../../../src/dataplane/core/batch.ts';
 import {
   newOverlayCounters,
   OVERLAY_DROPS,
   readOverlayStats,
-} from '../../../../src/dataplane/overlay/core/counters.js';
-import type { OverlayInputs } from '../../../../src/dataplane/overlay/core/inputs.js';
-import { DEFAULT_SEGMENT_LIMITS } from '../../../../src/dataplane/overlay/core/vtep.js';
-import { ServiceVtep } from '../../../../src/dataplane/services/vtep/index.js';
-import { parseAddress } from '../../../../src/dataplane/wire/address.js';
-import { deriveTables } from '../../../support/derive-tables.js';
-import { diffTables, NOTHING_PUBLISHED } from '../../../support/diff-tables.js';
+} from '../../../../src/dataplane/overlay/core/counters.ts';
+import type { OverlayInputs } from '../../../../src/dataplane/overlay/core/inputs.ts';
+import { DEFAULT_SEGMENT_LIMITS } from '../../../../src/dataplane/overlay/core/vtep.ts';
+import { ServiceVtep } from '../../../../src/dataplane/services/vtep/index.ts';
+import { parseAddress } from '../../../../src/dataplane/wire/address.ts';
+import { deriveTables } from '../../../support/derive-tables.ts';
+import { diffTables, NOTHING_PUBLISHED } from '../../../support/diff-tables.ts';
 import {
   arp,
   bytes,
@@ -35,8 +35,8 @@ import {
   ipv6,
   solicitation,
   udp,
-} from '../../../support/frames.js';
-import { endpointOf, inputsOf, macOfEndpoint, portOf } from '../../../support/overlay.js';
+} from '../../../support/frames.ts';
+import { endpointOf, inputsOf, macOfEndpoint, portOf } from '../../../support/overlay.ts';
 
 const BROADCAST = 'ff:ff:ff:ff:ff:ff';
 const M = macOfEndpoint;

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { ABSENT, WordTable } from '../../../../src/dataplane/overlay/core/word-table.js';
-import { fuzzRuns } from '../../../support/fuzz.js';
-import { fc } from '../../../support/properties.js';
+import { ABSENT, WordTable } from '../../../../src/dataplane/overlay/core/word-table.ts';
+import { fuzzRuns } from '../../../support/fuzz.ts';
+import { fc } from '../../../support/properties.ts';
 
 t.test('behaves like a Map through growth, deletion and collisions', async () => {
   // Few keys, so that entries are often replaced and the table is nearly full.

@@ -1,12 +1,12 @@
 import t from 'tap';
-import { deriveIdentityMac } from '../../../../src/dataplane/overlay/io/identity-mac.js';
+import { deriveIdentityMac } from '../../../../src/dataplane/overlay/io/identity-mac.ts';
 import {
   decodeEndpointRecord,
   type EndpointRecord,
   encodeEndpointRecord,
-} from '../../../../src/dataplane/overlay/wire/endpoint-record.js';
-import { fuzzRuns } from '../../../support/fuzz.js';
-import { fc } from '../../../support/properties.js';
+} from '../../../../src/dataplane/overlay/wire/endpoint-record.ts';
+import { fuzzRuns } from '../../../support/fuzz.ts';
+import { fc } from '../../../support/properties.ts';
 
 const record: EndpointRecord = {
   version: 1,

@@ -2,12 +2,12 @@ import t from 'tap';
 import {
   BACKENDS_MAX,
   NO_BACKEND,
-} from '../../../../src/dataplane/services/balance/backend-set.js';
-import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.js';
-import { BALANCE_METHODS } from '../../../../src/model/labels.js';
-import { fuzzRuns } from '../../../support/fuzz.js';
-import { fc } from '../../../support/properties.js';
-import { balancerOf, client, entries, entry, pick, shares } from './support.js';
+} from '../../../../src/dataplane/services/balance/backend-set.ts';
+import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.ts';
+import { BALANCE_METHODS } from '../../../../src/model/labels.ts';
+import { fuzzRuns } from '../../../support/fuzz.ts';
+import { fc } from '../../../support/properties.ts';
+import { balancerOf, client, entries, entry, pick, shares } from './support.ts';
 
 const times = <Result>(count: number, what: (i: number) => Result) =>
   Array.from({ length: count }, (_, i) => what(i));

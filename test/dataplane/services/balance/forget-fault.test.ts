@@ -1,6 +1,6 @@
 import t from 'tap';
-import { Balancer } from '../../../../src/dataplane/services/balance/balancer.js';
-import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.js';
+import { Balancer } from '../../../../src/dataplane/services/balance/balancer.ts';
+import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.ts';
 
 t.test("a fault's end readmits only the backends that were ejected during it", async (t) => {
   const keys = [...'abcdefgh'];

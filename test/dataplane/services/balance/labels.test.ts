@@ -1,16 +1,16 @@
 import t from 'tap';
-import { Balancer } from '../../../../src/dataplane/services/balance/balancer.js';
+import { Balancer } from '../../../../src/dataplane/services/balance/balancer.ts';
 import {
   type BalanceRow,
   DEFAULT_BALANCE,
   decodeBalance,
   encodeBalance,
   sameBalance,
-} from '../../../../src/dataplane/services/balance/config.js';
-import { balanceOfLabels } from '../../../../src/dataplane/services/balance/labels.js';
-import { labelWarnings } from '../../../../src/model/label-problems.js';
-import { readLabel } from '../../../../src/model/labels.js';
-import { fc } from '../../../support/properties.js';
+} from '../../../../src/dataplane/services/balance/config.ts';
+import { balanceOfLabels } from '../../../../src/dataplane/services/balance/labels.ts';
+import { labelWarnings } from '../../../../src/model/label-problems.ts';
+import { readLabel } from '../../../../src/model/labels.ts';
+import { fc } from '../../../support/properties.ts';
 
 t.test('reads every label', async (t) => {
   const balance = balanceOfLabels({

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { NO_BACKEND } from '../../../../src/dataplane/services/balance/backend-set.js';
-import { balancerOf, client, entry } from './support.js';
+import { NO_BACKEND } from '../../../../src/dataplane/services/balance/backend-set.ts';
+import { balancerOf, client, entry } from './support.ts';
 
 const NOW_MS = 1500;
 

@@ -1,10 +1,10 @@
 import t from 'tap';
-import type { Prng } from '../../../../src/base/prng.js';
-import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.js';
-import { fuzzRuns } from '../../../support/fuzz.js';
-import { fc } from '../../../support/properties.js';
-import { SlowWorld, type Wait } from '../../../support/slow-world.js';
-import { balancerOf, client, entries, entry } from './support.js';
+import type { Prng } from '../../../../src/base/prng.ts';
+import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.ts';
+import { fuzzRuns } from '../../../support/fuzz.ts';
+import { fc } from '../../../support/properties.ts';
+import { SlowWorld, type Wait } from '../../../support/slow-world.ts';
+import { balancerOf, client, entries, entry } from './support.ts';
 
 const around = (ms: number, prng: Prng) => ms * (0.8 + 0.4 * prng.nextFloat());
 const about =

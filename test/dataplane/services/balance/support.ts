@@ -2,13 +2,13 @@ import type {
   BackendEntry,
   BackendState,
   Ticket,
-} from '../../../../src/dataplane/services/balance/backend-set.js';
-import { NO_BACKEND } from '../../../../src/dataplane/services/balance/backend-set.js';
-import { Balancer } from '../../../../src/dataplane/services/balance/balancer.js';
+} from '../../../../src/dataplane/services/balance/backend-set.ts';
+import { NO_BACKEND } from '../../../../src/dataplane/services/balance/backend-set.ts';
+import { Balancer } from '../../../../src/dataplane/services/balance/balancer.ts';
 import {
   type BalanceConfig,
   DEFAULT_BALANCE,
-} from '../../../../src/dataplane/services/balance/config.js';
+} from '../../../../src/dataplane/services/balance/config.ts';
 
 export function entry(
   key: string,

@@ -1,7 +1,7 @@
 import t from 'tap';
-import type { BackendState } from '../../../../src/dataplane/services/balance/backend-set.js';
-import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.js';
-import { VipBalancers } from '../../../../src/dataplane/services/balance/vip-balancers.js';
+import type { BackendState } from '../../../../src/dataplane/services/balance/backend-set.ts';
+import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.ts';
+import { VipBalancers } from '../../../../src/dataplane/services/balance/vip-balancers.ts';
 
 const task = (n: number, state: BackendState = 'starting') => ({
   key: `t${n}`,

@@ -1,9 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { EventWakeups } from '../../../../src/dataplane/services/kernel/io/event-wakeups.js';
-import { skipWithoutBpf } from '../../../support/bpf.js';
-import { ACK, FlowRig, RST } from '../../../support/kernel-flows.js';
-import { until } from '../../../support/until.js';
+import { EventWakeups } from '../../../../src/dataplane/services/kernel/io/event-wakeups.ts';
+import { skipWithoutBpf } from '../../../support/bpf.ts';
+import { ACK, FlowRig, RST } from '../../../support/kernel-flows.ts';
+import { until } from '../../../support/until.ts';
 
 const skip = skipWithoutBpf();
 const data = Buffer.from('request');

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { chooseExternalLinks } from '../../../../src/dataplane/services/kernel/core/external-links.js';
+import { chooseExternalLinks } from '../../../../src/dataplane/services/kernel/core/external-links.ts';
 
 const link = (index: number, name: string, kind: string, master?: number) => ({
   index,

@@ -1,26 +1,26 @@
 // Bounded floods of first packets from outside, through the programs alone.
 
 import t, { type Test } from 'tap';
-import { parseRanges } from '../../../../src/base/address-ranges.js';
-import { Programs } from '../../../../src/dataplane/kernel/io/programs.js';
-import { BYTECODE } from '../../../../src/dataplane/kernel/wire/bytecode.js';
+import { parseRanges } from '../../../../src/base/address-ranges.ts';
+import { Programs } from '../../../../src/dataplane/kernel/io/programs.ts';
+import { BYTECODE } from '../../../../src/dataplane/kernel/wire/bytecode.ts';
 import {
   CONSTANTS,
   decode,
   encode,
   indexKey,
   PRESENT,
-} from '../../../../src/dataplane/kernel/wire/layout.js';
+} from '../../../../src/dataplane/kernel/wire/layout.ts';
 import {
   type FlowKey,
   FlowPacket,
-} from '../../../../src/dataplane/services/kernel/wire/flow-packet.js';
-import { type FlowService, numberOfAddress } from '../../../../src/dataplane/services/offload.js';
-import { addressWords } from '../../../../src/dataplane/services/ports/client-address.js';
-import { PROTOCOL_TCP, PROTOCOL_UDP } from '../../../../src/dataplane/wire/ipv4.js';
-import { KERNEL_FLOWS } from '../../../../src/model/kernel-flows.js';
-import { skipWithoutBpf } from '../../../support/bpf.js';
-import { mac } from '../../../support/frames.js';
+} from '../../../../src/dataplane/services/kernel/wire/flow-packet.ts';
+import { type FlowService, numberOfAddress } from '../../../../src/dataplane/services/offload.ts';
+import { addressWords } from '../../../../src/dataplane/services/ports/client-address.ts';
+import { PROTOCOL_TCP, PROTOCOL_UDP } from '../../../../src/dataplane/wire/ipv4.ts';
+import { KERNEL_FLOWS } from '../../../../src/model/kernel-flows.ts';
+import { skipWithoutBpf } from '../../../support/bpf.ts';
+import { mac } from '../../../support/frames.ts';
 import {
   ACK,
   CLIENT,
@@ -30,7 +30,7 @@ import {
   type Segment,
   SYN,
   VIP,
-} from '../../../support/kernel-flows.js';
+} from '../../../support/kernel-flows.ts';
 
 const skip = skipWithoutBpf();
 const { HALF_OPEN_MAX, HALF_OPEN_RESERVE, PORT_HALF_OPEN_MAX, PORT_RATES } = CONSTANTS;

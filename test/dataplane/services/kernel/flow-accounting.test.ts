@@ -1,10 +1,10 @@
 import { deepStrictEqual as same } from 'node:assert';
 import t from 'tap';
-import { CONSTANTS, encode, NEW_FLOWS_MAX } from '../../../../src/dataplane/kernel/wire/layout.js';
-import { RESPONSE_TIMEOUT_MS } from '../../../../src/dataplane/services/balance/config.js';
-import { FlowAccounting } from '../../../../src/dataplane/services/kernel/core/flow-accounting.js';
-import type { ServiceTables } from '../../../../src/dataplane/services/kernel/core/service-tables.js';
-import type { FrontendId } from '../../../../src/dataplane/services/offload.js';
+import { CONSTANTS, encode, NEW_FLOWS_MAX } from '../../../../src/dataplane/kernel/wire/layout.ts';
+import { RESPONSE_TIMEOUT_MS } from '../../../../src/dataplane/services/balance/config.ts';
+import { FlowAccounting } from '../../../../src/dataplane/services/kernel/core/flow-accounting.ts';
+import type { ServiceTables } from '../../../../src/dataplane/services/kernel/core/service-tables.ts';
+import type { FrontendId } from '../../../../src/dataplane/services/offload.ts';
 
 const { EVENT_OPENED, EVENT_ACCEPTED, EVENT_ESTABLISHED, EVENT_REQUEST } = CONSTANTS;
 const { EVENT_RESPONSE, EVENT_CLOSED } = CONSTANTS;

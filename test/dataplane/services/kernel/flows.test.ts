@@ -4,10 +4,10 @@ import { deepStrictEqual as same } from 'node:assert';
 import { closeSync, readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { Prng } from '../../../../src/base/prng.js';
-import { linkProgram, loadProgram, runProgram } from '../../../../src/dataplane/kernel/io/bpf.js';
-import { Programs } from '../../../../src/dataplane/kernel/io/programs.js';
-import { BYTECODE } from '../../../../src/dataplane/kernel/wire/bytecode.js';
+import { Prng } from '../../../../src/base/prng.ts';
+import { linkProgram, loadProgram, runProgram } from '../../../../src/dataplane/kernel/io/bpf.ts';
+import { Programs } from '../../../../src/dataplane/kernel/io/programs.ts';
+import { BYTECODE } from '../../../../src/dataplane/kernel/wire/bytecode.ts';
 import {
   CONSTANTS,
   decode,
@@ -15,12 +15,12 @@ import {
   indexKey,
   NEW_FLOWS_MAX,
   PRESENT,
-} from '../../../../src/dataplane/kernel/wire/layout.js';
-import { FlowSender } from '../../../../src/dataplane/services/kernel/core/flow-sender.js';
-import { Upcalls } from '../../../../src/dataplane/services/kernel/core/upcalls.js';
-import { instruction, OPCODES, skipWithoutBpf, withTunnelKey } from '../../../support/bpf.js';
-import { bytes, checksum, ethernet, ipv4, mac } from '../../../support/frames.js';
-import { fuzzRuns } from '../../../support/fuzz.js';
+} from '../../../../src/dataplane/kernel/wire/layout.ts';
+import { FlowSender } from '../../../../src/dataplane/services/kernel/core/flow-sender.ts';
+import { Upcalls } from '../../../../src/dataplane/services/kernel/core/upcalls.ts';
+import { instruction, OPCODES, skipWithoutBpf, withTunnelKey } from '../../../support/bpf.ts';
+import { bytes, checksum, ethernet, ipv4, mac } from '../../../support/frames.ts';
+import { fuzzRuns } from '../../../support/fuzz.ts';
 import {
   ACK,
   CLIENT,
@@ -32,9 +32,9 @@ import {
   type Segment,
   SYN,
   VIP,
-} from '../../../support/kernel-flows.js';
-import { damage } from '../../../support/random-frames.js';
-import { UNREADY_CASES } from '../../../support/unready-tasks.js';
+} from '../../../support/kernel-flows.ts';
+import { damage } from '../../../support/random-frames.ts';
+import { UNREADY_CASES } from '../../../support/unready-tasks.ts';
 
 const skip = skipWithoutBpf();
 const MINUTE_MS = 60_000;

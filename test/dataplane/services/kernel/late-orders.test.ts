@@ -8,11 +8,11 @@ import {
   encode,
   indexKey,
   PRESENT,
-} from '../../../../src/dataplane/kernel/wire/layout.js';
-import { numberOfAddress } from '../../../../src/dataplane/services/offload.js';
-import { addressWords } from '../../../../src/dataplane/services/ports/client-address.js';
-import { PROTOCOL_TCP, PROTOCOL_UDP } from '../../../../src/dataplane/wire/ipv4.js';
-import { skipWithoutBpf } from '../../../support/bpf.js';
+} from '../../../../src/dataplane/kernel/wire/layout.ts';
+import { numberOfAddress } from '../../../../src/dataplane/services/offload.ts';
+import { addressWords } from '../../../../src/dataplane/services/ports/client-address.ts';
+import { PROTOCOL_TCP, PROTOCOL_UDP } from '../../../../src/dataplane/wire/ipv4.ts';
+import { skipWithoutBpf } from '../../../support/bpf.ts';
 import {
   ACK,
   CLIENT,
@@ -22,7 +22,7 @@ import {
   type Segment,
   SYN,
   VIP,
-} from '../../../support/kernel-flows.js';
+} from '../../../support/kernel-flows.ts';
 
 const skip = skipWithoutBpf();
 const PORT = 5000;

@@ -1,14 +1,14 @@
 import { deepStrictEqual as same } from 'node:assert';
 import t from 'tap';
-import { Prng } from '../../../../src/base/prng.js';
-import { encode } from '../../../../src/dataplane/kernel/wire/layout.js';
-import { Balancer } from '../../../../src/dataplane/services/balance/balancer.js';
-import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.js';
-import { KernelVips } from '../../../../src/dataplane/services/kernel/core/kernel-vips.js';
-import { ServiceTables } from '../../../../src/dataplane/services/kernel/core/service-tables.js';
-import type { FlowService } from '../../../../src/dataplane/services/offload.js';
-import { fuzzRuns } from '../../../support/fuzz.js';
-import { memoryMaps } from '../../../support/memory-maps.js';
+import { Prng } from '../../../../src/base/prng.ts';
+import { encode } from '../../../../src/dataplane/kernel/wire/layout.ts';
+import { Balancer } from '../../../../src/dataplane/services/balance/balancer.ts';
+import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.ts';
+import { KernelVips } from '../../../../src/dataplane/services/kernel/core/kernel-vips.ts';
+import { ServiceTables } from '../../../../src/dataplane/services/kernel/core/service-tables.ts';
+import type { FlowService } from '../../../../src/dataplane/services/offload.ts';
+import { fuzzRuns } from '../../../support/fuzz.ts';
+import { memoryMaps } from '../../../support/memory-maps.ts';
 
 function open(isIncremental: boolean) {
   const maps = memoryMaps();

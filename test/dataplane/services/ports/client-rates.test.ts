@@ -1,6 +1,6 @@
 import t from 'tap';
-import { ClientRates } from '../../../../src/dataplane/services/ports/client-rates.js';
-import { fc } from '../../../support/properties.js';
+import { ClientRates } from '../../../../src/dataplane/services/ports/client-rates.ts';
+import { fc } from '../../../support/properties.ts';
 
 const v4 = (last: number) => Int32Array.from([0, 0, 0xffff, last]);
 

@@ -1,16 +1,16 @@
 import t from 'tap';
-import type { ChosenBackend } from '../../../../src/dataplane/services/model.js';
-import { chooseHostRoute } from '../../../../src/dataplane/services/ports/host-routes.js';
-import { PortTable } from '../../../../src/dataplane/services/ports/port-table.js';
+import type { ChosenBackend } from '../../../../src/dataplane/services/model.ts';
+import { chooseHostRoute } from '../../../../src/dataplane/services/ports/host-routes.ts';
+import { PortTable } from '../../../../src/dataplane/services/ports/port-table.ts';
 import {
   derivePublishedPorts,
   type HostModePort,
-} from '../../../../src/dataplane/services/ports/published-ports.js';
+} from '../../../../src/dataplane/services/ports/published-ports.ts';
 import {
   HOST_PORT_ADDRESS_COUNT,
   hostPortAddresses,
   hostPortNumberOf,
-} from '../../../../src/model/host-port-subnet.js';
+} from '../../../../src/model/host-port-subnet.ts';
 
 const LINK = '169.254.88.1';
 

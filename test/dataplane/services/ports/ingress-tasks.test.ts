@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
-import { setOrDelete } from '../../../../src/base/collections.js';
-import { Prng } from '../../../../src/base/prng.js';
-import { BACKENDS_MAX } from '../../../../src/dataplane/services/balance/backend-set.js';
-import { IngressTasks } from '../../../../src/dataplane/services/ports/ingress-tasks.js';
-import { PortTable } from '../../../../src/dataplane/services/ports/port-table.js';
+import { setOrDelete } from '../../../../src/base/collections.ts';
+import { Prng } from '../../../../src/base/prng.ts';
+import { BACKENDS_MAX } from '../../../../src/dataplane/services/balance/backend-set.ts';
+import { IngressTasks } from '../../../../src/dataplane/services/ports/ingress-tasks.ts';
+import { PortTable } from '../../../../src/dataplane/services/ports/port-table.ts';
 import {
   derivePublishedPorts,
   type IngressEndpoint,
-} from '../../../../src/dataplane/services/ports/published-ports.js';
+} from '../../../../src/dataplane/services/ports/published-ports.ts';
 
 const ports = [80, 81].map((publishedPort) => ({ protocol: 'tcp', publishedPort, targetPort: 80 }));
 const services = [{ id: 'web', name: 'web', labels: {}, ports }];

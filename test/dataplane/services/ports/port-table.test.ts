@@ -1,10 +1,10 @@
 import t from 'tap';
-import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.js';
-import type { PublishedPort } from '../../../../src/dataplane/services/model.js';
-import { PortTable } from '../../../../src/dataplane/services/ports/port-table.js';
-import { OPEN_ACCESS, readAccess } from '../../../../src/model/access-labels.js';
-import { EXPECTED_MS, packPort } from '../../../../src/model/outcomes.js';
-import { exactly } from '../../../support/exactly.js';
+import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.ts';
+import type { PublishedPort } from '../../../../src/dataplane/services/model.ts';
+import { PortTable } from '../../../../src/dataplane/services/ports/port-table.ts';
+import { OPEN_ACCESS, readAccess } from '../../../../src/model/access-labels.ts';
+import { EXPECTED_MS, packPort } from '../../../../src/model/outcomes.ts';
+import { exactly } from '../../../support/exactly.ts';
 
 function port(extra: Partial<PublishedPort> = {}, tasks: readonly string[] = ['a', 'b']) {
   return {

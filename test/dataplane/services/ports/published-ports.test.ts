@@ -4,9 +4,9 @@ import {
   type HostModePort,
   type IngressEndpoint,
   type IngressService,
-} from '../../../../src/dataplane/services/ports/published-ports.js';
-import { exactly } from '../../../support/exactly.js';
-import { fc } from '../../../support/properties.js';
+} from '../../../../src/dataplane/services/ports/published-ports.ts';
+import { exactly } from '../../../support/exactly.ts';
+import { fc } from '../../../support/properties.ts';
 
 const web: IngressService = {
   id: 's1',

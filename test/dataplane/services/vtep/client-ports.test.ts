@@ -1,8 +1,8 @@
 // A client that uses one port for a VIP and for the task behind it. test/e2e/executors.test.ts has real sockets.
 
 import t from 'tap';
-import { checksum, ipv4 } from '../../../support/frames.js';
-import { endpointOf, macOfEndpoint as M, portOf } from '../../../support/overlay.js';
+import { checksum, ipv4 } from '../../../support/frames.ts';
+import { endpointOf, macOfEndpoint as M, portOf } from '../../../support/overlay.ts';
 import {
   ACK,
   frameOf,
@@ -15,7 +15,7 @@ import {
   VIP,
   VipBench,
   vipInputs,
-} from '../../../support/vips.js';
+} from '../../../support/vips.ts';
 
 const [CLIENT, TASK, PORT, MOVED] = ['10.0.1.1', '10.0.1.3', 40_000, 1024];
 

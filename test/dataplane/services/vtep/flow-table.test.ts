@@ -1,7 +1,7 @@
 import t from 'tap';
-import { FlowTable, TCP_OPEN } from '../../../../src/dataplane/services/vtep/core/flow-table.js';
-import { fuzzRuns } from '../../../support/fuzz.js';
-import { fc } from '../../../support/properties.js';
+import { FlowTable, TCP_OPEN } from '../../../../src/dataplane/services/vtep/core/flow-table.ts';
+import { fuzzRuns } from '../../../support/fuzz.ts';
+import { fc } from '../../../support/properties.ts';
 
 const CAPACITY = 8;
 

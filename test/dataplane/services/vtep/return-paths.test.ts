@@ -1,14 +1,14 @@
 import t from 'tap';
-import { PacketBatch } from '../../../../src/dataplane/core/batch.js';
-import { ReturnPaths } from '../../../../src/dataplane/services/vtep/core/return-paths.js';
-import { ipv4, ipv6 } from '../../../support/frames.js';
+import { PacketBatch } from '../../../../src/dataplane/core/batch.ts';
+import { ReturnPaths } from '../../../../src/dataplane/services/vtep/core/return-paths.ts';
+import { ipv4, ipv6 } from '../../../support/frames.ts';
 import {
   endpointOf,
   inputsOf,
   macOfEndpoint,
   NETWORK_ID,
   portOf,
-} from '../../../support/overlay.js';
+} from '../../../support/overlay.ts';
 import {
   ACK,
   FIN,
@@ -22,7 +22,7 @@ import {
   udpPacket,
   VIP_MAC_TEXT,
   VipBench,
-} from '../../../support/vips.js';
+} from '../../../support/vips.ts';
 
 const CLIENT = '203.0.113.7';
 const CLIENT6 = '2001:db8::7';

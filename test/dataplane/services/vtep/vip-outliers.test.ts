@@ -1,7 +1,7 @@
 import t from 'tap';
-import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.js';
-import { endpointOf, macOfEndpoint, portOf } from '../../../support/overlay.js';
-import { type Behaviour, type BehaviourAt, VipLoad } from '../../../support/vip-load.js';
+import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.ts';
+import { endpointOf, macOfEndpoint, portOf } from '../../../support/overlay.ts';
+import { type Behaviour, type BehaviourAt, VipLoad } from '../../../support/vip-load.ts';
 import {
   ACK,
   FIN,
@@ -15,7 +15,7 @@ import {
   VIP,
   VipBench,
   vipInputs,
-} from '../../../support/vips.js';
+} from '../../../support/vips.ts';
 
 const M = macOfEndpoint;
 const always =

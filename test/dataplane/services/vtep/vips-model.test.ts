@@ -1,9 +1,9 @@
 import t from 'tap';
-import type { OverlayInputs } from '../../../../src/dataplane/overlay/core/inputs.js';
-import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.js';
-import { endpointOf, macOfEndpoint, NETWORK_ID, portOf } from '../../../support/overlay.js';
-import { fc } from '../../../support/properties.js';
-import { seedCount } from '../../../support/seeds.js';
+import type { OverlayInputs } from '../../../../src/dataplane/overlay/core/inputs.ts';
+import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.ts';
+import { endpointOf, macOfEndpoint, NETWORK_ID, portOf } from '../../../support/overlay.ts';
+import { fc } from '../../../support/properties.ts';
+import { seedCount } from '../../../support/seeds.ts';
 import {
   ACK,
   FIN,
@@ -20,7 +20,7 @@ import {
   VIP6,
   VipBench,
   vipInputs,
-} from '../../../support/vips.js';
+} from '../../../support/vips.ts';
 
 const M = macOfEndpoint;
 const TASKS = [3, 4, 5] as const;

@@ -1,10 +1,10 @@
 import t from 'tap';
-import { FlowExport } from '../../../../src/data-process/flow-export.js';
-import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.js';
-import { exactly } from '../../../support/exactly.js';
-import { arp, checksum, ethernet, ipv4, ipv6, solicitation } from '../../../support/frames.js';
-import { endpointOf, macOfEndpoint, NETWORK_ID, portOf } from '../../../support/overlay.js';
-import { UNREADY_CASES } from '../../../support/unready-tasks.js';
+import { FlowExport } from '../../../../src/data-process/flow-export.ts';
+import { DEFAULT_BALANCE } from '../../../../src/dataplane/services/balance/config.ts';
+import { exactly } from '../../../support/exactly.ts';
+import { arp, checksum, ethernet, ipv4, ipv6, solicitation } from '../../../support/frames.ts';
+import { endpointOf, macOfEndpoint, NETWORK_ID, portOf } from '../../../support/overlay.ts';
+import { UNREADY_CASES } from '../../../support/unready-tasks.ts';
 import {
   ACK,
   FIN,
@@ -22,7 +22,7 @@ import {
   VIP6,
   VipBench,
   vipInputs,
-} from '../../../support/vips.js';
+} from '../../../support/vips.ts';
 
 const M = macOfEndpoint;
 /** Output and MAC of each task. */

@@ -4,11 +4,11 @@ import { once } from 'node:events';
 import { mkdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
-import { statOf } from '../../../../src/base/io/process-stat.js';
-import { type CopyRequest, copyVolumes } from '../../../../src/features/backup/copy/index.js';
-import { makeTempDir } from '../../../support/cleanup/index.js';
-import { run } from '../../../support/run.js';
-import { until } from '../../../support/until.js';
+import { statOf } from '../../../../src/base/io/process-stat.ts';
+import { type CopyRequest, copyVolumes } from '../../../../src/features/backup/copy/index.ts';
+import { makeTempDir } from '../../../support/cleanup/index.ts';
+import { run } from '../../../support/run.ts';
+import { until } from '../../../support/until.ts';
 
 export const PYTHON = '/usr/bin/python3';
 /** No test depends on the machine's speed. */

@@ -2,15 +2,15 @@ import { spawn } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { builtProgram } from '../../../../src/base/io/package-root.js';
-import { statOf } from '../../../../src/base/io/process-stat.js';
-import { listPids } from '../../../../src/base/io/processes.js';
-import { removeStaleCopies } from '../../../../src/features/backup/copy/index.js';
-import { summarizeTree } from '../../../../src/features/volumes/storage/tree.js';
-import { makeTempDir } from '../../../support/cleanup/index.js';
-import { skipUnless } from '../../../support/prerequisites.js';
-import { run } from '../../../support/run.js';
-import { until } from '../../../support/until.js';
+import { builtProgram } from '../../../../src/base/io/package-root.ts';
+import { statOf } from '../../../../src/base/io/process-stat.ts';
+import { listPids } from '../../../../src/base/io/processes.ts';
+import { removeStaleCopies } from '../../../../src/features/backup/copy/index.ts';
+import { summarizeTree } from '../../../../src/features/volumes/storage/tree.ts';
+import { makeTempDir } from '../../../support/cleanup/index.ts';
+import { skipUnless } from '../../../support/prerequisites.ts';
+import { run } from '../../../support/run.ts';
+import { until } from '../../../support/until.ts';
 import {
   checkCounter,
   checkMappedWriter,
@@ -18,7 +18,7 @@ import {
   createBed,
   isPaused,
   PYTHON,
-} from './bed.js';
+} from './bed.ts';
 
 t.setTimeout(600_000);
 

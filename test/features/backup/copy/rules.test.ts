@@ -1,15 +1,15 @@
 import t from 'tap';
-import { parseMounts } from '../../../../src/base/mountinfo.js';
-import { limitPauseMs } from '../../../../src/features/backup/copy/core/health.js';
+import { parseMounts } from '../../../../src/base/mountinfo.ts';
+import { limitPauseMs } from '../../../../src/features/backup/copy/core/health.ts';
 import {
   describeLongPause,
   findShortage,
-} from '../../../../src/features/backup/copy/core/limits.js';
+} from '../../../../src/features/backup/copy/core/limits.ts';
 import {
   listSubtrees,
   mountsForWriting,
-} from '../../../../src/features/backup/copy/core/mounts.js';
-import { fc } from '../../../support/properties.js';
+} from '../../../../src/features/backup/copy/core/mounts.ts';
+import { fc } from '../../../support/properties.ts';
 
 const table = (...rows: string[]) =>
   parseMounts(rows.map((row, id) => `${id} 0 ${row} - ext4 disk rw\n`).join(''));

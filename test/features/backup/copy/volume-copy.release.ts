@@ -4,14 +4,14 @@ import { mkdirSync, readdirSync, statfsSync, statSync, writeFileSync } from 'nod
 import { createConnection } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { findPauseLimit } from '../../../../src/features/backup/copy/pause-limit.js';
-import { makeTempDir } from '../../../support/cleanup/index.js';
-import { TestEngine } from '../../../support/engine.js';
-import { importImage } from '../../../support/image.js';
-import { skipUnless } from '../../../support/prerequisites.js';
-import { run } from '../../../support/run.js';
-import { until } from '../../../support/until.js';
-import { checkMappedWriter, createBed, PYTHON } from './bed.js';
+import { findPauseLimit } from '../../../../src/features/backup/copy/pause-limit.ts';
+import { makeTempDir } from '../../../support/cleanup/index.ts';
+import { TestEngine } from '../../../support/engine.ts';
+import { importImage } from '../../../support/image.ts';
+import { skipUnless } from '../../../support/prerequisites.ts';
+import { run } from '../../../support/run.ts';
+import { until } from '../../../support/until.ts';
+import { checkMappedWriter, createBed, PYTHON } from './bed.ts';
 
 t.setTimeout(900_000);
 

@@ -1,7 +1,7 @@
 import { join } from 'node:path';
 import t from 'tap';
-import { awaitStart } from '../../../../src/features/backup/restore/cli/await-start.js';
-import { makeTempDir } from '../../../support/cleanup/index.js';
+import { awaitStart } from '../../../../src/features/backup/restore/cli/await-start.ts';
+import { makeTempDir } from '../../../support/cleanup/index.ts';
 
 const socketPath = join(makeTempDir('shoal-restore-'), 's');
 const SERVICE = {

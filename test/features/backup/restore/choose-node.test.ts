@@ -1,10 +1,10 @@
 import t from 'tap';
-import type { Manager } from '../../../../src/control/index.js';
-import { chooseNode } from '../../../../src/features/backup/restore/manager/plan.js';
-import type { RestoreJob } from '../../../../src/features/backup/restore/wire/requests.js';
-import { BACKUP_LEVEL } from '../../../../src/model/backup/state.js';
-import { nodeOf } from '../../../control/orchestrate/objects.js';
-import { serviceSpec } from '../../../control/store/core/commands.js';
+import type { Manager } from '../../../../src/control/index.ts';
+import { chooseNode } from '../../../../src/features/backup/restore/manager/plan.ts';
+import type { RestoreJob } from '../../../../src/features/backup/restore/wire/requests.ts';
+import { BACKUP_LEVEL } from '../../../../src/model/backup/state.ts';
+import { nodeOf } from '../../../control/orchestrate/objects.ts';
+import { serviceSpec } from '../../../control/store/core/commands.ts';
 
 /** `db.1` and `app.1` share a volume on node a. A service that has no entry in `replicas` was removed. */
 function choose(

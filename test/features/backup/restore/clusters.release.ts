@@ -3,10 +3,10 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { skipUnless } from '../../../support/prerequisites.js';
-import { until } from '../../../support/until.js';
-import { MEMBER_LABELS, openClusterLab } from '../support/cluster-lab.js';
-import { MINIO } from '../support/servers.js';
+import { skipUnless } from '../../../support/prerequisites.ts';
+import { until } from '../../../support/until.ts';
+import { MEMBER_LABELS, openClusterLab } from '../support/cluster-lab.ts';
+import { MINIO } from '../support/servers.ts';
 
 const skip = skipUnless('lab', 'restic', 'etcd', 'etcdctl', 'curl', MINIO);
 const timeout = 1_200_000;

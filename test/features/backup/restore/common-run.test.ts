@@ -1,12 +1,12 @@
 import t from 'tap';
-import type { Backup } from '../../../../src/features/backup/core/catalog.js';
-import { keyClusters } from '../../../../src/features/backup/core/clusters.js';
-import { planReplicas } from '../../../../src/features/backup/core/replicas.js';
+import type { Backup } from '../../../../src/features/backup/core/catalog.ts';
+import { keyClusters } from '../../../../src/features/backup/core/clusters.ts';
+import { planReplicas } from '../../../../src/features/backup/core/replicas.ts';
 import {
   chooseByRun,
   explainMix,
-} from '../../../../src/features/backup/restore/core/common-run.js';
-import { buildSwarm, PINNED } from '../support/swarm.js';
+} from '../../../../src/features/backup/restore/core/common-run.ts';
+import { buildSwarm, PINNED } from '../support/swarm.ts';
 
 /** `a3` is the backup of item `a` in run 3. */
 const toBackups = (ids: string) =>

@@ -2,9 +2,9 @@
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { skipUnless } from '../../../support/prerequisites.js';
-import { until } from '../../../support/until.js';
-import { MEMBER_LABELS, openClusterLab } from '../support/cluster-lab.js';
+import { skipUnless } from '../../../support/prerequisites.ts';
+import { until } from '../../../support/until.ts';
+import { MEMBER_LABELS, openClusterLab } from '../support/cluster-lab.ts';
 
 const skip = skipUnless('lab', 'restic');
 const timeout = 900_000;

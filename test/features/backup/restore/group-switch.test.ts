@@ -1,17 +1,17 @@
 /** Runs the manager's side of a group's switch against modelled nodes, with seeded failures at every step. */
 import t from 'tap';
-import { Prng } from '../../../../src/base/prng.js';
+import { Prng } from '../../../../src/base/prng.ts';
 import {
   finishSwitch,
   type GroupParts,
   switchGroup,
-} from '../../../../src/features/backup/restore/manager/group-switch.js';
+} from '../../../../src/features/backup/restore/manager/group-switch.ts';
 import {
   applySwitchEvent,
   type GroupSwitch,
   type SwitchEvent,
   type SwitchMember,
-} from '../../../../src/model/backup/group-switches.js';
+} from '../../../../src/model/backup/group-switches.ts';
 
 type Data = 'previous' | 'restored';
 

@@ -1,16 +1,16 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import t from 'tap';
-import { planListenWait } from '../../../../src/features/backup/restore/core/listen-wait.js';
+import { planListenWait } from '../../../../src/features/backup/restore/core/listen-wait.ts';
 import {
   awaitIdle,
   awaitPort,
   isTaskBusy,
-} from '../../../../src/features/backup/restore/node/idle.js';
-import { skipUnless } from '../../../support/prerequisites.js';
-import { until } from '../../../support/until.js';
-import { useVirtualClock } from '../../../support/virtual-clock.js';
-import { runningTask } from '../support/swarm.js';
+} from '../../../../src/features/backup/restore/node/idle.ts';
+import { skipUnless } from '../../../support/prerequisites.ts';
+import { until } from '../../../support/until.ts';
+import { useVirtualClock } from '../../../support/virtual-clock.ts';
+import { runningTask } from '../support/swarm.ts';
 
 t.test('a dump waits until its server has settled, but not for ever', async (t) => {
   useVirtualClock(t);

@@ -1,6 +1,6 @@
 // @covers src/features/backup/restore
 import t from 'tap';
-import { dieAt, MEMBER, openMember, PREVIOUS } from '../support/switch-node.js';
+import { dieAt, MEMBER, openMember, PREVIOUS } from '../support/switch-node.ts';
 
 t.setTimeout(600_000);
 t.test(

@@ -1,11 +1,11 @@
 import t from 'tap';
-import type { Backup } from '../../../../src/features/backup/core/catalog.js';
+import type { Backup } from '../../../../src/features/backup/core/catalog.ts';
 import {
   chooseLatest,
   sortBackups,
   warnOfDoubts,
-} from '../../../../src/features/backup/restore/core/latest-backup.js';
-import { chooseBackups } from '../../../../src/features/backup/restore/core/rebuild-plan.js';
+} from '../../../../src/features/backup/restore/core/latest-backup.ts';
+import { chooseBackups } from '../../../../src/features/backup/restore/core/rebuild-plan.ts';
 
 const data = (id: string, era: number, run: number, atMs = 0): Backup => ({
   id,

@@ -1,8 +1,8 @@
 import t from 'tap';
-import { matchSources } from '../../../../src/features/backup/restore/core/match-sources.js';
-import type { Mount } from '../../../../src/model/service-model.js';
-import type { NodeId } from '../../../../src/model/swarm-model.js';
-import { serviceSpec } from '../../../control/store/core/commands.js';
+import { matchSources } from '../../../../src/features/backup/restore/core/match-sources.ts';
+import type { Mount } from '../../../../src/model/service-model.ts';
+import type { NodeId } from '../../../../src/model/swarm-model.ts';
+import { serviceSpec } from '../../../control/store/core/commands.ts';
 
 const PIN = { service: 'db', slot: 2, nodeId: 'a' as NodeId, data: ['rows'] };
 

@@ -3,11 +3,11 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { buildReleased, hasReleasedSource } from '../../../chaos/released.js';
-import { shoalArgv } from '../../../e2e/support/lab.js';
-import { skipUnless } from '../../../support/prerequisites.js';
-import { until } from '../../../support/until.js';
-import { MEMBER_LABELS, openClusterLab } from '../support/cluster-lab.js';
+import { buildReleased, hasReleasedSource } from '../../../chaos/released.ts';
+import { shoalArgv } from '../../../e2e/support/lab.ts';
+import { skipUnless } from '../../../support/prerequisites.ts';
+import { until } from '../../../support/until.ts';
+import { MEMBER_LABELS, openClusterLab } from '../support/cluster-lab.ts';
 
 const skip = skipUnless('lab', 'restic') || (!hasReleasedSource('0.8') && 'needs git history');
 const timeout = 900_000;

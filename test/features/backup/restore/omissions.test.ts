@@ -2,7 +2,7 @@ import t from 'tap';
 import {
   explainIncomplete,
   selectSources,
-} from '../../../../src/features/backup/restore/core/omissions.js';
+} from '../../../../src/features/backup/restore/core/omissions.ts';
 
 const ROWS = { name: 'rows', source: 'rows', target: '/db' };
 const PHOTOS = { name: '_srv', source: '/srv', target: '/app/photos' };

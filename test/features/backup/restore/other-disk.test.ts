@@ -1,13 +1,13 @@
 import { mkdirSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { Workspace } from '../../../../src/features/backup/restore/node/workspace.js';
-import { openHostStore } from '../../../../src/features/volumes/storage/stores.js';
-import { makeTempDir } from '../../../support/cleanup/index.js';
-import { skipUnless } from '../../../support/prerequisites.js';
-import { run } from '../../../support/run.js';
-import { createFileKinds, describeTree, FILE_TOOLS } from '../support/file-kinds.js';
-import { options, setUp } from '../support/repository.js';
+import { Workspace } from '../../../../src/features/backup/restore/node/workspace.ts';
+import { openHostStore } from '../../../../src/features/volumes/storage/stores.ts';
+import { makeTempDir } from '../../../support/cleanup/index.ts';
+import { skipUnless } from '../../../support/prerequisites.ts';
+import { run } from '../../../support/run.ts';
+import { createFileKinds, describeTree, FILE_TOOLS } from '../support/file-kinds.ts';
+import { options, setUp } from '../support/repository.ts';
 
 const needs = { ...options(), skip: skipUnless('root', 'restic', ...FILE_TOOLS) };
 

@@ -1,16 +1,16 @@
-// @covers src/features/backup/restore src/tools/setup/rebuild.ts
+// @covers src/features/backup/restore src/setup/rebuild.ts
 /** A rebuild restores the members of a cluster in turn, so a majority is running before the last one has its data. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { scratch } from '../../../e2e/support/lab.js';
-import type { Netns } from '../../../e2e/support/netns.js';
-import { cannotRunNewcomer } from '../../../e2e/support/newcomer.js';
-import { start } from '../../../e2e/support/process.js';
-import { LAPTOP_ADDRESS, SshHosts } from '../../../e2e/support/ssh-hosts.js';
-import { skipUnless } from '../../../support/prerequisites.js';
-import { until } from '../../../support/until.js';
-import { startRepository } from '../support/servers.js';
+import { scratch } from '../../../e2e/support/lab.ts';
+import type { Netns } from '../../../e2e/support/netns.ts';
+import { cannotRunNewcomer } from '../../../e2e/support/newcomer.ts';
+import { start } from '../../../e2e/support/process.ts';
+import { LAPTOP_ADDRESS, SshHosts } from '../../../e2e/support/ssh-hosts.ts';
+import { skipUnless } from '../../../support/prerequisites.ts';
+import { until } from '../../../support/until.ts';
+import { startRepository } from '../support/servers.ts';
 
 const timeout = 2_400_000;
 const skip = cannotRunNewcomer || skipUnless('lab', 'restic', 'etcd', 'etcdctl');

@@ -8,11 +8,11 @@ import { writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
-import { scratch, shoalArgv, TestLab } from '../../../e2e/support/lab.js';
-import { run } from '../../../e2e/support/process.js';
-import { importTestImage, TEST_IMAGE } from '../../../support/image.js';
-import { skipUnless } from '../../../support/prerequisites.js';
-import { createCheapRepository } from '../../../support/restic.js';
+import { scratch, shoalArgv, TestLab } from '../../../e2e/support/lab.ts';
+import { run } from '../../../e2e/support/process.ts';
+import { importTestImage, TEST_IMAGE } from '../../../support/image.ts';
+import { skipUnless } from '../../../support/prerequisites.ts';
+import { createCheapRepository } from '../../../support/restic.ts';
 
 const ROUNDS = Number(process.env['SHOAL_RESTORE_ROUNDS'] ?? 30);
 const BUSY = Number(process.env['SHOAL_RESTORE_BUSY'] ?? 2 * availableParallelism());

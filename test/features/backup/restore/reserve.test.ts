@@ -4,10 +4,10 @@ import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { nameStaged } from '../../../../src/features/backup/restore/core/staging.js';
-import { Workspace } from '../../../../src/features/backup/restore/node/workspace.js';
-import { openHostStore } from '../../../../src/features/volumes/storage/stores.js';
-import { scratch } from '../../../cli/shoal.js';
+import { nameStaged } from '../../../../src/features/backup/restore/core/staging.ts';
+import { Workspace } from '../../../../src/features/backup/restore/node/workspace.ts';
+import { openHostStore } from '../../../../src/features/volumes/storage/stores.ts';
+import { scratch } from '../../../cli/shoal.ts';
 
 const { signal } = new AbortController();
 const JOB = {

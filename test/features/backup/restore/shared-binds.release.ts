@@ -2,11 +2,11 @@
 import { mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { scratch, TestLab } from '../../../e2e/support/lab.js';
-import { createVolumeUser } from '../../../e2e/support/volumes.js';
-import { skipUnless } from '../../../support/prerequisites.js';
-import { createCheapRepository } from '../../../support/restic.js';
-import { until } from '../../../support/until.js';
+import { scratch, TestLab } from '../../../e2e/support/lab.ts';
+import { createVolumeUser } from '../../../e2e/support/volumes.ts';
+import { skipUnless } from '../../../support/prerequisites.ts';
+import { createCheapRepository } from '../../../support/restic.ts';
+import { until } from '../../../support/until.ts';
 
 const options = { skip: skipUnless('lab', 'restic'), timeout: 600_000 };
 

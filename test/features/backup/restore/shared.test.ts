@@ -1,14 +1,14 @@
 import t from 'tap';
-import type { Manager } from '../../../../src/control/index.js';
+import type { Manager } from '../../../../src/control/index.ts';
 import {
   requireUnused,
   whilePinned,
-} from '../../../../src/features/backup/restore/manager/shared.js';
-import type { PinChange } from '../../../../src/model/pins.js';
-import type { TaskObject } from '../../../../src/model/service-model.js';
-import type { NodeId } from '../../../../src/model/swarm-model.js';
-import { nodeOf, taskOf } from '../../../control/orchestrate/objects.js';
-import { buildSwarm, mount } from '../support/swarm.js';
+} from '../../../../src/features/backup/restore/manager/shared.ts';
+import type { PinChange } from '../../../../src/model/pins.ts';
+import type { TaskObject } from '../../../../src/model/service-model.ts';
+import type { NodeId } from '../../../../src/model/swarm-model.ts';
+import { nodeOf, taskOf } from '../../../control/orchestrate/objects.ts';
+import { buildSwarm, mount } from '../support/swarm.ts';
 
 const nodes = ['a', 'b', 'c'].map((id) => {
   const node = nodeOf(id);

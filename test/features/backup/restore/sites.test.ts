@@ -2,16 +2,16 @@
 import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { nameStaged } from '../../../../src/features/backup/restore/core/staging.js';
+import { nameStaged } from '../../../../src/features/backup/restore/core/staging.ts';
 import {
   type Extractor,
   Workspace,
-} from '../../../../src/features/backup/restore/node/workspace.js';
-import { openHostStore } from '../../../../src/features/volumes/storage/stores.js';
-import { findBoundDirectory } from '../../../../src/model/bound-volumes.js';
-import { makeTempDir } from '../../../support/cleanup/index.js';
-import { skipUnless } from '../../../support/prerequisites.js';
-import { run } from '../../../support/run.js';
+} from '../../../../src/features/backup/restore/node/workspace.ts';
+import { openHostStore } from '../../../../src/features/volumes/storage/stores.ts';
+import { findBoundDirectory } from '../../../../src/model/bound-volumes.ts';
+import { makeTempDir } from '../../../support/cleanup/index.ts';
+import { skipUnless } from '../../../support/prerequisites.ts';
+import { run } from '../../../support/run.ts';
 
 const needs = () => ({ skip: skipUnless('root') });
 const { signal } = new AbortController();

@@ -3,22 +3,22 @@ import fs, { existsSync, mkdirSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import timers from 'node:timers/promises';
 import t from 'tap';
-import { STOP_MS_MAX, usesData } from '../../../../src/features/backup/restore/core/data-users.js';
+import { STOP_MS_MAX, usesData } from '../../../../src/features/backup/restore/core/data-users.ts';
 import {
   type SwitchParts,
   switchOver,
-} from '../../../../src/features/backup/restore/manager/switch-over.js';
-import { heldFences } from '../../../../src/features/backup/restore/node/fences.js';
+} from '../../../../src/features/backup/restore/manager/switch-over.ts';
+import { heldFences } from '../../../../src/features/backup/restore/node/fences.ts';
 import {
   resolveJournal,
   writeJournal,
-} from '../../../../src/features/backup/restore/node/journal.js';
-import { Swaps } from '../../../../src/features/backup/restore/node/swaps.js';
-import { LEASE_MS } from '../../../../src/features/backup/restore/node/switch.js';
-import { openHostStore } from '../../../../src/features/volumes/storage/stores.js';
-import { scratch } from '../../../cli/shoal.js';
-import { until } from '../../../support/until.js';
-import { useVirtualClock } from '../../../support/virtual-clock.js';
+} from '../../../../src/features/backup/restore/node/journal.ts';
+import { Swaps } from '../../../../src/features/backup/restore/node/swaps.ts';
+import { LEASE_MS } from '../../../../src/features/backup/restore/node/switch.ts';
+import { openHostStore } from '../../../../src/features/volumes/storage/stores.ts';
+import { scratch } from '../../../cli/shoal.ts';
+import { until } from '../../../support/until.ts';
+import { useVirtualClock } from '../../../support/virtual-clock.ts';
 import {
   dieAt,
   interceptFiles,
@@ -28,7 +28,7 @@ import {
   PREVIOUS,
   RESTORED,
   taskMounting,
-} from '../support/switch-node.js';
+} from '../support/switch-node.ts';
 
 const fail = () => Promise.reject(new Error('injected'));
 const UNCHANGED = /injected; the data of db\.1 is unchanged$/;

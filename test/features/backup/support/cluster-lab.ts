@@ -2,9 +2,9 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
-import { scratch, shoalArgv, TestLab } from '../../../e2e/support/lab.js';
-import { run } from '../../../e2e/support/process.js';
-import { createCheapRepository } from '../../../support/restic.js';
+import { scratch, shoalArgv, TestLab } from '../../../e2e/support/lab.ts';
+import { run } from '../../../e2e/support/process.ts';
+import { createCheapRepository } from '../../../support/restic.ts';
 
 export const MEMBER_LABELS = ['shoal.volumes=pinned', 'shoal.cluster=c,together'];
 

@@ -3,8 +3,8 @@
  * or from `_FILE` variables, initializes an empty volume through a temporary server that other hosts cannot reach, runs
  * a user's initialization script, and then starts the server without root. Commands in the task run as root.
  */
-import { TOOLS_CACHE } from '../../../support/tools.js';
-import { POSTGRES } from './databases.js';
+import { TOOLS_CACHE } from '../../../support/tools.ts';
+import { POSTGRES } from './databases.ts';
 
 export interface Database {
   readonly needs: readonly string[];

@@ -1,7 +1,7 @@
 /** Databases under write load. Each transaction adds a row and increments a counter, so a torn copy shows. */
 import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { must } from '../../../e2e/support/process.js';
+import { must } from '../../../e2e/support/process.ts';
 
 export const POSTGRES = '/usr/lib/postgresql/15/bin';
 export const PSQL = `${POSTGRES}/psql -h /tmp -U app -d postgres -qAtX -v ON_ERROR_STOP=1`;

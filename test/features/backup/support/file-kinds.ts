@@ -1,5 +1,5 @@
 /** Every kind of file and metadata that a backup promises to keep. */
-import { run } from '../../../support/run.js';
+import { run } from '../../../support/run.ts';
 
 export const FILE_TOOLS = ['setfattr', 'setfacl'] as const;
 

@@ -1,9 +1,9 @@
 /** Saves a replica of the host runtime as its node does, without an agent. */
 import { dirname } from 'node:path';
-import type { AgentParts } from '../../../../src/agent/swarm/node-feature.js';
-import { silentLogger } from '../../../../src/base/logger.js';
-import { saveReplica } from '../../../../src/features/backup/node/save-replica.js';
-import type { ReplicaSource } from '../../../../src/features/backup/wire/manifest.js';
+import type { AgentParts } from '../../../../src/agent/swarm/node-feature.ts';
+import { silentLogger } from '../../../../src/base/logger.ts';
+import { saveReplica } from '../../../../src/features/backup/node/save-replica.ts';
+import type { ReplicaSource } from '../../../../src/features/backup/wire/manifest.ts';
 
 /** @param repository A path from `setUp`. */
 export function saveSources(

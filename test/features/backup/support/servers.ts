@@ -1,13 +1,13 @@
 /** Real repository servers in an isolated network namespace. */
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { attempt } from '../../../../src/base/attempt.js';
-import type { Netns } from '../../../e2e/support/netns.js';
-import { must, type Running, type Teardown } from '../../../e2e/support/process.js';
-import { createCheapRepository } from '../../../support/restic.js';
-import { CHEAP_SSH_ALGORITHMS } from '../../../support/ssh-key.js';
-import { TOOLS_CACHE } from '../../../support/tools.js';
-import { until } from '../../../support/until.js';
+import { attempt } from '../../../../src/base/attempt.ts';
+import type { Netns } from '../../../e2e/support/netns.ts';
+import { must, type Running, type Teardown } from '../../../e2e/support/process.ts';
+import { createCheapRepository } from '../../../support/restic.ts';
+import { CHEAP_SSH_ALGORITHMS } from '../../../support/ssh-key.ts';
+import { TOOLS_CACHE } from '../../../support/tools.ts';
+import { until } from '../../../support/until.ts';
 
 export const MINIO = join(TOOLS_CACHE, 'minio/bin/minio');
 export const PASSWORD = 'correct horse';

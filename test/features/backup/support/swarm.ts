@@ -1,15 +1,15 @@
 /** Builds what a manager knows about services, their tasks and their pins. */
-import type { PinnedState } from '../../../../src/features/backup/core/replicas.js';
-import type { ItemState, Success } from '../../../../src/model/backup/state.js';
-import { chooseVolumeRuntime, listData } from '../../../../src/model/pins.js';
+import type { PinnedState } from '../../../../src/features/backup/core/replicas.ts';
+import type { ItemState, Success } from '../../../../src/model/backup/state.ts';
+import { chooseVolumeRuntime, listData } from '../../../../src/model/pins.ts';
 import type {
   Mount,
   ServiceObject,
   ServiceSpec,
   TaskObject,
-} from '../../../../src/model/service-model.js';
-import type { Labels, NodeId } from '../../../../src/model/swarm-model.js';
-import { taskObject } from '../../../support/tasks.js';
+} from '../../../../src/model/service-model.ts';
+import type { Labels, NodeId } from '../../../../src/model/swarm-model.ts';
+import { taskObject } from '../../../support/tasks.ts';
 
 export const PINNED = { 'shoal.volumes': 'pinned' };
 

@@ -3,24 +3,24 @@ import fs, { existsSync, mkdirSync, readdirSync, readFileSync, statSync } from '
 import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
 import type { Test } from 'tap';
-import type { AgentParts } from '../../../../src/agent/swarm/node-feature.js';
-import type { SwitchParts } from '../../../../src/features/backup/restore/manager/switch-over.js';
-import { checkFences, heldFences } from '../../../../src/features/backup/restore/node/fences.js';
+import type { AgentParts } from '../../../../src/agent/swarm/node-feature.ts';
+import type { SwitchParts } from '../../../../src/features/backup/restore/manager/switch-over.ts';
+import { checkFences, heldFences } from '../../../../src/features/backup/restore/node/fences.ts';
 import {
   locateJournal,
   resolveJournal,
-} from '../../../../src/features/backup/restore/node/journal.js';
-import { resolveSwitch, runStep } from '../../../../src/features/backup/restore/node/steps.js';
-import { Workspace } from '../../../../src/features/backup/restore/node/workspace.js';
+} from '../../../../src/features/backup/restore/node/journal.ts';
+import { resolveSwitch, runStep } from '../../../../src/features/backup/restore/node/steps.ts';
+import { Workspace } from '../../../../src/features/backup/restore/node/workspace.ts';
 import type {
   RestoreJob,
   StepRequest,
-} from '../../../../src/features/backup/restore/wire/requests.js';
-import { describeUse } from '../../../../src/features/volumes/core/data-use.js';
-import { Marks } from '../../../../src/features/volumes/storage/marks.js';
-import { openHostStore } from '../../../../src/features/volumes/storage/stores.js';
-import { scratch } from '../../../cli/shoal.js';
-import { taskObject } from '../../../support/tasks.js';
+} from '../../../../src/features/backup/restore/wire/requests.ts';
+import { describeUse } from '../../../../src/features/volumes/core/data-use.ts';
+import { Marks } from '../../../../src/features/volumes/storage/marks.ts';
+import { openHostStore } from '../../../../src/features/volumes/storage/stores.ts';
+import { scratch } from '../../../cli/shoal.ts';
+import { taskObject } from '../../../support/tasks.ts';
 
 const { signal } = new AbortController();
 const MARK = { id: 'x', generation: 2, starts: 1, hasFiles: false };

@@ -1,11 +1,11 @@
 import { mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
-import { InPlaceRead } from '../../../../src/features/backup/node/in-place.js';
-import type { Repository } from '../../../../src/features/backup/restic/repository.js';
-import { makeTempDir } from '../../../support/cleanup/index.js';
-import { run } from '../../../support/run.js';
-import { MANIFEST } from './repository.js';
+import { InPlaceRead } from '../../../../src/features/backup/node/in-place.ts';
+import type { Repository } from '../../../../src/features/backup/restic/repository.ts';
+import { makeTempDir } from '../../../support/cleanup/index.ts';
+import { run } from '../../../support/run.ts';
+import { MANIFEST } from './repository.ts';
 
 /** Call it before starting an engine, which sees no later mounts. */
 export function createSwapSource(t: Test): string {

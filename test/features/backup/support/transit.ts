@@ -2,8 +2,8 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { type AddressInfo, connect } from 'node:net';
 import type { Test } from 'tap';
-import { peerUpstream } from '../../../../src/agent/peers/peer-upstream.js';
-import { serveTransit } from '../../../../src/features/backup/transit/server.js';
+import { peerUpstream } from '../../../../src/agent/peers/peer-upstream.ts';
+import { serveTransit } from '../../../../src/features/backup/transit/server.ts';
 
 /** Serves the transit route on loopback. Every request counts as one from the node `shop`. */
 export async function startManager(t: Test) {

@@ -9,28 +9,28 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import dns from 'dns-packet';
 import t from 'tap';
-import { fetchText } from '../../../../src/base/io/fetch-text.js';
-import { evaluateProbes } from '../../../../src/features/https/acme/core/check.js';
-import { readAcmeSettings } from '../../../../src/features/https/acme/core/settings.js';
+import { fetchText } from '../../../../src/base/io/fetch-text.ts';
+import { evaluateProbes } from '../../../../src/features/https/acme/core/check.ts';
+import { readAcmeSettings } from '../../../../src/features/https/acme/core/settings.ts';
 import {
   AcmeClient,
   AcmeError,
   parseRetryAfter,
-} from '../../../../src/features/https/acme/io/client.js';
-import { generateKey, readChain } from '../../../../src/features/https/acme/io/keys.js';
-import { checkHostName } from '../../../../src/features/https/acme/io/name-check.js';
+} from '../../../../src/features/https/acme/io/client.ts';
+import { generateKey, readChain } from '../../../../src/features/https/acme/io/keys.ts';
+import { checkHostName } from '../../../../src/features/https/acme/io/name-check.ts';
 import {
   authorizationSchema,
   orderSchema,
   parseProblem,
-} from '../../../../src/features/https/acme/wire/messages.js';
-import { labelRefusal } from '../../../../src/model/label-problems.js';
-import { readLabel } from '../../../../src/model/labels.js';
-import { issue } from '../../../support/certificates.js';
-import { freePort } from '../../../support/free-port.js';
-import { fuzzRuns } from '../../../support/fuzz.js';
-import { skipUnless } from '../../../support/prerequisites.js';
-import { fc } from '../../../support/properties.js';
+} from '../../../../src/features/https/acme/wire/messages.ts';
+import { labelRefusal } from '../../../../src/model/label-problems.ts';
+import { readLabel } from '../../../../src/model/labels.ts';
+import { issue } from '../../../support/certificates.ts';
+import { freePort } from '../../../support/free-port.ts';
+import { fuzzRuns } from '../../../support/fuzz.ts';
+import { skipUnless } from '../../../support/prerequisites.ts';
+import { fc } from '../../../support/properties.ts';
 
 const skip = skipUnless('openssl');
 const { signal } = new AbortController();

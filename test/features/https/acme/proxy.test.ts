@@ -1,16 +1,16 @@
 import { createServer } from 'node:https';
 import type { TLSSocket } from 'node:tls';
 import t from 'tap';
-import { readAcmeSettings } from '../../../../src/features/https/acme/core/settings.js';
-import { AcmeClient } from '../../../../src/features/https/acme/io/client.js';
-import { issue } from '../../../support/certificates.js';
+import { readAcmeSettings } from '../../../../src/features/https/acme/core/settings.ts';
+import { AcmeClient } from '../../../../src/features/https/acme/io/client.ts';
+import { issue } from '../../../support/certificates.ts';
 import {
   listenOnLoopback,
   setProxyVariables,
   startForwardProxy,
   stubLookups,
-} from '../../../support/forward-proxy.js';
-import { skipUnless } from '../../../support/prerequisites.js';
+} from '../../../support/forward-proxy.ts';
+import { skipUnless } from '../../../support/prerequisites.ts';
 
 const skip = skipUnless('openssl');
 

@@ -1,17 +1,17 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { buildCaddyConfig } from '../../../../src/features/https/core/caddy-config.js';
-import { listServedSites } from '../../../../src/features/https/core/served-sites.js';
-import type { RoutedService } from '../../../../src/model/https/http-routes.js';
-import type { NetworkId, ServiceId } from '../../../../src/model/swarm-model.js';
-import { ACCOUNT, appArgv, curl, grpcArgv } from '../../../e2e/support/https.js';
-import { scratch } from '../../../e2e/support/lab.js';
-import { Netns } from '../../../e2e/support/netns.js';
-import { findCaddies } from '../../../support/caddy.js';
-import { issue } from '../../../support/certificates.js';
-import { skipUnless } from '../../../support/prerequisites.js';
-import { until } from '../../../support/until.js';
+import { buildCaddyConfig } from '../../../../src/features/https/core/caddy-config.ts';
+import { listServedSites } from '../../../../src/features/https/core/served-sites.ts';
+import type { RoutedService } from '../../../../src/model/https/http-routes.ts';
+import type { NetworkId, ServiceId } from '../../../../src/model/swarm-model.ts';
+import { ACCOUNT, appArgv, curl, grpcArgv } from '../../../e2e/support/https.ts';
+import { scratch } from '../../../e2e/support/lab.ts';
+import { Netns } from '../../../e2e/support/netns.ts';
+import { findCaddies } from '../../../support/caddy.ts';
+import { issue } from '../../../support/certificates.ts';
+import { skipUnless } from '../../../support/prerequisites.ts';
+import { until } from '../../../support/until.ts';
 
 const skip = skipUnless('lab', 'caddy', 'curl', 'openssl');
 const [OFFICE, CDN, STRANGER] = ['127.0.1.7', '127.0.2.7', '127.0.3.7'];

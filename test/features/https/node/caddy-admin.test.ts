@@ -3,8 +3,8 @@ import { rmSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { join } from 'node:path';
 import t from 'tap';
-import { loadCaddyConfig } from '../../../../src/features/https/node/caddy-admin.js';
-import { makeTempDir } from '../../../support/cleanup/index.js';
+import { loadCaddyConfig } from '../../../../src/features/https/node/caddy-admin.ts';
+import { makeTempDir } from '../../../support/cleanup/index.ts';
 
 t.test('a refusal above the limit keeps a text', async (t) => {
   const folder = makeTempDir('shoal-admin-');

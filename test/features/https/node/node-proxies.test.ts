@@ -4,11 +4,11 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { pino } from 'pino';
 import t, { type Test } from 'tap';
-import type { CaddyTaskDependencies } from '../../../../src/features/https/node/caddy-task.js';
-import { NodeProxies } from '../../../../src/features/https/node/node-proxies.js';
-import type { TaskNetworks } from '../../../../src/runtime/index.js';
-import { temporaryFolder } from '../../../api/harness.js';
-import { taskOf } from '../../../control/orchestrate/objects.js';
+import type { CaddyTaskDependencies } from '../../../../src/features/https/node/caddy-task.ts';
+import { NodeProxies } from '../../../../src/features/https/node/node-proxies.ts';
+import type { TaskNetworks } from '../../../../src/runtime/index.ts';
+import { temporaryFolder } from '../../../api/harness.ts';
+import { taskOf } from '../../../control/orchestrate/objects.ts';
 
 const task = { ...taskOf('t'), serviceLabels: { 'shoal.http.proxy': 'true' } };
 

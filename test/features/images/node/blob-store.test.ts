@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { PassThrough } from 'node:stream';
 import t, { type Test } from 'tap';
-import { BlobStore, UNUSED_MS } from '../../../../src/features/images/node/blob-store.js';
+import { BlobStore, UNUSED_MS } from '../../../../src/features/images/node/blob-store.ts';
 
 const hash = (text: string) => `sha256:${createHash('sha256').update(text).digest('hex')}`;
 const LAYER = 'layer';

@@ -1,11 +1,11 @@
 import { mkdirSync, readdirSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { PEER_PATHS } from '../../../../src/features/images/wire/protocol.js';
-import { digestHex, localTagOf } from '../../../../src/model/images.js';
-import { Bed, type NodeOptions } from './bed.js';
-import { createImage, digestOf } from './fake-engine.js';
-import { indexOf, listen, manifestOf, serveManifests } from './registries.js';
+import { PEER_PATHS } from '../../../../src/features/images/wire/protocol.ts';
+import { digestHex, localTagOf } from '../../../../src/model/images.ts';
+import { Bed, type NodeOptions } from './bed.ts';
+import { createImage, digestOf } from './fake-engine.ts';
+import { indexOf, listen, manifestOf, serveManifests } from './registries.ts';
 
 const real = createImage([Buffer.from('real')]);
 const forged = createImage([Buffer.from('forged')]);

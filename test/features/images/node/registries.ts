@@ -6,10 +6,10 @@ import { createServer as createSecureServer, type ServerOptions } from 'node:htt
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import type { Test } from 'tap';
-import { call, temporaryFolder } from '../../../api/harness.js';
-import { ownProcesses } from '../../../support/cleanup/index.js';
-import { until } from '../../../support/until.js';
-import { digestOf, type TestImage } from './fake-engine.js';
+import { call, temporaryFolder } from '../../../api/harness.ts';
+import { ownProcesses } from '../../../support/cleanup/index.ts';
+import { until } from '../../../support/until.ts';
+import { digestOf, type TestImage } from './fake-engine.ts';
 
 export const MANIFEST_TYPE = 'application/vnd.oci.image.manifest.v1+json';
 export const LOGIN = { username: 'ann', password: 'secret:1' };

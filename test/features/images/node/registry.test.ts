@@ -4,17 +4,17 @@ import { type RequestListener, request } from 'node:http';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import t from 'tap';
-import { Prng } from '../../../../src/base/prng.js';
+import { Prng } from '../../../../src/base/prng.ts';
 import {
   fetchChain,
   listEndpoints,
   type RegistryOrder,
-} from '../../../../src/features/images/node/registry.js';
-import { followChain } from '../../../../src/features/images/wire/manifests.js';
-import { temporaryFolder } from '../../../api/harness.js';
-import { fuzzRuns } from '../../../support/fuzz.js';
-import { skipUnless } from '../../../support/prerequisites.js';
-import { createImage, digestOf } from './fake-engine.js';
+} from '../../../../src/features/images/node/registry.ts';
+import { followChain } from '../../../../src/features/images/wire/manifests.ts';
+import { temporaryFolder } from '../../../api/harness.ts';
+import { fuzzRuns } from '../../../support/fuzz.ts';
+import { skipUnless } from '../../../support/prerequisites.ts';
+import { createImage, digestOf } from './fake-engine.ts';
 import {
   encodeLogin,
   indexOf,
@@ -24,7 +24,7 @@ import {
   manifestOf,
   serveManifests,
   startRegistry,
-} from './registries.js';
+} from './registries.ts';
 
 const image = createImage([Buffer.from('layer')]);
 const MANIFEST = manifestOf(image);

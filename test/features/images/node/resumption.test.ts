@@ -5,18 +5,18 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 import t, { type Test } from 'tap';
-import { DownloadMarks } from '../../../../src/features/images/node/download-marks.js';
-import { digestHex, formatBuiltImage, localTagOf } from '../../../../src/model/images.js';
-import { writeReason } from '../../../../src/model/task-reasons.js';
+import { DownloadMarks } from '../../../../src/features/images/node/download-marks.ts';
+import { digestHex, formatBuiltImage, localTagOf } from '../../../../src/model/images.ts';
+import { writeReason } from '../../../../src/model/task-reasons.ts';
 import {
   DownloadInterrupted,
   EngineError,
   TransientPullError,
-} from '../../../../src/runtime/index.js';
-import { until } from '../../../support/until.js';
-import { Bed } from './bed.js';
-import { createImage, digestOf } from './fake-engine.js';
-import { indexOf, listen, manifestOf } from './registries.js';
+} from '../../../../src/runtime/index.ts';
+import { until } from '../../../support/until.ts';
+import { Bed } from './bed.ts';
+import { createImage, digestOf } from './fake-engine.ts';
+import { indexOf, listen, manifestOf } from './registries.ts';
 
 const BYTES = 300_000;
 const HOUR_MS = 3_600_000;

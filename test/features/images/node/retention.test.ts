@@ -1,16 +1,16 @@
 import { statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { silentLogger } from '../../../../src/base/logger.js';
-import { listOwnImages } from '../../../../src/features/images/core/garbage.js';
-import { listSpareCopies } from '../../../../src/features/images/core/private-images.js';
-import { PullLedger } from '../../../../src/features/images/node/pull-ledger.js';
-import { PEER_PATHS } from '../../../../src/features/images/wire/protocol.js';
-import { localTagOf } from '../../../../src/model/images.js';
-import { temporaryFolder } from '../../../api/harness.js';
-import { Bed, type NodeOptions, nodeView, State } from './bed.js';
-import { createImage, digestOf } from './fake-engine.js';
-import { encodeLogin, LOGIN, listen, manifestOf, serveManifests } from './registries.js';
+import { silentLogger } from '../../../../src/base/logger.ts';
+import { listOwnImages } from '../../../../src/features/images/core/garbage.ts';
+import { listSpareCopies } from '../../../../src/features/images/core/private-images.ts';
+import { PullLedger } from '../../../../src/features/images/node/pull-ledger.ts';
+import { PEER_PATHS } from '../../../../src/features/images/wire/protocol.ts';
+import { localTagOf } from '../../../../src/model/images.ts';
+import { temporaryFolder } from '../../../api/harness.ts';
+import { Bed, type NodeOptions, nodeView, State } from './bed.ts';
+import { createImage, digestOf } from './fake-engine.ts';
+import { encodeLogin, LOGIN, listen, manifestOf, serveManifests } from './registries.ts';
 
 const HOUR_MS = 3_600_000;
 const NEW = { level: 10 };

@@ -1,24 +1,24 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
-import { setOrDelete } from '../../../../src/base/collections.js';
-import { Prng } from '../../../../src/base/prng.js';
-import { Rows } from '../../../../src/data-process/rows.js';
+import { setOrDelete } from '../../../../src/base/collections.ts';
+import { Prng } from '../../../../src/base/prng.ts';
+import { Rows } from '../../../../src/data-process/rows.ts';
 import {
   deriveIdentityMac,
   IncrementalTables,
   parseMac,
-} from '../../../../src/dataplane/overlay/index.js';
+} from '../../../../src/dataplane/overlay/index.ts';
 import {
   coversPort,
   evaluatePolicy,
   parsePolicyIdentity,
   readPolicy,
-} from '../../../../src/features/policy/index.js';
-import { PolicyRows } from '../../../../src/features/policy/node/policy-rows.js';
-import { NAMESPACE_LABEL, type ServiceEntry } from '../../../../src/model/service-model.js';
-import type { Labels, NetworkObject } from '../../../../src/model/swarm-model.js';
-import { exactly } from '../../../support/exactly.js';
-import { endpointOf } from '../../../support/overlay.js';
+} from '../../../../src/features/policy/index.ts';
+import { PolicyRows } from '../../../../src/features/policy/node/policy-rows.ts';
+import { NAMESPACE_LABEL, type ServiceEntry } from '../../../../src/model/service-model.ts';
+import type { Labels, NetworkObject } from '../../../../src/model/swarm-model.ts';
+import { exactly } from '../../../support/exactly.ts';
+import { endpointOf } from '../../../support/overlay.ts';
 
 const VNI = 4097;
 

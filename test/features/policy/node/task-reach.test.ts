@@ -1,7 +1,7 @@
 import t from 'tap';
-import { Rows } from '../../../../src/data-process/rows.js';
-import { TaskReach } from '../../../../src/features/policy/node/task-reach.js';
-import type { Labels } from '../../../../src/model/swarm-model.js';
+import { Rows } from '../../../../src/data-process/rows.ts';
+import { TaskReach } from '../../../../src/features/policy/node/task-reach.ts';
+import type { Labels } from '../../../../src/model/swarm-model.ts';
 
 const NETNS = '/proc/self/ns/net';
 const skip = process.platform !== 'linux' && 'needs Linux';

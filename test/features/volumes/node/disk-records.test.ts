@@ -2,9 +2,9 @@ import { mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
-import { DiskRecords } from '../../../../src/features/volumes/storage/disk-records.js';
-import { LocalVolumes } from '../../../../src/features/volumes/storage/local-volumes.js';
-import { openHostStore } from '../../../../src/features/volumes/storage/stores.js';
+import { DiskRecords } from '../../../../src/features/volumes/storage/disk-records.ts';
+import { LocalVolumes } from '../../../../src/features/volumes/storage/local-volumes.ts';
+import { openHostStore } from '../../../../src/features/volumes/storage/stores.ts';
 
 const ID = { name: 'data', runtime: 'host' } as const;
 /** File timestamps advance by timer ticks. */

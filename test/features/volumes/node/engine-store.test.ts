@@ -2,11 +2,11 @@ import { chmodSync, chownSync, readdirSync, renameSync, writeFileSync } from 'no
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
-import { openEngineStore } from '../../../../src/features/volumes/storage/stores.js';
-import { TestEngine } from '../../../support/engine.js';
-import { importTestImage, TEST_IMAGE } from '../../../support/image.js';
-import { skipUnless } from '../../../support/prerequisites.js';
-import { until } from '../../../support/until.js';
+import { openEngineStore } from '../../../../src/features/volumes/storage/stores.ts';
+import { TestEngine } from '../../../support/engine.ts';
+import { importTestImage, TEST_IMAGE } from '../../../support/image.ts';
+import { skipUnless } from '../../../support/prerequisites.ts';
+import { until } from '../../../support/until.ts';
 
 const options = { skip: skipUnless('engine'), timeout: 180_000 };
 

@@ -1,12 +1,12 @@
 import t from 'tap';
-import type { Manager } from '../../../../src/control/index.js';
-import { prepareService } from '../../../../src/features/volumes/node/existing-data.js';
-import type { PinChange } from '../../../../src/model/pins.js';
-import type { ServiceSpec } from '../../../../src/model/service-model.js';
-import type { SwarmVolumes } from '../../../../src/model/volumes.js';
-import { serviceSpec } from '../../../control/store/core/commands.js';
-import { makeTask } from '../../../tools/health/problems/facts.js';
-import { makeVolume, makeVolumeNode } from '../builders.js';
+import type { Manager } from '../../../../src/control/index.ts';
+import { prepareService } from '../../../../src/features/volumes/node/existing-data.ts';
+import type { PinChange } from '../../../../src/model/pins.ts';
+import type { ServiceSpec } from '../../../../src/model/service-model.ts';
+import type { SwarmVolumes } from '../../../../src/model/volumes.ts';
+import { serviceSpec } from '../../../control/store/core/commands.ts';
+import { makeTask } from '../../../health/problems/facts.ts';
+import { makeVolume, makeVolumeNode } from '../builders.ts';
 
 interface Case {
   readonly source?: string;

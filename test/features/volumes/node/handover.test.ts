@@ -1,5 +1,5 @@
 import t from 'tap';
-import { Handover } from '../../../../src/features/volumes/node/handover.js';
+import { Handover } from '../../../../src/features/volumes/node/handover.ts';
 
 /** This replica has moved with its volume `data` from node `old` to node `new`. */
 const MOVED = {

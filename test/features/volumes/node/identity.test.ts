@@ -10,15 +10,15 @@ import {
 } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { DataGuard } from '../../../../src/features/volumes/storage/data-guard.js';
-import { LocalVolumes } from '../../../../src/features/volumes/storage/local-volumes.js';
-import { openHostStore } from '../../../../src/features/volumes/storage/stores.js';
+import { DataGuard } from '../../../../src/features/volumes/storage/data-guard.ts';
+import { LocalVolumes } from '../../../../src/features/volumes/storage/local-volumes.ts';
+import { openHostStore } from '../../../../src/features/volumes/storage/stores.ts';
 import {
   type DataUse,
   findOtherWriter,
   type TaskClaim,
-} from '../../../../src/model/data-identity.js';
-import { makeTempDir } from '../../../support/cleanup/index.js';
+} from '../../../../src/model/data-identity.ts';
+import { makeTempDir } from '../../../support/cleanup/index.ts';
 
 const ID = { name: 'data', runtime: 'host' } as const;
 const NEW: TaskClaim = { ...ID, generation: 0, isOpen: true };

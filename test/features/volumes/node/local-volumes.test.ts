@@ -13,17 +13,17 @@ import { PassThrough, Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
-import { Prng } from '../../../../src/base/prng.js';
-import { encodeTar } from '../../../../src/base/tar.js';
+import { Prng } from '../../../../src/base/prng.ts';
+import { encodeTar } from '../../../../src/base/tar.ts';
 import {
   type ImportOptions,
   LocalVolumes,
-} from '../../../../src/features/volumes/storage/local-volumes.js';
-import { openHostStore } from '../../../../src/features/volumes/storage/stores.js';
-import { parseArchiveHead } from '../../../../src/model/volumes.js';
-import { makeTempDir } from '../../../support/cleanup/index.js';
-import { skipUnless } from '../../../support/prerequisites.js';
-import { until } from '../../../support/until.js';
+} from '../../../../src/features/volumes/storage/local-volumes.ts';
+import { openHostStore } from '../../../../src/features/volumes/storage/stores.ts';
+import { parseArchiveHead } from '../../../../src/model/volumes.ts';
+import { makeTempDir } from '../../../support/cleanup/index.ts';
+import { skipUnless } from '../../../support/prerequisites.ts';
+import { until } from '../../../support/until.ts';
 
 const skip = skipUnless('root', 'setfattr', 'setfacl');
 const never = () => new AbortController().signal;

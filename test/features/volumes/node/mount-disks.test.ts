@@ -1,11 +1,11 @@
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { DataGuard } from '../../../../src/features/volumes/storage/data-guard.js';
-import { MountDisks } from '../../../../src/features/volumes/storage/mount-disks.js';
-import type { DataUse } from '../../../../src/model/data-identity.js';
-import type { DataCheck } from '../../../../src/runtime/index.js';
-import { makeTempDir } from '../../../support/cleanup/index.js';
+import { DataGuard } from '../../../../src/features/volumes/storage/data-guard.ts';
+import { MountDisks } from '../../../../src/features/volumes/storage/mount-disks.ts';
+import type { DataUse } from '../../../../src/model/data-identity.ts';
+import type { DataCheck } from '../../../../src/runtime/index.ts';
+import { makeTempDir } from '../../../support/cleanup/index.ts';
 
 /** `link` and the volume `bound` lead to a directory on a mounted disk. */
 function begin() {

@@ -3,8 +3,8 @@ import { createServer } from 'node:http';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import t from 'tap';
-import { openEngineStore } from '../../../../src/features/volumes/storage/stores.js';
-import { scratch } from '../../../cli/shoal.js';
+import { openEngineStore } from '../../../../src/features/volumes/storage/stores.ts';
+import { scratch } from '../../../cli/shoal.ts';
 
 t.test('a container that is being removed uses no volume, but delays its removal', async (t) => {
   const socket = join(scratch(t), 'engine.sock');

@@ -1,4 +1,4 @@
-import { Dispatcher } from '../../../../src/control/dispatch/index.js';
+import { Dispatcher } from '../../../../src/control/dispatch/index.ts';
 import {
   ForwardClients,
   type ForwardMethod,
@@ -6,20 +6,20 @@ import {
   LeaderClient,
   type LeaderHint,
   proposeOutcome,
-} from '../../../../src/control/forward/index.js';
-import { dispatchBackend } from '../../../../src/control/manager/manager-dispatch.js';
-import type { ManagerGroup } from '../../../../src/control/manager/manager-group.js';
-import { Replica } from '../../../../src/control/manager/replica.js';
-import { watchLeader } from '../../../../src/control/manager/watch-leader.js';
-import type { RaftId } from '../../../../src/control/raft/index.js';
-import type { Command, CommandBody } from '../../../../src/control/store/core/command.js';
-import { clusterOf, secretsOf } from '../../../../src/control/store/core/decision.js';
-import { formatMemberContext } from '../../../../src/control/wire/member-context.js';
-import type { NodeId } from '../../../../src/model/swarm-model.js';
-import { silent } from '../../../control/support.js';
-import { MemoryDisk, MemoryStorage } from '../../../support/memory-storage.js';
-import { addressOf, idOf } from '../../fleet/counts.js';
-import type { OneWayNetwork } from './network.js';
+} from '../../../../src/control/forward/index.ts';
+import { dispatchBackend } from '../../../../src/control/manager/manager-dispatch.ts';
+import type { ManagerGroup } from '../../../../src/control/manager/manager-group.ts';
+import { Replica } from '../../../../src/control/manager/replica.ts';
+import { watchLeader } from '../../../../src/control/manager/watch-leader.ts';
+import type { RaftId } from '../../../../src/control/raft/index.ts';
+import type { Command, CommandBody } from '../../../../src/control/store/core/command.ts';
+import { clusterOf, secretsOf } from '../../../../src/control/store/core/decision.ts';
+import { formatMemberContext } from '../../../../src/control/wire/member-context.ts';
+import type { NodeId } from '../../../../src/model/swarm-model.ts';
+import { silent } from '../../../control/support.ts';
+import { MemoryDisk, MemoryStorage } from '../../../support/memory-storage.ts';
+import { addressOf, idOf } from '../../fleet/counts.ts';
+import type { OneWayNetwork } from './network.ts';
 
 /** A manager with the real Raft node, store, forwarding, dispatcher and leader watch. It has no TLS, and no orchestrator. */
 export class SimManager {

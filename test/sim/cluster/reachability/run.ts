@@ -1,5 +1,5 @@
-import { Prng } from '../../../../src/base/prng.js';
-import { ReachabilityWorld } from './world.js';
+import { Prng } from '../../../../src/base/prng.ts';
+import { ReachabilityWorld } from './world.ts';
 
 const PHASES = 3;
 /** After the network last changed, a majority accepts changes within this time. Later phases add the hold-down. */

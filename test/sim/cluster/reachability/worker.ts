@@ -1,13 +1,13 @@
 import type {
   AgentMessage,
   ManagerMessage,
-} from '../../../../src/control/dispatch/wire/messages.js';
-import { Channel } from '../../../../src/control/transport/channel.js';
-import type { NodeRegistration } from '../../../../src/control/wire/model.js';
-import type { NodeId } from '../../../../src/model/swarm-model.js';
-import { idOf } from '../../fleet/counts.js';
-import type { SimManager } from './manager.js';
-import type { OneWayNetwork } from './network.js';
+} from '../../../../src/control/dispatch/wire/messages.ts';
+import { Channel } from '../../../../src/control/transport/channel.ts';
+import type { NodeRegistration } from '../../../../src/control/wire/model.ts';
+import type { NodeId } from '../../../../src/model/swarm-model.ts';
+import { idOf } from '../../fleet/counts.ts';
+import type { SimManager } from './manager.ts';
+import type { OneWayNetwork } from './network.ts';
 
 const BEAT_MS = 1_000;
 const SILENCE_MS_MAX = 15_000;

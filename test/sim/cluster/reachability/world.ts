@@ -1,16 +1,16 @@
 import crypto from 'node:crypto';
 import { syncBuiltinESMExports } from 'node:module';
-import { Prng } from '../../../../src/base/prng.js';
-import type { CommandBody } from '../../../../src/control/store/core/command.js';
-import { SUPPORTED_LEVEL } from '../../../../src/model/feature-level.js';
-import type { NetworkId, NodeId } from '../../../../src/model/swarm-model.js';
-import { UNTRUSTED_MARK } from '../../../../src/model/untrusted.js';
-import { clusterCreate, networkSpec, node, REGISTRATION } from '../../../control/support.js';
-import { addressOf, idOf } from '../../fleet/counts.js';
-import { VirtualTime } from '../../fleet/virtual-time.js';
-import { SimManager } from './manager.js';
-import { type Block, OneWayNetwork } from './network.js';
-import { SimWorker } from './worker.js';
+import { Prng } from '../../../../src/base/prng.ts';
+import type { CommandBody } from '../../../../src/control/store/core/command.ts';
+import { SUPPORTED_LEVEL } from '../../../../src/model/feature-level.ts';
+import type { NetworkId, NodeId } from '../../../../src/model/swarm-model.ts';
+import { UNTRUSTED_MARK } from '../../../../src/model/untrusted.ts';
+import { clusterCreate, networkSpec, node, REGISTRATION } from '../../../control/support.ts';
+import { addressOf, idOf } from '../../fleet/counts.ts';
+import { VirtualTime } from '../../fleet/virtual-time.ts';
+import { SimManager } from './manager.ts';
+import { type Block, OneWayNetwork } from './network.ts';
+import { SimWorker } from './worker.ts';
 
 const OLDER_LEVEL = 11;
 

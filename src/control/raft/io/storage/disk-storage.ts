@@ -1,16 +1,16 @@
 import { join } from 'node:path';
-import { sumOf } from '../../../../base/collections.js';
-import { errorCode } from '../../../../base/error.js';
-import type { Logger } from '../../../../base/logger.js';
-import { corrupt, diskFull } from '../../core/errors.js';
-import { NO_HARD_STATE, NO_SNAPSHOT, recover, type WalRecovery } from '../../core/wal-recovery.js';
-import type { KeySource } from './encryption.js';
-import { type FileLayer, orDiskFull, realFiles } from './files.js';
-import { SnapshotStore } from './snapshot-store.js';
-import type { RaftStorage } from './storage.js';
-import { rewriteLast, type ScannedLog, scanLog, takeSpare } from './wal-open.js';
-import { SegmentPool } from './wal-segment.js';
-import { type ClosedSegment, WalWriter } from './wal-writer.js';
+import { sumOf } from '../../../../base/collections.ts';
+import { errorCode } from '../../../../base/error.ts';
+import type { Logger } from '../../../../base/logger.ts';
+import { corrupt, diskFull } from '../../core/errors.ts';
+import { NO_HARD_STATE, NO_SNAPSHOT, recover, type WalRecovery } from '../../core/wal-recovery.ts';
+import type { KeySource } from './encryption.ts';
+import { type FileLayer, orDiskFull, realFiles } from './files.ts';
+import { SnapshotStore } from './snapshot-store.ts';
+import type { RaftStorage } from './storage.ts';
+import { rewriteLast, type ScannedLog, scanLog, takeSpare } from './wal-open.ts';
+import { SegmentPool } from './wal-segment.ts';
+import { type ClosedSegment, WalWriter } from './wal-writer.ts';
 
 const SEGMENT_BYTES = 16 * 1024 * 1024;
 /** The older snapshot, with the log after it, is the fallback if the newest one is damaged. */

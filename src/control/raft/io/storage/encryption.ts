@@ -1,5 +1,5 @@
 import { hkdfSync } from 'node:crypto';
-import { NONCE_BYTES } from '../../wire/wal-frame.js';
+import { NONCE_BYTES } from '../../wire/wal-frame.ts';
 
 /** A data encryption key of this manager. */
 export interface StorageKey {

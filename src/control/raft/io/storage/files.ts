@@ -1,14 +1,14 @@
 import { constants, write as writeCallback } from 'node:fs';
 import { open, readdir, rename, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { errorCode } from '../../../../base/error.js';
+import { errorCode } from '../../../../base/error.ts';
 import {
   makePrivateFolder,
   PRIVATE_FILE_MODE,
   syncFolder,
-} from '../../../../base/io/durable-files.js';
-import { flushed } from '../../../../base/io/slow-disk.js';
-import { diskFull } from '../../core/errors.js';
+} from '../../../../base/io/durable-files.ts';
+import { flushed } from '../../../../base/io/slow-disk.ts';
+import { diskFull } from '../../core/errors.ts';
 
 /** File operations of the storage; tests substitute files that fail or lose writes. */
 export interface StorageFile {

@@ -1,14 +1,14 @@
 import { hkdfSync, randomBytes } from 'node:crypto';
 import { dirname } from 'node:path';
-import { decryptStored, encryptStored } from '../../../../base/io/aead.js';
+import { decryptStored, encryptStored } from '../../../../base/io/aead.ts';
 import {
   makePrivateFolder,
   readFileIfAny,
   removeTemporaries,
   writeFileAtomic,
-} from '../../../../base/io/durable-files.js';
-import { OperationQueue } from '../../../../base/io/operation-queue.js';
-import { corrupt, locked, newerSchema, wrongKey } from '../../core/errors.js';
+} from '../../../../base/io/durable-files.ts';
+import { OperationQueue } from '../../../../base/io/operation-queue.ts';
+import { corrupt, locked, newerSchema, wrongKey } from '../../core/errors.ts';
 import {
   decodeKeyFile,
   encodeKeyFile,
@@ -18,9 +18,9 @@ import {
   parseUnlockKey,
   type StoredKey,
   UNLOCK_KEY_BYTES,
-} from '../../wire/key-file.js';
-import type { KeySource, StorageKey } from './encryption.js';
-import { orDiskFull } from './files.js';
+} from '../../wire/key-file.ts';
+import type { KeySource, StorageKey } from './encryption.ts';
+import { orDiskFull } from './files.ts';
 
 const KEY_BYTES = 32;
 const ID_BYTES = 8;

@@ -1,9 +1,9 @@
 import { createHash, type Hash, randomBytes } from 'node:crypto';
 import { crc32 } from 'node:zlib';
-import { codec } from '../../../../base/codec.js';
-import { decryptStored, encryptStored } from '../../../../base/io/aead.js';
-import { corrupt, newerSchema, wrongKey } from '../../core/errors.js';
-import type { SnapshotMeta } from '../../core/types.js';
+import { codec } from '../../../../base/codec.ts';
+import { decryptStored, encryptStored } from '../../../../base/io/aead.ts';
+import { corrupt, newerSchema, wrongKey } from '../../core/errors.ts';
+import type { SnapshotMeta } from '../../core/types.ts';
 import {
   CHUNK_BYTES,
   contentBytes,
@@ -15,11 +15,11 @@ import {
   SNAPSHOT_TRAILER,
   type SnapshotDescription,
   TRAILER_BYTES,
-} from '../../wire/snapshot-file.js';
-import { SALT_BYTES, WAL_ENCRYPTION_OVERHEAD_BYTES } from '../../wire/wal-frame.js';
-import { fileKey, type KeySource, type StorageKey } from './encryption.js';
-import type { FileLayer, StorageFile } from './files.js';
-import type { SnapshotReader } from './storage.js';
+} from '../../wire/snapshot-file.ts';
+import { SALT_BYTES, WAL_ENCRYPTION_OVERHEAD_BYTES } from '../../wire/wal-frame.ts';
+import { fileKey, type KeySource, type StorageKey } from './encryption.ts';
+import type { FileLayer, StorageFile } from './files.ts';
+import type { SnapshotReader } from './storage.ts';
 
 const ENCRYPTED_CHUNK_BYTES = CHUNK_BYTES + WAL_ENCRYPTION_OVERHEAD_BYTES;
 /** Flush interval while writing: one long flush at the end would delay flushes of the log. */

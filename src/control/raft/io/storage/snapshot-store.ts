@@ -1,13 +1,13 @@
 import { join } from 'node:path';
-import type { Logger } from '../../../../base/logger.js';
-import { RaftStorageError } from '../../core/errors.js';
-import type { LogIndex, SnapshotMeta } from '../../core/types.js';
-import { NO_SNAPSHOT } from '../../core/wal-recovery.js';
-import type { SnapshotDescription } from '../../wire/snapshot-file.js';
-import type { KeySource } from './encryption.js';
-import { type FileLayer, orDiskFull } from './files.js';
-import { SnapshotFileReader, SnapshotFileWriter } from './snapshot-file.js';
-import type { SnapshotReader, SnapshotWriter } from './storage.js';
+import type { Logger } from '../../../../base/logger.ts';
+import { RaftStorageError } from '../../core/errors.ts';
+import type { LogIndex, SnapshotMeta } from '../../core/types.ts';
+import { NO_SNAPSHOT } from '../../core/wal-recovery.ts';
+import type { SnapshotDescription } from '../../wire/snapshot-file.ts';
+import type { KeySource } from './encryption.ts';
+import { type FileLayer, orDiskFull } from './files.ts';
+import { SnapshotFileReader, SnapshotFileWriter } from './snapshot-file.ts';
+import type { SnapshotReader, SnapshotWriter } from './storage.ts';
 
 export interface SnapshotStoreConfig {
   readonly folder: string;

@@ -5,8 +5,8 @@ import type {
   Membership,
   RaftRestart,
   SnapshotMeta,
-} from '../../core/types.js';
-import { encodeMembers } from '../../wire/members.js';
+} from '../../core/types.ts';
+import { encodeMembers } from '../../wire/members.ts';
 
 /** One write of a `RaftPersist`. Atomic: after a crash the storage has all of it, or nothing. */
 export interface StorageWrite {

@@ -1,14 +1,14 @@
 import { join } from 'node:path';
 import { crc32 } from 'node:zlib';
-import type { Logger } from '../../../../base/logger.js';
-import { corrupt, newerSchema, wrongKey } from '../../core/errors.js';
-import type { SnapshotMeta } from '../../core/types.js';
-import { isSelfContained, type RecoveredSegment } from '../../core/wal-recovery.js';
-import { isZero, type SegmentScan, scanSegment } from '../../core/wal-scan.js';
-import { decodeSegmentHeader, SEGMENT_HEADER_BYTES } from '../../wire/wal-frame.js';
-import type { KeySource } from './encryption.js';
-import { type FileLayer, withFile } from './files.js';
-import { decryptFrame, type Spare, segmentKey, segmentName, sequenceOf } from './wal-segment.js';
+import type { Logger } from '../../../../base/logger.ts';
+import { corrupt, newerSchema, wrongKey } from '../../core/errors.ts';
+import type { SnapshotMeta } from '../../core/types.ts';
+import { isSelfContained, type RecoveredSegment } from '../../core/wal-recovery.ts';
+import { isZero, type SegmentScan, scanSegment } from '../../core/wal-scan.ts';
+import { decodeSegmentHeader, SEGMENT_HEADER_BYTES } from '../../wire/wal-frame.ts';
+import type { KeySource } from './encryption.ts';
+import { type FileLayer, withFile } from './files.ts';
+import { decryptFrame, type Spare, segmentKey, segmentName, sequenceOf } from './wal-segment.ts';
 
 /** Bytes kept of a torn end, for later analysis. */
 const BROKEN_BYTES_MAX = 1024 * 1024;

@@ -1,8 +1,8 @@
 import { createSecretKey, type KeyObject, randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import { crc32 } from 'node:zlib';
-import { decryptAead, encryptAead } from '../../../../base/io/aead.js';
-import { SingleFlight } from '../../../../base/io/single-flight.js';
+import { decryptAead, encryptAead } from '../../../../base/io/aead.ts';
+import { SingleFlight } from '../../../../base/io/single-flight.ts';
 import {
   encodeSegmentHeader,
   FRAME_AAD_BYTES,
@@ -13,9 +13,9 @@ import {
   SEGMENT_HEADER_BYTES,
   WAL_FRAME_HEADER_BYTES,
   writeFrameHeader,
-} from '../../wire/wal-frame.js';
-import { fileKey, frameNonce, type StorageKey } from './encryption.js';
-import { type FileLayer, isSpaceError, type StorageFile, withFile } from './files.js';
+} from '../../wire/wal-frame.ts';
+import { fileKey, frameNonce, type StorageKey } from './encryption.ts';
+import { type FileLayer, isSpaceError, type StorageFile, withFile } from './files.ts';
 
 export function segmentKey(key: StorageKey, salt: Uint8Array, sequence: number): Buffer {
   return fileKey(key, salt, `raft log segment ${sequence}`);

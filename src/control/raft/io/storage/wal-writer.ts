@@ -1,13 +1,13 @@
-import { assert } from '../../../../base/assert.js';
-import { toError } from '../../../../base/error.js';
-import { quantileOf } from '../../../../base/quantile.js';
-import type { LogState } from '../../core/wal-recovery.js';
-import { entriesBytes } from '../../wire/entry.js';
-import { encodeWalRecords, type WalHead, type WalRecord } from '../../wire/wal-record.js';
-import type { KeySource } from './encryption.js';
-import { isSpaceError } from './files.js';
-import type { StorageFailure, StorageWrite } from './storage.js';
-import { type SegmentPool, type Spare, WalSegment } from './wal-segment.js';
+import { assert } from '../../../../base/assert.ts';
+import { toError } from '../../../../base/error.ts';
+import { quantileOf } from '../../../../base/quantile.ts';
+import type { LogState } from '../../core/wal-recovery.ts';
+import { entriesBytes } from '../../wire/entry.ts';
+import { encodeWalRecords, type WalHead, type WalRecord } from '../../wire/wal-record.ts';
+import type { KeySource } from './encryption.ts';
+import { isSpaceError } from './files.ts';
+import type { StorageFailure, StorageWrite } from './storage.ts';
+import { type SegmentPool, type Spare, WalSegment } from './wal-segment.ts';
 
 /** Largest flush of several writes. A single write may be larger. */
 const FLUSH_BYTES_MAX = 1024 * 1024;

@@ -1,6 +1,6 @@
 import type { Duplex } from 'node:stream';
-import { FRAME_HEADER_BYTES, FrameDecoder } from '../../../../base/frames.js';
-import { nowMs } from '../../../../base/io/driver.js';
+import { FRAME_HEADER_BYTES, FrameDecoder } from '../../../../base/frames.ts';
+import { nowMs } from '../../../../base/io/driver.ts';
 
 /** Time for a frame to arrive completely. */
 export const FRAME_MS_MAX = 10_000;

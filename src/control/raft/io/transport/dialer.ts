@@ -1,7 +1,7 @@
 import type { Duplex } from 'node:stream';
-import type { Prng } from '../../../../base/prng.js';
-import { Backoff } from '../../../core/backoff.js';
-import { discardStream } from '../../../transport/channel.js';
+import type { Prng } from '../../../../base/prng.ts';
+import { Backoff } from '../../../core/backoff.ts';
+import { discardStream } from '../../../transport/channel.ts';
 
 const RETRY_MS_FIRST = 50;
 const RETRY_MS_MAX = 1_000;

@@ -1,10 +1,10 @@
 import { crc32 } from 'node:zlib';
-import { codec } from '../../../../base/codec.js';
-import { encodeFrame } from '../../../../base/frames.js';
-import type { RaftId, RaftMessage, SnapshotMeta, Term } from '../../core/types.js';
-import { SNAPSHOT_META } from '../../wire/entry.js';
-import { RAFT_ID } from '../../wire/members.js';
-import { encodeMessages, MESSAGES_MAX, messageBytes } from '../../wire/message.js';
+import { codec } from '../../../../base/codec.ts';
+import { encodeFrame } from '../../../../base/frames.ts';
+import type { RaftId, RaftMessage, SnapshotMeta, Term } from '../../core/types.ts';
+import { SNAPSHOT_META } from '../../wire/entry.ts';
+import { RAFT_ID } from '../../wire/members.ts';
+import { encodeMessages, MESSAGES_MAX, messageBytes } from '../../wire/message.ts';
 
 /**
  * Frames between members: a big-endian u32 length and a body. A connection starts with `hello`. Then a connection for

@@ -1,11 +1,11 @@
 import type { Duplex } from 'node:stream';
-import { nowMs } from '../../../../base/io/driver.js';
-import type { Prng } from '../../../../base/prng.js';
-import type { RaftId, RaftMessage } from '../../core/types.js';
-import { messageBytes } from '../../wire/message.js';
-import { type ConnectionEnd, RaftConnection } from './connection.js';
-import { RaftDialer } from './dialer.js';
-import { encodeFrames, FRAME_BYTES_MAX } from './frames.js';
+import { nowMs } from '../../../../base/io/driver.ts';
+import type { Prng } from '../../../../base/prng.ts';
+import type { RaftId, RaftMessage } from '../../core/types.ts';
+import { messageBytes } from '../../wire/message.ts';
+import { type ConnectionEnd, RaftConnection } from './connection.ts';
+import { RaftDialer } from './dialer.ts';
+import { encodeFrames, FRAME_BYTES_MAX } from './frames.ts';
 
 /** Unsent bytes of a slow peer. Beyond that, messages are dropped; raft tolerates their loss. */
 const BACKLOG_BYTES_MAX = 4 << 20;

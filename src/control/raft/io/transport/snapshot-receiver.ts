@@ -1,11 +1,11 @@
 import type { Duplex } from 'node:stream';
-import type { Logger } from '../../../../base/logger.js';
-import { discardStream } from '../../../transport/channel.js';
-import type { RaftId, SnapshotMeta, Term } from '../../core/types.js';
-import type { SnapshotWriter } from '../storage/storage.js';
-import { encodeSnapshotFrame, SNAPSHOT_BYTES_MAX, type SnapshotFrame } from './frames.js';
-import { SnapshotStream, SnapshotStreamEnd } from './snapshot-stream.js';
-import { CHUNK_MS_MAX, FIRST_MS_MAX } from './snapshot-timers.js';
+import type { Logger } from '../../../../base/logger.ts';
+import { discardStream } from '../../../transport/channel.ts';
+import type { RaftId, SnapshotMeta, Term } from '../../core/types.ts';
+import type { SnapshotWriter } from '../storage/storage.ts';
+import { encodeSnapshotFrame, SNAPSHOT_BYTES_MAX, type SnapshotFrame } from './frames.ts';
+import { SnapshotStream, SnapshotStreamEnd } from './snapshot-stream.ts';
+import { CHUNK_MS_MAX, FIRST_MS_MAX } from './snapshot-timers.ts';
 
 /** Connections, including those being replaced. */
 const STREAMS_MAX = 8;

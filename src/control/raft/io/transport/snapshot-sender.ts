@@ -1,12 +1,12 @@
 import type { Duplex } from 'node:stream';
-import { nowMs } from '../../../../base/io/driver.js';
-import type { Logger } from '../../../../base/logger.js';
-import { discardStream } from '../../../transport/channel.js';
-import type { Member, RaftId, Term } from '../../core/types.js';
-import type { SnapshotReader } from '../storage/storage.js';
-import { CHUNK_BYTES_MAX, encodeHello, encodeSnapshotFrame } from './frames.js';
-import { SnapshotStream, SnapshotStreamEnd } from './snapshot-stream.js';
-import { DIAL_MS_MAX, SNAPSHOT_ANSWER_MS_MAX } from './snapshot-timers.js';
+import { nowMs } from '../../../../base/io/driver.ts';
+import type { Logger } from '../../../../base/logger.ts';
+import { discardStream } from '../../../transport/channel.ts';
+import type { Member, RaftId, Term } from '../../core/types.ts';
+import type { SnapshotReader } from '../storage/storage.ts';
+import { CHUNK_BYTES_MAX, encodeHello, encodeSnapshotFrame } from './frames.ts';
+import { SnapshotStream, SnapshotStreamEnd } from './snapshot-stream.ts';
+import { DIAL_MS_MAX, SNAPSHOT_ANSWER_MS_MAX } from './snapshot-timers.ts';
 
 /** Unacknowledged bytes. */
 const WINDOW_BYTES_MAX = 8 * CHUNK_BYTES_MAX;

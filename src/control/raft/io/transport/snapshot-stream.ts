@@ -1,12 +1,12 @@
 import type { Duplex } from 'node:stream';
-import { type ConnectionEnd, RaftConnection } from './connection.js';
+import { type ConnectionEnd, RaftConnection } from './connection.ts';
 import {
   decodeHello,
   decodeSnapshotFrame,
   type RaftHello,
   SNAPSHOT_FRAME_BYTES_MAX,
   type SnapshotFrame,
-} from './frames.js';
+} from './frames.ts';
 
 /** Received frames that were not requested yet: twice the number that a sender may have in flight. */
 const INBOX_MAX = 16;

@@ -1,13 +1,13 @@
 import type { Duplex } from 'node:stream';
-import { addCount } from '../../../../base/collections.js';
-import { onPathChange } from '../../../../base/io/peer-sockets.js';
-import type { Prng } from '../../../../base/prng.js';
-import { discardStream } from '../../../transport/channel.js';
-import type { Member, Membership, RaftId, RaftMessage } from '../../core/types.js';
-import { decodeMessages, isNewerBatch } from '../../wire/message.js';
-import { type ConnectionEnd, FRAME_MS_MAX, RaftConnection } from './connection.js';
-import { decodeHello, encodeHello, FRAME_BYTES_MAX } from './frames.js';
-import { type PeerStatus, RaftPeer } from './peer.js';
+import { addCount } from '../../../../base/collections.ts';
+import { onPathChange } from '../../../../base/io/peer-sockets.ts';
+import type { Prng } from '../../../../base/prng.ts';
+import { discardStream } from '../../../transport/channel.ts';
+import type { Member, Membership, RaftId, RaftMessage } from '../../core/types.ts';
+import { decodeMessages, isNewerBatch } from '../../wire/message.ts';
+import { type ConnectionEnd, FRAME_MS_MAX, RaftConnection } from './connection.ts';
+import { decodeHello, encodeHello, FRAME_BYTES_MAX } from './frames.ts';
+import { type PeerStatus, RaftPeer } from './peer.ts';
 
 /** Accepted connections that have not sent their hello yet. */
 const UNIDENTIFIED_MAX = 64;

@@ -6,9 +6,9 @@
  * Operators save the table with their own rules and load it at boot, so it must not depend on any link. It does not use
  * conntrack either, because one such rule would make the host track all its flows.
  */
-import { EXPECTED_MS, OUTCOME_WINDOW_MS } from '../../../../model/outcomes.js';
-import { CONSTANTS } from '../../../kernel/wire/layout.js';
-import { PORT_PROBE_MATCH } from '../../../wire/probe-mark.js';
+import { EXPECTED_MS, OUTCOME_WINDOW_MS } from '../../../../model/outcomes.ts';
+import { CONSTANTS } from '../../../kernel/wire/layout.ts';
+import { PORT_PROBE_MATCH } from '../../../wire/probe-mark.ts';
 
 export const FAMILIES = ['ip', 'ip6'] as const;
 export type FirewallFamily = (typeof FAMILIES)[number];

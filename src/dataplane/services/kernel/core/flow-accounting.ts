@@ -1,11 +1,11 @@
-import type { OutcomeTally } from '../../../../model/outcomes.js';
-import { CONSTANTS, NEW_FLOWS_MAX, offsetsOf, UDP_FLOWS_MAX } from '../../../kernel/wire/layout.js';
-import { PROTOCOL_UDP } from '../../../wire/ipv4.js';
-import { NO_BACKEND, type Ticket } from '../../balance/backend-set.js';
-import { RESPONSE_TIMEOUT_MS } from '../../balance/config.js';
-import type { FlowService, FrontendId, KernelFlowEnd } from '../../offload.js';
-import type { Flow } from './flow-store.js';
-import { type ServiceRow, type ServiceTables, textOfId } from './service-tables.js';
+import type { OutcomeTally } from '../../../../model/outcomes.ts';
+import { CONSTANTS, NEW_FLOWS_MAX, offsetsOf, UDP_FLOWS_MAX } from '../../../kernel/wire/layout.ts';
+import { PROTOCOL_UDP } from '../../../wire/ipv4.ts';
+import { NO_BACKEND, type Ticket } from '../../balance/backend-set.ts';
+import { RESPONSE_TIMEOUT_MS } from '../../balance/config.ts';
+import type { FlowService, FrontendId, KernelFlowEnd } from '../../offload.ts';
+import type { Flow } from './flow-store.ts';
+import { type ServiceRow, type ServiceTables, textOfId } from './service-tables.ts';
 
 const { EVENT_OPENED, EVENT_ACCEPTED, EVENT_ESTABLISHED, EVENT_REQUEST, EVENT_RESPONSE } =
   CONSTANTS;

@@ -1,13 +1,13 @@
-import { PacketBatch } from '../../../core/batch.js';
-import { CONSTANTS, encode } from '../../../kernel/wire/layout.js';
+import { PacketBatch } from '../../../core/batch.ts';
+import { CONSTANTS, encode } from '../../../kernel/wire/layout.ts';
 import {
   errorFrameBytes,
   resetFrameBytes,
   writeProhibited,
   writeReset,
-} from '../../../overlay/index.js';
-import type { FlowKey, FlowPacket } from '../wire/flow-packet.js';
-import type { FoundFlow } from './flow-store.js';
+} from '../../../overlay/index.ts';
+import type { FlowKey, FlowPacket } from '../wire/flow-packet.ts';
+import type { FoundFlow } from './flow-store.ts';
 
 /** No ICMP error quotes this many bytes. */
 const QUOTE_BYTES = 2048;

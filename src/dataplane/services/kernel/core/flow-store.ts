@@ -1,4 +1,4 @@
-import type { ByteMap } from '../../../kernel/core/mirror.js';
+import type { ByteMap } from '../../../kernel/core/mirror.ts';
 import {
   CONSTANTS,
   decode,
@@ -7,10 +7,10 @@ import {
   indexKey,
   type MapName,
   offsetsOf,
-} from '../../../kernel/wire/layout.js';
-import { PROTOCOL_UDP } from '../../../wire/ipv4.js';
-import { encodeClient } from '../wire/allowed-range.js';
-import { type FlowKey, FlowPacket } from '../wire/flow-packet.js';
+} from '../../../kernel/wire/layout.ts';
+import { PROTOCOL_UDP } from '../../../wire/ipv4.ts';
+import { encodeClient } from '../wire/allowed-range.ts';
+import { type FlowKey, FlowPacket } from '../wire/flow-packet.ts';
 
 const STATE_OFFSET = offsetsOf('flow').state;
 const QUOTAS = { flows: CONSTANTS.QUOTA_FLOWS, returns: CONSTANTS.QUOTA_RETURNS } as const;

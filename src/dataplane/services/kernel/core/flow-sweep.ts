@@ -1,11 +1,11 @@
-import { CONSTANTS, decode, type Fields } from '../../../kernel/wire/layout.js';
-import { PROTOCOL_TCP } from '../../../wire/ipv4.js';
-import type { FrontendId } from '../../offload.js';
-import { GONE_GRACE_MS, IDLE_MS } from '../../policy.js';
-import type { FlowKey } from '../wire/flow-packet.js';
-import { type FoundFlow, isDirectFlow } from './flow-store.js';
-import { textOfId } from './service-tables.js';
-import type { FlowParts } from './upcalls.js';
+import { CONSTANTS, decode, type Fields } from '../../../kernel/wire/layout.ts';
+import { PROTOCOL_TCP } from '../../../wire/ipv4.ts';
+import type { FrontendId } from '../../offload.ts';
+import { GONE_GRACE_MS, IDLE_MS } from '../../policy.ts';
+import type { FlowKey } from '../wire/flow-packet.ts';
+import { type FoundFlow, isDirectFlow } from './flow-store.ts';
+import { textOfId } from './service-tables.ts';
+import type { FlowParts } from './upcalls.ts';
 
 /** A map counts as crowded once this share of its entries is in use. */
 const CROWDED = 0.75;

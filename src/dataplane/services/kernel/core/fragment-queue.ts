@@ -1,9 +1,9 @@
-import { CONSTANTS, encode } from '../../../kernel/wire/layout.js';
-import { VIP_MAC } from '../../../overlay/index.js';
-import { EarlyFragments } from '../../early-fragments.js';
-import { type FlowKey, FlowPacket } from '../wire/flow-packet.js';
-import type { FlowSender } from './flow-sender.js';
-import type { FlowStore } from './flow-store.js';
+import { CONSTANTS, encode } from '../../../kernel/wire/layout.ts';
+import { VIP_MAC } from '../../../overlay/index.ts';
+import { EarlyFragments } from '../../early-fragments.ts';
+import { type FlowKey, FlowPacket } from '../wire/flow-packet.ts';
+import type { FlowSender } from './flow-sender.ts';
+import type { FlowStore } from './flow-store.ts';
 
 interface Fragmented {
   /** The packet's key in the map `fragmented`. */

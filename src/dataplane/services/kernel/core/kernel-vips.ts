@@ -1,14 +1,14 @@
-import { OutcomeTable } from '../../../../model/outcomes.js';
-import type { TablesUpdate } from '../../../overlay/index.js';
-import { type BalancedVip, listOutliers, VipBalancers } from '../../balance/vip-balancers.js';
-import type { VipOutliers } from '../../model.js';
+import { OutcomeTable } from '../../../../model/outcomes.ts';
+import type { TablesUpdate } from '../../../overlay/index.ts';
+import { type BalancedVip, listOutliers, VipBalancers } from '../../balance/vip-balancers.ts';
+import type { VipOutliers } from '../../model.ts';
 import {
   type FlowBackend,
   type FlowCounters,
   type FlowOffload,
   type FlowService,
   numberOfAddress,
-} from '../../offload.js';
+} from '../../offload.ts';
 
 type VipSet = TablesUpdate['vipsSet'][number];
 

@@ -17,14 +17,14 @@
  * - The maps outlive the process. Inherited entries keep serving until they are overwritten, or a `settle…` method
  *   deletes them.
  */
-import { entryOf, setOrDelete } from '../../../../base/collections.js';
-import { Mirror } from '../../../kernel/core/mirror.js';
-import { decode, encode, indexKey, MAPS } from '../../../kernel/wire/layout.js';
-import { BACKENDS_MAX } from '../../balance/backend-set.js';
-import type { FlowBackend, FlowService, FrontendId } from '../../offload.js';
-import { keepsBackend } from '../../policy.js';
-import { encodeRange } from '../wire/allowed-range.js';
-import type { FlowMaps } from './flow-store.js';
+import { entryOf, setOrDelete } from '../../../../base/collections.ts';
+import { Mirror } from '../../../kernel/core/mirror.ts';
+import { decode, encode, indexKey, MAPS } from '../../../kernel/wire/layout.ts';
+import { BACKENDS_MAX } from '../../balance/backend-set.ts';
+import type { FlowBackend, FlowService, FrontendId } from '../../offload.ts';
+import { keepsBackend } from '../../policy.ts';
+import { encodeRange } from '../wire/allowed-range.ts';
+import type { FlowMaps } from './flow-store.ts';
 
 /**
  * Share of the BPF maps' capacity that published ports may use. The rest is reserved for services' virtual IPs. Ports

@@ -1,14 +1,14 @@
-import { CONSTANTS, decode, encode, sizeOf } from '../../../kernel/wire/layout.js';
-import { PROTOCOL_TCP, PROTOCOL_UDP } from '../../../wire/ipv4.js';
-import { TCP_ACK, TCP_RST, TCP_SYN } from '../../../wire/tcp.js';
-import { NO_BACKEND, type Ticket } from '../../balance/backend-set.js';
-import { ATTEMPTS_MAX, RETRY_AFTER_MS } from '../../policy.js';
-import { type FlowKey, FlowPacket } from '../wire/flow-packet.js';
-import type { FlowAccounting } from './flow-accounting.js';
-import type { FlowSender } from './flow-sender.js';
-import { type FlowStore, type FoundFlow, isDirectFlow } from './flow-store.js';
-import { FragmentQueue } from './fragment-queue.js';
-import type { ServiceRow, ServiceTables } from './service-tables.js';
+import { CONSTANTS, decode, encode, sizeOf } from '../../../kernel/wire/layout.ts';
+import { PROTOCOL_TCP, PROTOCOL_UDP } from '../../../wire/ipv4.ts';
+import { TCP_ACK, TCP_RST, TCP_SYN } from '../../../wire/tcp.ts';
+import { NO_BACKEND, type Ticket } from '../../balance/backend-set.ts';
+import { ATTEMPTS_MAX, RETRY_AFTER_MS } from '../../policy.ts';
+import { type FlowKey, FlowPacket } from '../wire/flow-packet.ts';
+import type { FlowAccounting } from './flow-accounting.ts';
+import type { FlowSender } from './flow-sender.ts';
+import { type FlowStore, type FoundFlow, isDirectFlow } from './flow-store.ts';
+import { FragmentQueue } from './fragment-queue.ts';
+import type { ServiceRow, ServiceTables } from './service-tables.ts';
 
 const { DO_ANSWER, DO_OPEN, DO_PROXY, DO_REOPEN, DO_SEND, FLOW_OPENING } = CONSTANTS;
 

@@ -1,6 +1,6 @@
 import { closeSync, writevSync } from 'node:fs';
-import { type Poll, pollReadable } from '../../../../base/io/poll-readable.js';
-import { calls, VNET_HEADER_BYTES } from '../../../io/index.js';
+import { type Poll, pollReadable } from '../../../../base/io/poll-readable.ts';
+import { calls, VNET_HEADER_BYTES } from '../../../io/index.ts';
 
 const FRAMES_PER_TURN = 128;
 const NO_OFFLOADS = Buffer.alloc(VNET_HEADER_BYTES);

@@ -1,8 +1,8 @@
 import { closeSync } from 'node:fs';
-import { isErrno } from '../../../io/index.js';
-import { BpfMap, openMap } from '../../../kernel/io/bpf.js';
-import { encode, MAPS } from '../../../kernel/wire/layout.js';
-import type { FindDetour } from '../../offload.js';
+import { isErrno } from '../../../io/index.ts';
+import { BpfMap, openMap } from '../../../kernel/io/bpf.ts';
+import { encode, MAPS } from '../../../kernel/wire/layout.ts';
+import type { FindDetour } from '../../offload.ts';
 
 /** The map is opened anew for each look-up, so that no descriptor keeps it alive when the kernel path is removed. */
 export const findDetour: FindDetour = (mapId, client, client_port, server_port) => {

@@ -1,5 +1,5 @@
 import koffi from 'koffi';
-import { calls, check } from '../../../io/index.js';
+import { calls, check } from '../../../io/index.ts';
 
 const PROT_READ = 1;
 const PROT_WRITE = 2;

@@ -1,6 +1,6 @@
-import { type Poll, pollReadable } from '../../../../base/io/poll-readable.js';
-import { MAPS } from '../../../kernel/wire/layout.js';
-import { EventRing } from './event-ring.js';
+import { type Poll, pollReadable } from '../../../../base/io/poll-readable.ts';
+import { MAPS } from '../../../kernel/wire/layout.ts';
+import { EventRing } from './event-ring.ts';
 
 /** A wake-up with cold caches costs as much as the events of 70 connections, so ordinary events wait this long. */
 const EVENT_INTERVAL_MS = 100;

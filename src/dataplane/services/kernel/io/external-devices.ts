@@ -1,13 +1,13 @@
 import { networkInterfaces } from 'node:os';
 import { isDeepStrictEqual } from 'node:util';
-import type { HostState } from '../../../host/index.js';
-import { findLink, type Link, listLinks, type Netlink } from '../../../io/index.js';
-import { Mirror } from '../../../kernel/core/mirror.js';
-import { GATE_FILTER } from '../../../kernel/io/devices.js';
-import type { Programs } from '../../../kernel/io/programs.js';
-import { encode, indexKey, MAPS, PRESENT } from '../../../kernel/wire/layout.js';
-import { parseAddress } from '../../../wire/address.js';
-import { chooseExternalLinks } from '../core/external-links.js';
+import type { HostState } from '../../../host/index.ts';
+import { findLink, type Link, listLinks, type Netlink } from '../../../io/index.ts';
+import { Mirror } from '../../../kernel/core/mirror.ts';
+import { GATE_FILTER } from '../../../kernel/io/devices.ts';
+import type { Programs } from '../../../kernel/io/programs.ts';
+import { encode, indexKey, MAPS, PRESENT } from '../../../kernel/wire/layout.ts';
+import { parseAddress } from '../../../wire/address.ts';
+import { chooseExternalLinks } from '../core/external-links.ts';
 
 const MTU_BYTES_MAX = 0xffff;
 const OWNER = 'links of published ports';

@@ -1,13 +1,13 @@
 /** Declares the table of ../core/firewall-rules.ts, and reads what it has found out about the host's rules. */
 import { existsSync } from 'node:fs';
-import { EXPECTED_MS, OUTCOME_WINDOW_MS } from '../../../../model/outcomes.js';
-import { type HostState, hasNftables, hasNftSampling, itemName } from '../../../host/index.js';
-import { queryNftSet } from '../../../io/index.js';
-import { FIREWALL_FILTER, PORTS_TABLE } from '../../../kernel/io/devices.js';
-import type { Programs } from '../../../kernel/io/programs.js';
-import type { BlockedClient } from '../../offload.js';
-import type { KernelObstacle } from '../../policy.js';
-import { FAMILIES, type FirewallFamily, firewallRules } from '../core/firewall-rules.js';
+import { EXPECTED_MS, OUTCOME_WINDOW_MS } from '../../../../model/outcomes.ts';
+import { type HostState, hasNftables, hasNftSampling, itemName } from '../../../host/index.ts';
+import { queryNftSet } from '../../../io/index.ts';
+import { FIREWALL_FILTER, PORTS_TABLE } from '../../../kernel/io/devices.ts';
+import type { Programs } from '../../../kernel/io/programs.ts';
+import type { BlockedClient } from '../../offload.ts';
+import type { KernelObstacle } from '../../policy.ts';
+import { FAMILIES, type FirewallFamily, firewallRules } from '../core/firewall-rules.ts';
 
 /** A SYN that has not left this long after its output hook began was dropped. */
 const SENT_WITHIN_MS = 400;

@@ -1,6 +1,6 @@
 /** Keys of the trie `allowed_ranges`. */
-import type { AddressRange } from '../../../../base/address-ranges.js';
-import { encode, offsetsOf, sizeOf } from '../../../kernel/wire/layout.js';
+import type { AddressRange } from '../../../../base/address-ranges.ts';
+import { encode, offsetsOf, sizeOf } from '../../../kernel/wire/layout.ts';
 
 const AT = offsetsOf('allowed_range');
 const PORT_BITS = (AT.client - AT.server) * 8;

@@ -2,10 +2,10 @@
  * Reads and rewrites the frames on the balancer's TAP. Their checksums are complete, except those of kept first frames.
  */
 
-import { type Fields, readWords } from '../../../kernel/wire/layout.js';
-import { addBytes, finishChecksum } from '../../../wire/checksum.js';
-import { ETHERNET_HEADER_BYTES } from '../../../wire/ethernet.js';
-import { ICMP_HEADER_BYTES } from '../../../wire/icmp.js';
+import { type Fields, readWords } from '../../../kernel/wire/layout.ts';
+import { addBytes, finishChecksum } from '../../../wire/checksum.ts';
+import { ETHERNET_HEADER_BYTES } from '../../../wire/ethernet.ts';
+import { ICMP_HEADER_BYTES } from '../../../wire/icmp.ts';
 import {
   IPV4_CHECKSUM_OFFSET,
   IPV4_FRAGMENT_MASK,
@@ -19,7 +19,7 @@ import {
   PROTOCOL_TCP,
   PROTOCOL_UDP,
   pseudoHeaderSum4,
-} from '../../../wire/ipv4.js';
+} from '../../../wire/ipv4.ts';
 import {
   IPV6_FRAGMENT_BYTES,
   IPV6_FRAGMENT_MASK,
@@ -27,8 +27,8 @@ import {
   IPV6_SOURCE_OFFSET,
   PROTOCOL_FRAGMENT,
   pseudoHeaderSum6,
-} from '../../../wire/ipv6.js';
-import { TCP_CHECKSUM_OFFSET, TCP_FLAGS_OFFSET, TCP_HEADER_BYTES } from '../../../wire/tcp.js';
+} from '../../../wire/ipv6.ts';
+import { TCP_CHECKSUM_OFFSET, TCP_FLAGS_OFFSET, TCP_HEADER_BYTES } from '../../../wire/tcp.ts';
 
 export type FlowKey = Fields<'flow_key'>;
 

@@ -1,6 +1,6 @@
-import { type BindTo, rangesInclude } from '../../../../base/address-ranges.js';
-import { BIND_ADDRESSES_MAX } from '../../model.js';
-import { addressWords } from '../../ports/client-address.js';
+import { type BindTo, rangesInclude } from '../../../../base/address-ranges.ts';
+import { BIND_ADDRESSES_MAX } from '../../model.ts';
+import { addressWords } from '../../ports/client-address.ts';
 
 /** Listens on all addresses, IPv4 and IPv6. */
 export const ANY_ADDRESS: readonly string[] = ['::'];

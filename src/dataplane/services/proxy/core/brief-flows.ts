@@ -1,5 +1,5 @@
-import { entryOf } from '../../../../base/collections.js';
-import { type ClientShares, clientKey } from './client-shares.js';
+import { entryOf } from '../../../../base/collections.ts';
+import { type ClientShares, clientKey } from './client-shares.ts';
 
 /** native/proxy/brief-flows.h has the same values, and their reasons. */
 const LASTING_DATAGRAMS = 3;

@@ -1,5 +1,5 @@
-import { addCount } from '../../../../base/collections.js';
-import { addressWords, reduceToClient } from '../../ports/client-address.js';
+import { addCount } from '../../../../base/collections.ts';
+import { addressWords, reduceToClient } from '../../ports/client-address.ts';
 
 /** Limits each client (IPv4 address or IPv6 /64) to half of all flows. */
 export class ClientShares {

@@ -1,4 +1,4 @@
-import { dropOldest } from '../../../../base/collections.js';
+import { dropOldest } from '../../../../base/collections.ts';
 
 /** IPv4-only backends that a driver remembers; beyond that, the oldest is forgotten. */
 export const IPV4_ONLY_MAX = 4096;

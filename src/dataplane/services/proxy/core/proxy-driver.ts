@@ -1,4 +1,4 @@
-import type { Ticket } from '../../balance/backend-set.js';
+import type { Ticket } from '../../balance/backend-set.ts';
 import type {
   BackendResponse,
   ChosenBackend,
@@ -6,7 +6,7 @@ import type {
   ListenFailure,
   OpenFlow,
   PortProtocol,
-} from '../../model.js';
+} from '../../model.ts';
 
 /**
  * Accepts flows, connects them to the backends that `ProxyPolicy` selects, and relays their bytes. `portable` uses

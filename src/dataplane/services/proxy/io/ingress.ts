@@ -1,20 +1,20 @@
 import { performance } from 'node:perf_hooks';
 import { setImmediate } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
-import { addHousekeeping } from '../../../../base/io/housekeeping.js';
-import type { FlowItem } from '../../../../model/listings.js';
-import type { PortOutcomes } from '../../../../model/outcomes.js';
-import type { IngressLink, PortState, PublishedPort } from '../../model.js';
-import type { FindDetour, FlowOffload } from '../../offload.js';
-import { GONE_GRACE_MS } from '../../policy.js';
-import { type FindListeners, isInside } from '../../ports/host-routes.js';
-import type { TasksChange } from '../../ports/ingress-tasks.js';
-import { NodePorts, type NodePortsOptions } from '../../ports/node-ports.js';
-import { type PortStats, PortTable } from '../../ports/port-table.js';
-import { addPortStats, endedCounters } from '../../ports/port-totals.js';
-import { bindAddresses, type OwnAddress } from '../core/bind.js';
-import type { DetachedSocket, ProxyDriver, ProxyPolicy } from '../core/proxy-driver.js';
-import { listOwnAddresses } from './own-addresses.js';
+import { addHousekeeping } from '../../../../base/io/housekeeping.ts';
+import type { FlowItem } from '../../../../model/listings.ts';
+import type { PortOutcomes } from '../../../../model/outcomes.ts';
+import type { IngressLink, PortState, PublishedPort } from '../../model.ts';
+import type { FindDetour, FlowOffload } from '../../offload.ts';
+import { GONE_GRACE_MS } from '../../policy.ts';
+import { type FindListeners, isInside } from '../../ports/host-routes.ts';
+import type { TasksChange } from '../../ports/ingress-tasks.ts';
+import { NodePorts, type NodePortsOptions } from '../../ports/node-ports.ts';
+import { type PortStats, PortTable } from '../../ports/port-table.ts';
+import { addPortStats, endedCounters } from '../../ports/port-totals.ts';
+import { bindAddresses, type OwnAddress } from '../core/bind.ts';
+import type { DetachedSocket, ProxyDriver, ProxyPolicy } from '../core/proxy-driver.ts';
+import { listOwnAddresses } from './own-addresses.ts';
 
 export interface IngressOptions extends NodePortsOptions {
   /** Random and specific to this node. */

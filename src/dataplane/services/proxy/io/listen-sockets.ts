@@ -1,9 +1,9 @@
 import type { Socket as UdpSocket } from 'node:dgram';
 import type { Socket as TcpSocket } from 'node:net';
-import { entryOf } from '../../../../base/collections.js';
-import type { ListenFailure } from '../../model.js';
-import { ANY_ADDRESS } from '../core/bind.js';
-import type { ProxyDriverOptions, ProxyPolicy } from '../core/proxy-driver.js';
+import { entryOf } from '../../../../base/collections.ts';
+import type { ListenFailure } from '../../model.ts';
+import { ANY_ADDRESS } from '../core/bind.ts';
+import type { ProxyDriverOptions, ProxyPolicy } from '../core/proxy-driver.ts';
 
 /** Sockets that connect from another network namespace, for ports in host mode. */
 export interface NamespaceSockets {

@@ -17,8 +17,8 @@
 import { closeSync } from 'node:fs';
 import { performance } from 'node:perf_hooks';
 import { getSystemErrorName } from 'node:util';
-import { entryOf } from '../../../../base/collections.js';
-import { compareFields } from '../../../../base/compare-fields.js';
+import { entryOf } from '../../../../base/collections.ts';
+import { compareFields } from '../../../../base/compare-fields.ts';
 import {
   DATAGRAM_DROPS,
   DETACHED,
@@ -30,10 +30,10 @@ import {
   EVENT_WORDS,
   type ProxyBinding,
   type ProxyHandle,
-} from '../../../core/proxy-binding.js';
-import { formatAddress, parseAddress } from '../../../wire/address.js';
-import { type Ticket, withoutTrial } from '../../balance/backend-set.js';
-import { RESPONSE_TIMEOUT_MS } from '../../balance/config.js';
+} from '../../../core/proxy-binding.ts';
+import { formatAddress, parseAddress } from '../../../wire/address.ts';
+import { type Ticket, withoutTrial } from '../../balance/backend-set.ts';
+import { RESPONSE_TIMEOUT_MS } from '../../balance/config.ts';
 import {
   type ChosenBackend,
   FLOW_ENDS,
@@ -42,8 +42,8 @@ import {
   type OpenFlow,
   type PortProtocol,
   RESPONSES,
-} from '../../model.js';
-import { IDLE_MS, MOVE_GRACE_MS } from '../../policy.js';
+} from '../../model.ts';
+import { IDLE_MS, MOVE_GRACE_MS } from '../../policy.ts';
 import type {
   DetachedFlow,
   DetachedSocket,
@@ -51,7 +51,7 @@ import type {
   ProxyDriverOptions,
   ProxyPolicy,
   TakeSocket,
-} from '../core/proxy-driver.js';
+} from '../core/proxy-driver.ts';
 
 /** Maximum open TCP flows. Each needs two file descriptors, so a low descriptor limit reduces this. */
 const NATIVE_FLOWS_MAX = 65_536;

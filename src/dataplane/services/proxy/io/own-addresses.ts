@@ -1,5 +1,5 @@
 import { networkInterfaces } from 'node:os';
-import type { OwnAddress } from '../core/bind.js';
+import type { OwnAddress } from '../core/bind.ts';
 
 /** Lists the addresses of this host to which a published port can be bound. */
 export function listOwnAddresses(): readonly OwnAddress[] {

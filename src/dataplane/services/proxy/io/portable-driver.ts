@@ -1,8 +1,8 @@
-import type { OpenFlow, PortProtocol } from '../../model.js';
-import type { ProxyDriver, ProxyPolicy } from '../core/proxy-driver.js';
-import type { PortableOptions } from './listen-sockets.js';
-import { TcpProxy } from './tcp-proxy.js';
-import { UdpProxy } from './udp-proxy.js';
+import type { OpenFlow, PortProtocol } from '../../model.ts';
+import type { ProxyDriver, ProxyPolicy } from '../core/proxy-driver.ts';
+import type { PortableOptions } from './listen-sockets.ts';
+import { TcpProxy } from './tcp-proxy.ts';
+import { UdpProxy } from './udp-proxy.ts';
 
 /** Proxies published ports with `node:net` and `node:dgram`, as the fallback for the native driver. */
 export class PortableProxyDriver implements ProxyDriver {

@@ -1,16 +1,16 @@
 import { once } from 'node:events';
 import { createServer, type Server, Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
-import { resetSocket } from '../../../../base/io/reset-socket.js';
-import { withoutPrefix } from '../../../../base/ip-address.js';
-import type { Ticket } from '../../balance/backend-set.js';
-import { RESPONSE_TIMEOUT_MS } from '../../balance/config.js';
-import type { ChosenBackend, FlowEnd, OpenFlow } from '../../model.js';
-import { KEEPALIVE_MS } from '../../policy.js';
-import { ClientShares } from '../core/client-shares.js';
-import { Ipv4Only } from '../core/ipv4-only.js';
-import { type FlowAddress, proxyHeader } from '../wire/proxy-protocol.js';
-import { errnoOf, isWithoutIpv6, ListenSockets, type PortableOptions } from './listen-sockets.js';
+import { resetSocket } from '../../../../base/io/reset-socket.ts';
+import { withoutPrefix } from '../../../../base/ip-address.ts';
+import type { Ticket } from '../../balance/backend-set.ts';
+import { RESPONSE_TIMEOUT_MS } from '../../balance/config.ts';
+import type { ChosenBackend, FlowEnd, OpenFlow } from '../../model.ts';
+import { KEEPALIVE_MS } from '../../policy.ts';
+import { ClientShares } from '../core/client-shares.ts';
+import { Ipv4Only } from '../core/ipv4-only.ts';
+import { type FlowAddress, proxyHeader } from '../wire/proxy-protocol.ts';
+import { errnoOf, isWithoutIpv6, ListenSockets, type PortableOptions } from './listen-sockets.ts';
 
 /** Open TCP flows, two descriptors each. */
 const TCP_FLOWS_MAX = 16_384;

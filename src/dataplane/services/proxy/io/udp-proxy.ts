@@ -1,16 +1,16 @@
 import { createSocket, type RemoteInfo, type Socket } from 'node:dgram';
 import { once } from 'node:events';
 import { performance } from 'node:perf_hooks';
-import { bindUdp } from '../../../../base/io/bind-udp.js';
-import { literalLookup } from '../../../../base/io/literal-lookup.js';
-import { withoutPrefix } from '../../../../base/ip-address.js';
-import type { Ticket } from '../../balance/backend-set.js';
-import type { ChosenBackend, FlowEnd, OpenFlow } from '../../model.js';
-import { IDLE_MS } from '../../policy.js';
-import { BriefFlows } from '../core/brief-flows.js';
-import { ClientShares } from '../core/client-shares.js';
-import { proxyHeader } from '../wire/proxy-protocol.js';
-import { isWithoutIpv6, ListenSockets, type PortableOptions } from './listen-sockets.js';
+import { bindUdp } from '../../../../base/io/bind-udp.ts';
+import { literalLookup } from '../../../../base/io/literal-lookup.ts';
+import { withoutPrefix } from '../../../../base/ip-address.ts';
+import type { Ticket } from '../../balance/backend-set.ts';
+import type { ChosenBackend, FlowEnd, OpenFlow } from '../../model.ts';
+import { IDLE_MS } from '../../policy.ts';
+import { BriefFlows } from '../core/brief-flows.ts';
+import { ClientShares } from '../core/client-shares.ts';
+import { proxyHeader } from '../wire/proxy-protocol.ts';
+import { isWithoutIpv6, ListenSockets, type PortableOptions } from './listen-sockets.ts';
 
 /** Open UDP flows, one socket each. */
 const UDP_FLOWS_MAX = 4096;

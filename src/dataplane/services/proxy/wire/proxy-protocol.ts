@@ -1,5 +1,5 @@
-import { withoutZone } from '../../../../base/ip-address.js';
-import { parseAddress } from '../../../wire/address.js';
+import { withoutZone } from '../../../../base/ip-address.ts';
+import { parseAddress } from '../../../wire/address.ts';
 
 export interface FlowAddress {
   /** May be IPv4-mapped, as reported by dual-stack sockets. */

@@ -1,5 +1,5 @@
-import { mixHash } from '../../../core/hash.js';
-import { IDLE_MS } from '../../policy.js';
+import { mixHash } from '../../../core/hash.ts';
+import { IDLE_MS } from '../../policy.ts';
 
 /** Flows through VIPs that one node tracks; a new one beyond evicts another, see `victim`. */
 export const VIP_FLOWS_MAX = 65_536;

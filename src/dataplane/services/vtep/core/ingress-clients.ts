@@ -1,11 +1,11 @@
-import type { PacketBatch } from '../../../core/batch.js';
-import type { BatchClock } from '../../../overlay/core/batch-clock.js';
-import { type CounterWriter, REPLY_INDEX } from '../../../overlay/core/counters.js';
-import type { GeneratedFrames } from '../../../overlay/core/generated-frames.js';
-import { errorFrameBytes, writeProhibited } from '../../../overlay/core/replies.js';
-import type { SegmentState, SegmentTable } from '../../../overlay/core/segments.js';
-import type { ClientStage, VtepParts } from '../../../overlay/core/service-stages.js';
-import { ABSENT } from '../../../overlay/core/word-table.js';
+import type { PacketBatch } from '../../../core/batch.ts';
+import type { BatchClock } from '../../../overlay/core/batch-clock.ts';
+import { type CounterWriter, REPLY_INDEX } from '../../../overlay/core/counters.ts';
+import type { GeneratedFrames } from '../../../overlay/core/generated-frames.ts';
+import { errorFrameBytes, writeProhibited } from '../../../overlay/core/replies.ts';
+import type { SegmentState, SegmentTable } from '../../../overlay/core/segments.ts';
+import type { ClientStage, VtepParts } from '../../../overlay/core/service-stages.ts';
+import { ABSENT } from '../../../overlay/core/word-table.ts';
 import {
   ETHERNET_HEADER_BYTES,
   ETHERNET_SOURCE_OFFSET,
@@ -13,12 +13,12 @@ import {
   ETHERTYPE_IPV4,
   ETHERTYPE_IPV6,
   readMac,
-} from '../../../wire/ethernet.js';
-import { IPV4_HEADER_BYTES, IPV4_SOURCE_OFFSET } from '../../../wire/ipv4.js';
-import { IPV6_HEADER_BYTES, IPV6_SOURCE_OFFSET } from '../../../wire/ipv6.js';
-import { swapPorts } from '../../../wire/udp.js';
-import { RETURN_NUMBER } from './return-path-table.js';
-import { ReturnPaths, type SavedReturnPath } from './return-paths.js';
+} from '../../../wire/ethernet.ts';
+import { IPV4_HEADER_BYTES, IPV4_SOURCE_OFFSET } from '../../../wire/ipv4.ts';
+import { IPV6_HEADER_BYTES, IPV6_SOURCE_OFFSET } from '../../../wire/ipv6.ts';
+import { swapPorts } from '../../../wire/udp.ts';
+import { RETURN_NUMBER } from './return-path-table.ts';
+import { ReturnPaths, type SavedReturnPath } from './return-paths.ts';
 
 /**
  * Packets between local tasks and clients outside the overlay, on the ingress network. A node that

@@ -14,17 +14,17 @@
  * - Any packet from the client recreates a lost entry, so an eviction costs a retransmission.
  * - A client's RST counts only at the expected sequence number: https://www.rfc-editor.org/rfc/rfc5961#section-3.2
  */
-import type { PacketBatch } from '../../../core/batch.js';
-import { ETHERNET_SOURCE_OFFSET, ETHERNET_TYPE_OFFSET } from '../../../wire/ethernet.js';
-import { ICMP_HEADER_BYTES, isIcmpError } from '../../../wire/icmp.js';
-import { isIcmpv6Error } from '../../../wire/icmpv6.js';
+import type { PacketBatch } from '../../../core/batch.ts';
+import { ETHERNET_SOURCE_OFFSET, ETHERNET_TYPE_OFFSET } from '../../../wire/ethernet.ts';
+import { ICMP_HEADER_BYTES, isIcmpError } from '../../../wire/icmp.ts';
+import { isIcmpv6Error } from '../../../wire/icmpv6.ts';
 import {
   IPV4_TOTAL_LENGTH_OFFSET,
   PROTOCOL_ICMP,
   PROTOCOL_TCP,
   PROTOCOL_UDP,
-} from '../../../wire/ipv4.js';
-import { PROTOCOL_ICMPV6 } from '../../../wire/ipv6.js';
+} from '../../../wire/ipv4.ts';
+import { PROTOCOL_ICMPV6 } from '../../../wire/ipv6.ts';
 import {
   decodeTcpHeader,
   TCP_ACK,
@@ -32,12 +32,12 @@ import {
   TCP_FLAGS_OFFSET,
   TCP_RST,
   TCP_SYN,
-} from '../../../wire/tcp.js';
-import { swapPorts, UDP_HEADER_BYTES } from '../../../wire/udp.js';
-import { findUsed } from './find-used.js';
-import { RETURN_NUMBER, RETURN_SLOT, RETURN_WORDS, ReturnPathTable } from './return-path-table.js';
-import { acknowledgesFin, advance, isInOrder, isNear, isNext } from './tcp-ends.js';
-import { VipPacket } from './vip-packet.js';
+} from '../../../wire/tcp.ts';
+import { swapPorts, UDP_HEADER_BYTES } from '../../../wire/udp.ts';
+import { findUsed } from './find-used.ts';
+import { RETURN_NUMBER, RETURN_SLOT, RETURN_WORDS, ReturnPathTable } from './return-path-table.ts';
+import { acknowledgesFin, advance, isInOrder, isNear, isNext } from './tcp-ends.ts';
+import { VipPacket } from './vip-packet.ts';
 
 /**
  * For how many external TCP connections we remember the node that forwarded them, so that replies can return through

@@ -1,10 +1,10 @@
-import { GeneratedFrames } from '../../../overlay/core/generated-frames.js';
-import type { SavedSession } from '../../../overlay/core/policy-stage.js';
-import { Vtep, type VtepConfig } from '../../../overlay/core/vtep.js';
-import { IngressClients } from './ingress-clients.js';
-import type { SavedReturnPath } from './return-paths.js';
-import type { SavedVipFlow } from './vip-flows.js';
-import { VipPlane } from './vips.js';
+import { GeneratedFrames } from '../../../overlay/core/generated-frames.ts';
+import type { SavedSession } from '../../../overlay/core/policy-stage.ts';
+import { Vtep, type VtepConfig } from '../../../overlay/core/vtep.ts';
+import { IngressClients } from './ingress-clients.ts';
+import type { SavedReturnPath } from './return-paths.ts';
+import type { SavedVipFlow } from './vip-flows.ts';
+import { VipPlane } from './vips.ts';
 
 /** What the core has learned from packets, as JSON. */
 export interface SavedFlows {

@@ -1,14 +1,14 @@
-import type { PacketBatch } from '../../../core/batch.js';
-import { type CounterWriter, TOTAL_INDEX } from '../../../overlay/core/counters.js';
-import type { PolicyStage } from '../../../overlay/core/policy-stage.js';
-import type { SegmentState, SegmentTable } from '../../../overlay/core/segments.js';
-import { macHigh, macLow, readMac } from '../../../wire/ethernet.js';
-import { PROTOCOL_TCP } from '../../../wire/ipv4.js';
-import { TCP_ACK, TCP_FLAGS_OFFSET, TCP_RST, TCP_SYN } from '../../../wire/tcp.js';
-import { swapPorts } from '../../../wire/udp.js';
-import { NO_BACKEND, type Ticket } from '../../balance/backend-set.js';
-import { ATTEMPTS_MAX, keepsBackend, RETRY_AFTER_MS } from '../../policy.js';
-import { findUsed } from './find-used.js';
+import type { PacketBatch } from '../../../core/batch.ts';
+import { type CounterWriter, TOTAL_INDEX } from '../../../overlay/core/counters.ts';
+import type { PolicyStage } from '../../../overlay/core/policy-stage.ts';
+import type { SegmentState, SegmentTable } from '../../../overlay/core/segments.ts';
+import { macHigh, macLow, readMac } from '../../../wire/ethernet.ts';
+import { PROTOCOL_TCP } from '../../../wire/ipv4.ts';
+import { TCP_ACK, TCP_FLAGS_OFFSET, TCP_RST, TCP_SYN } from '../../../wire/tcp.ts';
+import { swapPorts } from '../../../wire/udp.ts';
+import { NO_BACKEND, type Ticket } from '../../balance/backend-set.ts';
+import { ATTEMPTS_MAX, keepsBackend, RETRY_AFTER_MS } from '../../policy.ts';
+import { findUsed } from './find-used.ts';
 import {
   BACKEND,
   BACKEND_PORTS,
@@ -23,11 +23,11 @@ import {
   TCP_OPENING,
   UDP_FLOW,
   VIP,
-} from './flow-table.js';
-import type { VipPacket } from './vip-packet.js';
-import type { VipResets } from './vip-resets.js';
-import type { VipBackendTarget, VipServices } from './vip-services.js';
-import type { VipTracker } from './vip-tracker.js';
+} from './flow-table.ts';
+import type { VipPacket } from './vip-packet.ts';
+import type { VipResets } from './vip-resets.ts';
+import type { VipBackendTarget, VipServices } from './vip-services.ts';
+import type { VipTracker } from './vip-tracker.ts';
 
 /** `FlowTable.nextIdle` is called this often in each batch. */
 const EXPIRY_CHECKS = 4;

@@ -1,9 +1,9 @@
-import type { PacketBatch } from '../../../core/batch.js';
-import { mixHash } from '../../../core/hash.js';
-import type { CounterWriter } from '../../../overlay/core/counters.js';
-import { EarlyFragments } from '../../early-fragments.js';
-import { BACKEND, CLIENT, type FlowTable } from './flow-table.js';
-import type { VipPacket } from './vip-packet.js';
+import type { PacketBatch } from '../../../core/batch.ts';
+import { mixHash } from '../../../core/hash.ts';
+import type { CounterWriter } from '../../../overlay/core/counters.ts';
+import { EarlyFragments } from '../../early-fragments.ts';
+import { BACKEND, CLIENT, type FlowTable } from './flow-table.ts';
+import type { VipPacket } from './vip-packet.ts';
 
 /** Fragmented packets tracked at a time. A power of 2. */
 const FRAGMENTED_MAX = 1024;

@@ -1,16 +1,16 @@
-import { type PacketBatch, ROW_NEEDS_CHECKSUM } from '../../../core/batch.js';
-import { adjustChecksum, replaceWord } from '../../../wire/checksum.js';
-import { ICMP_ECHO_REPLY, ICMP_ECHO_REQUEST, isIcmpError } from '../../../wire/icmp.js';
-import { ICMPV6_ECHO_REPLY, ICMPV6_ECHO_REQUEST, isIcmpv6Error } from '../../../wire/icmpv6.js';
+import { type PacketBatch, ROW_NEEDS_CHECKSUM } from '../../../core/batch.ts';
+import { adjustChecksum, replaceWord } from '../../../wire/checksum.ts';
+import { ICMP_ECHO_REPLY, ICMP_ECHO_REQUEST, isIcmpError } from '../../../wire/icmp.ts';
+import { ICMPV6_ECHO_REPLY, ICMPV6_ECHO_REQUEST, isIcmpv6Error } from '../../../wire/icmpv6.ts';
 import {
   IPV4_CHECKSUM_OFFSET,
   IPV4_DESTINATION_OFFSET,
   IPV4_SOURCE_OFFSET,
   PROTOCOL_TCP,
   PROTOCOL_UDP,
-} from '../../../wire/ipv4.js';
-import { IPV6_DESTINATION_OFFSET, IPV6_SOURCE_OFFSET } from '../../../wire/ipv6.js';
-import { swapPorts } from '../../../wire/udp.js';
+} from '../../../wire/ipv4.ts';
+import { IPV6_DESTINATION_OFFSET, IPV6_SOURCE_OFFSET } from '../../../wire/ipv6.ts';
+import { swapPorts } from '../../../wire/udp.ts';
 import {
   BACKEND,
   BACKEND_PORTS,
@@ -20,8 +20,8 @@ import {
   portsOf,
   SEGMENT_PROTOCOL,
   VIP,
-} from './flow-table.js';
-import { VipPacket } from './vip-packet.js';
+} from './flow-table.ts';
+import { VipPacket } from './vip-packet.ts';
 
 /** ICMP and ICMPv6 through VIPs: answers echo requests, and translates errors about flows (RFC 5508 §4.2). */
 export class VipIcmp {

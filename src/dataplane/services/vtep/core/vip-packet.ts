@@ -1,11 +1,11 @@
-import { type PacketBatch, ROW_NEEDS_CHECKSUM } from '../../../core/batch.js';
+import { type PacketBatch, ROW_NEEDS_CHECKSUM } from '../../../core/batch.ts';
 import {
   addressDelta,
   adjustChecksum,
   adjustPartialChecksum,
   replaceWord,
-} from '../../../wire/checksum.js';
-import { ETHERNET_HEADER_BYTES, ETHERTYPE_IPV4, ETHERTYPE_IPV6 } from '../../../wire/ethernet.js';
+} from '../../../wire/checksum.ts';
+import { ETHERNET_HEADER_BYTES, ETHERTYPE_IPV4, ETHERTYPE_IPV6 } from '../../../wire/ethernet.ts';
 import {
   decodeIpv4Header,
   IPV4_CHECKSUM_OFFSET,
@@ -18,7 +18,7 @@ import {
   IPV4_SOURCE_OFFSET,
   IPV4_TOTAL_LENGTH_OFFSET,
   PROTOCOL_TCP,
-} from '../../../wire/ipv4.js';
+} from '../../../wire/ipv4.ts';
 import {
   decodeIpv6Header,
   IPV6_DESTINATION_OFFSET,
@@ -28,10 +28,10 @@ import {
   IPV6_PAYLOAD_LENGTH_OFFSET,
   IPV6_SOURCE_OFFSET,
   PROTOCOL_FRAGMENT,
-} from '../../../wire/ipv6.js';
-import { TCP_CHECKSUM_OFFSET } from '../../../wire/tcp.js';
-import { UDP_CHECKSUM_OFFSET } from '../../../wire/udp.js';
-import { BACKEND_PORTS, FLOW_WORDS, type FlowTable, PORTS } from './flow-table.js';
+} from '../../../wire/ipv6.ts';
+import { TCP_CHECKSUM_OFFSET } from '../../../wire/tcp.ts';
+import { UDP_CHECKSUM_OFFSET } from '../../../wire/udp.ts';
+import { BACKEND_PORTS, FLOW_WORDS, type FlowTable, PORTS } from './flow-table.ts';
 
 /**
  * The IP packet that is being processed, or the one that it quotes. An instance serves all packets, so that none is

@@ -1,14 +1,14 @@
-import type { PacketBatch } from '../../../core/batch.js';
-import { REPLY_INDEX } from '../../../overlay/core/counters.js';
-import type { GeneratedFrames } from '../../../overlay/core/generated-frames.js';
-import type { SegmentState } from '../../../overlay/core/segments.js';
-import type { VtepParts } from '../../../overlay/core/service-stages.js';
-import { VIP_MAC } from '../../../overlay/core/tables.js';
-import { ABSENT } from '../../../overlay/core/word-table.js';
-import { ETHERNET_SOURCE_OFFSET, macOf, readMac } from '../../../wire/ethernet.js';
-import { decodeTcpHeader, TCP_ACK, TCP_FIN, TCP_FLAGS_OFFSET, TCP_SYN } from '../../../wire/tcp.js';
-import type { Reset } from '../../../wire/tcp-reset.js';
-import { swapPorts } from '../../../wire/udp.js';
+import type { PacketBatch } from '../../../core/batch.ts';
+import { REPLY_INDEX } from '../../../overlay/core/counters.ts';
+import type { GeneratedFrames } from '../../../overlay/core/generated-frames.ts';
+import type { SegmentState } from '../../../overlay/core/segments.ts';
+import type { VtepParts } from '../../../overlay/core/service-stages.ts';
+import { VIP_MAC } from '../../../overlay/core/tables.ts';
+import { ABSENT } from '../../../overlay/core/word-table.ts';
+import { ETHERNET_SOURCE_OFFSET, macOf, readMac } from '../../../wire/ethernet.ts';
+import { decodeTcpHeader, TCP_ACK, TCP_FIN, TCP_FLAGS_OFFSET, TCP_SYN } from '../../../wire/tcp.ts';
+import type { Reset } from '../../../wire/tcp-reset.ts';
+import { swapPorts } from '../../../wire/udp.ts';
 import {
   BACKEND,
   BACKEND_PORTS,
@@ -19,8 +19,8 @@ import {
   type FlowTable,
   PORTS,
   VIP,
-} from './flow-table.js';
-import type { VipPacket } from './vip-packet.js';
+} from './flow-table.ts';
+import type { VipPacket } from './vip-packet.ts';
 
 /** Sends TCP resets for connections through VIPs. */
 export class VipResets {

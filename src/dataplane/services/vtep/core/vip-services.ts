@@ -1,15 +1,15 @@
-import { OutcomeTable, type OutcomeTally } from '../../../../model/outcomes.js';
+import { OutcomeTable, type OutcomeTally } from '../../../../model/outcomes.ts';
 import type {
   AddressWords,
   BackendsChange,
   VipBackendSet,
   VipSet,
-} from '../../../overlay/core/diff.js';
-import { VIPS_MAX } from '../../../overlay/core/tables.js';
-import { WordTable } from '../../../overlay/core/word-table.js';
-import { macHigh, macLow } from '../../../wire/ethernet.js';
-import { type BalancedVip, listOutliers, VipBalancers } from '../../balance/vip-balancers.js';
-import type { VipOutliers } from '../../model.js';
+} from '../../../overlay/core/diff.ts';
+import { VIPS_MAX } from '../../../overlay/core/tables.ts';
+import { WordTable } from '../../../overlay/core/word-table.ts';
+import { macHigh, macLow } from '../../../wire/ethernet.ts';
+import { type BalancedVip, listOutliers, VipBalancers } from '../../balance/vip-balancers.ts';
+import type { VipOutliers } from '../../model.ts';
 
 export interface VipBackendTarget {
   readonly words4: Int32Array | undefined;

@@ -1,7 +1,7 @@
-import type { OutcomeTally } from '../../../../model/outcomes.js';
-import { REFUSAL_WINDOW } from '../../../core/policy.js';
-import { type CounterWriter, TOTAL_INDEX } from '../../../overlay/core/counters.js';
-import { PROTOCOL_TCP } from '../../../wire/ipv4.js';
+import type { OutcomeTally } from '../../../../model/outcomes.ts';
+import { REFUSAL_WINDOW } from '../../../core/policy.ts';
+import { type CounterWriter, TOTAL_INDEX } from '../../../overlay/core/counters.ts';
+import { PROTOCOL_TCP } from '../../../wire/ipv4.ts';
 import {
   decodeTcpHeader,
   TCP_ACK,
@@ -10,10 +10,10 @@ import {
   TCP_RST,
   TCP_SYN,
   TCP_WINDOW_OFFSET,
-} from '../../../wire/tcp.js';
-import { NO_BACKEND } from '../../balance/backend-set.js';
-import type { Balancer } from '../../balance/balancer.js';
-import { RESPONSE_TIMEOUT_MS } from '../../balance/config.js';
+} from '../../../wire/tcp.ts';
+import { NO_BACKEND } from '../../balance/backend-set.ts';
+import type { Balancer } from '../../balance/balancer.ts';
+import { RESPONSE_TIMEOUT_MS } from '../../balance/config.ts';
 import {
   BACKEND_SIDE,
   CLIENT_SIDE,
@@ -29,10 +29,10 @@ import {
   TCP_OPEN,
   TCP_OPENING,
   UNASKED,
-} from './flow-table.js';
-import { acknowledgesFin, advance, isInOrder, isNear, isNext } from './tcp-ends.js';
-import type { VipPacket } from './vip-packet.js';
-import type { VipServices } from './vip-services.js';
+} from './flow-table.ts';
+import { acknowledgesFin, advance, isInOrder, isNear, isNext } from './tcp-ends.ts';
+import type { VipPacket } from './vip-packet.ts';
+import type { VipServices } from './vip-services.ts';
 
 /**
  * One call handles this many response timeouts. Each flow needs three packets to get there, so a batch cannot add as

@@ -1,15 +1,15 @@
-import type { PortOutcomes } from '../../../../model/outcomes.js';
-import type { PacketBatch } from '../../../core/batch.js';
-import type { BatchClock } from '../../../overlay/core/batch-clock.js';
+import type { PortOutcomes } from '../../../../model/outcomes.ts';
+import type { PacketBatch } from '../../../core/batch.ts';
+import type { BatchClock } from '../../../overlay/core/batch-clock.ts';
 import {
   type CounterWriter,
   type OverlayDrop,
   REPLY_INDEX,
-} from '../../../overlay/core/counters.js';
-import type { TablesUpdate } from '../../../overlay/core/diff.js';
-import type { GeneratedFrames } from '../../../overlay/core/generated-frames.js';
-import type { PolicyStage } from '../../../overlay/core/policy-stage.js';
-import type { SegmentState, SegmentTable } from '../../../overlay/core/segments.js';
+} from '../../../overlay/core/counters.ts';
+import type { TablesUpdate } from '../../../overlay/core/diff.ts';
+import type { GeneratedFrames } from '../../../overlay/core/generated-frames.ts';
+import type { PolicyStage } from '../../../overlay/core/policy-stage.ts';
+import type { SegmentState, SegmentTable } from '../../../overlay/core/segments.ts';
 import {
   VIP_DONE,
   VIP_FORWARD,
@@ -17,22 +17,22 @@ import {
   type VipStage,
   type VtepParts,
   writeVipSource,
-} from '../../../overlay/core/service-stages.js';
-import { ABSENT } from '../../../overlay/core/word-table.js';
-import { ETHERNET_SOURCE_OFFSET, ETHERNET_TYPE_OFFSET } from '../../../wire/ethernet.js';
-import { PROTOCOL_ICMP, PROTOCOL_TCP, PROTOCOL_UDP } from '../../../wire/ipv4.js';
-import { PROTOCOL_ICMPV6 } from '../../../wire/ipv6.js';
-import { decodeTcpHeader, TCP_FLAGS_OFFSET, TCP_HEADER_BYTES, TCP_RST } from '../../../wire/tcp.js';
-import { swapPorts, UDP_HEADER_BYTES } from '../../../wire/udp.js';
-import type { VipOutliers } from '../../model.js';
-import { BACKEND, BACKEND_PORTS, CLIENT, FlowTable, SEGMENT_PROTOCOL, VIP } from './flow-table.js';
-import { type SavedVipFlow, VipFlows } from './vip-flows.js';
-import { UNSEEN, VipFragments } from './vip-fragments.js';
-import { VipIcmp } from './vip-icmp.js';
-import { VipPacket } from './vip-packet.js';
-import { VipResets } from './vip-resets.js';
-import { VipServices } from './vip-services.js';
-import { VipTracker } from './vip-tracker.js';
+} from '../../../overlay/core/service-stages.ts';
+import { ABSENT } from '../../../overlay/core/word-table.ts';
+import { ETHERNET_SOURCE_OFFSET, ETHERNET_TYPE_OFFSET } from '../../../wire/ethernet.ts';
+import { PROTOCOL_ICMP, PROTOCOL_TCP, PROTOCOL_UDP } from '../../../wire/ipv4.ts';
+import { PROTOCOL_ICMPV6 } from '../../../wire/ipv6.ts';
+import { decodeTcpHeader, TCP_FLAGS_OFFSET, TCP_HEADER_BYTES, TCP_RST } from '../../../wire/tcp.ts';
+import { swapPorts, UDP_HEADER_BYTES } from '../../../wire/udp.ts';
+import type { VipOutliers } from '../../model.ts';
+import { BACKEND, BACKEND_PORTS, CLIENT, FlowTable, SEGMENT_PROTOCOL, VIP } from './flow-table.ts';
+import { type SavedVipFlow, VipFlows } from './vip-flows.ts';
+import { UNSEEN, VipFragments } from './vip-fragments.ts';
+import { VipIcmp } from './vip-icmp.ts';
+import { VipPacket } from './vip-packet.ts';
+import { VipResets } from './vip-resets.ts';
+import { VipServices } from './vip-services.ts';
+import { VipTracker } from './vip-tracker.ts';
 
 /**
  * Balances services with virtual addresses by destination NAT on the client's node. A frame to a VIP is rewritten to a

@@ -1,6 +1,6 @@
-import type { HealthConfig } from '../../../../model/service-model.js';
-import { HEALTH_DEFAULTS, hasHealthCheck } from '../../../../runtime/core/health.js';
-import { PAUSE_MS_MAX } from './limits.js';
+import type { HealthConfig } from '../../../../model/service-model.ts';
+import { HEALTH_DEFAULTS, hasHealthCheck } from '../../../../runtime/core/health.ts';
+import { PAUSE_MS_MAX } from './limits.ts';
 
 /** A check's command may have a timeout of its own, which is rarely shorter than this. */
 const COMMAND_TIMEOUT_MS = 1_000;

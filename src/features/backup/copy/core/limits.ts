@@ -1,5 +1,5 @@
-import { sizeText } from '../../../../base/docker-units.js';
-import { type DiskSpace, findReserveBreach, reserveBytesOf } from '../../../../model/disk-space.js';
+import { sizeText } from '../../../../base/docker-units.ts';
+import { type DiskSpace, findReserveBreach, reserveBytesOf } from '../../../../model/disk-space.ts';
 
 export const PAUSE_MS_MAX = 5_000;
 export const DUMP_REMEDY =

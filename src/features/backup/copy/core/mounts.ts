@@ -1,7 +1,7 @@
 /** Decides from mount tables (proc_pid_mountinfo(5)) which mount namespaces can write to a volume. */
 
-import type { MountEntry } from '../../../../base/mountinfo.js';
-import { cleanPath, isBelow } from '../../../../base/paths.js';
+import type { MountEntry } from '../../../../base/mountinfo.ts';
+import { cleanPath, isBelow } from '../../../../base/paths.ts';
 
 /** Identifies a directory in all mount namespaces: a filesystem, and a path from that filesystem's root. */
 export interface Subtree {

@@ -9,9 +9,9 @@ import {
   openSync,
   symlinkSync,
 } from 'node:fs';
-import type { ContentPool } from './content-pool.js';
-import type { Entry, Inode } from './scanner.js';
-import { changeDirectory, makeNode, O_PATH, setTimes, toBytes, writeXattrs } from './sys.js';
+import type { ContentPool } from './content-pool.ts';
+import type { Entry, Inode } from './scanner.ts';
+import { changeDirectory, makeNode, O_PATH, setTimes, toBytes, writeXattrs } from './sys.ts';
 
 const isRegular = ({ mode }: Inode) => (mode & constants.S_IFMT) === constants.S_IFREG;
 

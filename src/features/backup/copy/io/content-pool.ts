@@ -11,9 +11,9 @@ import {
   rmSync,
   writeSync,
 } from 'node:fs';
-import { measureSpaceSync } from '../../../../model/io/measure-space.js';
-import { findShortage } from '../core/limits.js';
-import { findData, reflink, writeBack } from './sys.js';
+import { measureSpaceSync } from '../../../../model/io/measure-space.ts';
+import { findShortage } from '../core/limits.ts';
+import { findData, reflink, writeBack } from './sys.ts';
 
 /** Two chunks fit into a CPU's level 2 cache. */
 const CHUNK_BYTES = 128 * 1024;

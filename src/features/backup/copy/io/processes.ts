@@ -1,13 +1,13 @@
 /** Finds the writers of a volume in /proc, so the result depends on no runtime or engine. */
 import { closeSync, openSync, readlinkSync, statSync } from 'node:fs';
-import { attempt } from '../../../../base/attempt.js';
-import { groupBy } from '../../../../base/collections.js';
-import { statOf } from '../../../../base/io/process-stat.js';
-import { listPids, listThreads, readNamespace } from '../../../../base/io/processes.js';
-import { readOrEmpty } from '../../../../base/io/read-or-empty.js';
-import { parseMounts } from '../../../../base/mountinfo.js';
-import { listSubtrees, mountsForWriting, type Subtree } from '../core/mounts.js';
-import { O_PATH, pathOfFd } from './sys.js';
+import { attempt } from '../../../../base/attempt.ts';
+import { groupBy } from '../../../../base/collections.ts';
+import { statOf } from '../../../../base/io/process-stat.ts';
+import { listPids, listThreads, readNamespace } from '../../../../base/io/processes.ts';
+import { readOrEmpty } from '../../../../base/io/read-or-empty.ts';
+import { parseMounts } from '../../../../base/mountinfo.ts';
+import { listSubtrees, mountsForWriting, type Subtree } from '../core/mounts.ts';
+import { O_PATH, pathOfFd } from './sys.ts';
 
 const readRoot = (pid: number) => attempt(() => readlinkSync(`/proc/${pid}/root`));
 const readMounts = (pid: number) => parseMounts(readOrEmpty(`/proc/${pid}/mountinfo`));

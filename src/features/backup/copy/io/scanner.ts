@@ -24,12 +24,12 @@ import {
   statfsSync,
   statSync,
 } from 'node:fs';
-import { attempt } from '../../../../base/attempt.js';
-import { entryOf, sumOf } from '../../../../base/collections.js';
-import { errorCode } from '../../../../base/error.js';
-import { DUMP_REMEDY, IN_PLACE_REMEDY } from '../core/limits.js';
-import type { CopySource } from '../core/messages.js';
-import type { ContentPool, Pace } from './content-pool.js';
+import { attempt } from '../../../../base/attempt.ts';
+import { entryOf, sumOf } from '../../../../base/collections.ts';
+import { errorCode } from '../../../../base/error.ts';
+import { DUMP_REMEDY, IN_PLACE_REMEDY } from '../core/limits.ts';
+import type { CopySource } from '../core/messages.ts';
+import type { ContentPool, Pace } from './content-pool.ts';
 import {
   changeDirectory,
   findData,
@@ -42,7 +42,7 @@ import {
   toBytes,
   writeBack,
   type Xattrs,
-} from './sys.js';
+} from './sys.ts';
 
 /** The statfs(2) types of ext4, XFS and Btrfs, on which condition 3 is tested. */
 const TRACKING_FILESYSTEMS = [0xef53, 0x58465342, 0x9123683e];

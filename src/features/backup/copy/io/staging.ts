@@ -7,8 +7,8 @@ import { createHash } from 'node:crypto';
 import { mkdir, readdir, readlink, rmdir, stat, symlink } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import { promisify } from 'node:util';
-import { syncFolder } from '../../../../base/io/durable-files.js';
-import type { CopySource } from '../core/messages.js';
+import { syncFolder } from '../../../../base/io/durable-files.ts';
+import type { CopySource } from '../core/messages.ts';
 
 const directoryOf = (dataDir: string) => resolve(dataDir, 'backup-copy');
 

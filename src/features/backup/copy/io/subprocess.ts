@@ -1,8 +1,8 @@
 /** Request and reply between a process and its child, one at a time. */
 import { type ChildProcess, fork } from 'node:child_process';
-import { errorMessage } from '../../../../base/error.js';
-import { builtProgram } from '../../../../base/io/package-root.js';
-import type { Reply } from '../core/messages.js';
+import { errorMessage } from '../../../../base/error.ts';
+import { builtProgram } from '../../../../base/io/package-root.ts';
+import type { Reply } from '../core/messages.ts';
 
 export class Subprocess<Order extends object, Result> {
   readonly #child: ChildProcess;

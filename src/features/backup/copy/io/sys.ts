@@ -2,7 +2,7 @@
 import { fdatasyncSync, statfsSync } from 'node:fs';
 import { constants, release } from 'node:os';
 import koffi from 'koffi';
-import { check } from '../../../../dataplane/io/index.js';
+import { check } from '../../../../dataplane/io/index.ts';
 
 export const O_PATH = 0o10000000;
 const AT = { FDCWD: -100, SYMLINK_NOFOLLOW: 0x100 };

@@ -1,15 +1,15 @@
 /** Judges the start on restored data as `stack deploy --wait` judges a deployment. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { printable } from '../../../../base/printable.js';
-import type { AgentClient } from '../../../../cli/client/agent-client.js';
-import type { ServiceJson } from '../../../../cli/client/docker-json.js';
-import { SwarmApi } from '../../../../cli/client/swarm-api.js';
-import { CliError, unfinished } from '../../../../cli/error.js';
-import { newestFirst } from '../../../../cli/stack/progress.js';
-import { waitingFor } from '../../../../cli/stack/wait.js';
-import { DeployWatch, type WatchSource } from '../../../../cli/stack/watch.js';
-import { isTerminal, NAMESPACE_LABEL, type TaskState } from '../../../../model/service-model.js';
-import { nameItem, type Replica } from '../core/pin-changes.js';
+import { printable } from '../../../../base/printable.ts';
+import type { AgentClient } from '../../../../cli/client/agent-client.ts';
+import type { ServiceJson } from '../../../../cli/client/docker-json.ts';
+import { SwarmApi } from '../../../../cli/client/swarm-api.ts';
+import { CliError, unfinished } from '../../../../cli/error.ts';
+import { newestFirst } from '../../../../cli/stack/progress.ts';
+import { waitingFor } from '../../../../cli/stack/wait.ts';
+import { DeployWatch, type WatchSource } from '../../../../cli/stack/watch.ts';
+import { isTerminal, NAMESPACE_LABEL, type TaskState } from '../../../../model/service-model.ts';
+import { nameItem, type Replica } from '../core/pin-changes.ts';
 
 const START_MS_MAX = 300_000;
 const RETRY_MS = 1_000;

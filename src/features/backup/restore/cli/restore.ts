@@ -1,15 +1,15 @@
-import { errorMessage } from '../../../../base/error.js';
-import { printable } from '../../../../base/printable.js';
-import type { AgentClient } from '../../../../cli/client/agent-client.js';
-import { CliError, unfinished, usage } from '../../../../cli/error.js';
-import { readLabel } from '../../../../model/labels.js';
-import { NAMESPACE_LABEL } from '../../../../model/service-model.js';
-import type { SwarmVolumes } from '../../../../model/volumes.js';
-import { findAnswering, findPins } from '../../../volumes/cli/inventory.js';
-import { operate } from '../../cli/client.js';
-import { describeChanges } from '../../core/changes.js';
-import { describeOmission, explainIncomplete } from '../core/omissions.js';
-import { nameItem, type Replica, splitItem } from '../core/pin-changes.js';
+import { errorMessage } from '../../../../base/error.ts';
+import { printable } from '../../../../base/printable.ts';
+import type { AgentClient } from '../../../../cli/client/agent-client.ts';
+import { CliError, unfinished, usage } from '../../../../cli/error.ts';
+import { readLabel } from '../../../../model/labels.ts';
+import { NAMESPACE_LABEL } from '../../../../model/service-model.ts';
+import type { SwarmVolumes } from '../../../../model/volumes.ts';
+import { findAnswering, findPins } from '../../../volumes/cli/inventory.ts';
+import { operate } from '../../cli/client.ts';
+import { describeChanges } from '../../core/changes.ts';
+import { describeOmission, explainIncomplete } from '../core/omissions.ts';
+import { nameItem, type Replica, splitItem } from '../core/pin-changes.ts';
 import {
   type GroupResult,
   type Omission,
@@ -17,8 +17,8 @@ import {
   type Preview,
   type RestoreRequest,
   type RestoreResult,
-} from '../wire/requests.js';
-import { awaitStart } from './await-start.js';
+} from '../wire/requests.ts';
+import { awaitStart } from './await-start.ts';
 
 interface RestoreFlags {
   readonly backup?: string;

@@ -1,6 +1,6 @@
 /** Chooses backups of a cluster's members that belong together. */
-import { formatUtc } from '../../../../model/cron.js';
-import { type Backup, isUsable } from '../../core/catalog.js';
+import { formatUtc } from '../../../../model/cron.ts';
+import { type Backup, isUsable } from '../../core/catalog.ts';
 
 const isSameRun = (a: Backup, b: Backup) =>
   a.swarm === b.swarm && a.era === b.era && a.run === b.run;

@@ -1,8 +1,8 @@
-import { chooseVolumeRuntime, listData, toMounting } from '../../../../model/pins.js';
-import type { TaskObject } from '../../../../model/service-model.js';
-import { expandForReplica } from '../../../../model/templates.js';
-import type { RestoreJob } from '../wire/requests.js';
-import { isBind, trimSlashes } from './staging.js';
+import { chooseVolumeRuntime, listData, toMounting } from '../../../../model/pins.ts';
+import type { TaskObject } from '../../../../model/service-model.ts';
+import { expandForReplica } from '../../../../model/templates.ts';
+import type { RestoreJob } from '../wire/requests.ts';
+import { isBind, trimSlashes } from './staging.ts';
 
 /** How long a restore waits for a task to stop, in addition to the task's own grace period. */
 export const STOP_MS_MAX = 180_000;

@@ -2,9 +2,9 @@
  * Decides which backup is the latest. A replica's backup carries the time of its node's clock, which may be wrong, so
  * only what the managers assigned is compared: the era, the run, and the time of a state.
  */
-import type { ItemState } from '../../../../model/backup/state.js';
-import { type Backup, isUsable } from '../../core/catalog.js';
-import { DOUBT_TEXTS } from '../../core/doubts.js';
+import type { ItemState } from '../../../../model/backup/state.ts';
+import { type Backup, isUsable } from '../../core/catalog.ts';
+import { DOUBT_TEXTS } from '../../core/doubts.ts';
 
 /**
  * Returns the backups, latest first. Runs are comparable only within an era. Eras can overlap, as when a second copy of

@@ -1,5 +1,5 @@
-import { readLabel } from '../../../../model/labels.js';
-import type { ServiceSpec, TaskObject } from '../../../../model/service-model.js';
+import { readLabel } from '../../../../model/labels.ts';
+import type { ServiceSpec, TaskObject } from '../../../../model/service-model.ts';
 
 const LISTEN_MS_MAX = { server: 600_000, unknown: 120_000, other: 3_000 };
 

@@ -1,11 +1,11 @@
 /** Matches the mounts in a backup with those of a replica. The current spec says where data goes, never the repository. */
-import { findBoundDirectory } from '../../../../model/bound-volumes.js';
-import { isVolumeName, listDataMounts } from '../../../../model/pins.js';
-import type { ServiceSpec } from '../../../../model/service-model.js';
-import type { RestoreSource } from '../wire/requests.js';
-import { isNamed } from './omissions.js';
-import { nameItem, type ServicePin } from './pin-changes.js';
-import { isBind } from './staging.js';
+import { findBoundDirectory } from '../../../../model/bound-volumes.ts';
+import { isVolumeName, listDataMounts } from '../../../../model/pins.ts';
+import type { ServiceSpec } from '../../../../model/service-model.ts';
+import type { RestoreSource } from '../wire/requests.ts';
+import { isNamed } from './omissions.ts';
+import { nameItem, type ServicePin } from './pin-changes.ts';
+import { isBind } from './staging.ts';
 
 type DataMount = ReturnType<typeof listDataMounts>[number];
 

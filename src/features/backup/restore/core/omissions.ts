@@ -1,8 +1,8 @@
 /** Accounts for the parts of a backup that a restore does not put back. */
-import { cleanPath, isBelow } from '../../../../base/paths.js';
-import { selectsTarget } from '../../../../model/pins.js';
-import type { Omission, RestoreSource } from '../wire/requests.js';
-import { isBind } from './staging.js';
+import { cleanPath, isBelow } from '../../../../base/paths.ts';
+import { selectsTarget } from '../../../../model/pins.ts';
+import type { Omission, RestoreSource } from '../wire/requests.ts';
+import { isBind } from './staging.ts';
 
 export const isNamed = (name: string, { source, target }: RestoreSource) =>
   name === source || (isBind(name) && target !== undefined && selectsTarget([name], target));

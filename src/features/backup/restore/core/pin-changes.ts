@@ -1,5 +1,5 @@
-import type { Pin } from '../../../../model/pins.js';
-import type { ReplicaPlan } from '../../core/replicas.js';
+import type { Pin } from '../../../../model/pins.ts';
+import type { ReplicaPlan } from '../../core/replicas.ts';
 
 export type ServicePin = Pick<Pin, 'slot' | 'nodeId' | 'data'> & { readonly service: string };
 

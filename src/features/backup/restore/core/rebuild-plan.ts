@@ -1,10 +1,10 @@
-import { compareNames } from '../../../../base/compare-names.js';
-import { formatUtc } from '../../../../model/cron.js';
-import { hasUntrustedMark } from '../../../../model/untrusted.js';
-import { type Backup, isUsable } from '../../core/catalog.js';
-import type { FormerNode, FormerReplica, FormerSwarm } from '../wire/requests.js';
-import { sortBackups } from './latest-backup.js';
-import { splitItem } from './pin-changes.js';
+import { compareNames } from '../../../../base/compare-names.ts';
+import { formatUtc } from '../../../../model/cron.ts';
+import { hasUntrustedMark } from '../../../../model/untrusted.ts';
+import { type Backup, isUsable } from '../../core/catalog.ts';
+import type { FormerNode, FormerReplica, FormerSwarm } from '../wire/requests.ts';
+import { sortBackups } from './latest-backup.ts';
+import { splitItem } from './pin-changes.ts';
 
 /**
  * Chooses a state, and the backup of each item that goes with it. The latest state gets the latest data, even from a later

@@ -1,9 +1,9 @@
 /** Names the places in which data is assembled, and describes the service that loads a dump there. */
 import { createHash } from 'node:crypto';
-import type { Mount, ServiceSpec } from '../../../../model/service-model.js';
-import type { NetworkId } from '../../../../model/swarm-model.js';
-import { expandForReplica } from '../../../../model/templates.js';
-import type { RestoreJob } from '../wire/requests.js';
+import type { Mount, ServiceSpec } from '../../../../model/service-model.ts';
+import type { NetworkId } from '../../../../model/swarm-model.ts';
+import { expandForReplica } from '../../../../model/templates.ts';
+import type { RestoreJob } from '../wire/requests.ts';
 
 /** A database may have much to flush after a bulk load. */
 const LOADER_STOP_MS = 60_000;

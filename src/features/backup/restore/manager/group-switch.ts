@@ -5,13 +5,13 @@
  * the decision lifts that fence, and it is `commit` only if all members are prepared. So no member starts on one version
  * of the data while another runs on the other. A revert is the same protocol, in the opposite direction.
  */
-import { errorMessage } from '../../../../base/error.js';
+import { errorMessage } from '../../../../base/error.ts';
 import type {
   GroupSwitch,
   SwitchDecision,
   SwitchEvent,
   SwitchMember,
-} from '../../../../model/backup/group-switches.js';
+} from '../../../../model/backup/group-switches.ts';
 
 const RENEW_MS = 10_000;
 

@@ -1,33 +1,33 @@
 /** Chooses the backup, the node and the mounts of a restore. Nothing is changed here. */
 import { randomBytes } from 'node:crypto';
-import type { AgentParts } from '../../../../agent/swarm/node-feature.js';
-import type { Manager } from '../../../../control/index.js';
-import { BACKUP_LEVEL, SPLIT_DUMP_LEVEL } from '../../../../model/backup/state.js';
-import { levelOf } from '../../../../model/feature-level.js';
-import { hasRuntime } from '../../../../model/host-image.js';
-import { readLabel } from '../../../../model/labels.js';
-import { chooseVolumeRuntime, listData } from '../../../../model/pins.js';
-import { SHARES_LEVEL } from '../../../../model/shared-storage.js';
-import type { NodeObject } from '../../../../model/swarm-model.js';
-import { isPlacedOn, isUntrusted } from '../../../../model/untrusted.js';
-import type { Backup } from '../../core/catalog.js';
-import { describeGlobalReplica, isSavedPerNode } from '../../core/global-replicas.js';
-import { listEngineMounts } from '../../core/shared-replicas.js';
-import { requireBackups } from '../../node/state.js';
-import { deriveNodeAccess } from '../../restic/keys.js';
-import { Repository } from '../../restic/repository.js';
-import { chooseLatest, warnOfDoubts } from '../core/latest-backup.js';
-import { listBindings, matchSources } from '../core/match-sources.js';
-import { isKnownMount, selectSources } from '../core/omissions.js';
-import { listSharing, nameItem, type ServicePin, splitItem } from '../core/pin-changes.js';
+import type { AgentParts } from '../../../../agent/swarm/node-feature.ts';
+import type { Manager } from '../../../../control/index.ts';
+import { BACKUP_LEVEL, SPLIT_DUMP_LEVEL } from '../../../../model/backup/state.ts';
+import { levelOf } from '../../../../model/feature-level.ts';
+import { hasRuntime } from '../../../../model/host-image.ts';
+import { readLabel } from '../../../../model/labels.ts';
+import { chooseVolumeRuntime, listData } from '../../../../model/pins.ts';
+import { SHARES_LEVEL } from '../../../../model/shared-storage.ts';
+import type { NodeObject } from '../../../../model/swarm-model.ts';
+import { isPlacedOn, isUntrusted } from '../../../../model/untrusted.ts';
+import type { Backup } from '../../core/catalog.ts';
+import { describeGlobalReplica, isSavedPerNode } from '../../core/global-replicas.ts';
+import { listEngineMounts } from '../../core/shared-replicas.ts';
+import { requireBackups } from '../../node/state.ts';
+import { deriveNodeAccess } from '../../restic/keys.ts';
+import { Repository } from '../../restic/repository.ts';
+import { chooseLatest, warnOfDoubts } from '../core/latest-backup.ts';
+import { listBindings, matchSources } from '../core/match-sources.ts';
+import { isKnownMount, selectSources } from '../core/omissions.ts';
+import { listSharing, nameItem, type ServicePin, splitItem } from '../core/pin-changes.ts';
 import {
   PARTIAL_RESTORE_LEVEL,
   type RestoreJob,
   type RestoreRequest,
   type RestoreSource,
-} from '../wire/requests.js';
-import { findUnpinnable, requireUnused } from './shared.js';
-import { findService } from './tasks.js';
+} from '../wire/requests.ts';
+import { findUnpinnable, requireUnused } from './shared.ts';
+import { findService } from './tasks.ts';
 
 export const listPins = (manager: Manager): ServicePin[] =>
   manager.pins().flatMap(({ service, pins }) => pins.map((pin) => ({ ...pin, service })));

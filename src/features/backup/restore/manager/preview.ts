@@ -1,25 +1,25 @@
 /** Works out what a restore of some replicas will do, so that the user is told beforehand. Nothing is changed here. */
 
-import type { AgentParts } from '../../../../agent/swarm/node-feature.js';
-import { entryOf } from '../../../../base/collections.js';
-import { listSome } from '../../../../base/list-some.js';
-import { quoteWord } from '../../../../base/shell-words.js';
-import { GROUP_SWITCH_LEVEL } from '../../../../model/backup/group-switches.js';
-import { declaredClusterKey } from '../../../../model/cluster-members.js';
-import { levelOf } from '../../../../model/feature-level.js';
-import { isTerminal } from '../../../../model/service-model.js';
-import type { Backup } from '../../core/catalog.js';
-import { keyClusters } from '../../core/clusters.js';
-import { planReplicas, type ReplicaPlan } from '../../core/replicas.js';
-import { requireBackups } from '../../node/state.js';
-import { chooseByRun, explainMix } from '../core/common-run.js';
-import { usesData } from '../core/data-users.js';
-import { sortBackups } from '../core/latest-backup.js';
-import { isNamed } from '../core/omissions.js';
-import { splitItem } from '../core/pin-changes.js';
-import type { Preview, PreviewRequest } from '../wire/requests.js';
-import { chooseDefault, openRepository } from './plan.js';
-import { findService } from './tasks.js';
+import type { AgentParts } from '../../../../agent/swarm/node-feature.ts';
+import { entryOf } from '../../../../base/collections.ts';
+import { listSome } from '../../../../base/list-some.ts';
+import { quoteWord } from '../../../../base/shell-words.ts';
+import { GROUP_SWITCH_LEVEL } from '../../../../model/backup/group-switches.ts';
+import { declaredClusterKey } from '../../../../model/cluster-members.ts';
+import { levelOf } from '../../../../model/feature-level.ts';
+import { isTerminal } from '../../../../model/service-model.ts';
+import type { Backup } from '../../core/catalog.ts';
+import { keyClusters } from '../../core/clusters.ts';
+import { planReplicas, type ReplicaPlan } from '../../core/replicas.ts';
+import { requireBackups } from '../../node/state.ts';
+import { chooseByRun, explainMix } from '../core/common-run.ts';
+import { usesData } from '../core/data-users.ts';
+import { sortBackups } from '../core/latest-backup.ts';
+import { isNamed } from '../core/omissions.ts';
+import { splitItem } from '../core/pin-changes.ts';
+import type { Preview, PreviewRequest } from '../wire/requests.ts';
+import { chooseDefault, openRepository } from './plan.ts';
+import { findService } from './tasks.ts';
 
 const NAMES_MAX = 10;
 

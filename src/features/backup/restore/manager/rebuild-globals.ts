@@ -2,14 +2,14 @@
  * A global service has no pins that would make it wait for its data after a rebuild. The data is therefore fenced on each
  * new node while that is still paused. Only a restore lifts the fence, so it also tells a repeated rebuild what is left.
  */
-import type { AgentParts } from '../../../../agent/swarm/node-feature.js';
-import { errorMessage } from '../../../../base/error.js';
-import { isSavedPerNode } from '../../core/global-replicas.js';
-import { nameItem } from '../core/pin-changes.js';
-import type { FormerReplica, GlobalOutcome } from '../wire/requests.js';
-import { planRestore } from './plan.js';
-import { callStep } from './restore-replica.js';
-import { findService } from './tasks.js';
+import type { AgentParts } from '../../../../agent/swarm/node-feature.ts';
+import { errorMessage } from '../../../../base/error.ts';
+import { isSavedPerNode } from '../../core/global-replicas.ts';
+import { nameItem } from '../core/pin-changes.ts';
+import type { FormerReplica, GlobalOutcome } from '../wire/requests.ts';
+import { planRestore } from './plan.ts';
+import { callStep } from './restore-replica.ts';
+import { findService } from './tasks.ts';
 
 /** Returns `undefined` if the replica has its data, or its service is no longer backed up. */
 export async function expectGlobalReplica(

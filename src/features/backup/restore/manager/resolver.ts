@@ -1,12 +1,12 @@
 /** Connects the end of a group's switch to the store, the pins and the nodes. */
-import type { AgentParts } from '../../../../agent/swarm/node-feature.js';
-import { callNode } from '../../node/call-node.js';
-import { findBackups } from '../../node/state.js';
-import { nameItem } from '../core/pin-changes.js';
-import { type ResolveRequest, stepResponse } from '../wire/requests.js';
-import type { ResolverParts } from './group-switch.js';
-import { listPins } from './plan.js';
-import { changePins } from './restore-replica.js';
+import type { AgentParts } from '../../../../agent/swarm/node-feature.ts';
+import { callNode } from '../../node/call-node.ts';
+import { findBackups } from '../../node/state.ts';
+import { nameItem } from '../core/pin-changes.ts';
+import { type ResolveRequest, stepResponse } from '../wire/requests.ts';
+import type { ResolverParts } from './group-switch.ts';
+import { listPins } from './plan.ts';
+import { changePins } from './restore-replica.ts';
 
 const RESOLVE_MS_MAX = 120_000;
 

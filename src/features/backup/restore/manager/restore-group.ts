@@ -1,27 +1,27 @@
 /** Restores several replicas as one: stages them all, and then has `group-switch.ts` switch all or none. */
 import { randomBytes } from 'node:crypto';
-import type { AgentParts } from '../../../../agent/swarm/node-feature.js';
-import { errorMessage } from '../../../../base/error.js';
+import type { AgentParts } from '../../../../agent/swarm/node-feature.ts';
+import { errorMessage } from '../../../../base/error.ts';
 import {
   applySwitchEvent,
   type GroupSwitch,
   type SwitchMember,
-} from '../../../../model/backup/group-switches.js';
-import { keyOf } from '../../core/replicas.js';
-import { requireBackups } from '../../node/state.js';
-import { NO_ACCESS } from '../../transit/transit.js';
-import type { GroupRequest, GroupResult, PlacedJob, RevertRequest } from '../wire/requests.js';
+} from '../../../../model/backup/group-switches.ts';
+import { keyOf } from '../../core/replicas.ts';
+import { requireBackups } from '../../node/state.ts';
+import { NO_ACCESS } from '../../transit/transit.ts';
+import type { GroupRequest, GroupResult, PlacedJob, RevertRequest } from '../wire/requests.ts';
 import {
   finishSwitch,
   type GroupParts,
   type ResolverParts,
   type SwitchOutcome,
   switchGroup,
-} from './group-switch.js';
-import { chooseNode, findGroup, listPins, planRestore } from './plan.js';
-import { canSwitchDurably } from './preview.js';
-import { openResolver } from './resolver.js';
-import { type Placed, Replacement, type Staged, whileHeld, withStaged } from './restore-replica.js';
+} from './group-switch.ts';
+import { chooseNode, findGroup, listPins, planRestore } from './plan.ts';
+import { canSwitchDurably } from './preview.ts';
+import { openResolver } from './resolver.ts';
+import { type Placed, Replacement, type Staged, whileHeld, withStaged } from './restore-replica.ts';
 
 const UNCHANGED = 'all members keep their previous data';
 

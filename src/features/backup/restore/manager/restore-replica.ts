@@ -1,21 +1,21 @@
 /** Restores one replica: assembles its data beside the live data, and only then swaps the two (ADR 84). */
 
-import type { AgentParts } from '../../../../agent/swarm/node-feature.js';
-import { errorMessage } from '../../../../base/error.js';
-import type { Manager } from '../../../../control/index.js';
-import { ONLY_ROW } from '../../../../control/store/index.js';
-import { parseTransit } from '../../../../model/backup/settings.js';
-import type { TaskObject } from '../../../../model/service-model.js';
-import type { NodeObject } from '../../../../model/swarm-model.js';
-import { isUntrusted } from '../../../../model/untrusted.js';
-import { recordRepository } from '../../../exposure/manager.js';
-import { planReplicas } from '../../core/replicas.js';
-import { callNode, ownApi, post } from '../../node/call-node.js';
-import { holdBackups, requireBackups } from '../../node/state.js';
-import { findBackup, gatherParts, NO_ACCESS, Transit } from '../../transit/transit.js';
-import { planListenWait } from '../core/listen-wait.js';
-import { planPinChanges, splitItem } from '../core/pin-changes.js';
-import { describeLoader, nameWorkspace } from '../core/staging.js';
+import type { AgentParts } from '../../../../agent/swarm/node-feature.ts';
+import { errorMessage } from '../../../../base/error.ts';
+import type { Manager } from '../../../../control/index.ts';
+import { ONLY_ROW } from '../../../../control/store/index.ts';
+import { parseTransit } from '../../../../model/backup/settings.ts';
+import type { TaskObject } from '../../../../model/service-model.ts';
+import type { NodeObject } from '../../../../model/swarm-model.ts';
+import { isUntrusted } from '../../../../model/untrusted.ts';
+import { recordRepository } from '../../../exposure/manager.ts';
+import { planReplicas } from '../../core/replicas.ts';
+import { callNode, ownApi, post } from '../../node/call-node.ts';
+import { holdBackups, requireBackups } from '../../node/state.ts';
+import { findBackup, gatherParts, NO_ACCESS, Transit } from '../../transit/transit.ts';
+import { planListenWait } from '../core/listen-wait.ts';
+import { planPinChanges, splitItem } from '../core/pin-changes.ts';
+import { describeLoader, nameWorkspace } from '../core/staging.ts';
 import {
   describeSkipped,
   type Omission,
@@ -25,11 +25,11 @@ import {
   type StepRequest,
   type StepResponse,
   stepResponse,
-} from '../wire/requests.js';
-import { chooseNode, findGroup, planRestore } from './plan.js';
-import { requireUnused } from './shared.js';
-import { explainUnchanged, switchOver } from './switch-over.js';
-import { removeLoader, replaceReaders, stopUsers, withLoader } from './tasks.js';
+} from '../wire/requests.ts';
+import { chooseNode, findGroup, planRestore } from './plan.ts';
+import { requireUnused } from './shared.ts';
+import { explainUnchanged, switchOver } from './switch-over.ts';
+import { removeLoader, replaceReaders, stopUsers, withLoader } from './tasks.ts';
 
 /** The hold is a lease, so backups resume by themselves if this manager dies. */
 const HOLD_MS = 600_000;

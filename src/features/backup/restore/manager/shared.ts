@@ -3,19 +3,19 @@
  * that node for the time of the restore. If the swap stays unfinished, so does the pin: only that node can complete it.
  */
 import { setTimeout as delay } from 'node:timers/promises';
-import { errorMessage } from '../../../../base/error.js';
-import { isBelow } from '../../../../base/paths.js';
-import type { Manager } from '../../../../control/index.js';
-import { listData, toMounting } from '../../../../model/pins.js';
-import { isTerminal, slotName } from '../../../../model/service-model.js';
-import { listLastingMounts, locateMount, mayHaveShare } from '../../../../model/shared-storage.js';
-import { mayBeWriting } from '../../../../model/single-writers.js';
-import { hasLiveHost } from '../../../../model/swarm-model.js';
-import { isWanted } from '../../../../model/task-predicates.js';
-import { describeSharedReplica, type SharedReplica } from '../../core/shared-replicas.js';
-import { findBackups } from '../../node/state.js';
-import { type ServicePin, splitItem } from '../core/pin-changes.js';
-import { findService } from './tasks.js';
+import { errorMessage } from '../../../../base/error.ts';
+import { isBelow } from '../../../../base/paths.ts';
+import type { Manager } from '../../../../control/index.ts';
+import { listData, toMounting } from '../../../../model/pins.ts';
+import { isTerminal, slotName } from '../../../../model/service-model.ts';
+import { listLastingMounts, locateMount, mayHaveShare } from '../../../../model/shared-storage.ts';
+import { mayBeWriting } from '../../../../model/single-writers.ts';
+import { hasLiveHost } from '../../../../model/swarm-model.ts';
+import { isWanted } from '../../../../model/task-predicates.ts';
+import { describeSharedReplica, type SharedReplica } from '../../core/shared-replicas.ts';
+import { findBackups } from '../../node/state.ts';
+import { type ServicePin, splitItem } from '../core/pin-changes.ts';
+import { findService } from './tasks.ts';
 
 const POLL_MS = 200;
 /** A task reports within this time that its fence has been lifted. */

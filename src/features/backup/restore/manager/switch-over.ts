@@ -1,6 +1,6 @@
 /** The manager's side of the switch from live to staged data. `node/switch.ts` has the node's side. */
-import { errorMessage } from '../../../../base/error.js';
-import type { StepResponse } from '../wire/requests.js';
+import { errorMessage } from '../../../../base/error.ts';
+import type { StepResponse } from '../wire/requests.ts';
 
 export interface SwitchParts {
   readonly item: string;

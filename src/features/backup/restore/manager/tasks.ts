@@ -1,18 +1,18 @@
 /** Starts and stops the tasks that a restore involves. */
 
 import { setTimeout as delay } from 'node:timers/promises';
-import type { OwnNode } from '../../../../agent/swarm/swarm-view.js';
-import { errorCode } from '../../../../base/error.js';
-import type { Manager } from '../../../../control/index.js';
+import type { OwnNode } from '../../../../agent/swarm/swarm-view.ts';
+import { errorCode } from '../../../../base/error.ts';
+import type { Manager } from '../../../../control/index.ts';
 import {
   isTerminal,
   type ServiceSpec,
   slotName,
   type TaskObject,
-} from '../../../../model/service-model.js';
-import { isLive } from '../../../../model/task-predicates.js';
-import { TEMPORARY_LABEL } from '../../../../model/temporary-objects.js';
-import { listMounted, type ReplacedData, STOP_MS_MAX, usesData } from '../core/data-users.js';
+} from '../../../../model/service-model.ts';
+import { isLive } from '../../../../model/task-predicates.ts';
+import { TEMPORARY_LABEL } from '../../../../model/temporary-objects.ts';
+import { listMounted, type ReplacedData, STOP_MS_MAX, usesData } from '../core/data-users.ts';
 
 const POLL_MS = 200;
 /** Includes the pull of an image. */

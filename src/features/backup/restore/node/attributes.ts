@@ -1,6 +1,6 @@
 /** Transfers the attributes of a directory that cannot be replaced, such as a mount point. */
 import { chmod, chown, open, stat, utimes } from 'node:fs/promises';
-import { readXattrs, writeXattrs } from '../../copy/io/sys.js';
+import { readXattrs, writeXattrs } from '../../copy/io/sys.ts';
 
 /** Reads them now, and returns the function that gives them to a directory. */
 export async function captureAttributes(path: string) {

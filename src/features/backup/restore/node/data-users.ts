@@ -1,10 +1,10 @@
 /** Finds out from this node's task worker and engine whether anything still uses the data that a restore replaces. */
 import { setTimeout as delay } from 'node:timers/promises';
-import type { AgentParts } from '../../../../agent/swarm/node-feature.js';
-import { isTerminal, slotName } from '../../../../model/service-model.js';
-import type { TaskId } from '../../../../model/swarm-model.js';
-import { listMounted, type ReplacedData, STOP_MS_MAX, usesData } from '../core/data-users.js';
-import type { Workspace } from './workspace.js';
+import type { AgentParts } from '../../../../agent/swarm/node-feature.ts';
+import { isTerminal, slotName } from '../../../../model/service-model.ts';
+import type { TaskId } from '../../../../model/swarm-model.ts';
+import { listMounted, type ReplacedData, STOP_MS_MAX, usesData } from '../core/data-users.ts';
+import type { Workspace } from './workspace.ts';
 
 const POLL_MS = 200;
 

@@ -1,12 +1,12 @@
 /** Finds where each source of a restore really is on this node, and brings its staged data within a rename of there. */
 import { mkdir } from 'node:fs/promises';
 import { dirname, relative } from 'node:path';
-import { isBelow } from '../../../../base/paths.js';
-import type { StoredVolume } from '../../../volumes/storage/stores.js';
-import { isBind, nameStaged, nameWorkspace } from '../core/staging.js';
-import type { RestoreJob, RestoreSource } from '../wire/requests.js';
-import { graft, inspect, locateSite, moveTree, type Site, spreadOverDisks } from './sites.js';
-import type { EntrySwap } from './swaps.js';
+import { isBelow } from '../../../../base/paths.ts';
+import type { StoredVolume } from '../../../volumes/storage/stores.ts';
+import { isBind, nameStaged, nameWorkspace } from '../core/staging.ts';
+import type { RestoreJob, RestoreSource } from '../wire/requests.ts';
+import { graft, inspect, locateSite, moveTree, type Site, spreadOverDisks } from './sites.ts';
+import type { EntrySwap } from './swaps.ts';
 
 type Job = Omit<RestoreJob, 'access' | 'dataSnapshot'>;
 

@@ -2,12 +2,12 @@
 import { existsSync } from 'node:fs';
 import { mkdir, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { syncFolder, writeFileAtomic } from '../../../../base/io/durable-files.js';
-import { describeWait } from '../../../../model/data-identity.js';
-import { WAIT_CHARS_MAX } from '../../../../model/data-schemas.js';
-import { writeReason } from '../../../../model/task-reasons.js';
-import type { DataCheck } from '../../../../runtime/index.js';
-import { hashName, isBind, trimSlashes } from '../core/staging.js';
+import { syncFolder, writeFileAtomic } from '../../../../base/io/durable-files.ts';
+import { describeWait } from '../../../../model/data-identity.ts';
+import { WAIT_CHARS_MAX } from '../../../../model/data-schemas.ts';
+import { writeReason } from '../../../../model/task-reasons.ts';
+import type { DataCheck } from '../../../../runtime/index.ts';
+import { hashName, isBind, trimSlashes } from '../core/staging.ts';
 
 export const locateFence = (dataDir: string, runtime: string, source: string) =>
   join(

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { statOf } from '../../../../base/io/process-stat.js';
-import { listNamespaceMembers, listThreads } from '../../../../base/io/processes.js';
+import { statOf } from '../../../../base/io/process-stat.ts';
+import { listNamespaceMembers, listThreads } from '../../../../base/io/processes.ts';
 
 const POLL_MS = 500;
 const IDLE_POLLS = 5;

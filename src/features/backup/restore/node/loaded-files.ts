@@ -6,7 +6,7 @@ import { lstat, open, realpath, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { promisify } from 'node:util';
-import { errorCode } from '../../../../base/error.js';
+import { errorCode } from '../../../../base/error.ts';
 
 const REDIS_LOGS = ['appendonlydir', 'appendonly.aof'];
 

@@ -2,10 +2,10 @@
  * Keeps a restore from filling the disk of the live data. The space that it needs is not known in advance: a backup's
  * size counts the holes of sparse files and each hard link, and a dump grows when it is loaded. So the disk is watched.
  */
-import { sizeText } from '../../../../base/docker-units.js';
-import { abortWith } from '../../../../base/io/abort-with.js';
-import { type DiskSpace, findReserveBreach, reserveBytesOf } from '../../../../model/disk-space.js';
-import { measureSpace } from '../../../../model/io/measure-space.js';
+import { sizeText } from '../../../../base/docker-units.ts';
+import { abortWith } from '../../../../base/io/abort-with.ts';
+import { type DiskSpace, findReserveBreach, reserveBytesOf } from '../../../../model/disk-space.ts';
+import { measureSpace } from '../../../../model/io/measure-space.ts';
 
 const POLL_MS = 250;
 const FLOOR_BYTES_MAX = 64 << 20;

@@ -2,7 +2,7 @@ import { execFile } from 'node:child_process';
 import { lstat, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { groupBy } from '../../../../base/collections.js';
+import { groupBy } from '../../../../base/collections.ts';
 
 const isDirectory = async (path: string) =>
   (await lstat(path).catch(() => undefined))?.isDirectory() === true;

@@ -8,12 +8,12 @@ import { existsSync, lstatSync } from 'node:fs';
 import { mkdir, realpath, rm } from 'node:fs/promises';
 import { basename, dirname, join, relative } from 'node:path';
 import { promisify } from 'node:util';
-import { cleanPath, isBelow } from '../../../../base/paths.js';
-import { loadSys } from '../../../volumes/storage/sys.js';
-import { LOST_AND_FOUND, readHostMounts } from '../../node/host-mounts.js';
-import { OWN_ENTRY } from '../core/staging.js';
-import { keepReserve } from './reserve.js';
-import type { EntrySwap } from './swaps.js';
+import { cleanPath, isBelow } from '../../../../base/paths.ts';
+import { loadSys } from '../../../volumes/storage/sys.ts';
+import { LOST_AND_FOUND, readHostMounts } from '../../node/host-mounts.ts';
+import { OWN_ENTRY } from '../core/staging.ts';
+import { keepReserve } from './reserve.ts';
+import type { EntrySwap } from './swaps.ts';
 
 export interface Site {
   /** It leads through no symbolic link, and may not exist. */

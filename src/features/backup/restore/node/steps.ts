@@ -1,23 +1,23 @@
 /** The steps of a restore on the node that receives the data. */
 import { createReadStream, existsSync } from 'node:fs';
 import { join } from 'node:path';
-import type { AgentParts } from '../../../../agent/swarm/node-feature.js';
-import { errorMessage } from '../../../../base/error.js';
-import type { TaskId } from '../../../../model/swarm-model.js';
-import { openEngineStore, openHostStore } from '../../../volumes/storage/stores.js';
-import { bindMounted, whileMounted } from '../../node/mounted-volumes.js';
-import { runInTask } from '../../node/task-command.js';
-import { isListening } from '../../node/task-ports.js';
-import { Repository } from '../../restic/repository.js';
-import { withRelay } from '../../transit/relay.js';
-import { listDataNames } from '../core/data-users.js';
-import { describeSkipped, type ResolveRequest, type StepRequest } from '../wire/requests.js';
-import { findAliases, isOwnTask, watchUsers } from './data-users.js';
-import { locateFence, writeFences } from './fences.js';
-import { awaitIdle, awaitPort, isTaskBusy } from './idle.js';
-import { locateJournal, requireRevertible, resolveJournal } from './journal.js';
-import { renames, Switch } from './switch.js';
-import { type Extractor, Workspace } from './workspace.js';
+import type { AgentParts } from '../../../../agent/swarm/node-feature.ts';
+import { errorMessage } from '../../../../base/error.ts';
+import type { TaskId } from '../../../../model/swarm-model.ts';
+import { openEngineStore, openHostStore } from '../../../volumes/storage/stores.ts';
+import { bindMounted, whileMounted } from '../../node/mounted-volumes.ts';
+import { runInTask } from '../../node/task-command.ts';
+import { isListening } from '../../node/task-ports.ts';
+import { Repository } from '../../restic/repository.ts';
+import { withRelay } from '../../transit/relay.ts';
+import { listDataNames } from '../core/data-users.ts';
+import { describeSkipped, type ResolveRequest, type StepRequest } from '../wire/requests.ts';
+import { findAliases, isOwnTask, watchUsers } from './data-users.ts';
+import { locateFence, writeFences } from './fences.ts';
+import { awaitIdle, awaitPort, isTaskBusy } from './idle.ts';
+import { locateJournal, requireRevertible, resolveJournal } from './journal.ts';
+import { renames, Switch } from './switch.ts';
+import { type Extractor, Workspace } from './workspace.ts';
 
 /** The last switch of each replica, until its attempt is discarded. */
 const switches = new Map<string, Switch>();

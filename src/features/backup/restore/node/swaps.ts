@@ -3,12 +3,12 @@
 import { existsSync } from 'node:fs';
 import { chmod, chown, mkdir, readdir, rename, rmdir, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { syncFolder } from '../../../../base/io/durable-files.js';
-import type { Labels } from '../../../../model/swarm-model.js';
-import { Marks, readStoredMark } from '../../../volumes/storage/marks.js';
-import { isEmptyFolder, type VolumeStore } from '../../../volumes/storage/stores.js';
-import { captureAttributes } from './attributes.js';
-import { type Place, readInode, within } from './journal.js';
+import { syncFolder } from '../../../../base/io/durable-files.ts';
+import type { Labels } from '../../../../model/swarm-model.ts';
+import { Marks, readStoredMark } from '../../../volumes/storage/marks.ts';
+import { isEmptyFolder, type VolumeStore } from '../../../volumes/storage/stores.ts';
+import { captureAttributes } from './attributes.ts';
+import { type Place, readInode, within } from './journal.ts';
 
 type Action = () => Promise<unknown>;
 

@@ -9,10 +9,10 @@
  */
 import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
-import { OperationQueue } from '../../../../base/io/operation-queue.js';
-import { heldFences, removeFences, writeFences } from './fences.js';
-import { holdForRevert, type Journal, type Place, writeJournal } from './journal.js';
-import type { Extractor, Workspace } from './workspace.js';
+import { OperationQueue } from '../../../../base/io/operation-queue.ts';
+import { heldFences, removeFences, writeFences } from './fences.ts';
+import { holdForRevert, type Journal, type Place, writeJournal } from './journal.ts';
+import type { Extractor, Workspace } from './workspace.ts';
 
 /** How long the fence outlasts a step, unless the next one begins. */
 export const LEASE_MS = 60_000;

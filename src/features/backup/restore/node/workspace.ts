@@ -4,25 +4,25 @@ import { existsSync } from 'node:fs';
 import { chmod, chown, mkdir, readdir, realpath, rename, rm, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { promisify } from 'node:util';
-import { isBelow } from '../../../../base/paths.js';
-import { isEmptyFolder, type VolumeStore } from '../../../volumes/storage/stores.js';
-import { loadSys } from '../../../volumes/storage/sys.js';
-import { DUMP_FILE } from '../../wire/manifest.js';
-import { isBind, nameStaged, nameWorkspace, trimSlashes } from '../core/staging.js';
-import type { RestoreJob } from '../wire/requests.js';
+import { isBelow } from '../../../../base/paths.ts';
+import { isEmptyFolder, type VolumeStore } from '../../../volumes/storage/stores.ts';
+import { loadSys } from '../../../volumes/storage/sys.ts';
+import { DUMP_FILE } from '../../wire/manifest.ts';
+import { isBind, nameStaged, nameWorkspace, trimSlashes } from '../core/staging.ts';
+import type { RestoreJob } from '../wire/requests.ts';
 import {
   type Assembly,
   assembleSites,
   type Destination,
   locateDestinations,
   nameScratch,
-} from './destinations.js';
-import type { Place } from './journal.js';
-import { findDumpCopies, hasData, rewriteDumpCopies } from './loaded-files.js';
-import { keepReserve } from './reserve.js';
-import { addSavedPaths } from './saved-paths.js';
-import { inspect, moveTree } from './sites.js';
-import { Swaps } from './swaps.js';
+} from './destinations.ts';
+import type { Place } from './journal.ts';
+import { findDumpCopies, hasData, rewriteDumpCopies } from './loaded-files.ts';
+import { keepReserve } from './reserve.ts';
+import { addSavedPaths } from './saved-paths.ts';
+import { inspect, moveTree } from './sites.ts';
+import { Swaps } from './swaps.ts';
 
 /** Leaves room for a suffix within a file name's 255 bytes. */
 const NAME_CHARS_MAX = 200;

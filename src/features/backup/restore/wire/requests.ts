@@ -1,9 +1,9 @@
 import * as z from 'zod';
-import type { Parsed } from '../../../../base/parsed.js';
-import { accessSchema, nodeAccessSchema } from '../../../../model/backup/settings.js';
-import { VOLUME_RUNTIMES } from '../../../../model/data-values.js';
-import { isVolumeName } from '../../../../model/pins.js';
-import { type Changes, replicaSchema } from '../../wire/manifest.js';
+import type { Parsed } from '../../../../base/parsed.ts';
+import { accessSchema, nodeAccessSchema } from '../../../../model/backup/settings.ts';
+import { VOLUME_RUNTIMES } from '../../../../model/data-values.ts';
+import { isVolumeName } from '../../../../model/pins.ts';
+import { type Changes, replicaSchema } from '../../wire/manifest.ts';
 
 export const PARTIAL_RESTORE_LEVEL = 12;
 

@@ -1,6 +1,6 @@
 /** Keeps track of the swarm's accounts. An issuer reuses an account's validations, so a replaced key must lose its accounts. */
-import type { AcmeAccount, HeldAccount } from '../../../../control/wire/certificate-model.js';
-import type { AcmeSettings } from './settings.js';
+import type { AcmeAccount, HeldAccount } from '../../../../control/wire/certificate-model.ts';
+import type { AcmeSettings } from './settings.ts';
 
 /** Only as many issuers, or issuers that never confirm, can fill the list. The oldest account then leaves it. */
 const HELD_MAX = 16;

@@ -1,5 +1,5 @@
-import { compareFields } from '../../../../base/compare-fields.js';
-import type { NameCheck } from '../../../../control/wire/certificate-model.js';
+import { compareFields } from '../../../../base/compare-fields.ts';
+import type { NameCheck } from '../../../../control/wire/certificate-model.ts';
 
 /** The answer of one address to a request for a challenge. `unroutable`: the leader has no route for its family. */
 export interface NameProbe {

@@ -7,7 +7,7 @@ import type {
   CertificateRow,
   CountedOrder,
   IssuedCertificate,
-} from '../../../../control/wire/certificate-model.js';
+} from '../../../../control/wire/certificate-model.ts';
 
 export const MINUTE_MS = 60_000;
 export const HOUR_MS = 60 * MINUTE_MS;

@@ -4,8 +4,8 @@ import type {
   CertificateRow,
   HeldAccount,
   NameCheck,
-} from '../../../../control/wire/certificate-model.js';
-import { type AccountView, listRetired } from './accounts.js';
+} from '../../../../control/wire/certificate-model.ts';
+import { type AccountView, listRetired } from './accounts.ts';
 import {
   dueTimeMs,
   endOf,
@@ -18,7 +18,7 @@ import {
   waitAfterFailure,
   waitForAccount,
   waitForName,
-} from './limits.js';
+} from './limits.ts';
 
 export interface AcmeView extends AccountView {
   /** This value changes with the settings. It is stored, so it does not reveal them. */

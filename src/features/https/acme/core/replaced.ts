@@ -2,8 +2,8 @@
 import type {
   CertificateState,
   IssuedCertificate,
-} from '../../../../control/wire/certificate-model.js';
-import { pemBlocks } from '../../../../control/wire/pem.js';
+} from '../../../../control/wire/certificate-model.ts';
+import { pemBlocks } from '../../../../control/wire/pem.ts';
 
 /** A row has 64 kB, of which the current chain may take half. This is room for about ten certificates. */
 const REPLACED_CHARS_MAX = 20_000;

@@ -1,6 +1,6 @@
-import { readLabel } from '../../../../model/labels.js';
-import type { Labels } from '../../../../model/swarm-model.js';
-import { writeReason } from '../../../../model/task-reasons.js';
+import { readLabel } from '../../../../model/labels.ts';
+import type { Labels } from '../../../../model/swarm-model.ts';
+import { writeReason } from '../../../../model/task-reasons.ts';
 
 export type AcmeSettings = ReturnType<typeof readAcmeSettings>;
 

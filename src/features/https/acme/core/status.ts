@@ -1,6 +1,6 @@
-import type { CertificateStatus } from '../../core/certificate-status.js';
-import { dueTimeMs, longest, renewalTimeMs, waitForAccount } from './limits.js';
-import { type AcmeView, hasOpenOrder, rowOf, waitForIssuer, waitForOrder } from './plan.js';
+import type { CertificateStatus } from '../../core/certificate-status.ts';
+import { dueTimeMs, longest, renewalTimeMs, waitForAccount } from './limits.ts';
+import { type AcmeView, hasOpenOrder, rowOf, waitForIssuer, waitForOrder } from './plan.ts';
 
 /** Describes the names for which the leader orders certificates. Any manager can do that. */
 export function describeOrdered(view: AcmeView, nowMs: number): CertificateStatus[] {

@@ -1,17 +1,17 @@
 /** The requests of RFC 8555. The client keeps only a nonce and the directory, and decides nothing about orders. */
 import { X509Certificate } from 'node:crypto';
 import type * as z from 'zod';
-import { AgentError } from '../../../../base/error.js';
-import { describeError, type FetchedText, fetchText } from '../../../../base/io/fetch-text.js';
-import { findProxy, routeRequest } from '../../../../base/io/outbound-proxy.js';
-import { parseJson } from '../../../../base/json.js';
+import { AgentError } from '../../../../base/error.ts';
+import { describeError, type FetchedText, fetchText } from '../../../../base/io/fetch-text.ts';
+import { findProxy, routeRequest } from '../../../../base/io/outbound-proxy.ts';
+import { parseJson } from '../../../../base/json.ts';
 import type {
   AcmeAccount,
   HeldAccount,
   IssuedCertificate,
-} from '../../../../control/wire/certificate-model.js';
-import { writeReason } from '../../../../model/task-reasons.js';
-import type { AcmeSettings } from '../core/settings.js';
+} from '../../../../control/wire/certificate-model.ts';
+import { writeReason } from '../../../../model/task-reasons.ts';
+import type { AcmeSettings } from '../core/settings.ts';
 import {
   type Authorization,
   authorizationSchema,
@@ -23,8 +23,8 @@ import {
   parseProblem,
   toReason,
   urlSchema,
-} from '../wire/messages.js';
-import { jwkOf, signBinding, signRequest } from './keys.js';
+} from '../wire/messages.ts';
+import { jwkOf, signBinding, signRequest } from './keys.ts';
 
 const LIMITS = { timeoutMs: 30_000, bytesMax: 262_144 };
 /** A server may reject any nonce (§6.5). */

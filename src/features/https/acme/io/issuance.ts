@@ -3,9 +3,9 @@
  * and whatever a next leader needs is stored before it is used, so the leader may die between any two lines.
  */
 
-import { assert } from '../../../../base/assert.js';
-import { withoutUndefined } from '../../../../base/collections.js';
-import type { Logger } from '../../../../base/logger.js';
+import { assert } from '../../../../base/assert.ts';
+import { withoutUndefined } from '../../../../base/collections.ts';
+import type { Logger } from '../../../../base/logger.ts';
 import type {
   AccountRow,
   AcmeAccount,
@@ -14,22 +14,22 @@ import type {
   CertificateState,
   HeldAccount,
   OpenOrder,
-} from '../../../../control/wire/certificate-model.js';
-import { holdRegistration, isSameAccount, replaceKey } from '../core/accounts.js';
-import { type NameCheckResult, recordCheck } from '../core/check.js';
-import { HOUR_MS, keepCounted, MINUTE_MS } from '../core/limits.js';
+} from '../../../../control/wire/certificate-model.ts';
+import { holdRegistration, isSameAccount, replaceKey } from '../core/accounts.ts';
+import { type NameCheckResult, recordCheck } from '../core/check.ts';
+import { HOUR_MS, keepCounted, MINUTE_MS } from '../core/limits.ts';
 import {
   type AcmeView,
   circumstancesOf,
   type IssuanceMemory,
   planStep,
   waitForIssuer,
-} from '../core/plan.js';
-import { retireIssued } from '../core/replaced.js';
-import type { AcmeSettings } from '../core/settings.js';
-import type { Order } from '../wire/messages.js';
-import { AcmeError, acmeError, type Issuer } from './client.js';
-import type { Chain } from './keys.js';
+} from '../core/plan.ts';
+import { retireIssued } from '../core/replaced.ts';
+import type { AcmeSettings } from '../core/settings.ts';
+import type { Order } from '../wire/messages.ts';
+import { AcmeError, acmeError, type Issuer } from './client.ts';
+import type { Chain } from './keys.ts';
 
 export interface IssuanceHost {
   readonly log: Logger;

@@ -8,8 +8,8 @@ import {
   sign,
   X509Certificate,
 } from 'node:crypto';
-import { pemBlocks } from '../../../../control/wire/pem.js';
-import type { AcmeSettings } from '../core/settings.js';
+import { pemBlocks } from '../../../../control/wire/pem.ts';
+import type { AcmeSettings } from '../core/settings.ts';
 
 /** A row of the store has room for this. Chains of public issuers have 3 to 6 kB. */
 const CHAIN_CHARS_MAX = 32_768;

@@ -2,10 +2,10 @@
 import { randomBytes } from 'node:crypto';
 import { Resolver } from 'node:dns/promises';
 import ipaddr from 'ipaddr.js';
-import { attempt } from '../../../../base/attempt.js';
-import { formatHostPort } from '../../../../base/host-port.js';
-import { describeError, fetchText } from '../../../../base/io/fetch-text.js';
-import { evaluateProbes, type NameCheckResult, type NameProbe } from '../core/check.js';
+import { attempt } from '../../../../base/attempt.ts';
+import { formatHostPort } from '../../../../base/host-port.ts';
+import { describeError, fetchText } from '../../../../base/io/fetch-text.ts';
+import { evaluateProbes, type NameCheckResult, type NameProbe } from '../core/check.ts';
 
 export interface CheckOptions {
   readonly thumbprint: string;

@@ -1,8 +1,8 @@
 import { setMaxListeners } from 'node:events';
-import { AcmeClient } from './client.js';
-import { Issuance, type IssuanceHost } from './issuance.js';
-import { generateKey, readChain } from './keys.js';
-import { checkHostName } from './name-check.js';
+import { AcmeClient } from './client.ts';
+import { Issuance, type IssuanceHost } from './issuance.ts';
+import { generateKey, readChain } from './keys.ts';
+import { checkHostName } from './name-check.ts';
 
 export interface IssuanceConfig
   extends Pick<

@@ -1,7 +1,7 @@
 /** Reads the answers of an ACME server (RFC 8555). No function throws, and each result is bounded. */
 import * as z from 'zod';
-import { printable } from '../../../../base/printable.js';
-import { parseHttpsUrl } from '../../../../model/https/acme-values.js';
+import { printable } from '../../../../base/printable.ts';
+import { parseHttpsUrl } from '../../../../model/https/acme-values.ts';
 
 const URL_CHARS_MAX = 1_024;
 /** Let's Encrypt ends the refusal of paused names with a signed link, which is useless if it is cut. */

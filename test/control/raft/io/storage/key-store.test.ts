@@ -1,14 +1,14 @@
 import { mkdir, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import t from 'tap';
-import type { RaftStorageError } from '../../../../../src/control/raft/core/errors.js';
-import { openRaftStorage } from '../../../../../src/control/raft/io/storage/disk-storage.js';
+import type { RaftStorageError } from '../../../../../src/control/raft/core/errors.ts';
+import { openRaftStorage } from '../../../../../src/control/raft/io/storage/disk-storage.ts';
 import {
   generateUnlockKey,
   KeyStore,
-} from '../../../../../src/control/raft/io/storage/key-store.js';
-import { formatUnlockKey, parseUnlockKey } from '../../../../../src/control/raft/wire/key-file.js';
-import { SILENT } from '../../../../support/storage-model.js';
+} from '../../../../../src/control/raft/io/storage/key-store.ts';
+import { formatUnlockKey, parseUnlockKey } from '../../../../../src/control/raft/wire/key-file.ts';
+import { SILENT } from '../../../../support/storage-model.ts';
 
 const secretOf = (keyStore: KeyStore) =>
   Buffer.from(keyStore.currentKey().secret).toString('base64');

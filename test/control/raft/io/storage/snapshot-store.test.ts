@@ -1,12 +1,12 @@
 import { createHash } from 'node:crypto';
 import t from 'tap';
-import type { RaftId, SnapshotMeta } from '../../../../../src/control/raft/core/types.js';
-import { SnapshotStore } from '../../../../../src/control/raft/io/storage/snapshot-store.js';
-import type { SnapshotReader } from '../../../../../src/control/raft/io/storage/storage.js';
-import { fuzzRuns } from '../../../../support/fuzz.js';
-import { MemoryFiles } from '../../../../support/memory-files.js';
-import { fc } from '../../../../support/properties.js';
-import { SILENT, TestKeys } from '../../../../support/storage-model.js';
+import type { RaftId, SnapshotMeta } from '../../../../../src/control/raft/core/types.ts';
+import { SnapshotStore } from '../../../../../src/control/raft/io/storage/snapshot-store.ts';
+import type { SnapshotReader } from '../../../../../src/control/raft/io/storage/storage.ts';
+import { fuzzRuns } from '../../../../support/fuzz.ts';
+import { MemoryFiles } from '../../../../support/memory-files.ts';
+import { fc } from '../../../../support/properties.ts';
+import { SILENT, TestKeys } from '../../../../support/storage-model.ts';
 
 const CHUNK_BYTES = 256 * 1024;
 const members = [{ id: 9 as RaftId, voter: true, context: 'somewhere' }];

@@ -1,15 +1,15 @@
 import t from 'tap';
-import { Prng } from '../../../../../src/base/prng.js';
-import { RaftStorageError } from '../../../../../src/control/raft/core/errors.js';
-import type { LogEntry, RaftId, SnapshotMeta } from '../../../../../src/control/raft/core/types.js';
+import { Prng } from '../../../../../src/base/prng.ts';
+import { RaftStorageError } from '../../../../../src/control/raft/core/errors.ts';
+import type { LogEntry, RaftId, SnapshotMeta } from '../../../../../src/control/raft/core/types.ts';
 import {
   type DiskStorage,
   openRaftStorage,
-} from '../../../../../src/control/raft/io/storage/disk-storage.js';
-import type { StorageWrite } from '../../../../../src/control/raft/io/storage/storage.js';
-import { fuzzRuns } from '../../../../support/fuzz.js';
-import { MemoryFiles } from '../../../../support/memory-files.js';
-import { fc } from '../../../../support/properties.js';
+} from '../../../../../src/control/raft/io/storage/disk-storage.ts';
+import type { StorageWrite } from '../../../../../src/control/raft/io/storage/storage.ts';
+import { fuzzRuns } from '../../../../support/fuzz.ts';
+import { MemoryFiles } from '../../../../support/memory-files.ts';
+import { fc } from '../../../../support/properties.ts';
 import {
   describe,
   EMPTY,
@@ -20,7 +20,7 @@ import {
   SILENT,
   TestKeys,
   termOf,
-} from '../../../../support/storage-model.js';
+} from '../../../../support/storage-model.ts';
 
 const SEGMENT_BYTES = 4_096;
 

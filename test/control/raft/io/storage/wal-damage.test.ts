@@ -1,14 +1,14 @@
 import t from 'tap';
-import { RaftStorageError } from '../../../../../src/control/raft/core/errors.js';
-import type { LogEntry, RaftId } from '../../../../../src/control/raft/core/types.js';
+import { RaftStorageError } from '../../../../../src/control/raft/core/errors.ts';
+import type { LogEntry, RaftId } from '../../../../../src/control/raft/core/types.ts';
 import {
   type DiskStorage,
   openRaftStorage,
-} from '../../../../../src/control/raft/io/storage/disk-storage.js';
-import { fuzzRuns } from '../../../../support/fuzz.js';
-import { MemoryFiles } from '../../../../support/memory-files.js';
-import { fc } from '../../../../support/properties.js';
-import { describe, SILENT, TestKeys } from '../../../../support/storage-model.js';
+} from '../../../../../src/control/raft/io/storage/disk-storage.ts';
+import { fuzzRuns } from '../../../../support/fuzz.ts';
+import { MemoryFiles } from '../../../../support/memory-files.ts';
+import { fc } from '../../../../support/properties.ts';
+import { describe, SILENT, TestKeys } from '../../../../support/storage-model.ts';
 
 const SEGMENT_BYTES = 4_096;
 const FRAME_AT = 64;

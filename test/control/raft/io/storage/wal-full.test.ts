@@ -3,16 +3,16 @@ import { rmdirSync } from 'node:fs';
 import { rm, statfs, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
-import type { LogEntry, RaftId } from '../../../../../src/control/raft/core/types.js';
+import type { LogEntry, RaftId } from '../../../../../src/control/raft/core/types.ts';
 import {
   type DiskStorage,
   openRaftStorage,
-} from '../../../../../src/control/raft/io/storage/disk-storage.js';
-import type { StorageWrite } from '../../../../../src/control/raft/io/storage/storage.js';
-import { makeTempDir } from '../../../../support/cleanup/index.js';
-import { errno, MemoryFiles } from '../../../../support/memory-files.js';
-import { skipUnless } from '../../../../support/prerequisites.js';
-import { SILENT, TestKeys } from '../../../../support/storage-model.js';
+} from '../../../../../src/control/raft/io/storage/disk-storage.ts';
+import type { StorageWrite } from '../../../../../src/control/raft/io/storage/storage.ts';
+import { makeTempDir } from '../../../../support/cleanup/index.ts';
+import { errno, MemoryFiles } from '../../../../support/memory-files.ts';
+import { skipUnless } from '../../../../support/prerequisites.ts';
+import { SILENT, TestKeys } from '../../../../support/storage-model.ts';
 
 const SEGMENT_BYTES = 8_192;
 

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { SegmentPool } from '../../../../../src/control/raft/io/storage/wal-segment.js';
-import { MemoryFiles } from '../../../../support/memory-files.js';
+import { SegmentPool } from '../../../../../src/control/raft/io/storage/wal-segment.ts';
+import { MemoryFiles } from '../../../../support/memory-files.ts';
 
 async function failPreallocation(code: string) {
   const files = new MemoryFiles();

@@ -7,10 +7,10 @@ import {
   encodeSnapshotFrame,
   SNAPSHOT_FRAME_BYTES_MAX,
   type SnapshotFrame,
-} from '../../../../../src/control/raft/io/transport/frames.js';
-import { fuzzRuns } from '../../../../support/fuzz.js';
-import { fc } from '../../../../support/properties.js';
-import { idOf } from '../cluster.js';
+} from '../../../../../src/control/raft/io/transport/frames.ts';
+import { fuzzRuns } from '../../../../support/fuzz.ts';
+import { fc } from '../../../../support/properties.ts';
+import { idOf } from '../cluster.ts';
 
 const HEADER_BYTES = 4;
 const id = fc.integer({ min: 1, max: 2 ** 48 - 1 }).map(idOf);

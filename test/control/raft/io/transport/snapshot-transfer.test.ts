@@ -3,11 +3,11 @@ import {
   CHUNK_BYTES_MAX,
   encodeHello,
   encodeSnapshotFrame,
-} from '../../../../../src/control/raft/io/transport/frames.js';
-import { until } from '../../../../support/until.js';
-import { useVirtualClock } from '../../../../support/virtual-clock.js';
-import { Cluster, type Host, idOf, RAFT_WAIT } from '../cluster.js';
-import { Pipe } from '../pipe.js';
+} from '../../../../../src/control/raft/io/transport/frames.ts';
+import { until } from '../../../../support/until.ts';
+import { useVirtualClock } from '../../../../support/virtual-clock.ts';
+import { Cluster, type Host, idOf, RAFT_WAIT } from '../cluster.ts';
+import { Pipe } from '../pipe.ts';
 
 /** A third of a chunk, so that a few commands make several chunks. */
 const large = (name: string) => Buffer.from(name.padEnd(90_000, '.'));

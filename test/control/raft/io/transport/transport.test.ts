@@ -1,17 +1,17 @@
 import type { Duplex } from 'node:stream';
 import t, { type Test } from 'tap';
-import { Prng } from '../../../../../src/base/prng.js';
-import type { Member, RaftId, RaftMessage } from '../../../../../src/control/raft/core/types.js';
+import { Prng } from '../../../../../src/base/prng.ts';
+import type { Member, RaftId, RaftMessage } from '../../../../../src/control/raft/core/types.ts';
 import {
   encodeFrames,
   encodeHello,
   FRAME_BYTES_MAX,
-} from '../../../../../src/control/raft/io/transport/frames.js';
-import { RaftTransport } from '../../../../../src/control/raft/io/transport/transport.js';
-import { until } from '../../../../support/until.js';
-import { useVirtualClock } from '../../../../support/virtual-clock.js';
-import { idOf, RAFT_WAIT } from '../cluster.js';
-import { Pipe } from '../pipe.js';
+} from '../../../../../src/control/raft/io/transport/frames.ts';
+import { RaftTransport } from '../../../../../src/control/raft/io/transport/transport.ts';
+import { until } from '../../../../support/until.ts';
+import { useVirtualClock } from '../../../../support/virtual-clock.ts';
+import { idOf, RAFT_WAIT } from '../cluster.ts';
+import { Pipe } from '../pipe.ts';
 
 const SILENCE_MS = 300;
 const members: readonly Member[] = [1, 2].map((n) => ({

@@ -1,8 +1,8 @@
 import t from 'tap';
-import { parseBindTo } from '../../../../../src/base/address-ranges.js';
-import { BIND_ADDRESSES_MAX } from '../../../../../src/dataplane/services/model.js';
-import { bindAddresses } from '../../../../../src/dataplane/services/proxy/core/bind.js';
-import { fc } from '../../../../support/properties.js';
+import { parseBindTo } from '../../../../../src/base/address-ranges.ts';
+import { BIND_ADDRESSES_MAX } from '../../../../../src/dataplane/services/model.ts';
+import { bindAddresses } from '../../../../../src/dataplane/services/proxy/core/bind.ts';
+import { fc } from '../../../../support/properties.ts';
 
 const OWN = [
   { address: '127.0.0.1', ifname: 'lo' },

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { Ipv4Only } from '../../../../../src/dataplane/services/proxy/core/ipv4-only.js';
-import { fc } from '../../../../support/properties.js';
+import { Ipv4Only } from '../../../../../src/dataplane/services/proxy/core/ipv4-only.ts';
+import { fc } from '../../../../support/properties.ts';
 
 t.test('lets one flow retry IPv6 after a while', async (t) => {
   const only = new Ipv4Only();

@@ -1,9 +1,9 @@
 import { Socket } from 'node:net';
 import t from 'tap';
-import type { ProxyPolicy } from '../../../../../src/dataplane/services/proxy/core/proxy-driver.js';
-import { PortableProxyDriver } from '../../../../../src/dataplane/services/proxy/io/portable-driver.js';
-import { freePort } from '../../../../support/free-port.js';
-import { backend, client, readAll } from '../../../../support/ingress-lab.js';
+import type { ProxyPolicy } from '../../../../../src/dataplane/services/proxy/core/proxy-driver.ts';
+import { PortableProxyDriver } from '../../../../../src/dataplane/services/proxy/io/portable-driver.ts';
+import { freePort } from '../../../../support/free-port.ts';
+import { backend, client, readAll } from '../../../../support/ingress-lab.ts';
 
 const BACKEND = '127.0.0.2';
 

@@ -1,14 +1,14 @@
 import { once } from 'node:events';
 import { createServer, type Socket } from 'node:net';
 import t from 'tap';
-import { loadNative, nativeUnavailableReason } from '../../../../../src/dataplane/io/index.js';
-import { openTcpListenerInNetns } from '../../../../../src/dataplane/io/netns.js';
-import { NativeProxyDriver } from '../../../../../src/dataplane/services/proxy/index.js';
-import { freePort } from '../../../../support/free-port.js';
-import { client, ending, openIngress, readAll } from '../../../../support/ingress-lab.js';
-import { inside, makeNetns } from '../../../../support/netns-fixture.js';
-import { skipUnless } from '../../../../support/prerequisites.js';
-import { until } from '../../../../support/until.js';
+import { loadNative, nativeUnavailableReason } from '../../../../../src/dataplane/io/index.ts';
+import { openTcpListenerInNetns } from '../../../../../src/dataplane/io/netns.ts';
+import { NativeProxyDriver } from '../../../../../src/dataplane/services/proxy/index.ts';
+import { freePort } from '../../../../support/free-port.ts';
+import { client, ending, openIngress, readAll } from '../../../../support/ingress-lab.ts';
+import { inside, makeNetns } from '../../../../support/netns-fixture.ts';
+import { skipUnless } from '../../../../support/prerequisites.ts';
+import { until } from '../../../../support/until.ts';
 
 const binding = loadNative();
 const skip = skipUnless('root') || (binding === undefined && nativeUnavailableReason());

@@ -1,12 +1,12 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import t from 'tap';
-import { loadNative, nativeUnavailableReason } from '../../../../../src/dataplane/io/index.js';
-import { NativeProxyDriver } from '../../../../../src/dataplane/services/proxy/index.js';
-import { freePort } from '../../../../support/free-port.js';
-import { backend, client, openIngress, readAll } from '../../../../support/ingress-lab.js';
-import { addNetns, deleteNetns } from '../../../../support/netns.js';
-import { skipUnless } from '../../../../support/prerequisites.js';
+import { loadNative, nativeUnavailableReason } from '../../../../../src/dataplane/io/index.ts';
+import { NativeProxyDriver } from '../../../../../src/dataplane/services/proxy/index.ts';
+import { freePort } from '../../../../support/free-port.ts';
+import { backend, client, openIngress, readAll } from '../../../../support/ingress-lab.ts';
+import { addNetns, deleteNetns } from '../../../../support/netns.ts';
+import { skipUnless } from '../../../../support/prerequisites.ts';
 
 const NETNS = `shi-${process.pid}`;
 const SERVER = `require('net').createServer((s) => s.end('there')).listen(80, '127.0.0.1', () => console.log('up'))`;

@@ -4,11 +4,11 @@ import {
   EVENT_KINDS,
   type ProxyBinding,
   type ProxyHandle,
-} from '../../../../../src/dataplane/core/proxy-binding.js';
-import { withTrial } from '../../../../../src/dataplane/services/balance/backend-set.js';
-import type { ChosenBackend } from '../../../../../src/dataplane/services/model.js';
-import type { ProxyPolicy } from '../../../../../src/dataplane/services/proxy/core/proxy-driver.js';
-import { NativeProxyDriver } from '../../../../../src/dataplane/services/proxy/index.js';
+} from '../../../../../src/dataplane/core/proxy-binding.ts';
+import { withTrial } from '../../../../../src/dataplane/services/balance/backend-set.ts';
+import type { ChosenBackend } from '../../../../../src/dataplane/services/model.ts';
+import type { ProxyPolicy } from '../../../../../src/dataplane/services/proxy/core/proxy-driver.ts';
+import { NativeProxyDriver } from '../../../../../src/dataplane/services/proxy/index.ts';
 
 const BACKEND: ChosenBackend = { ticket: 0, address: '127.0.0.1', port: 80, connectMs: 1000 };
 

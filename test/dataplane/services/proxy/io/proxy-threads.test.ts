@@ -1,5 +1,5 @@
 import t from 'tap';
-import { proxyThreads } from '../../../../../src/dataplane/services/proxy/index.js';
+import { proxyThreads } from '../../../../../src/dataplane/services/proxy/index.ts';
 
 t.test('derives the number of proxy threads from the processors', async (t) => {
   const wanted = [

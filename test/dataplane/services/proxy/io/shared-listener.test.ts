@@ -3,15 +3,15 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import t from 'tap';
-import { loadNative, openFreeSocket } from '../../../../../src/dataplane/io/index.js';
-import type { ProxyPolicy } from '../../../../../src/dataplane/services/proxy/core/proxy-driver.js';
+import { loadNative, openFreeSocket } from '../../../../../src/dataplane/io/index.ts';
+import type { ProxyPolicy } from '../../../../../src/dataplane/services/proxy/core/proxy-driver.ts';
 import {
   NativeProxyDriver,
   PortableProxyDriver,
   type ProxyDriver,
   type TakeSocket,
-} from '../../../../../src/dataplane/services/proxy/index.js';
-import { freePort } from '../../../../support/free-port.js';
+} from '../../../../../src/dataplane/services/proxy/index.ts';
+import { freePort } from '../../../../support/free-port.ts';
 import {
   backend,
   client,
@@ -20,9 +20,9 @@ import {
   noNamespaces,
   openIngress,
   readAll,
-} from '../../../../support/ingress-lab.js';
-import { skipUnless } from '../../../../support/prerequisites.js';
-import { until } from '../../../../support/until.js';
+} from '../../../../support/ingress-lab.ts';
+import { skipUnless } from '../../../../support/prerequisites.ts';
+import { until } from '../../../../support/until.ts';
 
 const skip = skipUnless('native', 'python3');
 const binding = loadNative()!;

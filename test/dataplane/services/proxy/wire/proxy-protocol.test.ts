@@ -1,6 +1,6 @@
 import t from 'tap';
-import { proxyHeader } from '../../../../../src/dataplane/services/proxy/wire/proxy-protocol.js';
-import { fc } from '../../../../support/properties.js';
+import { proxyHeader } from '../../../../../src/dataplane/services/proxy/wire/proxy-protocol.ts';
+import { fc } from '../../../../support/properties.ts';
 
 const V2 = '0d0a0d0a000d0a515549540a';
 

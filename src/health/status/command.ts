@@ -1,0 +1,220 @@
+import { setTimeout as delay } from 'node:timers/promises';
+import { Option } from 'commander';
+import { errorCode } from '../../base/error.ts';
+import type { AgentClient } from '../../cli/client/agent-client.ts';
+import { SwarmApi } from '../../cli/client/swarm-api.ts';
+import type { ShoalCommand } from '../../cli/command-tree.ts';
+import {
+  CliError,
+  EXIT_FAILURE,
+  EXIT_OK,
+  ignoreCliError,
+  unfinished,
+  usage,
+} from '../../cli/error.ts';
+import { createAgentClient, parseDurationFlag, type SocketFlags } from '../../cli/flags.ts';
+import { formatValue, printJson } from '../../cli/output.ts';
+import { describeTerminal, paint, type Size } from '../../cli/terminal/lines.ts';
+import {
+  describeNodeState,
+  evaluateHealth,
+  findUnreadyNodes,
+  type Overview,
+} from '../problems/index.ts';
+import { readOverview } from './read-overview.ts';
+import { layOutShortStatus, layOutStatus } from './screen.ts';
+import { describeService, isSettled } from './tables.ts';
+
+/**
+ * Makes the agent's whole status easier to read: it rounds fractions, writes times as dates, and adds the names of nodes
+ * to their ids.
+ */
+export function annotateStatus(
+  value: unknown,
+  nodeNames: ReadonlyMap<string, string>,
+  key = '',
+): unknown {
+  if (typeof value === 'string') {
+    const name = nodeNames.get(value);
+    return name === undefined ? value : `${name} (${value})`;
+  }
+  if (typeof value === 'number') return annotateNumber(value, key);
+  if (Array.isArray(value)) return value.map((item) => annotateStatus(item, nodeNames, key));
+  if (typeof value !== 'object' || value === null) return value;
+  return Object.fromEntries(
+    Object.entries(value).map(([name, item]) => [name, annotateStatus(item, nodeNames, name)]),
+  );
+}
+
+/** A duration in milliseconds never reaches this Unix time, in 2001. */
+const TIME_MS_MIN = 1e12;
+
+function annotateNumber(value: number, key: string): number | string {
+  const date = key.endsWith('Ms') && value >= TIME_MS_MIN ? new Date(value).toJSON() : null;
+  if (date !== null) return date;
+  return Math.abs(value) >= 100 ? Math.round(value) : Number(value.toPrecision(3));
+}
+
+type StatusFlags = SocketFlags<
+  'all' | 'brief' | 'short' | 'json' | 'check' | 'wait' | 'ignoreWarnings',
+  'timeout'
+>;
+
+type Waited = { overview?: Overview; obstacle?: string | undefined };
+
+/** An agent answers within a few seconds even without a quorum, so one that takes longer is frozen. */
+const ANSWER_MS_MAX = 15_000;
+const POLL_MS = 1000;
+const TIMEOUT_DEFAULT = '5m';
+/** A file or a pager has room for everything. */
+const UNLIMITED: Size = { columns: Number.POSITIVE_INFINITY, rows: Number.POSITIVE_INFINITY };
+const BRIEF_HINT = 'add --brief for a summary';
+
+function describeUnready(overview: Overview): string | undefined {
+  const [node] = findUnreadyNodes(overview);
+  if (node === undefined) return undefined;
+  const state = describeNodeState(node);
+  return `${node.name} ${state === 'silent' ? 'does not answer' : `is not ready (${state})`}`;
+}
+
+function findProblem(overview: Overview, ignoresWarnings: boolean): string | undefined {
+  const { problems, state } = overview;
+  const health = evaluateHealth(overview);
+  if (health === 'failing' || (health === 'degraded' && !ignoresWarnings))
+    return problems[0]?.summary;
+  if (health === 'not ready' && !ignoresWarnings) return describeUnready(overview);
+  if (state === 'active') return undefined;
+  return `this node is ${state === 'inactive' ? 'not part of a swarm' : state}`;
+}
+
+/** Says what `--wait` still waits for. Tasks that are starting are no problem yet, but a script must not go on. */
+export function findObstacle(overview: Overview, ignoresWarnings: boolean): string | undefined {
+  const problem = findProblem(overview, ignoresWarnings) ?? describeUnready(overview);
+  if (problem !== undefined) return problem;
+  const busy = overview.services.find((service) => !isSettled(service));
+  if (busy !== undefined)
+    return `service ${busy.name}: ${describeService(busy)} (${busy.running}/${busy.desired})`;
+  const losing = overview.services.find(({ isLosingClients }) => isLosingClients);
+  if (losing !== undefined) return `service ${losing.name}: most of its clients fail`;
+  const fresh = overview.services.find((one) => one.isMonitored && !one.isSiteOffline);
+  return (
+    fresh && `service ${fresh.name}: its tasks have not yet run for the time of --update-monitor`
+  );
+}
+
+/** @returns The last overview, if the agent gave one, and what was still wrong at the time limit. */
+async function waitForHealth(flags: StatusFlags, timeoutMs: number): Promise<Waited> {
+  const deadlineMs = performance.now() + timeoutMs;
+  const leftMs = () => Math.max(0, deadlineMs - performance.now());
+  for (let reported: string | undefined; ; await delay(Math.min(POLL_MS, leftMs()))) {
+    const answerMs = Math.round(Math.min(ANSWER_MS_MAX, Math.max(leftMs(), 3 * POLL_MS)));
+    const result = await readOverview(createAgentClient(flags, answerMs)).then(
+      (overview) => ({ overview, obstacle: findObstacle(overview, flags.ignoreWarnings === true) }),
+      (error) => (isPassing(error) ? { obstacle: error.message } : Promise.reject(error)),
+    );
+    if (result.obstacle === undefined || leftMs() <= 0) return result;
+    if (result.obstacle !== reported && process.stderr.isTTY) {
+      const terminal = describeTerminal(process.stderr, process.env);
+      console.error(paint([`waiting: ${result.obstacle}`], terminal));
+    }
+    reported = result.obstacle;
+  }
+}
+
+/** An agent that is unreachable or starting may answer later. Missing rights and a wrong socket do not mend. */
+function isPassing(error: unknown): error is CliError {
+  if (!(error instanceof CliError)) return false;
+  if (error.detail.code === 'CLI_REFUSED') return error.detail.status >= 500;
+  return error.detail.code === 'CLI_UNREACHABLE' && errorCode(error.cause) !== 'EACCES';
+}
+
+async function printStatus(
+  client: AgentClient,
+  flags: StatusFlags,
+  getOverview: () => Promise<Overview>,
+): Promise<void> {
+  if (flags.brief || flags.short || (process.stdout.isTTY && !flags.json && !flags.all)) {
+    const terminal = describeTerminal(process.stdout, process.env);
+    const size = process.stdout.isTTY ? terminal : UNLIMITED;
+    const overview = await getOverview();
+    const lines = flags.short
+      ? layOutShortStatus(overview, terminal.columns)
+      : layOutStatus(overview, size, terminal.columns);
+    console.log(lines.map((line) => paint(line, { ...terminal, ...size })).join('\n'));
+    return;
+  }
+  const status = await new SwarmApi(client).status();
+  if (flags.json) return printJson(status);
+  if (!flags.all) {
+    // Scripts read the tree by its keys, so the verdict is one more key, and the tree does not depend on it.
+    const overview = await getOverview().catch(ignoreCliError);
+    const head = overview && { verdict: describeVerdict(overview), hint: BRIEF_HINT };
+    return console.log(formatValue({ ...head, ...status }));
+  }
+  const overview = await getOverview();
+  const { nodes, networkRoutes } = overview;
+  const names = new Map(nodes.map(({ id, name }) => [id, name]));
+  const tree = { verdict: describeVerdict(overview), ...status };
+  console.log(
+    formatValue(annotateStatus({ ...tree, ...(networkRoutes && { networkRoutes }) }, names)),
+  );
+}
+
+function describeVerdict(overview: Overview): string {
+  const health = evaluateHealth(overview);
+  return overview.state === 'inactive' && health === 'healthy' ? 'not part of a swarm' : health;
+}
+
+async function showStatus(flags: StatusFlags): Promise<boolean> {
+  const { check, wait, ignoreWarnings = false, timeout = TIMEOUT_DEFAULT } = flags;
+  if (flags.timeout !== undefined && !wait) throw usage('--timeout needs --wait');
+  if (ignoreWarnings && !check && !wait) throw usage('--ignore-warnings needs --check or --wait');
+  const timeoutMs = parseDurationFlag('--timeout', timeout, '1s', '24h');
+  const client = createAgentClient(flags, ANSWER_MS_MAX);
+  const waited = wait ? await waitForHealth(flags, timeoutMs) : {};
+  let { overview } = waited;
+  const getOverview = async () => {
+    overview ??= await readOverview(client);
+    return overview;
+  };
+  if (!wait || overview !== undefined) await printStatus(client, flags, getOverview);
+  if (waited.obstacle !== undefined) {
+    const goal = overview && evaluateHealth(overview) === 'healthy' ? 'settled' : 'healthy';
+    throw unfinished(`not ${goal} after ${timeout}: ${waited.obstacle}`);
+  }
+  return !check || findProblem(await getOverview(), ignoreWarnings) === undefined;
+}
+
+export function addStatusCommand(program: ShoalCommand): void {
+  program
+    .command('status')
+    .description('Show the health of the swarm on one screen')
+    .option('--all', "print everything that this host's agent knows, as a tree")
+    .addOption(
+      new Option('--brief', 'print the summary even when the output is piped').conflicts([
+        'all',
+        'json',
+      ]),
+    )
+    .addOption(
+      new Option('--short', 'print only the verdict, and any failures and warnings').conflicts([
+        'all',
+        'brief',
+        'json',
+      ]),
+    )
+    .option('--json', 'print the tree as JSON')
+    .option('--check', 'exit with 1 unless the swarm is healthy')
+    .option('--wait', 'wait until the swarm is healthy and all services have converged')
+    .option('--timeout <duration>', `time limit of --wait (default: ${TIMEOUT_DEFAULT})`)
+    .option('--ignore-warnings', 'ignore warnings in --check and --wait')
+    .notes(`A manager reports on the whole swarm, any other node only on itself.
+Without a terminal the output is the verdict and the tree, with exact numbers and ids.`)
+    .examples(
+      'shoal status',
+      'shoal status --all',
+      'shoal status --check --short',
+      'shoal status --wait --timeout 2m',
+    )
+    .agentAction(async (flags) => ((await showStatus(flags)) ? EXIT_OK : EXIT_FAILURE));
+}

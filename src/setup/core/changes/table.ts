@@ -1,0 +1,562 @@
+/**
+ * Every change since 0.6 that may need a user's action. `shoal node upgrade` prints the rows between two releases, and
+ * `npm run docs` writes them to "Before you upgrade" in the changelog. Each correction of the differential test names
+ * a row. Within a release, the rows that can lose data or service come first.
+ */
+
+import { listEmptyMatches } from '../../../model/constraint.ts';
+import { joinsDayAndWeekday } from '../../../model/cron.ts';
+import { readLabel } from '../../../model/labels.ts';
+import { RESTART_DELAY_MS } from '../../../model/restart-delay.ts';
+import type { ServiceSpec } from '../../../model/service-model.ts';
+import { hasHostName, hasWritableVolume, resolveUpdate } from '../../../model/update-config.ts';
+import {
+  type FindAffected,
+  followsTag,
+  hasHostPort,
+  hasMount,
+  hasOldDumpRecipe,
+  isInStack,
+  mayStartFirst,
+  nodes,
+  services,
+} from './affected.ts';
+
+/** The releases that have rows. The changes of earlier ones are only in the changelog. */
+export const LISTED_RELEASES = ['0.6.0', '0.7.0', '0.8.0', '0.9.0'] as const;
+export type ListedRelease = (typeof LISTED_RELEASES)[number];
+
+export interface Change {
+  readonly release: ListedRelease;
+  /** The release that undid it. An upgrade to that one or a later one omits the row. */
+  readonly undoneIn?: ListedRelease;
+  /** Completes "If you …". Both texts are Markdown, with links from the repository's root. */
+  readonly ifYou: string;
+  /** What to do, and what has changed. */
+  readonly remedy: string;
+  /** Absent if the swarm's objects do not show who is affected, as for a script. The row is then always printed. */
+  readonly find?: FindAffected;
+  /** `find` sees only some of the cases, so the row is printed even if it finds nothing. */
+  readonly isPartial?: true;
+}
+
+/** A shorter monitor period delays no script noticeably. */
+const LONG_MONITOR_MS = 60_000;
+
+const isPinned = ({ labels }: ServiceSpec) => readLabel('shoal.volumes', labels) === 'pinned';
+
+export const CHANGES = {
+  pinned_volume_removal: {
+    release: '0.9.0',
+    ifYou: "delete a stopped pinned replica's volume with `docker volume rm`",
+    remedy:
+      'Remove the service first, or use `shoal volume rm --force`. An [idle container](docs/reference/volumes.md#pruning) now mounts the volume.',
+    find: services(isPinned),
+  },
+  node_26: {
+    release: '0.9.0',
+    ifYou: 'run Shoal or `shoal/lab` from a checkout, an npm package or a package without Node',
+    remedy:
+      'Install Node 26.10 or later first, or change to a package that includes Node. On an older one, Shoal now exits at its start.',
+  },
+  libatomic: {
+    release: '0.9.0',
+    ifYou: 'have hosts that reach no package mirror, or unpack the tarball yourself',
+    remedy:
+      'Install `libatomic1` (apt) or `libatomic` (dnf), which the included Node 26 needs. On other hosts `shoal node upgrade` installs it, before it upgrades any.',
+  },
+  udp_allow_from: {
+    release: '0.9.0',
+    ifYou: 'have long UDP sessions to several replicas behind `shoal.allow-from`',
+    remedy:
+      'Expect a session to change its task once, when its node is upgraded. Such a port now takes the [kernel path](docs/internals/data-path.md#kernel-path-and-proxy).',
+    find: services(
+      ({ labels, endpoint }) =>
+        'shoal.allow-from' in labels &&
+        (endpoint?.ports ?? []).some(({ protocol }) => protocol === 'udp'),
+    ),
+  },
+  unmounted_disk: {
+    release: '0.9.0',
+    ifYou: "unmount or remove the disk of a pinned replica's bind mount",
+    remedy:
+      'Accept its loss with `shoal volume pin`. The replica now [waits for that disk](docs/reference/volumes.md#disks), even if `/etc/fstab` does not list it.',
+    find: services((spec) => isPinned(spec) && hasMount(spec, ({ type }) => type === 'bind')),
+  },
+  single_writer_stays: {
+    release: '0.9.0',
+    ifYou: "need a replica with a volume or bind mount to move when only its node's agent is down",
+    remedy:
+      'Drain the node before you stop its agent. Otherwise stop the task there, and run `shoal service update --force --continue-anyway`. A [single writer](docs/reference/volumes.md#single-writers) now stays while its host responds, and keeps its clients.',
+    find: services(
+      (spec) =>
+        spec.mode.kind === 'replicated' &&
+        !isPinned(spec) &&
+        hasWritableVolume(spec.task.container),
+    ),
+  },
+  shared_storage: {
+    release: '0.9.0',
+    ifYou: 'keep data on NFS or another shared filesystem',
+    remedy:
+      'Mount it on every node that should run the replica, which [no longer starts without it](docs/reference/volumes.md#shared-storage). Backups now save it for new services, unless they have `shoal.backup.shared=false`; existing ones need `true`.',
+  },
+  group_restore: {
+    release: '0.9.0',
+    ifYou: 'restore a service whose replicas are independent',
+    remedy:
+      'To keep the others available, restore one replica per command. All that a command names are now [stopped together](docs/reference/restore.md#clusters).',
+    find: services(
+      (spec) =>
+        isPinned(spec) &&
+        (spec.mode.kind === 'global' ||
+          (spec.mode.kind === 'replicated' && spec.mode.replicas > 1)),
+    ),
+  },
+  restore_exit_code: {
+    release: '0.9.0',
+    ifYou: 'run `shoal backup restore` from a script',
+    remedy:
+      'It now exits with 1 if it [leaves out a mount](docs/reference/restore.md#restoring-a-service) of the backup, or if the service keeps crashing on the restored data. Name the mounts that you do not need with `--exclude`. To restore a backup that was taken [during a crash loop](docs/reference/backup.md#doubtful-backups), name it with `--backup`.',
+  },
+  offline_site_trusts_removed: {
+    release: '0.9.0',
+    ifYou: 'remove a stolen node while a site reaches no manager',
+    remedy:
+      "Keep it off that site's network. The site now [trusts it until it reconnects](docs/reference/security.md#network-keys).",
+  },
+  label_patterns: {
+    release: '0.9.0',
+    ifYou:
+      'have a constraint whose pattern matches an empty label, such as `node.labels.site==*` or `!=/^$/`',
+    remedy:
+      'In a new service or a new constraint, [no pattern matches a missing label](docs/reference/placement.md#placement). Existing services keep the old meaning, so no task stops or moves, and each update warns of it. To select the nodes that have the label, write `==/./`, which means the same in every release.',
+    find: services(({ task }) => listEmptyMatches(task.placement).length > 0),
+  },
+  unintended_parallelism: {
+    release: '0.9.0',
+    ifYou:
+      'gave a service its first `--update-…` or `--rollback-…` flag with `shoal service update`',
+    remedy:
+      'That also set the parallelism to 0, which replaces all tasks at once. It now stays 1. Unless you want 0, run `shoal service update --update-parallelism 1 --rollback-parallelism 1`.',
+    find: services(({ update, rollback }) =>
+      [update, rollback].some((one) => one?.parallelism === 0),
+    ),
+  },
+  prepared_first: {
+    release: '0.9.0',
+    ifYou: 'expect an update to stop the old task even if the new one cannot start',
+    remedy:
+      'Scale the service to 0 first. The old task now [keeps serving until its successor is prepared](docs/reference/updates.md#what-happens-to-one-replica), so a missing image or bind source no longer stops it.',
+  },
+  paused_update_keeps_version: {
+    release: '0.9.0',
+    ifYou: 'finish a paused or held update by restarting its tasks',
+    remedy:
+      'Run `shoal service update --continue-anyway` instead. A replica now keeps its version after a crash, reboot or drain.',
+  },
+  deferred_failure: {
+    release: '0.9.0',
+    ifYou: 'need a failed update in a stack to be paused or rolled back immediately',
+    remedy:
+      'Update that service alone. A failure now [waits for the rest of its stack](docs/reference/updates.md#services-that-change-together) to settle, for 5 s to 10 minutes.',
+  },
+  cluster_volumes: {
+    release: '0.9.0',
+    ifYou: 'have a service with a mount of the type `cluster`',
+    remedy:
+      'Use a [volume plugin](docs/volumes.md#use-a-volume-plugin) instead. Such a service never started, and is now refused.',
+    find: services((spec) => hasMount(spec, ({ type }) => type === 'cluster')),
+  },
+  newer_api: {
+    release: '0.9.0',
+    ifYou: 'use docker 27 or later with a node whose engine is as new',
+    remedy:
+      'Set `DOCKER_API_VERSION=1.45` to keep the old behaviour. Clients now [negotiate up to API 1.51](docs/reference/docker.md#api), which refuses `docker run --sysctl` for `eth0`, and driver options that overlays ignored.',
+  },
+  closed_host_port: {
+    release: '0.9.0',
+    ifYou: 'deploy a version that no longer listens on a `mode=host` port',
+    remedy:
+      'Stop publishing that port in the same update. The new task is otherwise [not ready](docs/reference/updates.md#when-a-task-is-ready), as with an ingress port.',
+    find: services(hasHostPort),
+  },
+  node_left: {
+    release: '0.9.0',
+    ifYou: 'rely on `status --check` or an alert to notice a worker that has left the swarm',
+    remedy:
+      'Watch `shoal node ls` instead. Such a node is now [only a note](docs/problems.md), unless a service lacks it.',
+  },
+  one_off_verdict: {
+    release: '0.9.0',
+    ifYou: 'expect the update of a one-off service to be reported as paused',
+    remedy:
+      'Its verdict is now `completed` if all replicas have succeeded with the new version. `UpdateStatus.State` is unchanged.',
+    find: services(({ task }) => (task.restart?.condition ?? 'any') !== 'any'),
+  },
+  scenario_members: {
+    release: '0.9.0',
+    ifYou: 'have a scenario in which a replica may crash and never return',
+    remedy:
+      'Add `members.missing <= 1` to its `expect`. A [member that died](docs/reference/scenarios.md#members), or that stops answering the final reads, no longer passes.',
+  },
+  multicast_default: {
+    release: '0.9.0',
+    ifYou: 'create a network whose tasks stream by multicast or broadcast',
+    remedy:
+      'To keep a stream on its host, send it on the egress interface. On a new network, [every node now gets a copy](docs/reference/networks.md#broadcast-and-multicast), also behind a metered link.',
+  },
+  cached_names: {
+    release: '0.9.0',
+    ifYou:
+      "need every lookup of an external name to reach the host's DNS server, as for round-robin records",
+    remedy:
+      'Give the records a TTL of 0, or the service `--dns`. A task now [caches responses](docs/reference/dns.md) for up to 30 s.',
+  },
+  returning_address: {
+    release: '0.9.0',
+    ifYou: 'have a node that still advertises the address of its modem or VPN',
+    remedy:
+      'Check its address afterwards. It now [returns to its first uplink](docs/compatibility.md#nodes-of-08).',
+  },
+  scenario_reads: {
+    release: '0.9.0',
+    ifYou: 'look for stale reads in the report of a scenario that does not assert on them',
+    remedy:
+      "Set the read's `rate`. [Reads during the steps](docs/reference/scenarios.md#acknowledged-writes) could make writes fail, and now run only on request.",
+  },
+  observed_faults: {
+    release: '0.9.0',
+    ifYou: 'test a failover, or have assertions, in a step that kills or pauses a task',
+    remedy:
+      'Hold the task down with `crash`, or check its return in the next step. Such a fault now [ends when the task is restarted](docs/reference/scenarios.md#what-a-fault-tested), and later successes no longer count.',
+  },
+  dirty_reads: {
+    release: '0.9.0',
+    ifYou: 'test for linearizable reads with `reads.stale == 0`, or use `checkHistory`',
+    remedy:
+      'Also assert `reads.dirty == 0`. A value that was read and then rolled back is now the [anomaly](docs/reference/scenarios.md#anomalies) `dirty`.',
+  },
+  unreached_storage: {
+    release: '0.9.0',
+    ifYou:
+      'assert `faults.untested == 0` in a scenario whose `writes` are not stored in named volumes',
+    remedy:
+      'Use named volumes. A fault that [cannot reach the data](docs/reference/scenarios.md#storage-that-faults-do-not-reach), as in a bind mount that all replicas share, now counts as untested.',
+  },
+  bench_limit: {
+    release: '0.9.0',
+    ifYou: 'read `limit` from `shoal bench mesh --json`',
+    remedy:
+      'Expect the new values `overlay-drops` and `network`. It is now absent [without evidence](docs/reference/measure.md#the-likely-limit), which needs 0.9 on both nodes.',
+  },
+
+  dump_recipes: {
+    release: '0.8.0',
+    ifYou: "copied the manual's dump labels for PostgreSQL or SQLite",
+    remedy:
+      '**Your backups may lack the data.** Follow the [new recipes](docs/reference/backup.md#recipes), and run a backup.',
+    find: services(hasOldDumpRecipe),
+  },
+  empty_volume_name: {
+    release: '0.8.0',
+    // biome-ignore lint/suspicious/noTemplateCurlyInString: This is the syntax of compose files.
+    ifYou: 'have a compose volume whose `name` is empty, as with `${VOLUME:-}`',
+    remedy:
+      '**It is anonymous, and its data is lost with its task.** `shoal stack deploy` keeps the running task, and prints the command that copies the data. Then set the name.',
+    find: services(
+      (spec) =>
+        isInStack(spec) && hasMount(spec, ({ type, source }) => type === 'volume' && !source),
+    ),
+  },
+  overdue_rollback: {
+    release: '0.8.0',
+    ifYou:
+      'have an explicit `failure_action: rollback`, and a migration that is silent for over 2 minutes',
+    remedy:
+      'Set a longer `shoal.ready-timeout`. That failure action now also applies to an idle, [overdue](docs/reference/updates.md#outcomes) task with a volume.',
+    find: services(
+      ({ update, labels, task }) =>
+        update?.failureAction === 'rollback' &&
+        !('shoal.ready-timeout' in labels) &&
+        hasWritableVolume(task.container),
+    ),
+  },
+  idle_500_rollback: {
+    release: '0.8.0',
+    ifYou:
+      'have a site with a volume that responds with 500 while a separate job migrates its database',
+    remedy:
+      'Make the site depend on that job, or set `failure_action: pause`. By default, an idle new version that responds with 500 is now [rolled back](docs/reference/updates.md#outcomes).',
+    find: services(
+      (spec) =>
+        hasHostName(spec) &&
+        resolveUpdate(spec).failureAction === 'rollback' &&
+        hasWritableVolume(spec.task.container),
+    ),
+  },
+  host_port_clients: {
+    release: '0.8.0',
+    ifYou:
+      'allow only 127.0.0.1 in a program behind a `mode=host` port, or behind the port of a standalone container on an overlay',
+    remedy: "Allow your clients' addresses, which the program now sees.",
+    find: services(hasHostPort),
+    isPartial: true,
+  },
+  plain_depends_on: {
+    release: '0.8.0',
+    ifYou: 'have a plain `depends_on` on a database that takes over a minute to start',
+    remedy:
+      'Use `condition: service_healthy`. The dependant now [starts after 60 s](docs/reference/deployments.md#dependencies), even if the database is not ready.',
+  },
+  renamed_replacement: {
+    release: '0.8.0',
+    ifYou: 'give a worker the name of a removed node after it has joined',
+    remedy:
+      'Approve the [name](docs/reference/nodes.md#names) with `shoal node update --label-add shoal.hostname=NAME NODE`. Until then, services that are constrained to it do not run.',
+  },
+  rollback_never_served: {
+    release: '0.8.0',
+    ifYou: 'roll back to a version that crashed at its start, as when its database was down',
+    remedy:
+      'Deploy that version again, or from 0.9 on run `shoal service rollback --force`. A [rollback](docs/reference/updates.md#rollbacks) to a version that has never served now exits with 1.',
+  },
+  exec_starting_task: {
+    release: '0.8.0',
+    ifYou: 'use `shoal service exec` to test that a service is up',
+    remedy:
+      'Use `--wait`, or `shoal status --wait`. The command now also enters a task whose health check has not passed.',
+  },
+  unreachable_context: {
+    release: '0.8.0',
+    ifYou:
+      'set `DOCKER_HOST` or a Docker context that leads nowhere, or on a node `DOCKER_CONTEXT` to another swarm',
+    remedy:
+      'Unset it, or pass `--context NAME`. The command now fails instead of running on a swarm that you did not name. A plain container engine is still passed over.',
+  },
+  empty_bind_source: {
+    release: '0.8.0',
+    ifYou: 'have a bind mount whose `source` is empty',
+    remedy:
+      "Write `.` if you want the file's directory. As in Docker, an unset variable no longer mounts it.",
+  },
+  network_without_ipv4: {
+    release: '0.8.0',
+    ifYou: 'create networks with `--ipv4=false`',
+    remedy: 'Remove that flag. It was ignored, and is now refused.',
+  },
+  verify_rotate: {
+    release: '0.8.0',
+    ifYou: "set up new swarms' backups by script, and want each backup read back",
+    remedy:
+      'Add `--verify full`. A new setup now defaults to `rotate`; existing ones keep their mode.',
+  },
+  deployer_hostname: {
+    release: '0.8.0',
+    ifYou: 'let deployers set a dotted or templated `hostname` on a shared network',
+    remedy: 'Grant that name, as for an alias. Hostnames that are already deployed stay accepted.',
+    find: services(({ task }) => /[.{]/.test(task.container.hostname ?? '')),
+  },
+
+  direct_upgrade: {
+    release: '0.7.0',
+    ifYou: 'run 0.5',
+    remedy:
+      '[Upgrade directly](docs/compatibility.md#upgrade-from-05-or-older), without installing 0.6, so that services keep their update order.',
+    find: nodes(({ version }) => version.startsWith('0.5.')),
+  },
+  snapshot_dash: {
+    release: '0.7.0',
+    ifYou: 'ever ran `shoal snapshot save -`',
+    remedy:
+      '**Delete the file named `-`, which contains all secrets.** `-` now always means [stdin or stdout](docs/reference/cli.md#files-and-pipes); write `./-` for a file.',
+  },
+  default_firewall: {
+    release: '0.7.0',
+    ifYou: "rely on a distribution's default firewall to confine tasks",
+    remedy:
+      "Use `--outside none` or `shoal.reach`. [Egress](docs/reference/host.md#egress) now passes firewalld and the final REJECT in Oracle's and Red Hat's iptables rules. Your own rules still apply.",
+  },
+  unready_tasks_wait: {
+    release: '0.7.0',
+    ifYou: 'need unready tasks to fail after 2 minutes',
+    remedy:
+      'Set `shoal.ready-timeout=2m`. They now [fail only if the previous task can take over](docs/reference/updates.md#a-task-that-stays-unready), so migrations are not killed.',
+  },
+  maintenance_page: {
+    release: '0.7.0',
+    ifYou: 'deploy a maintenance page',
+    remedy:
+      'Set `shoal.ready-timeout=off`, which also disables rollback on 5xx. An update that turns a page into a 4xx, 5xx or redirect loop is now [stopped](docs/reference/updates.md#http-probes).',
+    find: services(
+      (spec) => hasHostName(spec) && spec.labels['shoal.ready-timeout']?.toLowerCase() !== 'off',
+    ),
+  },
+  node_hostname_template: {
+    release: '0.7.0',
+    ifYou: "use `hostname: '{{.Node.Hostname}}'`",
+    remedy:
+      'Reach other nodes by FQDN or address. Within a service, a [hostname](docs/reference/dns.md#hostnames) without a dot now resolves to the task.',
+    find: services(({ task }) => task.container.hostname?.includes('.Node.Hostname') === true),
+  },
+  log_limit: {
+    release: '0.7.0',
+    ifYou: 'need more than 100 MB of logs per container',
+    remedy:
+      'Set `max-size` on the service or engine to override the new [log limit](docs/reference/disks.md#log-rotation).',
+  },
+  forwarded_socket: {
+    release: '0.7.0',
+    undoneIn: '0.8.0',
+    ifYou: "point `DOCKER_HOST` at a second swarm's forwarded socket",
+    remedy:
+      'Use `SHOAL_HOST`. If nothing listens on that local socket, commands now go to the remembered swarm, with a note.',
+  },
+  game_day_url: {
+    release: '0.7.0',
+    ifYou: 'have a game day with request assertions and `load.service` but no `url`',
+    remedy:
+      "Add `url` unless the service publishes exactly one TCP port. Requests now go to your service instead of Shoal's.",
+  },
+  copied_dscp: {
+    release: '0.7.0',
+    ifYou: 'have an underlay that polices DSCP',
+    remedy:
+      'Create networks with `--opt shoal.copy-dscp=false`. Unencrypted networks now copy DSCP to the outer header.',
+  },
+  ingress_address: {
+    release: '0.7.0',
+    ifYou: "connect to a task's ingress address as root on its host",
+    remedy: 'Use the published port, or `shoal port-forward`.',
+  },
+  docker_plugin: {
+    release: '0.7.0',
+    ifYou: 'use `docker shoal`',
+    remedy:
+      'Rerun `shoal plugin install`, so that `NODE_OPTIONS` in an `--env-file` no longer applies to `shoal` itself.',
+  },
+
+  ready_timeout: {
+    release: '0.6.0',
+    undoneIn: '0.7.0',
+    ifYou: 'have a slow-starting service without a health check',
+    remedy:
+      "Set `shoal.ready-timeout=10m` or `off` first. New tasks now fail if not [ready](docs/reference/updates.md#when-a-task-is-ready) in 2 minutes. This affects services with a hostname or `shoal.check`, and updates that do not open the old task's ports.",
+  },
+  allow_from_hostnames: {
+    release: '0.6.0',
+    ifYou: 'use `shoal.allow-from` with a hostname',
+    remedy:
+      "Check the list, because other HTTP clients now get 403. To keep the site public, remove that label, and restrict the published port with `shoal.bind` or a firewall. Upgrade the proxy's nodes with the managers, because older nodes get no new proxy tasks.",
+    find: services((spec) => hasHostName(spec) && 'shoal.allow-from' in spec.labels),
+  },
+  start_first: {
+    release: '0.6.0',
+    ifYou: 'must never run two versions of a service with a hostname concurrently',
+    remedy:
+      'Set `order: stop-first` under `deploy.update_config`. Such a service now [starts its new task first](docs/reference/updates.md#settings). After a [direct upgrade](docs/compatibility.md#upgrade-from-05-or-older) to 0.7 or later, that applies only once it is created again.',
+    find: services(mayStartFirst),
+  },
+  automatic_rollback: {
+    release: '0.6.0',
+    ifYou: 'want a failed update of a service with a hostname to pause',
+    remedy: 'Set `failure_action: pause`. It is now rolled back by default.',
+    find: services(
+      (spec) => hasHostName(spec) && (spec.update?.failureAction ?? 'pause') === 'pause',
+    ),
+  },
+  drain_order: {
+    release: '0.6.0',
+    ifYou: 'need a drain to stop a task before its replacement starts',
+    remedy: 'Set `order: stop-first`. A drain now follows the order of updates.',
+    find: services(
+      (spec) =>
+        spec.mode.kind === 'replicated' &&
+        resolveUpdate(spec, 'update', { defaultsToStopFirst: true }).order === 'start-first',
+    ),
+  },
+  moved_tags: {
+    release: '0.6.0',
+    ifYou: 'load images on nodes yourself, or want to keep a digest when its tag moves',
+    remedy:
+      'Pass `--resolve-image never`. `shoal stack deploy` now pins digests, so a moved tag updates a service or reruns a job. Existing bare tags stay until `--resolve-image always`.',
+    find: services(followsTag),
+    isPartial: true,
+  },
+  day_and_weekday: {
+    release: '0.6.0',
+    ifYou: 'have a schedule whose day or weekday starts with `*`',
+    remedy:
+      'Write `1-31/2` for `*/2` to keep matching either field. Both must now match, as in cron, even in stored schedules.',
+    find: services(({ labels }) => joinsDayAndWeekday(readLabel('shoal.schedule', labels) ?? '')),
+  },
+  replace_after: {
+    release: '0.6.0',
+    ifYou: "need a failed node's tasks to be replaced immediately",
+    remedy:
+      'Run `shoal swarm update --label-add shoal.replace-after=0`. They are now replaced after 20 s.',
+    find: services(
+      (spec, swarm) =>
+        spec.mode.kind === 'replicated' &&
+        !isPinned(spec) &&
+        !('shoal.replace-after' in { ...swarm.labels, ...spec.labels }),
+    ),
+  },
+  restart_backoff: {
+    release: '0.6.0',
+    ifYou: 'need a fixed restart delay of 5 s outside a stack',
+    remedy: 'Set `--restart-delay 5001ms`. Exactly 5 s now backs off in a crash loop.',
+    find: services(
+      (spec) =>
+        spec.task.restart?.delayMs === RESTART_DELAY_MS &&
+        spec.task.restart.condition !== 'none' &&
+        !isInStack(spec),
+    ),
+  },
+  wait_for_monitor: {
+    release: '0.6.0',
+    ifYou: 'run `shoal stack deploy --wait` with a long monitor period',
+    remedy:
+      'To return sooner, shorten `monitor`. The command now also waits for that of new replicas.',
+    find: services((spec) => isInStack(spec) && (spec.update?.monitorMs ?? 0) >= LONG_MONITOR_MS),
+  },
+  task_addresses: {
+    release: '0.6.0',
+    ifYou: 'connect to task addresses as a non-root host user',
+    remedy:
+      'Publish a port. Only root can now reach tasks directly on `shoal-out` and the ingress network.',
+  },
+  fixed_udp_ports: {
+    release: '0.6.0',
+    ifYou: 'exchange UDP between fixed ports of two services with `shoal.accept`',
+    remedy: 'Add a rule for that traffic.',
+  },
+  volumes_of_stacks: {
+    release: '0.6.0',
+    ifYou: 'share a volume such as `shop_x_db` between stacks `shop` and `shop_x`',
+    remedy: 'Declare it `external`.',
+  },
+  recreated_tasks: {
+    release: '0.6.0',
+    ifYou: 'need IPv6 on Docker 20.10, or DNS on podman',
+    remedy: 'Run `shoal service update --force` afterwards, including for `shoal-http`.',
+  },
+  piped_columns: {
+    release: '0.6.0',
+    ifYou: 'parse the piped output of `shoal history` or `shoal https routes`',
+    remedy:
+      'Use `--json`. The column `COMMAND` now ends with the caller, and `ACCESS` precedes `STATE` if any route is restricted.',
+  },
+  encrypted_setup: {
+    release: '0.6.0',
+    ifYou: 'create swarms on public addresses with `shoal node add`, and want plain networks',
+    remedy: 'Add `--no-require-encryption`.',
+  },
+  node_versions: {
+    release: '0.6.0',
+    ifYou: 'run Node 21 to 22.2',
+    remedy: 'Switch to 20.19+ or 22.3+, or to a package that includes Node.',
+  },
+} satisfies Record<string, Change>;
+
+export type ChangeName = keyof typeof CHANGES;

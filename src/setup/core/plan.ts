@@ -1,0 +1,131 @@
+// Decides which nodes become managers, and in which order nodes are upgraded.
+import { compareNames } from '../../base/compare-names.ts';
+import { isPublicAddress } from '../../base/ip-address.ts';
+import type { NodeJson } from '../../cli/client/docker-json.ts';
+import { listWords } from '../../health/problems/index.ts';
+import { compareReleases, releaseOf } from './checks.ts';
+
+export const nodeName = (node: NodeJson) => node.Description.Hostname ?? node.ID;
+export const versionOf = (node: NodeJson) => node.Description.Engine?.EngineVersion ?? '';
+export const isManagerNode = (node: NodeJson) => node.Spec.Role === 'manager';
+export const listManagerAddresses = (nodes: readonly NodeJson[]) =>
+  nodes.flatMap(({ ManagerStatus }) => ManagerStatus?.Addr ?? []);
+
+/**
+ * Returns how many of the named hosts become managers. By default the swarm gets three, or the next odd number if it has more.
+ *
+ * @param managers The swarm has this many, or will have after its creation.
+ * @param candidates This many named hosts are no managers.
+ * @returns `undefined` if they are too few for `wanted`.
+ */
+export function countPromotions(
+  managers: number,
+  candidates: number,
+  wanted: number | undefined,
+): number | undefined {
+  const lacking = Math.max(0, (wanted ?? Math.max(3, managers | 1)) - managers);
+  if (lacking <= candidates) return lacking;
+  return wanted === undefined ? 0 : undefined;
+}
+
+/**
+ * Decides about the swarm's encryption. Only advertised addresses count: nodes that advertise private ones talk over their
+ * private network, or traverse NAT on a path that is always encrypted.
+ *
+ * @param addresses The nodes advertise these after the change.
+ * @param swarm `kept` is a swarm that requires encryption already, or that gets no new node.
+ * @param shared These private addresses are on a network with other customers of the provider.
+ */
+export function planEncryption(
+  addresses: readonly string[],
+  swarm: 'new' | 'plain' | 'kept',
+  isDeclined: boolean,
+  shared: readonly string[] = [],
+): { readonly isRequired: boolean; readonly text?: string } {
+  const isPublic = addresses.some(isPublicAddress);
+  const exposed = [...new Set(addresses)].filter((one) =>
+    isPublic ? isPublicAddress(one) : shared.includes(one),
+  );
+  if (exposed.length === 0 || swarm === 'kept') return { isRequired: false };
+  const [kind, network] = isPublic
+    ? ['public', 'the internet']
+    : ["on a network shared with the provider's other customers", 'it'];
+  const cause = `${listWords(exposed)} ${exposed.length === 1 ? 'is' : 'are'} ${kind}`;
+  if (swarm === 'new' && !isDeclined)
+    return {
+      isRequired: true,
+      text: `The swarm will encrypt all networks, because ${cause}; --no-require-encryption disables that.`,
+    };
+  return {
+    isRequired: false,
+    text: `warning: ${cause}, so networks without encryption will cross ${network} in plain text: 'shoal swarm update --require-encryption' switches all of them`,
+  };
+}
+
+/** A package whose commit is not known counts as any commit of its release. */
+export const runsVersion = (node: NodeJson, version: string) =>
+  version === versionOf(node) || version === releaseOf(versionOf(node));
+
+/**
+ * Returns whether a package's Node is by itself a reason to install it.
+ *
+ * @param isNamed The user has chosen the package. Otherwise a client with an older Node must not undo a security fix.
+ */
+export function needsRuntime(
+  running: string | undefined,
+  offered: string | undefined,
+  isNamed: boolean,
+): boolean {
+  if (running === undefined || offered === undefined) return false;
+  return isNamed ? offered !== running : compareReleases(offered, running) > 0;
+}
+
+const rankOf = (node: NodeJson) => (node.ManagerStatus?.Leader ? 1 : isManagerNode(node) ? 0 : 2);
+
+/** The managers come first, with the leader last among them. */
+export const sortForUpgrade = (nodes: readonly NodeJson[]) =>
+  nodes.toSorted((a, b) => rankOf(a) - rankOf(b) || compareNames(nodeName(a), nodeName(b)));
+
+/** Returns why `node` cannot get `version` now. @param skipped These nodes will not be upgraded. */
+export function checkUpgrade(
+  node: NodeJson,
+  version: string,
+  skipped: readonly NodeJson[],
+): string[] {
+  if (compareReleases(versionOf(node), version) > 0)
+    return [
+      `runs ${versionOf(node)}, and ${version} would be a downgrade: use a newer shoal, or give a newer --package`,
+    ];
+  // Release 0.2 has this version too, but adds its commit.
+  if (isManagerNode(node) && versionOf(node) === '0.1.0')
+    return [
+      'is a manager of release 0.1, under which a restart replaces tasks: upgrade it by hand',
+    ];
+  const before = skipped.filter(
+    (other) => rankOf(other) < rankOf(node) && compareReleases(versionOf(other), version) < 0,
+  );
+  if (before.length === 0) return [];
+  return [`must be upgraded after ${before.map(nodeName).join(', ')}: name those hosts too`];
+}
+
+/** Says which of these hosts, or which manager, is not yet in working order. */
+export function findUnready(
+  nodes: readonly NodeJson[],
+  hosts: readonly { readonly name: string; readonly nodeId: string }[],
+): string | undefined {
+  const missing = hosts.find(({ nodeId }) => !nodes.some(({ ID }) => ID === nodeId));
+  if (missing !== undefined) return `${missing.name} is not in the swarm`;
+  const ids = hosts.map(({ nodeId }) => nodeId);
+  const unready = nodes.find(({ ID, Status }) => ids.includes(ID) && Status.State !== 'ready');
+  if (unready !== undefined) return `${nodeName(unready)} is ${unready.Status.State}`;
+  const away = nodes.find(
+    (one) => isManagerNode(one) && one.ManagerStatus?.Reachability !== 'reachable',
+  );
+  return away && `the manager ${nodeName(away)} is not reachable`;
+}
+
+/** Drops the excluded hosts, and one more if the number of managers would otherwise be even. */
+export function limitPromotions<Host>(planned: readonly Host[], excluded: readonly Host[]): Host[] {
+  const rest = planned.filter((host) => !excluded.includes(host));
+  return (planned.length - rest.length) % 2 === 0 ? rest : rest.slice(0, -1);
+}

@@ -1,2 +1,0 @@
-export type { FaultNode } from './core/selectors.js';
-export type { FaultList, FaultRequest, ListedFault, PartState } from './wire/messages.js';

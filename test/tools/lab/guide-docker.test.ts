@@ -1,7 +1,0 @@
-// @covers src/tools/lab docs/lab.md examples
-import t from 'tap';
-import { followGuide, skipGuide } from './guide.js';
-
-t.test('the lab guide works with docker', { skip: skipGuide('docker') }, (t) =>
-  followGuide(t, 'docker'),
-);
