@@ -1,5 +1,4 @@
 import { rmSync } from 'node:fs';
-import { entryOf } from '../src/base/collections.ts';
 import { measureSiteGossip } from '../test/sim/fleet/site-gossip.ts';
 import { makeTempDir } from '../test/support/cleanup/index.ts';
 import { countOf, namesOf, progress, readOptions } from '../test/support/command-line.ts';
@@ -48,7 +47,8 @@ async function main(): Promise<void> {
   const sizes = values.sites.split(',').map((one) => countOf('sites', one, { min: 10, max: 1000 }));
   const options = { parallel: countOf('parallel', values.parallel), isShared: values.shared };
   const figures = new Map<string, number[]>();
-  const note: Note = (metric, value) => entryOf(figures, metric, (): number[] => []).push(value);
+  const note: Note = (metric, value) =>
+    figures.getOrInsertComputed(metric, (): number[] => []).push(value);
   for (const count of parts.includes('rollouts') ? sizes : []) {
     const dir = makeTempDir('shoal-bench-fleet-');
     await measureRollouts(dir, count, options, note).finally(() =>

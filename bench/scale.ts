@@ -1,5 +1,4 @@
 import { rmSync } from 'node:fs';
-import { entryOf } from '../src/base/collections.ts';
 import { makeTempDir } from '../test/support/cleanup/index.ts';
 import {
   countOf,
@@ -178,7 +177,8 @@ function untilInterrupted(): Promise<void> {
 async function main(): Promise<void> {
   const options = readFlags();
   const samples = new Map<string, number[]>();
-  const note: Note = (metric, value) => entryOf(samples, metric, (): number[] => []).push(value);
+  const note: Note = (metric, value) =>
+    samples.getOrInsertComputed(metric, (): number[] => []).push(value);
   if (options.parts.includes('changes')) await measureChanges(options.rounds, note);
   if (options.parts.includes('links')) {
     requireRoot();

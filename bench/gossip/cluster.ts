@@ -2,7 +2,6 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
-import { entryOf } from '../../src/base/collections.ts';
 import { addNetns, deleteNetns } from '../../test/support/netns.ts';
 import { schedulerNanosOf } from '../../test/support/proc.ts';
 import { run } from '../../test/support/run.ts';
@@ -106,7 +105,10 @@ export class Cluster {
     createInterface(child.stdout).on('line', (line) => {
       const [index, ...event] = line.split(' ');
       if (event[0] === 'dead' && Number(event[1]) < this.#running.length) this.falseDeaths++;
-      const times = entryOf(this.#times, event.join(' '), () => new Map<number, number>());
+      const times = this.#times.getOrInsertComputed(
+        event.join(' '),
+        () => new Map<number, number>(),
+      );
       if (!times.has(Number(index))) times.set(Number(index), performance.now());
     });
     this.#processes.push(child);

@@ -3,16 +3,6 @@ export function compareText(a: string, b: string): number {
   return a < b ? -1 : a > b ? 1 : 0;
 }
 
-/** A `Map` or a `WeakMap`. */
-type Table<Key, Value> = { get(key: Key): Value | undefined; set(key: Key, value: Value): unknown };
-
-/** The value of `key`, created if there is none. */
-export function entryOf<Key, Value>(map: Table<Key, Value>, key: Key, create: () => Value): Value {
-  const value = map.get(key) ?? create();
-  map.set(key, value);
-  return value;
-}
-
 export function setOrDelete<Key, Value>(
   map: Map<Key, Value>,
   key: Key,
@@ -72,7 +62,7 @@ export class MultiMap<Key, Value> {
   }
 
   set(key: Key, value: Value, isPresent = true): void {
-    const values = entryOf(this.#sets, key, () => new Set<Value>());
+    const values = this.#sets.getOrInsertComputed(key, () => new Set<Value>());
     if (isPresent) values.add(value);
     else values.delete(value);
     if (values.size === 0) this.#sets.delete(key);
@@ -142,8 +132,4 @@ type Defined<Fields> = { [Name in keyof Fields]?: Exclude<Fields[Name], undefine
 export function withoutUndefined<Fields extends object>(fields: Fields): Defined<Fields> {
   const entries = Object.entries(fields).filter(([, value]) => value !== undefined);
   return Object.fromEntries(entries) as Defined<Fields>;
-}
-
-export function isSameSet<Item>(a: ReadonlySet<Item>, b: ReadonlySet<Item>): boolean {
-  return a.size === b.size && [...a].every((item) => b.has(item));
 }

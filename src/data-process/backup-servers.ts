@@ -57,8 +57,10 @@ export function planBackupServers(
   const gateways = exits.flatMap(({ gateway, link }) =>
     gateway?.startsWith('fe80:') ? `${gateway}%${link}` : (gateway ?? []),
   );
-  const known = [...new Set([...host, ...all])]
+  const known = new Set([...host, ...all])
+    .values()
     .filter((one) => placeOf(one) !== 'local')
+    .toArray()
     .slice(0, SERVERS_MAX);
   const isPrivate = (server: string) => ['private', 'unchecked'].includes(placeOf(server));
   const servers = new Set([

@@ -1,4 +1,3 @@
-import { entryOf } from '../base/collections.ts';
 import type { NamespaceFaults } from '../dataplane/names/index.ts';
 import type { DnsFault, SubscribedFault } from '../model/fault-subscription.ts';
 
@@ -37,7 +36,9 @@ export class DnsFaults {
     const byNamespace = new Map<string, NamespaceFaults & { faults: DnsFault[] }>();
     for (const { namespaces, ...fault } of active)
       for (const id of namespaces)
-        entryOf(byNamespace, id, () => ({ faults: [] as DnsFault[], count })).faults.push(fault);
+        byNamespace
+          .getOrInsertComputed(id, () => ({ faults: [] as DnsFault[], count }))
+          .faults.push(fault);
     this.#resolvers.setFaults(byNamespace);
     return true;
   }

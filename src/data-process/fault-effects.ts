@@ -59,7 +59,10 @@ export class FaultEffects implements Core<Input, FaultEffect[]> {
     );
     this.#started = new Map(started.map((fault) => [fault.id, fault]));
     const added = started.filter(({ id }) => !before.has(id));
-    const ended = [...before.values()].filter(({ id }) => !this.#started.has(id));
+    const ended = before
+      .values()
+      .filter(({ id }) => !this.#started.has(id))
+      .toArray();
     for (const { affectsPaths } of added) {
       this.#episode ??= { sinceMs: nowMs, affectsPaths: false };
       if (affectsPaths && !this.#episode.affectsPaths) this.#ready.push({ kind: 'checkpoint' });

@@ -133,7 +133,10 @@ export class Links {
    * @returns Whether unclaimed links are left.
    */
   sweep(): boolean {
-    const unclaimed = [...this.#open].filter(([, { isClaimed }]) => !isClaimed);
+    const unclaimed = this.#open
+      .entries()
+      .filter(([, { isClaimed }]) => !isClaimed)
+      .toArray();
     for (const [id, { link }] of unclaimed)
       if (link.netns === undefined ? this.#options.indexOf(id) === undefined : !hasNamespace(link))
         void this.delete(id, link, false);

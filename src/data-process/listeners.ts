@@ -203,9 +203,12 @@ export class Listeners {
 
   /** Deletes the resolvers of deleted namespaces, which their sockets would keep alive. */
   findGone(): DataRowChange[] {
-    return [...this.#rows.of('resolvers')]
+    return this.#rows
+      .of('resolvers')
+      .entries()
       .filter(([id, { netns, guest }]) => !guest && currentIdentityOf(netns) !== id)
-      .map(([key]) => ({ table: 'resolvers', key }));
+      .map(([key]) => ({ table: 'resolvers' as const, key }))
+      .toArray();
   }
 
   stats(): ProcessStats {

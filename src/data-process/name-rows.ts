@@ -1,4 +1,3 @@
-import { entryOf } from '../base/collections.ts';
 import { NameDirectory, NameView } from '../dataplane/names/index.ts';
 import type { NameServers } from './name-servers.ts';
 import type { AppliedChange, Rows, RowTypes } from './rows.ts';
@@ -42,6 +41,9 @@ export class NameRows {
 
   #directory(network: string): NameDirectory {
     const name = network.slice(network.indexOf(' ') + 1);
-    return entryOf(this.#directories, network, () => new NameDirectory(name, this.#orderSeed));
+    return this.#directories.getOrInsertComputed(
+      network,
+      () => new NameDirectory(name, this.#orderSeed),
+    );
   }
 }

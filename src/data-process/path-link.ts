@@ -116,9 +116,10 @@ export class PathLink {
     const { id: peer, address } = report.peer;
     const [local, before] = [rows.one('pathLocal'), rows.of('detours').get(peer)];
     const isVxlan = report.route.kind === 'vxlan';
-    const isShared = [...rows.of('pathPeers').values()].some(
-      (other) => other.id !== peer && other.address === address,
-    );
+    const isShared = rows
+      .of('pathPeers')
+      .values()
+      .some((other) => other.id !== peer && other.address === address);
     if (local === undefined || isShared || (before && before.address !== address)) return;
     const detour = needsDetour(report, local)
       ? { peer, address, isVxlan, innerMtuBytes: report.innerMtuBytes ?? 0 }

@@ -1,5 +1,4 @@
 /** Published ports as JSON, for the data process. The ports of a service share one copy of its policy. */
-import { entryOf } from '../base/collections.ts';
 import {
   decodeBalance,
   encodeBalance,
@@ -16,7 +15,7 @@ export function encodePorts(ports: readonly PublishedPort[]): PortServiceRow[] {
   const rows = new Map<string, PortServiceRow>();
   for (const whole of ports) {
     const { balance, clientAddress, access, bind, ...port } = whole;
-    const row = entryOf(rows, `${port.serviceId} ${port.mode}`, () => ({
+    const row = rows.getOrInsertComputed(`${port.serviceId} ${port.mode}`, () => ({
       ...encodePolicy(whole),
       ports: [],
     }));

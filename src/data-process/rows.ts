@@ -1,6 +1,6 @@
 /** The state of the data process: tables of rows, each of which is JSON. */
 
-import { entryOf, setOrDelete } from '../base/collections.ts';
+import { setOrDelete } from '../base/collections.ts';
 import type { FailoverTask, NamespaceReach, UdpServer } from '../dataplane/host/index.ts';
 import type { NamedEndpoint, NamedService } from '../dataplane/names/index.ts';
 import type {
@@ -226,6 +226,6 @@ export class Rows {
   }
 
   #table(table: RowTable): Map<string, unknown> {
-    return entryOf(this.#tables, table, () => new Map());
+    return this.#tables.getOrInsertComputed(table, () => new Map());
   }
 }

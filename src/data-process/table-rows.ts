@@ -1,7 +1,7 @@
 // Overlay tables are stored as rows that refer to VTEPs and ports by key; each process assigns its own indexes.
 // The rows of two agents therefore differ only where their tables do.
 import { assert } from '../base/assert.ts';
-import { entryOf, MultiMap } from '../base/collections.ts';
+import { MultiMap } from '../base/collections.ts';
 import { type PolicyUpdate, type TablesUpdate, vipRowKey } from '../dataplane/overlay/index.ts';
 import { decodeBalance } from '../dataplane/services/index.ts';
 import type { AppliedChange, Rows } from './rows.ts';
@@ -84,7 +84,11 @@ export class TableRowReader {
       if (known === undefined) continue;
       const { backend, ...vip } = known;
       this.#backends.set(vipRowKey(vip), key, row !== undefined);
-      const change = entryOf(changed, vipRowKey(vip), () => ({ ...vip, removed: [], set: [] }));
+      const change = changed.getOrInsertComputed(vipRowKey(vip), () => ({
+        ...vip,
+        removed: [],
+        set: [],
+      }));
       if (row === undefined) change.removed.push(backend.key);
       else change.set.push(backend);
     }

@@ -1,5 +1,5 @@
 import { attempt } from '../base/attempt.ts';
-import { entryOf, groupBy } from '../base/collections.ts';
+import { groupBy } from '../base/collections.ts';
 import { listListeners } from '../dataplane/io/index.ts';
 import type { FindListeners } from '../dataplane/services/index.ts';
 
@@ -13,7 +13,7 @@ export function cachedTaskListeners(): FindListeners {
     // The namespace is gone if the task has just ended.
     const read = () =>
       groupBy(attempt(() => listListeners(netns, protocol)) ?? [], (one) => one.port);
-    const sockets = entryOf(cache, `${protocol} ${netns}`, read).get(port) ?? [];
+    const sockets = cache.getOrInsertComputed(`${protocol} ${netns}`, read).get(port) ?? [];
     return sockets.map(({ address }) => address);
   };
 }

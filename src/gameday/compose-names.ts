@@ -110,8 +110,8 @@ function checkOtherSide({ faults, checks }: ScenarioStep, services: Services): v
     terms.filter((term) => /^(?:service|task):/.test(term)),
   );
   for (const { side, command } of checks) {
-    const own = side === 'other' && listSlots(services, splitTarget(command.target));
-    if (own && [...own].every((slot) => first?.has(slot)))
+    const own = side === 'other' ? listSlots(services, splitTarget(command.target)) : undefined;
+    if (own?.values().every((slot) => first?.has(slot)))
       throw usage(
         `'${only.fault}' leaves no replica of '${command.target}' on the other side: name other members in the check, or one task in the fault`,
       );

@@ -1,6 +1,5 @@
 /** What a game day found, in the wording that all report formats share. */
 import { stripVTControlCharacters } from 'node:util';
-import { entryOf } from '../base/collections.ts';
 import { affectedNothing, describeAffected, describePaths } from '../faults/core/describe.ts';
 import type { Cell, Table } from '../health/page/index.ts';
 import { countOf, describePhase, describeReads, groupAnomalies } from './anomalies.ts';
@@ -228,7 +227,7 @@ export function groupLostWrites(recording: Recording) {
     const atMs = acknowledgedAtMs(write);
     const phase = describePhase(recording, atMs);
     const create = () => ({ place, phase, fromMs: atMs, toMs: atMs, values: [] });
-    const group = entryOf(groups, `${place}\0${phase}`, create);
+    const group = groups.getOrInsertComputed(`${place}\0${phase}`, create);
     group.toMs = atMs;
     group.values.push(value);
   }

@@ -1,6 +1,5 @@
 /** A game day's report as a page, for HTML and Markdown, and as JSON. */
 
-import { entryOf } from '../base/collections.ts';
 import type { FaultNode } from '../faults/core/selectors.ts';
 import type { Block, Cell, Page, Table, Tone } from '../health/page/index.ts';
 import { anomalyTable } from './anomalies.ts';
@@ -76,7 +75,7 @@ function failureRows(
   const counted = new Set(failures(countedRequests(recording)));
   const rows = new Map<string, { cells: string[]; count: number }>();
   const add = (...cells: string[]) =>
-    entryOf(rows, cells.join('\0'), () => ({ cells, count: 0 })).count++;
+    rows.getOrInsertComputed(cells.join('\0'), () => ({ cells, count: 0 })).count++;
   for (const sample of failures(recording.requests))
     add(
       counted.has(sample) ? 'request' : 'request to a rebooting node (not counted)',

@@ -74,8 +74,10 @@ function withTasks(sided: SidedFault, running: readonly ScenarioTask[]): Started
   const isFirst = (task: ScenarioTask) => isOnFirstSide(sided, task);
   const tasks = running.filter(isFirst).map(({ name }) => name);
   // While a service has no task, the place of its commands is its own name.
-  const services = [...groupBy(running, ({ serviceId }) => serviceId).values()]
+  const services = groupBy(running, ({ serviceId }) => serviceId)
+    .values()
     .filter((replicas) => replicas.every(isFirst))
+    .toArray()
     .flatMap(([task]) => task.services[0] ?? []);
   const places = [...tasks, ...services].flatMap((name) => Object.values(placesOf(name)));
   return { ...sided, tasks, firstSide: [...places, ...sided.nodeIds] };

@@ -80,7 +80,7 @@ export function listQuotes({ recording, logs }: ScenarioOutcome) {
     }));
   // One attempt per replica is enough.
   const relevant = logs.filter(({ lines }) => recording.steps.length === 0 && lines.length > 0);
-  const startLogs = [...new Map(relevant.map((log) => [log.task, log])).values()].map((log) => ({
+  const startLogs = Array.from(new Map(relevant.map((log) => [log.task, log])).values(), (log) => ({
     title: `Log of ${log.task} (${log.state}):`,
     lines: logLines(log).slice(-QUOTED_LINES_MAX),
   }));

@@ -152,7 +152,8 @@ function listBypassed({ load }: Scenario, { faults, requests }: Recording): stri
     const [named = [], others] = between?.sides ?? [];
     return others?.length === 0 && readTerms(named).some(isLoaded) ? text : [];
   });
-  return [...new Set(texts)].map(
+  return Array.from(
+    new Set(texts),
     (text) =>
       `${text}: the load's requests arrive through a published port, which this fault does not affect; to cut them too, run the load as a command in a client task`,
   );

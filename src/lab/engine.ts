@@ -114,7 +114,7 @@ export class LabEngine {
       // The lab itself may run in a podman container.
       for (const cgroup of pids.map(findPodmanCgroup))
         if (cgroup && cgroup !== findPodmanCgroup(process.pid)) cgroups.add(cgroup);
-      if (pids.length === 0 && [...cgroups].every(removeCgroup)) return;
+      if (pids.length === 0 && cgroups.values().every(removeCgroup)) return;
       if (performance.now() > deadlineMs)
         throw toolFailed(
           'kill',

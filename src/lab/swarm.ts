@@ -124,9 +124,7 @@ export async function nodesAtManagers(nodes: readonly LabNode[]) {
     nodes.map((node) => ask(node).then(nodesByName, ignoreCliError)),
   );
   const known = answers.filter((answer) => answer !== undefined);
-  const withLeader = known.find((all) =>
-    [...all.values()].some((one) => one.ManagerStatus?.Leader),
-  );
+  const withLeader = known.find((all) => all.values().some((one) => one.ManagerStatus?.Leader));
   return withLeader ?? known[0] ?? nodesByName([]);
 }
 

@@ -114,7 +114,10 @@ export async function healWire(state: LabState): Promise<void> {
   const netns = wireNetnsOf(state);
   const links = await linksOf(netns);
   const ports = state.nodes.map((n) => `link set dev ${portOf(n)} master ${bridgeOf(0)}`);
-  const spare = [...links].filter((name) => /^br\d+$/.test(name) && name !== bridgeOf(0));
+  const spare = links
+    .values()
+    .filter((name) => /^br\d+$/.test(name) && name !== bridgeOf(0))
+    .toArray();
   await runIp(netns, [...ports, ...spare.map((name) => `link delete dev ${name}`)]);
 }
 

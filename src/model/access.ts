@@ -1,6 +1,5 @@
 /** Who calls the API, and with which rights (ADR 66). */
 
-import { isSameSet } from '../base/collections.ts';
 import { compareFields } from '../base/compare-fields.ts';
 
 export const ACCESS_LEVEL = 9;
@@ -21,7 +20,7 @@ export interface Rights {
 export const ADMIN_RIGHTS: Rights = { role: 'admin', stacks: [], grants: [] };
 
 const hasSameItems = (a: readonly string[], b: readonly string[]) =>
-  isSameSet(new Set(a), new Set(b));
+  new Set(a).symmetricDifference(new Set(b)).size === 0;
 
 export const isSameRights = compareFields<Rights>({
   role: 'value',

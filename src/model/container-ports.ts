@@ -35,5 +35,8 @@ export function listTcpPorts(exposed: readonly string[]): number[] {
   const ends = exposed.flatMap(
     (text) => /^(\d{1,5})(?:-(\d{1,5}))?(?:\/tcp)?$/.exec(text)?.slice(1) ?? [],
   );
-  return [...new Set(ends.map(Number))].filter((port) => port >= 1 && port <= 65_535);
+  return new Set(ends.map(Number))
+    .values()
+    .filter((port) => port >= 1 && port <= 65_535)
+    .toArray();
 }

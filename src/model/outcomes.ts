@@ -1,5 +1,5 @@
 /** Counts what clients have got in the last minute (ADR 63). Only flows move the counts, so an idle node runs no timer. */
-import { dropOldest, entryOf } from '../base/collections.ts';
+import { dropOldest } from '../base/collections.ts';
 
 export const SLICE_MS = 2000;
 export const OUTCOME_WINDOW_MS = 60_000;
@@ -196,7 +196,10 @@ export class OutcomeTable {
   }
 
   #create(subject: string, port: number): OutcomeTally {
-    const ports = entryOf(this.#subjects, subject, () => new Map<number, OutcomeTally>());
+    const ports = this.#subjects.getOrInsertComputed(
+      subject,
+      () => new Map<number, OutcomeTally>(),
+    );
     // A port scan displaces only ports that have never answered.
     if (ports.size >= PORTS_MAX)
       deleteLeast(ports, ({ totals, lastMs }) => (totals.answered > 0 ? lastMs : -1));
@@ -211,7 +214,7 @@ export class OutcomeTable {
 }
 
 function deleteLeast<Key, Value>(map: Map<Key, Value>, rank: (value: Value) => number): void {
-  const [key] = [...map].reduce((a, b) => (rank(b[1]) < rank(a[1]) ? b : a));
+  const [key] = map.entries().reduce((a, b) => (rank(b[1]) < rank(a[1]) ? b : a));
   map.delete(key);
 }
 
@@ -236,7 +239,10 @@ export class StrayFilter {
   /** Returns whether the failure counts: the peer has worked before, or enough peers fail. */
   addFailure(peer: string, nowMs: number): boolean {
     keepLatest(this.#failedMs, peer, nowMs, this.#peersMin);
-    const failing = [...this.#failedMs.values()].filter((ms) => nowMs - ms < OUTCOME_WINDOW_MS);
+    const failing = this.#failedMs
+      .values()
+      .filter((ms) => nowMs - ms < OUTCOME_WINDOW_MS)
+      .toArray();
     const hasWorked = nowMs - (this.#servedMs.get(peer) ?? -Infinity) < EXPECTED_MS;
     return hasWorked || failing.length >= this.#peersMin;
   }

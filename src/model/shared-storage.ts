@@ -130,7 +130,7 @@ export function listReportedShares(spec: ServiceSpec, slot: number, facts: Share
     if (home?.description.shares && !findShare(home.description.shares, place)) return false;
     return [...eligible, ...(home ? [home] : [])].some((node) => reportsShare(node, place));
   };
-  return [...new Set(places)].filter(isShared);
+  return new Set(places).values().filter(isShared).toArray();
 }
 
 /** Returns the paths that are a share only on nodes that the constraints exclude. They may be meant as local directories. */

@@ -200,10 +200,12 @@ export class AddressPlan {
   #describeBlocked(addresses: readonly string[]): string {
     const cause = `cannot reach the control port of ${addresses.join(' or ')}`;
     const [hidden] =
-      [...this.advertised].find(
-        ([{ natAddress }, address]) =>
-          natAddress && natAddress !== address && addresses.includes(address),
-      ) ?? [];
+      this.advertised
+        .entries()
+        .find(
+          ([{ natAddress }, address]) =>
+            natAddress && natAddress !== address && addresses.includes(address),
+        ) ?? [];
     const open = `open ${PORTS} between the hosts`;
     if (hidden === undefined)
       return `${cause}: ${open}, or choose another network with --advertise-addr`;

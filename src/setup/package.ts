@@ -94,9 +94,9 @@ function describeTree(files: readonly TarFile[]): PackageFacts | undefined {
   if (architecture === undefined || !/^\d[\w.+-]{0,60}$/.test(version)) return undefined;
   const binaries = files.filter(({ name }) => /[/.]node$/.test(name)).map(asBuffer);
   const glibc = binaries.flatMap(listGlibcVersions).sort(compareReleases).at(-1) ?? '';
-  const libraries = [...LIBRARIES.keys()].filter((name) =>
-    binaries.some((binary) => binary.includes(`\0${name}\0`)),
-  );
+  const libraries = LIBRARIES.keys()
+    .filter((name) => binaries.some((binary) => binary.includes(`\0${name}\0`)))
+    .toArray();
   const missingParts = NATIVE_PARTS.filter(
     (name) => read(`build/${architecture}/${name}`).length === 0,
   );

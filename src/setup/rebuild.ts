@@ -132,7 +132,7 @@ export class Rebuild {
       }
     };
     for (const replica of lost) {
-      const nodeId = [...successors].find(([{ id }]) => id === replica.nodeId)?.[1].id;
+      const nodeId = successors.entries().find(([{ id }]) => id === replica.nodeId)?.[1].id;
       await attempt(replica, this.#restore(replica, nodeId));
     }
     for (const one of globals) {

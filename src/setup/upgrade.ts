@@ -97,7 +97,8 @@ export async function upgradeNodes(texts: readonly string[], flags: UpgradeFlags
     done.push(next.host);
   }
   await swarm.rememberDestinations([...named, ...packages.keys()]);
-  const isOther = (node: NodeJson) => ![...rollout.versions].some((one) => runsVersion(node, one));
+  const isOther = (node: NodeJson) =>
+    !rollout.versions.values().some((one) => runsVersion(node, one));
   const others = (await swarm.nodes()).filter(isOther).length;
   console.log(
     `Upgraded ${counted(packages.size, 'node')}. ${others === 0 ? `All nodes run ${rollout.release}` : `Another version remains on ${counted(others, 'node')}`}.`,
@@ -136,7 +137,7 @@ async function prepare(
   const hostOf = (node: NodeJson) => named.find(({ nodeId }) => nodeId === node.ID);
   const skipped = nodes.filter((node) => named.length > 0 && hostOf(node) === undefined);
   const isCurrent = (node: NodeJson) =>
-    [...rollout.versions].every((one) => runsVersion(node, one));
+    rollout.versions.values().every((one) => runsVersion(node, one));
   const wanted = nodes.filter(
     (node) =>
       !skipped.includes(node) &&

@@ -1,4 +1,3 @@
-import { entryOf } from '../../src/base/collections.ts';
 import type { RecordInput } from '../../src/gossip/core/record-core.ts';
 import type { SimNode } from './records-world.ts';
 import { RoundsWorld } from './rounds-world.ts';
@@ -54,7 +53,7 @@ export class CrowdedWorld extends RoundsWorld {
 
   #add(node: SimNode, work: Work): void {
     if (this.#queues.size === 0) this.after(0, () => this.#runSlice());
-    entryOf(this.#queues, node, () => []).push(work);
+    this.#queues.getOrInsertComputed(node, () => []).push(work);
   }
 
   #runSlice(): void {

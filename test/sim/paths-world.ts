@@ -1,6 +1,5 @@
 /** Carriers with real encryption on a simulated underlay with NATs, firewalls, loss and small MTUs. */
 
-import { entryOf } from '../../src/base/collections.ts';
 import { rawPublicKeyOf } from '../../src/base/io/ed25519.ts';
 import { Prng } from '../../src/base/prng.ts';
 import { NonceCounter } from '../../src/data-process/nonce-counter.ts';
@@ -54,7 +53,7 @@ class Nat {
     const key = this.#kind === 'symmetric' ? `${insidePort} ${this.#filter(to)}` : `${insidePort}`;
     if (nowMs - (this.#mappings.get(key)?.usedMs ?? nowMs) > NAT_TIMEOUT_MS)
       this.#mappings.delete(key);
-    const mapping = entryOf(this.#mappings, key, () => ({
+    const mapping = this.#mappings.getOrInsertComputed(key, () => ({
       insidePort,
       port: this.#range.first + (this.#ports++ % this.#range.count),
       usedMs: 0,
@@ -483,5 +482,5 @@ const keys = new Map<string, { seed: Buffer; publicKey: Buffer }>();
 
 export function keysOf(id: string) {
   const seed = Buffer.from(id.padEnd(32));
-  return entryOf(keys, id, () => ({ seed, publicKey: rawPublicKeyOf(seed) }));
+  return keys.getOrInsertComputed(id, () => ({ seed, publicKey: rawPublicKeyOf(seed) }));
 }

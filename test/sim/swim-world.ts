@@ -1,4 +1,3 @@
-import { entryOf } from '../../src/base/collections.ts';
 import { Prng } from '../../src/base/prng.ts';
 import { PROFILES, type SwimConfig } from '../../src/gossip/core/config.ts';
 import type { RosterEntry } from '../../src/gossip/core/hearsay.ts';
@@ -146,7 +145,7 @@ export class SwimWorld {
     };
     this.nodes.set(id, node);
     if (this.links.get(id)?.nat === undefined) this.#byEndpoint.set(keyOf(endpoint), node);
-    entryOf(this.roster, id, () => ({
+    this.roster.getOrInsertComputed(id, () => ({
       endpoint,
       publicKey: new Uint8Array(),
       hasPairKeys: true,
@@ -366,7 +365,10 @@ export class SwimWorld {
     const nat = this.links.get(node.id)?.nat;
     if (nat === undefined) return node.endpoint;
     const key = `${node.id} ${nat === 'symmetric' ? keyOf(to) : ''}`;
-    const port = entryOf(this.#outerPorts, key, () => 1 + (this.#outerPorts.size % 65_535));
+    const port = this.#outerPorts.getOrInsertComputed(
+      key,
+      () => 1 + (this.#outerPorts.size % 65_535),
+    );
     const outer = { address: '203.0.113.1', port };
     this.#mappings.set(`${keyOf(outer)} ${keyOf(to)}`, { node, usedMs: this.nowMs });
     return outer;

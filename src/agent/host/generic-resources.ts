@@ -34,7 +34,8 @@ export function parseGenericResources(
 
 /** Environment variables of a task for its assigned resources: `DOCKER_RESOURCE_GPU=UUID1,UUID2`. */
 export function resourceVariables(resources: readonly GenericResource[]): readonly string[] {
-  return [...groupBy(resources, ({ name }) => name)].map(
+  return Array.from(
+    groupBy(resources, ({ name }) => name),
     ([name, all]) => `DOCKER_RESOURCE_${name.toUpperCase()}=${all.map(({ value }) => value)}`,
   );
 }

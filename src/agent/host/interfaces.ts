@@ -129,9 +129,11 @@ export function interfacesToward(peers: readonly string[], source: string): stri
       // An unreachable peer counts as an interface of its own.
       (peer) => findRoute(netlink, peer, source)?.links ?? [0],
     );
-    return [...new Set(links.flat())]
+    return new Set(links.flat())
+      .values()
       .map((index) => (index === 0 ? '' : (queryLink(netlink, index)?.name ?? '')))
-      .filter((name) => !isAgentLink(name));
+      .filter((name) => !isAgentLink(name))
+      .toArray();
   } finally {
     netlink.close();
   }

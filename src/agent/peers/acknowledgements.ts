@@ -183,9 +183,10 @@ export class NodeAcknowledgements {
 
   #updateMembers(): void {
     const nowMs = performance.now();
-    const awaited = [...this.#restarting].filter(
-      ([, untilMs]) => this.#drains > 0 && untilMs > nowMs,
-    );
+    const awaited = this.#restarting
+      .entries()
+      .filter(([, untilMs]) => this.#drains > 0 && untilMs > nowMs)
+      .toArray();
     clearTimeout(this.#restartingTimer);
     if (awaited.length > 0)
       this.#restartingTimer = setTimeout(() => this.#updateMembers(), 500).unref();
@@ -214,8 +215,8 @@ export class NodeAcknowledgements {
   hasLostPeer(topics: readonly string[], withinMs: number): boolean {
     const sinceMs = performance.now() - withinMs;
     const lost = [
-      ...[...this.#silent].filter(([id, atMs]) => atMs > sinceMs && this.#peers.includes(id)),
-      ...[...this.#restarting].filter(([, untilMs]) => untilMs - RESTARTING_MS_MAX > sinceMs),
+      ...this.#silent.entries().filter(([id, atMs]) => atMs > sinceMs && this.#peers.includes(id)),
+      ...this.#restarting.entries().filter(([, untilMs]) => untilMs - RESTARTING_MS_MAX > sinceMs),
     ].map(([id]) => id);
     return this.peersOn(topics, lost).length > 0;
   }

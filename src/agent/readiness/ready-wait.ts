@@ -146,7 +146,10 @@ export class ReadyWait {
     return {
       lack,
       open,
-      onLoopback: [...all].filter((port) => !reachable.has(port)),
+      onLoopback: all
+        .values()
+        .filter((port) => !reachable.has(port))
+        .toArray(),
       service: task.serviceName,
       isUpdate: task.predecessor !== undefined && !this.#evidence.current?.previous?.isSameVersion,
     };

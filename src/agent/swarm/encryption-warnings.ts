@@ -30,7 +30,7 @@ export function plainPathWarnings(facts: EncryptionFacts): DetectedProblem[] {
   });
   if (names.length === 0) return [];
   const hostnames = new Map(assignments.nodes.map((one) => [one.dataPathAddress, one.hostname]));
-  const peers = [...exposed].map((one) => `${hostnames.get(one) ?? 'VTEP'} (${one})`);
+  const peers = Array.from(exposed, (one) => `${hostnames.get(one) ?? 'VTEP'} (${one})`);
   return [createProblem('unencrypted_path', { networks: names, address: underlay.address, peers })];
 }
 

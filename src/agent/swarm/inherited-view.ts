@@ -1,4 +1,3 @@
-import { entryOf } from '../../base/collections.ts';
 import type { Rows } from '../../data-process/rows.ts';
 import type { OwnerState } from '../../dataplane/overlay/index.ts';
 import type { Records } from '../../gossip/index.ts';
@@ -46,8 +45,8 @@ export class InheritedView implements GossipView {
     this.#members = new Map(options.rows.of('members'));
     for (const [id, text] of options.rows.of('records')) {
       const [topic = '', owner = '', ...key] = id.split(' ');
-      const owners = entryOf(this.#entries, topic, () => new Map<string, Entries>());
-      entryOf(owners, owner, (): Entries => []).push([key.join(' '), Buffer.from(text)]);
+      const owners = this.#entries.getOrInsertComputed(topic, () => new Map<string, Entries>());
+      owners.getOrInsertComputed(owner, (): Entries => []).push([key.join(' '), Buffer.from(text)]);
     }
     this.records = {
       topics: () => records.topics(),
@@ -79,11 +78,17 @@ export class InheritedView implements GossipView {
     const states = new Map(gossip.members().map(({ id, state }) => [id, state]));
     const isExpired = (id: string) =>
       !isExpected(id) || (this.#checks >= CHECKS_MAX && states.get(id) !== 'restarting');
-    const members = [...this.#members.keys()].filter((id) => states.has(id) || isExpired(id));
+    const members = this.#members
+      .keys()
+      .filter((id) => states.has(id) || isExpired(id))
+      .toArray();
     for (const id of members) this.#members.delete(id);
     if (members.length > 0) onMembers();
     for (const [topic, entries] of this.#entries) {
-      const owners = [...entries.keys()].filter((id) => this.#isKnown(topic, id) || isExpired(id));
+      const owners = entries
+        .keys()
+        .filter((id) => this.#isKnown(topic, id) || isExpired(id))
+        .toArray();
       for (const owner of owners) entries.delete(owner);
       if (entries.size === 0) this.#entries.delete(topic);
       if (owners.length > 0) onRecords(topic, owners);

@@ -39,7 +39,7 @@ function gossipedManagers(swarm: SwarmView<'gossip'>): readonly ControlAddress[]
     .flatMap(({ id }) => {
       const addresses = [swarm.gossip.hintOf(id).address, gossipAddress(swarm, id)];
       return addresses.flatMap((address) =>
-        address ? [...ports].map((port) => ({ address, port })) : [],
+        address ? Array.from(ports, (port) => ({ address, port })) : [],
       );
     });
 }
@@ -55,5 +55,8 @@ function otherMembers({ assignments, gossip, identity }: SwarmView<'gossip' | 'i
   for (const { id, address, state } of gossip.members())
     if (state === 'alive') members.set(id, { isMetered: false, ...members.get(id), id, address });
   members.delete(identity.nodeId);
-  return [...members.values()].filter(({ address }) => address !== '');
+  return members
+    .values()
+    .filter(({ address }) => address !== '')
+    .toArray();
 }

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
-import { entryOf, MultiMap } from '../../base/collections.ts';
+import { MultiMap } from '../../base/collections.ts';
 import { compareFields } from '../../base/compare-fields.ts';
 import { canonicalAddress } from '../../base/ip-address.ts';
 import { type Assignments, publicKeyOfPeer } from '../../control/index.ts';
@@ -134,14 +134,15 @@ export class NodePaths {
 
   /** Returns whether frames to the peer at this address are encrypted with ChaCha20-Poly1305. */
   usesChaCha(address: string | undefined): boolean {
-    return [...this.#peers.values()].some(
-      (peer) => peer.address === address && peer.report?.usesChaCha,
-    );
+    return this.#peers.values().some((peer) => peer.address === address && peer.report?.usesChaCha);
   }
 
   /** Returns the peers that are sent single datagrams, because GSO batches do not reach them. */
   withoutGso(): readonly Pick<Peer, 'hostname' | 'address'>[] {
-    return [...this.#peers.values()].filter(({ report }) => report?.isGsoOff);
+    return this.#peers
+      .values()
+      .filter(({ report }) => report?.isGsoOff)
+      .toArray();
   }
 
   trendOf(node: string): PathTrend | undefined {
@@ -340,7 +341,7 @@ export class NodePaths {
         memberState: states.get(id),
       };
       Object.assign(
-        entryOf(this.#peers, id, () => ({ ...read, isAvoided: false, changedAtMs: 0 })),
+        this.#peers.getOrInsertComputed(id, () => ({ ...read, isAvoided: false, changedAtMs: 0 })),
         read,
       );
     }

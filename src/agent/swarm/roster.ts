@@ -1,4 +1,3 @@
-import { entryOf } from '../../base/collections.ts';
 import { canonicalAddress } from '../../base/ip-address.ts';
 import { type Assignments, type NodeEntry, publicKeyOfPeer } from '../../control/index.ts';
 import type { Roster } from '../../gossip/index.ts';
@@ -24,7 +23,10 @@ export function rosterOf(
       const entry = {
         endpoint: { address: canonicalAddress(gossipAddress) ?? gossipAddress, port },
         // A copy, or the whole buffer pool would be cloned for SWIM's thread.
-        publicKey: entryOf(publicKeys, node, () => new Uint8Array(publicKeyOfPeer(peerId))),
+        publicKey: publicKeys.getOrInsertComputed(
+          node,
+          () => new Uint8Array(publicKeyOfPeer(peerId)),
+        ),
         hasPairKeys: usesPairKeys(node, cluster),
         needsNoRing: node.needsNoRing === true,
         isDown: state === 'down',

@@ -28,7 +28,10 @@ export class SiteTopics {
     const owned = new Set<string>(tasks.map(({ serviceId }) => serviceId));
     // The tasks of a removed service are drained on the topic that they have used.
     const topics = new Map(
-      [...this.#topicsByService].filter(([id]) => ingressId === this.#ingressId && owned.has(id)),
+      this.#topicsByService
+        .entries()
+        .filter(([id]) => ingressId === this.#ingressId && owned.has(id))
+        .toArray(),
     );
     const needed = new Set<string>();
     for (const { id, labels, ports } of hasSites ? services : []) {

@@ -1,6 +1,5 @@
 import { performance } from 'node:perf_hooks';
 import { setTimeout as delay } from 'node:timers/promises';
-import { entryOf } from '../../base/collections.ts';
 import type { Assignments } from '../../control/index.ts';
 import type { Records } from '../../gossip/index.ts';
 import { compareTaskStates } from '../../model/service-model.ts';
@@ -51,9 +50,10 @@ export class Subscriptions {
     const existing = new Set<string>(assignments().networks.map(({ id }) => id));
     const subscribed = new Set(records.topics());
     for (const id of needed) this.#idle.delete(id);
-    const lingering = [...subscribed].filter(
-      (id) => existing.has(networkOfTopic(id)) && !(endsIdle && this.#idle.has(id)),
-    );
+    const lingering = subscribed
+      .values()
+      .filter((id) => existing.has(networkOfTopic(id)) && !(endsIdle && this.#idle.has(id)))
+      .toArray();
     const wanted = new Set([...new Set([...needed, ...lingering])].slice(0, TOPICS_MAX));
     for (const id of subscribed) {
       if (wanted.has(id)) continue;
@@ -71,7 +71,7 @@ export class Subscriptions {
     const { acknowledgements } = this.#options;
     const join = (id: string) =>
       Promise.all([this.#received(id), acknowledgements.published([id], JOIN_MS_MAX)]);
-    await Promise.all(topics.map((id) => entryOf(this.#joins, id, () => join(id))));
+    await Promise.all(topics.map((id) => this.#joins.getOrInsertComputed(id, () => join(id))));
   }
 
   close(): void {

@@ -1,4 +1,4 @@
-import { entryOf, MultiMap, setOrDelete, syncRows } from '../../base/collections.ts';
+import { MultiMap, setOrDelete, syncRows } from '../../base/collections.ts';
 import type { Assignments } from '../../control/index.ts';
 import type { DataClient } from '../../data-process/client.ts';
 import type { RowTypes } from '../../data-process/rows.ts';
@@ -449,7 +449,7 @@ export class TablePublisher {
     // Ignore what gossip says about this node's own endpoints: `#setLocal` derives them directly from the local
     // interfaces.
     if (values === undefined || owner === self) return;
-    const known = entryOf(values, owner, () => new Map<string, Uint8Array>());
+    const known = values.getOrInsertComputed(owner, () => new Map<string, Uint8Array>());
     for (const { id, after } of syncRows(known, gossip.records.entriesOf(networkId, owner)))
       this.#setRecord(networkId, owner, id, after, true);
     if (known.size === 0) values.delete(owner);

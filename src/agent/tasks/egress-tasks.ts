@@ -72,9 +72,10 @@ export class EgressTasks {
 
   /** Returns the namespaces of the running tasks whose flows to the outside are neither denied nor audited. */
   namespaces(): string[] {
-    const open = [...this.#running].filter(
-      (id) => !this.#hooks.some((one) => one.isRestricted(id)),
-    );
+    const open = this.#running
+      .values()
+      .filter((id) => !this.#hooks.some((one) => one.isRestricted(id)))
+      .toArray();
     return open.flatMap((id) => this.#tasks.get(id)?.netns ?? []);
   }
 

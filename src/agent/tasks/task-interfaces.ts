@@ -196,7 +196,10 @@ export class TaskInterfaces implements TaskNetworks {
 
   /** Returns whether a further task is likely to be ready soon. Another service's program may take long to start. */
   #isMoreComing(): boolean {
-    const tasks = [...this.#wired.values()].filter(({ isDraining }) => !isDraining);
+    const tasks = this.#wired
+      .values()
+      .filter(({ isDraining }) => !isDraining)
+      .toArray();
     const ready = tasks.filter(({ stage }) => stage === 'ready');
     const waiting = new Set(ready.map(({ serviceId }) => serviceId));
     const isServed = (id: string) =>

@@ -160,7 +160,11 @@ class LogRun {
       // The transport knows only the node's ID.
       const hostname = this.#sources.hostnameOf(nodeId) || nodeId;
       const failed = errorMessage(error).replaceAll(nodeId, () => hostname);
-      yield [...byTask.values()].filter(warnOnce).map(({ task }) => ({ taskId: task.id, failed }));
+      yield byTask
+        .values()
+        .filter(warnOnce)
+        .map(({ task }) => ({ taskId: task.id, failed }))
+        .toArray();
       mustRetry = this.#query.follow;
     }
     for (const reading of byTask.values())

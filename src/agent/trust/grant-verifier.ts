@@ -1,4 +1,4 @@
-import { dropOldest, entryOf } from '../../base/collections.ts';
+import { dropOldest } from '../../base/collections.ts';
 import { type Verifier, verifierOf } from '../../base/io/ed25519.ts';
 import { digestEndpoint } from '../../control/index.ts';
 import {
@@ -58,7 +58,7 @@ export class GrantVerifier {
 
   /** An unchanged result is the same object. A malformed value is returned as it is, since no reader decodes it. */
   check(owner: OwnerFacts, key: string, value: Uint8Array): GrantVerdict {
-    const examined = entryOf(this.#examined, value, () => examine(owner.id, key, value));
+    const examined = this.#examined.getOrInsertComputed(value, () => examine(owner.id, key, value));
     if (examined === undefined) return value;
     const { record, digest } = examined;
     const { list, legacy, era } = owner;

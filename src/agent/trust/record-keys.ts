@@ -1,4 +1,3 @@
-import { entryOf } from '../../base/collections.ts';
 import { type Signer, signerOf, type Verifier, verifierOf } from '../../base/io/ed25519.ts';
 import { type NodeEntry, publicKeyOfPeer } from '../../control/index.ts';
 import type { RecordAuthenticator } from '../../gossip/index.ts';
@@ -26,7 +25,9 @@ export class RecordKeys implements RecordAuthenticator {
   verify(owner: string, statement: Uint8Array, signature: Uint8Array): boolean {
     const node = this.#nodes.get(owner);
     if (node === undefined) return false;
-    const verify = entryOf(this.#verifiers, node, () => verifierOf(publicKeyOfPeer(node.peerId)));
+    const verify = this.#verifiers.getOrInsertComputed(node, () =>
+      verifierOf(publicKeyOfPeer(node.peerId)),
+    );
     return verify(statement, signature);
   }
 }

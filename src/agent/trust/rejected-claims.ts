@@ -1,4 +1,3 @@
-import { entryOf } from '../../base/collections.ts';
 import type { Logger } from '../../base/logger.ts';
 import type { DetectedProblem } from '../../model/problem-codes.ts';
 import { createProblem } from '../../model/problem-texts.ts';
@@ -63,7 +62,7 @@ export class RejectedClaims {
   }
 
   #recentOf(kind: ClaimKind): Map<string, Rejection> {
-    const nodes = entryOf(this.#recent, kind, () => new Map<string, Rejection>());
+    const nodes = this.#recent.getOrInsertComputed(kind, () => new Map<string, Rejection>());
     const oldestMs = this.#options.nowMs() - SHOWN_MS;
     // An honest node that was cut off from the managers also announces withdrawn endpoints, until it reconnects.
     for (const [id, { atMs, isCurrent, isExcused }] of nodes)

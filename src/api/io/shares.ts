@@ -14,7 +14,10 @@ export function shareLimit(what: string, limit: number) {
     const holder = `${via} ${credential}`;
     const refuse = (whose: string, count: number, remedy: string) =>
       unavailable(`too many ${what} of ${whose} (limit: ${count}): ${remedy}`);
-    const own = [...holders.values()].filter((one) => one === holder).length;
+    const own = holders
+      .values()
+      .filter((one) => one === holder)
+      .toArray().length;
     if (own >= limit / 4) throw refuse(name, own, 'close one first');
     if (holders.size >= limit * 0.75)
       throw refuse('viewers and deployers', holders.size, 'try later');

@@ -153,5 +153,5 @@ export function requestedEndpoints(body: unknown): ReadonlyMap<string, OverlayEn
   const mode = asObject(asObject(body)['HostConfig'])['NetworkMode'];
   const requested = endpointsConfig(body);
   const refs = new Set([...(typeof mode === 'string' ? [mode] : []), ...Object.keys(requested)]);
-  return new Map([...refs].map((ref) => [ref, endpointOf(requested[ref])]));
+  return new Map(Array.from(refs, (ref) => [ref, endpointOf(requested[ref])]));
 }

@@ -1,4 +1,3 @@
-import { entryOf } from '../../base/collections.ts';
 import type { LogRecord } from '../../model/task-process.ts';
 import type { TaskLogRecord } from './records.ts';
 import { formatTimeMs } from './time.ts';
@@ -83,7 +82,7 @@ function timesOf(lines: readonly Line[]): string[] {
 function detailsOf(lines: readonly Line[]): Uint8Array[] {
   const known = new Map<string, Uint8Array>();
   return lines.map((line) =>
-    entryOf(known, `${line.taskId} ${line.attributes}`, () => encodeDetails(line)),
+    known.getOrInsertComputed(`${line.taskId} ${line.attributes}`, () => encodeDetails(line)),
   );
 }
 

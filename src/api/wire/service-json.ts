@@ -72,7 +72,7 @@ export const serviceSpecJson = (spec: ServiceSpec) => ({
  * IPv6 address is an additional member; it is in `Addr` if there is no other.
  */
 const virtualIpsJson = (virtualIps: readonly VirtualIp[]) =>
-  [...new Set(virtualIps.map(({ networkId }) => networkId))].map((NetworkID) => {
+  Array.from(new Set(virtualIps.map(({ networkId }) => networkId)), (NetworkID) => {
     const ofNetwork = virtualIps.filter(({ networkId }) => networkId === NetworkID);
     const [Addr, IPv6Addr] = byFamily(ofNetwork.flatMap(({ address }) => goText(address) ?? []));
     return { NetworkID, Addr, IPv6Addr };

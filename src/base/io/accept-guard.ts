@@ -58,7 +58,12 @@ export class AcceptGuard {
     addCount(this.#perNetwork, network);
     const { total, perAddress = total } = this.#limits;
     if (addCount(this.#perAddress, address) > perAddress)
-      this.#evictOne([...this.#pending.values()].filter((one) => one.address === address));
+      this.#evictOne(
+        this.#pending
+          .values()
+          .filter((one) => one.address === address)
+          .toArray(),
+      );
     else if (this.size > total) this.#evictOne([...this.#pending.values()]);
   }
 

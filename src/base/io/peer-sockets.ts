@@ -10,7 +10,7 @@
  */
 import type { Socket } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
-import { dropOldest, entryOf } from '../collections.ts';
+import { dropOldest } from '../collections.ts';
 import { Emitter } from '../emitter.ts';
 import { plainAddress } from '../ip-address.ts';
 import {
@@ -102,7 +102,7 @@ export function recheck(): void {
   const paths = new Map<string, PeerPath>();
   let isRetryDue = false;
   const changeOf = (remoteIp: string, before: PeerPath) => {
-    const path = entryOf(paths, remoteIp, () => pathTo(remoteIp));
+    const path = paths.getOrInsertComputed(remoteIp, () => pathTo(remoteIp));
     if (isDeepStrictEqual(path, before)) return undefined;
     isRetryDue ||= path.kind !== 'unrouted' || before.kind === 'chosen';
     return path;

@@ -72,7 +72,7 @@ export function show(value: Value, withNames = false, leaf = showLeaf): string {
   const inner = (item: Value) => show(item, withNames, leaf);
   if (value.kind === 'list') return `[${value.items.map(inner).join(' ')}]`;
   const isMap = value.kind === 'map';
-  const entries = [...value.entries].map(([key, item]) =>
+  const entries = Array.from(value.entries, ([key, item]) =>
     isMap || withNames ? `${inner(keyText(value, key))}:${inner(item)}` : inner(item),
   );
   return isMap ? `map[${entries.join(' ')}]` : `{${entries.join(' ')}}`;

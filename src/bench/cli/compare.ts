@@ -54,7 +54,10 @@ export function comparisonBlocks(result: Result, earlier: Result): (Text | Table
     new Set(rows.filter(({ values }) => values[metrics[0]!.name] !== undefined).map(resultLabel));
   const onlyIn = (one: Result, other: Result, title: string): Text[] => {
     const others = measured(other);
-    const labels = [...measured(one)].filter((label) => !others.has(label));
+    const labels = measured(one)
+      .values()
+      .filter((label) => !others.has(label))
+      .toArray();
     return labels.length === 0
       ? []
       : [{ kind: 'text', tone: 'warning', text: `${title}: ${listRows(labels)}` }];

@@ -302,7 +302,7 @@ export class Report {
   #distributions(): Block[] {
     const { rows } = this.#result;
     const x = Object.keys(QUANTILES) as (keyof Distribution)[];
-    return [...new Set(rows.flatMap(({ latencies }) => Object.keys(latencies)))].map((load) => {
+    return Array.from(new Set(rows.flatMap(({ latencies }) => Object.keys(latencies))), (load) => {
       const line = (name: string, all: readonly (Figures | undefined)[]) => ({
         name,
         values: x.map(

@@ -86,7 +86,7 @@ function readWords(command: Command, words: readonly string[]) {
 
 function expectedFilter({ keys }: FilterOption, typed: string): Expected {
   const prefix = typed.slice(0, typed.indexOf('=') + 1);
-  if (prefix === '') return { candidates: [...keys.keys()].map((key) => ({ word: `${key}=` })) };
+  if (prefix === '') return { candidates: Array.from(keys.keys(), (key) => ({ word: `${key}=` })) };
   const values = keys.get(prefix.slice(0, -1));
   if (values && prefix === 'node=') return { ...namesOfKind('node'), prefix };
   return { candidates: (values ?? []).map((word) => ({ word })), prefix };

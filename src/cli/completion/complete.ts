@@ -37,7 +37,8 @@ export async function complete(program: Command, [shell, ...args]: readonly stri
   const candidates: readonly Completion[] = [
     ...expected.candidates,
     // A name must not become a flag, a second line or a command to the terminal.
-    ...[...new Set(names)]
+    ...new Set(names)
+      .values()
       .filter((name) => /^[^-]/.test(name) && printable(name) === name)
       .map((name) => ({ word: name + objects?.suffix })),
   ];

@@ -1,5 +1,4 @@
 import { isIP } from 'node:net';
-import { entryOf } from '../../base/collections.ts';
 import { listTcpPorts } from '../../model/container-ports.ts';
 import type { PortsJson } from '../client/docker-json.ts';
 import { specError } from '../error.ts';
@@ -35,7 +34,10 @@ export function convertPorts(
     for (const json of convertPort(port, `${where}[${at}]`, (address) => own.push(address))) {
       const key = JSON.stringify(json);
       budget.spend(where, 1, key.length + (own[0]?.length ?? 0));
-      const { addresses } = entryOf(found, key, () => ({ json, addresses: new Set<string>() }));
+      const { addresses } = found.getOrInsertComputed(key, () => ({
+        json,
+        addresses: new Set<string>(),
+      }));
       const [address = ''] = own;
       // An override that names an address narrows the entry of an earlier file.
       for (const wider of wildcardsOver(address)) addresses.delete(wider);
@@ -44,7 +46,7 @@ export function convertPorts(
   }
   const all = [...found.values()];
   const widened = all.find(({ addresses }) =>
-    [...addresses].some((one) => wildcardsOver(one).some((wider) => addresses.has(wider))),
+    addresses.values().some((one) => wildcardsOver(one).some((wider) => addresses.has(wider))),
   );
   if (widened !== undefined && label === undefined)
     warn(

@@ -21,10 +21,12 @@ export function readProjectVariables(
   const listed = envFiles ?? shell('COMPOSE_ENV_FILES')?.split(',').filter(Boolean) ?? [];
   if (listed.length > 0) return readVariables('.', listed, shell, reading);
   if (disablesEnvFile(shell, reading)) return shell;
-  const variables = [...new Set(directories)].reduce<Variables>(
-    (outer, directory) => readVariables(directory, undefined, outer, reading),
-    shell,
-  );
+  const variables = new Set(directories)
+    .values()
+    .reduce<Variables>(
+      (outer, directory) => readVariables(directory, undefined, outer, reading),
+      shell,
+    );
   // A `.env` can also disable itself.
   return disablesEnvFile(variables, reading) ? shell : variables;
 }

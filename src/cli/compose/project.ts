@@ -1,5 +1,4 @@
 import { dirname } from 'node:path';
-import { entryOf } from '../../base/collections.ts';
 import { specError } from '../error.ts';
 import { absoluteBuild, mapTree, withDefaultContexts } from './build-paths.ts';
 import { type EnvFileReading, readVariables } from './env-file.ts';
@@ -85,13 +84,13 @@ export class Project {
   #parse(path: string): Layer {
     // An override is often commented out. Empty standard input more likely means that a generator has failed.
     const mayBeEmpty = this.#parsed.size > 0 && path !== '-';
-    return entryOf(this.#parsed, path, () =>
+    return this.#parsed.getOrInsertComputed(path, () =>
       readYamlFile(path, this.#options, 'services', mayBeEmpty),
     );
   }
 
   #read(path: string, folder: string): Layer {
-    return entryOf(this.#files, `${path}\0${folder}`, () => {
+    return this.#files.getOrInsertComputed(`${path}\0${folder}`, () => {
       const { budget, warn, skipInterpolation } = this.#options;
       const name = nameOfFile(path);
       const variables = metered(this.#options.variables, budget, name);

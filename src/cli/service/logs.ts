@@ -1,5 +1,4 @@
 import { PassThrough, Writable } from 'node:stream';
-import { entryOf } from '../../base/collections.ts';
 import { parseDurationMs } from '../../base/duration.ts';
 import { printable } from '../../base/printable.ts';
 import { RawStreamReader } from '../../model/stream-frames.ts';
@@ -146,10 +145,13 @@ export async function printLogs(
     if (flags.raw) return write(process[stream], bytes);
     const { details, line } = splitDetails(bytes.toString('utf8'), flags.timestamps === true);
     const id = (key: string) => details.get(`com.docker.swarm.${key}`) ?? '';
-    const name = await entryOf(taskNames, id('task.id'), () =>
+    const name = await taskNames.getOrInsertComputed(id('task.id'), () =>
       nameTask(id('task.id'), id('service.id'), id('node.id')),
     );
-    const others = [...details].filter(([key]) => !/^com\.docker\.swarm\.\w+\.id$/.test(key));
+    const others = details
+      .entries()
+      .filter(([key]) => !/^com\.docker\.swarm\.\w+\.id$/.test(key))
+      .toArray();
     const extra = flags.details
       ? `${printable(others.map((pair) => pair.join('=')).join(','))} `
       : '';

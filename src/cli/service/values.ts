@@ -119,7 +119,7 @@ export function parseEnvironment(
 ): readonly string[] {
   const fromFiles = files.flatMap((path) => {
     const read = () => readRawEnvFile({ path, required: true }, (name) => process.env[name]);
-    return [...aboutKey('--env-file', read)].map(([name, value]) => `${name}=${value}`);
+    return Array.from(aboutKey('--env-file', read), ([name, value]) => `${name}=${value}`);
   });
   return [...fromFiles, ...values].flatMap((one) => {
     if (one.includes('=')) return [one];

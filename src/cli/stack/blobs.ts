@@ -1,4 +1,3 @@
-import { entryOf } from '../../base/collections.ts';
 import { errorMessage } from '../../base/error.ts';
 import { NAMESPACE_LABEL } from '../../model/service-model.ts';
 import { canonicalJson } from '../../model/spec-changes.ts';
@@ -183,7 +182,8 @@ function groupVersions(present: readonly BlobJson[]): ReadonlyMap<string, readon
   const groups = new Map<string, BlobJson[]>();
   for (const blob of present)
     for (const name of new Set([blob.Spec.Name, nameInFile(blob)]))
-      if (Number.isInteger(numberOf(name, blob))) entryOf(groups, name, () => []).push(blob);
+      if (Number.isInteger(numberOf(name, blob)))
+        groups.getOrInsertComputed(name, () => []).push(blob);
   for (const [name, group] of groups) group.sort((a, b) => numberOf(name, b) - numberOf(name, a));
   return groups;
 }

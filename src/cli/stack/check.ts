@@ -1,4 +1,3 @@
-import { entryOf } from '../../base/collections.ts';
 import { canSharePort } from '../../model/floating-addresses.ts';
 import { IMPORT_PENDING_LABEL } from '../../model/import-pin.ts';
 import { labelRefusal } from '../../model/label-problems.ts';
@@ -200,7 +199,9 @@ class PortTable {
 
   add(uses: readonly PortUse[]): void {
     for (const use of uses)
-      entryOf(use.isIngress ? this.#ingress : this.#host, use.port, () => []).push(use);
+      (use.isIngress ? this.#ingress : this.#host)
+        .getOrInsertComputed(use.port, () => [])
+        .push(use);
   }
 
   /** Ports in host mode do not conflict with each other: the scheduler puts them on different nodes. */

@@ -51,7 +51,7 @@ function isLikelyCluster(members: readonly DeployedSpec[]): boolean {
       (item) => item,
     );
   const networks = countUsers((spec) => listNetworks(spec).map(({ target }) => target));
-  if (![...networks.values()].some(({ length }) => length === specs.length)) return false;
+  if (!networks.values().some(({ length }) => length === specs.length)) return false;
   const listData = ({ task }: ServiceSpec) =>
     (task.container.mounts ?? []).filter(isSharedAndWritable).map(({ source = '' }) => source);
   const data = countUsers(listData);

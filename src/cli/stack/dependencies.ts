@@ -6,7 +6,6 @@
  * therefore gives a started dependency some time to become ready. That wait only delays it, and never fails.
  */
 
-import { entryOf } from '../../base/collections.ts';
 import { containerOf, type ServiceSpecJson } from '../client/docker-json.ts';
 import type { SwarmApi } from '../client/swarm-api.ts';
 import { about } from '../error.ts';
@@ -106,13 +105,15 @@ export class DependencyGate {
       const unmet: string[] = [];
       for (const dependency of service.dependsOn) {
         const key = `${dependency.condition} ${dependency.service}`;
-        const state = await entryOf(states, key, () => readDependency(this.#api, dependency));
+        const state = await states.getOrInsertComputed(key, () =>
+          readDependency(this.#api, dependency),
+        );
         if (state === undefined) continue;
         downloads.push(...(state.downloads ?? []));
         const graceMs = this.#chooseGraceMs(service, dependency.service);
         if (graceMs > 0) unready.push(dependency.service);
         if (state.progress === 'unhealthy') continue;
-        if (state.progress === 'started') entryOf(this.#startedMs, key, () => nowMs);
+        if (state.progress === 'started') this.#startedMs.getOrInsertComputed(key, () => nowMs);
         const startedMs = state.progress === 'blocked' ? undefined : this.#startedMs.get(key);
         const isMet = startedMs !== undefined && (isLast || nowMs - startedMs >= graceMs);
         if (!isMet) unmet.push(state.text);

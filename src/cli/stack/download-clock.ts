@@ -1,4 +1,3 @@
-import { entryOf } from '../../base/collections.ts';
 import type { TaskJson } from '../client/docker-json.ts';
 
 /** A task that is being prepared. Its node changes the message only when the download has advanced. */
@@ -25,7 +24,7 @@ export class DownloadClock {
     if (this.#messages.size === 0) this.#sinceMs = nowMs;
     let hasAdvanced = false;
     for (const { task, message } of downloads) {
-      const seen = entryOf(this.#messages, task, () => new Set([message]));
+      const seen = this.#messages.getOrInsertComputed(task, () => new Set([message]));
       hasAdvanced ||= !seen.has(message);
       seen.add(message);
     }

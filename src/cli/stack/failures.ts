@@ -70,5 +70,5 @@ export async function findFinalFailure(
     .toSorted((a, b) => Date.parse(a.CreatedAt) - Date.parse(b.CreatedAt));
   const newest = new Map(oldestFirst.map((task) => [isGlobal ? task.NodeID : task.Slot, task]));
   // A global service owes no run to a node that has left.
-  return [...newest.values()].find((task) => wasGivenUp(task) || (!isGlobal && wasStopped(task)));
+  return newest.values().find((task) => wasGivenUp(task) || (!isGlobal && wasStopped(task)));
 }

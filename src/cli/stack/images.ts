@@ -1,4 +1,3 @@
-import { entryOf } from '../../base/collections.ts';
 import { timeoutSignal } from '../../base/io/timeout-signal.ts';
 import { WorkSlots } from '../../base/io/work-slots.ts';
 import { isHostImage } from '../../model/host-image.ts';
@@ -54,7 +53,7 @@ export function imageResolver(api: SwarmApi, options: ImageOptions, stop: AbortS
     const mode = options.resolveImage ?? (kept === undefined ? 'changed' : 'always');
     if (mode === 'always' || (mode === 'changed' && !isSame)) {
       const ask = () => slots.run(() => lookUp(image, auth));
-      const { Descriptor, Platforms } = (await entryOf(answers, image, ask)) ?? {};
+      const { Descriptor, Platforms } = (await answers.getOrInsertComputed(image, ask)) ?? {};
       // Nodes report 32-bit ARM as `armv7l` and the like, which `arm` would not match.
       const platforms = Platforms?.map(({ architecture, os }) => ({
         Architecture: architecture === 'arm' ? '' : architecture,

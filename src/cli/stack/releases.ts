@@ -105,7 +105,7 @@ async function readRelease(api: SwarmApi, history: StackHistory, number: number)
   const name = history.stack;
   const specs = await api.releaseSpecs(name, number);
   const present = new Map((await api.services(name)).map((one) => [one.Spec.Name, one]));
-  const all = [...specs, ...[...present.values()].map(({ Spec }) => Spec)];
+  const all = [...specs, ...Array.from(present.values(), ({ Spec }) => Spec)];
   const pending = all.find(({ Labels }) => Labels?.[IMPORT_PENDING_LABEL] !== undefined);
   if (pending !== undefined)
     throw refusedWith(
@@ -129,7 +129,7 @@ async function readRelease(api: SwarmApi, history: StackHistory, number: number)
   const existing = (
     names: (spec: ServiceSpecJson['TaskTemplate']) => readonly string[] | undefined,
   ) =>
-    [...new Set(wanted.flatMap(({ TaskTemplate }) => names(TaskTemplate) ?? []))].map((one) => ({
+    Array.from(new Set(wanted.flatMap(({ TaskTemplate }) => names(TaskTemplate) ?? [])), (one) => ({
       name: one,
       where,
       external: true,

@@ -242,7 +242,7 @@ export async function readDependency(
 function measureStart(tasks: readonly TaskJson[]): UnmetDependency['progress'] {
   const unhealthy = tasks.filter((task) => hasCause(errorOf(task), 'unhealthy'));
   const slots = groupBy(unhealthy, ({ Slot, NodeID }) => Slot ?? NodeID);
-  if ([...slots.values()].some(({ length }) => length >= UNHEALTHY_TASKS_MIN)) return 'unhealthy';
+  if (slots.values().some(({ length }) => length >= UNHEALTHY_TASKS_MIN)) return 'unhealthy';
   // A node reports `starting` before it starts the process, and again with the process ID.
   const hasStarted = ({ Status, DesiredState }: TaskJson) =>
     Status.State === 'starting' &&

@@ -1,6 +1,6 @@
 /** Decides the outcome of `stack deploy --wait`, from all services of the deployment at once. */
 
-import { entryOf, groupBy } from '../../base/collections.ts';
+import { groupBy } from '../../base/collections.ts';
 import { listSome } from '../../base/list-some.ts';
 import { printable } from '../../base/printable.ts';
 import type { ReleaseResult } from '../../model/releases.ts';
@@ -90,7 +90,12 @@ function sortByBlame(looks: readonly ServiceProgress[]): ServiceProgress[] {
     restMs === undefined ? Math.min(of.failed.size, 1) : 2;
   const short = new Set(looks.flatMap(({ of, restMs }) => (restMs === undefined ? of.name : [])));
   const depth = ({ of, restMs }: ServiceProgress) =>
-    restMs === undefined ? [...of.needs].filter((name) => short.has(name)).length : short.size;
+    restMs === undefined
+      ? of.needs
+          .values()
+          .filter((name) => short.has(name))
+          .toArray().length
+      : short.size;
   return looks.toSorted((a, b) => depth(a) - depth(b) || rank(a) - rank(b));
 }
 
@@ -313,7 +318,7 @@ export class DeployWatch {
       const ageMs = Math.max(0, this.#managerNowMs() - Date.parse(UpdatedAt)) || 0;
       return Math.max(
         latestMs,
-        entryOf(this.#convergedSinceMs, ID, () => performance.now() - ageMs),
+        this.#convergedSinceMs.getOrInsertComputed(ID, () => performance.now() - ageMs),
       );
     }, -Infinity);
   }
@@ -420,9 +425,11 @@ export class DeployWatch {
         `failed, and its rollback did not complete: ${cause}: see 'shoal service ps ${of.name}'`,
       );
     const spared = new Set(
-      [...(await this.#readServices()).values()]
+      (await this.#readServices())
+        .values()
         .filter(isPausedByCluster)
-        .map(({ Spec }) => Spec.Name),
+        .map(({ Spec }) => Spec.Name)
+        .toArray(),
     );
     const describeOthers = (what: string, isUpdating: boolean) => {
       const names = [...states].flatMap(([one, now]) =>

@@ -1,5 +1,4 @@
 import { createHash, hkdfSync } from 'node:crypto';
-import { entryOf } from '../../base/collections.ts';
 import { rawPublicKeyOf, type Signer, signerOf } from '../../base/io/ed25519.ts';
 import {
   endpointStatement,
@@ -86,7 +85,7 @@ export class GrantIssuer {
 
   #termsOf(row: KeyedAttachment): GrantTerms {
     const { state } = this.#source;
-    const digest = entryOf(this.#digests, row, () =>
+    const digest = this.#digests.getOrInsertComputed(row, () =>
       digestEndpoint(row.nodeId, localIdOf(row), describeEndpoint(state, row)),
     );
     return { digest, ...optionalTermsOf(state, row) };

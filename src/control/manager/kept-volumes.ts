@@ -2,7 +2,7 @@
  * Lists, for each node, the engine's volumes that hold the data of its pinned replicas. The node keeps them from being
  * pruned. A removed service keeps its pins but not this protection, because deleting its volume is how users start fresh.
  */
-import { entryOf, setOrDelete } from '../../base/collections.ts';
+import { setOrDelete } from '../../base/collections.ts';
 import { listPinnedVolumes, type Pin } from '../../model/pins.ts';
 import type { ServiceObject } from '../../model/service-model.ts';
 import type { NodeId } from '../../model/swarm-model.ts';
@@ -56,13 +56,15 @@ export class KeptVolumeIndex {
     const before = this.#byService.get(name);
     const after = new Map<NodeId, string[]>();
     for (const pin of pins ?? [])
-      for (const volume of listKept(pin)) entryOf(after, pin.nodeId, () => []).push(volume);
+      for (const volume of listKept(pin))
+        after.getOrInsertComputed(pin.nodeId, () => []).push(volume);
     setOrDelete(this.#byService, name, after.size > 0 ? after : undefined);
-    const changed = [...new Set([...(before?.keys() ?? []), ...after.keys()])].filter(
-      (id) => before?.get(id)?.join() !== after.get(id)?.join(),
-    );
+    const changed = new Set([...(before?.keys() ?? []), ...after.keys()])
+      .values()
+      .filter((id) => before?.get(id)?.join() !== after.get(id)?.join())
+      .toArray();
     for (const id of changed) {
-      const own = entryOf(this.#byNode, id, () => new Map<string, readonly string[]>());
+      const own = this.#byNode.getOrInsertComputed(id, () => new Map<string, readonly string[]>());
       setOrDelete(own, name, after.get(id));
       if (own.size === 0) this.#byNode.delete(id);
     }

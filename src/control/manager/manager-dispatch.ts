@@ -84,7 +84,7 @@ export function dispatchBackend(
     own: (nodeId) => ({
       nodeLabels: state.row('node', nodeId)?.spec.labels,
       keptVolumes: keptVolumes.of(nodeId),
-      attachments: [...state.attachmentsOf(nodeId)].map((id) => grants.withGrant(row(id))),
+      attachments: Array.from(state.attachmentsOf(nodeId), (id) => grants.withGrant(row(id))),
       tasks: [...state.tasksOnNode(nodeId)].flatMap((id) => state.row('task', id) ?? []),
       service: (id) => state.row('service', id),
       secret: (id) => state.row('secret', id),

@@ -98,7 +98,7 @@ export class ManagerSearch {
       Promise.all(remotes.slice(0, ADDRESSES_MAX).map((remote) => this.#verify(remote, tried)));
     const ports = new Set(session.managers().map(({ port }) => port));
     await Promise.allSettled([
-      verify([...ports].map((port) => ({ address, port }))),
+      verify(Array.from(ports, (port) => ({ address, port }))),
       ask(id, AbortSignal.timeout(ANSWER_MS_MAX)).then(verify),
     ]);
   }

@@ -1,4 +1,3 @@
-import { entryOf } from '../../base/collections.ts';
 import { waitUntil } from '../../base/io/wait-until.ts';
 import { readLabel } from '../../model/labels.ts';
 import type { ServiceEntry } from '../../model/service-model.ts';
@@ -169,7 +168,7 @@ const rowLists = new WeakMap<object, readonly unknown[]>();
 
 /** An unchanged table yields the same array, so that listeners can skip it. */
 function rowsOf<Row>(table: ReadonlyMap<string, Row>): readonly Row[] {
-  return entryOf(rowLists, table, () => [...table.values()]) as readonly Row[];
+  return rowLists.getOrInsertComputed(table, () => [...table.values()]) as readonly Row[];
 }
 
 const NO_LABELS: Labels = {};
@@ -182,11 +181,11 @@ function servicesOf({ services, nodeLabels = NO_LABELS }: AssignmentTables) {
     const { sitePorts: ports, labels } = service;
     const site = ports && readLabel('shoal.site', labels);
     return site && isAtSite(nodeLabels, site)
-      ? entryOf(openedEntries, service, () => ({ ...service, ports }))
+      ? openedEntries.getOrInsertComputed(service, () => ({ ...service, ports }))
       : service;
   };
-  const lists = entryOf(serviceLists, nodeLabels, () => new WeakMap());
-  return entryOf(lists, services, () => [...services.values()].map(withLocalPorts));
+  const lists = serviceLists.getOrInsertComputed(nodeLabels, () => new WeakMap());
+  return lists.getOrInsertComputed(services, () => [...services.values()].map(withLocalPorts));
 }
 
 /** Data of secrets and configs never changes, so each is decoded once. */
@@ -195,12 +194,12 @@ const decodedBlobs = new WeakMap<AssignedBlob<string>, TaskBlob>();
 function decodeBlobs<Id extends string>(
   table: ReadonlyMap<Id, AssignedBlob<Id>>,
 ): ReadonlyMap<Id, TaskBlob> {
-  return new Map([...table].map(([id, entry]) => [id, decodeBlob(entry)]));
+  return new Map(Array.from(table, ([id, entry]) => [id, decodeBlob(entry)]));
 }
 
 function decodeBlob(entry: AssignedBlob<string>): TaskBlob {
   const { name, templating, data } = entry;
-  return entryOf(decodedBlobs, entry, () => ({
+  return decodedBlobs.getOrInsertComputed(entry, () => ({
     name,
     ...(templating !== undefined && { templating }),
     data: fromBase64(data),

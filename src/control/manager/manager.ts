@@ -2,7 +2,6 @@ import type { X509Certificate } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
 import * as z from 'zod';
 import { assert } from '../../base/assert.ts';
-import { entryOf } from '../../base/collections.ts';
 import { formatHostPort } from '../../base/host-port.ts';
 import { coalesce } from '../../base/io/coalesce.ts';
 import { addHousekeeping } from '../../base/io/housekeeping.ts';
@@ -405,7 +404,10 @@ export class Manager {
   readonly #nodeOf = ({ nodeId }: TaskObject) => nodeId && this.#state.row('node', nodeId);
 
   #compare(service: ServiceObject): Outdated {
-    return entryOf(this.#outdated, service, () => new Outdated({ service, nodeOf: this.#nodeOf }));
+    return this.#outdated.getOrInsertComputed(
+      service,
+      () => new Outdated({ service, nodeOf: this.#nodeOf }),
+    );
   }
 
   apiCertificate(

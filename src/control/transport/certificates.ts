@@ -1,6 +1,6 @@
 import { createHash, X509Certificate } from 'node:crypto';
 import { attempt } from '../../base/attempt.ts';
-import { dropOldest, entryOf } from '../../base/collections.ts';
+import { dropOldest } from '../../base/collections.ts';
 import { splitPair } from '../../base/split-pair.ts';
 import type { ClusterId, NodeId, NodeRole } from '../../model/swarm-model.ts';
 import { issuerNameOf } from '../wire/der.ts';
@@ -42,7 +42,7 @@ const parsedBundles = new Map<string, readonly X509Certificate[]>();
 
 /** Parses a bundle and caches the result, because all connections are verified against the same few bundles. */
 export function rootsOf(caPem: string): readonly X509Certificate[] {
-  const roots = entryOf(parsedBundles, caPem, () => certificatesOf(caPem) ?? []);
+  const roots = parsedBundles.getOrInsertComputed(caPem, () => certificatesOf(caPem) ?? []);
   dropOldest(parsedBundles, PARSED_BUNDLES_MAX);
   return roots;
 }

@@ -50,7 +50,9 @@ export function findCgroupSettings(
   const values = parseSections(files.join('\n\n'), ['[Service]', '[Slice]']);
   // A hand-written service that omits `TasksMax` is limited by systemd's `DefaultTasksMax`.
   if (unit.endsWith('.service') && !values.get('TasksMax')) values.set('TasksMax', 'default');
-  return [...values]
+  return values
+    .entries()
     .filter(([key, value]) => cgroupKeys.has(key) && !isReset(key, value))
-    .map(([key]) => key);
+    .map(([key]) => key)
+    .toArray();
 }

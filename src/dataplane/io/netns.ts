@@ -149,7 +149,7 @@ export function openTcpClientInNetns(path: string | undefined, address: string):
 /** Names of all links in a namespace. */
 export function linkNames(path: string | undefined): readonly string[] {
   const text = inNetnsOrHere(path, () => readFileSync('/proc/thread-self/net/dev', 'utf8'));
-  return [...text.matchAll(/^ *([^\s:|]+):/gm)].map((match) => match[1] ?? '');
+  return Array.from(text.matchAll(/^ *([^\s:|]+):/gm), (match) => match[1] ?? '');
 }
 
 /** Highest number tried. */

@@ -1,5 +1,4 @@
 import { createHash } from 'node:crypto';
-import { entryOf } from '../../base/collections.ts';
 import type { EncryptionKey, ReplayMark, ReplayWindow } from '../core/encryption.ts';
 
 const FINGERPRINT_BYTES = 12;
@@ -29,7 +28,7 @@ export function applyReplayMarks(keys: readonly WindowedKey[], marks: readonly R
 }
 
 function fingerprint(key: EncryptionKey): string {
-  return entryOf(fingerprints, key, () => {
+  return fingerprints.getOrInsertComputed(key, () => {
     const hash = createHash('sha256').update('shoal replay mark\0').update(key.secret).digest();
     return hash.toString('base64url', 0, FINGERPRINT_BYTES);
   });

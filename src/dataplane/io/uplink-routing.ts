@@ -1,5 +1,4 @@
 import { attempt } from '../../base/attempt.ts';
-import { entryOf } from '../../base/collections.ts';
 import type { UplinkObstacle } from '../../model/uplinks.ts';
 import { decodeAddress, queryAddresses } from './netlink/addresses.ts';
 import { queryLink } from './netlink/links.ts';
@@ -131,6 +130,6 @@ export class UplinkRouting {
   /** @param fallback Applies if the kernel refuses a query, as it does for a link that has just disappeared. */
   #cached<Value>(key: string, fallback: Value, query: () => Value): Value {
     if (performance.now() - this.#clearedMs > CACHE_MS) this.refresh();
-    return entryOf(this.#cache, key, () => attempt(query) ?? fallback) as Value;
+    return this.#cache.getOrInsertComputed(key, () => attempt(query) ?? fallback) as Value;
   }
 }

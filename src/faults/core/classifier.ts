@@ -1,4 +1,3 @@
-import { entryOf } from '../../base/collections.ts';
 import type { FaultTarget } from '../wire/messages.ts';
 import { type Destination, faultHost } from '../wire/packet.ts';
 
@@ -28,8 +27,8 @@ export class Classifier<Value extends { readonly faultId: string }> {
     const host = faultHost(address);
     const rules =
       prefixLength === undefined
-        ? entryOf(this.#hosts, scope + host, () => [])
-        : entryOf(this.#subnets, scope, () => []);
+        ? this.#hosts.getOrInsertComputed(scope + host, () => [])
+        : this.#subnets.getOrInsertComputed(scope, () => []);
     const except = (target.except ?? []).map(parseSubnet);
     rules.push({ target, host, prefixLength, except, value, rank: this.#size++ });
   }

@@ -34,7 +34,7 @@ export function planFault(
     throw invalidFault(
       `a one-way fault needs exactly two sides, but '${where}' has ${groups.length}`,
     );
-  const sides = [...new Set(groups)].map((group) =>
+  const sides = Array.from(new Set(groups), (group) =>
     group
       .map(({ name }) => name)
       .sort()
@@ -52,10 +52,14 @@ export function planFault(
   };
   const parts = new Map<string, Part>();
   for (const node of nodes.filter((one) => named.has(one) || one.isSelf)) {
-    const peers = [...new Set(peersOf(node))].filter((peer) => peer !== node).map(({ id }) => id);
+    const peers = new Set(peersOf(node))
+      .values()
+      .filter((peer) => peer !== node)
+      .map(({ id }) => id)
+      .toArray();
     parts.set(node.id, { fault, isSubject: on === 'nodes' && named.has(node), peers });
   }
-  if (on === 'links' && [...parts.values()].every(({ peers }) => peers.length === 0))
+  if (on === 'links' && parts.values().every(({ peers }) => peers.length === 0))
     throw invalidFault(`'${where}' does not specify a link: a link needs two different nodes`);
   return parts;
 }
@@ -73,7 +77,7 @@ export function groupsOf(where: string, nodes: Nodes): Nodes[] {
 /** Host names contain hyphens too. */
 function sidesOf(where: string, nodes: Nodes): readonly string[] {
   if (where.includes('|')) return where.split('|');
-  const splits = [...where.matchAll(/-/g)].map(({ index }) => [
+  const splits = Array.from(where.matchAll(/-/g), ({ index }) => [
     where.slice(0, index),
     where.slice(index + 1),
   ]);

@@ -1,5 +1,4 @@
 /** The manager's plan for a fault of tasks: which nodes take part, and which of them must. */
-import { entryOf } from '../../base/collections.ts';
 import { invalidFault } from '../wire/invalid.ts';
 import type { Between, Part } from '../wire/messages.ts';
 import { isDnsEffect, type ParsedFault, signalsTasks } from '../wire/syntax.ts';
@@ -58,7 +57,7 @@ function listShaping(matcher: Matcher, parties: readonly Party[]): Party[] {
   const classes = new Map<string, Map<string, Names>>();
   for (const party of parties)
     for (const id of party.networkIds)
-      entryOf(classes, id, () => new Map()).set(selectedBy(party).join(), party.names);
+      classes.getOrInsertComputed(id, () => new Map()).set(selectedBy(party).join(), party.names);
   const external = matcher.listExternal();
   return parties.filter(({ names, networkIds, isOnHost }) => {
     if (isOnHost) return false;

@@ -1,4 +1,3 @@
-import { entryOf } from '../../base/collections.ts';
 import type { Prng } from '../../base/prng.ts';
 import type { Effect, LocalPart } from '../wire/messages.ts';
 import type { Destination } from '../wire/packet.ts';
@@ -64,8 +63,7 @@ export class Shaper<Packet> {
     for (const { fault, targets } of [...parts].sort((a, b) => rank(a) - rank(b))) {
       for (const target of targets) {
         const key = `${fault.id} ${target.scope} ${target.peer}`;
-        const lane = entryOf(
-          this.#lanes,
+        const lane = this.#lanes.getOrInsertComputed(
           key,
           () =>
             before.get(key) ?? { faultId: fault.id, effect: fault.effect, idleAtMs: 0, held: [] },
@@ -143,7 +141,7 @@ export class Shaper<Packet> {
   #enqueue(queued: Queued<Packet>, atMs: number): void {
     // Rounded down, because timers are late by half a millisecond on average.
     const dueMs = Math.floor(atMs);
-    entryOf(this.#queue, dueMs, () => []).push(queued);
+    this.#queue.getOrInsertComputed(dueMs, () => []).push(queued);
     this.#firstDueMs = Math.min(this.#firstDueMs, dueMs);
   }
 }

@@ -5,7 +5,6 @@
  * those to a single replica, which may be addressed to a VIP whose backend is chosen later. These are shaped where they
  * enter the receiver. Both nodes evaluate the same rule, so that no packet is delayed twice.
  */
-import { entryOf } from '../../base/collections.ts';
 import type { RoutedNetwork } from '../../model/network-route-conflicts.ts';
 import { isPrefixWithin } from '../../model/network-route-syntax.ts';
 import type { Fault, FaultTarget, ServiceTargets, TaskLink } from '../wire/messages.ts';
@@ -101,7 +100,7 @@ export function deriveServiceTargets(
     networkId === undefined
       ? matcher.listExternal().map((peer) => ({ ...peer, isExternal: true }))
       : [
-          ...entryOf(networks, networkId, () => listNetwork(networkId)),
+          ...networks.getOrInsertComputed(networkId, () => listNetwork(networkId)),
           ...listRoutedPeers(matcher, routedNetworks.get(networkId)),
         ];
   const addScope = (scope: string, { networkId, names }: OwnInterface, isIncoming: boolean) => {
@@ -132,7 +131,7 @@ export function deriveServiceTargets(
     );
     return [false, true].flatMap((isIncoming) => {
       const scope = `${networkId} ${replica ?? names[0]} ${isIncoming ? 'in ' : ''}`;
-      const isAffected = entryOf(scopes, scope, () => addScope(scope, own, isIncoming));
+      const isAffected = scopes.getOrInsertComputed(scope, () => addScope(scope, own, isIncoming));
       return isAffected ? { ...link, scope, isIncoming } : [];
     });
   });

@@ -84,6 +84,9 @@ function listMembers({ between }: ParsedFault, parties: readonly Party[]) {
     ...named.filter((name) => name.startsWith('attachment:')),
   ]);
   const first = [...new Set(named.filter((name) => name.startsWith('task:')))];
-  const others = [...members].filter((name) => !first.includes(name));
+  const others = members
+    .values()
+    .filter((name) => !first.includes(name))
+    .toArray();
   return { first, others: others.sort(compareNames) };
 }

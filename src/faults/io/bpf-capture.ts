@@ -1,6 +1,5 @@
 /** Diverts packets with the programs of bpf/divert.c. */
 import { close, closeSync } from 'node:fs';
-import { entryOf } from '../../base/collections.ts';
 import {
   calls,
   inNetnsOrHere,
@@ -86,7 +85,10 @@ export class BpfCapture implements Capture {
   }
 
   #numberOf(scope = UNDERLAY): number {
-    return entryOf(this.#scopeNumbers, scope, () => 1 + ((this.#scopeNumbers.size - 1) % 0xffff));
+    return this.#scopeNumbers.getOrInsertComputed(
+      scope,
+      () => 1 + ((this.#scopeNumbers.size - 1) % 0xffff),
+    );
   }
 }
 

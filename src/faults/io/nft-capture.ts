@@ -1,6 +1,5 @@
 /** Diverts packets with nftables where eBPF is not permitted, as in a user namespace (ADR 81). */
 import { close } from 'node:fs';
-import { entryOf } from '../../base/collections.ts';
 import { errorMessage } from '../../base/error.ts';
 import {
   isErrno,
@@ -34,7 +33,9 @@ export class NftCapture implements Capture {
     this.#targets.clear();
     for (const target of targets) {
       const { scope = UNDERLAY, address, prefixLength } = target;
-      entryOf(this.#targets, scope, () => new Map()).set(`${address}/${prefixLength}`, target);
+      this.#targets
+        .getOrInsertComputed(scope, () => new Map())
+        .set(`${address}/${prefixLength}`, target);
     }
     for (const hook of this.#hooks) this.#apply(hook);
   }

@@ -185,7 +185,7 @@ function targetsOf(
         known.flatMap((text = '') => canonicalAddress(withoutZone(text)) ?? []),
       );
       return [...addresses].flatMap((address) =>
-        [...ports].map((port) => ({ peer: node.id, address, port })),
+        Array.from(ports, (port) => ({ peer: node.id, address, port })),
       );
     });
 }

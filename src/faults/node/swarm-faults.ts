@@ -105,7 +105,7 @@ export class SwarmFaults {
       leftMs: part.fault.afterMs + part.fault.forMs,
     });
     const added = mergeParts(
-      [...new Set([this.#self, ...involved])].map((id) => [id, partsOf(id).map(started)]),
+      Array.from(new Set([this.#self, ...involved]), (id) => [id, partsOf(id).map(started)]),
     );
     await answer(
       added.map((fault) => (fault.between && warnings.length > 0 ? { ...fault, warnings } : fault)),

@@ -3,7 +3,6 @@
  * under a random key of the swarm, which is kept with the CA's key and never leaves the managers.
  */
 import { createHash, createHmac, createPublicKey, randomBytes } from 'node:crypto';
-import { entryOf } from '../../base/collections.ts';
 import type { ExposedItem } from '../../model/exposure.ts';
 import { readKeys } from '../../model/io/key-files.ts';
 
@@ -45,8 +44,8 @@ const items = new WeakMap<Credential, Map<string, ExposedItem>>();
 export function toItem(credential: Credential, swarmKey: string | undefined): ExposedItem {
   const { item, digest, part } = credential;
   if (swarmKey === undefined || digest === undefined) return item;
-  const byKey = entryOf(items, credential, () => new Map<string, ExposedItem>());
-  return entryOf(byKey, swarmKey, () => {
+  const byKey = items.getOrInsertComputed(credential, () => new Map<string, ExposedItem>());
+  return byKey.getOrInsertComputed(swarmKey, () => {
     const sign = (text: string, chars: number) =>
       createHmac('sha256', swarmKey).update(text).digest('base64url').slice(0, chars);
     const place = sign(JSON.stringify([item.kind, item.name, part]), PLACE_CHARS);

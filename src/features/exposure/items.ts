@@ -1,6 +1,5 @@
 /** Derives the credentials of tasks, proxies, managers and backups from the store. */
 import { createHash } from 'node:crypto';
-import { entryOf } from '../../base/collections.ts';
 import { parseCaState } from '../../control/identity/index.ts';
 import type { AssignedCertificate } from '../../control/index.ts';
 import { ONLY_ROW, type ReadonlyState, secretsOf } from '../../control/store/index.ts';
@@ -32,7 +31,7 @@ const blobDigests = new WeakMap<object, string[]>();
 /** Returns the digest of the content, and then those of its private keys. */
 function digestBlob(row: { readonly data: string } | undefined): string[] {
   if (!row?.data) return [];
-  return entryOf(blobDigests, row, () => {
+  return blobDigests.getOrInsertComputed(row, () => {
     const content = Buffer.from(row.data, 'base64');
     return [digestValue(content), ...digestKeys(content)];
   });
@@ -74,7 +73,7 @@ function listSettingItems(state: ReadonlyState, service: string, spec: TaskSpec)
 const specItems = new WeakMap<TaskSpec, Credential[]>();
 
 export function listSpecItems(state: ReadonlyState, service: string, spec: TaskSpec): Credential[] {
-  return entryOf(specItems, spec, () => [
+  return specItems.getOrInsertComputed(spec, () => [
     ...(spec.container.secrets ?? []).flatMap(({ secretId, secretName }) =>
       listSecretItems(state, secretId, secretName),
     ),
@@ -110,7 +109,7 @@ const KEY_DIGESTS_MAX = 8_192;
 export function listKeyItems(host: string, keyPem: string): Credential[] {
   if (keyDigests.size > KEY_DIGESTS_MAX) keyDigests.clear();
   const item = makeItem('custom_tls', host, keyPem);
-  const [digest = digestValue(keyPem)] = entryOf(keyDigests, digestValue(keyPem), () =>
+  const [digest = digestValue(keyPem)] = keyDigests.getOrInsertComputed(digestValue(keyPem), () =>
     digestKeys(keyPem),
   );
   return [{ item, digest }];
@@ -136,7 +135,7 @@ export function listProxyItems(
     const isOrdered = state.row('certificate', id)?.issued?.keyPem === keyPem;
     return isOrdered ? [{ item: makeItem('certificate', id, keyPem) }] : listKeyItems(id, keyPem);
   };
-  return assigned.flatMap((row) => entryOf(proxyItems, row, () => describe(row)));
+  return assigned.flatMap((row) => proxyItems.getOrInsertComputed(row, () => describe(row)));
 }
 
 export function listManagerItems(state: ReadonlyState): Credential[] {

@@ -1,4 +1,3 @@
-import { entryOf } from '../../base/collections.ts';
 import type {
   AssignedCertificate,
   ManagerFeature,
@@ -256,10 +255,11 @@ export class ExposureRecorder implements ManagerHooks {
     if (!state.row('node', nodeId) && !state.row('removed', nodeId)) return;
     for (const item of items) {
       const row = state.row('exposure', item.key);
-      if (row && entryOf(this.#storedNodes, row, () => new Set(row.nodes)).has(nodeId)) continue;
-      entryOf(this.#pending, item.key, () => ({ item, nodes: new Set<string>() })).nodes.add(
-        nodeId,
-      );
+      if (row && this.#storedNodes.getOrInsertComputed(row, () => new Set(row.nodes)).has(nodeId))
+        continue;
+      this.#pending
+        .getOrInsertComputed(item.key, () => ({ item, nodes: new Set<string>() }))
+        .nodes.add(nodeId);
     }
   }
 

@@ -1,6 +1,6 @@
 /** Compares what a node has received with what the swarm still uses. */
 
-import { compareText, entryOf } from '../../base/collections.ts';
+import { compareText } from '../../base/collections.ts';
 import type { Manager } from '../../control/index.ts';
 import type { ReadonlyState } from '../../control/store/index.ts';
 import {
@@ -69,7 +69,7 @@ function listHeld(rows: readonly Exposure[], uses: Uses): HeldItem[] {
   const held = new Map<string, { line: Line; services: Set<string>; parts: Set<string> }>();
   const add = (line: Line, service: string | undefined, part: string | undefined) => {
     const create = () => ({ line, services: new Set<string>(), parts: new Set<string>() });
-    const entry = entryOf(held, `${line.kind} ${line.name} ${line.state}`, create);
+    const entry = held.getOrInsertComputed(`${line.kind} ${line.name} ${line.state}`, create);
     if (line.sameAs === undefined) entry.line = line;
     if (service !== undefined) entry.services.add(service);
     if (part !== undefined) entry.parts.add(part);

@@ -1,5 +1,4 @@
 /** Finds every place at which the swarm still uses a recorded value. */
-import { entryOf } from '../../base/collections.ts';
 import type { AssignedCertificate } from '../../control/index.ts';
 import type { ReadonlyState } from '../../control/store/index.ts';
 import type { ExposedItem, Exposure } from '../../model/exposure.ts';
@@ -92,13 +91,16 @@ export class Uses {
     this.#remember(use.credential);
     const identities = this.#swarmKeys.map((key) => identityOf(toItem(use.credential, key)));
     for (const identity of new Set(identities))
-      entryOf(this.#byIdentity, identity, (): Use[] => []).push(use);
+      this.#byIdentity.getOrInsertComputed(identity, (): Use[] => []).push(use);
   }
 
   #remember(credential: Credential): void {
     const { item, part, digest } = credential;
     if (digest === undefined) return;
-    const known = entryOf(this.#byOlderKey, item.key, () => new Map<string, Credential>());
+    const known = this.#byOlderKey.getOrInsertComputed(
+      item.key,
+      () => new Map<string, Credential>(),
+    );
     known.set(`${digest} ${part}`, credential);
   }
 

@@ -174,7 +174,7 @@ function findDiverged(final: readonly ReadSeries[], writes: Writes): Anomaly[] {
     for (const value of series.values())
       if (series.endsWith(value)) holders.set(value, series.at(-1));
   return final.flatMap((series): Anomaly[] => {
-    const value = [...holders.keys()].find((one) => !series.endsWith(one));
+    const value = holders.keys().find((one) => !series.endsWith(one));
     if (value === undefined) return [];
     const read = series.at(-1);
     const evidence = [

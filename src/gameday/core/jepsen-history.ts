@@ -1,5 +1,5 @@
 /** Formats a recording as a Jepsen history: one EDN map for the start of each operation, and one for its end. */
-import { entryOf, setOrDelete } from '../../base/collections.ts';
+import { setOrDelete } from '../../base/collections.ts';
 import type { History } from './history.ts';
 import type { FaultRecord, Recording } from './recording.ts';
 
@@ -64,10 +64,10 @@ class Clients {
   end(operation: History[number]): string {
     const { place, outcome } = operation;
     if (outcome !== 'unknown')
-      entryOf(this.#idle, place, () => []).push(Number(this.#running.get(operation)));
+      this.#idle.getOrInsertComputed(place, () => []).push(Number(this.#running.get(operation)));
     if (operation.kind === 'write' || outcome !== 'ok')
       return this.#format(operation, END_TYPES[outcome]);
-    const stored = entryOf(this.#stored, place, () => new Map<number, number>());
+    const stored = this.#stored.getOrInsertComputed(place, () => new Map<number, number>());
     for (const [value, copies] of operation.changes)
       setOrDelete(stored, value, copies || undefined);
     const values = Array.from(stored, ([value, copies]) => `${value} `.repeat(copies));

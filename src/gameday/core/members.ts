@@ -100,9 +100,11 @@ export class MemberLedger {
   observe(sighting: Sighting, nowMs: number): void {
     this.#sighting = sighting;
     const listed = new Set(sighting.tasks.map(({ id }) => id));
-    const removed = [...this.#running.values()]
+    const removed = this.#running
+      .values()
       .filter(({ id }) => !listed.has(id))
-      .map((task): SeenTask => ({ ...task, ending: 'stopped', changedMs: nowMs }));
+      .map((task): SeenTask => ({ ...task, ending: 'stopped', changedMs: nowMs }))
+      .toArray();
     // At the same time, an end comes before a start.
     const byTime = (a: SeenTask, b: SeenTask) =>
       a.changedMs - b.changedMs || Number(!a.ending) - Number(!b.ending);
@@ -134,7 +136,7 @@ export class MemberLedger {
     const ended = { ...task, startMs, endMs: Math.max(startMs, task.changedMs), seenMs };
     this.ended.push(ended);
     const member = this.#find(task.name);
-    if (!member || [...this.#running.values()].some(({ name }) => name === task.name)) return;
+    if (!member || this.#running.values().some(({ name }) => name === task.name)) return;
     if (member.upSinceMs !== undefined)
       member.record.downtime.push({
         fromMs: Math.max(ended.endMs, member.upSinceMs),

@@ -1,4 +1,3 @@
-import { entryOf } from '../../base/collections.ts';
 import type { CompactRead } from './history.ts';
 
 /** The reads with the indexes `from` up to, but not including, `to`. */
@@ -18,7 +17,8 @@ export class ReadSeries {
     this.reads = reads;
     for (const [index, { changes }] of reads.entries())
       for (const [value, copies] of changes)
-        if (this.endsWith(value) !== copies > 0) entryOf(this.#flips, value, () => []).push(index);
+        if (this.endsWith(value) !== copies > 0)
+          this.#flips.getOrInsertComputed(value, () => []).push(index);
   }
 
   at(index: number): CompactRead {

@@ -274,7 +274,7 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
 
   #isDone({ missing, waitsForSilent }: Wait): boolean {
     if (missing.size > (waitsForSilent ? 0 : this.#silent.size)) return false;
-    return [...missing].every((name) => this.#silent.has(name));
+    return missing.values().every((name) => this.#silent.has(name));
   }
 
   #settle(id: number, { missing, optional, among, waitsForSilent }: Wait): void {
@@ -283,9 +283,19 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
       among?.has(name) !== false && optional.some((fact) => !known.has(fact));
     this.#settled.push({
       id,
-      missing: [...missing].filter((name) => !isSkipped(name)),
-      skipped: [...missing].filter(isSkipped),
-      lacking: optional.length === 0 ? [] : [...this.#members].filter(lacks).map(([name]) => name),
+      missing: missing
+        .values()
+        .filter((name) => !isSkipped(name))
+        .toArray(),
+      skipped: missing.values().filter(isSkipped).toArray(),
+      lacking:
+        optional.length === 0
+          ? []
+          : this.#members
+              .entries()
+              .filter(lacks)
+              .map(([name]) => name)
+              .toArray(),
     });
     this.#drop(id);
   }

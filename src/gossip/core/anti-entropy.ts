@@ -125,7 +125,10 @@ export class AntiEntropy {
       partial: false,
     };
     this.#sessions.set(exchange, session);
-    const inbound = [...this.#sessions.values()].filter((each) => !each.initiator);
+    const inbound = this.#sessions
+      .values()
+      .filter((each) => !each.initiator)
+      .toArray();
     if (initiator) this.#send(session, { kind: 'digests', topics: this.#table.digests() });
     else if (inbound.length > INBOUND_MAX) this.#end(session, 'refused');
   }

@@ -7,7 +7,6 @@
  *
  * This protects only members that authenticate their packets. For an older one, anybody could forge the response.
  */
-import { entryOf } from '../../base/collections.ts';
 import { type MemberEndpoint, sameEndpoint } from '../wire/endpoint.ts';
 import type { Incarnation, MemberId, MemberUpdate } from '../wire/update.ts';
 import type { SwimConfig } from './config.ts';
@@ -271,7 +270,7 @@ export class Hearsay {
     if (known === undefined || own.state !== 'alive' || senders.size === 0) return;
     const { falseClaims } = this.onRefuted(known, nowMs);
     for (const sender of senders) {
-      const count = entryOf(falseClaims, sender, () => 0) + 1;
+      const count = falseClaims.getOrInsertComputed(sender, () => 0) + 1;
       falseClaims.set(sender, count % FALSE_CLAIMS_MAX);
       if (count === FALSE_CLAIMS_MAX && sender !== '') this.#liars.push(sender);
     }

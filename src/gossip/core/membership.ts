@@ -370,7 +370,10 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
   #updateIndirect(id: MemberId): void {
     const isIndirect = this.#table.get(id)?.reachability.isIndirect === true;
     if (isIndirect === this.#indirect.has(id)) return;
-    const others = [...this.#indirect].filter((other) => other !== id);
+    const others = this.#indirect
+      .values()
+      .filter((other) => other !== id)
+      .toArray();
     this.#indirect = new Set(isIndirect ? [...others, id] : others);
   }
 

@@ -18,7 +18,13 @@ export function meteredMembers(
   { metered, nearby }: MeteredLinks,
   isUnmetered: (id: string) => boolean = () => false,
 ): ReadonlySet<string> {
-  if (!metered.has(self)) return new Set([...metered].filter((id) => !isUnmetered(id)));
+  if (!metered.has(self))
+    return new Set(
+      metered
+        .values()
+        .filter((id) => !isUnmetered(id))
+        .toArray(),
+    );
   const elsewhere = members.filter(
     ({ id, isIndirect }) =>
       !isUnmetered(id) && (isIndirect === true || !metered.has(id) || !nearby.has(id)),

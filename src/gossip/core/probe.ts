@@ -198,7 +198,7 @@ export class Prober {
   check(member: KnownMember, connectNow: boolean, nowMs: number): void {
     const id = member.update.member;
     if (!this.#mayConnect(member)) return;
-    const isChecked = [...this.#checks.values()].some((check) => check.member === id);
+    const isChecked = this.#checks.values().some((check) => check.member === id);
     if (isChecked || this.#checks.size >= this.#config.checksMax) return;
     const seq = this.#nextSeq();
     const timeoutAtMs = nowMs + this.#timeoutMs(member, this.#config.exitCheckMs, 1.5);

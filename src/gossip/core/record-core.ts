@@ -493,7 +493,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   }
 
   #onAdmitted(ids: ReadonlySet<string>, nowMs: number): void {
-    const added = [...ids].some((id) => id !== this.#self && !this.#admitted.has(id));
+    const added = ids.values().some((id) => id !== this.#self && !this.#admitted.has(id));
     for (const id of this.#admitted) if (!ids.has(id)) this.#dialer.disconnect(id);
     this.#admitted = ids;
     this.table.setAdmitted(ids);
@@ -507,9 +507,10 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
   }
 
   #updateRoundMembers(nowMs: number): void {
-    const members = [...this.#members].filter(
-      ([id, { state }]) => this.#admitted.has(id) && state !== 'dead' && state !== 'left',
-    );
+    const members = this.#members
+      .entries()
+      .filter(([id, { state }]) => this.#admitted.has(id) && state !== 'dead' && state !== 'left')
+      .toArray();
     this.#rounds.setMembers(new Map(members), nowMs);
   }
 
@@ -786,9 +787,10 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
    */
   #receiversByRound(topic: string): readonly string[] | undefined {
     if (topic === DIRECTORY || this.#nowMs < this.#compareOftenUntilMs) return undefined;
-    const receivers = [...this.#dialTargets().keys()].filter((id) =>
-      this.table.mayReceive(topic, id),
-    );
+    const receivers = this.#dialTargets()
+      .keys()
+      .filter((id) => this.table.mayReceive(topic, id))
+      .toArray();
     const isPlannable = receivers.length > 0 && receivers.every((id) => this.table.takesRounds(id));
     return isPlannable ? receivers : undefined;
   }

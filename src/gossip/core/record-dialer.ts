@@ -1,5 +1,4 @@
 import { assert } from '../../base/assert.ts';
-import { entryOf } from '../../base/collections.ts';
 import type { Prng } from '../../base/prng.ts';
 import type { MemberStatus } from './restarts.ts';
 import { MESH_MEMBERS_MAX, neighboursOn, RINGS } from './rings.ts';
@@ -71,7 +70,11 @@ export class RecordDialer {
   }
 
   connected(): readonly string[] {
-    return [...this.#links].filter(([, { state }]) => state === 'connected').map(([id]) => id);
+    return this.#links
+      .entries()
+      .filter(([, { state }]) => state === 'connected')
+      .map(([id]) => id)
+      .toArray();
   }
 
   isConnected(id: string): boolean {
@@ -111,7 +114,7 @@ export class RecordDialer {
   }
 
   onConnected(id: string, outbound: boolean, nowMs: number): void {
-    const link = entryOf(this.#links, id, () => new Link());
+    const link = this.#links.getOrInsertComputed(id, () => new Link());
     link.state = 'connected';
     link.outbound = outbound;
     link.attemptCount = 0;
@@ -201,7 +204,7 @@ export class RecordDialer {
   }
 
   #isDialing(): boolean {
-    return [...this.#links.values()].some(({ state }) => state === 'dialing');
+    return this.#links.values().some(({ state }) => state === 'dialing');
   }
 
   #deadlineOf(id: string, { state, wanted, outbound, deadlineMs }: Link): number {

@@ -335,7 +335,7 @@ export class RecordTable {
 
   vector(topic: string): readonly OwnerVersion[] {
     const logs = this.#topics.get(topic)?.logs ?? new Map<string, RecordLog>();
-    return [...logs].map(([owner, { epoch, seq }]) => ({ owner, epoch, seq }));
+    return Array.from(logs, ([owner, { epoch, seq }]) => ({ owner, epoch, seq }));
   }
 
   /** A 32-byte hash of the topic's version vector. Two nodes compare it to find out whether they are in sync. */

@@ -59,7 +59,10 @@ export class Redelivery {
     for (const [topic, { delta, members, repeats, dueMs }] of this.#pending) {
       if (dueMs > nowMs) continue;
       this.#pending.delete(topic);
-      const receivers = [...members].filter((member) => mayReceive(topic, member));
+      const receivers = members
+        .values()
+        .filter((member) => mayReceive(topic, member))
+        .toArray();
       if (receivers.length > 0) due.push({ delta, receivers, repeats: repeats + 1 });
     }
     return due;

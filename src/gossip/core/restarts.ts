@@ -306,5 +306,7 @@ export class Restarts implements Core<RestartsInput, RestartsReady> {
 }
 
 function keepIfEqual(before: ReadonlySet<string>, after: ReadonlySet<string>): ReadonlySet<string> {
-  return after.size === before.size && [...after].every((id) => before.has(id)) ? before : after;
+  return after.size === before.size && after.values().every((id) => before.has(id))
+    ? before
+    : after;
 }

@@ -4,7 +4,7 @@
  * One ring keeps the graph connected. Several independent ones make it a random regular graph, whose diameter is
  * logarithmic. Each member has two neighbours per ring at any size, and a new member changes one link of each ring.
  */
-import { compareText, entryOf } from '../../base/collections.ts';
+import { compareText } from '../../base/collections.ts';
 
 export const RINGS = 3;
 /** Up to this many members are all connected to each other, which needs no more connections than the rings. */
@@ -52,8 +52,8 @@ export function ringNeighbours(ids: readonly string[], rings: number): Map<strin
     const order = ids.map((id) => ({ id, position: ringPosition(id, ring) })).sort(byPosition);
     for (const [index, { id }] of order.entries()) {
       const next = order[(index + 1) % order.length]?.id ?? id;
-      entryOf(neighbours, id, () => []).push(next);
-      entryOf(neighbours, next, () => []).push(id);
+      neighbours.getOrInsertComputed(id, () => []).push(next);
+      neighbours.getOrInsertComputed(next, () => []).push(id);
     }
   }
   return neighbours;

@@ -1,4 +1,3 @@
-import { entryOf } from '../../base/collections.ts';
 import type { TreeMember } from '../wire/round.ts';
 import type { RecordMember } from './record-dialer.ts';
 import { MESH_MEMBERS_MAX, RINGS, ringNeighbours } from './rings.ts';
@@ -45,7 +44,7 @@ export class RoundTrees {
       for (let id = target; !included.has(id);) {
         const parent = parents.get(id) ?? this.#self;
         included.add(id);
-        entryOf(children, parent, () => []).push(id);
+        children.getOrInsertComputed(parent, () => []).push(id);
         id = parent;
       }
     const tree: TreeMember[] = [];
@@ -69,7 +68,10 @@ export class RoundTrees {
       this.#swarmNeighbours(),
     ];
     const parents = new Map([[self, self]]);
-    let left = [...targets].filter((id) => id !== self).length;
+    let left = targets
+      .values()
+      .filter((id) => id !== self)
+      .toArray().length;
     for (const mayUse of [isPreferred, () => true])
       for (const parent of parents.keys()) {
         if (left === 0) break;
@@ -85,7 +87,7 @@ export class RoundTrees {
 
   #swarmNeighbours(): ReadonlyMap<string, readonly string[]> {
     if (this.#neighbours !== undefined) return this.#neighbours;
-    const ids = [this.#self, ...[...this.#members.keys()].filter((id) => this.#isOnRings(id))];
+    const ids = [this.#self, ...this.#members.keys().filter((id) => this.#isOnRings(id))];
     this.#neighbours = ids.length <= MESH_MEMBERS_MAX ? new Map() : ringNeighbours(ids, RINGS);
     return this.#neighbours;
   }

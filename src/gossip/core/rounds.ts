@@ -376,7 +376,10 @@ export class Rounds {
     const running: Running = {
       ...role,
       hop,
-      dialed: [...hop.children.keys()].filter((id) => !this.#peers.isConnected(id)),
+      dialed: hop.children
+        .keys()
+        .filter((id) => !this.#peers.isConnected(id))
+        .toArray(),
       startedMs: nowMs,
       listeningMs: nowMs,
       reportMs: role.parent === undefined ? Number.POSITIVE_INFINITY : nowMs + RECEIPT_MS,

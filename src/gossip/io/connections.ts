@@ -147,7 +147,7 @@ export class Connections {
     }
     this.#peers = new Map(peers);
     this.#failures.retain(peers);
-    this.#members = new Map([...peers].map(([member, peer]) => [peer, member]));
+    this.#members = new Map(Array.from(peers, ([member, peer]) => [peer, member]));
     for (const [member, peer] of this.#connected)
       if (this.memberOf(peer) !== member) this.disconnect(member);
   }
@@ -225,9 +225,10 @@ export class Connections {
       this.#prng.shuffle(
         [...ids].filter((id) => this.#targets.get(id)?.state === 'alive' && this.isDirect(id)),
       );
-    const others = [...this.#connected.keys()].filter(
-      (id) => !this.isHub(id) && !this.#prefersRelay(id),
-    );
+    const others = this.#connected
+      .keys()
+      .filter((id) => !this.isHub(id) && !this.#prefersRelay(id))
+      .toArray();
     return [...usable(this.#hubs.keys()), ...usable(others)].slice(0, RELAYS_MAX);
   }
 
@@ -314,11 +315,14 @@ export class Connections {
   /** Disconnects the members whose TCP connection has one of these pairs of ports. @returns These members. */
   abortByPorts(ports: readonly PortPair[]): string[] {
     const keys = new Set(ports.map(({ port, peerPort }) => `${port} ${peerPort}`));
-    const members = [...this.#connected.keys()].filter((member) =>
-      this.to(member)
-        .map(socketOf)
-        .some((socket) => keys.has(`${socket?.localPort} ${socket?.remotePort}`)),
-    );
+    const members = this.#connected
+      .keys()
+      .filter((member) =>
+        this.to(member)
+          .map(socketOf)
+          .some((socket) => keys.has(`${socket?.localPort} ${socket?.remotePort}`)),
+      )
+      .toArray();
     for (const member of members) this.disconnect(member);
     return members;
   }
@@ -370,7 +374,10 @@ export class Connections {
   }
 
   #expectHubLinks(): void {
-    const members = [...this.#targets.keys()].filter((id) => !this.#mayRelay(id));
+    const members = this.#targets
+      .keys()
+      .filter((id) => !this.#mayRelay(id))
+      .toArray();
     this.#failures.expect(members, performance.now());
   }
 
@@ -386,7 +393,7 @@ export class Connections {
 
   /** Each direct connection across a metered link costs keepalives; a circuit does not. */
   #mustRelay(member: string): boolean {
-    const hasHub = [...this.#hubs.keys()].some((id) => this.#targets.has(id));
+    const hasHub = this.#hubs.keys().some((id) => this.#targets.has(id));
     return hasHub && this.#targets.get(member)?.isMetered === true && this.#mayRelay(member);
   }
 

@@ -92,8 +92,7 @@ export class MemberCipher {
     );
     this.#membersByName = new Map(Array.from(this.#names, ([id, name]) => [name, id]));
     // A removed member still has the ring. Only an older one can make use of an answer before it is listed.
-    this.#admitsUnlisted =
-      roster.size === 0 || [...roster.values()].some((one) => !one.needsNoRing);
+    this.#admitsUnlisted = roster.size === 0 || roster.values().some((one) => !one.needsNoRing);
   }
 
   /** Returns the datagrams to send: usually one, and none for a member that is shut out. */

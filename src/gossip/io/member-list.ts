@@ -68,7 +68,7 @@ export class MemberList {
   }
 
   all(): GossipMember[] {
-    return [...this.#members.values()].map((member) =>
+    return Array.from(this.#members.values(), (member) =>
       this.#indirect.has(member.id) ? { ...member, isIndirect: true } : member,
     );
   }

@@ -73,7 +73,7 @@ async function readOlderSwarm(
     recordedFromMs: 0,
   };
   const { firstSeen } = findProblems(facts);
-  const earlier = new Map([...firstSeen].map(([key, atMs]) => [key, atMs - ASSUMED_AGE_MS]));
+  const earlier = new Map(Array.from(firstSeen, ([key, atMs]) => [key, atMs - ASSUMED_AGE_MS]));
   const services = stored.map(describeOlderService).sort((a, b) => compareNames(a.name, b.name));
   const problems = [
     ...findProblems(facts, earlier).problems.map((one) => ({ ...one, sinceMs: facts.atMs })),

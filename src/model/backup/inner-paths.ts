@@ -23,7 +23,9 @@ export function listInnerPaths(spec: Mounting, targets: readonly string[]): stri
     const inner = cleanPath(path).slice(cleanPath(mount.target).length);
     return cleanPath(`${mount.volume?.subpath ?? ''}/${inner}`);
   });
-  return [...new Set(paths)]
+  return new Set(paths)
+    .values()
     .filter((path) => !paths.some((other) => other !== path && isBelow(path, other)))
-    .map((path) => path.slice(1));
+    .map((path) => path.slice(1))
+    .toArray();
 }

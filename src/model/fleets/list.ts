@@ -1,5 +1,5 @@
 /** Finds the fleets in the swarm's objects. The CLI, the status page and the list of problems all show this result. */
-import { entryOf, groupBy } from '../../base/collections.ts';
+import { groupBy } from '../../base/collections.ts';
 import { compareNames } from '../../base/compare-names.ts';
 import { readLabel } from '../labels.ts';
 import { describeChange, hasReleaseFailed, type StackRow } from '../releases.ts';
@@ -63,14 +63,14 @@ export function listFleets(source: FleetSource, query: FleetQuery): Fleet[] {
     };
     return (
       stack !== undefined &&
-      stack === entryOf(names, `${name} ${one.spec.labels['shoal.site']}`, instanceOf)
+      stack === names.getOrInsertComputed(`${name} ${one.spec.labels['shoal.site']}`, instanceOf)
     );
   });
   const fleets: Map<string, ServiceObject[]> = groupBy(
     members,
     ({ spec }) => spec.labels['shoal.fleet'] ?? '',
   );
-  if (query.name !== undefined) entryOf(fleets, query.name, () => []);
+  if (query.name !== undefined) fleets.getOrInsertComputed(query.name, () => []);
   if (fleets.size === 0) return [];
   const rows = new Map(source.stacks().map((row) => [row.name, row]));
   return [...fleets]
@@ -156,8 +156,9 @@ function listReleases(sites: readonly FleetSite[], rows: Members['rows']): Fleet
     )
     .filter(({ release }) => release.origin.fleetRelease !== undefined)
     .sort((a, b) => a.release.atMs - b.release.atMs);
-  return [...groupBy(made, ({ release }) => release.origin.fleetRelease ?? 0)]
-    .map(([number, all]): FleetRelease => {
+  return Array.from(
+    groupBy(made, ({ release }) => release.origin.fleetRelease ?? 0),
+    ([number, all]): FleetRelease => {
       const [{ stack, release: first }] = all;
       const causes = all.flatMap(
         ({ release, undoneBy }) => (hasReleaseFailed(release) ? release : undoneBy)?.cause ?? [],
@@ -184,8 +185,8 @@ function listReleases(sites: readonly FleetSite[], rows: Members['rows']): Fleet
         ),
         images: [...new Set(services.map(({ spec }) => spec.task.container.image))],
       };
-    })
-    .sort((a, b) => a.number - b.number);
+    },
+  ).sort((a, b) => a.number - b.number);
 }
 
 /** @param best The outcome at a site where the release has succeeded, if there is one. */

@@ -1,5 +1,4 @@
 /** Decides which tasks an update must replace. The updater and every report on an update share this comparison. */
-import { entryOf } from '../../base/collections.ts';
 import { fitsPlacement } from '../constraint.ts';
 import { isUnplugged } from '../devices.ts';
 import type { PortConfig, ServiceObject, TaskObject } from '../service-model.ts';
@@ -28,7 +27,9 @@ export class Outdated {
   }
 
   has(task: TaskObject): boolean {
-    const difference = entryOf(this.#differences, task.specVersion, () => this.#compare(task));
+    const difference = this.#differences.getOrInsertComputed(task.specVersion, () =>
+      this.#compare(task),
+    );
     if (difference !== 'placement') return difference === 'task';
     // Changed placement does not replace tasks on nodes that satisfy the new constraints.
     const node = this.#subject.nodeOf(task);

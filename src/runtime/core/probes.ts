@@ -115,8 +115,10 @@ export function listLastingPorts(
     const published = new Set(
       task.ports.flatMap((one) => (one.protocol === protocol ? one.targetPort : [])),
     );
-    return [...open[protocol]]
+    return open[protocol]
+      .values()
       .filter((port) => published.has(port) || ((port < low || port > high) && isLasting(port)))
+      .toArray()
       .sort((a, b) => a - b)
       .slice(0, SERVED_PORTS_MAX);
   };

@@ -63,7 +63,10 @@ export class TaskChecks implements Core<ChecksInput, ChecksReady> {
   }
 
   get counts(): { readonly checked: number; readonly failing: number } {
-    const failing = [...this.#checked.values()].filter(({ isFailing }) => isFailing).length;
+    const failing = this.#checked
+      .values()
+      .filter(({ isFailing }) => isFailing)
+      .toArray().length;
     return { checked: this.#checked.size, failing };
   }
 
@@ -144,8 +147,10 @@ export class TaskChecks implements Core<ChecksInput, ChecksReady> {
   #startDue(nowMs: number): void {
     const free = CHECKS_AT_ONCE_MAX - this.#running.size;
     if (free <= 0) return;
-    const due = [...this.#checked.values()]
+    const due = this.#checked
+      .values()
       .filter(({ dueMs, run }) => run === undefined && dueMs <= nowMs)
+      .toArray()
       .sort((a, b) => a.dueMs - b.dueMs);
     for (const checked of due.slice(0, free)) {
       const run = this.#nextRun;

@@ -79,9 +79,9 @@ export class TaskJournal {
     for (const [id, { health: _, data: __, overdue: ___, ...saved }] of this.#statuses)
       tasks[id] = saved;
     const text = `${JSON.stringify({ schema: 1, tasks })}\n`;
-    const hasOnlyCopy = [...this.#statuses.values()].some(
-      (one) => (isTerminal(one.state) || one.switchover) && !this.#acknowledged.has(one),
-    );
+    const hasOnlyCopy = this.#statuses
+      .values()
+      .some((one) => (isTerminal(one.state) || one.switchover) && !this.#acknowledged.has(one));
     try {
       if (hasOnlyCopy || isDurable) writeFileAtomically(this.#path, text);
       else {

@@ -402,16 +402,18 @@ export class TaskWorker {
       if (backingOff.includes(id)) this.#journal.touchAttempt(id);
       else this.#journal.touch();
     // The end of the sandbox follows, and a next agent without this status would take it for a restart of the engine.
-    if ([...changed].some(([id, { state }]) => state === 'complete' && !backingOff.includes(id)))
+    if (
+      changed.entries().some(([id, { state }]) => state === 'complete' && !backingOff.includes(id))
+    )
       this.#journal.flush();
     // After a power loss, the outcome of a switchover decides which version starts.
-    if (hasSwitched && [...changed.keys()].some((id) => this.#core.hasFallback(id)))
+    if (hasSwitched && changed.keys().some((id) => this.#core.hasFallback(id)))
       this.#journal.flush(true);
     // A crash loop forgets a task with each attempt, which can leave the journal with a later write.
     if (forgotten.length > 0 && backingOff.length === 0) this.#journal.touch();
     if (changed.size === 0) return;
     this.#reports += changed.size;
-    this.#deps.report([...changed].map(([taskId, status]) => ({ taskId, status })));
+    this.#deps.report(Array.from(changed, ([taskId, status]) => ({ taskId, status })));
   }
 
   #publish(): void {

@@ -85,9 +85,13 @@ export const findTraitErrors = (facts: SetupFacts): string[] =>
 export function describeTraits(hosts: readonly PlannedHost[]): string[] {
   return HOST_TRAITS.flatMap(({ severity, describe }) => {
     const texts = severity === 'error' ? [] : hosts.map(describe);
-    return [...new Set(texts)].filter(Boolean).map((text) => {
-      const names = hosts.filter((_, at) => texts[at] === text).map(({ name }) => name);
-      return `${severity}: ${names.join(', ')}: ${text}`;
-    });
+    return new Set(texts)
+      .values()
+      .filter(Boolean)
+      .map((text) => {
+        const names = hosts.filter((_, at) => texts[at] === text).map(({ name }) => name);
+        return `${severity}: ${names.join(', ')}: ${text}`;
+      })
+      .toArray();
   });
 }

@@ -43,9 +43,10 @@ export function planEncryption(
   shared: readonly string[] = [],
 ): { readonly isRequired: boolean; readonly text?: string } {
   const isPublic = addresses.some(isPublicAddress);
-  const exposed = [...new Set(addresses)].filter((one) =>
-    isPublic ? isPublicAddress(one) : shared.includes(one),
-  );
+  const exposed = new Set(addresses)
+    .values()
+    .filter((one) => (isPublic ? isPublicAddress(one) : shared.includes(one)))
+    .toArray();
   if (exposed.length === 0 || swarm === 'kept') return { isRequired: false };
   const [kind, network] = isPublic
     ? ['public', 'the internet']

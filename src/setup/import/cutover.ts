@@ -245,7 +245,10 @@ export class Cutover {
       for (const task of tasks.filter(hasFailed)) {
         if (before.has(task.ID)) continue;
         failed.set(task.ID, task);
-        const same = [...failed.values()].filter((one) => slotOf(one) === slotOf(task));
+        const same = failed
+          .values()
+          .filter((one) => slotOf(one) === slotOf(task))
+          .toArray();
         if (same.length >= FAILURES_PER_TASK_MAX)
           throw specError(`a task failed ${same.length} times`, task.Status.Err ?? task.ID);
       }

@@ -1,4 +1,3 @@
-import { entryOf } from '../../../src/base/collections.ts';
 import type { Overview } from '../../../src/health/problems/index.ts';
 import type { CaseResult } from '../cases.ts';
 import type { PeerCounts } from '../programs/calm-peer.ts';
@@ -100,7 +99,7 @@ export class CalmChecker {
   #sumCounts() {
     const sums = new Map<string, PeerCounts['counts'][string]>();
     for (const [name, count] of [...this.#clients.values()].flatMap((one) => Object.entries(one))) {
-      const sum = entryOf(sums, name, () => ({ answered: 0, failed: 0 }));
+      const sum = sums.getOrInsertComputed(name, () => ({ answered: 0, failed: 0 }));
       sum.answered += count.answered;
       sum.failed += count.failed;
     }

@@ -74,7 +74,7 @@ export class DeployerScope {
 
   /** DNS ignores case, so `shop_db` also belongs to the stack `Shop`. @param name In lower case. */
   isForeignDnsName(name: string): boolean {
-    this.#lowerStacks ??= new Set([...this.#listStacks()].map((one) => one?.toLowerCase()));
+    this.#lowerStacks ??= new Set(Array.from(this.#listStacks(), (one) => one?.toLowerCase()));
     const owner = findPrefix(name, (one) => this.#lowerStacks?.has(one) === true);
     const stacks = this.rights.stacks.map((one) => one.toLowerCase());
     return owner !== undefined && !ownsStack({ ...this.rights, stacks }, owner);

@@ -294,7 +294,10 @@ export function diffTable<Id, Row>(
   if (before === after) return undefined;
   const put: Row[] = [];
   for (const [id, row] of after) if (before.get(id) !== row) put.push(row);
-  const remove = [...before.keys()].filter((id) => !after.has(id));
+  const remove = before
+    .keys()
+    .filter((id) => !after.has(id))
+    .toArray();
   return put.length + remove.length === 0 ? undefined : { put, remove };
 }
 
@@ -452,7 +455,10 @@ export function changeSince(
       return one.table === table && !present.has(id) ? [id] : [];
     });
   // Always resend networks that have routes: before an upgrade, the agent may have saved them without that field.
-  const routed = [...networks.values()].filter(({ routes }) => routes !== undefined);
+  const routed = networks
+    .values()
+    .filter(({ routes }) => routes !== undefined)
+    .toArray();
   return {
     era,
     version: assignments.version,
@@ -466,7 +472,10 @@ export function changeSince(
     services: { put: newer(source.services, services), remove: removed('service', services) },
     ...(assignments.grantLists && {
       grantLists: {
-        put: [...assignments.grantLists.values()].filter((list) => list.version > listsVersion),
+        put: assignments.grantLists
+          .values()
+          .filter((list) => list.version > listsVersion)
+          .toArray(),
         remove: removed('node', nodes),
       },
     }),
@@ -483,24 +492,37 @@ function ownSince(
   own: OwnAssignments,
   removed: { readonly attachments: readonly AttachmentId[]; readonly tasks: readonly TaskId[] },
 ): OwnChange {
-  const tasks = [...own.tasks.values()].filter((row) => row.version > version);
+  const tasks = own.tasks
+    .values()
+    .filter((row) => row.version > version)
+    .toArray();
   const { secretIds, configIds } = referencesOf(tasks);
   return {
     ...(own.nodeLabels && { nodeLabels: own.nodeLabels }),
     ...(own.keptVolumes && { keptVolumes: own.keptVolumes }),
     attachments: {
       // A grant also changes with the managers' keys, which the row's version does not show.
-      put: [...own.attachments.values()].filter((row) => row.version > version || row.grant),
+      put: own.attachments
+        .values()
+        .filter((row) => row.version > version || row.grant)
+        .toArray(),
       remove: removed.attachments,
     },
     tasks: { put: tasks, remove: removed.tasks },
     secrets: {
-      put: [...own.secrets.values()].filter(
-        (row) => lacksSecrets || secretIds.has(row.id) || (row.version ?? 0) > version,
-      ),
+      put: own.secrets
+        .values()
+        .filter((row) => lacksSecrets || secretIds.has(row.id) || (row.version ?? 0) > version)
+        .toArray(),
       remove: [],
     },
-    configs: { put: [...own.configs.values()].filter(({ id }) => configIds.has(id)), remove: [] },
+    configs: {
+      put: own.configs
+        .values()
+        .filter(({ id }) => configIds.has(id))
+        .toArray(),
+      remove: [],
+    },
     ...allCertificates(own),
   };
 }
@@ -608,8 +630,13 @@ function applyOwn(before: OwnAssignments | undefined, change: OwnChange): OwnAss
 }
 
 function kept<Id, Row>(table: ReadonlyMap<Id, Row>, ids: ReadonlySet<Id>): ReadonlyMap<Id, Row> {
-  if ([...table.keys()].every((id) => ids.has(id))) return table;
-  return new Map([...table].filter(([id]) => ids.has(id)));
+  if (table.keys().every((id) => ids.has(id))) return table;
+  return new Map(
+    table
+      .entries()
+      .filter(([id]) => ids.has(id))
+      .toArray(),
+  );
 }
 
 function applyTable<Id, Row extends { readonly id: Id }>(

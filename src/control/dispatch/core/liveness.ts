@@ -19,7 +19,6 @@
  *
  * See ADR 28 and ADR 52. `session-timers.ts` derives the timeouts.
  */
-import { entryOf } from '../../../base/collections.ts';
 import type { Core } from '../../../base/core.ts';
 import { readLabel } from '../../../model/labels.ts';
 import { heartbeatMsOf, isMetered } from '../../../model/link-profile.ts';
@@ -285,7 +284,7 @@ export class Liveness implements Core<LivenessInput, LivenessReady> {
   }
 
   #nodeOf(nodeId: NodeId): MonitoredNode {
-    return entryOf(this.#nodes, nodeId, () => new MonitoredNode());
+    return this.#nodes.getOrInsertComputed(nodeId, () => new MonitoredNode());
   }
 
   #evaluateAll(nowMs: number): void {

@@ -90,7 +90,7 @@ export function projectOwn(source: OwnSource, before: OwnAssignments): OwnAssign
       return before.configs.get(id) ?? (row && blobOf(id, row));
     }),
     certificates: new Map(
-      source.certificates?.([...tasks.values()].filter(shouldRun)).map((row) => {
+      source.certificates?.(tasks.values().filter(shouldRun).toArray()).map((row) => {
         const known = before.certificates.get(row.id);
         return [row.id, known !== undefined && isSameCertificate(known, row) ? known : row];
       }),

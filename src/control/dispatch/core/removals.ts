@@ -1,4 +1,4 @@
-import { entryOf, groupBy } from '../../../base/collections.ts';
+import { groupBy } from '../../../base/collections.ts';
 import type {
   AttachmentId,
   NetworkId,
@@ -39,7 +39,7 @@ export class Removals {
   add(removal: Removal, version: number): void {
     const versioned = { ...removal, version };
     this.#removals.push(versioned);
-    entryOf(this.#byNode, nodeOf(removal), () => []).push(versioned);
+    this.#byNode.getOrInsertComputed(nodeOf(removal), () => []).push(versioned);
     if (this.#removals.length <= REMOVALS_MAX) return;
     const forgotten = this.#removals.splice(0, REMOVALS_MAX / 4).at(-1);
     this.#floorVersion = Math.max(this.#floorVersion, forgotten?.version ?? 0);

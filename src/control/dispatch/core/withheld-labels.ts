@@ -2,7 +2,6 @@
  * An untrusted node gets all labels only of the services whose tasks it runs. Of other services and of networks it gets
  * those that it acts on, because any other may hold a command or a password.
  */
-import { entryOf } from '../../../base/collections.ts';
 import type { LABELS, LabelName } from '../../../model/labels.ts';
 import { NAMESPACE_LABEL, type ServiceEntry } from '../../../model/service-model.ts';
 import type { Labels, NetworkObject } from '../../../model/swarm-model.ts';
@@ -110,10 +109,10 @@ const services = new WeakMap<ServiceEntry, ServiceEntry>();
 const networks = new WeakMap<NetworkObject, NetworkObject>();
 
 export const reduceService = (row: ServiceEntry): ServiceEntry =>
-  entryOf(services, row, () => ({ ...row, labels: keepNeeded(row.labels) }));
+  services.getOrInsertComputed(row, () => ({ ...row, labels: keepNeeded(row.labels) }));
 
 export const reduceNetwork = (row: NetworkObject): NetworkObject =>
-  entryOf(networks, row, () => ({
+  networks.getOrInsertComputed(row, () => ({
     ...row,
     spec: { ...row.spec, labels: keepNeeded(row.spec.labels) },
   }));

@@ -1,6 +1,5 @@
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
-import { entryOf } from '../../../base/collections.ts';
 import { formatHostPort } from '../../../base/host-port.ts';
 import type { NodeId } from '../../../model/swarm-model.ts';
 import type { Channel } from '../../transport/channel.ts';
@@ -75,7 +74,7 @@ export class SharedChange {
   frames(isComplete: boolean, isUntrusted: boolean): readonly Uint8Array[] {
     const change = this.#change;
     if (change === undefined) return [];
-    return entryOf(this.#frames, `${isComplete} ${isUntrusted}`, () =>
+    return this.#frames.getOrInsertComputed(`${isComplete} ${isUntrusted}`, () =>
       framesOf(limit(change, isUntrusted), false, isComplete),
     );
   }
@@ -186,7 +185,9 @@ export class AgentSession {
     this.#setSent(shared, node);
     const encode = () =>
       framesOf(limit(fullChange({ ...shared, ...NO_OWN_ASSIGNMENTS }), isUntrusted), true, false);
-    this.#sendFrames(entryOf(isUntrusted ? untrustedFrames : sharedFrames, shared, encode));
+    this.#sendFrames(
+      (isUntrusted ? untrustedFrames : sharedFrames).getOrInsertComputed(shared, encode),
+    );
     const change = { ...diffSiteViews(NO_SITE_VIEW, sites, shared), ...fullOwnChange(own) };
     this.#sendFrames(framesOf({ era: shared.era, version, ...change }, false));
   }

@@ -75,7 +75,10 @@ export async function savedKeptVolumes(dataDir: string): Promise<readonly string
 
 /** Secrets and registry credentials are never written in plain text. */
 function withoutSecrets(tables: AssignmentTables): AssignmentTables {
-  const tasks = [...tables.tasks].map(([id, { registryAuth: _, ...task }]) => [id, task] as const);
+  const tasks = Array.from(
+    tables.tasks,
+    ([id, { registryAuth: _, ...task }]) => [id, task] as const,
+  );
   return { ...tables, secrets: new Map(), certificates: new Map(), tasks: new Map(tasks) };
 }
 
@@ -171,18 +174,22 @@ export class AssignmentsFile {
   }
 
   #encrypt({ secrets, cluster }: AssignmentTables): string[] {
-    return [...secrets.values()]
+    return secrets
+      .values()
       .filter(
         ({ storage }) => storage === 'disk' || (storage === 'default' && cluster.savesSecrets),
       )
-      .map((secret) => this.#cipher.encrypt(secret));
+      .map((secret) => this.#cipher.encrypt(secret))
+      .toArray();
   }
 
   #encryptCertificates({ certificates, cluster }: AssignmentTables): string[] | undefined {
     if (certificates.size === 0 || cluster.savesSecrets !== true) return undefined;
-    return [...certificates.values()]
+    return certificates
+      .values()
       .filter(({ isMemoryOnly }) => !isMemoryOnly)
-      .map((certificate) => this.#cipher.encrypt(certificate));
+      .map((certificate) => this.#cipher.encrypt(certificate))
+      .toArray();
   }
 
   #decrypt<Row>(saved: unknown, schema: z.ZodType<Row>): TableChange<never, Row> {

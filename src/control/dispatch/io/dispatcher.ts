@@ -15,7 +15,6 @@
  */
 import type { Duplex } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
-import { isSameSet } from '../../../base/collections.ts';
 import { Emitter } from '../../../base/emitter.ts';
 import { CoreDriver } from '../../../base/io/driver.ts';
 import { waitUntil } from '../../../base/io/wait-until.ts';
@@ -247,7 +246,7 @@ export class Dispatcher {
   setManagers(leading: boolean, reachable: ReadonlySet<NodeId>): void {
     if (this.#closed) return;
     const before = this.#managers;
-    if (leading !== before.leading || !isSameSet(reachable, before.reachable)) {
+    if (leading !== before.leading || reachable.symmetricDifference(before.reachable).size > 0) {
       this.#managers = { leading, reachable: new Set(reachable) };
       this.#liveness.input({ kind: 'managers', ...this.#managers });
     }
@@ -740,7 +739,7 @@ export class Dispatcher {
       return this.#withSites(nodeId, projectOwn(this.#backend.own(nodeId), sentOwn));
     const isAffected =
       (session.isUntrusted && change.hasServices) ||
-      (interests.size > 0 && [...sentSites.interests].some((one) => interests.has(one)));
+      (interests.size > 0 && sentSites.interests.values().some((one) => interests.has(one)));
     return isAffected ? this.#withSites(nodeId, sentOwn) : undefined;
   }
 

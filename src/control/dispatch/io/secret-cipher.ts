@@ -1,6 +1,5 @@
 import { createSecretKey, hkdfSync, type KeyObject } from 'node:crypto';
 import type * as z from 'zod';
-import { entryOf } from '../../../base/collections.ts';
 import { decryptStored, encryptStored } from '../../../base/io/aead.ts';
 import { parseJson } from '../../../base/json.ts';
 
@@ -19,7 +18,7 @@ export class SecretCipher {
   }
 
   encrypt(secret: object): string {
-    return entryOf(this.#encrypted, secret, () =>
+    return this.#encrypted.getOrInsertComputed(secret, () =>
       encryptStored(this.#key, NO_AAD, Buffer.from(JSON.stringify(secret))).toString('base64'),
     );
   }

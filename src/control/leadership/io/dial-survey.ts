@@ -121,9 +121,11 @@ export class DialSurvey {
   }
 
   #encode() {
-    return [...this.#reports]
+    return this.#reports
+      .entries()
       .map(([from, { dials }]) => ({ from, dials, ageMs: this.#ageMsOf(from) }))
-      .filter(({ ageMs }) => ageMs < REPORT_LIFE_MS);
+      .filter(({ ageMs }) => ageMs < REPORT_LIFE_MS)
+      .toArray();
   }
 
   #ageMsOf(id: number): number {

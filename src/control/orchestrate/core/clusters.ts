@@ -5,7 +5,6 @@
  * time, so only the stops of the current pass are missing there, and `MemberTurns` records those.
  */
 
-import { entryOf } from '../../../base/collections.ts';
 import { declaredClusterKey } from '../../../model/cluster-members.ts';
 import type { ClusterWait } from '../../../model/clusters.ts';
 import { levelOf } from '../../../model/feature-level.ts';
@@ -54,7 +53,7 @@ export class ClusterIndex {
       service && !service.job && !service.pendingDelete && declaredClusterKey(service.spec);
     if (!key) return;
     this.#keys.set(id, key);
-    entryOf(this.#services, key, () => new Set()).add(id);
+    this.#services.getOrInsertComputed(key, () => new Set()).add(id);
   }
 
   /** Returns the same set for all services of a cluster. */

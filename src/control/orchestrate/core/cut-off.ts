@@ -62,7 +62,7 @@ export function settleCutOff(draft: Draft): void {
   if (mode.kind !== 'replicated') return;
   const keepsOriginal = readLabel('shoal.on-return', labels, clusterLabels) === 'keep-original';
   const outdated = new Outdated(draft);
-  const held = new Set([...draft.heldWriters].map(({ slot }) => slot));
+  const held = new Set(Array.from(draft.heldWriters, ({ slot }) => slot));
   for (const [key, rows] of slotRows(draft))
     if (!held.has(Number(key))) settleSlot(draft, rows, outdated, keepsOriginal);
 }
@@ -186,9 +186,9 @@ export function mayOutliveRun(draft: Draft, task: TaskObject): boolean {
 
 /** Whether the job still has a started task on a node that is up, so that the next scheduled run would overlap it. */
 export function hasReturnedTask(draft: Draft): boolean {
-  return [...draft.tasks.values()].some(
-    (task) => isWanted(task) && hasStarted(task) && !isDown(draft.nodeOf(task)),
-  );
+  return draft.tasks
+    .values()
+    .some((task) => isWanted(task) && hasStarted(task) && !isDown(draft.nodeOf(task)));
 }
 
 function replace(draft: Draft, task: TaskObject, rows: readonly TaskObject[]): void {

@@ -293,7 +293,7 @@ export class Draft {
   }
 
   listDormant(): TaskId[] {
-    return [...this.#dormant.values()].map(({ id }) => id);
+    return Array.from(this.#dormant.values(), ({ id }) => id);
   }
 
   /** Undoes `setDormant`, so that the task can be stopped without its partner. */

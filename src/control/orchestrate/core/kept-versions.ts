@@ -60,7 +60,7 @@ export function keepInVacantSlots(
     if (mayStay && keepAfterExit(draft, last)) return last;
     if (!isOpen && !draft.unmet && !isPaused(draft.service)) return undefined;
     if (unreached === null)
-      unreached = [...draft.tasks.values()].find((task) => !task.skips && isUnreached(task));
+      unreached = draft.tasks.values().find((task) => !task.skips && isUnreached(task));
     return unreached;
   };
 }

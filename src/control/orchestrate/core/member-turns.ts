@@ -108,8 +108,10 @@ export class MemberTurns {
     const lost = [member, ...gone].filter((one) => this.#up.has(one)).length;
     const left = Math.max(0, this.#up.size - lost - surplus);
     if (left >= this.#needed) return undefined;
-    const absent = [...new Set([...this.#absent.slice(0, NAMES_MAX + 1), ...gone])]
+    const absent = new Set([...this.#absent.slice(0, NAMES_MAX + 1), ...gone])
+      .values()
       .filter((one) => one !== member)
+      .toArray()
       .slice(0, NAMES_MAX);
     const why = absent.length > 0 ? ` (${absent.map(describeAbsence).join(', ')})` : '';
     return {

@@ -79,7 +79,7 @@ export function listMembers(scope: Scope, service: ServiceObject): Member[] {
     const node = subject.nodeOf(task);
     return task.slot > 0 || (node !== undefined && isAllowed(subject, node));
   };
-  return [...groupBy(tasks.filter(isMember), keyOf).values()].map((rows) =>
+  return Array.from(groupBy(tasks.filter(isMember), keyOf).values(), (rows) =>
     describeMember(scope, service, rows, outdated),
   );
 }

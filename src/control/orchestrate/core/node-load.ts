@@ -1,4 +1,4 @@
-import { addCount, entryOf, setOrDelete } from '../../../base/collections.ts';
+import { addCount, setOrDelete } from '../../../base/collections.ts';
 import { type Placement, parseConstraint, satisfies } from '../../../model/constraint.ts';
 import { readLabel } from '../../../model/labels.ts';
 import {
@@ -67,7 +67,10 @@ export class NodeLoad {
     const present = sign > 0 ? task : undefined;
     setOrDelete(this.#tasks, task.id, present);
     if (from === undefined) return;
-    const successors = entryOf(this.#successors, from, () => new Map<TaskId, TaskObject>());
+    const successors = this.#successors.getOrInsertComputed(
+      from,
+      () => new Map<TaskId, TaskObject>(),
+    );
     setOrDelete(successors, task.id, present);
     if (successors.size === 0) this.#successors.delete(from);
   }
@@ -75,7 +78,10 @@ export class NodeLoad {
   #count(task: TaskObject, sign: 1 | -1): void {
     if (isActive(task)) {
       this.activeTasks += sign;
-      const byNode = entryOf(this.#active, task.serviceId, () => new Map<NodeLoad, number>());
+      const byNode = this.#active.getOrInsertComputed(
+        task.serviceId,
+        () => new Map<NodeLoad, number>(),
+      );
       addCount(byNode, this, sign);
       if (byNode.size === 0) this.#active.delete(task.serviceId);
     }
@@ -201,7 +207,7 @@ export class NodeLoads {
     const site = readLabel('shoal.site', labels);
     const text = site && constraintOfSite(site);
     if (text === undefined || !placement?.constraints?.includes(text)) return this.all();
-    const loads = entryOf(this.#bySite, text, () => {
+    const loads = this.#bySite.getOrInsertComputed(text, () => {
       const parsed = parseConstraint(text);
       return [...this.all()].filter(
         ({ node }) => typeof parsed === 'string' || satisfies(node, parsed),
@@ -249,7 +255,7 @@ export class NodeLoads {
   }
 
   #of(id: NodeId): NodeLoad {
-    return entryOf(this.#loads, id, () => new NodeLoad(this.#active));
+    return this.#loads.getOrInsertComputed(id, () => new NodeLoad(this.#active));
   }
 }
 

@@ -57,8 +57,10 @@ export function findOfflineReplicas(draft: Draft): (slot: Slot) => boolean {
 export function withdrawUntried(draft: Draft): void {
   if (draft.isJob || !belongsToSite(draft)) return;
   const outdated = new Outdated(draft);
-  const stale = [...slotRows(draft).values()]
+  const stale = slotRows(draft)
+    .values()
     .filter((rows) => rows.every(isUntried))
+    .toArray()
     .flat()
     // A global task would be stopped with its node, and one that runs once would not get another.
     .filter((task) => outdated.has(task) || (task.slot === 0 && isDown(draft.nodeOf(task))));

@@ -17,7 +17,6 @@
  */
 
 import { unreachable } from '../../../base/assert.ts';
-import { entryOf } from '../../../base/collections.ts';
 import { compareFields } from '../../../base/compare-fields.ts';
 import type { Core } from '../../../base/core.ts';
 import type { Prng } from '../../../base/prng.ts';
@@ -509,7 +508,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     for (const [id, { wakeAtMs, unmet }] of pass.drafts) {
       if (wakeAtMs !== undefined) wake(id, wakeAtMs);
       for (const one of unmet?.awaited ?? [])
-        entryOf(this.#dependants, one, () => new Set()).add(id);
+        this.#dependants.getOrInsertComputed(one, () => new Set()).add(id);
     }
     for (const [id, { untilMs }] of this.#refused) wake(id, untilMs);
     this.#loads.prune((id) => this.#view.node(id) !== undefined);
@@ -626,12 +625,15 @@ class Pass {
   draft(id: ServiceId): Draft | undefined {
     const service = this.scope.view.service(id);
     if (service === undefined) return undefined;
-    return entryOf(this.drafts, id, () => {
+    return this.drafts.getOrInsertComputed(id, () => {
       const draft = new Draft(service, this.scope, this.loads);
       draft.unmet = findUnmetPrerequisite(draft);
       const members = this.#index.servicesOf(id);
       if (members && this.scope.view.featureLevel >= CLUSTERS_LEVEL)
-        draft.cluster = entryOf(this.#clusters, members, () => new Cluster(this.scope, members));
+        draft.cluster = this.#clusters.getOrInsertComputed(
+          members,
+          () => new Cluster(this.scope, members),
+        );
       return draft;
     });
   }
@@ -713,7 +715,7 @@ function rankOf(draft: Draft | undefined): number | undefined {
   const { service, tasks } = draft;
   return service.spec.mode.kind.startsWith('global')
     ? 0
-    : [...tasks.values()].filter(isPending).length;
+    : tasks.values().filter(isPending).toArray().length;
 }
 
 const isUnreachable = (node: NodeObject | undefined) =>

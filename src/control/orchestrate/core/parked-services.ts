@@ -46,7 +46,10 @@ export class ParkedServices {
     if (draft.groups.length > 0 || draft.wakeAtMs !== undefined) return;
     if (draft.isPinned || draft.isJob || draft.cluster !== undefined) return;
     if (DEPENDENT_LABELS.some((label) => label in service.spec.labels)) return;
-    const tasks = [...draft.tasks.values()].filter((task) => isPending(task) || !isFinished(task));
+    const tasks = draft.tasks
+      .values()
+      .filter((task) => isPending(task) || !isFinished(task))
+      .toArray();
     const hasHandover = new Set(tasks.map(keyOf)).size < tasks.length;
     if (hasHandover || !tasks.every(isIndependent)) return;
     const hasReservations = tasks.some(

@@ -3,7 +3,7 @@
  * is strict between two tasks, as in a restart or an update. That of a stopped replica only makes tasks prefer other nodes.
  */
 
-import { entryOf, groupBy } from '../../../base/collections.ts';
+import { groupBy } from '../../../base/collections.ts';
 import { isPinned, listData, toMounting } from '../../../model/pins.ts';
 import type { ServiceObject, TaskObject } from '../../../model/service-model.ts';
 import type { NodeId } from '../../../model/swarm-model.ts';
@@ -97,12 +97,14 @@ export class PinHolds {
       for (const [nodeId, pins] of groupBy(wanted, (pin) => pin.nodeId)) {
         const data = pins.flatMap((pin) => pin.data);
         const wantedReplicas = pins.filter(({ slot }) => isSlotWanted(slot)).length;
-        entryOf(byNode, nodeId, () => []).push({
-          service,
-          replicas: pins.length,
-          wantedReplicas,
-          data,
-        });
+        byNode
+          .getOrInsertComputed(nodeId, () => [])
+          .push({
+            service,
+            replicas: pins.length,
+            wantedReplicas,
+            data,
+          });
       }
     }
     return byNode;

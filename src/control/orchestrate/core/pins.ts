@@ -1,6 +1,5 @@
 /** The scheduler of a pinned service follows the pins. The store writes one with each first assignment, and refuses any other node. */
 
-import { entryOf } from '../../../base/collections.ts';
 import {
   findPin,
   isVolumeName,
@@ -130,7 +129,7 @@ export class PinScheduler {
       explain: writeObstacle('sharedVolumes'),
     };
     const create = () => new GroupScheduler(task, { ...this.#scope, filter });
-    const scheduler = entryOf(this.#unpinned, task.specVersion, create);
+    const scheduler = this.#unpinned.getOrInsertComputed(task.specVersion, create);
     const isFirst = task.slot === 1 && this.#draft.pins === undefined;
     const seeded = isFirst ? listSeededNodes(this.#draft) : [];
     const assignment =

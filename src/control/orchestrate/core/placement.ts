@@ -1,6 +1,5 @@
 /** Assigns a service's pending tasks to nodes, or records why they cannot be placed. */
 
-import { entryOf } from '../../../base/collections.ts';
 import { compareTaskStates, type TaskObject } from '../../../model/service-model.ts';
 import { hasCause } from '../../../model/task-causes.ts';
 import { writeNoNode } from '../../../model/task-reasons.ts';
@@ -32,7 +31,11 @@ export function scheduleTasks(
   const schedulers = new Map<number, GroupScheduler>();
   const awaiting = slotsAwaitingStop(draft);
   const withdrawing = new Set(
-    [...draft.tasks.values()].filter((task) => isWithdrawing(draft, task)).map(keyOf),
+    draft.tasks
+      .values()
+      .filter((task) => isWithdrawing(draft, task))
+      .toArray()
+      .map(keyOf),
   );
   const order = draft.unmet && describeUnmet(draft.unmet);
   const unplaced: TaskObject[] = [];
@@ -45,7 +48,10 @@ export function scheduleTasks(
       if (stale !== undefined) draft.setStatus(task, status);
       continue;
     }
-    const scheduler = entryOf(schedulers, task.specVersion, () => new GroupScheduler(task, scope));
+    const scheduler = schedulers.getOrInsertComputed(
+      task.specVersion,
+      () => new GroupScheduler(task, scope),
+    );
     const predecessor = findPredecessor(draft, task);
     const held = draft.cluster?.findHeldNode(draft, keyOf(task));
     const find = () => pins?.place(task, scheduler) ?? place(task, scheduler, predecessor, held);

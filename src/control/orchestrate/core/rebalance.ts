@@ -161,7 +161,10 @@ function* evenOutNodes(groups: readonly Group[], scope: SchedulerScope): Steps<b
   const loads = [...scope.loads.all()];
   const untried = groupBy(
     groups.flatMap((group) =>
-      [...new Set(group.placed.map(({ nodeId }) => nodeId))].map((nodeId) => ({ group, nodeId })),
+      Array.from(new Set(group.placed.map(({ nodeId }) => nodeId)), (nodeId) => ({
+        group,
+        nodeId,
+      })),
     ),
     ({ nodeId }) => nodeId,
   );

@@ -66,7 +66,10 @@ function abandonLateRun(draft: Draft, { dueMs }: JobSchedule): boolean {
   const { id, job, spec } = draft.service;
   const deadlineMs = readLabel('shoal.schedule.deadline', spec.labels);
   if (dueMs === undefined || !Number.isFinite(deadlineMs)) return false;
-  const tasks = [...draft.tasks.values()].filter((task) => isOfIteration(draft, task));
+  const tasks = draft.tasks
+    .values()
+    .filter((task) => isOfIteration(draft, task))
+    .toArray();
   if (tasks.some(({ status: { state } }) => state !== 'new' && state !== 'pending')) return false;
   const leftMs = dueMs + deadlineMs - draft.scope.wallMs;
   if (leftMs > 0) {
@@ -128,9 +131,11 @@ function withdrawUnstarted(draft: Draft): void {
 /** Returns `undefined` while the run goes on. */
 function findOutcome(draft: Draft): 'complete' | 'failed' | undefined {
   const { mode } = draft.service.spec;
-  const slots = [...slotRows(draft).values()]
+  const slots = slotRows(draft)
+    .values()
     .map((rows) => rows.filter((task) => isOfIteration(draft, task)))
-    .filter((rows) => rows.length > 0);
+    .filter((rows) => rows.length > 0)
+    .toArray();
   const isComplete = ({ status }: TaskObject) => status.state === 'complete';
   if (slots.flat().some((task) => isWanted(task) && !isComplete(task))) return undefined;
   const isIncomplete =

@@ -15,7 +15,6 @@
  *
  * Preferences follow SwarmKit: https://github.com/moby/swarmkit/blob/master/design/topology.md
  */
-import { entryOf } from '../../../base/collections.ts';
 import type { Prng } from '../../../base/prng.ts';
 import { labelOf, PREFERENCES_MAX, parsePlacement } from '../../../model/constraint.ts';
 import { type LevelNeed, nodeLevelNeed, proxyLevelNeed } from '../../../model/label-levels.ts';
@@ -296,7 +295,9 @@ class DecisionTree {
     const value = path[0];
     if (value === undefined) this.#nodes.push(load);
     else
-      entryOf(this.#children, value, () => new DecisionTree(this.#rules)).add(load, path.slice(1));
+      this.#children
+        .getOrInsertComputed(value, () => new DecisionTree(this.#rules))
+        .add(load, path.slice(1));
   }
 
   /**

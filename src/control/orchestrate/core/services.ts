@@ -67,7 +67,10 @@ export function reconcileReplicated(draft: Draft, replicas: number): ReadonlySet
 /** A pinned service first refills the slots that have just lost their task, and then those that have data. */
 function* inFillOrder(draft: Draft, vacant: ReadonlyMap<SlotKey, readonly TaskObject[]>) {
   if (draft.isPinned) {
-    const emptied = [...vacant].filter(([, rows]) => rows.at(-1)?.desiredState !== 'remove');
+    const emptied = vacant
+      .entries()
+      .filter(([, rows]) => rows.at(-1)?.desiredState !== 'remove')
+      .toArray();
     yield* emptied.map(([slot]) => Number(slot)).sort((a, b) => a - b);
     yield* draft.pins?.pins.map(({ slot }) => slot) ?? [];
   }

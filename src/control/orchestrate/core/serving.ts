@@ -98,7 +98,10 @@ export function expectOfAddedReplica(draft: Draft): Predecessor | undefined {
   const outdated = new Outdated(draft);
   const other = findPredecessor(
     draft,
-    [...draft.tasks.values()].filter((task) => outdated.has(task)),
+    draft.tasks
+      .values()
+      .filter((task) => outdated.has(task))
+      .toArray(),
   );
   return other?.answersWell && !other.standbyPorts ? { tcp: [], udp: [] } : undefined;
 }

@@ -33,7 +33,7 @@ export function holdWriters(draft: Draft): void {
   // A pinned replica is never replaced on another node anyway.
   if (draft.isPinned || spec.mode.kind !== 'replicated') return;
   const isAffected = (task: TaskObject) => isHeld(spec, task, draft.nodeOf(task));
-  if (![...draft.tasks.values()].some(isAffected)) return;
+  if (!draft.tasks.values().some(isAffected)) return;
   const outdated = new Outdated(draft);
   for (const rows of slotRows(draft).values()) {
     const task = rows.findLast(isAffected);
@@ -64,9 +64,10 @@ export function findStoppingWriter(draft: Draft, task: TaskObject): TaskObject |
   // A task on standby counts as stopped in the draft. With start-first, or in a move, it is meant to overlap.
   const overlaps =
     task.movedFrom !== undefined || resolveUpdate(spec, 'update', draft).order === 'start-first';
-  const tasks = [...draft.tasks.values()].filter(
-    (one) => !(overlaps && draft.standby.get(one.slot)?.id === one.id),
-  );
+  const tasks = draft.tasks
+    .values()
+    .filter((one) => !(overlaps && draft.standby.get(one.slot)?.id === one.id))
+    .toArray();
   // Once another task has run beside it, as after a partition, waiting for it protects nothing.
   const isSuperseded = (other: TaskObject) =>
     tasks.some(
@@ -110,5 +111,8 @@ export function findHostLossMs(draft: Draft, task: TaskObject): number | undefin
 export function listHeldOutdated(draft: Draft): TaskObject[] {
   if (draft.heldWriters.size === 0) return [];
   const outdated = new Outdated(draft);
-  return [...draft.heldWriters].filter((task) => outdated.has(task));
+  return draft.heldWriters
+    .values()
+    .filter((task) => outdated.has(task))
+    .toArray();
 }

@@ -30,9 +30,11 @@ export function findStackChange(draft: Draft): StackChange {
     .filter(
       (other) => !other.pendingDelete && !other.job?.schedule && !formCluster(service, other),
     );
-  const expectsNodes = [...draft.tasks.values()].some(
-    ({ nodeId }) => nodeId && nowMs < (scope.returnedAtMs.get(nodeId) ?? -Infinity) + RETURN_MS,
-  );
+  const expectsNodes = draft.tasks
+    .values()
+    .some(
+      ({ nodeId }) => nodeId && nowMs < (scope.returnedAtMs.get(nodeId) ?? -Infinity) + RETURN_MS,
+    );
   const isWritten = others.length > 0 && nowMs < (stack?.writtenAtMs ?? 0) + SETTLE_MS;
   let pending = isWritten ? 'its stack is still being deployed' : undefined;
   let settledAtMs = -Infinity;

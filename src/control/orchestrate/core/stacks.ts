@@ -1,4 +1,3 @@
-import { entryOf } from '../../../base/collections.ts';
 import { NAMESPACE_LABEL, type ServiceObject } from '../../../model/service-model.ts';
 import type { ServiceId } from '../../../model/swarm-model.ts';
 
@@ -16,7 +15,10 @@ export class Stacks {
     const [left, joined] = [before, after].map((one) => one?.spec.labels[NAMESPACE_LABEL]);
     if (before && left) this.#stacks.get(left)?.services.delete(before.id);
     if (after && joined) {
-      const stack = entryOf(this.#stacks, joined, () => ({ services: new Set(), writtenAtMs: 0 }));
+      const stack = this.#stacks.getOrInsertComputed(joined, () => ({
+        services: new Set(),
+        writtenAtMs: 0,
+      }));
       stack.services.add(after.id);
       // No further write follows an automatic rollback.
       if (!after.updateStatus?.verdict?.rolledBackFor) stack.writtenAtMs = nowMs;

@@ -46,10 +46,13 @@ export class StaleNodes {
 
   /** Returns the nodes to ask for their used services now. They are asked repeatedly, since a first client may arrive. */
   takeQueries(nowMs: number): NodeId[] {
-    const due = [...this.#nodes.values()].filter(
-      ({ untilMs, queriedAtMs = -Infinity }) =>
-        untilMs > nowMs && nowMs >= queriedAtMs + QUERY_INTERVAL_MS,
-    );
+    const due = this.#nodes
+      .values()
+      .filter(
+        ({ untilMs, queriedAtMs = -Infinity }) =>
+          untilMs > nowMs && nowMs >= queriedAtMs + QUERY_INTERVAL_MS,
+      )
+      .toArray();
     for (const stale of due) stale.queriedAtMs = nowMs;
     return due.map(({ node }) => node.id);
   }
@@ -120,7 +123,7 @@ function findHoldingNodes(draft: Draft): StaleNode[] {
   if (draft.scope.view.featureLevel < HOLD_LEVEL) return [];
   const nodes = listHeldOutdated(draft).flatMap((task) => draft.nodeOf(task) ?? []);
   if (nodes.length > 0) draft.wakeAt(draft.nowMs + CHECK_MS);
-  return [...new Set(nodes)].map((node) => ({
+  return Array.from(new Set(nodes), (node) => ({
     node,
     sinceMs: draft.scope.unreachableAtMs.get(node.id) ?? draft.nowMs,
     untilMs: Infinity,

@@ -16,9 +16,9 @@ export function stopBlockingTasks(
 ): void {
   if (draft.service.updateStatus?.state.endsWith('paused') === true) return;
   const slots = slotRows(draft);
-  const isNodeFreedSoon = [...slots.values()].some(
-    (rows) => isStopping(draft, rows) || rows.filter(holdsNode).length > 1,
-  );
+  const isNodeFreedSoon = slots
+    .values()
+    .some((rows) => isStopping(draft, rows) || rows.filter(holdsNode).length > 1);
   for (const task of unplaced) {
     if (task.switchover?.order === 'stop-first') continue;
     // A node that another slot is about to leave lets this one keep its order.

@@ -56,9 +56,7 @@ export const isWithdrawing = (draft: Draft, task: TaskObject): boolean =>
  */
 export const awaitsWithdrawal = (draft: Draft, task: TaskObject): boolean =>
   task.status.state === 'failed' &&
-  [...draft.tasks.values()].some(
-    (one) => one.switchover?.from === task.id && isWithdrawing(draft, one),
-  );
+  draft.tasks.values().some((one) => one.switchover?.from === task.id && isWithdrawing(draft, one));
 
 /** Returns whether the managers and the task's node can all take part in a switchover. */
 export const supportsSwitchover = (draft: Draft, task: TaskObject): boolean =>

@@ -103,7 +103,7 @@ export function replaceNextBatch(
  * becomes free, so a successor that lacks an address can wait instead of stopping its own predecessor.
  */
 const hasPlacedPair = ({ tasks }: Draft) =>
-  [...tasks.values()].some(({ switchover, status }) => {
+  tasks.values().some(({ switchover, status }) => {
     const predecessor = switchover && tasks.get(switchover.from);
     return (
       predecessor &&

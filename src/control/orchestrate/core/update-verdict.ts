@@ -133,7 +133,10 @@ export function ruleOnOverdueTasks(
   config: RolloutConfig,
 ): void {
   const { service } = draft;
-  const overdue = [...draft.tasks.values()].filter((task) => task.status.overdue && isWanted(task));
+  const overdue = draft.tasks
+    .values()
+    .filter((task) => task.status.overdue && isWanted(task))
+    .toArray();
   if (overdue.length === 0) return;
   const updated = new Set(progress.map(({ update }) => update?.id));
   const state = service.updateStatus?.state;
@@ -242,7 +245,7 @@ function isFinished(draft: Draft, { status, progress, config }: Rollout): boolea
   // A vacant slot that this pass has filled has no progress yet.
   if (draft.hasCreatedTasks && (status.isUnchecked || isRollingBack(draft.service))) return false;
   // While every replica is out of reach, nothing is known about the new version.
-  const isUnseen = progress.length === 0 && [...draft.tasks.values()].some(isWanted);
+  const isUnseen = progress.length === 0 && draft.tasks.values().some(isWanted);
   const isGivenUp = isRollingBack(draft.service) || (draft.cluster && status.isUnchecked);
   if (isUnseen && hasSwitchovers(draft) && !isGivenUp) return false;
   let endMs = -Infinity;

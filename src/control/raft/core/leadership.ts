@@ -85,7 +85,7 @@ export class Leadership {
   }
 
   followers(nowMs: number): FollowerStatus[] {
-    return [...this.#progress].map(([id, { matchIndex, mode, lastContactMs }]) => ({
+    return Array.from(this.#progress, ([id, { matchIndex, mode, lastContactMs }]) => ({
       id,
       matchIndex,
       mode,

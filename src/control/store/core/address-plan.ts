@@ -129,7 +129,7 @@ export class AddressPlan {
   }
 
   changes(): readonly StoreChange[] {
-    return [...this.#cursors].map(([id, row]) => change(this.#state, 'cursor', id, row));
+    return Array.from(this.#cursors, ([id, row]) => change(this.#state, 'cursor', id, row));
   }
 
   #cursor(id: NetworkId): AddressCursor {
@@ -150,9 +150,11 @@ export class AddressPlan {
   }
 
   #stacksReserving(address: string): string[] {
-    return [...this.#state.stacksReserving(address)].filter((name) =>
-      isDeployLockHeld(this.#state.row('stack', name)?.turn, this.#atMs),
-    );
+    return this.#state
+      .stacksReserving(address)
+      .values()
+      .filter((name) => isDeployLockHeld(this.#state.row('stack', name)?.turn, this.#atMs))
+      .toArray();
   }
 
   /** A service yields its former VIP to a reservation of its own stack, but not to that of another. */
@@ -237,7 +239,10 @@ export class AddressPlan {
       findAllocatable(
         network,
         family,
-        [...retained].filter((one) => !isReserved(one)),
+        retained
+          .values()
+          .filter((one) => !isReserved(one))
+          .toArray(),
       ) ??
       this.#advance(network, family, isUsed);
     if (found !== undefined) return found;

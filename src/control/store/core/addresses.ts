@@ -1,5 +1,4 @@
 import { assert } from '../../../base/assert.ts';
-import { entryOf } from '../../../base/collections.ts';
 import type { Subnet } from '../../../model/swarm-model.ts';
 import {
   type Cidr,
@@ -31,7 +30,7 @@ const parsedSubnets = new WeakMap<Subnet, ParsedSubnet>();
 
 /** Cached by identity: stored subnets are immutable. */
 export function parsedSubnet(subnet: Subnet): ParsedSubnet {
-  return entryOf(parsedSubnets, subnet, () => {
+  return parsedSubnets.getOrInsertComputed(subnet, () => {
     const cidr = cidrOf(subnet.subnet);
     const range = subnet.ipRange === undefined ? cidr : cidrOf(subnet.ipRange);
     const reserved = reservedAddresses(subnet);

@@ -132,7 +132,11 @@ export function countAddresses(
   // The network's own address and the broadcast address do not count.
   for (const { lowest, highest, reserved } of subnets)
     total += Number(highest - lowest) - 1 - reserved.size;
-  const used = [...state.addressesOn(network.id).keys()].filter((one) => !one.includes(':'));
+  const used = state
+    .addressesOn(network.id)
+    .keys()
+    .filter((one) => !one.includes(':'))
+    .toArray();
   return { used: used.length, total };
 }
 

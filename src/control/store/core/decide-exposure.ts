@@ -15,12 +15,14 @@ export function recordExposure(
     state.row('node', id) ?? state.row('removed', id) ?? state.row('exposure', toDroppedKey(id));
   const puts = Array.from(added, ([key, group]) => {
     const all = [state.row('exposure', key), ...group].flatMap((one) => one?.nodes ?? []);
-    const nodes = [...new Set(all)].filter(isKnown);
+    const nodes = new Set(all).values().filter(isKnown).toArray();
     return change(state, 'exposure', key, { ...group[0], nodes, atMs });
   });
-  const drops = [...new Set(drop)]
+  const drops = new Set(drop)
+    .values()
     .filter((key) => !added.has(key) && state.row('exposure', key))
-    .map((key) => change(state, 'exposure', key, undefined));
+    .map((key) => change(state, 'exposure', key, undefined))
+    .toArray();
   return { id: '', changes: [...addKey(state, fingerprintKey), ...puts, ...drops] };
 }
 

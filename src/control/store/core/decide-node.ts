@@ -272,7 +272,8 @@ function rememberRemoved(state: ReadonlyState, command: CommandOf<'node_remove'>
     ...removed
       .filter((one) => !kept.has(one))
       .map((one) => change(state, 'removed', one.nodeId, undefined)),
-    ...[...kept]
+    ...kept
+      .values()
       .filter((one) => one.expiresAtMs <= atMs && one.hostname !== undefined)
       .map(({ hostname: _, ...row }) => change(state, 'removed', row.nodeId, row)),
     change(state, 'removed', nodeId, { nodeId, atMs, expiresAtMs, ...name }),

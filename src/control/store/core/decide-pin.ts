@@ -15,7 +15,7 @@
  * See ADR 54.
  */
 
-import { compareText, entryOf, groupBy } from '../../../base/collections.ts';
+import { compareText, groupBy } from '../../../base/collections.ts';
 import { IDENTITY_LEVEL, INTENT_LEVEL } from '../../../model/data-identity.ts';
 import { readLabel } from '../../../model/labels.ts';
 import {
@@ -261,7 +261,7 @@ export function withPins(
 ): Decision {
   const more: StoreChange[] = [];
   const edits = new Map<string, PinEdit>();
-  const edit = (name: string) => entryOf(edits, name, () => new PinEdit(state, name));
+  const edit = (name: string) => edits.getOrInsertComputed(name, () => new PinEdit(state, name));
   const settle = (before: ServiceObject | undefined, service: ServiceObject) => {
     const { name, labels } = service.spec;
     const row = state.row('pin', name);

@@ -1,6 +1,5 @@
 /** Derives from the store what each attachment's node may publish, and for how long. */
 import { attempt } from '../../../base/attempt.ts';
-import { entryOf } from '../../../base/collections.ts';
 import {
   GRANTED_HOSTNAME_CHARS_MAX,
   type GrantedEndpoint,
@@ -65,7 +64,9 @@ export function judgeTasks(state: ReadonlyState) {
   const listStarting = (id: ServiceId) =>
     new Set(state.pick('task', state.tasksOfService(id)).filter(isStarting).map(slotName));
   const awaitsReplacement = (task: TaskObject) =>
-    entryOf(startingSlots, task.serviceId, () => listStarting(task.serviceId)).has(slotName(task));
+    startingSlots
+      .getOrInsertComputed(task.serviceId, () => listStarting(task.serviceId))
+      .has(slotName(task));
   return (task: TaskObject, node: NodeObject): GrantStanding => {
     if (!isStopped(task)) return 'active';
     if (node.state === 'ready') return 'stopping';

@@ -1,4 +1,4 @@
-import { entryOf, MultiMap, setOrDelete } from '../../../base/collections.ts';
+import { MultiMap, setOrDelete } from '../../../base/collections.ts';
 import { withoutPrefix } from '../../../base/ip-address.ts';
 import {
   NAMESPACE_LABEL,
@@ -181,7 +181,10 @@ export abstract class Indexes {
   }
 
   #putAddress(network: NetworkId, cidr: string, user: AddressUser, present: boolean): void {
-    const addresses = entryOf(this.#addresses, network, () => new Map<string, AddressUser>());
+    const addresses = this.#addresses.getOrInsertComputed(
+      network,
+      () => new Map<string, AddressUser>(),
+    );
     const address = cidr.slice(0, cidr.indexOf('/'));
     const holder = addresses.get(address);
     const key = `${network} ${address}`;
@@ -190,7 +193,11 @@ export abstract class Indexes {
     else {
       const users = new Set([holder, user, ...this.#sharers.get(key)]);
       for (const one of users) this.#sharers.set(key, one, false);
-      const [first, ...others] = [...users].filter((one) => present || one !== user).sort();
+      const [first, ...others] = users
+        .values()
+        .filter((one) => present || one !== user)
+        .toArray()
+        .sort();
       setOrDelete(addresses, address, first);
       for (const one of others) this.#sharers.set(key, one, true);
     }

@@ -11,7 +11,7 @@
  * - A command that throws is rejected. Crashing would stop all managers, again at each replay.
  * - An entry that cannot be decoded stops this machine. Skipping it would silently diverge from the other managers.
  */
-import { dropOldest, entryOf } from '../../../base/collections.ts';
+import { dropOldest } from '../../../base/collections.ts';
 import type { HistoryItem } from '../../../model/history.ts';
 import type { SwarmError } from '../../../model/swarm-error.ts';
 import { ControlError } from '../../core/control-error.ts';
@@ -244,8 +244,8 @@ function partsOf(data: Uint8Array) {
   }
   const tables = new Map<string, [string, unknown][]>();
   for (const [name, key, value] of decoded.lines)
-    entryOf(tables, name, (): [string, unknown][] => []).push([key, value]);
-  const unknown = [...tables.keys()].find((name) => !LINE_NAMES.has(name));
+    tables.getOrInsertComputed(name, (): [string, unknown][] => []).push([key, value]);
+  const unknown = tables.keys().find((name) => !LINE_NAMES.has(name));
   if (unknown !== undefined)
     throw tooNew(
       file,

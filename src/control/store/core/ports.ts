@@ -90,7 +90,10 @@ function findRivals(
   const { ingress, host } = state.publishersOf(protocol, publishedPort);
   const isRival = (id: string) =>
     id !== self && !areDisjointSites(site, siteOf(state, state.row('service', id)?.spec));
-  return { ingress: [...ingress].filter(isRival).sort(), host: [...host].filter(isRival).sort() };
+  return {
+    ingress: ingress.values().filter(isRival).toArray().sort(),
+    host: host.values().filter(isRival).toArray().sort(),
+  };
 }
 
 /** Identifies a port without a number across updates. */

@@ -6,7 +6,6 @@
  * its ports. Its standing is read from its tasks at each write and then stored, because the task history is short.
  */
 
-import { entryOf } from '../../../base/collections.ts';
 import { IMPORT_PENDING_LABEL } from '../../../model/import-pin.ts';
 import { READINESS_LEVEL, usesHeuristics } from '../../../model/readiness.ts';
 import type {
@@ -97,7 +96,7 @@ function hasReachedNoReplica(state: ReadonlyState, row: ServiceObject): boolean 
   const isRemaining = (task: TaskObject) =>
     !own.has(task) && (task.desiredState === 'ready' || task.desiredState === 'running');
   return (
-    [...own].every(({ nodeId }) => nodeId === undefined) &&
+    own.values().every(({ nodeId }) => nodeId === undefined) &&
     state.pick('task', state.tasksOfService(row.id)).some(isRemaining)
   );
 }
@@ -226,8 +225,7 @@ export function listOwnTasks(state: ReadonlyState, row: ServiceObject): TaskObje
   const matches = new Map<string, boolean>();
   return state.pick('task', state.tasksOfService(row.id)).filter((task) => {
     const isStopped = task.desiredState !== 'running';
-    return entryOf(
-      matches,
+    return matches.getOrInsertComputed(
       `${task.specVersion} ${isStopped}`,
       () =>
         task.specVersion === row.specVersion ||

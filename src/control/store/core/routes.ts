@@ -1,4 +1,3 @@
-import { entryOf } from '../../../base/collections.ts';
 import { readLabel } from '../../../model/labels.ts';
 import type { DetectedProblem } from '../../../model/problem-codes.ts';
 import { createProblem } from '../../../model/problem-texts.ts';
@@ -61,12 +60,14 @@ export function underlayBlocks(
   const blocks = reservedSubnets.flatMap((one) => blockOf(one, `the reserved subnet ${one}`));
   for (const node of nodes)
     blocks.push(
-      ...entryOf(parsed, node, () => blocksOfNode({ ...node.description, address: node.address })),
+      ...parsed.getOrInsertComputed(node, () =>
+        blocksOfNode({ ...node.description, address: node.address }),
+      ),
     );
   if (clusterLevel(state) >= SURROUNDINGS_LEVEL)
     for (const { description } of nodes)
       blocks.push(
-        ...entryOf(parsedServers, description, () =>
+        ...parsedServers.getOrInsertComputed(description, () =>
           serverBlocks(description.hostname, description.surroundings),
         ),
       );

@@ -1,5 +1,5 @@
 /** Services with the label `shoal.site`. Their tasks and ports exist only on the site's nodes. */
-import { addCount, entryOf, sumOf } from '../../../base/collections.ts';
+import { addCount, sumOf } from '../../../base/collections.ts';
 import { parseConstraint, parsePlacement } from '../../../model/constraint.ts';
 import { readLabel } from '../../../model/labels.ts';
 import type { ServiceSpec } from '../../../model/service-model.ts';
@@ -56,7 +56,7 @@ export function checkSite(
 export function sumOnOneNode(amounts: Iterable<readonly [Site | undefined, number]>): number {
   const byKey = new Map<string, Map<string, number>>();
   for (const [site, amount] of amounts) {
-    const sums = entryOf(byKey, site?.key ?? '', () => new Map<string, number>());
+    const sums = byKey.getOrInsertComputed(site?.key ?? '', () => new Map<string, number>());
     addCount(sums, foldSiteValue(site?.value ?? ''), amount);
   }
   return sumOf([...byKey.values()], (sums) => Math.max(0, ...sums.values()));

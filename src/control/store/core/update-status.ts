@@ -87,7 +87,10 @@ function findWork(state: ReadonlyState, row: ServiceObject): 'update' | 'start' 
   const wanted = state
     .pick('task', state.tasksOfService(row.id))
     .filter(({ desiredState }) => desiredState === 'ready' || desiredState === 'running');
-  const completed = [...own].filter(({ status }) => status.state === 'complete');
+  const completed = own
+    .values()
+    .filter(({ status }) => status.state === 'complete')
+    .toArray();
   if (wanted.some((task) => !own.has(task))) return 'update';
   const isShort =
     wanted.length + completed.length < (mode.kind === 'replicated' ? mode.replicas : 1);

@@ -28,8 +28,10 @@ export function listNewSharers(
   const roomOf = ({ sharedWith = [] }: ServiceObject) =>
     SHARERS_PER_SERVICE_MAX - sharedWith.length;
   const writes = new Set(listWrites(service.spec, 1));
-  return [...new Set(writes.size === 0 ? [] : names)]
+  return new Set(writes.size === 0 ? [] : names)
+    .values()
     .filter((name) => name !== service.spec.name && !service.sharedWith?.includes(name))
+    .toArray()
     .flatMap((name) => findLive(state, name) ?? [])
     .filter((other) => other.spec.labels[NAMESPACE_LABEL] === stack && roomOf(other) > 0)
     .filter(({ spec }) => listWrites(spec, 1).some((one) => writes.has(one)))

@@ -1,5 +1,4 @@
 /** Decides which tasks may use a published UDP port as their source port outside the swarm (ADR 89). */
-import { entryOf } from '../../../base/collections.ts';
 import type { PortConfig } from '../../../model/service-model.ts';
 
 export type UdpPort = Pick<PortConfig, 'targetPort' | 'publishedPort' | 'publishMode'>;
@@ -51,7 +50,7 @@ export function selectOwnedPorts(
   const byTarget = new Map<number, UdpPort[]>();
   for (const port of ports)
     if (isSole || port.publishMode === 'host')
-      entryOf(byTarget, port.targetPort, () => []).push(port);
+      byTarget.getOrInsertComputed(port.targetPort, () => []).push(port);
   return [...byTarget].flatMap(([target, all]) =>
     all.length === 1 ? all : (all.find(({ publishedPort }) => publishedPort === target) ?? []),
   );

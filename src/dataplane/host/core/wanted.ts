@@ -72,7 +72,10 @@ export class Wanted {
       after.set(name, entry);
     }
     setOrDelete(this.#owners, owner, after.size === 0 ? undefined : after);
-    const dropped = [...before.values()].filter(({ name }) => !after.has(name));
+    const dropped = before
+      .values()
+      .filter(({ name }) => !after.has(name))
+      .toArray();
     for (const entry of dropped) this.#forget(entry);
     return dropped.reverse().map(({ item }) => item);
   }

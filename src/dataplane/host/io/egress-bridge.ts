@@ -283,8 +283,7 @@ export class EgressBridge {
     const { subnet: chosen, avoided } = this.#options;
     if (this.subnet === undefined || chosen !== undefined) return false;
     if (findOverlap(this.subnet, [...avoided(), ...this.hiddenRoutes]) === undefined) return false;
-    if ([...this.#members.values()].some(isAlive) || linkNames(undefined).some(isPort))
-      return false;
+    if (this.#members.values().some(isAlive) || linkNames(undefined).some(isPort)) return false;
     return chooseSubnet([...avoided(), ...(await reachedByHost())]) !== undefined;
   }
 
@@ -396,7 +395,7 @@ export class EgressBridge {
     // A namespace can outlive the process that it is known by, and the kernel reuses identities.
     const isSame = (member: Member) =>
       member.identity === netnsId && (netnsPathOfPid(member.pid) === netns || isAlive(member));
-    const [known] = [...this.#members].find(([, member]) => isSame(member)) ?? [];
+    const [known] = this.#members.entries().find(([, member]) => isSame(member)) ?? [];
     const number =
       known ?? (hasIdentity(netns, netnsId) ? await findPortByMac(netns, subnet) : undefined);
     if (number === undefined) return undefined;

@@ -1,6 +1,5 @@
 /** Reads and writes iptables. Listing a table that does not exist would create it, so its existence is asked first. */
 import { closeSync, existsSync, openSync, readSync } from 'node:fs';
-import { entryOf } from '../../../base/collections.ts';
 import { isInstalled } from '../../../base/io/is-installed.ts';
 import {
   AF,
@@ -32,7 +31,7 @@ function legacyTables(isV6: boolean): string[] {
   // The file appears with its module.
   if (!nameFiles.has(path) && !existsSync(path)) return [];
   try {
-    const fd = entryOf(nameFiles, path, () => openSync(path, 'r'));
+    const fd = nameFiles.getOrInsertComputed(path, () => openSync(path, 'r'));
     const length = readSync(fd, names, 0, names.length, 0);
     return length === 0 ? [] : names.toString('latin1', 0, length - 1).split('\n');
   } catch {

@@ -1,7 +1,6 @@
 /** Finds, applies and removes single items. */
 
 import { writeFile } from 'node:fs/promises';
-import { entryOf } from '../../../base/collections.ts';
 import {
   addBridge,
   addRule,
@@ -152,7 +151,7 @@ export class KernelItems {
   async listing(chain: Parameters<typeof listChains>[0]): Promise<string[] | undefined> {
     const key = `${chain.program} ${chain.table} ${chain.parent}`;
     // The promise is kept, so that a change during the listing discards it.
-    return entryOf(this.#memory.listings, key, () => listChains(chain));
+    return this.#memory.listings.getOrInsertComputed(key, () => listChains(chain));
   }
 
   async isPresent(item: HostItem): Promise<boolean> {

@@ -66,7 +66,7 @@ export class LateEgress {
     const services = [...this.#waiting].flatMap(([netnsId, one]) =>
       one.service !== undefined && exists(netnsId, one) ? one.service : [],
     );
-    return [...new Set(services)].map((service) =>
+    return Array.from(new Set(services), (service) =>
       createProblem('egress_failing/unrestrictable', { service }),
     );
   }

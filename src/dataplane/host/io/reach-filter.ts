@@ -62,7 +62,7 @@ export class ReachFilter {
     const services = this.#declared
       .filter((port) => !(hasOldRules && this.#loaded.has(JSON.stringify(port))))
       .flatMap(({ service, mode }) => (mode === 'enforce' ? service : []));
-    return [...new Set(services)].map((service) =>
+    return Array.from(new Set(services), (service) =>
       createProblem('policy_unenforced/reach', { service, error, missingTool }),
     );
   }

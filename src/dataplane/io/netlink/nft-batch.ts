@@ -52,9 +52,11 @@ export function dumpNftTable(netns: string, table: NftTable): NetlinkRequest[] |
   for (const [type, kept] of DEFINING)
     for (const object of type === NEW.ELEMENTS ? dump(NEW.SET).flatMap(dumpElements) : dump(type)) {
       if (object === undefined) return undefined;
-      const parts = [...object]
+      const parts = object
+        .entries()
         .filter(([one]) => (kept as readonly number[]).includes(one))
-        .map(([one, value]) => attribute(one, value));
+        .map(([one, value]) => attribute(one, value))
+        .toArray();
       if (type === NEW.SET) parts.push(attribute(SET.ID, u32(requests.length)));
       requests.push(changeOf(table, type, ...parts));
     }

@@ -1,4 +1,3 @@
-import { entryOf } from '../../../base/collections.ts';
 import type { TablesUpdate } from '../../overlay/index.ts';
 import { CONSTANTS, decode } from '../wire/layout.ts';
 import type { ByteMap } from './mirror.ts';
@@ -15,7 +14,7 @@ export class AdoptedIdentities {
 
   constructor(maps: Readonly<Record<'endpoints' | 'neighbors', ByteMap>>) {
     const holderOf = (vni: number, mac: number) =>
-      entryOf(this.#holders, `${vni} ${mac}`, () => ({ addresses: [] }));
+      this.#holders.getOrInsertComputed(`${vni} ${mac}`, () => ({ addresses: [] }));
     for (const [keyBytes, valueBytes] of maps.endpoints.entries()) {
       const key = decode('endpoint_key', keyBytes);
       const { mac, flags } = decode('endpoint', valueBytes);

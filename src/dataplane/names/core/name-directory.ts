@@ -1,4 +1,4 @@
-import { entryOf, MultiMap, setOrDelete } from '../../../base/collections.ts';
+import { MultiMap, setOrDelete } from '../../../base/collections.ts';
 import { canonicalAddress } from '../../../base/ip-address.ts';
 import { formsCluster } from '../../../model/cluster-members.ts';
 import { isEncodableName } from '../wire/dns.ts';
@@ -274,7 +274,7 @@ export class NameView implements Names {
       this.#cache.clear();
     this.#cachedVersion = version;
     const name = canonicalName(text);
-    return entryOf(this.#cache, `${isSrv} ${name}`, () =>
+    return this.#cache.getOrInsertComputed(`${isSrv} ${name}`, () =>
       this.#index((directory) => directory.namesFor(name, isSrv, this.#client)),
     );
   }

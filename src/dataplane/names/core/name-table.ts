@@ -1,4 +1,3 @@
-import { entryOf } from '../../../base/collections.ts';
 import { canonicalAddress } from '../../../base/ip-address.ts';
 import { isEncodableName } from '../wire/dns.ts';
 
@@ -172,7 +171,7 @@ export class NameIndex {
   #addSrv(network: string, names: readonly string[], { targets, ports }: SrvTargets): void {
     const whole = targets.map((target) => `${target}.${network}`);
     const srv = { targets: whole.filter(isEncodableName), ports };
-    for (const key of names) entryOf(this.#srv, key, (): SrvTargets[] => []).push(srv);
+    for (const key of names) this.#srv.getOrInsertComputed(key, (): SrvTargets[] => []).push(srv);
   }
 
   /** If `db` is a service of the client's stack, `db.2` is never a replica of another stack's `db`. */
@@ -192,7 +191,10 @@ export class NameIndex {
       this.omittedCount += 1;
       return;
     }
-    const entry = entryOf(names, name, (): Addresses => ({ v4: new Set(), v6: new Set() }));
+    const entry = names.getOrInsertComputed(
+      name,
+      (): Addresses => ({ v4: new Set(), v6: new Set() }),
+    );
     for (const address of addresses) {
       const family = address.includes(':') ? entry.v6 : entry.v4;
       if (family.size < ADDRESSES_MAX) family.add(address);

@@ -17,9 +17,11 @@ const withoutZone = (address: string) =>
 
 /** Leaves out the resolver's own address, to avoid a loop. */
 export function usableUpstreams(addresses: readonly string[]): readonly string[] {
-  return [...new Set(addresses)]
+  return new Set(addresses)
+    .values()
     .filter((one) => ipaddr.isValid(withoutZone(one)))
     .filter((one) => ipaddr.process(withoutZone(one)).toString() !== NAME_SERVER_ADDRESS)
+    .toArray()
     .slice(0, UPSTREAMS_MAX);
 }
 

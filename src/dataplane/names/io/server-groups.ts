@@ -97,7 +97,7 @@ export class GroupForwarder {
     const nowMs = performance.now();
     this.#doubts = new Map([
       ...overtaken.map((group) => [describeGroup(group), nowMs + DOUBT_MS] as const),
-      ...[...this.#doubts].filter(([, untilMs]) => nowMs < untilMs),
+      ...this.#doubts.entries().filter(([, untilMs]) => nowMs < untilMs),
     ]);
   }
 }

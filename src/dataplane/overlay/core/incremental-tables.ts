@@ -1,4 +1,4 @@
-import { compareText, entryOf, MultiMap, setOrDelete } from '../../../base/collections.ts';
+import { compareText, MultiMap, setOrDelete } from '../../../base/collections.ts';
 import { type Claims, claimsOfPort, claimsOfRecord, claimsOfStaticVtep } from './claims.ts';
 import {
   canonicalVip,
@@ -103,10 +103,13 @@ export class IncrementalTables {
   setNetworks(networks: readonly OverlayNetwork[]): void {
     this.#networkCount = networks.length;
     const plans = planSegments({ ...this.#settings, networks });
-    const changed = [...new Set([...this.#segmentsByNetwork.keys(), ...plans.keys()])].filter(
-      (id) =>
-        JSON.stringify(this.#segmentsByNetwork.get(id)?.plan) !== JSON.stringify(plans.get(id)),
-    );
+    const changed = new Set([...this.#segmentsByNetwork.keys(), ...plans.keys()])
+      .values()
+      .filter(
+        (id) =>
+          JSON.stringify(this.#segmentsByNetwork.get(id)?.plan) !== JSON.stringify(plans.get(id)),
+      )
+      .toArray();
     // All removals first: a VNI may pass from one network to another.
     for (const id of changed) {
       const segment = this.#segmentsByNetwork.get(id);
@@ -119,7 +122,10 @@ export class IncrementalTables {
     for (const id of changed) {
       const plan = plans.get(id);
       if (plan !== undefined) {
-        const segment = entryOf(this.#segmentsByVni, plan.vni, () => new SegmentClaims(plan.vni));
+        const segment = this.#segmentsByVni.getOrInsertComputed(
+          plan.vni,
+          () => new SegmentClaims(plan.vni),
+        );
         segment.setPlan(plan);
         this.#markedSegments.add(segment);
         this.#segmentsByNetwork.set(id, segment);
@@ -246,8 +252,10 @@ export class IncrementalTables {
   /** Decides again which inputs are refused, and withdraws or restores their claims. */
   #refuseOverflow(): void {
     const services = [...this.#services.values()].sort((a, b) => compareText(a.id, b.id));
-    const placed = [...this.#placed.values()]
+    const placed = this.#placed
+      .values()
       .filter(({ claims }) => typeof claims[0] === 'object')
+      .toArray()
       .sort((a, b) => byPrecedence(a.claims[0] as Claim, b.claims[0] as Claim));
     const usage = new TableUsage(this.#limits);
     const before = this.#refused;

@@ -170,8 +170,10 @@ export function planSegments({
 
 export function selectOwnAddresses(inputs: Pick<OverlayInputs, 'self' | 'ownAddresses'>) {
   const own = new Set([inputs.self.vtep.address, ...inputs.ownAddresses]);
-  const ownAddresses = [...own]
+  const ownAddresses = own
+    .values()
     .filter((address) => parseAddress(address) !== undefined)
+    .toArray()
     .sort()
     .slice(0, OWN_ADDRESSES_MAX);
   return { ownAddresses, refused: own.size - ownAddresses.length };

@@ -1,4 +1,4 @@
-import { entryOf, groupBy } from '../../../base/collections.ts';
+import { groupBy } from '../../../base/collections.ts';
 import {
   ANY_SOURCE,
   type FlowProtocol,
@@ -35,7 +35,7 @@ export class PolicyTable {
   readonly #segments = new Map<number, SegmentPolicy>();
 
   apply(update: PolicyUpdate): void {
-    const at = (vni: number) => entryOf(this.#segments, vni, () => new SegmentPolicy());
+    const at = (vni: number) => this.#segments.getOrInsertComputed(vni, () => new SegmentPolicy());
     for (const { vni, mac } of update.identitiesRemoved) at(vni).peers.delete(mac);
     for (const { vni, identity } of update.policiesRemoved) at(vni).deletePolicy(identity);
     for (const endpoint of update.identitiesSet) at(endpoint.vni).peers.set(endpoint.mac, endpoint);

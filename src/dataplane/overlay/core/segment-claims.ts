@@ -1,10 +1,4 @@
-import {
-  compareText,
-  entryOf,
-  MultiMap,
-  setOrDelete,
-  setSorted,
-} from '../../../base/collections.ts';
+import { compareText, MultiMap, setOrDelete, setSorted } from '../../../base/collections.ts';
 import type { BackendState } from '../../services/balance/backend-set.ts';
 import type { BalanceConfig } from '../../services/balance/config.ts';
 import { TaskSelection } from '../../services/balance/task-selection.ts';
@@ -218,7 +212,7 @@ export class SegmentClaims {
   #setTask(claim: Claim, isPresent: boolean): void {
     if (claim.task === undefined) return;
     const { serviceId, id } = claim.task;
-    const selection = entryOf(this.#tasks, serviceId, () => new TaskSelection<Claim>());
+    const selection = this.#tasks.getOrInsertComputed(serviceId, () => new TaskSelection<Claim>());
     selection.set(id, claim, isPresent);
     this.#marked.tasks.set(serviceId, selection);
   }
@@ -238,11 +232,17 @@ export class SegmentClaims {
 
   #vipOf(serviceId: string): Vip | undefined {
     const claim = this.#vips.get(serviceId);
-    const addresses = [...new Set(claim?.addresses)].filter(
-      (address) =>
-        this.#endpointAt(address) === undefined &&
-        [...this.#servicesByVip.get(address)].every((other) => serviceId <= other),
-    );
+    const addresses = new Set(claim?.addresses)
+      .values()
+      .filter(
+        (address) =>
+          this.#endpointAt(address) === undefined &&
+          this.#servicesByVip
+            .get(address)
+            .values()
+            .every((other) => serviceId <= other),
+      )
+      .toArray();
     if (claim === undefined || addresses.length === 0) return undefined;
     const backends = new Map<string, VipBackend>();
     for (const id of this.#tasks.get(serviceId)?.ids ?? [])

@@ -1,4 +1,3 @@
-import { entryOf } from '../../../base/collections.ts';
 import type { Prng } from '../../../base/prng.ts';
 import type { UplinkReport } from '../../../model/uplinks.ts';
 import { endpointKey } from '../../core/gso-control.ts';
@@ -277,7 +276,7 @@ export class Carrier {
     if (this.#dropsForFault(path)) return;
     if (!path.isAsleep(nowMs) || !path.peer.isLive) return this.#sendData(path, message, nowMs);
     if (this.#held.size >= HELD_PATHS_MAX) return this.#counters.add('limitDrops');
-    const held = entryOf(this.#held, peer, (): Buffer[] => []);
+    const held = this.#held.getOrInsertComputed(peer, (): Buffer[] => []);
     if (held.length >= HELD_FRAMES_MAX) return this.#counters.add('limitDrops');
     held.push(message);
   }

@@ -77,7 +77,10 @@ export class GsoWatch implements Core<GsoInput, GsoReady> {
 
   /** Returns the peers whose check is running, or waits only for another one to end. */
   checking(): string[] {
-    const urgent = [...this.#dueMs].filter(([, dueMs]) => dueMs === URGENT);
+    const urgent = this.#dueMs
+      .entries()
+      .filter(([, dueMs]) => dueMs === URGENT)
+      .toArray();
     return [...this.#running, ...urgent].map(([{ peer }]) => peer);
   }
 

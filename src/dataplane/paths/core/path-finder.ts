@@ -595,7 +595,8 @@ export class PathFinder implements Core<PathInput, PathReady> {
    * Returns the VXLAN paths that were checked longest ago. This core does not see their traffic, so it samples them.
    */
   #leastRecent(count: number): Path[] {
-    return [...this.#paths.values()]
+    return this.#paths
+      .values()
       .filter(
         (path) =>
           this.#isIdle(path) &&
@@ -603,6 +604,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
           path.route.kind === 'vxlan' &&
           path.dueMs > this.#nowMs,
       )
+      .toArray()
       .sort((a, b) => a.searchedMs - b.searchedMs)
       .slice(0, count);
   }
@@ -626,8 +628,10 @@ export class PathFinder implements Core<PathInput, PathReady> {
   /** Returns the peers with a direct path, in an order that all nodes share. */
   #relays(): readonly Path[] {
     const rank = (path: Path) => 2 * Number(path.isBehindNat) + Number(path.remote?.isMetered);
-    this.#rankedRelays ??= [...this.#paths.values()]
+    this.#rankedRelays ??= this.#paths
+      .values()
       .filter(({ peer, state, route }) => peer.isLive && state === 'working' && isDirect(route))
+      .toArray()
       .sort((a, b) => rank(a) - rank(b) || compareText(a.peer.id, b.peer.id));
     return this.#rankedRelays;
   }

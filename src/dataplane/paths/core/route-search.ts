@@ -1,4 +1,3 @@
-import { entryOf } from '../../../base/collections.ts';
 import {
   isSameRoute,
   type PathRoute,
@@ -72,7 +71,11 @@ export class RouteSearch {
       this.isConfirmed = true;
       return this.mode !== 'improve';
     }
-    const score = entryOf(this.#scores, routeKey(route), () => ({ route, wins: 0, lastRound: -1 }));
+    const score = this.#scores.getOrInsertComputed(routeKey(route), () => ({
+      route,
+      wins: 0,
+      lastRound: -1,
+    }));
     // Delayed answers that arrive together count once.
     if (score.lastRound !== this.#round) score.wins += 1;
     score.lastRound = this.#round;
@@ -81,8 +84,10 @@ export class RouteSearch {
 
   /** Returns the probes of the next round, or none if the search is over. */
   nextRound(): readonly RouteAttempt[] {
-    const rivals = [...this.#scores.values()]
+    const rivals = this.#scores
+      .values()
       .filter(({ route, lastRound }) => this.#isWanted(route) && this.#round - lastRound < 3)
+      .toArray()
       .sort((a, b) => this.#compare(a.route, b.route) || b.wins - a.wins);
     const [best] = rivals;
     const mayLeave = this.isConfirmed || this.#misses >= this.#missesMin;

@@ -13,7 +13,6 @@
  * Invariant: a node sends only under a key that the peer has confirmed. Until then it uses the *pair keys*, which both
  * nodes derive from the ring without any message, so no frame waits for the negotiation.
  */
-import { entryOf } from '../../../base/collections.ts';
 import { CIPHERS, type CipherName, type CipherSupport } from '../../core/encryption.ts';
 import { NO_ECHO, SESSION_ECHO_BYTES, type SessionOffer } from '../wire/messages.ts';
 import { type AgreedKeys, type EphemeralKey, Handshake, NO_AGREED_KEYS } from './handshake.ts';
@@ -79,7 +78,10 @@ export class PathSessions {
   }
 
   handshakeWith(peer: string): Handshake {
-    return entryOf(this.#handshakes, peer, () => new Handshake(() => this.#generate(peer)));
+    return this.#handshakes.getOrInsertComputed(
+      peer,
+      () => new Handshake(() => this.#generate(peer)),
+    );
   }
 
   agreedKeys(peer: string): AgreedKeys {

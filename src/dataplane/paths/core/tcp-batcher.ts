@@ -5,7 +5,6 @@
  * immediately; those that follow it wait until the main thread acknowledges the previous batch. The packet thread has
  * no precise timer, so the main thread sets the pace: it delays each acknowledgement by `tcpWindowMs`.
  */
-import { entryOf } from '../../../base/collections.ts';
 import { encodeFrames, FRAME_HEADER_BYTES } from '../../../base/frames.ts';
 
 const WINDOW_MS = { interactive: 2, bulk: 10 };
@@ -34,7 +33,7 @@ export class TcpBatcher {
   /** @returns False if the envelope was dropped, because the main thread has fallen behind. */
   add(peer: string, envelope: Uint8Array): boolean {
     if (this.#queuedBytes + this.#unacknowledgedBytes > PENDING_BYTES_MAX) return false;
-    entryOf(this.#queues, peer, (): Uint8Array[] => []).push(envelope);
+    this.#queues.getOrInsertComputed(peer, (): Uint8Array[] => []).push(envelope);
     this.#queuedBytes += FRAME_HEADER_BYTES + envelope.length;
     return true;
   }

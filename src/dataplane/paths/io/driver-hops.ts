@@ -1,5 +1,4 @@
 import { closeSync } from 'node:fs';
-import { entryOf } from '../../../base/collections.ts';
 import { compareFields } from '../../../base/compare-fields.ts';
 import {
   boundPort,
@@ -114,8 +113,9 @@ export class DriverHops implements EnvelopeOffload {
       receiver !== undefined && boundPort(receiver) === this.#dataPort
         ? receiver
         : this.#rewriter.socketTo(to, nowMs);
-    if (fd === undefined) return entryOf(this.#rawSenders, family, () => this.#addRaw(family));
-    return entryOf(this.#senders, fd, () => {
+    if (fd === undefined)
+      return this.#rawSenders.getOrInsertComputed(family, () => this.#addRaw(family));
+    return this.#senders.getOrInsertComputed(fd, () => {
       setSendOptions(fd, family);
       return this.#io.addSender(fd);
     });
@@ -127,7 +127,7 @@ export class DriverHops implements EnvelopeOffload {
     const key = `${device} ${family.index}`;
     const fd = this.#boundSenders.get(key)?.fd ?? openEnvelopeSocket(family, SOCK.RAW);
     if (fd === -1) return -1;
-    const { sender } = entryOf(this.#boundSenders, key, () => ({
+    const { sender } = this.#boundSenders.getOrInsertComputed(key, () => ({
       fd,
       sender: this.#io.addSender(fd, this.#dataPort),
     }));

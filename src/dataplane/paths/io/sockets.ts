@@ -1,5 +1,4 @@
 import { closeSync } from 'node:fs';
-import { entryOf } from '../../../base/collections.ts';
 import {
   AF,
   attachFilter,
@@ -76,7 +75,7 @@ export class EnvelopeSockets {
     const udpBytes = UDP_HEADER_BYTES + envelope.length;
     if (fd === -1 || udpBytes > UDP_BYTES_MAX) return false;
     if (this.#addresses.size >= ADDRESSES_MAX) this.#addresses.clear();
-    const to = entryOf(this.#addresses, address, () => encodeSocketAddress(address, 0));
+    const to = this.#addresses.getOrInsertComputed(address, () => encodeSocketAddress(address, 0));
     to.writeUInt16BE(isFromDataPort ? 0 : port, 2);
     if (!isFromDataPort)
       return calls().sendto(fd, envelope, envelope.length, 0, to, to.length) >= 0;

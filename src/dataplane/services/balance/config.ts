@@ -66,7 +66,8 @@ export const sameBalance = compareFields<BalanceConfig>({
     ceiling: 'value',
     slowFactor: 'value',
   }),
-  weights: (a, b) => a.size === b.size && [...a].every(([slot, weight]) => b.get(slot) === weight),
+  weights: (a, b) =>
+    a.size === b.size && a.entries().every(([slot, weight]) => b.get(slot) === weight),
 });
 
 /**

@@ -97,9 +97,10 @@ export function listOutliers(
       vni,
       serviceId,
       ejections: ejections + balancer.ejectionsTotal,
-      passedOver: [...backends.keys()].filter(
-        (task) => balancer.isEjected(task) || passedOver.includes(task),
-      ),
+      passedOver: backends
+        .keys()
+        .filter((task) => balancer.isEjected(task) || passedOver.includes(task))
+        .toArray(),
     });
   }
   return [...all.values()];

@@ -1,4 +1,4 @@
-import { entryOf, setOrDelete } from '../../../base/collections.ts';
+import { setOrDelete } from '../../../base/collections.ts';
 import { TaskSelection } from '../balance/task-selection.ts';
 import type { IngressEndpoint } from './published-ports.ts';
 
@@ -52,7 +52,10 @@ export class IngressTasks {
   #select(endpoint: IngressEndpoint | undefined, isPresent: boolean): void {
     if (endpoint === undefined || endpoint.addresses.length === 0) return;
     const { serviceId, taskId } = endpoint;
-    const selection = entryOf(this.#selections, serviceId, (): Selection => new TaskSelection());
+    const selection = this.#selections.getOrInsertComputed(
+      serviceId,
+      (): Selection => new TaskSelection(),
+    );
     selection.set(taskId, endpoint, isPresent);
     this.#changed.set(serviceId, selection);
   }

@@ -1,4 +1,4 @@
-import { entryOf, setOrDelete } from '../../../base/collections.ts';
+import { setOrDelete } from '../../../base/collections.ts';
 import type { Logger } from '../../../base/logger.ts';
 import type { DetectedProblem } from '../../../model/problem-codes.ts';
 import { createProblem, formatProblem } from '../../../model/problem-texts.ts';
@@ -97,7 +97,7 @@ export class NodePorts {
     }
     for (const entry of this.#entries.values()) this.#offload(entry);
     for (const { listener, port } of opened) this.#entries.set(port.key, { listener, port });
-    const ports = [...this.#entries.values()].map(({ port }) => port);
+    const ports = Array.from(this.#entries.values(), ({ port }) => port);
     this.offload?.retainPorts(ports.map(serviceIdOf));
   }
 
@@ -148,7 +148,7 @@ export class NodePorts {
 
   /** Returns whether the proxy has reported on each port, so that the kernel path has them all. */
   get isApplied(): boolean {
-    return [...this.#entries.values()].every(({ state }) => state !== undefined);
+    return this.#entries.values().every(({ state }) => state !== undefined);
   }
 
   problems(): readonly PortProblem[] {
@@ -220,7 +220,7 @@ export class NodePorts {
     const backends = new Map<string, FlowBackend>();
     for (const [key, one] of view.backends) {
       const convert = () => flowBackendOf(one, view.targetsOf(one));
-      backends.set(key, entryOf(cache, one, convert));
+      backends.set(key, cache.getOrInsertComputed(one, convert));
     }
     entry.service = {
       ...serviceIdOf(port),

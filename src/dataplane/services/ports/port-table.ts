@@ -528,10 +528,13 @@ export class PortTable {
     find: (listeners: ReadonlySet<number>) => readonly OpenFlow[],
     nowMs: number,
   ): { total: number; flows: FlowItem[] } {
-    const wanted = [...this.#byNumber.values()].filter(
-      ({ port }) =>
-        service === undefined || service === port.serviceId || service === port.serviceName,
-    );
+    const wanted = this.#byNumber
+      .values()
+      .filter(
+        ({ port }) =>
+          service === undefined || service === port.serviceId || service === port.serviceName,
+      )
+      .toArray();
     const flows = find(new Set(wanted.map(({ number }) => number))).flatMap((flow) => {
       const { listener, ticket, clientAddress, clientPort, startedMs, ...driverFields } = flow;
       const found = this.#byNumber.get(listener);
@@ -570,7 +573,8 @@ export class PortTable {
    */
   stats(executor: 'proxy' | 'kernel' = 'proxy'): readonly PortStats[] {
     const isProxy = executor === 'proxy';
-    return [...this.#byKey.values()].map(
+    return Array.from(
+      this.#byKey.values(),
       ({ port, balancer, refusals, tasks, [executor]: tally }) => ({
         key: port.key,
         serviceId: port.serviceId,
@@ -579,7 +583,7 @@ export class PortTable {
         ...tally,
         ends: { ...tally.ends },
         refusals: isProxy ? { ...refusals } : zeros(REFUSALS),
-        tasks: [...tasks].map(([taskId, counts]) =>
+        tasks: Array.from(tasks, ([taskId, counts]) =>
           isProxy
             ? { taskId, active: balancer.activeOf(taskId), ...counts }
             : { taskId, active: 0, ...newTaskCounts() },

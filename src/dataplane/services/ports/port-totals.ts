@@ -40,7 +40,7 @@ export function addPortStats<Port extends PortStats>(
 ): Port[] {
   const byId = new MultiMap<string, PortStats>();
   for (const other of others) byId.set(idOf(other), other);
-  return ports.map((port) => [...byId.get(idOf(port))].reduce<Port>(add, port));
+  return ports.map((port) => byId.get(idOf(port)).values().reduce<Port>(add, port));
 }
 
 /** What remains after processes have ended: one entry for each port, without gauges. @param ports Oldest first. */

@@ -1,5 +1,5 @@
 import type { BindTo } from '../../../base/address-ranges.ts';
-import { compareText, entryOf, MultiMap } from '../../../base/collections.ts';
+import { compareText, MultiMap } from '../../../base/collections.ts';
 import { OPEN_ACCESS, readAccess } from '../../../model/access-labels.ts';
 import { portKeyOf } from '../../../model/floating-addresses.ts';
 import { invalidLabelWarnings } from '../../../model/label-problems.ts';
@@ -158,7 +158,7 @@ export function withTasks(
   return ports.map((port) =>
     port.mode === 'host'
       ? port
-      : { ...port, ...entryOf(selected, port.serviceId, () => select(port)) },
+      : { ...port, ...selected.getOrInsertComputed(port.serviceId, () => select(port)) },
   );
 }
 

@@ -43,7 +43,7 @@ async function pause(): Promise<void> {
 }
 
 function resume(): void {
-  const escaped = [...stopped.keys()].find((pid) => !isStopped(pid));
+  const escaped = stopped.keys().find((pid) => !isStopped(pid));
   for (const resumeProcess of [...stopped.values()].reverse()) resumeProcess?.();
   limit?.cancel();
   if (escaped !== undefined)

@@ -78,7 +78,7 @@ export class ArchiveCensus {
     this.#entryBytes = bytes;
     const isWholeName = block[PREFIX_OFFSET] === 0 && !pax.has('path');
     if (!isWholeName || !PLAIN_NAME.test(header.name) || bytes > SAMPLE_BYTES_MAX) return;
-    const hasAttributes = [...pax.keys()].some((key) => key.startsWith('SCHILY.'));
+    const hasAttributes = pax.keys().some((key) => key.startsWith('SCHILY.'));
     const samples = this.#samples[hasAttributes ? 'withAttributes' : 'plain'];
     if (samples.length < SAMPLES_MAX) samples.push(`/${header.name}`);
   }

@@ -1,4 +1,3 @@
-import { entryOf } from '../../../base/collections.ts';
 import { listSome } from '../../../base/list-some.ts';
 import { exactly, type Rule, type RuleContext, SWARM } from '../../../health/problems/core/rule.ts';
 import { formatUtc } from '../../../model/cron.ts';
@@ -75,8 +74,10 @@ export const failedBackups: Rule = (context) => {
   const groups = new Map<string | undefined, ItemStatus[]>();
   for (const one of items)
     if (one.failure)
-      entryOf(groups, one.failure.error === common ? undefined : one.service, () => []).push(one);
-  const problems = [...groups].map(([name, failed]) => {
+      groups
+        .getOrInsertComputed(one.failure.error === common ? undefined : one.service, () => [])
+        .push(one);
+  const problems = Array.from(groups, ([name, failed]) => {
     const { error = '', sinceMs } = failed[0]?.failure ?? {};
     return {
       ...createProblem('backup_failed/item', {

@@ -1,5 +1,4 @@
 /** Decides which replicas may replicate one another's data, and therefore belong together in a backup and a restore. */
-import { entryOf } from '../../../base/collections.ts';
 import { declaredClusterKey, deriveMemberKey } from '../../../model/cluster-members.ts';
 import type { ServiceSpec } from '../../../model/service-model.ts';
 import { keyOf, type ReplicaPlan } from './replicas.ts';
@@ -42,8 +41,11 @@ export function listCopiedClusters(plans: readonly ReplicaPlan[], specs: readonl
   );
   const keys = keyClusters(copied, specs, 'declared');
   const clusters = new Map<string | undefined, ReplicaPlan[]>();
-  for (const plan of copied) entryOf(clusters, keys.get(plan.item), () => []).push(plan);
-  return [...clusters.values()].filter(({ length }) => length > 1);
+  for (const plan of copied) clusters.getOrInsertComputed(keys.get(plan.item), () => []).push(plan);
+  return clusters
+    .values()
+    .filter(({ length }) => length > 1)
+    .toArray();
 }
 
 /** Members that share data would pause and resume each other's writers. */

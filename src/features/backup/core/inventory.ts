@@ -154,8 +154,10 @@ class Inventory {
     const existing = new Set(this.#state.services().map(({ spec }) => spec.name));
     return [
       ...[...this.#places].flatMap(([service, places]) => this.#listOfService(service, places)),
-      ...[...this.#pins.values()]
+      ...this.#pins
+        .values()
         .filter(({ service }) => !existing.has(service))
+        .toArray()
         .flatMap((row) => this.#listOfRemoved(row)),
     ].sort((a, b) => compareText(a.service, b.service));
   }
@@ -195,7 +197,7 @@ class Inventory {
       .filter((path) => !declared.some(({ target }) => target === path));
     const mounts = [
       ...declared.filter(holdsData),
-      ...[...new Set(ofImage)].map((target): Mount => ({ type: 'volume', target })),
+      ...Array.from(new Set(ofImage), (target): Mount => ({ type: 'volume', target })),
     ];
     return mounts.map((mount) => ({
       service: spec.name,
@@ -277,7 +279,7 @@ class Inventory {
     if (!isGlobal && !isPinned(spec, row)) {
       // A pinned replica tolerates only the writers that it knows.
       const known = [...sharedWith, ...(readLabel('shoal.volumes.shared-with', spec.labels) ?? [])];
-      return [...others].every((other) => known.includes(other))
+      return others.values().every((other) => known.includes(other))
         ? PIN
         : `${PIN} together with shoal.volumes.shared-with=${[...others].sort().join(',')}`;
     }

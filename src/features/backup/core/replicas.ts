@@ -53,7 +53,7 @@ function listSources(spec: ServiceSpec, pin: Pin, remote: EngineMounts) {
   const current = mounts.filter(({ target }) => !held.some((one) => one.target === target));
   const included = [...held, ...current].filter(({ target }) => !selectsTarget(excluded, target));
   const targets = new Map(included.map(({ source, target }) => [source, target]));
-  return [...targets].map(([source, target]) => {
+  return Array.from(targets, ([source, target]) => {
     const all = included.flatMap((one) => (one.source === source ? one.target : []));
     const isCopied = all.some((one) => selectsTarget(copied, cleanPath(one)));
     const paths = isCopied ? [] : listInnerPaths(spec, all);

@@ -1,4 +1,3 @@
-import { entryOf } from '../../../base/collections.ts';
 import { KEEP_RULES, type Retention } from '../../../model/backup/settings.ts';
 import { formatUtc } from '../../../model/cron.ts';
 import { type Backup, isUsable, listGood, type Snapshot } from './catalog.ts';
@@ -35,7 +34,8 @@ function selectKept(backups: readonly Backup[], keep: Retention): Backup[] {
   const newestFirst = backups.toSorted((a, b) => b.run - a.run);
   const byRule = KEEP_RULES.flatMap((rule) => {
     const periods = new Map<string | number, Backup>();
-    for (const backup of newestFirst) entryOf(periods, PERIOD_OF[rule](backup), () => backup);
+    for (const backup of newestFirst)
+      periods.getOrInsertComputed(PERIOD_OF[rule](backup), () => backup);
     return [...periods.values()].slice(0, keep[rule] ?? 0);
   });
   return [...newestFirst.slice(0, 1), ...byRule];
@@ -45,9 +45,9 @@ function selectKept(backups: readonly Backup[], keep: Retention): Backup[] {
 function selectLastComplete(backups: readonly Backup[], memberCount: number): Backup[] {
   const byRun = new Map<number, Backup[]>();
   for (const one of backups.toSorted((a, b) => b.run - a.run))
-    if (isUsable(one)) entryOf(byRun, one.run, () => []).push(one);
+    if (isUsable(one)) byRun.getOrInsertComputed(one.run, () => []).push(one);
   const isComplete = (run: Backup[]) => new Set(run.map(({ item }) => item)).size === memberCount;
-  return [...byRun.values()].find(isComplete) ?? [];
+  return byRun.values().find(isComplete) ?? [];
 }
 
 /**
@@ -67,7 +67,8 @@ export function selectExpired(
 ): string[] {
   const own = snapshots.filter(({ swarm, era }) => swarm === current.swarm && era === current.era);
   const byItem = new Map<string, Backup[]>();
-  for (const backup of listGood(own)) entryOf(byItem, backup.item, () => []).push(backup);
+  for (const backup of listGood(own))
+    byItem.getOrInsertComputed(backup.item, () => []).push(backup);
   // Doubtful backups do not count against better ones, but expire once those follow them.
   const kept = [...byItem.values()]
     .flatMap((all) => [all, all.filter(isUsable), all.filter(({ doubt }) => !doubt)])

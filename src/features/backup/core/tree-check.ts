@@ -1,5 +1,4 @@
 import * as z from 'zod';
-import { entryOf } from '../../../base/collections.ts';
 import { parseJson } from '../../../base/json.ts';
 
 /** Enough for about three million entries in one directory. */
@@ -39,7 +38,9 @@ export class TreeCheck {
     if (depth === 0 && type !== 'dir' && type !== 'file') return false;
     if (path.includes('\ufffd')) {
       const isLink = type === 'symlink';
-      return entryOf(this.#ambiguous, path, () => isLink) === isLink && this.#remember(path);
+      return (
+        this.#ambiguous.getOrInsertComputed(path, () => isLink) === isLink && this.#remember(path)
+      );
     }
     for (const closed of this.#open.splice(depth + 1))
       for (const one of closed) this.#bytes -= costOf(one);

@@ -35,7 +35,8 @@ export const bindMounted = (store: VolumeStore): VolumeStore => ({
   ...store,
   list: async () =>
     (await store.list()).map((volume) => {
-      const path = volume.isForeign && [...mounted].find(({ name }) => name === volume.name)?.path;
+      const path =
+        volume.isForeign && mounted.values().find(({ name }) => name === volume.name)?.path;
       return path ? { ...volume, boundTo: volume.boundTo ?? path } : volume;
     }),
 });

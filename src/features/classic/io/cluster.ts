@@ -120,7 +120,7 @@ export class ClassicCluster {
 
   /** Whether the container is rescheduled when its node fails. */
   hasPolicy(id: string): boolean {
-    return [...this.#cache.values()].some(({ inspected }) => inspected.get(id)?.body);
+    return this.#cache.values().some(({ inspected }) => inspected.get(id)?.body);
   }
 
   /** Has the next refresh inspect the container again. If its node fails first, it is rescheduled as it was. */

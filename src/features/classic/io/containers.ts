@@ -121,7 +121,10 @@ async function listContainers(
   const all = flagOf(query, 'all') || limit > 0;
   const engineQuery = new URLSearchParams(all ? { all: '1' } : {});
   if (flagOf(query, 'size')) engineQuery.set('size', '1');
-  const engineFilters = [...filters].filter(([key]) => ENGINE_FILTERS.includes(key));
+  const engineFilters = filters
+    .entries()
+    .filter(([key]) => ENGINE_FILTERS.includes(key))
+    .toArray();
   if (engineFilters.length > 0) engineQuery.set('filters', filtersText(engineFilters));
   const answers = await cluster.requireAny({ path: withQuery('/containers/json', engineQuery) });
   const lists = answers.filter(({ status }) => status === 200);

@@ -74,7 +74,10 @@ async function listImages(cluster: ClassicCluster, query: URLSearchParams) {
   const nodes = filters.get('node');
   const engineQuery = new URLSearchParams(query);
   if (nodes !== undefined) {
-    const rest = [...filters].filter(([key]) => key !== 'node');
+    const rest = filters
+      .entries()
+      .filter(([key]) => key !== 'node')
+      .toArray();
     engineQuery.set('filters', JSON.stringify(Object.fromEntries(rest)));
   }
   const answers = await cluster.requireAny({ path: withQuery('/images/json', engineQuery) });

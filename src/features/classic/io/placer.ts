@@ -83,7 +83,7 @@ export class ClassicPlacer {
     const isTaken =
       nodes.some((node) =>
         node.containers.some((one) => one.names.includes(name) && !isLostReplica(node, one)),
-      ) || [...this.#pending.keys()].some(({ names }) => names.includes(name));
+      ) || this.#pending.keys().some(({ names }) => names.includes(name));
     if (isTaken)
       throw conflict(
         `Conflict: The name ${name} is already assigned. You have to delete (or rename) that container to be able to assign ${name} to a container again.`,

@@ -76,8 +76,8 @@ export class Rescheduler {
           problem === undefined || isRestarting === true ? [] : [id],
         ),
     );
-    const isNew = [...failed].some((id) => !this.#failedSinceMs.has(id));
-    const isRecovered = [...this.#failedSinceMs.keys()].some((id) => !failed.has(id));
+    const isNew = failed.values().some((id) => !this.#failedSinceMs.has(id));
+    const isRecovered = this.#failedSinceMs.keys().some((id) => !failed.has(id));
     if (isNew || isRecovered) this.#alertUntilMs = nowMs + SECONDARY_DELAY_MS + ALERT_AFTER_MS;
     for (const id of failed) this.#failedSinceMs.set(id, this.#failedSinceMs.get(id) ?? nowMs);
     for (const id of this.#failedSinceMs.keys())

@@ -104,7 +104,7 @@ export function mergeImages(lists: readonly unknown[]): JsonValue[] {
     RepoTags: unique(first['RepoTags'], other['RepoTags']),
     RepoDigests: unique(first['RepoDigests'], other['RepoDigests']),
   });
-  return [...byId.values()].map((copies) => copies.reduce(merge)).sort(byCreation);
+  return Array.from(byId.values(), (copies) => copies.reduce(merge)).sort(byCreation);
 }
 
 const unique = (a: unknown, b: unknown) => [...new Set([...asTexts(a), ...asTexts(b)])];

@@ -1,6 +1,5 @@
 /** Reads the files of the Container Device Interface, in which vendors say what a task needs for a device. */
 import * as z from 'zod';
-import { entryOf } from '../../../base/collections.ts';
 import { type DeviceMapping, isCdiKind, isCdiName } from '../../../model/device-values.ts';
 import type { Mount } from '../../../model/service-model.ts';
 
@@ -116,7 +115,7 @@ export function groupUnits(devices: readonly CdiDevice[]): string[][] {
     if (isAll(device) && splitKinds.has(kindOf(device))) continue;
     const nodes = device.ownNodes.map(({ source }) => source).sort();
     const key = nodes.length === 0 ? device.name : JSON.stringify([kindOf(device), nodes]);
-    entryOf(units, key, () => []).push(device.name);
+    units.getOrInsertComputed(key, () => []).push(device.name);
   }
   return [...units.values()];
 }

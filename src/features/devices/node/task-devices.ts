@@ -27,7 +27,7 @@ export function withDevices(
   const isPrivileged = readLabel('shoal.privileged', labels);
   if (names.length === 0 && sizeBytes === undefined && !isPrivileged) return task;
 
-  const wanted = [...new Set([...cdiNames, ...listReservedUnits(assigned)])].map((name) => {
+  const wanted = Array.from(new Set([...cdiNames, ...listReservedUnits(assigned)]), (name) => {
     const device = cdi.get(name);
     if (device === undefined) throw new Error(`the CDI device ${name} is missing on this node`);
     return device;
@@ -73,8 +73,10 @@ function hideOthers(
   own: readonly DeviceMapping[],
   cdi: ReadonlyMap<string, CdiDevice>,
 ): DeviceMapping[] {
-  return [...cdi.values()]
+  return cdi
+    .values()
     .filter(({ name }) => isOfKind(name, kind))
+    .toArray()
     .flatMap(({ ownNodes }) => ownNodes)
     .filter(({ source }) => !own.some((node) => node.source === source))
     .map(({ source }) => ({ source: '/dev/null', target: source, permissions: 'rw' }));

@@ -112,12 +112,12 @@ export function checkFleetCapacity(
 
 function groupByNetwork(demands: readonly Demand[]): [NetworkRoom, Demand[]][] {
   const uses = demands.flatMap((demand) =>
-    [...demand.successors.keys()].map((network) => ({ network, demand })),
+    Array.from(demand.successors.keys(), (network) => ({ network, demand })),
   );
-  return [...groupBy(uses, ({ network }) => network)].map(([network, group]) => [
-    network,
-    group.map(({ demand }) => demand),
-  ]);
+  return Array.from(
+    groupBy(uses, ({ network }) => network),
+    ([network, group]) => [network, group.map(({ demand }) => demand)],
+  );
 }
 
 function checkLimits({ limits }: SwarmRoom, demands: readonly Demand[]): string[] {

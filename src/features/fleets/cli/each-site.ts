@@ -24,13 +24,16 @@ export async function forEachSite<Site extends { readonly name: string }, Result
   );
   if (failures.length === 0) return results as Result[];
   failures.sort((a, b) => compareNames(a.site, b.site));
-  const lines = [...groupBy(failures, ({ message }) => message)].map(([message, group]) => {
-    const names = listSome(
-      group.map(({ site }) => site),
-      NAMED_SITES_MAX,
-    );
-    return `${group.length > 1 ? 'sites' : 'site'} ${names}: ${message}`;
-  });
+  const lines = Array.from(
+    groupBy(failures, ({ message }) => message),
+    ([message, group]) => {
+      const names = listSome(
+        group.map(({ site }) => site),
+        NAMED_SITES_MAX,
+      );
+      return `${group.length > 1 ? 'sites' : 'site'} ${names}: ${message}`;
+    },
+  );
   const shown = lines.slice(0, ERRORS_SHOWN_MAX);
   if (failures.length === 1 || lines.length === 1) throw specError('', `${shown[0]}`);
   throw new SiteErrors(shown, failures.length);

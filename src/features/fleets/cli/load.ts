@@ -1,6 +1,6 @@
 /** Loads the compose file once for each site. */
 import { join } from 'node:path';
-import { entryOf, groupBy } from '../../../base/collections.ts';
+import { groupBy } from '../../../base/collections.ts';
 import { compareNames } from '../../../base/compare-names.ts';
 import type { NodeJson } from '../../../cli/client/docker-json.ts';
 import type { Stack } from '../../../cli/compose/convert.ts';
@@ -58,7 +58,7 @@ export async function loadInstances(
     const images = JSON.stringify(
       Object.entries(plain.file.services).map(([key, one]) => [key, one.build && one.image]),
     );
-    const built = await entryOf(missing, images, () =>
+    const built = await missing.getOrInsertComputed(images, () =>
       findMissing(nameInstance(fleet.name, name), plain),
     );
     const loaded = withBuilds(plain, built);

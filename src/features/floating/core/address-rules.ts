@@ -1,6 +1,6 @@
 /** These rules compare what the nodes report about each floating address. */
 
-import { entryOf, groupBy } from '../../../base/collections.ts';
+import { groupBy } from '../../../base/collections.ts';
 import { compareNames } from '../../../base/compare-names.ts';
 import type { Facts, NodeFacts, ServiceFacts } from '../../../health/problems/core/facts.ts';
 import { groupNonListeningTasks, listSiteNodes } from '../../../health/problems/core/port-rules.ts';
@@ -90,7 +90,8 @@ export function describeAddresses(facts: Facts): AddressOverview[] {
   const networksOf = new Map<string, Set<string>>();
   for (const { spec, routes = [] } of facts.routedNetworks ?? [])
     for (const { address } of routes)
-      if (address !== undefined) entryOf(networksOf, address, () => new Set()).add(spec.name);
+      if (address !== undefined)
+        networksOf.getOrInsertComputed(address, () => new Set()).add(spec.name);
   return gather(facts, networksOf.keys())
     .map((one) => ({
       address: one.address,

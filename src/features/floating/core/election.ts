@@ -1,4 +1,3 @@
-import { entryOf } from '../../../base/collections.ts';
 import type { Core } from '../../../base/core.ts';
 import type { FloatingMessage } from '../wire/messages.ts';
 import { Candidate, type CandidateInputs, type CandidateOutbox, rankOf } from './candidate.ts';
@@ -90,8 +89,7 @@ export class AddressElection implements Core<ElectionInput, CandidateOutbox> {
     for (const candidate of this.#listOn(link)) candidate.onFrame(nowMs);
     for (const entry of entries)
       this.#find(link, entry.address)?.onEntry({ node, mac }, entry, nowMs);
-    const receipts = entryOf(
-      this.#receipts,
+    const receipts = this.#receipts.getOrInsertComputed(
       link,
       () => new Receipts(this.#self, rankOf(this.#self, link)),
     );
@@ -124,7 +122,10 @@ export class AddressElection implements Core<ElectionInput, CandidateOutbox> {
   }
 
   #listOn(link: string): Candidate[] {
-    return [...this.candidates.values()].filter(({ inputs }) => inputs.link === link);
+    return this.candidates
+      .values()
+      .filter(({ inputs }) => inputs.link === link)
+      .toArray();
   }
 
   #find(link: string, address: string): Candidate | undefined {

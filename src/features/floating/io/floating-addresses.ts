@@ -235,7 +235,7 @@ export class FloatingAddresses {
       findSubnets(address, all).map((a) => a.index),
     );
     const found = await Promise.all(
-      [...new Set([LOOPBACK_INDEX, ...indexes])].map((index) => findLink(this.#netlink, index)),
+      Array.from(new Set([LOOPBACK_INDEX, ...indexes]), (index) => findLink(this.#netlink, index)),
     );
     const links = found.flatMap((link) => (link && !isShoalLink(link.name) ? link : []));
     this.#present = all.filter(({ isFloating }) => isFloating);
@@ -288,7 +288,7 @@ export class FloatingAddresses {
     const onLinks = addresses.flatMap(({ address, mode }) => (mode === 'link' ? address : []));
     const byLink = groupBy(onLinks, (address) => this.#sites.get(address)?.link);
     for (const [name, port] of this.#ports) {
-      if ([...byLink.keys()].some((link) => link && port.isOn(link))) continue;
+      if (byLink.keys().some((link) => link && port.isOn(link))) continue;
       port.close();
       this.#ports.delete(name);
     }

@@ -1,4 +1,4 @@
-import { entryOf, groupBy, MultiMap } from '../../../base/collections.ts';
+import { groupBy, MultiMap } from '../../../base/collections.ts';
 import { withoutPrefix } from '../../../base/ip-address.ts';
 import type { Logger } from '../../../base/logger.ts';
 import type { Listeners } from '../../../data-process/listeners.ts';
@@ -167,9 +167,9 @@ export class FloatingRows {
     const byAddress = new Map<string, MultiMap<string, Port>>();
     for (const port of this.#ports)
       for (const address of port.floating?.addresses ?? [])
-        entryOf(byAddress, address, () => new MultiMap()).set(port.serviceId, port);
+        byAddress.getOrInsertComputed(address, () => new MultiMap()).set(port.serviceId, port);
     const sources = this.#listRouteSources();
-    for (const address of sources) entryOf(byAddress, address, () => new MultiMap());
+    for (const address of sources) byAddress.getOrInsertComputed(address, () => new MultiMap());
     const dependenciesOf = this.#readDependencies();
     return Array.from(byAddress, ([address, services]): WantedAddress => {
       const ids = [...services.keys()];
@@ -177,7 +177,10 @@ export class FloatingRows {
       const isServed = (id: string) =>
         this.#ready.get(id)?.size !== 0 &&
         reachOf(id) !== 'silent' &&
-        [...services.get(id)].every(({ key }) => openAt.get(key)?.includes(address));
+        services
+          .get(id)
+          .values()
+          .every(({ key }) => openAt.get(key)?.includes(address));
       const served = ingress === undefined ? [] : ids.filter(isServed);
       const isGateway = sources.has(address) && !this.#options.isRouteBlocked(address);
       return {

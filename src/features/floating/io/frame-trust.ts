@@ -1,4 +1,4 @@
-import { dropOldest, entryOf } from '../../../base/collections.ts';
+import { dropOldest } from '../../../base/collections.ts';
 import { type Signer, signerOf, verifierOf } from '../../../base/io/ed25519.ts';
 import { TokenBucket } from '../../../dataplane/core/token-bucket.ts';
 import type { ClaimKind } from '../../../model/trust.ts';
@@ -94,7 +94,7 @@ function verify(publicKey: string, frame: Buffer, signature: Buffer): boolean {
 }
 
 function remember<Value>(cache: Map<string, Value>, key: string, compute: () => Value): Value {
-  const value = entryOf(cache, key, compute);
+  const value = cache.getOrInsertComputed(key, compute);
   dropOldest(cache, REMEMBERED_MAX);
   return value;
 }

@@ -100,7 +100,7 @@ export function buildCaddyConfig(input: CaddyInput, known: readonly NewerSetting
   const pems = new Map(
     sites.flatMap(({ certificate: one }) => (one ? [[one.chainPem, one.keyPem]] : [])),
   );
-  const loaded = [...pems].map(([certificate, key]) => ({
+  const loaded = Array.from(pems, ([certificate, key]) => ({
     certificate,
     key,
     tags: deriveTags(certificate),
@@ -275,7 +275,7 @@ function protect(site: ServedSite): Json[] {
     return { ...below(path), handle: [...findClient(route), subroute(refusal)] };
   });
   // A request has one password, and Caddy takes only the first route of a group.
-  const logins = [...site.accounts].map(([path, accounts]) => ({
+  const logins = Array.from(site.accounts, ([path, accounts]) => ({
     ...below(path),
     group: 'login',
     handle: [askForPassword(site, accounts)],

@@ -296,16 +296,19 @@ export const HTTP_RULES: Rules = {
   },
   http_proxy_unconfigured: (context) => findUnconfigured(context, context.isPublic),
   route_unserved: (context) =>
-    [...groupBy(context.http?.routes ?? [], ({ service }) => service)].map(([name, routes]) => {
-      const cause = routes.map((route) => findRouteFault(context, route)).find(Boolean);
-      if (cause === undefined) return undefined;
-      const serviceId = context.services.find((one) => one.name === name)?.id;
-      const isPrivate = context.isPublic && cause.since === undefined;
-      return {
-        ...cause,
-        ...createHttpProblem('route_unserved/listed', { serviceId, name, cause, isPrivate }),
-      };
-    }),
+    Array.from(
+      groupBy(context.http?.routes ?? [], ({ service }) => service),
+      ([name, routes]) => {
+        const cause = routes.map((route) => findRouteFault(context, route)).find(Boolean);
+        if (cause === undefined) return undefined;
+        const serviceId = context.services.find((one) => one.name === name)?.id;
+        const isPrivate = context.isPublic && cause.since === undefined;
+        return {
+          ...cause,
+          ...createHttpProblem('route_unserved/listed', { serviceId, name, cause, isPrivate }),
+        };
+      },
+    ),
 };
 
 /** Returns why some clients do not reach a working proxy. */

@@ -1,6 +1,5 @@
 /** This file finds the certificates and accounts that the labels `shoal.http.*` name in secrets. */
 
-import { entryOf } from '../../../base/collections.ts';
 import type { AssignedCertificate } from '../../../control/index.ts';
 import type { ReadonlyState, SecretRow } from '../../../control/store/index.ts';
 import {
@@ -35,8 +34,9 @@ const assigned = new WeakMap<ReadonlyState, { version: number; all: AssignedCert
 
 function read(secrets: readonly SecretRow[]): OwnCertificate | string {
   const [first] = secrets;
-  const known = first === undefined ? new Map() : entryOf(parsed, first, () => new Map());
-  return entryOf(known, secrets.map(({ id }) => id).join(), () =>
+  const known =
+    first === undefined ? new Map() : parsed.getOrInsertComputed(first, () => new Map());
+  return known.getOrInsertComputed(secrets.map(({ id }) => id).join(), () =>
     readOwnCertificate(secrets.map(({ data }) => Buffer.from(data, 'base64'))),
   );
 }

@@ -1,5 +1,4 @@
 /** Revokes the ordered certificates that no proxy serves any more, so a revocation never takes a site down. */
-import { entryOf } from '../../../base/collections.ts';
 import { errorMessage } from '../../../base/error.ts';
 import { timeoutSignal } from '../../../base/io/timeout-signal.ts';
 import type { ManagerParts } from '../../../control/index.ts';
@@ -65,7 +64,9 @@ function openIssuers({ settings, account }: IssuanceView) {
   const clients = new Map<string, ReturnType<typeof connect>>();
   return async (certificate: IssuedCertificate) => {
     const { directory } = certificate;
-    await (await entryOf(clients, directory, () => connect(directory))).revoke(certificate);
+    await (await clients.getOrInsertComputed(directory, () => connect(directory))).revoke(
+      certificate,
+    );
   };
 }
 

@@ -1,6 +1,5 @@
 import { randomInt } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
-import { entryOf } from '../../../base/collections.ts';
 import { coalesce } from '../../../base/io/coalesce.ts';
 import { Prng } from '../../../base/prng.ts';
 import type { ManagerParts, OwnClock } from '../../../control/index.ts';
@@ -172,8 +171,7 @@ export class UpdateWatch {
       isRollback: isRollingBack(service),
       isHeld: service.updateStatus?.hold !== undefined,
     };
-    const comparison = entryOf(
-      this.#comparisons,
+    const comparison = this.#comparisons.getOrInsertComputed(
       nameAttempt(service),
       () => new VersionComparison(start, nowMs),
     );
@@ -193,7 +191,7 @@ export class UpdateWatch {
       // A swarm that is not fully upgraded keeps the protection that it had.
       prefersRollback: !isSupported || service.spec.update?.failureAction === 'rollback',
     };
-    const opinion = entryOf(this.#opinions, comparison, () => new SecondOpinion());
+    const opinion = this.#opinions.getOrInsertComputed(comparison, () => new SecondOpinion());
     let decision = comparison.step(seen, nowMs);
     if (decision.action === 'rollback' && !this.#corroborate(service, tasks, counts, opinion))
       decision = { action: 'hold', cause: 'unconfirmed' };

@@ -55,7 +55,10 @@ export function warnOfWideKey(state: ReadonlyState, { name, labels, task }: Serv
     // A hostname is placed on a node only if all its services are.
     const placed = new Set([...own, ...listHosts(true)]);
     for (const host of listHosts(false)) placed.delete(host);
-    const others = [...covered].filter((one) => !placed.has(one));
+    const others = covered
+      .values()
+      .filter((one) => !placed.has(one))
+      .toArray();
     if (others.length > 0 && own.some((host) => placed.has(host)))
       return [
         `the TLS key of ${name} goes to the untrusted node ${node.description.hostname}, and is also valid for ${listSome(others, NAMED_MAX)}: give ${name} a certificate for its own names only, or remove shoal.http.certificate to have one ordered`,

@@ -165,7 +165,10 @@ export class CaddyTask {
       runFolder: RUN_FOLDER,
     });
     const needed = new Set(sites.flatMap(({ routes }) => routes.map((one) => one.networkId)));
-    const missingNetworkIds = [...needed].filter((one) => !networkIds.has(one));
+    const missingNetworkIds = needed
+      .values()
+      .filter((one) => !networkIds.has(one))
+      .toArray();
     if (result.kind === 'loaded') this.status = { digest: digestSites(sites), missingNetworkIds };
     else {
       this.status = { ...this.status, missingNetworkIds };

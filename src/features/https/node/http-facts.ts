@@ -1,5 +1,4 @@
 import type { SwarmView } from '../../../agent/swarm/swarm-view.ts';
-import { entryOf } from '../../../base/collections.ts';
 import { newId } from '../../../base/io/ids.ts';
 import { LISTED_MAX, type NodeReport } from '../../../health/problems/index.ts';
 import { ListenWatch } from '../../../health/problems/node/listen-watch.ts';
@@ -35,7 +34,10 @@ export function reportHttp(
     const { labels = {} } = swarm.assignments.services.find(({ id }) => id === service?.id) ?? {};
     return listRoutedPorts(labels).map(({ port, otherPorts = [] }) => [port, ...otherPorts]);
   };
-  const watch = entryOf(routedTasks, proxies, () => new ListenWatch(listPorts, { isProbed: true }));
+  const watch = routedTasks.getOrInsertComputed(
+    proxies,
+    () => new ListenWatch(listPorts, { isProbed: true }),
+  );
   const deafRoutes = watch.find(swarm, new Set());
   return { ...(deafRoutes.length > 0 && { deafRoutes }), ...reportProxies(proxies, swarm) };
 }

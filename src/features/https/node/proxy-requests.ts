@@ -2,7 +2,7 @@ import { createSocket, type Socket as UdpSocket } from 'node:dgram';
 import { Socket } from 'node:net';
 import { askTask } from '../../../agent/readiness/ask-task.ts';
 import { attempt } from '../../../base/attempt.ts';
-import { entryOf, groupBy } from '../../../base/collections.ts';
+import { groupBy } from '../../../base/collections.ts';
 import { errorMessage } from '../../../base/error.ts';
 import { waitAtMost } from '../../../base/io/wait-at-most.ts';
 import type { Logger } from '../../../base/logger.ts';
@@ -216,7 +216,10 @@ export class ProxyRequests {
     this.#exempt ??= new Set(
       this.#assignments().services.flatMap(({ id, labels }) => (usesHeuristics(labels) ? [] : id)),
     );
-    const visitors = entryOf(this.#visitors, this.#counterOf(route), () => new VisitorOutcomes());
+    const visitors = this.#visitors.getOrInsertComputed(
+      this.#counterOf(route),
+      () => new VisitorOutcomes(),
+    );
     const outcome = visitors.classify(request, route, !this.#exempt.has(route.serviceId), endMs);
     if (visitors.takeLoopProbe(endMs)) void this.#probeLoop(route, request, visitors);
     return outcome;
@@ -245,7 +248,7 @@ export class ProxyRequests {
   }
 
   #counterOf({ serviceName }: HttpRoute): RequestCounter {
-    return entryOf(this.counters, serviceName, () => new RequestCounter());
+    return this.counters.getOrInsertComputed(serviceName, () => new RequestCounter());
   }
 
   #probe(netns: string, route: HttpRoute): Promise<unknown> {

@@ -18,7 +18,7 @@ export function addRequestMetrics(metrics: Metrics, own: () => ProxyRequests | u
     'shoal_http_stalled_requests{service}',
     "Requests in this node's HTTP proxy that have waited 10 s for a service that answers nothing.",
     ({ counters, stalls }) =>
-      [...counters.keys()].map((service) => [service, stalls.get(service) ?? 0]),
+      Array.from(counters.keys(), (service) => [service, stalls.get(service) ?? 0]),
   );
   metrics.add({
     name: 'shoal_http_request_duration_seconds',

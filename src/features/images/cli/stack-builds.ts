@@ -1,4 +1,3 @@
-import { entryOf } from '../../../base/collections.ts';
 import { errorMessage } from '../../../base/error.ts';
 import { containerOf, type Json, withContainer } from '../../../cli/client/docker-json.ts';
 import type { SwarmApi } from '../../../cli/client/swarm-api.ts';
@@ -71,7 +70,7 @@ export async function supplyImages(
   for (const service of planned) {
     const platform = platforms.get(service);
     const local = await (platform ? images.build(service, platform) : images.find(service));
-    if (local !== undefined) entryOf(users, local, () => []).push(service);
+    if (local !== undefined) users.getOrInsertComputed(local, () => []).push(service);
   }
   const specs = new Map<string, Json>();
   for (const [local, services] of users)
@@ -101,7 +100,10 @@ function platformFor(
 
 function warnOfOtherPlatforms(session: ImageSession, service: StackService, platform: string) {
   const counts = countPlatforms(session.nodes, placementOf(service.spec)?.Constraints);
-  const others = [...counts.keys()].filter((one) => one !== withoutVariant(platform));
+  const others = counts
+    .keys()
+    .filter((one) => one !== withoutVariant(platform))
+    .toArray();
   if (others.length > 0)
     session.warn(
       `${service.where}: its image is for ${platform}, so no task runs on ${others.join(' or ')}: use a registry for an image of several platforms`,
@@ -136,7 +138,7 @@ class LocalImages {
     if (image === undefined) return void print(`${name} is not in ${engine.name}: nodes pull it`);
     const platform = platformFor(this.#session, service, [], platformOf(image));
     const create = () => ({ image, platform, name: shortImageName(name) });
-    return entryOf(this.#known, hashOf(platform, image.Id), create);
+    return this.#known.getOrInsertComputed(hashOf(platform, image.Id), create);
   }
 
   async build(service: StackService, platform: string): Promise<Local> {

@@ -67,7 +67,7 @@ export function listNeededImages(state: SwarmState): string[] {
 /** Includes an uploaded image for the HTTP proxy, which has no service until the first hostname is deployed. */
 export function listBuiltImages(state: SwarmState): string[] {
   const proxyImage = readLabel('shoal.http.image', state.cluster().spec.labels) ?? '';
-  return [...new Set([...listNeededImages(state), proxyImage])].filter(isBuiltImage);
+  return new Set([...listNeededImages(state), proxyImage]).values().filter(isBuiltImage).toArray();
 }
 
 const listSpareHolders = (state: SwarmState, image: string) =>
@@ -132,16 +132,20 @@ export function findSources(
     .filter(({ nodeId, status }) => nearIds.has(nodeId) && !status.container)
     .filter(({ status }) => !isTerminal(status.state))
     .sort(byAge);
-  const rivals = [...new Set(waiting.map(({ nodeId }) => String(nodeId)))]
+  const rivals = new Set(waiting.map(({ nodeId }) => String(nodeId)))
+    .values()
     .filter((id) => !holders.includes(id))
+    .toArray()
     .slice(0, RIVALS_MAX);
   const keepers = isBuiltImage(image)
     ? listReplicaHolders(state).map(({ id }) => id)
     : listSpareHolders(state, image);
   const spare = usable.filter(({ id }) => keepers.includes(id));
   const rest = nodes.filter((node) => isNear(node) || !isBehindMeter(node));
-  const others = [...new Set([...spare, ...rest.filter(isNear), ...rest].map(({ id }) => id))]
+  const others = new Set([...spare, ...rest.filter(isNear), ...rest].map(({ id }) => id))
+    .values()
     .filter((id) => !holders.includes(id) && !rivals.includes(id))
+    .toArray()
     .slice(0, OTHERS_MAX);
   return { holders, rivals, others };
 }

@@ -161,7 +161,7 @@ export class Fetch {
     if (!this.#hasBegun) return false;
     // A pull that is still there was interrupted.
     if (this.#pull !== undefined) return true;
-    const isLinkDown = [...this.#failures.values()].some(({ isTransient }) => isTransient);
+    const isLinkDown = this.#failures.values().some(({ isTransient }) => isTransient);
     return this.#diskError === undefined && (this.#isIncomplete || isLinkDown);
   }
 
@@ -459,7 +459,7 @@ export class Fetch {
 
   #notFound(): Error {
     const { image } = this.#order;
-    const failures = [...this.#failures.values()].map(({ reason }) => reason);
+    const failures = Array.from(this.#failures.values(), ({ reason }) => reason);
     const reasons = [...(this.#doubt ? [this.#doubt] : []), ...failures].slice(0, REASONS_MAX);
     const why = reasons.length === 0 ? '' : ` (${reasons.join('; ')})`;
     if (parseBuiltImage(image) !== undefined)

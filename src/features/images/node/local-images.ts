@@ -248,6 +248,6 @@ export async function* packBlobIndex(
   };
   files.set('index.json', JSON.stringify({ schemaVersion: 2, manifests: [index] }));
   yield encodeTar(
-    [...files].map(([name, text]) => ({ name, mode: 0o644, content: Buffer.from(text) })),
+    Array.from(files, ([name, text]) => ({ name, mode: 0o644, content: Buffer.from(text) })),
   );
 }

@@ -70,8 +70,10 @@ export function formatOverride(
     const stack = labels.services.get(name)?.[NAMESPACE_LABEL];
     return stack !== undefined && name.startsWith(`${stack}_`) ? stack : '';
   };
-  const names = [...labels.services.keys()]
+  const names = labels.services
+    .keys()
     .filter((name) => (options.stack ?? stackOf(name)) === stackOf(name))
+    .toArray()
     .sort(compareNames);
   const stacks = groupBy(names, stackOf);
   const loose = (stacks.get('') ?? []).flatMap((name) => {

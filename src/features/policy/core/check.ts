@@ -208,9 +208,9 @@ function findOnOverlay(
     subnets.get(one)?.some((cidr) => coversAddress(cidr, address)),
   );
   if (network === undefined) return undefined;
-  const owner = [...services.values()].find(
-    ({ addresses, networks }) => networks.includes(network) && addresses.includes(address),
-  );
+  const owner = services
+    .values()
+    .find(({ addresses, networks }) => networks.includes(network) && addresses.includes(address));
   return owner === undefined
     ? `${address} is on the network ${network.name}, where rules match names, not addresses: specify its service, or container:NAME`
     : { kind: 'service', name: owner.name };

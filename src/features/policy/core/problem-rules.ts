@@ -64,11 +64,14 @@ function describeFlows({ service, flows, isPublic }: Refused, verdict: RefusedFl
   const shown = flows.filter(({ isOutside }) => !(isOutside && isPublic));
   return {
     text: `${subject} ${verdict === 'denied' ? 'denies' : 'would deny'} flows ${directions}`,
-    evidence: [...groupBy(shown, ({ text }) => text)].map(([text, same]) => {
-      const count = same.reduce((sum, flow) => sum + flow.count, 0);
-      const lastMs = Math.min(...same.map(({ lastAgeMs }) => lastAgeMs));
-      return `${text}: ${count > 0 ? `${counted(count, 'flow')}, the last` : 'seen'} ${formatSpan(lastMs)} ago`;
-    }),
+    evidence: Array.from(
+      groupBy(shown, ({ text }) => text),
+      ([text, same]) => {
+        const count = same.reduce((sum, flow) => sum + flow.count, 0);
+        const lastMs = Math.min(...same.map(({ lastAgeMs }) => lastAgeMs));
+        return `${text}: ${count > 0 ? `${counted(count, 'flow')}, the last` : 'seen'} ${formatSpan(lastMs)} ago`;
+      },
+    ),
     remedy: `see 'shoal flows --verdict ${verdict}${filter}'; if they are wanted, allow them in ${listWords([...labels])} of ${service ?? 'the network or the swarm'}`,
   };
 }
@@ -115,12 +118,15 @@ const refusedFlows =
         flow.verdict === verdict ? { node, flow } : [],
       ),
     );
-    return [...groupBy(all, ({ flow }) => flow.service)].map(([service, group]) => ({
-      ...describe({ ...context, service, flows: group.map(({ flow }) => flow) }),
-      object: service === undefined ? SWARM : { kind: 'service', name: service },
-      nodes: group.map(({ node }) => node),
-      since: earliest(group.map(({ node, flow }) => sinceAge(context, node, flow.since))),
-    }));
+    return Array.from(
+      groupBy(all, ({ flow }) => flow.service),
+      ([service, group]) => ({
+        ...describe({ ...context, service, flows: group.map(({ flow }) => flow) }),
+        object: service === undefined ? SWARM : { kind: 'service', name: service },
+        nodes: group.map(({ node }) => node),
+        since: earliest(group.map(({ node, flow }) => sinceAge(context, node, flow.since))),
+      }),
+    );
   };
 
 /**

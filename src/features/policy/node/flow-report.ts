@@ -1,5 +1,5 @@
 import type { SwarmView } from '../../../agent/swarm/swarm-view.ts';
-import { entryOf, groupBy } from '../../../base/collections.ts';
+import { groupBy } from '../../../base/collections.ts';
 import {
   type Facts,
   type GuardedClient,
@@ -77,8 +77,7 @@ export function reportGuardedClients(
   const isGuarded = (edge: Edge) =>
     !edge.destination.startsWith(OUTSIDE) &&
     edge.source !== 'unknown' &&
-    entryOf(
-      guarded,
+    guarded.getOrInsertComputed(
       `${edge.network} ${edge.destination}`,
       () => evaluate({ ...edge, source: 'unknown', protocol: 'other', port: 0 }) === 'denied',
     );

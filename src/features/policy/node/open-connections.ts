@@ -2,7 +2,7 @@ import { setImmediate } from 'node:timers/promises';
 import type { OwnEndpoint } from '../../../agent/swarm/own-records.ts';
 import type { SwarmView } from '../../../agent/swarm/swarm-view.ts';
 import { attempt } from '../../../base/attempt.ts';
-import { entryOf, groupBy } from '../../../base/collections.ts';
+import { groupBy } from '../../../base/collections.ts';
 import { withoutPrefix } from '../../../base/ip-address.ts';
 import { currentIdentityOf } from '../../../data-process/namespaces.ts';
 import { listTcpConnections, type TcpConnections } from '../../../dataplane/io/index.ts';
@@ -62,7 +62,9 @@ export async function listOpenEdges({
       const { networkId } = record;
       const flow = {
         network: networks.get(networkId) ?? '',
-        source: entryOf(owners, networkId, () => listOwners(networkId)).get(remote) ?? 'unknown',
+        source:
+          owners.getOrInsertComputed(networkId, () => listOwners(networkId)).get(remote) ??
+          'unknown',
         destination: keyOf(record),
         protocol: 'tcp',
         port,
@@ -72,7 +74,7 @@ export async function listOpenEdges({
       edges.set(formatEdgeKey(edge), { ...edge, count: 0, open, firstAgeMs: 0, lastAgeMs: 0 });
     }
   }
-  return [...edges.values()].filter(isUsersFlow).slice(0, EDGES_MAX);
+  return edges.values().filter(isUsersFlow).toArray().slice(0, EDGES_MAX);
 }
 
 /** Returns none if the task has just ended. */

@@ -176,12 +176,16 @@ export class PolicyRows implements TableFollower {
   #writeIdentity({ vni, mac }: Place, tables: TablesChange['tables']): void {
     const key = macKey({ vni, mac });
     const entry = tables.segments.get(vni)?.fdb.get(mac as Mac);
-    const holders = [...this.#claimsByMac.get(key)].filter(
-      ({ identityMac, isLocal }) =>
-        entry?.isStatic === false &&
-        entry.identityMac === identityMac &&
-        isLocal === (entry.port !== undefined),
-    );
+    const holders = this.#claimsByMac
+      .get(key)
+      .values()
+      .filter(
+        ({ identityMac, isLocal }) =>
+          entry?.isStatic === false &&
+          entry.identityMac === identityMac &&
+          isLocal === (entry.port !== undefined),
+      )
+      .toArray();
     const [identity, other] = new Set(holders.map((holder) => holder.identity));
     const parsed = parsePolicyIdentity(identity ?? '');
     const stack =

@@ -67,12 +67,15 @@ export function rateExits(
     const state = host.defaultExit?.hasCarrier ? 'ready' : 'no_route';
     return { state, pins: {}, guards: [] };
   }
-  const inner = [...new Set([...host.destinations, ...Object.keys(before)])].filter(
-    (one) =>
-      one !== prefix &&
-      isPrefixWithin(one, prefix) &&
-      !holes.some((hole) => isPrefixWithin(one, hole)),
-  );
+  const inner = new Set([...host.destinations, ...Object.keys(before)])
+    .values()
+    .filter(
+      (one) =>
+        one !== prefix &&
+        isPrefixWithin(one, prefix) &&
+        !holes.some((hole) => isPrefixWithin(one, hole)),
+    )
+    .toArray();
   const isSimple = inner.length <= INNER_ROUTES_MAX;
   const subnets = isSimple ? [prefix, ...inner.sort()] : [prefix];
   const parts = subnets

@@ -48,7 +48,10 @@ export class FirewallCheck {
       if (one.kind === 'reply') this.#onReply(one, nowMs);
       else if (this.#onRequest(one)) hasNewDrop = true;
     for (const hasPassed of [false, true]) {
-      const group = [...this.#seen].filter(([, one]) => one.hasPassed === hasPassed);
+      const group = this.#seen
+        .entries()
+        .filter(([, one]) => one.hasPassed === hasPassed)
+        .toArray();
       for (const [key] of group.slice(0, -DESTINATIONS_MAX)) this.#seen.delete(key);
     }
     if (nowMs - (this.#droppedReply?.atMs ?? nowMs) > REPLY_MEMORY_MS)

@@ -41,8 +41,10 @@ export class RouteClients {
   }
 
   listHidden(networkId: string, prefix: string): string[] {
-    const others = [...this.#applied.values()]
+    const others = this.#applied
+      .values()
       .filter(({ links }) => links.some((link) => link.networkId === networkId))
+      .toArray()
       .flatMap((one) => one.others);
     return findHiddenSubnets(prefix, [...new Set(others)], this.#egress.subnet);
   }

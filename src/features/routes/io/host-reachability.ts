@@ -64,7 +64,11 @@ export class RoutingReader {
           ? subnetOfCidr(destination)
           : [],
       ),
-      uplinks: [...new Set(uplinks)].filter((name) => name !== 'lo' && !isShoalLink(name)).sort(),
+      uplinks: new Set(uplinks)
+        .values()
+        .filter((name) => name !== 'lo' && !isShoalLink(name))
+        .toArray()
+        .sort(),
       prefixes: prefixes.join(),
       expiresMs:
         performance.now() + (all.length - ROUTES_WITHOUT_PAUSE) * LISTING_PAUSE_MS_PER_ROUTE,

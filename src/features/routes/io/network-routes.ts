@@ -41,7 +41,10 @@ export class NetworkRoutes {
     });
     const running = this.#running;
     if (has('routedNetworks')) running.readNetworks();
-    const isFiltering = [...rows.of('gateways').values()].some(({ reach }) => reach);
+    const isFiltering = rows
+      .of('gateways')
+      .values()
+      .some(({ reach }) => reach);
     const hasNewSenders = isFiltering && has('identities');
     if (
       hasNewSenders ||

@@ -121,7 +121,12 @@ export class RunningRoutes {
   #onMessage(node: string, message: GatewayMessage): void {
     const { vni } = message;
     if (message.kind === 'report') this.#driver.input({ ...message, node });
-    else if ([...this.#options.rows.of('routedNetworks').values()].some((one) => one.vni === vni)) {
+    else if (
+      this.#options.rows
+        .of('routedNetworks')
+        .values()
+        .some((one) => one.vni === vni)
+    ) {
       this.#subscribers.onQuery(node, vni, nowMs(), message.mayRest);
       this.#report(node, vni);
     }

@@ -44,7 +44,10 @@ export class RouteRows implements TableFollower {
   }
 
   networksChanged(): void {
-    this.#networks = [...this.#sources.networks.values()].filter((n) => readRoutes(n).length > 0);
+    this.#networks = this.#sources.networks
+      .values()
+      .filter((n) => readRoutes(n).length > 0)
+      .toArray();
   }
 
   setService(before: ServiceEntry | undefined, after: ServiceEntry | undefined): void {
@@ -99,7 +102,7 @@ export class RouteRows implements TableFollower {
       ),
     );
     for (const name of this.#removed.keys())
-      if (![...this.#endpoints.values()].some(({ service }) => service?.name === name))
+      if (!this.#endpoints.values().some(({ service }) => service?.name === name))
         this.#removed.delete(name);
   }
 
@@ -172,7 +175,12 @@ export class RouteRows implements TableFollower {
     const present = new Set<string | undefined>();
     for (const one of this.#endpoints.values())
       if (one.networkId === networkId) present.add(one.service?.name);
-    const labelsByName = new Map([...this.#removed].filter(([name]) => present.has(name)));
+    const labelsByName = new Map(
+      this.#removed
+        .entries()
+        .filter(([name]) => present.has(name))
+        .toArray(),
+    );
     for (const { name, labels, networks } of services)
       if (present.has(name) || networks.some(({ target }) => target === networkId))
         labelsByName.set(name, labels);

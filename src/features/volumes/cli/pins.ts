@@ -68,7 +68,7 @@ export async function setPins(
   const group = findPins(all, reference).length > 0 ? findGroup(all, reference) : [];
   if (group.length === 0 && (await acceptGlobal(client, reference, node, options))) return;
   const replicas = group.length > 0 ? group : [parseReplica(reference)];
-  const names = [...new Set(group.flatMap(({ data }) => data))].filter(isVolumeName);
+  const names = new Set(group.flatMap(({ data }) => data)).values().filter(isVolumeName).toArray();
   if (group[0]?.nodeId !== node.id) {
     const [other] = names
       .flatMap((name) => listPins(all, node.id, name))
@@ -146,7 +146,7 @@ function describeLoss(group: readonly ListedPin[], node: VolumeNode) {
   const isHome = group[0]?.nodeId === node.id;
   const isRunning = (name: string) =>
     isHome && node.volumes.some((one) => one.name === name && one.users.length > 0);
-  const names = [...new Set(group.flatMap(({ data }) => data))].filter(isVolumeName);
+  const names = new Set(group.flatMap(({ data }) => data)).values().filter(isVolumeName).toArray();
   const missing = names.filter((name) => find(name) === undefined && !isRunning(name));
   return missing.length === 0
     ? undefined
@@ -180,7 +180,7 @@ export async function removeVolumes(
     throw refusal(
       'the managers have no quorum, so the pins may be out of date: restore the quorum first',
     );
-  const located = [...new Set(names)].map((name) => locate(all, name, options));
+  const located = Array.from(new Set(names), (name) => locate(all, name, options));
   for (const one of options.force ? [] : located) {
     const need = explainNeed(all, one);
     if (need !== undefined) throw refusal(`${need}, or pass --force to delete it anyway`);

@@ -53,9 +53,10 @@ export function listAbandoned(
   );
   const isUsed = ({ pin, volume }: Held) =>
     live.has(pin.service) && listHeldData(pin).includes(volume.name);
-  return [...groupBy(held, ({ pin, volume }) => `${pin.nodeId} ${volume.name}`).values()].filter(
-    (group) => !group.some(isUsed),
-  );
+  return groupBy(held, ({ pin, volume }) => `${pin.nodeId} ${volume.name}`)
+    .values()
+    .filter((group) => !group.some(isUsed))
+    .toArray();
 }
 
 function isDeleted({ nodes }: SwarmVolumes, { pin, claim, volume }: Held): boolean {

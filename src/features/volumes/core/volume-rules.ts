@@ -201,7 +201,7 @@ function adviseOnData(
 /** A task that waits for a drained or paused node is not assigned to it. */
 function nameInactiveNode({ nodeById }: RuleContext, { status: { error } }: TaskObject): string {
   const reason = readReason('dataNodeDrained', error) ?? readReason('dataNodePaused', error);
-  const node = reason && [...nodeById.values()].find(({ name }) => name === reason.node);
+  const node = reason && nodeById.values().find(({ name }) => name === reason.node);
   return node ? shellName(node) : 'NODE';
 }
 

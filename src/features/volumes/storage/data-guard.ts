@@ -16,7 +16,6 @@
 
 import { stat } from 'node:fs/promises';
 import type { Log } from '../../../agent/host/log.ts';
-import { entryOf } from '../../../base/collections.ts';
 import { errorMessage } from '../../../base/error.ts';
 import { newId } from '../../../base/io/ids.ts';
 import { listPids } from '../../../base/io/processes.ts';
@@ -239,7 +238,7 @@ export class DataGuard {
   }
 
   #watch(taskId: string, folder: string): void {
-    entryOf(this.#watched, taskId, () => new Set<string>()).add(folder);
+    this.#watched.getOrInsertComputed(taskId, () => new Set<string>()).add(folder);
     this.#timer ??= setInterval(() => {
       const folders = new Set([...this.#watched.values()].flatMap((own) => [...own]));
       for (const folder of folders) void this.#refresh(folder);

@@ -38,9 +38,10 @@ async function followLinks(shares: readonly Share[], path: string): Promise<Shar
 export async function findLinkedShares(shares: readonly Share[], places: readonly string[]) {
   const linked: Share[] = [];
   if (shares.length === 0) return linked;
-  const paths = [...new Set(places)].filter(
-    (place) => place.startsWith('/') && !findShare(shares, place),
-  );
+  const paths = new Set(places)
+    .values()
+    .filter((place) => place.startsWith('/') && !findShare(shares, place))
+    .toArray();
   for (const path of paths.slice(0, SHARES_MAX)) {
     const { data } = shareSchema.safeParse(await followLinks(shares, path));
     if (data !== undefined) linked.push(data);

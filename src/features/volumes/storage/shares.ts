@@ -34,10 +34,12 @@ export function listShares(
   volumes: readonly EngineVolume[],
 ): Share[] {
   // A later mount covers an earlier one at the same path.
-  const paths = [...new Map(mounts.map(({ target, type }) => [target, type]))]
+  const paths = new Map(mounts.map(({ target, type }) => [target, type]))
+    .entries()
     .filter(([, type]) => type === AUTOMOUNT || isSharedFileSystem(type))
     .filter(([path]) => !VOLATILE_PATH.test(path))
-    .map(([source, type]) => ({ source, type }));
+    .map(([source, type]) => ({ source, type }))
+    .toArray();
   const named = volumes.flatMap(({ name: source, driver, options, isGlobal }): Share | [] => {
     const directory = findBoundDirectory({ name: driver, options });
     const type = directory ? findShare(paths, directory)?.type : options['type'];
@@ -86,7 +88,7 @@ export class Shares {
         if (share.type !== AUTOMOUNT) this.#recent.set(share.source, { share, seenAtMs: nowMs });
       for (const [source, { seenAtMs }] of this.#recent)
         if (nowMs - seenAtMs > RECENT_MS) this.#recent.delete(source);
-      const recent = [...this.#recent.values()].map(({ share }) => share);
+      const recent = Array.from(this.#recent.values(), ({ share }) => share);
       const needed = places.flatMap((place) => findShare(recent, place) ?? []);
       const used = unique([...stored, ...needed]).slice(-SHARES_MAX);
       const isAutomounted = ({ source }: Share) => findShare(present, source)?.type === AUTOMOUNT;

@@ -97,9 +97,13 @@ export function describeErrors(
   errors: ReadonlyMap<SwarmMember, CliError>,
   nodes: readonly SwarmMember[],
 ): DoctorEntry[] {
-  const unanswered = [...errors].filter(([, { code }]) => code === 'CLI_UNREACHABLE');
+  const unanswered = errors
+    .entries()
+    .filter(([, { code }]) => code === 'CLI_UNREACHABLE')
+    .toArray();
   const joined = new Map(unanswered.length > UNANSWERED_MAX ? unanswered : []);
-  const findings = [...errors]
+  const findings = errors
+    .entries()
     .filter(([node]) => !joined.has(node))
     .map(([{ hostname: node }, error]) => ({
       node,
@@ -108,7 +112,8 @@ export function describeErrors(
           ? createProblem('not_checked/older')
           : createProblem('node_unreachable/doctor', { error: error.message }),
       ),
-    }));
+    }))
+    .toArray();
   const [first] = joined.values();
   if (first === undefined) return findings;
   const names = listWords(Array.from(joined.keys(), ({ hostname }) => hostname));

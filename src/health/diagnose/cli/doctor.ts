@@ -168,7 +168,7 @@ async function examineSwarm(
     for (const finding of answer.findings) findings.push({ node: node.hostname, ...finding });
   });
   // If all nodes refuse, the cause is the caller's role.
-  const refusals = [...unexamined.values()].filter(isForbidden);
+  const refusals = unexamined.values().filter(isForbidden).toArray();
   if (refusals.length > 0 && refusals.length === asked.length) throw refusals[0];
   const watching = asked.filter(({ network }) => network !== undefined);
   const unsent = await onEach(watching, async (node) => {

@@ -2,7 +2,7 @@
  * Docker's published ports pass FORWARD, where operators close them in the chain DOCKER-USER. Shoal's pass INPUT. This
  * module runs the first packets of some clients through both chains, and words the rules that INPUT lacks.
  */
-import { chunks, entryOf } from '../../../base/collections.ts';
+import { chunks } from '../../../base/collections.ts';
 import { isInSubnet } from '../../../base/ip-address.ts';
 import type { DetectedProblem } from '../../../model/problem-codes.ts';
 import { createProblem } from '../../../model/problem-texts.ts';
@@ -83,8 +83,8 @@ export function dockerUserProblems(facts: DockerUserFacts): DetectedProblem[] {
       );
     const rules = results.get(kind);
     if (rules === undefined) continue;
-    const key = entryOf(keys, kind, () => JSON.stringify([protocol, rules]));
-    entryOf(groups, key, () => ({ rules, protocol, ports: [] })).ports.push(exposed);
+    const key = keys.getOrInsertComputed(kind, () => JSON.stringify([protocol, rules]));
+    groups.getOrInsertComputed(key, () => ({ rules, protocol, ports: [] })).ports.push(exposed);
   }
   return [...groups.values()].flatMap(({ rules, protocol, ports }) =>
     chunks(ports, PORTS_PER_FINDING_MAX).map((some) => {
@@ -195,7 +195,7 @@ function drops(table: IptablesTable, start: string, packet: Packet, client: Clie
     const chain = table.get(name);
     if (chain === undefined) return name === 'REJECT' ? 'DROP' : name;
     if (depth > DEPTH_MAX) return 'RETURN';
-    return entryOf(known, name, () => {
+    return known.getOrInsertComputed(name, () => {
       for (const rule of chain.rules) {
         if (!matchesPacket(rule, packet) || !matchesClient(rule, client)) continue;
         const verdict = walk(rule.target, depth + 1);
@@ -227,7 +227,7 @@ function translate(
     const { target } = rule;
     const conditions = formatConditions(rule.conditions.filter(isAboutClient));
     if (table.has(target) && depth < DEPTH_MAX) {
-      const inner = entryOf(known, target, () =>
+      const inner = known.getOrInsertComputed(target, () =>
         translate(table, target, packet, known, depth + 1),
       );
       const isDrop = inner[0]?.join(' ') === '-j DROP';

@@ -1,4 +1,3 @@
-import { entryOf } from '../../../base/collections.ts';
 import type { DetectedProblem } from '../../../model/problem-codes.ts';
 import { createProblem } from '../../../model/problem-texts.ts';
 import { createLimitProblem } from '../../problems/core/host-limits.ts';
@@ -47,7 +46,7 @@ export function pairFindings(nodes: readonly Examined[]): DoctorEntry[] {
       const pair = { from, to, sender, sent };
       for (const [end, problem, published] of evaluate(pair)) {
         const other = end === 'from' ? 'to' : 'from';
-        const entry = entryOf(merged, `${pair[end].id} ${problem.text}`, () => ({
+        const entry = merged.getOrInsertComputed(`${pair[end].id} ${problem.text}`, () => ({
           ...toEntry(pair[end], problem, published),
           [other]: [],
         }));

@@ -152,6 +152,9 @@ export class Capture {
           this.#names.set(withoutPrefix(address), name);
     for (const { name, addresses } of endpointsOn(this.#swarm, this.#network.id))
       for (const address of addresses) this.#names.set(address, name);
-    return [...this.#names].filter(([address, name]) => before.get(address) !== name);
+    return this.#names
+      .entries()
+      .filter(([address, name]) => before.get(address) !== name)
+      .toArray();
   }
 }

@@ -60,7 +60,10 @@ export async function unusedUplinks(listed: readonly string[]): Promise<Detected
   for (const version of [4, 6]) {
     const routes = await ip<IpRoute>(`-${version} route show default`);
     const links = routes.flatMap((one) => one.nexthops ?? one).map(({ dev = '' }) => dev);
-    const names = [...new Set(links)].filter((name) => isUplinkName(name) && name !== 'lo');
+    const names = new Set(links)
+      .values()
+      .filter((name) => isUplinkName(name) && name !== 'lo')
+      .toArray();
     if (names.length > 1)
       return [createProblem('uplink_unused', { names: names.slice(0, UPLINKS_MAX).join() })];
   }

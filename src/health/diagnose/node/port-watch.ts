@@ -1,7 +1,6 @@
 /** Watches what becomes of the probes of `shoal doctor` inside this node: in its firewall, and behind its proxy. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { SwarmView } from '../../../agent/swarm/swarm-view.ts';
-import { entryOf } from '../../../base/collections.ts';
 import { INGRESS_IFNAME } from '../../../dataplane/host/index.ts';
 import { decodeIp, PORT_PROBE_MATCH, PROTOCOL_TCP } from '../../../dataplane/inspect/index.ts';
 import {
@@ -47,7 +46,10 @@ export async function watchPorts(
       const blockers = new Map<string, Promise<Blocker>>();
       const named = [...drops.values()].map(async ({ traffic, drop }) => {
         const key = [drop.family, drop.table, drop.chain, drop.isPolicy].join(' ');
-        return { traffic, blocker: await entryOf(blockers, key, () => identifyBlocker(drop)) };
+        return {
+          traffic,
+          blocker: await blockers.getOrInsertComputed(key, () => identifyBlocker(drop)),
+        };
       });
       const untraced = await findUntraced(address, stop !== undefined);
       const offloaded = published.filter((port) => taken.has(port));
@@ -75,7 +77,7 @@ async function countFlows({ data }: SwarmView<'data'>): Promise<FlowCounts> {
   const counts = new Map<number, { accepted: number; settled: number }>();
   for (const port of data.stats().flatMap(({ ingress }) => ingress.ports)) {
     const number = Number(/^tcp\/(\d+)/.exec(port.key)?.[1]);
-    const sum = entryOf(counts, number, () => ({ accepted: 0, settled: 0 }));
+    const sum = counts.getOrInsertComputed(number, () => ({ accepted: 0, settled: 0 }));
     sum.accepted += port.accepted;
     sum.settled += Object.values(port.refusals).reduce((a, b) => a + b, port.connects);
   }

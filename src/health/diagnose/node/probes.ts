@@ -47,9 +47,10 @@ const ingressOf = (swarm: SwarmView<'attachments'>) =>
 const openOverlay = (link: string) =>
   RawSocket.onLink({ link, header: 'virtio', filter: OVERLAY_PROBE_FILTER });
 const distinct = <Item>(items: (Item | undefined)[]) =>
-  [...new Map(items.map((item) => [JSON.stringify(item), item])).values()].filter(
-    (item) => item !== undefined,
-  );
+  new Map(items.map((item) => [JSON.stringify(item), item]))
+    .values()
+    .filter((item) => item !== undefined)
+    .toArray();
 
 export function watchProbes(
   swarm: SwarmView<'attachments'>,

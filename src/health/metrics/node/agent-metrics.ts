@@ -206,12 +206,10 @@ function addProblemMetrics(metrics: Metrics, list: () => ProblemList | undefined
     'shoal_problems{scope,code,severity}',
     "Problems by code and severity: the swarm's on a manager, otherwise those that this node knows.",
     ({ problems, scope }) =>
-      [...groupBy(problems, ({ code, severity }) => `${code} ${severity}`).values()].map((same) => [
-        scope,
-        same[0].code,
-        same[0].severity,
-        same.length,
-      ]),
+      Array.from(
+        groupBy(problems, ({ code, severity }) => `${code} ${severity}`).values(),
+        (same) => [scope, same[0].code, same[0].severity, same.length],
+      ),
   );
   gauge(
     'shoal_problems_unanswered_nodes{scope}',

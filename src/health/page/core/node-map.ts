@@ -1,5 +1,4 @@
 /** Reduces the full mesh of a swarm to a map that can be read, whatever the number of nodes. */
-import { entryOf } from '../../../base/collections.ts';
 import { LINK_KINDS, type LinkKind, type MapLink, type MapNode, type NodeMap } from './page.ts';
 
 /** A map with more circles than this does not fit a phone. */
@@ -44,7 +43,7 @@ export function mapMesh(
   const between = new Map<number, UnusualPath[]>();
   for (const path of pairs) {
     const key = pairKey(groups.length, groupOf.get(path.from)!, groupOf.get(path.to)!);
-    entryOf(between, key, () => []).push(path);
+    between.getOrInsertComputed(key, () => []).push(path);
   }
   const silent = members.map((group) => group.filter((node) => !node.hasReported));
   const links = groups.flatMap((_, to) =>
@@ -98,7 +97,7 @@ function groupAlike(nodes: readonly MeshNode[], pairs: readonly UnusualPath[]): 
   const choices = nodes.map(({ state, hasReported }, i) =>
     PATH_KINDS.map((kind) => {
       const key = [state === 'down', hasReported, kind, sums[i]! + hashEnd(i, kind)].join();
-      const group = entryOf(candidates, key, () => []);
+      const group = candidates.getOrInsertComputed(key, () => []);
       group.push(i);
       return group;
     }),
@@ -106,7 +105,7 @@ function groupAlike(nodes: readonly MeshNode[], pairs: readonly UnusualPath[]): 
   const chosen = new Map<number[], number[]>();
   for (const [i, groups] of choices.entries()) {
     const largest = groups.reduce((a, b) => (b.length > a.length ? b : a));
-    entryOf(chosen, largest, () => []).push(i);
+    chosen.getOrInsertComputed(largest, () => []).push(i);
   }
   const all = [...chosen.values()];
   const byTrouble = all.toSorted(([a], [b]) => troubles[b!]! - troubles[a!]!);

@@ -71,7 +71,10 @@ function labelPorts(edges: readonly SwarmEdge[]): string {
 /** Returns the stacks and then the services, each with the keys of its services. */
 function listSubjects(names: Names) {
   const stacks = [...stacksOf(names)].sort(([a], [b]) => compareNames(a, b));
-  const ofStacks = [...groupBy(stacks, ([, stack]) => stack)].filter(([stack]) => stack !== '');
+  const ofStacks = groupBy(stacks, ([, stack]) => stack)
+    .entries()
+    .filter(([stack]) => stack !== '')
+    .toArray();
   return [
     ...ofStacks.map(([stack, members]) => ({
       ...flowsLink('stacks', stack, `stack ${stack}`),
@@ -95,7 +98,7 @@ export function drawFlows(all: readonly SwarmEdge[], names: Names, view?: string
     endsOf(edge).every((key) => known.has(key) || !key.startsWith(SERVICE)),
   );
   const active = new Set(current.flatMap(endsOf));
-  const first = [...active].find((key) => known.has(key)) ?? '';
+  const first = active.values().find((key) => known.has(key)) ?? '';
   const subject = subjects.find((one) => (view ? one.view === view : one.keys.includes(first)));
   const own = new Set(subject?.keys);
   const isOwn = (edge: SwarmEdge) => endsOf(edge).some((key) => own.has(key));

@@ -1,6 +1,5 @@
 /** Shows the swarm's list of problems. The page has no rules of its own for them. */
 
-import { entryOf } from '../../../base/collections.ts';
 import { titleCase } from '../../../cli/format/units.ts';
 import { listPortNames } from '../../../model/sites.ts';
 import {
@@ -43,7 +42,7 @@ export function problemsByService({ problems, ports }: Overview): Map<string, Pr
   for (const problem of problems) {
     const ofPorts = namesIn(problem, 'port').flatMap((port) => owners.get(port) ?? []);
     for (const name of new Set([...namesIn(problem, 'service'), ...ofPorts]))
-      entryOf(found, name, () => []).push(problem);
+      found.getOrInsertComputed(name, () => []).push(problem);
   }
   return found;
 }

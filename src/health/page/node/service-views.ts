@@ -1,4 +1,3 @@
-import { entryOf } from '../../../base/collections.ts';
 import { decodeEndpointRecord } from '../../../dataplane/overlay/index.ts';
 import { isHashLabel } from '../../../model/labels.ts';
 import {
@@ -295,7 +294,7 @@ export function excludedTasks({ dataplane, granted }: Sources['swarm']): Map<str
   const ejected = dataplane.vipOutliers().flatMap(({ passedOver }) => passedOver);
   const reasons = new Map(ejected.map((id) => [id, 'ejected']));
   for (const { value } of records.topics().flatMap((topic) => records.entries(topic))) {
-    const id = entryOf(failingTasks, value, () => {
+    const id = failingTasks.getOrInsertComputed(value, () => {
       const { isFailing, service } = decodeEndpointRecord(value) ?? {};
       return (isFailing && service?.taskId) || '';
     });

@@ -1,6 +1,5 @@
 /** Finds which services each service depends on, from `depends_on` and from the traffic that nodes have observed. */
 
-import { entryOf } from '../../../base/collections.ts';
 import { readLabel } from '../../../model/labels.ts';
 import type { PortOutcomes } from '../../../model/outcomes.ts';
 import { DEPENDENCIES_MAX, type ServiceDependency } from '../../../model/releases.ts';
@@ -27,7 +26,7 @@ export function indexDependencies({ services, nodes, dependsOn = [] }: Facts) {
     if (client === undefined || server === undefined || client === server) continue;
     // The HTTP proxy calls every site but needs none of them, and a job serves no requests.
     if (readLabel('shoal.http.proxy', client.labels) || server.stored?.job) continue;
-    entryOf(servers, client.id, () => new Set()).add(server);
+    servers.getOrInsertComputed(client.id, () => new Set()).add(server);
   }
   return (serviceId: string): ServiceFacts[] => [...(servers.get(serviceId) ?? [])];
 }

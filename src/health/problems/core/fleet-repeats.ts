@@ -29,9 +29,10 @@ export function foldFleetRepeats({
     const service = object.name.slice(prefix.length);
     return { problem, fleet, service, key: `${fleet} ${service} ${code} ${severity}` };
   });
-  const groups = [...groupBy(located, ({ key }) => key).values()].filter(
-    ({ length }) => length > SHOWN_SITES_MAX + 1,
-  );
+  const groups = groupBy(located, ({ key }) => key)
+    .values()
+    .filter(({ length }) => length > SHOWN_SITES_MAX + 1)
+    .toArray();
   const omitted = new Set(
     groups.flatMap((group) => group.slice(SHOWN_SITES_MAX).map(({ problem }) => problem)),
   );

@@ -1,6 +1,5 @@
 /** Extracts the facts that the rules need from the managers' history. */
 
-import { entryOf } from '../../../base/collections.ts';
 import type { HistoryItem } from '../../../model/history.ts';
 import { isInterruption } from '../../../model/task-causes.ts';
 import { readReason } from '../../../model/task-reasons.ts';
@@ -21,7 +20,7 @@ export function readHistory(entries: readonly HistoryItem[]) {
       // A task's name is that of its service, its slot and its id.
       const slot = name.split('.').slice(0, -1);
       const failure = { taskId: id, slotName: slot.join('.'), atMs, ...end };
-      entryOf(taskFailures, slot.slice(0, -1).join('.'), () => []).push(failure);
+      taskFailures.getOrInsertComputed(slot.slice(0, -1).join('.'), () => []).push(failure);
     }
     const isDisruption =
       (kind === 'service_update' && fields?.length !== 0) ||

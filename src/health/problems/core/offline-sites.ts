@@ -1,5 +1,5 @@
 /** Finds the sites of fleets whose nodes are all down. Only managers know the labels that make a site. */
-import { entryOf, groupBy } from '../../../base/collections.ts';
+import { groupBy } from '../../../base/collections.ts';
 import { readLabel } from '../../../model/labels.ts';
 import { foldSiteValue, type Site } from '../../../model/sites.ts';
 import type { Facts, NodeFacts, ServiceFacts } from './facts.ts';
@@ -25,9 +25,9 @@ export function listOfflineSites({ nodes, services }: Facts): OfflineSite[] {
   for (const service of services) {
     const site = service.labels['shoal.fleet'] && readLabel('shoal.site', service.labels);
     if (!site) continue;
-    const sites = entryOf(byKey, site.key, () => new Map());
+    const sites = byKey.getOrInsertComputed(site.key, () => new Map());
     const folded = foldSiteValue(site.value);
-    entryOf(sites, folded, () => ({ ...site, services: [] })).services.push(service);
+    sites.getOrInsertComputed(folded, () => ({ ...site, services: [] })).services.push(service);
   }
   return [...byKey].flatMap(([key, sites]) => {
     const nodesAt = groupBy(present, ({ labels = {} }) =>

@@ -193,13 +193,16 @@ const failingServices = outcomeRule((context, service, all) => {
 
 const failingNames: Rule = (context) => {
   const entries = listEntries(context).filter(({ way }) => way === 'resolver' || way === 'lookup');
-  return [...groupBy(entries, ({ subject }) => subject)].map(([subject, same]) => {
-    if (same[0].way === 'lookup') return evaluateLookup(context, same);
-    const servers = context.isPublic ? undefined : subject;
-    return conclude(context, findStreaks(same), (failing) =>
-      createOutcomeProblem('names_failing', { ...failing, servers }),
-    );
-  });
+  return Array.from(
+    groupBy(entries, ({ subject }) => subject),
+    ([subject, same]) => {
+      if (same[0].way === 'lookup') return evaluateLookup(context, same);
+      const servers = context.isPublic ? undefined : subject;
+      return conclude(context, findStreaks(same), (failing) =>
+        createOutcomeProblem('names_failing', { ...failing, servers }),
+      );
+    },
+  );
 };
 
 /** Evaluates one name for which the tasks of a service ask. The problem is that of the asking service. */

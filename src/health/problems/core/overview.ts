@@ -204,7 +204,8 @@ function sumPorts({ nodes, services }: Facts): PortOverview[] {
     sums.set(key, { port, service, ...sum, readyTasks: Math.max(ready, readyTasks) });
   }
   const numberOf = ({ port }: PortCounters) => Number.parseInt(port.slice(4), 10);
-  return [...sums]
-    .map(([key, sum]) => ({ ...sum, ...withoutUndefined({ targetPort: targets.get(key) }) }))
-    .sort((a, b) => numberOf(a) - numberOf(b) || compareNames(a.port, b.port));
+  return Array.from(sums, ([key, sum]) => ({
+    ...sum,
+    ...withoutUndefined({ targetPort: targets.get(key) }),
+  })).sort((a, b) => numberOf(a) - numberOf(b) || compareNames(a.port, b.port));
 }

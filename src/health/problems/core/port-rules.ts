@@ -142,7 +142,10 @@ const wrongUdpPorts: Rule = (context) => {
     if (!found?.every(({ task }) => task.listensOn.length < LISTED_MAX)) return undefined;
     const bound = new Set(found.flatMap(({ task }) => task.listensOn));
     const targets = new Set(ports.flatMap((one) => (one.protocol === 'udp' ? one.targetPort : [])));
-    const listensOn = [...bound].filter((one) => one < EPHEMERAL_PORT_MIN && !targets.has(one));
+    const listensOn = bound
+      .values()
+      .filter((one) => one < EPHEMERAL_PORT_MIN && !targets.has(one))
+      .toArray();
     const isMistyped = ports.length === 1 && listensOn.length > 0;
     const port = ports
       .filter(({ protocol, publishMode }) => protocol === 'udp' && publishMode === 'ingress')

@@ -3,7 +3,6 @@
  *
  * Unlike an effect, a symptom remains a problem of its own: that a service calls a failing one does not prove why it fails.
  */
-import { entryOf } from '../../../base/collections.ts';
 import type { Condition, DetectedProblem } from '../../../model/problem-codes.ts';
 import type { RuleContext } from './rule.ts';
 
@@ -37,7 +36,7 @@ export function findRootCauses(
   for (const problem of problems) {
     const causes = listCauses(problem);
     if (causes.length === 0) queue.push(problem);
-    for (const cause of causes) entryOf(symptomsOf, cause, () => []).push(problem);
+    for (const cause of causes) symptomsOf.getOrInsertComputed(cause, () => []).push(problem);
   }
   // Breadth-first search from the problems that have no cause.
   const roots = new Map<DetectedProblem, DetectedProblem>();

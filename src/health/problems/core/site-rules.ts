@@ -71,9 +71,9 @@ function findCommonOutage(sites: readonly OfflineSite[]): readonly OfflineSite[]
     }),
     (one) => one.run,
   );
-  const most = [...runs.values()].find(
-    (all) => all.length > 1 && 2 * all.length > all[0].site.siteCount,
-  );
+  const most = runs
+    .values()
+    .find((all) => all.length > 1 && 2 * all.length > all[0].site.siteCount);
   return most?.map(({ site }) => site) ?? [];
 }
 

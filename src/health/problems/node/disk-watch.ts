@@ -96,7 +96,10 @@ export class DiskWatch {
       const { device } = (await locate(mounts, watched.path)) ?? {};
       if (device !== undefined && !byDevice.has(device)) byDevice.set(device, watched);
     }
-    this.#others = [...byDevice.values()].filter((one) => one !== this.#data);
+    this.#others = byDevice
+      .values()
+      .filter((one) => one !== this.#data)
+      .toArray();
     this.#nextDiscoveryMs = nowMs + DISCOVERY_MS;
   }
 

@@ -99,7 +99,10 @@ function findOtherPorts(
   try {
     const open = listeningPorts(netns, protocol);
     if (targets.every((group) => group.some((port) => open.has(port)))) return undefined;
-    const local = [...listeningPorts(netns, protocol, true)].filter((port) => !open.has(port));
+    const local = listeningPorts(netns, protocol, true)
+      .values()
+      .filter((port) => !open.has(port))
+      .toArray();
     // A port that was opened between the two looks is not on loopback.
     const again = local.length > 0 ? listeningPorts(netns, protocol) : open;
     const onLoopback = local.filter((port) => !again.has(port)).slice(0, LISTED_MAX);

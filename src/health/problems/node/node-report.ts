@@ -1,5 +1,4 @@
 import type { SwarmParts, SwarmView } from '../../../agent/swarm/swarm-view.ts';
-import { entryOf } from '../../../base/collections.ts';
 import { FULL_VERSION } from '../../../base/io/build-info.ts';
 import { SWARM_ADDRESSES_MAX } from '../../../model/floating-addresses.ts';
 import { type DetectedProblem, severityOf } from '../../../model/problem-codes.ts';
@@ -61,7 +60,7 @@ export class NodeReporter {
   async report(isBrief: boolean): Promise<NodeReport> {
     const sources = this.#sources;
     const swarm = sources.node.active;
-    const watches = swarm && entryOf(this.#watches, swarm, () => createWatches(swarm));
+    const watches = swarm && this.#watches.getOrInsertComputed(swarm, () => createWatches(swarm));
     const [ofHost, links = [], ofFeatures, gathered = []] = await Promise.all([
       findHostProblems(
         sources,

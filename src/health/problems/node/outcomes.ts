@@ -39,7 +39,11 @@ function readOutside({ data }: SwarmView<'data'>): PortOutcomes[] {
   const own = new Set(
     Object.values(networkInterfaces()).flatMap((all = []) => all.map(({ address }) => address)),
   );
-  const restricted = [...data.rows.of('reach').values()].filter(({ mode }) => mode === 'enforce');
+  const restricted = data.rows
+    .of('reach')
+    .values()
+    .filter(({ mode }) => mode === 'enforce')
+    .toArray();
   const denied = new Set(
     [...new Set(restricted.map(({ service }) => service))]
       .flatMap(listUnlistedFlows)

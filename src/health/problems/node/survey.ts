@@ -1,4 +1,3 @@
-import { entryOf } from '../../../base/collections.ts';
 import { waitAtMost } from '../../../base/io/wait-at-most.ts';
 import { askNodes } from '../../../model/io/ask-nodes.ts';
 import { type NodeFacts, nodeReport, readOlderStatus } from '../index.ts';
@@ -42,7 +41,8 @@ export class Survey {
     clearTimeout(this.#forget);
     this.#forget = setTimeout(() => this.#entries.clear(), 4 * KEEP_MS).unref();
     const entries = nodeIds.map(
-      (id) => [id, entryOf(this.#entries, id, (): Entry => ({ isSilent: false }))] as const,
+      (id) =>
+        [id, this.#entries.getOrInsertComputed(id, (): Entry => ({ isSilent: false }))] as const,
     );
     const ageOf = ({ answer }: Entry) => performance.now() - (answer?.atMs ?? -Infinity);
     const due = entries

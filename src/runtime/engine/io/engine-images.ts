@@ -203,7 +203,13 @@ export class EngineImages {
   async listNamed(): Promise<{ id: string; names: string[] }[]> {
     return (await this.#list()).map(({ Id: id, RepoTags, RepoDigests }) => {
       const names = new Set([...(RepoTags ?? []), ...(RepoDigests ?? [])]);
-      return { id, names: [...names].filter((name) => !name.includes('<none>')) };
+      return {
+        id,
+        names: names
+          .values()
+          .filter((name) => !name.includes('<none>'))
+          .toArray(),
+      };
     });
   }
 

@@ -380,7 +380,10 @@ export class EngineRuntime implements Runtime {
         return [found === undefined && state === 'exited' ? { ...task, isReleased: true } : task];
       });
       // Also list pause containers whose task container was never created, so that the caller removes them.
-      const orphans = [...sandboxes].filter(([id]) => !tasks.has(id as TaskId));
+      const orphans = sandboxes
+        .entries()
+        .filter(([id]) => !tasks.has(id as TaskId))
+        .toArray();
       return [
         ...known.flat(),
         ...orphans.map(([id, sandbox]) => orphanTask(id as TaskId, sandbox)),

@@ -10,7 +10,6 @@ import {
   writeFile,
 } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
-import { entryOf } from '../../../base/collections.ts';
 import { labelForContainers } from '../../../base/io/selinux.ts';
 import { hostsTextOf, type NameSettings, resolvConfOf } from '../../core/name-files.ts';
 import { rejected } from '../../core/runtime-error.ts';
@@ -118,7 +117,7 @@ async function extraHosts(lines: readonly string[], sandbox: Sandbox): Promise<s
     const [address = '', ...names] = splitWords(line);
     // Podman 4.3 copies the word into its file.
     if (address === HOST_GATEWAY) continue;
-    for (const name of names) entryOf(known, name, () => []).push(address);
+    for (const name of names) known.getOrInsertComputed(name, () => []).push(address);
   }
   return lines.map(splitWords).flatMap(([address, ...names]) =>
     names.flatMap((name) => {

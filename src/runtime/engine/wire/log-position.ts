@@ -35,7 +35,7 @@ export class EngineLogPosition {
 
   /** @returns A filter for the records of the second request, in order: `false` for those already read. */
   unseen(): (record: LogRecord) => boolean {
-    const left = new Map([...this.#reached].map(([stream, { count }]) => [stream, count]));
+    const left = new Map(Array.from(this.#reached, ([stream, { count }]) => [stream, count]));
     return ({ stream, atNs }) => {
       const reached = this.#reached.get(stream);
       if (reached === undefined || atNs > reached.atNs) return true;

@@ -121,7 +121,10 @@ export function findOomEvents(
 }
 
 function delegationsOf(layout: CgroupLayout, parent: string): CgroupPlan['delegations'] {
-  const names = [...layout.folders.keys()].filter((name) => name !== '');
+  const names = layout.folders
+    .keys()
+    .filter((name) => name !== '')
+    .toArray();
   const [root] = layout.folders.values();
   // One write each, so that an unavailable controller does not affect the others.
   return [`${root}`, `${root}/${parent}`].flatMap((folder) =>

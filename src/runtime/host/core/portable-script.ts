@@ -1,4 +1,3 @@
-import { entryOf } from '../../../base/collections.ts';
 import { writeReason } from '../../../model/task-reasons.ts';
 import type { PlanRecord } from '../wire/plan.ts';
 import {
@@ -204,7 +203,7 @@ export function portableScriptsOf(records: readonly PlanRecord[]) {
   for (const [op, ...values] of records) {
     const bytes = values.map((value) => Buffer.from(value));
     if (op >= 'A' && op <= 'Z') {
-      entryOf(settings, op, () => []).push(bytes.map((value) => decoder.decode(value)));
+      settings.getOrInsertComputed(op, () => []).push(bytes.map((value) => decoder.decode(value)));
     } else if (op === 'y') part = 1;
     else {
       const command = stepCommand(op, bytes, sources);

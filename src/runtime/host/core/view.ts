@@ -265,7 +265,9 @@ const tmpfsOptions = ({ tmpfs }: Mount) => (tmpfs?.options ?? []).map((one) => o
 function tmpfsFlags(mount: Mount): number {
   const options = new Set(tmpfsOptions(mount));
   const known = new Set(['exec', 'noexec', 'suid', 'nosuid', 'dev', 'nodev']);
-  const unknown = [...options].find((option) => !known.has(option) && !TMPFS_OWNER.test(option));
+  const unknown = options
+    .values()
+    .find((option) => !known.has(option) && !TMPFS_OWNER.test(option));
   if (unknown !== undefined) throw rejected(`invalid tmpfs option: ${unknown}`);
   return (
     (options.has('exec') ? 0 : MS_NOEXEC) |

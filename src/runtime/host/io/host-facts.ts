@@ -51,7 +51,10 @@ export function readUserNamespace(): UserNamespace | undefined {
 
 /** Follows links, and omits what does not exist or lies in a hidden folder. A file need not exist, only its folder. */
 function resolveHidden(hidden: HiddenPaths): HiddenPaths {
-  const all = [...new Set(hidden.folders.flatMap(realPath))].filter((path) => path !== '/');
+  const all = new Set(hidden.folders.flatMap(realPath))
+    .values()
+    .filter((path) => path !== '/')
+    .toArray();
   const isInside = (path: string) => all.some((other) => other !== path && isBelow(path, other));
   // A link is hidden with its target, since a file may take its place.
   const files = hidden.files.flatMap((path) => [
@@ -60,7 +63,10 @@ function resolveHidden(hidden: HiddenPaths): HiddenPaths {
   ]);
   return {
     folders: all.filter((path) => !isInside(path)),
-    files: [...new Set(files)].filter((path) => !isInside(path)),
+    files: new Set(files)
+      .values()
+      .filter((path) => !isInside(path))
+      .toArray(),
   };
 }
 

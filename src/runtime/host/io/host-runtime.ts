@@ -235,7 +235,7 @@ class HostRuntime implements Runtime {
   }
 
   async list(): Promise<readonly KnownTask[]> {
-    return [...this.#tasks.values()].map((task) => task.known());
+    return Array.from(this.#tasks.values(), (task) => task.known());
   }
 
   onEvent(listener: (event: RuntimeEvent) => void): () => void {

@@ -72,7 +72,7 @@ export class RaftTransport {
   }
 
   get peers(): readonly PeerStatus[] {
-    return [...this.#peers.values()].map(({ status }) => status);
+    return Array.from(this.#peers.values(), ({ status }) => status);
   }
 
   connectedTo(id: RaftId): boolean {

@@ -17,7 +17,7 @@
  * - The maps outlive the process. Inherited entries keep serving until they are overwritten, or a `settle…` method
  *   deletes them.
  */
-import { entryOf, setOrDelete } from '../../../../base/collections.ts';
+import { setOrDelete } from '../../../../base/collections.ts';
 import { Mirror } from '../../../kernel/core/mirror.ts';
 import { decode, encode, indexKey, MAPS } from '../../../kernel/wire/layout.ts';
 import { BACKENDS_MAX } from '../../balance/backend-set.ts';
@@ -136,7 +136,7 @@ export class ServiceTables {
    */
   set(wanted: FlowService, nowMs: number, changed?: readonly string[]): number[] {
     const known = this.get(wanted);
-    const row = entryOf(this.#rows, textOfId(wanted), () => new ServiceRow(wanted));
+    const row = this.#rows.getOrInsertComputed(textOfId(wanted), () => new ServiceRow(wanted));
     const service = this.#fitting(row, wanted);
     const only =
       known?.service === service && changed && areApart(row, changed) ? changed : undefined;
@@ -154,10 +154,13 @@ export class ServiceTables {
       row.backends.set(backend.number, { key, backend });
       updated.add(backend.number);
     }
-    const removed = [...numbers].filter((number) => {
-      const entry = row.backends.get(number);
-      return entry && service.backends.get(entry.key) !== entry.backend;
-    });
+    const removed = numbers
+      .values()
+      .filter((number) => {
+        const entry = row.backends.get(number);
+        return entry && service.backends.get(entry.key) !== entry.backend;
+      })
+      .toArray();
     for (const number of removed) row.backends.delete(number);
     this.#writeRow(row, nowMs, updated, only && numbers);
     for (const number of removed) this.#deleteBackend(row, number);

@@ -112,9 +112,11 @@ export class PortsFirewall {
     const ports = FAMILIES.flatMap((family) => {
       const dialed = readPorts(family, 'dialed');
       const sent = dialed.size > 0 ? readPorts(family, 'sent') : dialed;
-      return [...dialed]
+      return dialed
+        .entries()
         .filter(([port, expiresMs]) => expiresMs - (sent.get(port) ?? 0) > SENT_WITHIN_MS)
-        .map(([port]) => port & 0xffff);
+        .map(([port]) => port & 0xffff)
+        .toArray();
     });
     return [...new Set(ports)].sort((a, b) => a - b);
   }

@@ -1,4 +1,3 @@
-import { entryOf } from '../../../../base/collections.ts';
 import { type ClientShares, clientKey } from './client-shares.ts';
 
 /** native/proxy/brief-flows.h has the same values, and their reasons. */
@@ -60,7 +59,7 @@ export class BriefFlows<Flow> {
 
   #append(flow: Flow, history: History): void {
     this.#all.set(flow, history);
-    entryOf(this.#byClient, history.client, () => new Set<Flow>()).add(flow);
+    this.#byClient.getOrInsertComputed(history.client, () => new Set<Flow>()).add(flow);
   }
 
   #hasRoomToLast(client: string): boolean {

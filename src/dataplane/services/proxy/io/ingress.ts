@@ -260,7 +260,10 @@ export class Ingress {
    */
   retire(keepsSockets = false): readonly RetiredFlow[] {
     this.#driver.deliverEvents();
-    const udp = [...this.#ports].filter(([, { port }]) => port.protocol === 'udp');
+    const udp = this.#ports
+      .entries()
+      .filter(([, { port }]) => port.protocol === 'udp')
+      .toArray();
     const listeners = udp.map(([listener]) => listener);
     const detach = keepsSockets ? this.#driver.detach?.bind(this.#driver) : undefined;
     const find = () =>
@@ -311,7 +314,7 @@ export class Ingress {
 
   /** Opens or moves ports whose addresses have changed. With `isRetry` it also tries those that failed before. */
   #openPorts(isRetry: boolean): void {
-    const isBound = [...this.#ports.values()].some(({ port }) => port.bind && !port.floating);
+    const isBound = this.#ports.values().some(({ port }) => port.bind && !port.floating);
     if (isBound) this.#own = (this.#options.ownAddresses ?? listOwnAddresses)();
     for (const [listener, open] of this.#ports) {
       if (this.#defersUdp && open.port.protocol === 'udp') continue;

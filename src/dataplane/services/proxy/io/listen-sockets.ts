@@ -1,6 +1,5 @@
 import type { Socket as UdpSocket } from 'node:dgram';
 import type { Socket as TcpSocket } from 'node:net';
-import { entryOf } from '../../../../base/collections.ts';
 import type { ListenFailure } from '../../model.ts';
 import { ANY_ADDRESS } from '../core/bind.ts';
 import type { ProxyDriverOptions, ProxyPolicy } from '../core/proxy-driver.ts';
@@ -40,7 +39,7 @@ export class ListenSockets<Socket> {
     addresses: readonly string[],
     openAt: (address: string) => Promise<Socket>,
   ): Promise<readonly ListenFailure[]> {
-    const sockets = entryOf(this.#listeners, listener, () => new Map<string, Socket>());
+    const sockets = this.#listeners.getOrInsertComputed(listener, () => new Map<string, Socket>());
     // Old sockets are closed first: a wildcard address conflicts with specific ones.
     for (const [address, socket] of sockets) {
       if (addresses.includes(address)) continue;

@@ -17,7 +17,6 @@
 import { closeSync } from 'node:fs';
 import { performance } from 'node:perf_hooks';
 import { getSystemErrorName } from 'node:util';
-import { entryOf } from '../../../../base/collections.ts';
 import { compareFields } from '../../../../base/compare-fields.ts';
 import {
   DATAGRAM_DROPS,
@@ -483,7 +482,7 @@ export class NativeProxyDriver implements ProxyDriver {
     this.#policy.failed(backend.listener, backend.ticket);
     if (this.#events[at + EVENT.detail] === 1) {
       const flow = this.#events[at + EVENT.flow] as number;
-      entryOf(this.#tried, flow, (): Ticket[] => []).push(backend.ticket);
+      this.#tried.getOrInsertComputed(flow, (): Ticket[] => []).push(backend.ticket);
       this.#release(backend);
     }
     this.#unqueueUnlessPredictable(backend);
@@ -603,7 +602,7 @@ export class NativeProxyDriver implements ProxyDriver {
     });
     const backend = { id, listener, ticket: upstream.ticket, upstream, useCount: 0 };
     this.#byId[id] = backend;
-    entryOf(this.#backends, listener, () => new Map()).set(key, backend);
+    this.#backends.getOrInsertComputed(listener, () => new Map()).set(key, backend);
     return backend;
   }
 

@@ -44,7 +44,7 @@ export function findWriters(data: readonly Subtree[]): number[] {
   return [...namespaces.values()].flatMap((pids) => {
     // A process in a chroot lists only the mounts below its root, so one process of each root is checked.
     const byRoot = new Map(pids.toReversed().map((pid) => [readRoot(pid), pid]));
-    return [...byRoot.values()].some(canWrite) ? pids : [];
+    return byRoot.values().some(canWrite) ? pids : [];
   });
 }
 

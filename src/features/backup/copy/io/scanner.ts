@@ -25,7 +25,7 @@ import {
   statSync,
 } from 'node:fs';
 import { attempt } from '../../../../base/attempt.ts';
-import { entryOf, sumOf } from '../../../../base/collections.ts';
+import { sumOf } from '../../../../base/collections.ts';
 import { errorCode } from '../../../../base/error.ts';
 import { DUMP_REMEDY, IN_PLACE_REMEDY } from '../core/limits.ts';
 import type { CopySource } from '../core/messages.ts';
@@ -116,7 +116,7 @@ export class Scanner {
   }
 
   hasInode(number: string): boolean {
-    return [...this.#devices.keys()].some((device) => this.#inodes.has(`${device}-${number}`));
+    return this.#devices.keys().some((device) => this.#inodes.has(`${device}-${number}`));
   }
 
   scan(sources: readonly CopySource[], pass: Pass): Entry[] {
@@ -195,7 +195,7 @@ export class Scanner {
   }
 
   #read(fd: number, stats: BigIntStats, pass: Pass): Inode {
-    const isTracked = entryOf(this.#devices, stats.dev, () => {
+    const isTracked = this.#devices.getOrInsertComputed(stats.dev, () => {
       this.hasWholeSeconds ||= stats.ctimeNs % NS_PER_SECOND === 0n;
       return TRACKING_FILESYSTEMS.includes(statfsSync(pathOfFd(fd)).type >>> 0);
     });

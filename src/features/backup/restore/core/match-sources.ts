@@ -95,7 +95,7 @@ function pairForeign({ sources, isDump }: SavedMounts, mounts: readonly DataMoun
     (mount, one) => mount.source === one.source && !mount.readOnly,
   ];
   const isFree = (mount: DataMount) =>
-    ![...paired.values()].some(({ source }) => source === mount.source);
+    !paired.values().some(({ source }) => source === mount.source);
   for (const matches of rules)
     for (const one of sources.filter((source) => !paired.has(source))) {
       const mount = mounts.find((mount) => matches(mount, one) && isFree(mount));

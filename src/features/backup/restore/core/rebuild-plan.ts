@@ -71,7 +71,7 @@ export function matchHosts<Host extends Named>(
   const free = new Set(hosts);
   for (const matches of rules)
     for (const node of sorted.filter((one) => !pairs.has(one))) {
-      const host = [...free].find((one) => matches(node, one));
+      const host = free.values().find((one) => matches(node, one));
       if (host === undefined) continue;
       pairs.set(node, host);
       free.delete(host);

@@ -1,7 +1,6 @@
 /** Works out what a restore of some replicas will do, so that the user is told beforehand. Nothing is changed here. */
 
 import type { AgentParts } from '../../../../agent/swarm/node-feature.ts';
-import { entryOf } from '../../../../base/collections.ts';
 import { listSome } from '../../../../base/list-some.ts';
 import { quoteWord } from '../../../../base/shell-words.ts';
 import { GROUP_SWITCH_LEVEL } from '../../../../model/backup/group-switches.ts';
@@ -41,7 +40,7 @@ export async function previewRestore(
     return spec !== undefined && declaredClusterKey(spec) !== undefined;
   };
   const byKey = new Map<string, string[]>();
-  for (const item of items) entryOf(byKey, keys.get(item) ?? item, () => []).push(item);
+  for (const item of items) byKey.getOrInsertComputed(keys.get(item) ?? item, () => []).push(item);
   const clusters = [...byKey.values()];
   const listSorted = async () => {
     const all = await (await openRepository(agent, signal)).repository.list();

@@ -75,7 +75,7 @@ function describeFormer(
     id: head.clusterId,
     atMs: head.createdAtMs,
     backup: backup.id,
-    items: Object.fromEntries([...items].map(([item, { id }]) => [item, id])),
+    items: Object.fromEntries(Array.from(items, ([item, { id }]) => [item, id])),
     nodes: [...state.rows('node')].map((node) => ({
       id: node.id,
       hostname: node.description.hostname,

@@ -94,7 +94,10 @@ export async function spreadOverDisks(site: Site, tree: string, names: Names, si
         await moveTree(from, staged, signal);
       }
     }
-    const below = [...site.mounts.keys()].filter((one) => one !== target && isBelow(one, target));
+    const below = site.mounts
+      .keys()
+      .filter((one) => one !== target && isBelow(one, target))
+      .toArray();
     const fixed = new Set(below.flatMap((one) => relative(target, one).split('/', 1)));
     const stays = (name: string) =>
       fixed.has(name) || name === LOST_AND_FOUND || OWN_ENTRY.test(name);

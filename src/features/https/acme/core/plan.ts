@@ -78,7 +78,7 @@ export const rowOf = ({ rows }: AcmeView, name: string): CertificateRow =>
 
 /** Returns what a failure of the row, or else of the account, records of its circumstances. */
 export function circumstancesOf({ settings, settingsId, rows }: AcmeView, row?: CertificateRow) {
-  const requests = row?.requests ?? [...rows.values()].reduce((sum, one) => sum + one.requests, 0);
+  const requests = row?.requests ?? rows.values().reduce((sum, one) => sum + one.requests, 0);
   return { directory: settings.directory, cause: `${settingsId} ${requests}` };
 }
 
@@ -124,8 +124,10 @@ function checkIntervalMs({ check }: CertificateRow, isDue: boolean, nowMs: numbe
 function findRemovable({ names, rows }: AcmeView, nowMs: number): CertificateRow | undefined {
   const used = new Set(names);
   const expiryOf = ({ issued }: CertificateRow) => issued?.notAfterMs ?? 0;
-  return [...rows.values()]
+  return rows
+    .values()
     .filter(({ name }) => !used.has(name))
+    .toArray()
     .sort((a, b) => expiryOf(b) - expiryOf(a))
     .find(
       (row, rank) =>
