@@ -6,7 +6,7 @@ import { root } from './setup.mjs';
 import { findFiles, kindOf } from './suites.mjs';
 
 /** These hold unrelated subsystems. A lab that declared one would hide the lack of a lab for a new subsystem. */
-const TOO_BROAD = ['src', 'src/features', 'src/tools'];
+const TOO_BROAD = ['src', 'src/features'];
 
 /** @typedef {ReadonlyMap<string, readonly string[]>} Covers The declared paths, by test file. */
 

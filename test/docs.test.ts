@@ -7,11 +7,12 @@ import { makeProgram } from '../src/commands.ts';
 
 const root = packageRoot();
 const read = (path: string) => readFileSync(join(root, path), 'utf8');
-const homes = ['src/features', 'src/tools'].flatMap((parent) =>
-  readdirSync(join(root, parent), { withFileTypes: true })
+const homes = [
+  ...readdirSync(join(root, 'src/features'), { withFileTypes: true })
     .filter((entry) => entry.isDirectory())
-    .map(({ name }) => join(parent, name)),
-);
+    .map(({ name }) => `features/${name}`),
+  ...['bench', 'faults', 'health', 'health/metrics', 'health/page', 'lab', 'setup', 'setup/import'],
+].map((name) => join('src', name));
 const planes = ['dataplane', 'gossip', 'control', 'runtime', 'api'].map((name) =>
   join('src', name),
 );

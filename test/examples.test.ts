@@ -76,7 +76,11 @@ function fileTexts(): { source: string; text: string }[] {
     .filter((path) => path.endsWith('.md') && !path.endsWith('CHANGELOG.md'));
   return [...pages, ...['docs', 'examples', 'packaging', 'scripts/package'].flatMap(below)]
     .concat(join(root, 'src/model/problem-texts.ts'))
-    .concat(['src/cli', 'src/agent', 'src/features', 'src/tools'].flatMap(below))
+    .concat(
+      'agent bench cli faults features gameday health lab setup'
+        .split(' ')
+        .flatMap((name) => below(`src/${name}`)),
+    )
     .map((source) => ({ source, text: readFileSync(source, 'utf8') }));
 }
 

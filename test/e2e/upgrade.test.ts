@@ -3,4 +3,4 @@ import t from 'tap';
 import { testUpgrade } from './support/upgrade.ts';
 
 // The newest release. upgrade-older.release.ts has the others.
-testUpgrade(t, '0.8', [{ name: 'release', order: 'start-first', failed: 0, replaced: 0 }]);
+testUpgrade(t, '0.9', [{ name: 'release', order: 'start-first', failed: 0, replaced: 0 }]);

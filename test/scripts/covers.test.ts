@@ -17,7 +17,7 @@ t.test('a missing, stale or too broad declaration is reported', async (t) => {
     ]);
   t.strictSame(check('src/gone'), ['new.test.ts: src/gone does not exist']);
   t.strictSame(check('src/api/'), ['new.test.ts: remove the final slash of src/api/']);
-  t.strictSame(check('src/tools'), ['new.test.ts: replace src/tools with its subdirectories']);
+  t.strictSame(check('src/features'), ['new.test.ts: replace src/features with its subdirectories']);
 });
 
 t.test('a feature without a lab is reported, despite a catch-all', async (t) => {

@@ -23,7 +23,7 @@ import {
 } from './affected.ts';
 
 /** The releases that have rows. The changes of earlier ones are only in the changelog. */
-export const LISTED_RELEASES = ['0.6.0', '0.7.0', '0.8.0', '0.9.0'] as const;
+export const LISTED_RELEASES = ['0.6.0', '0.7.0', '0.8.0', '0.9.0', '0.10.0'] as const;
 export type ListedRelease = (typeof LISTED_RELEASES)[number];
 
 export interface Change {
