@@ -38,6 +38,20 @@ const MODULE_WRAPPER = /(\b__(?:esm|commonJS)\(\{)"[^"\n]+"\(/g;
 
 /** @typedef {import('esbuild').BuildOptions} BuildOptions */
 
+/**
+ * `main.ts` imports the agent and the commands, which stay in their own bundles.
+ *
+ * @type {import('esbuild').Plugin}
+ */
+const SEPARATE_PROGRAMS = {
+  name: 'separate-programs',
+  setup: (build) =>
+    build.onResolve({ filter: /^\.\/run-(agent|cli|common|lab)\.ts$/ }, ({ path }) => ({
+      path: path.replace(/ts$/, 'js'),
+      external: true,
+    })),
+};
+
 /** @type {BuildOptions} */
 const FOR_NODE = {
   // V8 keeps each source in memory, and with two bytes a character if one comment has a character beyond Latin-1.
@@ -50,7 +64,8 @@ const FOR_NODE = {
   format: 'esm',
   target: `node${NODE_MIN[0]}`,
   // koffi finds its binary relative to its own file.
-  external: ['koffi', './run-agent.js', ...COMMANDS.map((name) => `./${name}`)],
+  external: ['koffi'],
+  plugins: [SEPARATE_PROGRAMS],
   alias: { '@chainsafe/as-chacha20poly1305': NOISE_SHIM, '@chainsafe/as-sha256': NOISE_SHIM },
   logOverride: { 'ignored-bare-import': 'error' },
 };

@@ -95,7 +95,7 @@ t.test("the labs' tmpfs goes after an interrupted removal", { skip }, async (t) 
 });
 
 t.test('a killed test leaves no mount', { skip }, async (t) => {
-  const support = (name: string) => new URL(`../../support/${name}`, import.meta.url).href;
+  const support = (name: string) => new URL(`../support/${name}`, import.meta.url).href;
   const killed = `
     const { makeTempDir } = await import(${JSON.stringify(support('cleanup/index.ts'))});
     const { useRunDir } = await import(${JSON.stringify(support('run-directory.ts'))});
