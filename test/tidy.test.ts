@@ -148,7 +148,15 @@ function targetsOf({ path, text }: { path: string; text: string }): string[] {
 }
 
 /** Packages without I/O, allowed in `wire` and `core`. */
-const PURE_PACKAGES = new Set(['ipaddr.js', 'zod', 'dns-packet', 're2js', 'croner']);
+const PURE_PACKAGES = new Set([
+  'ipaddr.js',
+  'zod',
+  'dns-packet',
+  're2js',
+  'croner',
+  'jsonc-parser',
+  'fastest-levenshtein',
+]);
 
 /** A hash is a pure function, unlike most of its module. */
 const HASH_IMPORT = "import { createHash } from 'node:crypto';";

@@ -1,31 +1,48 @@
-import { errorMessage } from './error.ts';
+import { getNodeValue, type ParseError, parseTree, printParseErrorCode } from 'jsonc-parser';
+import { attempt } from './attempt.ts';
 import { decodeText } from './text-encoding.ts';
 
-/** Each alternative also matches if it is not closed, which keeps the scan linear. */
-const STRING_OR_COMMENT = /"(?:[^"\\]|\\.)*"?|(?:\/\/|#)[^\n]*|\/\*(?:[^*]|\*(?!\/))*(?:\*\/)?/g;
-const STRING_OR_TRAILING_COMMA = /"(?:[^"\\]|\\.)*"?|,(?=\s*[\]}])/g;
+/** The value is `undefined` if the file has only white space and comments. The caller adds the file's name to an error. */
+export type EditedJson =
+  { readonly value: unknown } | { readonly error: string; readonly line?: number };
 
-/** Keeps all positions, for error messages. */
-const blankUnlessString = (token: string): string =>
-  token.startsWith('"') ? token : token.replace(/[^\n]/g, ' ');
+const CAUSES: Record<ReturnType<typeof printParseErrorCode>, string> = {
+  InvalidSymbol: 'unexpected text: put strings in double quotes, and begin comments with //',
+  InvalidNumberFormat: 'malformed number',
+  PropertyNameExpected: 'expected a key in double quotes',
+  ValueExpected: 'expected a value',
+  ColonExpected: "expected ':' after the key",
+  CommaExpected: "expected ',' before this entry",
+  CloseBraceExpected: "expected '}'",
+  CloseBracketExpected: "expected ']'",
+  EndOfFileExpected: 'unexpected text after the end of the JSON value',
+  InvalidCommentToken: 'malformed comment',
+  UnexpectedEndOfComment: "a comment lacks its closing '*/'",
+  UnexpectedEndOfString: 'a string lacks its closing quote',
+  UnexpectedEndOfNumber: 'malformed number',
+  InvalidUnicode: '\\u must be followed by four hexadecimal digits',
+  InvalidEscapeCharacter: 'unknown escape sequence: write a backslash as \\\\',
+  InvalidCharacter: 'a string contains a control character: write a tab as \\t',
+  '<unknown ParseErrorCode>': 'malformed JSON',
+};
 
-/** Parses JSON that a person has edited: allows a byte order mark, comments and trailing commas. An empty file gives `undefined`. */
-export function parseEditedJson(
-  bytes: Uint8Array,
-): { readonly value: unknown } | { readonly error: string; readonly line?: number } {
+/** Parses a JSON file that a person has edited, and so allows comments and trailing commas. */
+export function parseEditedJson(bytes: Uint8Array): EditedJson {
   const decoded = decodeText(bytes);
   if ('error' in decoded) return decoded;
-  const text = decoded.text
-    .replace(/\r\n?/g, '\n')
-    .replace(STRING_OR_COMMENT, blankUnlessString)
-    .replace(STRING_OR_TRAILING_COMMA, blankUnlessString);
-  try {
-    return { value: text.trim() === '' ? undefined : JSON.parse(text) };
-  } catch (cause) {
-    // V8 reports either a position or an excerpt, and only in its message.
-    const [error = '', position] = errorMessage(cause)
-      .replace(/\s+/g, ' ')
-      .split(/ at position (\d+)/);
-    return { error, ...(position && { line: text.slice(0, Number(position)).split('\n').length }) };
-  }
+  // The parser is recursive, and throws only if it overflows the stack.
+  return attempt(() => parse(decoded.text)) ?? { error: 'its values are nested too deeply' };
+}
+
+function parse(text: string): EditedJson {
+  const errors: ParseError[] = [];
+  const tree = parseTree(text, errors, { allowTrailingComma: true, allowEmptyContent: true });
+  const [first] = errors;
+  if (first !== undefined)
+    return {
+      error: CAUSES[printParseErrorCode(first.error)],
+      line: text.slice(0, first.offset).split(/\r\n?|\n/).length,
+    };
+  // The library's own `parse` would let a key `__proto__` set the prototype. The tree's objects have none until cloned.
+  return { value: tree && structuredClone(getNodeValue(tree)) };
 }

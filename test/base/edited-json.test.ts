@@ -1,11 +1,26 @@
 import t from 'tap';
 import { parseEditedJson } from '../../src/base/edited-json.ts';
 
-t.test('reads JSON as editors leave it, and locates errors', async (t) => {
-  const text = '\ufeff// "first\r{"a": ["ssh://b#c,]", /* d, */\r\n], # e\n}';
-  for (const encoding of ['utf8', 'utf16le'] as const)
-    t.strictSame(parseEditedJson(Buffer.from(text, encoding)), { value: { a: ['ssh://b#c,]'] } });
-  t.strictSame(parseEditedJson(Buffer.from('\n')), { value: undefined });
-  t.match(parseEditedJson(Buffer.from('/*\n*/[{}\n{}]')), { error: /Expected ','/, line: 3 });
-  t.match(parseEditedJson(Buffer.alloc(8)), { error: /JSON/ }, 'a zeroed file is not empty');
+const parse = (text: string) => parseEditedJson(Buffer.from(text));
+
+t.test('reads JSON as editors leave it', async (t) => {
+  const text = '\ufeff// "first\r{"a": ["ssh://b//c,]", /* d, */\r\n], // e\n}';
+  t.strictSame(parse(text), { value: { a: ['ssh://b//c,]'] } });
+  for (const empty of ['', '\n', '// none\n']) t.strictSame(parse(empty), { value: undefined });
+  const inherited = '{"__proto__": {"a": 1}}';
+  t.strictSame(parse(inherited), { value: JSON.parse(inherited) });
+});
+
+t.test('an error has its cause and line', async (t) => {
+  for (const [text, error, line] of [
+    ['/*\n*/[{}\n{}]', /expected ','/, 3],
+    ["{\r\n'a': 1}", /double quotes/, 2],
+    ['{\r\r# note\r}', /begin comments with \/\//, 3],
+    ['{"a": "C:\\dir"}', /write a backslash/, 1],
+    ['{"a": 1\n', /expected '}'/, 2],
+    ['{}\n{}', /after the end/, 2],
+  ] as const)
+    t.match(parse(text), { error, line }, text);
+  t.match(parse('['.repeat(100_000)), { error: /nested too deeply/ });
+  t.hasOwnProp(parseEditedJson(Buffer.alloc(8)), 'error', 'a zeroed file is not empty');
 });
