@@ -1,7 +1,6 @@
 // @covers src/dataplane src/data-process
 import t from 'tap';
 import { INGRESS_IFNAME } from '../../src/dataplane/host/index.ts';
-import { ENCRYPTED_MARKER, LANE_MARKER, LANES_MAX } from '../../src/dataplane/wire/encrypted.ts';
 import type { EncryptionStatus } from '../../src/model/encryption.ts';
 import { PacketSocket } from '../support/driver-lab.ts';
 import { recordIperf } from '../support/iperf.ts';
@@ -9,22 +8,14 @@ import { skipUnless } from '../support/prerequisites.ts';
 import { checkTcp } from '../support/transfer.ts';
 import { until } from '../support/until.ts';
 import { TestLab } from './support/lab.ts';
+import { datagramsOf, isEncrypted, repeatedNonces } from './support/nonces.ts';
 import { must } from './support/process.ts';
 import { EchoStream } from './support/tcp.ts';
 
 const PATTERN = 'c0ffee5ea1ed';
 const PORT = 4789;
 
-/** The first byte names the lane, and the number of lanes follows the machine's processors. */
-const isEncrypted = ([first = 0]: Buffer) =>
-  first === ENCRYPTED_MARKER || (first > LANE_MARKER && first < LANE_MARKER + LANES_MAX);
-
-/** Payloads of UDP datagrams over IPv4 to the data path port. */
-const payloadsOf = (frames: readonly Buffer[]) =>
-  frames.flatMap((frame) => {
-    const isUdp = frame.length > 42 && frame.readUInt16BE(12) === 0x0800 && frame[23] === 17;
-    return isUdp && frame.readUInt16BE(36) === PORT ? [frame.subarray(42)] : [];
-  });
+const payloadsOf = (frames: readonly Buffer[]) => datagramsOf(frames).map(({ payload }) => payload);
 
 const keyIdOf = (payload: Buffer) => (isEncrypted(payload) ? payload.readUIntBE(1, 3) : []);
 
@@ -150,4 +141,5 @@ t.test('encrypts traffic between nodes', { skip: skipUnless('lab') }, async (t) 
     return (await lab.status('node2')).counters;
   });
   t.match(io, { openBadTagDrops: 0, sealDrops: 0 });
+  t.strictSame(repeatedNonces(datagramsOf(underlay.received())), []);
 });

@@ -125,9 +125,9 @@ function start(self: string, peer: string, session: string) {
   );
   const cipher = new DatagramCipher();
   const stats = new StatsCounter();
-  cipher.allow(5n, 100);
+  cipher.keys.allowNonces(5n, 100);
   const keys = deriveEncryptionKeys([{ secret: Buffer.alloc(32, 1) }], self, peer);
-  const vtepKeys = new VtepKeys(cipher, { sessions, pairSecret: () => Buffer.alloc(32, 2) });
+  const vtepKeys = new VtepKeys(cipher.keys, { sessions, pairSecret: () => Buffer.alloc(32, 2) });
   vtepKeys.apply([{ index: 3, peer, keys }]);
   return {
     sessions,

@@ -125,7 +125,7 @@ export class PacketSocket {
   readonly #received: Buffer[] = [];
   readonly #buffer = Buffer.alloc(70_000);
 
-  constructor(t: Teardown, netns: string, link: string) {
+  constructor(t: Teardown, netns: string, link: string, { seesOutgoing = false } = {}) {
     this.#fd = inNetns(`/run/netns/${netns}`, () => {
       const fd = socket(AF_PACKET, SOCK_RAW_NONBLOCK_CLOEXEC, ETH_P_ALL_BIG_ENDIAN) as number;
       const index = Number(
@@ -135,7 +135,7 @@ export class PacketSocket {
       address.writeUInt16LE(AF_PACKET, 0);
       address.writeUInt16LE(ETH_P_ALL_BIG_ENDIAN, 2);
       address.writeInt32LE(index, 4);
-      setsockopt(fd, SOL_PACKET, PACKET_IGNORE_OUTGOING, Int32Array.of(1), 4);
+      setsockopt(fd, SOL_PACKET, PACKET_IGNORE_OUTGOING, Int32Array.of(seesOutgoing ? 0 : 1), 4);
       setSocketOption(fd, 'SO_RCVBUFFORCE', 8 * 1024 * 1024);
       if (fd < 0 || bind(fd, address, address.length) !== 0) throw new Error('no packet socket');
       return fd;

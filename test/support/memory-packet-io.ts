@@ -15,7 +15,6 @@ import type {
   PacketIoStats,
 } from '../../src/dataplane/core/packet-io.ts';
 import { DatagramCipher } from '../../src/dataplane/io/datagram-cipher.ts';
-import { applyReplayMarks, readReplayMarks } from '../../src/dataplane/io/replay-marks.ts';
 import { StatsCounter } from '../../src/dataplane/io/stats.ts';
 import { ADDRESS_BYTES, parseAddress } from '../../src/dataplane/wire/address.ts';
 import { ENCRYPTED_MARKER } from '../../src/dataplane/wire/encrypted.ts';
@@ -209,23 +208,23 @@ export class MemoryPacketIo implements PacketIo {
 
   removeVtep(index: number): void {
     this.#vteps.delete(index);
-    this.#cipher.setKeys(index, undefined);
+    this.#cipher.keys.setKeys(index, undefined);
   }
 
   setKeys(index: number, keys: EncryptionKeys | undefined): void {
-    this.#cipher.setKeys(index, keys);
+    this.#cipher.keys.setKeys(index, keys);
   }
 
   allowNonces(first: bigint, count: number): void {
-    this.#cipher.allow(first, count);
+    this.#cipher.keys.allowNonces(first, count);
   }
 
   replayMarks(): ReplayMark[] {
-    return readReplayMarks(this.#cipher.allReceiveKeys());
+    return this.#cipher.keys.replayMarks();
   }
 
   setReplayMarks(marks: readonly ReplayMark[]): void {
-    applyReplayMarks(this.#cipher.allReceiveKeys(), marks);
+    this.#cipher.keys.setReplayMarks(marks);
   }
 
   finishOutput(batch: PacketBatch, out: number): readonly Buffer[] {

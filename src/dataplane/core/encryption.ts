@@ -40,7 +40,7 @@ export interface EncryptionKeys {
 
 /** The newest counter that was accepted under a key. It can be stored as JSON, and contains no secret. */
 export interface ReplayMark {
-  /** A hash of the key. */
+  /** The key's fingerprint. */
   readonly key: string;
   /** Decimal. */
   readonly counter: string;
@@ -48,6 +48,8 @@ export interface ReplayMark {
 
 /** Six agreed keys, nine private ones, and nine shared ones while the peer may run a release up to 0.7. */
 export const DECRYPTION_KEYS_MAX = 24;
+/** A table remembers the replay marks of this many keys that it no longer has, in case they are installed again. */
+export const REMOVED_MARKS_MAX = 1024;
 export const KEY_SECRET_BYTES = 32;
 export const KEY_SALT_BYTES = 4;
 

@@ -81,7 +81,10 @@ export interface PacketIo {
   removeVtep(index: number): void;
   /** If false, outputs to encrypt are dropped and counted, and no datagram is decrypted. */
   readonly canEncrypt: boolean;
-  /** Sets the keys of VTEP `index`; `undefined` removes them. Requires `allowNonces` first. */
+  /**
+   * Sets the keys of VTEP `index`; `undefined` removes them. A key has one nonce counter or replay window, however many
+   * VTEPs have it. Its datagrams are attributed to any one of those.
+   */
   setKeys(index: number, keys: EncryptionKeys | undefined): void;
   /**
    * Allows `count` nonce counters starting at `first`, which no other process has used. May be called
@@ -89,9 +92,9 @@ export interface PacketIo {
    * Nothing is encrypted without.
    */
   allowNonces(first: bigint, count: number): void;
-  /** The newest counter of each receive key, for the process that takes over. */
+  /** The newest counter of each receive key, including recently removed ones, for the process that takes over. */
   replayMarks(): ReplayMark[];
-  /** Refuses all counters up to the marks. Call it after `setKeys`: marks of unknown keys are ignored. */
+  /** Refuses all counters up to the marks. Call it after `setKeys`: only `REMOVED_MARKS_MAX` marks of other keys are kept. */
   setReplayMarks(marks: readonly ReplayMark[]): void;
   /**
    * Returns the frames of an output, segmented and with checksums, for a handler that sends them itself. They are valid

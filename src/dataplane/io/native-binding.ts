@@ -77,12 +77,12 @@ export interface NativeBinding extends ProxyBinding {
   /** @param ownTag This node's, for envelopes; empty for encrypted datagrams. */
   openKeys(ownTag: Uint8Array, backendLimit: number, lane: number): KeysHandle;
   allowNonces(keys: KeysHandle, first: bigint, count: bigint): void;
-  /** @param packed Id (3 bytes), secret (32), salt (4) and cipher (1) of each key, the encrypting one first; empty: removes the keys. */
+  /** @param packed The keys as in native/packets/cipher.h, the encrypting one first; empty: removes the keys. */
   setKeys(keys: KeysHandle, index: number, packed: Uint8Array, tag: Uint8Array): void;
   suspendKeys(keys: KeysHandle): void;
-  /** @param position Among the receive keys of `setKeys`. */
-  newestCounter(keys: KeysHandle, index: number, position: number): bigint | undefined;
-  refuseCounters(keys: KeysHandle, index: number, position: number, upTo: bigint): void;
+  /** Both pack the marks as in native/packets/encryption.h. */
+  replayMarks(keys: KeysHandle): Buffer;
+  setReplayMarks(keys: KeysHandle, packed: Uint8Array): void;
   encrypt(keys: KeysHandle, index: number, datagram: Uint8Array): boolean;
   decrypt(keys: KeysHandle, datagram: Uint8Array): number;
   /** native/packets/packet-loop.h describes these three. */

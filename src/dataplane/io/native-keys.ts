@@ -1,4 +1,3 @@
-import { setOrDelete } from '../../base/collections.ts';
 import {
   CIPHER_BACKENDS,
   CIPHERS,
@@ -7,22 +6,23 @@ import {
   type EncryptionKeys,
   KEY_SALT_BYTES,
   KEY_SECRET_BYTES,
+  type ReplayMark,
 } from '../core/encryption.ts';
+import { FINGERPRINT_BYTES, fingerprintOf } from './key-fingerprint.ts';
 import type { KeysHandle, NativeBinding } from './native-binding.ts';
-import type { WindowedKey } from './replay-marks.ts';
 
 const KEY_ID_BYTES = 3;
+const MARK_BYTES = FINGERPRINT_BYTES + 8;
 const NO_TAG = new Uint8Array(0);
 
 /**
- * Keys with their nonce counters and replay windows, kept in the addon (native/packets/encryption.h). The driver and
- * TypeScript both encrypt through this table, so each key has one counter.
+ * The addon's counterpart of `KeyTable` (native/packets/encryption.h). The driver and TypeScript both encrypt through
+ * this table, so each key has one counter.
  */
 export class NativeKeys {
   readonly handle: KeysHandle;
   readonly #native: NativeBinding;
   readonly #lane: number;
-  readonly #receiveKeys = new Map<number, readonly WindowedKey[]>();
 
   /**
    * @param ownTag This node's tag, for envelopes. Default: the table is for encrypted datagrams.
@@ -45,13 +45,11 @@ export class NativeKeys {
     this.#native.allowNonces(this.handle, first, BigInt(count));
   }
 
-  /** Keys that stay keep their counter or replay window. @param tag The peer's, for envelopes. */
+  /** Points a row to these keys; `undefined` removes the row. @param tag The peer's, for envelopes. */
   setKeys(index: number, keys: EncryptionKeys | undefined, tag: Uint8Array = NO_TAG): void {
     const all = keys === undefined ? [] : [keys.encrypt, ...keys.decrypt];
     const packed = Buffer.concat(all.map((key) => packKey(key, this.#lane)));
     this.#native.setKeys(this.handle, index, packed, tag);
-    const windowed = keys?.decrypt.map((key, at) => ({ key, window: this.#window(index, at) }));
-    setOrDelete(this.#receiveKeys, index, windowed);
   }
 
   /** Uses no key until it is set again. */
@@ -59,12 +57,26 @@ export class NativeKeys {
     this.#native.suspendKeys(this.handle);
   }
 
-  receiveKeys(index: number): readonly WindowedKey[] {
-    return this.#receiveKeys.get(index) ?? [];
+  /** See `PacketIo.replayMarks`. No lane may be running on this table. */
+  replayMarks(): ReplayMark[] {
+    const packed = this.#native.replayMarks(this.handle);
+    return Array.from({ length: packed.length / MARK_BYTES }, (_, i) => {
+      const mark = packed.subarray(i * MARK_BYTES);
+      return {
+        key: mark.toString('base64url', 0, FINGERPRINT_BYTES),
+        counter: mark.readBigUInt64BE(FINGERPRINT_BYTES).toString(),
+      };
+    });
   }
 
-  allReceiveKeys(): readonly WindowedKey[] {
-    return [...this.#receiveKeys.values()].flat();
+  /** See `PacketIo.setReplayMarks`. */
+  setReplayMarks(marks: readonly ReplayMark[]): void {
+    const packed = Buffer.alloc(marks.length * MARK_BYTES);
+    for (const [i, { key, counter }] of marks.entries()) {
+      packed.write(key, i * MARK_BYTES, FINGERPRINT_BYTES, 'base64url');
+      packed.writeBigUInt64BE(BigInt(counter), i * MARK_BYTES + FINGERPRINT_BYTES);
+    }
+    this.#native.setReplayMarks(this.handle, packed);
   }
 
   /** Writes header and tag around the text, and encrypts it in place. @returns False without a key or nonce. */
@@ -77,29 +89,19 @@ export class NativeKeys {
     const found = this.#native.decrypt(this.handle, datagram);
     return found >= index && found <= lastIndex;
   }
-
-  #window(index: number, position: number): WindowedKey['window'] {
-    const native = this.#native;
-    const { handle } = this;
-    return {
-      get newest() {
-        return native.newestCounter(handle, index, position);
-      },
-      refuseUpTo: (counter) => native.refuseCounters(handle, index, position, counter),
-    };
-  }
 }
 
 /** Packs a key in the layout of `EncryptionKey` in native/packets/cipher.h. */
-function packKey(
-  { id, secret, salt, cipher = 'aes-256-gcm' }: EncryptionKey,
-  lane: number,
-): Buffer {
-  const packed = Buffer.alloc(KEY_ID_BYTES + KEY_SECRET_BYTES + KEY_SALT_BYTES + 1);
+function packKey(key: EncryptionKey, lane: number): Buffer {
+  const { id, secret, salt, cipher = 'aes-256-gcm' } = key;
+  const saltAt = KEY_ID_BYTES + KEY_SECRET_BYTES;
+  const cipherAt = saltAt + KEY_SALT_BYTES;
+  const packed = Buffer.alloc(cipherAt + 1 + FINGERPRINT_BYTES);
   packed.writeUIntBE(id, 0, KEY_ID_BYTES);
   packed.set(secret, KEY_ID_BYTES);
-  packed.set(salt, KEY_ID_BYTES + KEY_SECRET_BYTES);
-  packed.writeUInt8((salt[0] as number) ^ lane, KEY_ID_BYTES + KEY_SECRET_BYTES);
-  packed.writeUInt8(CIPHERS.indexOf(cipher), packed.length - 1);
+  packed.set(salt, saltAt);
+  packed.writeUInt8((salt[0] as number) ^ lane, saltAt);
+  packed.writeUInt8(CIPHERS.indexOf(cipher), cipherAt);
+  packed.write(fingerprintOf(key), cipherAt + 1, 'base64url');
   return packed;
 }

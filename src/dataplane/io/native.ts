@@ -17,7 +17,6 @@ import type { NativeBinding, NativeHandle } from './native-binding.ts';
 import { PORTS_READY, ROWS_SHIFT, UNDERLAY_READY, WOKEN } from './native-binding.ts';
 import { NativeKeys } from './native-keys.ts';
 import { portTaken } from './portable-sys.ts';
-import { applyReplayMarks, readReplayMarks } from './replay-marks.ts';
 import { readStats, STATS_FIELDS } from './stats.ts';
 
 /** Slots for the backlog of bulk TCP (native/packets/flow-queues.h). They occupy memory only under load. */
@@ -170,11 +169,11 @@ export class NativePacketIo implements PacketIo {
   }
 
   replayMarks(): ReplayMark[] {
-    return readReplayMarks(this.#keys.allReceiveKeys());
+    return this.#keys.replayMarks();
   }
 
   setReplayMarks(marks: readonly ReplayMark[]): void {
-    applyReplayMarks(this.#keys.allReceiveKeys(), marks);
+    this.#keys.setReplayMarks(marks);
   }
 
   /** From now on, envelopes that `keys` decrypt become rows with `ROW_MESSAGE`, and outputs may go to their peers. */

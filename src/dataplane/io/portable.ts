@@ -29,7 +29,6 @@ import {
   readFrame,
   writeFrame,
 } from './portable-sys.ts';
-import { applyReplayMarks, readReplayMarks } from './replay-marks.ts';
 import { socketDrops } from './sockets.ts';
 import { StatsCounter } from './stats.ts';
 import { VNET_HEADER_BYTES } from './tap.ts';
@@ -163,23 +162,23 @@ export class PortablePacketIo implements PacketIo {
 
   removeVtep(index: number): void {
     this.#vteps.delete(index);
-    this.#cipher.setKeys(index, undefined);
+    this.#cipher.keys.setKeys(index, undefined);
   }
 
   setKeys(index: number, keys: EncryptionKeys | undefined): void {
-    this.#cipher.setKeys(index, keys);
+    this.#cipher.keys.setKeys(index, keys);
   }
 
   allowNonces(first: bigint, count: number): void {
-    this.#cipher.allow(first, count);
+    this.#cipher.keys.allowNonces(first, count);
   }
 
   replayMarks(): ReplayMark[] {
-    return readReplayMarks(this.#cipher.allReceiveKeys());
+    return this.#cipher.keys.replayMarks();
   }
 
   setReplayMarks(marks: readonly ReplayMark[]): void {
-    applyReplayMarks(this.#cipher.allReceiveKeys(), marks);
+    this.#cipher.keys.setReplayMarks(marks);
   }
 
   finishOutput(batch: PacketBatch, out: number): readonly Buffer[] {

@@ -1,6 +1,8 @@
 // N-API functions of the key tables, typed in io/native-binding.ts.
 #include <node_api.h>
 
+#include <algorithm>
+
 #include "napi-util.h"
 #include "packets/encryption.h"
 
@@ -56,7 +58,7 @@ KEYS_FUNCTION("setKeys", set_keys) {
   const Bytes packed(env, args.values[2]);
   const NodeTag* tag = read_tag(env, args.values[3]);
   if (packed.length % sizeof(EncryptionKey) != 0)
-    return fail(env, "EINVAL", "a key must have 40 bytes");
+    return fail(env, "EINVAL", "a key must have 52 bytes");
   const int peer = args.integer(1);
   const auto* first = reinterpret_cast<const EncryptionKey*>(packed.data);
   const auto count = static_cast<uint32_t>(packed.length / sizeof(EncryptionKey));
@@ -72,20 +74,24 @@ KEYS_FUNCTION("suspendKeys", suspend_keys) {
   return nullptr;
 }
 
-KEYS_FUNCTION("newestCounter", newest_counter) {
-  const ReplayWindow* window = keys->window(args.integer(1), args.integer(2));
-  napi_value counter = nullptr;
-  if (window != nullptr && window->is_used())
-    napi_create_bigint_uint64(env, window->newest(), &counter);
-  return counter;
+KEYS_FUNCTION("replayMarks", replay_marks) {
+  const std::vector<ReplayMark> marks = keys->replay_marks();
+  void* data = nullptr;
+  napi_value packed = nullptr;
+  if (napi_create_buffer(env, marks.size() * sizeof(ReplayMark), &data, &packed) == napi_ok)
+    std::copy(marks.begin(), marks.end(), static_cast<ReplayMark*>(data));
+  return packed;
 }
 
-KEYS_FUNCTION("refuseCounters", refuse_counters) {
-  ReplayWindow* window = keys->window(args.integer(1), args.integer(2));
-  uint64_t counter = 0;
-  if (!read_counter(env, args.values[3], &counter))
-    return fail(env, "EINVAL", "the counter must be a BigInt");
-  if (window != nullptr) window->refuse_up_to(counter);
+KEYS_FUNCTION("setReplayMarks", set_replay_marks) {
+  const Bytes packed(env, args.values[1]);
+  if (packed.length % sizeof(ReplayMark) != 0)
+    return fail(env, "EINVAL", "a mark must have 20 bytes");
+  const auto* first = reinterpret_cast<const ReplayMark*>(packed.data);
+  const size_t count = packed.length / sizeof(ReplayMark);
+  keys->change([keys, copy = std::vector<ReplayMark>(first, first + count)] {
+    for (const ReplayMark& mark : copy) keys->set_replay_mark(mark);
+  });
   return nullptr;
 }
 

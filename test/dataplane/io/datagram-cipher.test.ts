@@ -59,8 +59,8 @@ t.test('two nodes derive the same keys, different for each direction and peer', 
 t.test('encrypted datagrams: golden bytes', async (t) => {
   const cipher = new DatagramCipher();
   const key = { id: 0x010203, secret: Buffer.alloc(32, 0x42), salt: Buffer.alloc(4, 7) };
-  cipher.allow(0x1122_3344_5566_7788n, 10);
-  cipher.setKeys(0, { encrypt: key, decrypt: [key] });
+  cipher.keys.allowNonces(0x1122_3344_5566_7788n, 10);
+  cipher.keys.setKeys(0, { encrypt: key, decrypt: [key] });
   const frame = Buffer.from('02420a00000202420a00000188b500', 'hex');
   const datagram = cipher.encrypt(0, 0xabcdef, frame, new StatsCounter());
   t.equal(
@@ -76,8 +76,8 @@ t.test('encrypted datagrams: golden bytes', async (t) => {
 t.test('decryption never throws', async (t) => {
   const keys = deriveEncryptionKeys([{ secret: Buffer.alloc(32) }], 'a', 'b');
   const cipher = new DatagramCipher();
-  cipher.allow(1n, 1);
-  cipher.setKeys(3, keys);
+  cipher.keys.allowNonces(1n, 1);
+  cipher.keys.setKeys(3, keys);
   const stats = new StatsCounter();
   await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), fc.boolean(), (bytes, isOurs) => {

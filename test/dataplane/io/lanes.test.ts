@@ -136,6 +136,12 @@ t.test('no two datagrams have the same key and nonce', { skip }, async (t) => {
       node.lanes.setKeys(PEER, keys);
     },
     () => node.lanes.allowNonces(FIRST + 2n ** 48n, 2 ** 40),
+    // The peer is briefly known under two indexes. A lane sends to the higher one.
+    () => {
+      node.lanes.setVtep(PEER - 1, LOOPBACK, boundPort(node.wire));
+      node.lanes.setKeys(PEER - 1, keys);
+    },
+    () => node.lanes.setKeys(PEER, undefined),
   ];
   for (const step of steps) {
     step();
@@ -172,6 +178,13 @@ t.test('a datagram is accepted once, and only by its lane', { skip }, async (t) 
   });
   receiver.receive(datagram);
   await until(() => receiver.stats(2).openReplayedDrops === 1);
+  for (const keys of [undefined, keysOf('b', 'a')]) receiver.lanes.setKeys(PEER, keys);
+  receiver.receive(datagram);
+  await until(
+    'a reinstalled key refuses it',
+    WAIT,
+    () => receiver.stats(2).openReplayedDrops === 2,
+  );
 
   receiver.receive(Buffer.concat([Buffer.of(0x61), datagram.subarray(1)]));
   await until(() => receiver.stats(1).openBadTagDrops === 1);

@@ -33,11 +33,11 @@ function openNode(self: 'a' | 'b', support: CipherSupport, firstCounter = 1n) {
   envelopes.allowNonces(firstCounter, 100);
   envelopes.addPeer(peer, keysOf(peer).publicKey);
   const datagrams = new DatagramCipher();
-  datagrams.allow(firstCounter, 100);
+  datagrams.keys.allowNonces(firstCounter, 100);
   let installed: EncryptionKeys | undefined;
   const setKeys = (index: number, keys?: EncryptionKeys) => {
     installed = keys;
-    datagrams.setKeys(index, keys);
+    datagrams.keys.setKeys(index, keys);
   };
   new VtepKeys({ setKeys }, envelopes).apply([
     { index: 0, peer, keys: deriveEncryptionKeys(RING, self, peer) },

@@ -286,8 +286,8 @@ t.test(
     const { near, far } = bed.peers;
     const prng = new Prng(2);
     const sealed = new DatagramCipher();
-    sealed.allow(0n, 2 ** 40);
-    sealed.setKeys(0, deriveEncryptionKeys(ringOf(1), 'near', 'self'));
+    sealed.keys.allowNonces(0n, 2 ** 40);
+    sealed.keys.setKeys(0, deriveEncryptionKeys(ringOf(1), 'near', 'self'));
     bed.io.allowNonces(0n, 1);
     bed.io.setKeys(0, deriveEncryptionKeys(ringOf(1), 'self', 'near'));
     const formats = [

@@ -18,8 +18,8 @@ function start(self: 'a' | 'b', release: 'old' | 'new', isListed = true, owner: 
   const cipher = new RingCipher(self, keysOf(owner).seed);
   const { sessions } = cipher;
   const datagrams = new DatagramCipher();
-  datagrams.allow(1000n * ++starts, 1000);
-  const vtepKeys = new VtepKeys(datagrams, cipher);
+  datagrams.keys.allowNonces(1000n * ++starts, 1000);
+  const vtepKeys = new VtepKeys(datagrams.keys, cipher);
   const setRing = (ring: typeof RING) =>
     vtepKeys.apply([{ index: 0, peer, keys: deriveEncryptionKeys(ring, self, peer) }]);
   if (release === 'new') setRing(RING);
@@ -27,7 +27,7 @@ function start(self: 'a' | 'b', release: 'old' | 'new', isListed = true, owner: 
     sessions.onChange.add(() => {
       const { encrypt, decrypt } = deriveEncryptionKeys(RING, self, peer)!;
       const { sending, receiving = '' } = sessions.of(peer);
-      datagrams.setKeys(0, {
+      datagrams.keys.setKeys(0, {
         encrypt: sending ? deriveSessionKey(encrypt, sending) : encrypt,
         decrypt: decrypt.flatMap((key) => [key, deriveSessionKey(key, receiving)]),
       });

@@ -80,7 +80,7 @@ export function untilDocker(
   );
 }
 
-/** Changes the underlay address of a node whose agent is stopped. */
+/** Changes the underlay address of a node. */
 export async function changeAddress(lab: TestLab, node: string, address: string): Promise<void> {
   const { netns } = lab.lab.node(node);
   await must(['ip', '-n', netns, 'addr', 'flush', 'dev', 'eth0']);

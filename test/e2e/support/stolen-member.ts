@@ -77,8 +77,8 @@ const CLAIMS: Record<string, () => unknown> = {
   /** Sends the manager frames for the VNI in the argument, under the victim's key as the ring gives it. */
   frames() {
     const cipher = new DatagramCipher();
-    cipher.allow(2n ** 63n, LIFETIME_MS);
-    cipher.setKeys(0, deriveEncryptionKeys(ring, victim.id, manager.id));
+    cipher.keys.allowNonces(2n ** 63n, LIFETIME_MS);
+    cipher.keys.setKeys(0, deriveEncryptionKeys(ring, victim.id, manager.id));
     keepSending(tables.cluster.dataPathPort, () => [
       cipher.encrypt(0, Number(argument), Buffer.alloc(60, 2), new StatsCounter()) ??
         assert.fail('no key'),

@@ -81,8 +81,9 @@ std::vector<Buffer> apply_offloads(const Packet& packet) {
 
 void reset_keys(Encryption* keys) {
   // Two receive keys share an id, so decryption must also try a wrong one.
-  const EncryptionKey ring[] = {KEY, KEY, {{0, 0, 1}, {2}, {2}}};
+  const EncryptionKey ring[] = {KEY, KEY, {{0, 0, 1}, {2}, {2}, Algorithm::AES_GCM, {2}}};
   keys->set_keys(0, OWN_TAG, nullptr, 0);
+  keys->removed_marks_.clear();
   keys->allow_nonces(0, 0);
   keys->allow_nonces(1, UINT32_MAX);
   keys->set_keys(0, OWN_TAG, ring, std::size(ring));

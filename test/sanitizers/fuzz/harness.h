@@ -32,7 +32,7 @@ using Packets = std::vector<Packet>;
 
 constexpr uint32_t VNI = 7;
 constexpr NodeTag OWN_TAG{{1, 2, 3, 4, 5, 6}};
-constexpr EncryptionKey KEY{{0, 0, 1}, {1}, {1}};
+constexpr EncryptionKey KEY{{0, 0, 1}, {1}, {1}, Algorithm::AES_GCM, {1}};
 
 /** Counts an outcome that shows how far inputs got. The counts are printed at exit. */
 void reach(const char* outcome, bool is_reached = true);

@@ -116,10 +116,6 @@ Cipher::~Cipher() {
   explicit_bzero(key_.secret, sizeof key_.secret);
 }
 
-bool Cipher::has_key(const EncryptionKey& other) const {
-  return memcmp(&key_, &other, sizeof key_) == 0;
-}
-
 void Cipher::write_nonce(uint8_t nonce[NONCE_BYTES], const uint8_t* header) const {
   memcpy(nonce, key_.salt, sizeof key_.salt);
   memcpy(nonce + sizeof key_.salt, header + COUNTER_AT, NONCE_BYTES - sizeof key_.salt);

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cstring>
+#include <utility>
 
 #include "frame.h"
 
@@ -9,6 +10,12 @@ namespace shoal {
 namespace {
 
 constexpr uint32_t ENVELOPE_SENDER_AT = 4;
+
+ReplayMark mark_of(const Fingerprint& key, const ReplayWindow& window) {
+  ReplayMark mark{key, {}};
+  store64be(mark.counter, window.newest());
+  return mark;
+}
 
 }  // namespace
 
@@ -90,47 +97,85 @@ void Encryption::set_keys(int index, const NodeTag& tag, const EncryptionKey* ke
   if (!has(index) && count == 0) return;
   if (!has(index)) peers_.resize(index + 1);
   last_found_ = {};
-  Peer previous = std::move(peers_[index]);
-  Peer& peer = peers_[index] = Peer{};
+  Peer previous = std::exchange(peers_[index], Peer{});
   for (const auto& key : previous.receive_keys) {
-    auto [it, last] = receive_keys_.equal_range(name_key(previous.tag, key->cipher.key()));
-    while (it != last) it = it->second == key.get() ? receive_keys_.erase(it) : std::next(it);
+    auto [it, last] = candidates_.equal_range(name_key(previous.tag, key->cipher.key()));
+    while (it != last) it = it->second.peer == index ? candidates_.erase(it) : std::next(it);
   }
-  if (count == 0) return;
-  peer.is_active = true;
-  peer.tag = tag;
-  if (previous.send_key && previous.send_key->cipher.has_key(keys[0])) {
-    peer.send_key = std::move(previous.send_key);
-  } else {
-    // The key may have been removed and added again. No counter of a key can be beyond this one, so none repeats.
-    peer.send_key.reset(new SendKey{Cipher(keys[0], true, backend_), first_counter_ + used_});
-  }
+  Peer& peer = peers_[index];
+  if (count > 0) peer = Peer{true, tag, send_key_of(keys[0]), {}};
   for (uint32_t i = 1; i < count; ++i) {
-    // A key that stays keeps its replay window.
-    const auto same =
-        std::find_if(previous.receive_keys.begin(), previous.receive_keys.end(),
-                     [&](const auto& key) { return key && key->cipher.has_key(keys[i]); });
-    peer.receive_keys.emplace_back(same == previous.receive_keys.end()
-                                       ? new ReceiveKey{Cipher(keys[i], false, backend_), index, {}}
-                                       : same->release());
-    // A ring may list a key twice. A second window would accept a replay.
-    const auto is_same = [&](const EncryptionKey& key) {
-      return peer.receive_keys.back()->cipher.has_key(key);
-    };
-    if (std::none_of(keys + 1, keys + i, is_same))
-      receive_keys_.emplace(name_key(tag, keys[i]), peer.receive_keys.back().get());
+    peer.receive_keys.push_back(receive_key_of(keys[i]));
+    const auto& key = peer.receive_keys.back();
+    candidates_.emplace(name_key(tag, key->cipher.key()), Candidate{key.get(), index});
+  }
+  // Last, so that a key that stays keeps its state.
+  release(std::move(previous));
+}
+
+std::shared_ptr<Encryption::SendKey> Encryption::send_key_of(const EncryptionKey& key) {
+  auto& entry = send_keys_[key.fingerprint];
+  if (auto installed = entry.lock()) return installed;
+  // The key may have been installed before. No counter of a key can be beyond this one, so none repeats.
+  std::shared_ptr<SendKey> added(new SendKey{Cipher(key, true, backend_), first_counter_ + used_});
+  entry = added;
+  return added;
+}
+
+std::shared_ptr<Encryption::ReceiveKey> Encryption::receive_key_of(const EncryptionKey& key) {
+  auto& entry = receive_keys_[key.fingerprint];
+  if (auto installed = entry.lock()) return installed;
+  std::shared_ptr<ReceiveKey> added(new ReceiveKey{Cipher(key, false, backend_), {}});
+  entry = added;
+  if (const auto mark = find_removed_mark(key.fingerprint); mark != removed_marks_.end()) {
+    added->window.refuse_up_to(load64be(mark->counter));
+    removed_marks_.erase(mark);
+  }
+  return added;
+}
+
+std::deque<ReplayMark>::iterator Encryption::find_removed_mark(const Fingerprint& key) {
+  return std::find_if(removed_marks_.begin(), removed_marks_.end(),
+                      [&](const ReplayMark& mark) { return mark.key == key; });
+}
+
+void Encryption::release(Peer peer) {
+  if (peer.send_key.use_count() == 1) send_keys_.erase(peer.send_key->cipher.key().fingerprint);
+  for (auto& reference : peer.receive_keys) {
+    // Each reference ends with its iteration, so a key that is listed twice is erased at the second.
+    const std::shared_ptr<ReceiveKey> key = std::move(reference);
+    if (key.use_count() > 1) continue;
+    const Fingerprint& fingerprint = key->cipher.key().fingerprint;
+    receive_keys_.erase(fingerprint);
+    if (key->window.is_used()) set_replay_mark(mark_of(fingerprint, key->window));
   }
 }
 
 void Encryption::suspend() {
   for (Peer& peer : peers_) peer.is_active = false;
-  receive_keys_.clear();
+  candidates_.clear();
   last_found_ = {};
 }
 
-ReplayWindow* Encryption::window(int peer, size_t position) {
-  if (!has(peer) || position >= peers_[peer].receive_keys.size()) return nullptr;
-  return &peers_[peer].receive_keys[position]->window;
+std::vector<ReplayMark> Encryption::replay_marks() const {
+  std::vector<ReplayMark> marks(removed_marks_.begin(), removed_marks_.end());
+  for (const auto& [fingerprint, entry] : receive_keys_)
+    if (const auto key = entry.lock(); key->window.is_used())
+      marks.push_back(mark_of(fingerprint, key->window));
+  return marks;
+}
+
+void Encryption::set_replay_mark(const ReplayMark& mark) {
+  const uint64_t counter = load64be(mark.counter);
+  if (const auto installed = receive_keys_.find(mark.key); installed != receive_keys_.end())
+    return installed->second.lock()->window.refuse_up_to(counter);
+  const auto known = find_removed_mark(mark.key);
+  if (known == removed_marks_.end()) {
+    removed_marks_.push_back(mark);
+    if (removed_marks_.size() > REMOVED_MARKS_MAX) removed_marks_.pop_front();
+  } else if (counter > load64be(known->counter)) {
+    *known = mark;
+  }
 }
 
 bool Encryption::encrypt(int peer, uint8_t* datagram, uint32_t length) {
@@ -150,7 +195,7 @@ int Encryption::decrypt(uint8_t* datagram, uint32_t length) {
     return ~static_cast<int>(DecryptDrop::TRUNCATED);
   const uint64_t name = read_key_name(datagram);
   if (last_found_.first == last_found_.second || last_found_.first->first != name)
-    last_found_ = receive_keys_.equal_range(name);
+    last_found_ = candidates_.equal_range(name);
   const auto [first, last] = last_found_;
   if (first == last) return ~static_cast<int>(DecryptDrop::UNKNOWN_KEY);
   datagram += header_bytes_ - ENCRYPTION_HEADER_BYTES;
@@ -162,12 +207,12 @@ int Encryption::decrypt(uint8_t* datagram, uint32_t length) {
   const bool is_ambiguous = std::next(first) != last;
   if (is_ambiguous) copy.assign(datagram, datagram + length);
   for (auto it = first; it != last; ++it) {
-    ReceiveKey& key = *it->second;
+    ReceiveKey& key = *it->second.key;
     if (!key.window.is_new(counter)) continue;
     drop = DecryptDrop::BAD_TAG;
     if (key.cipher.decrypt(datagram, length)) {
       key.window.accept(counter);
-      return key.peer;
+      return it->second.peer;
     }
     if (is_ambiguous) memcpy(datagram, copy.data(), length);
   }

@@ -2,7 +2,9 @@
 #pragma once
 
 #include <cstdint>
+#include <deque>
 #include <functional>
+#include <map>
 #include <memory>
 #include <unordered_map>
 #include <vector>
@@ -47,10 +49,21 @@ class ReplayWindow {
   uint64_t bits_[WORDS] = {};
 };
 
+/** The newest counter that a key has accepted. io/native-keys.ts packs this layout. */
+struct ReplayMark {
+  Fingerprint key;
+  /** Big-endian. */
+  uint8_t counter[8];
+};
+static_assert(sizeof(ReplayMark) == 20, "JavaScript packs marks without padding");
+
 /** Why a datagram was not decrypted, in the order of the counters in stats.h. */
 enum class DecryptDrop : int { TRUNCATED, UNKNOWN_KEY, BAD_TAG, REPLAYED };
 
-/** The keys of all peers for one of the two formats. JavaScript numbers the peers. */
+/**
+ * The keys of all peers for one of the two formats. JavaScript numbers the peers, and may give several the same keys.
+ * A counter or replay window therefore belongs to its key, by the rules of io/key-table.ts.
+ */
 class alignas(64) Encryption {
  public:
   using Change = std::function<void()>;
@@ -74,8 +87,10 @@ class alignas(64) Encryption {
   void set_keys(int peer, const NodeTag& tag, const EncryptionKey* keys, uint32_t count);
   /** Uses no key until it is set again. A key that is set again keeps its counter or its replay window. */
   void suspend();
-  /** The window of a peer's receive key, counted from 0; null if there is no such key. */
-  ReplayWindow* window(int peer, size_t position);
+  /** The marks of recently removed receive keys, and of the installed ones that have accepted a counter. */
+  std::vector<ReplayMark> replay_marks() const;
+  /** Refuses all counters of a key up to the mark, now or when the key is installed. */
+  void set_replay_mark(const ReplayMark& mark);
   /** Writes header and tag around the text, and encrypts it in place. @returns False without a key or counter. */
   bool encrypt(int peer, uint8_t* datagram, uint32_t length);
   /** Decrypts in place; the plain text follows the header. @returns The peer, or ~DecryptDrop. */
@@ -83,6 +98,8 @@ class alignas(64) Encryption {
 
  private:
   static constexpr int PEERS_MAX = 65536;
+  /** As in core/encryption.ts. */
+  static constexpr size_t REMOVED_MARKS_MAX = 1024;
 
   struct SendKey {
     Cipher cipher;
@@ -90,14 +107,17 @@ class alignas(64) Encryption {
   };
   struct ReceiveKey {
     Cipher cipher;
-    int peer;
     ReplayWindow window;
+  };
+  struct Candidate {
+    ReceiveKey* key;
+    int peer;
   };
   struct Peer {
     bool is_active = false;
     NodeTag tag{};
-    std::unique_ptr<SendKey> send_key;
-    std::vector<std::unique_ptr<ReceiveKey>> receive_keys;
+    std::shared_ptr<SendKey> send_key;
+    std::vector<std::shared_ptr<ReceiveKey>> receive_keys;
   };
 
   bool has(int peer) const { return peer >= 0 && static_cast<size_t>(peer) < peers_.size(); }
@@ -105,6 +125,11 @@ class alignas(64) Encryption {
   void write_key_name(uint8_t* header, const NodeTag& sender, const EncryptionKey& key) const;
   uint64_t read_key_name(const uint8_t* header) const;
   uint64_t name_key(const NodeTag& sender, const EncryptionKey& key) const;
+  std::shared_ptr<SendKey> send_key_of(const EncryptionKey& key);
+  std::shared_ptr<ReceiveKey> receive_key_of(const EncryptionKey& key);
+  std::deque<ReplayMark>::iterator find_removed_mark(const Fingerprint& key);
+  /** Erases the keys that only this former state of a peer has used. */
+  void release(Peer peer);
 
   const uint32_t header_bytes_;
   const NodeTag own_tag_;
@@ -112,10 +137,14 @@ class alignas(64) Encryption {
   const uint8_t marker_;
   Mailbox<Change>* owner_ = nullptr;
   std::vector<Peer> peers_;
-  /** By the name that a header gives them; different keys may have the same. */
-  using KeysByName = std::unordered_multimap<uint64_t, ReceiveKey*>;
-  KeysByName receive_keys_;
-  /** Caches the last lookup in `receive_keys_`, because a batch has one sender. Cleared by every change. */
+  std::map<Fingerprint, std::weak_ptr<SendKey>> send_keys_;
+  std::map<Fingerprint, std::weak_ptr<ReceiveKey>> receive_keys_;
+  /** The marks of keys that are not installed, oldest first. */
+  std::deque<ReplayMark> removed_marks_;
+  /** The receive keys of active peers, by the name that a header gives them; different keys may have the same. */
+  using KeysByName = std::unordered_multimap<uint64_t, Candidate>;
+  KeysByName candidates_;
+  /** Caches the last lookup in `candidates_`, because a batch has one sender. Cleared by every change. */
   std::pair<KeysByName::iterator, KeysByName::iterator> last_found_{};
   uint64_t first_counter_ = 0;
   uint64_t allowed_ = 0;

@@ -2,15 +2,12 @@ import { createHash, randomBytes } from 'node:crypto';
 import { keyAgreement } from '../../../base/io/ed25519.ts';
 import type { CipherSupport, EncryptionKeys, ReplayMark } from '../../core/encryption.ts';
 import {
-  applyReplayMarks,
   deriveAgreedKey,
   deriveEncryptionKeys,
-  deriveSessionKey,
+  fingerprintOf,
   type loadNative,
   NativeKeys,
   type RingKey,
-  readReplayMarks,
-  type WindowedKey,
 } from '../../io/index.ts';
 import type { EnvelopeCipher } from '../core/carrier.ts';
 import type { AgreedKeys } from '../core/handshake.ts';
@@ -47,6 +44,8 @@ interface Peer {
   pairSecret?: Buffer | undefined;
   /** Keys are derived on first use, and again after the ring or a session has changed. */
   hasKeys: boolean;
+  /** The fingerprints of the receive keys that were last derived. */
+  fingerprints: readonly string[];
   /** An earlier process left these replay marks. They are kept here until the keys are derived. */
   marks?: readonly ReplayMark[] | undefined;
 }
@@ -134,7 +133,13 @@ export class RingCipher implements EnvelopeCipher {
     const tag = nodeTag(id);
     const free = this.#idsByIndex.indexOf(undefined);
     const position = free === -1 ? this.#idsByIndex.length : free;
-    this.#peers.set(id, { index: SLOTS * position, tag, publicKey, hasKeys: false });
+    this.#peers.set(id, {
+      index: SLOTS * position,
+      tag,
+      publicKey,
+      hasKeys: false,
+      fingerprints: [],
+    });
     this.#idsByTag.set(tag, id);
     this.#idsByIndex[position] = id;
   }
@@ -150,9 +155,10 @@ export class RingCipher implements EnvelopeCipher {
   }
 
   replayMarks(): PeerMarks[] {
-    return Array.from(this.#peers, ([peer, { marks, index }]) => ({
+    const byKey = new Map(this.keys.replayMarks().map((mark) => [mark.key, mark]));
+    return Array.from(this.#peers, ([peer, { marks, fingerprints }]) => ({
       peer,
-      marks: marks ?? readReplayMarks(this.#receiveKeys(index)),
+      marks: marks ?? fingerprints.flatMap((key) => byKey.get(key) ?? []),
       session: this.sessions.of(peer).receiving,
       lanes: this.sessions.of(peer).lanes,
       wantsChaCha: this.sessions.of(peer).wantsChaCha,
@@ -167,7 +173,7 @@ export class RingCipher implements EnvelopeCipher {
       if (peer === undefined) continue;
       if (session !== undefined) this.sessions.restore(id, session, lanes, wantsChaCha, agreed);
       this.sessions.scopes.restore(id, scope);
-      if (peer.hasKeys) applyReplayMarks(this.#receiveKeys(peer.index), marks);
+      if (peer.hasKeys) this.keys.setReplayMarks(marks);
       else peer.marks = marks;
     }
   }
@@ -230,17 +236,19 @@ export class RingCipher implements EnvelopeCipher {
     const ring = this.#ring.map(({ secret }) => ({ secret: Buffer.concat([secret, pairSecret]) }));
     const keys = deriveEncryptionKeys(ring, this.#self, id, LABEL);
     if (keys === undefined) return false;
-    const set = (slot: number, value: EncryptionKeys | undefined) =>
+    const fingerprints: string[] = [];
+    const set = (slot: number, value: EncryptionKeys | undefined) => {
       this.keys.setKeys(index + slot, value, encodeTag(peer.tag));
+      fingerprints.push(...(value?.decrypt.map(fingerprintOf) ?? []));
+    };
     set(SLOT.ring, keys);
     const { encrypt, decrypt } = deriveFrameKeys(this.sessions, id, keys, 'envelope');
-    // Each slot has its own counter, so the placeholder must not be the key of another.
-    const sending = encrypt ?? deriveSessionKey(keys.encrypt, this.sessions.own);
-    set(SLOT.frames, { encrypt: sending, decrypt });
+    set(SLOT.frames, { encrypt: encrypt ?? keys.encrypt, decrypt });
     set(SLOT.static, deriveEncryptionKeys([{ secret: pairSecret }], this.#self, id, STATIC_LABEL));
     set(SLOT.agreed, this.#agreedProbeKeys(id));
-    if (marks !== undefined) applyReplayMarks(this.#receiveKeys(index), marks);
+    if (marks !== undefined) this.keys.setReplayMarks(marks);
     peer.marks = undefined;
+    peer.fingerprints = fingerprints;
     peer.hasKeys = true;
     return true;
   }
@@ -254,10 +262,6 @@ export class RingCipher implements EnvelopeCipher {
         decrypt: receiving.map(({ receive }) => deriveAgreedKey(receive, 'probe')),
       }
     );
-  }
-
-  #receiveKeys(index: number): WindowedKey[] {
-    return Object.values(SLOT).flatMap((slot) => this.keys.receiveKeys(index + slot));
   }
 }
 

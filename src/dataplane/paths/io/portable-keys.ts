@@ -1,5 +1,4 @@
-import { type EncryptionKey, type EncryptionKeys, ReplayWindow } from '../../core/encryption.ts';
-import { type AeadKey, openAeadKey, type WindowedKey } from '../../io/index.ts';
+import { KeyTable } from '../../io/index.ts';
 import {
   AUTHENTICATED_OFFSET,
   COUNTER_OFFSET,
@@ -11,72 +10,24 @@ import {
   SENDER_OFFSET,
 } from '../wire/envelope.ts';
 
-interface Key {
-  readonly key: EncryptionKey;
-  readonly aead: AeadKey;
-}
-
-interface Peer {
-  counter: bigint;
-  readonly sending: Key;
-  readonly receiving: readonly (Key & { readonly window: ReplayWindow })[];
-}
-
-/** `NativeKeys` for envelopes, with `node:crypto`. Nonces follow the rules of `DatagramCipher`. */
-export class PortableKeys {
+/** `NativeKeys` for envelopes, with `node:crypto`. */
+export class PortableKeys extends KeyTable {
   readonly #ownTag: Uint8Array;
-  readonly #peers = new Map<number, Peer>();
-  #first = 0n;
-  #allowed = 0;
-  #used = 0;
 
   constructor(ownTag: Uint8Array) {
+    super();
     this.#ownTag = ownTag;
   }
 
-  allowNonces(first: bigint, count: number): void {
-    if (first !== this.#first) {
-      this.#used = 0;
-      for (const peer of this.#peers.values()) peer.counter = first;
-    }
-    this.#first = first;
-    this.#allowed = count;
-  }
-
-  setKeys(index: number, keys: EncryptionKeys | undefined): void {
-    const previous = this.#peers.get(index);
-    this.#peers.delete(index);
-    if (keys === undefined) return;
-    const receiving = keys.decrypt.map(
-      (key) =>
-        previous?.receiving.find((old) => Buffer.compare(old.key.secret, key.secret) === 0) ?? {
-          key,
-          aead: openAeadKey(key),
-          window: new ReplayWindow(),
-        },
-    );
-    this.#peers.set(index, {
-      counter: previous?.counter ?? this.#first + BigInt(this.#used),
-      sending: { key: keys.encrypt, aead: openAeadKey(keys.encrypt) },
-      receiving,
-    });
-  }
-
-  receiveKeys(index: number): readonly WindowedKey[] {
-    return this.#peers.get(index)?.receiving ?? [];
-  }
-
   encrypt(index: number, envelope: Buffer): boolean {
-    const peer = this.#peers.get(index);
-    if (peer === undefined || this.#used >= this.#allowed) return false;
+    const nonce = this.takeNonce(index);
+    if (nonce === undefined) return false;
     envelope[0] = ENVELOPE_MARKER;
-    envelope[KEY_ID_OFFSET] = peer.sending.key.id & 0xff;
+    envelope[KEY_ID_OFFSET] = nonce.key.id & 0xff;
     envelope.writeUInt16BE(0, PORT_BIT_OFFSET);
     envelope.set(this.#ownTag, SENDER_OFFSET);
-    envelope.writeBigUInt64BE(peer.counter, COUNTER_OFFSET);
-    peer.counter += 1n;
-    this.#used += 1;
-    peer.sending.aead.encrypt(envelope.subarray(AUTHENTICATED_OFFSET), messageOf(envelope));
+    envelope.writeBigUInt64BE(nonce.counter, COUNTER_OFFSET);
+    nonce.aead.encrypt(envelope.subarray(AUTHENTICATED_OFFSET), messageOf(envelope));
     return true;
   }
 
@@ -87,7 +38,7 @@ export class PortableKeys {
 
   #decrypt(index: number, envelope: Buffer): boolean {
     const counter = envelope.readBigUInt64BE(COUNTER_OFFSET);
-    for (const { key, aead, window } of this.#peers.get(index)?.receiving ?? []) {
+    for (const { key, aead, window } of this.receiveKeys(index)) {
       if ((key.id & 0xff) !== envelope[KEY_ID_OFFSET]) continue;
       const message = aead.decrypt(envelope.subarray(AUTHENTICATED_OFFSET));
       if (message === undefined) continue;
