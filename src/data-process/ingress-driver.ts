@@ -2,6 +2,9 @@ import { createSocket, type Socket as UdpSocket } from 'node:dgram';
 import { Socket } from 'node:net';
 import { bindUdp } from '../base/io/bind-udp.ts';
 import {
+  attachFilter,
+  inNetns,
+  isErrno,
   loadNative,
   nativeUnavailableReason,
   openFreeSocket,
@@ -19,6 +22,7 @@ import {
   type ProxyDriver,
   type TakeSocket,
 } from '../dataplane/services/proxy/index.ts';
+import { FORGED_LOOPBACK_FILTER } from '../dataplane/wire/socket-filters.ts';
 import { SwarmError } from '../model/swarm-error.ts';
 import type { DataPathConfig } from './config.ts';
 
@@ -54,17 +58,23 @@ export function openIngressDriver(
   const threads = config.ingressThreads;
   return (policy) =>
     binding === undefined
-      ? new PortableProxyDriver(policy, { sockets, takeSocket: orAbsentAddress(takeSocket) })
+      ? new PortableProxyDriver(policy, { sockets, takeSocket: orPrepared(takeSocket) })
       : new NativeProxyDriver(policy, { binding, threads, takeSocket });
 }
 
-/** Node cannot bind a floating address that the host does not hold, so this supplies the socket for it. */
-function orAbsentAddress(takeSocket: TakeSocket | undefined): TakeSocket {
+/**
+ * Supplies the portable driver with the sockets that Node cannot open: one on a floating address that the host does not
+ * hold, and one for UDP with a socket filter.
+ */
+function orPrepared(takeSocket: TakeSocket | undefined): TakeSocket {
   return (protocol, address, port) => {
     const inherited = takeSocket?.(protocol, address, port);
-    if (inherited !== undefined || address === '::' || address.includes('%')) return inherited;
+    if (protocol === 'tcp' && (inherited || address === '::' || address.includes('%')))
+      return inherited;
     try {
-      return { fd: openFreeSocket(protocol, address, port), isIpv6: address.includes(':') };
+      if (inherited === undefined) return openPortSocket(protocol, address, port);
+      attachFilter(inherited.fd, FORGED_LOOPBACK_FILTER);
+      return inherited;
     } catch (error) {
       const isKnown = error instanceof SysError && error.detail.code === 'SYS_CALL_FAILED';
       // The driver reports the `code` of Node's own errors.
@@ -73,8 +83,21 @@ function orAbsentAddress(takeSocket: TakeSocket | undefined): TakeSocket {
   };
 }
 
-export function tcpSocketIn(netns: string, address: string): Socket {
-  const fd = openTcpClientInNetns(netns, address);
+function openPortSocket(...place: Parameters<TakeSocket>): ReturnType<TakeSocket> {
+  const [protocol, address, port] = place;
+  try {
+    return { fd: openFreeSocket(protocol, address, port), isIpv6: address.includes(':') };
+  } catch (error) {
+    if (address !== '::' || !isErrno(error, 'EAFNOSUPPORT', 'EADDRNOTAVAIL')) throw error;
+    return openPortSocket(protocol, '0.0.0.0', port);
+  }
+}
+
+export function tcpSocketIn(netns: string, address: string, source?: string): Socket {
+  const fd =
+    source === undefined
+      ? openTcpClientInNetns(netns, address)
+      : inNetns(netns, () => openTcpSocketAs(source, 0));
   return new Socket({ fd, allowHalfOpen: true, readable: true, writable: true });
 }
 
@@ -83,8 +106,15 @@ function tcpSocketAs(address: string, port: number, link?: string): Socket {
   return new Socket({ fd, allowHalfOpen: true, readable: true, writable: true });
 }
 
-export async function udpSocketIn(netns: string, address: string): Promise<UdpSocket> {
+export async function udpSocketIn(
+  netns: string,
+  address: string,
+  source?: string,
+): Promise<UdpSocket> {
   const isV6 = address.includes(':');
-  const fd = openUdpInNetns(netns, isV6 ? '::' : '0.0.0.0', 0);
+  const fd =
+    source === undefined
+      ? openUdpInNetns(netns, isV6 ? '::' : '0.0.0.0', 0)
+      : inNetns(netns, () => openUdpSocketAs(source));
   return bindUdp(createSocket({ type: isV6 ? 'udp6' : 'udp4' }), { fd });
 }

@@ -21,6 +21,7 @@ import { decodePorts } from './port-rows.ts';
 import type { NotifyAgent, ProcessStats } from './protocol.ts';
 import { ResolverSockets } from './resolver-sockets.ts';
 import type { AppliedChange, DataRowChange, Rows } from './rows.ts';
+import { routeStandIn } from './stand-in-routes.ts';
 import { cachedTaskListeners } from './task-listeners.ts';
 
 /** The host's resolvers are read again this long after a change. */
@@ -74,6 +75,7 @@ export class Listeners {
       portHolder: findPortHolder,
       findDetour,
       findListeners: cachedTaskListeners(),
+      routeStandIn,
       onFlowFailed: (taskId) => this.#onFlowFailed(taskId),
       seed: randomInt(2 ** 32),
       driver: openIngressDriver(config, (protocol, address, port) => {

@@ -5,7 +5,7 @@ import { findPortableNode } from '../support/portable-node.ts';
 import { skipUnless } from '../support/prerequisites.ts';
 import { until } from '../support/until.ts';
 import { connectIn, GREETER } from './support/flow-clients.ts';
-import { addClient, PRESERVED, TIMEOUT_MS } from './support/host-mode.ts';
+import { addClient, PRESERVED, STAND_IN, TIMEOUT_MS } from './support/host-mode.ts';
 import { TestLab } from './support/lab.ts';
 import { must } from './support/process.ts';
 
@@ -43,7 +43,7 @@ t.test(
     await client.untilSeen('node1', 8001);
     t.strictSame(await client.seenAt('node1', 8001), PRESERVED);
     await t.resolves(
-      client.untilSeen('node1', 8002),
+      client.untilSeen('node1', 8002, STAND_IN),
       'a program that listens only on its overlay address',
     );
     t.notMatch(await docker('inspect web ingress'), '169.254.');

@@ -1,4 +1,4 @@
-// @covers src/agent/network src/dataplane/services src/model/host-port-subnet.ts src/data-process/task-listeners.ts
+// @covers src/agent/network src/dataplane/services src/model/host-port-subnet.ts src/data-process/task-listeners.ts src/data-process/stand-in-routes.ts
 import { randomBytes } from 'node:crypto';
 import t from 'tap';
 import { skipWithoutBpf } from '../support/bpf.ts';
@@ -9,8 +9,9 @@ import {
   addClient,
   CLIENT,
   createHostService,
-  LOOPBACK,
   PRESERVED,
+  STAND_IN,
+  seenLocally,
   TIMEOUT_MS,
 } from './support/host-mode.ts';
 import { TestLab } from './support/lab.ts';
@@ -29,8 +30,12 @@ const PRESERVING = {
 const SERVICES = {
   ...PRESERVING,
   ipv4: { port: 8006, bind: '0.0.0.0' },
-  loopback: { port: 8007, bind: '127.0.0.1' },
+  snat: { port: 8010, labels: { 'shoal.client-address': 'snat' } },
   bound: { port: 8008, bind: 'own', network: 'mesh' },
+};
+const ON_LOOPBACK = {
+  loopback: { port: 8007, bind: '127.0.0.1' },
+  'loopback-snat': { port: 8011, bind: '127.0.0.1', labels: { 'shoal.client-address': 'snat' } },
 };
 const { port } = SERVICES.alone;
 
@@ -43,7 +48,7 @@ t.test('ports in host mode', { skip, timeout: 600_000 }, async (t) => {
     await lab.on(node, 'sh', '-c', 'echo 1 >/proc/sys/net/ipv4/conf/all/rp_filter');
   await lab.createNetwork('mesh', { IPAM: { Config: [{ Subnet: '10.60.0.0/24' }] } });
   await lab.createNetwork('closed', { Internal: true });
-  for (const [name, service] of Object.entries(SERVICES))
+  for (const [name, service] of Object.entries({ ...SERVICES, ...ON_LOOPBACK }))
     await createHostService(lab, name, service);
   const client = await addClient(t, lab);
   const first = lab.address('node1');
@@ -60,11 +65,16 @@ t.test('ports in host mode', { skip, timeout: 600_000 }, async (t) => {
         ofNode,
         ofNode,
       ]);
-      t.strictSame(await client.seenAt(node, SERVICES.loopback.port), LOOPBACK);
-      for (const seen of await client.seenAt(node, SERVICES.bound.port))
-        t.match(seen, /^10\.60\.0\./);
-      const local = await lab.on(node, 'bash', '-c', `head -1 </dev/tcp/127.0.0.1/${port}`);
-      t.equal(local.split(' ')[1], '127.0.0.1', "a client on the node's loopback stays local");
+      for (const seen of await client.seenAt(node, SERVICES.snat.port)) t.match(seen, ofNode);
+      t.strictSame(await client.seenAt(node, SERVICES.bound.port), STAND_IN);
+      for (const [name, { port }] of Object.entries(ON_LOOPBACK)) {
+        await until(`${name} listens`, TIMEOUT_MS, () =>
+          seenLocally(lab, node, port).catch(() => false),
+        );
+        t.strictSame(await client.reachedAt(node, port), [], `${name} refuses other machines`);
+      }
+      for (const one of [SERVICES.alone, SERVICES.snat, ...Object.values(ON_LOOPBACK)])
+        t.equal(await seenLocally(lab, node, one.port), '127.0.0.1', 'local clients stay local');
       const { address, address6 = '' } = lab.lab.node(node);
       for (const host of [address, address6]) {
         t.ok(await (await connectIn(t, client.path, host, port)).echoes(randomBytes(1 << 20)));
@@ -77,7 +87,7 @@ t.test('ports in host mode', { skip, timeout: 600_000 }, async (t) => {
   await t.test('the kernel carries the flows, and the link stays private', async (t) => {
     const ports = (await lab.call('node1', 'GET', '/shoal/v1/ports')) as Record<string, string>[];
     const proxied = ports.flatMap(({ path, serviceName }) => (path === 'proxy' ? serviceName : []));
-    t.strictSame([...new Set(proxied)].sort(), ['bound', 'limited', 'loopback']);
+    t.strictSame([...new Set(proxied)].sort(), ['bound', 'limited', 'loopback-snat', 'snat']);
     for (const host of [first, lab.lab.node('node1').address6 ?? '']) {
       const { port: from } = await connectIn(t, client.path, host, port);
       t.equal((await lab.on('node1', 'ss', '-Htn', `dport = :${from}`)).trim(), '', 'no socket');
@@ -165,7 +175,12 @@ t.test('ports in host mode', { skip, timeout: 600_000 }, async (t) => {
   await t.test('running tasks survive the replacement of the ingress network', async (t) => {
     await lab.call('node1', 'DELETE', '/services/mixed');
     await lab.call('node1', 'DELETE', '/networks/ingress');
-    for (const node of NODES) await client.untilSeen(node, port, LOOPBACK);
+    for (const node of NODES) {
+      for (const one of [port, SERVICES.overlay.port, SERVICES.snat.port])
+        await client.untilSeen(node, one, STAND_IN);
+      t.strictSame(await client.reachedAt(node, ON_LOOPBACK.loopback.port), []);
+      t.equal(await seenLocally(lab, node, ON_LOOPBACK.loopback.port), '127.0.0.1');
+    }
     await lab.createNetwork('ingress', { Ingress: true, Attachable: false });
     for (const node of NODES) await t.resolves(client.untilSeen(node, port, PRESERVED));
   });

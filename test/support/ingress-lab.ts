@@ -36,7 +36,7 @@ export const portable: OpenDriver = (policy) =>
 export function openIngress(
   t: Test,
   driver: OpenDriver = portable,
-  extra: Pick<IngressOptions, 'ownAddresses'> = {},
+  extra: Pick<IngressOptions, 'ownAddresses' | 'findListeners' | 'routeStandIn'> = {},
 ) {
   const ingress = new Ingress({
     seed: 5,

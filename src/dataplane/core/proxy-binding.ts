@@ -77,6 +77,8 @@ export interface ProxyBackend {
   readonly port: number;
   /** Path of the network namespace to connect from; empty: the agent's own. */
   readonly netns: string;
+  /** As `ChosenBackend.source`. */
+  readonly source?: Uint8Array | undefined;
   /** The parts of `ChosenBackend.link`. */
   readonly link?: string;
   readonly nodeAddress?: Uint8Array | undefined;

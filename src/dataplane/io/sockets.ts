@@ -4,7 +4,11 @@ import { isIP, isIPv4 } from 'node:net';
 import ipaddr from 'ipaddr.js';
 import koffi from 'koffi';
 import { assert } from '../../base/assert.ts';
-import { encodeInstructions, type Instruction } from '../wire/socket-filters.ts';
+import {
+  encodeInstructions,
+  FORGED_LOOPBACK_FILTER,
+  type Instruction,
+} from '../wire/socket-filters.ts';
 import {
   calls,
   check,
@@ -203,14 +207,22 @@ function raiseLoopbackLink(fd: number): void {
     );
 }
 
-/** Binds a socket to an address that the host need not have (IP_FREEBIND, ip(7)). */
+/**
+ * Binds a published port's socket to an address that the host need not have (IP_FREEBIND, ip(7)).
+ *
+ * @param address May name a link as its zone. `::` includes the IPv4 addresses.
+ */
 export function openFreeSocket(protocol: 'tcp' | 'udp', address: string, port: number): number {
   const type = protocol === 'tcp' ? SOCK.STREAM : SOCK.DGRAM;
-  return configured(openSocket(addressFamily(address), type), (fd) => {
+  const [literal = '', zone] = address.split('%');
+  return configured(openSocket(addressFamily(literal), type), (fd) => {
     // For UDP the option would let another program bind the same port.
     if (protocol === 'tcp') trySocketOption(fd, 'SO_REUSEADDR');
+    else attachFilter(fd, FORGED_LOOPBACK_FILTER);
+    if (!isIPv4(literal)) setSocketOption(fd, 'IPV6_V6ONLY', 0);
+    if (zone !== undefined) setSocketOption(fd, 'SO_BINDTODEVICE', Buffer.from(zone));
     setSocketOption(fd, 'IP_FREEBIND');
-    bindSocket(fd, address, port);
+    bindSocket(fd, literal, port);
   });
 }
 

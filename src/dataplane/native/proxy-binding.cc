@@ -232,7 +232,7 @@ PROXY_FUNCTION("proxyQueueBackends", proxy_queue_backends) {
   return nullptr;
 }
 
-/** proxySetBackend(handle, id, {address, port, netns, asClient, address6, proxyProtocol}) */
+/** proxySetBackend(handle, id, {address, port, netns, source, asClient, address6, proxyProtocol}) */
 PROXY_FUNCTION("proxySetBackend", proxy_set_backend) {
   napi_value about = args.values[2];
   auto number = [&](const char* name) { return integer(env, property(env, about, name)); };
@@ -242,6 +242,9 @@ PROXY_FUNCTION("proxySetBackend", proxy_set_backend) {
   Backend backend;
   backend.address = Endpoint(address, static_cast<uint16_t>(number("port")));
   backend.netns = text_of(env, property(env, about, "netns"));
+  const auto* source =
+      static_cast<const uint8_t*>(bytes_of(env, property(env, about, "source"), 16));
+  if (source != nullptr) backend.source = Endpoint(source, 0);
   const auto* node_address =
       static_cast<const uint8_t*>(bytes_of(env, property(env, about, "nodeAddress"), 16));
   if (node_address != nullptr) {

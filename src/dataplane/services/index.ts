@@ -9,3 +9,4 @@ export type { NodePorts, PortProblem } from './ports/node-ports.ts';
 export type { PortStats } from './ports/port-table.ts';
 export { addPortStats, endedCounters } from './ports/port-totals.ts';
 export * from './ports/published-ports.ts';
+export { type StandIn, WILDCARD_DESTINATION } from './ports/stand-ins.ts';

@@ -45,6 +45,8 @@ export interface ServicePolicy {
 export interface Backend extends BackendEntry {
   readonly address: string;
   readonly netns?: string;
+  /** The stand-in address from which the proxy connects in `netns`. */
+  readonly source?: string;
   /** The IPv6 address, if `address` is IPv4. */
   readonly address6?: string;
   readonly answersDatagrams?: boolean;
@@ -114,6 +116,8 @@ export interface ChosenBackend {
   readonly port: number;
   /** Path of the network namespace to connect from; absent: the agent's own. */
   readonly netns?: string;
+  /** The address to connect from in `netns`, which no interface has (IP_TRANSPARENT); absent: the kernel's choice. */
+  readonly source?: string;
   /** IPv4 sockets are bound to this link, and to its address unless they have the client's. */
   readonly link?: IngressLink;
   /** No other node forwards this port's clients to the backend. */

@@ -28,6 +28,32 @@ export const requireValue = (load: number, at: number, value: number): Instructi
   DROP,
 ];
 
+/** `SKF_NET_OFF` and `SKF_AD_OFF + SKF_AD_IFINDEX` in linux/filter.h. */
+const IP_HEADER = -0x10_0000 >>> 0;
+const LINK_INDEX = (-0x1000 + 8) >>> 0;
+
+/**
+ * Drops the datagrams that a socket would report as coming from 127.0.0.0/8, unless they arrive on `lo`. Linux passes an
+ * IPv6 datagram with the source `::ffff:127.0.0.1` to a UDP socket, and an IPv4 one too on a link with `route_localnet`.
+ * native/proxy/sockets.cc has the same program.
+ */
+export const FORGED_LOOPBACK_FILTER: readonly Instruction[] = [
+  [BPF.LOAD_BYTE, 0, 0, IP_HEADER],
+  [BPF.JUMP_IF_AT_LEAST, 2, 0, 0x60],
+  // IPv4: the source begins with 127.
+  [BPF.LOAD_BYTE, 0, 0, IP_HEADER + 12],
+  [BPF.JUMP_IF_EQUAL, 6, 9, 127],
+  // IPv6: the source is any IPv4-mapped address.
+  [BPF.LOAD_WORD, 0, 0, IP_HEADER + 8],
+  [BPF.JUMP_IF_EQUAL, 0, 7, 0],
+  [BPF.LOAD_WORD, 0, 0, IP_HEADER + 12],
+  [BPF.JUMP_IF_EQUAL, 0, 5, 0],
+  [BPF.LOAD_WORD, 0, 0, IP_HEADER + 16],
+  [BPF.JUMP_IF_EQUAL, 0, 3, 0xffff],
+  ...requireValue(BPF.LOAD_WORD, LINK_INDEX, 1),
+  ACCEPT,
+];
+
 /** A filter for packets that have a big-endian value at any of the offsets. */
 export function matchAny(
   offsets: readonly number[],

@@ -93,8 +93,26 @@ export async function addClient(t: Test, lab: TestLab) {
       },
     );
   };
-  return { path, seenAt, untilSeen };
+  /** Returns the addresses that a task sees if it responds at all, so the list is empty for a closed port. */
+  const reachedAt = async (node: string, port: number) => {
+    const { address, address6 = '' } = lab.lab.node(node);
+    const attempts = [address, address6].flatMap((host) => [
+      connectIn(t, path, host, port, { timeoutMs: 2000 }),
+      datagramsIn(t, path, host).then((socket) => socket.ask(host, port, 'x', 2000)),
+    ]);
+    return (await Promise.allSettled(attempts)).flatMap((one) =>
+      one.status === 'fulfilled' ? one.value.address : [],
+    );
+  };
+  return { path, seenAt, untilSeen, reachedAt };
+}
+
+/** Returns the address that the task sees for a TCP client on the node's loopback. */
+export async function seenLocally(lab: TestLab, node: string, port: number) {
+  const greeting = await lab.on(node, 'bash', '-c', `head -1 </dev/tcp/127.0.0.1/${port}`);
+  return greeting.split(' ')[1];
 }
 
 export const PRESERVED = CLIENT.flatMap((address) => [address, address]);
 export const LOOPBACK = PRESERVED.map(() => '127.0.0.1');
+export const STAND_IN = PRESERVED.map(() => '192.0.0.8');

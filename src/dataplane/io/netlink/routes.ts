@@ -4,6 +4,8 @@ import {
   attribute,
   decodeAttributes,
   macBytes,
+  NLM_F_CREATE,
+  NLM_F_REPLACE,
   netlinkText,
   optional,
   RTM,
@@ -158,6 +160,16 @@ function encodeRule(rule: RoutingRule): Buffer[] {
 /** Adds or replaces a route. */
 export function setRoute(netlink: Netlink, route: KernelRoute): Promise<void> {
   return netlink.upsert(`add route ${route.destination}`, RTM.NEWROUTE, encodeRoute(route));
+}
+
+/** As `setRoute`, but blocks this thread while the kernel's routing lock is held. */
+export function setRouteSync(netlink: Netlink, route: KernelRoute): void {
+  netlink.query({
+    what: `add route ${route.destination}`,
+    type: RTM.NEWROUTE,
+    flags: NLM_F_CREATE | NLM_F_REPLACE,
+    parts: encodeRoute(route),
+  });
 }
 
 export function removeRoute(netlink: Netlink, route: KernelRoute): Promise<void> {

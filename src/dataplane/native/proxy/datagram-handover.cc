@@ -107,13 +107,16 @@ void DatagramRelay::adopt_flow(DatagramPort* port, const DetachedFlow& from) {
 /**
  * Reuses the previous process's socket for this flow.
  *
- * @returns False if the socket is unusable, or if the flow has been assigned to a different backend.
+ * @returns False if the socket is unusable, or if the flow now has another backend or source address.
  */
 bool DatagramRelay::adopt_socket(DatagramFlow* flow, const DetachedFlow& from) {
   const Backend* backend = proxy_->backend_at(from.backend);
   const Endpoint target = read_endpoint(from.fd, getpeername);
   if (backend == nullptr || !target.is_set()) return false;
   if (!(target == backend->address || target == backend->address6)) return false;
+  Endpoint source = read_endpoint(from.fd, getsockname);
+  source.set_port(0);
+  if (backend->source.is_set() && !(source == backend->source)) return false;
   if (!watch(epoll_, from.fd, tag_of(*flow))) return false;
   flow->fd = from.fd;
   flow->is_adopted = true;

@@ -2,6 +2,7 @@
 
 #include <arpa/inet.h>
 #include <fcntl.h>
+#include <linux/filter.h>
 #include <linux/sockios.h>
 #include <net/if.h>
 #include <netinet/tcp.h>
@@ -13,6 +14,7 @@
 #include <cerrno>
 #include <cstdio>
 #include <cstring>
+#include <iterator>
 
 namespace shoal {
 namespace {
@@ -95,7 +97,32 @@ void set_receive_bytes(int fd, int bytes) {
     set_option(fd, SOL_SOCKET, SO_RCVBUF, bytes);
 }
 
+/** Attaches `FORGED_LOOPBACK_FILTER` of wire/socket-filters.ts, which has the explanation. */
+bool drop_forged_loopback(int fd) {
+  constexpr uint32_t IP_HEADER = static_cast<uint32_t>(SKF_NET_OFF);
+  constexpr uint32_t LINK_INDEX = static_cast<uint32_t>(SKF_AD_OFF + SKF_AD_IFINDEX);
+  sock_filter filter[] = {
+      BPF_STMT(BPF_LD | BPF_B | BPF_ABS, IP_HEADER),
+      BPF_JUMP(BPF_JMP | BPF_JGE | BPF_K, 0x60, 2, 0),
+      BPF_STMT(BPF_LD | BPF_B | BPF_ABS, IP_HEADER + 12),
+      BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, 127, 6, 9),
+      BPF_STMT(BPF_LD | BPF_W | BPF_ABS, IP_HEADER + 8),
+      BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, 0, 0, 7),
+      BPF_STMT(BPF_LD | BPF_W | BPF_ABS, IP_HEADER + 12),
+      BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, 0, 0, 5),
+      BPF_STMT(BPF_LD | BPF_W | BPF_ABS, IP_HEADER + 16),
+      BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, 0xffff, 0, 3),
+      BPF_STMT(BPF_LD | BPF_W | BPF_ABS, LINK_INDEX),
+      BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, 1, 1, 0),
+      BPF_STMT(BPF_RET | BPF_K, 0),
+      BPF_STMT(BPF_RET | BPF_K, UINT32_MAX),
+  };
+  const sock_fprog program = {std::size(filter), filter};
+  return setsockopt(fd, SOL_SOCKET, SO_ATTACH_FILTER, &program, sizeof program) == 0;
+}
+
 bool set_port_options(int fd, int family) {
+  if (!drop_forged_loopback(fd)) return false;
   set_receive_bytes(fd, PORT_BUFFER_BYTES);
   return family == AF_INET6 ? set_option(fd, IPPROTO_IPV6, IPV6_RECVPKTINFO, 1)
                             : set_option(fd, IPPROTO_IP, IP_PKTINFO, 1);
@@ -177,6 +204,7 @@ bool bind_as_client(int fd, const Endpoint& client) {
 /** @returns False with `errno` set, which may be EINPROGRESS. */
 bool connect_from(int fd, const Backend& backend, const Endpoint& client, const Endpoint& to,
                   SourceKind source) {
+  if (backend.source.is_set() && !bind_as_client_any_port(fd, backend.source)) return false;
   if (!backend.link.empty() && to.any.sa_family == AF_INET) {
     const auto length = static_cast<socklen_t>(backend.link.size());
     if (setsockopt(fd, SOL_SOCKET, SO_BINDTODEVICE, backend.link.data(), length) != 0) return false;

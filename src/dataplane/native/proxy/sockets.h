@@ -107,6 +107,8 @@ struct Backend {
   Endpoint address;
   /** Path of the network namespace to connect from; empty: the proxy's own. */
   std::string netns;
+  /** The address to connect from in `netns`, which needs IP_TRANSPARENT; unset: the kernel's choice. */
+  Endpoint source;
   /** IPv4 sockets are bound to this link, since the host has no other route to the backend; may be empty. */
   std::string link;
   /** This node's IPv4 address on `link`, which needs IP_TRANSPARENT, and the length of its prefix. */

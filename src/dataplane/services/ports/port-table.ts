@@ -12,6 +12,7 @@
  * - A port keeps its listener number while it belongs to the same service. Numbers are never reused.
  * - A closed listener stays until its last flow has ended, so that draining still sees those flows.
  * - Access limits are checked once per flow, not per attempt.
+ * - Only a client on the node's loopback reaches a task's loopback, or appears with one of the task's own addresses.
  */
 
 import ipaddr from 'ipaddr.js';
@@ -64,6 +65,7 @@ import {
 } from './host-routes.ts';
 import type { TasksChange } from './ingress-tasks.ts';
 import { backendsOf } from './published-ports.ts';
+import { isOnLoopback, type RouteStandIn } from './stand-ins.ts';
 
 /** Address ranges whose clients can keep their source IP. Loopback and link-local mean something else inside a task. */
 const CLIENT_RANGES: ReadonlySet<string> = new Set([
@@ -147,6 +149,8 @@ class Listener {
   allowsKernel = false;
   /** Set in host mode. */
   route: HostRoute | undefined;
+  /** Whether the task has its routes for the stand-in address. A failed flow clears this, so lost routes are restored. */
+  hasStandInRoutes = false;
   /** When the eBPF path last opened a flow, which proves that the host's firewall allowed this port at that time. */
   admittedMs = Number.NEGATIVE_INFINITY;
   /**
@@ -171,6 +175,7 @@ export class PortTable {
     | ((client: number[], clientPort: number, port: number) => number | undefined)
     | undefined;
   findListeners: FindListeners | undefined;
+  routeStandIn: RouteStandIn | undefined;
   readonly outcomes = new OutcomeTable('port');
   readonly #seed: number;
   readonly #onFailed: ((taskId: string) => void) | undefined;
@@ -234,6 +239,7 @@ export class PortTable {
       listener.isLimited = findLimit(port.access) !== undefined;
       listener.allowsKernel = choosePath(port).path === 'kernel';
       listener.backends = new Map(port.backends.map((backend) => [backend.key, backend]));
+      listener.hasStandInRoutes = false;
       this.#setRoute(listener);
       const { flowsPerSecondMax } = port.access;
       if (listener.rates?.perSecond !== flowsPerSecondMax)
@@ -327,7 +333,11 @@ export class PortTable {
     if (backend === undefined) return undefined;
     // A client on the node's loopback is local, and programs such as Redis admit it only if it looks so.
     const inside = port.mode === 'host' && isOnLoopback(clientAddress) && port.backends[0];
-    const { address, netns } = inside || backend;
+    const { address, netns, source } = inside || backend;
+    if (netns !== undefined && source !== undefined && !listener.hasStandInRoutes) {
+      this.routeStandIn?.(netns, { source, destination: address });
+      listener.hasStandInRoutes = true;
+    }
     listener.ticketCount += 1;
     const connectMs = connectTimeoutMs(tried.length, balancer.usableCount);
     const proxyProtocol = proxyProtocolOf(port);
@@ -341,6 +351,7 @@ export class PortTable {
       port: port.targetPort,
       connectMs,
       ...(netns !== undefined && { netns }),
+      ...(source !== undefined && { source }),
       ...(link !== undefined && { link }),
       ...targets,
       ...(port.mode === 'host' && { isHostMode: true }),
@@ -353,7 +364,7 @@ export class PortTable {
     if (listener === undefined || listener.isLimited) return false;
     if (this.#mayDetour(listener)) return false;
     // In host mode the route depends on the client.
-    if (listener.route !== undefined && listener.route !== 'no_link') return false;
+    if (listener.route !== undefined) return false;
     return listener.resumable === undefined && listener.balancer.isPredictable(nowMs);
   }
 
@@ -616,6 +627,7 @@ export class PortTable {
   #countFailure(listener: Listener, tally: FlowTally, ticket: Ticket): void {
     const { balancer, tasks } = listener;
     this.#checkRoute(listener);
+    listener.hasStandInRoutes = false;
     tally.connectFailures += 1;
     const taskId = balancer.keyOf(ticket) ?? '';
     const task = tasks.get(taskId);
@@ -739,9 +751,6 @@ export class PortTable {
     this.#client.set(addressWords(address));
   }
 }
-
-const isOnLoopback = (address: string) =>
-  ipaddr.isValid(address) && ipaddr.process(address).range() === 'loopback';
 
 const clientKey = (words: Int32Array, port: number) => `${words.join()} ${port}`;
 

@@ -779,7 +779,7 @@ export const createSwarmProblem = defineProblems({
       : "correct ingress-bind in the agents' configuration and restart them, or bring up the interface that it names",
   }),
   clients_hidden: (f: { name: string }) => ({
-    text: `clients of the host-mode ports of ${f.name} appear with a local address, because the swarm has no ingress network`,
+    text: `clients of the host-mode ports of ${f.name} all appear as 192.0.0.8, because the swarm has no ingress network`,
     remedy:
       "run 'shoal network create --ingress ingress', or accept that with the label shoal.client-address=snat",
   }),

@@ -12,6 +12,7 @@ import type { TasksChange } from '../../ports/ingress-tasks.ts';
 import { NodePorts, type NodePortsOptions } from '../../ports/node-ports.ts';
 import { type PortStats, PortTable } from '../../ports/port-table.ts';
 import { addPortStats, endedCounters } from '../../ports/port-totals.ts';
+import type { RouteStandIn } from '../../ports/stand-ins.ts';
 import { bindAddresses, type OwnAddress } from '../core/bind.ts';
 import type { DetachedSocket, ProxyDriver, ProxyPolicy } from '../core/proxy-driver.ts';
 import { listOwnAddresses } from './own-addresses.ts';
@@ -22,6 +23,7 @@ export interface IngressOptions extends NodePortsOptions {
   readonly driver: (policy: ProxyPolicy) => ProxyDriver;
   readonly findDetour?: FindDetour;
   readonly findListeners?: FindListeners;
+  readonly routeStandIn?: RouteStandIn;
   readonly onFlowFailed?: (taskId: string) => void;
   /** Default: the addresses of the host's interfaces. */
   readonly ownAddresses?: () => readonly OwnAddress[];
@@ -81,6 +83,7 @@ export class Ingress {
       queueMicrotask(() => this.#onEjected(listener)),
     );
     core.findListeners = options.findListeners;
+    core.routeStandIn = options.routeStandIn;
     this.#core = core;
     this.ports = new NodePorts(core, options);
     const now = () => performance.now();

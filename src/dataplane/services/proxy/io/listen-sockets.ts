@@ -6,8 +6,9 @@ import type { ProxyDriverOptions, ProxyPolicy } from '../core/proxy-driver.ts';
 
 /** Sockets that connect from another network namespace, for ports in host mode. */
 export interface NamespaceSockets {
-  tcp(netns: string, address: string): TcpSocket;
-  udp(netns: string, address: string): Promise<UdpSocket>;
+  /** @param source As `ChosenBackend.source`. */
+  tcp(netns: string, address: string, source?: string): TcpSocket;
+  udp(netns: string, address: string, source?: string): Promise<UdpSocket>;
   /** A socket that connects from this address and port (0: any), which need not belong to the host. @throws Error */
   as?(address: string, port: number, link?: string): TcpSocket;
   /** The same for UDP. */

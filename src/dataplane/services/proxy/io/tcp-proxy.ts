@@ -271,14 +271,17 @@ class TcpFlow {
     return socket;
   }
 
-  #openSocket({ netns, link: link4 }: ChosenBackend, source: Source, host: string): Socket {
+  #openSocket(backend: ChosenBackend, source: Source, host: string): Socket {
+    const { netns, link: link4 } = backend;
     const { sockets } = this.#options;
     const link = host.includes(':') ? undefined : link4;
     const from = isAsClient(source)
       ? addressOf(this.#downstream)
       : link && withoutPrefix(link.cidr);
     if (from === undefined)
-      return netns === undefined ? new Socket({ allowHalfOpen: true }) : sockets.tcp(netns, host);
+      return netns === undefined
+        ? new Socket({ allowHalfOpen: true })
+        : sockets.tcp(netns, host, backend.source);
     if (sockets.as === undefined) throw new Error('this driver has no such sockets');
     const port = source === 'client' ? this.#downstream.remotePort : undefined;
     return sockets.as(from, port ?? 0, link?.name);

@@ -305,7 +305,10 @@ class UdpFlow {
     // Another socket of the node may have the client's port.
     const bound = await (client ? bind(this.client.port).catch(() => bind(0)) : bind(0));
     const socket =
-      bound ?? (netns === undefined ? socketFor(address) : await sockets.udp(netns, address));
+      bound ??
+      (netns === undefined
+        ? socketFor(address)
+        : await sockets.udp(netns, address, backend.source));
     try {
       const connected = once(socket, 'connect');
       socket.connect(port, address);
