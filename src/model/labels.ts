@@ -543,7 +543,7 @@ export const LABELS = {
     ...BACKUP,
     level: 12,
     syntax: BOOLEAN,
-    help: 'whether its mounts on shared storage are backed up; by default, if it was created with 0.9 or later',
+    help: 'whether its mounts on shared storage are backed up; they are by default',
   },
   'shoal.backup.exclude': {
     ...BACKUP,

@@ -1,9 +1,11 @@
 // @covers src/features/backup
+
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t, { type Test } from 'tap';
+import { parseSnapshots, type Snapshot } from '../../src/features/backup/core/catalog.ts';
 import { labFolder, scratch, shoalArgv, TestLab } from '../e2e/support/lab.ts';
 import { skipUnless } from '../support/prerequisites.ts';
 import { until } from '../support/until.ts';
@@ -44,7 +46,7 @@ async function rebuildSwarm(t: Test, release: string) {
 }
 
 // It has the state, a dump with files, and a copy of a volume.
-t.test('a backup of 0.7 rebuilds its swarm', { skip, timeout: 300_000 }, async (t) => {
+t.test('a backup of 0.7 rebuilds its swarm', { skip, timeout: 900_000 }, async (t) => {
   const { lab, repository, read } = await rebuildSwarm(t, '0.7');
   for (const service of ['shop_db', 'wiki_app'])
     await lab.on('node1', ...shoalArgv, 'backup', 'restore', service);
@@ -55,15 +57,54 @@ t.test('a backup of 0.7 rebuilds its swarm', { skip, timeout: 300_000 }, async (
   t.equal(read('wiki_pages', 'page'), 'home\n', 'the copied volume is restored');
 
   // The service dumps this file, but loads a dump into another.
-  await lab.on('node1', ...shoalArgv, 'service', 'exec', 'shop_db', 'sh', '-c', 'date >/data/rows');
-  const output = await lab.on('node1', ...shoalArgv, 'backup', 'run');
-  const [, id] = /^shop_db\.1: saved as (\w+)/m.exec(output) ?? [];
-  const listing = execFileSync(
-    'restic',
-    ['--repo', repository, '--no-cache', 'ls', `--tag=backup=${id},part=data`, 'latest'],
-    { env: { ...process.env, RESTIC_PASSWORD: PASSWORD }, encoding: 'utf8' },
+  const shoal = (...args: string[]) => lab.on('node1', ...shoalArgv, ...args);
+  const backUp = async (rows: string) => {
+    await shoal('service', 'exec', 'shop_db', 'sh', '-c', `echo ${rows} >/data/rows`);
+    return /^shop_db\.1: saved as (\w+)/m.exec(await shoal('backup', 'run'))?.[1];
+  };
+  const restic = (...args: string[]) =>
+    execFileSync('restic', ['--repo', repository, '--no-cache', ...args], {
+      env: { ...process.env, RESTIC_PASSWORD: PASSWORD },
+      encoding: 'utf8',
+    });
+  const listSnapshots = () =>
+    (parseSnapshots(restic('snapshots', '--json')) ?? []).filter(
+      ({ item }) => item === 'shop_db.1',
+    );
+  const listParts = () =>
+    listSnapshots()
+      .map(({ id, part }) => `${id} ${part}`)
+      .sort();
+  const partsOf = (id: string | undefined) =>
+    ['data', 'files', 'manifest'].map((part) => `${id} ${part}`);
+  const [old] = listSnapshots() as [Snapshot];
+  const oldParts = listParts();
+
+  const added = await backUp('new');
+  t.strictSame(
+    listParts(),
+    [...oldParts, ...partsOf(added)].sort(),
+    'the layouts lie side by side',
   );
-  t.match(listing, /^\/dump$.*^\/shop_uploads\/photo$/ms, 'new backups keep the layout of 0.7');
+  const listed = await shoal('backup', 'ls', '--all');
+  for (const [id, rows] of [
+    [added, 'new\n'],
+    [old.id, 'rows\n'],
+  ]) {
+    t.match(listed, new RegExp(`^${id} `, 'm'));
+    await shoal('backup', 'restore', 'shop_db', '--backup', `${id}`);
+    t.strictSame([read('shop_rows', 'loaded'), read('shop_uploads', 'photo')], [rows, 'photo\n']);
+  }
+
+  // Retention spares the backups from before a rebuild. Those of a swarm that was upgraded in place are of its own era.
+  const era = listSnapshots().find(({ id }) => id === added)?.era;
+  restic('tag', `--tag=era=${old.era}`, `--remove=era=${old.era}`, `--add=era=${era}`);
+  await shoal('backup', 'setup', '--keep', 'last=1', '--verify', 'full');
+  const last = await backUp('last');
+  t.strictSame(listParts(), partsOf(last), 'backups of both layouts expire whole');
+  t.match(restic('check', '--read-data'), /no errors were found/);
+  await shoal('backup', 'restore', 'shop_db');
+  t.equal(read('shop_rows', 'loaded'), 'last\n');
 });
 
 // It has two runs, each with a streamed dump and its files, a volume that was read in place, and a global service's volume.

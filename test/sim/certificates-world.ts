@@ -100,7 +100,6 @@ export class CertificateWorld {
       settings: { ...SETTINGS, directory: this.directory },
       settingsId: this.directory,
       names: this.names,
-      canHold: true,
       account: this.state.row('acme', ONLY_ROW),
       rows: new Map([...this.state.rows('certificate')].map((row) => [row.name, row])),
     };

@@ -297,7 +297,7 @@ t.test('claims of a floating address', async (t) => {
   const address = '192.0.2.100';
   const reports: string[] = [];
   let nowMs = 0;
-  let grants: AddressGrants = { unsigned: ['old'], drained: ['shop'], servedMax: { [address]: 1 } };
+  let grants: AddressGrants = { drained: ['shop'], servedMax: { [address]: 1 } };
   const open = (id: string) =>
     new FrameTrust({
       seed: sha256(id),
@@ -313,7 +313,8 @@ t.test('claims of a floating address', async (t) => {
     holder.isFrom(node, frame, open(signer).sign(frame));
   const allows = (node: string, kind: 'claim' | 'hold', priority: number, mayBeRelieved = false) =>
     holder.allows(node, { kind, address, priority }, { isHolding: true, mayBeRelieved });
-  t.ok(isFrom('office', 'office') && holder.isFrom('old', frame, Buffer.of()));
+  t.ok(isFrom('office', 'office'));
+  t.notOk(holder.isSignedBy('office', frame, Buffer.of()), 'without a signature');
   t.ok(allows('office', 'claim', 5) && allows('office', 'claim', 6, true));
   t.notOk(allows('office', 'claim', 6), 'more services than the address has');
   t.notOk(allows('office', 'hold', 6));
@@ -327,11 +328,10 @@ t.test('claims of a floating address', async (t) => {
   const underOtherRing = Buffer.from('another tag');
   t.ok(isSignedBy('office', 'office', underOtherRing));
   t.notOk(isSignedBy('removed', 'removed') || isSignedBy('shop', 'office', Buffer.of(1)));
-  t.notOk(holder.isSignedBy('old', frame, Buffer.of()), 'only the ring vouches for an older node');
   for (let i = 0; i < 200; i++) holder.isSignedBy('shop', Buffer.of(i), Buffer.of());
   t.notOk(isSignedBy('shop', 'shop', Buffer.of(2)), 'a flood is not verified');
   t.ok(isSignedBy('office', 'office', underOtherRing), 'and displaces no heartbeat');
   t.same(reports, ['address_signature office', 'address_grant shop']);
-  grants = { unsigned: [], drained: [] };
+  grants = { drained: [] };
   t.ok(allows('office', 'claim', 7), 'a holder without a manager may not know all services');
 });

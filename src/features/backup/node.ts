@@ -2,8 +2,6 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { NodeFeature } from '../../agent/swarm/node-feature.ts';
 import { type Call, plainRoute, readingRoute } from '../../api/index.ts';
-import { BACKUP_LEVEL } from '../../model/backup/state.ts';
-import { levelOf } from '../../model/feature-level.ts';
 import { startScheduler } from './leader/scheduler.ts';
 import type { HANDLERS } from './node/handlers.ts';
 import { releaseLeftMounts } from './node/mounted-volumes.ts';
@@ -51,7 +49,7 @@ export const backupOnNode: NodeFeature = {
           tasks: { checkData: (check) => checkFences(agent.config, check) },
           async facts({ atMs }) {
             const manager = agent.node.active?.manager;
-            if (manager === undefined || levelOf(manager.cluster()) < BACKUP_LEVEL) return {};
+            if (manager === undefined) return {};
             const row = findBackups(manager);
             if (row === undefined && manager.pins().length === 0) return {};
             const { describeBackups } = await import('./core/status.ts');

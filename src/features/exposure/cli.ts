@@ -125,7 +125,7 @@ export function formatExposure({ id, hostname, isComplete, items }: ExposureRepo
     );
   if (!isComplete)
     lines.push(
-      'The list lacks tasks that were deleted before all managers ran 0.8, and assumes that the node took part in backups.',
+      'The list lacks tasks that were deleted before the swarm began this record, and assumes that the node took part in backups.',
     );
   return lines.map((line) => printable(line)).join('\n');
 }

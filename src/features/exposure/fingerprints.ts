@@ -11,7 +11,7 @@ const PLACE_CHARS = 8;
 
 /** One value at one place of the store. */
 export interface Credential {
-  /** Its row at feature level 11, whose key changes with the place as well as with the value. */
+  /** Its row without a fingerprint, whose key is a plain hash that changes with the place as well as with the value. */
   readonly item: ExposedItem;
   /** Stands for the value, in memory only. It is absent if no other place can have that value. */
   readonly digest?: string;
@@ -39,7 +39,7 @@ const items = new WeakMap<Credential, Map<string, ExposedItem>>();
 
 /**
  * Returns the credential's row. Its key is `FINGERPRINT.PLACE`, so that a value that was sent under two names has two
- * rows. Without a swarm's key, that is the row of feature level 11.
+ * rows. Without a swarm's key, that is the row without a fingerprint.
  */
 export function toItem(credential: Credential, swarmKey: string | undefined): ExposedItem {
   const { item, digest, part } = credential;
@@ -66,6 +66,6 @@ const KINDS_WITH_VALUES: ReadonlySet<ExposedItem['kind']> = new Set([
   'settings',
 ]);
 
-/** Returns whether the row was made at feature level 11, and would now have a fingerprint. */
+/** Returns whether the row was made before the swarm had its key, and would now have a fingerprint. */
 export const lacksFingerprint = ({ kind, key }: ExposedItem): boolean =>
   KINDS_WITH_VALUES.has(kind) && !key.includes('.');

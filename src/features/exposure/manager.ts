@@ -5,19 +5,13 @@ import type {
   ManagerParts,
 } from '../../control/index.ts';
 import {
-  clusterLevel,
   ONLY_ROW,
   type ReadonlyState,
   type StoreChange,
   secretsOf,
 } from '../../control/store/index.ts';
 import type { RepositoryAccess } from '../../model/backup/settings.ts';
-import {
-  EXPOSURE_LEVEL,
-  type ExposedItem,
-  type Exposure,
-  FINGERPRINT_LEVEL,
-} from '../../model/exposure.ts';
+import type { ExposedItem, Exposure } from '../../model/exposure.ts';
 import { isProxy, isProxyTask } from '../../model/https/http-routes.ts';
 import { compareTaskStates, type TaskObject } from '../../model/service-model.ts';
 import { NODE_LEFT_MESSAGE, type NodeObject } from '../../model/swarm-model.ts';
@@ -78,18 +72,15 @@ export class ExposureRecorder implements ManagerHooks {
     this.#keys = keys;
     this.#group = group;
     group.replica.store.watch((changes) => {
-      if (!this.#canStore) return;
       for (const change of changes) this.#note(change);
       if (this.#pending.size > 0 || this.#areKeysStale) wake();
     });
   }
 
-  /** Returns the stored and the pending record. Below its feature level, that is what the present tasks show. */
+  /** Returns the stored and the pending record. */
   list(): Exposure[] {
     this.#scan();
-    const all = [...this.#state.rows('exposure'), ...this.#listPending()];
-    if (!this.#canStore) this.#pending.clear();
-    return all;
+    return [...this.#state.rows('exposure'), ...this.#listPending()];
   }
 
   findUses(): Uses {
@@ -100,7 +91,6 @@ export class ExposureRecorder implements ManagerHooks {
   }
 
   async settle(): Promise<void> {
-    if (!this.#canStore) return;
     this.#scan();
     const converted = await this.#convertStored();
     const left = this.#listPending();
@@ -110,7 +100,7 @@ export class ExposureRecorder implements ManagerHooks {
         chars += JSON.stringify(left[count++]).length;
       await this.#group.propose({ kind: 'exposure_record', add: left.splice(0, count), drop: [] });
     }
-    // The older rows are dropped only after their replacements are stored.
+    // The rows without fingerprints are dropped only after their replacements are stored.
     for (let at = 0; at < (converted?.length ?? 0); at += RETIRED_MAX) {
       const drop = converted?.slice(at, at + RETIRED_MAX) ?? [];
       await this.#group.propose({ kind: 'exposure_record', add: [], drop });
@@ -120,19 +110,20 @@ export class ExposureRecorder implements ManagerHooks {
   }
 
   /**
-   * Creates the swarm's key when the first row needs it, and notes the replacements of the rows of feature level 11.
+   * Creates the swarm's key when the first row needs it, and notes the replacements of stored rows without fingerprints.
    *
    * @returns The keys of those rows, or `undefined` if there is nothing to do.
    */
   async #convertStored(): Promise<string[] | undefined> {
-    if (this.#hasConverted || clusterLevel(this.#state) < FINGERPRINT_LEVEL) return undefined;
-    const listOlder = () => [...this.#state.rows('exposure')].filter(lacksFingerprint);
+    if (this.#hasConverted) return undefined;
+    const listUnkeyed = () => [...this.#state.rows('exposure')].filter(lacksFingerprint);
     if (listSwarmKeys(this.#state).length === 0) {
-      if (listOlder().length === 0 && !this.#listPending().some(lacksFingerprint)) return undefined;
+      if (listUnkeyed().length === 0 && !this.#listPending().some(lacksFingerprint))
+        return undefined;
       const fingerprintKey = newFingerprintKey();
       await this.#group.propose({ kind: 'exposure_record', add: [], drop: [], fingerprintKey });
     }
-    return this.#convert(listOlder());
+    return this.#convert(listUnkeyed());
   }
 
   /** Notes the rows with fingerprints that replace these. Returns the keys of the replaced ones. */
@@ -152,10 +143,6 @@ export class ExposureRecorder implements ManagerHooks {
     return this.#group.replica.state;
   }
 
-  get #canStore(): boolean {
-    return clusterLevel(this.#state) >= EXPOSURE_LEVEL;
-  }
-
   #listPending(): Exposure[] {
     return Array.from(this.#pending.values(), ({ item, nodes }) => ({
       ...item,
@@ -171,8 +158,8 @@ export class ExposureRecorder implements ManagerHooks {
       this.#pending.delete(key);
       if (item) for (const id of nodes) this.#addItems(id, [item]);
     } else if (table === 'secrets' && !before?.fingerprintKeys && after?.fingerprintKeys) {
-      const older = this.#listPending().filter(lacksFingerprint);
-      for (const replaced of this.#convert(older)) this.#pending.delete(replaced);
+      const unkeyed = this.#listPending().filter(lacksFingerprint);
+      for (const replaced of this.#convert(unkeyed)) this.#pending.delete(replaced);
     } else if (table === 'service' && after) {
       this.#areKeysStale ||= after.spec !== before?.spec && 'shoal.http.host' in after.spec.labels;
       // A task that has not pulled its image yet gets the new login.
@@ -220,8 +207,8 @@ export class ExposureRecorder implements ManagerHooks {
       for (const task of proxies.flatMap(({ id }) => state.pick('task', state.tasksOfService(id))))
         if (isSent(task)) this.#addTask(task);
     }
-    this.#hasScanned = this.#canStore;
-    this.#areKeysStale = !this.#canStore;
+    this.#hasScanned = true;
+    this.#areKeysStale = false;
   }
 
   /** Any node from before the record may have saved or restored a backup. The only node of a swarm is its manager. */
@@ -285,10 +272,8 @@ export async function recordRepository(
   repositoryId: string,
 ): Promise<void> {
   const { state } = group.replica;
-  if (clusterLevel(state) < EXPOSURE_LEVEL) return;
   const [stored] = listSwarmKeys(state);
-  const isFirst = stored === undefined && clusterLevel(state) >= FINGERPRINT_LEVEL;
-  const fingerprintKey = isFirst ? newFingerprintKey() : undefined;
+  const fingerprintKey = stored === undefined ? newFingerprintKey() : undefined;
   const add = listRepositoryItems(access, repositoryId)
     .map((credential) => toItem(credential, stored ?? fingerprintKey))
     .filter(({ key }) => !state.row('exposure', key)?.nodes.includes(nodeId))

@@ -11,7 +11,7 @@ import { isTerminal } from '../../model/service-model.ts';
 import { type Credential, identityOf, lacksFingerprint, toItem } from './fingerprints.ts';
 import { listKeyItems, listLoginItems, listSharedItems, listSpecItems, makeItem } from './items.ts';
 
-/** Bounds the hashes that are tried for the TLS keys of older rows. */
+/** Bounds the hashes that are tried for the TLS keys of rows without fingerprints. */
 const KEY_TRIALS_MAX = 10_000;
 
 export interface Use {
@@ -25,8 +25,8 @@ export interface Use {
 export class Uses {
   readonly #swarmKeys: readonly string[];
   readonly #byIdentity = new Map<string, Use[]>();
-  /** The values that the store still has, in use or not, by the key of their row at feature level 11. */
-  readonly #byOlderKey = new Map<string, Map<string, Credential>>();
+  /** The values that the store still has, in use or not, by the key of their row without a fingerprint. */
+  readonly #byPlainKey = new Map<string, Map<string, Credential>>();
   readonly #customKeys = new Set<string>();
   #keyTrials = 0;
 
@@ -70,10 +70,10 @@ export class Uses {
     return this.#byIdentity.get(identityOf(row)) ?? [];
   }
 
-  /** Replaces a row of feature level 11 by rows with fingerprints, if the store still has its values. */
+  /** Replaces a row without a fingerprint by rows with one, if the store still has its values. */
   convert(row: Exposure): Exposure[] {
     if (!lacksFingerprint(row)) return [row];
-    const known = this.#byOlderKey.get(row.key)?.values() ?? this.#findMovedKey(row);
+    const known = this.#byPlainKey.get(row.key)?.values() ?? this.#findMovedKey(row);
     const items = Array.from(known, (credential) => toItem(credential, this.#swarmKeys[0]));
     return items.length === 0 ? [row] : items.map((item) => ({ ...item, nodes: row.nodes }));
   }
@@ -97,7 +97,7 @@ export class Uses {
   #remember(credential: Credential): void {
     const { item, part, digest } = credential;
     if (digest === undefined) return;
-    const known = this.#byOlderKey.getOrInsertComputed(
+    const known = this.#byPlainKey.getOrInsertComputed(
       item.key,
       () => new Map<string, Credential>(),
     );

@@ -6,6 +6,7 @@ import { canonicalAddress } from '../../base/ip-address.ts';
 import type { Assignments } from '../../control/index.ts';
 import { declareMetrics } from '../../health/metrics/node/declare.ts';
 import { readLabel } from '../../model/labels.ts';
+import { ADDRESS_GRANT_FIELDS } from '../../previous/feature-fields.ts';
 
 export const floatingOnNode: NodeFeature = {
   open: ({ node }) => ({
@@ -47,7 +48,7 @@ function countServices({ services }: Assignments): Map<string, number> {
 }
 
 /** Tells the data process what the election of floating addresses needs besides the ports. */
-function setFloatingRow({ data, identity, session, trust, assignments }: FloatingSwarm): void {
+function setFloatingRow({ data, identity, session, assignments }: FloatingSwarm): void {
   const { nodes, networks } = assignments;
   const servedMax = countServices(assignments);
   // A gateway counts the routes that use an address as one more service.
@@ -56,7 +57,7 @@ function setFloatingRow({ data, identity, session, trust, assignments }: Floatin
   const describe = () => {
     const drained = nodes.flatMap(({ id, availability }) => (availability === 'drain' ? id : []));
     const grants = {
-      unsigned: nodes.flatMap(({ id }) => (trust.isStrict(id) ? [] : id)),
+      ...ADDRESS_GRANT_FIELDS,
       drained,
       ...(session.hasQuorum && { servedMax: Object.fromEntries(servedMax) }),
     };
@@ -66,7 +67,7 @@ function setFloatingRow({ data, identity, session, trust, assignments }: Floatin
         .flatMap(({ address, dataPathAddress }) => [address, dataPathAddress])
         .flatMap((address) => canonicalAddress(address) ?? [])
         .filter((address) => servedMax.has(address)),
-      ...(trust.isEnforced && { grants }),
+      grants,
     };
   };
   const row = servedMax.size === 0 ? undefined : describe();

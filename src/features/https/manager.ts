@@ -6,7 +6,7 @@ import { NAMESPACE_LABEL, type ServiceSpec, type TaskObject } from '../../model/
 import { invalidRequest } from '../../model/swarm-error.ts';
 import type { Labels } from '../../model/swarm-model.ts';
 import { warnOfKeySpread } from './core/key-spread.ts';
-import { findLevelFault, findManagedProxy } from './core/managed-proxy.ts';
+import { findManagedProxy } from './core/managed-proxy.ts';
 import { HostCertificates } from './manager/host-certificates.ts';
 import { LeaderCertificates } from './manager/leader-certificates.ts';
 import {
@@ -49,8 +49,6 @@ export class HttpsManager implements ManagerHooks {
     const isNew = auth !== undefined && auth !== readLabel('shoal.http.auth', stored);
     const fault = isNew && readAccounts(this.state, auth, labels[NAMESPACE_LABEL]).fault;
     if (fault) throw invalidRequest(`label shoal.http.auth=${auth} is not valid: ${fault}`);
-    const ofLevel = findLevelFault(this.state, labels, stored);
-    if (ofLevel !== undefined) throw invalidRequest(ofLevel);
   }
 
   warnOfService(spec: ServiceSpec, stored: Labels): string[] {

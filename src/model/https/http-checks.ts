@@ -8,7 +8,7 @@ import type { Labels } from '../swarm-model.ts';
 import { isProxy, isWildcard, listClaimedHosts, mapRedirects, PROXY_PORTS } from './http-routes.ts';
 
 /** Returns why the names of a service cannot be served, whatever other services there are. */
-export function findSpecFault(spec: ServiceSpec, level: number): string | undefined {
+export function findSpecFault(spec: ServiceSpec, level = ROUTE_LEVEL): string | undefined {
   const hosts = readLabel('shoal.http.host', spec.labels);
   if (hosts === undefined) return undefined;
   const isKnown = level >= ROUTE_LEVEL;

@@ -132,7 +132,7 @@ export function toRoutedServices(rows: Iterable<ServiceObject>): RoutedService[]
   return services;
 }
 
-/** Returns no routes for a service without a VIP. An older release may have stored such a service. */
+/** Returns no routes for a stored service without a VIP, although a new one is refused. */
 export function readRoutes({ id, name, labels, virtualIps, networks }: RoutedService): HttpRoute[] {
   if (labels['shoal.http.host'] === undefined) return [];
   const networkId = findRouteNetwork(networks);
@@ -153,7 +153,7 @@ export function readRoutes({ id, name, labels, virtualIps, networks }: RoutedSer
     trustedProxies: readLabel('shoal.http.trusted-proxies', labels),
     allowFrom: readLabel('shoal.allow-from', labels),
   };
-  // The order of the fields is part of the digest that older releases compute.
+  // The order of the fields is part of the digest that managers and proxies compare.
   const served = Array.from(mapRoutedPorts(labels), ([host, { protocol, ...ports }]): HttpRoute => {
     return {
       host,
@@ -194,7 +194,7 @@ export function deriveSites(services: Iterable<RoutedService>): HttpSite[] {
   for (const route of routes) {
     const site = sites.at(-1);
     if (site?.host !== route.host) sites.push({ host: route.host, routes: [route], owner: route });
-    // Only an older release can have stored a duplicate.
+    // New duplicates are refused, but the store may have some.
     else if (site.routes.at(-1)?.path !== route.path) {
       site.routes.push(route);
       if (rank(route) >= rank(site.owner)) site.owner = route;

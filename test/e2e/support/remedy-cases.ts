@@ -1354,34 +1354,6 @@ export const REMEDY_CASES: Readonly<Record<string, RemedyCase>> = {
     },
     follow: fill('shoal node update', { NAME: 'till' }),
   },
-  'an automatic rollback to a policy that an old node cannot enforce': {
-    row: 'policy_unenforced',
-    text: /^the rules of vault are not enforced on elder/,
-    isAlone: true,
-    findSkipReason: findOldSkipReason,
-    async cause(bed) {
-      await bed.lab.createNetwork('vault-net');
-      const flags = '--mode global --network vault-net -l shoal.accept=none';
-      const remove = await createRunning(bed, 'vault', `${flags} ${IDLE}`);
-      // The API would refuse a manual rollback, so the version without the rules fails on node1.
-      const folder = scratch(bed.t);
-      const program = `sh -c "until test -e ${folder}/$HOST; do sleep 0.3; done; exit 3"`;
-      const version = `--label-rm shoal.accept --env-add 'HOST={{.Node.Hostname}}' --args '${program}'`;
-      const policy = '--update-parallelism 0 --update-monitor 10m --update-failure-action rollback';
-      await shoal(bed, `service update -d ${version} ${policy} vault`);
-      const host = await bed.lab.addHost(bed.t, '10.213.0.91/24');
-      const old = await startOldAgent(bed, (argv) => host.argv(argv));
-      await old.run(await readJoinArguments(bed));
-      bed.t.teardown(() => old.run('swarm leave').then(() => shoal(bed, 'node rm --force elder')));
-      await untilOutput(bed, 'service ps vault', /elder +Running +Running/i);
-      // Otherwise the rollback would stop that task within seconds.
-      await shoal(bed, 'node update --availability pause elder');
-      writeFileSync(join(folder, 'node1'), '');
-      await untilOutput(bed, 'service inspect vault', /"State": "rollback_completed"/);
-      return remove;
-    },
-    follow: 'shoal node update',
-  },
   // This comes before node3 is a manager, which would expose the swarm's own keys too.
   'a removed node that had a secret': {
     row: 'credentials_exposed',

@@ -22,6 +22,7 @@ const failed = (item: string, error: string): ItemStatus => ({
   failure: { error, sinceMs: ago(60) },
 });
 const statusOf = (items: ItemStatus[], maintenanceError?: string): BackupStatus => ({
+  mounts: [],
   run: 1,
   state: 'idle',
   items,

@@ -152,7 +152,7 @@ t.test('a listed path that the last dump lacks is named', async (t) => {
     /^the last backup lacks data\/git from .* each path exists/,
   ]);
   t.match(listDumpWarnings(sources, dumped(undefined).success), [
-    /data\/git, data\/a\/b .*: upgrade/,
+    /data\/git, data\/a\/b .*: run 'shoal backup run'/,
   ]);
   t.strictSame(listDumpWarnings(sources, savedItem('db.1', ['data']).success), []);
   t.strictSame(listDumpWarnings(sources, undefined), []);
@@ -173,5 +173,5 @@ t.test('the inventory shows what was copied, whatever the labels say now', async
     'replaced by the dump of db.1, db.2: no files are saved except up',
   );
   const items = [{ item: 'db.1', run: 1, isOverdue: false, warnings: ['small\n'] }];
-  t.equal(formatInventory({ items }), 'warning: db.1: small\\x0a\n');
+  t.equal(formatInventory({ items, mounts: [] }), 'warning: db.1: small\\x0a\n');
 });

@@ -99,7 +99,7 @@ t.test('a global service owns its data, also that of a removed namesake', async 
 t.test('each mode has its own label, and the other one saves nothing', async (t) => {
   const warn = (sketch: Sketch) => backupWarnings(buildSwarm(sketch).services()[0]!.spec).join();
   const pinned = { ...GLOBAL, labels: { ...PINNED, 'shoal.backup.dump': 'dump' } };
-  t.strictSame(plan(buildSwarm(pinned)), [], 'as in release 0.7');
+  t.strictSame(plan(buildSwarm(pinned)), []);
   t.strictSame(check(buildSwarm(pinned)), ['unsaved: add the label shoal.backup.per-node=true']);
   t.match(warn(pinned), /needs the label shoal.backup.per-node=true/);
   t.strictSame(plan(buildSwarm({ labels: PER_NODE })), []);

@@ -201,14 +201,16 @@ t.test('the table has a line for each mount, and warns only of unsaved ones', as
     '',
   ]);
   t.notMatch(formatInventory({ mounts: mounts.slice(0, 4), items: [] }), /warning/);
-  t.equal(formatInventory({ items: [] }), '', 'an older agent sends no inventory');
 });
 
 t.test('the list warns about paths that changed during an in-place read', async (t) => {
   const format = (count: number, examples: string[]) => {
     const changes = { count, examples };
     const success = { id: 'b', atMs: 1, method: 'files', bytes: 2, changes } as const;
-    return formatInventory({ items: [{ item: 'photos.1', run: 1, isOverdue: false, success }] });
+    return formatInventory({
+      mounts: [],
+      items: [{ item: 'photos.1', run: 1, isOverdue: false, success }],
+    });
   };
   t.match(format(1, ['/photos/a']), /^warning: photos\.1: 1 path changed .*: \/photos\/a\n$/);
   t.equal(format(0, []), '');

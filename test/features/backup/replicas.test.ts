@@ -147,6 +147,6 @@ t.test('a removed service keeps the sources of its last backup that it still has
     },
   });
   const old = plan({ items });
-  t.strictSame([old?.replica.runtime, old?.claims], ['engine', []], 'a pin from before level 9');
+  t.strictSame([old?.replica.runtime, old?.claims], ['engine', []], 'a pin without claims');
   t.equal(plan({ items: [{ item: 'db.1', run: 1 }] }), undefined, 'it was never backed up');
 });

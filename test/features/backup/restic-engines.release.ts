@@ -168,7 +168,7 @@ for (const kind of ['docker', 'podman'] as const)
       {
         host: { config: { dataDir }, engine },
         managerId: 'manager',
-        node: { id: 'shop', description: { hostname: 'shop', featureLevel: 11 } },
+        node: { id: 'shop', description: { hostname: 'shop' } },
         access: { repository: path, password: 'password', image: IMAGE },
       },
       { swarm: 's', era: 0, run: 9, verify: 'full', item: 'till.1', replica, claims: [] },

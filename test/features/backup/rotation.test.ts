@@ -3,7 +3,6 @@ import { join } from 'node:path';
 import t from 'tap';
 import { failedBackups } from '../../../src/features/backup/core/backup-rules.ts';
 import {
-  chooseVerifyMode,
   describeRotation,
   findNextPart,
   formatVerification,
@@ -44,14 +43,6 @@ function completeRotation() {
   return row;
 }
 
-t.test('only a new setup at level 11 rotates without being asked', async (t) => {
-  t.equal(chooseVerifyMode(undefined, false, 11), 'rotate');
-  t.equal(chooseVerifyMode(undefined, false, 10), undefined);
-  t.equal(chooseVerifyMode(undefined, true, 11), undefined);
-  t.equal(chooseVerifyMode('full', false, 11), 'full');
-  t.equal(chooseVerifyMode('rotate', true, 10), 'rotate');
-});
-
 t.test('missed and failed runs skip no part', async (t) => {
   let row = setUpWith('rotate');
   const parts = [];
@@ -88,7 +79,9 @@ t.test('damage is a failure in every mode, until that part is intact', async (t)
   const items = [{ item: 'swarm', run: 1, isOverdue: false, failure }];
   const listProblems = (row: BackupRow) =>
     failedBackups(
-      makeContext({ backups: { run: 1, state: 'idle', items, rotation: describeRotation(row)! } }),
+      makeContext({
+        backups: { run: 1, state: 'idle', items, mounts: [], rotation: describeRotation(row)! },
+      }),
     );
   const damaged = runOn(22, runOn(21, completeRotation()), 'damaged');
   for (const row of [damaged, runOn(23, damaged, 'failed'), setUpWith('full', damaged)]) {

@@ -315,24 +315,22 @@ const YEAR_MS = 365 * 24 * HOUR_MS;
 
 t.test('a hold keeps its length when the clock steps', async (t) => {
   /** Returns the minute in which a due run starts, if the clock steps in the tenth. */
-  const findStart = (heldMs: number, stepMs: number, level: number) => {
+  const findStart = (heldMs: number, stepMs: number) => {
     const [watch, originMs] = [new HoldWatch(), 50 * YEAR_MS];
     let row = rowOf({ heldUntilMs: originMs + heldMs });
     for (let minute = 0; minute < 200; minute++) {
       const wallMs = originMs + minute * MINUTE_MS + (minute >= 10 ? stepMs : 0);
-      const correction = watch.check(row, wallMs, minute * MINUTE_MS, level);
+      const correction = watch.check(row, wallMs, minute * MINUTE_MS);
       if (correction) row = applyEvent(row, correction, wallMs, 1);
       if (minute >= 10 && planEvent(row, row.era, wallMs)?.type === 'start') return minute;
     }
     return undefined;
   };
-  for (const level of [11, 12]) {
-    for (const stepMs of [0, YEAR_MS, -YEAR_MS]) {
-      t.equal(findStart(2 * HOUR_MS, stepMs, level), 120);
-      t.equal(findStart(-HOUR_MS, stepMs, level), 10, 'a hold that is over');
-    }
-    t.equal(findStart(YEAR_MS, 0, level), 60, 'a step before this leader began');
+  for (const stepMs of [0, YEAR_MS, -YEAR_MS]) {
+    t.equal(findStart(2 * HOUR_MS, stepMs), 120);
+    t.equal(findStart(-HOUR_MS, stepMs), 10, 'a hold that is over');
   }
+  t.equal(findStart(YEAR_MS, 0), 60, 'a step before this leader began');
 });
 
 t.test('the correction of a hold does not cancel a run that a user has requested', async (t) => {
@@ -340,10 +338,10 @@ t.test('the correction of a hold does not cancel a run that a user has requested
     for (const run of [{ isRequested: true }, { isRunning: true }]) {
       const [watch, originMs] = [new HoldWatch(), 50 * YEAR_MS];
       const held = rowOf({ heldUntilMs: originMs + 24 * HOUR_MS });
-      t.equal(watch.check(held, originMs, 0, 12), undefined);
-      t.equal(watch.check({ ...held, ...run }, originMs + stepMs, 0, 12), undefined);
+      t.equal(watch.check(held, originMs, 0), undefined);
+      t.equal(watch.check({ ...held, ...run }, originMs + stepMs, 0), undefined);
       t.strictSame(
-        watch.check(held, originMs + stepMs + HOUR_MS, HOUR_MS, 12),
+        watch.check(held, originMs + stepMs + HOUR_MS, HOUR_MS),
         { type: 'hold', era: held.era, ms: 23 * HOUR_MS },
         'it follows the run',
       );
@@ -353,10 +351,9 @@ t.test('the correction of a hold does not cancel a run that a user has requested
 t.test('a manager that boots in 1970 does not revive a hold that is over', async (t) => {
   const nowMs = 57 * YEAR_MS;
   const held = rowOf({ heldUntilMs: nowMs - 1, startedAtMs: nowMs - HOUR_MS });
-  t.equal(new HoldWatch().check(held, nowMs, 0, 11), undefined, 'older managers lack the event');
-  const end = new HoldWatch().check(held, nowMs, 0, 12)!;
+  const end = new HoldWatch().check(held, nowMs, 0)!;
   const row = applyEvent(held, end, nowMs, 1);
-  t.equal(new HoldWatch().check(row, MINUTE_MS, 0, 12), undefined);
+  t.equal(new HoldWatch().check(row, MINUTE_MS, 0), undefined);
   t.equal(planEvent(row, row.era, MINUTE_MS)?.type, 'start');
   const renewed = { ...held, heldUntilMs: nowMs + HOUR_MS };
   t.equal(applyEvent(renewed, end, nowMs, 1), renewed, 'a newer hold stays');

@@ -10,16 +10,14 @@ const SHARED = { 'shoal.backup.shared': 'true' };
 const nodes = ['a', 'b', 'c'].map((id) => {
   const node = nodeOf(id);
   const shares = id === 'a' ? [] : [{ source: '/mnt/nfs', type: 'nfs4' }];
-  return { ...node, description: { ...node.description, featureLevel: 12, shares } };
+  return { ...node, description: { ...node.description, shares } };
 });
 
-/** @param savesShares The services were created with this release. */
-function describe(sketches: Sketch[], items: ItemState[] = [], savesShares = false): string[] {
+function describe(sketches: Sketch[], items: ItemState[] = []): string[] {
   const swarm = buildSwarm(
     ...sketches.map((one) => ({ mounts: [mount(DATA)], nodes: ['b'], ...one })),
   );
-  const services = swarm.services().map((one) => ({ ...one, ...(savesShares && { savesShares }) }));
-  const state = { ...swarm, nodes: () => nodes, services: () => services };
+  const state = { ...swarm, nodes: () => nodes };
   const plans = planReplicas(state, items);
   return [
     ...plans.map(
@@ -59,10 +57,10 @@ t.test('shared data is saved once, from the node that runs it', async (t) => {
   ]);
 });
 
-t.test('an older service is saved only on request, and no remedy pins it', async (t) => {
-  t.same(describe([{}]), ['unsaved add the label shoal.backup.shared=true']);
-  t.same(describe([{}], [], true), [`db.1 on b: ${DATA}`, 'pending db.1']);
-  t.same(describe([{ labels: { 'shoal.backup.shared': 'false' } }], [], true), [
+t.test('every service is saved, unless a label opts out', async (t) => {
+  t.same(describe([{ labels: { 'shoal.volumes': 'free' } }]), ['excluded shoal.volumes=free']);
+  t.same(describe([{}]), [`db.1 on b: ${DATA}`, 'pending db.1']);
+  t.same(describe([{ labels: { 'shoal.backup.shared': 'false' } }]), [
     'excluded shoal.backup.shared=false',
   ]);
 });
@@ -74,12 +72,11 @@ t.test('a network or plugin volume is saved like any shared mount', async (t) =>
     { name: 'rbd' },
   ]) {
     const db = { mounts: [{ ...mount('data'), volume: { driver } }] };
-    t.same(describe([db]), ['unsaved add the label shoal.backup.shared=true']);
-    t.same(describe([db], [], true), ['db.1 on b: data', 'pending db.1']);
+    t.same(describe([db]), ['db.1 on b: data', 'pending db.1']);
     const saved = [savedItem('db.1', ['data'])];
-    t.same(describe([{ ...db, nodes: ['c'] }], saved, true), ['db.1 on c: data', 'saved db.1']);
+    t.same(describe([{ ...db, nodes: ['c'] }], saved), ['db.1 on c: data', 'saved db.1']);
     t.same(
-      describe([{ ...db, nodes: ['b', 'c'] }], saved, true),
+      describe([{ ...db, nodes: ['b', 'c'] }], saved),
       driver.name
         ? ['unsaved back it up on its storage server']
         : ['db.1 on b: data', 'saved db.1'],
@@ -88,11 +85,11 @@ t.test('a network or plugin volume is saved like any shared mount', async (t) =>
   }
 });
 
-t.test('local and pinned data are treated as before', async (t) => {
-  t.same(describe([{ mounts: [mount(DATA), mount('/srv', '/e')] }], [], true), [
+t.test('local and pinned data need no shared storage', async (t) => {
+  t.same(describe([{ mounts: [mount(DATA), mount('/srv', '/e')] }]), [
     `db.1 on b: ${DATA}`,
     'pending db.1',
     'unsaved add the label shoal.volumes=pinned',
   ]);
-  t.same(describe([{ labels: PINNED }], [], true), [`db.1 on b: ${DATA}`, 'pending db.1']);
+  t.same(describe([{ labels: PINNED }]), [`db.1 on b: ${DATA}`, 'pending db.1']);
 });

@@ -21,7 +21,7 @@ t.test('a backup passes through a transit repository', { ...options(), timeout }
   const parts = {
     host: { config: { dataDir }, engine: undefined },
     managerId: 'manager',
-    node: { id: 'shop', description: { hostname: 'shop', featureLevel: 11 } },
+    node: { id: 'shop', description: { hostname: 'shop' } },
     access: { repository: path, password: 'password' },
   };
   const replica = { service: 'db', slot: 1, runtime: 'host', sources: [] } as const;
@@ -86,7 +86,4 @@ t.test('a backup passes through a transit repository', { ...options(), timeout }
   t.ok(link.uploadedBytes < 20_000, 'unchanged data is not uploaded again');
   t.equal((await repository.listSnapshots()).length, 4, 'a rejected upload leaves nothing');
   t.strictSame(readdirSync(join(dataDir, 'backup-scratch')), []);
-
-  parts.node.description.featureLevel = 10;
-  await t.rejects(receive(5), /upgrade it/, 'claiming an older release gains no credentials');
 });

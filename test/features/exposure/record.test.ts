@@ -96,15 +96,6 @@ t.test("a node's record outlasts its tasks, its removal and the leader", async (
   });
 });
 
-t.test('below its level nothing is stored, and the report says what it lacks', async (t) => {
-  await World.run({ featureLevel: 10 }, async (world) => {
-    const a = await addWorker(world, 'a');
-    t.equal(a.list()[0], 'secret a current');
-    t.match(formatExposure(a.report()), 'The list lacks tasks');
-    t.equal(world.manager.group.replica.state.size('exposure'), 0);
-  });
-});
-
 t.test('retired items are bounded, and never displace current ones', async (t) => {
   await World.run({ featureLevel: SUPPORTED_LEVEL }, async (world) => {
     const a = await addWorker(world, 'a');

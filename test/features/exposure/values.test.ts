@@ -1,4 +1,4 @@
-/** The record follows a value to each of its uses, also from the rows of feature level 11. */
+/** The record follows a value to each of its uses, also from rows without fingerprints. */
 import { createPrivateKey } from 'node:crypto';
 import t from 'tap';
 import { secretsOf } from '../../../src/control/store/index.ts';
@@ -141,7 +141,7 @@ t.test('two swarms store different rows for the same password', async (t) => {
 });
 
 t.test(
-  'rows of level 11 follow their values from then on',
+  'rows without fingerprints follow their values from then on',
   { skip: skipUnless('openssl') },
   (t) => {
     const { certificate, key } = issue(t.testdir(), 'wide', { names: ['*.example.test'] });

@@ -126,7 +126,6 @@ t.test('an old account is named until its issuer has deactivated it', async (t) 
   t.notMatch(JSON.stringify(findOf(true, () => '')), 'ca.test');
   t.match(describeRotation({ names: [], pending: [pending] }), /still active \(it is away\)/);
   t.match(describeRotation({ names: [], pending: [] }), 'knows of no old account');
-  t.match(describeRotation({ names: [] }), 'The old account stays active');
   t.match(find([{ ...NEW, ...failed('unauthorized: Account has been deactivated', true) }]), [
     { remedy: /shoal https rotate/ },
   ]);

@@ -326,8 +326,8 @@ t.test('a dry run reports what the manager lacks, and sends nothing', async (t) 
 t.test('an upload that cannot succeed ends with a remedy', async (t) => {
   const options = { signal, print() {}, warn() {}, terminal: undefined, pausesMs: [1, 1] };
   const senderOf = (socket: string) => new ImageSender(new AgentClient(socket), options);
-  const old = await fakeAgent(t, () => ({ status: 404, body: { message: 'page not found' } }));
-  await t.rejects(senderOf(old.socket).check(), { message: /upgrade all nodes to release 0\.5/ });
+  const worker = await fakeAgent(t, () => ({ status: 503, body: { message: 'not a manager' } }));
+  await t.rejects(senderOf(worker.socket).check(), { message: /not a manager/ });
 
   const saved = { configDigest: '', layers: [], blobs: new Map(), platform: '' };
   for (const [line, attempts, message] of [

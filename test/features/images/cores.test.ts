@@ -76,7 +76,7 @@ t.test('sources are ranked by site, meter, store and time', async (t) => {
 });
 
 t.test('a worker keeps built images only beside a single manager', async (t) => {
-  const workers = { w1: { level: 7 }, w2: { isMetered: true }, w3: {}, w4: {} };
+  const workers = { w2: { isMetered: true }, w3: {}, w4: {} };
   const holders = (state: State) => listReplicaHolders(state).map(({ id }) => id);
   const single = stateOf({ m1: {}, ...workers });
   t.strictSame(holders(single), ['m1', 'w3']);
@@ -118,21 +118,19 @@ t.test('an uploaded proxy image is kept before any service uses it', async (t) =
   }
 });
 
-t.test('the list of sources does not grow with the swarm, and has no older node', async (t) => {
+t.test('the list of sources does not grow with the swarm', async (t) => {
   const ids = Array.from({ length: 1000 }, (_, at) => `w${at}`);
   const state = stateOf({
     m1: {},
-    old: { level: 7 },
     ...Object.fromEntries(ids.map((id) => [id, {}])),
   });
-  state.assign('old', BUILT, 'running');
   for (const [at, id] of ids.entries()) state.assign(id, BUILT, at % 2 ? 'running' : 'assigned');
-  const near = new Set(['old', ...ids.slice(0, 200)]);
+  const near = new Set(ids.slice(0, 200));
   const lists = [0, 1, 50].map((turn) => findSources(state, { id: 'w0', near }, BUILT, turn));
   for (const list of lists) {
     t.ok(sourcesAnswer.safeParse(list).success);
     t.strictSame([list.holders.length, list.rivals.length, list.others.length], [13, 16, 8]);
-    t.notMatch(JSON.stringify(list), /"old"|"w0"/);
+    t.notMatch(JSON.stringify(list), /"w0"/);
     t.strictSame(list.rivals, lists[0]?.rivals);
   }
   t.notSame(lists[0]?.holders, lists[2]?.holders);

@@ -1,7 +1,7 @@
 import t from 'tap';
 import type { SwarmView } from '../../../src/agent/swarm/swarm-view.ts';
 import { checkFlow } from '../../../src/features/policy/index.ts';
-import { checkPolicies, findUnprotected } from '../../../src/features/policy/node/flow-report.ts';
+import { checkPolicies } from '../../../src/features/policy/node/flow-report.ts';
 import { checkedSwarmOf } from '../../../src/health/diagnose/node/policy-check.ts';
 import { findProblems, type RefusedFlow } from '../../../src/health/problems/index.ts';
 import type { Labels } from '../../../src/model/swarm-model.ts';
@@ -55,43 +55,6 @@ t.test('the refused flows of one service on all nodes are one problem', async (t
     '192.0.2.99',
     'no address is public',
   );
-});
-
-t.test('a task that enforces rules on an old node is a failure', async (t) => {
-  const labels = { db: { 'shoal.accept': 'none' }, watched: { 'shoal.policy': 'audit' }, open: {} };
-  const names = Object.keys(labels);
-  const unprotected = findUnprotected({
-    assignments: {
-      cluster: {},
-      services: Object.entries(labels).map(([name, labels]) => ({
-        id: name,
-        name,
-        labels,
-        networks: [{ target: 'n' }],
-      })),
-    },
-    manager: {
-      nodes: () =>
-        [6, 7].map((featureLevel, i) => ({
-          id: `n${4 + i}`,
-          state: 'ready',
-          description: { featureLevel },
-        })),
-      tasks: () =>
-        names.flatMap((serviceId) =>
-          [4, 5].map((node) => ({ ...makeTask('running', 9, { node }), serviceId })),
-        ),
-      network: () => undefined,
-    },
-  } as unknown as SwarmView);
-  t.match(findProblems(makeFacts({}, { unprotected })).problems, {
-    length: 1,
-    0: {
-      severity: 'failure',
-      summary: /^the rules of db are not enforced on node4,/,
-      remedy: /drain node4'/,
-    },
-  });
 });
 
 t.test('status and check know the networks that the proxy joins', async (t) => {

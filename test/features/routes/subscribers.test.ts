@@ -37,7 +37,7 @@ t.test('a resting node stays subscribed, and its keepalives end', async (t) => {
   t.equal(subscribers.list(25 * 3_600_000).length, 0);
 });
 
-t.test('a query extends that of release 0.7', async (t) => {
+t.test('a query encodes `mayRest` only if it is set', async (t) => {
   const [plain, resting] = [false, true].map((mayRest) => {
     const query = { kind: 'query', vni: 7, mayRest } as const;
     t.strictSame(decodeGatewayMessage(encodeGatewayMessage(query)), query);

@@ -51,14 +51,6 @@ t.test('a volume that an incomplete list lacks is unknown, not missing', async (
   t.equal(checkNodeData(makePin(), makeVolumeNode('a', [intact('data')], DOWN)), undefined);
 });
 
-t.test('a node of release 0.5 only has to have the volume, since it keeps no marks', async (t) => {
-  const check = (digestFormat: number | undefined, volumes = [makeVolume('data')]) =>
-    checkNodeData(makePin(), makeVolumeNode('a', volumes, { digestFormat }))?.reason;
-  t.equal(check(2), 'foreign');
-  t.equal(check(undefined), undefined);
-  t.equal(check(undefined, []), 'missing');
-});
-
 t.test('each copy has a state, and a node that does not answer may have one', async (t) => {
   const superseded = { generation: VERSION.generation + 1, hostname: 'b' };
   const statesOf = (...node: Parameters<typeof makeVolumeNode>) =>

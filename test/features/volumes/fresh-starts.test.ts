@@ -182,7 +182,7 @@ t.test('a replacement is an unused volume at the path of one that was dropped', 
   t.strictSame(list({ data: '/d', next: '/d/sub' }, makePin()), [], 'beside the old volume');
   t.strictSame(list(next, { ...makePin(), data: ['next'] }), [], 'the pin has it already');
   t.strictSame(list(next, { ...makePin(), service: 'other' }), [], "another service's pin");
-  t.strictSame(list(next, UNCLAIMED), [], 'a pin from before level 9');
+  t.strictSame(list(next, UNCLAIMED), [], 'a pin without claims');
 
   const user = (node: string, claim = makeClaim('next')) =>
     makePin([claim], node, { service: 'w' });

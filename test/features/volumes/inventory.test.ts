@@ -1,7 +1,6 @@
 import t from 'tap';
 import { chooseVolumeNode, listRows, locate } from '../../../src/features/volumes/cli/inventory.ts';
 import { moveVolumes } from '../../../src/features/volumes/cli/move.ts';
-import { chooseFormat } from '../../../src/features/volumes/cli/transfer.ts';
 import { exactly } from '../../support/exactly.ts';
 
 const node = (id: string, more = {}) => ({ id, hostname: id, volumes: [], runtimes: [], ...more });
@@ -23,12 +22,6 @@ t.test('the volumes of an engine that does not answer are unknown, not missing',
 t.test('a host name means the node that answers', async (t) => {
   const all = swarm(node('a', { error: 'it is down' }), node('b', { hostname: 'a' }));
   t.equal(chooseVolumeNode(all, 'data', { node: 'a' })?.id, 'b');
-});
-
-t.test('a node of release 0.5 gets digests that it can verify', async (t) => {
-  const current = node('a', { digestFormat: 2 });
-  t.equal(chooseFormat([current, node('b', { error: 'it is down' })]), 2);
-  t.equal(chooseFormat([current, node('b')]), 1);
 });
 
 t.test(

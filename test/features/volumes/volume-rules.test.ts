@@ -41,7 +41,7 @@ const find = (tasks: TaskObject[], more: Partial<RuleContext> = {}, nodes: Nodes
   waitingReplicas(makeContext({ services: [makeService(tasks)], ...more }, nodes))[0];
 
 const backupsOf = (...items: ItemStatus[]): Partial<RuleContext> => ({
-  backups: { run: 1, state: 'idle', items },
+  backups: { run: 1, state: 'idle', items, mounts: [] },
 });
 const neverSaved = (item: string): ItemStatus => ({ item, run: 1, isOverdue: false });
 const saved = (item: string): ItemStatus => ({
@@ -171,7 +171,8 @@ t.test(
   async (t) => {
     const settings = { ...DEFAULT_SETTINGS, repository: '/backups' };
     const advise = (task: TaskObject, item: ItemStatus) =>
-      find([task], { backups: { run: 0, state: 'idle', settings, items: [item] } })?.remedy;
+      find([task], { backups: { run: 0, state: 'idle', settings, items: [item], mounts: [] } })
+        ?.remedy;
     const hint =
       /; if 'shoal backup ls --all' lists web\.1, 'shoal backup restore web\.1' restores it$/;
     for (const task of [pending(NODE_DOWN), pending(NODE_REMOVED), refused(MISSING)]) {
@@ -341,7 +342,7 @@ t.test('an anonymous volume of a running pinned replica is a warning', async (t)
   t.equal(findUnpinned([anonymous('shutdown'), makeTask('running', 5)]), undefined, 'a past task');
 });
 
-t.test('a volume that lost its name in 0.7 is reported, unlike other volumes', async (t) => {
+t.test('a volume that is stored without its name is reported, unlike other volumes', async (t) => {
   const volume = { labels: { 'com.docker.stack.namespace': 'shop' } };
   const find = (more: object) => {
     const mounts = [{ type: 'volume', source: '', target: '/data', ...more }];

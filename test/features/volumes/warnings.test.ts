@@ -1,6 +1,5 @@
 import t from 'tap';
 import { listWarnings } from '../../../src/features/volumes/core/warnings.ts';
-import { INTENT_LEVEL } from '../../../src/model/data-identity.ts';
 import type { FileServices } from '../../../src/model/pins.ts';
 import {
   type Mount,
@@ -28,7 +27,7 @@ function warn(spec: ServiceSpec, pin = {}, isAllowed = true, file?: FileServices
     services: () => [{ spec: createSpec('db', PINNED) }],
     pins: () => [{ service: 'db', pins }],
     pinsOf: (name: string) => (name === 'db' ? { pins } : undefined),
-    cluster: () => ({ featureLevel: 10 }),
+    cluster: () => ({}),
     nodes: () => [],
     tasksOfService: () => [],
     isAllowed: () => isAllowed,
@@ -67,8 +66,8 @@ t.test('a service that would wait for a pinned replica', async (t) => {
     'the label': warn(createSpec('pg', { ...PINNED, 'shoal.volumes.shared-with': 'db' })),
     'a pinned job': warn(createSpec('pg', PINNED, {}, job)),
     'no replica': warn(createSpec('pg', PINNED, {}, { mode: { kind: 'replicated', replicas: 0 } })),
-    'sharing from before level 9': warn(renamed, { sharedWith: ['pg'] }),
-    'a swarm below level 9': warn(renamed, { claims: undefined }),
+    'recorded sharing': warn(renamed, { sharedWith: ['pg'] }),
+    'a task without claims': warn(renamed, { claims: undefined }),
     'a constraint that excludes the node': warn(renamed, {}, false),
   }))
     t.equal(text, '', what);
@@ -92,7 +91,7 @@ t.test('services of one file that are pinned to different nodes', async (t) => {
       const [nodeId, volume] = name === 'db' ? ['a', 'data'] : [node, 'spool'];
       return { pins: [{ slot: 1, nodeId, hostname: nodeId, data: [volume] }] };
     };
-    const store = { pinsOf, services: () => [], cluster: () => ({ featureLevel: 10 }) };
+    const store = { pinsOf, services: () => [], cluster: () => ({}) };
     return listWarnings(createSpec('worker', PINNED), store as never, {
       names: ['db'],
       isPartial: false,
@@ -107,13 +106,12 @@ t.test('services of one file that are pinned to different nodes', async (t) => {
 interface Swarm {
   readonly services?: readonly ServiceSpec[];
   readonly pins?: readonly ReturnType<typeof makePin>[];
-  readonly featureLevel?: number;
   readonly file?: FileServices;
 }
 
 /** Of all constraints, only `node.id==ID` is understood. */
 function warnIn(spec: ServiceSpec, swarm: Swarm = {}): string[] {
-  const { services = [], pins = [], featureLevel = INTENT_LEVEL, file } = swarm;
+  const { services = [], pins = [], file } = swarm;
   const rows = [...new Set(pins.map(({ service }) => service))].map((service) => ({
     service,
     pins: pins.filter((pin) => pin.service === service),
@@ -122,7 +120,7 @@ function warnIn(spec: ServiceSpec, swarm: Swarm = {}): string[] {
     services: () => services.map((one) => ({ spec: one })),
     pins: () => rows,
     pinsOf: (name: string) => rows.find(({ service }) => service === name),
-    cluster: () => ({ featureLevel }),
+    cluster: () => ({}),
     nodes: () => [],
     tasksOfService: () => [],
     isAllowed: (id: string, { placement }: TaskSpec) =>
@@ -225,11 +223,11 @@ t.test('two writers conflict only if they can be on the same node', async (t) =>
     t.strictSame(warnIn(spec, { services: [serviceSpec('web'), other], pins }), expected, what);
 });
 
-t.test('the services of one file share a volume only from feature level 10', async (t) => {
+t.test('the services of one file may share a volume', async (t) => {
   const file = { names: ['db'], isPartial: false };
   const swarm = { services: [writer('db')], pins: [makePin()], file };
-  t.strictSame(warnIn(writer('pg'), { ...swarm, featureLevel: 10 }), []);
-  t.strictSame(warnIn(writer('pg'), { ...swarm, featureLevel: 9 }), [WAITS]);
+  t.strictSame(warnIn(writer('pg'), swarm), []);
+  t.strictSame(warnIn(writer('pg'), { ...swarm, file: { ...file, names: [] } }), [WAITS]);
 });
 
 t.test('only a writer of the same stack may follow in a partly written file', async (t) => {

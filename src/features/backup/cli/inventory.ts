@@ -24,10 +24,7 @@ function describeCoverage({ state, items, paths, remedy, label }: MountStatus): 
 }
 
 /** Formats what backups do with each mount, after an empty line, and the warnings. Returns nothing if there is no data. */
-export function formatInventory({
-  mounts = [],
-  items,
-}: Pick<BackupStatus, 'mounts' | 'items'>): string {
+export function formatInventory({ mounts, items }: Pick<BackupStatus, 'mounts' | 'items'>): string {
   const table = formatTable(
     ['SERVICE', 'MOUNT', 'SOURCE', 'BACKUP'],
     mounts.map((one) => [one.service, one.target ?? '-', one.source ?? '-', describeCoverage(one)]),

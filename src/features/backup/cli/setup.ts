@@ -1,10 +1,8 @@
 import { printable } from '../../../base/printable.ts';
 import type { AgentClient } from '../../../cli/client/agent-client.ts';
-import { refusedWith, usage } from '../../../cli/error.ts';
-import { ROTATION_LEVEL } from '../../../model/backup/rotation.ts';
+import { usage } from '../../../cli/error.ts';
 import { KEEP_RULES, settingsSchema } from '../../../model/backup/settings.ts';
 import { parseRetention } from '../core/retention.ts';
-import { chooseVerifyMode } from '../core/verification.ts';
 import type { SetupResult } from '../node/setup.ts';
 import { type AccessFlags, checkFlags, readAccess, warnOfCaveats } from './access-flags.ts';
 import { operate } from './client.ts';
@@ -42,21 +40,14 @@ export async function setUpBackups(
   });
   warnOfCaveats(settings);
   const before = await client.call('GET', '/shoal/v1/backup');
-  const level = (await client.call('GET', '/shoal/v1/status')).featureLevel?.current ?? 1;
-  const mode = chooseVerifyMode(settings.verify, before.settings !== undefined, level);
-  if (mode === 'rotate' && level < ROTATION_LEVEL)
-    throw refusedWith(
-      409,
-      `--verify rotate needs feature level ${ROTATION_LEVEL}: upgrade all managers`,
-    );
+  // Without a mode, the managers keep their setting.
+  const mode = settings.verify ?? (before.settings === undefined ? 'rotate' : undefined);
   const { isCreated, unchecked } = await operate<SetupResult>(client, '/shoal/v1/backup', {
     ...settings,
     verify: mode,
   });
   for (const name of unchecked)
-    process.stderr.write(
-      `warning: node ${printable(name)} was not checked, because it is down or needs an upgrade\n`,
-    );
+    process.stderr.write(`warning: node ${printable(name)} was not checked, because it is down\n`);
   process.stdout.write(
     isCreated ? 'Created the repository.\n' : 'Using the existing repository.\n',
   );

@@ -119,7 +119,7 @@ export const missingBackups: Rule = ({ backups, services, isPublic }) => {
   const hasStarted = ({ service = '' }: { readonly service?: string }) => started.has(service);
   if (backups.settings !== undefined)
     return [
-      ...reportUnsaved((backups.mounts ?? []).filter(hasStarted), isPublic),
+      ...reportUnsaved(backups.mounts.filter(hasStarted), isPublic),
       ...reportDoubtful(backups.items, isPublic),
     ];
   const pinned = backups.items.filter(hasStarted);

@@ -29,7 +29,7 @@ export function keyClusters(
 }
 
 export const APART_WARNING =
-  "it was not copied at the same instant as the rest of its cluster, so a restored member may disagree with the others: check that their nodes are up and upgraded, and run 'shoal backup run'";
+  "it was not copied at the same instant as the rest of its cluster, so a restored member may disagree with the others: check that their nodes are up, and run 'shoal backup run'";
 
 /** As many copies as a node lets overlap. */
 const JOINT_PER_NODE_MAX = 8;

@@ -37,7 +37,7 @@ export function listDumpWarnings(
     );
   if (missing.length > 0)
     warnings.push(
-      `the last backup ${dump ? 'lacks' : 'may lack'} ${missing.join(', ')} from the label shoal.backup.files: ${dump ? 'check that each path exists and has no symbolic link' : 'upgrade the managers and its node'}, and run 'shoal backup run'`,
+      `the last backup ${dump ? 'lacks' : 'may lack'} ${missing.join(', ')} from the label shoal.backup.files: ${dump ? 'check that each path exists and has no symbolic link, and ' : ''}run 'shoal backup run'`,
     );
   return warnings;
 }

@@ -1,4 +1,4 @@
-import { type BackupEvent, type BackupRow, HOLD_END_LEVEL } from '../../../model/backup/state.ts';
+import type { BackupEvent, BackupRow } from '../../../model/backup/state.ts';
 
 const TOLERANCE_MS = 60_000;
 /** The longest hold that can be requested. */
@@ -18,7 +18,6 @@ export class HoldWatch {
     { era, heldUntilMs, isRequested, isRunning }: BackupRow,
     wallMs: number,
     monotonicMs: number,
-    level: number,
   ): BackupEvent | undefined {
     const storedMs = Math.max(0, heldUntilMs - wallMs);
     if (this.#seen?.heldUntilMs !== heldUntilMs) {
@@ -26,8 +25,7 @@ export class HoldWatch {
       this.#seen = { heldUntilMs, endMs: monotonicMs + lengthMs };
     }
     const ms = Math.max(0, Math.ceil(this.#seen.endMs - monotonicMs));
-    if (ms === 0 && heldUntilMs !== 0 && level >= HOLD_END_LEVEL)
-      return { type: 'hold_end', heldUntilMs };
+    if (ms === 0 && heldUntilMs !== 0) return { type: 'hold_end', heldUntilMs };
     // A user may request a run during a hold. The correction would cancel it, and so waits for its end.
     if (isRequested || isRunning) return undefined;
     return Math.abs(ms - storedMs) > TOLERANCE_MS ? { type: 'hold', era, ms } : undefined;

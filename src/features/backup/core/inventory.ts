@@ -240,12 +240,7 @@ class Inventory {
     if (obstacle !== undefined) return unsaved(obstacle);
     if (shared && readLabel('shoal.backup.shared', spec.labels) === false)
       return excludedBy('shoal.backup.shared=false');
-    if (shared)
-      return unsaved(
-        shared.isReadable && spec.mode.kind === 'replicated'
-          ? 'add the label shoal.backup.shared=true'
-          : ON_SERVER,
-      );
+    if (shared) return unsaved(ON_SERVER);
     return unsaved(this.#chooseRemedy(service, keys.flat()));
   }
 

@@ -43,10 +43,10 @@ export interface SharedReplica {
 /** Replicas with higher numbers are not saved. */
 const SLOTS_MAX = 256;
 
-/** An older service is saved only on request, because its share may be huge, and a backup pauses it. */
-export const wantsSharedBackup = ({ spec, savesShares }: ServiceObject): boolean =>
+/** `shoal.volumes=free` declares that the data may be lost. */
+export const wantsSharedBackup = ({ spec }: ServiceObject): boolean =>
   readLabel('shoal.backup.shared', spec.labels) ??
-  (savesShares === true && readLabel('shoal.volumes', spec.labels) !== 'free');
+  readLabel('shoal.volumes', spec.labels) !== 'free';
 
 /** Returns a replica's shared mounts, whether a backup can read each of them, and whether the engine must mount it first. */
 export function listShared(state: SharedState, { id, spec }: ServiceObject, slot: number) {

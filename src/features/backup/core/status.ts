@@ -29,8 +29,8 @@ export interface BackupStatus {
   readonly maintenanceError?: string | undefined;
   readonly rotation?: RotationStatus;
   readonly items: readonly ItemStatus[];
-  /** All data of the swarm's services, whether it is saved or not. Release 0.7 omits it. */
-  readonly mounts?: readonly MountStatus[];
+  /** All data of the swarm's services, whether it is saved or not. */
+  readonly mounts: readonly MountStatus[];
 }
 
 export function describeBackups(

@@ -1,6 +1,6 @@
 /** Decides which part of the repository a run reads, and says what has been verified. */
 
-import { NEW_ROTATION, ROTATION_LEVEL, ROTATION_PARTS } from '../../../model/backup/rotation.ts';
+import { NEW_ROTATION, ROTATION_PARTS } from '../../../model/backup/rotation.ts';
 import type { BackupSettings } from '../../../model/backup/settings.ts';
 import type { BackupRow } from '../../../model/backup/state.ts';
 import { formatUtc } from '../../../model/cron.ts';
@@ -13,15 +13,6 @@ export interface RotationStatus {
   /** Every file that the repository has held since this time was read. Absent until all parts were, and during damage. */
   readonly verifiedBeforeMs?: number;
   readonly isDamaged: boolean;
-}
-
-/** Returns the mode that `backup setup` sends. Without one, the managers keep their setting, or start with `full`. */
-export function chooseVerifyMode(
-  given: VerifyMode | undefined,
-  isConfigured: boolean,
-  level: number,
-): VerifyMode | undefined {
-  return given ?? (!isConfigured && level >= ROTATION_LEVEL ? 'rotate' : undefined);
 }
 
 /** A damaged part is read again in every mode, because a random sample would miss the damage and clear the problem. */

@@ -4,8 +4,7 @@
  */
 import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
 import type { Manager } from '../../../control/index.ts';
-import { type BackupRow, fitToLevel, type Success } from '../../../model/backup/state.ts';
-import { levelOf } from '../../../model/feature-level.ts';
+import type { BackupRow, Success } from '../../../model/backup/state.ts';
 import { describeBackups } from '../core/status.ts';
 import { Repository } from '../restic/repository.ts';
 import { chooseBackups } from '../restore/core/rebuild-plan.ts';
@@ -55,9 +54,7 @@ export async function adoptResults(
 ): Promise<void> {
   const repository = new Repository(agent, row.settings.access, signal);
   const items = describeBackups(manager, row, 0).items.map(({ item }) => item);
-  const found = await findInheritedResults(repository, row, manager.cluster().id, items);
-  const level = levelOf(manager.cluster());
-  const results = found.map(({ item, success }) => ({ item, success: fitToLevel(success, level) }));
+  const results = await findInheritedResults(repository, row, manager.cluster().id, items);
   signal.throwIfAborted();
   if (results.length === 0) return;
   const event = { type: 'adopt', lastRun: row.run, results } as const;

@@ -7,17 +7,9 @@ import { mapConcurrently } from '../../../base/io/map-concurrently.ts';
 import { printable } from '../../../base/printable.ts';
 import { type Manager, saveSnapshotFile } from '../../../control/index.ts';
 import type { PartCheck } from '../../../model/backup/rotation.ts';
-import {
-  BACKUP_LEVEL,
-  type BackupEvent,
-  type BackupRow,
-  fitToLevel,
-  type ItemOutcome,
-  type Success,
-} from '../../../model/backup/state.ts';
-import { CLUSTERS_LEVEL } from '../../../model/clusters.ts';
-import { levelOf } from '../../../model/feature-level.ts';
+import type { BackupEvent, BackupRow, ItemOutcome, Success } from '../../../model/backup/state.ts';
 import { isUntrusted } from '../../../model/untrusted.ts';
+import { BACKUP_REQUEST_FIELDS } from '../../../previous/feature-fields.ts';
 import { recordRepository } from '../../exposure/manager.ts';
 import { listBuiltImages } from '../../images/core/directory.ts';
 import { canCopyJointly, listCopiedClusters } from '../core/clusters.ts';
@@ -145,7 +137,7 @@ export class BackupRun {
     const specs = this.#manager.services().map(({ spec }) => spec);
     const saveImages = async (directory: string) => {
       const { images, bytes } = await stageImages(dataDir, wanted, directory);
-      // The lost image of an earlier release cannot be uploaded again, so it does not fail every later backup.
+      // The lost image of a stack's earlier release cannot be uploaded again, so it does not fail every later backup.
       const missing = new Set(wanted.filter((image) => !images.includes(image)));
       const lacking = specs.find(({ task }) => missing.has(task.container.image));
       if (lacking !== undefined)
@@ -197,13 +189,7 @@ export class BackupRun {
   }
 
   async #saveCluster(members: readonly ReplicaPlan[]): Promise<void> {
-    const isJoint =
-      members.length > 1 &&
-      canCopyJointly(members) &&
-      members.every(({ nodeId }) => {
-        const node = this.#manager.node(nodeId);
-        return node === undefined || levelOf(node.description) >= CLUSTERS_LEVEL;
-      });
+    const isJoint = members.length > 1 && canCopyJointly(members);
     const markApart = (success: Success): Success => ({ ...success, isApart: true });
     if (!isJoint) {
       for (const one of members)
@@ -234,9 +220,7 @@ export class BackupRun {
       throw new Error(
         `node ${hostname}, which has the data, is down: start it, or restore the service on another node`,
       );
-    if (levelOf(node.description) < BACKUP_LEVEL)
-      throw new Error(`node ${hostname} runs a release without backups: upgrade it`);
-    const { splitsDumps, items, settings, repositoryId } = this.#row;
+    const { items, settings, repositoryId } = this.#row;
     const previous = items.find(({ item }) => item === plan.item)?.success;
     const doubt = findDoubt(this.#manager, planned, Date.now());
     const order = {
@@ -244,7 +228,7 @@ export class BackupRun {
       ...plan,
       doubt,
       token,
-      splitsDumps,
+      ...BACKUP_REQUEST_FIELDS,
       filled: listLastFilled(previous),
     };
     const save = (request: ReplicaRequest, signal: AbortSignal) =>
@@ -274,7 +258,7 @@ export class BackupRun {
 
   async #attempt(item: string, saving: Promise<Success>): Promise<void> {
     const outcome = await saving.then(
-      (success) => ({ success: fitToLevel(success, levelOf(this.#manager.cluster())) }),
+      (success) => ({ success }),
       (error) => {
         this.#isFull ||= isResticError(error, 'full');
         return { error: describeError(error) };

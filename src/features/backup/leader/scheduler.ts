@@ -2,8 +2,7 @@ import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
 import { errorMessage } from '../../../base/error.ts';
 import { addHousekeeping } from '../../../base/io/housekeeping.ts';
 import type { Manager } from '../../../control/index.ts';
-import { ADOPTION_LEVEL, type BackupRow } from '../../../model/backup/state.ts';
-import { levelOf } from '../../../model/feature-level.ts';
+import type { BackupRow } from '../../../model/backup/state.ts';
 import { HoldWatch } from '../core/hold-watch.ts';
 import { mayBeInherited, planEvent } from '../core/schedule.ts';
 import { findBackups } from '../node/state.ts';
@@ -23,7 +22,7 @@ class Adoption {
   }
 
   update(manager: Manager, row: BackupRow): void {
-    if (!mayBeInherited(row) || levelOf(manager.cluster()) < ADOPTION_LEVEL) {
+    if (!mayBeInherited(row)) {
       this.cancel();
       return;
     }
@@ -61,9 +60,7 @@ export function startScheduler(agent: AgentParts): () => void {
     const row = findBackups(manager);
     if (row === undefined) return undefined;
     const [{ era }, nowMs] = [manager.group.member, manager.group.nowMs()];
-    const level = levelOf(manager.cluster());
-    const correction =
-      row.era === era ? hold.check(row, nowMs, performance.now(), level) : undefined;
+    const correction = row.era === era ? hold.check(row, nowMs, performance.now()) : undefined;
     return correction ?? planEvent(row, era, nowMs);
   };
 

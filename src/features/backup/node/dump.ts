@@ -1,18 +1,11 @@
-/** Runs a service's dump command. */
-import { open } from 'node:fs/promises';
-import { join } from 'node:path';
 import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
 import { errorMessage } from '../../../base/error.ts';
 import { abortWith } from '../../../base/io/abort-with.ts';
-import { findReserveBreach } from '../../../model/disk-space.ts';
-import { measureSpace } from '../../../model/io/measure-space.ts';
-import { DUMP_FILE } from '../wire/manifest.ts';
 import type { ReplicaRequest } from '../wire/requests.ts';
 import { runInTask } from './task-command.ts';
 
 const DUMP_HOURS_MAX = 4;
 const TIME_CHECK_MS = 60_000;
-const SPACE_CHECK_BYTES = 4 << 20;
 
 type Dump = NonNullable<ReplicaRequest['dump']>;
 
@@ -49,31 +42,5 @@ export async function runDump(
   } finally {
     clearInterval(timer);
     own.abort();
-  }
-}
-
-/** Writes the dump into a directory, and returns its size. */
-export async function spoolDump(
-  agent: AgentParts,
-  dump: Dump,
-  directory: string,
-  signal: AbortSignal,
-): Promise<number> {
-  const file = await open(join(directory, DUMP_FILE), 'wx', 0o600);
-  let uncheckedBytes = 0;
-  const write = async (chunk: Buffer) => {
-    await file.appendFile(chunk);
-    uncheckedBytes += chunk.length;
-    if (uncheckedBytes < SPACE_CHECK_BYTES) return;
-    uncheckedBytes = 0;
-    if (findReserveBreach(await measureSpace(directory), 'blob'))
-      throw new Error(
-        `it does not fit on the disk of ${agent.config.dataDir}, where it waits for the files of shoal.backup.files: free some space, or stream it by running 'shoal backup disable' and the setup again`,
-      );
-  };
-  try {
-    return await runDump(agent, dump, write, signal);
-  } finally {
-    await file.close();
   }
 }

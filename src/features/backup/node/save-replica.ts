@@ -1,8 +1,6 @@
 /** Backs up a replica on the node that has its data. */
 
-import { execFile } from 'node:child_process';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
 import type { Success } from '../../../model/backup/state.ts';
 import { checkDataCopy, describeWait } from '../../../model/data-identity.ts';
@@ -15,7 +13,7 @@ import { Repository, type Tree } from '../restic/repository.ts';
 import { DUMP_FILE, type Manifest, type ReplicaSource } from '../wire/manifest.ts';
 import type { ReplicaRequest } from '../wire/requests.ts';
 import { findBarriers } from './barriers.ts';
-import { runDump, spoolDump } from './dump.ts';
+import { runDump } from './dump.ts';
 import { keepCopiedPaths, reportDump } from './dump-report.ts';
 import { InPlaceRead, type LiveSource } from './in-place.ts';
 import { bindMounted, whileMounted } from './mounted-volumes.ts';
@@ -24,13 +22,6 @@ import { checkDisks, surveySources } from './survey-sources.ts';
 import { isListening } from './task-ports.ts';
 
 type Sources = readonly ReplicaSource[];
-
-/** A dump that waits in a file. */
-interface Spooled {
-  readonly path: string;
-  readonly atMs: number;
-  readonly bytes: number;
-}
 
 /** A replica's files, ready for restic. */
 interface Files {
@@ -81,24 +72,9 @@ function saveSources(
   signal: AbortSignal,
 ): Promise<Success> {
   const { dump } = request;
-  if (dump === undefined) {
-    const whole = sources.map(({ paths: _, ...source }) => source);
-    return saveFiles(agent, request, whole, undefined, signal);
-  }
-  const beside = sources.filter(isBesideDump);
-  // Only a backup that release 0.7 could have written keeps its layout: one snapshot, which cannot include a stream.
-  if (
-    request.splitsDumps ||
-    beside.length === 0 ||
-    beside.some((one) => one.paths || one.isInPlace)
-  )
-    return streamDump(agent, request, dump, sources, signal);
-  return withScratch(agent.config.dataDir, 'disk', async (directory) => {
-    const atMs = Date.now();
-    const bytes = await spoolDump(agent, dump, directory, signal);
-    const spooled = { path: join(directory, DUMP_FILE), atMs, bytes };
-    return saveFiles(agent, request, sources, spooled, signal);
-  });
+  if (dump !== undefined) return streamDump(agent, request, dump, sources, signal);
+  const whole = sources.map(({ paths: _, ...source }) => source);
+  return saveFiles(agent, request, whole, signal);
 }
 
 /** A dump that fails may leave a data snapshot, but never gets the manifest that makes it a backup. */
@@ -140,34 +116,28 @@ async function streamDump(
   return { ...details, ...success };
 }
 
-/** Saves one snapshot: of all sources, or of a spooled dump and the mounts that are copied beside it. */
+/** Saves all sources as one snapshot. */
 function saveFiles(
   agent: AgentParts,
   request: ReplicaRequest,
   sources: Sources,
-  dump: Spooled | undefined,
   signal: AbortSignal,
 ): Promise<Success> {
   return withFiles(agent, request, sources, signal, async ({ copy, saved, tree, conclude }) => {
-    // The copy may be on another filesystem.
-    if (dump)
-      await promisify(execFile)('mv', ['--', dump.path, tree.root], { signal: copy.signal });
-    const report = dump && (await describeDump(agent, request, dump.bytes, saved, copy.signal));
-    const dumpBytes = dump?.bytes ?? 0;
     const content = {
       item: request.item,
-      method: dump ? 'dump' : 'files',
-      atMs: dump?.atMs ?? Math.floor(copy.takenAtMs),
-      bytes: copy.bytes + dumpBytes,
+      method: 'files',
+      atMs: Math.floor(copy.takenAtMs),
+      bytes: copy.bytes,
       ...(request.doubt && { doubt: request.doubt }),
     } as const;
     let details: Partial<Success> = {};
     const repository = new Repository(agent, request.access, copy.signal);
     const success = await repository.saveLive(request, content, tree, async () => {
       const files = await conclude();
-      details = { ...files, ...(report && { dump: report }) };
+      details = files;
       const manifest = describeManifest(agent, request, saved, details);
-      return { bytes: dumpBytes + files.bytes, manifest: { schema: 1, ...manifest } };
+      return { bytes: files.bytes, manifest: { schema: 1, ...manifest } };
     });
     return { ...details, ...success };
   });

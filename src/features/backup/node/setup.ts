@@ -2,8 +2,6 @@ import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
 import { errorMessage } from '../../../base/error.ts';
 import { mapConcurrently } from '../../../base/io/map-concurrently.ts';
 import { type BackupSettings, parseLocation } from '../../../model/backup/settings.ts';
-import { BACKUP_LEVEL, SPLIT_DUMP_LEVEL } from '../../../model/backup/state.ts';
-import { levelOf } from '../../../model/feature-level.ts';
 import { isUntrusted } from '../../../model/untrusted.ts';
 import { recordRepository } from '../../exposure/manager.ts';
 import { planReplicas } from '../core/replicas.ts';
@@ -15,7 +13,7 @@ const PROBES_MAX = 4;
 
 export interface SetupResult {
   readonly isCreated: boolean;
-  /** The nodes that need the repository, but are down or run an older release. */
+  /** The nodes that need the repository, but are down. */
   readonly unchecked: readonly string[];
 }
 
@@ -27,8 +25,6 @@ export async function setUp(
 ): Promise<SetupResult> {
   const { manager } = agent.node;
   const { access } = settings;
-  if (levelOf(manager.cluster()) < BACKUP_LEVEL)
-    throw new Error(`backups need feature level ${BACKUP_LEVEL}: upgrade all managers`);
   const repository = new Repository(agent, access, signal);
   const { id: repositoryId, isCreated } = await repository.openOrCreate();
   const nodeAccess = await repository.admitNodes(repositoryId);
@@ -44,7 +40,7 @@ export async function setUp(
       ? '; a directory must be on a filesystem that all nodes share'
       : '';
   const unchecked = await mapConcurrently(nodes, PROBES_MAX, async ({ id, state, description }) => {
-    if (state !== 'ready' || levelOf(description) < BACKUP_LEVEL) return [description.hostname];
+    if (state !== 'ready') return [description.hostname];
     await recordRepository(manager.group, id, access, repositoryId);
     try {
       const seen = await callNode(
@@ -63,12 +59,7 @@ export async function setUp(
       `node ${description.hostname} finds a different repository at this location${hint}`,
     );
   });
-  const configuration = {
-    settings,
-    repositoryId,
-    era: manager.group.member.era,
-    ...(levelOf(manager.cluster()) >= SPLIT_DUMP_LEVEL && { splitsDumps: true as const }),
-  };
+  const configuration = { settings, repositoryId, era: manager.group.member.era };
   await manager.group.proposeForCaller({ kind: 'backup_configure', configuration });
   return { isCreated, unchecked: unchecked.flat() };
 }

@@ -81,7 +81,7 @@ export class ResticError extends OperationError {
   }
 }
 
-/** It also recognizes the error of another node, from release 0.9 on. */
+/** It also recognizes the error of another node. */
 export const isResticError = (error: unknown, kind: ResticError['kind']) =>
   error instanceof OperationError && error.code === `restic_${kind}`;
 

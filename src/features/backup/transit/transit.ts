@@ -5,9 +5,7 @@ import { join } from 'node:path';
 import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
 import { withTimeLimit } from '../../../base/io/abort-with.ts';
 import { NODE_PASSWORD_PREFIX, type RepositoryAccess } from '../../../model/backup/settings.ts';
-import { levelOf } from '../../../model/feature-level.ts';
 import type { NodeObject } from '../../../model/swarm-model.ts';
-import { UNTRUSTED_LEVEL } from '../../../model/untrusted.ts';
 import { type Backup, listGood } from '../core/catalog.ts';
 import { withScratch } from '../node/scratch.ts';
 import { TRANSFER_MS_MAX } from '../restic/extract.ts';
@@ -27,7 +25,7 @@ export interface TransitParts {
   readonly managerId: string;
   readonly node: {
     readonly id: string;
-    readonly description: Pick<NodeObject['description'], 'hostname' | 'featureLevel'>;
+    readonly description: Pick<NodeObject['description'], 'hostname'>;
   };
   /** The real repository. */
   readonly access: RepositoryAccess;
@@ -72,11 +70,6 @@ export class Transit {
     work: (transit: Transit) => Promise<Result>,
     isRecovery = false,
   ): Promise<Result> {
-    const { description } = parts.node;
-    if (levelOf(description) < UNTRUSTED_LEVEL)
-      throw new Error(
-        `node ${description.hostname} is untrusted, and its release needs the repository's credentials: upgrade it`,
-      );
     const results: Result[] = [];
     const run = async (path: string, limited: AbortSignal) => {
       const transit = new Transit(parts, path, limited);

@@ -29,7 +29,7 @@ export const replicaSchema = z.object({
       isCopied: z.boolean().optional(),
       /** Otherwise these files and directories are saved beside a dump. They are relative to the source, and disjoint. */
       paths: z.array(innerPath).optional(),
-      /** Its files are read while they change. A node of release 0.7 ignores this, and takes a consistent copy. */
+      /** Its files are read while they change. */
       isInPlace: z.boolean().optional(),
       /** It is a shared volume whose files exist on a node only while the engine has it mounted. */
       needsMount: z.boolean().optional(),
@@ -74,7 +74,7 @@ export const dumpReportSchema = z.object({
 
 /** What a restore needs to know about a data snapshot, beyond its tags. */
 export const manifestSchema = z.object({
-  /** 2 if a source has `paths`, or its files are a separate snapshot. Release 0.7 refuses that, instead of omitting them. */
+  /** 2 if a source has `paths`, or its files are a separate snapshot. With 1, the data snapshot has everything. */
   schema: z.literal([1, 2]),
   hostname: z.string(),
   nodeId: z.string(),
@@ -82,7 +82,7 @@ export const manifestSchema = z.object({
   replica: replicaSchema.optional(),
   changes: changesSchema.optional(),
   readBack: readBackSchema.optional(),
-  /** Whether the task that wrote the dump had a TCP port. Releases before 0.9 omit it. */
+  /** Whether the task that wrote the dump had a TCP port. Absent if that is unknown. */
   isServer: z.boolean().optional(),
   /** These two let a restored state recover the run's result: see `leader/inherited.ts`. */
   dump: dumpReportSchema.optional(),

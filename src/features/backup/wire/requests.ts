@@ -15,7 +15,7 @@ import {
 const runSchema = z.object({
   access: nodeAccessSchema,
   verify: z.enum(VERIFY_MODES),
-  /** The mode is `rotate`. Nodes of release 0.7 would reject that value, so `verify` is `sample`. */
+  /** The user's mode is `rotate`, for which `verify` is `sample`. */
   rehearses: z.boolean().optional(),
   swarm: z.string(),
   era: z.int(),
@@ -28,7 +28,6 @@ export const replicaRequest = runSchema.extend({
   doubt: z.enum(DOUBTS).optional(),
   /** Names the barriers of a joint copy. */
   token: z.string().optional(),
-  splitsDumps: z.boolean().optional(),
   replica: replicaSchema,
   /** What earlier backups of the item have found. */
   filled: filledSchema.optional(),

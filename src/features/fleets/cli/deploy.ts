@@ -1,4 +1,5 @@
 /** `stack deploy --per`: plans all sites, and rolls the changes out. The rollout keeps no state, so repeating it continues it. */
+import { assert } from '../../../base/assert.ts';
 import { listSome } from '../../../base/list-some.ts';
 import { printable } from '../../../base/printable.ts';
 import { containerOf, type NodeJson } from '../../../cli/client/docker-json.ts';
@@ -13,7 +14,6 @@ import type { DeployPreparation } from '../../../cli/stack/step.ts';
 import { isSent } from '../../../cli/stack/update.ts';
 import type { Fleet, FleetSite } from '../../../model/fleets/fleet.ts';
 import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
-import { SITES_LEVEL } from '../../../model/sites.ts';
 import { findNewestRelease, planWork } from '../core/work.ts';
 import { listBlindSpots } from './canary.ts';
 import { checkFleetCapacity } from './capacity.ts';
@@ -143,10 +143,8 @@ const versionOf = ({ sites }: Fleet) =>
     .join();
 
 async function readSwarm(api: SwarmApi, name: string, key: string, warn: DeployOptions['warn']) {
-  const { featureLevel } = await api.client.call('GET', '/shoal/v1/status');
   const fleet = await readFleet(api, name, { per: key });
-  if (fleet === undefined || (featureLevel?.current ?? SITES_LEVEL) < SITES_LEVEL)
-    throw refusedWith(501, `fleets need feature level ${SITES_LEVEL}: upgrade all managers`);
+  assert(fleet !== undefined, 'a request with `per` always gets its fleet');
   if (fleet.key !== key)
     throw refusedWith(
       409,

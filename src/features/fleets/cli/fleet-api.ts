@@ -1,5 +1,4 @@
 import { listSome } from '../../../base/list-some.ts';
-import { ignoreNotFound } from '../../../cli/client/agent-client.ts';
 import type { SwarmApi } from '../../../cli/client/swarm-api.ts';
 import { refusedWith } from '../../../cli/error.ts';
 import { awaitFreeStack, DeployLock } from '../../../cli/stack/deploy-lock.ts';
@@ -11,14 +10,14 @@ import { foldSiteValue } from '../../../model/sites.ts';
 
 export const NAMED_SITES_MAX = 5;
 
-/** Returns `undefined` if the fleet has no instance and `per` is not given, or if the agent knows no fleets. */
+/** Returns `undefined` if the fleet has no instance and `per` is not given. */
 export async function readFleet(
   { client }: SwarmApi,
   name: string,
   more: { readonly per?: string; readonly site?: string } = {},
 ): Promise<Fleet | undefined> {
   const query = new URLSearchParams({ name, ...more });
-  return (await client.call('GET', `/shoal/v1/fleets?${query}`).catch(ignoreNotFound))?.[0];
+  return (await client.call('GET', `/shoal/v1/fleets?${query}`))[0];
 }
 
 export async function requireFleet(api: SwarmApi, name: string): Promise<Fleet> {

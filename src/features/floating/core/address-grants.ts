@@ -3,8 +3,6 @@ import type { AddressEntry } from '../wire/messages.ts';
 import { computePriority } from './priority.ts';
 
 export interface AddressGrants {
-  /** These nodes run a release that does not sign its frames. */
-  readonly unsigned: readonly string[];
   readonly drained: readonly string[];
   /**
    * The highest `servedCount` of each address. It is absent while this node reaches no manager: a peer may then know of

@@ -146,7 +146,7 @@ const createProblem = defineProblems({
   'address_unheld/unfit': (f: Fields) => ({
     text: `no node holds ${subject(f)}`,
     evidence: explainObstacles(f),
-    remedy: `a node needs release 0.5${f.mode === 'routed' ? ', must not be drained, and must reach a task' : ''}: see 'shoal node ls' and 'shoal service ps ${f.services[0]?.name}'`,
+    remedy: `${f.mode === 'routed' ? 'a node must not be drained, and must reach a task: ' : ''}see 'shoal node ls' and 'shoal service ps ${f.services[0]?.name}'`,
     causes: conditionsOf('service', f.services),
   }),
   address_unserved: (
@@ -165,7 +165,7 @@ const createProblem = defineProblems({
   address_no_standby: (f: Fields) => ({
     text: `only ${listNodes(f.holders)} can hold ${subject(f)}, so it cannot fail over`,
     evidence: explainObstacles(f),
-    remedy: 'connect another node of release 0.5 or later to that subnet',
+    remedy: 'connect another node to that subnet',
     causes: conditionsOf('node', f.nodes),
   }),
 });

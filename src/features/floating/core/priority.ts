@@ -1,4 +1,4 @@
-/** A node with a higher priority takes an address from one with a lower. The values are those of release 0.5. */
+/** A node with a higher priority takes an address from one with a lower. The values are part of the wire format. */
 
 export const UNABLE = 0;
 export const LEAVING = 1;

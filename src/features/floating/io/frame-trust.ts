@@ -16,7 +16,7 @@ const UNTAGGED_PER_SECOND = 100;
 
 export interface FrameTrustOptions {
   readonly seed: Uint8Array;
-  /** Returns `undefined` unless the swarm enforces trust. */
+  /** Returns `undefined` until the agent has sent them. */
   grants(): AddressGrants | undefined;
   /** In base64; `undefined` for a node that is not in the swarm. */
   publicKeyOf(node: string): string | undefined;
@@ -45,8 +45,6 @@ export class FrameTrust {
   }
 
   isFrom(node: string, frame: Buffer, signature: Buffer): boolean {
-    const grants = this.#options.grants();
-    if (grants === undefined || grants.unsigned.includes(node)) return true;
     const key = this.#options.publicKeyOf(node);
     if (key === undefined) return false;
     const isValid = remember(this.#verdicts, verdictKey(frame, signature), () =>

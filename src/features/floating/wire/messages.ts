@@ -2,8 +2,7 @@ import { ADDRESS_BYTES, formatAddress, parseAddress } from '../../../dataplane/w
 
 /**
  * Nodes broadcast these messages on the link of a floating address. They have their own EtherType, so the host's IP
- * firewall does not see them. `io/link-port.ts` appends a tag that proves membership, and the sender's signature, which
- * older releases ignore.
+ * firewall does not see them. `io/link-port.ts` appends a tag that proves membership, and the sender's signature.
  *
  *   +---------+---------+-----------+---------+-----------------------------------+
  *   | version |  count  | id length | node id | count × (kind, priority, address)  |

@@ -110,12 +110,10 @@ async function revoke(names: readonly string[], flags: HttpsFlags): Promise<void
 }
 
 export function describeRotation({ names, pending }: AccountRotation): string {
-  const waits = pending?.map(
+  const waits = pending.map(
     ({ issuer, reason = 'no response yet' }) =>
       `The old account at ${printable(issuer)} is still active (${printable(reason)}). The leader keeps trying: see 'shoal status'.`,
-  ) ?? [
-    'The old account stays active at its issuer: only managers that all run 0.6 deactivate it.',
-  ];
+  );
   return [
     `Certificates to replace: ${names.length}. 'shoal https ls' shows the progress.`,
     ...(waits.length > 0 ? waits : ['The swarm knows of no old account that is still active.']),

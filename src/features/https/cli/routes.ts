@@ -1,14 +1,12 @@
-import { type AgentClient, ignoreNotFound } from '../../../cli/client/agent-client.ts';
+import type { AgentClient } from '../../../cli/client/agent-client.ts';
 import type { ShoalCommand } from '../../../cli/command-tree.ts';
 import { createAgentClient, type SocketFlags } from '../../../cli/flags.ts';
 import { formatTable, printJson } from '../../../cli/output.ts';
 import { listWords } from '../../../health/problems/core/words.ts';
 import type { RouteStatus } from '../wire/route-status.ts';
 
-/** An agent before 0.5 has no routes. */
-export async function fetchRoutes(client: AgentClient): Promise<RouteStatus[]> {
-  return (await client.call('GET', '/shoal/v1/https/routes').catch(ignoreNotFound)) ?? [];
-}
+export const fetchRoutes = (client: AgentClient): Promise<RouteStatus[]> =>
+  client.call('GET', '/shoal/v1/https/routes');
 
 export const urlOf = ({ scheme, host, path }: RouteStatus) =>
   `${scheme}://${host}${path === '/' ? '' : path}`;

@@ -21,7 +21,7 @@ import {
   listClaimedHosts,
   listLabelSecrets,
 } from '../../../model/https/http-routes.ts';
-import { ROUTE_LEVEL, readLabel } from '../../../model/labels.ts';
+import { readLabel } from '../../../model/labels.ts';
 import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
 import type { Labels } from '../../../model/swarm-model.ts';
 import { readHtpasswd } from '../core/htpasswd.ts';
@@ -99,8 +99,7 @@ async function checkRoutes(
     const { Labels: ofSwarm = {} } = conflict ? (await api.client.get('/swarm')).Spec : {};
     if (conflict !== undefined && readLabel('shoal.http.image', ofSwarm as Labels) !== 'none')
       throw specError(where, conflict);
-    const fault =
-      findSpecFault(parsed, ROUTE_LEVEL) ?? (await findSecretFault(api, parsed.labels, secrets));
+    const fault = findSpecFault(parsed) ?? (await findSecretFault(api, parsed.labels, secrets));
     if (fault !== undefined) throw specError(`${where}.deploy.labels`, fault);
   }
 }

@@ -36,8 +36,7 @@ export interface PendingDeactivation {
 export interface AccountRotation {
   /** These names get a new certificate. */
   readonly names: readonly string[];
-  /** The list is absent if the swarm cannot deactivate accounts, because a manager runs 0.5. */
-  readonly pending?: readonly PendingDeactivation[];
+  readonly pending: readonly PendingDeactivation[];
 }
 
 /** An entry in the response of `POST /shoal/v1/certificates/revoke`. */

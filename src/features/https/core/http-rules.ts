@@ -146,10 +146,6 @@ export const createHttpProblem = defineProblems({
     text: `${f.host} rejects all requests, because its basic auth secret ${f.auth} is not usable (${f.error})`,
     remedy: 'name a secret with an htpasswd file in the label shoal.http.auth',
   }),
-  'route_unserved/old_proxy': (f: { label: string; oldNodes: readonly string[] }) => ({
-    text: `the HTTP proxy is too old for the label ${f.label} on ${listWords(f.oldNodes)}, and ignores it`,
-    remedy: 'upgrade Shoal there, or drain these nodes',
-  }),
   'route_unserved/denied': (f: Route & { proxy: string }) => ({
     text: `its network policy denies ${f.proxy}`,
     remedy: `add service:${f.proxy}:${f.port} to the label shoal.accept of ${f.service}`,

@@ -2,16 +2,12 @@
 
 import {
   type CommandBody,
-  clusterLevel,
   clusterOf,
   decide,
   type ReadonlyState,
 } from '../../../control/store/index.ts';
-import { listWords } from '../../../health/problems/core/words.ts';
-import { levelOf } from '../../../model/feature-level.ts';
 import { hasRuntime } from '../../../model/host-image.ts';
 import {
-  HTTP_LEVEL,
   isManagedProxy,
   isProxy,
   MANAGED_PROXY_NAME,
@@ -19,11 +15,10 @@ import {
   readRoutes,
   toRoutedServices,
 } from '../../../model/https/http-routes.ts';
-import { PROXY_LABELS, proxyLevelNeed } from '../../../model/label-levels.ts';
-import { ROUTE_LEVEL, readLabel } from '../../../model/labels.ts';
-import { isTerminal, type ServiceObject, type ServiceSpec } from '../../../model/service-model.ts';
+import { readLabel } from '../../../model/labels.ts';
+import type { ServiceObject, ServiceSpec } from '../../../model/service-model.ts';
 import { SwarmError } from '../../../model/swarm-error.ts';
-import type { Labels, ServiceId } from '../../../model/swarm-model.ts';
+import type { ServiceId } from '../../../model/swarm-model.ts';
 
 const DEFAULT_IMAGE = 'caddy:2.11';
 
@@ -45,35 +40,11 @@ export function findManagedProxy(state: ReadonlyState): ServiceObject | undefine
   return listStoredProxies(state).find(({ spec }) => isManagedProxy(spec.labels));
 }
 
-/** Returns the nodes whose proxy ignores the labels of `ROUTE_LEVEL`. One that is down may return with its task. */
-export function listOldProxyNodes(state: ReadonlyState): string[] {
-  const names = listStoredProxies(state)
-    .flatMap((proxy) => listServiceTasks(state, proxy))
-    .filter(({ status }) => !isTerminal(status.state) && !['new', 'pending'].includes(status.state))
-    .flatMap(({ nodeId }) => state.row('node', nodeId ?? '')?.description ?? [])
-    .flatMap((node) => (levelOf(node) < ROUTE_LEVEL ? node.hostname : []));
-  return [...new Set(names)].sort();
-}
-
-/** Returns why a proxy would ignore a changed label. The scheduler keeps new tasks of the proxy off older nodes. */
-export function findLevelFault(state: ReadonlyState, labels: Labels, stored: Labels) {
-  const { name } = proxyLevelNeed(labels) ?? {};
-  const isKept = ['shoal.http.host', ...PROXY_LABELS].every((one) => labels[one] === stored[one]);
-  if (name === undefined || isKept) return undefined;
-  if (clusterLevel(state) < ROUTE_LEVEL)
-    return `label ${name} needs feature level ${ROUTE_LEVEL} for a host name: upgrade all managers`;
-  const old = listWords(listOldProxyNodes(state));
-  if (old === '') return undefined;
-  return `the HTTP proxy would ignore label ${name} on nodes with an older Shoal (${old}): upgrade or drain these nodes first`;
-}
-
 /** @param id A new service gets this id. */
 export function planProxy(state: ReadonlyState, id: ServiceId): ProxyPlan {
   const hasRoutes = toRoutedServices(state.rows('service')).some((one) => readRoutes(one).length);
   const managed = findManagedProxy(state);
   if (managed === undefined && (!hasRoutes || listStoredProxies(state).length > 0)) return {};
-  if (clusterLevel(state) < HTTP_LEVEL)
-    return { obstacle: `it needs feature level ${HTTP_LEVEL}: upgrade all managers` };
   const setting = readLabel('shoal.http.image', clusterOf(state).spec.labels) ?? 'default';
   if (setting === 'none')
     return managed === undefined

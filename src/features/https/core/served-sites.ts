@@ -54,8 +54,8 @@ export const digestPartOf = (host: string): number =>
 
 /**
  * A manager compares this with what each node has loaded. It depends on no private key. It has parts, so that a series
- * of new certificates does not keep all other names unconfirmed. Older releases must compute the same digest, so a new
- * field of a route is absent unless its label is set.
+ * of new certificates does not keep all other names unconfirmed. Managers and proxies must compute the same digest
+ * during an upgrade too, so a new field of a route is absent unless its label is set.
  */
 export function digestSites(sites: readonly ServedSite<Chain>[]): string[] {
   const parts = Array.from({ length: DIGEST_PARTS }, () => createHash('sha256'));

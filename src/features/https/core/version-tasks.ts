@@ -3,10 +3,8 @@ import { withoutPrefix } from '../../../base/ip-address.ts';
 import type { Prng } from '../../../base/prng.ts';
 import { Outdated } from '../../../control/orchestrate/index.ts';
 import type { ReadonlyState } from '../../../control/store/index.ts';
-import { levelOf } from '../../../model/feature-level.ts';
 import { findRouteNetwork } from '../../../model/route-networks.ts';
 import { listNetworks, type ServiceObject, type TaskObject } from '../../../model/service-model.ts';
-import { HOLD_LEVEL } from '../../../model/update-config.ts';
 import type { ReplayRequest } from '../wire/replay.ts';
 import { listServiceTasks } from './managed-proxy.ts';
 
@@ -32,18 +30,6 @@ export function listVersionTasks(state: ReadonlyState, service: ServiceObject): 
 
 export const canCarryTrial = (tasks: VersionTasks): boolean =>
   tasks.new.length > 0 && tasks.new.length <= NEW_TASKS_PER_OLD_MAX * tasks.old.length;
-
-/** Nodes of an older release neither publish nor apply the version of a task. */
-export function supportsTrial(
-  state: ReadonlyState,
-  tasks: VersionTasks,
-  proxyNodeIds: Iterable<string>,
-): boolean {
-  const nodeIds = [...tasks.old, ...tasks.new].map(({ nodeId = '' }) => nodeId);
-  return [...nodeIds, ...proxyNodeIds].every(
-    (id) => levelOf(state.row('node', id)?.description) >= HOLD_LEVEL,
-  );
-}
 
 /** Picks the tasks at random, so that one bad replica does not stand for its version. */
 export function planReplay(

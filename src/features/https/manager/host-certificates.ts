@@ -3,12 +3,9 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { compareNames } from '../../../base/compare-names.ts';
 import { mapConcurrently } from '../../../base/io/map-concurrently.ts';
 import type { ManagerParts } from '../../../control/index.ts';
-import { clusterLevel, ONLY_ROW, type StoreChange } from '../../../control/store/index.ts';
-import { REVOCATION_LEVEL } from '../../../control/wire/certificate-model.ts';
-import { ACCESS_LEVEL } from '../../../model/access.ts';
+import { ONLY_ROW, type StoreChange } from '../../../control/store/index.ts';
 import {
   deriveSites,
-  HTTP_LEVEL,
   type HttpSite,
   listNamesToCertify,
   toRoutedServices,
@@ -104,7 +101,7 @@ export class HostCertificates {
    * then deactivates the accounts of the old key.
    */
   async rotate(): Promise<AccountRotation> {
-    const { account, names, canHold } = this.view();
+    const { account, names } = this.view();
     if (account === undefined) return { names: [], pending: [] };
     await this.#replaceKey();
     // An unused name gets a new certificate when a service uses it again.
@@ -115,7 +112,7 @@ export class HostCertificates {
     const endMs = performance.now() + DEACTIVATION_WAIT_MS;
     const isUntried = () => this.pendingDeactivations().some(({ reason }) => !reason);
     while (isUntried() && performance.now() < endMs) await delay(POLL_MS);
-    return { names, ...(canHold && { pending: this.pendingDeactivations() }) };
+    return { names, pending: this.pendingDeactivations() };
   }
 
   /** The leader writes the row too, above all just after an earlier rotation. */
@@ -145,8 +142,6 @@ export class HostCertificates {
       settings,
       settingsId: createHash('sha256').update(JSON.stringify(settings)).digest('hex').slice(0, 16),
       names: this.names(),
-      canHold: clusterLevel(state) >= ACCESS_LEVEL,
-      canRevoke: clusterLevel(state) >= REVOCATION_LEVEL,
       account: state.row('acme', ONLY_ROW),
       rows: new Map([...state.rows('certificate')].map((row) => [row.name, row])),
     };
@@ -166,10 +161,7 @@ export class HostCertificates {
   #derive() {
     const { state } = this.#group.replica;
     if (this.#derived === undefined) {
-      const sites =
-        clusterLevel(state) < HTTP_LEVEL
-          ? []
-          : deriveSites(toRoutedServices(state.rows('service')));
+      const sites = deriveSites(toRoutedServices(state.rows('service')));
       this.#derived = { sites, names: listNamesToCertify(sites) };
     }
     return this.#derived;

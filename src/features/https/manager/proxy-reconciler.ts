@@ -1,13 +1,8 @@
 import { newId } from '../../../base/io/ids.ts';
 import type { ManagerParts } from '../../../control/index.ts';
-import {
-  attachProxies,
-  type CommandBody,
-  clusterLevel,
-  type StoreChange,
-} from '../../../control/store/index.ts';
+import { attachProxies, type CommandBody, type StoreChange } from '../../../control/store/index.ts';
 import { isHostImage } from '../../../model/host-image.ts';
-import { HTTP_LEVEL, isProxyTask } from '../../../model/https/http-routes.ts';
+import { isProxyTask } from '../../../model/https/http-routes.ts';
 import type { ServiceObject, TaskObject } from '../../../model/service-model.ts';
 import type { NodeObject, ServiceId } from '../../../model/swarm-model.ts';
 import { isUntrusted } from '../../../model/untrusted.ts';
@@ -53,7 +48,6 @@ export class ProxyReconciler {
     const { replica, log } = this.#group;
     const { version } = replica.state;
     if (this.#isUnused || version === this.#settledVersion) return;
-    if (clusterLevel(replica.state) < HTTP_LEVEL) return;
     const planned = planProxy(replica.state, newId<ServiceId>()).command;
     const command = planned && this.#withPinnedImage(planned);
     const isWaiting = planned !== undefined && command === undefined;

@@ -2,10 +2,7 @@
 import { errorMessage } from '../../../base/error.ts';
 import { timeoutSignal } from '../../../base/io/timeout-signal.ts';
 import type { ManagerParts } from '../../../control/index.ts';
-import {
-  type IssuedCertificate,
-  REVOCATION_LEVEL,
-} from '../../../control/wire/certificate-model.ts';
+import type { IssuedCertificate } from '../../../control/wire/certificate-model.ts';
 import { invalidRequest } from '../../../model/swarm-error.ts';
 import { type IssuanceView, loadClient } from '../acme/index.ts';
 import type { Revocation } from '../core/certificate-status.ts';
@@ -19,11 +16,7 @@ export async function revokeUnserved(
   view: () => IssuanceView,
   wanted: readonly string[],
 ): Promise<Revocation[]> {
-  const { rows, canRevoke, names } = view();
-  if (!canRevoke)
-    throw invalidRequest(
-      `revocation needs feature level ${REVOCATION_LEVEL}: upgrade all managers`,
-    );
+  const { rows, names } = view();
   const unknown = wanted.find((name) => !rows.has(name));
   if (unknown !== undefined)
     throw invalidRequest(

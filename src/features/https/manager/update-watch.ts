@@ -3,13 +3,10 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { coalesce } from '../../../base/io/coalesce.ts';
 import { Prng } from '../../../base/prng.ts';
 import type { ManagerParts, OwnClock } from '../../../control/index.ts';
-import { clusterLevel, ONLY_ROW } from '../../../control/store/index.ts';
 import { isProxy } from '../../../model/https/http-routes.ts';
 import type { ServiceObject } from '../../../model/service-model.ts';
-import { isLegacy } from '../../../model/trust.ts';
 import { isUntrusted } from '../../../model/untrusted.ts';
 import {
-  HOLD_LEVEL,
   hasHostName,
   hasRollbackTarget,
   isRollingBack,
@@ -25,7 +22,6 @@ import {
   canCarryTrial,
   listVersionTasks,
   planReplay,
-  supportsTrial,
   type VersionTasks,
 } from '../core/version-tasks.ts';
 import {
@@ -176,27 +172,18 @@ export class UpdateWatch {
       () => new VersionComparison(start, nowMs),
     );
     const tasks = listVersionTasks(state, service);
-    const canHold = clusterLevel(state) >= HOLD_LEVEL;
-    const isSupported =
-      canHold &&
-      supportsTrial(
-        state,
-        tasks,
-        counts.map(({ nodeId }) => nodeId),
-      );
     const seen = {
       counts,
       hasOldTasks: tasks.old.length > 0,
-      canTrial: isSupported && canCarryTrial(tasks),
-      // A swarm that is not fully upgraded keeps the protection that it had.
-      prefersRollback: !isSupported || service.spec.update?.failureAction === 'rollback',
+      canTrial: canCarryTrial(tasks),
+      prefersRollback: service.spec.update?.failureAction === 'rollback',
     };
     const opinion = this.#opinions.getOrInsertComputed(comparison, () => new SecondOpinion());
     let decision = comparison.step(seen, nowMs);
     if (decision.action === 'rollback' && !this.#corroborate(service, tasks, counts, opinion))
       decision = { action: 'hold', cause: 'unconfirmed' };
     if (decision.action === 'rollback') decision = { ...decision, canTrial: seen.canTrial };
-    if (canHold || decision.action !== 'hold') this.#report(service, decision);
+    this.#report(service, decision);
     const onReplayed = comparison.takeReplay(nowMs);
     if (onReplayed)
       void this.#replay(planReplay(service, tasks, this.#prng), counts).then(onReplayed);
@@ -210,7 +197,7 @@ export class UpdateWatch {
     opinion: SecondOpinion,
   ): boolean {
     const { state } = this.#group.replica;
-    if (opinion.isConfirmed || !state.row('cluster', ONLY_ROW)?.enforcesTrust) return true;
+    if (opinion.isConfirmed) return true;
     const runners = new Set<string | undefined>(
       [...tasks.old, ...tasks.new].map(({ nodeId }) => nodeId),
     );
@@ -220,7 +207,7 @@ export class UpdateWatch {
     if (accuser === undefined) return true;
     const others = state
       .pick('node', [...this.#listProxyNodes()])
-      .filter((node) => node.id !== accuser && node.state !== 'down' && !isLegacy(node))
+      .filter((node) => node.id !== accuser && node.state !== 'down')
       .filter((node) => isBelieved(node.id) || !isUntrusted(node))
       .map(({ id }) => id);
     const witness = this.#prng.shuffle(others).find(isBelieved) ?? others[0];

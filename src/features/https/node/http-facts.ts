@@ -9,14 +9,13 @@ import {
   readRoutes,
   toRoutedServices,
 } from '../../../model/https/http-routes.ts';
-import { proxyLevelNeed } from '../../../model/label-levels.ts';
 import type { ServiceId } from '../../../model/swarm-model.ts';
 import { isUntrusted, listPlacedSites } from '../../../model/untrusted.ts';
 import { evaluatePolicy, readPolicy } from '../../policy/index.ts';
 import { formatRange } from '../core/address-patterns.ts';
 import { createHttpProblem, type HttpFacts, type RouteFacts } from '../core/http-rules.ts';
 import { listIdleHolders } from '../core/key-spread.ts';
-import { listOldProxyNodes, planProxy } from '../core/managed-proxy.ts';
+import { planProxy } from '../core/managed-proxy.ts';
 import { digestPartOf, digestSites, listServedSites } from '../core/served-sites.ts';
 import { listOwnSites, listProxyCertificates, readAccounts } from '../manager/own-certificates.ts';
 import { findWideKeys } from '../manager/wide-keys.ts';
@@ -91,7 +90,6 @@ export function gatherHttp({ manager, assignments }: SwarmView): HttpFacts | und
     });
   };
   const byHost = new Map(sites.map((site) => [site.host, site]));
-  const oldNodes = listOldProxyNodes(state);
   const routes = routed.flatMap(readRoutes).map((route): RouteFacts => {
     const { host, path, serviceName: service, port } = route;
     const site = byHost.get(host);
@@ -105,9 +103,7 @@ export function gatherHttp({ manager, assignments }: SwarmView): HttpFacts | und
     const { auth, stack, path: authPath = '' } = above?.find((one) => one.auth) ?? {};
     const ofAccounts =
       auth && !site?.accounts.get(authPath) && readAccounts(state, auth, stack).fault;
-    const label = oldNodes.length > 0 && proxyLevelNeed(labelsOf.get(service) ?? {})?.name;
     const fault = [
-      label && createHttpProblem('route_unserved/old_proxy', { label, oldNodes }),
       ofAccounts && createHttpProblem('route_unserved/accounts', { host, auth, error: ofAccounts }),
       holder !== service && createHttpProblem('route_unserved/taken', { ...fields, holder }),
       error && createHttpProblem('route_unserved/certificate', { ...fields, error }),

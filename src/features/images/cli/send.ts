@@ -4,7 +4,7 @@ import { pipeline } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import { createGzip, gzipSync } from 'node:zlib';
 import { errorMessage } from '../../../base/error.ts';
-import { AgentClient, isNotFound } from '../../../cli/client/agent-client.ts';
+import { AgentClient } from '../../../cli/client/agent-client.ts';
 import { CliError, refusedWith, unfinished } from '../../../cli/error.ts';
 import { formatBytes } from '../../../cli/terminal/units.ts';
 import {
@@ -57,14 +57,9 @@ export class ImageSender {
     this.#options = options;
   }
 
-  /** Rejects if the swarm takes no images, which a user should learn before a long build. */
+  /** Rejects if this node or this user cannot upload images, which a user should learn before a long build. */
   async check(): Promise<void> {
-    await this.#findMissing([]).catch((error) => {
-      if (!isNotFound(error)) throw error;
-      throw refusal(
-        'this manager does not accept image uploads: upgrade all nodes to release 0.5 or later',
-      );
-    });
+    await this.#findMissing([]);
   }
 
   /** Returns whether the manager still has all of an image that it got earlier. */

@@ -2,8 +2,7 @@
 
 import { compareText } from '../../../base/collections.ts';
 import { fitsPlacement } from '../../../model/constraint.ts';
-import { levelOf } from '../../../model/feature-level.ts';
-import { IMAGES_LEVEL, isBuiltImage } from '../../../model/images.ts';
+import { isBuiltImage } from '../../../model/images.ts';
 import { readLabel } from '../../../model/labels.ts';
 import { isMetered } from '../../../model/link-profile.ts';
 import type { StackRow } from '../../../model/releases.ts';
@@ -29,8 +28,7 @@ export interface SwarmState {
 }
 
 const isManager = ({ spec }: NodeView) => spec.role === 'manager';
-const isUsable = ({ state, description }: NodeView) =>
-  state === 'ready' && levelOf(description) >= IMAGES_LEVEL;
+const isUsable = ({ state }: NodeView) => state === 'ready';
 const isBehindMeter = ({ description }: NodeView) => isMetered(description.engineLabels);
 const byAge = (a: NodeView | TaskObject, b: NodeView | TaskObject) =>
   a.createdAtMs - b.createdAtMs || compareText(a.id, b.id);

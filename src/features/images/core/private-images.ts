@@ -1,7 +1,6 @@
 /** Chooses the nodes that keep an image whose registry credentials may expire (ADR 85). */
 import { compareText, groupBy } from '../../../base/collections.ts';
 import { architectures } from '../../../model/constraint.ts';
-import { levelOf } from '../../../model/feature-level.ts';
 import { hasRuntime, isHostImage } from '../../../model/host-image.ts';
 import { isBuiltImage, localTagOf } from '../../../model/images.ts';
 import { isMetered } from '../../../model/link-profile.ts';
@@ -11,8 +10,6 @@ import type { NodeView } from '../../../model/swarm-model.ts';
 import { isTrustedWith } from '../../../model/untrusted.ts';
 
 const COPIES = 2;
-/** Older nodes accept copies of built images only. */
-const PRIVATE_COPIES_LEVEL = 10;
 
 interface PlacementState {
   nodes(): readonly NodeView[];
@@ -74,7 +71,6 @@ function chooseNodes(
   const platforms =
     proven.length > 0 ? proven.map((node) => node.description) : (spec.placement?.platforms ?? []);
   const canKeep = ({ description }: NodeView) =>
-    levelOf(description) >= PRIVATE_COPIES_LEVEL &&
     !isMetered(description.engineLabels) &&
     (platforms.length === 0 ||
       platforms.some(

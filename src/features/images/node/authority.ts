@@ -94,7 +94,7 @@ export class ImageAuthority {
         keptAnswer,
         local,
       );
-      needed.push(...(answer.needed ?? candidates));
+      needed.push(...answer.needed);
     }
     return needed;
   }

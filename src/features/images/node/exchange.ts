@@ -1,6 +1,5 @@
 import * as z from 'zod';
 import {
-  ApiError,
   type Call,
   json,
   longOperation,
@@ -14,10 +13,8 @@ import { waitAtMost } from '../../../base/io/wait-at-most.ts';
 import { watchPauses } from '../../../base/io/watch-pauses.ts';
 import { WorkSlots } from '../../../base/io/work-slots.ts';
 import type { Caller } from '../../../model/access.ts';
-import { levelOf } from '../../../model/feature-level.ts';
 import {
   digestSchema,
-  IMAGES_LEVEL,
   isBuiltImage,
   LAYERS_MAX,
   type MissingBlobs,
@@ -161,7 +158,7 @@ export class ImageExchange {
   }
 
   async missing(call: Call): Promise<Reply> {
-    this.#requireUploads();
+    this.#requireState();
     const { store } = this.#parts.local;
     const named = readBody(missingRequest, await call.body()).digests;
     if (call.caller.role !== 'admin') this.#noteShown(call.caller, named);
@@ -174,7 +171,7 @@ export class ImageExchange {
   }
 
   blob({ query }: Call): Reply {
-    this.#requireUploads();
+    this.#requireState();
     const { swarm, local } = this.#parts;
     const { digest, encoding, ...range } = readBody(wire.blobRequest, Object.fromEntries(query));
     return longOperation(async (_, request) => {
@@ -186,7 +183,7 @@ export class ImageExchange {
   }
 
   commit({ query }: Call): Reply {
-    const state = this.#requireUploads();
+    const state = this.#requireState();
     const { image } = readBody(builtRequest, Object.fromEntries(query));
     return longOperation(() => this.replicator.commit(state, image));
   }
@@ -279,14 +276,5 @@ export class ImageExchange {
     const state = swarm.state();
     if (state !== undefined) return state;
     throw notManager();
-  }
-
-  #requireUploads() {
-    const state = this.#requireState();
-    if (levelOf(state.cluster()) >= IMAGES_LEVEL) return state;
-    throw new ApiError(
-      { code: 'API_UNSUPPORTED' },
-      `built images need feature level ${IMAGES_LEVEL}: upgrade all managers to release 0.5 or later`,
-    );
   }
 }

@@ -122,8 +122,10 @@ export async function askManager<Answer>(
       return await askUntilDone(swarm, { ...call, nodeId: peer.id }, schema, signal);
     } catch (error) {
       if (!(error instanceof PeerError) || error.status === 403) throw error;
-      const why = error.status === 404 ? 'its release is too old' : error.message;
-      failure = new PeerError(error.status, `manager ${peer.hostname} cannot help: ${why}`);
+      failure = new PeerError(
+        error.status,
+        `manager ${peer.hostname} cannot help: ${error.message}`,
+      );
     }
   }
   throw failure;

@@ -84,8 +84,8 @@ export const keptRequest = z.object({
 });
 export const keptAnswer = z.object({
   images: z.array(z.string()),
-  /** The candidates that must stay. Managers of 0.6 omit it. */
-  needed: z.array(z.string()).optional(),
+  /** The candidates that must stay. */
+  needed: z.array(z.string()),
 });
 
 export const offerAnswer = z.object({
@@ -96,7 +96,7 @@ export const offerAnswer = z.object({
   isStored: z.boolean().optional(),
   /** The node has the registry's manifests for the platform, with or without the image. */
   hasManifests: z.boolean().optional(),
-  /** The node has received a part of the image. Nodes of 0.8 omit it. */
+  /** The node has received a part of the image. */
   hasBegun: z.boolean().optional(),
 });
 export type Offer = z.infer<typeof offerAnswer>;

@@ -15,9 +15,7 @@ import {
   counted,
   formatSpan,
   isPlainWord,
-  listNodes,
   listWords,
-  shellName,
 } from '../../../health/problems/core/words.ts';
 import type { RefusedFlow } from '../../../health/problems/wire/node-report.ts';
 import { readLabel } from '../../../model/labels.ts';
@@ -27,11 +25,6 @@ import type { PolicyFlaw } from './flaws.ts';
 
 declare module '../../../health/problems/core/facts.ts' {
   interface Facts {
-    /** These services enforce rules, and have running tasks on these nodes, which are too old for that. */
-    readonly unprotected?: readonly {
-      readonly service: string;
-      readonly nodeIds: readonly string[];
-    }[];
     /** Only a manager looks for labels of policy that have no effect. */
     readonly policyFlaws?: readonly PolicyFlaw[];
   }
@@ -99,11 +92,6 @@ const createProblem = defineProblems({
     evidence: f.isPublic ? [] : f.others.map(({ text }) => text),
     remedy: f.isPublic ? "run 'shoal status' on a manager for the details" : f.remedy,
   }),
-  policy_unenforced: (f: { service: string; nodes: NodeFacts[]; first: NodeFacts }) => ({
-    object: { kind: 'service', name: f.service },
-    text: `the rules of ${f.service} are not enforced on ${listNodes(f.nodes)}, where Shoal is older than 0.5`,
-    remedy: `upgrade Shoal there, or run 'shoal node update --availability drain ${shellName(f.first)}'`,
-  }),
 });
 
 /** The flows that one service's rules have evaluated are one problem. */
@@ -161,7 +149,7 @@ function classifyDenial(refused: RuleContext & Refused): DetectedProblem {
       (flow) => flow.isOutside && flow.verdict === 'denied' && flow.service === name,
     ),
   );
-  // Only the nodes of the tasks know whom they admit. A worker does not hear from them, and release 0.5 does not say.
+  // Only the nodes of the tasks know whom they admit. A worker does not hear from them.
   const isKnown = tasks.some(
     ({ nodeId = '', status }) =>
       status.state === 'running' && nodeById.get(nodeId)?.report?.guardedClients !== undefined,
@@ -186,11 +174,5 @@ export const POLICY_RULES: Rules = {
       const others = flaws.filter((flaw) => flaw !== first);
       const problem = createProblem('policy_ineffective', { ...first, others, isPublic });
       return { ...problem, durationMsMin: DEPLOYMENT_MS };
-    }),
-  policy_unenforced: ({ unprotected = [], nodeById }) =>
-    unprotected.map(({ service, nodeIds }) => {
-      const nodes = nodeIds.flatMap((id) => nodeById.get(id) ?? []);
-      const [first] = nodes;
-      return first && { ...createProblem('policy_unenforced', { service, nodes, first }), nodes };
     }),
 };

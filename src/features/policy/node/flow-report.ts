@@ -1,14 +1,10 @@
 import type { SwarmView } from '../../../agent/swarm/swarm-view.ts';
-import { groupBy } from '../../../base/collections.ts';
 import {
-  type Facts,
   type GuardedClient,
   LISTED_MAX,
   REPORTED_OUTCOMES_MAX,
   type RefusedFlow,
 } from '../../../health/problems/index.ts';
-import { levelOf } from '../../../model/feature-level.ts';
-import { LABELS } from '../../../model/labels.ts';
 import { OUTCOME_WINDOW_MS } from '../../../model/outcomes.ts';
 import type { DetectedProblem } from '../../../model/problem-codes.ts';
 import { createProblem } from '../../../model/problem-texts.ts';
@@ -24,8 +20,6 @@ import {
   OUTSIDE,
   type PolicyFlaw,
   parsePolicyIdentity,
-  readPolicy,
-  readReach,
 } from '../index.ts';
 import type { FlowRecorder } from './flow-recorder.ts';
 
@@ -146,35 +140,4 @@ export function checkPolicies({ manager, assignments }: SwarmView): PolicyFlaw[]
       { scope: 'swarm', name: 'swarm', labels: cluster.policyLabels ?? {} },
     ],
   );
-}
-
-/** The API refuses to enforce rules on an old node, but a node can be downgraded, and a service rolled back. */
-export function findUnprotected({
-  manager,
-  assignments,
-}: SwarmView): NonNullable<Facts['unprotected']> {
-  const old = new Set<string | undefined>(
-    manager
-      ?.nodes()
-      .flatMap(({ id, state, description }) =>
-        state !== 'down' && levelOf(description) < LABELS['shoal.policy'].level ? id : [],
-      ),
-  );
-  if (manager === undefined || old.size === 0) return [];
-  const swarm = assignments.cluster.policyLabels ?? {};
-  const running = manager
-    .tasks()
-    .filter(({ nodeId, status }) => old.has(nodeId) && status.state === 'running');
-  const byService = groupBy(running, ({ serviceId }) => serviceId);
-  return assignments.services.flatMap(({ id, name, labels, networks }) => {
-    const tasks = byService.get(id);
-    if (tasks === undefined) return [];
-    const policies = networks.map(({ target }) =>
-      readPolicy({ service: labels, network: manager.network(target)?.spec.labels ?? {}, swarm }),
-    );
-    const enforces = [...policies, readReach(labels, swarm)].some((one) => one?.mode === 'enforce');
-    return enforces
-      ? { service: name, nodeIds: [...new Set(tasks.flatMap(({ nodeId }) => nodeId ?? []))] }
-      : [];
-  });
 }

@@ -64,8 +64,8 @@ export class NodePolicy implements SwarmHooks {
   }
 
   async facts() {
-    const { checkPolicies, findUnprotected } = await import('./flow-report.ts');
-    return { unprotected: findUnprotected(this.#swarm), policyFlaws: checkPolicies(this.#swarm) };
+    const { checkPolicies } = await import('./flow-report.ts');
+    return { policyFlaws: checkPolicies(this.#swarm) };
   }
 
   close(forget: boolean): void {

@@ -112,12 +112,10 @@ export async function readOwnFlows(swarm: SwarmParts, params: URLSearchParams): 
   return { ...counted, edges: [...counted.edges, ...open.filter(isWanted)] };
 }
 
-const REASONS: Record<NoAnswer, string> = {
+const REASONS: Partial<Record<NoAnswer, string>> = {
   down: 'is down',
   metered: 'is on a metered link',
   late: 'was not asked in time',
-  older: 'runs a Shoal before 0.5',
-  silent: 'does not answer',
 };
 
 export interface GatherOptions {
@@ -156,7 +154,9 @@ export async function gatherFlows(
   const rules = { self, skipsDown: true, skipsMetered: sparesMetered, withinMs: GATHER_MS_MAX };
   const coverage = (await askNodes(asked, ask, rules)).map(
     ({ node: { id, hostname: name }, answer }): FlowCoverage =>
-      typeof answer === 'string' ? { id, name, error: REASONS[answer] } : { id, name, ...answer },
+      typeof answer === 'string'
+        ? { id, name, error: REASONS[answer] ?? 'does not answer' }
+        : { id, name, ...answer },
   );
   const flows = sum.list();
   return {

@@ -27,7 +27,7 @@ function listCauses({ node, state, unreachableFrom }: GatewayHealth): Condition[
 
 const createProblem = defineProblems({
   'gateway_missing/unmatched': (f: Fields & { via: string }) => ({
-    text: `network ${f.network} has no gateway for ${f.destination}: no node of release 0.7 or later matches ${f.via}`,
+    text: `network ${f.network} has no gateway for ${f.destination}: no node matches ${f.via}`,
     remedy: `label a node with 'shoal node update --label-add KEY=VALUE NODE', or name other gateways with ${changeRoute(f)}`,
   }),
   'gateway_missing/unavailable': (

@@ -28,7 +28,7 @@ export interface GatewayReport {
 }
 
 export type GatewayMessage =
-  /** `mayRest`: the sender stops querying while it is idle, and still wants changes. Release 0.7 lacks the field. */
+  /** `mayRest`: the sender stops querying while it is idle, and still wants changes. It is encoded only if set. */
   | { readonly kind: 'query'; readonly vni: number; readonly mayRest: boolean }
   | { readonly kind: 'report'; readonly vni: number; readonly report: GatewayReport };
 

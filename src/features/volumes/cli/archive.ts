@@ -20,7 +20,7 @@ import {
   refusal,
   resolveReplica,
 } from './inventory.ts';
-import { chooseFormat, describeSize, type ImportFlags, RemoteVolume } from './transfer.ts';
+import { describeSize, type ImportFlags, RemoteVolume } from './transfer.ts';
 
 const GZIP_MAGIC = Buffer.of(0x1f, 0x8b);
 
@@ -34,7 +34,7 @@ export async function exportVolume(
   if (file !== '-') checkOutput(file, options.force === true);
   const { node, volume } = locate(all, name, options);
   const source = new RemoteVolume(client, node, volume);
-  const summary = await source.summarize(chooseFormat(all.nodes));
+  const summary = await source.summarize();
   if (file === '-') await source.export(summary, process.stdout);
   else await writeWhole(file, (sink) => source.export(summary, sink));
   console.error(`Exported ${name} from ${node.hostname}: ${describeSize(summary)}.`);

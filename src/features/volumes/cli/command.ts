@@ -1,6 +1,6 @@
 import { type Command, Option } from 'commander';
 import { printable } from '../../../base/printable.ts';
-import { type AgentClient, isNotFound } from '../../../cli/client/agent-client.ts';
+import type { AgentClient } from '../../../cli/client/agent-client.ts';
 import type { ShoalCommand } from '../../../cli/command-tree.ts';
 import { createAgentClient } from '../../../cli/flags.ts';
 import { findNode } from '../../../cli/node-reference.ts';
@@ -8,7 +8,7 @@ import { formatTable, printJson } from '../../../cli/output.ts';
 import { VOLUME_RUNTIMES } from '../../../model/data-values.ts';
 import type { SwarmVolumes } from '../../../model/volumes.ts';
 import { exportVolume, importVolume } from './archive.ts';
-import { type Choice, explainGap, listRows, refusal } from './inventory.ts';
+import { type Choice, explainGap, listRows } from './inventory.ts';
 import { moveVolumes } from './move.ts';
 import { releasePins, removeVolumes, setPins } from './pins.ts';
 
@@ -116,13 +116,8 @@ export function addVolumeCommands(program: ShoalCommand): void {
     .addOption(createRuntimeOption());
 }
 
-async function survey(client: AgentClient): Promise<SwarmVolumes> {
-  try {
-    return await client.call('GET', '/shoal/v1/volumes');
-  } catch (error) {
-    throw isNotFound(error) ? refusal('the agent is older than release 0.5: upgrade it') : error;
-  }
-}
+const survey = (client: AgentClient): Promise<SwarmVolumes> =>
+  client.call('GET', '/shoal/v1/volumes');
 
 async function list(
   _client: AgentClient,

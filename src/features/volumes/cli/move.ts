@@ -19,7 +19,7 @@ import {
   requireEngine,
   type VolumeNode,
 } from './inventory.ts';
-import { chooseFormat, describeSize, RemoteVolume } from './transfer.ts';
+import { describeSize, RemoteVolume } from './transfer.ts';
 
 export interface MoveOptions extends Choice {
   readonly replace?: boolean;
@@ -127,12 +127,11 @@ async function copy(
   const { name, runtime, labels } = volume;
   const source = new RemoteVolume(client, from, volume);
   const target = new RemoteVolume(client, to, volume);
-  const format = chooseFormat([from, to]);
-  const summary = await source.summarize(format);
+  const summary = await source.summarize();
   const hasData = to.volumes.some(
     (one) => one.name === name && one.runtime === runtime && !one.isEmpty,
   );
-  if (hasData && (await target.summarize(format)).digest === summary.digest) {
+  if (hasData && (await target.summarize()).digest === summary.digest) {
     console.log(`${name}: ${to.hostname} has an identical copy`);
     return;
   }

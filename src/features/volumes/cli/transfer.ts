@@ -7,12 +7,7 @@ import { formatBytes } from '../../../cli/terminal/units.ts';
 import { counted } from '../../../health/problems/core/words.ts';
 import { readOutcome } from '../../../model/operation-outcome.ts';
 import type { Labels } from '../../../model/swarm-model.ts';
-import type {
-  DigestFormat,
-  ImportResult,
-  NodeVolume,
-  TreeSummary,
-} from '../../../model/volumes.ts';
+import type { ImportResult, NodeVolume, TreeSummary } from '../../../model/volumes.ts';
 import { refusal, type VolumeNode } from './inventory.ts';
 
 /** After the last file the node looks at all files again, and sends nothing meanwhile. */
@@ -28,10 +23,6 @@ export interface ImportFlags {
 export const describeSize = ({ files, bytes }: Pick<TreeSummary, 'files' | 'bytes'>) =>
   `${counted(files, 'file')}, ${formatBytes(bytes)}`;
 
-/** Returns the newest format that all of these nodes can verify, as far as they answer. */
-export const chooseFormat = (nodes: readonly VolumeNode[]): DigestFormat =>
-  nodes.every(({ digestFormat, error }) => (digestFormat ?? error) !== undefined) ? 2 : 1;
-
 /** Stands for a volume on any node, which need not exist yet. */
 export class RemoteVolume {
   readonly #client: AgentClient;
@@ -46,8 +37,8 @@ export class RemoteVolume {
     this.#path = `/shoal/v1/nodes/${node.id}/node-volumes/${volume.runtime}/${volume.name}`;
   }
 
-  summarize(format: DigestFormat): Promise<TreeSummary> {
-    return this.#operate(`/summary?format=${format}`);
+  summarize(): Promise<TreeSummary> {
+    return this.#operate('/summary?format=2');
   }
 
   remove(): Promise<unknown> {

@@ -22,10 +22,7 @@ export function checkNodeData(pin: Pin, node: VolumeNode, only?: string): DataWa
     const volume = node.volumes.find((one) => isClaimOf(claim, one));
     if (volume === undefined && isUnlisted(node, runtime))
       return { reason: 'unknown', volume: name, other: node.error ?? 'its engine does not answer' };
-    // A node of release 0.5 knows no marks.
-    const copy =
-      volume && (node.digestFormat ? volume : { ...volume, mark: 'unreadable' as const });
-    const wait = checkDataCopy({ ...claim, runtime }, copy);
+    const wait = checkDataCopy({ ...claim, runtime }, volume);
     if (wait !== undefined) return wait;
   }
   return undefined;

@@ -255,7 +255,7 @@ function advise(
   return `start or reconnect that node; if it is permanently lost, 'shoal volume import --node NODE VOLUME FILE' of a backup and ${pin} bring the data back, and ${release}${hint}`;
 }
 
-/** Up to 0.7, an empty `name` gave a mount without a source. A deliberately anonymous one lacks the stack's label. */
+/** Finds a stack's named volume that is stored without its name. A deliberately anonymous one lacks the stack's label. */
 const hasUnnamedVolume = ({ spec, status }: TaskObject) =>
   status.state === 'running' &&
   spec.container.mounts?.some(({ source, volume }) => !source && volume?.labels?.[NAMESPACE_LABEL]);

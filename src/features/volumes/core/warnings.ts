@@ -1,8 +1,7 @@
 /** What a deployment says about a service's data before any of its tasks waits or loses some. */
 
 import type { Manager } from '../../../control/index.ts';
-import { findOtherWriter, INTENT_LEVEL } from '../../../model/data-identity.ts';
-import { levelOf } from '../../../model/feature-level.ts';
+import { findOtherWriter } from '../../../model/data-identity.ts';
 import { readLabel } from '../../../model/labels.ts';
 import {
   choosesNodes,
@@ -45,7 +44,7 @@ export function listWarnings(
     ...warnOfStrayJob(spec, store),
     ...warnOfMounts(spec, store),
     ...warnOfSeparation(spec, store, file),
-    ...warnOfSharing(spec, store, levelOf(store.cluster()) < INTENT_LEVEL ? undefined : file),
+    ...warnOfSharing(spec, store, file),
   ].map((warning) => `service ${spec.name}: ${warning}`);
 }
 

@@ -1,7 +1,5 @@
 import { conflict } from '../../../api/index.ts';
 import type { Manager } from '../../../control/index.ts';
-import { INTENT_LEVEL } from '../../../model/data-identity.ts';
-import { levelOf } from '../../../model/feature-level.ts';
 import { isPinned, listIdentified } from '../../../model/pins.ts';
 import type { ServiceSpec } from '../../../model/service-model.ts';
 import type { SwarmVolumes } from '../../../model/volumes.ts';
@@ -24,7 +22,7 @@ export async function prepareChangedData(
   spec: ServiceSpec,
   survey: () => Promise<SwarmVolumes>,
 ): Promise<string[]> {
-  if (levelOf(manager.cluster()) < INTENT_LEVEL || listIdentified(spec, 1).length === 0) return [];
+  if (listIdentified(spec, 1).length === 0) return [];
   const pins = surveyPins(manager);
   const listLive = () => new Set(manager.services().map((one) => one.spec.name));
   const live = listLive();

@@ -2,7 +2,6 @@
 import { conflict } from '../../../api/index.ts';
 import { compareText, groupBy } from '../../../base/collections.ts';
 import type { Manager } from '../../../control/index.ts';
-import { levelOf } from '../../../model/feature-level.ts';
 import { isHostImage } from '../../../model/host-image.ts';
 import {
   type FileServices,
@@ -10,7 +9,6 @@ import {
   isVolumeName,
   listData,
   listHeldData,
-  PINS_LEVEL,
   type PinChange,
 } from '../../../model/pins.ts';
 import type { ServiceSpec } from '../../../model/service-model.ts';
@@ -42,7 +40,7 @@ export async function prepareService(
     ...listWarnings(spec, manager, file, await warnOfLeftData(manager, spec, survey)),
     ...(await prepareChangedData(manager, spec, survey)),
   ];
-  if (!isPinned(spec, stored) || levelOf(manager.cluster()) < PINS_LEVEL) return warnings;
+  if (!isPinned(spec, stored)) return warnings;
   const service = manager.services().find((one) => one.spec.name === name);
   const { placed, open } = listSlots(manager, spec, service?.id ?? '');
   if (open.length === 0) return warnings;

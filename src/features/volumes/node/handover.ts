@@ -1,8 +1,7 @@
 /** A change of a pin names the copies on which the replica goes on, and marks those that it leaves as superseded. */
 import { conflict } from '../../../api/index.ts';
 import type { Manager } from '../../../control/index.ts';
-import { type DataMark, IDENTITY_LEVEL, toVersion } from '../../../model/data-identity.ts';
-import { levelOf } from '../../../model/feature-level.ts';
+import { type DataMark, toVersion } from '../../../model/data-identity.ts';
 import {
   type ChosenCopy,
   findPin,
@@ -17,7 +16,7 @@ import type { MarkAnswer, MarkRequest } from '../storage/marks.ts';
 /** The nodes that could not be asked to mark their copies are asked again this often. */
 export const SUPERSEDE_MS = 5_000;
 
-/** Rejects if the node does not answer. A node of release 0.5 answers that the volume exists. */
+/** Rejects if the node does not answer. */
 export type AskMark = (
   nodeId: string,
   volume: VolumeId,
@@ -27,7 +26,7 @@ export type AskMark = (
 /** With `only` the user has chosen the data of that volume, and of no other. */
 type Request = PinChange & { readonly only?: string };
 
-type Store = Pick<Manager, 'cluster' | 'services' | 'node' | 'pins' | 'pinsOf' | 'changePins'>;
+type Store = Pick<Manager, 'services' | 'node' | 'pins' | 'pinsOf' | 'changePins'>;
 
 /** Commits pin changes, then marks the volume copies that a replica left behind as superseded. */
 export class Handover {
@@ -40,13 +39,9 @@ export class Handover {
 
   /** The store changes first. A mark before it would stop a replica whose move is then refused. */
   async changePins(manager: Store, requests: readonly Request[]): Promise<void> {
-    const hasIdentities = levelOf(manager.cluster()) >= IDENTITY_LEVEL;
     const chosen = [];
-    for (const { only, ...change } of requests) {
-      // The rise to level 9 finds the services that share data by then.
-      const { sharedWith: _, ...older } = change;
-      chosen.push(hasIdentities ? await this.#choose(manager, change, only) : older);
-    }
+    for (const { only, ...change } of requests)
+      chosen.push(await this.#choose(manager, change, only));
     await manager.changePins(chosen);
     await this.supersede(manager);
   }
@@ -101,7 +96,7 @@ export class Handover {
     return { ...change, volumes };
   }
 
-  /** The pin of a service that was removed before level 9 does not name the runtime. */
+  /** A pin without claims does not name the runtime, and its service may have been removed. */
   async #findRuntime(name: string, nodeId: string): Promise<VolumeId['runtime']> {
     const has = (runtime: VolumeId['runtime']) =>
       this.#ask(nodeId, { name, runtime }, {}).then(

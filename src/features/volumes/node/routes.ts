@@ -21,11 +21,11 @@ import {
 import { errorMessage } from '../../../base/error.ts';
 import { parseJson } from '../../../base/json.ts';
 import { VOLUME_RUNTIMES } from '../../../model/data-values.ts';
-import { levelOf } from '../../../model/feature-level.ts';
 import { isHostImage } from '../../../model/host-image.ts';
-import { isVolumeName, PINS_LEVEL, type PinChange } from '../../../model/pins.ts';
+import { isVolumeName, type PinChange } from '../../../model/pins.ts';
 import { isTerminal, type TaskStatus, taskName } from '../../../model/service-model.ts';
 import { expandContainer } from '../../../model/templates.ts';
+import { PIN_LIST_FIELDS } from '../../../previous/feature-fields.ts';
 import { DiskRecords } from '../storage/disk-records.ts';
 import { LocalVolumes, type VolumeId } from '../storage/local-volumes.ts';
 import { markAnswer, markRequest } from '../storage/marks.ts';
@@ -96,7 +96,7 @@ export function openVolumes({ config, node, nodes, engine, log }: AgentParts) {
     const path = `${NODE_VOLUMES_PATH}/${volume.runtime}/${volume.name}/mark`;
     const request = { method: 'POST', path, json, timeoutMs: MARK_MS_MAX };
     const answer = await askAgent(nodes.upstream(nodeId), request, markAnswer);
-    if (answer !== 'silent') return answer === 'older' ? { exists: true } : answer;
+    if (typeof answer !== 'string') return answer;
     const message = `volume ${volume.name} cannot be marked, because a node or its engine does not answer: repeat the command`;
     throw conflict(message);
   });
@@ -120,10 +120,7 @@ export function openVolumes({ config, node, nodes, engine, log }: AgentParts) {
   const routes: Route[] = [
     readingRoute('GET', '/shoal/v1/volumes', async () => json(await survey())),
     readingRoute('GET', '/shoal/v1/pins', () =>
-      json({
-        isSupported: levelOf(node.manager.cluster()) >= PINS_LEVEL,
-        pins: surveyPins(node.manager),
-      }),
+      json({ ...PIN_LIST_FIELDS, pins: surveyPins(node.manager) }),
     ),
     readingRoute('POST', '/shoal/v1/pins', async (call) => {
       const changes = readBody(pinChanges, await call.body()) as PinChange[];

@@ -3,17 +3,12 @@ import { SingleFlight } from '../../../base/io/single-flight.ts';
 import { waitAtMost } from '../../../base/io/wait-at-most.ts';
 import type { Manager } from '../../../control/index.ts';
 import { nodeVolumesSchema } from '../../../model/data-schemas.ts';
-import { askNodes, type NoAnswer } from '../../../model/io/ask-nodes.ts';
+import { askNodes } from '../../../model/io/ask-nodes.ts';
 import { isUntrusted } from '../../../model/untrusted.ts';
 import type { NodeVolumes, SwarmVolumes } from '../../../model/volumes.ts';
 
 export const NODE_VOLUMES_PATH = '/shoal/v1/node-volumes';
 const ANSWER_MS_MAX = 10_000;
-
-const REASONS: Partial<Record<NoAnswer, string>> = {
-  down: 'it is down',
-  older: 'its agent is older than release 0.5',
-};
 
 export const surveyPins = (manager: Manager) =>
   manager.pins().flatMap(({ service, pins }) => pins.map((pin) => ({ service, ...pin })));
@@ -39,7 +34,11 @@ export async function surveyVolumes(
     hostname: description.hostname,
     ...(isUntrusted({ spec }) && { isUntrusted: true }),
     ...(typeof answer === 'string'
-      ? { volumes: [], runtimes: [], error: REASONS[answer] ?? 'it does not answer' }
+      ? {
+          volumes: [],
+          runtimes: [],
+          error: answer === 'down' ? 'it is down' : 'it does not answer',
+        }
       : answer),
   }));
   return { nodes: listed, pins };

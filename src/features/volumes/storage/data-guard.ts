@@ -131,8 +131,8 @@ export class DataGuard {
   async #checkVolumes(check: DataCheck): Promise<TaskData> {
     const { use, phase } = check;
     const { runtime } = use;
-    // `claims` lists the volume versions that the task requires. Clusters that are not yet upgraded to feature level 9
-    // send none, so default to accepting any version, unless the volume is marked as moved to another node.
+    // `claims` lists the volume versions that the task requires. A task without claims accepts any version,
+    // unless the volume is marked as moved to another node.
     const claims =
       use.claims ??
       use.volumes.map(({ name }) => ({ name, runtime, generation: 0, isOpen: true }) as const);

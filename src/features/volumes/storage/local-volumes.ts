@@ -22,6 +22,7 @@ import {
   parseArchiveHead,
   type TreeSummary,
 } from '../../../model/volumes.ts';
+import { VOLUME_LIST_FIELDS } from '../../../previous/feature-fields.ts';
 import type { DiskRecords } from './disk-records.ts';
 import { PathShortener } from './long-paths.ts';
 import { type MarkAnswer, type MarkRequest, Marks, readStoredMark } from './marks.ts';
@@ -83,7 +84,7 @@ export class LocalVolumes {
       volumes,
       ...(deleted.length > 0 && { deleted }),
       runtimes: stores.map(({ runtime }) => runtime),
-      digestFormat: 2,
+      ...VOLUME_LIST_FIELDS,
       error,
     };
   }

@@ -5,11 +5,7 @@ import type { CommandBody } from '../../../../src/control/store/core/command.ts'
 import { attachProxies } from '../../../../src/control/store/core/decide-http.ts';
 import { clusterOf } from '../../../../src/control/store/core/decision.ts';
 import { levelRefusal } from '../../../../src/control/store/core/level.ts';
-import {
-  findLevelFault,
-  findManagedProxy,
-  planProxy,
-} from '../../../../src/features/https/core/managed-proxy.ts';
+import { findManagedProxy, planProxy } from '../../../../src/features/https/core/managed-proxy.ts';
 import { ProxyReconciler } from '../../../../src/features/https/manager/proxy-reconciler.ts';
 import { taskIdOfRouteKey } from '../../../../src/model/https/http-routes.ts';
 import type { ServiceSpec, TaskState } from '../../../../src/model/service-model.ts';
@@ -188,23 +184,6 @@ t.test('an automatic rollback opens nothing', async (t) => {
     t.strictSame(row()?.spec.labels, createWith(expected).spec.labels);
     t.match(bench.refusal({ kind: 'secret_remove', id })?.message, 'service: s1');
   }
-});
-
-t.test('a protection is refused while a proxy would ignore it', async (t) => {
-  const labels = { 'shoal.http.host': 'a.example', 'shoal.allow-from': '10.0.0.0/8' };
-  t.match(findLevelFault(benchAt(8).state, labels, {}), 'upgrade all managers');
-  const bench = benchAt(9);
-  const old = node(nodeId(3));
-  const description = { ...old.description, hostname: 'old', featureLevel: 8 };
-  bench.do({ kind: 'node_create', node: { ...old, description } });
-  bench.do(create(PROXY, { proxy: 'true' }, { ...on(1), mode: { kind: 'global' } }));
-  t.equal(findLevelFault(bench.state, labels, {}), undefined);
-  startProxy(bench, 3);
-  t.match(findLevelFault(bench.state, labels, {}), /ignore label shoal.allow-from .* \(old\)/);
-  t.equal(findLevelFault(bench.state, labels, labels), undefined, 'a stored one stays');
-  t.equal(findLevelFault(bench.state, { 'shoal.http.host': 'a.example' }, {}), undefined);
-  bench.do({ kind: 'task_status', reports: [{ taskId: taskId(3), status: status('shutdown') }] });
-  t.equal(findLevelFault(bench.state, labels, {}), undefined);
 });
 
 t.test('what an older release has stored stays, and can be scaled', async (t) => {

@@ -2,7 +2,6 @@ import t from 'tap';
 import type { Manager } from '../../../../src/control/index.ts';
 import { chooseNode } from '../../../../src/features/backup/restore/manager/plan.ts';
 import type { RestoreJob } from '../../../../src/features/backup/restore/wire/requests.ts';
-import { BACKUP_LEVEL } from '../../../../src/model/backup/state.ts';
 import { nodeOf } from '../../../control/orchestrate/objects.ts';
 import { serviceSpec } from '../../../control/store/core/commands.ts';
 
@@ -12,8 +11,7 @@ function choose(
   replicas: Record<string, number>,
   job: Partial<RestoreJob> = {},
 ) {
-  const plain = nodeOf('a', { availability });
-  const node = { ...plain, description: { ...plain.description, featureLevel: BACKUP_LEVEL } };
+  const node = nodeOf('a', { availability });
   const pins = [{ slot: 1, nodeId: 'a', data: ['rows'] }];
   const manager = {
     pins: () => ['db', 'app'].map((service) => ({ service, pins })),

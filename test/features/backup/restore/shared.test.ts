@@ -13,7 +13,7 @@ import { buildSwarm, mount } from '../support/swarm.ts';
 const nodes = ['a', 'b', 'c'].map((id) => {
   const node = nodeOf(id);
   const shares = id === 'a' ? [] : [{ source: '/mnt/nfs', type: 'nfs4' }];
-  return { ...node, description: { ...node.description, featureLevel: 12, shares } };
+  return { ...node, description: { ...node.description, shares } };
 });
 
 const writer = (node: string, source: string) =>

@@ -35,7 +35,7 @@ const UNCHANGED = /injected; the data of db\.1 is unchanged$/;
 
 t.test('the data is swapped only after the node has seen the task stop', async (t) => {
   const node = await openNode(t);
-  const switched = switchOver({ ...node.parts, stopUsers: async () => async () => {} });
+  const switched = switchOver({ ...node.parts, stopUsers: async () => {} });
   await until(() => node.worker.polls > 1);
   t.strictSame(node.observe(), { ...PREVIOUS, isFenced: true });
   node.worker.state = 'shutdown';
@@ -146,7 +146,7 @@ t.test('a lost connection ends the wait for a task', async (t) => {
 t.test('a task that does not stop fails the switch', async (t) => {
   const clock = useVirtualClock(t, { hasRealIo: true });
   const node = await openNode(t);
-  const switched = switchOver({ ...node.parts, stopUsers: async () => async () => {} });
+  const switched = switchOver({ ...node.parts, stopUsers: async () => {} });
   const rejected = t.rejects(switched, /task web\.1 did not stop.*is unchanged/);
   await until(() => node.worker.polls > 0);
   clock.stall(STOP_MS_MAX + 1);
@@ -166,10 +166,6 @@ t.test('the fence is lifted when the manager falls silent', async (t) => {
   await outlastLease();
   t.strictSame(node.observe(), PREVIOUS);
   await t.rejects(node.step('install'), /timed out/);
-
-  await node.step('fence', { isLeased: undefined });
-  await outlastLease();
-  t.equal(node.observe().isFenced, true, 'a manager of release 0.7 may take its time');
 
   await node.step('fence');
   await node.step('install');
@@ -289,26 +285,6 @@ t.test('a mount point gets its entries back, whatever was done to the restored o
   t.strictSame(read(target), files.slice(0, 3));
   t.strictSame(read(`${kept}.restored`), files.slice(3));
   t.notOk(existsSync(fence));
-});
-
-t.test('for a node of release 0.7, the manager waits for the tasks', async (t) => {
-  const run = async (failing: string, wasFenced = false) => {
-    const calls: string[] = [];
-    const call = async (name: string) => {
-      calls.push(name);
-      return name === failing ? fail() : { wasFenced };
-    };
-    const stopUsers = async () => async () => void (await call('wait'));
-    const changePins = () => call('pins');
-    await switchOver({ item: 'db.1', isMove: false, step: call, stopUsers, changePins }).catch(() =>
-      calls.push('failed'),
-    );
-    return calls.join(' ');
-  };
-  t.equal(await run(''), 'fence wait install pins unfence');
-  t.equal(await run('wait'), 'fence wait unfence failed');
-  t.equal(await run('wait', true), 'fence wait failed');
-  t.equal(await run('install'), 'fence wait install failed');
 });
 
 t.test('a task uses a volume of its own runtime, and a bind mount of any', async (t) => {

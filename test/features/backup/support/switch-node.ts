@@ -84,7 +84,7 @@ export async function openNode(t: Test) {
   const active = { assignments: { tasks: [task] }, tasks: { worker: { status } } };
   const agent = { config, node: { active, requireActive: () => active } } as unknown as AgentParts;
   const step = (name: StepRequest['step'], more: Partial<StepRequest> = {}, abort = signal) =>
-    runStep(agent, { ...job, isLeased: true, ...more, step: name }, abort);
+    runStep(agent, { ...job, ...more, step: name }, abort);
   const read = (path: string) => {
     if (!existsSync(path)) return undefined;
     return readdirSync(path).length > 0 ? readFileSync(join(path, 'rows'), 'utf8') : '';
@@ -96,7 +96,6 @@ export async function openNode(t: Test) {
     step,
     async stopUsers() {
       worker.state = 'shutdown';
-      return () => Promise.reject(new Error('the store was consulted'));
     },
     changePins: () => new Marks().write(folderOf('empty'), { ...MARK, hasFiles: true }),
   };

@@ -25,17 +25,13 @@ import { digestOf, FakeEngine, type TestImage } from './fake-engine.ts';
 export interface NodeOptions {
   /** Nodes are near each other if this is equal. Without it, a node is alone. */
   readonly site?: string;
-  readonly level?: number;
   readonly isMetered?: boolean;
   readonly hasEngine?: boolean;
   readonly bytesPerSecond?: number;
 }
 
 /** A node whose name begins with `m` is a manager. */
-export function nodeView(
-  id: string,
-  { level = 8, isMetered, hasEngine = true }: NodeOptions = {},
-): NodeView {
+export function nodeView(id: string, { isMetered, hasEngine = true }: NodeOptions = {}): NodeView {
   const engineLabels = isMetered ? { 'shoal.link-profile': 'wan' } : {};
   const plugins = hasEngine ? [{ type: 'Runtime', name: 'engine' }] : [];
   return {
@@ -45,7 +41,6 @@ export function nodeView(
     spec: { role: id.startsWith('m') ? 'manager' : 'worker', availability: 'active' },
     description: {
       hostname: id,
-      featureLevel: level,
       engineLabels,
       architecture: 'x86_64',
       plugins,
@@ -57,13 +52,12 @@ export function nodeView(
 export class State implements ManagerState {
   readonly all = { nodes: [] as NodeView[], tasks: [] as TaskObject[] };
   service: { image: string; previous?: string; registryAuth?: string } | undefined;
-  level = 8;
   labels = {};
   staleMs: number | undefined;
   fresh = async () => this.staleMs;
   nodes = () => this.all.nodes;
   tasks = () => this.all.tasks;
-  cluster = () => ({ featureLevel: this.level, spec: { labels: this.labels } }) as ClusterObject;
+  cluster = () => ({ spec: { labels: this.labels } }) as ClusterObject;
   services = () => {
     const specOf = (image?: string) => image && { name: 'web', task: { container: { image } } };
     const { image, previous, registryAuth } = this.service ?? {};

@@ -192,8 +192,7 @@ t.test('a node sends four blobs at a time, and a lost receiver frees its place',
 });
 
 t.test('what cannot work says why', async (t) => {
-  const bed = await Bed.open(t, { m1: {}, w1: {}, w2: {}, w3: { level: 7 } });
-  bed.stop('w3');
+  const bed = await Bed.open(t, { m1: {}, w1: {}, w2: {} });
   await t.rejects(bed.obtain('w2', BUILT), {
     message:
       "no node can supply the built image: run 'shoal stack deploy' again where its source is",
@@ -210,8 +209,6 @@ t.test('what cannot work says why', async (t) => {
   bed.node('w2').disk.freeBytes = 1_100_000;
   await t.rejects(bed.obtain('w2', BUILT), /^the disk of .* is too full for the image: free 1 MB/);
   t.match(await bed.post('w1', `${UPLOAD_PATHS.commit}?image=${BUILT}`), { message: /manager/ });
-  bed.state.level = 7;
-  t.match(await bed.post('m1', `${UPLOAD_PATHS.commit}?image=${BUILT}`), { message: /upgrade/ });
 });
 
 t.test('a deployer has shown a built image when it has named all its layers', async (t) => {

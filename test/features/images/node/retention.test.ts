@@ -13,7 +13,6 @@ import { createImage, digestOf } from './fake-engine.ts';
 import { encodeLogin, LOGIN, listen, manifestOf, serveManifests } from './registries.ts';
 
 const HOUR_MS = 3_600_000;
-const NEW = { level: 10 };
 const registryAuth = encodeLogin(LOGIN);
 const content = createImage([Buffer.from('private')]);
 const DIGEST = digestOf(manifestOf(content));
@@ -94,11 +93,7 @@ t.test('a private image is placed on two suitable nodes', async (t) => {
   const image = `app@${DIGEST}`;
   const place = (m1: NodeOptions, running: string[], change?: (state: State) => unknown) => {
     const state = new State();
-    state.all.nodes.push(
-      nodeView('w1', NEW),
-      nodeView('w2', NEW),
-      nodeView('m1', { ...NEW, ...m1 }),
-    );
+    state.all.nodes.push(nodeView('w1'), nodeView('w2'), nodeView('m1', { ...m1 }));
     state.service = { image, registryAuth };
     for (const id of running) state.assign(id, image, 'running');
     change?.(state);
@@ -115,7 +110,7 @@ t.test('a private image is placed on two suitable nodes', async (t) => {
     '',
     'the first pull is running',
   );
-  for (const unfit of [{ level: 9 }, { hasEngine: false }, { isMetered: true }])
+  for (const unfit of [{ hasEngine: false }, { isMetered: true }])
     t.equal(place(unfit, ['w2']), 'w1', JSON.stringify(unfit));
   const distrust = ({ all }: State) =>
     Object.assign(all.nodes[0]?.spec ?? {}, { labels: { 'shoal.untrusted': 'true' } });
@@ -140,7 +135,7 @@ t.test('a private image is placed on two suitable nodes', async (t) => {
 });
 
 async function deployPrivate(t: Test, m1: NodeOptions) {
-  const bed = await Bed.open(t, { m1: { ...NEW, ...m1 }, w1: NEW, w2: NEW, w3: NEW });
+  const bed = await Bed.open(t, { m1: { ...m1 }, w1: {}, w2: {}, w3: {} });
   const image = `${await listen(t, serveManifests([manifestOf(content)]))}/app@${DIGEST}`;
   bed.state.service = { image, registryAuth };
   const has = (id: string) => bed.node(id).engine.tags.has(localTagOf(image) ?? '');

@@ -24,7 +24,8 @@ async function prepare(nodes: Record<string, string[] | undefined>, more: Case =
   const own = pins.filter(({ service }) => service === 'db');
   const manager = {
     pinsOf: () => (own.length > 0 ? { pins: own } : undefined),
-    cluster: () => ({ featureLevel: 7 }),
+    cluster: () => ({}),
+    pins: () => [],
     services: () => (stored ? [{ id: 's', spec: stored }] : []),
     tasksOfService: () => [],
     isAllowed: (id: string) => id !== 'barred',
@@ -77,8 +78,8 @@ t.test('an update names the node on which an unpinned replica has left its data'
   const update = async (label: string | undefined, old: string[]) => {
     const manager = {
       pinsOf: () => undefined,
+      cluster: () => ({}),
       pins: () => [],
-      cluster: () => ({ featureLevel: 7 }),
       services: () => [{ id: 's', spec: stored }],
       nodes: () => [],
       tasksOfService: () => [

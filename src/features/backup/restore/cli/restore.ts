@@ -1,7 +1,7 @@
 import { errorMessage } from '../../../../base/error.ts';
 import { printable } from '../../../../base/printable.ts';
 import type { AgentClient } from '../../../../cli/client/agent-client.ts';
-import { CliError, unfinished, usage } from '../../../../cli/error.ts';
+import { unfinished, usage } from '../../../../cli/error.ts';
 import { readLabel } from '../../../../model/labels.ts';
 import { NAMESPACE_LABEL } from '../../../../model/service-model.ts';
 import type { SwarmVolumes } from '../../../../model/volumes.ts';
@@ -10,14 +10,7 @@ import { operate } from '../../cli/client.ts';
 import { describeChanges } from '../../core/changes.ts';
 import { describeOmission, explainIncomplete } from '../core/omissions.ts';
 import { nameItem, type Replica, splitItem } from '../core/pin-changes.ts';
-import {
-  type GroupResult,
-  type Omission,
-  PARTIAL_RESTORE_LEVEL,
-  type Preview,
-  type RestoreRequest,
-  type RestoreResult,
-} from '../wire/requests.ts';
+import type { GroupResult, Preview, RestoreRequest, RestoreResult } from '../wire/requests.ts';
 import { awaitStart } from './await-start.ts';
 
 interface RestoreFlags {
@@ -44,9 +37,6 @@ export async function restoreServices(
       replicas.set(nameItem(one), one);
   const items = [...replicas.keys()];
   const { backup, exclude, scratch: isDrill } = flags;
-  const level = exclude && (await client.call('GET', '/shoal/v1/status')).featureLevel?.current;
-  if (exclude && (level ?? 0) < PARTIAL_RESTORE_LEVEL)
-    throw usage(`--exclude needs feature level ${PARTIAL_RESTORE_LEVEL}: upgrade all managers`);
   const { isTogether, warnings, backups } = await preview(client, items, flags);
   if (!isDrill) for (const text of warnings) console.error(`warning: ${printable(text)}`);
   const members = items.map((item) => ({ item, backup: backups[item] ?? backup }));
@@ -83,22 +73,9 @@ async function preview(
   items: readonly string[],
   { backup, exclude, scratch }: RestoreFlags,
 ): Promise<Preview> {
-  const inTurn = { isTogether: false, warnings: [], backups: {} };
-  if (scratch && (items.length === 1 || backup === undefined)) return inTurn;
-  try {
-    return await operate(client, GROUP_ROUTE, { step: 'preview', items, backup, exclude });
-  } catch (error) {
-    const detail = error instanceof CliError ? error.detail : undefined;
-    if (detail?.code !== 'CLI_REFUSED' || detail.status !== 404) throw error;
-  }
-  if (items.length === 1) return inTurn;
-  if (backup !== undefined)
-    throw usage(
-      `this manager's release cannot restore several replicas with --backup: upgrade it, or name one of ${items.join(', ')}`,
-    );
-  const warning =
-    "this manager's release restores replicas in turn, so the members of a running cluster overwrite one another: upgrade it, or scale the cluster to 0 first";
-  return { ...inTurn, warnings: [warning] };
+  if (scratch && (items.length === 1 || backup === undefined))
+    return { isTogether: false, warnings: [], backups: {} };
+  return operate(client, GROUP_ROUTE, { step: 'preview', items, backup, exclude });
 }
 
 /** Tries to undo a group's restore, and returns a message that says which data its members now have. */
@@ -185,27 +162,16 @@ export async function restoreItem(
 }
 
 function report(item: string, result: RestoreResult, isDrill = false): string | undefined {
-  const {
-    backup,
-    atMs,
-    hostname,
-    kept,
-    unfilled,
-    omitted,
-    unrestored,
-    changes,
-    restarted,
-    warnings,
-  } = result;
+  const { backup, atMs, hostname, kept, omitted, unrestored, changes, restarted, warnings } =
+    result;
   say(`${item}: restored backup ${backup} of ${new Date(atMs).toISOString()} on ${hostname}`);
-  for (const what of unrestored ?? []) say(`${item}: warning: could not restore ${what}`);
+  for (const what of unrestored) say(`${item}: warning: could not restore ${what}`);
   for (const text of warnings ?? []) say(`${item}: warning: ${text}`);
   if (changes?.count) say(`${item}: warning: ${printable(describeChanges(changes))}`);
-  const omissions = omitted ?? unfilled.map((source): Omission => ({ source, cause: 'empty' }));
-  for (const one of omissions) say(`${item}: ${describeOmission(one)}`);
-  for (const name of restarted ?? [])
+  for (const one of omitted) say(`${item}: ${describeOmission(one)}`);
+  for (const name of restarted)
     say(`${item}: ${name} mounts some of this data too, and restarts on the restored files`);
   for (const name of kept)
     say(`${item}: ${isDrill ? 'the scratch volume is' : 'the replaced data is kept as'} ${name}`);
-  return explainIncomplete(omissions);
+  return explainIncomplete(omitted);
 }

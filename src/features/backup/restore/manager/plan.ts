@@ -2,12 +2,9 @@
 import { randomBytes } from 'node:crypto';
 import type { AgentParts } from '../../../../agent/swarm/node-feature.ts';
 import type { Manager } from '../../../../control/index.ts';
-import { BACKUP_LEVEL, SPLIT_DUMP_LEVEL } from '../../../../model/backup/state.ts';
-import { levelOf } from '../../../../model/feature-level.ts';
 import { hasRuntime } from '../../../../model/host-image.ts';
 import { readLabel } from '../../../../model/labels.ts';
 import { chooseVolumeRuntime, listData } from '../../../../model/pins.ts';
-import { SHARES_LEVEL } from '../../../../model/shared-storage.ts';
 import type { NodeObject } from '../../../../model/swarm-model.ts';
 import { isPlacedOn, isUntrusted } from '../../../../model/untrusted.ts';
 import type { Backup } from '../../core/catalog.ts';
@@ -20,12 +17,7 @@ import { chooseLatest, warnOfDoubts } from '../core/latest-backup.ts';
 import { listBindings, matchSources } from '../core/match-sources.ts';
 import { isKnownMount, selectSources } from '../core/omissions.ts';
 import { listSharing, nameItem, type ServicePin, splitItem } from '../core/pin-changes.ts';
-import {
-  PARTIAL_RESTORE_LEVEL,
-  type RestoreJob,
-  type RestoreRequest,
-  type RestoreSource,
-} from '../wire/requests.ts';
+import type { RestoreJob, RestoreRequest, RestoreSource } from '../wire/requests.ts';
 import { findUnpinnable, requireUnused } from './shared.ts';
 import { findService } from './tasks.ts';
 
@@ -191,18 +183,9 @@ export function chooseNode(
     const isWanted = mode?.kind === 'replicated' ? slot <= mode.replicas : mode?.kind === 'global';
     return !job.isDrill && isWanted;
   });
-  // An older node would ignore these fields.
-  const level = job.sources.some(({ needsMount }) => needsMount)
-    ? SHARES_LEVEL
-    : job.excludedMounts?.length
-      ? PARTIAL_RESTORE_LEVEL
-      : job.filesSnapshot || job.templates?.length || job.bindings?.length
-        ? SPLIT_DUMP_LEVEL
-        : BACKUP_LEVEL;
   const findObstacle = (node: NodeObject) => {
     const isHome = node.id === pin.nodeId;
     if (node.state !== 'ready') return 'is not ready';
-    if (levelOf(node.description) < level) return 'needs an upgrade';
     if (!hasRuntime(node, job.runtime)) return `lacks the ${job.runtime} runtime`;
     const { availability } = node.spec;
     if (availability !== 'active' && (needsTask || job.isDump || !isHome))

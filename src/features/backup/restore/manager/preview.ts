@@ -3,9 +3,7 @@
 import type { AgentParts } from '../../../../agent/swarm/node-feature.ts';
 import { listSome } from '../../../../base/list-some.ts';
 import { quoteWord } from '../../../../base/shell-words.ts';
-import { GROUP_SWITCH_LEVEL } from '../../../../model/backup/group-switches.ts';
 import { declaredClusterKey } from '../../../../model/cluster-members.ts';
-import { levelOf } from '../../../../model/feature-level.ts';
 import { isTerminal } from '../../../../model/service-model.ts';
 import type { Backup } from '../../core/catalog.ts';
 import { keyClusters } from '../../core/clusters.ts';
@@ -84,10 +82,6 @@ export async function previewRestore(
     warnings.push(
       'the replicas of a global service are restored in turn: if they form a cluster, add the label shoal.cluster first',
     );
-  else if (!canSwitchDurably(manager, named))
-    warnings.push(
-      'some nodes run an older release: if an agent fails during the switch, the members may be left with a mix of data, and after a failed start they keep the restored data',
-    );
   if (!isTogether && request.backup === undefined) return { isTogether, warnings, backups: {} };
 
   const sorted = await listSorted();
@@ -108,13 +102,6 @@ export async function previewRestore(
     backups: Object.fromEntries(chosen.map(({ item, id }) => [item, id])),
   };
 }
-
-/** Whether the store can hold the decision, and all these nodes can wait for it. */
-export const canSwitchDurably = (manager: Manager, members: readonly { nodeId: string }[]) =>
-  [
-    manager.cluster(),
-    ...members.flatMap(({ nodeId }) => manager.node(nodeId)?.description ?? []),
-  ].every((one) => levelOf(one) >= GROUP_SWITCH_LEVEL);
 
 function warnOfSharers(
   manager: Manager,

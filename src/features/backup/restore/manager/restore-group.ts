@@ -2,24 +2,13 @@
 import { randomBytes } from 'node:crypto';
 import type { AgentParts } from '../../../../agent/swarm/node-feature.ts';
 import { errorMessage } from '../../../../base/error.ts';
-import {
-  applySwitchEvent,
-  type GroupSwitch,
-  type SwitchMember,
-} from '../../../../model/backup/group-switches.ts';
+import type { SwitchMember } from '../../../../model/backup/group-switches.ts';
 import { keyOf } from '../../core/replicas.ts';
 import { requireBackups } from '../../node/state.ts';
 import { NO_ACCESS } from '../../transit/transit.ts';
 import type { GroupRequest, GroupResult, PlacedJob, RevertRequest } from '../wire/requests.ts';
-import {
-  finishSwitch,
-  type GroupParts,
-  type ResolverParts,
-  type SwitchOutcome,
-  switchGroup,
-} from './group-switch.ts';
+import { finishSwitch, type GroupParts, type SwitchOutcome, switchGroup } from './group-switch.ts';
 import { chooseNode, findGroup, listPins, planRestore } from './plan.ts';
-import { canSwitchDurably } from './preview.ts';
 import { openResolver } from './resolver.ts';
 import { type Placed, Replacement, type Staged, whileHeld, withStaged } from './restore-replica.ts';
 
@@ -98,21 +87,17 @@ async function install(
   staged: readonly Staged[],
   signal: AbortSignal,
 ): Promise<GroupResult> {
-  const { manager } = agent.node;
-  const isDurable = canSwitchDurably(manager, staged);
-  const members = staged.map(({ nodeId, job }) => ({ nodeId, job: { ...job, isDurable } }));
+  const members = staged.map(({ nodeId, job }) => ({ nodeId, job: { ...job, isDurable: true } }));
   const { replacements, outcome, hasMoved } = await runSwitch(agent, members, signal);
   const { decision, cause, unresolved } = outcome;
-  const waiting = describeUnresolved(outcome, isDurable);
-  if (decision === 'abort' && !isDurable && unresolved.length > 0)
-    throw new Error(`${cause}; no data was deleted${waiting}`);
+  const waiting = describeUnresolved(outcome);
   if (decision === 'abort') throw new Error(`${cause}; ${UNCHANGED}${waiting}`);
   if (decision === undefined) throw explainUndecided(cause);
   if (unresolved.length > 0) throw new Error(`the data of all members is restored${waiting}`);
   const results = [];
   for (const [at, one] of replacements.entries())
     results.push({ item: one.job.item, ...(staged[at] as Staged).describe(await one.finish()) });
-  const canRevert = isDurable && !hasMoved && replacements.every(({ kept }) => kept.length > 0);
+  const canRevert = !hasMoved && replacements.every(({ kept }) => kept.length > 0);
   const jobs = members.map(({ nodeId, job }) => ({ nodeId, job: { ...job, access: NO_ACCESS } }));
   return { results, ...(canRevert && { revert: { step: 'revert', members: jobs } }) };
 }
@@ -127,7 +112,7 @@ export function revertGroup(agent: AgentParts, request: RevertRequest): Promise<
   return whileHeld(agent.node.manager, async () => {
     const { outcome, replacements } = await runSwitch(agent, members, new AbortController().signal);
     const { decision, cause } = outcome;
-    const waiting = describeUnresolved(outcome, true);
+    const waiting = describeUnresolved(outcome);
     if (decision === 'abort')
       throw new Error(`${cause}; all members keep the restored data${waiting}`);
     if (decision === undefined) throw explainUndecided(cause);
@@ -142,11 +127,9 @@ const explainUndecided = (cause: string | undefined) =>
     `${cause}; once the swarm has a leader, the members start either all on the restored data or all on the previous: see 'shoal status', and repeat the command`,
   );
 
-function describeUnresolved({ unresolved }: SwitchOutcome, isDurable: boolean): string {
+function describeUnresolved({ unresolved }: SwitchOutcome): string {
   if (unresolved.length === 0) return '';
-  return isDurable
-    ? `, but these may wait until their nodes respond: ${unresolved.join(', ')}`
-    : `, but these may have the previous or the restored data: ${unresolved.join(', ')}; repeat the command`;
+  return `, but these may wait until their nodes respond: ${unresolved.join(', ')}`;
 }
 
 async function runSwitch(agent: AgentParts, jobs: readonly PlacedJob[], signal: AbortSignal) {
@@ -160,40 +143,17 @@ async function runSwitch(agent: AgentParts, jobs: readonly PlacedJob[], signal: 
     formerNodeId: job.reverts ? nodeId : findGroup(manager, job.item).pin.nodeId,
     sources: job.reverts ? [] : job.sources.map(({ source }) => source),
   }));
-  const { attempt, isDurable } = (jobs[0] as PlacedJob).job;
+  const { attempt } = (jobs[0] as PlacedJob).job;
   const resolver = openResolver(agent);
   for (const left of requireBackups(manager).switches ?? [])
     if (left.decision && left.members.some(find)) await finishSwitch(resolver, left);
   const parts: GroupParts = {
     ...resolver,
-    ...(!isDurable && emulateDecision(find)),
     fence: async (member, limited) => void (await find(member).step('fence', limited)),
-    async stopUsers(member) {
-      const awaitStopped = await find(member).stopUsers();
-      if (!find(member).canUndo) await awaitStopped();
-    },
+    stopUsers: (member) => find(member).stopUsers(),
     prepare: async (member, limited) => void (await find(member).step('install', limited)),
   };
   const outcome = await switchGroup(parts, attempt, members, signal);
   const hasMoved = members.some(({ nodeId, formerNodeId }) => nodeId !== formerNodeId);
   return { replacements, outcome, hasMoved };
-}
-
-/** For nodes of release 0.8, whose fences end with a lease. The decision is only in this manager's memory. */
-function emulateDecision(
-  find: (member: SwitchMember) => Replacement,
-): Pick<ResolverParts, 'propose' | 'resolve'> {
-  let switches: readonly GroupSwitch[] = [];
-  return {
-    async propose(event) {
-      switches = applySwitchEvent(switches, event, 0);
-      return switches[0];
-    },
-    async resolve(member, _, decision) {
-      const replacement = find(member);
-      await replacement.step(
-        decision === 'abort' && replacement.mayBeInstalled ? 'undo' : 'unfence',
-      );
-    },
-  };
 }

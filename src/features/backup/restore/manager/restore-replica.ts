@@ -8,6 +8,7 @@ import { parseTransit } from '../../../../model/backup/settings.ts';
 import type { TaskObject } from '../../../../model/service-model.ts';
 import type { NodeObject } from '../../../../model/swarm-model.ts';
 import { isUntrusted } from '../../../../model/untrusted.ts';
+import { RESTORE_STEP_FIELDS, withoutSkippedMounts } from '../../../../previous/feature-fields.ts';
 import { recordRepository } from '../../../exposure/manager.ts';
 import { planReplicas } from '../../core/replicas.ts';
 import { callNode, ownApi, post } from '../../node/call-node.ts';
@@ -17,7 +18,6 @@ import { planListenWait } from '../core/listen-wait.ts';
 import { planPinChanges, splitItem } from '../core/pin-changes.ts';
 import { describeLoader, nameWorkspace } from '../core/staging.ts';
 import {
-  describeSkipped,
   type Omission,
   type RestoreJob,
   type RestoreRequest,
@@ -152,10 +152,6 @@ async function stageOn<Result>(
         ),
     );
     const settled = await callStep(agent, node.id, { ...job, step: 'settle', dumpCopies }, signal);
-    if (!settled.knowsPaths && job.sources.some(({ paths }) => paths))
-      throw new Error(
-        `node ${node.description.hostname} cannot restore the files that were saved beside the dump: upgrade it`,
-      );
     return settled.unfilled ?? [];
   };
   try {
@@ -188,7 +184,7 @@ async function stageOn<Result>(
             }),
           ),
         ],
-        unrestored: unrestored.filter((text) => !skipped.map(describeSkipped).includes(text)),
+        unrestored: withoutSkippedMounts(unrestored, skipped),
         changes,
         warnings,
       };
@@ -237,8 +233,6 @@ export async function changePins(
 export class Replacement {
   readonly job: RestoreJob;
   readonly kept: string[] = [];
-  mayBeInstalled = false;
-  canUndo = false;
   readonly #agent: AgentParts;
   readonly #nodeId: string;
   readonly #replaced: TaskObject[] = [];
@@ -253,10 +247,8 @@ export class Replacement {
   }
 
   async step(step: StepRequest['step'], signal?: AbortSignal): Promise<StepResponse> {
-    this.mayBeInstalled ||= step === 'install';
-    const request = { ...this.job, step, isLeased: true };
+    const request = { ...this.job, step, ...RESTORE_STEP_FIELDS };
     const response = await callStep(this.#agent, this.#nodeId, request, signal);
-    this.canUndo ||= response.canUndo === true;
     this.#aliases ??= response.aliases;
     this.kept.push(...(response.kept ?? []));
     this.#unrestored.push(...(response.unrestored ?? []));
@@ -264,7 +256,7 @@ export class Replacement {
     return response;
   }
 
-  async stopUsers(): Promise<() => Promise<void>> {
+  async stopUsers(): Promise<void> {
     const { manager } = this.#agent.node;
     // This cancels a backup that was requested meanwhile. As a write, it also brings this manager's task list up to date.
     await extendHold(manager);
@@ -274,9 +266,8 @@ export class Replacement {
       this.job.sources.flatMap(({ source, needsMount }) => (needsMount ? source : [])),
     );
     const data = { ...this.job, aliases: this.#aliases };
-    const { users, awaitStopped } = await stopUsers(manager, this.#nodeId, data);
+    const users = await stopUsers(manager, this.#nodeId, data);
     this.#replaced.push(...users);
-    return awaitStopped;
   }
 
   /** Call it once the data has changed. */

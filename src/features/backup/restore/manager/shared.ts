@@ -120,8 +120,6 @@ export async function whilePinned<Result>(
   const names = [...new Set(replicas.map(({ service }) => service.spec.name))];
   const release = () =>
     manager.changePins(names.map((service) => ({ service, slot: 1, keepsTasks: true })));
-  // A swarm below the level refuses this, before anything is pinned.
-  await release();
   await manager.changePins(
     replicas.map(({ service, pin: { slot, nodeId } }) => ({
       service: service.spec.name,

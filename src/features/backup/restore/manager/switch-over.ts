@@ -7,8 +7,8 @@ export interface SwitchParts {
   /** The data goes to another node than the one to which the replica is pinned. */
   readonly isMove: boolean;
   step(name: 'fence' | 'install' | 'undo' | 'unfence'): Promise<StepResponse>;
-  /** Has the tasks that use the data replaced. Returns a function that waits until the store shows them as stopped. */
-  stopUsers(): Promise<() => Promise<void>>;
+  /** Has the tasks that use the data replaced. The step `install` waits until they have stopped. */
+  stopUsers(): Promise<void>;
   changePins(): Promise<unknown>;
 }
 
@@ -18,17 +18,15 @@ export const explainUnchanged = (item: string, error: unknown) =>
 /** Returns where the replaced data is. */
 export async function switchOver(parts: SwitchParts): Promise<readonly string[]> {
   const { item, step } = parts;
-  let fenced: StepResponse | undefined;
+  let isFenced = false;
   try {
-    fenced = await step('fence');
-    const awaitStopped = await parts.stopUsers();
-    if (!fenced.canUndo) await awaitStopped();
+    await step('fence');
+    isFenced = true;
+    await parts.stopUsers();
   } catch (error) {
-    // On a node of release 0.7, an earlier attempt's fence may guard a half-swapped set of volumes.
-    if (fenced && !fenced.wasFenced) await step('unfence').catch(() => {});
+    if (isFenced) await step('unfence').catch(() => {});
     throw explainUnchanged(item, error);
   }
-  if (!fenced.canUndo) return installWithoutUndo(parts);
   const undo = async (error: unknown): Promise<never> => {
     await step('undo').catch(() => {
       throw new Error(
@@ -49,18 +47,4 @@ export async function switchOver(parts: SwitchParts): Promise<readonly string[]>
   // The restore is complete. If this request is lost, the node lifts the fence when its lease ends.
   await step('unfence').catch(() => {});
   return kept;
-}
-
-/** A node of release 0.7 keeps its fence after a failure. */
-async function installWithoutUndo({ item, step, changePins }: SwitchParts) {
-  try {
-    const { kept = [] } = await step('install');
-    await changePins();
-    await step('unfence');
-    return kept;
-  } catch (error) {
-    throw new Error(
-      `${errorMessage(error)}; no data was deleted, but ${item} may stay stopped until you repeat the command`,
-    );
-  }
 }

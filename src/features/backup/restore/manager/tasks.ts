@@ -52,7 +52,7 @@ export async function stopUsers(manager: Manager, nodeId: string, job: ReplacedD
     return usesData(task, job);
   });
   await removeTasks(manager, users);
-  return { users, awaitStopped: () => awaitStopped(manager, users) };
+  return users;
 }
 
 /** No fence stops a task with a read-only bind mount. It is replaced after the swap, or it would keep the old files. */

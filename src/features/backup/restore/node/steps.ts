@@ -1,9 +1,11 @@
 /** The steps of a restore on the node that receives the data. */
+
 import { createReadStream, existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { AgentParts } from '../../../../agent/swarm/node-feature.ts';
 import { errorMessage } from '../../../../base/error.ts';
 import type { TaskId } from '../../../../model/swarm-model.ts';
+import { RESTORE_RESPONSE_FIELDS } from '../../../../previous/feature-fields.ts';
 import { openEngineStore, openHostStore } from '../../../volumes/storage/stores.ts';
 import { bindMounted, whileMounted } from '../../node/mounted-volumes.ts';
 import { runInTask } from '../../node/task-command.ts';
@@ -11,7 +13,7 @@ import { isListening } from '../../node/task-ports.ts';
 import { Repository } from '../../restic/repository.ts';
 import { withRelay } from '../../transit/relay.ts';
 import { listDataNames } from '../core/data-users.ts';
-import { describeSkipped, type ResolveRequest, type StepRequest } from '../wire/requests.ts';
+import type { ResolveRequest, StepRequest } from '../wire/requests.ts';
 import { findAliases, isOwnTask, watchUsers } from './data-users.ts';
 import { locateFence, writeFences } from './fences.ts';
 import { awaitIdle, awaitPort, isTaskBusy } from './idle.ts';
@@ -78,7 +80,6 @@ async function runMounted(
     const warnings = await withRelay(agent.nodes, job.access, (access) =>
       new Repository(agent, access, limited).extract(job, path, names),
     );
-    // An older manager ignores the field.
     for (const output of warnings) agent.log.warn({ output }, 'metadata not restored');
     unrestored.push(...warnings);
   };
@@ -91,12 +92,11 @@ async function runMounted(
       return { dumpCopies: await workspace.load(load, signal) };
     }
     case 'settle':
-      return { unfilled: await workspace.settle(job.dumpCopies ?? []), knowsPaths: true };
+      return { unfilled: await workspace.settle(job.dumpCopies ?? []), ...RESTORE_RESPONSE_FIELDS };
     case 'fence': {
       await workspace.checkReplaceable((id) => isOwnTask(node, id));
       await (job.reverts ? requireRevertible(journal, job.reverts) : workspace.listStaged());
-      // A manager of release 0.7 would not stop the tasks that use an alias.
-      const aliases = job.isLeased ? await findAliases(node, workspace) : [];
+      const aliases = await findAliases(node, workspace);
       const options = {
         attempt: job.attempt,
         fences,
@@ -105,12 +105,11 @@ async function runMounted(
         journal,
         runtime: job.runtime,
         isDurable: job.isDurable === true,
-        isLeased: job.isLeased === true,
         awaitUnused: watchUsers(node, { ...job, aliases }, workspace),
       };
       last?.lift();
       switches.set(job.item, new Switch(options));
-      return { canUndo: true, aliases };
+      return { aliases, ...RESTORE_RESPONSE_FIELDS };
     }
     case 'install': {
       if (job.reverts)
@@ -119,7 +118,7 @@ async function runMounted(
           .then(() => ({}));
       const installed = await requireSwitch().install(extract, signal);
       const { kept, unrestored: skipped } = installed;
-      return { kept, skipped, unrestored: [...unrestored, ...skipped.map(describeSkipped)] };
+      return { kept, skipped, unrestored };
     }
     case 'undo':
       await requireSwitch().undo();

@@ -27,7 +27,6 @@ export interface SwitchOptions {
   /** Those, and the fences of the data's aliases. These get no file, because a later attempt might not know them. */
   readonly held: readonly string[];
   readonly workspace: Workspace;
-  readonly isLeased: boolean;
   readonly journal: string;
   readonly runtime: Journal['runtime'];
   /** It is part of a group's switch. */
@@ -123,7 +122,7 @@ export class Switch {
   }
 
   #renewLease(): void {
-    if (this.#options.isLeased) this.#lease = setTimeout(() => this.lift(), LEASE_MS).unref();
+    this.#lease = setTimeout(() => this.lift(), LEASE_MS).unref();
   }
 
   #requireFence(): void {

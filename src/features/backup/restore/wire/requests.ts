@@ -5,8 +5,6 @@ import { VOLUME_RUNTIMES } from '../../../../model/data-values.ts';
 import { isVolumeName } from '../../../../model/pins.ts';
 import { type Changes, replicaSchema } from '../../wire/manifest.ts';
 
-export const PARTIAL_RESTORE_LEVEL = 12;
-
 const reference = z.string().min(1).max(128);
 
 export const restoreRequest = z.object({
@@ -16,7 +14,6 @@ export const restoreRequest = z.object({
   /** The first choice if the replica's own node is lost. */
   successorId: reference.optional(),
   isDrill: z.boolean().optional(),
-  /** An older manager would ignore it, so a client checks for `PARTIAL_RESTORE_LEVEL`. */
   exclude: z.array(z.string().min(1)).optional(),
 });
 export type RestoreRequest = Parsed<typeof restoreRequest>;
@@ -35,12 +32,12 @@ export interface RestoreResult {
   readonly kept: readonly string[];
   /** The sources into which the dump loaded no data. They were not restored. */
   readonly unfilled: readonly string[];
-  /** Everything that was not restored, including those. An older manager omits it. */
-  readonly omitted?: readonly Omission[];
-  /** The metadata that could not be restored, with its files and causes. An older manager omits it. */
-  readonly unrestored?: readonly string[];
+  /** Everything that was not restored, including those. */
+  readonly omitted: readonly Omission[];
+  /** The metadata that could not be restored, with its files and causes. */
+  readonly unrestored: readonly string[];
   /** The other services whose tasks were replaced, because they mount some of the data. */
-  readonly restarted?: readonly string[];
+  readonly restarted: readonly string[];
   readonly warnings?: readonly string[];
   /** Present if the backup was read in place. */
   readonly changes?: Changes | undefined;
@@ -85,8 +82,6 @@ export const stepRequest = z.object({
   templates: z.array(z.string()).optional(),
   /** The directories to which the spec binds volumes. The engine ignores that for a volume that exists. */
   bindings: z.array(z.object({ volume: z.string(), path: z.string().regex(/^\/./) })).optional(),
-  /** For `fence`: the next step follows promptly. A manager of release 0.7 first waits for the tasks to stop. */
-  isLeased: z.boolean().optional(),
   /** After `install`, the fence stays until the step `resolve`, even if the agent restarts. */
   isDurable: z.boolean().optional(),
   /** The switch brings back the data that this attempt has replaced. */
@@ -160,23 +155,17 @@ export interface GroupResult {
   readonly revert?: RevertRequest;
 }
 
-export const describeSkipped = (path: string) => `${path} (a mount that is read-only, or a file)`;
-
 export const stepResponse = z.object({
-  /** From `settle`. A node of release 0.7 ignores the `paths` of a source. */
-  knowsPaths: z.boolean().optional(),
   unrestored: z.array(z.string()).optional(),
-  /** From `install`: the mount points that were left as they are. `unrestored` has them too, for older managers. */
+  /** From `install`: the mount points that were left as they are. */
   skipped: z.array(z.string()).optional(),
   kept: z.array(z.string()).optional(),
   /** From `fence`: see `ReplacedData`. */
   aliases: z.array(z.string()).optional(),
   dumpCopies: z.array(z.string()).optional(),
   unfilled: z.array(z.string()).optional(),
-  /** From `query`, and from `fence` on a node of release 0.7. */
+  /** From `query`. */
   wasFenced: z.boolean().optional(),
-  /** From `fence`, since release 0.8: `install` waits for the tasks to stop, and the node knows the step `undo`. */
-  canUndo: z.boolean().optional(),
 });
 export type StepResponse = z.output<typeof stepResponse>;
 

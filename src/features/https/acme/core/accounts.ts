@@ -8,16 +8,14 @@ const HELD_MAX = 16;
 export interface AccountView {
   readonly settings: AcmeSettings;
   readonly account: AcmeAccount | undefined;
-  /** The swarm's feature level allows the field `held`. */
-  readonly canHold: boolean;
 }
 
 export const isSameAccount = (a: HeldAccount, b: HeldAccount) =>
   a.keyPem === b.keyPem && a.directory === b.directory;
 
 /** Returns the held accounts with that of the registration. The list is the same object if it has that already. */
-export function holdRegistration({ account, settings, canHold }: AccountView): AcmeAccount['held'] {
-  if (account?.registration === undefined || !canHold) return account?.held;
+export function holdRegistration({ account, settings }: AccountView): AcmeAccount['held'] {
+  if (account?.registration === undefined) return account?.held;
   const { keyPem, registration, held = [] } = account;
   const { directory, url } = registration;
   const rootPem = directory === settings.directory && settings.rootPem;

@@ -25,8 +25,6 @@ export interface AcmeView extends AccountView {
   readonly settingsId: string;
   /** Services need certificates for these names. */
   readonly names: readonly string[];
-  /** The swarm's feature level allows the field `replaced`. */
-  readonly canRevoke?: boolean;
   readonly account: AccountRow | undefined;
   readonly rows: ReadonlyMap<string, CertificateRow>;
 }

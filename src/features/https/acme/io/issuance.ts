@@ -201,7 +201,7 @@ export class Issuance {
       }
       // A user may have replaced the key meanwhile.
       if (this.#account().keyPem !== account.keyPem) return;
-      // An account of 0.5 is not among the held ones yet.
+      // A stored account may lack its own registration among the held ones.
       const held = [account.registration, registration].reduce(
         (before, one) =>
           holdRegistration({
@@ -388,7 +388,7 @@ export class Issuance {
     const { requests, check } = this.#latest(row);
     await this.#save(row, {
       issued: { ...chain, directory, keyPem, obtainedAtMs, requests },
-      replaced: view.canRevoke ? retireIssued(this.#latest(row), obtainedAtMs) : undefined,
+      replaced: retireIssued(this.#latest(row), obtainedAtMs),
       orders: this.#recount(row, view, true),
       order: undefined,
       failure: undefined,
