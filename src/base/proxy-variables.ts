@@ -1,22 +1,25 @@
-/** Reads `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`. Upper case takes precedence, as in Docker and restic. */
+/**
+ * Chooses a proxy from `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY` as Go does, so that one file serves Shoal, Docker and
+ * restic. Node's own rules differ: it prefers lower case, ignores a proxy without a scheme, proxies loopback, and knows
+ * neither subnets nor the subdomains of a bare domain in `NO_PROXY`.
+ */
 import ipaddr from 'ipaddr.js';
 import { attempt } from './attempt.ts';
 import { AgentError } from './error.ts';
 
 type Variables = Readonly<Record<string, string | undefined>>;
 
-export interface ProxySetting {
+interface ProxySetting {
   readonly variable: string;
   readonly value: string;
 }
 
 export interface HttpProxy {
   readonly variable: string;
-  readonly isSecure: boolean;
-  readonly host: string;
-  readonly port: number;
-  /** `Proxy-Authorization`, if the URL has credentials. */
-  readonly headers: Readonly<Record<string, string>>;
+  /** Normalized, because Go silently connects directly if its stricter parser rejects a URL. It may have a login. */
+  readonly url: string;
+  /** `USER:PASSWORD`, decoded. */
+  readonly login?: string;
 }
 
 /** Names the variable but no part of its value, where a password with a typo may have become the host name. */
@@ -26,20 +29,9 @@ export class ProxyError extends AgentError<{ readonly code: 'PROXY_FAILED' }> {
   }
 }
 
-const LOCAL_RANGES = new Set([
-  'unspecified',
-  'loopback',
-  'private',
-  'uniqueLocal',
-  'linkLocal',
-  'carrierGradeNat',
-]);
-const LOCAL_DOMAIN = /\.(?:localhost|local|lan|internal|home\.arpa)$/;
-
 /** Returns the host without the brackets of an IPv6 address, or the final dot of a name. */
-export const hostOf = ({ hostname }: URL) => hostname.replace(/^\[|[\].]$/g, '');
-export const defaultPortOf = ({ protocol }: URL) => (protocol === 'https:' ? 443 : 80);
-export const portOf = (url: URL) => Number(url.port || defaultPortOf(url));
+const hostOf = ({ hostname }: URL) => hostname.replace(/^\[|[\].]$/g, '');
+const portOf = ({ port, protocol }: URL) => Number(port || (protocol === 'https:' ? 443 : 80));
 
 const isInDomain = (host: string, domain: string) => `.${host}`.endsWith(`.${domain}`);
 
@@ -49,21 +41,14 @@ function isInSubnet(address: string, subnet: string): boolean {
   return ip.kind() === range[0].kind() && ip.match(range);
 }
 
-/** @param subnets Those of the host's interfaces. A LAN may have public addresses, as is usual with IPv6. */
-export const isLocalAddress = (address: string, subnets: readonly string[]) =>
-  LOCAL_RANGES.has(ipaddr.process(address).range()) ||
-  subnets.some((subnet) => isInSubnet(address, subnet));
-
-export const isLocalName = (name: string) => !name.includes('.') || LOCAL_DOMAIN.test(name);
+const isLoopback = (host: string) =>
+  host === 'localhost' || (ipaddr.isValid(host) && ipaddr.process(host).range() === 'loopback');
 
 function readVariable(env: Variables, name: string): ProxySetting | undefined {
   return [name, name.toLowerCase()]
     .map((variable) => ({ variable, value: env[variable]?.trim() ?? '' }))
     .find(({ value }) => value !== '');
 }
-
-export const isProxyForced = (env: Variables) =>
-  !/^(?:0|false|no|off|)$/i.test(env['SHOAL_FORCE_PROXY'] ?? '');
 
 function matchesEntry(url: URL, entry: string): boolean {
   const host = hostOf(url);
@@ -79,19 +64,23 @@ function matchesEntry(url: URL, entry: string): boolean {
   );
 }
 
-/** Returns the variable that applies to the URL, unless `NO_PROXY` lists it. A SOCKS proxy is meant for other programs. */
-export function findProxySetting(url: URL, env: Variables): ProxySetting | undefined {
+/**
+ * Returns `undefined` for a direct connection. A SOCKS proxy is meant for other programs.
+ *
+ * @throws {ProxyError} If the variable that applies is invalid.
+ */
+export function findProxy(url: URL, env: Variables): HttpProxy | undefined {
+  if (isLoopback(hostOf(url))) return undefined;
   const setting = readVariable(env, url.protocol === 'https:' ? 'HTTPS_PROXY' : 'HTTP_PROXY');
   if (setting === undefined || /^socks\w{0,2}:\/\//i.test(setting.value)) return undefined;
   const entries =
     readVariable(env, 'NO_PROXY')
       ?.value.toLowerCase()
       .match(/[^\s,]+/g) ?? [];
-  return entries.some((entry) => matchesEntry(url, entry)) ? undefined : setting;
+  return entries.some((entry) => matchesEntry(url, entry)) ? undefined : parseProxy(setting);
 }
 
-/** @throws {ProxyError} */
-export function parseProxy({ variable, value }: ProxySetting): HttpProxy {
+function parseProxy({ variable, value }: ProxySetting): HttpProxy {
   const url = attempt(() => new URL(value.includes('://') ? value : `http://${value}`));
   const login = url && attempt(() => decodeURIComponent(`${url.username}:${url.password}`));
   // A `/`, `?` or `#` in a password ends the host, and leaves the `@` behind it.
@@ -101,12 +90,21 @@ export function parseProxy({ variable, value }: ProxySetting): HttpProxy {
       { variable },
       'is not a valid http:// or https:// URL: percent-encode special characters in a password',
     );
-  const authorization = `Basic ${Buffer.from(login).toString('base64')}`;
-  return {
-    variable,
-    isSecure: url.protocol === 'https:',
-    host: hostOf(url),
-    port: portOf(url),
-    headers: login === ':' ? {} : { 'proxy-authorization': authorization },
-  };
+  const address = `${url.hostname}:${portOf(url)}`;
+  if (login === ':') return { variable, url: `${url.protocol}//${address}` };
+  const encoded = encodeURIComponent(login).replace('%3A', ':');
+  return { variable, url: `${url.protocol}//${encoded}@${address}`, login };
+}
+
+/** Describes an error status of the proxy itself. Its reason phrase and body could quote the request, and are not used. */
+export function describeProxyStatus(proxy: HttpProxy, status: number): ProxyError {
+  // tinyproxy responds to a wrong password with 401.
+  if (status === 407 || status === 401) {
+    const what = proxy.login
+      ? 'rejected the user name or password'
+      : 'needs a user name and password';
+    return new ProxyError(proxy, `${what} (status ${status})`);
+  }
+  const what = status >= 500 ? 'could not reach' : 'refused to connect to';
+  return new ProxyError(proxy, `${what} the server (status ${status})`);
 }

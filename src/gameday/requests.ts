@@ -1,6 +1,6 @@
-import { request as httpRequest } from 'node:http';
-import { request as httpsRequest } from 'node:https';
+import { finished } from 'node:stream/promises';
 import { formatHost } from '../base/host-port.ts';
+import { RequestTimeout, sendRequest as sendHttp } from '../base/io/http-request.ts';
 import type { FaultNode } from '../faults/core/selectors.ts';
 import { type LoadSpec, NODE_VARIABLE } from './load-spec.ts';
 
@@ -25,27 +25,14 @@ export function sendRequest(
 ): Promise<string | undefined> {
   // Node adds no length to the body of a GET or DELETE.
   const length = body !== undefined && { 'content-length': Buffer.byteLength(body) };
-  return new Promise((resolve) => {
-    const end = (error?: string) => {
-      clearTimeout(timer);
-      request.destroy();
-      resolve(error);
-    };
-    const fail = ({ code, message }: NodeJS.ErrnoException) => end(code ?? message);
-    const request = (url.startsWith('https:') ? httpsRequest : httpRequest)(
-      url,
-      { agent: false, method, headers: { ...headers, ...length } },
-      (response) => {
-        const { statusCode = 500 } = response;
-        response
-          .on('error', fail)
-          .on('end', () => end(statusCode < 400 ? undefined : `HTTP ${statusCode}`))
-          .resume();
-      },
-    ).on('error', fail);
-    request.end(body);
-    const timer = setTimeout(() => end('timeout'), timeoutMs);
-  });
+  const request = { method, headers: { ...headers, ...length }, body, timeoutMs };
+  return sendHttp(url, request, async (response) => {
+    const { statusCode = 500 } = response;
+    await finished(response.resume());
+    return statusCode < 400 ? undefined : `HTTP ${statusCode}`;
+  }).catch((error: NodeJS.ErrnoException) =>
+    error instanceof RequestTimeout ? 'timeout' : (error.code ?? error.message),
+  );
 }
 
 /**

@@ -8,10 +8,11 @@ import { promisify } from 'node:util';
 import { errorMessage } from '../base/error.ts';
 import { writeFileAtomically } from '../base/io/atomic-file.ts';
 import { BUILD_INFO, FULL_VERSION } from '../base/io/build-info.ts';
+import { downloadFile } from '../base/io/download.ts';
+import { describeError } from '../base/io/http-request.ts';
 import { builtProgram, packageRoot } from '../base/io/package-root.ts';
 import { readBounded } from '../base/io/read-bounded.ts';
 import { readOrEmpty } from '../base/io/read-or-empty.ts';
-import { timeoutSignal } from '../base/io/timeout-signal.ts';
 import { unfinished } from '../cli/error.ts';
 import { LocalEngine, lastLine } from '../cli/local-engine.ts';
 import { cacheDirOf } from './archive-cache.ts';
@@ -72,7 +73,7 @@ async function download(address: string, name: string): Promise<Package> {
     );
   const read = (file: string) =>
     readReleaseFile(address, file).catch((error) => {
-      throw fail(`${address}/${file} cannot be read (${errorMessage(error.cause ?? error)})`);
+      throw fail(`${address}/${file} cannot be read (${describeError(error)})`);
     });
   const listed = findChecksum(await read('SHA256SUMS'), name);
   if (listed === undefined) throw fail(`${address}/SHA256SUMS does not list ${name}`);
@@ -85,10 +86,8 @@ async function download(address: string, name: string): Promise<Package> {
 
 async function readReleaseFile(address: string, name: string): Promise<Buffer> {
   if (!/^https?:/i.test(address)) return readFileSync(join(address, name));
-  const url = `${address}/${encodeURIComponent(name)}`;
-  const { ok, status, body } = await fetch(url, { signal: timeoutSignal(STEP_MS_MAX) });
-  if (!ok || body === null) throw new Error(`status ${status}`);
-  return readBounded(body, PACKAGE_BYTES_MAX);
+  const url = new URL(`${address}/${encodeURIComponent(name)}`);
+  return downloadFile(url, { timeoutMs: STEP_MS_MAX, bytesMax: PACKAGE_BYTES_MAX });
 }
 
 /** A build packs the running program with the binaries that the builder writes. */

@@ -1,14 +1,9 @@
 import t from 'tap';
-import {
-  findProxySetting,
-  isLocalAddress,
-  isLocalName,
-  parseProxy,
-} from '../../src/base/proxy-variables.ts';
+import { findProxy } from '../../src/base/proxy-variables.ts';
 
 const PROXY = 'http://proxy.test:3128';
 const variableFor = (url: string, env: Record<string, string>) =>
-  findProxySetting(new URL(url), env)?.variable;
+  findProxy(new URL(url), env)?.variable;
 
 t.test('each scheme has its variable, in either case', async (t) => {
   for (const [url, env, variable] of [
@@ -41,35 +36,21 @@ t.test('NO_PROXY takes domains, addresses, subnets and ports', async (t) => {
   }
 });
 
-t.test('loopback and the LAN are local', async (t) => {
-  const subnets = ['198.51.100.7/24', '2001:db8:1::7/64'];
-  const local = ['127.0.0.2', '::1', '::ffff:10.0.0.1', '172.16.0.1', '192.168.1.1', '100.64.0.1'];
-  local.push('fd00::1', 'fe80::1%eth0', '198.51.100.9', '2001:db8:1::9');
-  const all = [...local, '172.32.0.1', '198.51.101.9', '2001:db8:2::9'];
-  t.strictSame(
-    all.filter((address) => isLocalAddress(address, subnets)),
-    local,
-  );
-  const names = [
-    'localhost',
-    'nas',
-    'a.localhost',
-    'a.local',
-    'a.lan',
-    'a.internal',
-    'a.home.arpa',
-  ];
-  t.strictSame([...names, 'a.test', 'a.milan', 'local.test'].filter(isLocalName), names);
+t.test('loopback is direct, but the LAN needs an entry', async (t) => {
+  const loopback = ['localhost', '127.0.0.2', '[::1]', '[::ffff:127.0.0.1]'];
+  const all = [...loopback, '192.168.1.1', '[fd00::1]', 'nas', 'nas.lan', 'localhost.a.test'];
+  const isDirect = (host: string) => !variableFor(`https://${host}`, { HTTPS_PROXY: PROXY });
+  t.strictSame(all.filter(isDirect), loopback);
 });
 
 t.test('a proxy has an optional scheme, port and login', async (t) => {
-  const parse = (value: string) => parseProxy({ variable: 'V', value });
-  const plain = { variable: 'V', isSecure: false, host: 'proxy.test', port: 3128, headers: {} };
-  for (const value of [PROXY, `${PROXY}/`, 'proxy.test:3128']) t.strictSame(parse(value), plain);
-  t.has(parse('https://[::1]'), { isSecure: true, host: '::1', port: 443 });
-  t.has(parse('ann:p%40ss@proxy.test'), {
-    port: 80,
-    headers: { 'proxy-authorization': `Basic ${btoa('ann:p@ss')}` },
+  const parse = (HTTP_PROXY: string) => findProxy(new URL('http://a.test'), { HTTP_PROXY });
+  for (const value of [PROXY, `${PROXY}/`, 'proxy.test:3128', 'HTTP://Proxy.test:3128'])
+    t.strictSame(parse(value), { variable: 'HTTP_PROXY', url: PROXY });
+  t.has(parse('https://[::1]'), { url: 'https://[::1]:443' });
+  t.has(parse('ann:p%40s s@proxy.test'), {
+    url: 'http://ann:p%40s%20s@proxy.test:80',
+    login: 'ann:p@s s',
   });
   for (const value of [
     'ftp://ann:secret@a',
@@ -80,6 +61,6 @@ t.test('a proxy has an optional scheme, port and login', async (t) => {
   ])
     t.throws(() => parse(value), {
       message:
-        /^the proxy in V is not a valid http:\/\/ or https:\/\/ URL: percent-encode special characters in a password$/,
+        /^the proxy in HTTP_PROXY is not a valid http:\/\/ or https:\/\/ URL: percent-encode special characters in a password$/,
     });
 });

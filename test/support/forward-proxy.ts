@@ -9,11 +9,11 @@ const VARIABLES = ['HTTPS_PROXY', 'HTTP_PROXY', 'NO_PROXY'].flatMap((one) => [
   one.toLowerCase(),
 ]);
 
-/** Gives the test's process only these proxy variables until the test ends. Forcing the proxy keeps requests on loopback. */
+/** Gives the test's process only these proxy variables until the test ends. */
 export function setProxyVariables(t: Test, values: Readonly<Record<string, string>>): void {
   const { env } = process;
   const others = Object.entries(env).filter(([name]) => !VARIABLES.includes(name));
-  process.env = { ...Object.fromEntries(others), SHOAL_FORCE_PROXY: '1', ...values };
+  process.env = { ...Object.fromEntries(others), ...values };
   t.teardown(() => {
     process.env = env;
   });

@@ -128,7 +128,7 @@ t.test('a delivery ends whatever the receiver does, and its error has no URL', a
     [await send(({ socket }) => socket.end(url)), /HPE_/],
     [await send(({ socket }) => socket.destroy()), /ECONNRESET/],
     [await send(() => {}, url.replace('http', 'https')), /EPROTO|SSL/],
-    [await send(() => stop.abort()), /no response/],
+    [await send(() => stop.abort()), /was cancelled/],
   ] as const;
   for (const [{ error }, expected] of failures) {
     t.match(error, expected);

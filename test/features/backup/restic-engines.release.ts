@@ -113,7 +113,7 @@ for (const kind of ['docker', 'podman'] as const)
     const stop = new AbortController();
     const proxy = 'http://me:hunter2@203.0.113.2:3128';
     const { env } = process;
-    process.env = { PATH: env['PATH'], https_proxy: proxy, SHOAL_FORCE_PROXY: '1' };
+    process.env = { PATH: env['PATH'], https_proxy: proxy };
     const s3 = { accessKeyId: 'id', secretAccessKey: 'secret' };
     const access = { repository: 's3:203.0.113.1/b', password: 'password', image: IMAGE, s3 };
     const probing = t.rejects(

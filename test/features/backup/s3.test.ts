@@ -4,8 +4,9 @@ import { createServer, type IncomingMessage, STATUS_CODES } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { parseProxy } from '../../../src/base/proxy-variables.ts';
+import { findProxy } from '../../../src/base/proxy-variables.ts';
 import { describeProxy, findEndpoint } from '../../../src/features/backup/core/restic-proxy.ts';
+import { setProxyVariables } from '../../support/forward-proxy.ts';
 import { skipUnless } from '../../support/prerequisites.ts';
 import { TOOLS_CACHE } from '../../support/tools.ts';
 import { options, RESTIC, setUp } from './support/repository.ts';
@@ -34,16 +35,6 @@ async function serve(t: Test, respond: (request: IncomingMessage) => readonly [n
 const REMOTE = '203.0.113.1';
 const LOGIN = "me:it's p@ss";
 const TOKEN = Buffer.from(LOGIN).toString('base64');
-const PROXY_VARIABLES = ['HTTPS_PROXY', 'HTTP_PROXY', 'NO_PROXY'];
-
-function setProxyVariables(t: Test, variables: Record<string, string>): void {
-  const original = process.env;
-  const others = Object.entries(original).filter(
-    ([name]) => !PROXY_VARIABLES.includes(name.toUpperCase()),
-  );
-  process.env = { ...Object.fromEntries(others), SHOAL_FORCE_PROXY: '1', ...variables };
-  t.teardown(() => void Object.assign(process, { env: original }));
-}
 
 for (const [name, restic] of [
   ["the host's restic", RESTIC],
@@ -105,7 +96,7 @@ t.test(
       'NO_PROXY=203.0.113.2',
       'no_proxy=203.0.113.2',
     ]);
-    for (const direct of [path, 's3:203.0.113.2/b', 's3:10.0.0.5:9000/b', `s3:http://${REMOTE}/b`])
+    for (const direct of [path, 's3:203.0.113.2/b', 's3:127.0.0.1:9000/b', `s3:http://${REMOTE}/b`])
       t.strictSame(await listProxyLines(direct), [], direct);
   },
 );
@@ -123,7 +114,7 @@ t.test('the endpoint has the scheme that restic uses', async (t) => {
 
 t.test("the proxy's URL is encoded for restic, and its login is a secret", async (t) => {
   const describe = (value: string, env = {}) =>
-    describeProxy(parseProxy({ variable: 'X', value }), env);
+    describeProxy(findProxy(new URL('https://s3.test'), { HTTPS_PROXY: value })!, env);
   const plain = describe('https://[2001:db8::1]', { NO_PROXY: 'a', no_proxy: 'b' });
   t.has(plain.variables, {
     HTTPS_PROXY: 'https://[2001:db8::1]:443',

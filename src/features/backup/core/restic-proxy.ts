@@ -16,24 +16,21 @@ export function findEndpoint(repository: string): URL | undefined {
   return URL.canParse(text) ? new URL(text) : undefined;
 }
 
-/**
- * Encodes the URL anew, because Go silently connects directly if its stricter parser rejects one.
- *
- * @param env The agent's environment. restic needs `NO_PROXY` too, because it may address a bucket by its own host name.
- */
+/** @param env The agent's environment. restic needs `NO_PROXY` too, because it may address a bucket by its own host name. */
 export function describeProxy(
-  { isSecure, host, port, headers }: HttpProxy,
+  { url, login }: HttpProxy,
   env: Readonly<Record<string, string | undefined>>,
 ): ResticProxy {
-  const token = headers['proxy-authorization']?.replace('Basic ', '');
-  const login = Buffer.from(token ?? '', 'base64').toString();
-  const encoded = encodeURIComponent(login).replace('%3A', ':');
-  const address = `${host.includes(':') ? `[${host}]` : host}:${port}`;
-  const url = `${isSecure ? 'https' : 'http'}://${token ? `${encoded}@` : ''}${address}`;
   const direct = env['NO_PROXY'] || env['no_proxy'] || '';
   return {
     // Go falls back to lower case only for an empty value, and an image or an engine may have set that.
     variables: { HTTPS_PROXY: url, HTTP_PROXY: url, NO_PROXY: direct, no_proxy: direct },
-    secrets: token ? [token, login, encoded] : [],
+    secrets: login
+      ? [
+          Buffer.from(login).toString('base64'),
+          login,
+          encodeURIComponent(login).replace('%3A', ':'),
+        ]
+      : [],
   };
 }

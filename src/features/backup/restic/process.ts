@@ -1,4 +1,5 @@
 /** Runs one restic command on this node. */
+
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createReadStream } from 'node:fs';
@@ -8,9 +9,9 @@ import { text as readText } from 'node:stream/consumers';
 import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
 import { formatSpan } from '../../../base/duration.ts';
 import { onAbort, withTimeLimit } from '../../../base/io/abort-with.ts';
-import { findProxy } from '../../../base/io/outbound-proxy.ts';
 import { readBounded } from '../../../base/io/read-bounded.ts';
 import { untilAborted } from '../../../base/io/until-aborted.ts';
+import { findProxy } from '../../../base/proxy-variables.ts';
 import { parseLocation, type RepositoryAccess } from '../../../model/backup/settings.ts';
 import { isHostImage } from '../../../model/host-image.ts';
 import { OperationError } from '../../../model/operation-outcome.ts';
@@ -127,10 +128,10 @@ async function chooseLauncher(
   return (launch, limit) => runContainer(engine, local, launch, limit);
 }
 
-/** Decides as for the agent's own requests, so a repository on the LAN stays direct. */
-async function chooseProxy({ repository }: RepositoryAccess) {
+/** Decides as for the agent's own requests. */
+function chooseProxy({ repository }: RepositoryAccess) {
   const endpoint = findEndpoint(repository);
-  const proxy = endpoint && (await findProxy(endpoint));
+  const proxy = endpoint && findProxy(endpoint, process.env);
   return proxy ? describeProxy(proxy, process.env) : NO_RESTIC_PROXY;
 }
 
@@ -164,7 +165,7 @@ export async function runRestic(
 ): Promise<Buffer> {
   signal.throwIfAborted();
   const launch = await chooseLauncher(host, access, signal);
-  const proxy = await chooseProxy(access);
+  const proxy = chooseProxy(access);
   const { args, timeoutMs, directory, outputBytesMax, newPassword, other, views = [] } = command;
   const { privileges = 'repository', input, onOutput, onErrorLine = () => {} } = command;
   const [name = ''] = args;

@@ -1,12 +1,13 @@
 import { closeSync, constants, lstatSync, openSync } from 'node:fs';
-import { fetchText } from '../../../base/io/fetch-text.ts';
+import { asText, sendRequest } from '../../../base/io/http-request.ts';
 import { parseJson } from '../../../base/json.ts';
 import { listeningPorts, preferNewerListener } from '../../../dataplane/io/index.ts';
 import { PROXY_PORTS } from '../../../model/https/http-routes.ts';
 
 /** asm-generic/fcntl.h has this value. */
 const O_PATH = 0o10000000;
-const LIMITS = { timeoutMs: 30_000, bytesMax: 65_536, keepsStart: true };
+const TIMEOUT_MS = 30_000;
+const readResponse = asText(65_536, { keepsStart: true });
 const ERROR_CHARS_MAX = 300;
 
 export type LoadResult =
@@ -21,8 +22,14 @@ export async function loadCaddyConfig(socketPath: string, config: string): Promi
     // The task may write to the socket's folder, and a link there could lead to any socket of the host.
     fd = openSync(socketPath, O_PATH | constants.O_NOFOLLOW);
     const headers = { 'content-type': 'application/json' };
-    const request = { socketPath: `/proc/self/fd/${fd}`, method: 'POST', headers };
-    const { status, text } = await fetchText('http://localhost/load', request, LIMITS, config);
+    const request = {
+      socketPath: `/proc/self/fd/${fd}`,
+      method: 'POST',
+      headers,
+      body: config,
+      timeoutMs: TIMEOUT_MS,
+    };
+    const { status, text } = await sendRequest('http://localhost/load', request, readResponse);
     if (status === 200) return { kind: 'loaded' };
     const { error = text } = (parseJson(text) ?? {}) as { error?: unknown };
     // The end of Caddy's chain of errors is the cause.

@@ -1,19 +1,23 @@
 /** This file reads manifests and blobs from a registry (OCI Distribution Specification, and Docker's token authentication). */
+
 import { lookup } from 'node:dns/promises';
 import { readdir, readFile } from 'node:fs/promises';
 import type { IncomingHttpHeaders } from 'node:http';
-import type { RequestOptions } from 'node:https';
 import { join } from 'node:path';
 import { rootCertificates } from 'node:tls';
 import ipaddr from 'ipaddr.js';
 import * as z from 'zod';
 import { onAbort } from '../../../base/io/abort-with.ts';
-import { describeError, type FetchedText, fetchText } from '../../../base/io/fetch-text.ts';
-import { openResponse } from '../../../base/io/open-response.ts';
-import { routeRequest } from '../../../base/io/outbound-proxy.ts';
+import {
+  asText,
+  describeError,
+  type HttpRequest,
+  sendRequest,
+  type TextResponse,
+} from '../../../base/io/http-request.ts';
 import { watchPauses } from '../../../base/io/watch-pauses.ts';
 import { parseJson } from '../../../base/json.ts';
-import { findProxySetting, parseProxy } from '../../../base/proxy-variables.ts';
+import { findProxy } from '../../../base/proxy-variables.ts';
 import { splitRegistry } from '../../../model/image-name.ts';
 import { type Login, parseLogin } from '../../../model/registry-login.ts';
 import { type ImageDistribution, imageParts, type RegistryConfig } from '../../../runtime/index.ts';
@@ -31,7 +35,7 @@ const HUB_API = 'registry-1.docker.io';
 const CERTS_FOLDERS = ['/etc/docker/certs.d', '/etc/containers/certs.d'];
 /** An engine trusts the system's roots, but Node.js only its own. */
 const SYSTEM_ROOTS = ['/etc/ssl/certs/ca-certificates.crt', '/etc/pki/tls/certs/ca-bundle.crt'];
-const LIMITS = { timeoutMs: 10_000, bytesMax: CHAIN_BYTES_MAX };
+const TIMEOUT_MS = 10_000;
 const REDIRECTS_MAX = 4;
 const ACCEPT = [
   'application/vnd.oci.image.index.v1+json',
@@ -71,12 +75,11 @@ interface Reply {
 /** Sends one request, and follows no redirect. */
 type Transport<Result extends Reply> = (
   url: URL,
-  options: RequestOptions,
-  body: string | undefined,
+  request: Omit<HttpRequest, 'timeoutMs'>,
 ) => Promise<Result>;
 
-const readText: Transport<FetchedText> = (url, options, body) =>
-  fetchText(url.href, options, LIMITS, body);
+const readText: Transport<TextResponse> = (url, request) =>
+  sendRequest(url, { ...request, timeoutMs: TIMEOUT_MS }, asText(CHAIN_BYTES_MAX));
 
 /** An image in one registry or mirror. */
 export interface Repository extends Pick<Registry, 'openBlob'> {
@@ -180,7 +183,7 @@ class Registry {
   }
 
   /** @param reference A tag, or a digest, which the text must have. */
-  async read(kind: 'manifests' | 'blobs', reference: string): Promise<FetchedText> {
+  async read(kind: 'manifests' | 'blobs', reference: string): Promise<TextResponse> {
     const reply = await this.#get(`${kind}/${reference}`, readText);
     if (reply.status !== 200) throw new Error(`it answers with status ${reply.status}`);
     if (!reference.includes(':') || digestOfText(reply.text) === reference) return reply;
@@ -195,8 +198,8 @@ class Registry {
   async openBlob(digest: string, offset: number, idleMsMax: number, signal: AbortSignal) {
     const { status, headers, response } = await this.#get(
       `blobs/${digest}`,
-      async (url, options) => {
-        const response = await openResponse(url, options, idleMsMax);
+      async (url, request) => {
+        const response = await sendRequest(url, { ...request, timeoutMs: idleMsMax }, (one) => one);
         const { statusCode: status = 0, headers } = response;
         if (status >= 300) response.destroy();
         else onAbort(signal, () => response.destroy());
@@ -296,10 +299,8 @@ class Registry {
         ...(body && { 'content-type': 'application/x-www-form-urlencoded' }),
       };
       const tls = { ca, rejectUnauthorized: isSecure, ...(isOwn && client) };
-      const options = { method: body ? 'POST' : 'GET', headers, signal, ...tls };
-      const setting = isLoopback(url) ? undefined : findProxySetting(url, proxies);
-      const routed = await routeRequest(url, options, setting && parseProxy(setting));
-      const reply = await transport(url, routed, body);
+      const options = { method: body ? 'POST' : 'GET', headers, body, signal, ...tls };
+      const reply = await transport(url, { ...options, proxy: findProxy(url, proxies) });
       const { location } = reply.headers;
       if (Math.floor(reply.status / 100) !== 3 || !location) return { ...reply, hasLeftOrigin };
       url = new URL(location, url);
@@ -307,9 +308,6 @@ class Registry {
     throw new Error('it redirects too often');
   }
 }
-
-/** Engines never use a proxy for these. */
-const isLoopback = ({ hostname }: URL) => /^(?:localhost|127\.[\d.]+|\[::1\])$/.test(hostname);
 
 /** An engine knows an insecure registry by its name, or by a subnet that has one of its addresses. */
 async function isInsecure(host: string, config: RegistryConfig): Promise<boolean> {

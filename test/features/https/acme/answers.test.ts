@@ -9,7 +9,7 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import dns from 'dns-packet';
 import t from 'tap';
-import { fetchText } from '../../../../src/base/io/fetch-text.ts';
+import { asText, sendRequest } from '../../../../src/base/io/http-request.ts';
 import { evaluateProbes } from '../../../../src/features/https/acme/core/check.ts';
 import { readAcmeSettings } from '../../../../src/features/https/acme/core/settings.ts';
 import {
@@ -193,8 +193,8 @@ t.test('a broken issuer gives errors with a reason', { skip }, async (t) => {
   t.equal(posts, cases.length + 7, 'only a bad nonce is repeated');
   onPost = () => {};
   await t.rejects(
-    fetchText(url, { method: 'POST', ca: cert }, { timeoutMs: 50, bytesMax: 1 }),
-    /no answer/,
+    sendRequest(url, { method: 'POST', ca: cert, timeoutMs: 50 }, asText(1)),
+    /no response/,
   );
 
   t.match(readChain(`junk\r\n${cert}${key}`, 'a.test', key), {

@@ -1,10 +1,16 @@
 /** The requests of RFC 8555. The client keeps only a nonce and the directory, and decides nothing about orders. */
+
 import { X509Certificate } from 'node:crypto';
 import type * as z from 'zod';
 import { AgentError } from '../../../../base/error.ts';
-import { describeError, type FetchedText, fetchText } from '../../../../base/io/fetch-text.ts';
-import { findProxy, routeRequest } from '../../../../base/io/outbound-proxy.ts';
+import {
+  asText,
+  describeError,
+  sendRequest,
+  type TextResponse,
+} from '../../../../base/io/http-request.ts';
 import { parseJson } from '../../../../base/json.ts';
+import { findProxy } from '../../../../base/proxy-variables.ts';
 import type {
   AcmeAccount,
   HeldAccount,
@@ -24,9 +30,11 @@ import {
   toReason,
   urlSchema,
 } from '../wire/messages.ts';
-import { jwkOf, signBinding, signRequest } from './keys.ts';
+import { jwkOf } from './keys.ts';
+import { signBinding, signRequest } from './signatures.ts';
 
-const LIMITS = { timeoutMs: 30_000, bytesMax: 262_144 };
+const TIMEOUT_MS = 30_000;
+const RESPONSE_BYTES_MAX = 262_144;
 /** A server may reject any nonce (§6.5). */
 const NONCE_ATTEMPTS = 8;
 /** The reason for a revocation (RFC 5280 §5.3.1). */
@@ -51,10 +59,10 @@ type PolledOrder = Order & { retryAfterMs?: number | undefined };
 /** The simulator has another implementation of the methods that the leader uses. */
 export type Issuer = Omit<AcmeClient, 'revoke'>;
 
-const retryAfterOf = ({ headers }: FetchedText) =>
+const retryAfterOf = ({ headers }: TextResponse) =>
   parseRetryAfter(headers['retry-after'], parseHttpDate(headers.date) ?? Date.now());
 
-function refusalOf(reply: FetchedText): AcmeError {
+function refusalOf(reply: TextResponse): AcmeError {
   const { status, text } = reply;
   const { type, reason = `the issuer answers with status ${status}` } =
     parseProblem(parseJson(text)) ?? {};
@@ -95,7 +103,7 @@ export class AcmeClient {
     const reply = await this.#post({ keyPem }, url, {
       termsOfServiceAgreed: true,
       ...(this.#settings.email !== undefined && this.#contact()),
-      ...(binding && { externalAccountBinding: signBinding(binding, keyPem, url) }),
+      ...(binding && { externalAccountBinding: await signBinding(binding, keyPem, url) }),
     });
     return expect(urlSchema, reply.headers.location, 'account');
   }
@@ -168,11 +176,11 @@ export class AcmeClient {
     { keyPem, registration }: Pick<AcmeAccount, 'keyPem' | 'registration'>,
     url: string,
     payload?: object,
-  ): Promise<FetchedText> {
+  ): Promise<TextResponse> {
     const signer = registration ? { kid: registration.url } : { jwk: jwkOf(keyPem) };
     for (let attempt = 1; ; attempt++) {
       const header = { ...signer, nonce: await this.#takeNonce(), url };
-      const reply = await this.#send('POST', url, signRequest(keyPem, header, payload));
+      const reply = await this.#send('POST', url, await signRequest(keyPem, header, payload));
       if (reply.status >= 200 && reply.status < 300) return reply;
       const refusal = refusalOf(reply);
       if (refusal.detail.type !== 'badNonce') throw refusal;
@@ -194,17 +202,20 @@ export class AcmeClient {
     });
   }
 
-  async #send(method: 'GET' | 'HEAD' | 'POST', url: string, body?: string): Promise<FetchedText> {
+  async #send(method: 'GET' | 'HEAD' | 'POST', url: string, body?: string): Promise<TextResponse> {
     const headers = {
       'User-Agent': 'shoal',
       'Accept-Language': 'en',
       ...(body !== undefined && { 'Content-Type': 'application/jose+json' }),
     };
-    const options = { method, headers, ca: this.#settings.rootPem, signal: this.#signal };
+    const options = { method, headers, body, ca: this.#settings.rootPem, signal: this.#signal };
     const send = async () => {
-      const target = new URL(url);
-      const routed = await routeRequest(target, options, await findProxy(target));
-      return fetchText(url, routed, LIMITS, body);
+      const proxy = findProxy(new URL(url), process.env);
+      return sendRequest(
+        url,
+        { ...options, proxy, timeoutMs: TIMEOUT_MS },
+        asText(RESPONSE_BYTES_MAX),
+      );
     };
     const reply = await send().catch((error: unknown) => {
       this.#signal.throwIfAborted();

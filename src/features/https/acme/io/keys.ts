@@ -1,15 +1,12 @@
-/** Keys and signatures of ACME. All keys are ECDSA on P-256, which every issuer must accept (RFC 8555 §6.2). */
+/** Keys and chains of ACME. All keys are ECDSA on P-256, which every issuer must accept (RFC 8555 §6.2). */
 import {
   createHash,
-  createHmac,
   createPrivateKey,
   createPublicKey,
   generateKeyPairSync,
-  sign,
   X509Certificate,
 } from 'node:crypto';
 import { pemBlocks } from '../../../../control/wire/pem.ts';
-import type { AcmeSettings } from '../core/settings.ts';
 
 /** A row of the store has room for this. Chains of public issuers have 3 to 6 kB. */
 const CHAIN_CHARS_MAX = 32_768;
@@ -19,8 +16,6 @@ export interface Chain {
   readonly notBeforeMs: number;
   readonly notAfterMs: number;
 }
-
-const encode = (value: unknown) => Buffer.from(JSON.stringify(value)).toString('base64url');
 
 /** The members are in the order in which RFC 7638 §3.2 hashes them. */
 export function jwkOf(keyPem: string): object {
@@ -38,28 +33,6 @@ export function generateKey(): { readonly keyPem: string; readonly thumbprint: s
     .update(JSON.stringify(jwkOf(keyPem)))
     .digest('base64url');
   return { keyPem, thumbprint };
-}
-
-/** Without a payload the request is a POST-as-GET (RFC 8555 §6.3). */
-export function signRequest(keyPem: string, header: object, payload: object | undefined): string {
-  const jws = {
-    protected: encode({ alg: 'ES256', ...header }),
-    payload: payload ? encode(payload) : '',
-  };
-  const input = Buffer.from(`${jws.protected}.${jws.payload}`);
-  const signature = sign('sha256', input, { key: keyPem, dsaEncoding: 'ieee-p1363' });
-  return JSON.stringify({ ...jws, signature: signature.toString('base64url') });
-}
-
-/** Returns the external account binding of RFC 8555 §7.3.4. */
-export function signBinding(
-  { id, key }: NonNullable<AcmeSettings['binding']>,
-  keyPem: string,
-  url: string,
-): object {
-  const jws = { protected: encode({ alg: 'HS256', kid: id, url }), payload: encode(jwkOf(keyPem)) };
-  const mac = createHmac('sha256', Buffer.from(key, 'base64url'));
-  return { ...jws, signature: mac.update(`${jws.protected}.${jws.payload}`).digest('base64url') };
 }
 
 /** Returns the chain, or why a proxy could not serve it. One such chain would make Caddy refuse its whole configuration. */

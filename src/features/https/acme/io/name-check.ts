@@ -1,10 +1,11 @@
 /** Does what the issuer will do, at no cost to a rate limit: resolves a name, and asks each address for a challenge. */
+
 import { randomBytes } from 'node:crypto';
 import { Resolver } from 'node:dns/promises';
 import ipaddr from 'ipaddr.js';
 import { attempt } from '../../../../base/attempt.ts';
 import { formatHostPort } from '../../../../base/host-port.ts';
-import { describeError, fetchText } from '../../../../base/io/fetch-text.ts';
+import { asText, describeError, sendRequest } from '../../../../base/io/http-request.ts';
 import { evaluateProbes, type NameCheckResult, type NameProbe } from '../core/check.ts';
 
 export interface CheckOptions {
@@ -17,7 +18,8 @@ export interface CheckOptions {
   readonly signal: AbortSignal;
 }
 
-const LIMITS = { timeoutMs: 3_000, bytesMax: 1_024 };
+const TIMEOUT_MS = 3_000;
+const RESPONSE_BYTES_MAX = 1_024;
 const ADDRESSES_PER_FAMILY_MAX = 8;
 const REDIRECT_STATUSES = new Set([301, 302, 303, 307, 308]);
 const NO_RECORD = new Set(['ENOTFOUND', 'ENODATA']);
@@ -49,9 +51,19 @@ async function probe(name: string, address: string, options: CheckOptions): Prom
   const token = randomBytes(32).toString('base64url');
   const path = `/.well-known/acme-challenge/${token}`;
   // An issuer verifies no certificate here either, because it may have expired.
-  const request = { headers: { Host: name }, servername: name, rejectUnauthorized: false, signal };
+  const request = {
+    headers: { Host: name },
+    servername: name,
+    rejectUnauthorized: false,
+    signal,
+    timeoutMs: TIMEOUT_MS,
+  };
   const ask = (scheme: string) =>
-    fetchText(`${scheme}://${formatHostPort({ address, port })}${path}`, request, LIMITS);
+    sendRequest(
+      `${scheme}://${formatHostPort({ address, port })}${path}`,
+      request,
+      asText(RESPONSE_BYTES_MAX),
+    );
   try {
     let answer = await ask('http');
     // A CDN may redirect to HTTPS (RFC 8555 §8.3). No redirect makes the leader ask another address or path.
