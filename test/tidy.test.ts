@@ -56,6 +56,8 @@ const HOSTS: Partial<Record<string, string>> = {
 const isExtension = (path: string) =>
   /^src\/(bench|faults|features|gameday|health|lab|setup)\//.test(path);
 
+const knowsReleases = (path: string) => /^src\/(migrate|previous)\//.test(path);
+
 function locationOf(path: string): Location {
   const inside = path.replace(/^src\//, '');
   if (isExtension(path)) {
@@ -185,10 +187,11 @@ t.test('modules import only allowed layers', async (t) => {
         continue;
       }
       // The tests below say who may import a feature or tool.
-      if (isExtension(target)) continue;
-      const isAllowed = isExtension(path)
-        ? extensionMayImport(path, locationOf(target))
-        : mayImport(location, locationOf(target));
+      if (isExtension(target) || knowsReleases(target)) continue;
+      const isAllowed =
+        isExtension(path) || knowsReleases(path)
+          ? extensionMayImport(path, locationOf(target))
+          : mayImport(location, locationOf(target));
       if (!isAllowed) t.fail(`${path} must not import ${target}`);
     }
   }

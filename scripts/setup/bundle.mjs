@@ -154,6 +154,12 @@ const BUILDS = [
     ...FOR_NODE,
     entryPoints: [...PLAIN_PROGRAMS.map(entryOf), { in: `${LAB_API}/index.ts`, out: 'lab/index' }],
   },
+  {
+    ...FOR_NODE,
+    entryPoints: ['src/migrate/frozen/store-0.9.cjs'],
+    format: 'cjs',
+    outExtension: { '.js': '.cjs' },
+  },
   // Reports and the status page embed these two files.
   {
     entryPoints: ['page.tsx', 'page.css'].map((name) => join('src/health/page/browser', name)),
@@ -164,7 +170,7 @@ const BUILDS = [
 
 export const hashProgramSources = () =>
   stampOf([
-    ...filesUnder(join(root, 'src'), /\.(tsx?|css)$/),
+    ...filesUnder(join(root, 'src'), /\.(tsx?|css|cjs)$/),
     NOISE_SHIM,
     ...['scripts/setup/bundle.mjs', 'tsconfig.json', 'package-lock.json'].map((name) =>
       join(root, name),

@@ -1,49 +1,77 @@
+/** The logs of every release open: the frozen store gives their recorded results, and the migration keeps them. */
+import { createHash } from 'node:crypto';
 import t from 'tap';
-import { levelRefusal } from '../../src/control/store/core/level.ts';
-import { StoreMachine } from '../../src/control/store/core/machine.ts';
-import { State } from '../../src/control/store/core/state.ts';
-import { SUPPORTED_LEVEL } from '../../src/model/feature-level.ts';
-import { bodies } from '../control/store/core/commands.ts';
-import { play, readLogs } from './golden-log.ts';
+import { decodeImage } from '../../src/control/store/index.ts';
+import { LAST_LEVEL } from '../../src/migrate/frozen-store.ts';
+import { MIGRATE_ENTRY, MigratingStore } from '../../src/migrate/store.ts';
+import { convertRows, convertSnapshot } from '../../src/migrate/store-snapshot.ts';
+import { bytesOf, LocalStore } from '../control/store/core/local-store.ts';
+import { encodeCommand, type GoldenLog, readLogs } from './golden-log.ts';
 
-// If this fails, do not record the logs again: apply the new rule only from a new feature level on.
-for (let level = 1; level <= SUPPORTED_LEVEL; level++)
-  t.test(`commands of level ${level} give their recorded results`, async (t) => {
-    for (const golden of readLogs(level)) {
-      const { steps, snapshot } = play(StoreMachine, () =>
-        golden.steps.map(({ command }) => command),
+const hashOf = (data: Buffer) => createHash('sha256').update(data).digest('hex').slice(0, 8);
+
+function replay({ steps }: GoldenLog, restartAt = -1) {
+  let store = new MigratingStore({ onFatal: t.error });
+  for (const [position, { command }] of steps.entries()) {
+    if (position === restartAt) {
+      const snapshot = bytesOf(store);
+      store = new MigratingStore({ onFatal: t.error });
+      store.restore(snapshot);
+    }
+    store.apply({ index: position + 1, term: 1, data: encodeCommand(`${position + 1}`, command) });
+  }
+  return store;
+}
+
+function migrate(store: MigratingStore): Buffer {
+  store.apply({ index: 0, term: 2, data: MIGRATE_ENTRY });
+  return bytesOf(store);
+}
+
+const keysOf = (snapshot: Uint8Array) =>
+  Object.entries(decodeImage(snapshot).state.rows).flatMap(([table, rows]) =>
+    rows.map(([key]) => `${table} ${key}`),
+  );
+const sortedLines = (snapshot: Uint8Array) =>
+  Buffer.from(snapshot).toString().split('\n').sort().join('\n');
+const rowsOf = ({ rows }: ReturnType<typeof convertRows>) =>
+  Object.entries(rows)
+    .flatMap(([table, all]) => all.map((row) => JSON.stringify([table, row])))
+    .sort()
+    .join('\n');
+
+for (let level = 1; level <= LAST_LEVEL; level++)
+  t.test(`logs of level ${level}`, async (t) => {
+    for (const [position, golden] of readLogs(level).entries()) {
+      const store = replay(golden);
+      const old = bytesOf(store);
+      t.equal(hashOf(old), golden.snapshot, 'the frozen store has the recorded snapshot');
+      t.ok(
+        rowsOf(store.state.snapshot()) === rowsOf(convertRows(decodeImage(old).state)),
+        'the live tables mirror it',
       );
-      const first = steps.findIndex(({ result }, i) => result !== golden.steps[i]?.result);
-      t.strictSame(steps[first], golden.steps[first], `${steps.length} commands`);
-      t.equal(snapshot, golden.snapshot, 'snapshot');
+
+      const migrated = migrate(store);
+      t.equal(store.format, 'current');
+      t.ok(migrated.equals(convertSnapshot(old)), 'a snapshot file converts to the same');
+      t.ok(new Set(keysOf(migrated)).isSupersetOf(new Set(keysOf(old))), 'no row is lost');
+      if (position > 0) continue;
+      const restarted = migrate(replay(golden, golden.steps.length >> 1));
+      t.ok(
+        sortedLines(restarted) === sortedLines(migrated),
+        'so does a manager that started from a snapshot',
+      );
+
+      store.apply({ index: 0, term: 2, data: encodeCommand('late', golden.steps.at(-1)!.command) });
+      t.ok(migrate(store).equals(migrated), 'later commands and a second migration change nothing');
     }
   });
 
-t.test('level 1 allows exactly the commands that 0.1 applied', async (t) => {
-  const applied = readLogs(1).flatMap(({ steps }) =>
-    steps.filter(({ result }) => result.startsWith('changed')),
-  );
-  const allowed = Object.keys(bodies).filter(
-    (kind) => kind !== 'cluster_level' && !levelRefusal(new State(), { kind } as never),
-  );
-  t.strictSame(
-    [...new Set(applied.map(({ command }) => command.kind))].sort(),
-    [...allowed, 'transaction'].sort(),
-  );
-});
-
-t.test('each command changes rows in a log', async (t) => {
-  const levels = Array.from({ length: SUPPORTED_LEVEL }, (_, i) => i + 1);
-  const steps = levels.flatMap(readLogs).flatMap((log) => log.steps);
-  const applied = new Set<string>(
-    steps.filter(({ result }) => result.startsWith('changed')).map(({ command }) => command.kind),
-  );
-  t.strictSame(
-    Object.keys(bodies)
-      .filter((kind) => !applied.has(kind))
-      .sort(),
-    // These have no rows.
-    ['request_record', 'state_check'],
-    'record the newest level again; if random commands miss the rule, add a scene to record-logs.ts',
-  );
+t.test("today's log carries the changes of all these commands to a follower", async (t) => {
+  for (const { steps } of readLogs(LAST_LEVEL)) {
+    const store = new LocalStore();
+    for (const [position, { command }] of steps.entries()) store.give([`${position}`, command]);
+    t.ok(store.machine.state.version > steps.length / 10);
+    t.ok(bytesOf(store.machine).equals(bytesOf(store.leader)));
+  }
 });

@@ -12,15 +12,23 @@ export interface ManagerConnectionOptions {
   /** Rejects if the certificate at `remote` is another node's. */
   readonly nodeId?: NodeId;
   readonly alpn: string;
+  readonly fallbackAlpn?: string | undefined;
   readonly credentials: TlsCredentials;
   readonly signal: AbortSignal;
 }
 
 /** A TLS connection from one manager to another. Rejects with the cause. */
 export async function connectManager(options: ManagerConnectionOptions): Promise<TLSSocket> {
-  const { remote, nodeId, alpn, credentials, signal } = options;
+  const { remote, nodeId, alpn, fallbackAlpn, credentials, signal } = options;
   const timeoutMs = CONNECT_MS_MAX;
-  const socket = await connectTls({ remote, alpn, ...credentials, timeoutMs, signal });
+  const socket = await connectTls({
+    remote,
+    alpn,
+    fallbackAlpn,
+    ...credentials,
+    timeoutMs,
+    signal,
+  });
   if (nodeId === undefined || readPeerCertificate(socket, credentials.caPem)?.nodeId === nodeId)
     return socket;
   discardStream(socket);

@@ -4,13 +4,16 @@ import * as z from 'zod';
 import { assert } from '../../base/assert.ts';
 import { Emitter } from '../../base/emitter.ts';
 import { formatHostPort, parseHostPort } from '../../base/host-port.ts';
+import { waitUntil } from '../../base/io/wait-until.ts';
 import type { Logger } from '../../base/logger.ts';
-import { SUPPORTED_LEVEL } from '../../model/feature-level.ts';
+import { OLD_RAFT_PROTOCOLS } from '../../migrate/store-migration.ts';
 import type { Actor } from '../../model/history.ts';
 import { currentRequest } from '../../model/io/writing-request.ts';
+import { generationOf, PROTOCOL_VERSION } from '../../model/protocol-version.ts';
 import { invalidRequest, SwarmError } from '../../model/swarm-error.ts';
 import type { ClusterId, ClusterObject, NodeId, NodeObject } from '../../model/swarm-model.ts';
 import type { ClaimKind } from '../../model/trust.ts';
+import { changesPaused, mayForwardToPrevious } from '../../previous/paused-changes.ts';
 import {
   ALPN_FORWARD,
   ForwardClients,
@@ -30,15 +33,12 @@ import {
   trustBundle,
 } from '../identity/index.ts';
 import type { Orchestrator, TrafficReport } from '../orchestrate/index.ts';
-import type { DiskStorage, KeyStore, Member, RaftPurpose } from '../raft/index.ts';
+import type { DiskStorage, KeyStore, Member, RaftId, RaftPurpose } from '../raft/index.ts';
 import {
   type ClusterSecrets,
   type CommandBody,
-  checkManagerLevel,
-  clusterLevel,
   clusterOf,
   isCommand,
-  levelRefusal,
   ONLY_ROW,
   secretsOf,
   type Transaction,
@@ -62,6 +62,13 @@ const PROBE_MS_MAX = 2_000;
 const JOINED_READ_MS_MAX = 10_000;
 /** Time for another manager to hash its state. */
 const HASH_MS_MAX = 10_000;
+/** Time for a new leader to migrate the store, before a change is refused. */
+const MIGRATION_MS_MAX = 3_000;
+
+const RAFT_PROTOCOLS: Readonly<Record<RaftPurpose, string>> = {
+  log: ALPN_RAFT,
+  snapshot: ALPN_RAFT_SNAPSHOT,
+};
 
 export interface ManagerOptions {
   readonly dataDir: string;
@@ -220,7 +227,6 @@ export class ManagerGroup {
       dial: (nodeId, address, signal) => this.#dialForward(nodeId, address, signal),
     });
     const propose = (dedupe: string, command: unknown) => {
-      // An unknown command in the log would stop every manager of this version.
       const proposed = isCommand(command)
         ? replica.propose({ dedupe, command })
         : Promise.reject(unknownCommand());
@@ -267,7 +273,12 @@ export class ManagerGroup {
       certPem,
       caPem,
       log: options.log,
-      protocols: [ALPN_DISPATCH, ALPN_CA, ALPN_RAFT, ALPN_RAFT_SNAPSHOT, ALPN_FORWARD],
+      protocols: [
+        ALPN_DISPATCH,
+        ALPN_CA,
+        ALPN_FORWARD,
+        ...[RAFT_PROTOCOLS, OLD_RAFT_PROTOCOLS].flatMap(Object.values),
+      ],
       onSocket: accept,
     });
     let storage: DiskStorage | undefined;
@@ -281,9 +292,9 @@ export class ManagerGroup {
         raftId: parts.member.raftId,
         storage,
         log: options.log,
-        dial: (nodeId, address, purpose, signal) => {
+        dial: (nodeId, address, purpose, signal, raftId) => {
           if (group === undefined) return Promise.reject(new Error('not open yet'));
-          return group.#dialRaft(nodeId, address, purpose, signal);
+          return group.#dialRaft(nodeId, address, purpose, signal, raftId);
         },
         onFatal: options.onFatal,
         onCheck: (index, state) => void group?.stateChecks.check(index, state),
@@ -357,18 +368,25 @@ export class ManagerGroup {
 
   /** Resolves when the command is committed and applied here. @throws SwarmError */
   propose(body: CommandBody | Transaction, actor?: Actor): Promise<{ readonly id: string }> {
-    // An older leader would not notice a new field.
-    const refusal = levelRefusal(this.replica.state, body);
-    if (refusal !== undefined) return Promise.reject(refusal);
-    const origin = actor && { by: actor.by, actor, proposer: this.replica.id };
-    return this.leader.propose({ ...body, atMs: this.nowMs(), ...origin });
+    return this.#propose(body, actor, actor !== undefined);
   }
 
   /** Proposes in the name of the client whose request is being served. Work of Shoal's own must call `propose`. */
   proposeForCaller(body: CommandBody | Transaction): Promise<{ readonly id: string }> {
     const request = currentRequest();
     if (request !== undefined) request.isRecorded = true;
-    return this.propose(body, request?.actor);
+    return this.#propose(body, request?.actor, true);
+  }
+
+  async #propose(body: CommandBody | Transaction, actor: Actor | undefined, isForCaller: boolean) {
+    const { store, onStatus, id: proposer } = this.replica;
+    const isAllowed = () =>
+      !store.needsMigration ||
+      (store.format === 'previous' && mayForwardToPrevious(body, isForCaller));
+    if (!isAllowed() && !(await waitUntil(isAllowed, onStatus, MIGRATION_MS_MAX)))
+      throw changesPaused();
+    const origin = actor && { by: actor.by, actor, proposer };
+    return await this.leader.propose({ ...body, atMs: this.nowMs(), ...origin });
   }
 
   /** Applies to new connections only. */
@@ -503,7 +521,7 @@ export class ManagerGroup {
     const joining = requestJoin({
       request: {
         raftId: this.member.raftId,
-        featureLevel: SUPPORTED_LEVEL,
+        featureLevel: PROTOCOL_VERSION,
         address: formatHostPort(this.advertised),
       },
       remotes,
@@ -534,7 +552,12 @@ export class ManagerGroup {
     const node = state.row('node', from);
     if (node === undefined || node.spec.role !== 'manager')
       throw invalidRequest('the node does not have the role of manager');
-    checkManagerLevel({ ...request, hostname: node.description.hostname }, clusterLevel(state));
+    if (generationOf(request) !== 'current') {
+      const { hostname } = node.description;
+      throw invalidRequest(
+        `${hostname} runs an older release than the managers: run 'shoal node upgrade ${hostname}'`,
+      );
+    }
     const { raftId, address } = request;
     const context = formatMemberContext({ nodeId: from, address });
     for (const member of raft.status().members)
@@ -587,9 +610,24 @@ export class ManagerGroup {
       const member = this.replica.status.members.find(
         ({ context }) => parseMemberContext(context)?.nodeId === peer.nodeId,
       );
-      const purpose: RaftPurpose = alpnProtocol === ALPN_RAFT ? 'log' : 'snapshot';
-      this.replica.raft.accept(socket, purpose, member?.id);
+      const isSnapshot = [ALPN_RAFT_SNAPSHOT, OLD_RAFT_PROTOCOLS.snapshot].includes(
+        `${alpnProtocol}`,
+      );
+      const purpose = isSnapshot ? 'snapshot' : 'log';
+      if (this.#admits(socket, purpose, member?.id))
+        this.replica.raft.accept(socket, purpose, member?.id);
     }
+  }
+
+  /** Closes a Raft connection with a manager that cannot read this manager's log. */
+  #admits(socket: TLSSocket, purpose: RaftPurpose, raftId: RaftId | undefined): boolean {
+    if (
+      socket.alpnProtocol === RAFT_PROTOCOLS[purpose] ||
+      this.replica.migration.admit(socket, raftId)
+    )
+      return true;
+    discardStream(socket);
+    return false;
   }
 
   /** Raft tries all addresses of a manager, so other connections use the one at which it has succeeded. */
@@ -616,15 +654,18 @@ export class ManagerGroup {
     known: string,
     purpose: RaftPurpose,
     signal: AbortSignal,
+    raftId: RaftId,
   ): Promise<TLSSocket> {
     const addresses = this.addressesOf(nodeId, known);
     const failures = this.#failedDials.get(nodeId) ?? 0;
     const remote = addresses[failures % Math.max(1, addresses.length)];
     if (remote === undefined) throw new Error(`the address of manager ${nodeId} is unknown`);
-    const alpn = purpose === 'log' ? ALPN_RAFT : ALPN_RAFT_SNAPSHOT;
+    const protocols = { alpn: RAFT_PROTOCOLS[purpose], fallbackAlpn: OLD_RAFT_PROTOCOLS[purpose] };
     try {
       const { credentials } = this;
-      const socket = await connectManager({ nodeId, remote, alpn, credentials, signal });
+      const socket = await connectManager({ nodeId, remote, ...protocols, credentials, signal });
+      if (!this.#admits(socket, purpose, raftId))
+        throw new Error('the manager runs an older release');
       this.#dialledAt.set(nodeId, remote);
       return socket;
     } catch (error) {

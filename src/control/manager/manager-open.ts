@@ -2,12 +2,11 @@ import { randomBytes } from 'node:crypto';
 import { formatHostPort } from '../../base/host-port.ts';
 import { newId } from '../../base/io/ids.ts';
 import { waitUntil } from '../../base/io/wait-until.ts';
-import { levelOf } from '../../model/feature-level.ts';
+import { SUPPORTED_LEVEL } from '../../model/feature-level.ts';
 import { DEFAULT_ADDRESS_POOL } from '../../model/surroundings.ts';
 import { invalidRequest } from '../../model/swarm-error.ts';
 import type { ClusterId, ClusterSpec, NetworkId, NodeId } from '../../model/swarm-model.ts';
 import { DEFAULT_CLUSTER_SPEC, DEFAULT_SUBNET_SIZE } from '../../model/swarm-model.ts';
-import { TRUST_LEVEL } from '../../model/trust.ts';
 import {
   type CaState,
   createAuthority,
@@ -140,6 +139,10 @@ export async function openManager(
     // The log is applied in the background; do not serve older state meanwhile.
     const { commitIndex } = group.replica.status;
     await group.replica.waitApplied(commitIndex, AbortSignal.timeout(APPLY_MS_MAX));
+    // The only manager migrates its store as soon as it has elected itself.
+    const { store, current, onStatus } = group.replica;
+    if (current.members.length === 1)
+      await waitUntil(() => !store.needsMigration, onStatus, LEAD_MS_MAX);
     const cluster = group.replica.state.row('cluster', ONLY_ROW);
     if (cluster !== undefined && cluster.id !== o.identity.clusterId)
       throw invalidRequest(`${o.dataDir} has the state of a different swarm: check --data-dir`);
@@ -177,7 +180,7 @@ async function firstCommands(
         dataPathPort: o.dataPathPort ?? DEFAULT_DATA_PATH_PORT,
         joinTokens: { worker: newJoinToken(caPem), manager: newJoinToken(caPem) },
         ...trust,
-        ...(levelOf(o.node.description) >= TRUST_LEVEL && { enforcesTrust: true }),
+        enforcesTrust: true,
       },
       secrets: {
         ca,
@@ -188,7 +191,10 @@ async function firstCommands(
       },
     },
     nodeCreation(node, o.node, advertised.address, trust),
-    { kind: 'cluster_level', level: levelOf(o.node.description) },
+    {
+      kind: 'cluster_level',
+      level: Math.min(o.node.description.featureLevel ?? 1, SUPPORTED_LEVEL),
+    },
     { kind: 'ingress_create', id: newId<NetworkId>() },
     { kind: 'ingress_attach' },
   ];

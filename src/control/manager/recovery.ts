@@ -4,6 +4,8 @@ import { formatHostPort } from '../../base/host-port.ts';
 import { newId } from '../../base/io/ids.ts';
 import { parseJson } from '../../base/json.ts';
 import type { Logger } from '../../base/logger.ts';
+import { MigratingStore } from '../../migrate/store.ts';
+import { convertSnapshot } from '../../migrate/store-snapshot.ts';
 import { ENCRYPTED_SNAPSHOT, ROTATION_ADVICE } from '../../model/snapshot-file.ts';
 import { invalidRequest, SwarmError } from '../../model/swarm-error.ts';
 import type { NodeId } from '../../model/swarm-model.ts';
@@ -15,7 +17,7 @@ import {
   editSnapshot,
   inspectSnapshot,
   ONLY_ROW,
-  StoreMachine,
+  type StoreMachine,
   secretsOf,
 } from '../store/index.ts';
 import { formatMemberContext } from '../wire/member-context.ts';
@@ -76,7 +78,7 @@ export async function salvageSnapshotFile(
   const storage = await openStorage(dataDir, vault, log);
   try {
     const { snapshot, entries, hardState } = storage.restart;
-    const machine = new StoreMachine({ onFatal: () => {} });
+    const machine = new MigratingStore({ onFatal: () => {} });
     const { meta, data } = await readSnapshot(storage, snapshot);
     machine.restore(data);
     for (const entry of entries)
@@ -121,6 +123,7 @@ function encodeSnapshotFile(
 
 export interface SnapshotFile {
   readonly head: SnapshotHead;
+  /** In today's schema, whichever release has written the file. */
   readonly data: Uint8Array;
 }
 
@@ -144,7 +147,7 @@ export function parseSnapshotFile(bytes: Uint8Array): SnapshotFile {
     throw invalidRequest(
       'the snapshot is damaged: checksum mismatch; copy it again, or use another snapshot',
     );
-  return { head, data };
+  return { head, data: convertSnapshot(data) };
 }
 
 /**

@@ -1,15 +1,15 @@
 import type { Duplex } from 'node:stream';
-import { assert } from '../../base/assert.ts';
 import { Emitter } from '../../base/emitter.ts';
 import { newId } from '../../base/io/ids.ts';
 import { waitUntil } from '../../base/io/wait-until.ts';
 import type { Logger } from '../../base/logger.ts';
-import { levelOf, RAFT_REST_LEVEL } from '../../model/feature-level.ts';
+import { MigratingStore } from '../../migrate/store.ts';
+import { StoreMigration } from '../../migrate/store-migration.ts';
 import { RECORD_MESSAGE, toLogFields } from '../../model/history.ts';
-import { SwarmError } from '../../model/swarm-error.ts';
 import type { NodeId } from '../../model/swarm-model.ts';
 import {
   type Member,
+  type RaftId,
   RaftNode,
   type RaftNodeStatus,
   type RaftPurpose,
@@ -17,22 +17,15 @@ import {
   type RaftStorage,
 } from '../raft/index.ts';
 import {
-  type BatchItem,
   type Command,
-  type CommandResult,
-  encodeBatch,
-  levelRefusal,
   ONLY_ROW,
   type ReadonlyState,
   type StateSnapshot,
-  StoreMachine,
+  type StoreChange,
+  type StoreRequest,
 } from '../store/index.ts';
 import { parseMemberContext } from '../wire/member-context.ts';
-
-/** Commands per log entry. */
-const BATCH_COMMANDS_MAX = 256;
-/** JSON characters per log entry, approximately. A larger command gets its own entry. */
-const BATCH_CHARS_MAX = 256 * 1024;
+import { type AppliedCommand, type EntryResult, ProposalQueue } from './proposal-queue.ts';
 
 export interface ReplicaConfig {
   readonly raftId: number;
@@ -44,81 +37,89 @@ export interface ReplicaConfig {
     address: string,
     purpose: RaftPurpose,
     signal: AbortSignal,
+    raftId: RaftId,
   ) => Promise<Duplex>;
   readonly onFatal: (error: Error) => void;
   /** Called with the state at a `state_check`, and the index of its log entry. */
   readonly onCheck?: (index: number, state: StateSnapshot) => void;
 }
 
-export interface AppliedCommand {
-  readonly id: string;
-  readonly ids: readonly string[];
-  /** Index of the log entry. */
-  readonly index: number;
-}
-
-interface Waiting {
-  readonly item: BatchItem<Command>;
-  readonly resolve: (applied: AppliedCommand) => void;
-  readonly reject: (error: unknown) => void;
-}
-
-interface EntryResult {
-  readonly index: number;
-  readonly results: readonly (CommandResult | SwarmError)[];
-}
-
-type Events = Record<'applied' | 'restored', Emitter>;
+type Events = Record<'applied' | 'restored' | 'migrated', Emitter>;
 
 /** This manager's replica of the cluster's state: the store as raft's state machine. */
 export class Replica {
   /** New at each start. A replica logs only the commands that carry its id, and so none at a replay. */
   readonly id: string;
-  readonly store: Omit<StoreMachine, 'apply' | 'applied' | 'restore'>;
+  readonly store: Omit<MigratingStore, 'apply' | 'applied' | 'restore' | 'expect'>;
   readonly raft: RaftNode;
+  readonly migration: StoreMigration;
+  /** Called after each change of `current`. */
   readonly onStatus: RaftNode['onStatus'];
   /** Called after the state was replaced by a snapshot. `watch` listeners receive the differences, too. */
   readonly onRestored: Emitter['on'];
   readonly #applied: Emitter;
-  readonly #waiting: Waiting[] = [];
+  readonly #proposals: ProposalQueue;
   #isClosed = false;
 
-  private constructor(id: string, store: StoreMachine, raft: RaftNode, events: Events) {
+  private constructor(
+    id: string,
+    store: MigratingStore,
+    raft: RaftNode,
+    events: Events,
+    log: Logger,
+  ) {
     this.id = id;
     this.store = store;
     this.raft = raft;
-    this.onStatus = raft.onStatus;
+    this.migration = new StoreMigration(store, raft, log);
+    this.#proposals = new ProposalQueue(store, raft, log);
+    const status = new Emitter<[RaftStatus]>();
+    raft.onStatus(() => status.emit(this.current));
+    events.restored.on(() => queueMicrotask(() => status.emit(this.current)));
+    this.onStatus = status.on;
     this.onRestored = events.restored.on;
     this.#applied = events.applied;
+    events.applied.on(() => {
+      this.migration.check();
+      this.#proposals.wake();
+    });
+    events.migrated.on(() => {
+      log.info({}, 'store migrated');
+      events.restored.emit();
+      // Best effort: without a snapshot, the next start migrates again.
+      raft
+        .snapshot()
+        .catch(
+          (err: unknown) => this.#isClosed || log.warn({ err }, 'snapshot not taken, will retry'),
+        );
+    });
   }
 
   /** @throws RaftError, RaftStorageError or ControlError if the files are damaged or unsupported. */
   static async open(config: ReplicaConfig): Promise<Replica> {
     const { log, onFatal } = config;
     const id = newId<string>().slice(0, 8);
-    const machine = new StoreMachine({
+    const events: Events = {
+      applied: new Emitter(),
+      restored: new Emitter(),
+      migrated: new Emitter(),
+    };
+    const machine = new MigratingStore({
       onFatal,
-      onRecord: (entry, { proposer }) => {
+      onRecord: (entry, proposer) => {
         if (proposer === id) log.info(toLogFields(entry), RECORD_MESSAGE);
       },
       onCheck: (index, state) => config.onCheck?.(index, state),
-      onFault: (error, command) =>
-        log.error(
-          { err: error, command: command.kind },
-          'command failed because of a bug: refused',
-        ),
+      // Deferred until Raft counts the entry as applied.
+      onMigrated: () => queueMicrotask(() => events.migrated.emit()),
     });
-    const events: Events = { applied: new Emitter(), restored: new Emitter() };
     const raft = await RaftNode.open({
       id: config.raftId as Member['id'],
       storage: config.storage,
       snapshotEntries: () => machine.state.row('cluster', ONLY_ROW)?.spec.raft.snapshotInterval,
-      mayRest: () => levelOf(machine.state.row('cluster', ONLY_ROW)) >= RAFT_REST_LEVEL,
+      mayRest: () => !machine.needsMigration,
       machine: {
-        apply: ({ index, data }): EntryResult => ({
-          index,
-          results: machine.apply({ index, data }),
-        }),
+        apply: (entry): EntryResult => ({ index: entry.index, isApplied: machine.apply(entry) }),
         // The applier calls this after a restore too.
         applied: () => {
           machine.applied();
@@ -135,39 +136,38 @@ export class Replica {
         const context = parseMemberContext(member.context);
         if (context === undefined)
           return Promise.reject(new Error(`the address of manager ${member.id} is unknown`));
-        return config.dial(context.nodeId, context.address, purpose, signal);
+        return config.dial(context.nodeId, context.address, purpose, signal, member.id);
       },
       onFatal,
     });
-    return new Replica(id, machine, raft, events);
+    return new Replica(id, machine, raft, events, log);
   }
 
   get state(): ReadonlyState {
     return this.store.state;
   }
 
-  /** Role, leader and members; cheap enough for every command. */
+  /** Role, leader and members; cheap enough for every command. A leader is not ready before the store is migrated. */
   get current(): RaftStatus {
-    return this.raft.current;
+    const { current } = this.raft;
+    return this.store.needsMigration ? { ...current, leaderReady: false } : current;
   }
 
   get status(): RaftNodeStatus {
-    return this.raft.status();
+    return { ...this.raft.status(), ...this.current };
   }
 
   /**
-   * Proposes to the local raft node, which must be the leader. Commands of the same event loop turn share a
-   * log entry.
+   * Decides a command and commits its changes. This manager must be the leader.
    * @throws RaftError as `RaftNode.propose`; SwarmError the store's refusal.
    */
-  propose({ dedupe, command }: BatchItem<Command>): Promise<AppliedCommand> {
-    const item = { dedupe, command: { proposer: this.id, ...command } };
-    const refusal = levelRefusal(this.state, item.command);
-    if (refusal !== undefined) return Promise.reject(refusal);
-    return new Promise((resolve, reject) => {
-      this.#waiting.push({ item, resolve, reject });
-      if (this.#waiting.length === 1) queueMicrotask(() => this.#flush());
-    });
+  propose({ dedupe, command }: StoreRequest): Promise<AppliedCommand> {
+    return this.#proposals.add(dedupe, { proposer: this.id, ...command });
+  }
+
+  /** Decides a command as `propose` does, but only returns its changes. @throws As `propose`. */
+  evaluate(command: Command): Promise<StoreChange[]> {
+    return this.#proposals.evaluate(command);
   }
 
   /** Resolves to true when the local state includes everything committed before the call, and to false without a quorum. */
@@ -185,49 +185,10 @@ export class Replica {
   }
 
   async close(): Promise<void> {
+    this.migration.close();
+    this.#proposals.close();
     await this.raft.close();
     this.#isClosed = true;
     this.#applied.emit();
   }
-
-  #flush(): void {
-    let batch: Waiting[] = [];
-    let chars = 0;
-    for (const one of this.#waiting.splice(0)) {
-      const size = sizeOf(one.item.command);
-      if (
-        batch.length >= BATCH_COMMANDS_MAX ||
-        (batch.length > 0 && chars + size > BATCH_CHARS_MAX)
-      ) {
-        void this.#send(batch);
-        batch = [];
-        chars = 0;
-      }
-      batch.push(one);
-      chars += size;
-    }
-    if (batch.length > 0) void this.#send(batch);
-  }
-
-  async #send(batch: readonly Waiting[]): Promise<void> {
-    try {
-      const entry = (await this.raft.propose(encodeBatch(batch.map(({ item }) => item)))) as
-        | EntryResult
-        | undefined;
-      assert(entry?.results.length === batch.length, 'one result per command');
-      for (const [i, { resolve, reject }] of batch.entries()) {
-        const result = entry.results[i];
-        if (result === undefined || result instanceof SwarmError) reject(result);
-        else resolve({ ...result, index: entry.index });
-      }
-    } catch (error) {
-      for (const { reject } of batch) reject(error);
-    }
-  }
-}
-
-/** Estimate: only `data` can be large. */
-function sizeOf(command: Command): number {
-  if (command.kind === 'transaction') return BATCH_CHARS_MAX;
-  return 'data' in command && typeof command.data === 'string' ? command.data.length : 512;
 }

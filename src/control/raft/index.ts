@@ -1,4 +1,4 @@
-export { RaftError, RaftStorageError } from './core/errors.ts';
+export { RaftError, RaftStorageError, refusalError } from './core/errors.ts';
 export type { Member, Membership, RaftId, RaftStatus } from './core/types.ts';
 export { readSnapshot, type StateMachine } from './io/applier.ts';
 export { RaftNode } from './io/raft-node.ts';

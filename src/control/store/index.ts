@@ -1,4 +1,4 @@
-/** Replicated store of the cluster's objects: a deterministic state machine over the raft log. */
+/** The replicated store of the cluster's objects: the leader's rules, and the state machine that applies their results. */
 
 export { addressShortage, countAddresses, isTaskTableFull } from './core/capacity.ts';
 export type { Command, CommandBody, Transaction } from './core/command.ts';
@@ -17,6 +17,7 @@ export { clusterOf, secretsOf } from './core/decision.ts';
 export { attachGateways } from './core/gateways.ts';
 export { GrantLists } from './core/grant-lists.ts';
 export { describeEndpoint, optionalTermsOf } from './core/grant-terms.ts';
+export * from './core/image.ts';
 export type { StackTable } from './core/indexes.ts';
 export {
   checkManagerLevel,
@@ -34,9 +35,10 @@ export {
   serviceProblem,
   withNodeProblem,
 } from './core/problems.ts';
+export * from './core/proposer.ts';
 export { describeRoom } from './core/room.ts';
 export { blocksOfNode, serverBlocks, subnetConflict, underlayBlocks } from './core/routes.ts';
-export type { ClusterSecrets, SecretRow } from './core/rows.ts';
+export type { ClusterSecrets, SecretRow, StoreRows, TableName } from './core/rows.ts';
 export { checkStoredSpec } from './core/service-spec.ts';
 export {
   ONLY_ROW,
@@ -47,4 +49,4 @@ export {
 export { checkDefaultPools } from './core/subnets.ts';
 export { movedVipWarnings } from './core/virtual-ips.ts';
 export { listNewSharers } from './core/volume-sharing.ts';
-export type { BatchItem } from './wire/batch.ts';
+export { readSchema, SNAPSHOT_SCHEMA } from './wire/snapshot.ts';

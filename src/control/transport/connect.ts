@@ -55,6 +55,8 @@ export interface TlsCredentials {
 export interface ConnectOptions {
   readonly remote: ControlAddress;
   readonly alpn: string;
+  /** Also offered, for a server that lacks `alpn`. */
+  readonly fallbackAlpn?: string | undefined;
   /** Without this the server is not verified, which is allowed only to fetch the CA certificate. */
   readonly caPem?: string;
   readonly keyPem?: string;
@@ -88,13 +90,14 @@ export async function connectTls(options: ConnectOptions): Promise<TLSSocket> {
 }
 
 function handshake(tcp: Socket, options: ConnectOptions, signal: AbortSignal): Promise<TLSSocket> {
-  const { caPem, keyPem, certPem } = options;
+  const { caPem, keyPem, certPem, alpn, fallbackAlpn } = options;
+  const protocols = fallbackAlpn === undefined ? [alpn] : [alpn, fallbackAlpn];
   return new Promise((resolve, reject) => {
     signal.throwIfAborted();
     const socket = connect({
       socket: tcp,
       servername: MANAGER_NAME,
-      ALPNProtocols: [options.alpn],
+      ALPNProtocols: protocols,
       minVersion: 'TLSv1.3',
       // Verified below, before anything is sent.
       rejectUnauthorized: false,
@@ -119,7 +122,8 @@ function handshake(tcp: Socket, options: ConnectOptions, signal: AbortSignal): P
       socket.removeListener('error', settle);
       const refusal = caPem === undefined ? undefined : verifyManager(socket, caPem);
       if (refusal !== undefined) return settle(refusal);
-      if (socket.alpnProtocol !== options.alpn) return settle(new Error('not a control port'));
+      if (!protocols.includes(socket.alpnProtocol || ''))
+        return settle(new Error('not a control port'));
       settle();
     });
   });

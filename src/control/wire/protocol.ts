@@ -2,8 +2,8 @@
 export const ALPN_CA = 'shoal-ca/1';
 export const ALPN_DISPATCH = 'shoal-dispatch/1';
 /** Managers use these two among themselves, for raft messages and for snapshots. */
-export const ALPN_RAFT = 'shoal-raft/1';
-export const ALPN_RAFT_SNAPSHOT = 'shoal-raft-snapshot/1';
+export const ALPN_RAFT = 'shoal-raft/2';
+export const ALPN_RAFT_SNAPSHOT = 'shoal-raft-snapshot/2';
 /** Certificate names of the node roles; clients of the control port require the manager's. */
 export const MANAGER_NAME = 'swarm-manager';
 export const WORKER_NAME = 'swarm-worker';

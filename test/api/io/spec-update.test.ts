@@ -4,13 +4,13 @@ import type { ApiBackend } from '../../../src/api/index.ts';
 import { STATUS_COMMANDS, updateSpec } from '../../../src/api/io/spec-update.ts';
 import type { CommandBody, SingleCommand } from '../../../src/control/store/core/command.ts';
 import { decide } from '../../../src/control/store/core/decide.ts';
-import { History } from '../../../src/control/store/core/history.ts';
-import { StoreMachine } from '../../../src/control/store/core/machine.ts';
+import { describeApplied, History } from '../../../src/control/store/core/history.ts';
 import { State } from '../../../src/control/store/core/state.ts';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
+import { LAST_LEVEL } from '../../../src/migrate/frozen-store.ts';
 import { SwarmError } from '../../../src/model/swarm-error.ts';
-import { play, readLogs } from '../../compatibility/golden-log.ts';
+import { readLogs } from '../../compatibility/golden-log.ts';
 import { serviceId, serviceSpec } from '../../control/store/core/commands.ts';
+import { LocalStore } from '../../control/store/core/local-store.ts';
 import { clusterCreate } from '../../control/support.ts';
 import { serve } from '../harness.ts';
 
@@ -110,7 +110,7 @@ t.test("agrees with the store's own commands", async (t) => {
     const command = { ...body, atMs: (state.version + 1) * 1000 } as SingleCommand;
     const { changes } = decide(state, command);
     state.commit(changes);
-    history.add({ version: state.version, command, changes }, 9);
+    history.add(describeApplied({ version: state.version, command, changes }));
   };
   apply(clusterCreate());
   const id = serviceId(1);
@@ -178,22 +178,23 @@ t.test(
     const raisesVersion = new Set<string>();
     // An update must not succeed on a service that is being removed.
     const changesSpec = new Set(['service_remove']);
-    for (const { steps } of readLogs(SUPPORTED_LEVEL))
-      play(StoreMachine, function* (machine) {
-        let kind = '';
-        machine.watch((changes) => {
-          for (const { table, before, after } of changes) {
-            if (table !== 'cluster' && table !== 'node' && table !== 'service') continue;
-            if (kind === 'transaction' || !before || !after) continue;
-            if (before.version !== after.version) raisesVersion.add(kind);
-            if (!isDeepStrictEqual(before.spec, after.spec)) changesSpec.add(kind);
-          }
-        });
-        for (const { command } of steps) {
-          kind = command.kind;
-          yield command;
+    for (const { steps } of readLogs(LAST_LEVEL)) {
+      const store = new LocalStore();
+      let kind = '';
+      store.machine.watch((changes) => {
+        for (const { table, before, after } of changes) {
+          if (table !== 'cluster' && table !== 'node' && table !== 'service') continue;
+          if (kind === 'transaction' || !before || !after) continue;
+          if (before.version !== after.version) raisesVersion.add(kind);
+          if (!isDeepStrictEqual(before.spec, after.spec)) changesSpec.add(kind);
         }
       });
+      for (const { command } of steps) {
+        kind = command.kind;
+        store.give(['', command]);
+        store.machine.applied();
+      }
+    }
     t.ok(raisesVersion.has('service_status') && changesSpec.has('service_update'));
     for (const kind of raisesVersion)
       t.equal(STATUS_COMMANDS.has(kind), !changesSpec.has(kind), `${kind} in STATUS_COMMANDS`);

@@ -5,8 +5,9 @@ import {
   inspectSnapshot,
   type ReadonlyState,
   type StoreChange,
-  StoreMachine,
 } from '../../../src/control/store/index.ts';
+import { MIGRATE_ENTRY, MigratingStore } from '../../../src/migrate/store.ts';
+import { convertSnapshot } from '../../../src/migrate/store-snapshot.ts';
 
 export const findService = (state: ReadonlyState, name: string) =>
   [...state.rows('service')].find(({ spec }) => spec.name === name);
@@ -19,14 +20,19 @@ export async function replayStore(dataDir: string, keys: KeyStore) {
     const fail = (error: unknown) => {
       throw error;
     };
-    const machine = new StoreMachine({ onFatal: fail, onFault: fail });
+    const machine = new MigratingStore({ onFatal: fail });
     machine.restore(data);
     const changes: StoreChange[] = [];
     machine.watch((batch) => changes.push(...batch));
     for (const entry of storage.restart.entries)
       if (entry.kind === 'command' && entry.index > meta.index) machine.apply(entry);
+    machine.apply({ index: 0, term: 0, data: MIGRATE_ENTRY });
     machine.applied();
-    return { snapshot: inspectSnapshot(data).state, changes, replayed: machine.state };
+    return {
+      snapshot: inspectSnapshot(convertSnapshot(data)).state,
+      changes,
+      replayed: machine.state,
+    };
   } finally {
     await storage.close();
   }

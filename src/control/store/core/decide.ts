@@ -57,7 +57,7 @@ import { attachGateways } from './gateways.ts';
 import { raiseLevel } from './level.ts';
 import { moveIngress } from './move-ingress.ts';
 import { invalid } from './refuse.ts';
-import type { ReadonlyState, State } from './state.ts';
+import type { ReadonlyState, State, StoreChange } from './state.ts';
 import { shareVolumes } from './volume-sharing.ts';
 
 const TRANSACTION_COMMANDS_MAX = 1_024;
@@ -147,10 +147,7 @@ function isKnown(value: unknown): value is { readonly kind: CommandBody['kind'] 
   return typeof kind === 'string' && Object.hasOwn(DECIDE_BY_KIND, kind);
 }
 
-/**
- * Returns whether this version implements the command. Unknown commands come from newer versions and must not
- * be proposed: managers of this version could not apply any later log entry.
- */
+/** Returns whether this release implements a command that another manager has forwarded. */
 export function isCommand(value: unknown): value is Command {
   if (typeof value !== 'object' || value === null) return false;
   const { kind, atMs, commands } = value as Record<string, unknown>;
@@ -179,24 +176,34 @@ export interface Applied extends Decision {
 }
 
 /**
- * Decides and commits: the reducer of the replicated log.
+ * Decides a command, and changes the state.
  *
+ * @param onChange See `State.commit`.
  * @throws SwarmError The first refusal; the state is unchanged, transactions are rolled back.
  */
-export function apply(state: State, command: Command): readonly Applied[] {
+export function apply(
+  state: State,
+  command: Command,
+  onChange?: (change: StoreChange) => void,
+): readonly Applied[] {
   const commands = command.kind === 'transaction' ? commandsOf(command) : [command];
   const applied: Applied[] = [];
   try {
     for (const one of commands) {
       const decision = decide(state, one);
-      state.commit(decision.changes);
+      state.commit(decision.changes, onChange);
       applied.push({ ...decision, command: one, version: state.version });
     }
   } catch (error) {
-    for (const { changes } of applied.toReversed()) state.revert(changes);
+    revert(state, applied);
     throw error;
   }
   return applied;
+}
+
+/** Undoes the latest `apply`. */
+export function revert(state: State, applied: readonly Applied[]): void {
+  for (const { changes } of applied.toReversed()) state.revert(changes);
 }
 
 function commandsOf(command: Extract<Command, { kind: 'transaction' }>): readonly SingleCommand[] {

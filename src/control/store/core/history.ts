@@ -1,6 +1,6 @@
 import { listSome } from '../../../base/list-some.ts';
 import type { Rights } from '../../../model/access.ts';
-import { type HistoryItem, RECORD_LEVEL } from '../../../model/history.ts';
+import type { HistoryItem } from '../../../model/history.ts';
 import { type TaskObject, taskName } from '../../../model/service-model.ts';
 import { canonicalJson, listChangedSettings } from '../../../model/spec-changes.ts';
 import type { NodeObject } from '../../../model/swarm-model.ts';
@@ -48,26 +48,31 @@ const OBJECT_KINDS: Readonly<Record<TableName, string | undefined>> = {
   exposure: undefined,
 };
 
+/** Returns the history entries of an applied command. */
+export function describeApplied({ version, command, changes }: Omit<Applied, 'id'>): HistoryItem[] {
+  if (command.kind === 'request_record') return command.items.map((item) => ({ version, ...item }));
+  const entries: HistoryItem[] = [];
+  for (const change of selectChanges(command, changes)) {
+    const entry = entryOf(version, command, change);
+    // The cluster and its secrets are two rows but one object.
+    if (entry.objectKind === 'cluster' && entries.at(-1)?.objectKind === 'cluster') continue;
+    entries.push(withAuthor(entry, command, change));
+  }
+  return entries;
+}
+
+/** Whether an entry belongs in the agent's log. A request is there already, since it was served. */
+export const isLogged = (entry: HistoryItem): boolean =>
+  isChange(entry) && groupOf(entry) !== undefined;
+
 /** The most recent changes and requests; identical on every manager. */
 export class History {
   #entries: HistoryItem[] = [];
   #trimAt = HISTORY_MAX + HISTORY_SLACK;
 
-  /** @returns The new entries to include in a shipped log. */
-  add({ version, command, changes }: Omit<Applied, 'id'>, level: number): HistoryItem[] {
-    if (command.kind === 'request_record')
-      this.#entries.push(...command.items.map((item) => ({ version, ...item })));
-    const start = this.#entries.length;
-    const hasAuthor = level >= RECORD_LEVEL;
-    for (const change of selectChanges(command, changes, hasAuthor)) {
-      const entry = entryOf(version, command, change);
-      // The cluster and its secrets are two rows but one object.
-      if (entry.objectKind === 'cluster' && isSameChange(entry, this.#entries.at(-1))) continue;
-      this.#entries.push(hasAuthor ? withAuthor(entry, command, change) : entry);
-    }
-    const added = this.#entries.slice(start).filter(groupOf);
+  add(entries: readonly HistoryItem[]): void {
+    for (const entry of entries) this.#entries.push(entry);
     if (this.#entries.length >= this.#trimAt) this.replace(this.#entries);
-    return added;
   }
 
   /** The latest changes without a gap, oldest first. */
@@ -109,15 +114,11 @@ function groupOf(entry: HistoryItem): keyof typeof KEPT_MAX | undefined {
   return (role !== undefined || isJoin) && objectKind !== 'attachment' ? 'change' : undefined;
 }
 
-function isSameChange(entry: HistoryItem, last: HistoryItem | undefined): boolean {
-  return last?.objectKind === entry.objectKind && last.version === entry.version;
-}
-
-function selectChanges(command: SingleCommand, all: readonly StoreChange[], hasAuthor: boolean) {
+function selectChanges(command: SingleCommand, all: readonly StoreChange[]) {
   // A frequent job would displace all other entries.
   if (['job_due', 'job_rewind', 'job_end'].includes(command.kind)) return [];
   const usual = all.filter((one) => OBJECT_KINDS[one.table] !== undefined && isRecorded(one));
-  if (usual.length > 0 || !hasAuthor || command.actor === undefined) return usual;
+  if (usual.length > 0 || command.actor === undefined) return usual;
   // A caller's command has an entry whichever table it changes. A deployment's deploy lock is in its release.
   const isReal = ({ before, after }: StoreChange) => canonicalJson(before) !== canonicalJson(after);
   return all.filter((one) => !['stack', 'cursor'].includes(one.table) && isReal(one)).slice(-1);

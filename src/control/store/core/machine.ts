@@ -1,83 +1,65 @@
 /**
  * The replicated state machine: applies committed Raft entries to the cluster store, and takes and restores snapshots.
  *
- * The log holds commands, not their results, so every manager evaluates every command. A proposer that loses its leader
- * cannot know whether its command was committed, and retries. Each command therefore carries a deduplication id, and a
- * repeat returns the cached outcome. See §8 of the Raft paper: https://raft.github.io/raft.pdf
+ * The log holds the rows that the leader has changed (`proposer.ts`), so this machine applies no rule. A rule, a default
+ * or a message can therefore change in any release without affecting what is stored.
+ *
+ * A client that loses its leader cannot know whether its request was committed, and retries. The store therefore
+ * remembers the outcomes of recent requests. See §8 of the Raft paper: https://raft.github.io/raft.pdf
  *
  * Invariants:
- * - The same entries produce the same snapshot on every manager and in every release. Snapshots include the cached
- *   outcomes, so even the wording of a rejection must not change.
- * - A command that throws is rejected. Crashing would stop all managers, again at each replay.
- * - An entry that cannot be decoded stops this machine. Skipping it would silently diverge from the other managers.
+ * - The same entries produce the same snapshot on every manager.
+ * - Decisions take effect only on the state on which they were made. Every manager skips the same ones.
+ * - An entry that cannot be applied stops this machine. Skipping it would silently diverge from the other managers.
  */
 import { dropOldest } from '../../../base/collections.ts';
 import type { HistoryItem } from '../../../model/history.ts';
-import type { SwarmError } from '../../../model/swarm-error.ts';
-import { ControlError } from '../../core/control-error.ts';
-import { errorOf, type Refusal, refusalOf } from '../../wire/refusal.ts';
-import { type BatchItem, decodeItems, encodeItems } from '../wire/batch.ts';
-import { decodeSnapshot, encodeSnapshot, type SnapshotLine } from '../wire/snapshot.ts';
-import type { Command } from './command.ts';
-import { apply, isCommand } from './decide.ts';
-import { change } from './decision.ts';
-import { History } from './history.ts';
-import { clusterLevel } from './level.ts';
-import { type StoreRows, TABLE_NAMES, type TableName } from './rows.ts';
+import type { ControlError } from '../../core/control-error.ts';
+import { type Decisions, decodeEntry, type Outcome, type Part } from '../wire/entry.ts';
+import { History, isLogged } from './history.ts';
+import { decodeImage, encodeImage, type StoreImage } from './image.ts';
+import { toChange } from './row-patches.ts';
+import { TABLE_NAMES } from './rows.ts';
 import { type ReadonlyState, State, type StateSnapshot, type StoreChange } from './state.ts';
+import { corrupt, tooNew } from './store-error.ts';
 
-/**
- * Result of a command: the id of its main object, and for a transaction the ids of all its
- * commands.
- */
-export interface CommandResult {
-  readonly id: string;
-  readonly ids: readonly string[];
-}
-
-type Outcome = { readonly ids: readonly string[] } | { readonly refusal: Refusal };
-
-/**
- * Number of recent command results that are cached, so that a retried command is not applied twice. If more commands
- * than this are applied before the retry arrives, it is no longer recognized as a duplicate.
- */
+/** A retry is recognized only while fewer than this many other requests have been applied since the original. */
 const OUTCOMES_MAX = 4_096;
 
 export interface MachineEntry {
   readonly index: number;
+  readonly term: number;
   readonly data: Uint8Array;
 }
 
 export interface StoreMachineConfig {
-  /**
-   * Called once if a log entry is corrupt or was written by a newer version. The machine stops
-   * applying entries, and its process should exit.
-   */
+  /** Called once if a log entry is corrupt or was written by a newer version. The process should exit. */
   onFatal(error: ControlError): void;
-  /** Called when a command failed because of a bug. Every manager refuses it in the same way. */
-  onFault?(error: unknown, command: Command): void;
   /** Called with each audit entry: a user's change, or a setting that Shoal changed. Also fires during log replay. */
-  onRecord?(entry: HistoryItem, command: Command): void;
-  /** Receives the state whenever a `state_check` command is applied, so that managers can compare their replicas. */
+  onRecord?(entry: HistoryItem, proposer: string | undefined): void;
+  /** Receives the state at each `state_check`, so that managers can compare their replicas. */
   onCheck?(index: number, state: StateSnapshot): void;
 }
 
 /** Called after each batch of log entries with all changes in order. */
 export type ChangeListener = (changes: readonly StoreChange[]) => void;
 
-/** Encodes a log entry. Its commands are applied in order, each with its own outcome. */
-export const encodeBatch: (commands: readonly BatchItem<Command>[]) => Uint8Array = encodeItems;
+/** The leader's own decisions, with the changed rows of each effect. */
+export interface OwnDecisions extends Decisions {
+  readonly changes?: readonly (readonly StoreChange[])[];
+}
 
 /** Holds the cluster state, which is a deterministic function of the Raft log entries applied so far. */
 export class StoreMachine {
   readonly #config: StoreMachineConfig;
   readonly #state = new State();
-  /** The latest outcomes by deduplication id, oldest first. */
+  /** The latest outcomes by deduplication ID, oldest first. */
   #outcomes = new Map<string, Outcome>();
   readonly #history = new History();
+  /** The parts of unfinished decisions, in order. */
+  #parts: readonly Part[] = [];
+  readonly #own = new WeakMap<Uint8Array, OwnDecisions>();
   readonly #listeners = new Set<ChangeListener>();
-  /** Counts commands that were deduplicated (`repeated`), and commands that threw because of a bug (`faults`). */
-  readonly #stats = { repeated: 0, faults: 0 };
   #pendingChanges: StoreChange[] = [];
   #failure: ControlError | undefined;
 
@@ -99,8 +81,8 @@ export class StoreMachine {
     return this.#history.all();
   }
 
-  stats() {
-    return { ...this.#stats };
+  outcomeOf(dedupe: string): Outcome | undefined {
+    return this.#outcomes.get(dedupe);
   }
 
   watch(listener: ChangeListener): () => void {
@@ -108,19 +90,27 @@ export class StoreMachine {
     return () => this.#listeners.delete(listener);
   }
 
-  /**
-   * Applies one log entry, and returns one result per command. A rejection is returned as a `SwarmError`, not thrown.
-   */
-  apply(entry: MachineEntry): readonly (CommandResult | SwarmError)[] {
-    if (this.#failure !== undefined) return [];
-    const items = decodeItems(entry.data);
-    if (items === 'malformed' || items === 'format') return this.#fail(items, entry.index);
-    if (!items.every(({ command }) => isCommand(command))) return this.#fail('format', entry.index);
-    return (items as readonly BatchItem<Command>[]).map((item) => {
-      if (item.command.kind === 'state_check')
-        this.#config.onCheck?.(entry.index, this.#state.snapshot());
-      return resultOf(this.#applyOnce(item));
-    });
+  /** Spares the leader the decoding of an entry that it has encoded, and a second copy of each row. */
+  expect(data: Uint8Array, decisions: OwnDecisions): void {
+    this.#own.set(data, decisions);
+  }
+
+  /** @returns Whether decisions took effect with this entry. */
+  apply({ index, term, data }: MachineEntry): boolean {
+    if (this.#failure !== undefined) return false;
+    const entry = this.#own.get(data) ?? decodeEntry(data);
+    this.#own.delete(data);
+    if (typeof entry === 'string') return this.#fail(entry, index);
+    try {
+      const decisions = 'text' in entry ? this.#collect(entry) : entry;
+      if (decisions === undefined) return false;
+      this.#parts = [];
+      if (decisions.term !== term || decisions.base !== this.#state.version) return false;
+      this.#commit(decisions, index);
+      return true;
+    } catch {
+      return this.#fail('malformed', index);
+    }
   }
 
   /** Notifies the listeners of all changes since the last call. */
@@ -137,12 +127,12 @@ export class StoreMachine {
    */
   capture(): Iterable<Uint8Array> {
     if (this.#failure !== undefined) throw this.#failure;
-    const { version, rows } = this.#state.snapshot();
-    return encodeSnapshot(
-      version,
-      linesOf(rows, [...this.#outcomes], this.wholeHistory()),
-      clusterLevel(this.#state),
-    );
+    return encodeImage({
+      state: this.#state.snapshot(),
+      outcomes: [...this.#outcomes],
+      history: this.wholeHistory(),
+      parts: this.#parts,
+    });
   }
 
   /**
@@ -150,119 +140,66 @@ export class StoreMachine {
    * @throws ControlError `CONTROL_STORE_CORRUPT`, `CONTROL_STORE_SCHEMA`; the state is then unchanged.
    */
   restore(data: Uint8Array): void {
-    const parts = partsOf(data);
+    this.load(decodeImage(data));
+  }
+
+  protected load(image: StoreImage): void {
     this.applied();
     const before = this.#listeners.size > 0 ? this.#state.snapshot() : undefined;
-    this.#state.replace(parts.state);
-    this.#outcomes = new Map(parts.outcomes.slice(-OUTCOMES_MAX));
-    this.#history.replace(parts.history);
+    this.#state.replace(image.state);
+    this.#outcomes = new Map(image.outcomes.slice(-OUTCOMES_MAX));
+    this.#history.replace(image.history);
+    this.#parts = image.parts;
     this.#failure = undefined;
     if (before === undefined) return;
     this.#pendingChanges = differences(before, this.#state.snapshot());
     this.applied();
   }
 
-  #applyOnce({ dedupe, command }: BatchItem<Command>): Outcome {
-    const known = this.#outcomes.get(dedupe);
-    if (known !== undefined) {
-      this.#stats.repeated++;
-      return known;
+  /** Writes rows, whatever their `before` is, and sets the store's version. */
+  protected write(changes: Iterable<StoreChange>, version: number): void {
+    for (const { table, key, after } of changes) {
+      const change = { table, key, before: this.#state.row(table, key), after } as StoreChange;
+      this.#state.put(change);
+      if (this.#listeners.size > 0) this.#pendingChanges.push(change);
     }
-    const outcome = this.#execute(command);
-    if (dedupe !== '') this.#outcomes.set(dedupe, outcome);
-    dropOldest(this.#outcomes, OUTCOMES_MAX);
-    return outcome;
+    this.#state.setVersion(version);
   }
 
-  #execute(command: Command): Outcome {
-    try {
-      const parts = apply(this.#state, command);
-      const level = clusterLevel(this.#state);
-      for (const part of parts) {
-        for (const entry of this.#history.add(part, level)) this.#config.onRecord?.(entry, command);
-        if (this.#listeners.size > 0) this.#pendingChanges.push(...part.changes);
-      }
-      return { ids: parts.map(({ id }) => id) };
-    } catch (error) {
-      const refusal = refusalOf(error);
-      if (refusal !== undefined) return { refusal };
-      // Refused instead of thrown: the entry stays in the log, and would crash every manager at
-      // each start.
-      this.#stats.faults++;
-      this.#config.onFault?.(error, command);
-      // Never reword this message: it is replicated state, and must be identical on managers of different versions.
-      const message = 'the command could not be judged: this is a bug of shoal, see its log';
-      return { refusal: { detail: { code: 'SWARM_INTERNAL' }, message } };
+  /** Returns the decisions with their last part. Parts are dropped if Raft refused one, or their leader lost its term. */
+  #collect(part: Part): Decisions | undefined {
+    const earlier = this.#parts[0]?.id === part.id ? this.#parts : [];
+    this.#parts = part.index === earlier.length ? [...earlier, part] : [];
+    if (this.#parts.length !== part.count) return undefined;
+    return JSON.parse(this.#parts.map(({ text }) => text).join(''));
+  }
+
+  #commit({ effects, changes }: OwnDecisions, index: number): void {
+    for (const [position, effect] of effects.entries()) {
+      const { answer, version, rows = [], history = [] } = effect;
+      // Decoded lazily, because a patch may refer to a row that the one before it has written.
+      this.write(
+        changes?.[position] ?? rows.values().map((row) => toChange(this.#state, row)),
+        version,
+      );
+      if (answer !== undefined) this.#outcomes.set(...answer);
+      dropOldest(this.#outcomes, OUTCOMES_MAX);
+      this.#history.add(history);
+      for (const entry of history)
+        if (isLogged(entry)) this.#config.onRecord?.(entry, effect.proposer);
+      if (effect.isCheck) this.#config.onCheck?.(index, this.#state.snapshot());
     }
   }
 
-  #fail(fault: 'malformed' | 'format', index: number): readonly [] {
+  #fail(fault: 'malformed' | 'unknown-format', index: number): false {
     const file = `log entry ${index}`;
     this.#failure =
-      fault === 'format'
+      fault === 'unknown-format'
         ? tooNew(file, 0, `${file} was written by a newer version: upgrade this manager`)
         : corrupt(file, 0, `${file} is corrupt: this manager cannot continue`);
     this.#config.onFatal(this.#failure);
-    return [];
+    return false;
   }
-}
-
-const tooNew = (file: string, schema: number, message: string) =>
-  new ControlError({ code: 'CONTROL_STORE_SCHEMA', file, schema }, message);
-const corrupt = (file: string, offsetBytes: number, message: string) =>
-  new ControlError({ code: 'CONTROL_STORE_CORRUPT', file, offsetBytes }, message);
-
-function resultOf(outcome: Outcome): CommandResult | SwarmError {
-  if ('refusal' in outcome) return errorOf(outcome.refusal);
-  return { id: outcome.ids.at(-1) ?? '', ids: outcome.ids };
-}
-
-function* linesOf(
-  rows: StateSnapshot['rows'],
-  outcomes: readonly (readonly [string, Outcome])[],
-  history: readonly HistoryItem[],
-): Generator<SnapshotLine, void, undefined> {
-  for (const table of TABLE_NAMES)
-    for (const [key, row] of rows[table] ?? []) yield [table, key, row];
-  for (const [dedupe, outcome] of outcomes) yield ['=outcome', dedupe, outcome];
-  for (const entry of history) yield ['=history', '', entry];
-}
-
-const LINE_NAMES: ReadonlySet<string> = new Set([...TABLE_NAMES, '=outcome', '=history']);
-
-/** Decodes a snapshot. @throws ControlError `CONTROL_STORE_CORRUPT`, `CONTROL_STORE_SCHEMA`. */
-function partsOf(data: Uint8Array) {
-  const decoded = decodeSnapshot(data);
-  const file = 'snapshot';
-  if ('fault' in decoded) {
-    if (decoded.fault === 'schema') {
-      const message = `the snapshot was written by another version (schema ${decoded.schema}): use that version`;
-      throw tooNew(file, decoded.schema, message);
-    }
-    const message = `the snapshot is corrupt at byte ${decoded.offsetBytes}: use another one`;
-    throw corrupt(file, decoded.offsetBytes, message);
-  }
-  const tables = new Map<string, [string, unknown][]>();
-  for (const [name, key, value] of decoded.lines)
-    tables.getOrInsertComputed(name, (): [string, unknown][] => []).push([key, value]);
-  const unknown = tables.keys().find((name) => !LINE_NAMES.has(name));
-  if (unknown !== undefined)
-    throw tooNew(
-      file,
-      decoded.schema,
-      `the snapshot has the table '${unknown}' of a newer version: use that version`,
-    );
-  return {
-    schema: decoded.schema,
-    state: {
-      version: decoded.version,
-      rows: Object.fromEntries(
-        TABLE_NAMES.map((name) => [name, tables.get(name) ?? []]),
-      ) as unknown as StateSnapshot['rows'],
-    },
-    outcomes: (tables.get('=outcome') ?? []) as [string, Outcome][],
-    history: (tables.get('=history') ?? []).map(([, entry]) => entry as HistoryItem),
-  };
 }
 
 /** Changes that lead from one state to another; rows are compared as JSON. */
@@ -280,46 +217,4 @@ function differences(before: StateSnapshot, after: StateSnapshot): StoreChange[]
       changes.push({ table, key, before: from, after: undefined } as StoreChange);
   }
   return changes;
-}
-
-/** Sums up a snapshot for diagnostics. @throws ControlError `CONTROL_STORE_CORRUPT`, `CONTROL_STORE_SCHEMA`. */
-export function inspectSnapshot(data: Uint8Array) {
-  const { schema, state, outcomes, history } = partsOf(data);
-  const counts = TABLE_NAMES.map((name) => [name, state.rows[name]?.length ?? 0] as const);
-  return {
-    schema,
-    version: state.version,
-    rows: Object.fromEntries(counts) as Record<TableName, number>,
-    outcomes: outcomes.length,
-    history: history.length,
-    state: State.restore(state),
-  };
-}
-
-/** A snapshot that is being edited. No manager replays these edits, so they are not bound by feature levels. */
-export interface SnapshotDraft {
-  readonly state: ReadonlyState;
-  put<Name extends TableName>(table: Name, key: string, row: StoreRows[Name]): void;
-  /** Also adds the command to the history. */
-  run(command: Command): void;
-}
-
-/** Returns an edited copy of a snapshot, and the result of `edit`. @throws As `inspectSnapshot`. */
-export function editSnapshot<Result>(data: Uint8Array, edit: (draft: SnapshotDraft) => Result) {
-  const parts = partsOf(data);
-  const state = State.restore(parts.state);
-  const level = clusterLevel(state);
-  const history = new History();
-  history.replace(parts.history);
-  const result = edit({
-    state,
-    put: (table, key, row) => state.commit([change(state, table, key, row)]),
-    run(command) {
-      for (const part of apply(state, command)) history.add(part, level);
-    },
-  });
-  const { version, rows } = state.snapshot();
-  const capture = () =>
-    encodeSnapshot(version, linesOf(rows, parts.outcomes, history.all()), level);
-  return { state, capture, result };
 }

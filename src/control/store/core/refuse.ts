@@ -1,7 +1,5 @@
 import { type ObjectKind, SwarmError, type SwarmErrorDetail } from '../../../model/swarm-error.ts';
 
-// Refusals are stored with the command's outcome and replayed by every manager: never reword them.
-
 export function refuse(detail: SwarmErrorDetail, message: string): SwarmError {
   return new SwarmError(detail, message);
 }

@@ -120,3 +120,6 @@ export const TABLE_NAMES: readonly TableName[] = [
   'credential',
   'exposure',
 ];
+
+export const isTableName = (name: string): name is TableName =>
+  (TABLE_NAMES as readonly string[]).includes(name);

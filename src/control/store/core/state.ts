@@ -24,10 +24,12 @@ export interface StateSnapshot {
 
 type Tables = { readonly [Name in TableName]: Map<string, StoreRows[Name]> };
 
-export type ReadonlyState = Readonly<Omit<State, 'replace' | 'commit' | 'revert'>>;
+export type ReadonlyState = Readonly<
+  Omit<State, 'replace' | 'commit' | 'revert' | 'put' | 'setVersion'>
+>;
 
 /**
- * Tables and their indexes, changed only by `commit`. Rows are immutable, so `revert` can restore
+ * Tables and their indexes, which change only through `StoreChange`s. Rows are immutable, so `revert` can restore
  * them from the changes.
  */
 export class State extends Indexes {
@@ -75,10 +77,26 @@ export class State extends Indexes {
     return this.#tables[table].size;
   }
 
-  /** Applies the changes of one command and increments the version if there are any. */
-  commit(changes: readonly StoreChange[]): void {
-    for (const change of changes) this.#put(change, true);
+  /**
+   * Applies the changes of one command and increments the version if there are any.
+   *
+   * @param onChange Called with each change, immediately before it is made.
+   */
+  commit(changes: readonly StoreChange[], onChange?: (change: StoreChange) => void): void {
+    for (const change of changes) {
+      onChange?.(change);
+      this.put(change);
+    }
     if (changes.length > 0) this.#version++;
+  }
+
+  /** Makes one change, and keeps the version. */
+  put(change: StoreChange): void {
+    this.#put(change, true);
+  }
+
+  setVersion(version: number): void {
+    this.#version = version;
   }
 
   /** Undoes a commit, which must be the most recent one. */

@@ -1,22 +1,19 @@
-import { SUPPORTED_LEVEL } from '../../../model/feature-level.ts';
 import { decodeJson } from '../../wire/frame.ts';
 
 /**
  * A snapshot of the store: JSON lines, each ended by a line feed.
  *
- *   {"format":"shoal-store","schema":3,"version":N}      header with the state's version
+ *   {"format":"shoal-store","schema":15,"version":N}     header with the state's version
  *   ["node","<key>",{…}]                                 a row of a table
  *   ["=outcome","<dedupe>",{…}]                          a command's outcome, returned to retries
  *   ["=history","",{…}]                                  a history entry, oldest first
+ *   ["=part","",{…}]                                     a part of decisions whose last part is still to come
  *   ["=end","",<number of lines between>]                last line: proves that nothing was cut off
  *
- * Names that start with `=` are not tables. `schema` follows the state's feature level, so that a version
- * restores exactly the snapshots whose log it can apply. Schema 2, without services and tasks, is still readable.
+ * Names that start with `=` are not tables. `src/migrate` converts snapshots of earlier schemas.
  */
 const FORMAT = 'shoal-store';
-const schemaOf = (level: number) => level + 2;
-export const SNAPSHOT_SCHEMA = schemaOf(SUPPORTED_LEVEL);
-const SNAPSHOT_SCHEMA_OLDEST = 2;
+export const SNAPSHOT_SCHEMA = 15;
 const END = '=end';
 const LF = 0x0a;
 /** Minimum chunk length; exceeded by at most one line. */
@@ -30,9 +27,8 @@ export type SnapshotLine = readonly [name: string, key: string, value: unknown];
 export function* encodeSnapshot(
   version: number,
   lines: Iterable<SnapshotLine>,
-  level = SUPPORTED_LEVEL,
 ): Generator<Uint8Array, void, undefined> {
-  let text = `${JSON.stringify({ format: FORMAT, schema: schemaOf(level), version })}\n`;
+  let text = `${JSON.stringify({ format: FORMAT, schema: SNAPSHOT_SCHEMA, version })}\n`;
   let count = 0;
   for (const line of lines) {
     text += `${JSON.stringify(line)}\n`;
@@ -64,8 +60,7 @@ export function decodeSnapshot(bytes: Uint8Array): DecodedSnapshot | SnapshotFau
     if (head === undefined) {
       head = headOf(value);
       if (head === undefined) return { fault: 'damaged', offsetBytes: offset };
-      if (head.schema < SNAPSHOT_SCHEMA_OLDEST || head.schema > SNAPSHOT_SCHEMA)
-        return { fault: 'schema', schema: head.schema };
+      if (head.schema > SNAPSHOT_SCHEMA) return { fault: 'schema', schema: head.schema };
     } else {
       if (!isLine(value)) return { fault: 'damaged', offsetBytes: offset };
       if (value[0] === END && value[2] === lines.length && end === bytes.length - 1)
@@ -76,6 +71,10 @@ export function decodeSnapshot(bytes: Uint8Array): DecodedSnapshot | SnapshotFau
   }
   return { fault: 'damaged', offsetBytes: offset };
 }
+
+/** Reads only the first line. Returns `undefined` if that is damaged. */
+export const readSchema = (bytes: Uint8Array): number | undefined =>
+  headOf(decodeJson(bytes.subarray(0, Math.max(0, bytes.indexOf(LF)))))?.schema;
 
 function headOf(value: unknown): { schema: number; version: number } | undefined {
   if (typeof value !== 'object' || value === null) return undefined;

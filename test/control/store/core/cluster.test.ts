@@ -1,15 +1,15 @@
 /** The swarm's settings and nodes, and the bounds of its tables. */
 import t from 'tap';
-import type { Command, CommandBody } from '../../../../src/control/store/core/command.ts';
+import type { CommandBody } from '../../../../src/control/store/core/command.ts';
 import { apply } from '../../../../src/control/store/core/decide.ts';
 import { change, clusterOf, secretsOf } from '../../../../src/control/store/core/decision.ts';
 import { checkSpecSize } from '../../../../src/control/store/core/limits.ts';
-import { encodeBatch, StoreMachine } from '../../../../src/control/store/core/machine.ts';
-import { ONLY_ROW, State } from '../../../../src/control/store/core/state.ts';
+import { State } from '../../../../src/control/store/core/state.ts';
 import type { ClusterSpec, ConfigId, NodeId, SecretId } from '../../../../src/model/swarm-model.ts';
 import { nodeOf } from '../../orchestrate/objects.ts';
 import { CLUSTER_SPEC, clusterCreate } from '../../support.ts';
 import { ACTOR } from './commands.ts';
+import { LocalStore } from './local-store.ts';
 import {
   createAttachment,
   createNetwork,
@@ -30,11 +30,6 @@ function removeNode(store: SeededStore, name: string): string[] {
 
 const remember = (store: SeededStore, name: string, expiresAtMs: number) =>
   store.put('removed', name, { nodeId: name as NodeId, atMs: 0, expiresAtMs });
-
-function applyEntry(machine: StoreMachine, index: number, ...bodies: object[]) {
-  const items = bodies.map((body) => ({ dedupe: '', command: { ...body, atMs: 1 } as Command }));
-  return machine.apply({ index, data: encodeBatch(items) });
-}
 
 t.test('the first command, and only that one, creates the cluster', async (t) => {
   for (const read of [clusterOf, secretsOf])
@@ -223,35 +218,23 @@ t.test('a transaction has at most 1,024 commands', async (t) => {
   t.throws(() => run(1_025), { code: 'SWARM_INVALID' });
 });
 
-t.test('an entry with one unknown command applies none of its commands', async (t) => {
-  const codes: string[] = [];
-  const machine = new StoreMachine({ onFatal: ({ code }) => void codes.push(code) });
-  t.strictSame(applyEntry(machine, 1, clusterCreate(), { kind: 'from_the_future' }), []);
-  t.strictSame(
-    [codes, machine.state.row('cluster', ONLY_ROW)],
-    [['CONTROL_STORE_SCHEMA'], undefined],
-  );
-});
-
 t.test('a state check reports the state at its position in the log', async (t) => {
   const checks: number[][] = [];
-  const machine = new StoreMachine({
-    onFatal: ({ message }) => t.fail(message),
+  const store = new LocalStore({
     onCheck: (index, { version }) => void checks.push([index, version]),
   });
-  applyEntry(machine, 7, clusterCreate(), { kind: 'state_check' }, createNetwork('net'));
-  t.strictSame(checks, [[7, 1]]);
+  store.give(['', clusterCreate()], ['', { kind: 'state_check' }], ['', createNetwork('net')]);
+  t.strictSame(checks, [[1, 1]]);
 });
 
 t.test('a machine without observers records changes and refuses faulty commands', async (t) => {
-  const machine = new StoreMachine({ onFatal: ({ message }) => t.fail(message) });
+  const store = new LocalStore();
+  const { machine } = store;
   const empty = Buffer.concat([...machine.capture()]);
-  applyEntry(machine, 1, clusterCreate(), { kind: 'cluster_level', level: 10 });
-  const [created, faulty] = applyEntry(
-    machine,
-    2,
-    { ...createNetwork('net'), actor: ACTOR },
-    { kind: 'network_create' },
+  store.give(['', clusterCreate()]);
+  const [created, faulty] = store.give(
+    ['', { ...createNetwork('net'), actor: ACTOR }],
+    ['', { kind: 'network_create' }],
   );
   t.strictSame(created, { id: 'net', ids: ['net'] });
   t.has(faulty, { code: 'SWARM_INTERNAL' });

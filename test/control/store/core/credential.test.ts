@@ -4,7 +4,7 @@ import {
   CREDENTIALS_MAX,
   createCredential,
 } from '../../../../src/control/store/core/decide-credential.ts';
-import { History } from '../../../../src/control/store/core/history.ts';
+import { describeApplied, History } from '../../../../src/control/store/core/history.ts';
 import { levelRefusal } from '../../../../src/control/store/core/level.ts';
 import { ONLY_ROW } from '../../../../src/control/store/core/state.ts';
 import { Bench } from '../../support.ts';
@@ -72,7 +72,9 @@ t.test('the history has the rights of a credential, and finds its attempts by na
   ];
   for (const row of rows) {
     const command = { kind: 'credential_create', credential: row, atMs: 0 } as const;
-    history.add({ version: 1, command, ...createCredential(new Bench().state, command) }, 9);
+    history.add(
+      describeApplied({ version: 1, command, ...createCredential(new Bench().state, command) }),
+    );
   }
   t.strictSame(
     history.all().map(({ note }) => note),

@@ -2,7 +2,7 @@
 import t from 'tap';
 import type { CommandBody } from '../../../../src/control/store/core/command.ts';
 import { change } from '../../../../src/control/store/core/decision.ts';
-import { History } from '../../../../src/control/store/core/history.ts';
+import { describeApplied, History, isLogged } from '../../../../src/control/store/core/history.ts';
 import { ONLY_ROW } from '../../../../src/control/store/core/state.ts';
 import type { HistoryItem } from '../../../../src/model/history.ts';
 import { attachmentId, CLUSTER_SPEC, networkId, networkSpec, node, nodeId } from '../../support.ts';
@@ -10,13 +10,12 @@ import { ACTOR, serviceSpec } from './commands.ts';
 import { TestStore } from './test-store.ts';
 
 /** Returns the entries of the store's last command, and those among them that are logged. */
-function record({ last }: TestStore, level = 9) {
-  const history = new History();
-  const logged = history.add(last, level);
-  return { entries: history.all(), logged };
+function record({ last }: TestStore) {
+  const entries = describeApplied(last);
+  return { entries, logged: entries.filter(isLogged) };
 }
-const summarize = (store: TestStore, level = 9) =>
-  record(store, level).entries.map(({ action, objectKind, name, note }) =>
+const summarize = (store: TestStore) =>
+  record(store).entries.map(({ action, objectKind, name, note }) =>
     [action, objectKind, name, note].filter(Boolean).join(' '),
   );
 
@@ -84,9 +83,13 @@ t.test("the order of a node's fields is no change", async (t) => {
   const { state, last } = new TestStore(9);
   const row = state.row('node', nodeId(1))!;
   const reordered = Object.fromEntries(Object.entries(row).reverse());
-  const history = new History();
-  history.add({ ...last, changes: [change(state, 'node', row.id, { ...reordered, ...row })] }, 9);
-  t.strictSame(history.all(), []);
+  t.strictSame(
+    describeApplied({
+      ...last,
+      changes: [change(state, 'node', row.id, { ...reordered, ...row })],
+    }),
+    [],
+  );
 });
 
 t.test("a job's scheduled runs are not recorded, but a user's run is", async (t) => {
@@ -106,16 +109,15 @@ t.test("a job's scheduled runs are not recorded, but a user's run is", async (t)
   }
 });
 
-t.test("from level 9 a caller's command has an entry whichever table it changes", async (t) => {
+t.test("a caller's command has an entry whichever table it changes", async (t) => {
   for (const [label, level, actor, expected] of [
     ['a caller', 9, ACTOR, ['create pin db']],
-    ['below the level', 8, ACTOR, []],
     ['the leader', 9, undefined, []],
   ] as const) {
     const store = new TestStore(level);
     store.actor = actor;
     store.setPin('db', 1, 1);
-    t.strictSame(summarize(store, level), expected, label);
+    t.strictSame(summarize(store), expected, label);
   }
 });
 
@@ -150,13 +152,6 @@ t.test('an update without effect has an entry without fields, which is not logge
     const { entries, logged } = record(store);
     t.strictSame([entries.map((one) => one.fields), logged.length], [[fields], fields.length]);
   }
-});
-
-t.test('below level 9 an update without effect has an entry too', async (t) => {
-  const store = new TestStore(8);
-  const { version } = store.state.row('cluster', ONLY_ROW)!;
-  store.run({ kind: 'cluster_update', version, spec: CLUSTER_SPEC, joinTokens: {} });
-  t.strictSame(summarize(store, 8), ['update cluster default']);
 });
 
 t.test("joins and callers' changes are logged, but no attachments or steps of Shoal", async (t) => {
@@ -196,14 +191,15 @@ t.test('a recorded request is in the whole history, but is no change', async (t)
   const item = { ...REQUEST, action: 'refuse' } as const;
   const history = new History();
   const applied = store.run({ kind: 'request_record', items: [item] });
-  t.strictSame(history.add(applied, 9), [], 'the node that took it has logged it');
+  history.add(describeApplied(applied));
+  t.strictSame(record(store).logged, [], 'the node that took it has logged it');
   t.strictSame([history.all(), history.entries()], [[{ version: applied.version, ...item }], []]);
 });
 
 t.test('the latest 10,000 changes are kept, however many requests follow', async (t) => {
   const history = new History();
   history.replace([...repeat(10_000, STEP), ...repeat(3, { ...REQUEST, action: 'access' })]);
-  history.add(new TestStore(8).last, 8);
+  history.add(describeApplied(new TestStore(8).last));
   t.strictSame([history.entries().length, history.entries()[0]?.version], [10_000, 2]);
   t.strictSame([history.all().length, history.all()[0]?.version], [10_003, 2]);
 });

@@ -1,7 +1,7 @@
 import t from 'tap';
 import type { Command, CommandBody } from '../../../../src/control/store/core/command.ts';
 import { describeStack } from '../../../../src/control/store/core/decide-release.ts';
-import { encodeBatch, StoreMachine } from '../../../../src/control/store/core/machine.ts';
+import { StoreMachine } from '../../../../src/control/store/core/machine.ts';
 import { ONLY_ROW } from '../../../../src/control/store/core/state.ts';
 import type { Actor, HistoryItem } from '../../../../src/model/history.ts';
 import { describeOrigin } from '../../../../src/model/releases.ts';
@@ -10,6 +10,7 @@ import { listChangedSettings } from '../../../../src/model/spec-changes.ts';
 import { exactly } from '../../../support/exactly.ts';
 import { clusterCreate } from '../../support.ts';
 import { ACTOR, secretId, serviceId, serviceSpec } from './commands.ts';
+import { LocalStore } from './local-store.ts';
 
 const ADMIN = { by: 'ann', role: 'admin', via: 'socket', on: 'b' } as const;
 const id = serviceId(1);
@@ -21,10 +22,11 @@ const specOf = (container: object = {}, labels = {}): ServiceSpec =>
 
 function createStore(level = 9) {
   const logged: HistoryItem[] = [];
-  const machine = new StoreMachine({ onFatal: t.error, onRecord: (one) => logged.push(one) });
+  const store = new LocalStore({ onRecord: (one) => logged.push(one) });
+  const { machine } = store;
   const run = (body: CommandBody, actor?: Actor) => {
     const command = { ...body, atMs: 0, ...(actor && { by: actor.by, actor }) } as Command;
-    const [result] = machine.apply({ index: 1, data: encodeBatch([{ dedupe: '', command }]) });
+    const [result] = store.give(['', command]);
     if (result instanceof Error) throw result;
     return result;
   };
@@ -75,13 +77,6 @@ t.test('a deployment is named after its caller, whatever it claims', async (t) =
   run({ kind: 'stack_turn', turn, action: 'take', version, origin }, ACTOR);
   t.equal(describeStack(machine.state, 'shop', 0).turn?.origin.by, 'ci@::1');
   t.equal(machine.wholeHistory().at(-1)?.kind, 'service_create', 'a turn has no entry');
-});
-
-t.test('below level 9 an entry has only the name, as on an older manager', async (t) => {
-  const { update, last, logged } = createStore(8);
-  update(specOf({ env: ['A=1'] }), ACTOR);
-  t.match(last(), { by: 'ci', role: undefined, fields: undefined });
-  t.strictSame(logged, []);
 });
 
 t.test('floods displace no change, and a snapshot keeps the same entries', async (t) => {

@@ -1,49 +1,29 @@
+import assert from 'node:assert/strict';
 import t from 'tap';
 import type { ControlError } from '../../../../src/control/core/control-error.ts';
-import type { Command, CommandBody } from '../../../../src/control/store/core/command.ts';
-import {
-  encodeBatch,
-  inspectSnapshot,
-  StoreMachine,
-} from '../../../../src/control/store/core/machine.ts';
+import type { CommandBody } from '../../../../src/control/store/core/command.ts';
+import { inspectSnapshot } from '../../../../src/control/store/core/image.ts';
+import { StoreMachine } from '../../../../src/control/store/core/machine.ts';
 import { ONLY_ROW, type StoreChange } from '../../../../src/control/store/core/state.ts';
 import { SwarmError } from '../../../../src/model/swarm-error.ts';
 import { exactly } from '../../../support/exactly.ts';
+import { fuzzRuns } from '../../../support/fuzz.ts';
 import { fc } from '../../../support/properties.ts';
 import { clusterCreate, networkId, networkSpec, node, nodeId } from '../../support.ts';
 import { anyCommand, secretId } from './commands.ts';
+import { bytesOf, LocalStore } from './local-store.ts';
 
-const FUZZ_FACTOR = Number(process.env['FUZZ_FACTOR'] ?? 1);
-
-interface Made {
-  readonly machine: StoreMachine;
-  readonly fatal: ControlError[];
-  readonly faults: unknown[];
+const stores = new WeakMap<StoreMachine, LocalStore>();
+function make() {
+  const store = new LocalStore();
+  stores.set(store.machine, store);
+  return store;
 }
-
-function make(): Made {
-  const fatal: ControlError[] = [];
-  const faults: unknown[] = [];
-  const machine = new StoreMachine({
-    onFatal: (error) => fatal.push(error),
-    onFault: (error) => faults.push(error),
-  });
-  return { machine, fatal, faults };
-}
-
-const bytesOf = (machine: StoreMachine) => Buffer.concat([...machine.capture()]);
-let index = 0;
-let atMs = 1_000_000;
-const give = (machine: StoreMachine, ...items: readonly [string, object][]) => {
-  const commands = items.map(([dedupe, body]) => ({
-    dedupe,
-    command: { ...body, atMs: ++atMs } as Command,
-  }));
-  return machine.apply({ index: ++index, data: encodeBatch(commands) });
-};
+const give = (machine: StoreMachine, ...items: readonly [string, object][]) =>
+  stores.get(machine)!.give(...items);
 const begun = () => {
   const made = make();
-  give(made.machine, ['', clusterCreate()]);
+  made.give(['', clusterCreate()]);
   return made;
 };
 const net = (n: number, id = n): CommandBody => ({
@@ -52,53 +32,30 @@ const net = (n: number, id = n): CommandBody => ({
   spec: networkSpec(`net${n}`),
 });
 
-t.test('same log, same snapshot bytes: with refusals, retries and a restore', async (t) => {
-  const entry = fc.array(fc.tuple(fc.nat(40), anyCommand), { minLength: 1, maxLength: 4 });
-  const entries = fc.array(entry, { maxLength: 60 });
-  let refused = 0;
-  let done = 0;
-  await fc.assert(
-    fc.property(entries, fc.nat(60), (log, at) => {
-      const [one, two] = [begun(), begun()];
-      const first = Buffer.concat([...one.machine.capture()]);
-      two.machine.restore(first);
-      let third: Made | undefined;
-      for (const [i, batch] of log.entries()) {
-        if (i === at) {
-          third = make();
-          third.machine.restore(bytesOf(one.machine));
+t.test(
+  'leader and follower have the same snapshot bytes: with refusals, retries and a restore',
+  async (t) => {
+    const entry = fc.array(fc.tuple(fc.nat(40), anyCommand), { minLength: 1, maxLength: 4 });
+    const counts = { refused: 0, done: 0 };
+    await fc.assert(
+      fc.property(fc.array(entry, { maxLength: 60 }), fc.nat(60), (log, restoreAt) => {
+        const store = begun();
+        for (const [i, batch] of log.entries()) {
+          if (i === restoreAt) store.machine.restore(bytesOf(store.leader));
+          // 0: not deduplicated; the other ids repeat.
+          const requests = batch.map(
+            ([n, body]) => [n === 0 ? '' : `d${n}-${JSON.stringify(body).length}`, body] as const,
+          );
+          for (const result of store.give(...requests))
+            counts[result instanceof SwarmError ? 'refused' : 'done']++;
         }
-        const data = encodeBatch(
-          batch.map(([dedupe, body]) => ({
-            // 0: not deduplicated; the other ids repeat.
-            dedupe: dedupe === 0 ? '' : `d${dedupe}-${JSON.stringify(body).length}`,
-            command: { ...body, atMs: i } as Command,
-          })),
-        );
-        const results = one.machine.apply({ index: i, data });
-        const others = [two, third].map((made) => made?.machine.apply({ index: i, data }));
-        for (const other of others)
-          if (other !== undefined && shown(other) !== shown(results)) return false;
-        refused += results.filter((result) => result instanceof SwarmError).length;
-        done += results.filter((result) => !(result instanceof SwarmError)).length;
-      }
-      const bytes = bytesOf(one.machine);
-      return (
-        bytes.equals(bytesOf(two.machine)) &&
-        (third === undefined || bytes.equals(bytesOf(third.machine))) &&
-        one.fatal.length === 0
-      );
-    }),
-    { numRuns: 60 * FUZZ_FACTOR },
-  );
-  t.ok(refused > 100 && done > 100, `${done} done and ${refused} refused`);
-});
-
-function shown(results: readonly unknown[]): string {
-  return JSON.stringify(
-    results.map((one) => (one instanceof SwarmError ? [one.detail, one.message] : one)),
-  );
-}
+        assert.equal(`${bytesOf(store.machine)}`, `${bytesOf(store.leader)}`);
+      }),
+      { numRuns: fuzzRuns(60) },
+    );
+    t.ok(counts.refused > 100 && counts.done > 100, JSON.stringify(counts));
+  },
+);
 
 t.test('applies or refuses each command of a batch separately, in order', async (t) => {
   const { machine } = begun();
@@ -122,10 +79,9 @@ t.test('answers a retried command with its first outcome', async (t) => {
   t.ok(before.equals(bytesOf(machine)));
   give(machine, ['n', net(1)], ['m', net(1, 2)]);
   t.match(give(machine, ['m', net(9)])[0], { code: 'SWARM_NAME_TAKEN' }, 'also for refusals');
-  t.equal(machine.stats().repeated, 2);
 
   const restored = make().machine;
-  restored.restore(bytesOf(machine));
+  stores.get(restored)!.restore(bytesOf(machine));
   t.match(give(restored, ['r1', rotate])[0], { id: ONLY_ROW }, 'also after a restore');
   t.equal(restored.state.version, machine.state.version);
 
@@ -155,52 +111,69 @@ t.test('applies a transaction completely or not at all', async (t) => {
   const [refused] = give(machine, ['', { kind: 'transaction', commands }]);
   t.match(refused, { code: 'SWARM_NAME_TAKEN' });
   t.equal(machine.state.row('network', networkId(3)), undefined);
-  t.same(
-    lines(bytesOf(machine)).sort(),
-    lines(before).sort(),
-    'only the order of rows changes, equally on all managers',
-  );
+  t.ok(bytesOf(machine).equals(before));
   const many = Array.from({ length: 1_025 }, () => rotate);
   t.match(give(machine, ['', { kind: 'transaction', commands: many }])[0], {
     code: 'SWARM_INVALID',
   });
 });
 
-const lines = (bytes: Buffer) => bytes.toString().split('\n');
-
 t.test('refuses a command that hits a bug instead of crashing', async (t) => {
-  const { machine, faults, fatal } = begun();
+  const { machine, faults } = begun();
   const [result] = give(machine, ['a', { kind: 'network_create' }], ['b', net(1)]);
   t.match(result, { code: 'SWARM_INTERNAL' });
-  t.strictSame([faults.length, fatal.length, machine.stats().faults], [1, 0, 1]);
+  t.equal(faults.length, 1);
   t.ok(machine.state.row('network', networkId(1)), 'the next command is applied');
   t.match(give(machine, ['a', { kind: 'network_create' }])[0], { code: 'SWARM_INTERNAL' });
 });
 
 t.test('stops at corrupt entries and entries of newer versions', async (t) => {
-  const unknown = encodeBatch([{ dedupe: '', command: { kind: 'from_the_future' } as never }]);
-  const part = encodeBatch([
-    { dedupe: '', command: { kind: 'transaction', commands: [{ kind: 'x' } as never], atMs: 1 } },
-  ]);
+  const { log, leader } = begun();
+  const entry = (text: string) => Buffer.from(`\x02${text}`);
+  const withRow = (row: unknown) =>
+    entry(JSON.stringify({ term: 1, base: 0, effects: [{ version: 1, rows: [row] }] }));
   for (const [data, code] of [
-    [unknown, 'CONTROL_STORE_SCHEMA'],
-    [part, 'CONTROL_STORE_SCHEMA'],
-    [Uint8Array.of(2, 91, 93), 'CONTROL_STORE_SCHEMA'],
+    [Uint8Array.of(9, 91, 93), 'CONTROL_STORE_SCHEMA'],
     [Uint8Array.of(), 'CONTROL_STORE_CORRUPT'],
-    [Uint8Array.of(1, 123), 'CONTROL_STORE_CORRUPT'],
-    [Uint8Array.of(1, ...Buffer.from('[["a"]]')), 'CONTROL_STORE_CORRUPT'],
-    [Uint8Array.of(1, ...Buffer.from('[["a",null]]')), 'CONTROL_STORE_CORRUPT'],
+    [entry('{'), 'CONTROL_STORE_CORRUPT'],
+    [entry('null'), 'CONTROL_STORE_CORRUPT'],
+    [entry('{"id":"a","index":0,"count":1,"text":"{"}'), 'CONTROL_STORE_CORRUPT'],
+    [withRow(['volume', 'a', {}]), 'CONTROL_STORE_CORRUPT'],
+    [withRow(['alert', 'a', ['keep']]), 'CONTROL_STORE_CORRUPT'],
+    [withRow(['alert', 'a', { b: ['copy', 'node', 'gone'] }]), 'CONTROL_STORE_CORRUPT'],
   ] as const) {
-    const { machine, fatal } = begun();
-    const good = bytesOf(machine);
-    t.strictSame(machine.apply({ index: 7, data }), []);
-    t.strictSame(give(machine, ['', net(1)]), [], 'later entries are not applied');
+    const fatal: ControlError[] = [];
+    const machine = new StoreMachine({ onFatal: (error) => fatal.push(error) });
+    t.equal(machine.apply({ index: 7, term: 1, data }), false);
+    t.equal(
+      machine.apply({ index: 8, term: 1, data: log[0]! }),
+      false,
+      'later entries are not applied',
+    );
     t.match(fatal, exactly([{ code }]));
-    t.equal(fatal.length, 1);
     t.throws(() => machine.capture(), { code });
-    machine.restore(good);
-    t.match(give(machine, ['', net(1)]), exactly([{ id: networkId(1) }]));
+    machine.restore(bytesOf(leader));
+    t.ok(bytesOf(machine).equals(bytesOf(leader)), 'a snapshot repairs it');
   }
+});
+
+t.test('never throws on a damaged entry', async (t) => {
+  const store = begun();
+  store.give(['a', net(1)]);
+  const [first, second] = store.log as [Uint8Array, Uint8Array];
+  await fc.assert(
+    fc.property(fc.nat(second.length - 1), fc.uint8Array({ maxLength: 3 }), (at, bytes) => {
+      const machine = new StoreMachine({ onFatal: () => {} });
+      machine.apply({ index: 1, term: 1, data: first });
+      machine.apply({
+        index: 2,
+        term: 1,
+        data: Buffer.concat([second.subarray(0, at), bytes, second.subarray(at + 1)]),
+      });
+    }),
+    { numRuns: fuzzRuns(500) },
+  );
+  t.pass('held');
 });
 
 t.test('notifies listeners once per batch, and of the changes made by a restore', async (t) => {
@@ -220,10 +193,10 @@ t.test('notifies listeners once per batch, and of the changes made by a restore'
     ],
   ]);
   const other = begun().machine;
-  other.restore(bytesOf(machine));
+  stores.get(other)!.restore(bytesOf(machine));
   give(other, ['', { kind: 'network_remove', ref: 'net1' }], ['', net(4)]);
   const { state } = machine;
-  machine.restore(bytesOf(other));
+  stores.get(machine)!.restore(bytesOf(other));
   t.equal(machine.state, state, 'the state is the same object');
   t.match(
     notified[1],
@@ -264,36 +237,17 @@ t.test('rejects corrupt, truncated and unknown snapshots without changes', async
     [good.subarray(0, good.length - 1), 'CONTROL_STORE_CORRUPT'],
     [good.subarray(0, good.indexOf('["=end"')), 'CONTROL_STORE_CORRUPT'],
     [Buffer.concat([good, Buffer.from('\n')]), 'CONTROL_STORE_CORRUPT'],
-    [Buffer.from(good.toString().replace('["node"', '["node')), 'CONTROL_STORE_CORRUPT'],
+    [Buffer.from(good.toString().replace('["network"', '["network')), 'CONTROL_STORE_CORRUPT'],
     [Buffer.from(good.toString().replace(/^.*"=outcome".*\n/m, '')), 'CONTROL_STORE_CORRUPT'],
-    [Buffer.from(good.toString().replace('"schema":3', '"schema":99')), 'CONTROL_STORE_SCHEMA'],
+    [Buffer.from(good.toString().replace('"schema":15', '"schema":99')), 'CONTROL_STORE_SCHEMA'],
     [Buffer.from(good.toString().replace('["network",', '["volume",')), 'CONTROL_STORE_SCHEMA'],
   ] as const) {
-    if (bytes.equals(good)) continue;
     t.throws(() => other.restore(bytes), { code });
     t.equal(other.state.version, 0);
   }
   other.restore(good);
   t.ok(bytesOf(other).equals(good));
-  t.match(inspectSnapshot(good), { schema: 3, version: 2, rows: { network: 1, cluster: 1 } });
-});
-
-t.test('restores a schema 2 snapshot, without services', async (t) => {
-  const { machine } = begun();
-  give(machine, ['', { kind: 'node_create', node: node(nodeId(1)) }], ['', net(1)]);
-  const old = Buffer.from(bytesOf(machine).toString().replace('"schema":3', '"schema":2'));
-  t.match(inspectSnapshot(old), { schema: 2, rows: { service: 0, task: 0 } });
-  const { machine: restored } = make();
-  restored.restore(old);
-  give(
-    restored,
-    ['', { kind: 'ingress_create', id: networkId(9) }],
-    ['', { kind: 'ingress_attach' }],
-  );
-  t.match([...restored.state.rows('attachment')], [{ nodeId: nodeId(1), key: 'ingress' }]);
-  const { machine: again } = make();
-  again.restore(bytesOf(restored));
-  t.ok(bytesOf(again).equals(bytesOf(restored)));
+  t.match(inspectSnapshot(good), { version: 2, rows: { network: 1, cluster: 1 } });
 });
 
 t.test('records changes, times and initiators in the history, but no secrets', async (t) => {

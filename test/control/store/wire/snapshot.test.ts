@@ -20,7 +20,7 @@ t.test('writes the documented format', async (t) => {
   t.equal(
     bytesOf(7, [['node', 'a', { x: '\n' }]]).toString(),
     [
-      '{"format":"shoal-store","schema":14,"version":7}',
+      '{"format":"shoal-store","schema":15,"version":7}',
       '["node","a",{"x":"\\n"}]',
       '["=end","",1]',
       '',
