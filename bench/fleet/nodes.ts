@@ -2,11 +2,12 @@
  * A process with all simulated nodes of a fleet. Each joins over TLS, and has a real session, assignments file and task
  * core. It has neither gossip nor a data plane, and its tasks only take time.
  */
+
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TLSSocket } from 'node:tls';
+import pMap from 'p-map';
 import { sumOf } from '../../src/base/collections.ts';
-import { mapConcurrently } from '../../src/base/io/map-concurrently.ts';
 import { silentLogger as log } from '../../src/base/logger.ts';
 import { Prng } from '../../src/base/prng.ts';
 import { ASSIGNMENTS_NAME, Session } from '../../src/control/dispatch/index.ts';
@@ -73,21 +74,25 @@ const nodeOf = (hostname: string) => nodes.get(hostname) as SiteNode;
 
 const calls = {
   async join(hostnames: readonly string[], dir: string, token: string, manager: ControlAddress) {
-    await mapConcurrently(hostnames, JOINS_MAX, async (hostname) => {
-      const dataDir = join(dir, hostname);
-      const node = registrationOf(hostname);
-      const signal = new AbortController().signal;
-      const { identity } = await joinSwarm({
-        token,
-        remotes: [manager],
-        node,
-        dataDir,
-        log,
-        signal,
-      });
-      nodes.set(hostname, new SiteNode(hostname, dataDir, identity, manager));
-      await nodeOf(hostname).connect();
-    });
+    await pMap(
+      hostnames,
+      async (hostname) => {
+        const dataDir = join(dir, hostname);
+        const node = registrationOf(hostname);
+        const signal = new AbortController().signal;
+        const { identity } = await joinSwarm({
+          token,
+          remotes: [manager],
+          node,
+          dataDir,
+          log,
+          signal,
+        });
+        nodes.set(hostname, new SiteNode(hostname, dataDir, identity, manager));
+        await nodeOf(hostname).connect();
+      },
+      { concurrency: JOINS_MAX },
+    );
   },
   async setOnline(hostnames: readonly string[], isOnline: boolean) {
     for (const node of hostnames.map(nodeOf)) await (isOnline ? node.connect() : node.disconnect());

@@ -51,7 +51,7 @@ export async function addNodes(texts: readonly string[], flags: AddFlags): Promi
   const destinations = texts.map(parseDestination);
   const { wantedManagers, wantedAddresses } = parseFlags(flags);
   const access = readRebuildAccess(flags);
-  const rollout = new Rollout(flags);
+  const rollout = await Rollout.open(flags);
   rollout.progress.event(`Checking ${counted(destinations.length, 'host')}`);
   const hosts = await rollout.each(destinations, (one) => rollout.connect(one));
   const existing = access

@@ -1,4 +1,5 @@
 // Keeps the last compressed package of each architecture, because compressing Node takes seconds.
+
 import { createHash } from 'node:crypto';
 import { mkdirSync, rmSync } from 'node:fs';
 import { homedir } from 'node:os';
@@ -8,7 +9,7 @@ import { gzip } from 'node:zlib';
 import { attempt } from '../base/attempt.ts';
 import { writeFileAtomically } from '../base/io/atomic-file.ts';
 import { readWithStats } from '../base/io/read-with-stats.ts';
-import { encodeTar, type TarFile } from '../base/tar.ts';
+import { packTar, type TarFile } from '../base/io/tar.ts';
 
 export interface Archive {
   readonly bytes: Buffer;
@@ -31,7 +32,8 @@ export async function compressCached(
   files: readonly TarFile[],
   architecture: string,
 ): Promise<Archive> {
-  const compress = async () => withChecksum(await promisify(gzip)(encodeTar(files), { level: 1 }));
+  const compress = async () =>
+    withChecksum(await promisify(gzip)(await packTar(files), { level: 1 }));
   // The user may have no home directory.
   const path = attempt(() => join(cacheDirOf(architecture), 'package'));
   if (path === undefined) return compress();

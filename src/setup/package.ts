@@ -1,12 +1,13 @@
 // The package that goes to the hosts: a file, or a tarball of the running program with the binaries of one architecture.
+
 import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { basename, join } from 'node:path';
+import { buffer } from 'node:stream/consumers';
 import { gunzipSync } from 'node:zlib';
-import { attempt } from '../base/attempt.ts';
 import { NATIVE_PARTS, nativePart, packageRoot } from '../base/io/package-root.ts';
+import { readTar, type TarFile } from '../base/io/tar.ts';
 import { parseJson } from '../base/json.ts';
-import { decodeTarHeader, TAR_BLOCK_BYTES, type TarFile, tarPaddingBytes } from '../base/tar.ts';
 import { usage } from '../cli/error.ts';
 import { type Archive, compressCached, withChecksum } from './archive-cache.ts';
 import { ARCHITECTURES, compareReleases, LIBRARIES, type PackageFacts } from './core/checks.ts';
@@ -44,21 +45,21 @@ function withContent(facts: PackageFacts, read: () => Promise<Archive>): Package
   return { ...facts, pack: () => (packed ??= read()) };
 }
 
-export function readPackage(path: string): Package {
+export async function readPackage(path: string): Promise<Package> {
   const stat = statSync(path, { throwIfNoEntry: false });
   if (!stat?.isFile()) throw usage(`--package ${path} is not a file: check the path`);
   const bytes = stat.size <= PACKAGE_BYTES_MAX ? readFileSync(path) : Buffer.alloc(0);
-  const one = parsePackage(basename(path), bytes);
+  const one = await parsePackage(basename(path), bytes);
   if (one !== undefined) return one;
   throw usage(
     `--package ${path} is damaged, or is not a Shoal package that includes Node: use shoal-VERSION+node-linux-ARCH.tar.gz, or shoal_VERSION_ARCH.deb under that name`,
   );
 }
 
-export function parsePackage(name: string, bytes: Buffer): Package | undefined {
+export async function parsePackage(name: string, bytes: Buffer): Promise<Package | undefined> {
   const isDeb = bytes.toString('latin1', 0, 8) === '!<arch>\n';
-  const unpack = () => unpackTar(gunzipSync(bytes, { maxOutputLength: PACKAGE_BYTES_MAX }));
-  const facts = isDeb ? describeDeb(name) : describeTree(attempt(unpack) ?? []);
+  const unpack = async () => unpackTar(gunzipSync(bytes, { maxOutputLength: PACKAGE_BYTES_MAX }));
+  const facts = isDeb ? describeDeb(name) : describeTree(await unpack().catch(() => []));
   return facts && withContent(facts, async () => withChecksum(bytes));
 }
 
@@ -70,14 +71,11 @@ function describeDeb(name: string): PackageFacts | undefined {
 }
 
 /** Each file becomes executable, as the binaries of a package are. */
-export function unpackTar(bytes: Buffer): TarFile[] {
+export async function unpackTar(bytes: Buffer): Promise<TarFile[]> {
   const files: TarFile[] = [];
-  for (let at = TAR_BLOCK_BYTES; at <= bytes.length; at += TAR_BLOCK_BYTES) {
-    const header = decodeTarHeader(bytes.subarray(at - TAR_BLOCK_BYTES, at));
-    if (header === undefined) break;
-    files.push({ name: header.name, mode: 0o755, content: bytes.subarray(at, at + header.bytes) });
-    at += header.bytes + tarPaddingBytes(header.bytes);
-  }
+  for await (const { header, chunks } of readTar([bytes]))
+    if (header.type === 'file')
+      files.push({ name: header.name, mode: 0o755, content: await buffer(chunks) });
   return files;
 }
 

@@ -1,7 +1,8 @@
 // The steps that `shoal node add` and `shoal node upgrade` share.
+
 import { setTimeout as delay } from 'node:timers/promises';
+import pMap from 'p-map';
 import { FULL_VERSION } from '../base/io/build-info.ts';
-import { mapConcurrently } from '../base/io/map-concurrently.ts';
 import type { SshDestination } from '../cli/client/ssh-words.ts';
 import { CliError, unfinished, usage } from '../cli/error.ts';
 import { parseDurationFlag, type SocketFlags } from '../cli/flags.ts';
@@ -47,10 +48,14 @@ export class Rollout {
   readonly #timeoutMs: number;
   readonly #obstacles: string[] = [];
 
-  constructor(flags: RolloutFlags) {
+  static async open(flags: RolloutFlags): Promise<Rollout> {
+    return new Rollout(flags, await Array.fromAsync(flags.package ?? [], readPackage));
+  }
+
+  private constructor(flags: RolloutFlags, packages: readonly Package[]) {
     this.#flags = flags;
     this.#timeoutMs = parseDurationFlag('--timeout', flags.timeout, '1s', '24h');
-    this.#named = (flags.package ?? []).map(readPackage);
+    this.#named = packages;
     const named = this.#named.map(({ version }) => version);
     this.versions = new Set(named.length > 0 ? named : [FULL_VERSION]);
     this.nodeVersions =
@@ -87,15 +92,18 @@ export class Rollout {
     items: readonly Item[],
     work: (item: Item) => Promise<Result>,
   ): Promise<Result[]> {
-    const results = await mapConcurrently(items, HOSTS_AT_ONCE, (item) =>
-      work(item).then(
-        (result) => [result],
-        (error) => {
-          if (!(error instanceof CliError)) throw error;
-          this.#obstacles.push(error.message);
-          return [];
-        },
-      ),
+    const results = await pMap(
+      items,
+      (item) =>
+        work(item).then(
+          (result) => [result],
+          (error) => {
+            if (!(error instanceof CliError)) throw error;
+            this.#obstacles.push(error.message);
+            return [];
+          },
+        ),
+      { concurrency: HOSTS_AT_ONCE },
     );
     this.progress.clear();
     return results.flat() as Result[];

@@ -79,7 +79,7 @@ async function download(address: string, name: string): Promise<Package> {
   if (listed === undefined) throw fail(`${address}/SHA256SUMS does not list ${name}`);
   const bytes = await read(name);
   if (hashOf(bytes) !== listed) throw fail(`the SHA-256 of ${address}/${name} is wrong`);
-  const one = parsePackage(name, bytes);
+  const one = await parsePackage(name, bytes);
   if (one === undefined) throw fail(`${address}/${name} is not a Shoal package`);
   return one;
 }
@@ -96,7 +96,7 @@ async function findBuild(architecture: string, own: Package | undefined, say: Sa
   // A client with a new Node builds again, so that the hosts get Node's fixes too.
   const key = hashOf(FULL_VERSION + process.version + script);
   const path = join(cacheDirOf(architecture), `${key}.tar`);
-  const kept = existsSync(path) && packProgram(unpackTar(readFileSync(path)));
+  const kept = existsSync(path) && packProgram(await unpackTar(readFileSync(path)).catch(() => []));
   if (kept) return [kept];
 
   const finding = LocalEngine.find(process.env, new AbortController().signal);
@@ -109,7 +109,7 @@ async function findBuild(architecture: string, own: Package | undefined, say: Sa
   const place = engine ? `in a container of ${engine.name}` : 'on this machine';
   const get = async () => {
     const ended = await (engine ? buildIn(engine, architecture, script) : buildHere(architecture));
-    const one = ended.isOk && packProgram(unpackTar(ended.archive));
+    const one = ended.isOk && packProgram(await unpackTar(ended.archive).catch(() => []));
     if (!one) throw fail(`the build ${place} failed (${lastLine(ended)}): correct that`);
     rmSync(dirname(path), { recursive: true, force: true });
     mkdirSync(dirname(path), { recursive: true });

@@ -27,7 +27,7 @@ type UpgradeFlags = RolloutFlags & SocketFlags<'ignoreProblems'>;
 /** Implements `shoal node upgrade`. Nodes that have the version are skipped, so it can be repeated. */
 export async function upgradeNodes(texts: readonly string[], flags: UpgradeFlags): Promise<void> {
   const destinations = texts.map(parseDestination);
-  const rollout = new Rollout(flags);
+  const rollout = await Rollout.open(flags);
   const { progress } = rollout;
   progress.event('Checking the swarm and its hosts');
   const named = await rollout.each(destinations, (one) => rollout.connect(one));

@@ -1,5 +1,6 @@
 // @covers src/features/images src/runtime/engine
 /** The code for images meets the engines that differ from Docker 20.10. No agent runs. */
+
 import { execFileSync, spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
@@ -11,7 +12,6 @@ import { gzipSync } from 'node:zlib';
 import t from 'tap';
 import type { Call } from '../../src/api/index.ts';
 import { silentLogger } from '../../src/base/logger.ts';
-import { encodeTar } from '../../src/base/tar.ts';
 import { type BuiltImage, LocalEngine } from '../../src/cli/local-engine.ts';
 import { openTcpListenerInNetns } from '../../src/dataplane/io/index.ts';
 import { buildImage } from '../../src/features/images/cli/build.ts';
@@ -27,6 +27,7 @@ import { createImage, digestOf, type TestImage } from '../features/images/node/f
 import { indexOf, listen, MANIFEST_TYPE, manifestOf } from '../features/images/node/registries.ts';
 import { TestEngine } from '../support/engine.ts';
 import { skipUnless } from '../support/prerequisites.ts';
+import { encodeTar } from '../support/tar.ts';
 import { toolFolder } from '../support/tools.ts';
 import { until } from '../support/until.ts';
 import { scratch } from './support/lab.ts';

@@ -30,7 +30,11 @@ t.test('a release installs from any address, and sets up a host', installOptions
   t.strictSame(readdirSync(out).sort(), [...listed, 'SHA256SUMS'].sort());
   const checked = await bash(`cd ${out}; sha256sum -c SHA256SUMS`);
   t.strictSame(checked.trim().split('\n').sort(), listed.map((name) => `${name}: OK`).sort());
-  t.strictSame(readPackage(join(out, files[2] ?? '')).missingParts, [], 'arm64 is complete');
+  t.strictSame(
+    (await readPackage(join(out, files[2] ?? ''))).missingParts,
+    [],
+    'arm64 is complete',
+  );
 
   const { home, exports } = await createHome(t);
   const install = `${exports}; rm ${home}/system/node; curl -fsSL ${address}/v1/install.sh | sh`;

@@ -2,7 +2,7 @@ import { chmodSync, chownSync, readdirSync, statSync, truncateSync, writeFileSyn
 import { dirname, join } from 'node:path';
 import { gunzipSync } from 'node:zlib';
 import t, { type Test } from 'tap';
-import { encodeTar } from '../../src/base/tar.ts';
+import { packTar } from '../../src/base/io/tar.ts';
 import { compressCached } from '../../src/setup/archive-cache.ts';
 import { scratch } from '../cli/shoal.ts';
 import { skipUnless } from '../support/prerequisites.ts';
@@ -18,7 +18,7 @@ function makeCache(t: Test) {
   const pack = async (file = FILE) => {
     const before = inode();
     const { bytes } = await compressCached([file], 'x64');
-    t.ok(gunzipSync(bytes).equals(encodeTar([file])), 'the archive has the file');
+    t.ok(gunzipSync(bytes).equals(await packTar([file])), 'the archive has the file');
     return inode() === before ? 'reused' : 'compressed';
   };
   return { folder, path, pack };
@@ -53,5 +53,5 @@ t.test("another user's archive is replaced", { skip: skipUnless('root') }, async
 
 t.test('packing works if the cache cannot be written', async (t) => {
   writeFileSync(join(makeCache(t).folder, 'shoal'), '');
-  t.ok(gunzipSync((await compressCached([FILE], 'x64')).bytes).equals(encodeTar([FILE])));
+  t.ok(gunzipSync((await compressCached([FILE], 'x64')).bytes).equals(await packTar([FILE])));
 });

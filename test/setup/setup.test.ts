@@ -4,7 +4,6 @@ import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import t from 'tap';
 import { parseBindTo } from '../../src/base/address-ranges.ts';
-import { encodeTar } from '../../src/base/tar.ts';
 import type { NodeJson } from '../../src/cli/client/docker-json.ts';
 import {
   chooseByRoute,
@@ -47,6 +46,7 @@ import {
 } from '../../src/setup/wire/facts.ts';
 import { scratch } from '../cli/shoal.ts';
 import { fc } from '../support/properties.ts';
+import { encodeTar } from '../support/tar.ts';
 
 const EMPTY = parseFacts(
   'system=Linux\nmachine=x86_64\nhostname=a\nglibc=glibc 2.36\nidentity=1\nsystemd=y\ntun=y\napt=y\n',
@@ -579,7 +579,7 @@ t.test('a package says what it is, or is refused', async (t) => {
     'build/arm64/shoal-native.node': 'GLIBC_2.4\0GLIBC_2.34\0GLIBC_2.2.5\0',
   }).map(([name, text]) => ({ name: `shoal/${name}`, mode: 0o644, content: Buffer.from(text) }));
   const tarball = gzipSync(encodeTar(files));
-  t.has(read('any', tarball), {
+  t.has(await read('any', tarball), {
     format: 'tar',
     version: '0.6.0+abc1234',
     architecture: 'arm64',
@@ -589,11 +589,11 @@ t.test('a package says what it is, or is refused', async (t) => {
     nodeMajor: 26,
     nodeVersion: '26.1.0',
   });
-  t.has(read('shoal_0.6.0_amd64.deb', '!<arch>\n'), { format: 'deb', architecture: 'x64' });
+  t.has(await read('shoal_0.6.0_amd64.deb', '!<arch>\n'), { format: 'deb', architecture: 'x64' });
   const wrong = [tarball.subarray(0, -9), gzipSync(encodeTar(files.slice(1))), '', '!<arch>\n'];
   for (const content of wrong)
-    t.throws(() => read('wrong', content), /is damaged, or is not a Shoal package/);
-  t.throws(() => readPackage(folder), /is not a file/);
+    await t.rejects(read('wrong', content), /is damaged, or is not a Shoal package/);
+  await t.rejects(readPackage(folder), /is not a file/);
 });
 
 t.test('the scripts are valid for a POSIX shell', async (t) => {

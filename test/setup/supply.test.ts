@@ -5,13 +5,13 @@ import { gzipSync } from 'node:zlib';
 import t, { type Test } from 'tap';
 import { FULL_VERSION } from '../../src/base/io/build-info.ts';
 import { builtProgram, NATIVE_PARTS } from '../../src/base/io/package-root.ts';
-import { encodeTar } from '../../src/base/tar.ts';
 import { ARCHITECTURES } from '../../src/setup/core/checks.ts';
 import type { Package } from '../../src/setup/package.ts';
 import { BUILDER_IMAGE, supplyPackages } from '../../src/setup/supply.ts';
 import { scratch } from '../cli/shoal.ts';
 import { exactly } from '../support/exactly.ts';
 import { serveFolder } from '../support/file-server.ts';
+import { encodeTar } from '../support/tar.ts';
 
 /** The running program cannot serve this architecture. */
 const OTHER = ARCHITECTURES.find(({ name }) => name !== process.arch)!;

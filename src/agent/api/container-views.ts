@@ -4,8 +4,8 @@
  * The view adds overlays, ports and the sandbox's networks and options, and omits the files that the agent mounts.
  * `inspect` and `ps` return it. The API derives `ps` filters, `stats` and `--volumes-from` from it.
  */
+import pMap from 'p-map';
 import { dropOldest } from '../../base/collections.ts';
-import { mapConcurrently } from '../../base/io/map-concurrently.ts';
 import { isHostPortLink } from '../../model/host-port-subnet.ts';
 import type { Labels } from '../../model/swarm-model.ts';
 import {
@@ -66,9 +66,9 @@ export class ContainerViews {
   }
 
   async list(listed: readonly unknown[]): Promise<readonly unknown[]> {
-    const views = await mapConcurrently(listed, INSPECTS_MAX, (one) =>
-      this.#viewOf(one as EngineContainer),
-    );
+    const views = await pMap(listed, (one) => this.#viewOf(one as EngineContainer), {
+      concurrency: INSPECTS_MAX,
+    });
     const settings = views.some((view) => view?.sandbox)
       ? await this.#sources.engine.sandboxSettings()
       : undefined;

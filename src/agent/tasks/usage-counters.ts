@@ -1,11 +1,11 @@
 import { readFileSync } from 'node:fs';
 import { freemem, networkInterfaces, totalmem } from 'node:os';
+import pMap from 'p-map';
 import {
   type InterfaceCounters,
   parseInterfaceCounters,
   readInterfaceCounters,
 } from '../../base/io/interface-counters.ts';
-import { mapConcurrently } from '../../base/io/map-concurrently.ts';
 import { slotName, type TaskObject } from '../../model/service-model.ts';
 import type { Runtime } from '../../runtime/index.ts';
 import type { Counters, UsageReading } from './usage-sampler.ts';
@@ -31,9 +31,8 @@ export async function readCounters(
   const measured = new Map<string, Counters>();
   const limit = AbortSignal.timeout(RUNTIME_MS_MAX);
   const work = runtimes.map((runtime) =>
-    mapConcurrently(
+    pMap(
       running.filter((one) => one.runtime === runtime.kind),
-      REQUESTS_MAX,
       async ({ task, pid }) => {
         // The request fails if the task has just ended.
         const stats = limit.aborted ? undefined : await runtime.stats?.(task.id).catch(() => {});
@@ -46,6 +45,7 @@ export async function readCounters(
           ...taskTraffic(pid),
         });
       },
+      { concurrency: REQUESTS_MAX },
     ),
   );
   await Promise.race([

@@ -8,31 +8,25 @@ import {
   verify,
 } from 'node:crypto';
 
-/** Prefixes of PKCS #8 and SubjectPublicKeyInfo for Ed25519 (RFC 8410); 32 bytes of key follow. */
-const PRIVATE_PREFIX = Buffer.from('302e020100300506032b657004220420', 'hex');
-const PUBLIC_PREFIX = Buffer.from('302a300506032b6570032100', 'hex');
-/** Prefix of PKCS #8 for X25519. */
-const X25519_PRIVATE_PREFIX = Buffer.from('302e020100300506032b656e04220420', 'hex');
 const KEY_BYTES = 32;
 const FIELD_PRIME = 2n ** 255n - 19n;
 
 /** @param seed Ed25519 private key, 32 bytes. */
 export function privateKeyOf(seed: Uint8Array): KeyObject {
-  return createPrivateKey({
-    key: Buffer.concat([PRIVATE_PREFIX, seed]),
-    format: 'der',
-    type: 'pkcs8',
-  });
+  return createPrivateKey({ key: seed, format: 'raw-private', asymmetricKeyType: 'ed25519' });
 }
 
 /** The public key, 32 bytes. */
 export function rawPublicKeyOf(seed: Uint8Array): Buffer {
-  const spki = createPublicKey(privateKeyOf(seed)).export({ format: 'der', type: 'spki' });
-  return spki.subarray(PUBLIC_PREFIX.length);
+  return createPublicKey(privateKeyOf(seed)).export({ format: 'raw-public' });
 }
 
+const publicKeyOf = (key: Uint8Array, asymmetricKeyType: 'ed25519' | 'x25519'): KeyObject =>
+  createPublicKey({ key, format: 'raw-public', asymmetricKeyType });
+
+/** Returns the SubjectPublicKeyInfo of a public key of 32 bytes, in DER. */
 export function spkiOf(rawPublicKey: Uint8Array): Buffer {
-  return Buffer.concat([PUBLIC_PREFIX, rawPublicKey]);
+  return publicKeyOf(rawPublicKey, 'ed25519').export({ format: 'der', type: 'spki' });
 }
 
 export const SIGNATURE_BYTES = 64;
@@ -48,8 +42,7 @@ export function signerOf(seed: Uint8Array): Signer {
 /** Never throws: a malformed key or signature verifies nothing. */
 export function verifierOf(rawPublicKey: Uint8Array): Verifier {
   if (rawPublicKey.length !== KEY_BYTES) return () => false;
-  const jwk = { kty: 'OKP', crv: 'Ed25519', x: Buffer.from(rawPublicKey).toString('base64url') };
-  const key = createPublicKey({ key: jwk, format: 'jwk' });
+  const key = publicKeyOf(rawPublicKey, 'ed25519');
   return (message, signature) =>
     signature.length === SIGNATURE_BYTES && verify(null, message, key, signature);
 }
@@ -61,13 +54,15 @@ export function verifierOf(rawPublicKey: Uint8Array): Verifier {
  */
 export function keyAgreement(seed: Uint8Array): (publicKey: Uint8Array) => Buffer | undefined {
   const scalar = createHash('sha512').update(seed).digest().subarray(0, KEY_BYTES);
-  const key = Buffer.concat([X25519_PRIVATE_PREFIX, scalar]);
-  const privateKey = createPrivateKey({ key, format: 'der', type: 'pkcs8' });
+  const privateKey = createPrivateKey({
+    key: scalar,
+    format: 'raw-private',
+    asymmetricKeyType: 'x25519',
+  });
   return (other) => {
     if (other.length !== KEY_BYTES) return undefined;
-    const jwk = { kty: 'OKP', crv: 'X25519', x: montgomeryOf(other).toString('base64url') };
     try {
-      return diffieHellman({ privateKey, publicKey: createPublicKey({ key: jwk, format: 'jwk' }) });
+      return diffieHellman({ privateKey, publicKey: publicKeyOf(montgomeryOf(other), 'x25519') });
     } catch {
       // OpenSSL refuses points of small order.
       return undefined;

@@ -7,8 +7,8 @@ import { readJournalTail } from '../../agent/host/log-tail.ts';
 import { compareText } from '../../base/collections.ts';
 import { errorCode } from '../../base/error.ts';
 import { FULL_VERSION } from '../../base/io/build-info.ts';
+import { packTar } from '../../base/io/tar.ts';
 import { printable } from '../../base/printable.ts';
-import { encodeTar } from '../../base/tar.ts';
 import { chooseAddress } from '../../cli/client/address.ts';
 import type { ShoalCommand } from '../../cli/command-tree.ts';
 import { CliError, usage } from '../../cli/error.ts';
@@ -101,7 +101,7 @@ async function report(flags: ReportFlags): Promise<void> {
     ['README.txt', Buffer.from(writeIndex(gathered, now))] as const,
     ...[...files].sort(([a], [b]) => compareText(a, b)),
   ].map(([name, content]) => ({ name: `${folder}/${name}`, mode: 0o600, content }));
-  const archive = gzipSync(encodeTar(tarFiles, now.getTime()));
+  const archive = gzipSync(await packTar(tarFiles, now.getTime()));
   if (out === '-') await pipeArchive('the report', archive);
   else await writeNewFile(out, archive);
   const asked = counted(answered.length + unanswered.size, 'node');

@@ -1,4 +1,4 @@
-import { mapConcurrently } from '../../base/io/map-concurrently.ts';
+import pMap from 'p-map';
 
 const NODE_CONCURRENCY = 64;
 
@@ -49,8 +49,12 @@ export async function askNodes<Node extends AskedNode>(
     ([, a], [, b]) => Number(a.state === 'down') - Number(b.state === 'down'),
   );
   const outcomes: Outcome<Node, unknown>[] = [];
-  await mapConcurrently(inTurn, NODE_CONCURRENCY, async ([at, node]) => {
-    outcomes[at] = { node, answer: findSkip(node) ?? (await ask(node)) };
-  });
+  await pMap(
+    inTurn,
+    async ([at, node]) => {
+      outcomes[at] = { node, answer: findSkip(node) ?? (await ask(node)) };
+    },
+    { concurrency: NODE_CONCURRENCY },
+  );
   return outcomes;
 }

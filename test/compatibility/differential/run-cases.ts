@@ -1,6 +1,7 @@
 /** Runs cases with one build, which supplies both the agents and the CLI. */
+
 import { setTimeout as delay } from 'node:timers/promises';
-import { mapConcurrently } from '../../../src/base/io/map-concurrently.ts';
+import pMap from 'p-map';
 import { withLab } from '../../chaos/with-lab.ts';
 import type { Netns } from '../../e2e/support/netns.ts';
 import type { Teardown } from '../../e2e/support/process.ts';
@@ -50,11 +51,15 @@ export async function runCases(
     const agents = { command: [process.execPath, main], extraFlags: ['--allow-faults'] };
     await withLab({ nodes, ...agents, keep: false }, async (lab, owner) => {
       const visitor = await lab.addHost(owner, '10.213.0.200/24');
-      await mapConcurrently([...group.entries()], concurrency, async ([index, one]) => {
-        if (index < concurrency) await delay(index * STAGGER_MS);
-        const place = { lab, main, visitor, stack: one.name, port: FIRST_PORT + index };
-        onResult(one, await runCase(owner, one, place, baseline?.expect(one.name)));
-      });
+      await pMap(
+        [...group.entries()],
+        async ([index, one]) => {
+          if (index < concurrency) await delay(index * STAGGER_MS);
+          const place = { lab, main, visitor, stack: one.name, port: FIRST_PORT + index };
+          onResult(one, await runCase(owner, one, place, baseline?.expect(one.name)));
+        },
+        { concurrency },
+      );
     });
   };
   await Promise.all([

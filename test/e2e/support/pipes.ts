@@ -1,8 +1,8 @@
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import pMap from 'p-map';
 import type { Test } from 'tap';
-import { mapConcurrently } from '../../../src/base/io/map-concurrently.ts';
 import { until } from '../../support/until.ts';
 import { shoalArgv, type TestLab } from './lab.ts';
 import { launch } from './process.ts';
@@ -51,11 +51,15 @@ export async function checkSlowReader(
   lab: TestLab,
   cases: readonly Case[],
 ): Promise<void> {
-  await mapConcurrently(cases, 3, async ([line, end]) => {
-    const { code, stdout } = await throughFullPipe(lab, line);
-    const isRight = (code === 0 || line.startsWith('doctor')) && end.test(stdout);
-    t.ok(isRight, line, { code, end: stdout.slice(-300) });
-  });
+  await pMap(
+    cases,
+    async ([line, end]) => {
+      const { code, stdout } = await throughFullPipe(lab, line);
+      const isRight = (code === 0 || line.startsWith('doctor')) && end.test(stdout);
+      t.ok(isRight, line, { code, end: stdout.slice(-300) });
+    },
+    { concurrency: 3 },
+  );
 }
 
 /** For commands that would change this host or end the swarm, and therefore only print their help. */

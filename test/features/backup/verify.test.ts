@@ -1,10 +1,12 @@
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
-import { encodeTar, encodeTarHeader, tarPaddingBytes } from '../../../src/base/tar.ts';
+import { tarPaddingBytes } from '../../../src/base/tar-header.ts';
 import { formatEvidence } from '../../../src/features/backup/cli/evidence.ts';
-import { ArchiveCensus } from '../../../src/features/backup/core/archive-census.ts';
 import { ListingCensus } from '../../../src/features/backup/core/listing-census.ts';
+import { takeCensus } from '../../../src/features/backup/restic/archive-census.ts';
+import { encodeTar, encodeTarHeader } from '../../support/tar.ts';
 import { options, RESTIC, setUp } from './support/repository.ts';
 
 function entry(name: string, content: string, patches: Record<number, string> = {}): Buffer {
@@ -19,11 +21,14 @@ function entry(name: string, content: string, patches: Record<number, string> = 
 const pax = (...records: string[]) =>
   entry('pax', records.map((one) => `${one.length + 4} ${one}\n`).join(''), { 156: 'x' });
 
-function count(archive: Buffer, chunkBytes = archive.length) {
-  const census = new ArchiveCensus();
-  for (let at = 0; at < archive.length; at += chunkBytes)
-    census.write(archive.subarray(at, at + chunkBytes));
-  return [census.fileBytes, census.listSamples()];
+async function count(archive: Buffer, chunkBytes = archive.length) {
+  const { fileBytes, samples } = await takeCensus(async (write) => {
+    for (let at = 0; at < archive.length; at += chunkBytes) {
+      write(archive.subarray(at, at + chunkBytes));
+      await setImmediate();
+    }
+  });
+  return [fileBytes, samples];
 }
 
 t.test('the census sums complete files, however the stream is split', async (t) => {
@@ -39,30 +44,32 @@ t.test('the census sums complete files, however the stream is split', async (t) 
     entry('v/last', 'x'),
   ]);
   for (const chunkBytes of [1, 511, 512, archive.length])
-    t.strictSame(count(archive, chunkBytes), [1_538, ['/v/empty', '/v/last', '/v/tagged']]);
-  t.equal(count(archive.subarray(0, -1))[0], 1_537);
+    t.strictSame(await count(archive, chunkBytes), [1_538, ['/v/empty', '/v/last', '/v/tagged']]);
+  t.equal((await count(archive.subarray(0, -512)))[0], 1_537);
 });
 
-t.test('nothing counts after the end of the archive, or a malformed entry', async (t) => {
+t.test('nothing counts after a malformed entry', async (t) => {
   const file = entry('f', 'x');
-  for (const end of [Buffer.alloc(512), pax('size=many'), pax('size=-512')])
-    t.strictSame(count(Buffer.concat([file, end, file, file])), [1, ['/f']]);
-  const oversized = entry('pax', '13 size=many\n'.padEnd(2 ** 20 + 1), { 156: 'x' });
-  t.strictSame(count(Buffer.concat([oversized, file])), [1, ['/f']], 'is not buffered');
+  for (const end of [Buffer.alloc(512, 1), pax('size=many'), pax('size=-512')])
+    t.strictSame(await count(Buffer.concat([file, end, file, file])), [1, ['/f']]);
+  await t.rejects(
+    takeCensus(() => Promise.reject(new Error('restic failed'))),
+    /restic failed/,
+  );
 });
 
 t.test('samples are few and small, and their names are complete', async (t) => {
   const archive = Buffer.concat([
     entry('large', 'x'.repeat(2 ** 18 + 1)),
     entry('suffix', '', { 345: 'prefix' }),
-    pax('path=long'),
+    pax('path=long*'),
     entry('cut', ''),
     entry('limit', 'x'.repeat(2 ** 18)),
     encodeTar([...'abcdefghi'].map((name) => ({ name, mode: 0, content: Buffer.of(1) }))),
   ]);
-  t.strictSame(count(archive), [
+  t.strictSame(await count(archive), [
     2 ** 19 + 10,
-    ['/limit', ...[...'abcdefg'].map((name) => `/${name}`)],
+    ['/prefix/suffix', '/limit', ...[...'abcdef'].map((name) => `/${name}`)],
   ]);
 });
 

@@ -5,7 +5,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import t, { type Test } from 'tap';
-import { encodeTar } from '../../../src/base/tar.ts';
 import { AgentClient } from '../../../src/cli/client/agent-client.ts';
 import type { NodeJson } from '../../../src/cli/client/docker-json.ts';
 import type { SwarmApi } from '../../../src/cli/client/swarm-api.ts';
@@ -22,6 +21,7 @@ import { choosePlatform, countPlatforms } from '../../../src/features/images/cor
 import { formatBuiltImage } from '../../../src/model/images.ts';
 import { fakeAgent, scratch } from '../../cli/shoal.ts';
 import { fc } from '../../support/properties.ts';
+import { encodeTar } from '../../support/tar.ts';
 
 const { signal } = new AbortController();
 const digestOf = (bytes: Uint8Array) =>

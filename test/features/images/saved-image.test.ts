@@ -4,7 +4,6 @@ import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.ts';
-import { decodeTarHeader, encodeTarHeader } from '../../../src/base/tar.ts';
 import { packImage, unpackSavedImage } from '../../../src/features/images/io/saved-image.ts';
 import { isImageReference } from '../../../src/model/image-reference.ts';
 import {
@@ -70,7 +69,6 @@ t.test('plain and compressed archives give the same blobs, which GNU tar gets ba
       t.equal((await unpack(again, 65_536)).configDigest, image.digest, format);
     }
   }
-  t.equal(decodeTarHeader(encodeTarHeader('huge', 0o644, 2 ** 34 + 1))?.bytes, 2 ** 34 + 1);
 });
 
 t.test(

@@ -1,6 +1,5 @@
-import { createPublicKey, sign, verify } from 'node:crypto';
-import { attempt } from '../../../base/attempt.ts';
-import { privateKeyOf, rawPublicKeyOf, spkiOf } from '../../../base/io/ed25519.ts';
+import { sign } from 'node:crypto';
+import { privateKeyOf, rawPublicKeyOf, verifierOf } from '../../../base/io/ed25519.ts';
 import { type CertificateRequest, requestStatement } from '../wire/ca-messages.ts';
 
 const KEY_BYTES = 32;
@@ -17,7 +16,6 @@ export function checkRequest(request: CertificateRequest, caDigest: string): Buf
   if (raw.length !== KEY_BYTES) return undefined;
   // The signed text has the canonical base64, whatever `request` contains.
   const statement = Buffer.from(requestStatement(caDigest, raw.toString('base64')));
-  const key = { key: spkiOf(raw), format: 'der', type: 'spki' } as const;
   const proof = Buffer.from(request.proof, 'base64');
-  return attempt(() => verify(null, statement, createPublicKey(key), proof)) ? raw : undefined;
+  return verifierOf(raw)(statement, proof) ? raw : undefined;
 }

@@ -1,9 +1,9 @@
 import { randomUUID } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import pMap from 'p-map';
 import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
 import { errorMessage } from '../../../base/error.ts';
-import { mapConcurrently } from '../../../base/io/map-concurrently.ts';
 import { printable } from '../../../base/printable.ts';
 import { type Manager, saveSnapshotFile } from '../../../control/index.ts';
 import type { PartCheck } from '../../../model/backup/rotation.ts';
@@ -168,13 +168,17 @@ export class BackupRun {
     // Untrusted nodes come last, so that they cannot hold up the others.
     const rank = (id: string) => Number(isUntrusted(this.#manager.node(id)));
     const nodeIds = [...new Set(all.map(({ nodeId }) => nodeId))].sort((a, b) => rank(a) - rank(b));
-    await mapConcurrently(nodeIds, CONCURRENT_NODES, async (nodeId) => {
-      for (const { item } of all.filter((one) => one.nodeId === nodeId)) {
-        // The replica may have been moved or restarted during the earlier items.
-        const current = plan().find((one) => one.item === item);
-        if (current !== undefined) await this.#attempt(item, this.#saveReplica(current));
-      }
-    });
+    await pMap(
+      nodeIds,
+      async (nodeId) => {
+        for (const { item } of all.filter((one) => one.nodeId === nodeId)) {
+          // The replica may have been moved or restarted during the earlier items.
+          const current = plan().find((one) => one.item === item);
+          if (current !== undefined) await this.#attempt(item, this.#saveReplica(current));
+        }
+      },
+      { concurrency: CONCURRENT_NODES },
+    );
     for (const items of clusters) {
       const list = () => plan().filter(({ item }) => items.has(item));
       const due = list().filter(({ item }) => pending.has(item));

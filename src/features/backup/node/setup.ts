@@ -1,6 +1,6 @@
+import pMap from 'p-map';
 import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
 import { errorMessage } from '../../../base/error.ts';
-import { mapConcurrently } from '../../../base/io/map-concurrently.ts';
 import { type BackupSettings, parseLocation } from '../../../model/backup/settings.ts';
 import { isUntrusted } from '../../../model/untrusted.ts';
 import { recordRepository } from '../../exposure/manager.ts';
@@ -39,26 +39,30 @@ export async function setUp(
     parseLocation(access.repository)?.kind === 'directory'
       ? '; a directory must be on a filesystem that all nodes share'
       : '';
-  const unchecked = await mapConcurrently(nodes, PROBES_MAX, async ({ id, state, description }) => {
-    if (state !== 'ready') return [description.hostname];
-    await recordRepository(manager.group, id, access, repositoryId);
-    try {
-      const seen = await callNode(
-        agent,
-        id,
-        '/shoal/v1/backup/probe',
-        nodeAccess,
-        probeResponse,
-        signal,
+  const unchecked = await pMap(
+    nodes,
+    async ({ id, state, description }) => {
+      if (state !== 'ready') return [description.hostname];
+      await recordRepository(manager.group, id, access, repositoryId);
+      try {
+        const seen = await callNode(
+          agent,
+          id,
+          '/shoal/v1/backup/probe',
+          nodeAccess,
+          probeResponse,
+          signal,
+        );
+        if (seen.id === repositoryId) return [];
+      } catch (error) {
+        throw new Error(errorMessage(error) + hint);
+      }
+      throw new Error(
+        `node ${description.hostname} finds a different repository at this location${hint}`,
       );
-      if (seen.id === repositoryId) return [];
-    } catch (error) {
-      throw new Error(errorMessage(error) + hint);
-    }
-    throw new Error(
-      `node ${description.hostname} finds a different repository at this location${hint}`,
-    );
-  });
+    },
+    { concurrency: PROBES_MAX },
+  );
   const configuration = { settings, repositoryId, era: manager.group.member.era };
   await manager.group.proposeForCaller({ kind: 'backup_configure', configuration });
   return { isCreated, unchecked: unchecked.flat() };

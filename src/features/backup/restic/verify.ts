@@ -4,10 +4,10 @@ import { join } from 'node:path';
 import { sumOf } from '../../../base/collections.ts';
 import type { BackupMethod, ReadBack } from '../../../model/backup/state.ts';
 import { LineReader } from '../../../runtime/engine/wire/raw-stream.ts';
-import { ArchiveCensus } from '../core/archive-census.ts';
 import { ListingCensus } from '../core/listing-census.ts';
 import { withScratch } from '../node/scratch.ts';
 import type { RunContext } from '../wire/requests.ts';
+import { takeCensus } from './archive-census.ts';
 import { extractSnapshot, type RunRestic, TRANSFER_MS_MAX } from './extract.ts';
 
 export interface Upload {
@@ -23,16 +23,14 @@ export interface Upload {
  * @returns The paths of a few small files.
  */
 export async function readAll(run: RunRestic, { snapshot, fileBytes }: Upload): Promise<string[]> {
-  const census = new ArchiveCensus();
-  await run(['dump', '--no-lock', snapshot, '/'], {
-    timeoutMs: TRANSFER_MS_MAX,
-    onOutput: (chunk) => census.write(chunk),
-  });
+  const census = await takeCensus((onOutput) =>
+    run(['dump', '--no-lock', snapshot, '/'], { timeoutMs: TRANSFER_MS_MAX, onOutput }),
+  );
   if (census.fileBytes !== fileBytes)
     throw new Error(
       `only ${census.fileBytes} of the ${fileBytes} saved bytes could be read back: if this persists, run 'restic check --read-data'`,
     );
-  return census.listSamples();
+  return census.samples;
 }
 
 /** Streams the lines of `restic ls --json`. */

@@ -1,3 +1,4 @@
+import pMap from 'p-map';
 import { requestJson, type Upstream, type UpstreamRequest } from '../../../api/io/upstream.ts';
 import { ApiError, apiNotFound, badRequest, conflict } from '../../../api/wire/errors.ts';
 import {
@@ -10,7 +11,6 @@ import {
   type JsonValue,
 } from '../../../api/wire/json-values.ts';
 import { errorMessage } from '../../../base/error.ts';
-import { mapConcurrently } from '../../../base/io/map-concurrently.ts';
 import { splitPair } from '../../../base/split-pair.ts';
 import { askNodes } from '../../../model/io/ask-nodes.ts';
 import { bodyOf } from '../core/create-request.ts';
@@ -192,21 +192,25 @@ export class ClassicCluster {
     list: readonly JsonValue[],
     cached: ReadonlyMap<string, Inspected>,
   ): Promise<Map<string, Inspected>> {
-    const found = await mapConcurrently(list, INSPECTS_AT_ONCE, async (one) => {
-      const id = asText(one['Id']);
-      const entry = cached.get(id);
-      if (entry !== undefined && !entry.isOutdated) return [[id, entry] as const];
-      const { status, json } = await requestJson(upstream, {
-        path: `/containers/${id}/json`,
-        timeoutMs: ANSWER_MS_MAX,
-      });
-      // The container was removed after it was listed.
-      if (status !== 200) return [];
-      const whole = asObject(json);
-      const claims = claimsOf(asObject(whole['Config']), asObject(whole['HostConfig']));
-      const isKept = hasPolicy({ labels: asTextMap(one['Labels']) });
-      return [[id, { claims, ...(isKept ? { body: bodyOf(whole) } : {}) }] as const];
-    });
+    const found = await pMap(
+      list,
+      async (one) => {
+        const id = asText(one['Id']);
+        const entry = cached.get(id);
+        if (entry !== undefined && !entry.isOutdated) return [[id, entry] as const];
+        const { status, json } = await requestJson(upstream, {
+          path: `/containers/${id}/json`,
+          timeoutMs: ANSWER_MS_MAX,
+        });
+        // The container was removed after it was listed.
+        if (status !== 200) return [];
+        const whole = asObject(json);
+        const claims = claimsOf(asObject(whole['Config']), asObject(whole['HostConfig']));
+        const isKept = hasPolicy({ labels: asTextMap(one['Labels']) });
+        return [[id, { claims, ...(isKept ? { body: bodyOf(whole) } : {}) }] as const];
+      },
+      { concurrency: INSPECTS_AT_ONCE },
+    );
     return new Map(found.flat());
   }
 }

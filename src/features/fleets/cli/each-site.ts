@@ -1,6 +1,6 @@
+import pMap from 'p-map';
 import { groupBy } from '../../../base/collections.ts';
 import { compareNames } from '../../../base/compare-names.ts';
-import { mapConcurrently } from '../../../base/io/map-concurrently.ts';
 import { listSome } from '../../../base/list-some.ts';
 import { CliError, specError } from '../../../cli/error.ts';
 import { NAMED_SITES_MAX } from './fleet-api.ts';
@@ -15,12 +15,15 @@ export async function forEachSite<Site extends { readonly name: string }, Result
   work: (site: Site) => Promise<Result>,
 ): Promise<Result[]> {
   const failures: { site: string; message: string }[] = [];
-  const results = await mapConcurrently(sites, CHECKS_MAX, (site) =>
-    work(site).catch((error) => {
-      if (!(error instanceof CliError) || !['CLI_SPEC', 'CLI_REFUSED'].includes(error.code))
-        throw error;
-      failures.push({ site: site.name, message: error.message });
-    }),
+  const results = await pMap(
+    sites,
+    (site) =>
+      work(site).catch((error) => {
+        if (!(error instanceof CliError) || !['CLI_SPEC', 'CLI_REFUSED'].includes(error.code))
+          throw error;
+        failures.push({ site: site.name, message: error.message });
+      }),
+    { concurrency: CHECKS_MAX },
   );
   if (failures.length === 0) return results as Result[];
   failures.sort((a, b) => compareNames(a.site, b.site));

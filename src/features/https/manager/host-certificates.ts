@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
+import pMap from 'p-map';
 import { compareNames } from '../../../base/compare-names.ts';
-import { mapConcurrently } from '../../../base/io/map-concurrently.ts';
 import type { ManagerParts } from '../../../control/index.ts';
 import { ONLY_ROW, type StoreChange } from '../../../control/store/index.ts';
 import {
@@ -106,8 +106,10 @@ export class HostCertificates {
     await this.#replaceKey();
     // An unused name gets a new certificate when a service uses it again.
     const all = [...this.#group.replica.state.rows('certificate')];
-    await mapConcurrently(all, REQUESTS_MAX, ({ name }) =>
-      this.#group.proposeForCaller({ kind: 'certificate_request', name }),
+    await pMap(
+      all,
+      ({ name }) => this.#group.proposeForCaller({ kind: 'certificate_request', name }),
+      { concurrency: REQUESTS_MAX },
     );
     const endMs = performance.now() + DEACTIVATION_WAIT_MS;
     const isUntried = () => this.pendingDeactivations().some(({ reason }) => !reason);

@@ -1,7 +1,8 @@
 // A build without its cache gives the same files new times, and so a new digest. A fingerprint leaves the times out.
+
 import { createHash, type Hash } from 'node:crypto';
 import { closeSync, openSync, readFileSync, readSync } from 'node:fs';
-import { decodeTarHeader, TAR_BLOCK_BYTES, tarPaddingBytes } from '../../../base/tar.ts';
+import { decodeTarHeader, TAR_BLOCK_BYTES, tarPaddingBytes } from '../../../base/tar-header.ts';
 import { FILE_CHUNK_BYTES, type SavedImage } from '../io/saved-image.ts';
 
 /** A tar header has the time of modification and its checksum in this range. */

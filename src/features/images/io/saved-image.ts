@@ -8,14 +8,14 @@ import { pipeline } from 'node:stream/promises';
 import { createGunzip, createZstdDecompress } from 'node:zlib';
 import * as z from 'zod';
 import { noteStreamed } from '../../../base/io/stream-garbage.ts';
-import { parseJson } from '../../../base/json.ts';
 import {
-  decodeTarHeader,
-  encodeTar,
-  encodeTarHeader,
-  TAR_BLOCK_BYTES,
-  tarPaddingBytes,
-} from '../../../base/tar.ts';
+  inMemory,
+  MalformedTar,
+  readTar,
+  type StreamedFile,
+  streamTar,
+} from '../../../base/io/tar.ts';
+import { parseJson } from '../../../base/json.ts';
 import {
   CONFIG_BYTES_MAX,
   digestHex,
@@ -27,7 +27,6 @@ import {
 
 /** Docker writes up to four entries for a layer. */
 const ENTRIES_MAX = 8 * LAYERS_MAX;
-const PAX_BYTES_MAX = 1 << 16;
 /** The uncompressed size of a layer is unknown in advance, so the free space is checked in these steps. */
 const ROOM_CHECK_BYTES = 16 << 20;
 const GZIP_MAGIC = Buffer.from([0x1f, 0x8b]);
@@ -84,11 +83,18 @@ export async function unpackFiles(
 ) {
   const blobs = new Map<string, BlobFile>();
   const digests = new Map<string, string>();
-  for await (const { name, bytes, start, rest } of readFiles(new ByteReader(archive))) {
-    await onFile?.(bytes);
-    const [digest, file] = await writeBlob(folder, start, rest);
-    blobs.set(digest, file);
-    digests.set(name, digest);
+  let entries = 0;
+  try {
+    for await (const { header, chunks } of readTar(archive)) {
+      if (++entries > ENTRIES_MAX) throw damaged('has too many files');
+      if (header.type !== 'file') continue;
+      await onFile?.(header.size);
+      const [digest, file] = await writeBlob(folder, chunks);
+      blobs.set(digest, file);
+      digests.set(header.name, digest);
+    }
+  } catch (error) {
+    throw error instanceof MalformedTar ? damaged('is truncated, or is not a tar archive') : error;
   }
   return { blobs, digests };
 }
@@ -97,13 +103,7 @@ export async function unpackFiles(
 export async function unpackLayer(
   ...[compressed, folder, onBytes]: Parameters<typeof unpackFiles>
 ): Promise<Pick<SavedImage, 'blobs'>> {
-  const reader = new ByteReader(compressed);
-  try {
-    const start = await reader.read(ZSTD_MAGIC_BYTES);
-    return { blobs: new Map([await writeBlob(folder, start, reader.rest(), onBytes)]) };
-  } finally {
-    await reader.close();
-  }
+  return { blobs: new Map([await writeBlob(folder, compressed, onBytes)]) };
 }
 
 /** Unpacks the archive of one image. @throws IncompleteImage, or Error if the archive is damaged. */
@@ -141,7 +141,7 @@ export async function unpackSavedImage(
  * @param paths A layer without a path is left out. Docker's classic store accepts that if it has the layer and all below it.
  * @param read Reads a blob. If it throws, the archive has no manifest, and an engine stores no image.
  */
-export async function* packImage(
+export function packImage(
   { configDigest, layers }: Pick<SavedImage, 'configDigest' | 'layers'>,
   tag: string,
   paths: ReadonlyMap<string, string>,
@@ -149,15 +149,19 @@ export async function* packImage(
 ): AsyncGenerator<Buffer> {
   const nameOf = (digest: string) =>
     `${digestHex(digest)}.${digest === configDigest ? 'json' : 'tar'}`;
-  for (const [digest, path] of paths) {
-    const { size } = await stat(path);
-    yield encodeTarHeader(nameOf(digest), 0o644, size);
-    yield* read(digest);
-    yield Buffer.alloc(tarPaddingBytes(size));
-  }
   const manifest = [{ Config: nameOf(configDigest), RepoTags: [tag], Layers: layers.map(nameOf) }];
-  const content = Buffer.from(JSON.stringify(manifest));
-  yield encodeTar([{ name: 'manifest.json', mode: 0o644, content }]);
+  async function* listFiles(): AsyncGenerator<StreamedFile> {
+    for (const [digest, path] of paths)
+      yield {
+        name: nameOf(digest),
+        mode: 0o644,
+        bytes: (await stat(path)).size,
+        chunks: read(digest),
+      };
+    const content = Buffer.from(JSON.stringify(manifest));
+    yield inMemory({ name: 'manifest.json', mode: 0o644, content });
+  }
+  return streamTar(listFiles());
 }
 
 function isZstd(start: Buffer): boolean {
@@ -168,12 +172,15 @@ function isZstd(start: Buffer): boolean {
 /** With containerd's store, the engine saves layers as the registry has sent them, which is compressed. */
 async function writeBlob(
   folder: string,
-  start: Buffer,
-  rest: AsyncIterable<Buffer>,
+  content: AsyncIterable<Buffer>,
   requireRoom?: (bytes: number) => Promise<void>,
 ): Promise<[string, BlobFile]> {
   const hash = createHash('sha256');
   let bytes = 0;
+  await using rest = (async function* () {
+    yield* content;
+  })();
+  const start = await readAtLeast(rest, ZSTD_MAGIC_BYTES);
   async function* whole() {
     yield start;
     yield* rest;
@@ -198,74 +205,13 @@ async function writeBlob(
   return [`sha256:${hex}`, { path, bytes }];
 }
 
-/** Yields the regular files, each with its first four bytes apart. The caller reads one to its end before the next. */
-async function* readFiles(reader: ByteReader) {
-  let paxBytes: number | undefined;
-  try {
-    for (let count = 0; count < ENTRIES_MAX; count++) {
-      const block = await reader.read(TAR_BLOCK_BYTES);
-      if (block.every((byte) => byte === 0)) return await reader.drain();
-      const header = decodeTarHeader(block);
-      if (header === undefined) throw damaged('is not a tar archive');
-      const bytes = paxBytes ?? header.bytes;
-      paxBytes = undefined;
-      if (header.type === '0') {
-        const start = await reader.read(Math.min(bytes, ZSTD_MAGIC_BYTES));
-        yield { name: header.name, bytes, start, rest: reader.stream(bytes - start.length) };
-      } else {
-        if (bytes > PAX_BYTES_MAX) throw damaged('has an unknown kind of entry');
-        // Go's writer gives the size of a file of 8 GiB or more in a pax record.
-        const size = /^\d+ size=(\d{1,15})$/m.exec((await reader.read(bytes)).toString())?.[1];
-        if (header.type === 'x' && size !== undefined) paxBytes = Number(size);
-      }
-      await reader.read(tarPaddingBytes(bytes));
-    }
-    throw damaged('has too many files');
-  } finally {
-    await reader.close();
+/** Returns fewer bytes only if the chunks end. */
+async function readAtLeast(chunks: AsyncIterator<Buffer>, bytes: number): Promise<Buffer> {
+  let start = Buffer.alloc(0);
+  while (start.length < bytes) {
+    const { done, value } = await chunks.next();
+    if (done) break;
+    start = Buffer.concat([start, value]);
   }
-}
-
-class ByteReader {
-  readonly #chunks: AsyncIterator<Buffer>;
-  #rest: Buffer = Buffer.alloc(0);
-
-  constructor(source: AsyncIterable<Buffer>) {
-    this.#chunks = source[Symbol.asyncIterator]();
-  }
-
-  async *stream(bytes: number): AsyncGenerator<Buffer> {
-    for (let left = bytes; left > 0;) {
-      if (this.#rest.length === 0) {
-        const next = await this.#chunks.next();
-        if (next.done) throw damaged('is truncated');
-        this.#rest = next.value;
-      }
-      const part = this.#rest.subarray(0, Math.min(left, this.#rest.length));
-      this.#rest = this.#rest.subarray(part.length);
-      left -= part.length;
-      yield part;
-    }
-  }
-
-  async *rest(): AsyncGenerator<Buffer> {
-    yield this.#rest;
-    for (let next = await this.#chunks.next(); !next.done; next = await this.#chunks.next())
-      yield next.value;
-  }
-
-  async read(bytes: number): Promise<Buffer> {
-    const parts: Buffer[] = [];
-    for await (const part of this.stream(bytes)) parts.push(part);
-    return Buffer.concat(parts);
-  }
-
-  /** A program that writes the archive fails if its output is closed before the last padding. */
-  async drain(): Promise<void> {
-    while (!(await this.#chunks.next()).done);
-  }
-
-  async close(): Promise<void> {
-    await this.#chunks.return?.();
-  }
+  return start;
 }

@@ -1,5 +1,5 @@
+import { packTar } from '../../../base/io/tar.ts';
 import { WorkSlots } from '../../../base/io/work-slots.ts';
-import { encodeTar } from '../../../base/tar.ts';
 import {
   digestHex,
   isBuiltImage,
@@ -247,7 +247,7 @@ export async function* packBlobIndex(
     annotations: { 'io.containerd.image.name': tag },
   };
   files.set('index.json', JSON.stringify({ schemaVersion: 2, manifests: [index] }));
-  yield encodeTar(
+  yield await packTar(
     Array.from(files, ([name, text]) => ({ name, mode: 0o644, content: Buffer.from(text) })),
   );
 }

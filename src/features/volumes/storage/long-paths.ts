@@ -2,10 +2,11 @@
  * Tar packs a path of any length, but unpacks none beyond PATH_MAX. So such a path reaches it through symbolic links to
  * its folders. These links are relative and have no `..`, like those that tar itself creates before the last file.
  */
+
 import { randomUUID } from 'node:crypto';
 import { rm, symlink } from 'node:fs/promises';
 import { join } from 'node:path';
-import { decodeTarHeader, TAR_BLOCK_BYTES, tarPaddingBytes } from '../../../base/tar.ts';
+import { decodeTarHeader, TAR_BLOCK_BYTES, tarPaddingBytes } from '../../../base/tar-header.ts';
 
 /** The target of a symbolic link is a `linkpath` too. It has at most 4,095 bytes, and must stay as it is. */
 const BYTES_MAX = new Map([

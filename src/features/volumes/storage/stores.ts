@@ -6,10 +6,10 @@ import { mkdir, opendir, readdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual, promisify } from 'node:util';
+import pMap from 'p-map';
 import * as z from 'zod';
 import { conflict, requestJson, type Upstream } from '../../../api/index.ts';
 import { errorCode } from '../../../base/error.ts';
-import { mapConcurrently } from '../../../base/io/map-concurrently.ts';
 import { findBoundDirectory } from '../../../model/bound-volumes.ts';
 import type { VolumeRuntime } from '../../../model/data-identity.ts';
 import { isVolumeName } from '../../../model/pins.ts';
@@ -180,11 +180,15 @@ export function openEngineStore(engine: Upstream): VolumeStore {
     const running = all.filter(
       (one) => one.State === 'running' && !isKeeper(one) && one.Mounts?.some(({ Name }) => Name),
     );
-    await mapConcurrently(running, INSPECTS_MAX, async (container) => {
-      const request = { path: `/containers/${container.Id}/json`, timeoutMs: INSPECT_MS_MAX };
-      const { data } = inspectedJson.safeParse(await call(request).catch(() => undefined));
-      if (data?.State.Status === 'exited') container.State = 'exited';
-    });
+    await pMap(
+      running,
+      async (container) => {
+        const request = { path: `/containers/${container.Id}/json`, timeoutMs: INSPECT_MS_MAX };
+        const { data } = inspectedJson.safeParse(await call(request).catch(() => undefined));
+        if (data?.State.Status === 'exited') container.State = 'exited';
+      },
+      { concurrency: INSPECTS_MAX },
+    );
     return (volume: string) => all.filter(({ Mounts }) => Mounts?.some((m) => m.Name === volume));
   };
   const createVolume = async (json: object) =>

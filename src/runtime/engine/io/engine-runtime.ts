@@ -14,11 +14,12 @@
  * - Each run of a container, identified by its start time, emits at most one exit event.
  * - Searches are limited to containers with this agent's owner label.
  */
+
 import { readdir } from 'node:fs/promises';
+import pMap from 'p-map';
 import * as z from 'zod';
 import { errorMessage } from '../../../base/error.ts';
 import { ID_CHARS } from '../../../base/io/ids.ts';
-import { mapConcurrently } from '../../../base/io/map-concurrently.ts';
 import { KeyedQueue } from '../../../base/io/operation-queue.ts';
 import { WorkSlots } from '../../../base/io/work-slots.ts';
 import type { Logger } from '../../../base/logger.ts';
@@ -349,36 +350,40 @@ export class EngineRuntime implements Runtime {
       }
       this.#sweep ??= this.#removeStrayFiles(new Set([...tasks.keys(), ...sandboxes.keys()]));
       await this.#sweep;
-      const known = await mapConcurrently([...tasks], INSPECTS_MAX, async ([id, containerId]) => {
-        const inspected = await this.#inspect(containerId).catch(ignoreMissing);
-        if (inspected === undefined) return [];
-        const state = stateOf(inspected);
-        const before = this.#reported.get(id);
-        if (state === 'exited' && !before?.hasExited) {
-          const cause = await this.#readExit(id, inspected, before);
-          // Remember why the container exited. The cause is only determined once, and later `list` calls must report it
-          // too.
-          this.#reportOf(id, inspected, true).exit ??= cause;
-        }
-        const exit = state === 'exited' && this.#reportOf(id, inspected, true).exit;
-        // The returned list tells the caller this container's state and health. Record them as reported, so that no
-        // duplicate exit or health event is emitted.
-        if (state !== 'prepared') {
-          this.#reportOf(id, inspected, state === 'exited').health = healthOf(inspected);
-        }
-        const sandbox = sandboxes.get(id);
-        const found =
-          sandbox === undefined ? undefined : await findSandbox(this.#client, sandbox, id);
-        // A task's container joins the network namespace of its pause container, and cannot start unless that is
-        // running. Report such a task as only partly created, so that the caller removes it.
-        if (state === 'prepared' && found === undefined && !containerUsesHostNetwork(inspected))
-          return [orphanTask(id, containerId)];
-        // The same applies if its preparation was interrupted at the last step, because it would run without DNS.
-        if (state === 'prepared' && (await this.#names.isUnwritten(sandboxName(id))))
-          return [orphanTask(id, containerId)];
-        const task = { ...knownTask(inspected, id, found?.netns), ...exit };
-        return [found === undefined && state === 'exited' ? { ...task, isReleased: true } : task];
-      });
+      const known = await pMap(
+        [...tasks],
+        async ([id, containerId]) => {
+          const inspected = await this.#inspect(containerId).catch(ignoreMissing);
+          if (inspected === undefined) return [];
+          const state = stateOf(inspected);
+          const before = this.#reported.get(id);
+          if (state === 'exited' && !before?.hasExited) {
+            const cause = await this.#readExit(id, inspected, before);
+            // Remember why the container exited. The cause is only determined once, and later `list` calls must report it
+            // too.
+            this.#reportOf(id, inspected, true).exit ??= cause;
+          }
+          const exit = state === 'exited' && this.#reportOf(id, inspected, true).exit;
+          // The returned list tells the caller this container's state and health. Record them as reported, so that no
+          // duplicate exit or health event is emitted.
+          if (state !== 'prepared') {
+            this.#reportOf(id, inspected, state === 'exited').health = healthOf(inspected);
+          }
+          const sandbox = sandboxes.get(id);
+          const found =
+            sandbox === undefined ? undefined : await findSandbox(this.#client, sandbox, id);
+          // A task's container joins the network namespace of its pause container, and cannot start unless that is
+          // running. Report such a task as only partly created, so that the caller removes it.
+          if (state === 'prepared' && found === undefined && !containerUsesHostNetwork(inspected))
+            return [orphanTask(id, containerId)];
+          // The same applies if its preparation was interrupted at the last step, because it would run without DNS.
+          if (state === 'prepared' && (await this.#names.isUnwritten(sandboxName(id))))
+            return [orphanTask(id, containerId)];
+          const task = { ...knownTask(inspected, id, found?.netns), ...exit };
+          return [found === undefined && state === 'exited' ? { ...task, isReleased: true } : task];
+        },
+        { concurrency: INSPECTS_MAX },
+      );
       // Also list pause containers whose task container was never created, so that the caller removes them.
       const orphans = sandboxes
         .entries()
@@ -447,7 +452,7 @@ export class EngineRuntime implements Runtime {
    */
   async #killSandboxes(label: string): Promise<void> {
     const sandboxes = await this.#listOwn([label]);
-    await mapConcurrently(sandboxes, INSPECTS_MAX, ({ Id }) => this.#kill(Id, 'SIGKILL'));
+    await pMap(sandboxes, ({ Id }) => this.#kill(Id, 'SIGKILL'), { concurrency: INSPECTS_MAX });
   }
 
   async close(): Promise<void> {

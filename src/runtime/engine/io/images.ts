@@ -3,9 +3,9 @@ import * as z from 'zod';
 import { errorMessage } from '../../../base/error.ts';
 import { abortWith } from '../../../base/io/abort-with.ts';
 import { SingleFlight } from '../../../base/io/single-flight.ts';
+import { packTar } from '../../../base/io/tar.ts';
 import { untilAborted } from '../../../base/io/until-aborted.ts';
 import { type Logger, silentLogger } from '../../../base/logger.ts';
-import { encodeTar } from '../../../base/tar.ts';
 import { BUILT_HOST, localTagOf } from '../../../model/images.ts';
 import { writeReason } from '../../../model/task-reasons.ts';
 import type { RuntimeTask } from '../../core/runtime.ts';
@@ -300,7 +300,7 @@ export class Images {
       // Podman 4.3 ignores the parameter `tag`.
       query: { fromSrc: '-', repo: SANDBOX_IMAGE, changes: 'ENTRYPOINT ["/pause"]' },
       headers: { 'content-type': 'application/x-tar' },
-      bytes: encodeTar([{ name: 'pause', mode: 0o755, content: pauseProgram(architecture) }]),
+      bytes: await packTar([{ name: 'pause', mode: 0o755, content: pauseProgram(architecture) }]),
     });
   }
 

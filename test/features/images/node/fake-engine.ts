@@ -2,8 +2,9 @@ import { createHash } from 'node:crypto';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import { buffer } from 'node:stream/consumers';
 import { gzipSync } from 'node:zlib';
-import { decodeTarHeader, encodeTar, tarPaddingBytes } from '../../../../src/base/tar.ts';
+import { decodeTarHeader, tarPaddingBytes } from '../../../../src/base/tar-header.ts';
 import { digestHex } from '../../../../src/model/images.ts';
+import { encodeTar } from '../../../support/tar.ts';
 
 export const digestOf = (bytes: Uint8Array | string) =>
   `sha256:${createHash('sha256').update(bytes).digest('hex')}`;

@@ -14,7 +14,6 @@ import { buffer } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import { Prng } from '../../../../src/base/prng.ts';
-import { encodeTar } from '../../../../src/base/tar.ts';
 import {
   type ImportOptions,
   LocalVolumes,
@@ -23,6 +22,7 @@ import { openHostStore } from '../../../../src/features/volumes/storage/stores.t
 import { parseArchiveHead } from '../../../../src/model/volumes.ts';
 import { makeTempDir } from '../../../support/cleanup/index.ts';
 import { skipUnless } from '../../../support/prerequisites.ts';
+import { encodeTar } from '../../../support/tar.ts';
 import { until } from '../../../support/until.ts';
 
 const skip = skipUnless('root', 'setfattr', 'setfacl');

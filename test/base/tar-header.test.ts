@@ -1,5 +1,6 @@
 import t from 'tap';
-import { decodeTarHeader, encodeTarHeader } from '../../src/base/tar.ts';
+import { decodeTarHeader } from '../../src/base/tar-header.ts';
+import { encodeTarHeader } from '../support/tar.ts';
 
 /** Decodes a header in which a field was overwritten and the checksum corrected. */
 function decodeWith(offset: number, field: string) {
