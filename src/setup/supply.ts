@@ -13,6 +13,7 @@ import { describeError } from '../base/io/http-request.ts';
 import { builtProgram, packageRoot } from '../base/io/package-root.ts';
 import { readBounded } from '../base/io/read-bounded.ts';
 import { readOrEmpty } from '../base/io/read-or-empty.ts';
+import { decodeText } from '../base/text-encoding.ts';
 import { unfinished } from '../cli/error.ts';
 import { LocalEngine, lastLine } from '../cli/local-engine.ts';
 import { cacheDirOf } from './archive-cache.ts';
@@ -75,7 +76,9 @@ async function download(address: string, name: string): Promise<Package> {
     readReleaseFile(address, file).catch((error) => {
       throw fail(`${address}/${file} cannot be read (${describeError(error)})`);
     });
-  const listed = findChecksum(await read('SHA256SUMS'), name);
+  const sums = decodeText(await read('SHA256SUMS'));
+  if ('error' in sums) throw fail(`${address}/SHA256SUMS is ${sums.error}`);
+  const listed = findChecksum(sums.text, name);
   if (listed === undefined) throw fail(`${address}/SHA256SUMS does not list ${name}`);
   const bytes = await read(name);
   if (hashOf(bytes) !== listed) throw fail(`the SHA-256 of ${address}/${name} is wrong`);

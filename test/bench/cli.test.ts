@@ -118,7 +118,7 @@ t.test('wrong arguments are refused before the agent is asked', async (t) => {
 t.test('a result is read back, also as PowerShell saves it', async (t) => {
   const path = join(t.testdir(), 'result.json');
   const result = resultOf(rowOf('a', 'b', 1, 2));
-  writeFileSync(path, `\ufeff${JSON.stringify(result)}\r\n`, 'utf16le');
+  writeFileSync(path, `\ufeff${JSON.stringify(result)}\r\n`);
   t.strictSame(readResult(path, 'mesh'), result);
   t.throws(() => readResult(path, 'ports'), USAGE);
 });

@@ -210,7 +210,7 @@ function readConfigText(path: string): string {
   }
   const decoded = decodeText(bytes);
   if ('text' in decoded) return decoded.text;
-  throw invalidConfig('config', `config file ${path}, line ${decoded.line ?? 1}: ${decoded.error}`);
+  throw invalidConfig('config', `config file ${path} is ${decoded.error}`);
 }
 
 /** Replaces the offset in the parser's message with the line. */

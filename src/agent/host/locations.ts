@@ -8,7 +8,7 @@ import { writeFileAtomically } from '../../base/io/atomic-file.ts';
 import { SERVICE_RUN_DIR } from '../../base/io/run-directory.ts';
 import { parseJson } from '../../base/json.ts';
 import type { Logger } from '../../base/logger.ts';
-import { decodeText } from '../../base/text-encoding.ts';
+import { type DecodedText, decodeText } from '../../base/text-encoding.ts';
 import { type AgentConfig, CONFIG_FILE_DEFAULT, invalidConfig, parseConfig } from './config.ts';
 
 /** Lasts until a reboot, as do the processes and interfaces that it helps to find. */
@@ -33,25 +33,28 @@ export const forgetLocations = (): void => rmSync(RECORD, { force: true });
  * The defaults, with the locations from the flags, else those of the service's last agent, else those of the
  * configuration file. With `config` or `data-dir` the caller means another agent, so the service's do not count.
  *
- * @throws ConfigError for a wrong flag.
+ * @throws ConfigError for a wrong flag, or if only a file that is not text could name the data folder.
  */
 export function locateAgent({
   config,
   ...flags
 }: Locations & { readonly config?: string | undefined }): AgentConfig {
-  const file = readLocations(config ?? CONFIG_FILE_DEFAULT);
+  const path = config ?? CONFIG_FILE_DEFAULT;
+  const file = readText(path);
   if (file === undefined && config !== undefined)
     throw invalidConfig('config', `config file ${config} cannot be read: pass --data-dir instead`);
   const isService = (config ?? flags['data-dir']) === undefined;
-  return parseConfig({ ...file, ...(isService && readLocations(RECORD)) }, flags);
+  const recorded = isService ? findLocations(readText(RECORD)) : {};
+  if (file && 'error' in file && (flags['data-dir'] ?? recorded['data-dir']) === undefined)
+    throw invalidConfig('config', `config file ${path} is ${file.error}, or pass --data-dir`);
+  return parseConfig({ ...findLocations(file), ...recorded }, flags);
 }
 
-/** The valid locations in a file, which need not be valid JSON. `undefined` if it cannot be read. */
-function readLocations(path: string): Locations | undefined {
-  const bytes = attempt(() => readFileSync(path));
-  if (bytes === undefined) return undefined;
-  const decoded = decodeText(bytes);
-  const text = 'text' in decoded ? decoded.text : bytes.toString();
+const readText = (path: string) => attempt(() => decodeText(readFileSync(path)));
+
+/** The valid locations in a file, which need not be valid JSON. */
+function findLocations(file: DecodedText | undefined): Locations {
+  const text = file && 'text' in file ? file.text : '';
   const lines = text.split('\n').filter((line) => !/^\s*(\/\/|#)/.test(line));
   const found = KEYS.flatMap((key) => {
     // Paths have at most 4,096 bytes. Of a repeated key the last one counts, as in JSON.parse.

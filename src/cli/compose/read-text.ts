@@ -22,8 +22,7 @@ export const inputName = (path: string): string => (path === '-' ? 'standard inp
 export function readText(path: string, bytesMax: number, optional: boolean): string {
   const decoded = decodeText(readBytes(path, bytesMax, optional));
   if ('text' in decoded) return decoded.text;
-  const name = inputName(path);
-  throw specError(decoded.line ? `${name}:${decoded.line}` : name, decoded.error);
+  throw specError(inputName(path), decoded.error);
 }
 
 /** Reads a file as `readText` does, but does not decode it. */

@@ -106,11 +106,10 @@ t.test('reads the file as editors save it, or says what to correct', async (t) =
     return loadConfig({ config });
   };
   const text = '{\r\n"label": ["site=Köln"]\r\n}\r\n';
-  const utf16 = () => Buffer.from(`\ufeff${text}`, 'utf16le');
-  for (const content of [text, `\ufeff${text}`, utf16(), utf16().swap16()])
+  for (const content of [text, `\ufeff${text}`])
     t.strictSame(load(content).labels, { site: 'Köln' });
   const cases = [
-    [Buffer.from(text, 'latin1'), /line 2: not UTF-8: save it/],
+    [Buffer.from(text, 'latin1'), /agent\.json is not UTF-8 text: save it/],
     ['{\n"label": [],\n}', /in line 3 .*no trailing commas/],
     ['{\n// rack\n}', /in line 2 .*no comments/],
     ['\n', /empty: write \{\}/],

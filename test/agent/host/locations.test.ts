@@ -18,13 +18,18 @@ t.test('finds the data folder and the sockets in a file that the agent refuses',
     `{${keys},}`,
     `{${keys}`,
     `{"data-dir": "/old", ${keys}\n // "data-dir": "/comment"\n}`,
-    Buffer.from(`\ufeff{${keys},}`, 'utf16le'),
-    Buffer.from(`{${keys}, "label": ["site=Köln"]}`, 'latin1'),
   ])
     t.strictSame(locate(content), ['/srv/a "b"', '/s', '/e'], String(content));
   const defaults = ['/var/lib/shoal', '/run/shoal/docker.sock', undefined];
-  for (const content of ['', '[]', '\0\0\0', '{"data-dir": 5, "engine-socket": "tcp://a:1"}'])
+  for (const content of ['', '[]', '{"data-dir": 5, "engine-socket": "tcp://a:1"}'])
     t.strictSame(locate(content), defaults, content);
   t.strictSame(locate(`{${keys}`, { 'data-dir': '/flag' }), ['/flag', '/s', '/e']);
+  for (const bytes of [
+    Buffer.from(`{${keys}}`, 'utf16le'),
+    Buffer.from(`{${keys}} // ö`, 'latin1'),
+  ]) {
+    t.throws(() => locate(bytes), /agent\.json is not UTF-8 .*, or pass --data-dir/);
+    t.equal(locate(bytes, { 'data-dir': '/flag' })[0], '/flag');
+  }
   t.throws(() => locateAgent({ config: t.testdirName }), /cannot be read: pass --data-dir/);
 });

@@ -380,18 +380,17 @@ t.test('reads files as editors and systems save them', async (t) => {
     const { file } = loadCompose({ paths: [path], env: {}, warn: (text) => warnings.push(text) });
     return { services: Object.keys(file.services), warnings };
   };
-  const utf16 = Buffer.from(`\ufeff${SERVICE}`, 'utf16le');
-  for (const bytes of [utf16, Buffer.from(`\ufeff${SERVICE.replaceAll('\n', '\r\n')}`)]) {
-    writeFileSync(path, bytes);
-    t.same(load(), { services: ['web'], warnings: [] });
-  }
+  writeFileSync(path, `\ufeff${SERVICE.replaceAll('\n', '\r\n')}`);
+  t.same(load(), { services: ['web'], warnings: [] });
   writeFileSync(path, `${SERVICE}---\n${SERVICE.replace('web', 'db')}`);
   t.same(load(), {
     services: ['web'],
     warnings: [`${relative('.', path)}: only the first of several YAML documents is used`],
   });
   writeFileSync(path, Buffer.from(`${SERVICE}    labels: {a: é}\n`, 'latin1'));
-  t.throws(load, { message: /compose\.yml:5: not UTF-8: save it in that encoding/ });
+  t.throws(load, { message: /compose\.yml: not UTF-8 text: save it as UTF-8/ });
+  writeFileSync(path, SERVICE, 'utf16le');
+  t.throws(load, { message: /compose\.yml: not UTF-8 text .*UTF-16/ });
   for (const text of ['', '# nothing\n', '---\n']) {
     writeFileSync(path, text);
     t.throws(load, { message: /the file is empty: it must define services/ }, JSON.stringify(text));

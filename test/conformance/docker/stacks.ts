@@ -117,7 +117,7 @@ export const STACK_STATEMENTS: readonly Statement<StackTarget, object>[] = [
       target.write('large', 'x'.repeat(1_030_000));
       const refusals = [
         ['# nothing\n', /no\.yml: the file is empty/],
-        [Buffer.from(next('# grün'), 'latin1'), /no\.yml:4: not UTF-8/],
+        [Buffer.from(next('# grün'), 'latin1'), /no\.yml: not UTF-8/],
         [next('  b: {image: UPPER}'), /no\.yml:4: services\.b: .*not a valid repository/],
         [next('configs: {c: {content: x}, d: {file: large}}'), /no\.yml:4: configs\.d: /],
       ] as const;
@@ -225,7 +225,7 @@ services:
   },
   {
     id: 'stack-values',
-    says: 'values of env files, hashes and tmpfs options reach the task, from the first document of a UTF-16 file',
+    says: 'values of env files, hashes and tmpfs options reach the task, from the first document of a file with a byte order mark',
     async run(target) {
       const lines = `\ufeffFIRST=1\r\nHASH=pass#word\r\nSINGLE='$literal'\r\nESCAPED="say \\"hi\\" now"\r\n`;
       target.write('.env', lines);
@@ -241,10 +241,7 @@ services:
     environment: ["AUTH=admin:\${NO_HASH:-$2y$05$abcdefgh}", DOT=$FIRST $HASH $SINGLE $ESCAPED, UNSET_TOO]
 ---
 services: {}`;
-      mustMatch(
-        await target.deploy('v', Buffer.from(file, 'utf16le')),
-        /only the first of several/,
-      );
+      mustMatch(await target.deploy('v', file), /only the first of several/);
       mustEqual(
         containerOf(await specOf(target, 'v_a'))['Env'],
         [

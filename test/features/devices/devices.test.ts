@@ -106,7 +106,8 @@ t.test('a damaged CDI file is named, and the others still count', async (t) => {
     ['bad.json', '', /JSON/],
     ['bad.yml', GPUS, /must end in .json or .yaml/],
     ['bad.YAML', GPUS, /must end in .json or .yaml/],
-    ['bad.yaml', Buffer.from(`\n# Gerät${GPUS}`, 'latin1'), /line 2 is not UTF-8/],
+    ['bad.yaml', Buffer.from(`\n# Gerät${GPUS}`, 'latin1'), /it is not UTF-8 text/],
+    ['bad.yaml', Buffer.from(GPUS, 'utf16le'), /it is not UTF-8 text/],
     ['bad.json', '[]', /its top level/],
     ['bad.json', JSON.stringify({ ...card(''), kind: 'card' }), /kind: it must be VENDOR\/CLASS/],
   ] as const) {
@@ -120,15 +121,10 @@ t.test('a damaged CDI file is named, and the others still count', async (t) => {
   }
 });
 
-t.test('a CDI file is read in each encoding', async (t) => {
+t.test('a CDI file may have a byte order mark', async (t) => {
   const text = JSON.stringify({ ...card('é'), kind: 'acme.com/saved' });
-  const encodings = [text, `\ufeff${text}`].flatMap((one) => [
-    Buffer.from(one),
-    Buffer.from(one, 'utf16le'),
-    Buffer.from(one, 'utf16le').swap16(),
-  ]);
   for (const name of ['saved.json', 'saved.yaml'])
-    for (const bytes of encodings) {
+    for (const bytes of [text, `\ufeff${text}`]) {
       const { watch } = createWatch();
       writeFileSync(join(folder, 'etc', name), bytes);
       await watch.setNames(['*/saved']);

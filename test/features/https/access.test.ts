@@ -53,9 +53,7 @@ t.test('htpasswd files as people make them', async (t) => {
   for (const file of [
     Buffer.from(`${ACCOUNT}\n\n`),
     Buffer.from(`\ufeff# staff\r\n  ${ACCOUNT}:Ann Example\r\n`),
-    Buffer.from(`\ufeff${ACCOUNT}\r\n`, 'utf16le'),
-    Buffer.from(`\ufeff${ACCOUNT}`, 'utf16le').swap16(),
-    Buffer.from(`# café\r${ACCOUNT}\r`, 'latin1'),
+    Buffer.from(`# café\r${ACCOUNT}\r`),
     Buffer.from(ACCOUNT.replace(':', '  ')),
     Buffer.from(ACCOUNT.split('$').join('$$')),
   ])
@@ -70,6 +68,7 @@ t.test('htpasswd files as people make them', async (t) => {
     [`{env.hunter2}${ACCOUNT}`, 'no valid user name'],
     [`${ACCOUNT}\n${ACCOUNT}`, 'line 2 repeats a user'],
     [many, 'more than 256'],
+    [[...ACCOUNT].join('\0'), 'the file is not UTF-8 text'],
   ] as const) {
     const read = readHtpasswd(Buffer.from(text));
     t.equal(read.accounts, '');

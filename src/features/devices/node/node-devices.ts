@@ -166,7 +166,7 @@ async function readCdiFile(path: string, sizeBytes: number): Promise<CdiFile['co
   if (sizeBytes > CDI_FILE_BYTES_MAX) return `it has more than ${CDI_FILE_BYTES_MAX} bytes`;
   try {
     const decoded = decodeText(await readFile(path));
-    if ('error' in decoded) return `line ${decoded.line ?? 1} is ${decoded.error}`;
+    if ('error' in decoded) return `it is ${decoded.error}`;
     // Few agents need the parser of YAML. It is a CommonJS package, so in the bundle it has only a default export.
     const parse: (text: string) => unknown = path.endsWith('.json')
       ? JSON.parse

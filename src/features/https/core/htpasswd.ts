@@ -4,7 +4,7 @@ import { decodeText } from '../../../base/text-encoding.ts';
 
 const ACCOUNTS_MAX = 256;
 /** Caddy expands braces in a name. */
-const USER = /^[^\p{C}:{}\\\ufffd]{1,255}$/u;
+const USER = /^[^\p{C}:{}\\]{1,255}$/u;
 /** Caddy verifies only bcrypt in all versions. `htpasswd` allows the costs 4 to 17. */
 const BCRYPT = /^\$2[aby]\$(?:0[4-9]|1[0-7])\$[./A-Za-z\d]{53}$/;
 const REMEDY = "write it with 'htpasswd -nB USER'";
@@ -13,11 +13,9 @@ const REMEDY = "write it with 'htpasswd -nB USER'";
 export function readHtpasswd(file: Buffer): { accounts: string; fault?: string } {
   const refuse = (fault: string) => ({ accounts: '', fault });
   const decoded = decodeText(file);
-  // Invalid bytes do no harm in a comment, and `USER` rejects them in a name.
-  const text =
-    'text' in decoded ? decoded.text : file.toString(file[0] === 0xff ? 'utf16le' : 'utf8');
+  if ('error' in decoded) return refuse(`the file is ${decoded.error}`);
   const accounts = new Map<string, string>();
-  for (const [at, written] of text.split(/\r\n?|\n/).entries()) {
+  for (const [at, written] of decoded.text.split(/\r\n?|\n/).entries()) {
     const line = written.trim();
     if (line === '' || line.startsWith('#')) continue;
     // A Caddyfile has a space for the colon, and a compose file doubles each `$`.
