@@ -34,17 +34,15 @@ const PLACES: Readonly<Record<LabelScope, string>> = {
 /**
  * Returns why an object with these labels is refused; `undefined` if it is not.
  *
- * @param stored The object's labels so far. A release below a label's level stored any value, and that value may stay.
+ * @param stored The object's labels so far. An invalid value may stay, because it can predate the label's meaning.
  */
 export function labelRefusal(
   scope: LabelScope,
   labels: Labels,
   stored: Labels = {},
 ): string | undefined {
-  const isKept = (one: LabelName) =>
-    find(one).level !== undefined && !find(one).olderValues && labels[one] === stored[one];
   const name = invalidLabels(labels).find(
-    (one) => find(one).refusedOn?.includes(scope) && !isKept(one),
+    (one) => find(one).refusedOn?.includes(scope) && labels[one] !== stored[one],
   );
   return name && describeInvalid(name, labels[name] ?? '');
 }

@@ -44,8 +44,6 @@ export const evidenceSchema = z.object({
   previous: witnessSchema.optional(),
   /** Running tasks of other replicas. */
   peers: z.array(witnessSchema).max(PEERS_MAX).readonly(),
-  /** The service is being updated with an explicit `failure_action: rollback`. */
-  rollsBack: z.boolean().optional(),
   /** Present only on request, because all nodes must be asked. */
   vipUsage: vipUsageSchema.optional(),
 });

@@ -1,4 +1,4 @@
-/** What the node label `shoal.untrusted` means (ADR 100). The store's rules use this, so results must not change. */
+/** What the node label `shoal.untrusted` means (ADR 100). */
 import {
   type ConstrainedNode,
   type Constraint,
@@ -6,7 +6,6 @@ import {
   parsePlacement,
   satisfies,
 } from './constraint.ts';
-import { levelOf } from './feature-level.ts';
 import {
   deriveSites,
   type HttpSite,
@@ -32,7 +31,7 @@ export const isUntrusted = (node: Pick<NodeObject, 'spec'> | undefined) =>
 function selects(node: ConstrainedNode, { key, isEqual }: Constraint): boolean {
   const name = key.toLowerCase();
   if (!isEqual) return false;
-  // In an older spec, a pattern also matches a missing label.
+  // Without `needsLabels`, a pattern also matches a missing label.
   if (name.startsWith('node.labels.')) return Boolean(labelOf(node, key)?.value);
   return ['node', 'node.id', 'node.hostname'].includes(name);
 }
@@ -45,16 +44,13 @@ export function isPlacedOn(node: ConstrainedNode, { placement }: ServiceSpec['ta
   return hard.some((one) => selects(node, one)) && hard.every((one) => satisfies(node, one));
 }
 
-/** Shoal's own proxy needs no constraint, because it gets only the node's sites. An older node would serve all names. */
+/** Shoal's own proxy needs no constraint, because it gets only the node's sites. */
 export function isTrustedWith(
   node: Node,
   task: ServiceSpec['task'],
   serviceLabels: Labels = {},
 ): boolean {
-  if (!isUntrusted(node)) return true;
-  return isManagedProxy(serviceLabels)
-    ? levelOf(node.description) >= UNTRUSTED_LEVEL
-    : isPlacedOn(node, task);
+  return !isUntrusted(node) || isManagedProxy(serviceLabels) || isPlacedOn(node, task);
 }
 
 /** A key is valid for all paths of its name, so every service that shares the name must be placed on the node. */

@@ -4,6 +4,7 @@ import type { Command, CommandBody } from '../../src/control/store/core/command.
 import { decide } from '../../src/control/store/core/decide.ts';
 import { State } from '../../src/control/store/core/state.ts';
 import type { NodeRegistration } from '../../src/control/wire/model.ts';
+import { PROTOCOL_VERSION } from '../../src/model/protocol-version.ts';
 import type {
   AttachmentId,
   ClusterId,
@@ -86,6 +87,7 @@ export const REGISTRATION: NodeRegistration = {
     nanoCpus: 2e9,
     memoryBytes: 2 ** 31,
     engineVersion: '0.1.0',
+    featureLevel: PROTOCOL_VERSION,
     engineLabels: {},
     plugins: pluginsWith('host'),
   },

@@ -15,6 +15,7 @@ import {
   readLabel,
 } from '../../src/model/labels.ts';
 import { MULTICAST_OPTION } from '../../src/model/multicast-limit.ts';
+import type { Labels } from '../../src/model/swarm-model.ts';
 import { exactly } from '../support/exactly.ts';
 
 const SCOPES: readonly LabelScope[] = [
@@ -84,25 +85,17 @@ t.test('every label that the source or the manual names is in the table', async 
   t.ok(names.length > 2 * LABEL_NAMES.length);
 });
 
-t.test('refuses the invalid values that 0.2 refuses, and no others', async (t) => {
-  const site = 'replace-after on-return secret-storage reserved-subnets';
-  const checks =
-    'check check.port check.path check.status check.interval check.timeout check.fall check.rise';
-  const refused: Partial<Record<LabelScope, string>> = {
-    service: `${checks} allow-from bind connections-max rate docker-socket ${site}`,
-    swarm: site,
-    secret: site,
-    node: 'restart-grace',
-    agent: 'restart-grace',
-  };
-  for (const scope of SCOPES) {
-    // A label with a level is younger, and an invalid value that is stored already stays accepted.
-    const names = LABEL_NAMES.filter(
-      (name) => labelRefusal(scope, { [name]: '?' }, { [name]: '?' }) !== undefined,
-    );
-    t.equal(names.join(' ').replaceAll('shoal.', ''), refused[scope] ?? '', scope);
-    t.equal(labelRefusal(scope, { 'shoal.alow-from': '?' }), undefined);
+t.test('an invalid value is refused unless it is stored already', async (t) => {
+  for (const name of LABEL_NAMES) {
+    const { refusedOn = [], syntax }: Label = LABELS[name];
+    const invalid = syntax.parse('?') === undefined ? '?' : '';
+    if (syntax.parse(invalid) !== undefined) continue;
+    const labels = { [name]: invalid };
+    const refusing = (stored: Labels) => SCOPES.filter((one) => labelRefusal(one, labels, stored));
+    t.same(new Set(refusing({ [name]: 'other' })), new Set(refusedOn), name);
+    t.strictSame(refusing(labels), [], name);
   }
+  for (const scope of SCOPES) t.equal(labelRefusal(scope, { 'shoal.alow-from': '?' }), undefined);
 });
 
 t.test(

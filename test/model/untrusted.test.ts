@@ -72,13 +72,13 @@ t.test('only a hard constraint on what the managers control places a service', a
   ])
     t.notOk(isTrustedWith(shop, taskWith(...text.split(','))), text);
   t.notOk(isTrustedWith(shop, taskWith()));
-  t.notOk(isTrustedWith(shop, taskWith(), PROXY), 'the proxy of an older release');
+  t.ok(isTrustedWith(shop, taskWith(), PROXY), "Shoal's own proxy");
   for (const labels of [{}, { 'shoal.untrusted': 'false' }])
     t.ok(isTrustedWith(nodeOf('a', { labels, engineLabels: UNTRUSTED_MARK }), taskWith()));
 });
 
 t.test('the scheduler uses an untrusted node only for placed services', async (t) => {
-  const swarm = new VirtualSwarm(11);
+  const swarm = new VirtualSwarm();
   swarm.apply({ kind: 'node_create', node: shop });
   const services = { any: [], placed: ['node.id==*'], stuck: ['node.id!=a'] };
   for (const [id, constraints] of Object.entries(services))

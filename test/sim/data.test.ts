@@ -1,7 +1,5 @@
 import t from 'tap';
 import { DataGuard } from '../../src/features/volumes/storage/data-guard.ts';
-import { IDENTITY_LEVEL, INTENT_LEVEL } from '../../src/model/data-identity.ts';
-import { SWITCHOVER_LEVEL } from '../../src/model/updates/switchover.ts';
 import type { DataCheck } from '../../src/runtime/index.ts';
 import { IS_SAMPLE, scaledToSample, seedCount } from '../support/seeds.ts';
 import { runDataSeed } from './data/run.ts';
@@ -13,67 +11,41 @@ t.capture(console, 'error');
 
 const SEEDS = 100;
 
-const RUNS = [
-  {
-    level: IDENTITY_LEVEL,
-    seeds: SEEDS,
-    events: ['wait: swapped', 'wait: superseded', 'volume rm'],
+t.test(
+  'no task starts without the last write or beside another writer, and no replica is stuck',
+  async (t) => {
+    const sums: Record<string, number> = {};
+    for (let seed = 1; seed <= seedCount(SEEDS); seed++) {
+      const { failure, counts } = await runDataSeed(seed);
+      if (failure !== undefined) t.fail(`seed ${seed}: ${failure}`);
+      for (const [event, count] of Object.entries(counts)) sums[event] = (sums[event] ?? 0) + count;
+    }
+    t.ok(
+      (sums['starts on data'] ?? 0) > scaledToSample(3 * SEEDS),
+      `${sums['starts on data']} starts on data`,
+    );
+    // Some of these events are too rare for a sample of the seeds.
+    if (IS_SAMPLE) return;
+    const waits = ['node', 'missing', 'writer', 'superseded'].map((one) => `wait: ${one}`);
+    const events = ['shared start', 'fresh start', 'start on another volume', 'volume rm'];
+    for (const event of [...waits, ...events, 'volume move', 'volume pin'])
+      t.ok(sums[event], `${event}: ${sums[event]} times`);
   },
-  {
-    level: INTENT_LEVEL,
-    seeds: 50,
-    events: ['shared start', 'fresh start', 'start on another volume'],
-  },
-  { level: SWITCHOVER_LEVEL, seeds: SEEDS, events: ['shared start', 'start on another volume'] },
-];
+);
 
-for (const { level, seeds, events } of RUNS)
-  t.test(
-    `level ${level}: no task starts without the last write or beside another writer, and no replica is stuck`,
-    async (t) => {
-      const sums: Record<string, number> = {};
-      for (let seed = 1; seed <= seedCount(seeds); seed++) {
-        const { failure, counts } = await runDataSeed(seed, level);
-        if (failure !== undefined) t.fail(`seed ${seed}: ${failure}`);
-        for (const [event, count] of Object.entries(counts))
-          sums[event] = (sums[event] ?? 0) + count;
-      }
-      t.ok(
-        (sums['starts on data'] ?? 0) > scaledToSample(3 * seeds),
-        `${sums['starts on data']} starts on data`,
-      );
-      // Some of these events are too rare for a sample of the seeds.
-      if (IS_SAMPLE) return;
-      const waits = ['node', 'missing', 'writer'].map((one) => `wait: ${one}`);
-      for (const event of [...waits, ...events, 'volume move', 'volume pin'])
-        t.ok(sums[event], `${event}: ${sums[event]} times`);
-    },
-  );
-
-const REGRESSIONS: Record<string, readonly (readonly [seed: number, level: number])[]> = {
+const REGRESSIONS: Record<string, readonly number[]> = {
   'after a restore, a task waits for a namesake of the service that it shares with': [
-    [188, 11],
-    [398, 11],
-    [602, 11],
-    [191, 12],
-    [226, 12],
-    [400, 12],
+    188, 398, 602, 191, 226, 400,
   ],
-  'a replica that a snapshot has lost joins the data that the user has chosen since': [[879, 11]],
-  'a pinned replica keeps its own copy after the user has given others a different one': [
-    [579, 11],
-  ],
-  'a snapshot that is older than the first start on a volume cannot notice its loss': [[478, 11]],
-  'a deployment warns of an unreachable host whose copy no pin names': [
-    [235, 11],
-    [606, 12],
-  ],
+  'a replica that a snapshot has lost joins the data that the user has chosen since': [879],
+  'a pinned replica keeps its own copy after the user has given others a different one': [579],
+  'a snapshot that is older than the first start on a volume cannot notice its loss': [478],
+  'a deployment warns of an unreachable host whose copy no pin names': [235, 606],
 };
 
-for (const [name, runs] of Object.entries(REGRESSIONS))
+for (const [name, seeds] of Object.entries(REGRESSIONS))
   t.test(name, async (t) => {
-    for (const [seed, level] of runs)
-      t.equal((await runDataSeed(seed, level)).failure, undefined, `seed ${seed}`);
+    for (const seed of seeds) t.equal((await runDataSeed(seed)).failure, undefined, `seed ${seed}`);
   });
 
 /** Each fault leaves one check of the node without its input. */
@@ -110,6 +82,6 @@ for (const [name, [blind, expected]] of Object.entries(FAULTS))
     };
     let found: string | undefined;
     for (let seed = 1; seed <= SEEDS && found === undefined; seed++)
-      found = (await runDataSeed(seed, INTENT_LEVEL)).failure;
+      found = (await runDataSeed(seed)).failure;
     t.match(found, expected);
   });

@@ -378,14 +378,6 @@ t.test('the author of a drain or an update is warned only if it will wait', asyn
   t.match(warn().join('|'), /^the update of db waits [^|]*stopping db.3 [^|]*stop serving$/);
 });
 
-t.test('members on nodes of release 0.8 keep their order', async (t) => {
-  for (const label of ['db', 'db,together']) {
-    const members = new Members({ layout: 'services', size: 3, label, nodeLevel: 11 });
-    members.deploy('v2');
-    t.equal(signs(members), label === 'db' ? '-+-+-+' : '---+++');
-  }
-});
-
 t.test('clusters of one name in two stacks do not wait for each other', async (t) => {
   const members = new Members({ layout: 'services', size: 2 });
   for (const name of members.names) {

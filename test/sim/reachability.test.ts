@@ -16,15 +16,12 @@ t.test('a connected majority accepts changes, and leadership settles', async (t)
     t.equal((await runReachabilitySeed(seed)).failure, undefined, `seed ${seed}`);
 });
 
-for (const [name, block, older] of [
-  ['a failed uplink', 'drop', []],
-  ['a stateful firewall', 'new', []],
-  ['followers of release 0.8', 'drop', [1, 2]],
-  ['a leader of release 0.8', 'drop', [0]],
-  ['a leader and a follower of release 0.8', 'drop', [0, 1]],
+for (const [name, block] of [
+  ['a failed uplink', 'drop'],
+  ['a stateful firewall', 'new'],
 ] as const)
   t.test(`a leader that cannot be dialled is replaced once: ${name}`, async (t) => {
-    const seen = await run({ older }, async (world) => {
+    const seen = await run({}, async (world) => {
       world.block(0, block);
       // The changes are still pending when the leader is replaced.
       const accepted = await accepting(world);
@@ -35,7 +32,7 @@ for (const [name, block, older] of [
   });
 
 t.test('without the leader watch, the majority refuses changes', async (t) => {
-  const accepted = await run({ older: [0, 1, 2] }, async (world) => {
+  const accepted = await run({ hasWatch: false }, async (world) => {
     world.block(0, 'drop');
     await world.time.run(30_000);
     return accepting(world);

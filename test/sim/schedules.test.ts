@@ -2,7 +2,6 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.ts';
-import { SUPPORTED_LEVEL } from '../../src/model/feature-level.ts';
 import type { ServiceMode, ServiceSpec } from '../../src/model/service-model.ts';
 import type { Labels, NodeId, ServiceId } from '../../src/model/swarm-model.ts';
 import { nodeOf } from '../control/orchestrate/objects.ts';
@@ -48,7 +47,6 @@ const jobOf = (labels: Labels = {}, mode: ServiceMode = ONE, task = {}): Service
 
 function createWorld(seed: number, conditions: Conditions, orchestrator = Orchestrator) {
   const world = new ClusterWorld(seed, { orchestrator, conditions });
-  world.store.apply([{ kind: 'cluster_level', level: SUPPORTED_LEVEL }], 0);
   world.changeLeader(1);
   return world;
 }

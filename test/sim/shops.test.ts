@@ -1,5 +1,6 @@
 import t from 'tap';
 import { seedCount } from '../support/seeds.ts';
+import { HastyOrchestrator } from './shops/hasty-orchestrator.ts';
 import { liveChain } from './shops/life.ts';
 import { mixOperations } from './shops/operations.ts';
 
@@ -16,10 +17,7 @@ t.test(
   },
 );
 
-t.test(
-  'the invariants fail at feature level 11, which stops a task before its download',
-  async (t) => {
-    for (const seed of [1, 2, 3])
-      t.throws(() => liveChain(seed, 11), /serves no client/, `seed ${seed}`);
-  },
-);
+t.test('the invariants fail if a task is stopped before its download', async (t) => {
+  for (const seed of [1, 2, 3])
+    t.throws(() => liveChain(seed, HastyOrchestrator), /serves no client/, `seed ${seed}`);
+});

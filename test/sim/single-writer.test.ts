@@ -23,7 +23,6 @@ interface Options {
   readonly mount?: Mount;
   readonly spec?: Partial<ServiceSpec>;
   readonly shares?: Readonly<Record<string, readonly Share[]>>;
-  readonly level?: number;
 }
 
 class Swarm {
@@ -34,7 +33,7 @@ class Swarm {
   #id = serviceId(1);
   readonly #nodes: ShopNode[] = [];
 
-  constructor({ seed = 1, mount = DATA, spec = {}, shares, level = 12 }: Options = {}) {
+  constructor({ seed = 1, mount = DATA, spec = {}, shares }: Options = {}) {
     const world: ClusterWorld = new ClusterWorld(seed, {
       orchestrator: Orchestrator,
       conditions: {
@@ -48,12 +47,11 @@ class Swarm {
     world.checker.onChanges = () => {};
     this.world = world;
     world.changeLeader(1);
-    world.store.apply([{ kind: 'cluster_level', level }], 0);
     world.store.apply([{ kind: 'network_create', id: networkId(1), spec: networkSpec('net') }], 0);
     const ingress = networkSpec('ingress', { ingress: true, attachable: false });
     world.store.apply([{ kind: 'network_create', id: networkId(2), spec: ingress }], 0);
     for (const node of ['a', 'b', 'c'].map((name) => nodeOf(name))) {
-      const own = { featureLevel: level, shares: shares?.[node.id] ?? [] };
+      const own = { shares: shares?.[node.id] ?? [] };
       const row = { ...node, description: { ...node.description, ...own } };
       const host = world.addNode(row) as ShopNode;
       host.onProcess = () => (this.writersMax = Math.max(this.writersMax, this.#list().length));
@@ -172,9 +170,9 @@ const ACTIONS: Record<string, (swarm: Swarm) => void> = {
 for (const [name, act] of Object.entries(ACTIONS))
   t.test(`${name} without the agent starts no second writer`, async (t) => {
     for (let seed = 0; seed < 16; seed++) {
-      const [isEarly, returns, isSite, isOld] = [1, 2, 4, 8].map((bit) => (seed & bit) > 0);
+      const [isEarly, returns, isSite] = [1, 2, 4].map((bit) => (seed & bit) > 0);
       const spec = isSite ? { labels: { 'shoal.http.host': 'shop.test' } } : {};
-      const swarm = new Swarm({ seed: seed + 1, spec, level: isOld ? 11 : 12 });
+      const swarm = new Swarm({ seed: seed + 1, spec });
       const first = swarm.run(0);
       swarm.stopAgent();
       if (isEarly) act(swarm);
@@ -286,7 +284,6 @@ t.test('the pin of a restore ends without a restart, and the failover returns', 
   const { world, home } = swarm;
   const replica = { kind: 'volume_pin', service: 'db', slot: 1 } as const;
   t.equal(swarm.service.savesShares, true);
-  t.equal(new Swarm({ level: 11 }).service.savesShares, undefined);
   world.commit(() => [{ ...replica, nodeId: home.id }]);
   swarm.run(5000);
   t.equal(world.store.pinsOf('db')?.pins[0]?.nodeId, home.id);

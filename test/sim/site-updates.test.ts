@@ -49,13 +49,8 @@ class Site {
     const world = new ClusterWorld(seed, { orchestrator: Orchestrator, conditions: CONDITIONS });
     this.world = world;
     world.changeLeader(1);
-    world.store.apply([{ kind: 'cluster_level', level: 9 }], 0);
     world.store.apply([{ kind: 'network_create', id: networkId(1), spec: networkSpec('net') }], 0);
-    for (const name of ['a', 'b']) {
-      const node = nodeOf(name);
-      world.addNode({ ...node, description: { ...node.description, featureLevel: 9 } }).programs =
-        PROGRAMS;
-    }
+    for (const name of ['a', 'b']) world.addNode(nodeOf(name)).programs = PROGRAMS;
     world.commit(() => [{ kind: 'service_create', id: ID, spec: this.#specOf(image) }]);
     world.time.run(10_000);
   }

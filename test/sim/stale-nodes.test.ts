@@ -34,7 +34,6 @@ interface Options {
   readonly seed?: number;
   readonly order?: (typeof ORDERS)[number];
   readonly replicas?: number;
-  readonly level?: number;
   /** The network of the task on `edge`. The service is on network 1. */
   readonly clientNetwork?: number;
   /** What `edge` replies about its clients. With this, the service publishes a port. */
@@ -48,7 +47,6 @@ class Swarm {
     seed = 1,
     order = 'start-first',
     replicas = 1,
-    level = 10,
     clientNetwork = 1,
     usedServices,
   }: Options = {}) {
@@ -61,7 +59,6 @@ class Swarm {
     const world = new ClusterWorld(seed, { orchestrator: Informed, conditions: CONDITIONS });
     this.world = world;
     world.changeLeader(1);
-    world.store.apply([{ kind: 'cluster_level', level }], 0);
     for (const n of [1, 2])
       world.store.apply(
         [{ kind: 'network_create', id: networkId(n), spec: networkSpec(`net${n}`) }],
@@ -69,8 +66,7 @@ class Swarm {
       );
     const ingress = networkSpec('ingress', { ingress: true, attachable: false });
     world.store.apply([{ kind: 'network_create', id: networkId(3), spec: ingress }], 0);
-    for (const node of ['a', 'b', 'edge'].map((name) => nodeOf(name)))
-      world.addNode({ ...node, description: { ...node.description, featureLevel: level } });
+    for (const node of ['a', 'b', 'edge'].map((name) => nodeOf(name))) world.addNode(node);
     const task = (network: number, constraint: string) => ({
       container: { image: 'v1' },
       networks: [{ target: networkId(network) }],
@@ -193,7 +189,6 @@ t.test('an agent that stops during an update keeps the old task running', async 
 t.test('these do not delay an update', async (t) => {
   const cases: Record<string, [Options, (swarm: Swarm) => void]> = {
     'an unrelated node': [{ clientNetwork: 2 }, () => {}],
-    'an older feature level': [{ level: 9 }, () => {}],
     'a dead host': [{}, (swarm) => swarm.setEdge('down')],
     'a node that still gossips': [
       {},
@@ -212,7 +207,7 @@ t.test('these do not delay an update', async (t) => {
 
 /** Returns a swarm that has begun an update while `edge` is stale and has no clients. */
 function deployPastIdleNode(options: Options = {}): Swarm {
-  const swarm = new Swarm({ level: 11, clientNetwork: 2, usedServices: [], ...options });
+  const swarm = new Swarm({ clientNetwork: 2, usedServices: [], ...options });
   swarm.stopAgent();
   swarm.deploy();
   return swarm;

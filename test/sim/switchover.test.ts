@@ -1,6 +1,7 @@
 import t from 'tap';
 import { IS_SAMPLE } from '../support/seeds.ts';
 import { FAULTS, runCase } from './shops/every-step.ts';
+import { HastyOrchestrator } from './shops/hasty-orchestrator.ts';
 
 const DAY_MS = 86_400_000;
 
@@ -28,7 +29,13 @@ for (const clockStepMs of [3 * DAY_MS, -3 * DAY_MS])
       }
   });
 
-t.test('at feature level 11 a dropped link strands the site', async (t) => {
-  const stranded = { shape: 'global', flaw: undefined, fault: 'cut', step: 1, level: 11 } as const;
+t.test('a dropped link strands the site if a task is stopped before its download', async (t) => {
+  const stranded = {
+    shape: 'global',
+    flaw: undefined,
+    fault: 'cut',
+    step: 1,
+    orchestrator: HastyOrchestrator,
+  } as const;
   t.throws(() => runCase(stranded), /the site runs ""/);
 });

@@ -2,7 +2,6 @@
 import t from 'tap';
 import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.ts';
 import type { ServiceSpec, UpdateConfig } from '../../src/model/service-model.ts';
-import { VERDICT_LEVEL } from '../../src/model/updates/verdict.ts';
 import { nodeOf } from '../control/orchestrate/objects.ts';
 import { serviceId, serviceSpec } from '../control/store/core/commands.ts';
 import { networkId, networkSpec } from '../control/support.ts';
@@ -49,13 +48,8 @@ class Site {
     const world = new ClusterWorld(seed, { orchestrator: Orchestrator, conditions: CONDITIONS });
     this.world = world;
     world.changeLeader(1);
-    world.store.apply([{ kind: 'cluster_level', level: VERDICT_LEVEL }], 0);
     world.store.apply([{ kind: 'network_create', id: networkId(1), spec: networkSpec('net') }], 0);
-    const row = nodeOf('a');
-    const node = world.addNode({
-      ...row,
-      description: { ...row.description, featureLevel: VERDICT_LEVEL },
-    });
+    const node = world.addNode(nodeOf('a'));
     node.programs = this.programs;
     node.isUnchecked = () => this.service.updateStatus?.isUnchecked === true;
     this.#spec = serviceSpec('web', {

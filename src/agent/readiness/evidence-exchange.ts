@@ -62,7 +62,7 @@ export class EvidenceExchange {
   }
 
   /** Asks a manager about a task of this node. After a failure, the next request goes to another manager. */
-  async request(taskId: string, withVipUsage: boolean): Promise<Evidence | 'older' | 'silent'> {
+  async request(taskId: string, withVipUsage: boolean): Promise<Evidence | 'silent'> {
     const { manager, assignments } = this.#swarm;
     if (manager !== undefined) return this.gather(taskId, withVipUsage).catch(() => 'silent');
     const managers = assignments.nodes.filter(
@@ -73,8 +73,9 @@ export class EvidenceExchange {
     const path = `/shoal/v1/tasks/${taskId}/evidence${withVipUsage ? '?vip=1' : ''}`;
     const request = { path, timeoutMs: SAMPLE_MS_MAX + NODE_MS_MAX };
     const answer = await askAgent(this.#upstream(asked.id), request, evidenceSchema);
-    if (typeof answer === 'string') this.#failures++;
-    return answer;
+    if (typeof answer !== 'string') return answer;
+    this.#failures++;
+    return 'silent';
   }
 
   /** @throws ApiError unless this node is a manager, and knows the task as one of the asking node. */
@@ -83,17 +84,13 @@ export class EvidenceExchange {
     const task = state?.row('task', taskId);
     if (askingNode !== undefined && isForeignTask(task, askingNode))
       this.#swarm.manager?.group.rejectedClaims.emit('task_evidence', askingNode);
-    // Not a 404, which callers take for an agent without this route.
     if (state === undefined || task === undefined || (askingNode ?? task.nodeId) !== task.nodeId)
       throw conflict(
         `task ${taskId} is unknown on this node: send the request from the task's node to a manager`,
       );
     const { serviceId } = task;
     const all = [...state.tasksOfService(serviceId)].flatMap((id) => state.row('task', id) ?? []);
-    const { spec, updateStatus } = state.row('service', serviceId) ?? {};
-    const rollsBack =
-      updateStatus?.state === 'updating' && spec?.update?.failureAction === 'rollback';
-    const evidence = await gatherEvidence(task, all, {
+    return gatherEvidence(task, all, {
       sample: async (other) =>
         state.row('node', other.nodeId ?? '')?.state === 'ready'
           ? this.#shareSample(other.id, () => this.#sample(other))
@@ -102,7 +99,6 @@ export class EvidenceExchange {
         ? () => this.#shareUsage(serviceId, () => this.#collectUsage(serviceId))
         : undefined,
     });
-    return { ...evidence, rollsBack };
   }
 
   /** Only a client's node knows that a flow has gone through the VIP. */

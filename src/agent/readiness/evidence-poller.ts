@@ -3,14 +3,14 @@ import type { Evidence } from '../../model/readiness-evidence.ts';
 /** The interval is a tenth of the task's age, within these bounds. */
 const REFRESH_MS = { min: 2000, max: 60_000 };
 
-/** Resolves to `older` if the manager cannot supply evidence, and to `silent` if it did not respond. */
-export type RequestEvidence = (withVipUsage: boolean) => Promise<Evidence | 'older' | 'silent'>;
+/** Resolves to `silent` if the manager did not respond. */
+export type RequestEvidence = (withVipUsage: boolean) => Promise<Evidence | 'silent'>;
 
 /** Refreshes one task's evidence in the background, so that a hung old task never delays a working new one. */
 export class EvidencePoller {
   readonly #request: RequestEvidence;
   #latest: Evidence | undefined;
-  #failure: 'older' | 'silent' | undefined;
+  #hasFailed = false;
   #firstMs: number | undefined;
   #nextMs = 0;
 
@@ -20,12 +20,12 @@ export class EvidencePoller {
 
   /** The evidence, unless the latest request has failed. */
   get current(): Evidence | undefined {
-    return this.#failure === undefined ? this.#latest : undefined;
+    return this.#hasFailed ? undefined : this.#latest;
   }
 
   /** Returns the latest evidence. Without any, it is `pending` until `waitMs` after the first request. */
   read(ageMs: number, waitMs: number): Evidence | 'pending' | undefined {
-    const isPending = this.#failure !== 'older' && ageMs - (this.#firstMs ?? ageMs) < waitMs;
+    const isPending = ageMs - (this.#firstMs ?? ageMs) < waitMs;
     return this.#latest ?? (isPending ? 'pending' : undefined);
   }
 
@@ -34,8 +34,8 @@ export class EvidencePoller {
     this.#firstMs ??= ageMs;
     this.#nextMs = Infinity;
     void this.#request(withVipUsage).then((answer) => {
-      this.#failure = typeof answer === 'string' ? answer : undefined;
-      if (typeof answer !== 'string') this.#latest = answer;
+      this.#hasFailed = answer === 'silent';
+      if (answer !== 'silent') this.#latest = answer;
       this.#nextMs = ageMs + Math.min(Math.max(ageMs / 10, REFRESH_MS.min), REFRESH_MS.max);
     });
   }

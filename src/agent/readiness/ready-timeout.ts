@@ -1,18 +1,15 @@
 /**
  * The node's side of the readiness timeout: it reports an overdue task, and carries out the leader's ruling (ADR 97).
  *
- * The node applies the shared rules itself in three cases. A timeout that the user has set works like a health check,
- * and so must not need a manager. Neither must a switchover that the node can roll back. And below `VERDICT_LEVEL` the
- * leader makes no rulings.
+ * The node applies the shared rules itself in two cases. A timeout that the user has set works like a health check,
+ * and so must not need a manager. Neither must a switchover that the node can roll back.
  */
 import type { Evidence } from '../../model/readiness-evidence.ts';
 import { writeReason } from '../../model/task-reasons.ts';
 import { hasWritableVolume } from '../../model/update-config.ts';
 import {
   isOverdue,
-  type OverduePolicy,
   type OverdueReport,
-  type Ruling,
   readExplicitTimeoutMs,
   ruleOn,
 } from '../../model/updates/overdue.ts';
@@ -71,12 +68,11 @@ export class ReadyTimeout {
     const rollback = isAlone ? switchover?.rollback : undefined;
     const facts = this.#tracker.observe(lack, evidence ?? (rollback && STOPPED), ageMs);
     const explicitMs = readExplicitTimeoutMs(this.#task.service.labels);
-    const hasVerdicts = this.#deps.hasVerdicts();
     const isLate = isOverdue(facts, explicitMs);
     this.#isAskedToMeasure = false;
     if (!isLate && ageMs < LISTEN_GRACE_MS) return undefined;
     const task = describe();
-    if (isLate && explicitMs !== undefined) return describeFailure(task, ageMs, hasVerdicts);
+    if (isLate && explicitMs !== undefined) return describeFailure(task, ageMs);
     const hasDeadline =
       explicitMs !== undefined || (facts.previous === 'serves' && !this.#hasVolume);
     const waiting = describeWait(task, hasDeadline ? this.#task.limitMs : undefined);
@@ -91,17 +87,16 @@ export class ReadyTimeout {
     if (this.#report === undefined || identify(this.#report) !== identify(latest))
       this.#report = latest;
     const report = this.#report;
-    const ruling =
-      hasVerdicts && !rollback
-        ? this.#deps.rulingOf(this.#watch.task.id)
-        : this.#ruleLocally(report, rollback ?? (evidence?.rollsBack ? 'explicit' : 'none'), task);
+    const ruling = rollback
+      ? ruleOn(report, { hasVolume: this.#hasVolume, rollback }, task.isUpdate)
+      : this.#deps.rulingOf(this.#watch.task.id);
     if (ruling?.decision === 'fail' && ruling.ageMs === report.ageMs)
-      return describeFailure(task, ageMs, hasVerdicts);
+      return describeFailure(task, ageMs);
     this.#isAskedToMeasure =
       isLate && (ruling?.decision === 'measure' || ruling?.decision === 'busy');
-    const text = ruling && explainRuling(task.service, report, ruling, hasVerdicts);
+    const text = ruling && explainRuling(task.service, report, ruling);
     const message = text ? writeReason('overdue', text) : waiting;
-    return void this.#watch.report({ message, ...(hasVerdicts && { overdue: report }) });
+    return void this.#watch.report({ message, overdue: report });
   }
 
   /** Called when the task is ready. It stays `starting` until the other nodes have heard of it. */
@@ -139,13 +134,5 @@ export class ReadyTimeout {
       signal.throwIfAborted();
     }
     return false;
-  }
-
-  #ruleLocally(
-    report: OverdueReport,
-    rollback: OverduePolicy['rollback'],
-    task: UnreadyTask,
-  ): Ruling {
-    return ruleOn(report, { hasVolume: this.#hasVolume, rollback }, task.isUpdate);
   }
 }

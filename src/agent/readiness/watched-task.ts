@@ -46,8 +46,6 @@ export interface ReadinessDependencies {
   isWorking(task: TaskObject, logAgeMs: number): Promise<boolean>;
   /** Runs `measure` while the load balancers send the task nothing. */
   withoutClients(task: TaskObject, measure: () => Promise<boolean>): Promise<boolean>;
-  /** Whether the swarm's feature level lets the leader rule on overdue tasks. */
-  hasVerdicts(): boolean;
   hasManagers(): boolean;
   rulingOf(taskId: string): Ruling | undefined;
   nowMs(): number;

@@ -2,8 +2,6 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { errorMessage } from '../../base/error.ts';
 import type { ClusterFacts, ManagerSession } from '../../control/index.ts';
-import { ENCRYPTION_LEVEL } from '../../model/encryption.ts';
-import { levelOf } from '../../model/feature-level.ts';
 import type { NodeEncryption } from '../../model/swarm-model.ts';
 import type { Log } from '../host/log.ts';
 
@@ -14,7 +12,7 @@ export interface EncryptionReportOptions {
   readonly log: Log;
   readonly canEncrypt: boolean;
   readonly staticVteps: readonly { readonly vni: number }[];
-  cluster(): Pick<ClusterFacts, 'featureLevel' | 'encryptionStep'>;
+  cluster(): Pick<ClusterFacts, 'encryptionStep'>;
   /** Resolves when the data path and the interfaces follow the present assignments. */
   apply(): Promise<void>;
 }
@@ -61,9 +59,7 @@ export class EncryptionReport {
   }
 
   #wanted(): NodeEncryption {
-    const cluster = this.#options.cluster();
-    if (levelOf(cluster) < ENCRYPTION_LEVEL) return {};
-    const { encryptionStep: step } = cluster;
+    const { encryptionStep: step } = this.#options.cluster();
     return { ...(step !== undefined && { step }), ...this.obstacles };
   }
 

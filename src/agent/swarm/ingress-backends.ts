@@ -7,7 +7,6 @@ import {
 import type { IngressEndpoint } from '../../dataplane/services/index.ts';
 
 export interface BackendRow extends IngressEndpoint {
-  /** `identity` is absent if the task's agent is older than this field. */
   readonly identity?: EndpointIdentity;
 }
 

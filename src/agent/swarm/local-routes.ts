@@ -58,16 +58,6 @@ export function describeUnderlay(
   return { routes: parseRoutes(table, ignored), surroundings };
 }
 
-/** Added to the reason of a failed join: managers up to 0.6 route replies to the default ingress subnet into the overlay. */
-export function ingressHint(
-  address: string,
-  managers: readonly { readonly address: string }[],
-): string {
-  const isInside = (one: string) => one.startsWith('10.0.0.');
-  if (!isInside(address) || managers.some((manager) => isInside(manager.address))) return '';
-  return `; ${address} may also lie in the ingress network: on a manager, run 'shoal swarm update --label-add shoal.reserved-subnets=10.0.0.0/24', and 'shoal network move-ingress' if ports are published`;
-}
-
 interface LocalRoutesOptions {
   readonly hostname: string;
   readonly state: StateFile;

@@ -156,8 +156,7 @@ function isFormerMember({ session, identity }: Swarm, manager: Manager): boolean
   const { member, replica } = manager.group;
   if (tables.era !== member.era || tables.version <= replica.state.version) return false;
   const own = tables.nodes.get(identity.nodeId);
-  // An older manager lists no Raft IDs, so only a demotion shows.
-  return own?.raftId === undefined ? own?.role === 'worker' : own.raftId !== member.raftId;
+  return own !== undefined && own.raftId !== member.raftId;
 }
 
 /** The node's role according to the latest assignments, unless a recovery has outdated them. */

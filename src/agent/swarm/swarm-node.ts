@@ -49,7 +49,6 @@ import { CloneGuard } from './clone-guard.ts';
 import { describeDamage } from './damage.ts';
 import { removeLeftovers } from './leftovers.ts';
 import { LocalManager } from './local-manager.ts';
-import { ingressHint } from './local-routes.ts';
 import { gossipAddress, watchManagers } from './manager-hints.ts';
 import { isObsolete, ManagerRole } from './manager-role.ts';
 import { type AgentHooks, type NodeFeature, removeFeatureFiles } from './node-feature.ts';
@@ -372,9 +371,8 @@ export class SwarmNode implements OwnNode {
     );
     const hasJoined = attempt.then(() => true);
     if (await waitAtMost(JOIN_WAIT_MS, hasJoined)) return;
-    const reason = this.#joinReason + ingressHint(addresses.advertise.address, remotes);
     throw new SwarmError(
-      { code: 'SWARM_JOIN_TIMEOUT', reason },
+      { code: 'SWARM_JOIN_TIMEOUT', reason: this.#joinReason },
       'no manager answered in time: still trying in the background',
     );
   }

@@ -10,11 +10,9 @@ import {
   listeningPorts,
   openTcpClientInNetns,
 } from '../../dataplane/io/index.ts';
-import { levelOf } from '../../model/feature-level.ts';
 import { readLabel } from '../../model/labels.ts';
 import type { Labels, TaskId } from '../../model/swarm-model.ts';
 import { hasHostName } from '../../model/update-config.ts';
-import { VERDICT_LEVEL } from '../../model/updates/verdict.ts';
 import {
   findCheckProbe,
   listProbes,
@@ -197,7 +195,6 @@ export function openTasks(
     requestEvidence: (taskId, withVipUsage) => swarm.evidence.request(taskId, withVipUsage),
     isWorking: async (task, logAgeMs) => swarm.tasks?.isWorking(task, logAgeMs) ?? false,
     withoutClients: ({ id }, measure) => networks.withoutClients(id, measure),
-    hasVerdicts: () => levelOf(swarm.assignments.cluster) >= VERDICT_LEVEL,
     hasManagers: () => swarm.session.hasQuorum,
     rulingOf: (taskId) => swarm.assignments.tasks.find(({ id }) => id === taskId)?.ruling,
   });

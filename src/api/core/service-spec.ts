@@ -121,7 +121,7 @@ export function checkServiceSpec(spec: ServiceSpec, stored?: ServiceSpec): void 
 const NO_IMAGE_MOUNTS =
   "services do not support the mount type image: copy the files into the service's image, or use a volume";
 
-/** Older releases stored such mounts. Those services can still be scaled and updated. */
+/** A stored service that has such a mount can still be scaled and updated. */
 function mountRefusal(
   refused: Mount['type'],
   reason: string,

@@ -54,7 +54,6 @@ export interface SwarmManager {
   credential(id: string): Credential | undefined;
   createCredential(request: CredentialRequest): Promise<IssuedCredential>;
   revokeCredential(id: string): Promise<void>;
-  /** @throws SwarmError SWARM_UNSUPPORTED below `PUBLIC_KEY_LEVEL`. */
   storePublicKey(id: string, publicKey: string): Promise<void>;
 
   nodes(): readonly NodeView[];

@@ -46,7 +46,7 @@ const publicKeySchema = z
 export const readPublicKey = (body: unknown) =>
   read(z.object({ publicKey: publicKeySchema }), body).publicKey;
 
-/** @param publicKey Comes from the query, because older agents reject a body with an unknown field. */
+/** @param publicKey The query parameter of that name. */
 export function readCredential(body: unknown, publicKey?: string | null): CredentialRequest {
   const { kind, days, ...asked } = read(credentialBody, body);
   const { stacks, grants } = asked;

@@ -117,7 +117,7 @@ export interface FlowsQuery {
 export interface FlowsAnswer {
   /** Number of flows, including those not listed. */
   readonly total: number;
-  /** `taskName` has the form `web.2`. Agents before 0.5 do not send it. */
+  /** `taskName` has the form `web.2`. */
   readonly flows: readonly (FlowItem & { readonly taskName?: string })[];
 }
 
@@ -136,10 +136,7 @@ export interface PortItem {
   readonly readyTasks: number;
   /** Local addresses of the listeners; `::` covers all, IPv4 included. */
   readonly openAt: readonly string[];
-  /**
-   * These say which path takes the new flows of outside clients, and why if it is the proxy. Agents before 0.5 send
-   * neither.
-   */
+  /** These say which path takes the new flows of outside clients, and why if it is the proxy. */
   readonly path?: 'kernel' | 'proxy';
   readonly pathReason?: string;
 }

@@ -1,5 +1,3 @@
-import { levelOf } from '../../model/feature-level.ts';
-import { activeLabelsOf } from '../../model/network-routes.ts';
 import type { OrchestrateCommand, View, ViewChange } from '../orchestrate/index.ts';
 import {
   type CommandBody,
@@ -15,9 +13,6 @@ export const storeView = (state: ReadonlyState): View => ({
   },
   get isTaskTableFull() {
     return isTaskTableFull(state);
-  },
-  get featureLevel() {
-    return levelOf(state.row('cluster', ONLY_ROW));
   },
   get clusterLabels() {
     return state.row('cluster', ONLY_ROW)?.spec.labels ?? {};
@@ -35,8 +30,7 @@ export const storeView = (state: ReadonlyState): View => ({
   pinsOf: (serviceName) => state.row('pin', serviceName),
   allPins: () => state.rows('pin'),
   networkDriver: (id) => state.row('network', id)?.spec.driver,
-  blob: (kind, id) => state.row(kind, id),
-  networkLabels: (id) => activeLabelsOf(state.row('network', id)),
+  hasBlob: (kind, id) => state.row(kind, id) !== undefined,
 });
 
 const VIEWED_TABLES = new Set(['cluster', 'node', 'service', 'task', 'pin']);

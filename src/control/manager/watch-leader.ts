@@ -1,5 +1,4 @@
 import { parseHostPort } from '../../base/host-port.ts';
-import { levelOf, REACHABLE_LEADER_LEVEL } from '../../model/feature-level.ts';
 import { isMetered } from '../../model/link-profile.ts';
 import type { NodeId } from '../../model/swarm-model.ts';
 import { isUntrusted } from '../../model/untrusted.ts';
@@ -34,7 +33,6 @@ export function watchLeader(group: Group, dispatcher: Pick<Dispatcher, 'checkDia
       return node && (await group.callManager(node.id, method, params, CALL_MS_MAX));
     },
     mayLead: (id) => nodeOf(id)?.spec.role === 'manager',
-    isOlder: (id) => levelOf(nodeOf(id)?.description) < REACHABLE_LEADER_LEVEL,
     workerSessions: () => {
       if (listed.version !== state.version)
         listed = { version: state.version, sessions: listWorkerSessions(state) };
@@ -54,8 +52,7 @@ function listWorkerSessions(state: ReadonlyState): WorkerSession[] {
     const isWorker = node.spec.role === 'worker' && node.manager === undefined;
     if (!isWorker || node.state !== 'ready' || isUntrusted(node)) return [];
     const manager = session && state.row('node', session.manager)?.manager?.raftId;
-    const canWitness =
-      levelOf(description) >= REACHABLE_LEADER_LEVEL && !isMetered(description.engineLabels);
+    const canWitness = !isMetered(description.engineLabels);
     return manager === undefined ? [] : { nodeId, manager, canWitness };
   });
 }

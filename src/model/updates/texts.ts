@@ -1,7 +1,6 @@
 /** Explains held updates and overdue tasks. */
 import type { ClusterWait } from '../clusters.ts';
 import type { TaskObject } from '../service-model.ts';
-import { readReason } from '../task-reasons.ts';
 import type { OverdueReport, OverdueWaitReason, Ruling } from './overdue.ts';
 import type { HoldCause, UpdateVerdict } from './verdict.ts';
 
@@ -47,16 +46,14 @@ export const adviseOnForcedRollback = (service: string): string =>
 
 export type OverdueText = Readonly<Record<'lack' | 'ports' | 'why' | 'remedy', string>>;
 
-/** @param hasVerdicts The swarm is at `VERDICT_LEVEL`. Below it, only the permanent label exists. */
-export const continueCommand = (service: string, hasVerdicts: boolean): string =>
-  `'shoal service update ${hasVerdicts ? '--continue-anyway' : '--label-add shoal.ready-timeout=off'} ${service}'`;
+export const continueCommand = (service: string): string =>
+  `'shoal service update --continue-anyway ${service}'`;
 
 /** Returns `undefined` unless the ruling leaves the task running. */
 export function explainRuling(
   service: string,
   { lack, ports, fix }: OverdueReport,
   { decision, canRollBack }: Ruling,
-  hasVerdicts: boolean,
 ): OverdueText | undefined {
   if (decision === 'fail' || decision === 'measure') return undefined;
   const condition =
@@ -64,25 +61,24 @@ export function explainRuling(
   const back = canRollBack
     ? `; to go back${condition}, run 'shoal service rollback ${service}'`
     : '';
-  const remedy = `${fix}; to continue anyway, run ${continueCommand(service, hasVerdicts)}${back}`;
+  const remedy = `${fix}; to continue anyway, run ${continueCommand(service)}${back}`;
   return { lack, ports, why: WAIT_REASONS[decision], remedy };
 }
 
-/** Returns why an overdue task keeps running. A node that has made the ruling itself sends it only as a message. */
+/** Returns why an overdue task keeps running. */
 export function explainOverdue({
   serviceName,
   status,
   ruling,
 }: TaskObject): OverdueText | undefined {
-  if (status.state !== 'starting') return undefined;
-  if (status.overdue === undefined) return readReason('overdue', status.message);
-  return ruling && explainRuling(serviceName, status.overdue, ruling, true);
+  if (status.state !== 'starting' || status.overdue === undefined) return undefined;
+  return ruling && explainRuling(serviceName, status.overdue, ruling);
 }
 
 export const adviseOnCluster = ({ cause }: ClusterWait, service: string): string =>
   cause === 'turn'
     ? 'it continues by itself'
-    : `it resumes when the members are up; to continue anyway, run ${continueCommand(service, true)}, although the cluster may then stop serving`;
+    : `it resumes when the members are up; to continue anyway, run ${continueCommand(service)}, although the cluster may then stop serving`;
 
 /** A routine wait needs no remedy. */
 export const describeClusterWait = (wait: ClusterWait, service: string): string =>

@@ -82,10 +82,8 @@ export function describeOverdue(task: UnreadyTask): Pick<OverdueReport, 'lack' |
   return { lack: lack.slice(0, REPORT_CHARS_MAX), ports, fix };
 }
 
-/** @param hasVerdicts The swarm's feature level has "continue anyway". */
-export function describeFailure(task: UnreadyTask, waitedMs: number, hasVerdicts: boolean): string {
-  const override = hasVerdicts ? 'deploy with --continue-anyway' : 'set shoal.ready-timeout=off';
-  const remedy = `${suggestFix(task)}; raise the label shoal.ready-timeout for a slow start, or ${override} if this is intended`;
+export function describeFailure(task: UnreadyTask, waitedMs: number): string {
+  const remedy = `${suggestFix(task)}; raise the label shoal.ready-timeout for a slow start, or deploy with --continue-anyway if this is intended`;
   const seconds = Math.round(waitedMs / 1000);
   return writeReason('notReady', { ...listFields(task), remedy, seconds });
 }

@@ -27,11 +27,11 @@ interface Case {
   readonly worksUntil?: number;
   /** The task logs each request of its clients. */
   readonly hasVisitors?: boolean;
-  /** The leader rules with this rollback policy, is `absent`, or has left a `stale` ruling. By default the swarm is older. */
+  /** The leader rules with this rollback policy, is `absent`, or has left a `stale` ruling. The default is `none`. */
   readonly leader?: OverduePolicy['rollback'] | 'absent' | 'stale';
   /** The node has lost its managers during a switchover with this rollback policy. */
   readonly offline?: OverduePolicy['rollback'];
-  readonly evidence?: (seconds: number) => Partial<Evidence> | 'older' | 'silent';
+  readonly evidence?: (seconds: number) => Partial<Evidence> | 'silent';
 }
 
 /** A task that is neither ready nor failed after this time waits for ever. */
@@ -61,7 +61,6 @@ async function watch({ labels = {}, opens = {}, answer = () => 200, ...one }: Ca
         isWithdrawn = false;
       });
     },
-    hasVerdicts: () => one.leader !== undefined,
     hasManagers: () => one.offline === undefined,
     rulingOf: () => ruling,
     async requestEvidence(_id, withVipUsage) {
@@ -122,7 +121,7 @@ async function watch({ labels = {}, opens = {}, answer = () => 200, ...one }: Ca
       else if ('outage' in report) outages.push(report.outage);
       else {
         seen.message = report.message;
-        const { leader: rollback = 'absent', hasVolume = false } = one;
+        const { leader: rollback = 'none', hasVolume = false } = one;
         if (report.overdue) reports.add(report.overdue);
         if (report.overdue && rollback !== 'absent' && rollback !== 'stale')
           ruling = ruleOn(report.overdue, { hasVolume, rollback }, true);
@@ -226,7 +225,7 @@ t.test('a task fails with what it lacks, what it has, and the remedy', async (t)
     ],
     [
       { predecessor: { udp: [53] } },
-      /53\/udp of the previous task is closed; it listens on no port: .*shoal.ready-timeout=off/,
+      /53\/udp of the previous task is closed; it listens on no port: .*--continue-anyway/,
     ],
   ];
   for (const [one, expected] of rows) {
@@ -309,7 +308,7 @@ t.test('only ports that a successor can open in time are passed on', async (t) =
 t.test('a task gets flows before it is ready only while no other one serves', async (t) => {
   const member = { opens: { 2181: 20 }, predecessor: { tcp: [2181] } };
   const rows: [Case, number][] = [
-    [{ ...member, predecessor: { tcp: [2181], isLast: true }, evidence: () => 'older' }, 5],
+    [{ ...member, predecessor: { tcp: [2181], isLast: true }, evidence: () => ({}) }, 5],
     [{ ...member, evidence: () => ({ peers: [witness()] }) }, -1],
     [update(200, 404, { evidence: () => ({ previous: witness(200, [80], STOPPED) }) }), 0],
     [update(200, 404), -1],
@@ -333,15 +332,15 @@ const outage = (end: number) => (seconds: number) => ({
 const FIRST = { labels: SITE, opens: { 80: 0 } };
 
 testOutcomes('a response is compared with the current one of the previous task', [
-  ['200 to 500', update(200, 500), 'fails at 20'],
-  ['200 to 400', update(200, 400), 'fails at 60'],
-  ['302 to 403', update(302, 403), 'fails at 60'],
-  ['200 to a loop', update(200, 'loop'), 'fails at 60'],
-  ['200 to 503', update(200, 503), 'fails at 120'],
-  ['404 to 500', update(404, 500), 'fails at 20'],
+  ['200 to 500', update(200, 500), 'fails at 21'],
+  ['200 to 400', update(200, 400), 'fails at 61'],
+  ['302 to 403', update(302, 403), 'fails at 61'],
+  ['200 to a loop', update(200, 'loop'), 'fails at 61'],
+  ['200 to 503', update(200, 503), 'fails at 124'],
+  ['404 to 500', update(404, 500), 'fails at 21'],
   ['200 to a login prompt', update(200, 401), 'ready at 0'],
   ['401 to 403', update(401, 403), 'ready at 0'],
-  ['401 to 500', update(401, 500), 'fails at 20'],
+  ['401 to 500', update(401, 500), 'fails at 21'],
   ['200 to a login page', update(200, 302), 'ready at 0'],
   ['an API without a home page', update(404, 404), 'ready at 0'],
   ['an API whose home page has always failed', update(500, 500), 'ready at 0'],
@@ -366,7 +365,7 @@ testOutcomes('a response is compared with the current one of the previous task',
   [
     'a rollback to a version that fails now',
     { ...FIRST, answer: () => 500, evidence: outage(0) },
-    'fails at 20',
+    'fails at 21',
   ],
   [
     'a rollback to a version without a home page',
@@ -392,31 +391,30 @@ testOutcomes('a response is compared with the current one of the previous task',
   [
     'a lost request lets no bad version pass',
     update(200, 400, { evidence: (seconds) => (seconds < 10 ? 'silent' : outage(0)(seconds)) }),
-    'fails at 60',
+    'fails at 61',
   ],
 ]);
 
 const deaf = (more: Case = {}) => update(200, 200, { opens: {}, ...more });
 const afterStop = () => ({ previous: witness(200, [80], STOPPED) });
-const rollsBack = () => ({ ...afterStop(), rollsBack: true });
 
 testOutcomes('the default timeout fails a task only if the previous one can take over', [
-  ['it can', deaf(), 'fails at 120'],
+  ['it can', deaf(), 'fails at 124'],
   ['it has stopped', deaf({ evidence: afterStop, opens: { 80: 400 } }), 'ready at 400'],
   ['it has stopped, and the task gives errors', update(200, 500, { evidence: afterStop }), 'waits'],
   [
     'but the user has asked for a rollback',
-    update(200, 500, { evidence: rollsBack }),
-    'fails at 20',
+    update(200, 500, { evidence: afterStop, leader: 'explicit' }),
+    'fails at 21',
   ],
   [
     'which also applies to an idle task that does not listen',
-    deaf({ evidence: rollsBack }),
-    'fails at 120',
+    deaf({ evidence: afterStop, leader: 'explicit' }),
+    'fails at 124',
   ],
   [
     'but does not interrupt a slow start',
-    deaf({ evidence: rollsBack, worksUntil: Infinity }),
+    deaf({ evidence: afterStop, leader: 'explicit', worksUntil: Infinity }),
     'waits',
   ],
   ['there is none', { labels: SITE }, 'waits'],
@@ -434,8 +432,8 @@ testOutcomes('the default timeout fails a task only if the previous one can take
   ['the task may be migrating', deaf({ hasVolume: true }), 'waits'],
   ['and responds with 500 meanwhile', update(200, 500, { hasVolume: true }), 'waits'],
   ['the task is working', deaf({ worksUntil: 300, opens: { 80: 300 } }), 'ready at 300'],
-  ['and then gets stuck', deaf({ worksUntil: 200 }), 'fails at 210'],
-  ['or spins for ever', deaf({ worksUntil: Infinity }), 'fails at 600'],
+  ['and then gets stuck', deaf({ worksUntil: 200 }), 'fails at 214'],
+  ['or spins for ever', deaf({ worksUntil: Infinity }), 'fails at 604'],
   [
     'an explicit timeout always applies',
     deaf({
@@ -536,8 +534,7 @@ t.test('a ready task that does not serve says so until it does', async (t) => {
 });
 
 t.test('an overdue task names the commands that can help', async (t) => {
-  const proceed =
-    "to continue anyway, run 'shoal service update --label-add shoal.ready-timeout=off web'";
+  const proceed = "to continue anyway, run 'shoal service update --continue-anyway web'";
   const { message } = await watch(deaf({ evidence: afterStop, hasVolume: true }));
   t.equal(
     message,
@@ -574,11 +571,11 @@ testOutcomes('only a port that is declared or in use blocks an update', [
   ['used by peers, without the VIP', dropped({ previous: connected }), 'ready at 8'],
   ['no longer used', dropped(used(false)), 'ready at 8'],
   ['used in the other protocol', dropped(used(true, 'udp')), 'ready at 8'],
-  ['used', dropped(used(true)), 'fails at 120'],
-  ['used by a connection pool', dropped({ ...used(false), previous: connected }), 'fails at 120'],
-  ['used seldom, and nothing listens', dropped(used(false), { opens: {} }), 'fails at 120'],
-  ['published', dropped({}, { published: 9000 }), 'fails at 120'],
-  ['published in host mode', dropped({}, { published: 9000, publishMode: 'host' }), 'fails at 120'],
+  ['used', dropped(used(true)), 'fails at 124'],
+  ['used by a connection pool', dropped({ ...used(false), previous: connected }), 'fails at 124'],
+  ['used seldom, and nothing listens', dropped(used(false), { opens: {} }), 'fails at 124'],
+  ['published', dropped({}, { published: 9000 }), 'fails at 124'],
+  ['published in host mode', dropped({}, { published: 9000, publishMode: 'host' }), 'fails at 124'],
   ['used, but the health check passes', dropped(used(true), { isHealthy: true }), 'ready at 0'],
 ]);
 

@@ -65,7 +65,7 @@ t.test('a node names the encrypted networks that it cannot serve', async (t) => 
 });
 
 t.test('a step is confirmed only when it is applied and saved', async (t) => {
-  const cluster = { featureLevel: 4, encryptionStep: 7 };
+  const cluster = { encryptionStep: 7 };
   const sent: unknown[] = [];
   let isSaved = true;
   let finish = () => {};
@@ -89,7 +89,6 @@ t.test('a step is confirmed only when it is applied and saved', async (t) => {
     return sent.splice(0);
   };
   t.strictSame(await after(() => report.start()), []);
-  t.strictSame(await after(() => Object.assign(cluster, { featureLevel: 5 })), []);
   t.strictSame(await after(() => Object.assign(cluster, { encryptionStep: 8 })), []);
   t.strictSame(await after(() => finish()), [{ step: 7, staticVnis: [9] }]);
   isSaved = false;

@@ -29,14 +29,14 @@ t.test('no pattern matches a missing label', async (t) => {
     ['node.labels.site==/./', 'shop'],
     ['node.id==*', 'shop blank office'],
   ] as const) {
-    const spec = withLabelPatterns(specOf(text), 12);
+    const spec = withLabelPatterns(specOf(text));
     t.equal(select(spec), nodes, text);
     t.strictSame(labelPatternWarnings(spec), []);
   }
 });
 
 t.test('explicit placement and the diagnosis agree', async (t) => {
-  const { task } = withLabelPatterns(specOf('node.id==*', ANY_SITE), 12);
+  const { task } = withLabelPatterns(specOf('node.id==*', ANY_SITE));
   t.strictSame(
     NODES.map((node) => isPlacedOn(node, task)),
     [true, true, false],
@@ -44,14 +44,14 @@ t.test('explicit placement and the diagnosis agree', async (t) => {
   t.strictSame(blockingConstraints(task.placement, [NODES[2]]), [ANY_SITE]);
 });
 
-t.test('an older service stays where it is until it drops the constraint', async (t) => {
-  const older = withLabelPatterns(specOf(ANY_SITE), 11);
-  const updated = withLabelPatterns(specOf(ANY_SITE, 'node.id!=a'), 12, older);
+t.test('a stored service without the flag stays where it is until it drops the constraint', async (t) => {
+  const older = specOf(ANY_SITE);
+  const updated = withLabelPatterns(specOf(ANY_SITE, 'node.id!=a'), older);
   for (const spec of [older, updated]) {
     t.equal(select(spec), 'shop blank office');
     t.match(labelPatternWarnings(spec), [/takes a missing label for an empty one/]);
   }
-  const newer = withLabelPatterns(specOf(ANY_SITE), 12, specOf());
+  const newer = withLabelPatterns(specOf(ANY_SITE), specOf());
   t.equal(select(newer), 'shop blank');
-  t.strictSame(withLabelPatterns(specOf(ANY_SITE), 12, newer), newer, 'a repeat changes nothing');
+  t.strictSame(withLabelPatterns(specOf(ANY_SITE), newer), newer, 'a repeat changes nothing');
 });

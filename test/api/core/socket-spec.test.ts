@@ -1,7 +1,6 @@
 import t from 'tap';
 import { checkServiceSpec } from '../../../src/api/core/service-spec.ts';
 import { lostRoleWarnings, socketWarnings } from '../../../src/api/core/socket-spec.ts';
-import { nodeLevelNeed, swarmLevelNeed } from '../../../src/model/label-levels.ts';
 import type { ContainerSpec, ServiceSpec } from '../../../src/model/service-model.ts';
 import type { Labels } from '../../../src/model/swarm-model.ts';
 import { readSocketRights } from '../../../src/model/task-socket.ts';
@@ -26,16 +25,17 @@ t.test('the label gives a role, and a deployer only its own stack', async (t) =>
   ] as const) {
     const labels = { ...STACK, ...labelled(value) };
     t.strictSame(readSocketRights(labels), rights, `${value}`);
-    t.equal(swarmLevelNeed('service', labels)?.level, rights && 9);
-    t.equal(nodeLevelNeed('service', labels)?.level, rights && 9);
     t.equal(lostRoleWarnings('web', labelled('viewer'), labels).length, rights ? 0 : 1);
     t.strictSame(lostRoleWarnings('web', {}, labels), []);
   }
 });
 
 t.test('a role that would have no effect is refused', async (t) => {
+  t.throws(
+    () => checkServiceSpec(specOf(labelled('veiwer'))),
+    /must be viewer, deployer, agent or/,
+  );
   for (const [spec, error] of [
-    [specOf(labelled('veiwer')), /must be viewer, deployer, agent or engine/],
     [specOf(labelled('deployer')), /needs a service of a stack/],
     [
       specOf({ 'shoal.docker_socket': 'viewer' }),

@@ -13,7 +13,7 @@ import { VirtualSwarm } from './virtual-swarm.ts';
 const ID = serviceId(1);
 
 function crashLoop(restart?: RestartPolicy) {
-  const swarm = new VirtualSwarm(4);
+  const swarm = new VirtualSwarm();
   swarm.create(ID, 1, { ...(restart && { restart }) });
   swarm.run(100);
   const newest = () =>

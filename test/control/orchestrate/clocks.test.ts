@@ -1,9 +1,6 @@
 import t from 'tap';
-import { commandOf } from '../../../src/control/manager/orchestrate-store.ts';
 import { shouldCatchUp } from '../../../src/control/orchestrate/core/own-times.ts';
-import { isFinished, isWanted } from '../../../src/control/orchestrate/core/task-state.ts';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
-import type { TaskState } from '../../../src/model/service-model.ts';
+import { isFinished } from '../../../src/control/orchestrate/core/task-state.ts';
 import type { ServiceId } from '../../../src/model/swarm-model.ts';
 import { VirtualSwarm } from './virtual-swarm.ts';
 
@@ -23,7 +20,7 @@ interface Scene {
 
 /** Updates two replicas, and returns each change of the update's state and of the running images with its time. */
 function play({ skewMs, broken, rollsBack, electsAtMs }: Scene): string[] {
-  const swarm = new VirtualSwarm(SUPPORTED_LEVEL);
+  const swarm = new VirtualSwarm();
   swarm.nowMs = 50 * YEAR_MS;
   const specOf = (image: string) =>
     ({
@@ -44,13 +41,11 @@ function play({ skewMs, broken, rollsBack, electsAtMs }: Scene): string[] {
       }
       swarm.run(STEP_MS);
       for (const task of [...swarm.store.tasks()].filter((one) => !isFinished(one))) {
-        if (task.desiredState === 'ready') continue;
-        startedMs.set(task.id, startedMs.get(task.id) ?? swarm.nowMs);
-        const isOld = swarm.nowMs - (startedMs.get(task.id) ?? 0) >= 2_000;
+        if (task.status.state === 'running' && !startedMs.has(task.id))
+          startedMs.set(task.id, swarm.nowMs);
+        const isOld = swarm.nowMs - (startedMs.get(task.id) ?? Infinity) >= 2_000;
         const fails = isBroken && task.spec.container.image === broken && isOld;
-        const state: TaskState = isWanted(task) ? (fails ? 'failed' : 'running') : 'shutdown';
-        const status = { state, atMs: 0, message: '' };
-        swarm.applySkewed(skewMs, commandOf({ kind: 'task_status', id: task.id, status }));
+        swarm.follow(task, fails ? 'failed' : 'running', skewMs);
       }
       const running = [...swarm.store.tasks()].filter(({ status }) => status.state === 'running');
       const images = running.map(({ spec }) => spec.container.image).sort();
@@ -105,7 +100,7 @@ t.test('a new leader keeps the waits of an update after the clock went back', as
 });
 
 t.test('the leader follows a step forwards only in a quiet moment', async (t) => {
-  const swarm = new VirtualSwarm(SUPPORTED_LEVEL);
+  const swarm = new VirtualSwarm();
   const follows = (stepMs: number) => shouldCatchUp(swarm.store, swarm.nowMs, swarm.nowMs + stepMs);
   swarm.create(id, 1, {});
   swarm.run(30_000);
@@ -122,7 +117,7 @@ t.test('the leader follows a step forwards only in a quiet moment', async (t) =>
 t.test('a due time before a recovery is not made up, because it may have run', async (t) => {
   const HOUR_MS = 3_600_000;
   const countRuns = (recoveredAfterMs: number | undefined) => {
-    const swarm = new VirtualSwarm(SUPPORTED_LEVEL);
+    const swarm = new VirtualSwarm();
     swarm.nowMs = 100.5 * HOUR_MS;
     const spec = {
       name: 'backup',

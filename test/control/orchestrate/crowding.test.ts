@@ -46,7 +46,7 @@ class Swarm extends VirtualSwarm {
 }
 
 t.test('a full task table has room for replacements', async (t) => {
-  const swarm = new Swarm(4);
+  const swarm = new Swarm();
   swarm.create(WEB, 1, { restart: { delayMs: 0 } });
   // Its restart policy counts a million attempts, so its history stays.
   swarm.create(MANY, 1, { restart: { maxAttempts: 1_000_000 } });
@@ -57,7 +57,7 @@ t.test('a full task table has room for replacements', async (t) => {
 });
 
 t.test('a mistyped number of replicas costs few tasks, and leaves room on the nodes', async (t) => {
-  const swarm = new Swarm(4);
+  const swarm = new Swarm();
   const count = () => [...swarm.store.tasksOfService(MANY)].length;
   swarm.create(WEB, 1, {});
   swarm.create(MANY, 60_000, {});
@@ -78,7 +78,7 @@ const SHARED: Readonly<Record<string, Partial<TaskSpec>>> = {
 
 for (const [name, task] of Object.entries(SHARED))
   t.test(`${name} that a crashed task frees go to its replacement`, async (t) => {
-    const swarm = new Swarm(4);
+    const swarm = new Swarm();
     const spec = networkSpec('small', { ipam: [{ subnet: '10.9.0.0/28' }] });
     swarm.apply({ kind: 'network_create', id: network, spec });
     swarm.create(WEB, 1, task);
@@ -92,7 +92,7 @@ for (const [name, task] of Object.entries(SHARED))
   });
 
 t.test("a restart of an agent reads none of its node's tasks, but its loss does", async (t) => {
-  const swarm = new Swarm(4);
+  const swarm = new Swarm();
   swarm.create(WEB, 3, {});
   swarm.run(1_000);
   const reads = t.capture(swarm.store, 'tasksOfService', swarm.store.tasksOfService);

@@ -1,6 +1,5 @@
 import t from 'tap';
 import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.ts';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
 import type { RestartPolicy, ServiceMode } from '../../../src/model/service-model.ts';
 import type { Labels, NodeId, ServiceId } from '../../../src/model/swarm-model.ts';
 import { ClusterWorld } from '../../sim/cluster/world.ts';
@@ -28,7 +27,6 @@ function play(labels: Labels, mode: ServiceMode, condition: RestartPolicy['condi
     },
   });
   const at = (seconds: number, act: () => void) => world.time.at(seconds * 1_000, act);
-  world.store.apply([{ kind: 'cluster_level', level: SUPPORTED_LEVEL }], 0);
   world.changeLeader(1);
   const node = world.addNode(nodeOf('a'));
   const task = { container: { image: 'job:1' }, restart: { condition } };

@@ -51,7 +51,10 @@ t.test('a task that nothing could replace is kept without a time limit', async (
   check('a pinned replica', 'keep old', PINNED);
   check('a global task', 'keep old', GLOBAL);
   check('no restart is allowed', 'keep old', NO_RESTART);
-  check('a global task that is not running', '', { ...GLOBAL, tasks: ['old@a starting'] });
+  check('a global task that may have started since', 'keep old', {
+    ...GLOBAL,
+    tasks: ['old@a starting'],
+  });
 });
 
 t.test('a task that is not worth waiting for is left to the usual rules', async (t) => {
@@ -65,7 +68,7 @@ t.test('a task that is not worth waiting for is left to the usual rules', async 
     check(rest, '', { tasks: [`old@a ${rest}`] });
   for (const rest of ['starting', 'running outdated']) {
     check(`${rest}, during the wait`, 'keep old, wake +20000', { tasks: [`old@a ${rest}`] });
-    check(`${rest}, after the wait`, '', { ...LOST, tasks: [`old@a ${rest}`] });
+    check(`${rest}, after the wait`, REPLACED, { ...LOST, tasks: [`old@a ${rest}`] });
   }
 });
 

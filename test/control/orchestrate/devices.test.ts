@@ -37,11 +37,9 @@ class Swarm {
     }
   }
 
-  /** The node `old` is of release 0.2. */
   announce(id: string, devices: NodeDevices | undefined): void {
     this.#settle();
-    const featureLevel = id === 'old' ? 6 : 7;
-    const description = { ...nodeOf(id).description, featureLevel, ...(devices && { devices }) };
+    const description = { ...nodeOf(id).description, ...(devices && { devices }) };
     const nodeId = id as NodeId;
     this.#world.commit(() => [{ kind: 'node_observe', nodeId, observation: { description } }]);
   }
@@ -102,17 +100,6 @@ t.test('a global service runs on the nodes that have its device', async (t) => {
   swarm.announce('b', has('/dev/ttyUSB0'));
   swarm.announce('a', lacks('/dev/ttyUSB0'));
   t.strictSame(swarm.tasks('modem'), ['b']);
-});
-
-t.test('tasks stay off nodes that would ignore their labels, and say so', async (t) => {
-  const swarm = new Swarm({ old: undefined });
-  const reason = (name: string) => `label ${name} needs a newer Shoal (feature level 7) on 1 node`;
-  t.strictSame(swarm.create('root', { 'shoal.privileged': 'true' }).tasks('root'), [
-    `no suitable node (${reason('shoal.privileged')})`,
-  ]);
-  t.strictSame(swarm.create('all', SERIAL, 'global').tasks('all'), [reason('shoal.devices')]);
-  const harmless = { 'shoal.privileged': 'false', 'shoal.devices': 'stored by an older release' };
-  t.strictSame(swarm.create('plain', harmless).tasks('plain'), ['old']);
 });
 
 t.test('no two tasks reserve one GPU, under any of its names', async (t) => {

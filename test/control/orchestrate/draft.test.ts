@@ -8,7 +8,6 @@ import { isWanted, slotRows } from '../../../src/control/orchestrate/core/task-s
 import { fitsPlacement } from '../../../src/model/constraint.ts';
 import type { ServiceObject } from '../../../src/model/service-model.ts';
 import type { NodeId, TaskId } from '../../../src/model/swarm-model.ts';
-import { START_FIRST_LEVEL } from '../../../src/model/update-config.ts';
 import {
   ago,
   avoiding,
@@ -102,10 +101,9 @@ t.test('only active, pending tasks with an error count as unplaced', async (t) =
   t.equal(buildDraft({ tasks }).unplacedCount, 1);
 });
 
-t.test('stop-first stays the default in older swarms, and for exempt services', async (t) => {
+t.test('stop-first stays the default for exempt services', async (t) => {
   const check = checker(t, (draft) => draft.defaultsToStopFirst);
-  check('below the level', 'true', { view: { featureLevel: START_FIRST_LEVEL - 1 } });
-  check('at the level', 'false', { view: { featureLevel: START_FIRST_LEVEL } });
+  check('by default', 'false', {});
   check('exempt', 'true', { service: { defaultsToStopFirst: true } });
 });
 

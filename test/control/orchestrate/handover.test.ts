@@ -42,7 +42,9 @@ const DRAIN = { ...START_FIRST, ...PUBLISHED, ...drainedFor(0), tasks: [OLD] };
 t.test('a drain starts the replacement of a running start-first task first', async (t) => {
   const check = checker(t, settleDrains, DRAIN);
   check('start-first', 'create 1 running, standby old, wake +500');
-  check('stop-first', '', { update: { parallelism: 1 } });
+  check('stop-first prepares it', 'create 1 ready to follow old, standby old, wake +500', {
+    update: { parallelism: 1 },
+  });
   check('global', '', GLOBAL);
   check('on another node', '', { tasks: ['old@b running'] });
   check('not running', '', { tasks: ['old@a starting'] });
@@ -106,7 +108,7 @@ t.test('a drain is postponed while a stale node could not learn of a replacement
   check('on another node', '', { tasks: ['old@b running'] });
   check('not running', '', { tasks: ['old@a starting'] });
   check('with a history', 'keep old, wake +500', { tasks: ['past@b failed>shutdown', OLD] });
-  check('a replacement exists', '', { tasks: [OLD, 'new pending'] });
+  check('a replacement exists', 'standby old, wake +500', { tasks: [OLD, 'new pending'] });
 });
 
 const moving = (state: string, fields: Parameters<typeof task>[1] = {}, original = OLD) => ({

@@ -1,8 +1,7 @@
 // A task that waits for the host port of the task that it replaces is no failure, and must not be shown as one.
 
 import t from 'tap';
-import type { ServiceSpec, TaskObject, TaskStatus } from '../../../src/model/service-model.ts';
-import { findReplacedInPlace, SWITCHOVER_LEVEL } from '../../../src/model/updates/switchover.ts';
+import type { ServiceSpec } from '../../../src/model/service-model.ts';
 import { serviceId, serviceSpec } from '../store/core/commands.ts';
 import { nodeOf } from './objects.ts';
 import { VirtualSwarm } from './virtual-swarm.ts';
@@ -11,37 +10,15 @@ const ID = serviceId(1);
 const PORT = { protocol: 'tcp', targetPort: 80, publishedPort: 80, publishMode: 'host' } as const;
 
 function startSwarm(nodes: string) {
-  const swarm = new VirtualSwarm(SWITCHOVER_LEVEL);
-  for (const name of nodes) {
-    const node = nodeOf(name);
-    const description = { ...node.description, featureLevel: SWITCHOVER_LEVEL };
-    swarm.apply({ kind: 'node_create', node: { ...node, description } });
-  }
+  const swarm = new VirtualSwarm();
+  for (const name of nodes) swarm.apply({ kind: 'node_create', node: nodeOf(name) });
   const errors = new Set<string>();
-  const report = ({ id }: TaskObject, status: Omit<TaskStatus, 'atMs' | 'message'>) =>
-    swarm.apply({
-      kind: 'task_status',
-      reports: [{ taskId: id, status: { ...status, atMs: swarm.nowMs, message: '' } }],
-    });
-  /** Does what the task's node would do. */
-  const advance = (task: TaskObject) => {
-    const { desiredState, status } = task;
-    if (['new', 'pending', 'shutdown'].includes(status.state)) return;
-    if (desiredState !== 'ready' && desiredState !== 'running') report(task, { state: 'shutdown' });
-    else if (status.state === 'assigned') report(task, { state: 'ready' });
-    else if (status.state === 'ready' && desiredState === 'running') {
-      const from = findReplacedInPlace(task);
-      const predecessor = from && swarm.store.task(from);
-      if (predecessor) report(predecessor, { state: 'accepted', suspensions: 1 });
-      report(task, { state: 'running', ...(task.switchover && { switchover: 'passed' }) });
-    }
-  };
   const settle = () => {
     for (let second = 0; second < 60; second++) {
       swarm.run(1_000);
       const tasks = [...swarm.store.tasks()];
       for (const { status } of tasks) if (status.error !== undefined) errors.add(status.error);
-      tasks.forEach(advance);
+      for (const task of tasks) swarm.follow(task);
     }
   };
   return { swarm, errors, settle };

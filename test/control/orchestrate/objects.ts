@@ -1,3 +1,4 @@
+import { PROTOCOL_VERSION } from '../../../src/model/protocol-version.ts';
 import type { TaskObject, TaskSpec } from '../../../src/model/service-model.ts';
 import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../src/model/swarm-model.ts';
 
@@ -42,6 +43,7 @@ export function nodeOf(id: string, options: NodeOptions = {}): NodeObject {
       memoryBytes: options.memoryBytes ?? 8e9,
       ...(genericResources && { genericResources }),
       engineVersion: '1',
+      featureLevel: PROTOCOL_VERSION,
       engineLabels: options.engineLabels ?? {},
       plugins: options.plugins ?? pluginsWith('host', 'engine'),
       trustRootPem: '',

@@ -11,7 +11,7 @@ const SERVICES = 3_000;
 const SITE = ['a', 'b'] as NodeId[];
 
 t.test('a site with many services is cut off, and returns', async (t) => {
-  const swarm = new VirtualSwarm(4);
+  const swarm = new VirtualSwarm();
   const { store } = swarm;
   const setSite = (state: NodeObject['state']) => {
     for (const nodeId of SITE)

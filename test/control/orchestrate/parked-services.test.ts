@@ -5,7 +5,6 @@ import { mock } from 'node:test';
 import t from 'tap';
 import { commandOf } from '../../../src/control/manager/orchestrate-store.ts';
 import { ParkedServices } from '../../../src/control/orchestrate/core/parked-services.ts';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
 import { NODE_TASKS_MAX, type TaskSpec } from '../../../src/model/service-model.ts';
 import type { ServiceId } from '../../../src/model/swarm-model.ts';
 import { fc } from '../../support/properties.ts';
@@ -138,7 +137,7 @@ type Action = typeof action extends fc.Arbitrary<infer Value> ? Value : never;
 
 /** Returns all tasks after each action. */
 function play(actions: readonly Action[]): string[][] {
-  const swarm = new VirtualSwarm(SUPPORTED_LEVEL);
+  const swarm = new VirtualSwarm();
   const choose = <Row>(rows: Iterable<Row>, pick: number) => {
     const all = [...rows];
     return all[pick % all.length];

@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
 import { commandOf } from '../../../src/control/manager/orchestrate-store.ts';
-import { isFinished, isWanted } from '../../../src/control/orchestrate/core/task-state.ts';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
+import { isWanted } from '../../../src/control/orchestrate/core/task-state.ts';
 import type { ServiceSpec } from '../../../src/model/service-model.ts';
 import type { NodeId, ServiceId } from '../../../src/model/swarm-model.ts';
 import { nodeOf } from './objects.ts';
@@ -25,7 +24,7 @@ const idOf = (name: string) => name.padEnd(25, '0') as ServiceId;
 /** Has the nodes a and b with 8 GB each. A service whose name begins with `job` is one, and mounts read-only. */
 class Swarm extends VirtualSwarm {
   constructor() {
-    super(SUPPORTED_LEVEL);
+    super();
     this.apply({ kind: 'node_create', node: nodeOf('b') });
   }
 
@@ -71,11 +70,7 @@ class Swarm extends VirtualSwarm {
   settle(): this {
     for (let round = 0; round < 4; round++) {
       this.run(3_000);
-      for (const task of [...this.store.tasks()].filter((one) => one.nodeId && !isFinished(one))) {
-        const state = isWanted(task) ? 'running' : 'shutdown';
-        const status = { state, atMs: this.nowMs, message: '' } as const;
-        this.apply(commandOf({ kind: 'task_status', id: task.id, status }));
-      }
+      for (const task of [...this.store.tasks()]) this.follow(task);
     }
     return this;
   }
@@ -149,14 +144,17 @@ t.test('a hold blocks nothing needlessly', async (t) => {
       swarm.deploy('db', { ...DB, ...LARGE, restart: 'none' }).crash('db'),
     'the service is removed': (swarm) => swarm.apply({ kind: 'service_remove', id: idOf('db') }),
     'it reserves nothing': (swarm) => swarm.deploy('db', DB),
-    'it could never fit': (swarm) => swarm.deploy('db', { ...DB, gigabytes: 9 }),
-    'it may not run there': (swarm) => swarm.deploy('db', { ...DB, ...LARGE, on: 'b' }),
   };
   for (const [what, end] of Object.entries(ends)) {
     const swarm = crowdDb();
     end(swarm);
     t.equal(swarm.settle().locate('other'), 'a', what);
   }
+  for (const [what, db] of Object.entries({
+    'it could never fit': { ...DB, gigabytes: 9 },
+    'it may not run there': { ...DB, ...LARGE, on: 'b' },
+  }))
+    t.equal(stopDb().deploy('db', db).deploy('other', LARGE).locate('other'), 'a', what);
   t.equal(
     stopDb()
       .deploy('db16', { ...DB, ...LARGE, volumes: ['new'] })

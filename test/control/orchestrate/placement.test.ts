@@ -2,9 +2,8 @@
 
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.ts';
-import { offersDevices } from '../../../src/control/orchestrate/core/devices.ts';
 import { GroupScheduler } from '../../../src/control/orchestrate/core/scheduler.ts';
-import { IMAGES_LEVEL } from '../../../src/model/images.ts';
+import { PROTOCOL_VERSION } from '../../../src/model/protocol-version.ts';
 import {
   type Mount,
   NODE_TASKS_MAX,
@@ -12,18 +11,15 @@ import {
   PUBLISHED_PORTS_MAX,
   type TaskSpec,
 } from '../../../src/model/service-model.ts';
-import type { Labels, NetworkId, NodeId } from '../../../src/model/swarm-model.ts';
-import { TEMPLATES_LEVEL } from '../../../src/model/template-level.ts';
+import type { NetworkId, NodeId } from '../../../src/model/swarm-model.ts';
 import { pluginsWith } from './objects.ts';
 import {
   avoiding,
   buildLoads,
-  buildNode,
   buildService,
   buildState,
   buildTask,
   DOWN,
-  NEEDS_DEVICE,
   NOW_MS,
   type NodeSketch,
   type ServiceSketch,
@@ -99,20 +95,9 @@ t.test('log and network drivers are checked only if the node lists some', async 
   t.strictSame(['overlay', '', undefined, 'weave'].map(attaches), [true, true, true, false]);
 });
 
-t.test('built images and full templates need a node of their feature level', async (t) => {
-  for (const [container, level] of [
-    [{ image: `shoal.invalid/web:${'a'.repeat(64)}` }, IMAGES_LEVEL],
-    [{ image: 'web', hostname: '{{print 1}}' }, TEMPLATES_LEVEL],
-  ] as const) {
-    t.ok(fits({ container }, { featureLevel: level }));
-    t.notOk(fits({ container }, { featureLevel: level - 1 }));
-  }
-});
-
-t.test("the policy of a network in the service's own list needs a newer node too", async (t) => {
-  const view = { networkLabels: () => ({ 'shoal.policy': 'enforce' }) };
-  t.ok(fits({}, {}, { view }));
-  t.notOk(fits({}, {}, { view, networks: [{ target: 'n' as NetworkId }] }));
+t.test('a node of the previous release gets tasks, and an outdated one does not', async (t) => {
+  t.ok(fits({}, { featureLevel: PROTOCOL_VERSION - 1 }));
+  t.notOk(fits({}, { featureLevel: PROTOCOL_VERSION - 2 }));
 });
 
 t.test('a node takes a limited number of tasks', async (t) => {
@@ -155,19 +140,12 @@ t.test('CDI units are reserved by kind and under a stable name, all or none', as
   const reserve = (gpus: string, offered = units) => {
     const taskSpec = { container: { image: 'web', labels: { 'shoal.gpus': gpus } } };
     const devices = { present: ['*/gpu'], missing: [], units: offered };
-    const { scheduler } = buildScheduler({ taskSpec, nodes: { a: { featureLevel: 10, devices } } });
+    const { scheduler } = buildScheduler({ taskSpec, nodes: { a: { devices } } });
     return scheduler.next()?.assignedResources.map(({ value }) => `${value}`.split('=')[1]);
   };
   t.strictSame(reserve('all'), ['1a', 'MIG', '2']);
   t.equal(reserve('4'), undefined);
   t.equal(reserve('all', []), undefined);
-});
-
-t.test('a node that is too old to know devices gets a pending global task', async (t) => {
-  const offers = (labels: Labels, featureLevel: number) =>
-    offersDevices(buildNode('a', { featureLevel }), { container: { image: 'web', labels } });
-  const { labels } = NEEDS_DEVICE.taskSpec.container;
-  t.strictSame([offers(labels, 6), offers(labels, 7), offers({}, 6)], [true, false, true]);
 });
 
 t.test('an explanation covers all nodes, or the one that was asked about', async (t) => {

@@ -48,7 +48,7 @@ t.test('a port has standbys if another replica did without it', async (t) => {
     t.strictSame(find([replica(LEADER), other])?.standbyPorts, ports, name);
 });
 
-t.test('a store below the feature level gets no new field', async (t) => {
+t.test('no port counts as a standby without a startup time', async (t) => {
   const serving = { tcp: [80], udp: [] };
   t.strictSame(find([replica(serving), replica()]), serving);
 });

@@ -54,7 +54,6 @@ class Swarm {
       tasksOfService: (id) => this.tasks.filter(({ serviceId }) => serviceId === id),
       networkDriver: () => undefined,
       pinsOf: () => undefined,
-      networkLabels: () => ({}),
     } satisfies Partial<View>;
     const steps = planRebalance(view as unknown as View, { withVolumes: false, ...request }, 0);
     for (;;) {

@@ -1,9 +1,7 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
-import { commandOf } from '../../../src/control/manager/orchestrate-store.ts';
-import { isFinished, isWanted } from '../../../src/control/orchestrate/core/task-state.ts';
+import { isWanted } from '../../../src/control/orchestrate/core/task-state.ts';
 import { publicReason } from '../../../src/health/page/core/disclosure.ts';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
 import type { ServiceMode, TaskState } from '../../../src/model/service-model.ts';
 import type { ServiceId } from '../../../src/model/swarm-model.ts';
 import { nodeOf, pluginsWith } from './objects.ts';
@@ -17,10 +15,6 @@ const NO_ENGINE = 'no container engine on 1 node';
 
 /** A swarm that begins with the node `a`. Its one service has a policy that allows no restart. */
 class Swarm extends VirtualSwarm {
-  constructor() {
-    super(SUPPORTED_LEVEL);
-  }
-
   announce(name: string, ...runtimes: string[]): this {
     const node = nodeOf(name, { plugins: pluginsWith(...runtimes) });
     const { id: nodeId, description } = node;
@@ -45,11 +39,7 @@ class Swarm extends VirtualSwarm {
   reach(wanted: TaskState): this {
     for (let second = 0; second < 20; second++) {
       this.run(1_000);
-      for (const task of [...this.store.tasks()].filter((one) => !isFinished(one))) {
-        const state = isWanted(task) ? wanted : 'shutdown';
-        const status = { state, atMs: this.nowMs, message: '' };
-        this.apply(commandOf({ kind: 'task_status', id: task.id, status }));
-      }
+      for (const task of [...this.store.tasks()]) this.follow(task, wanted);
     }
     return this;
   }
@@ -119,10 +109,10 @@ t.test('a node without an engine does not hold up the update of a global service
   t.strictSame(swarm.announce('a', 'engine').after(1_000), ['a web:2', 'b web:2']);
 });
 
-t.test('an update to an image that no node can run stops at the first node', async (t) => {
+t.test('an update to an image that no node can run stops no task', async (t) => {
   const swarm = new Swarm().announce('a', 'host').announce('b', 'host');
   swarm.deploy(GLOBAL, 'host').reach('running').deploy(GLOBAL, 'web').reach('running');
-  t.strictSame(swarm.after(60_000), [`a ${NO_ENGINE}`, 'b host']);
+  t.strictSame(swarm.after(60_000), ['a host', `a ${NO_ENGINE}`, 'b host']);
 });
 
 t.test(

@@ -18,21 +18,10 @@ class TestView {
   readonly clusterLabels = {};
   readonly #foreign = 'weave';
 
-  /** One service with 4,000 ports on every node, and with a protected host name. */
+  /** One service with 4,000 ports on every node. */
   services(): ServiceObject[] {
     const ports = Array.from({ length: 4_000 }, () => ({ publishMode: 'ingress' }));
-    const labels = { 'shoal.http.host': 'a.example', 'shoal.allow-from': '10.0.0.0/8' };
-    return [{ spec: { labels }, endpoint: { ports } } as unknown as ServiceObject];
-  }
-
-  /** The id is the template. */
-  blob(_kind: string, id: string) {
-    const templating = { name: 'golang', options: {} };
-    return { spec: { name: 'a', labels: {}, templating }, data: btoa(id) };
-  }
-
-  networkLabels(id: NetworkId) {
-    return id === 'locked' ? { 'shoal.policy': 'enforce' } : {};
+    return [{ endpoint: { ports } } as unknown as ServiceObject];
   }
 
   networkDriver(id: NetworkId): string {
@@ -182,45 +171,6 @@ t.test('each filter explains why no node is suitable', async (t) => {
       'missing plugin on 1 node',
     ],
     [
-      'network with a policy, and an old node',
-      { taskSpec: { networks: [{ target: 'locked' as NetworkId }] } },
-      'label shoal.policy needs a newer Shoal (feature level 7) on 1 node',
-    ],
-    [
-      'full template syntax in a hostname, and an old node',
-      { taskSpec: { container: { image: 'web', hostname: '{{print 1}}' } } },
-      'a template needs a newer Shoal (feature level 10) on 1 node',
-    ],
-    [
-      'full template syntax in a secret, and an old node',
-      {
-        taskSpec: {
-          container: {
-            image: 'web',
-            secrets: [{ secretId: '{{print 1}}' as never, secretName: 'a' }],
-          },
-        },
-      },
-      'a template needs a newer Shoal (feature level 10) on 1 node',
-    ],
-    [
-      'full template syntax in a config, and an old node',
-      {
-        taskSpec: {
-          container: {
-            image: 'web',
-            configs: [{ configId: '{{print 1}}' as never, configName: 'a' }],
-          },
-        },
-      },
-      'a template needs a newer Shoal (feature level 10) on 1 node',
-    ],
-    [
-      'built image, and an old node',
-      { taskSpec: { container: { image: `shoal.invalid/web:${'a'.repeat(64)}` } } },
-      'a built image needs a newer Shoal (feature level 8) on 1 node',
-    ],
-    [
       'volume plugin',
       {
         taskSpec: {
@@ -244,14 +194,6 @@ t.test('each filter explains why no node is suitable', async (t) => {
     cluster.group({ ports }).explain(),
     '2 nodes not available for new tasks; host-mode port already in use on 1 node',
   );
-  const proxy = { serviceLabels: { 'shoal.http.proxy': 'true' } };
-  const mixed = new TestCluster(
-    [8, 9].map((featureLevel) => {
-      const node = nodeOf(`level${featureLevel}`);
-      return { ...node, description: { ...node.description, featureLevel } };
-    }),
-  );
-  t.equal(mixed.schedule(2, proxy), 'level9 level9', 'an older proxy would ignore a protection');
   const runtimes = new TestCluster([nodeOf('h', { plugins: [{ type: 'Runtime', name: 'host' }] })]);
   t.equal(runtimes.schedule(1), '-');
   t.equal(runtimes.group().explain(), 'no container engine on 1 node');
@@ -335,8 +277,7 @@ t.test('spreads over as many preferences as a stored spec can have', async (t) =
 t.test("a site's task is matched against that site's nodes only", async (t) => {
   const at = (name: string, site: string, state: NodeObject['state'] = 'ready'): NodeObject => {
     const node = nodeOf(name);
-    const description = { ...node.description, featureLevel: 12 };
-    return { ...node, description, state, spec: { ...node.spec, labels: { site } } };
+    return { ...node, state, spec: { ...node.spec, labels: { site } } };
   };
   const cluster = new TestCluster([at('a', 'Berlin', 'down'), at('b', 'paris'), at('c', 'lyon')]);
   const groupAt = (site: string, constraints = [`node.labels.site==${site}`]) => {

@@ -95,10 +95,14 @@ t.test('a replica that may not restart occupies its slot until an update', async
 });
 
 t.test('replicas are updated in the order of their slots', async (t) => {
-  checker(t, scaleTo(2))('wherever they run', 't.1>shutdown & create 1 ready', {
-    ...UPDATING,
-    tasks: ['t.2@a starting outdated', 't.1 pending outdated'],
-  });
+  checker(t, scaleTo(2))(
+    'wherever they run',
+    't.1>shutdown & create 1 ready, create 2 ready to follow t.2',
+    {
+      ...UPDATING,
+      tasks: ['t.2@a starting outdated', 't.1 pending outdated'],
+    },
+  );
 });
 
 t.test('a scale-down keeps running tasks, spread over the nodes', async (t) => {
@@ -165,7 +169,7 @@ t.test('a global service gets a task on each suitable node', async (t) => {
   check('constraints', onA, avoiding('b'));
   for (const b of [DOWN, DRAINED, PAUSED, NO_ENGINE])
     check(JSON.stringify(b), onA, { nodes: { a: {}, b } });
-  check('a device', onA, { ...NEEDS_DEVICE, nodes: { a: PLUGGED, b: { featureLevel: 10 } } });
+  check('a device', onA, { ...NEEDS_DEVICE, nodes: { a: PLUGGED, b: {} } });
   check('after a stopping task', 'create 0@a ready', {
     ...onlyA({}),
     tasks: ['t@a running>shutdown'],
@@ -189,7 +193,7 @@ t.test('a global task is stopped or restarted according to its node', async (t) 
 t.test('a global update skips paused nodes, but counts their failures', async (t) => {
   const check = checker(t, reconcileGlobal, { ...GLOBAL, ...UPDATING, ...onlyA(PAUSED) });
   const tasks = ['t@a running outdated'];
-  check('active', 't>shutdown & create 0@a ready', { ...onlyA({}), tasks });
+  check('active', 'create 0@a ready to follow t', { ...onlyA({}), tasks });
   check('paused', 'completed', { tasks });
   check('a failure', 'paused', {
     tasks: ['t@a shutdown>shutdown outdated', 'first@a failed>shutdown', 'second@a running'],
@@ -203,11 +207,7 @@ t.test('a global service leaves out a node without its runtime if another has it
   check('its running task is not updated', '', beside('t@a running outdated'));
   const host = { spec: { container: { image: 'host' } }, specVersion: 1 };
   const changed = beside('past@a failed>shutdown outdated', task('t@a running', host));
-  check(
-    'unless the update changes the runtime',
-    'updating, t>shutdown & create 0@a ready',
-    changed,
-  );
+  check('unless the update changes the runtime', 'updating, create 0@a ready to follow t', changed);
   const explained = 'create 0@a running';
   check('the only node', explained, onlyA(NO_ENGINE));
   check('the only node keeps its pending task', '', {
@@ -277,7 +277,7 @@ t.test('a global job runs once on each ready and suitable node', async (t) => {
   for (const b of [{ state: 'disconnected' } as const, PAUSED, NO_ENGINE])
     check(JSON.stringify(b), onA, { nodes: { a: {}, b } });
   check('constraints', '', avoiding('a'));
-  check('a missing device', '', { ...NEEDS_DEVICE, ...onlyA({ featureLevel: 10 }) });
+  check('a missing device', '', { ...NEEDS_DEVICE, ...onlyA({}) });
   for (const rest of [
     'running',
     'complete',

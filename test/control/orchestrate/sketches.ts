@@ -13,7 +13,6 @@ import type {
   OrchestrateCommand,
   View,
 } from '../../../src/control/orchestrate/core/view.ts';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
 import type { Pin, ServicePins } from '../../../src/model/pins.ts';
 import type { TaskServing } from '../../../src/model/readiness.ts';
 import type {
@@ -102,11 +101,9 @@ export const NEEDS_DEVICE = {
   taskSpec: { container: { image: 'web', labels: { 'shoal.devices': '/dev/ttyUSB0' } } },
 } as const;
 export const PLUGGED: NodeSketch = {
-  featureLevel: SUPPORTED_LEVEL,
   devices: { present: ['/dev/ttyUSB0'], missing: [], units: [] },
 };
 export const UNPLUGGED: NodeSketch = {
-  featureLevel: SUPPORTED_LEVEL,
   devices: { present: [], missing: ['/dev/ttyUSB0'], units: [] },
 };
 
@@ -228,7 +225,6 @@ export function buildState(sketch: Sketch) {
     taskHistoryRetentionLimit: 5,
     isTaskTableFull: false,
     clusterLabels: {},
-    featureLevel: SUPPORTED_LEVEL,
     node: (id) => nodes.get(id),
     nodes: () => nodes.values(),
     service: (id) => services.get(id),
@@ -242,8 +238,7 @@ export function buildState(sketch: Sketch) {
     pinsOf: (name) => pins.get(name),
     allPins: () => pins.values(),
     networkDriver: () => undefined,
-    networkLabels: () => ({}),
-    blob: () => undefined,
+    hasBlob: () => false,
     ...sketch.view,
   };
   return { view, nodes, services, tasks };
@@ -310,12 +305,18 @@ const optional = (prefix: string, text: string | undefined) =>
 function describeCommand(command: OrchestrateCommand, nowMs: number): string {
   switch (command.kind) {
     case 'task_create': {
-      const { slot, nodeId, desiredState, startsAtMs, status } = command.task;
+      const { slot, nodeId, desiredState, startsAtMs, status, switchover } = command.task;
       const start = startsAtMs === undefined ? '' : ` ${offset(startsAtMs - nowMs)}`;
-      return `create ${slot}${optional('@', nodeId)} ${desiredState}${start}${optional(': ', status.error)}`;
+      const from = optional(
+        ' to follow ',
+        switchover?.order === 'stop-first' ? switchover.from : undefined,
+      );
+      return `create ${slot}${optional('@', nodeId)} ${desiredState}${from}${start}${optional(': ', status.error)}`;
     }
     case 'task_desired':
       return `${command.id}>${command.desiredState}`;
+    case 'task_switchover':
+      return `${command.id} ${command.switchover?.stage ?? 'skips'}`;
     case 'task_ruling':
       return `${command.id} ${command.ruling.decision}`;
     case 'task_hold':

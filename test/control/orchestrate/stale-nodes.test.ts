@@ -13,7 +13,6 @@ import {
   type NetworkId,
   type NodeId,
 } from '../../../src/model/swarm-model.ts';
-import { HOLD_LEVEL } from '../../../src/model/update-config.ts';
 import {
   ago,
   buildDraft,
@@ -132,10 +131,9 @@ t.test('a stale node is asked for its clients, and its reply counts for one outa
   );
 });
 
-t.test('drained nodes, older swarms and shoal.ready-timeout=off cause no wait', async (t) => {
+t.test('drained nodes and shoal.ready-timeout=off cause no wait', async (t) => {
   const check = checker(t, (draft) => awaitNodes(draft).length > 0, { ...STALE_B, ...PUBLISHED });
-  check('at the feature level', AWAITED, { view: { featureLevel: HOLD_LEVEL } });
-  check('below it', 'false', { view: { featureLevel: HOLD_LEVEL - 1 } });
+  check('by default', AWAITED, {});
   check('off', 'false', { labels: { 'shoal.ready-timeout': 'off' } });
   check('drained', 'false', { nodes: { b: { ...DRAINED, staleSinceMs: NOW_MS } } });
 });
@@ -155,9 +153,13 @@ const waitingFor = (...awaitedNodes: string[]): UpdateStatus => ({
   message: `update waiting for the agent on ${awaitedNodes.join(', ')}, which is not responding`,
 });
 
-/** Returns the statuses that are stored if these nodes have been stale for these times. */
+/** Returns Docker's part of the statuses that are stored if these nodes have been stale for these times. */
 function report(staleMs: Record<string, number>, stored = UPDATING, status = UPDATING) {
-  const draft = buildDraft({ service: { updateStatus: stored }, view: { featureLevel: 10 } });
+  return write(staleMs, stored, status).map(({ verdict: _, ...rest }) => rest);
+}
+
+function write(staleMs: Record<string, number>, stored = UPDATING, status = UPDATING) {
+  const draft = buildDraft({ service: { updateStatus: stored } });
   const nodes = Object.entries(staleMs).map(([id, ms]) => ({
     node: buildNode(id),
     sinceMs: ago(ms),
@@ -168,7 +170,7 @@ function report(staleMs: Record<string, number>, stored = UPDATING, status = UPD
     { status, progress: [] },
     nodes.length > 0 ? { kind: 'agent-down', nodes } : { kind: 'progressing' },
   );
-  return draft.groups.flat().map((one) => ('updateStatus' in one ? one.updateStatus : undefined));
+  return draft.groups.flat().flatMap((one) => ('updateStatus' in one ? [one.updateStatus!] : []));
 }
 
 t.test('a waiting update names the first five nodes, and is paused after 30 s', async (t) => {
@@ -188,8 +190,8 @@ t.test('a waiting rollback keeps its state and its message', async (t) => {
 });
 
 t.test('the status is stored only when it changes', async (t) => {
-  t.strictSame(report({}), []);
-  t.strictSame(report({ a: 0 }, waitingFor('a')), []);
+  t.strictSame(write({}, write({})[0]), []);
+  t.strictSame(write({ a: 0 }, write({ a: 0 })[0]), []);
   t.strictSame(report({}, waitingFor('a')), [UPDATING]);
   t.strictSame(report({}, { ...UPDATING, state: 'paused' }), [UPDATING]);
   t.strictSame(report({}, { ...UPDATING, message: 'held' }), [UPDATING]);

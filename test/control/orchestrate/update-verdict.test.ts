@@ -6,7 +6,6 @@ import { slotsOf } from '../../../src/control/orchestrate/core/slots.ts';
 import { Stacks } from '../../../src/control/orchestrate/core/stacks.ts';
 import { update } from '../../../src/control/orchestrate/core/updater.ts';
 import type { ServiceObject, TaskStatus, UpdateStatus } from '../../../src/model/service-model.ts';
-import { writeReason } from '../../../src/model/task-reasons.ts';
 import type { Standing, TrafficFinding } from '../../../src/model/updates/verdict.ts';
 import {
   ago,
@@ -69,9 +68,6 @@ const ERRORS = replica('running', { outage: 'errors' });
 const WORSE = traffic({ action: 'rollback', shares: { before: 0, after: 1 } });
 const REPAIR = service({}, { standings: { isRepair: true } });
 const UNCHECKED = service({ isUnchecked: true });
-const OLDER_NODE = replica('starting', {
-  message: writeReason('overdue', { ...TEXTS, why: 'x', remedy: 'y' }),
-});
 
 t.test('each situation has one verdict', async (t) => {
   const rows: [string, ...Sketch[]][] = [
@@ -95,7 +91,6 @@ t.test('each situation has one verdict', async (t) => {
     ['completed completed', RUNS, traffic({ action: 'proceed' }), service({ hold: 'wait' })],
     ['paused held agent-down start-agent,continue', RUNS, STALE],
     ['updating held task-overdue down wait,continue,rollback', replica('starting', { overdue })],
-    ['updating held task-overdue down wait,continue,redeploy', OLDER_NODE],
     ['updating progressing', replica('starting', { overdue }), ROLLBACK],
     [
       'updating held task-unplaced down wait,rollback',
@@ -164,10 +159,6 @@ t.test('5xx responses are judged once the stack has settled', async (t) => {
     [undefined, 1, undefined],
     'the versions are compared anew once the database has restarted',
   );
-  const older = next({ startedAtMs: ago(9000) }, inStack(ago(0), worse), {
-    view: { featureLevel: 11 },
-  });
-  t.strictSame([older.hold, older.deferral], ['wait', undefined], 'level 11 only waits');
 });
 
 t.test('commands display the verdict', async (t) => {
@@ -175,10 +166,6 @@ t.test('commands display the verdict', async (t) => {
   t.match(
     quoteHold(shown(RUNS, STALE)),
     /^: update paused: the agent on b .*--continue-anyway web/,
-  );
-  t.match(
-    quoteHold(shown(RUNS, STALE, { view: { featureLevel: 10 } })),
-    /^: update paused: the agent on b .*ready-timeout=off/,
   );
   t.match(
     quoteHold(shown(ERRORS, returning('served'))),

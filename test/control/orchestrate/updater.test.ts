@@ -1,8 +1,10 @@
 import t from 'tap';
 import type { Draft } from '../../../src/control/orchestrate/core/draft.ts';
 import { slotsOf } from '../../../src/control/orchestrate/core/slots.ts';
+import { settleSwitchovers } from '../../../src/control/orchestrate/core/switchovers.ts';
 import { update } from '../../../src/control/orchestrate/core/updater.ts';
 import type { UpdateConfig, UpdateState, UpdateStatus } from '../../../src/model/service-model.ts';
+import type { NodeId, TaskId } from '../../../src/model/swarm-model.ts';
 import { deriveVerdict } from '../../../src/model/updates/older-verdict.ts';
 import {
   ago,
@@ -18,7 +20,10 @@ import {
   task,
 } from './sketches.ts';
 
-const advance = (draft: Draft) => update(draft, slotsOf(draft).occupied);
+function advance(draft: Draft) {
+  settleSwitchovers(draft);
+  return update(draft, slotsOf(draft).occupied);
+}
 
 const inState = (state: UpdateState, more: Partial<UpdateStatus> = {}) => ({
   service: {
@@ -49,14 +54,30 @@ const crashed = (slot: number, ms: number, endedAtMs = ago(600_000)) => [
   task(`bad.${slot}@a failed>shutdown`, { runningAtMs: endedAtMs - ms, endedAtMs }),
   `retry.${slot}@a running`,
 ];
+/** A slot whose running task has a stop-first successor that awaits the order to switch. */
+const prepared = (slot: number) => [
+  old(slot),
+  task(`new.${slot}@a ready>ready`, {
+    switchover: {
+      from: `old.${slot}` as TaskId,
+      nodeId: 'a' as NodeId,
+      order: 'stop-first',
+      stage: 'prepare',
+      monitorMs: 5_000,
+    },
+  }),
+];
 const replace = (...slots: number[]) =>
-  slots.map((slot) => `old.${slot}>shutdown & create ${slot} ready`).join(', ');
+  slots.map((slot) => `create ${slot} ready to follow old.${slot}`).join(', ');
 
 /** Returns Docker's part of the stored statuses. */
 function listStatuses(sketch: Sketch) {
-  const draft = buildDraft({ ...sketch, view: { featureLevel: 10 } });
+  const draft = buildDraft(sketch);
   advance(draft);
-  return draft.groups.flat().flatMap((one) => ('updateStatus' in one ? [one.updateStatus] : []));
+  return draft.groups
+    .flat()
+    .flatMap((one) => ('updateStatus' in one ? [one.updateStatus!] : []))
+    .map(({ verdict: _, ...rest }) => rest);
 }
 
 t.test('an update starts when a task is outdated, and not while it is paused', async (t) => {
@@ -79,8 +100,16 @@ t.test('parallelism limits the slots that are being replaced', async (t) => {
   check('two', replace(1, 2), config({ parallelism: 2 }));
   check('all', replace(1, 2, 3), config({ parallelism: 0 }));
   check("a rollback's own", replace(1, 2), { ...ROLLING_BACK, rollback: { parallelism: 2 } });
-  check('one is starting', '', { tasks: [...starting(1), old(2)] });
-  check('more are starting', '', { tasks: [...starting(1), ...starting(2), old(3), old(4)] });
+  check('the next one is prepared while one is starting', replace(2), {
+    tasks: [...starting(1), old(2), old(3)],
+  });
+  check('and waits for it', '', { tasks: [...starting(1), ...prepared(2), old(3)] });
+  check('more are starting', '', {
+    tasks: [...starting(1), ...starting(2), ...prepared(3), old(4)],
+  });
+  check('that one has started', `new.2 switch & new.2>running, ${replace(3)}`, {
+    tasks: [...updated(1), ...prepared(2), old(3)],
+  });
   check('an added replica does not count', replace(2), { tasks: ['new.1@a starting', old(2)] });
   check('nor a restart after scaling', replace(2), {
     tasks: [task('x.1@a failed>shutdown', { specVersion: 0 }), 'new.1@a starting', old(2)],
@@ -112,7 +141,7 @@ t.test('the next batch waits for the delay after the first start or failure', as
 t.test('start-first keeps one running task of the slot', async (t) => {
   const check = checker(t, advance, { ...UPDATING, ...START_FIRST });
   check('running', 'create 1 ready', { tasks: [old(1)] });
-  check('not running', replace(1), { tasks: ['old.1@a starting outdated'] });
+  check('not running', 'old.1>shutdown & create 1 ready', { tasks: ['old.1@a starting outdated'] });
   check('after an overtaken update', 'x.1>shutdown & create 1 ready', {
     tasks: [old(1), 'x.1@a starting outdated'],
   });

@@ -2,9 +2,17 @@ import assert from 'node:assert/strict';
 import { Prng } from '../../../src/base/prng.ts';
 import { commandOf } from '../../../src/control/manager/orchestrate-store.ts';
 import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.ts';
+import { isFinished, isWanted } from '../../../src/control/orchestrate/core/task-state.ts';
 import type { CommandBody } from '../../../src/control/store/core/command.ts';
-import type { ServiceSpec, TaskSpec } from '../../../src/model/service-model.ts';
+import type {
+  ServiceSpec,
+  TaskObject,
+  TaskSpec,
+  TaskState,
+  TaskStatus,
+} from '../../../src/model/service-model.ts';
 import type { ServiceId, TaskId } from '../../../src/model/swarm-model.ts';
+import { findReplacedInPlace, isSuspended } from '../../../src/model/updates/switchover.ts';
 import { ClusterStore } from '../../sim/cluster/store.ts';
 import { serviceSpec } from '../store/core/commands.ts';
 import { nodeOf } from './objects.ts';
@@ -19,12 +27,49 @@ export class VirtualSwarm {
   #recoveredAtMs = 0;
   #core: Orchestrator | undefined;
 
-  constructor(level: number) {
-    this.apply({ kind: 'cluster_level', level });
+  constructor() {
     this.apply({ kind: 'node_create', node: nodeOf('a') });
   }
 
   newTaskId = () => `t${this.#ids++}` as TaskId;
+
+  /**
+   * Reports what the task's node would: it stops, prepares, suspends or starts the task.
+   *
+   * @param started The state of a task that may run.
+   */
+  follow({ id }: TaskObject, started: TaskState = 'running', skewMs = 0): void {
+    const task = this.store.task(id);
+    if (task === undefined || isFinished(task)) return;
+    const report = (status: Partial<TaskStatus> & Pick<TaskStatus, 'state'>) =>
+      this.applySkewed(
+        skewMs,
+        commandOf({
+          kind: 'task_status',
+          id,
+          status: { ...kept, atMs: this.nowMs, message: '', ...status },
+        }),
+      );
+    const { suspensions } = task.status;
+    const kept = suspensions && { suspensions };
+    const partners = [...this.store.tasksOfService(task.serviceId)].filter(isWanted);
+    const givesWay = partners.some(
+      ({ switchover }) => switchover?.from === id && switchover.stage === 'switch',
+    );
+    const awaitsPredecessor = partners.some(
+      (one) => one.id === findReplacedInPlace(task) && one.status.state === 'running',
+    );
+    if (!isWanted(task)) report({ state: 'shutdown' });
+    else if (givesWay) {
+      if (!isSuspended(task.status))
+        report({ state: 'accepted', suspensions: (suspensions ?? 0) + 1 });
+    } else if (task.desiredState === 'ready' || awaitsPredecessor) report({ state: 'ready' });
+    else
+      report({
+        state: started,
+        ...(task.switchover && started === 'running' && { switchover: 'passed' }),
+      });
+  }
 
   apply(...commands: CommandBody[]): string | undefined {
     return this.applySkewed(0, ...commands);

@@ -1,9 +1,8 @@
 import t from 'tap';
 import {
   lostPolicyWarnings,
-  refuseUnenforceable,
   weakerDefaultWarnings,
-} from '../../../src/api/core/policy-refusal.ts';
+} from '../../../src/api/core/policy-warnings.ts';
 import { serviceWarnings } from '../../../src/api/core/service-spec.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import { formatCheck } from '../../../src/features/policy/cli/command.ts';
@@ -206,31 +205,6 @@ t.test('policy check names the deciding rule', async (t) => {
     const answer = checkFlow(swarm, from, to);
     t.match(typeof answer === 'string' ? answer : formatCheck(answer), expected, question);
   }
-});
-
-t.test('enforcing cannot begin while a task runs on an old node', async (t) => {
-  const nodes = [6, 7].map((featureLevel) => ({
-    id: `n${featureLevel}`,
-    description: { hostname: `node${featureLevel}`, featureLevel },
-  }));
-  const update = (before: Labels, after: Labels, nodeId: string, state = 'running') => {
-    const tasks = [{ nodeId, desiredState: 'running', status: { state } }];
-    return () =>
-      refuseUnenforceable(
-        { before, after },
-        () => nodes as never,
-        () => tasks as never,
-      );
-  };
-  const rule = { 'shoal.accept': 'api' };
-  const audit = { ...rule, 'shoal.policy': 'audit' };
-  t.throws(update({}, rule, 'n6'), /older Shoal \(node6\): upgrade or drain/);
-  t.throws(update(audit, rule, 'n6'), /node6/);
-  t.throws(update({}, { 'shoal.reach': 'none' }, 'n6'), /node6/);
-  t.doesNotThrow(update({}, rule, 'n7'));
-  t.doesNotThrow(update({}, rule, 'n6', 'failed'));
-  t.doesNotThrow(update({}, audit, 'n6'));
-  t.doesNotThrow(update(rule, { 'shoal.accept': 'web' }, 'n6'));
 });
 
 t.test('an update that drops the labels of policy gives a warning', async (t) => {

@@ -22,7 +22,7 @@ export class Checker {
   readonly #running = new Map<string, Map<TaskId, { task: TaskObject; node: SimNode }>>();
   /** Replacement tasks of slots that an update has stopped. */
   readonly #replaced = new Map<ServiceId, Map<string, TaskId>>();
-  /** Running tasks whose node had been down, or with start-first drained, when another task of their slot was created; of a job, at any time. */
+  /** Tasks whose node had been down, or running ones whose node was drained with start-first, when another task of their slot was created; of a job, at any time. */
   readonly #standby = new Set<TaskId>();
   /** The original of each task that a move has created. The two may run together, and count as one. */
   readonly #moves = new Map<TaskId, TaskId>();
@@ -63,12 +63,13 @@ export class Checker {
     if (task.movedFrom !== undefined) this.#moves.set(task.id, task.movedFrom);
     for (const other of store.tasksOfService(task.serviceId)) {
       const { id, nodeId, status } = other;
-      if (!nodeId || slotOf(other) !== slotOf(task) || status.state !== 'running') continue;
+      if (!nodeId || slotOf(other) !== slotOf(task) || id === task.id) continue;
       // The node may have returned while the command was committed.
       const wasDown = time.nowMs - (this.#downMs.get(nodeId) ?? -Infinity) < 1_000;
       if (wasDown || store.node(nodeId)?.state === 'down') this.#standby.add(id);
       const isDrained = store.node(nodeId)?.spec.availability === 'drain';
-      if (isDrained && isStartFirst(store.service(task.serviceId))) this.#standby.add(id);
+      if (isDrained && status.state === 'running' && isStartFirst(store.service(task.serviceId)))
+        this.#standby.add(id);
     }
   }
 
@@ -97,9 +98,14 @@ export class Checker {
         (other.desiredState === 'running' || other.desiredState === 'complete') &&
         !isTerminal(other.status.state),
     );
-    if (this.#countApartFromMoves(wanted) < 2) return;
-    const specs = new Set(wanted.map(({ specVersion }) => specVersion));
-    if (isStartFirst(service) && wanted.length === 2 && specs.size === 2) return;
+    // Its node suspends a predecessor, which therefore stays desired. `onRunning` checks the processes.
+    const unreplaced = wanted.filter(
+      ({ id }) =>
+        !wanted.some(({ switchover }) => switchover?.from === id && switchover.stage !== 'prepare'),
+    );
+    if (this.#countApartFromMoves(unreplaced) < 2) return;
+    const specs = new Set(unreplaced.map(({ specVersion }) => specVersion));
+    if (isStartFirst(service) && unreplaced.length === 2 && specs.size === 2) return;
     throw new Violation(
       `${slotOf(task)} has ${wanted.length} tasks desired to run: ${wanted.map(({ id }) => id).join(' ')}`,
     );
@@ -114,6 +120,8 @@ export class Checker {
   #countUpdates(commands: readonly CommandBody[]): void {
     const { store } = this.#world;
     for (const [i, command] of commands.entries()) {
+      if (command.kind === 'task_switchover' && command.switchover?.stage === 'switch')
+        this.#onOrdered(command.id);
       if (command.kind !== 'task_create') continue;
       const task = store.task(command.task.id);
       if (task === undefined) continue;
@@ -131,6 +139,18 @@ export class Checker {
       if (task.specVersion !== service.specVersion || old.status.state !== 'running') continue;
       this.#onReplaced(service, task);
     }
+  }
+
+  #onOrdered(id: TaskId): void {
+    const { store } = this.#world;
+    const task = store.task(id);
+    const service = task && store.service(task.serviceId);
+    const old = task?.switchover && store.task(task.switchover.from);
+    if (!service || task.specVersion !== service.specVersion || old?.status.state !== 'running')
+      return;
+    const node = old.nodeId && store.node(old.nodeId);
+    if (node && node.state !== 'down' && node.spec.availability !== 'drain')
+      this.#onReplaced(service, task);
   }
 
   #onReplaced(service: ServiceObject, task: TaskObject): void {
@@ -199,7 +219,8 @@ export class Checker {
 }
 
 function checkProgress(before: TaskObject, after: TaskObject): void {
-  if (compareTaskStates(after.status.state, before.status.state) < 0)
+  const wasSuspended = (after.status.suspensions ?? 0) > (before.status.suspensions ?? 0);
+  if (compareTaskStates(after.status.state, before.status.state) < 0 && !wasSuspended)
     throw new Violation(
       `observed state of ${after.id} moved from ${before.status.state} back to ${after.status.state}`,
     );

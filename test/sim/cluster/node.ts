@@ -32,6 +32,11 @@ interface Container {
   serving?: TaskServing;
   overdue?: TaskStatus['overdue'];
   outage?: TaskStatus['outage'];
+  hasStarted?: boolean;
+  /** It has given way to a successor, and has yet to resume. */
+  isSuspended?: boolean;
+  suspensions?: number | undefined;
+  outcome?: TaskStatus['switchover'];
   /** Incremented to cancel a scheduled step. */
   plan: number;
 }
@@ -53,6 +58,21 @@ export interface SimProgram {
   readonly outage?: { readonly kind: TaskStatus['outage']; readonly forMs: number };
 }
 
+const shouldStop = ({ task }: Container): boolean =>
+  compareTaskStates(task.desiredState, task.jobIteration === undefined ? 'running' : 'complete') >
+  0;
+
+/** Whether a successor has the order to take over. One that has started keeps it, even if that was cancelled since. */
+function takesOver(successor: Container): boolean {
+  const { stage, order } = successor.task.switchover ?? {};
+  const hasOrder = stage === 'switch' || (order === 'stop-first' && successor.hasStarted === true);
+  return hasOrder && !shouldStop(successor);
+}
+
+/** Whether a successor has a process beside which its predecessor must not run. */
+const excludes = ({ task, state }: Container): boolean =>
+  task.switchover?.order === 'stop-first' && (state === 'starting' || state === 'running');
+
 export interface NodeEvents {
   /** A task's process has started or ended. */
   onRunning(node: SimNode, task: TaskObject, isRunning: boolean): void;
@@ -62,7 +82,8 @@ export interface NodeEvents {
 /**
  * An agent with a runtime. The image selects a task's behaviour: `good` runs, `crash` fails after a
  * while, `flaky` sometimes fails, `bad` never starts, `job` completes. A program
- * in `programs` decides instead.
+ * in `programs` decides instead. It follows the leader's orders in a switchover, but decides nothing alone, as a
+ * `ShopNode` does.
  */
 export class SimNode {
   readonly id: NodeId;
@@ -113,15 +134,19 @@ export class SimNode {
       else {
         // The process of a task that ran before a crash is lost.
         const isNew = compareTaskStates(task.status.state, 'assigned') <= 0;
-        const made: Container = { task, state: 'assigned', isStopping: false, plan: 0 };
+        const { suspensions } = task.status;
+        const made: Container = {
+          task,
+          state: 'assigned',
+          isStopping: false,
+          plan: 0,
+          suspensions,
+        };
         this.containers.set(task.id, made);
-        if (!isNew) {
-          this.#end(made, 'failed');
-          continue;
-        }
+        if (!isNew) this.#end(made, 'failed');
       }
-      this.#advance(this.containers.get(task.id) as Container);
     }
+    for (const container of this.containers.values()) this.#advance(container);
   }
 
   /** The machine crashes: processes and unreported statuses are lost. */
@@ -136,19 +161,63 @@ export class SimNode {
   #advance(container: Container): void {
     const { task, state } = container;
     if (isTerminal(state) || container.isStopping) return;
-    const isJob = task.jobIteration !== undefined;
-    const limit = isJob ? 'complete' : 'running';
-    if (compareTaskStates(task.desiredState, limit) > 0) {
-      this.#stop(container);
+    if (shouldStop(container) || (task.switchover?.stage === 'cancel' && !container.hasStarted)) {
+      this.#stop(container, () => this.#end(container, 'shutdown'));
       return;
     }
+    const successors = this.#listSuccessors(container);
+    if (!container.isSuspended && successors.some(takesOver)) {
+      this.#stop(container, () => this.#suspend(container));
+      return;
+    }
+    if (container.isSuspended && successors.some((one) => takesOver(one) || excludes(one))) return;
+    container.isSuspended = false;
     if (state === 'running') return;
     // A program's start is not begun again by each new assignment.
     if (container.isStarting && state === 'starting') return;
     const plan = ++container.plan;
     if (state === 'ready' && compareTaskStates(task.desiredState, 'running') < 0) return;
+    if (state === 'ready' && this.#awaitsPredecessor(container)) return;
     this.#time.after(this.#within(this.#timing.stepMs), () => {
       if (container.plan === plan && this.isUp) this.#step(container);
+    });
+  }
+
+  #listSuccessors({ task }: Container): Container[] {
+    return [...this.containers.values()].filter((one) => one.task.switchover?.from === task.id);
+  }
+
+  #awaitsPredecessor({ task: { switchover } }: Container): boolean {
+    const predecessor = switchover && this.containers.get(switchover.from);
+    if (predecessor === undefined || switchover?.order !== 'stop-first') return false;
+    return !predecessor.isSuspended && !isTerminal(predecessor.state);
+  }
+
+  #suspend(container: Container): void {
+    const ran = container.state === 'running';
+    container.suspensions = (container.suspensions ?? 0) + 1;
+    Object.assign(container, { isSuspended: true, isStopping: false, isStarting: false });
+    this.#become(container, 'accepted');
+    if (ran) this.#events.onRunning(this, container.task, false);
+    this.#advance(container);
+    this.#advancePartners(container);
+  }
+
+  #advancePartners(container: Container): void {
+    const { switchover } = container.task;
+    const predecessor = switchover && this.containers.get(switchover.from);
+    for (const one of this.#listSuccessors(container).concat(predecessor ?? [])) this.#advance(one);
+  }
+
+  #onStarted(container: Container): void {
+    this.#become(container, 'running');
+    this.#events.onRunning(this, container.task, true);
+    const { id, switchover } = container.task;
+    if (switchover === undefined || container.outcome !== undefined) return;
+    this.#time.after(switchover.monitorMs, () => {
+      if (this.containers.get(id) !== container || container.state !== 'running') return;
+      container.outcome = 'passed';
+      this.#become(container, 'running');
     });
   }
 
@@ -166,13 +235,13 @@ export class SimNode {
         else this.#become(container, 'ready');
         break;
       case 'ready':
+        container.hasStarted = true;
         this.#become(container, 'starting');
         if (this.programs[image] === undefined) break;
         this.#start(container, this.programs[image]);
         return;
       case 'starting':
-        this.#become(container, 'running');
-        this.#events.onRunning(this, container.task, true);
+        this.#onStarted(container);
         this.#run(container, image);
         return;
       default:
@@ -200,8 +269,7 @@ export class SimNode {
           this.#become(container, 'running');
         });
       }
-      this.#become(container, 'running');
-      this.#events.onRunning(this, container.task, true);
+      this.#onStarted(container);
       if (crashAfterMs !== undefined) after(crashAfterMs, () => this.#end(container, 'failed'));
     };
     const tracker = new OverdueTracker({ tcp: [], udp: [], answersWell: true });
@@ -256,16 +324,16 @@ export class SimNode {
     });
   }
 
-  #stop(container: Container): void {
+  #stop(container: Container, onStopped: () => void): void {
     container.plan++;
     if (compareTaskStates(container.state, 'starting') < 0) {
-      this.#end(container, 'shutdown');
+      onStopped();
       return;
     }
     container.isStopping = true;
     const plan = container.plan;
     this.#time.after(this.#within(this.#timing.stopMs), () => {
-      if (container.plan === plan && this.isUp) this.#end(container, 'shutdown');
+      if (container.plan === plan && this.isUp) onStopped();
     });
   }
 
@@ -273,8 +341,13 @@ export class SimNode {
     container.plan++;
     const ran = container.state === 'running';
     if (state === undefined) container.state = 'shutdown';
-    else this.#become(container, state);
+    else {
+      if (container.task.switchover && container.hasStarted && state !== 'shutdown')
+        container.outcome ??= 'failed';
+      this.#become(container, state);
+    }
     if (ran) this.#events.onRunning(this, container.task, false);
+    if (state !== undefined) this.#advancePartners(container);
   }
 
   #become(container: Container, state: TaskState): void {
@@ -286,7 +359,9 @@ export class SimNode {
       ...(container.serving && { serving: container.serving }),
       ...(state === 'starting' && container.overdue && { overdue: container.overdue }),
       ...(container.outage && { outage: container.outage }),
-      ...(state === 'failed' && { error: 'task: non-zero exit (1)' }),
+      ...(container.suspensions && { suspensions: container.suspensions }),
+      ...(container.outcome && { switchover: container.outcome }),
+      ...(state === 'failed' && { error: 'task: non-zero exit (1)', causes: ['exit'] }),
     });
     this.#events.onReport(this);
   }

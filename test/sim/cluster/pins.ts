@@ -123,7 +123,6 @@ function simulate(world: ClusterWorld): void {
   ];
 
   world.changeLeader(10);
-  store.apply([{ kind: 'cluster_level', level: 7 }], 0);
   for (let i = 3 + prng.nextBelow(3); i > 0; i--) nemesis.addNode();
   for (const name of NAMES) deploy(name);
   for (let i = 10 + prng.nextBelow(40); i > 0; i--)

@@ -15,7 +15,6 @@ import { ClusterWorld } from './world.ts';
  *   service web replicas=3 …       or `global`; image=good:1, parallelism=2, order=start-first, action=rollback,
  *                                  constraint=node.labels.zone==x, condition=none, host-port=80, max-per-node=1
  *                                  volume=data
- *   level 7                        raises the feature level
  *   at 5 COMMAND                   schedules a command:
  *     lose a, return a             the node crashes, and recovers
  *     restart a, shutdown a        only its agent is away until `cut` or `return`; it reports that its host shuts down
@@ -70,8 +69,6 @@ class Scenario {
   play(line: string): void {
     const [verb = '', ...args] = line.split(/\s+/);
     if (verb === 'nodes') this.#nodes(args);
-    else if (verb === 'level')
-      this.#world.store.apply([{ kind: 'cluster_level', level: Number(args[0]) }], 0);
     else if (verb === 'service') this.#service(args);
     else if (verb === 'at') this.#world.time.at(seconds(args[0]), () => this.#act(args.slice(1)));
     else if (verb === 'run') this.#world.time.run(seconds(args[0]));

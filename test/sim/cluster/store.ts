@@ -1,3 +1,5 @@
+import { change } from '../../../src/control/store/core/decision.ts';
+import { type ServiceObject } from '../../../src/model/service-model.ts';
 import { storeView, viewChanges } from '../../../src/control/manager/orchestrate-store.ts';
 import type { View, ViewChange } from '../../../src/control/orchestrate/core/view.ts';
 import type { CommandBody } from '../../../src/control/store/core/command.ts';
@@ -24,7 +26,7 @@ export class ClusterStore extends StoreView {
     const state = new State();
     super(state);
     this.#state = state;
-    this.apply([clusterCreate()], 0);
+    this.apply([clusterCreate(), { kind: 'cluster_level', level: 12 }], 0);
   }
 
   get version(): number {
@@ -44,6 +46,11 @@ export class ClusterStore extends StoreView {
     const copy = new ClusterStore();
     for (const entry of this.#log.slice(1)) copy.apply(...entry);
     return copy;
+  }
+
+  /** Writes a row that no command produces. A `copy` lacks it. */
+  putService(row: ServiceObject): void {
+    this.#state.commit([change(this.#state, 'service', row.id, row)]);
   }
 
   withLabels(labels: Record<string, string>): CommandBody {

@@ -28,8 +28,6 @@ export class Checker {
   readonly #sharers = new Set<string>();
   /** The volume of each replica's last write. */
   readonly #lastVolume = new Map<string, string>();
-  /** Whether a spec that names another volume is the user's choice of that volume. */
-  followsSpecs = false;
   #hasRestored = false;
   readonly #trace: (line: string) => void;
   #rows = 0;
@@ -58,7 +56,7 @@ export class Checker {
     }
     if (this.#abandoned.has(task.id)) return;
     const replica = nameReplica(task);
-    if (this.followsSpecs && (this.#lastVolume.get(replica) ?? volume) !== volume) {
+    if ((this.#lastVolume.get(replica) ?? volume) !== volume) {
       this.#ofReplica.delete(replica);
       this.count('start on another volume');
     }
@@ -133,8 +131,7 @@ export class Checker {
     // After a user has forked a volume between two replicas, a third may join either at its last write.
     const isForkHead = ([other, row]: [string, number | undefined]) =>
       other.endsWith(` ${volume}`) && row !== undefined && has(copy, row);
-    if (this.followsSpecs && !this.#ofMount.has(mount) && [...this.#ofMount].some(isForkHead))
-      return true;
+    if (!this.#ofMount.has(mount) && [...this.#ofMount].some(isForkHead)) return true;
     return has(
       copy,
       this.#ofMount.has(mount) ? this.#ofMount.get(mount) : this.#ofVolume.get(volume),

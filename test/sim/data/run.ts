@@ -1,7 +1,5 @@
 import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.ts';
 import { SUPERSEDE_MS } from '../../../src/features/volumes/node/handover.ts';
-import { IDENTITY_LEVEL, INTENT_LEVEL } from '../../../src/model/data-identity.ts';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
 import {
   NAMESPACE_LABEL,
   type ServiceObject,
@@ -29,9 +27,9 @@ const SOURCES = ['a', 'b'];
 const SLICE_MS = 50;
 
 /** Runs a pinned database through a user's operations and faults, and then follows the remedies until it runs again. */
-export async function runDataSeed(seed: number, level: number, trace?: (line: string) => void) {
+export async function runDataSeed(seed: number, trace?: (line: string) => void) {
   const run = new DataRun(seed, trace);
-  await run.play(level);
+  await run.play();
   const { failure, counts } = run.checker;
   return { failure, counts };
 }
@@ -59,18 +57,14 @@ class DataRun {
     this.#user = new User(this.#world, this.checker);
   }
 
-  async play(level: number): Promise<void> {
+  async play(): Promise<void> {
     const world = this.#world;
     const { prng } = world;
-    // Half of the swarms begin with the pins of release 0.5.
-    const raise = (level: number) => world.commit(() => [{ kind: 'cluster_level', level }]);
     world.changeLeader(10);
-    raise(prng.chance(0.5) ? 8 : IDENTITY_LEVEL);
     for (const host of this.#hosts) this.#join(host);
     await this.#pass(1_000);
     this.#deploy('db');
     await this.#until(() => this.#findWaiting().length === 0);
-    raise(level);
     await this.#pass(10_000);
     this.#repeat(SUPERSEDE_MS, () => void this.#user.supersede());
     this.#repeat(3_000, () => {
@@ -78,10 +72,9 @@ class DataRun {
         for (const one of host.containers.values())
           if (one.state === 'running') this.checker.write(host, one);
     });
-    this.checker.followsSpecs = level >= INTENT_LEVEL;
     const operations = Object.entries({
       ...this.#operations(),
-      ...(level >= INTENT_LEVEL && this.#deployments()),
+      ...this.#deployments(),
     });
     for (let i = 0; i < OPERATIONS && this.checker.failure === undefined; i++) {
       const [name, operate] = this.#pick(operations);
@@ -300,7 +293,7 @@ class DataRun {
     this.#joining = host;
     this.#world.addNode({
       ...row,
-      description: { ...row.description, hostname: host.name, featureLevel: SUPPORTED_LEVEL },
+      description: { ...row.description, hostname: host.name },
     });
   }
 
@@ -324,8 +317,7 @@ class DataRun {
 
   #deploy(name: string, spec = this.#createSpec(name)): void {
     const id = `${name}${this.#ids++}x`.padEnd(25, '0') as ServiceId;
-    if (this.checker.followsSpecs && !this.#find(name))
-      this.checker.onCreated(name, this.#giveUpUnsurveyed());
+    if (!this.#find(name)) this.checker.onCreated(name, this.#giveUpUnsurveyed());
     this.#world.commit(() => (this.#find(name) ? [] : [{ kind: 'service_create', id, spec }]));
   }
 

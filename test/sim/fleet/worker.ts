@@ -8,7 +8,6 @@ import { TaskReports } from '../../../src/control/dispatch/io/task-reports.ts';
 import type { AgentMessage, ManagerMessage } from '../../../src/control/dispatch/wire/messages.ts';
 import { decodeJson, encodeControlFrame } from '../../../src/control/wire/frame.ts';
 import type { NodeRegistration } from '../../../src/control/wire/model.ts';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
 import type { NodeId } from '../../../src/model/swarm-model.ts';
 import { pluginsWith } from '../../control/orchestrate/objects.ts';
 import { REGISTRATION } from '../../control/support.ts';
@@ -60,7 +59,7 @@ export class FleetWorker implements Host {
 
   constructor(time: VirtualTime, prng: Prng, index: number, choose: () => FleetManager) {
     const address = addressOf(index);
-    const own = { hostname: `node${index}`, featureLevel: SUPPORTED_LEVEL };
+    const own = { hostname: `node${index}` };
     this.id = idOf('n', index) as NodeId;
     this.registration = {
       ...REGISTRATION,

@@ -1,6 +1,5 @@
 import { Orchestrator } from '../../../src/control/orchestrate/core/orchestrator.ts';
 import type { CommandBody } from '../../../src/control/store/core/command.ts';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
 import type { ServiceObject, ServiceSpec } from '../../../src/model/service-model.ts';
 import type { NodeId, ServiceId } from '../../../src/model/swarm-model.ts';
 import { nodeOf } from '../../control/orchestrate/objects.ts';
@@ -12,10 +11,7 @@ export interface ChainOptions {
   /** The nodes of each site. Those of `cloud` have a fast link. */
   readonly sites: Readonly<Record<string, readonly string[]>>;
   readonly downloadMs: number;
-  /** Level 11 orchestrates as release 0.8 does. */
-  readonly level?: number | undefined;
-  /** The level of the nodes' agents, if that is older than the swarm's. */
-  readonly nodeLevel?: number | undefined;
+  readonly orchestrator?: typeof Orchestrator | undefined;
   readonly trace?: ((line: string) => void) | undefined;
 }
 
@@ -26,10 +22,10 @@ export class Chain {
   readonly #sites: ChainOptions['sites'];
 
   constructor(seed: number, options: ChainOptions) {
-    const { sites, downloadMs, level = SUPPORTED_LEVEL, nodeLevel = level, trace } = options;
+    const { sites, downloadMs, orchestrator = Orchestrator, trace } = options;
     this.#sites = sites;
     const world: ClusterWorld = new ClusterWorld(seed, {
-      orchestrator: Orchestrator,
+      orchestrator,
       conditions: {
         timing: { stepMs: [0, 0], stopMs: [0, 0], runMs: [0, 0] },
         delayMs: [20, 200],
@@ -47,14 +43,13 @@ export class Chain {
     // That checker knows only tasks that run once.
     world.checker.onChanges = () => {};
     world.changeLeader(10);
-    world.commit(() => [{ kind: 'cluster_level', level }]);
+    // The seeds that the tests name were recorded with a commit here, which draws random numbers.
+    world.commit(() => []);
     this.pass(100);
     for (const [site, names] of Object.entries(sites)) {
-      const nodes = names.map((name) => {
-        const row = nodeOf(name, { labels: { site } });
-        const description = { ...row.description, featureLevel: nodeLevel };
-        return world.addNode({ ...row, description }) as ShopNode;
-      });
+      const nodes = names.map(
+        (name) => world.addNode(nodeOf(name, { labels: { site } })) as ShopNode,
+      );
       for (const node of nodes) {
         node.neighbours = nodes;
         node.downloadMs = site === 'cloud' ? 0 : downloadMs;

@@ -1,5 +1,5 @@
 import { Violation } from '../raft/violation.ts';
-import { Chain, OutageClock, type Shape, siteService } from './chain.ts';
+import { Chain, type ChainOptions, OutageClock, type Shape, siteService } from './chain.ts';
 import { BOOT_MS, type Flaw, imageOf } from './node.ts';
 
 export const FAULTS = ['cut', 'kill', 'reboot', 'cut+kill', 'cut+reboot'] as const;
@@ -14,7 +14,7 @@ export interface Case {
   readonly fault: (typeof FAULTS)[number];
   /** The fault follows this many steps of the update on the site's node. */
   readonly step: number;
-  readonly level?: number;
+  readonly orchestrator?: ChainOptions['orchestrator'];
   /** The managers' wall clocks step by this much before the update. The leader's own clock does not follow. */
   readonly clockStepMs?: number;
 }
@@ -25,13 +25,13 @@ export interface Case {
  * @throws Violation
  */
 export function runCase(
-  { shape, flaw, fault, step, level, clockStepMs }: Case,
+  { shape, flaw, fault, step, orchestrator, clockStepMs }: Case,
   trace?: (line: string) => void,
 ) {
   const chain = new Chain(step, {
     sites: { paris: ['till'] },
     downloadMs: DOWNLOAD_MS,
-    level,
+    orchestrator,
     trace,
   });
   const [node] = chain.nodes as [Chain['nodes'][number]];

@@ -1,6 +1,6 @@
 import type { ServiceSpec } from '../../../src/model/service-model.ts';
 import { Violation } from '../raft/violation.ts';
-import { Chain, type Shape, siteService } from './chain.ts';
+import { Chain, type ChainOptions, type Shape, siteService } from './chain.ts';
 import { BOOT_MS, imageOf, type ShopNode } from './node.ts';
 
 const SITES = { cloud: ['m1', 'm2', 'm3'], paris: ['paris1', 'paris2'], lyon: ['lyon1'] };
@@ -26,8 +26,12 @@ interface Replica {
  *
  * @throws Violation
  */
-export function liveChain(seed: number, level?: number, trace?: (line: string) => void): void {
-  const chain = new Chain(seed, { sites: SITES, downloadMs: DOWNLOAD_MS, level, trace });
+export function liveChain(
+  seed: number,
+  orchestrator?: ChainOptions['orchestrator'],
+  trace?: (line: string) => void,
+): void {
+  const chain = new Chain(seed, { sites: SITES, downloadMs: DOWNLOAD_MS, orchestrator, trace });
   const { prng, time } = chain.world;
   const pick = <Item>(items: readonly Item[]) => items[prng.nextBelow(items.length)] as Item;
   const replicas = deployServices(chain, pick);

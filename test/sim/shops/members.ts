@@ -11,7 +11,6 @@ export interface MembersOptions {
   readonly nodes?: number;
   readonly label?: string;
   readonly seed?: number;
-  readonly nodeLevel?: number;
   readonly update?: Partial<UpdateConfig>;
   readonly image?: string;
   readonly trace?: ((line: string) => void) | undefined;
@@ -35,10 +34,10 @@ export class Members {
   #running = new Map<string, TaskObject>();
 
   constructor(options: MembersOptions) {
-    const { layout, size, nodes = size, seed = 1, image = 'v1', nodeLevel, trace } = options;
+    const { layout, size, nodes = size, seed = 1, image = 'v1', trace } = options;
     this.#options = options;
     const sites = Object.fromEntries([...'abcdefg'.slice(0, nodes)].map((id) => [id, [id]]));
-    this.chain = new Chain(seed, { sites, downloadMs: 4000, nodeLevel, trace });
+    this.chain = new Chain(seed, { sites, downloadMs: 4000, trace });
     this.names =
       layout === 'services' ? Array.from({ length: size }, (_, i) => `db${i + 1}x`) : ['db'];
     for (const node of this.chain.nodes) node.onProcess = () => this.#observe();

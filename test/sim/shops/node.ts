@@ -145,7 +145,10 @@ export class ShopNode extends SimNode {
   restartAgent(): void {
     if (this.#core === undefined) return;
     this.#endAgent();
-    this.#world.time.after(2000, () => this.isUp && this.#startAgent());
+    const { time, store } = this.#world;
+    time.after(2000, () => this.isUp && this.#startAgent());
+    // The detection of an earlier outage may have fallen into the restart.
+    time.after(2500, () => store.node(this.id)?.state === 'down' && this.#world.detect(this.id));
   }
 
   kill(id: TaskId, exitCode = 137, error?: string): void {

@@ -1,5 +1,4 @@
 import type { Duplex } from 'node:stream';
-import { errorCode } from '../../../base/error.ts';
 import {
   type Caller,
   isSameRights,
@@ -30,7 +29,6 @@ export function credentialRoutes(
       const request = readClientCertificate(await call.body());
       return json(await manager().createCredential(request), 201);
     }),
-    // Release 0.5 would ignore a role on the route above, and issue an admin's certificate.
     readingRoute('POST', '/shoal/v1/credentials', async (call) => {
       const request = readCredential(await call.body(), call.query.get('publicKey'));
       const { name, fingerprint, publicKey } = request;
@@ -43,11 +41,7 @@ export function credentialRoutes(
           `${name} already has this key with different permissions: run 'shoal access revoke ${known.id}' first`,
         );
       if (publicKey !== undefined && known.publicKey === undefined)
-        await manager()
-          .storePublicKey(known.id, publicKey)
-          .catch((error) => {
-            if (errorCode(error) !== 'SWARM_UNSUPPORTED') throw error;
-          });
+        await manager().storePublicKey(known.id, publicKey);
       return json({ id: known.id });
     }),
     // Unlike a repeated request for the credential, this cannot bring back one that was revoked meanwhile.
@@ -60,7 +54,7 @@ export function credentialRoutes(
       const id = resolveCredential(call.param('id'), manager().credentials());
       if (manager().credential(id)?.hasShell && !flagOf(call.query, 'uninstalled'))
         throw conflict(
-          "this key has shell access, and works until it is removed from authorized_keys: run 'shoal access revoke' with Shoal 0.7 or later",
+          "this key has shell access, and works until it is removed from authorized_keys: run 'shoal access revoke', which does that first",
         );
       await manager().revokeCredential(id);
       return empty(204);

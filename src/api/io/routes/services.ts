@@ -2,7 +2,6 @@ import { randomInt } from 'node:crypto';
 import { networkInterfaces } from 'node:os';
 import { withoutUndefined } from '../../../base/collections.ts';
 import { errorCode } from '../../../base/error.ts';
-import { levelOf } from '../../../model/feature-level.ts';
 import {
   IMPORT_CONSTRAINT_LABEL,
   IMPORT_PENDING_LABEL,
@@ -30,7 +29,7 @@ import { parseFilters } from '../../core/filters.ts';
 import { labelPatternWarnings, withLabelPatterns } from '../../core/label-patterns.ts';
 import { lostProtectionWarnings } from '../../core/name-protection.ts';
 import { flagOf, requestedVersion } from '../../core/parameters.ts';
-import { lostPolicyWarnings, refuseUnenforceable } from '../../core/policy-refusal.ts';
+import { lostPolicyWarnings } from '../../core/policy-warnings.ts';
 import { resolve } from '../../core/references.ts';
 import { lostScheduleWarnings, withScheduleDefaults } from '../../core/schedule-spec.ts';
 import {
@@ -90,7 +89,6 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
   const cachedJson = cacheJson(serviceJson);
   const find = (ref: string): ServiceObject => findService(backend, ref);
   const files = new StackFiles();
-  const readLevel = () => levelOf(backend.swarm().cluster);
 
   function fileOf(call: Call, spec: ServiceSpec): FileServices {
     const stated = call.header(SHARERS_HEADER);
@@ -171,7 +169,7 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
   }
 
   async function create(call: Call): Promise<Reply> {
-    const spec = withLabelPatterns(await specOf(call), readLevel());
+    const spec = withLabelPatterns(await specOf(call));
     const auth = authOf(call);
     for (let attempt = 1; ; attempt++) {
       const named = spec.name === '' ? { ...spec, name: randomName(randomInt) } : spec;
@@ -204,18 +202,13 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
     const requested = await specOf(call);
     const version = requestedVersion(call.query, 'service');
     const service = find(call.param('id'));
-    const spec = withLabelPatterns(withStoredForm(requested, service), readLevel(), service.spec);
+    const spec = withLabelPatterns(withStoredForm(requested, service), service.spec);
     const asked = updateOf(call, spec, service);
     checkServiceSpec(spec, service.spec);
     checkImageMounts(call.version, spec, service.spec);
     const change = await admitUpdate(backend, call.caller, service, asked);
     const manager = requireManager(backend);
     const applied = change.rollback ? (service.previousSpec ?? spec) : spec;
-    refuseUnenforceable(
-      { before: service.spec.labels, after: applied.labels },
-      () => manager.nodes(),
-      () => manager.tasksOfService(service.id),
-    );
     const ofData = (await backend.prepareService?.(applied, fileOf(call, applied))) ?? [];
     const { warnings } = await updateSpec(
       backend,

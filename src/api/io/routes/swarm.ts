@@ -3,7 +3,7 @@ import { SwarmError } from '../../../model/swarm-error.ts';
 import type { ClusterObject, NodeView } from '../../../model/swarm-model.ts';
 import { type ApiBackend, requireManager } from '../../core/backend.ts';
 import { flagOf, requestedVersion } from '../../core/parameters.ts';
-import { refuseUnenforceable, weakerDefaultWarnings } from '../../core/policy-refusal.ts';
+import { weakerDefaultWarnings } from '../../core/policy-warnings.ts';
 import { clusterJson } from '../../wire/cluster-json.ts';
 import { REDACTION_MARK } from '../../wire/redact.ts';
 import { readClusterSpec, readInit, readJoin, readUnlock } from '../../wire/swarm-requests.ts';
@@ -43,11 +43,6 @@ export function swarmRoutes(backend: ApiBackend): Route[] {
       const { spec, root } = readClusterSpec(body, requireCluster().spec);
       const manager = requireManager(backend);
       const before = requireCluster().spec.labels;
-      refuseUnenforceable(
-        { before, after: spec.labels },
-        () => manager.nodes(),
-        () => manager.tasks(),
-      );
       const rotation = {
         workerToken: flagOf(call.query, 'rotateWorkerToken'),
         managerToken: flagOf(call.query, 'rotateManagerToken'),

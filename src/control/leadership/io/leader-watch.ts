@@ -29,8 +29,6 @@ export interface LeaderWatchConfig extends Pick<DialSurveyConfig, 'probe' | 'cal
   readonly log: Logger;
   /** The member's node has the role of manager: it is not being demoted. */
   mayLead(id: number): boolean;
-  /** The member's release neither reports its dials nor gives up the leadership. */
-  isOlder(id: number): boolean;
   workerSessions(): readonly WorkerSession[];
   /** Asks a worker that has a session with this manager to dial the member `target`. `undefined` without a response. */
   askWorker(nodeId: string, target: number): Promise<boolean | undefined>;
@@ -155,28 +153,10 @@ export class LeaderWatch {
       .catch((error) => log.warn({ err: error }, 'leadership transfer failed'));
   }
 
-  /** An older leader never gives up its leadership, so the best follower starts an election. */
-  #checkAsFollower({ id: self, leader, peers }: MemberStatus, nowMs: number): void {
-    const { raft, log, mayLead, isOlder } = this.#config;
-    const hasDoubt = !peers.some(({ id, outbound }) => id === leader && outbound);
-    this.#survey.step(hasDoubt, nowMs);
-    let isBest = false;
-    if (hasDoubt && leader !== 0 && isOlder(leader)) {
-      const voters = this.#voters();
-      const dials: DialGraph['dials'] = (from, to) => {
-        if (!isOlder(from)) return this.#survey.dials(from, to);
-        if (from === leader)
-          return to === self ? peers.some(({ id, inbound }) => id === from && inbound) : undefined;
-        // An older follower cannot report. If it is connected with this manager, it loses nothing that is known.
-        return to === leader && this.#survey.dials(self, from) ? false : undefined;
-      };
-      const rivals = voters.filter((id) => id === self || this.#survey.dials(id, leader) === false);
-      const candidates = rivals.filter(mayLead).map((id) => ({ id, workers: 0 }));
-      isBest = chooseSuccessor({ voters, dials }, leader, candidates, false) === self;
-    }
-    if (!this.#holdDown.step(isBest, nowMs)) return;
-    log.warn({ leaderRaftId: leader }, 'leader cannot be dialled: starting an election');
-    raft.takeLeadership();
+  /** The leader may be unable to ask a follower that cannot dial it, so that follower starts a survey itself. */
+  #checkAsFollower({ leader, peers }: MemberStatus, nowMs: number): void {
+    this.#survey.step(!peers.some(({ id, outbound }) => id === leader && outbound), nowMs);
+    this.#holdDown.step(false, nowMs);
   }
 
   #voters(): number[] {

@@ -29,5 +29,4 @@ export interface RaftMember {
   readonly current: GroupStatus;
   status(): MemberStatus;
   transferLeadership(to?: number): Promise<void>;
-  takeLeadership(): void;
 }

@@ -1,7 +1,6 @@
 /** Tells the author of a drain or an update, right after the write, that a declared cluster will hold it. */
 
 import { declaredClusterKey } from '../../../model/cluster-members.ts';
-import { CLUSTERS_LEVEL } from '../../../model/clusters.ts';
 import type { ServiceObject } from '../../../model/service-model.ts';
 import type { NodeId, ServiceId } from '../../../model/swarm-model.ts';
 import { describeClusterWait } from '../../../model/updates/texts.ts';
@@ -16,7 +15,7 @@ function listClusters(view: View, ids: Iterable<ServiceId>, nowMs: number) {
   const services = [...new Set(ids)]
     .flatMap((id) => view.service(id) ?? [])
     .filter(({ spec }) => declaredClusterKey(spec) !== undefined);
-  if (services.length === 0 || view.featureLevel < CLUSTERS_LEVEL) return [];
+  if (services.length === 0) return [];
   const index = new ClusterIndex();
   for (const service of view.services()) index.track(service.id, service);
   const scope = { view, nowMs, times: new OwnTimes(view, nowMs), firstSeenMs: () => nowMs };

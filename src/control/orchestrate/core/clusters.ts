@@ -7,12 +7,10 @@
 
 import { declaredClusterKey } from '../../../model/cluster-members.ts';
 import type { ClusterWait } from '../../../model/clusters.ts';
-import { levelOf } from '../../../model/feature-level.ts';
 import { readLabel } from '../../../model/labels.ts';
 import type { ServiceObject, TaskObject } from '../../../model/service-model.ts';
 import type { NodeId, ServiceId, TaskId } from '../../../model/swarm-model.ts';
 import { hasRollbackTarget, isRollingBack } from '../../../model/update-config.ts';
-import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.ts';
 import type { ClusterGate, Draft, DraftScope } from './draft.ts';
 import { describeAbsence, MemberTurns } from './member-turns.ts';
 import { listMembers, type Member } from './members.ts';
@@ -319,14 +317,11 @@ export class Cluster implements ClusterGate {
 
   #findSwitchWait(): ClusterWait | undefined {
     if (this.#switching.length === 0) return undefined;
-    const { view, nowMs } = this.#scope;
+    const { nowMs } = this.#scope;
     const isUnprepared = (member: Member) => {
-      const { task, isPrepared, service } = member;
+      const { isPrepared, service } = member;
       if (this.#turns.needsRepair(member)) return false;
-      // A node of an older release cannot prepare a task beside the running one.
-      const node = task?.nodeId && view.node(task.nodeId);
-      const canPrepare = node === undefined || levelOf(node.description) >= SWITCHOVER_LEVEL;
-      return (canPrepare && !isPrepared) || service.updateStatus?.awaitedNodes !== undefined;
+      return !isPrepared || service.updateStatus?.awaitedNodes !== undefined;
     };
     // The deployment may write a service after the preparation of another has failed.
     const failed = this.#members.find((one) => this.#hasFailedToPrepare(one));

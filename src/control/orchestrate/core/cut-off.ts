@@ -10,7 +10,6 @@ import { keepAfterMove } from './kept-versions.ts';
 import { hasTakenOver, isAllowed, Outdated } from './outdated.ts';
 import { shouldRestart } from './restart.ts';
 import { findHostLossMs } from './single-writers.ts';
-import { supportsSwitchover } from './switchovers.ts';
 import {
   hasStarted,
   isDown,
@@ -51,7 +50,8 @@ export function settleCutOff(draft: Draft): void {
   for (const task of draft.tasks.values()) {
     if (!isCutOff(draft, task)) continue;
     // Never replace a global service's task or a replica pinned to its volumes: no other node could take over.
-    const isBound = draft.isPinned || (mode.kind === 'global' && mayBeRunning(draft, task));
+    // A node starts an assigned task without a manager, so a task that was not reported as running may be too.
+    const isBound = draft.isPinned || mode.kind === 'global';
     const unreachableAtMs = task.nodeId && draft.scope.unreachableAtMs.get(task.nodeId);
     const sinceMs = findHostLossMs(draft, task) ?? unreachableAtMs ?? draft.nowMs;
     const node = draft.nodeOf(task);
@@ -66,10 +66,6 @@ export function settleCutOff(draft: Draft): void {
   for (const [key, rows] of slotRows(draft))
     if (!held.has(Number(key))) settleSlot(draft, rows, outdated, keepsOriginal);
 }
-
-/** A node of the current level starts an assigned task without a manager, so its last report says little. */
-const mayBeRunning = (draft: Draft, task: TaskObject) =>
-  task.status.state === 'running' || (!isFinished(task) && supportsSwitchover(draft, task));
 
 function settleSlot(
   draft: Draft,
@@ -87,9 +83,7 @@ function settleSlot(
   }
   const isUnreachable = isCutOff(draft, original);
   if (replacement === undefined) {
-    const mayStay = supportsSwitchover(draft, original) || !outdated.has(original);
-    if (isUnreachable && mayBeRunning(draft, original) && mayStay && !draft.kept.has(original.id))
-      replace(draft, original, rows);
+    if (isUnreachable && !draft.kept.has(original.id)) replace(draft, original, rows);
     return;
   }
   if (original.status.state !== 'running' || draft.switchovers.has(replacement.id)) return;
@@ -202,7 +196,7 @@ function replace(draft: Draft, task: TaskObject, rows: readonly TaskObject[]): v
     desiredState: 'ready',
     startsAtMs: draft.nowMs,
     like: keepAfterMove(draft, task),
-    standsInFor: supportsSwitchover(draft, task) ? task.id : undefined,
+    standsInFor: task.id,
   });
 }
 

@@ -5,8 +5,6 @@ import {
   lacksDevice,
   readDevices,
 } from '../../../model/devices.ts';
-import { levelOf } from '../../../model/feature-level.ts';
-import { nodeLevelNeed } from '../../../model/label-levels.ts';
 import type { TaskSpec } from '../../../model/service-model.ts';
 import type { GenericResource, NodeObject } from '../../../model/swarm-model.ts';
 import type { NodeLoad } from './node-load.ts';
@@ -39,15 +37,9 @@ function stableName(names: readonly string[] = []): string {
   return names.find((name) => !/=\d+(:\d+)?$/.test(name)) ?? names[0] ?? '';
 }
 
-/**
- * A global service runs on the nodes that have its devices. A node that is too old to tell gets a task too, which stays
- * pending and says so.
- */
-export function offersDevices(node: NodeObject, spec: TaskSpec): boolean {
-  if (readDevices(spec).names.every((name) => hasDevice(node, name))) return true;
-  const need = nodeLevelNeed('container', spec.container.labels ?? {});
-  return need !== undefined && levelOf(node.description) < need.level;
-}
+/** A global service runs on the nodes that have its devices. */
+export const offersDevices = (node: NodeObject, spec: TaskSpec): boolean =>
+  readDevices(spec).names.every((name) => hasDevice(node, name));
 
 export const lacksDevices = (node: NodeObject, spec: TaskSpec) =>
   readDevices(spec).names.some((name) => lacksDevice(node, name));

@@ -15,9 +15,7 @@ import {
 import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../model/swarm-model.ts';
 import { withCauses } from '../../../model/task-causes.ts';
 import { writeReason } from '../../../model/task-reasons.ts';
-import { START_FIRST_LEVEL } from '../../../model/update-config.ts';
 import type { Ruling } from '../../../model/updates/overdue.ts';
-import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.ts';
 import type { TrafficFinding } from '../../../model/updates/verdict.ts';
 import { isActive, type NodeLoads } from './node-load.ts';
 import type { OwnTimes } from './own-times.ts';
@@ -209,9 +207,8 @@ export class Draft {
     return this.scope.nowMs;
   }
 
-  /** While managers are being upgraded, the order must not depend on which of them leads. */
   get defaultsToStopFirst(): boolean {
-    return this.service.defaultsToStopFirst ?? this.scope.view.featureLevel < START_FIRST_LEVEL;
+    return this.service.defaultsToStopFirst === true;
   }
 
   get hasCreatedTasks(): boolean {
@@ -394,8 +391,7 @@ export class Draft {
   }
 
   setStatus(task: TaskObject, written: TaskStatus): void {
-    const isTyped = this.scope.view.featureLevel >= SWITCHOVER_LEVEL;
-    const status = isTyped ? withCauses(written, task.status) : written;
+    const status = withCauses(written, task.status);
     const creation = this.#creations.get(task.id);
     if (creation !== undefined) creation.task = { ...creation.task, status };
     else this.push({ kind: 'task_status', id: task.id, status });

@@ -16,7 +16,6 @@ import { PENDING_CHECK_MS } from './moves.ts';
 import { shouldRestart } from './restart.ts';
 import { findPredecessor } from './serving.ts';
 import { awaitNodes } from './stale-nodes.ts';
-import { supportsSwitchover } from './switchovers.ts';
 import { isDown, isInvalid, isWanted, slotRows } from './task-state.ts';
 
 /** A drain must end also if replacements keep failing. A new leader begins this time again. */
@@ -53,7 +52,7 @@ function settleSlot(draft: Draft, rows: readonly TaskObject[], config: Effective
   if (isDown(draft.nodeOf(original))) return;
   const stopsFirst = config.order === 'stop-first';
   // A pinned replica has no other node on which it could be prepared.
-  if (stopsFirst && (draft.isPinned || !supportsSwitchover(draft, original))) return;
+  if (stopsFirst && draft.isPinned) return;
   const endMs = Math.min(
     Math.max(drainedAtMs, ...replacements.map((task) => findPreparedMs(draft, task))) +
       DRAIN_MS_MAX,

@@ -1,10 +1,8 @@
 import { addCount } from '../../../base/collections.ts';
 import { architectures, type Constraint, satisfies } from '../../../model/constraint.ts';
 import { hasDevice, readDevices } from '../../../model/devices.ts';
-import { levelOf } from '../../../model/feature-level.ts';
 import { hasRuntime, runtimeOfImage } from '../../../model/host-image.ts';
-import { IMAGES_LEVEL, isBuiltImage } from '../../../model/images.ts';
-import type { LevelNeed } from '../../../model/label-levels.ts';
+import { generationOf } from '../../../model/protocol-version.ts';
 import {
   type Mount,
   NODE_TASKS_MAX,
@@ -14,7 +12,6 @@ import {
 } from '../../../model/service-model.ts';
 import type { NetworkId, NodeObject } from '../../../model/swarm-model.ts';
 import { joinObstacles, writeObstacle } from '../../../model/task-reasons.ts';
-import { TEMPLATES_LEVEL } from '../../../model/template-level.ts';
 import { isTrustedWith } from '../../../model/untrusted.ts';
 import { chooseUnits } from './devices.ts';
 import { hostPortsOf, type NodeLoad, reservesResources } from './node-load.ts';
@@ -47,9 +44,6 @@ export interface FilterScope {
   readonly sparesHolds?: Filter | undefined;
   readonly shares: readonly Filter[];
   readonly constraints: readonly Constraint[];
-  /** The labels in force for the task that older nodes would ignore. */
-  readonly levelNeeds: readonly LevelNeed[];
-  readonly needsFullTemplates: boolean;
   readonly networkDriver: (id: NetworkId) => string | undefined;
   /** Number of ports that every node opens. */
   readonly ingressPorts: () => number;
@@ -58,9 +52,7 @@ export interface FilterScope {
 /** Returns only the filters that can reject a node for this task, and so for all tasks of its spec version. */
 export function filtersOf(task: TaskObject, scope: FilterScope): readonly Filter[] {
   const { constraints, networkDriver } = scope;
-  const filters: Filter[] = [READY, HAS_ROOM, ...scope.levelNeeds.map(supports)];
-  if (scope.needsFullTemplates) filters.push(EXPANDS_FULL_TEMPLATES);
-  if (isBuiltImage(task.spec.container.image)) filters.push(TAKES_BUILT_IMAGES);
+  const filters: Filter[] = [READY, HAS_ROOM];
   const { resources, placement } = task.spec;
   const { nanoCpus = 0, memoryBytes = 0, generic = [] } = resources?.reservations ?? {};
   if (reservesResources(task.spec))
@@ -138,8 +130,12 @@ export function filtersOf(task: TaskObject, scope: FilterScope): readonly Filter
   return filters;
 }
 
+/** An outdated node gets no assignments, also in the moments before its row says that it is down. */
+export const isConnected = ({ state, description }: NodeObject): boolean =>
+  state === 'ready' && generationOf(description) !== 'outdated';
+
 export const READY: Filter = {
-  fits: ({ node }) => node.state === 'ready' && node.spec.availability === 'active',
+  fits: ({ node }) => isConnected(node) && node.spec.availability === 'active',
   explain: writeObstacle('unavailable'),
 };
 
@@ -147,23 +143,6 @@ const HAS_ROOM: Filter = {
   fits: ({ activeTasks }) => activeTasks < NODE_TASKS_MAX,
   explain: writeObstacle('full', { count: NODE_TASKS_MAX }),
 };
-
-const TAKES_BUILT_IMAGES: Filter = {
-  fits: ({ node }) => levelOf(node.description) >= IMAGES_LEVEL,
-  explain: writeObstacle('imageLevel', { count: IMAGES_LEVEL }),
-};
-
-const EXPANDS_FULL_TEMPLATES: Filter = {
-  fits: ({ node }) => levelOf(node.description) >= TEMPLATES_LEVEL,
-  explain: writeObstacle('templateLevel', { count: TEMPLATES_LEVEL }),
-};
-
-function supports({ name, level }: LevelNeed): Filter {
-  return {
-    fits: ({ node }) => levelOf(node.description) >= level,
-    explain: writeObstacle('labelLevel', { label: name, count: level }),
-  };
-}
 
 interface Plugin {
   readonly type: 'Volume' | 'Network' | 'Log';

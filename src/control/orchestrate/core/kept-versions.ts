@@ -8,7 +8,6 @@ import type { NetworkId } from '../../../model/swarm-model.ts';
 import { isInterruption } from '../../../model/task-causes.ts';
 import { isServing } from '../../../model/task-predicates.ts';
 import { isRolledOut, resolveUpdate } from '../../../model/update-config.ts';
-import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.ts';
 import type { Draft } from './draft.ts';
 import { isSame, Outdated } from './outdated.ts';
 import { hasEndedByItself, hasFailedEarly } from './task-state.ts';
@@ -71,7 +70,7 @@ export const restartsServedVersion = ({ keptAt, hasServed }: TaskObject): boolea
 
 /** Returns whether the task has outlasted its monitor period, or had no chance to continue a version that did. */
 export function wasServing(draft: Draft, task: TaskObject): boolean {
-  if (draft.scope.view.featureLevel < SWITCHOVER_LEVEL || draft.isJob) return false;
+  if (draft.isJob) return false;
   if (task.runningAtMs === undefined && !hasEndedByItself(task)) return restartsServedVersion(task);
   if (restartsServedVersion(task) && isInterruption(task.status)) return true;
   return !hasFailedEarly(task, resolveUpdate(draft.service.spec).monitorMs);
@@ -80,16 +79,15 @@ export function wasServing(draft: Draft, task: TaskObject): boolean {
 /** Returns whether the task is outdated, and another one with its spec could still be placed and started. */
 export function mayCopy(draft: Draft, task: TaskObject): boolean {
   const { view } = draft.scope;
-  if (view.featureLevel < SWITCHOVER_LEVEL || draft.isJob || !new Outdated(draft).has(task))
-    return false;
+  if (draft.isJob || !new Outdated(draft).has(task)) return false;
   const { container, networks = [], placement } = task.spec;
   const { secrets = [], configs = [] } = container;
   return (
     // The scheduler applies the task's constraints, and the enforcer the service's. A global task has its node already.
     (task.slot === 0 ||
       isSame(placement?.constraints, draft.service.spec.task.placement?.constraints)) &&
-    secrets.every(({ secretId }) => view.blob('secret', secretId)) &&
-    configs.every(({ configId }) => view.blob('config', configId)) &&
+    secrets.every(({ secretId }) => view.hasBlob('secret', secretId)) &&
+    configs.every(({ configId }) => view.hasBlob('config', configId)) &&
     networks.every(
       ({ target }) =>
         PREDEFINED_NETWORKS.has(target) || view.networkDriver(target as NetworkId) !== undefined,

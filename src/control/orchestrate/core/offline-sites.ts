@@ -5,7 +5,6 @@
 import { readLabel } from '../../../model/labels.ts';
 import { findPin } from '../../../model/pins.ts';
 import type { TaskObject } from '../../../model/service-model.ts';
-import { SITES_LEVEL } from '../../../model/sites.ts';
 import { awaitsSite } from './cut-off.ts';
 import type { Draft } from './draft.ts';
 import { mayCopy, restartsServedVersion } from './kept-versions.ts';
@@ -17,8 +16,7 @@ function areAllNodesDown(draft: Draft): boolean {
   return allowed.length > 0 && allowed.every(isDown);
 }
 
-const belongsToSite = ({ service, scope }: Draft): boolean =>
-  scope.view.featureLevel >= SITES_LEVEL &&
+const belongsToSite = ({ service }: Draft): boolean =>
   readLabel('shoal.site', service.spec.labels) !== undefined;
 
 /**

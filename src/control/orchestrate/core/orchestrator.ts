@@ -20,7 +20,6 @@ import { unreachable } from '../../../base/assert.ts';
 import { compareFields } from '../../../base/compare-fields.ts';
 import type { Core } from '../../../base/core.ts';
 import type { Prng } from '../../../base/prng.ts';
-import { CLUSTERS_LEVEL } from '../../../model/clusters.ts';
 import { isUnplugged } from '../../../model/devices.ts';
 import { isManagedProxy } from '../../../model/https/http-routes.ts';
 import {
@@ -425,11 +424,8 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
     if (!isSame(before.overdue, after.overdue)) return true;
     const verdict = this.#view.service(serviceId)?.updateStatus?.verdict;
     if (verdict?.state !== 'progressing') return verdict?.finding !== undefined && before !== after;
-    // A task has found no node, or a node of an older release has reported it as overdue in its message.
-    return (
-      before.error !== after.error ||
-      (before.state === 'starting' && before.message !== after.message)
-    );
+    // A task has found no node.
+    return before.error !== after.error;
   }
 
   #wakeDependants(id: ServiceId, nowMs: number): void {
@@ -629,7 +625,7 @@ class Pass {
       const draft = new Draft(service, this.scope, this.loads);
       draft.unmet = findUnmetPrerequisite(draft);
       const members = this.#index.servicesOf(id);
-      if (members && this.scope.view.featureLevel >= CLUSTERS_LEVEL)
+      if (members)
         draft.cluster = this.#clusters.getOrInsertComputed(
           members,
           () => new Cluster(this.scope, members),

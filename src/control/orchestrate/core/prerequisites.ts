@@ -14,7 +14,7 @@ import {
   type ServiceObject,
   type TaskObject,
 } from '../../../model/service-model.ts';
-import { isAtSite, SITES_LEVEL } from '../../../model/sites.ts';
+import { isAtSite } from '../../../model/sites.ts';
 import type { Prerequisite } from '../../../model/start-order.ts';
 import type { TaskId } from '../../../model/swarm-model.ts';
 import { isServing } from '../../../model/task-predicates.ts';
@@ -79,7 +79,7 @@ function findHold(draft: Draft): UnmetPrerequisite | undefined {
 function isOrdered(draft: Draft): boolean {
   const { service, scope } = draft;
   const status = service.updateStatus;
-  if (scope.view.featureLevel < SITES_LEVEL || draft.isScheduled) return false;
+  if (draft.isScheduled) return false;
   if (status?.isUnchecked || status?.state.startsWith('rollback') || isRolledOut(service))
     return false;
   const outdated = new Outdated(draft);

@@ -17,17 +17,16 @@
  */
 import type { Prng } from '../../../base/prng.ts';
 import { labelOf, PREFERENCES_MAX, parsePlacement } from '../../../model/constraint.ts';
-import { type LevelNeed, nodeLevelNeed, proxyLevelNeed } from '../../../model/label-levels.ts';
 import { type LabelValue, readLabel } from '../../../model/labels.ts';
 import type { TaskObject } from '../../../model/service-model.ts';
 import type { GenericResource, NetworkId, NodeId } from '../../../model/swarm-model.ts';
-import { blobUsesFullSyntax, containerUsesFullSyntax } from '../../../model/template-level.ts';
 import { chooseUnits } from './devices.ts';
 import {
   explainMisfits,
   type Filter,
   filtersOf,
   fitsAll,
+  isConnected,
   type KnownNodeLoad,
   READY,
 } from './filters.ts';
@@ -39,11 +38,7 @@ type Strategy = LabelValue<'shoal.strategy'>;
 
 export interface SchedulerScope {
   readonly loads: NodeLoads;
-  readonly view: Pick<
-    View,
-    'service' | 'services' | 'networkDriver' | 'networkLabels' | 'clusterLabels' | 'blob'
-  > &
-    ShareView;
+  readonly view: Pick<View, 'service' | 'services' | 'networkDriver' | 'clusterLabels'> & ShareView;
   readonly prng: Prng;
   readonly nowMs: number;
   /**
@@ -95,8 +90,6 @@ export class GroupScheduler {
       sparesHolds: scope.holds?.filterFor(task, false),
       networkDriver: (id: NetworkId) => scope.view.networkDriver(id),
       ingressPorts,
-      needsFullTemplates: needsFullTemplates(task, scope.view),
-      levelNeeds: levelNeedsOf(task, scope.view),
     };
     this.#filters = filtersOf(task, { ...shared, constraints: hard });
     const stages = [this.#filters];
@@ -128,7 +121,7 @@ export class GroupScheduler {
    */
   onNode(id: NodeId, ignoresDrain = false): TaskAssignment | undefined {
     const load = this.#scope.loads.get(id);
-    const isExempt = ignoresDrain && load?.node?.state === 'ready';
+    const isExempt = ignoresDrain && load?.node !== undefined && isConnected(load.node);
     const filters = isExempt ? this.#filters.filter((one) => one !== READY) : this.#filters;
     if (load?.node === undefined || !fitsAll(filters, load as KnownNodeLoad)) return undefined;
     return assignmentTo(this.#task, load as KnownNodeLoad);
@@ -204,30 +197,6 @@ export class GroupScheduler {
 
 const candidatesOf = ({ serviceLabels, spec }: TaskObject, { loads }: SchedulerScope) =>
   loads.candidates(serviceLabels, spec.placement);
-
-function levelNeedsOf(task: TaskObject, view: SchedulerScope['view']): LevelNeed[] {
-  // Prefer the service's current labels: a label change does not replace tasks, so the task's copy may be stale.
-  const spec = view.service(task.serviceId)?.spec;
-  const serviceLabels = spec?.labels ?? task.serviceLabels;
-  const networks = [...(task.spec.networks ?? []), ...(spec?.networks ?? [])];
-  const routed = readLabel('shoal.http.proxy', serviceLabels) ? [...view.services()] : [];
-  return [
-    nodeLevelNeed('service', serviceLabels),
-    routed.map((one) => proxyLevelNeed(one.spec.labels)).find(Boolean),
-    nodeLevelNeed('container', task.spec.container.labels ?? {}),
-    ...networks.map(({ target }) => nodeLevelNeed('network', view.networkLabels(target))),
-    nodeLevelNeed('swarm', view.clusterLabels),
-  ].filter((need) => need !== undefined);
-}
-
-function needsFullTemplates({ spec }: TaskObject, view: SchedulerScope['view']): boolean {
-  const { secrets = [], configs = [] } = spec.container;
-  return (
-    containerUsesFullSyntax(spec.container) ||
-    secrets.some(({ secretId }) => blobUsesFullSyntax(view.blob('secret', secretId))) ||
-    configs.some(({ configId }) => blobUsesFullSyntax(view.blob('config', configId)))
-  );
-}
 
 function assignmentTo(task: TaskObject, load: KnownNodeLoad): TaskAssignment {
   const wanted = task.spec.resources?.reservations?.generic ?? [];

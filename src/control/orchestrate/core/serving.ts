@@ -108,7 +108,6 @@ export function expectOfAddedReplica(draft: Draft): Predecessor | undefined {
 
 /** Returns the ports that not all replicas serve, such as those of a leader or the active one of a pair. */
 function listStandbyPorts(draft: Draft, old: TaskObject, serving: TaskServing): number[] {
-  // The store has no startup times below the feature level of `standbyPorts`.
   if (serving.startupMs === undefined) return [];
   const settledMs = 2 * serving.startupMs + REPORT_MARGIN_MS;
   const ports = new Set(serving.standbyPorts);

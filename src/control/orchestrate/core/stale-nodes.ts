@@ -14,7 +14,7 @@ import {
   type NodeId,
   type NodeObject,
 } from '../../../model/swarm-model.ts';
-import { HOLD_LEVEL, isUpdateChecked } from '../../../model/update-config.ts';
+import { isUpdateChecked } from '../../../model/update-config.ts';
 import type { Draft, LinkedNode, StaleNode } from './draft.ts';
 import { listHeldOutdated } from './single-writers.ts';
 import { isDown, isDrained, isFinished } from './task-state.ts';
@@ -72,8 +72,7 @@ export class StaleNodes {
 /** Returns the stale nodes that can exchange traffic with a service. A drained node is under maintenance, and does not count. */
 function findStaleNodes({ scope, service, tasks }: Draft): readonly LinkedNode[] {
   const { view, staleNodes } = scope;
-  if (staleNodes.length === 0 || view.featureLevel < HOLD_LEVEL) return [];
-  if (!isUpdateChecked(service)) return [];
+  if (staleNodes.length === 0 || !isUpdateChecked(service)) return [];
   const listEndpoints = (all: Iterable<TaskObject>) =>
     [...all].flatMap((task) => (isFinished(task) ? [] : task.networks));
   const networkIds = new Set(listEndpoints(tasks.values()).map(({ networkId }) => networkId));
@@ -120,7 +119,6 @@ export function awaitBusyNodes(draft: Draft, runningAtMs?: number): readonly Sta
 
 /** An update waits for the node of an outdated single writer for as long as that is held, even if the node is down. */
 function findHoldingNodes(draft: Draft): StaleNode[] {
-  if (draft.scope.view.featureLevel < HOLD_LEVEL) return [];
   const nodes = listHeldOutdated(draft).flatMap((task) => draft.nodeOf(task) ?? []);
   if (nodes.length > 0) draft.wakeAt(draft.nowMs + CHECK_MS);
   return Array.from(new Set(nodes), (node) => ({

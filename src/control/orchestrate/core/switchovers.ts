@@ -1,13 +1,3 @@
-/**
- * The leader's side of a switchover (ADR 106): a successor and the predecessor that is still desired beside it.
- *
- * The leader may know less than the node, which acts alone once it has the order. So the leader stops one task of the
- * pair only when the node's reports show that the other is the one to keep, and otherwise asks the node to cancel.
- *
- * The other rules expect one task for each replica. Where only one of a pair matters, the other is *dormant* for the
- * pass: it counts as stopped, and is really stopped together with its partner.
- */
-import { levelOf } from '../../../model/feature-level.ts';
 import { CAUSE_CHARS_MAX } from '../../../model/releases.ts';
 import { isTerminal, type TaskObject } from '../../../model/service-model.ts';
 import {
@@ -20,7 +10,6 @@ import { readRollbackPolicy } from '../../../model/updates/forecast.ts';
 import {
   findReplacedInPlace,
   isSuspended,
-  SWITCHOVER_LEVEL,
   type Switchover,
 } from '../../../model/updates/switchover.ts';
 import type { Draft } from './draft.ts';
@@ -58,11 +47,6 @@ export const awaitsWithdrawal = (draft: Draft, task: TaskObject): boolean =>
   task.status.state === 'failed' &&
   draft.tasks.values().some((one) => one.switchover?.from === task.id && isWithdrawing(draft, one));
 
-/** Returns whether the managers and the task's node can all take part in a switchover. */
-export const supportsSwitchover = (draft: Draft, task: TaskObject): boolean =>
-  draft.scope.view.featureLevel >= SWITCHOVER_LEVEL &&
-  levelOf(draft.nodeOf(task)?.description) >= SWITCHOVER_LEVEL;
-
 /**
  * Returns the switchover with which an update replaces a task. A task that has never started has nothing to protect,
  * unless it continues a version that served.
@@ -73,7 +57,6 @@ export function planSwitchover(
   config: EffectiveUpdate,
 ): Switchover | undefined {
   if (predecessor?.nodeId === undefined || isFinished(predecessor)) return undefined;
-  if (!supportsSwitchover(draft, predecessor)) return undefined;
   const { service } = draft;
   const { status } = predecessor;
   const hasServed =
@@ -135,8 +118,7 @@ export function retire(draft: Draft, task: TaskObject, successor: TaskObject): v
     switchover.rollback !== undefined &&
     task.nodeId === successor.nodeId &&
     status.state === 'running' &&
-    status.switchover !== 'passed' &&
-    supportsSwitchover(draft, task);
+    status.switchover !== 'passed';
   if (!isFallback) draft.desire(task, 'shutdown');
   else if (switchover.stage === 'prepare')
     draft.setSwitchover(successor, { switchover: { ...switchover, stage: 'switch' } });
@@ -197,11 +179,7 @@ function settlePreparation(draft: Draft, pair: Pair): void {
   const isCutOff = isDown(home) && isAssigned && isDown(node);
   const isWaiting = switchover.order === 'stop-first' && !hasStarted(successor);
   const isObsolete =
-    outdated.has(successor) ||
-    !outdated.has(predecessor) ||
-    isPaused(draft.service) ||
-    // The node was downgraded.
-    !supportsSwitchover(draft, predecessor);
+    outdated.has(successor) || !outdated.has(predecessor) || isPaused(draft.service);
   const isMisplaced =
     isAssigned && (node?.spec.availability !== 'active' || (isDown(node) && !isCutOff));
   const isUnneeded = isWaiting && switchover.stage === 'prepare' && (isObsolete || isMisplaced);
@@ -222,7 +200,7 @@ function settlePreparation(draft: Draft, pair: Pair): void {
 function settleMonitoring(draft: Draft, { successor, predecessor }: Pair): void {
   const { rollback } = successor.switchover;
   const isOver = rollback ? successor.status.switchover === 'passed' : hasStarted(successor);
-  if (isOver || !supportsSwitchover(draft, predecessor)) draft.desire(predecessor, 'shutdown');
+  if (isOver) draft.desire(predecessor, 'shutdown');
   else draft.setDormant(predecessor, successor);
 }
 

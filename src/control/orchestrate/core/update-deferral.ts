@@ -7,7 +7,7 @@
  */
 
 import type { TaskObject, UpdateStatus } from '../../../model/service-model.ts';
-import { DEFERRAL_LEVEL, type Deferral } from '../../../model/updates/verdict.ts';
+import type { Deferral } from '../../../model/updates/verdict.ts';
 import type { Draft } from './draft.ts';
 import { shouldRestart } from './restart.ts';
 import { findStackChange } from './stack-changes.ts';
@@ -19,7 +19,6 @@ const RETRIES_MAX = 3;
 const POLL_MS = 500;
 
 export type DeferralDecision =
-  | { readonly kind: 'server-errors'; readonly cause: 'comparing' }
   | {
       readonly kind: 'deferred';
       readonly deferral: Deferral;
@@ -50,15 +49,8 @@ export function deferFailure(
   const task = failure.kind === 'task-failed' ? failure.task : undefined;
   if (deferral.retries >= RETRIES_MAX || (task && !mayRetry(draft, task))) return undefined;
   const { pending, settledAtMs } = findStackChange(draft);
-  const canRecord = draft.scope.view.featureLevel >= DEFERRAL_LEVEL;
-  const sinceMs = canRecord ? deferral.sinceMs : startedAtMs;
-  const waitsFor = Math.abs(nowMs - sinceMs) < DEFERRAL_MS_MAX ? pending : undefined;
+  const waitsFor = Math.abs(nowMs - deferral.sinceMs) < DEFERRAL_MS_MAX ? pending : undefined;
   if (waitsFor) draft.wakeAt(nowMs + POLL_MS);
-  // Without a record, only 5xx responses can wait: their finding is withdrawn when they end.
-  if (!canRecord)
-    return waitsFor && failure.kind === 'errors-rose'
-      ? { kind: 'server-errors', cause: 'comparing' }
-      : undefined;
 
   const hold = task ? undefined : chooseHold(status, failure);
   if (waitsFor) {

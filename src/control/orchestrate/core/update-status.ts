@@ -1,4 +1,4 @@
-/** Stores the decision on an update: as Docker's state and message, and from `VERDICT_LEVEL` on as a typed verdict. */
+/** Stores the decision on an update: as Docker's state and message, and as a typed verdict. */
 
 import { unreachable } from '../../../base/assert.ts';
 import { CAUSE_CHARS_MAX } from '../../../model/releases.ts';
@@ -19,14 +19,7 @@ import type { NextStep, UpdateFinding, UpdateVerdict } from '../../../model/upda
 import type { Draft } from './draft.ts';
 import { isSame } from './outdated.ts';
 import { describeUnmet } from './prerequisites.ts';
-import {
-  findOutage,
-  hasSwitchovers,
-  hasVerdicts,
-  type Outage,
-  type Rollout,
-  type UpdateDecision,
-} from './update-verdict.ts';
+import { findOutage, type Outage, type Rollout, type UpdateDecision } from './update-verdict.ts';
 import { describeWait } from './update-waits.ts';
 
 const OUTAGES: Record<Outage, string> = {
@@ -62,9 +55,7 @@ export function storeDecision(
     ...own,
   };
   // The store drops `isUnchecked` when the update ends. Here it shows that the leader knew of the override.
-  const wanted = hasVerdicts(draft)
-    ? { ...described, verdict, ...(isUnchecked && { isUnchecked }) }
-    : described;
+  const wanted = { ...described, verdict, ...(isUnchecked && { isUnchecked }) };
   if (!isSame(draft.service.updateStatus, wanted))
     draft.setUpdateStatus(wanted, startsRollback ? 'service_rollback' : 'service_status');
 }
@@ -182,7 +173,7 @@ function adviseOnHold(
   end: string,
 ): Required<Pick<UpdateVerdict, 'steps' | 'remedy'>> {
   const back = findWayBack(draft);
-  const command = continueCommand(draft.service.spec.name, hasVerdicts(draft));
+  const command = continueCommand(draft.service.spec.name);
   return {
     steps: ['wait', 'continue', back.step],
     remedy: `${end}; to continue anyway, run ${command}; ${back.text}`,
@@ -219,7 +210,7 @@ function describeFailure(
   }
   const isRollback = status.state.startsWith('rollback');
   const canGoBack = hasRollbackTarget(service) && !isRollingBack(service);
-  const canForce = hasSwitchovers(draft) && service.previousSpec !== undefined;
+  const canForce = service.previousSpec !== undefined;
   const override = canForce ? `: ${adviseOnForcedRollback(service.spec.name)}` : '';
   const alternative = canGoBack
     ? `, or run 'shoal service rollback ${service.spec.name}'`
@@ -232,9 +223,7 @@ function describeFailure(
     message: writeReason(isRollback ? 'rollbackPaused' : 'updatePaused', { task }),
     verdict: {
       state: 'paused',
-      finding: hasSwitchovers(draft)
-        ? { ...finding, taskCauses: readCauses(failed.status) }
-        : finding,
+      finding: { ...finding, taskCauses: readCauses(failed.status) },
       steps: canGoBack ? ['redeploy', 'rollback'] : ['redeploy'],
       remedy: `correct the service${alternative}`,
     },
@@ -292,7 +281,7 @@ function describeDependency(
       state: 'held',
       finding: { cause: isHold ? 'site-held' : 'dependency', evidence, ...(task && { task }) },
       steps: [task ? 'redeploy' : 'wait', 'continue'],
-      remedy: `${end}; to continue anyway, run ${continueCommand(draft.service.spec.name, true)}`,
+      remedy: `${end}; to continue anyway, run ${continueCommand(draft.service.spec.name)}`,
     },
   };
 }
@@ -313,7 +302,7 @@ function describeCluster(
       verdict: { state: 'held', finding, steps: ['wait', 'continue'], remedy },
     };
   }
-  const remedy = `correct or roll back that member, and deploy again; to update this one anyway, run ${continueCommand(service.spec.name, true)}`;
+  const remedy = `correct or roll back that member, and deploy again; to update this one anyway, run ${continueCommand(service.spec.name)}`;
   return {
     ...status,
     state: 'paused',

@@ -16,13 +16,8 @@ import {
 } from '../../../model/update-config.ts';
 import { readRollbackPolicy } from '../../../model/updates/forecast.ts';
 import { ruleOn } from '../../../model/updates/overdue.ts';
-import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.ts';
 import { explainOverdue, type OverdueText } from '../../../model/updates/texts.ts';
-import {
-  type HoldCause,
-  type TrafficFinding,
-  VERDICT_LEVEL,
-} from '../../../model/updates/verdict.ts';
+import type { HoldCause, TrafficFinding } from '../../../model/updates/verdict.ts';
 import type { Draft, StaleNode, UnmetPrerequisite } from './draft.ts';
 import { hasFailedEarly, isUpdating, isWanted } from './task-state.ts';
 import { type DeferralDecision, deferFailure, hasDeferredErrors } from './update-deferral.ts';
@@ -67,11 +62,6 @@ export interface Rollout {
   /** The nodes whose agents must return before running tasks are replaced. */
   readonly awaited: readonly StaleNode[];
 }
-
-export const hasVerdicts = ({ scope }: Draft): boolean => scope.view.featureLevel >= VERDICT_LEVEL;
-
-export const hasSwitchovers = ({ scope }: Draft): boolean =>
-  scope.view.featureLevel >= SWITCHOVER_LEVEL;
 
 export function decideUpdate(draft: Draft, rollout: Rollout): UpdateDecision {
   const decision = applyRules(draft, rollout);
@@ -200,7 +190,7 @@ export function findFailure(
     failed.every(({ status: { state } }) => state === 'complete') &&
     progress.every(({ isOutdated }) => !isOutdated) &&
     draft.switchovers.size === 0;
-  if (isFinishedWork && failureAction === 'pause' && hasSwitchovers(draft))
+  if (isFinishedWork && failureAction === 'pause')
     return { kind: 'task-failed', task, action: 'finish' };
   // Pause a failing rollback instead of reverting it, so that two bad versions cannot alternate forever.
   if (isRollback || failureAction === 'pause')
@@ -216,7 +206,6 @@ const isUnplaced = ({ status }: TaskObject) =>
   status.state === 'pending' && status.error !== undefined;
 
 function findStuckTask(draft: Draft, progress: readonly Progress[]): UpdateDecision | undefined {
-  if (!hasVerdicts(draft)) return undefined;
   const isChecked = isUpdateChecked(draft.service);
   for (const { update } of progress) {
     // The draft has the rulings of this pass.
@@ -238,8 +227,7 @@ const isSwitching = (draft: Draft, task: TaskObject, update: TaskObject | undefi
 function isFinished(draft: Draft, { status, progress, config }: Rollout): boolean {
   // "Continue anyway" also covers tasks that replace none, as in a first deployment, and a rollback is verified on them.
   const awaitsAll =
-    status.isUnchecked ||
-    (hasVerdicts(draft) && isRollingBack(draft.service) && findOutage(progress) === 'stopped');
+    status.isUnchecked || (isRollingBack(draft.service) && findOutage(progress) === 'stopped');
   const isStarting = (task: TaskObject) =>
     !isDone(task) && !isUnplaced(task) && task.startsAtMs === undefined;
   // A vacant slot that this pass has filled has no progress yet.
@@ -247,7 +235,7 @@ function isFinished(draft: Draft, { status, progress, config }: Rollout): boolea
   // While every replica is out of reach, nothing is known about the new version.
   const isUnseen = progress.length === 0 && draft.tasks.values().some(isWanted);
   const isGivenUp = isRollingBack(draft.service) || (draft.cluster && status.isUnchecked);
-  if (isUnseen && hasSwitchovers(draft) && !isGivenUp) return false;
+  if (isUnseen && !isGivenUp) return false;
   let endMs = -Infinity;
   for (const { isOutdated, update, doneAtMs, slot } of progress) {
     if (isOutdated || slot.live.some((task) => isSwitching(draft, task, update))) return false;
@@ -271,7 +259,7 @@ function isFinished(draft: Draft, { status, progress, config }: Rollout): boolea
  */
 function verifyService(draft: Draft, progress: readonly Progress[]): UpdateDecision {
   const { service } = draft;
-  const outage = hasVerdicts(draft) ? findOutage(progress) : undefined;
+  const outage = findOutage(progress);
   const standing = service.standings?.current;
   // Some APIs respond to the probe with 500 in every version, but nothing serves on a closed port.
   const isUnexpected = standing === 'served' || (standing === undefined && outage === 'closed');

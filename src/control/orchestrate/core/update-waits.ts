@@ -4,7 +4,7 @@ import { compareText } from '../../../base/collections.ts';
 import type { ServiceObject, UpdateStatus } from '../../../model/service-model.ts';
 import { writeReason } from '../../../model/task-reasons.ts';
 import { continueCommand } from '../../../model/updates/texts.ts';
-import { type UpdateVerdict, VERDICT_LEVEL } from '../../../model/updates/verdict.ts';
+import type { UpdateVerdict } from '../../../model/updates/verdict.ts';
 import type { Draft, StaleNode } from './draft.ts';
 
 /** An agent that has been down this long is not merely restarting. The update is then paused, so that clients stop waiting. */
@@ -24,7 +24,7 @@ export const isPaused = ({ updateStatus }: ServiceObject): boolean =>
   withoutWait(updateStatus)?.state.endsWith('paused') === true;
 
 export function describeWait(
-  { nowMs, service, scope }: Draft,
+  { nowMs, service }: Draft,
   status: UpdateStatus,
   stale: readonly StaleNode[],
 ): UpdateStatus & { readonly verdict: UpdateVerdict } {
@@ -33,7 +33,7 @@ export function describeWait(
     .sort((a, b) => compareText(a.id, b.id))
     .slice(0, NAMED_NODES_MAX);
   const nodes = named.map(({ description }) => description.hostname).join(', ');
-  const command = continueCommand(service.spec.name, true);
+  const command = continueCommand(service.spec.name);
   const hasWriter = stale.some((one) => one.hasWriter);
   const verdict: UpdateVerdict = {
     state: 'held',
@@ -47,10 +47,7 @@ export function describeWait(
   const waiting = { ...status, verdict, awaitedNodes: named.map(({ id }) => id) };
   // The message of a rollback has its cause.
   if (status.state === 'rollback_started') return waiting;
-  const message =
-    scope.view.featureLevel >= VERDICT_LEVEL
-      ? writeReason('pausedWithRemedy', { nodes, command })
-      : writeReason('pausedForNodes', { nodes });
+  const message = writeReason('pausedWithRemedy', { nodes, command });
   return stale.some(({ sinceMs }) => nowMs - sinceMs >= PAUSE_AFTER_MS)
     ? { ...waiting, state: 'paused', message }
     : { ...waiting, message: writeReason('awaitsNodes', { nodes }) };

@@ -48,7 +48,6 @@ import {
   evaluateTraffic,
   findFailure,
   findOutage,
-  hasVerdicts,
   ruleOnOverdueTasks,
 } from './update-verdict.ts';
 import { withoutWait } from './update-waits.ts';
@@ -169,7 +168,7 @@ function configOf(draft: Draft): RolloutConfig {
  * those of every batch would exceed the update's parallelism, and could leave no room for the next.
  */
 function markIdleReserves(draft: Draft, slots: readonly Slot[], outdated: Outdated): void {
-  if (draft.scope.staleNodes.length === 0 || !hasVerdicts(draft)) return;
+  if (draft.scope.staleNodes.length === 0) return;
   const isCurrent = (task: TaskObject) => !outdated.has(task);
   if (!slots.every(({ live }) => live.some(isCurrent))) return;
   for (const { live } of slots) {

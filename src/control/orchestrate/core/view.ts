@@ -8,7 +8,6 @@ import type {
   ServiceId,
   TaskId,
 } from '../../../model/swarm-model.ts';
-import type { StoredBlob } from '../../../model/template-level.ts';
 import type { ReconcileCommand } from '../../wire/reconcile-command.ts';
 
 /** The committed state, as read by the orchestrator. */
@@ -18,7 +17,6 @@ export interface View {
   /** While it is, the history gives way to new tasks. */
   readonly isTaskTableFull: boolean;
   readonly clusterLabels: Labels;
-  readonly featureLevel: number;
   node(id: NodeId): NodeObject | undefined;
   nodes(): Iterable<NodeObject>;
   /** Includes services marked for removal. */
@@ -35,8 +33,7 @@ export interface View {
   allPins(): Iterable<ServicePins>;
   /** Driver of a network; `undefined` if the network does not exist. */
   networkDriver(id: NetworkId): string | undefined;
-  networkLabels(id: NetworkId): Labels;
-  blob(kind: 'secret' | 'config', id: string): StoredBlob | undefined;
+  hasBlob(kind: 'secret' | 'config', id: string): boolean;
 }
 
 /** A row before and after a change; absent if it did not exist. */

@@ -686,11 +686,11 @@ export const createSwarmProblem = defineProblems({
   }),
   'update_paused/dependency': (f: OfService & { verdict: UpdateVerdict }) => ({
     text: `${f.service.name} keeps its old version, because ${f.verdict.finding?.evidence}`,
-    remedy: `correct that service and deploy again, or run ${continueCommand(f.service.name, true)}`,
+    remedy: `correct that service and deploy again, or run ${continueCommand(f.service.name)}`,
   }),
   'update_paused/cluster': (f: TaskHold & { name: string }) => ({
     text: `the ${f.of} of ${f.name} waits for its cluster: ${f.evidence}`,
-    remedy: `bring the other members back, and it continues automatically; or run ${continueCommand(f.name, true)}, although the cluster may then stop serving`,
+    remedy: `bring the other members back, and it continues automatically; or run ${continueCommand(f.name)}, although the cluster may then stop serving`,
   }),
   'update_paused/unplaced': (f: Unplaced) => ({
     text: `the update of ${f.service.name} waits: ${quote(f, f.task.status.error)}`,
@@ -708,7 +708,7 @@ export const createSwarmProblem = defineProblems({
     const [what, nodes] = [f.isRollback ? 'rollback' : 'update', listNodes(f.nodes)];
     // The old task would be a second writer.
     const stop = writesData(f.service) ? `stop its tasks on ${nodes}, if any, and ` : '';
-    const workaround = `if the ${what} of ${name} is urgent, ${stop}run ${continueCommand(name, f.hasVerdict)}, although clients on ${nodes} will then fail`;
+    const workaround = `if the ${what} of ${name} is urgent, ${stop}run ${continueCommand(name)}, although clients on ${nodes} will then fail`;
     return {
       text: `the ${what} of ${name} waits for the agent on ${nodes}`,
       remedy: `start that agent, and it continues automatically; ${workaround}`,

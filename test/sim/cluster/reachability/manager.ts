@@ -27,8 +27,8 @@ export class SimManager {
   readonly id: NodeId;
   readonly raftId: RaftId;
   readonly hint: LeaderHint;
-  /** It stands for release 0.8, which has no leader watch. */
-  readonly isOlder: boolean;
+  /** Without the leader watch, a test can show what it prevents. */
+  readonly hasWatch: boolean;
   replica!: Replica;
   dispatcher!: Dispatcher;
   readonly #network: OneWayNetwork;
@@ -38,12 +38,17 @@ export class SimManager {
   #clients!: ForwardClients;
   #leaderClient!: LeaderClient;
 
-  constructor(network: OneWayNetwork, index: number, all: readonly SimManager[], isOlder: boolean) {
+  constructor(
+    network: OneWayNetwork,
+    index: number,
+    all: readonly SimManager[],
+    hasWatch: boolean,
+  ) {
     this.index = index;
     this.id = idOf('n', index) as NodeId;
     this.raftId = (index + 1) as RaftId;
     this.hint = { nodeId: this.id, address: { address: addressOf(index), port: 2377 } };
-    this.isOlder = isOlder;
+    this.hasWatch = hasWatch;
     this.#network = network;
     this.#all = all;
   }
@@ -128,7 +133,7 @@ export class SimManager {
       },
     } as unknown as ManagerGroup;
     const checkDial: Dispatcher['checkDial'] = (...args) => this.dispatcher.checkDial(...args);
-    const watch = this.isOlder ? undefined : watchLeader(group, { checkDial });
+    const watch = this.hasWatch ? watchLeader(group, { checkDial }) : undefined;
     this.dispatcher = new Dispatcher({
       ...dispatchBackend(group, () => this.#leader()?.id),
       stale: () => this.#leader() === undefined || watch?.cannotDialLeader === true,
@@ -154,7 +159,7 @@ export class SimManager {
         peer.#server.accept(far, this.id),
       );
     } catch (error) {
-      if (peer === this.#leader() && !this.isOlder) this.replica.raft.retestLeaderDial();
+      if (peer === this.#leader() && this.hasWatch) this.replica.raft.retestLeaderDial();
       throw error;
     }
   }

@@ -12,14 +12,12 @@ import { SimManager } from './manager.ts';
 import { type Block, OneWayNetwork } from './network.ts';
 import { SimWorker } from './worker.ts';
 
-const OLDER_LEVEL = 11;
-
 export interface WorldOptions {
   readonly seed?: number;
   readonly managers?: number;
   readonly workers?: number;
+  readonly hasWatch?: boolean;
   /** Indices of hosts. Managers come first, and manager 0 leads at the start. */
-  readonly older?: readonly number[];
   readonly untrusted?: readonly number[];
 }
 
@@ -82,17 +80,16 @@ export class ReachabilityWorld {
     return accepted;
   }
 
-  async #open({ managers = 3, workers = 0, older = [], untrusted = [] }: WorldOptions) {
+  async #open({ managers = 3, workers = 0, hasWatch = true, untrusted = [] }: WorldOptions) {
     for (let i = 0; i < managers; i++)
-      this.managers.push(new SimManager(this.network, i, this.managers, older.includes(i)));
+      this.managers.push(new SimManager(this.network, i, this.managers, hasWatch));
     await this.#settle(Promise.all(this.managers.map((one) => one.open())));
     await this.time.run(10_000, () => this.leader !== undefined);
     await this.makeLeader(0);
     const commands: CommandBody[] = [clusterCreate()];
     for (let i = 0; i < managers + workers; i++) {
-      if (i === managers) commands.push({ kind: 'cluster_level', level: OLDER_LEVEL });
-      const featureLevel = older.includes(i) ? OLDER_LEVEL : SUPPORTED_LEVEL;
-      const description = { ...REGISTRATION.description, hostname: `node${i}`, featureLevel };
+      if (i === managers) commands.push({ kind: 'cluster_level', level: SUPPORTED_LEVEL });
+      const description = { ...REGISTRATION.description, hostname: `node${i}` };
       const manager = this.managers[i];
       const base = node(idOf('n', i) as NodeId);
       const labels = untrusted.includes(i) ? UNTRUSTED_MARK : {};

@@ -1,49 +1,10 @@
-import { listSome } from '../../base/list-some.ts';
-import { levelOf } from '../../model/feature-level.ts';
-import { LABELS, readLabel } from '../../model/labels.ts';
+import { readLabel } from '../../model/labels.ts';
 import {
   describeWeakening,
   listPolicyModes,
   type PolicyDefaults,
 } from '../../model/policy-modes.ts';
-import { isPolicyLabel } from '../../model/policy-rules.ts';
-import { compareTaskStates, type TaskObject } from '../../model/service-model.ts';
-import type { Labels, NodeObject } from '../../model/swarm-model.ts';
-import { controlRefusal } from '../wire/errors.ts';
-
-const NAMED_MAX = 5;
-
-const enforces = (labels: Labels) =>
-  Object.keys(labels).some(isPolicyLabel) &&
-  (readLabel('shoal.policy', labels) ?? 'enforce') === 'enforce';
-
-/**
- * Refuses to begin enforcing while one of the tasks runs on a node that would ignore the labels. A change of labels
- * replaces no task, and moving one unasked could part it from its volume.
- */
-export function refuseUnenforceable(
-  labels: { readonly before: Labels; readonly after: Labels },
-  nodes: () => Iterable<Pick<NodeObject, 'id' | 'description'>>,
-  tasks: () => Iterable<TaskObject>,
-): void {
-  if (enforces(labels.before) || !enforces(labels.after)) return;
-  const running = [...tasks()].filter(
-    ({ desiredState, status }) =>
-      compareTaskStates(desiredState, 'running') <= 0 &&
-      compareTaskStates(status.state, 'running') <= 0,
-  );
-  const used = new Set(running.map(({ nodeId }) => nodeId));
-  const old = [...nodes()]
-    .filter(
-      ({ id, description }) => used.has(id) && levelOf(description) < LABELS['shoal.policy'].level,
-    )
-    .map(({ description }) => description.hostname);
-  if (old.length === 0) return;
-  throw controlRefusal(
-    'FailedPrecondition',
-    `the policy cannot be enforced, because tasks run on nodes with an older Shoal (${listSome(old, NAMED_MAX)}): upgrade or drain these nodes first`,
-  );
-}
+import type { Labels } from '../../model/swarm-model.ts';
 
 /** A stack that is deployed without the file of its policy loses the labels, and nothing else would show that. */
 export function lostPolicyWarnings(

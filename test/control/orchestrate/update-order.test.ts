@@ -1,14 +1,13 @@
-/** The update order of a service with a host name, by the feature levels that its swarm has had. */
+/** The update order of a service with a host name, with and without `defaultsToStopFirst`. */
 import assert from 'node:assert/strict';
 import t from 'tap';
-import { withDefaults } from '../../src/api/core/service-spec.ts';
-import type { CommandBody } from '../../src/control/store/core/command.ts';
-import { nextLevel } from '../../src/control/store/core/level.ts';
-import type { ServiceSpec } from '../../src/model/service-model.ts';
-import { nodeOf } from '../control/orchestrate/objects.ts';
-import { VirtualSwarm } from '../control/orchestrate/virtual-swarm.ts';
-import { serviceId, serviceSpec } from '../control/store/core/commands.ts';
-import { Bench, networkId, networkSpec } from '../control/support.ts';
+import { withDefaults } from '../../../src/api/core/service-spec.ts';
+import type { CommandBody } from '../../../src/control/store/core/command.ts';
+import type { ServiceSpec } from '../../../src/model/service-model.ts';
+import { nodeOf } from './objects.ts';
+import { VirtualSwarm } from './virtual-swarm.ts';
+import { serviceId, serviceSpec } from '../store/core/commands.ts';
+import { networkId, networkSpec } from '../support.ts';
 
 const id = serviceId(1);
 const specOf = (image: string, more: Partial<ServiceSpec> = {}) =>
@@ -19,9 +18,8 @@ const specOf = (image: string, more: Partial<ServiceSpec> = {}) =>
     ...more,
   });
 
-/** Runs one task at the first level, and then raises the swarm through the others. */
-function startSite([first = 0, ...later]: readonly number[]) {
-  const swarm = new VirtualSwarm(first);
+function startSite(defaultsToStopFirst: boolean) {
+  const swarm = new VirtualSwarm();
   const apply = (command: CommandBody) => {
     assert.equal(swarm.apply(command), undefined);
     swarm.run(1000);
@@ -34,7 +32,7 @@ function startSite([first = 0, ...later]: readonly number[]) {
   const status = { state: 'running', atMs: swarm.nowMs, message: '' } as const;
   apply({ kind: 'task_status', reports: [{ taskId: task.id, status }] });
   apply({ kind: 'node_create', node: nodeOf('b') });
-  for (const level of later) apply({ kind: 'cluster_level', level });
+  if (defaultsToStopFirst) swarm.store.putService({ ...service(), defaultsToStopFirst });
   return {
     inspect: () => withDefaults(service()).spec.update?.order,
     desiredStates: () => tasks().map(({ desiredState }) => desiredState),
@@ -47,46 +45,26 @@ function startSite([first = 0, ...later]: readonly number[]) {
   };
 }
 
-for (const [levels, oldTask] of [
-  [[8], 'shutdown'],
-  [[8, 10], 'shutdown'],
-  [[8, 9, 10], 'running'],
-  [[9, 10], 'running'],
-  [[10], 'running'],
+for (const [defaultsToStopFirst, order] of [
+  [true, 'stop-first'],
+  [false, 'start-first'],
 ] as const)
-  t.test(`after the levels ${levels}, the old task's desired state is ${oldTask}`, async (t) => {
+  t.test(`an update and a drain are ${order}`, async (t) => {
     for (const action of ['update', 'drain']) {
-      const site = startSite(levels);
+      const site = startSite(defaultsToStopFirst);
       site.deploy(specOf('one'));
       t.strictSame(site.desiredStates(), ['running'], 'an unchanged file replaces no task');
       if (action === 'drain') site.drain();
       else site.deploy(specOf('two'));
-      t.has(site.desiredStates(), { 0: oldTask, length: 2 }, action);
+      t.strictSame(site.desiredStates(), ['running', defaultsToStopFirst ? 'ready' : 'running'], action);
     }
   });
 
 t.test('inspect shows the kept order, and an explicit one overrides it', async (t) => {
-  const site = startSite([8, 10]);
+  const site = startSite(true);
   t.equal(site.inspect(), 'stop-first');
   site.deploy(specOf('two', { update: { parallelism: 1, order: 'start-first' } }));
   t.equal(site.inspect(), 'start-first');
-  t.has(site.desiredStates(), { 0: 'running', length: 2 });
+  t.strictSame(site.desiredStates(), ['running', 'running']);
 });
 
-t.test('the leader skips level 9 unless a manager runs 0.6', async (t) => {
-  for (const [level, featureLevel, expected] of [
-    [7, 10, 8],
-    [8, 10, 10],
-    [8, 9, 9],
-    [9, 10, 10],
-  ] as const) {
-    const bench = new Bench();
-    bench.do({ kind: 'cluster_level', level });
-    const node = nodeOf('a', { role: 'manager' });
-    bench.do({
-      kind: 'node_create',
-      node: { ...node, description: { ...node.description, featureLevel } },
-    });
-    t.equal(nextLevel(bench.state), expected);
-  }
-});

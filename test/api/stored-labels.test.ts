@@ -11,7 +11,7 @@ const specOf = (labels: Labels, ofContainer: Labels = {}, isJob = true): Service
   task: { container: { image: 'host', labels: ofContainer } },
 });
 
-t.test('a label of level 7 is refused if it is wrong, unless it is stored already', async (t) => {
+t.test('a label is refused if it is wrong, unless it is stored already', async (t) => {
   for (const [spec, error] of [
     [specOf({ 'shoal.schedule': 'nightly' }), /shoal.schedule=nightly is not valid/],
     [specOf({}, { 'shoal.privileged': 'yes' }), /shoal.privileged=yes is not valid/],
