@@ -110,7 +110,7 @@ export function summarizeRun(outcomes: readonly ScenarioOutcome[], end: RunEnd) 
     .flatMap(({ name, missing }) => (missing === undefined ? [] : name));
   const held = assertions > 0 ? `${countOf(assertions, 'assertion')} held` : 'nothing was asserted';
   const unreached = outcomes.flatMap(({ scenario, requestsTo }) =>
-    requestsTo === 'built-in' || requestsTo === 'none' ? (scenario.load.service ?? []) : [],
+    requestsTo === 'none' ? (scenario.load.service ?? []) : [],
   );
   const caveats = [
     ...Array.from(new Set(unreached), (name) => `NO REQUEST WENT TO service ${name}`),

@@ -51,8 +51,7 @@ export function parseLoad(
   return { url, service, via, method, headers, body, command, rate, timeoutMs };
 }
 
-/** @param needsReads Whether an assertion or a flag asks for reads during the steps. */
-export function parseWrites(keys: NonNullable<ScenarioKeys['writes']>, needsReads: boolean) {
+export function parseWrites(keys: NonNullable<ScenarioKeys['writes']>) {
   const command = parseCommand(keys, 'writes', DEFAULT_TIMEOUT);
   if (!placeholdersIn(command.text).includes('value'))
     throw specError('writes.run', 'must contain {value}, the unique number to store');
@@ -80,9 +79,6 @@ export function parseWrites(keys: NonNullable<ScenarioKeys['writes']>, needsRead
     rejected: keys.rejected === undefined ? undefined : parseRejection(keys.rejected),
     read: read.place === 'host' ? { ...read, place: command.place, target: command.target } : read,
     readRate,
-    readsDuringSteps:
-      readRate > 0 &&
-      (needsReads || keys.read.rate !== undefined || keys.read.settle !== undefined),
     readWithinMs,
     settleMs,
   };

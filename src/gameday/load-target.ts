@@ -2,17 +2,16 @@
 
 import { printable } from '../base/printable.ts';
 import type { ServiceJson } from '../cli/client/docker-json.ts';
-import { specError } from '../cli/error.ts';
+import { specError, usage } from '../cli/error.ts';
+import type { FaultNode } from '../faults/core/selectors.ts';
 import { NODE_VARIABLE } from './load-spec.ts';
 import type { ScenarioOutcome } from './outcome.ts';
-import { assertionsOf, commandsOf, type Scenario } from './scenario.ts';
+import { assertionsOf, type Scenario } from './scenario.ts';
 
 export interface LoadTarget extends Pick<ScenarioOutcome, 'url' | 'requestsTo'> {
   readonly warning?: string;
   /** Nothing depends on the requests, so they are dropped if the service does not answer HTTP. */
   readonly isOptional?: boolean;
-  /** The requests go to Shoal's test service if the port turns out to serve no web page. */
-  readonly mayFallBack?: boolean;
 }
 
 type Ports = NonNullable<ServiceJson['Endpoint']>['Ports'];
@@ -27,19 +26,6 @@ export const urlOfPort = (port: number | undefined) => `http://${NODE_VARIABLE}:
 /** A scenario that names no application of its own is run against Shoal's test service. */
 export const usesBuiltInService = ({ load, compose, writes }: Scenario) =>
   [load.url, load.service, load.command, compose, writes].every((one) => one === undefined);
-
-/** In release 0.6, `service` only named the tasks to watch. A scenario without later keys may still mean that. */
-const mayOnlyWatch = (scenario: Scenario) => {
-  const { method, headers, body } = scenario.load;
-  const isPlainGet = method === 'GET' && body === undefined && Object.keys(headers).length === 0;
-  return isPlainGet && !scenario.compose && commandsOf(scenario).length === 0;
-};
-
-export const fallBackToBuiltIn = (cause: string): LoadTarget => ({
-  requestsTo: 'built-in',
-  url: '',
-  warning: `the requests go to Shoal's test service, because ${cause}: add a 'url' to measure your application`,
-});
 
 /**
  * @param ports The published TCP ports of `load.service`.
@@ -56,7 +42,7 @@ export function chooseLoadTarget(scenario: Scenario, ports: readonly number[]): 
       return { requestsTo: 'url', url };
     const warning = `the requests go to port ${port}, which service ${service} does not publish`;
     if (scenario.compose) throw reject(`${warning}: correct the port, or omit 'service'`);
-    // Released scenarios may watch a service behind a proxy.
+    // The watched service may be behind a proxy.
     return { requestsTo: 'url', url, warning };
   }
   if (service === undefined)
@@ -64,21 +50,47 @@ export function chooseLoadTarget(scenario: Scenario, ports: readonly number[]): 
   const isOptional =
     !scenario.compose &&
     !assertionsOf(scenario).some(({ metric }) => metric.startsWith('requests.'));
-  const mayFallBack = !isOptional && mayOnlyWatch(scenario);
-  if (ports.length === 1)
-    return { requestsTo: 'url', url: urlOfPort(ports[0]), isOptional, mayFallBack };
+  if (ports.length === 1) return { requestsTo: 'url', url: urlOfPort(ports[0]), isOptional };
   const cause = `service ${service} publishes ${ports.length === 0 ? 'no TCP port' : 'several TCP ports'}`;
   if (isOptional)
     return { requestsTo: 'none', url: '', warning: `no requests are sent, because ${cause}` };
-  if (mayFallBack) return fallBackToBuiltIn(cause);
   throw reject(
     `${cause}: add a 'url' such as ${urlOfPort(ports[0] ?? 8080)}, or use a command as load`,
   );
 }
 
+/**
+ * A lab's addresses exist only in its own namespaces. From outside, requests to them would leave by the machine's default
+ * route. A loopback URL can still reach the lab through a forwarded port.
+ *
+ * @param ownAddresses The addresses of this process's network namespace.
+ * @throws CliError CLI_USAGE
+ */
+export function checkReachable(
+  { name }: Scenario,
+  { requestsTo, url }: LoadTarget,
+  nodes: readonly FaultNode[],
+  ownAddresses: readonly string[],
+): void {
+  const labNode = nodes.find(({ isInLab }) => isInLab);
+  if (labNode === undefined || nodes.some(({ address }) => ownAddresses.includes(address))) return;
+  const leavesMachine = requestsTo === 'built-in' || (requestsTo === 'url' && !isLoopbackUrl(url));
+  if (leavesMachine)
+    throw usage(
+      printable(
+        `${name} sends requests to a lab, which this command cannot reach from outside: run it as 'shoal lab exec ${labNode.name} -- shoal gameday …'`,
+      ),
+    );
+}
+
+const parseLoadUrl = (url: string): URL => new URL(url.replaceAll(NODE_VARIABLE, 'node.invalid'));
+
+const isLoopbackUrl = (url: string): boolean =>
+  /^(?:localhost|127(?:\.\d+){3}|\[::1\])$/.test(parseLoadUrl(url).hostname);
+
 /** Returns the port of a URL that addresses the nodes. */
 function nodePortOf(url: string): number | undefined {
-  const { hostname, port, protocol } = new URL(url.replaceAll(NODE_VARIABLE, 'node.invalid'));
+  const { hostname, port, protocol } = parseLoadUrl(url);
   return hostname === 'node.invalid'
     ? Number(port || (protocol === 'https:' ? 443 : 80))
     : undefined;

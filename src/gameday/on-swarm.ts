@@ -1,28 +1,30 @@
 /** Runs scenarios on an existing swarm. */
 
+import { networkInterfaces } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
 import { isOnThisHost } from '../cli/client/address.ts';
 import { AgentClient, isNotFound } from '../cli/client/agent-client.ts';
 import { SwarmApi } from '../cli/client/swarm-api.ts';
 import { removeFaults } from '../faults/cli.ts';
-import { selectFaultNodes } from '../faults/core/selectors.ts';
 import { GAMEDAY_SERVICE } from '../model/fault-names.ts';
-import { chooseLoadTarget, tcpPortsOf } from './load-target.ts';
+import { checkReachable, chooseLoadTarget, tcpPortsOf } from './load-target.ts';
 import type { ScenarioOutcome } from './outcome.ts';
-import { confirmTarget } from './port-probe.ts';
 import { expandRandomSteps } from './random-steps.ts';
-import { requestTargets, sendRequest } from './requests.ts';
-import { messageOf } from './run-state.ts';
 import type { Scenario } from './scenario.ts';
 import { ScenarioRun } from './scenario-run.ts';
 import { GamedayService } from './service.ts';
 import { expandSteps, faultsLengthMs } from './step-spec.ts';
 import { TaskFinder } from './tasks.ts';
-import { faultNodes, SwarmWatch } from './watch.ts';
+import { faultNodes } from './watch.ts';
 
 /** The lease lasts this much longer than the longest fault, during which writes may fail. */
 const LEASE_MARGIN_MS = 60_000;
 const CLEANUP_MS_MAX = 15_000;
+
+const listOwnAddresses = (): string[] =>
+  Object.values(networkInterfaces()).flatMap((entries = []) =>
+    entries.map(({ address }) => address),
+  );
 
 /** Checks the scenarios against the swarm, and changes nothing. @throws CliError */
 export async function planOnSwarm(client: AgentClient, scenarios: readonly Scenario[]) {
@@ -39,6 +41,7 @@ export async function planOnSwarm(client: AgentClient, scenarios: readonly Scena
     const name = scenario.load.service;
     const service = name === undefined ? undefined : await new SwarmApi(client).service(name);
     const target = chooseLoadTarget(scenario, tcpPortsOf(service?.Endpoint?.Ports));
+    checkReachable(scenario, target, nodes, listOwnAddresses());
     runs.push({ scenario, target, serviceIds: service ? [service.ID] : [] });
   }
   return { client, nodes, runs };
@@ -46,25 +49,8 @@ export async function planOnSwarm(client: AgentClient, scenarios: readonly Scena
 
 type Plan = Awaited<ReturnType<typeof planOnSwarm>>;
 
-function confirmTargets({ client, nodes, runs }: Plan, signal: AbortSignal) {
-  const confirm = ({ scenario: { load }, target, serviceIds }: Plan['runs'][number]) => {
-    const watch = new SwarmWatch(client.socketPath, nodes, serviceIds, () => {});
-    const listTargets = () => requestTargets(target.url, selectFaultNodes(load.via, nodes));
-    return confirmTarget(target, {
-      areTasksRunning: async () => (await watch.observe().catch(messageOf)) === undefined,
-      request: () => Promise.all(listTargets().map(({ url }) => sendRequest(url, load))),
-      now: () => performance.now(),
-      sleep: delay,
-      signal,
-    });
-  };
-  return Promise.all(runs.map(async (run) => ({ ...run, target: await confirm(run) })));
-}
-
 /** Skips the remaining scenarios after one that stopped early, because the swarm may not be healthy. */
-export async function runOnSwarm(plan: Plan, signal: AbortSignal) {
-  const { client, nodes } = plan;
-  const runs = await confirmTargets(plan, signal);
+export async function runOnSwarm({ client, nodes, runs }: Plan, signal: AbortSignal) {
   const longestMs = Math.max(
     ...runs.flatMap(({ scenario }) => scenario.steps.map(({ faults }) => faultsLengthMs(faults))),
   );
@@ -79,8 +65,7 @@ export async function runOnSwarm(plan: Plan, signal: AbortSignal) {
   const outcomes: ScenarioOutcome[] = [];
   try {
     for (const { scenario, target, serviceIds: named } of runs) {
-      const serviceIds =
-        target.requestsTo === 'built-in' && named.length === 0 ? [service.id] : named;
+      const serviceIds = target.requestsTo === 'built-in' ? [service.id] : named;
       const context = {
         client,
         service,

@@ -19,7 +19,6 @@ import {
   type Assertion,
   anomalyKindOf,
   evaluateAssertion,
-  needsExposure,
   parseAssertion,
 } from './core/assertions.ts';
 import { type Expectation, expandSafe, SAFE } from './core/safe.ts';
@@ -43,8 +42,6 @@ export interface Overrides {
   readonly short?: boolean;
   readonly url?: string;
   readonly service?: string;
-  /** The file for the exported history. */
-  readonly history?: string;
 }
 
 export const shippedScenarios = () =>
@@ -134,10 +131,7 @@ export function parseScenario(tree: unknown, fileName: string, overrides: Overri
       "a disk fault of tasks needs 'compose', because only a lab's volumes can be made to fail: add 'compose', or remove this fault",
     );
   if (file.compose !== undefined) checkMeasurable(file, overrides, assertionsOf({ steps, expect }));
-  const needsReads =
-    overrides.history !== undefined ||
-    assertionsOf({ steps, expect }).some(({ metric }) => needsExposure(metric));
-  const writes = file.writes && parseWrites(file.writes, needsReads);
+  const writes = file.writes && parseWrites(file.writes);
   checkHistoryAssertions(writes, steps, expect);
   return {
     name: file.name ?? basename(fileName).replace(/\.\w+$/, ''),

@@ -52,7 +52,7 @@ export function evaluateRun({
   const warnings: string[] = [];
   /** When things went wrong, for the choice of log lines. */
   const failedAt: Window[] = [];
-  // Released scenarios measure a step as a whole.
+  // Only an application's results are limited to the time of the faults. Shoal's own cover the whole step.
   const measure = (window: Window, faults: readonly Window[] = []): Measurements => ({
     ...measureUnderFaults(recording, window, testsApplication(scenario) ? faults : []),
     ...(!watchesTasks && { 'tasks.replaced': undefined }),

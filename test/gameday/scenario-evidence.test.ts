@@ -228,35 +228,19 @@ t.test('a total loss is blamed on the read only if that never printed a value', 
   }
 });
 
-t.test('reads run during the steps only if the scenario asks for them', async (t) => {
-  const staleInStep = { steps: [{ wait: '1s', expect: ['reads.stale == 0'] }] };
-  for (const [read, keys, overrides, expected] of [
-    [{ within: '5s' }, { expect: ['writes.failed == 0', 'writes.lost < 3'] }, {}, false],
-    [{ rate: 0 }, { expect: ['writes.duplicated == 0'] }, {}, false],
-    [{ rate: 1 }, {}, {}, true],
-    [{ settle: '1s' }, {}, {}, true],
-    [{}, staleInStep, {}, true],
-    [{}, { expect: 'safe' }, {}, true],
-    [{}, {}, { history: 'history.edn' }, true],
-    ...['reads.dirty', 'replicas.diverged', 'writes.reappeared', 'faults.untested'].map(
-      (metric) => [{}, { expect: [`${metric} == 0`] }, {}, true] as const,
-    ),
-  ] as const) {
-    const writes = { in: 'db', run: '{value}', read: { run: 'list', ...read } };
-    const scenario = parseScenario({ steps: [{ wait: '1s' }], writes, ...keys }, 'x', overrides);
-    t.equal(scenario.writes?.readsDuringSteps, expected, JSON.stringify([read, keys, overrides]));
-  }
-  let controlReads = 0;
-  const { state, reader, finish } = startReader({}, () => '1 2', { readRate: 100 });
-  const control = startReader({ rate: 100 }, () => `${controlReads++}`);
-  const stops = [reader.start(), control.reader.start()];
-  while (controlReads === 0) await delay(5);
+t.test('reads run during the steps, whatever is asserted, unless their rate is 0', async (t) => {
+  let reads = 0;
+  const count = () => `${++reads}`;
+  const atEnd = startReader({ rate: 0 }, () => '1 2');
+  const usual = startReader({}, count);
+  const stops = [atEnd.reader.start(), usual.reader.start()];
+  for (let waitedMs = 0; reads === 0 && waitedMs < 10_000; waitedMs += 5) await delay(5);
   await Promise.all(stops.map((stop) => stop()));
-  await state.sleep(1000);
-  const stepsEndMs = state.now();
-  const { history, audit } = await finish();
+  t.ok(reads > 0, 'with the default rate, and no assertion about reads');
+  await atEnd.state.sleep(1000);
+  const stepsEndMs = atEnd.state.now();
+  const { history } = await atEnd.finish();
   t.notOk(history.some(({ kind, startMs }) => kind === 'read' && startMs < stepsEndMs));
-  t.equal(audit.finalPlaces?.length, 3, 'the final reads still visit every replica');
 });
 
 t.test('a pass of reads.stale alone warns of dirty reads', async (t) => {
@@ -339,7 +323,7 @@ t.test('a checked fault lasts until each replica has been written, and then read
     ['no reads', 'faults.untested', 0, 60_000, 1010],
     ['a blocked replica', 'reads.stale', 3, 60_000, 5010],
     ['the upper bound', 'reads.stale', 2, 500, 500],
-    ['a 0.7 scenario', 'writes.lost', 2, 60_000, 10],
+    ['only lost writes', 'writes.lost', 2, 60_000, 2010],
   ] as const) {
     const { state } = simulate(() => '');
     const scenario = scenarioOf({

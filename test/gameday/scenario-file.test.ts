@@ -6,11 +6,11 @@ import { join } from 'node:path';
 import { text as readAll } from 'node:stream/consumers';
 import t from 'tap';
 import { CliError } from '../../src/cli/error.ts';
+import type { FaultNode } from '../../src/faults/core/selectors.ts';
 import { planCompose } from '../../src/gameday/compose-plan.ts';
 import { summarizeRun } from '../../src/gameday/findings.ts';
 import { runGameday } from '../../src/gameday/gameday.ts';
-import { chooseLoadTarget } from '../../src/gameday/load-target.ts';
-import { confirmTarget } from '../../src/gameday/port-probe.ts';
+import { checkReachable, chooseLoadTarget } from '../../src/gameday/load-target.ts';
 import { sendRequest } from '../../src/gameday/requests.ts';
 import { parseScenario, readScenario } from '../../src/gameday/scenario.ts';
 import { scratch } from '../e2e/support/lab.ts';
@@ -162,7 +162,7 @@ t.test('a compose scenario is not combined with a swarm', async (t) => {
   await t.rejects(runGameday([path, 'leader-lost'], { check: true }), /run it separately/);
 });
 
-t.test('load that names a service goes there, unless it may only watch it', async (t) => {
+t.test('load that names a service goes there, and never to the built-in one', async (t) => {
   const target = (text: string, ...ports: number[]) => chooseLoadTarget(read(text), ports);
   const named = 'load: { service: web }';
   const asserted = `${named}\nexpect: [requests.success > 9%]`;
@@ -173,55 +173,48 @@ t.test('load that names a service goes there, unless it may only watch it', asyn
     requestsTo: 'url',
     url: 'http://{node}:81/',
     isOptional: false,
-    mayFallBack: true,
   });
-  t.match(target(asserted), { requestsTo: 'built-in', warning: /no TCP port: add a 'url'/ });
-  t.match(target(asserted, 80, 81), { requestsTo: 'built-in', warning: /several TCP ports/ });
-  for (const newer of [`${asserted}\ncompose: c`, asserted.replace('web', 'web, body: a')]) {
-    t.throws(() => target(newer), /no TCP port: add a 'url'/);
-    t.throws(() => target(newer, 80, 81), /several TCP ports/);
-    t.notOk(target(newer, 80).mayFallBack);
+  for (const text of [
+    asserted,
+    `${asserted}\ncompose: c`,
+    asserted.replace('web', 'web, body: a'),
+  ]) {
+    t.throws(() => target(text), /no TCP port: add a 'url'/);
+    t.throws(() => target(text, 80, 81), /several TCP ports/);
   }
   t.match(target(named), { requestsTo: /^none$/, warning: /no requests are sent/ });
   t.equal(target(withUrl, 80, 443).warning, undefined);
   t.match(target(withUrl, 80).warning, /port 443/);
 });
 
-t.test('only a running service without a web page is replaced by the built-in one', async (t) => {
-  const confirm = async (respond: (ms: number) => (string | undefined)[], runningAtMs = 0) => {
-    let nowMs = 0;
-    const target = await confirmTarget(
-      { requestsTo: 'url', url: 'u', mayFallBack: true },
-      {
-        areTasksRunning: async () => nowMs >= runningAtMs,
-        request: async () => respond(nowMs),
-        now: () => nowMs,
-        sleep: async (ms) => {
-          nowMs += ms;
-        },
-        signal: new AbortController().signal,
-      },
-    );
-    return target.requestsTo;
-  };
-  for (const error of ['ECONNRESET', 'HPE_INVALID_CONSTANT', 'timeout', 'HTTP 404'])
-    t.equal(await confirm(() => [error]), 'built-in', error);
-  t.equal(await confirm(() => ['HTTP 503']), 'url', 'a broken site');
-  t.equal(await confirm(() => ['timeout', undefined]), 'url', 'one broken node');
-  t.equal(
-    await confirm((ms) => [ms < 65_000 ? 'ECONNRESET' : undefined], 60_000),
-    'url',
-    'a slow start',
-  );
-  t.equal(await confirm(() => ['ECONNRESET'], Infinity), 'url', 'tasks that never run');
+t.test('requests to a lab are refused from outside it', async (t) => {
+  const nodeOf = (name: string, address: string): FaultNode => ({
+    ...{ id: name, name, address, role: 'follower' },
+    ...{ isReady: true, isSelf: name === 'node1', labels: {} },
+  });
+  const swarm = [nodeOf('node1', '10.213.0.11'), nodeOf('node2', '10.213.0.12')];
+  const lab = swarm.map((node) => (node.isSelf ? { ...node, isInLab: true as const } : node));
+  const check = (text: string, nodes: readonly FaultNode[], own: string) => () =>
+    checkReachable(read(text), chooseLoadTarget(read(text), [80]), nodes, ['127.0.0.1', own]);
+  const urlOf = (host: string) => `load: { url: "http://${host}:80/" }`;
+  const hosts = ['{node}', '10.213.0.100', '127.0.0.1.example'];
+  for (const text of ['', 'load: { service: web }', ...hosts.map(urlOf)]) {
+    t.throws(check(text, lab, '192.0.2.1'), /'shoal lab exec node1 -- shoal gameday/, text);
+    t.doesNotThrow(check(text, lab, '10.213.0.12'), 'on any node of the lab');
+    t.doesNotThrow(check(text, swarm, '192.0.2.1'), 'a real swarm with the same addresses');
+  }
+  for (const text of [
+    'load: { in: db, run: ping }',
+    ...['127.0.0.1', 'localhost', '[::1]'].map(urlOf),
+  ])
+    t.doesNotThrow(check(text, lab, '192.0.2.1'), text);
 });
 
 t.test('the verdict says that no request went to the named service', async (t) => {
   const scenario = read('load: { service: web }');
-  const summarize = (requestsTo: 'url' | 'built-in' | 'none') =>
+  const summarize = (requestsTo: 'url' | 'none') =>
     summarizeRun([outcomeOf({ scenario, requestsTo })], {}).text;
-  for (const to of ['built-in', 'none'] as const)
-    t.match(summarize(to), /^PASSED.*, but NO REQUEST WENT TO service web/);
+  t.match(summarize('none'), /^PASSED.*, but NO REQUEST WENT TO service web/);
   t.notMatch(summarize('url'), /NO REQUEST/);
 });
 

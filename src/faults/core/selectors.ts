@@ -9,6 +9,8 @@ export interface FaultNode {
   readonly isReady: boolean;
   /** The node whose agent was asked. */
   readonly isSelf: boolean;
+  /** Set on that node if `shoal lab` has started its agent. */
+  readonly isInLab?: true;
   readonly labels: Readonly<Record<string, string>>;
 }
 

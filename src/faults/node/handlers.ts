@@ -8,6 +8,7 @@ import {
   requireManager,
   type SwarmNodes,
 } from '../../api/index.ts';
+import { isLabNode } from '../../base/lab-node.ts';
 import type { FaultNode } from '../core/selectors.ts';
 import { addRequestSchema, controlSchema, FAULTS_MAX, partSchema } from '../wire/messages.ts';
 import { invalidFault } from '../wire/syntax.ts';
@@ -42,6 +43,7 @@ export function openHandlers(options: HandlerOptions): Handlers {
         role: manager === undefined ? 'worker' : manager.leader ? 'leader' : 'follower',
         isReady: state === 'ready' && manager?.reachability !== 'unreachable',
         isSelf: id === active().identity.nodeId,
+        ...(id === active().identity.nodeId && isLabNode(process.env) && { isInLab: true }),
         labels: { ...description.engineLabels, ...spec.labels },
       }));
   return {

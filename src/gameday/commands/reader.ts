@@ -17,7 +17,6 @@ interface ReaderOptions {
   readonly read: UserCommand;
   /** Per second and replica; 0 for a single read at the end. */
   readonly readRate: number;
-  readonly readsDuringSteps: boolean;
   readonly variables: SuppliedVariables;
   readonly ledger: WriteLedger;
   /** Returns the services that form one cluster with a task. */
@@ -112,7 +111,7 @@ export class Reader {
 
   /** Reads in the background. @returns A function that cancels the running reads, and waits for them. */
   start(): () => Promise<unknown> {
-    if (!this.#isRepeatable || !this.#options.readsDuringSteps) return async () => {};
+    if (!this.#isRepeatable) return async () => {};
     const { state } = this.#context;
     const { readRate, ledger, variables, read } = this.#options;
     const stopping = new AbortController();

@@ -4,17 +4,13 @@
  * A check may pass immediately, for example if no failover is needed. Even after a slow failover, an isolated replica
  * can be stale only once the others have accepted a write. So every replica gets one more write, and then one more read.
  */
-import { needsExposure } from '../core/assertions.ts';
 import type { WriteLedger } from '../core/write-ledger.ts';
 import type { RunState } from '../run-state.ts';
-import { assertionsOf, type Scenario } from '../scenario.ts';
+import type { Scenario } from '../scenario.ts';
 
 /** An operation that is overdue by this much is taken to be blocked by the fault. */
 const BLOCKED_MS = 3_000;
 const POLL_MS = 200;
-
-const needsRounds = (scenario: Scenario) =>
-  assertionsOf(scenario).some(({ metric }) => needsExposure(metric));
 
 /** @param replicas The number of places in which each kind of operation runs. */
 export async function awaitRounds(
@@ -25,7 +21,7 @@ export async function awaitRounds(
   faultEndMs: number,
 ): Promise<void> {
   const { writes } = scenario;
-  if (writes === undefined || !needsRounds(scenario)) return;
+  if (writes === undefined) return;
   const roundMs = { write: (1000 * replicas.write) / writes.rate, read: 1000 / writes.readRate };
   for (const kind of ['write', 'read'] as const) {
     const fromMs = state.now();

@@ -115,14 +115,6 @@ export function anomalyKindOf(metric: string): Anomaly['kind'] | undefined {
   );
 }
 
-/**
- * Whether a metric asks for reads during the steps, and for faults that last until each replica has been used. Either
- * could fail a scenario of 0.7, which has none of these metrics: a read may hold a lock, and a longer fault is a longer
- * outage.
- */
-export const needsExposure = (metric: string): boolean =>
-  metric === 'faults.untested' || (anomalyKindOf(metric) ?? 'lost') !== 'lost';
-
 /** Returns nothing unless there were reads that could have shown such an anomaly. */
 function listAnomalies({ audit, history, steps }: Recording, wanted: Anomaly['kind']) {
   const needsEarlyRead = wanted === 'stale' || wanted === 'reappeared' || wanted === 'dirty';
