@@ -59,6 +59,7 @@ export const STRUCTURAL_CHECKS = [
   'test/scripts/suites.test.ts',
   'test/scripts/tools.test.ts',
   'test/sentences.test.ts',
+  'test/terminal-checks.test.ts',
   'test/tidy.test.ts',
 ];
 

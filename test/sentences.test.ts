@@ -1,6 +1,6 @@
 /**
- * Facts travel as codes and fields, so that a better wording changes no behaviour. Only two modules may read Shoal's own
- * sentences: one for what the store holds as text, and one for what older nodes send.
+ * Facts travel as codes and fields, so that a better wording changes no behaviour. Only a few modules may read Shoal's own
+ * sentences, where the store, a report or Docker's API has nothing but text.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { relative } from 'node:path';
@@ -8,7 +8,12 @@ import { tokenizer } from 'acorn';
 import { buildSync } from 'esbuild';
 import t from 'tap';
 
-const READERS = ['model/task-reasons.ts', 'model/older-texts.ts'];
+const READERS = [
+  'model/task-reasons.ts',
+  'model/older-texts.ts',
+  'model/own-texts.ts',
+  'cli/client/docker-refusal.ts',
+];
 
 /** These files match the words of another program, which Shoal happens to write too. */
 const FOREIGN: Readonly<Record<string, readonly string[]>> = {

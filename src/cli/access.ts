@@ -45,11 +45,9 @@ const describeHolder = ({ name, role, stack = [], grant = [] }: IssueFlags) => (
 async function issueCertificate(flags: IssueFlags & { out: string; days: string }): Promise<void> {
   const days = parseDaysFlag(flags.days);
   const isAdmin = flags.role === 'admin' && !flags.stack && !flags.grant;
-  // Older agents have only the first route, on which they would ignore the role.
-  const path = isAdmin ? '/shoal/v1/client-certificate' : '/shoal/v1/credentials';
   const body = { ...describeHolder(flags), kind: 'certificate', days };
-  const issued = await createAgentClient(flags).call('POST', path, body);
-  const { id, caPem = '', certPem = '', keyPem = '' } = issued;
+  const issued = await createAgentClient(flags).call('POST', '/shoal/v1/credentials', body);
+  const { id = '', caPem = '', certPem = '', keyPem = '' } = issued;
   const folder = resolve(flags.out);
   mkdirSync(folder, { recursive: true, mode: 0o700 });
   writeFileSync(join(folder, 'ca.pem'), caPem);
@@ -60,7 +58,7 @@ async function issueCertificate(flags: IssueFlags & { out: string; days: string 
   export DOCKER_HOST=tcp://MANAGER:2376 DOCKER_TLS_VERIFY=1 DOCKER_CERT_PATH=${quoteWords([folder])}
 
 Keep key.pem secret: it grants ${isAdmin ? 'root access to' : `the role ${flags.role} on`} every manager that runs with --tls-address.
-${id ? `To revoke it: shoal access revoke ${shortId(id)}` : 'Only a rotation of the CA revokes it, because some managers run an older release.'}`);
+To revoke it: shoal access revoke ${shortId(id)}`);
 }
 
 function readPublicKeys(file: string): SshPublicKey[] {

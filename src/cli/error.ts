@@ -11,6 +11,8 @@ export type CliErrorDetail =
   | { readonly code: 'CLI_SSH'; readonly failure: SshFailure }
   /** The agent rejected the request; `refusal` is its error code, if any. */
   | { readonly code: 'CLI_REFUSED'; readonly status: number; readonly refusal: string | undefined }
+  /** The agent's release is too old for this command. */
+  | { readonly code: 'CLI_OUTDATED' }
   /** `shoal run` failed before the command could start. */
   | { readonly code: 'CLI_RUN_FAILED' }
   /** The service exists, but the task that the command needs does not run. */

@@ -3,7 +3,7 @@ import type { Command } from 'commander';
 import { parseDurationMs } from '../base/duration.ts';
 import { splitPair } from '../base/split-pair.ts';
 import { chooseAddress } from './client/address.ts';
-import { AgentClient } from './client/agent-client.ts';
+import { type AgentClient, CommandClient } from './client/agent-client.ts';
 import { usage } from './error.ts';
 
 export const REGISTRY_AUTH_FLAG = [
@@ -21,7 +21,7 @@ export function createAgentClient(
   flags: { readonly socket?: string | undefined },
   timeoutMs?: number,
 ): AgentClient {
-  return new AgentClient(chooseAddress(flags.socket, process.env), timeoutMs);
+  return new CommandClient(chooseAddress(flags.socket, process.env), timeoutMs);
 }
 
 /** commander's parser of repeatable options. */

@@ -14,15 +14,15 @@ interface FlowsFlags extends SwarmFlowsFlags, SocketFlags<'open' | 'swarm'> {
   readonly limit: string;
 }
 
-/** Returns the open flows as a table, followed by the number of flows not shown. Programs expect the ids of tasks. */
-export function formatFlows({ total, flows }: FlowsAnswer, namesTasks: boolean): string {
+/** Returns the open flows as a table, followed by the number of flows not shown. */
+function formatFlows({ total, flows }: FlowsAnswer): string {
   const table = formatTable(
     ['CLIENT', 'PORT', 'SERVICE', 'TASK', 'BACKEND', 'AGE', 'UP', 'DOWN'],
     flows.map((flow) => [
       formatHostPort({ address: flow.client, port: flow.clientPort }),
       flow.port,
       flow.serviceName,
-      (namesTasks && flow.taskName) || (flow.taskId?.slice(0, 12) ?? '-'),
+      flow.taskName || (flow.taskId?.slice(0, 12) ?? '-'),
       flow.backend ?? '-',
       formatAge(flow.ageMs),
       formatBytes(flow.bytesUp),
@@ -46,7 +46,7 @@ async function checkPublished(client: AgentClient, service: string): Promise<voi
   );
 }
 
-/** Each of these flags selects the flows of the swarm. */
+/** These flags apply only to the flows of the swarm. */
 const SWARM_FLAGS = ['swarm', 'since', 'follow', 'stack', 'network', 'verdict'] as const;
 
 async function flows(flags: FlowsFlags): Promise<void> {
@@ -56,21 +56,14 @@ async function flows(flags: FlowsFlags): Promise<void> {
     throw usage(
       `--${selecting} applies to swarm-wide flows, but --open shows only this node's: omit one`,
     );
-  // Programs that were written for 0.2 or earlier read the open flows.
-  const isProgram = flags.json || !process.stdout.isTTY;
-  if (selecting || !(flags.open || isProgram))
-    return showSwarmFlows(createAgentClient(flags), flags);
-  if (!flags.open && process.stderr.isTTY)
-    console.error(
-      "These are this node's open flows (--open). Add --swarm to see who talks to whom.",
-    );
+  if (!flags.open) return showSwarmFlows(createAgentClient(flags), flags);
   const query = new URLSearchParams({ limit: flags.limit });
   if (flags.service !== undefined) query.set('service', flags.service);
   const client = createAgentClient(flags);
   const answer = await client.call('GET', `/shoal/v1/flows?${query}`);
   if (flags.json) return printJson(answer);
   if (answer.total === 0 && flags.service) await checkPublished(client, flags.service);
-  console.log(formatFlows(answer, process.stdout.isTTY === true));
+  console.log(formatFlows(answer));
 }
 
 export function addFlowsCommand(program: ShoalCommand): void {
@@ -79,11 +72,8 @@ export function addFlowsCommand(program: ShoalCommand): void {
     .description(
       'Show the traffic between services in the last hour, or the clients of published ports',
     )
-    .option('--swarm', 'show the flows between services on all nodes; the default on a terminal')
-    .option(
-      '--open',
-      "show the open flows of this node's published ports; the default for a pipe and --json",
-    )
+    .option('--swarm', 'show the flows between services on all nodes (the default)')
+    .option('--open', "show the open flows of this node's published ports")
     .option('-f, --follow', 'print new flows every second')
     .option('--since <duration>', 'show only flows from this recent period, up to 1h (default: 1h)')
     .option('--service <ref>', 'show only flows from or to this service (id or name)')
@@ -98,7 +88,7 @@ export function addFlowsCommand(program: ShoalCommand): void {
     .examples(
       'shoal flows',
       'shoal flows --follow --verdict denied,audited',
-      'shoal flows --swarm --service shop_db --json',
+      'shoal flows --service shop_db --json',
       'shoal flows --open --service web --limit 20',
     )
     .agentAction(flows);

@@ -6,15 +6,11 @@ import type { AgentClient } from './client/agent-client.ts';
 import type { ShoalCommand } from './command-tree.ts';
 import { addOptions, checkLimit, createAgentClient, type FlagValues } from './flags.ts';
 import { formatTable, printJson } from './output.ts';
-import { describeTerminal, paint } from './terminal/lines.ts';
 
 const HISTORY_FLAGS = [
   ['--limit <n>', 'maximum number of changes, up to 10000', '100'],
   ['--object <ref>', 'show only this kind of object, id, name, caller or role'],
-  [
-    '--all',
-    "also show attachments, ids, the store's commands and full errors (the default when piped)",
-  ],
+  ['--all', "also show attachments, ids, the store's commands and full errors"],
   ['--json', 'print all details as JSON'],
 ] as const;
 type HistoryFlags = FlagValues<typeof HISTORY_FLAGS>;
@@ -157,9 +153,7 @@ async function warnOfUnknown(client: AgentClient, object: string): Promise<void>
 
 async function history(flags: HistoryFlags): Promise<void> {
   checkLimit(flags.limit);
-  const { object, json } = flags;
-  // Programs that read a pipe rely on the columns of the whole table.
-  const all = flags.all || !process.stdout.isTTY;
+  const { object, json, all } = flags;
   const client = createAgentClient(flags);
   const items = await readHistory(client, json || all ? flags : { ...flags, limit: LIMIT_MAX });
   if (json) return printJson(items);
@@ -168,9 +162,7 @@ async function history(flags: HistoryFlags): Promise<void> {
   if (all) return console.log(formatHistory(items));
   const showsAttachments =
     Boolean(object) && items.every((item) => item.objectKind === 'attachment');
-  const text = summarizeHistory(items, Number(flags.limit), showsAttachments);
-  const terminal = describeTerminal(process.stdout, process.env);
-  for (const line of text.split('\n')) console.log(paint([line], terminal));
+  console.log(summarizeHistory(items, Number(flags.limit), showsAttachments));
 }
 
 export function addHistoryCommand(program: ShoalCommand): void {

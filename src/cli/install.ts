@@ -6,7 +6,7 @@ import { attempt } from '../base/attempt.ts';
 import { errorMessage } from '../base/error.ts';
 import { packageRoot } from '../base/io/package-root.ts';
 import { SERVICE_RUN_DIR } from '../base/io/run-directory.ts';
-import { findInstallMark } from '../model/older-texts.ts';
+import { findInstallMark } from '../model/own-texts.ts';
 import type { ShoalCommand } from './command-tree.ts';
 import { installCompletion, uninstallCompletion } from './completion/scripts.ts';
 import { toolFailed } from './error.ts';

@@ -145,7 +145,7 @@ async function connect(network: string, container: string, flags: ConnectFlags):
   if (!/^-?\d{1,9}$/.test(flags.gwPriority ?? '0'))
     throw usage(`--gw-priority must be a whole number, not '${flags.gwPriority}'`);
   const priority = Number(flags.gwPriority ?? 0);
-  // With this version, an older agent or engine refuses the priority instead of ignoring it.
+  // With this version, an engine that lacks priorities refuses the request instead of ignoring the field.
   const version = priority === 0 ? '' : '/v1.48';
   await createAgentClient(flags).call('POST', `${version}${pathOf(network)}/connect`, {
     Container: container,

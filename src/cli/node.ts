@@ -1,5 +1,8 @@
 import { compareNames } from '../base/compare-names.ts';
+import { printable } from '../base/printable.ts';
 import { addExposureCommand, formatExposure, readExposure } from '../features/exposure/cli.ts';
+import { describeOutdatedNode } from '../model/outdated-node.ts';
+import { isOutdatedVersion } from '../previous/oldest-served.ts';
 import { addSetupCommands } from '../setup/command.ts';
 import { parseAgentAddress } from './client/address.ts';
 import type { AgentClient } from './client/agent-client.ts';
@@ -31,6 +34,8 @@ import { viewNodes } from './format/views.ts';
 const TWO_MANAGERS =
   "warning: two managers tolerate no failure, because every change needs both: add a third with 'shoal node promote', or keep only one";
 
+const OUTDATED_LISTED_MAX = 5;
+
 interface NodeFlags extends SocketFlags<'force', 'availability' | 'role'> {
   readonly labelAdd?: readonly string[];
   readonly labelRm?: readonly string[];
@@ -52,6 +57,20 @@ async function list(flags: ListFlags): Promise<void> {
     compareNames(a.Description.Hostname ?? '', b.Description.Hostname ?? ''),
   );
   printList(client, viewNodes(sorted, info, flags.format), sorted, flags);
+  if (!flags.json && !flags.quiet && !flags.format) warnOfOutdated(sorted);
+}
+
+/** The table lists such a node as down. This goes to standard error, so that the table keeps Docker's columns. */
+function warnOfOutdated(nodes: readonly NodeJson[]): void {
+  const outdated = nodes.flatMap(({ ID, Description: { Hostname = ID, Engine } }) => {
+    const version = Engine?.EngineVersion ?? '';
+    return isOutdatedVersion(version) ? describeOutdatedNode(Hostname, Hostname, version) : [];
+  });
+  for (const { text, remedy } of outdated.slice(0, OUTDATED_LISTED_MAX))
+    console.error(printable(`warning: ${text}: ${remedy}`));
+  const more = outdated.length - OUTDATED_LISTED_MAX;
+  if (more > 0)
+    console.error(`warning: the same applies to ${more} more: 'shoal node upgrade' upgrades all`);
 }
 
 async function ps(refs: readonly string[], flags: ListFlags): Promise<void> {
@@ -110,7 +129,7 @@ async function listManagers(client: AgentClient): Promise<Set<string> | undefine
 }
 
 async function hasSshKeys(client: AgentClient): Promise<boolean> {
-  // Older managers lack the route.
+  // The answer only serves a warning, so a failure does not prevent the change.
   const credentials = await client.call('GET', '/shoal/v1/credentials').catch(ignoreCliError);
   return Array.isArray(credentials) && credentials.some(({ kind }) => kind === 'ssh');
 }
@@ -143,7 +162,7 @@ async function remove(refs: readonly string[], flags: NodeFlags): Promise<void> 
   const client = createAgentClient(flags);
   await forEachArgument(refs, async (ref) => {
     const { ID } = await nodeOf(client, ref);
-    // Read first, because a swarm below feature level 11 forgets a removed node. Older managers lack the route.
+    // Best effort: the report must not prevent the removal.
     const reports = await readExposure(client, ID).catch(ignoreCliError);
     await client.call('DELETE', `/nodes/${ID}?force=${flags.force ? 1 : 0}`);
     console.log(ref);

@@ -1,5 +1,6 @@
 import { printable, printableJson } from '../base/printable.ts';
-import { fitTable, isWithin, measureTerminal } from './terminal/table.ts';
+import { measureTerminal } from './terminal/streams.ts';
+import { fitTable, isWithin } from './terminal/table.ts';
 
 /**
  * A table in docker's format: columns padded to their widest cell. One that is too wide is rearranged.

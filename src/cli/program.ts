@@ -3,7 +3,7 @@ import { AssertionFailed } from '../base/assert.ts';
 import { AgentError } from '../base/error.ts';
 import { BUILD_INFO } from '../base/io/build-info.ts';
 import { printable } from '../base/printable.ts';
-import { SUPPORTED_LEVEL } from '../model/feature-level.ts';
+import { PROTOCOL_VERSION } from '../model/protocol-version.ts';
 import { ShoalCommand } from './command-tree.ts';
 import { EXIT_BUG, EXIT_FAILURE, EXIT_OK, exitCodeOf, explainSystemError, usage } from './error.ts';
 import { arrangeHelp, expandHelp, SUMMARY } from './help.ts';
@@ -125,5 +125,5 @@ export async function buildProgram(
 function versionText(): string {
   const { version, commit } = BUILD_INFO;
   const platform = `node ${process.versions.node}, ${process.platform} ${process.arch}`;
-  return `shoal ${version} (${platform}, commit ${commit || 'unknown'}, feature level ${SUPPORTED_LEVEL})`;
+  return `shoal ${version} (${platform}, commit ${commit || 'unknown'}, feature level ${PROTOCOL_VERSION})`;
 }

@@ -13,7 +13,7 @@ import { Readable, Writable } from 'node:stream';
 import { errorCode } from '../base/error.ts';
 import { printableLines } from '../base/printable.ts';
 import type { describeSnapshot } from '../control/index.ts';
-import { ROTATION_ADVICE, SNAPSHOT_FILE_BYTES_MAX } from '../model/snapshot-file.ts';
+import { SNAPSHOT_FILE_BYTES_MAX } from '../model/snapshot-file.ts';
 import { isOnThisHost } from './client/address.ts';
 import type { AgentClient } from './client/agent-client.ts';
 import type { ShoalCommand } from './command-tree.ts';
@@ -110,7 +110,7 @@ async function openSnapshot(
   throw specError(inputName(file), "is empty: give the output of 'shoal snapshot save'");
 }
 
-/** An agent on this host reads a regular file itself, because agents before 0.5 accept no upload. */
+/** An agent on this host reads a regular file itself, which saves a copy. */
 async function send(client: AgentClient, verb: 'inspect' | 'restore', source: SnapshotSource) {
   const route = `/shoal/v1/snapshot/${verb}`;
   const isPath = typeof source === 'string';
@@ -193,11 +193,9 @@ async function restore(file: string, flags: SnapshotFlags): Promise<void> {
   if (flags.force !== true) throw usage('nothing changed: use --force to restore the snapshot');
   const done = (await send(client, 'restore', source)) as {
     readonly nodeId?: string;
-    readonly notes?: readonly string[];
+    readonly notes: readonly string[];
   };
-  // An agent before 0.8 sends no notes, and keeps only its credentials revoked.
-  for (const note of done.notes ?? [ROTATION_ADVICE])
-    console.error(`note: ${printableLines(note)}`);
+  for (const note of done.notes) console.error(`note: ${printableLines(note)}`);
   if (flags.json) printJson(done);
   else
     console.log(

@@ -93,14 +93,7 @@ async function list(flags: Flags & { readonly all?: boolean }): Promise<void> {
     describeAffected(fault),
     describePaths(fault),
   ]);
-  // Scripts rely on the released columns in a pipe.
-  const columns = flags.all || process.stdout.isTTY ? header.length : header.indexOf('AFFECTED');
-  console.log(
-    formatTable(
-      header.slice(0, columns),
-      rows.map((row) => row.slice(0, columns)),
-    ),
-  );
+  console.log(formatTable(header, rows));
   warnIfIdle(listed.faults);
   if (listed.unreachable.length > 0) console.error(`shoal: ${noAnswerFrom(listed)}`);
 }

@@ -56,7 +56,7 @@ export function addGamedayCommand(program: ShoalCommand): void {
       "watch this service's tasks, and without --url request its published port",
     )
     .option('--short', 'shorten each fault to 2s')
-    .option('--details', 'on a terminal, print all tables instead of the summary')
+    .option('--details', 'print all tables instead of the summary')
     .option('--html <file>', "write a report with plots to a file, or '-' for standard output")
     .option('--markdown <file>', "write a report in Markdown to a file, or '-' for standard output")
     .option('--junit <file>', "write JUnit XML to a file, or '-' for standard output")

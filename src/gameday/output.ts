@@ -5,8 +5,12 @@ import { printable } from '../base/printable.ts';
 import type { SocketFlags } from '../cli/flags.ts';
 import { formatTable, printJson } from '../cli/output.ts';
 import { printBeside, writeTextOutput } from '../cli/output-file.ts';
-import { describeTerminal } from '../cli/terminal/lines.ts';
-import { measureTerminal } from '../cli/terminal/table.ts';
+import {
+  describeTerminal,
+  measureTerminal,
+  sizeOf,
+  textColumnsOf,
+} from '../cli/terminal/streams.ts';
 import type { FaultNode } from '../faults/core/selectors.ts';
 import { pageHtml } from '../health/page/index.ts';
 import { countOf } from './anomalies.ts';
@@ -39,7 +43,7 @@ export function markUnfinished(startedAt: string, { junit }: OutputFlags): void 
   writeTextOutput(junit, reportJunit([], startedAt, { abortedBy: 'the run did not finish' }));
 }
 
-/** Prints the result and writes the report files. Standard output that is no terminal gets only the table of assertions, or the JSON. */
+/** Prints the result and writes the report files. */
 export async function writeReports(
   outcomes: readonly ScenarioOutcome[],
   nodes: readonly FaultNode[],
@@ -48,15 +52,14 @@ export async function writeReports(
   end: RunEnd = {},
 ): Promise<void> {
   const named = outcomes.map((outcome) => withReplicaNames(outcome, nodes));
-  const isBrief = process.stdout.isTTY && process.stderr.isTTY && !flags.details && !flags.json;
-  if (isBrief) printScreen(named, nodes, end);
+  if (!flags.details && !flags.json) printScreen(named, nodes, end, flags);
   else {
     const { passed, text } = summarizeRun(named, end);
     console.error(`\n${printable(text)}\n`);
     for (const outcome of named) printOverview(outcome, nodes, named.length > 1);
     if (flags.json)
       printJson({ startedAt, version: FULL_VERSION, passed, scenarios: outcomes.map(reportJson) });
-    else printVerdicts(process.stdout.isTTY ? named : outcomes, flags);
+    else printVerdicts(named, flags);
     for (const outcome of named) printEvidence(outcome, named.length > 1);
     printFailures(named, end);
   }
@@ -73,6 +76,13 @@ export async function writeReports(
   else await writeFile(flags.history, lines);
 }
 
+const filesOf = ({ html, markdown, junit, history }: OutputFlags) => [
+  html,
+  markdown,
+  junit,
+  history,
+];
+
 function printVerdicts(outcomes: readonly ScenarioOutcome[], flags: OutputFlags): void {
   const rows = outcomes.flatMap(({ scenario, verdicts }) =>
     verdicts.map(({ assertion, measured, passed }) => [
@@ -84,7 +94,7 @@ function printVerdicts(outcomes: readonly ScenarioOutcome[], flags: OutputFlags)
   );
   if (rows.length === 0) return;
   const table = formatTable(['SCENARIO', 'ASSERTION', 'MEASURED', 'RESULT'], rows);
-  printBeside([flags.html, flags.markdown, flags.junit, flags.history], table);
+  printBeside(filesOf(flags), table);
 }
 
 /** Replays come first, so that the verdict stays on the screen. */
@@ -92,14 +102,15 @@ function printScreen(
   outcomes: readonly ScenarioOutcome[],
   nodes: readonly FaultNode[],
   end: RunEnd,
+  flags: OutputFlags,
 ): void {
   const { env } = process;
-  const screen = formatScreen(outcomes, nodes, end, describeTerminal(process.stderr, env)).join(
-    '\n',
-  );
+  const files = filesOf(flags);
+  const terminal = describeTerminal(files.includes('-') ? process.stderr : process.stdout);
+  const screen = formatScreen(outcomes, nodes, end, terminal).join('\n');
   const isUtf8 = /utf-?8/i.test(env['LC_ALL'] || env['LC_CTYPE'] || env['LANG'] || '');
-  for (const replay of outcomes.flatMap(describeReplay)) console.error(`\n${replay}`);
-  console.error(`\n${isUtf8 ? screen : screen.replaceAll('…', '~')}`);
+  for (const replay of outcomes.flatMap(describeReplay)) printBeside(files, `\n${replay}`);
+  printBeside(files, `\n${isUtf8 ? screen : screen.replaceAll('…', '~')}`);
 }
 
 const headingOf = ({ scenario }: ScenarioOutcome, needsName: boolean) =>
@@ -110,7 +121,7 @@ function printOverview(
   nodes: readonly FaultNode[],
   needsName: boolean,
 ): void {
-  const { columns } = describeTerminal(process.stderr, process.env);
+  const columns = textColumnsOf(sizeOf(process.stderr));
   const paragraphs = describeOverview(outcome, nodes, columns);
   if (paragraphs.length > 0)
     console.error(`${headingOf(outcome, needsName)}${paragraphs.join('\n\n')}\n`);

@@ -1,6 +1,7 @@
-/** A run's result on one screen of a terminal: the verdict, the lanes, and as much of the evidence as fits. */
+/** A run's result in summary: the verdict, the lanes, and as much of the evidence as fits on one screen. A pipe gets all of it. */
 import { sumOf } from '../base/collections.ts';
-import { type Color, type Line, paint, type Terminal, toned, wrap } from '../cli/terminal/lines.ts';
+import { type Color, type Line, paint, toned, wrap } from '../cli/terminal/lines.ts';
+import { type Terminal, textColumnsOf } from '../cli/terminal/streams.ts';
 import type { FaultNode } from '../faults/core/selectors.ts';
 import type { Lanes } from '../health/page/index.ts';
 import { countOf } from './anomalies.ts';
@@ -159,7 +160,7 @@ export function formatScreen(
     ...paragraph(text, columns, passed ? 'good' : 'bad', VERDICT_LINES_MAX),
     ...(description ? paragraph(description, columns, undefined, 2) : []),
     [],
-    ...(chart ? [[`${chart.title}:`], ...drawLanes(chart, columns)] : []),
+    ...(chart ? [[`${chart.title}:`], ...drawLanes(chart, textColumnsOf(terminal))] : []),
   ];
   const entries = [
     ...(chart ? listFaults(chart, columns) : []),

@@ -6,7 +6,7 @@ import { attempt } from '../base/attempt.ts';
 import { MEMORY_ENVIRONMENT, MEMORY_FLAGS } from '../base/io/memory-settings.ts';
 import { builtProgram } from '../base/io/package-root.ts';
 import { commandLineOf } from '../base/io/processes.ts';
-import { findRunDir, LAB_RUN_ROOT } from '../base/io/run-directory.ts';
+import { findRunDir, LAB_RUN_ROOT, labRunDir } from '../base/io/run-directory.ts';
 import { silentLogger } from '../base/logger.ts';
 import { AgentClient } from '../cli/client/agent-client.ts';
 import { CliError, ignoreCliError, toolFailed } from '../cli/error.ts';
@@ -87,7 +87,7 @@ export function startAgent(
   const socketDir = dirname(node.socket);
   if (dirname(socketDir) === LAB_RUN_ROOT) createRunDir(socketDir);
   else if (socketDir !== node.dataDir) createSocketDir(socketDir);
-  if (node.runDir !== undefined) createRunDir(node.runDir);
+  createRunDir(labRunDir(node.dataDir));
   const command = options.command ?? [process.execPath, ...MEMORY_FLAGS, builtMain()];
   const commandLine = [
     'nsenter',
@@ -99,8 +99,8 @@ export function startAgent(
     ...['--socket', node.socket, '--hostname', node.name, '--log-file', node.logFile],
     ...['--log-level', options.logLevel ?? 'info', '--data-path-driver', options.driver ?? 'auto'],
     ...['--engine-socket', engineSocket ?? 'none'],
-    // Faults are allowed, unless a config file decides that or the program may be an older version.
-    ...(options.command || options.extraFlags?.includes('--config') ? [] : ['--allow-faults']),
+    // Faults are allowed, unless a config file decides that.
+    ...(options.extraFlags?.includes('--config') ? [] : ['--allow-faults']),
     ...(isRootless || process.env[TEMPORARY_VARIABLE] ? ['--config', writeOwnConfig(node)] : []),
     ...(options.extraFlags ?? []),
   ];

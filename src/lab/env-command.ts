@@ -56,11 +56,9 @@ export function printEnv(node: string | undefined, flags: EnvFlags): void {
     warnIfDenied(socket);
   } catch (error) {
     // `eval` ignores this command's exit code. Without these lines, the commands after it would reach a real swarm.
-    if (!process.stdout.isTTY) {
-      separator = ';';
-      connect({ DOCKER_HOST: `unix://${NO_SOCKET}`, SHOAL_SOCKET: NO_SOCKET });
-      print(['false']);
-    }
+    separator = ';';
+    connect({ DOCKER_HOST: `unix://${NO_SOCKET}`, SHOAL_SOCKET: NO_SOCKET });
+    print(['false']);
     throw error;
   }
 }

@@ -1,4 +1,3 @@
-import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { attempt } from '../base/attempt.ts';
@@ -199,12 +198,9 @@ export class Lab {
 
   #start(node: LabNode, options: LabUpOptions): LabNode {
     this.#progress(`starting the agent of ${node.name}`);
-    // Another command may be an older release, which ignores the node's runtime directory.
-    const mayBeOlder = options.command !== undefined && !existsSync(node.runDir ?? '');
-    const starting = mayBeOlder ? { ...node, runDir: undefined } : node;
     const engineSocket = this.#state().engine && this.engine(node.name).socket;
-    const agent = startAgent(starting, options, engineSocket, this.#state().ownerUid !== undefined);
-    const started = { ...starting, agent };
+    const agent = startAgent(node, options, engineSocket, this.#state().ownerUid !== undefined);
+    const started = { ...node, agent };
     this.#replaceNode(started);
     return started;
   }

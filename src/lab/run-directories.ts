@@ -10,7 +10,6 @@ import { existsSync, readdirSync, rmSync } from 'node:fs';
 import { attempt } from '../base/attempt.ts';
 import { LAB_RUN_ROOT, SERVICE_RUN_DIR } from '../base/io/run-directory.ts';
 import { isMountPoint, unmountSharedTmpfs } from '../base/io/tmpfs-directory.ts';
-import { netnsNames } from './tools.ts';
 
 const CREATE = `umask 022; mkdir -p "$0"
 [ "$(stat -f -c %T "$0")" = tmpfs ] || mount -t tmpfs -o mode=755 shoal-lab "$0"
@@ -43,6 +42,5 @@ export function removeUnusedMounts(): void {
   if (process.getuid?.() !== 0) return;
   if (isMountPoint(LAB_RUN_ROOT) && attempt(() => readdirSync(LAB_RUN_ROOT))?.length === 0)
     runLocked(REMOVE_IF_EMPTY);
-  // Agents of older releases do not hold their mounts, so this waits for the last lab.
-  if (!netnsNames('').some((name) => /-node\d+$/.test(name))) unmountSharedTmpfs(SERVICE_RUN_DIR);
+  unmountSharedTmpfs(SERVICE_RUN_DIR);
 }

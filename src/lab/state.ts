@@ -3,7 +3,7 @@ import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { writeFileAtomically } from '../base/io/atomic-file.ts';
 import { readOrEmpty } from '../base/io/read-or-empty.ts';
-import { LAB_RUN_ROOT, labRunDir } from '../base/io/run-directory.ts';
+import { LAB_RUN_ROOT } from '../base/io/run-directory.ts';
 import { parseJson } from '../base/json.ts';
 import { CliError, usage } from '../cli/error.ts';
 import type { EngineKind } from './engine-command.ts';
@@ -103,8 +103,6 @@ export function planNode(
     dataDir,
     socket,
     logFile: join(dataDir, 'agent.log'),
-    /** Absent if the node has run a release before 0.7, whose data process its successor must find in /run/shoal. */
-    runDir: labRunDir(dataDir) as string | undefined,
     /** `agent` is absent if the agent was not started. */
     agent: undefined as ProcessRecord | undefined,
   };

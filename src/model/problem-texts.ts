@@ -706,7 +706,6 @@ export const createProblem = defineProblems({
     text: `${f.check} not checked (${f.error})`,
     remedy: 'fix that cause, and try again',
   }),
-  'not_checked/older': () => ({ text: 'runs an older version of shoal', remedy: 'upgrade it' }),
   'not_checked/no_watch': (f: { error: string }) => ({
     text: `cannot capture the probe packets that test its firewall (${f.error})`,
     remedy: 'try again in a minute; the agent needs CAP_NET_RAW',

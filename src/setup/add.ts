@@ -7,7 +7,7 @@ import { unfinished, usage } from '../cli/error.ts';
 import type { SocketFlags } from '../cli/flags.ts';
 import { formatTable } from '../cli/output.ts';
 import { askUser } from '../cli/prompt.ts';
-import { measureTerminal } from '../cli/terminal/table.ts';
+import { measureTerminal } from '../cli/terminal/streams.ts';
 import { counted } from '../health/problems/index.ts';
 import { deriveUntrustedToken } from '../model/io/untrusted-token.ts';
 import { hasUntrustedMark, UNTRUSTED_MARK } from '../model/untrusted.ts';

@@ -1,5 +1,6 @@
 import { printable } from '../base/printable.ts';
-import { describeTerminal, paint } from '../cli/terminal/lines.ts';
+import { paint } from '../cli/terminal/lines.ts';
+import { sizeOf } from '../cli/terminal/streams.ts';
 
 const PIPE_INTERVAL_MS = 10_000;
 const TERMINAL_INTERVAL_MS = 100;
@@ -31,7 +32,7 @@ export class SetupProgress {
       return;
     }
     // The cursor returns to the start, so a question of ssh overwrites the line.
-    this.#write(`\x1b[K${paint([text], describeTerminal(this.#stream, process.env))}\r`);
+    this.#write(`\x1b[K${paint([text], { ...sizeOf(this.#stream), hasColour: false })}\r`);
     this.#hasStatus = true;
   }
 

@@ -1,10 +1,10 @@
+import { ignoreNotFound } from '../cli/client/agent-client.ts';
 import type { NodeJson } from '../cli/client/docker-json.ts';
 import { parseDestination } from '../cli/client/ssh-words.ts';
 import { CliError, unfinished } from '../cli/error.ts';
 import type { SocketFlags } from '../cli/flags.ts';
 import { counted } from '../health/problems/index.ts';
 import { findObstacle } from '../health/status/command.ts';
-import { readOverview } from '../health/status/read-overview.ts';
 import { describeChanges } from './core/changes/describe.ts';
 import { checkDuplicates, checkMembership, isSetUp } from './core/checks.ts';
 import {
@@ -191,7 +191,9 @@ async function find(rollout: Rollout, swarm: Swarm, node: NodeJson): Promise<Hos
 async function findSwarmObstacle(swarm: Swarm, hosts: readonly Host[], flags: UpgradeFlags) {
   const unready = findUnready(await swarm.nodes(), hosts);
   if (unready !== undefined || flags.ignoreProblems) return unready;
-  return findObstacle(await readOverview(swarm.client), true);
+  // The first releases have no overview, so only the states of their nodes are checked.
+  const overview = await swarm.client.call('GET', '/shoal/v1/overview').catch(ignoreNotFound);
+  return overview && findObstacle(overview, true);
 }
 
 /** Returns what went wrong, or what was still wrong at the time limit. */

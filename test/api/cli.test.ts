@@ -42,13 +42,13 @@ t.test('version and info describe the agent', { skip }, async (t) => {
   const { docker } = await cli(t);
   const version = await docker('version');
   t.equal(version.exit, 0, version.stderr);
-  t.match(version.stdout, /Server: Shoal\n Engine:\n {2}Version: +0\.1\.0\n/);
+  t.match(version.stdout, /Server: Shoal\n Engine:\n {2}Version: +0\.10\.0\n/);
   t.match(version.stdout, /API version: +1\.51 \(minimum version 1\.24\)/);
   const info = await docker('info');
   t.equal(info.exit, 0, info.stderr);
   t.equal(info.stderr.trim(), '', 'no warning');
   for (const row of [
-    ' Server Version: 0.1.0',
+    ' Server Version: 0.10.0',
     '  Data Path Driver: native (TAP + UDP GSO)',
     ' Swarm: active',
     '  Is Manager: true',
@@ -105,8 +105,8 @@ t.test('lists, inspects, promotes, drains and removes nodes', { skip }, async (t
   const { docker, backend } = await cli(t);
   const [head, first, second] = tableOf((await docker('node ls')).stdout);
   t.same(head, ['ID', 'HOSTNAME', 'STATUS', 'AVAILABILITY', 'MANAGER STATUS', 'ENGINE VERSION']);
-  t.same(first, ['manager000000000000000000 *', 'mn1', 'Ready', 'Active', 'Leader', '0.1.0']);
-  t.same(second, ['worker0000000000000000000', 'mn2', 'Ready', 'Active', '0.1.0']);
+  t.same(first, ['manager000000000000000000 *', 'mn1', 'Ready', 'Active', 'Leader', '0.10.0']);
+  t.same(second, ['worker0000000000000000000', 'mn2', 'Ready', 'Active', '0.10.0']);
   t.equal((await docker('node ls -q --filter role=worker')).stdout, `${second?.[0]}\n`);
   const inspect = JSON.parse((await docker('node inspect self')).stdout);
   t.equal(inspect[0].ManagerStatus.Leader, true);

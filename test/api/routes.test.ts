@@ -27,7 +27,7 @@ t.test("ping returns versions and the node's role", async (t) => {
         'content-type': 'text/plain; charset=utf-8',
         'docker-experimental': 'false',
         ostype: 'linux',
-        server: 'Shoal/0.1.0 (linux)',
+        server: 'Shoal/0.10.0 (linux)',
         swarm,
       });
     }
@@ -41,7 +41,7 @@ t.test("every response has the engine's headers", async (t) => {
       'api-version': '1.51',
       'docker-experimental': 'false',
       ostype: 'linux',
-      server: 'Shoal/0.1.0 (linux)',
+      server: 'Shoal/0.10.0 (linux)',
       'content-type': 'application/json',
     });
   }

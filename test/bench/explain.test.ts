@@ -48,7 +48,6 @@ t.test('notes name what makes figures unreliable', async (t) => {
     meshNotes([rowOf('b', { tcp4: 1 }, { settling, ...given(), ...more })]).join();
   t.equal(notes({}), '');
   t.match(notes({ settling: { ...settling, isSteady: false } }), 'did not settle for a → b');
-  t.match(notes({ settling: undefined }), 'before 0.7 (a)');
   t.match(notes(given({ hasPathChanged: true })), 'path changed while measuring a → b');
   t.match(notes(given({ faults: [{ text: 'loss 5% a | b' }] })), "'loss 5% a | b' was active");
 });
@@ -74,15 +73,18 @@ t.test('a comparison leads with the worst pair', async (t) => {
   );
 });
 
-t.test('a loaded latency from before 0.7 does not decide the worst pair', async (t) => {
-  const settled = { settling: { isSteady: true, tookMs: 1000, rttsMs: [] } };
-  const now = resultOf([rowOf('b', { tcp1: 1e6, 'loaded-p50': 900 }, settled)]);
-  const against = (more = {}) =>
-    textOf(now, resultOf([rowOf('b', { tcp1: 2e6, 'loaded-p50': 100 }, more)]));
-  t.match(against(), /a → b, tcp1 .*not comparable/s);
-  t.match(against(settled), 'a → b, loaded-p50 900 ms');
-  t.notMatch(against(settled), 'not comparable');
-});
+t.test(
+  'a saved loaded latency that had no time to settle does not decide the worst pair',
+  async (t) => {
+    const settled = { settling: { isSteady: true, tookMs: 1000, rttsMs: [] } };
+    const now = resultOf([rowOf('b', { tcp1: 1e6, 'loaded-p50': 900 }, settled)]);
+    const against = (more = {}) =>
+      textOf(now, resultOf([rowOf('b', { tcp1: 2e6, 'loaded-p50': 100 }, more)]));
+    t.match(against(), /a → b, tcp1 .*not comparable/s);
+    t.match(against(settled), 'a → b, loaded-p50 900 ms');
+    t.notMatch(against(settled), 'not comparable');
+  },
+);
 
 t.test('only settings that differ are named', async (t) => {
   t.match(
@@ -177,7 +179,10 @@ t.test('the evidence is printed with the limit', async (t) => {
     'the released tables keep their places',
   );
   t.match(JSON.stringify(new Report(explained, []).page()), 'was throttled 88 %');
-  t.match(new Report(resultOf([row]), []).brief(), /limit: unknown\nEvidence: +none: .* 0\.9/);
+  t.match(
+    new Report(resultOf([row]), []).brief(),
+    /limit: unknown\nEvidence: +none: .* CONFIG_SCHED_INFO/,
+  );
 });
 
 t.test('each kind of underlay failure gets its own advice', async (t) => {

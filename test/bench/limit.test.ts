@@ -16,7 +16,7 @@ t.test('recorded flows get the limit that was imposed', async (t) => {
   for (const row of RECORDED) t.equal(likelyLimit(row, 0), row.right, row.case);
 });
 
-t.test('without evidence, as beside a node of 0.8, their limit is unknown', async (t) => {
+t.test('without evidence, their limit is unknown', async (t) => {
   for (const row of RECORDED)
     t.equal(likelyLimit({ ...row, evidence: undefined }, 0), undefined, row.case);
 });

@@ -103,9 +103,9 @@ t.test('evidence is the difference of two readings, relative to the stream', asy
     sender: { ...end, load: { runPercent: 50, waitPercent: 10, throttledPercent: 100 } },
     receiver: { ...end, load: { runPercent: 10, waitPercent: 30, throttledPercent: 100 } },
   });
-  const older = [undefined, undefined] as const;
-  t.equal(deriveEvidence(stream, both, older), undefined, 'a receiver of 0.8');
-  t.equal(deriveEvidence({ tcp: stream.tcp }, older, both), undefined, 'a sender of 0.8');
+  const none = [undefined, undefined] as const;
+  t.equal(deriveEvidence(stream, both, none), undefined, 'a receiver without counters');
+  t.equal(deriveEvidence({ tcp: stream.tcp }, none, both), undefined, 'a sender without counters');
   t.equal(
     deriveEvidence(stream, both, [readingAt(1), readingAt(2, 7)]),
     undefined,

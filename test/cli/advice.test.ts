@@ -6,10 +6,10 @@ import { swarmRefusal } from '../../src/api/wire/errors.ts';
 import { silentLogger } from '../../src/base/logger.ts';
 import { explainRefusal, type LookUp, suggestName } from '../../src/cli/client/advice.ts';
 import { AgentClient } from '../../src/cli/client/agent-client.ts';
+import { readDockerRefusal } from '../../src/cli/client/docker-refusal.ts';
 import { LAB_SHELL_VARIABLE } from '../../src/cli/client/lab-shell.ts';
 import { explainUnreachable, OVER_SSH } from '../../src/cli/client/unreachable.ts';
 import { explainSystemError } from '../../src/cli/error.ts';
-import { readDockerRefusal } from '../../src/model/older-texts.ts';
 import type { SwarmErrorDetail } from '../../src/model/swarm-error.ts';
 import { FakeBackend } from '../api/fake-backend.ts';
 import { fc } from '../support/properties.ts';
@@ -76,13 +76,16 @@ t.test('a mistyped name gets the nearest one', async (t) => {
   t.equal(await client.find('/networks/mseh'), undefined);
 });
 
-t.test('an agent that lacks a route is called older', async (t) => {
+t.test('an agent that lacks a route needs an upgrade', async (t) => {
   const client = await connect(t, FakeBackend.manager());
   const ask = (path: string) => messageOf(client.call('GET', path));
-  t.match(await ask('/shoal/v1/later'), /^the agent runs an older version of shoal than this/);
+  t.match(
+    await ask('/shoal/v1/later'),
+    /^the agent's version of shoal does not support this: run 'shoal node upgrade'/,
+  );
   t.equal(
     await ask(`/shoal/v1/nodes/${id('n2')}/later`),
-    'node node2 runs an older version of shoal: upgrade it',
+    "the version of shoal on node node2 does not support this: run 'shoal node upgrade'",
   );
 });
 

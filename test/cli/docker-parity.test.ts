@@ -121,8 +121,7 @@ async function populate({ must, file, backend }: Awaited<ReturnType<typeof both>
   ];
 }
 
-// Without `--format`, a pipe gets the services and tasks of release 0.2.
-const FORMATS = ['--format table', '--format json', '--format raw'];
+const FORMATS = ['', '--format table', '--format json', '--format raw'];
 const LINES = [
   ...[
     'service ls',
@@ -132,7 +131,7 @@ const LINES = [
     'secret ls',
     'config list',
     'stack ls',
-  ].flatMap((list) => FORMATS.map((format) => `${list} ${format}`)),
+  ].flatMap((list) => FORMATS.map((format) => `${list} ${format}`.trim())),
   `service ls -f mode=global -f name=ag --format 'table {{.Name | upper}}\\t{{truncate .Mode 3}}\\t{{pad .ID 1 2}}'`,
   `service ls --filter label=tier=front --format '{{.Name}}: {{join (split .Ports ", ") "+"}}'`,
   `network ls --no-trunc -f driver=overlay --format 'table {{.ID}}\\t{{.Label "com.example.team-name"}}\\t{{.Labels}}'`,
@@ -196,20 +195,6 @@ t.test('prints what docker prints', { skip }, async (t) => {
     const [wanted, found] = await Promise.all([clis.must(line), clis.must(line, clis.shoal)]);
     t.strictSame(JSON.parse(found), JSON.parse(wanted), line);
   }
-});
-
-t.test('gives a pipe the tables of release 0.2', async (t) => {
-  const clis = await both(t);
-  const must = (line: string) => clis.must(line, clis.shoal);
-  await populate({ ...clis, must });
-  const cells = async (line: string) =>
-    (await must(line)).split('\n').map((row) => row.split(/ {3,}/).slice(1));
-  const image = 'docker.io/library/nginx:1';
-  const ports = '*:53->53/udp, *:8080->80/tcp, *:8081->81/tcp, *:8082->82/tcp';
-  t.match((await cells('service ls'))[3], ['web', /^replicated$/, /^\d\/\d$/, image, ports]);
-  const [header, task] = await cells('service ps web');
-  t.strictSame(header, ['NAME', 'IMAGE', 'NODE', 'DESIRED STATE', 'CURRENT STATE', 'ERROR']);
-  t.equal(task?.[1], image);
 });
 
 /** Sorts lists and drops empty values, which mean the same as none. */

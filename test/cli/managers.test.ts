@@ -3,7 +3,6 @@ import { createServer } from 'node:http';
 import { join } from 'node:path';
 import t from 'tap';
 import type { RecoveryReport } from '../../src/agent/swarm/recovery-report.ts';
-import { formatFlows } from '../../src/cli/flows.ts';
 import { formatHistory, historyPathOf, summarizeHistory } from '../../src/cli/history.ts';
 import { formatRecovery } from '../../src/cli/recover.ts';
 import { explainRestore, formatSnapshot, type SnapshotInfo } from '../../src/cli/snapshot.ts';
@@ -129,7 +128,7 @@ t.test('a rotation of the CA names the nodes that are not ready', async (t) => {
 t.test('inspects a snapshot and restores it only with --force', async (t) => {
   const agent = await fakeAgent(t, ({ path }) => ({
     status: 200,
-    body: path.endsWith('restore') ? { nodeId: 'n9' } : described,
+    body: path.endsWith('restore') ? { nodeId: 'n9', notes: ['rotate the keys'] } : described,
   }));
   const env = { SHOAL_SOCKET: agent.socket };
   const file = join(scratch(t), 'a.snapshot');
@@ -224,7 +223,7 @@ t.test('queries the history with the given flags', async (t) => {
   t.match(formatHistory([item]), `${line}   node_update   ready → down`);
   const agent = await fakeAgent(t, () => ({ status: 200, body: [item] }));
   const env = { SHOAL_SOCKET: agent.socket };
-  t.match((await shoal(['history', '--object', 'node3'], env)).stdout, line);
+  t.match((await shoal(['history', '--all', '--object', 'node3'], env)).stdout, line);
   t.equal(agent.calls[0]?.path, '/shoal/v1/history?limit=100&object=node3');
   t.strictSame(JSON.parse((await shoal(['history', '--json'], env)).stdout), [item]);
   for (const limit of ['0', 'x', '-1', '100000'])
@@ -344,26 +343,34 @@ t.test('prints flows and published ports', async (t) => {
   const env = { SHOAL_SOCKET: agent.socket };
   const columns = async (...line: readonly string[]) =>
     (await shoal(line, env)).stdout.split('\n').map((row) => row.split(/ {2,}/));
-  const table = await columns('flows', '--service', 'web', '--limit', '2');
+  const table = await columns('flows', '--open', '--service', 'web', '--limit', '2');
   t.strictSame(table.slice(1, 5), [
     ['[2001:db8::1]:4000', 'tcp/80', 'web', '-', '-', '1m5s', '-', '-'],
     ['192.0.2.1:4000', 'tcp/80', 'web', '9o03az277g7z', '10.0.0.5:8080', '1h5m', '999B', '12.3MB'],
-    ['192.0.2.1:4000', 'tcp/80', 'web', '9o03az277g7z', '10.0.0.5:8080', '1h5m', '999B', '12.3MB'],
+    ['192.0.2.1:4000', 'tcp/80', 'web', 'web.2', '10.0.0.5:8080', '1h5m', '999B', '12.3MB'],
     ['… and 3 more'],
   ]);
   t.equal(agent.calls[0]?.path, '/shoal/v1/flows?limit=2&service=web');
-  const named = { ...taken, taskName: 'web.2' };
-  t.match(formatFlows({ total: 1, flows: [named] }, true), / web\.2 /, 'a terminal gets the name');
   const [header, row] = await columns('top', 'services');
   t.equal(
     header?.join(),
-    'SERVICE,PORT,NEW,OPEN,REFUSED,CONNECTS,FAILED,READY TASKS,OPEN AT',
-    'a pipe gets the columns of release 0.2',
+    'SERVICE,PORT,TOTAL,OPEN,REFUSED,CONNECTS,FAILED,READY TASKS,OPEN AT,PATH',
   );
-  t.strictSame(row, ['web', 'tcp/80', '9', '2', '3', '8', '4', '3', '10.0.0.1,::1']);
+  t.strictSame(row, [
+    'web',
+    'tcp/80',
+    '9',
+    '2',
+    '3',
+    '8',
+    '4',
+    '3',
+    '10.0.0.1,::1',
+    'proxy: shoal.rate is set',
+  ]);
   t.strictSame(JSON.parse((await shoal(['top', 'services', '--json'], env)).stdout), [port]);
-  t.match(JSON.parse((await shoal(['flows', '--json'], env)).stdout), { total: 6 });
-  t.match(await shoal(['flows', '--service', 'wep'], env), {
+  t.match(JSON.parse((await shoal(['flows', '--open', '--json'], env)).stdout), { total: 6 });
+  t.match(await shoal(['flows', '--open', '--service', 'wep'], env), {
     code: 0,
     stderr: 'warning: no service wep publishes a port on this node: did you mean web?\n',
   });

@@ -12,7 +12,15 @@ import { root, scratch, startShoal } from './shoal.ts';
 /** Larger than a pipe's buffer, and not valid UTF-8. */
 const SNAPSHOT = randomBytes(1_500_000);
 /** Has the fields that the commands below need from any of their responses. */
-const RESPONSE = { id: 'c1', objects: {}, nodes: [], networks: [], secrets: [], configs: [] };
+const RESPONSE = {
+  id: 'c1',
+  objects: {},
+  nodes: [],
+  networks: [],
+  secrets: [],
+  configs: [],
+  notes: [],
+};
 
 /** Starts a fake agent, and returns a shell that runs in an empty directory. */
 async function setUp(t: Test, { breaksDownload = false } = {}) {

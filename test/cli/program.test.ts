@@ -5,6 +5,7 @@ import { detachRequestOf, targetOf } from '../../src/cli/network.ts';
 import { formatTable, formatValue } from '../../src/cli/output.ts';
 import { parseEnv, runRequestOf } from '../../src/cli/run/command.ts';
 import { upOptionsOf } from '../../src/lab/command.ts';
+import { makeOverview } from './overviews.ts';
 import { fakeAgent, shoal } from './shoal.ts';
 
 function isUsageError(work: () => unknown): boolean {
@@ -227,16 +228,20 @@ t.test('times out if the agent does not respond', async (t) => {
 t.test('prints the status as indented text or JSON', async (t) => {
   const status = { node: 'a', up: true, list: [{ x: 1 }, 'y'], none: [], deep: { z: null } };
   const agent = await fakeAgent(t, ({ path }) => ({
-    status: path.endsWith('status') ? 200 : 404,
-    body: status,
+    status: 200,
+    body: path.endsWith('status') ? status : makeOverview(1, 0),
   }));
-  const { stdout } = await shoal(['status', '--socket', agent.socket]);
-  t.equal(stdout, 'node: a\nup: true\nlist:\n  -\n    x: 1\n  - y\nnone: none\ndeep:\n  z: -\n');
-  t.equal(formatValue(status), stdout.trimEnd());
-  t.strictSame(
-    JSON.parse((await shoal(['status', '--json', '--socket', agent.socket])).stdout),
-    status,
+  const { stdout } = await shoal(['status', '--all', '--socket', agent.socket]);
+  const head = { verdict: 'healthy', problems: [] };
+  t.equal(
+    stdout,
+    'verdict: healthy\nproblems: none\nnode: a\nup: true\nlist:\n  -\n    x: 1\n  - y\nnone: none\ndeep:\n  z: -\n',
   );
+  t.equal(formatValue({ ...head, ...status }), stdout.trimEnd());
+  t.strictSame(JSON.parse((await shoal(['status', '--json', '--socket', agent.socket])).stdout), {
+    ...head,
+    ...status,
+  });
 });
 
 t.test('aligns table columns', async (t) => {

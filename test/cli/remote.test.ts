@@ -203,7 +203,7 @@ t.test('over ssh', { skip: cannotRunSshd }, async (t) => {
     await fails('-H ssh://changed status --wait', /^shoal: the host key of changed has changed/);
     const remote = join(sshd.folder, 'remote/shoal');
     writeFileSync(remote, `#!/bin/sh\necho "shoal: unknown command 'dial-stdio'" >&2; exit 2`);
-    await fails(`${away} node ls`, /^shoal: node has a release of Shoal before 0.5/);
+    await fails(`${away} node ls`, /^shoal: 'shoal dial-stdio' ended on node \(.*unknown command/);
     rmSync(remote);
     if (spawnSync('sh', ['-c', 'PATH=/usr/bin:/usr/local/bin command -v shoal']).status !== 0)
       await fails(`${away} node ls`, /^shoal: Shoal is not installed on node: run 'shoal node add/);

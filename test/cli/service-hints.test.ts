@@ -1,8 +1,6 @@
 import t from 'tap';
 import { explainWaitOnce } from '../../src/cli/service/hints.ts';
-import { skipUnless } from '../support/prerequisites.ts';
 import { makeOverview } from './overviews.ts';
-import { startOnTerminal } from './pty.ts';
 import { fakeAgent, shoal } from './shoal.ts';
 
 t.test('a stalled wait is explained once', async (t) => {
@@ -13,7 +11,7 @@ t.test('a stalled wait is explained once', async (t) => {
   t.match(printed.args(), { length: 1, 0: [/up to 5 minutes; Ctrl-C/] });
 });
 
-t.test('a terminal learns that no task listens', { skip: skipUnless('script') }, async (t) => {
+t.test('the user learns that no task listens', async (t) => {
   const Spec = {
     Name: 'web',
     Mode: { Replicated: { Replicas: 1 } },
@@ -36,17 +34,17 @@ t.test('a terminal learns that no task listens', { skip: skipUnless('script') },
     return { status: 200, body: { ID: 's', Spec, Endpoint } };
   });
   const env = { SHOAL_SOCKET: agent.socket };
-  const words = 'service create --name web -p 80:8080 nginx';
-  const onTerminal = () => startOnTerminal(t, `$SHOAL ${words}`, env).finished;
-  t.match(await shoal(words.split(' '), env), { code: 0, stderr: /^web: 1\/1 running\n$/ });
+  const words = 'service create --name web -p 80:8080';
+  const create = (...flags: string[]) => shoal([...words.split(' '), ...flags, 'nginx'], env);
+  t.match(await create('--quiet'), { code: 0, stderr: /^$/ });
   t.notOk(
     agent.calls.some(({ path }) => path.includes('/overview')),
-    'a script asks no nodes',
+    '--quiet asks no nodes',
   );
-  t.match(await onTerminal(), {
+  t.match(await create(), {
     code: 0,
-    output: /running\r\nnote: web is not listening on its target port/,
+    stderr: /running\nnote: web is not listening on its target port/,
   });
   isDeaf = false;
-  t.match(await onTerminal(), { code: 0, output: /running\r\n$/ });
+  t.match(await create(), { code: 0, stderr: /^web: 1\/1 running\n$/ });
 });

@@ -63,15 +63,14 @@ t.test('only `rollback --force` overrides a refusal', async (t) => {
 t.test('a refused automatic rollback is not advised again', async (t) => {
   const Message = 'the spec before cannot be used any more: the port is taken';
   const Verdict = { State: 'paused', Finding: { Cause: 'rollback-refused', Evidence: Message } };
-  for (const status of [{ Message }, { Message, Verdict }]) {
-    const { code, stderr } = await run(t, 'service update --force web', {
-      State: 'paused',
-      ...status,
-    });
-    t.equal(code, 1);
-    t.match(stderr, /the port is taken: deploy a version that works/);
-    t.notMatch(stderr, 'service rollback');
-  }
+  const { code, stderr } = await run(t, 'service update --force web', {
+    State: 'paused',
+    Message,
+    Verdict,
+  });
+  t.equal(code, 1);
+  t.match(stderr, /the port is taken: deploy a version that works/);
+  t.notMatch(stderr, 'service rollback');
 });
 
 t.test('continuing a rollback writes no spec, which would discard its status', async (t) => {

@@ -63,7 +63,11 @@ export interface Call {
   readonly body: unknown;
 }
 
-type Answer = { readonly status: number; readonly body: unknown };
+type Answer = {
+  readonly status: number;
+  readonly body: unknown;
+  readonly headers?: Readonly<Record<string, string>>;
+};
 
 export type Teardown = { teardown(work: () => unknown): unknown };
 
@@ -90,8 +94,8 @@ export async function fakeAgent(
       body: text === '' ? undefined : JSON.parse(text),
     };
     calls.push(call);
-    const { status, body } = await answer(call);
-    response.statusCode = status;
+    const { status, body, headers } = await answer(call);
+    response.writeHead(status, headers);
     response.end(typeof body === 'string' ? body : JSON.stringify(body));
   });
   server.listen(socket);

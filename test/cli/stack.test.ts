@@ -40,7 +40,7 @@ class FakeSwarm {
   unanswered = 0;
   /** So many of the next requests meet an agent that restarts. */
   resets = 0;
-  /** The specs of release 1. Without them, the swarm keeps no releases. */
+  /** The specs of release 1. Without them, the stack has no releases. */
   release: unknown[] | undefined;
   /** The last outcome that a turn has reported. */
   outcome: unknown;
@@ -59,9 +59,9 @@ class FakeSwarm {
       (labels as Json)['shoal.routes'] = (body['add'] as string[]).join(', ');
       return { status: 200, value: { warnings: [] } };
     }
-    if (kind === 'shoal' && this.release) {
+    if (pathname.startsWith('/shoal/v1/stacks/')) {
       this.outcome = (body['result'] as Json | undefined)?.['outcome'] ?? this.outcome;
-      const releases = [1, 2].map((number) => ({
+      const releases = (this.release ? [1, 2] : []).map((number) => ({
         number,
         outcome: 'deployed',
         origin: { kind: 'deploy' },
@@ -434,7 +434,7 @@ t.test('an awaited service runs again only if it has failed or changed', async (
     t.equal(await forced(), 1, `${mode}: a success is not repeated`);
     t.match(
       printed.filter((line) => line.includes('st_m')),
-      [mode === 'replicated' ? /^Updating/ : /^Keeping job/, /^Updating/],
+      [mode === 'replicated' ? /^Keeping service/ : /^Keeping job/, /^Updating/],
     );
   }
 });
@@ -800,7 +800,6 @@ t.test('formats tasks like docker', async (t) => {
     nowMs: Date.parse('2026-01-01T00:03:00Z'),
     truncate: true,
     indent: true,
-    isPiped: true,
   };
   const { view, sorted } = viewTasks(tasks, options);
   const rows = formatList(view, sorted, { format: view.table });
@@ -810,7 +809,7 @@ t.test('formats tasks like docker', async (t) => {
       .slice(0, -1)
       .map((row) => row.split('\t')),
     [
-      ['b2', 'web.2', 'a:1', 'node1', 'Running', 'Running 2 minutes ago', ''],
+      ['b2', 'web.2', 'a:1', 'node1', 'Running', 'Running 2 minutes ago', '', ''],
       [
         'a1',
         ' \\_ web.2',
@@ -819,8 +818,9 @@ t.test('formats tasks like docker', async (t) => {
         'Shutdown',
         'Failed 3 minutes ago',
         '"task: non-zero exit (1) and m…"',
+        '',
       ],
-      ['c3', 'web.10', 'a:1', 'node1', 'Running', 'Running 3 minutes ago', ''],
+      ['c3', 'web.10', 'a:1', 'node1', 'Running', 'Running 3 minutes ago', '', ''],
     ],
   );
   const waiting = ['2026-01-01T00:03:37Z', '2026-01-01T00:02:59Z'].map((NextAttemptAt) => ({

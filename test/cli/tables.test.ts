@@ -1,7 +1,7 @@
 import t from 'tap';
 import { formatTable, layOutTable } from '../../src/cli/output.ts';
 import { measure } from '../../src/cli/terminal/lines.ts';
-import { measureTerminal } from '../../src/cli/terminal/table.ts';
+import { measureTerminal } from '../../src/cli/terminal/streams.ts';
 import { skipUnless } from '../support/prerequisites.ts';
 import { fc } from '../support/properties.ts';
 import { startOnTerminal } from './pty.ts';

@@ -12,7 +12,7 @@ const node = (ID: string, Hostname: string, more: object = {}) => ({
   ID,
   Version: { Index: 7 },
   Spec: { Labels: { old: '1' }, Role: 'worker', Availability: 'active' },
-  Description: { Hostname, Engine: { EngineVersion: '0.1.0' } },
+  Description: { Hostname, Engine: { EngineVersion: '0.10.0' } },
   Status: { State: 'ready' },
   ...more,
 });
@@ -96,8 +96,8 @@ t.test('lists and updates nodes', async (t) => {
     listed.stdout.split('\n').map((line) => line.split(/ {2,}/)),
     [
       ['ID', 'HOSTNAME', 'STATUS', 'AVAILABILITY', 'MANAGER STATUS', 'ENGINE VERSION'],
-      ['n1 *', 'alpha', 'Ready', 'Active', 'Leader', '0.1.0'],
-      ['n2', 'beta', 'Ready', 'Active', '0.1.0'],
+      ['n1 *', 'alpha', 'Ready', 'Active', 'Leader', '0.10.0'],
+      ['n2', 'beta', 'Ready', 'Active', '0.10.0'],
       [''],
     ],
   );

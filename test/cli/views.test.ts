@@ -27,7 +27,6 @@ t.test('the list of tasks and the progress of a deployment say what a task lacks
     nowMs: 0,
     truncate: false,
     indent: false,
-    isPiped: false,
   });
   t.strictSame(
     [inState('starting'), inState('starting', 'starting'), inState('shutdown')].map((task) =>
@@ -47,13 +46,13 @@ t.test('the list of tasks and the progress of a deployment say what a task lacks
 
 t.test('the progress of an update quotes its message only while it is held', async (t) => {
   const Spec = { Name: 'web', Mode: { Replicated: { Replicas: 1 } }, TaskTemplate: {} };
-  const describe = (Message: string) => {
-    const service = { Spec, UpdateStatus: { State: 'updating', Message } };
+  const describe = (Message: string, State: string) => {
+    const service = { Spec, UpdateStatus: { State: 'updating', Message, Verdict: { State } } };
     return measureProgress(service as unknown as ServiceJson, [], 'update').text;
   };
   const held = 'update held: requests fail with 5xx, and both fail; wait';
-  t.equal(describe(held), `web: 0/1 running: ${held}`);
-  t.equal(describe('update in progress'), 'web: 0/1 running');
+  t.equal(describe(held, 'held'), `web: 0/1 running: ${held}`);
+  t.equal(describe('update in progress', 'progressing'), 'web: 0/1 running');
 });
 
 t.test('an update that waits for an old task to leave a node shows no error', async (t) => {

@@ -125,7 +125,7 @@ t.test('stacks of released versions', { skip, timeout: 3_000_000 }, async (t) =>
       );
       t.match((await visit('new.test')).body, 'shoal.allow-from');
       t.match(await shoal('https', 'routes'), /^URL +SERVICE +CERTIFICATE +ACCESS +STATE\n/);
-      t.match(await shoal('history', '--object', 'new_web'), / service_create by local /);
+      t.match(await shoal('history', '--all', '--object', 'new_web'), / service_create by local /);
     },
   );
 

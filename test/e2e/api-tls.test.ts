@@ -104,7 +104,7 @@ t.test('a revoked certificate fails on all managers', { skip, timeout: 480_000 }
   for (const [node] of streams)
     t.match(await listNodes('ci', node), { code: 1, stderr: /is revoked/ }, node);
   t.match(await listNodes('eye', 'node3'), { code: 0 });
-  const history = await admin('history');
+  const history = await admin('history --all');
   t.match(history, /service_create by ci \(deployer, certificate, /);
   t.match(history, /is revoked/);
 

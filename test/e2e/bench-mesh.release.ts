@@ -10,18 +10,17 @@ import { scratch, shoalArgv, TestLab } from './support/lab.ts';
 import { run } from './support/process.ts';
 
 const skip =
-  skipUnless('lab', 'g++', 'chromium') || (!hasReleasedSource('0.6') && 'needs the git history');
+  skipUnless('lab', 'g++', 'chromium') || (!hasReleasedSource('0.9') && 'needs the git history');
 const WAIT_MS = 120_000;
 
 t.test(
-  'bench mesh explains and compares, beside a 0.6 node',
+  'bench mesh explains and compares, beside a 0.9 node',
   { skip, timeout: 900_000 },
   async (t) => {
-    const released = [process.execPath, join(buildReleased('0.6'), 'dist/main.js')];
+    const released = [process.execPath, join(buildReleased('0.9'), 'dist/main.js')];
     const lab = await TestLab.up(t, {
       nodes: 1,
       command: released,
-      extraFlags: ['--allow-faults'],
     });
     await lab.lab.up({ nodes: 3, managers: 1 });
     const folder = scratch(t);
@@ -40,7 +39,7 @@ t.test(
       lab.on('node1', ...released, 'fault', 'add', ...args, '--for', '10m');
 
     const before = await bench(released, 'before', '--seconds', '0.2');
-    t.equal(before.code, 0, 'the 0.6 command measures newer nodes');
+    t.equal(before.code, 0, 'the 0.9 command measures newer nodes');
 
     await fault('rate', '2mbit', 'node1-node3', '--plane', 'data');
     await fault('partition', 'node2-node3', '--plane', 'data');
@@ -52,6 +51,7 @@ t.test(
     const after = await bench(
       shoalArgv,
       'after',
+      '--details',
       '--html',
       html,
       '--compare',
@@ -67,12 +67,10 @@ t.test(
       /node2 → node3 +relay via node1 +relay via node1 +userspace +AES-256-GCM/,
     );
     t.match(after.stdout, /The injected fault 'rate .*' was active/);
-    t.match(after.stdout, 'Agents before 0.7 (node1)');
     for (const { from, to, values, settling, evidence } of after.rows) {
       t.ok(values['tcp4'], `${from} → ${to}`);
-      t.equal(settling !== undefined, from !== 'node1');
-      t.equal(evidence !== undefined, from !== 'node1' && to !== 'node1');
-      t.equal(values['cpu-rx'] !== undefined, to !== 'node1');
+      t.ok(settling && evidence);
+      t.type(values['cpu-rx'], 'number');
     }
 
     const browser = await openBrowser(t, lab, 'node1');

@@ -89,6 +89,7 @@ t.test('shoal bench on a swarm', { skip }, async (t) => {
     const { code, stdout, rows } = await bench(
       t,
       'mesh',
+      '--details',
       ...LIMIT,
       '--network',
       'small',

@@ -12,7 +12,9 @@ import { shoalArgv, TestLab } from './support/lab.ts';
 const timeout = 900_000;
 const WAIT_MS = 60_000;
 const [AES, CHACHA] = ['AES-256-GCM', 'ChaCha20-Poly1305'];
-const BENCH = 'bench mesh --network private --seconds 0.2 --bandwidth 20Mbit --yes'.split(' ');
+const BENCH = 'bench mesh --details --network private --seconds 0.2 --bandwidth 20Mbit --yes'.split(
+  ' ',
+);
 const HIDE_AES = ['env', 'OPENSSL_ia32cap=~0x200000200000000'];
 const skip =
   skipUnless('lab', 'ping', 'nft') ||

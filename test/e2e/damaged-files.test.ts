@@ -140,7 +140,7 @@ t.test('init, join, restore and leave move an unopened store aside', { skip }, a
     const [folder = ''] = readdirSync(join(dataDir, 'set-aside'));
     const path = join(dataDir, 'set-aside', folder);
     if (!isJoin) t.match({ code, stderr }, { code: 0, stderr: `moved to ${path}` }, line);
-    t.match((await node.shoal('status')).stdout, `moved to ${path}`, line);
+    t.match((await node.shoal('status --all')).stdout, `moved to ${path}`, line);
     t.same(
       before.filter((name) => !existsSync(join(path, name))),
       [],

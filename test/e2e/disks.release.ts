@@ -227,7 +227,7 @@ t.test(
     );
     await until('status names the volume', WAIT_MS, async () =>
       /consumer\s+is\s+volume\s+big/.test(
-        (await node.run([...shoalArgv, 'status', '--socket', socket])).stdout,
+        (await node.run([...shoalArgv, 'status', '--all', '--socket', socket])).stdout,
       ),
     );
     await until('the image is removed', 300_000, async () => !(await images.find(Registry.image)));

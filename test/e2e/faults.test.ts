@@ -328,6 +328,17 @@ t.test('a game day names a closed port, and keeps its lease meanwhile', { skip }
   t.has(await running.finished, { code: 0 }, 'it continues when the port is open');
 });
 
+t.test('a game day refuses to send requests from outside the lab', { skip }, async (t) => {
+  const lab = await theLab();
+  // The namespace has no route, so nothing could leave it even if the command did not refuse.
+  const outside = ['unshare', '--net', ...shoalArgv, 'gameday', '--check', 'leader-lost'];
+  t.match(await run(outside, { env: lab.lab.envOf('node1') }), {
+    code: 2,
+    stderr: /cannot reach from outside: run it as 'shoal lab exec node1 -- shoal gameday/,
+  });
+  t.has(await gameday(t, lab, ['--check', 'leader-lost']).finished, { code: 0 }, 'inside it runs');
+});
+
 t.test('an interrupted or killed game day leaves nothing', { skip }, async (t) => {
   const lab = await theLab();
   const api = new SwarmApi(createAgentClient(lab));
@@ -337,7 +348,7 @@ t.test('an interrupted or killed game day leaves nothing', { skip }, async (t) =
     const running = gameday(
       t,
       lab,
-      ['-', '--url', 'http://127.0.0.1:9477/metrics'],
+      ['-', '--details', '--url', 'http://127.0.0.1:9477/metrics'],
       `load: { rate: 2 }\n${scenario}`,
     );
     await until('the command runs', 2 * WAIT_MS, () => running.output().includes('Leader'));

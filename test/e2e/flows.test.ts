@@ -182,7 +182,7 @@ t.test(
       String(await lab.call('node1', 'GET', '/shoal/v1/metrics')),
       /shoal_policy_flows_total\{source="shop_web",destination="shop_db",verdict="denied"\} [1-9]/,
     );
-    t.match(await lab.shoal('node1', 'flows', '--swarm', '--service', 'db'), {
+    t.match(await lab.shoal('node1', 'flows', '--service', 'db'), {
       code: 0,
       stderr: /did you mean shop_db\?/,
     });

@@ -106,7 +106,7 @@ t.test('stacks are served by their names', { skip, timeout: 360_000 }, async (t)
     20_000,
     async () => (await get('http://blog.test')).status === 502,
   );
-  t.match((await shoal('status')).stdout, /add\s+service:shoal-http:3000/);
+  t.match((await shoal('status --all')).stdout, /add\s+service:shoal-http:3000/);
   await shoal('service update -d --label-add shoal.accept=service:shoal-http:3000 blog_web');
   await until(
     'the rule allows it',

@@ -74,6 +74,6 @@ t.test('recover --force continues with the last manager', { skip }, async (t) =>
   t.equal(done.code, 0, done.stderr);
   await untilLeads(lab, 'node3');
   t.match(await lab.dockerMust('node3', 'config', 'ls'), / last /);
-  const history = await lab.shoal('node3', 'history', '--object', 'last');
+  const history = await lab.shoal('node3', 'history', '--all', '--object', 'last');
   t.match(history.stdout, /create +config .* last /);
 });

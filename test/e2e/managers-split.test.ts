@@ -39,7 +39,9 @@ t.test('former managers that start together follow the restored swarm', { skip }
     ['node1', 'after'],
   ] as const)
     await until(`${node} reports the split`, 4 * EVENT_TIMEOUT_MS, async () =>
-      (await lab.shoal(node, 'status')).stdout.includes(`runs it too, ${side} the latest recovery`),
+      (await lab.shoal(node, 'status', '--all')).stdout.includes(
+        `runs it too, ${side} the latest recovery`,
+      ),
     );
   for (const node of ['node1', 'node2']) await lab.lab.stopAgent(node);
   await until('the workers change over', 6 * EVENT_TIMEOUT_MS, async () => {

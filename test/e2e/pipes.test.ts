@@ -74,6 +74,7 @@ const GROUPS: readonly Readonly<Record<string, RegExp>>[] = [
     'status --json': /\}\n$/,
     'history --json': /\]\n$/,
     flows: /\n$/,
+    'flows --open': /\n$/,
     'top services': /\n$/,
     'doctor --json': /\}\n$/,
     'fault ls': /\n$/,

@@ -1,6 +1,7 @@
 // @covers src/agent src/base src/cli src/lab src/health/status src/main.ts src/commands.ts
 // @covers src/run-lab.ts src/run-part.ts src/features/files.ts
 // @covers src/run-agent.ts src/run-cli.ts src/features/node.ts src/dataplane/host bin scripts/run.mjs
+
 import {
   copyFileSync,
   existsSync,
@@ -12,6 +13,7 @@ import {
 import { dirname, join } from 'node:path';
 import t, { type Test } from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.ts';
+import { labRunDir } from '../../src/base/io/run-directory.ts';
 import type { TaskJson } from '../../src/cli/client/docker-json.ts';
 import { counted, type Overview } from '../../src/health/problems/index.ts';
 import { hideFirewallTools } from '../support/hidden-firewall.ts';
@@ -173,7 +175,8 @@ t.test(
     writeFileSync(file('agent.json'), JSON.stringify(config));
     const extraFlags = ['--config', file('agent.json')];
     const lab = await TestLab.up(t, { nodes: 1, extraFlags });
-    const { dataDir, runDir } = lab.lab.node('node1');
+    const { dataDir } = lab.lab.node('node1');
+    const runDir = labRunDir(dataDir);
     const user = ['--name', 'spy', '-p', '8080:80'];
     await lab.shoal('node1', 'service', 'create', ...user, 'host', 'sleep', '600');
     const id = await lab.dockerMust('node1', 'service', 'ps', '-q', '--no-trunc', 'spy');

@@ -125,7 +125,7 @@ t.test('a laptop uses a swarm', { skip, timeout: 900_000 }, async (t) => {
     t.match(await attempt('shoal gameday day.yml --markdown -'), {
       code: 0,
       stdout: /^# /,
-      stderr: /passed/,
+      stderr: /PASSED/,
     });
     t.match(readFileSync(file('nodes'), 'utf8'), /^(\w{25}\n){2}$/);
   });

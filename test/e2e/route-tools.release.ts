@@ -64,7 +64,7 @@ t.test('the tools understand routes', { skip, timeout: 900_000 }, async (t) => {
       await shoal('status --brief'),
       /192.168.1.0\/24 +site_default +available +node2 active/,
     );
-    t.match(await shoal('history'), /shoal\.routes[\s\S]*gateway_attach/);
+    t.match(await shoal('history --all'), /shoal\.routes[\s\S]*gateway_attach/);
     t.match(await shoal('status --all'), /networkRoutes:[\s\S]*192.168.1.0\/24/);
   });
 

@@ -43,7 +43,7 @@ t.test('a scheduled job in a lab', { skip: skipUnless('lab'), timeout: 240_000 }
 
   writeFileSync(broken, '');
   t.match(await shoal('service', 'run', 'ops_job'), { code: 1, stderr: /non-zero exit \(1\)/ });
-  t.match((await shoal('status')).stdout, /the last run of ops_job failed/);
+  t.match((await shoal('status', '--all')).stdout, /the last run of ops_job failed/);
   t.equal(readRuns().length, 1, 'a failed task is not repeated');
 
   await shoal('swarm', 'update', '--task-history-limit', '1000');

@@ -128,7 +128,9 @@ t.test('shoal node add', { skip: cannotRunSshHosts }, async (t) => {
     async (t) => {
       await c.sh('cd /var/lib/shoal/host; rmdir trash; touch trash; systemctl restart shoal');
       await until('the cause is named', EVENT_TIMEOUT_MS, async () =>
-        /c: cannot run tasks of the image 'host' \(EEXIST/.test(await a.sh('shoal status || true')),
+        /c: cannot run tasks of the image 'host' \(EEXIST/.test(
+          await a.sh('shoal status --all || true'),
+        ),
       );
       await a.sh('shoal service create --detach --name nap --mode global host sleep 600');
       const tasks = await until('two tasks run', EVENT_TIMEOUT_MS, async () => {

@@ -66,7 +66,7 @@ t.test(
     t.ok(await probe(), `its published port, site, VIP and names work: ${failures}`);
     const status = (await shoal('status', '--brief')).stdout.replace(/\s+/g, ' ');
     t.match(status, /held on \S+ \(db\) .*--continue-anyway/);
-    t.match((await shoal('status')).stdout, /held on node2 .*second writer.*: db/);
+    t.match((await shoal('status', '--all')).stdout, /held on node2 .*second writer.*: db/);
     t.match(status, / db 1\/1 running web 1\/1 running /, 'db and web');
 
     await lab.lab.startAgent('node2');

@@ -81,7 +81,9 @@ t.test(
       });
       // The hardware is the same, so nothing proves that the copy was the one to give way.
       const findWarning = async () =>
-        /two hosts have the identity of node e1/.test((await lab.shoal('m', 'status')).stdout);
+        /two hosts have the identity of node e1/.test(
+          (await lab.shoal('m', 'status', '--all')).stdout,
+        );
       await until('the manager reports it', WAIT_MS, findWarning);
     });
 

@@ -162,7 +162,7 @@ t.test('the example', { ...options(), skip: skip || skipUnless('engine') }, asyn
   await receive();
   await shoal('fault add uplink-down eth0 shop --for 5m');
   await until('status shows the backup', 60_000, async () =>
-    (await lab.shoal('cloud', 'status')).stdout.includes('backup uplink wwan0'),
+    (await lab.shoal('cloud', 'status', '--all')).stdout.includes('backup uplink wwan0'),
   );
   await receive();
   const { stdout, stderr } = await lab.shoal('cloud', 'service', 'logs', 'sales_broker');

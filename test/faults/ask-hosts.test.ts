@@ -10,7 +10,6 @@ async function findSilent(old: Partial<typeof HOST>, responding = 'new') {
       { ...HOST, id: 'old' as NodeId, hasLeft: true, ...old },
       { ...HOST, id: 'new' as NodeId },
     ],
-    ({ hasLeft }) => hasLeft,
     async ({ id }) => (id === responding ? [] : undefined),
   );
   return asked.filter(({ answer }) => !answer).map(({ node }) => node.id);

@@ -5,7 +5,6 @@ import type { Party } from '../../src/faults/core/parties.ts';
 import { planRequests } from '../../src/faults/core/requests.ts';
 import { deriveServiceTargets } from '../../src/faults/core/task-targets.ts';
 import { type FaultRequest, partSchema } from '../../src/faults/wire/messages.ts';
-import { explainTooOld } from '../../src/faults/wire/syntax.ts';
 import { SwarmError } from '../../src/model/swarm-error.ts';
 import { fuzzRuns } from '../support/fuzz.ts';
 import { fc } from '../support/properties.ts';
@@ -71,8 +70,6 @@ t.test('refuses what it cannot do', async (t) => {
     ),
   ];
   for (const [fault, message, flags] of cases) t.throws(() => plan(fault, flags), message, fault);
-  t.match(explainTooOld('dns-error', 11), /needs Shoal 0\.9 or later/);
-  t.same([explainTooOld('dns-error', 12), explainTooOld('reset', 11)], [undefined, undefined]);
 });
 
 t.test('any names give a valid part or a refusal', async (t) => {

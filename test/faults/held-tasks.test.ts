@@ -12,6 +12,7 @@ const partOf = (request: FaultRequest, rest: Partial<PartState> = {}): PartState
   isSubject: false,
   state: 'active',
   leftMs: 60_000,
+  count: 0,
   ...rest,
 });
 

@@ -84,6 +84,19 @@ function formatsOf(outcome: ScenarioOutcome) {
   };
 }
 
+t.test('the summary in a pipe omits and cuts nothing', async (t) => {
+  const warnings = Array.from({ length: 40 }, (_, i) => `${'long '.repeat(80)}end ${i}`);
+  const outcome = { ...runOf(SPLIT_BRAIN), warnings };
+  t.match(screenOf([outcome]).join('\n'), /lines omitted/);
+  const lines = screenOf([outcome], Infinity, Infinity);
+  t.strictSame(
+    lines.filter((line) => line.startsWith('warning: long')),
+    warnings.map((text) => `warning: ${text}`),
+  );
+  t.match(lines.join('\n'), /^db\.1 +=+X+\.+ +10 lost$/m);
+  t.notMatch(lines.join('\n'), /omitted|…/);
+});
+
 t.test('a split brain is drawn, and named', async (t) => {
   t.equal(
     screenOf([runOf(SPLIT_BRAIN)], 68).join('\n'),

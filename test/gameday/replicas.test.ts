@@ -6,7 +6,7 @@ import { affectedNothing, describeAffected } from '../../src/faults/core/describ
 import { mergeParts } from '../../src/faults/core/listing.ts';
 import { Matcher } from '../../src/faults/core/matching.ts';
 import type { Party } from '../../src/faults/core/parties.ts';
-import { needsCurrentAgent, planRequests } from '../../src/faults/core/requests.ts';
+import { planRequests } from '../../src/faults/core/requests.ts';
 import { Schedule } from '../../src/faults/core/schedule.ts';
 import type { FaultNode } from '../../src/faults/core/selectors.ts';
 import { Shaper } from '../../src/faults/core/shaper.ts';
@@ -93,26 +93,22 @@ t.test('resolves replicas, ports and addresses', async (t) => {
     t.equal(faultOf(`partition ${where}`).text, `partition ${text}`);
 });
 
-t.test(
-  'requires the nodes that must act, and a current agent for new kinds of sides',
-  async (t) => {
-    const cases: [string, string, boolean, Flags?][] = [
-      ['pause task:db.2', 'n0 n2', true],
-      ['stop task:db.2', 'n0 n2', true],
-      ['crash task:db.2', 'n0 n2', true],
-      ['kill service:bare', 'n0 n1', true],
-      ['delay 1s service:user-service-task:db.3', 'n0 n1 n3', true, { 'one-way': true }],
-      ['delay 1s service:user-service-service:db', 'n0 n1', false, { 'one-way': true }],
-      ['loss 1% address:192.0.2.1-service:web', 'n0 n1 n2', true, { 'one-way': true }],
-      ['partition n1-n2', 'n0 n1 n2', false],
-      ['partition n1-n2', 'n0 n1 n2', true, { paths: 'ALL' }],
-    ];
-    for (const [fault, nodes, isNew, flags] of cases) {
-      t.equal(plan(fault, flags)[0]!.required.join(' '), nodes, fault);
-      t.equal(needsCurrentAgent(faultOf(fault, flags)), isNew, fault);
-    }
-  },
-);
+t.test('requires the nodes that must act', async (t) => {
+  const cases: [string, string, Flags?][] = [
+    ['pause task:db.2', 'n0 n2'],
+    ['stop task:db.2', 'n0 n2'],
+    ['crash task:db.2', 'n0 n2'],
+    ['kill service:bare', 'n0 n1'],
+    ['delay 1s service:user-service-task:db.3', 'n0 n1 n3', { 'one-way': true }],
+    ['delay 1s service:user-service-service:db', 'n0 n1', { 'one-way': true }],
+    ['loss 1% address:192.0.2.1-service:web', 'n0 n1 n2', { 'one-way': true }],
+    ['partition n1-n2', 'n0 n1 n2'],
+    ['partition n1-n2', 'n0 n1 n2', { paths: 'ALL' }],
+  ];
+  for (const [fault, nodes, flags] of cases) {
+    t.equal(plan(fault, flags)[0]!.required.join(' '), nodes, fault);
+  }
+});
 
 t.test('rejects what it cannot do, with a remedy', async (t) => {
   const cases: [string, RegExp, Flags?][] = [
@@ -349,6 +345,7 @@ t.test('flags a fault only if every required node reports zero', async (t) => {
     isSubject: false,
     state: 'active',
     leftMs: 1,
+    count: 0,
     requiredParts: 2,
   } as const;
   const cases: [Partial<PartState>[], string][] = [

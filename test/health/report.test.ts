@@ -107,7 +107,7 @@ const HOSTNAMES = {
   a: 'node1',
   b: '../../\x1b[2J',
   c: 'node1',
-  old: 'older',
+  old: 'partial',
   gone: 'lost',
   slow: 'frozen',
 };
@@ -157,7 +157,7 @@ t.test('the archive is private, and names what it lacks', async (t) => {
     'status.txt',
     'problems.json',
     'swarm/history.json',
-    'nodes/older/status.json',
+    'nodes/partial/status.json',
   ])
     t.ok(names.includes(name), name);
   const index = tar('-xO', '--wildcards', '*/README.txt');
@@ -165,7 +165,7 @@ t.test('the archive is private, and names what it lacks', async (t) => {
     index,
     'frozen: the time limit has passed: raise --timeout\n  lost: node lost is not reachable',
   );
-  t.match(index, 'nodes/older/log.jsonl: the agent is too old to give it');
+  t.match(index, /nodes\/partial\/log.jsonl: .*does not support this/);
   t.notOk(index.includes('\x1b'));
   t.notOk(
     agent.calls.some(({ path }) => /^\/swarm|snapshot/.test(path)),

@@ -1,6 +1,5 @@
 import t from 'tap';
-import { AgentClient } from '../../src/cli/client/agent-client.ts';
-import { describeTerminal, measure, paint, wrap } from '../../src/cli/terminal/lines.ts';
+import { measure, paint, wrap } from '../../src/cli/terminal/lines.ts';
 import { formatAge, formatBytes, formatCount } from '../../src/cli/terminal/units.ts';
 import {
   buildOverview,
@@ -12,7 +11,6 @@ import {
   SEVERITIES,
 } from '../../src/health/problems/index.ts';
 import { annotateStatus, findObstacle } from '../../src/health/status/command.ts';
-import { readOverview } from '../../src/health/status/read-overview.ts';
 import { layOutStatus } from '../../src/health/status/screen.ts';
 import type { ServiceObject } from '../../src/model/service-model.ts';
 import { changeAt, makeOverview, makeProblem } from '../cli/overviews.ts';
@@ -233,11 +231,6 @@ t.test('text, figures and colour follow the terminal', async (t) => {
   t.strictSame([999, 999_960, undefined].map(formatBytes), ['999B', '1.0MB', '-']);
   t.strictSame([0, 0.01, 7.25, 12_345].map(formatCount), ['0', '0.1', '7.3', '12.3k']);
   t.strictSame([-5, 59_999, 200e6].map(formatAge), ['0s', '59s', '2d7h']);
-  const hasColour = (isTTY: boolean, env = {}) => describeTerminal({ isTTY }, env).hasColour;
-  t.ok(hasColour(true) && hasColour(true, { NO_COLOR: '' }));
-  t.notOk(
-    hasColour(false) || hasColour(true, { NO_COLOR: '1' }) || hasColour(true, { TERM: 'dumb' }),
-  );
   t.strictSame(
     annotateStatus(
       {
@@ -373,36 +366,36 @@ t.test('the command chooses its output and its exit code', async (t) => {
     env,
   ).finished;
   const [coloured = '', plain = ''] = output.split(/^(?=Swarm is)/m);
-  t.ok(coloured.startsWith('\x1b[31mSwarm is failing\x1b[0m'));
+  t.ok(coloured.startsWith('\x1b[31mSwarm is failing\x1b[39m'));
   t.notOk(plain.includes('\x1b'));
   t.match(plain, /code 1\r\n$/);
   t.match(await status(), {
     code: 0,
-    stdout: /^verdict: failing\nhint: .*\nproblems:\n[\s\S]*\nnode: id1\nrttMs: 1\.23456\n$/,
+    stdout: /^Swarm is failing/,
     stderr: /^$/,
   });
   const { stdout: json } = await status('--json');
-  t.strictSame(Object.keys(JSON.parse(json)), ['problems', 'node', 'rttMs']);
+  t.strictSame(Object.keys(JSON.parse(json)), ['verdict', 'problems', 'node', 'rttMs']);
   t.match(await status('--all'), {
     stdout: /^verdict: failing\n[\s\S]*\nnode: node1 \(id1\)\nrttMs: 1\.23\n$/,
   });
   t.match(await status('--wait', '--timeout', '1s', '--brief'), {
     code: 1,
     stdout: /^Swarm is failing/,
-    stderr: 'shoal: not healthy after 1s: the tasks of service1 keep failing\n',
+    stderr: /^waiting: (the tasks of service1 keep failing\n)shoal: not healthy after 1s: \1$/,
   });
   const services = healthy.services.map((service) => ({ ...service, isMonitored: true as const }));
   answers = [{ ...healthy, services }];
   t.match(await status('--wait', '--timeout', '1s', '--brief'), {
     code: 1,
     stdout: /^Swarm is healthy/,
-    stderr: /^shoal: not settled after 1s: service service1/,
+    stderr: /^shoal: not settled after 1s: service service1/m,
   });
   answers = [undefined, healthy];
   t.match(await status('--wait', '--check', '--brief'), { code: 0, stdout: /^Swarm is healthy/ });
   t.match(await status('--wait', '--timeout', '1s', '--socket', `${agent.socket}.none`), {
     code: 1,
-    stderr: /^shoal: not healthy after 1s: no agent socket/,
+    stderr: /^shoal: not healthy after 1s: no agent socket/m,
   });
   t.match(await status('--wait', '--timeout', '30'), {
     code: 2,
@@ -416,7 +409,7 @@ t.test('the summary in a file has every row and every problem', async (t) => {
   );
   const body = { ...makeOverview(30, 40), problems };
   const agent = await fakeAgent(t, () => ({ status: 200, body }));
-  const { stdout } = await shoal(['status', '--brief'], { SHOAL_SOCKET: agent.socket });
+  const { stdout } = await shoal(['status'], { SHOAL_SOCKET: agent.socket });
   t.strictSame(
     [/^node\d/gm, /^service\d/gm, /^tcp\//gm, /^ {2}remedy/gm].map(
       (row) => stdout.match(row)?.length,
@@ -481,47 +474,4 @@ t.test('a stopped agent is started by what runs it', async (t) => {
     advise(true),
     "run 'shoal lab start node4'; if the agent is frozen, first 'shoal lab kill node4'",
   );
-});
-
-t.test('an agent of release 0.2 is judged by its status', async (t) => {
-  const member = (number: number) => ({
-    id: `id${number}`,
-    hostname: `node${number}`,
-    address: `192.0.2.${number}`,
-    role: 'manager',
-    state: 'ready',
-    availability: 'active',
-  });
-  const answers: Record<string, unknown> = {
-    '/info': { Name: 'node1' },
-    '/shoal/v1/nodes': [1, 2, 3].map(member),
-    '/services?status=true': [
-      { ID: 's', Spec: { Name: 'web' }, ServiceStatus: { RunningTasks: 0, DesiredTasks: 2 } },
-    ],
-    '/shoal/v1/status': {
-      state: 'active',
-      node: 'id1',
-      version: '0.2.0',
-      managerReachable: true,
-      raft: { leader: '' },
-
-      members: ['id2', 'id3'].map((id) => ({ id, state: 'dead' })),
-      ingress: { problems: [], ports: [] },
-      serviceProblems: { web: 'no suitable node' },
-    },
-  };
-  const agent = await fakeAgent(t, ({ path }) => ({
-    status: path in answers ? 200 : 404,
-    body: answers[path],
-  }));
-  const read = async () => show(await readOverview(new AgentClient(agent.socket))).join('\n');
-  const text = await read();
-  t.match(
-    text,
-    /^Swarm is failing: 2 failures; 1 of 3 nodes ready.*\nFAILURE +the managers have no quorum/,
-  );
-  t.match(text, 'web runs 0 of 2 tasks: no suitable node');
-  t.match(text, 'This agent is older than the command');
-  answers['/shoal/v1/status'] = { state: 'inactive' };
-  t.match(await read(), /^Node is not part of a swarm \(node1\)\n.*\n.*shoal swarm init/);
 });

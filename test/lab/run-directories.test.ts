@@ -41,7 +41,7 @@ for (const filesystem of ['tmpfs', 'ramfs'])
 const SHARED = `${SERVICE_RUN_DIR}/http`;
 const PRELUDE = `
   import { execFileSync } from 'node:child_process';
-  import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
+  import { mkdirSync, rmSync } from 'node:fs';
   const { createRunDir, removeUnusedMounts } = await import(${JSON.stringify(builtProgram('src/lab/run-directories.js'))});
   const { holdSharedTmpfs, isMountPoint } = await import(${JSON.stringify(builtProgram('src/base/io/tmpfs-directory.js'))});`;
 
@@ -71,18 +71,14 @@ t.test('a shared tmpfs stays while a process holds it, even if empty', { skip },
   t.strictSame(states, ['mounted', 'unmounted', 'mounted']);
 });
 
-t.test("a shared tmpfs stays for a stopped agent's files, and for a lab", { skip }, async (t) => {
+t.test("a shared tmpfs stays for a stopped agent's files", { skip }, async (t) => {
   const states = await traceMounts(`
     inOtherProcess("holdSharedTmpfs('${SHARED}')");
     mkdirSync('${SHARED}/agent/task', { recursive: true });
     cleanUp('${SHARED}');
     rmSync('${SHARED}/agent/task', { recursive: true });
-    mkdirSync('/run/netns');
-    writeFileSync('/run/netns/other-node1', '');
-    cleanUp('${SHARED}');
-    rmSync('/run/netns/other-node1');
     cleanUp('${SHARED}');`);
-  t.strictSame(states, ['mounted', 'mounted', 'unmounted']);
+  t.strictSame(states, ['mounted', 'unmounted']);
 });
 
 t.test("the labs' tmpfs goes after an interrupted removal", { skip }, async (t) => {

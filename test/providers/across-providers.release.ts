@@ -79,7 +79,10 @@ t.test(
       const download = `curl -sS --max-time 40 http://on-${to.name}:${TASK_PORT}/large | sha256sum`;
       t.match(await taskOn(from, cloud).sh(download), world.payloadSha256, `from ${to.name}`);
     }
-    t.match((await world.site.run('shoal status')).stdout, 'b runs on its backup uplink wwan0');
+    t.match(
+      (await world.site.run('shoal status --all')).stdout,
+      'b runs on its backup uplink wwan0',
+    );
   },
 );
 

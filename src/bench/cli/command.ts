@@ -79,7 +79,7 @@ function addSwarmBenches(parent: ShoalCommand): void {
     if (name === 'mesh')
       command
         .option('--network <name>', 'an attachable network (default: a temporary one)')
-        .option('--details', 'on a terminal, print all tables instead of the summary')
+        .option('--details', 'print all tables instead of the summary')
         .option('--parallel <n>', 'number of disjoint node pairs to measure concurrently', '1');
     if (name === 'ports')
       command.option('--publish <port>', 'port to publish (default: a free one)');

@@ -20,7 +20,6 @@ const pathsResponse = z.object({
 /** Listing faults asks every node, which can be slow. A list is reused for this many times as long as it took. */
 const FAULT_LIST_REUSE = 10;
 
-/** Uses the node's status, which older agents have too. */
 async function readPath(session: BenchSession, { node }: BenchEndpoint, peer: BenchEndpoint) {
   const status = await session.optional(
     session.client.call('GET', `/shoal/v1/nodes/${node.id}/status`),

@@ -34,8 +34,7 @@ function describeEnd({ load, dataProcess, softirqPercent, drops }: FlowEvidence[
 
 /** Returns one line for the socket and one for each node, or says why there are none. */
 export function describeEvidence({ from, to, values, baseline, evidence }: ResultRow): string[] {
-  if (evidence === undefined)
-    return ['none: both nodes need shoal 0.9 or later, and a kernel with CONFIG_SCHED_INFO'];
+  if (evidence === undefined) return ['none: both nodes need a kernel with CONFIG_SCHED_INFO'];
   const { tcp1, retrans } = baseline?.values ?? {};
   const underlay =
     retrans === undefined

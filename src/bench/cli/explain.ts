@@ -152,9 +152,6 @@ export function meshNotes(rows: readonly ResultRow[]): string[] {
       (label) => `${label} (underlay)`,
     ),
   ];
-  const older = new Set(
-    rows.filter(({ values, settling }) => values['tcp4'] && !settling).map(({ from }) => from),
-  );
   const moved = labelsOf(({ conditions }) => conditions?.hasPathChanged);
   const faults = rows.flatMap(
     (row) => row.conditions?.faults.map(({ text }) => ({ text, row })) ?? [],
@@ -162,8 +159,6 @@ export function meshNotes(rows: readonly ResultRow[]): string[] {
   return [
     unsettled.length > 0 &&
       `The loaded latency did not settle for ${listRows(unsettled)}: raise --seconds, and --time-limit if needed.`,
-    older.size > 0 &&
-      `Agents before 0.7 (${listRows([...older])}) report fewer details, and do not wait for the loaded latency to settle: upgrade them, or use --seconds 30.`,
     moved.length > 0 && `The path changed while measuring ${listRows(moved)}: repeat the run.`,
     ...Array.from(
       groupBy(faults, ({ text }) => text),

@@ -80,24 +80,15 @@ export async function measureLoaded(
   values['cpu-tx'] = figures.cpu?.sender?.percent;
   values['cpu-rx'] = figures.cpu?.receiver?.percent;
 
-  const loaded = await session.volume.send(totalMs, async (): Promise<TrialResult> => {
-    const streams = { ...phases, streams: STREAMS };
-    const pingRate = PING_SHARE * single.value;
-    if (from.hasDetails) {
-      const intervalMs = Math.round((1000 * PING_BITS) / pingRate);
-      return session.trial('loaded', from, to, {
-        ...streams,
-        extensionMs: extensionOf(durationMs, single.value, spareMs),
-        idleRttMs: values['p50'],
-        pingIntervalMs: Math.min(Math.max(intervalMs, PING_INTERVAL_MS.min), PING_INTERVAL_MS.max),
-      });
-    }
-    // An agent before 0.7 runs only trials of a fixed length. Its pings use a twentieth of their limit.
-    const [{ value }, pings] = await Promise.all([
-      session.trial('stream', from, to, streams),
-      session.trial('ping', from, to, { ...phases, bitsPerSecond: 20 * pingRate }),
-    ]);
-    return { ...pings, value };
+  const loaded = await session.volume.send(totalMs, () => {
+    const intervalMs = Math.round((1000 * PING_BITS) / (PING_SHARE * single.value));
+    return session.trial('loaded', from, to, {
+      ...phases,
+      streams: STREAMS,
+      extensionMs: extensionOf(durationMs, single.value, spareMs),
+      idleRttMs: values['p50'],
+      pingIntervalMs: Math.min(Math.max(intervalMs, PING_INTERVAL_MS.min), PING_INTERVAL_MS.max),
+    });
   });
   figures.settling = loaded.settling;
   setLatency(figures, 'loaded', loaded);

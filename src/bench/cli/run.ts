@@ -42,7 +42,7 @@ export async function runSwarmBench(bench: BenchName, flags: BenchFlags): Promis
   const report = new Report(result, verdicts, earlier);
   const units = Object.fromEntries(BENCHES[bench].metrics.map(({ name, unit }) => [name, unit]));
   const json = printableJson({ ...result, units, verdicts });
-  const isBrief = bench === 'mesh' && process.stdout.isTTY && !flags.details;
+  const isBrief = bench === 'mesh' && !flags.details;
   if (jsonPath === '-')
     for (const { text } of [...report.headlines(), ...report.notices()])
       console.error(printable(text));

@@ -35,7 +35,6 @@ export interface BenchEndpoint extends BenchTarget {
   readonly name: string;
   readonly program: string;
   readonly driver: string;
-  readonly hasDetails: boolean;
 }
 
 type Trial = z.input<typeof trialRequest>;
@@ -184,14 +183,14 @@ export class BenchSession {
     return this.#measure(from.node, 'trial', { ...defaults, ...options });
   }
 
-  /** Runs a trial that only observes the node; `undefined` if it fails or the agent is too old. */
+  /** Runs a trial that only observes the node; `undefined` if it fails. */
   async inspect(
     kind: 'cpu' | 'host' | 'counters',
     on: BenchEndpoint,
     peer: BenchTarget,
     options?: TrialOptions,
   ): Promise<TrialResult | undefined> {
-    return on.hasDetails ? this.optional(this.trial(kind, on, peer, options)) : undefined;
+    return this.optional(this.trial(kind, on, peer, options));
   }
 
   /** Ignores the failure of a request that the measurement does not depend on. */

@@ -53,7 +53,7 @@ function describeEnd(
   };
 }
 
-/** Returns `undefined` if either node has no evidence, as before 0.9. */
+/** Returns `undefined` if either node has no evidence, as on a kernel without scheduler statistics. */
 export function deriveEvidence(
   { tcp, sending }: Pick<TrialResult, 'tcp' | 'sending'>,
   senderReadings: Readings,

@@ -8,6 +8,7 @@ import { conflict } from '../../api/index.ts';
 import { nativePart } from '../../base/io/package-root.ts';
 import { parseJson } from '../../base/json.ts';
 import { netnsPathOfPid } from '../../dataplane/io/index.ts';
+import { PREVIOUS_ENDPOINT_FIELDS } from '../../previous/bench-endpoint.ts';
 import { interpretLink } from '../core/host.ts';
 import { type LoadSample, STALL_MS, shouldStop, summarizeLoad } from '../core/loaded-trial.ts';
 import {
@@ -55,7 +56,11 @@ export class BenchEndpoints {
       netns: network === undefined ? 'same' : netnsPathOfPid(pid),
     });
     onEnd(() => this.#endpoints.delete(name));
-    const facts = { program: this.#program, driver: swarm.data.facts.driver, hasDetails: true };
+    const facts = {
+      program: this.#program,
+      driver: swarm.data.facts.driver,
+      ...PREVIOUS_ENDPOINT_FIELDS,
+    };
     if (network === undefined) return { ...facts, address: swarm.underlay.address };
 
     const endMs = performance.now() + NETWORK_WAIT_MS;

@@ -43,8 +43,6 @@ export const endpointAnswer = z.object({
   /** Path of the load generator on that node. */
   program: z.string(),
   driver: z.string(),
-  /** Whether the agent has the trials `loaded`, `cpu` and `host`, which 0.7 added. */
-  hasDetails: z.boolean().default(false),
 });
 
 export const trialRequest = z.object({
@@ -54,8 +52,7 @@ export const trialRequest = z.object({
    * The result's `value` is bits per second for `stream` (TCP), received datagrams per second for `flood`, bytes for
    * `mtu`, and operations per second for `connections`, `requests` and `queries` (DNS). `ping` (UDP) has only latencies;
    * `await-name` ends when the name resolves. `loaded` combines `stream` and `ping`, and runs until the latency is
-   * steady. `cpu`, `host` and `counters` send nothing, and fill in the result's field of that name. Agents before 0.9
-   * reject `counters`.
+   * steady. `cpu`, `host` and `counters` send nothing, and fill in the result's field of that name.
    */
   kind: z.enum([
     'stream',
@@ -201,7 +198,6 @@ export const trialResult = z.object({
   settling: settling.optional(),
   cpu: cpuUse.optional(),
   host: benchHost.optional(),
-  /** Absent before 0.9. */
   sending: sending.optional(),
   counters: nodeCounters.optional(),
 });

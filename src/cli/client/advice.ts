@@ -1,9 +1,9 @@
 // The API answers in Docker's words, which programs match. This file turns them into those of the `shoal` command.
 import { isInSubnet, withoutPrefix } from '../../base/ip-address.ts';
 import { isSlipOf, nearestWord } from '../../base/nearest-word.ts';
-import { type DockerRefusal, readDockerRefusal } from '../../model/older-texts.ts';
 import { readReason } from '../../model/task-reasons.ts';
 import type { NetworkJson, NodeJson, TaskJson } from './docker-json.ts';
+import { type DockerRefusal, readDockerRefusal } from './docker-refusal.ts';
 
 /** An error response of the server on the socket. */
 export interface Refused {
@@ -129,9 +129,10 @@ function explainMissingRoute(refused: Refused, read: DockerRefusal) {
   if (status !== 404 || !path.startsWith('/shoal/')) return undefined;
   if (code !== undefined && read.code !== 'API_NO_ROUTE') return undefined;
   const node = /^\/shoal\/v1\/nodes\/([^/]+)\//.exec(path)?.[1];
-  if (node !== undefined) return `node ${node} runs an older version of shoal: upgrade it`;
+  if (node !== undefined)
+    return `the version of shoal on node ${node} does not support this: run 'shoal node upgrade'`;
   return isAgent
-    ? 'the agent runs an older version of shoal than this command: upgrade and restart it'
+    ? "the agent's version of shoal does not support this: run 'shoal node upgrade'"
     : `${socket} does not belong to a shoal agent: pass --socket`;
 }
 

@@ -12,11 +12,12 @@ import { errorCode } from '../../base/error.ts';
 import { readBounded } from '../../base/io/read-bounded.ts';
 import { parseJson } from '../../base/json.ts';
 import { printable } from '../../base/printable.ts';
-import { readDockerRefusal } from '../../model/older-texts.ts';
+import { isOutdatedVersion } from '../../previous/oldest-served.ts';
 import { CliError } from '../error.ts';
 import { explainRefusal, type LookUp, nameObjects } from './advice.ts';
 import { type AgentDialer, dialerOf, isAgent } from './dialer.ts';
 import type { ApiResources, Json } from './docker-json.ts';
+import { readDockerRefusal } from './docker-refusal.ts';
 import type { RouteAnswer } from './routes.ts';
 
 const RESPONSE_BYTES_MAX = 64 << 20;
@@ -225,6 +226,8 @@ export class AgentClient {
       let hasResponse = false;
       outgoing.on('response', (response) => {
         hasResponse = true;
+        const refusal = this.checkResponse(response, 'POST');
+        if (refusal !== undefined) return reject(refusal);
         if (!isSuccess(response)) return void this.#throwRefusal(response, path).catch(reject);
         response.once('close', () => resolve(undefined));
         createInterface(response)
@@ -237,6 +240,11 @@ export class AgentClient {
         .pipe(outgoing);
     });
     return answer.finally(() => outgoing.destroy());
+  }
+
+  /** Returns the error for a response that must not be read. This class reads those of any server. */
+  protected checkResponse(_response: IncomingMessage, _method: string): CliError | undefined {
+    return undefined;
   }
 
   /** The request has a connection of its own, and fails after the timeout's silence, unless `isBusy` explains that. */
@@ -270,7 +278,12 @@ export class AgentClient {
     read: (response: IncomingMessage) => Promise<Result>,
   ): Promise<Result> {
     return new Promise((resolve, reject) => {
-      outgoing.on('response', (response) => read(response).then(resolve, reject));
+      outgoing.on('response', (response) => {
+        const refusal = this.checkResponse(response, outgoing.method);
+        if (refusal === undefined) return void read(response).then(resolve, reject);
+        reject(refusal);
+        outgoing.destroy();
+      });
       outgoing.on('error', (error) => this.#throwUnreachable(error).catch(reject));
       if (body === undefined) return void outgoing.end();
       const payload = JSON.stringify(body);
@@ -295,6 +308,26 @@ export class AgentClient {
     const message = await this.#dialer.explain(error);
     throw new CliError({ code: 'CLI_UNREACHABLE', socket }, message, { cause: error });
   };
+}
+
+/**
+ * The client of a command. It refuses the responses of an outdated agent, which lack fields that commands rely on.
+ * `node upgrade` must reach such agents, and uses a plain `AgentClient`.
+ */
+export class CommandClient extends AgentClient {
+  protected override checkResponse(
+    response: IncomingMessage,
+    method: string,
+  ): CliError | undefined {
+    const version = /^Shoal\/([\w.-]+)/.exec(String(response.headers['server']))?.[1] ?? '';
+    if (!isOutdatedVersion(version)) return undefined;
+    const effect =
+      method !== 'GET' && isSuccess(response) ? ', although it has accepted the first request' : '';
+    return new CliError(
+      { code: 'CLI_OUTDATED' },
+      `the swarm is too old for this command: its agent runs Shoal ${version}${effect}: run 'shoal node upgrade'`,
+    );
+  }
 }
 
 /** Commands wait for an agent that is unreachable. A wrong host key, login or installation does not mend by waiting. */

@@ -3,7 +3,6 @@ import { type Duplex, PassThrough, type Readable } from 'node:stream';
 import { SingleFlight } from '../../base/io/single-flight.ts';
 import { quoteWord } from '../../base/shell-words.ts';
 import { SSH_KEY_VARIABLE } from '../../model/access.ts';
-import { lacksDialStdio } from '../../model/older-texts.ts';
 import { type CliError, toolFailed } from '../error.ts';
 import { SshConnection, type SshExit, type SshSettings } from './ssh.ts';
 import { formatDestination, formatSshLine, type SshDestination } from './ssh-words.ts';
@@ -52,8 +51,6 @@ export class SshTunnel {
     const failed = (message: string) => toolFailed('shoal', message);
     if (code === EXIT_NOT_FOUND && !stderr.includes('node'))
       return failed(`Shoal is not installed on ${name}: run 'shoal node add ${name}'`);
-    if (lacksDialStdio(stderr))
-      return failed(`${name} has a release of Shoal before 0.5, which lacks ssh://: upgrade it`);
     const cause = stderr.trim().split('\n').at(-1)?.slice(0, 300) || `exit code ${code}`;
     const line = formatSshLine(destination, ['shoal', 'status']);
     return failed(`'shoal dial-stdio' ended on ${name} (${cause}): check that '${line}' works`);

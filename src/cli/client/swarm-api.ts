@@ -3,9 +3,8 @@ import type { Overview } from '../../health/problems/index.ts';
 import type { RouteChanges } from '../../model/network-routes.ts';
 import { DEPLOY_LOCK_HEADER, SHARERS_HEADER, type StackHistory } from '../../model/releases.ts';
 import { NAMESPACE_LABEL } from '../../model/service-model.ts';
-import { VERDICT_LEVEL } from '../../model/updates/verdict.ts';
-import { ignoreCliError, refusedWith } from '../error.ts';
-import { AgentClient, ignoreNotFound } from './agent-client.ts';
+import { ignoreCliError } from '../error.ts';
+import { AgentClient } from './agent-client.ts';
 import type {
   BlobCollection,
   BlobJson,
@@ -15,7 +14,6 @@ import type {
   ServiceSpecJson,
   TaskJson,
 } from './docker-json.ts';
-import type { AgentStatus } from './routes.ts';
 
 export const authHeader = (auth: string | undefined) =>
   auth === undefined ? {} : { 'x-registry-auth': auth };
@@ -71,26 +69,14 @@ export class SwarmApi {
     return this.client.call('GET', '/shoal/v1/overview');
   }
 
-  /** Returns the node's whole status with `problems` as the first key, which agents before 0.5 do not have. */
-  async status(): Promise<AgentStatus> {
-    const [list, status] = await Promise.all([
-      this.client.call('GET', '/shoal/v1/problems').catch(ignoreNotFound),
-      this.client.call('GET', '/shoal/v1/status'),
-    ]);
-    return { ...(list && { problems: list.problems }), ...status };
-  }
-
   /** @param stack `undefined`: services of all stacks. */
   services(stack: string | undefined): Promise<readonly ServiceJson[]> {
     const filters = stack === undefined ? { label: [NAMESPACE_LABEL] } : ofStack(stack);
     return this.client.get(`/services?${query(filters, { status: 'true' })}`);
   }
 
-  /** Returns `undefined` if the agent or the swarm's feature level has no releases. */
-  async stackHistory(stack: string): Promise<StackHistory | undefined> {
-    const path = `/shoal/v1/stacks/${stack}/releases` as const;
-    const history = await this.client.call('GET', path).catch(ignoreNotFound);
-    return history?.isKept ? history : undefined;
+  stackHistory(stack: string): Promise<StackHistory> {
+    return this.client.call('GET', `/shoal/v1/stacks/${stack}/releases`);
   }
 
   async releaseSpecs(stack: string, number: number): Promise<readonly ServiceSpecJson[]> {
@@ -190,16 +176,6 @@ export class SwarmApi {
   async rollbackService({ ID, Version, Spec }: ServiceJson, isForced = false): Promise<void> {
     const path = `/services/${ID}/update?version=${Version.Index}&rollback=previous${isForced ? '&force=true' : ''}`;
     await this.#postService(path, Spec);
-  }
-
-  /** Lets a command with --continue-anyway fail before it changes anything. */
-  async requireContinue(): Promise<void> {
-    const status = await this.client.call('GET', '/shoal/v1/status').catch(ignoreNotFound);
-    if (status?.role !== 'worker' && (status?.featureLevel?.current ?? 0) < VERDICT_LEVEL)
-      throw refusedWith(
-        501,
-        `--continue-anyway needs feature level ${VERDICT_LEVEL}: upgrade all managers, or set the service label shoal.ready-timeout=off`,
-      );
   }
 
   async continueUpdate(ref: string): Promise<void> {

@@ -2,7 +2,7 @@ import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node
 import { dirname, join } from 'node:path';
 import { Argument } from 'commander';
 import { packageRoot } from '../../base/io/package-root.ts';
-import { findInstallMark } from '../../model/older-texts.ts';
+import { findInstallMark } from '../../model/own-texts.ts';
 import type { ShoalCommand } from '../command-tree.ts';
 
 const HEADER = "# Written by 'shoal install'.\n";

@@ -1,4 +1,4 @@
-/** Reads and prints the replicas that still run an outdated version. Managers before 0.9 list none. */
+/** Reads and prints the replicas that still run an outdated version. */
 import { printable } from '../../base/printable.ts';
 import { type BehindReplica, describeBehind } from '../../model/updates/behind.ts';
 import type { ServiceJson } from '../client/docker-json.ts';

@@ -15,7 +15,8 @@ import { usage } from '../error.ts';
 import type { SocketFlags } from '../flags.ts';
 import { printJson } from '../output.ts';
 import { measure } from '../terminal/lines.ts';
-import { fitTable, isWithin, measureTerminal } from '../terminal/table.ts';
+import { measureTerminal } from '../terminal/streams.ts';
+import { fitTable, isWithin } from '../terminal/table.ts';
 import { type FilterKind, FilterOption } from './filters.ts';
 import { formatGoDuration } from './units.ts';
 

@@ -7,12 +7,9 @@ import { noteBehind, readBehind } from './behind.ts';
 import { parseFilterFlags } from './filters.ts';
 import { addListFlags, isTable, type ListFlags, printList } from './list.ts';
 import { timezoneOf, withNextRuns } from './runs.ts';
-import { PIPED_SERVICE_VIEW, SERVICE_VIEW, viewTasks } from './views.ts';
+import { SERVICE_VIEW, viewTasks } from './views.ts';
 
 // Services, stacks and nodes share these lists.
-
-/** Programs written for release 0.2 read the default table from a pipe, so that table keeps its columns and cells. */
-const isPiped = ({ format }: ListFlags) => !format && !process.stdout.isTTY;
 
 export function addTaskListFlags(command: Command): Command {
   return addListFlags(command, 'task')
@@ -26,8 +23,7 @@ export function printServices(
   flags: ListFlags,
 ): void {
   const sorted = services.toSorted((a, b) => compareNames(a.Spec.Name, b.Spec.Name));
-  const view = isPiped(flags) ? PIPED_SERVICE_VIEW : SERVICE_VIEW;
-  printList(client, withNextRuns(view, services, flags.format), sorted, flags);
+  printList(client, withNextRuns(SERVICE_VIEW, services, flags.format), sorted, flags);
   if (flags.json || flags.quiet || flags.format) return;
   for (const service of sorted) noteBehind(service.Spec.Name, readBehind(service));
 }
@@ -63,7 +59,6 @@ export async function printTasks(
     nowMs: Date.now(),
     truncate: flags.trunc !== false,
     indent: isTable(flags),
-    isPiped: isPiped(flags),
   });
   printList(client, view, flags.json ? tasks : sorted, flags);
 }

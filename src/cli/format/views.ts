@@ -36,7 +36,6 @@ const joinLabels = (labels: Readonly<Record<string, string>> | null | undefined)
 
 /** Twelve digits of a built image's tag remain, as of an image's id. */
 const shortBuiltImage = (image: string) => (isBuiltImage(image) ? image.slice(0, -52) : image);
-const withoutDigest = (image: string) => image.replace(/@sha256:[0-9a-f]{1,64}$/, '');
 
 const formatPort = (port: PortsJson[number]) =>
   `*:${port.PublishedPort}->${port.TargetPort}/${port.Protocol}`;
@@ -109,33 +108,8 @@ export const SERVICE_VIEW: ListView<ServiceJson> = {
   },
   table: tableOf('ID', 'Name', 'Mode', 'Replicas', 'Image', 'Ports'),
   raw: rawOf('id', 'Name', 'Mode', 'Replicas', 'Image', 'Ports'),
-  // Docker shortens these, but scripts for release 0.1 expect whole ids.
+  // Docker shortens these. Whole ids compare equal to those that `create` and `inspect` print.
   id: ({ ID }) => ID,
-};
-
-/** This view has the cells of release 0.2: it joins no ports, keeps the registry, and adds only to replicated jobs. */
-export const PIPED_SERVICE_VIEW: ListView<ServiceJson> = {
-  ...SERVICE_VIEW,
-  columns: {
-    ...SERVICE_VIEW.columns,
-    Replicas: [
-      'REPLICAS',
-      (service) => {
-        const text = replicasOf(service);
-        return service.Spec.Mode.ReplicatedJob ? text : text.replace(/ .*/, '');
-      },
-    ],
-    Image: ['IMAGE', ({ Spec }) => withoutDigest(Spec.TaskTemplate.ContainerSpec.Image)],
-    Ports: [
-      'PORTS',
-      ({ Endpoint }) =>
-        (Endpoint?.Ports ?? [])
-          .filter(({ PublishMode }) => PublishMode !== 'host')
-          .sort((a, b) => (a.PublishedPort ?? 0) - (b.PublishedPort ?? 0))
-          .map(formatPort)
-          .join(', '),
-    ],
-  },
 };
 
 const ERROR_CHARS = 30;
@@ -149,18 +123,16 @@ export interface TaskViewOptions {
   readonly truncate: boolean;
   /** A table indents the earlier tasks of a slot below its newest. */
   readonly indent: boolean;
-  /** The table is that of release 0.2: it has no ports, and keeps the registry of an image. */
-  readonly isPiped: boolean;
   /** These map the ids of scheduled jobs to their time zones. */
   readonly timezones?: ReadonlyMap<string, string | undefined>;
 }
 
 export function viewTasks(tasks: readonly TaskJson[], options: TaskViewOptions) {
-  const { services, nodes, nowMs, truncate, indent, isPiped, timezones } = options;
+  const { services, nodes, nowMs, truncate, indent, timezones } = options;
   const nameOf = ({ ServiceID, Slot, NodeID = '' }: TaskJson) =>
     `${services.get(ServiceID) ?? ServiceID}.${Slot || NodeID}`;
-  // A task that has resumed is older than its failed successor. The piped table keeps its released order.
-  const rankOf = ({ DesiredState }: TaskJson) => Number(!isPiped && DesiredState === 'shutdown');
+  // A task that has resumed is older than its failed successor.
+  const rankOf = ({ DesiredState }: TaskJson) => Number(DesiredState === 'shutdown');
   const sorted = tasks.toSorted(
     (a, b) =>
       compareNames(nameOf(a), nameOf(b)) ||
@@ -183,11 +155,10 @@ export function viewTasks(tasks: readonly TaskJson[], options: TaskViewOptions) 
   };
   const portsOf = ({ Status }: TaskJson) =>
     (Status.PortStatus?.Ports ?? []).map(formatPort).join(',');
-  const shorten = isPiped ? withoutDigest : (image: string) => shortImage(shortBuiltImage(image));
+  const shorten = (image: string) => shortImage(shortBuiltImage(image));
   const hasRuns = tasks.some(({ DueAt }) => DueAt !== undefined);
   const runOf = ({ DueAt, ServiceID }: TaskJson) =>
     DueAt === undefined ? '' : formatDueTime(DueAt, timezones?.get(ServiceID));
-  const fields = TASK_FIELDS.filter((name) => !isPiped || name !== 'Ports');
   const view: ListView<TaskJson> = {
     columns: {
       ID: ['ID', ({ ID }) => (truncate ? shortId(ID) : ID)],
@@ -203,7 +174,7 @@ export function viewTasks(tasks: readonly TaskJson[], options: TaskViewOptions) 
       Ports: ['PORTS', portsOf],
       ...(hasRuns && { Run: ['RUN', runOf] }),
     },
-    table: tableOf('ID', ...fields, ...(hasRuns ? ['Run'] : [])),
+    table: tableOf('ID', ...TASK_FIELDS, ...(hasRuns ? ['Run'] : [])),
     raw: rawOf('id', ...TASK_FIELDS),
   };
   return { view, sorted };

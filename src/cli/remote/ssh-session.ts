@@ -9,8 +9,6 @@ import { serveTunnel, TunnelRefusal } from '../client/tunnel.ts';
 import { explainUnreachable, OVER_SSH } from '../client/unreachable.ts';
 import { CliError } from '../error.ts';
 
-/** A client of release 0.5 is silent until it is greeted, whereas docker sends its request at once. */
-const SILENCE_MS = 2_000;
 const HEAD_CHARS_MAX = 16_384;
 
 async function connectTo(path: string): Promise<Socket> {
@@ -48,27 +46,20 @@ function createOpener(path: string, credential: string | undefined): () => Promi
     if (socket !== undefined) return socket;
     if (credential === undefined) return connectTo(path);
     throw new TunnelRefusal(
-      `the server on ${path} cannot restrict this ssh key: upgrade Shoal on this host, and restart its agent`,
+      `the server on ${path} cannot restrict this ssh key: check that it is Shoal's agent`,
       'ENOTSUP',
     );
   };
 }
 
-/** Tells Shoal's tunnel, which begins with the preface of HTTP/2 (RFC 9113 §3.4), from docker's plain HTTP. */
+/** Tells Shoal's tunnel, which begins with the preface of HTTP/2 (RFC 9113 §3.4), from docker's plain HTTP. Both clients speak first. */
 function wantsTunnel(input: Readable): Promise<boolean> {
   return new Promise((resolve) => {
-    // Bytes that wait in the pipe are read before the immediate runs.
-    const timer = setTimeout(() => setImmediate(decide, true), SILENCE_MS);
-    const onData = (chunk: Buffer) => {
-      decide(chunk.toString('latin1').startsWith('PRI '));
+    input.once('end', () => resolve(false));
+    input.once('data', (chunk: Buffer) => {
       input.pause().unshift(chunk);
-    };
-    function decide(isTunnel: boolean) {
-      clearTimeout(timer);
-      input.off('data', onData);
-      resolve(isTunnel);
-    }
-    input.on('data', onData).once('end', () => decide(false));
+      resolve(chunk.toString('latin1').startsWith('PRI '));
+    });
   });
 }
 

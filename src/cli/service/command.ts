@@ -74,8 +74,7 @@ async function converge(
 ): Promise<void> {
   if (flags.detach) return;
   const options = waitingFor(CONVERGE_SECONDS * 1000, flags.quiet);
-  // Hints are for people, so a script gets neither their lines nor their requests.
-  const hasHints = process.stderr.isTTY && !flags.quiet;
+  const hasHints = !flags.quiet;
   const onStalled = hasHints ? explainWaitOnce(CONVERGE_SECONDS) : undefined;
   const expected = flags.rollback ? 'rollback' : 'update';
   await waitConverged(api, id, { ...options, onStalled }, expected, image);
@@ -109,7 +108,6 @@ async function continueRollback(api: SwarmApi, { ID, UpdateStatus }: ServiceJson
 async function update(name: string, flags: UpdateFlags & CommonFlags): Promise<void> {
   const api = new SwarmApi(createAgentClient(flags));
   const service = await api.service(name);
-  if (flags.continueAnyway) await api.requireContinue();
   let { rollback = false } = flags;
   if (rollback) {
     await api.rollbackService(service);

@@ -29,7 +29,7 @@ function count(value: string | undefined, flag: string): number | undefined {
 }
 
 /**
- * Docker always splits the value into words. Released scripts may pass an unquoted path with spaces, so it is split only
+ * Docker always splits the value into words. The value may also be an unquoted path with spaces, so it is split only
  * if its second word is clearly an argument, as in `sh -c` or `sh /start.sh`.
  */
 function entrypointOf(text: string): readonly string[] {

@@ -1,5 +1,5 @@
 /**
- * Up to release 0.7, a volume with an empty `name` was mounted as an anonymous one, which is deleted with its task.
+ * A stored service may mount a volume whose `name` is empty as an anonymous one, which is deleted with its task.
  * Mounting the correct volume would replace that task, so a running service keeps its mount until the user has copied
  * the data and named the volume.
  */

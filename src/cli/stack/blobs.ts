@@ -124,15 +124,11 @@ export async function matchBlob(api: SwarmApi, blob: PlannedBlob): Promise<Match
 }
 
 /**
- * Like `matchBlob`, but never causes a Raft write. Only managers that keep releases answer a probe without one, and only
- * for an object that has a stack's label.
+ * Like `matchBlob`, but never causes a Raft write. Managers answer a probe without one only for an object
+ * that has a stack's label.
  */
-export async function matchBlobReadOnly(
-  api: SwarmApi,
-  blob: PlannedBlob,
-  hasReleases: boolean,
-): Promise<MatchedBlob> {
-  const isFree = ({ Spec }: BlobJson) => hasReleases && NAMESPACE_LABEL in (Spec.Labels ?? {});
+export async function matchBlobReadOnly(api: SwarmApi, blob: PlannedBlob): Promise<MatchedBlob> {
+  const isFree = ({ Spec }: BlobJson) => NAMESPACE_LABEL in (Spec.Labels ?? {});
   if (blob.external || blob.versions.every(isFree)) return matchBlob(api, blob);
   return { ...blob, match: blob.versions[0], isKept: true, isUncompared: true };
 }
@@ -153,7 +149,7 @@ export async function deployBlob(
 ): Promise<BlobId> {
   const { kind, match, versions } = blob;
   if (match !== undefined) {
-    // An older agent has raised the version in `matchBlob`.
+    // Read again, because the probe in `matchBlob` raises the version of an object without a stack's label.
     const body = toBody(blob, match.Spec.Name);
     if (!blob.isKept) await api.updateBlob(kind, await api.existingBlob(kind, match.ID), body);
     return { id: match.ID, name: match.Spec.Name };
@@ -265,7 +261,7 @@ async function readNeededSpecs(api: SwarmApi, stack: string): Promise<readonly J
     Spec,
     PreviousSpec,
   ]);
-  for (const { number } of (await api.stackHistory(stack))?.releases ?? [])
+  for (const { number } of (await api.stackHistory(stack)).releases)
     specs.push(...(await api.releaseSpecs(stack, number)));
   return specs;
 }

@@ -145,7 +145,7 @@ async function checkSpec(
   const spec = api.readServiceSpec(
     await withBlobIds(json, async (_kind, name) => ({ id: name, name })),
   );
-  // Only the stored labels matter, which an older release may have accepted with any value.
+  // Only the stored labels matter, because a stored value never causes an update to be rejected.
   const { Labels: labels = {}, TaskTemplate } = present?.Spec ?? {};
   const container = { ...spec.task.container, labels: TaskTemplate?.ContainerSpec.Labels ?? {} };
   api.checkServiceSpec(spec, present && { ...spec, labels, task: { ...spec.task, container } });

@@ -243,7 +243,7 @@ async function showHistory(name: string, flags: SocketFlags<'json'>): Promise<vo
   const api = new SwarmApi(client);
   const found = await api.stackHistory(name);
   if (
-    found?.releases.length === 0 &&
+    found.releases.length === 0 &&
     (await (await loadFleets()).showFleetHistory(api, name, flags))
   )
     return;

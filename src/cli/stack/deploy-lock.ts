@@ -23,18 +23,17 @@ const RENEW_MS = DEPLOY_LOCK_LEASE_MS / 4;
 const isRefused = (error: unknown, code: string) =>
   error instanceof CliError && error.detail.code === 'CLI_REFUSED' && error.detail.refusal === code;
 
-/** Waits until no other deployment holds the deploy lock. Returns `undefined` if the swarm keeps no releases. */
+/** Waits until no other deployment holds the deploy lock. */
 export async function awaitFreeStack(api: SwarmApi, stack: string, options: WaitOptions) {
   const remedy = 'nothing was changed; try again when it has finished';
   const print = options.notify ?? options.print;
-  const { history } = await poll({ ...options, print, onStalled: undefined, remedy }, async () => {
+  return poll({ ...options, print, onStalled: undefined, remedy }, async () => {
     const history = await api.stackHistory(stack);
-    if (history?.turn === undefined) return { result: { history }, text: '' };
+    if (history.turn === undefined) return { result: history, text: '' };
     const since = new Date(history.turn.startedAtMs).toISOString().slice(11, 19);
     const other = describeOrigin(history.turn.origin);
     return { text: `${stack}: waiting for the ${other}, started at ${since} UTC` };
   });
-  return history;
 }
 
 /** A held deploy lock on a stack. It is a lease, which expires if the client fails to release it. */

@@ -37,10 +37,9 @@ export interface DeployOptions extends ImageOptions, PlanOptions {
 }
 
 /** Returns what to deploy. It is asked again if the stack has changed before the deploy lock was taken. */
-type StackSource = (history: StackHistory | undefined) => Promise<WantedStack>;
+type StackSource = (history: StackHistory) => Promise<WantedStack>;
 
 export async function deployStack(api: SwarmApi, stack: Stack, options: DeployOptions) {
-  if (options.continueAnyway) await api.requireContinue();
   const origin = { kind: 'deploy' } as const;
   await changeStack(api, stack.name, async () => ({ stack, origin }), options);
 }
@@ -60,18 +59,12 @@ export async function changeStack(
   const resolveImage = options.resolver ?? imageResolver(api, options, options.waiting.signal);
   for (;;) {
     const history = await awaitFreeStack(api, name, options.waiting);
-    const watch = options.wait ? new DeployWatch(api, name, history?.nowMs) : undefined;
+    const watch = options.wait ? new DeployWatch(api, name, history.nowMs) : undefined;
     const { stack, origin } = await source(history);
-    const deployment = await planDeployment(
-      api,
-      { stack, origin },
-      !!history,
-      resolveImage,
-      options,
-    );
-    if (history?.checksGrants) await checkGrants(api, deployment, options);
+    const deployment = await planDeployment(api, { stack, origin }, resolveImage, options);
+    if (history.checksGrants) await checkGrants(api, deployment, options);
     options.waiting.signal.throwIfAborted();
-    const needsLock = history !== undefined && deployment.hasChanges;
+    const needsLock = deployment.hasChanges;
     const lock = needsLock
       ? await DeployLock.take(api, history, origin, stack.services)
       : undefined;

@@ -26,18 +26,16 @@ const TASKS_NAMED_MAX = 8;
 /** Takes no deploy lock, and so does not wait for another deployment. */
 export async function previewStack(api: SwarmApi, stack: Stack, options: DeployOptions) {
   const { warn, print, steps, waiting } = options;
-  if (options.continueAnyway) await api.requireContinue();
   const history = await api.stackHistory(stack.name);
-  if (history?.turn !== undefined)
+  if (history.turn !== undefined)
     warn(`the ${describeOrigin(history.turn.origin)} is still changing ${stack.name}`);
   const deployment = await planDeployment(
     api,
     { stack, origin: { kind: 'deploy' } },
-    history !== undefined,
     imageResolver(api, options, waiting.signal),
     { ...options, isDryRun: true },
   );
-  if (history?.checksGrants) await checkGrants(api, deployment, { ...options, isDryRun: true });
+  if (history.checksGrants) await checkGrants(api, deployment, { ...options, isDryRun: true });
   for (const warning of new Set([...deployment.warnings, ...(await predictWarnings(deployment))]))
     warn(warning);
   const lines = await describeDeployment(api, deployment, steps, await api.client.get('/nodes'));

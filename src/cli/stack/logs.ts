@@ -5,7 +5,6 @@ import { slugOf } from '../../model/fleets/names.ts';
 import { readLabel } from '../../model/labels.ts';
 import { NAMESPACE_LABEL } from '../../model/service-model.ts';
 import { LOG_SERVICES_MAX } from '../../model/task-process.ts';
-import { isNotFound } from '../client/agent-client.ts';
 import type { ServiceJson } from '../client/docker-json.ts';
 import { SwarmApi } from '../client/swarm-api.ts';
 import type { ShoalCommand } from '../command-tree.ts';
@@ -79,13 +78,7 @@ async function showLogs(stack: string, names: readonly string[], flags: FlagValu
   const api = new SwarmApi(createAgentClient(flags));
   const services = selectServices(await api.services(undefined), stack, names, flags.site ?? []);
   const path = `/shoal/v1/service-logs?services=${services.map(({ ID }) => ID)}&`;
-  await printLogs(api, path, services, flags).catch((error) => {
-    if (!isNotFound(error)) throw error;
-    throw refusedWith(
-      501,
-      "this manager cannot merge the logs of services: upgrade it to release 0.9, or use 'shoal service logs'",
-    );
-  });
+  await printLogs(api, path, services, flags);
 }
 
 export function addStackLogsCommand(stack: ShoalCommand): void {

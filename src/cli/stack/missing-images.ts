@@ -13,7 +13,7 @@ import { resolveIn } from '../compose/read-text.ts';
 import { ignoreCliError } from '../error.ts';
 import { type ImageOptions, STATUS_NO_ENGINE } from './images.ts';
 
-/** Returns the services to build, by their names in the file. In doubt a service runs its image, as it did in release 0.5. */
+/** Returns the services to build, by their names in the file. In doubt a service runs its image. */
 export async function findMissingImages(
   api: SwarmApi,
   stack: string,

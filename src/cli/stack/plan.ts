@@ -43,7 +43,6 @@ type BlobIds = Readonly<Record<BlobCollection, Map<string, BlobId>>>;
 export async function planDeployment(
   api: SwarmApi,
   { stack, origin }: WantedStack,
-  hasReleases: boolean,
   resolveImage: ReturnType<typeof imageResolver>,
   { prune, steps, variablesOf, isDryRun }: PlanOptions,
 ) {
@@ -64,7 +63,7 @@ export async function planDeployment(
   for (const one of planned) {
     const blob = await about(
       one.where,
-      isDryRun ? matchBlobReadOnly(api, one, hasReleases) : matchBlob(api, one),
+      isDryRun ? matchBlobReadOnly(api, one) : matchBlob(api, one),
     );
     // A new version has no id yet, so its name stands in.
     const name = versionName(blob);
@@ -83,7 +82,7 @@ export async function planDeployment(
     if (kept) warnings.push(kept.warning);
     const service = kept ? { ...wanted, spec: kept.spec } : wanted;
     const spec = await withVersions(service.spec, ids, steps);
-    const decision = await decideService(api, { ...service, spec }, plan.networkIds, hasReleases);
+    const decision = await decideService(api, { ...service, spec }, plan.networkIds);
     const decided = { ...service, ...decision, sharers: sharersOf(wanted) };
     services.push(decided);
     const { parsed, present } = wanted;

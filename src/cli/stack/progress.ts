@@ -97,10 +97,9 @@ export function measureProgress(
     : `${count}/${desired} ${word}${reason}${suffix}`;
   // The update also reaches replicas after it has completed, as on a node that returns.
   const isOpen = isShort || state === 'updating' || behind.some(isUnderWay);
-  const hasFinished = mayEnd && allComplete(service, tasks);
   return {
     name: Spec.Name,
-    phase: readPhase(service, expected, isShort, hasFinished) ?? (isOpen ? 'open' : 'converged'),
+    phase: readPhase(service, expected, isShort) ?? (isOpen ? 'open' : 'converged'),
     isUpdating: state === 'updating',
     tasks,
     converged,
@@ -120,17 +119,10 @@ export function measureProgress(
   };
 }
 
-/** @param hasFinished All tasks were meant to end, and have completed. */
-function readPhase(
-  service: ServiceJson,
-  expected: Expected,
-  isShort: boolean,
-  hasFinished: boolean,
-): Phase | undefined {
+function readPhase(service: ServiceJson, expected: Expected, isShort: boolean): Phase | undefined {
   const state = readShownState(service);
   if (readShownVerdict(service)?.isPausedForAgent) return 'awaits-agent';
-  // Managers before 0.9 give the verdict `paused` also when a task ends early that is meant to complete.
-  if (state?.endsWith('paused') && !hasFinished) return 'paused';
+  if (state?.endsWith('paused')) return 'paused';
   if (state === 'rollback_started') return 'rolling-back';
   // Each update clears the status, so a rollback is that of the latest update.
   if (state === 'rollback_completed' && expected !== 'rollback') return 'rolled-back';
@@ -158,12 +150,9 @@ function describeWaiting(service: string, { Slot, NodeID, Status, NextAttemptAt 
 const hasBlockers = (error: TaskError): boolean =>
   isBlockedByConstraints(error) || listObstacles(error).includes('hostPort');
 
-/**
- * A task's error only counts the nodes. The agent's status names the constraints or the holder of a host port, unless
- * it is of an older release.
- */
+/** A task's error only counts the nodes. The agent's status names the constraints or the holder of a host port. */
 export async function nameBlockers(api: SwarmApi, service: string): Promise<string> {
-  const status = await api.status().catch(() => undefined);
+  const status = await api.client.call('GET', '/shoal/v1/status').catch(() => undefined);
   const blocked = readReason('blocked', status?.serviceProblems?.[service]);
   return blocked ? writeReason('blocked', { ...blocked, error: '' }) : '';
 }

@@ -5,7 +5,6 @@ import {
   describeOrigin,
   describeOutcome,
   isGoodRelease,
-  RELEASES_LEVEL,
   type ReleaseSummary,
   type StackHistory,
 } from '../../model/releases.ts';
@@ -19,10 +18,8 @@ import { changeStack, type DeployOptions } from './deploy.ts';
 import { replaceMissedRun } from './missed-runs.ts';
 import { runsOnlyOnce } from './update.ts';
 
-/** @throws CliError if the swarm keeps no releases, or the stack has none. */
-export function requireReleases(stack: string, history: StackHistory | undefined): StackHistory {
-  if (history === undefined)
-    throw refusedWith(501, `releases need feature level ${RELEASES_LEVEL}: upgrade all managers`);
+/** @throws CliError if the stack has no releases. */
+export function requireReleases(stack: string, history: StackHistory): StackHistory {
   if (history.releases.length > 0) return history;
   throw refusedWith(
     404,
@@ -65,7 +62,7 @@ export async function rollBackStack(
   options: DeployOptions,
 ): Promise<void> {
   let number = 0;
-  const source = async (history: StackHistory | undefined) => {
+  const source = async (history: StackHistory) => {
     const kept = requireReleases(name, history);
     const release = chooseRelease(kept, to);
     const fleetRelease = findFleetRelease(kept.releases, release);

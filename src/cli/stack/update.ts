@@ -34,16 +34,11 @@ interface ServiceDecision {
   readonly hasFailed: boolean;
 }
 
-/**
- * Decides whether a deployment changes a service, without changing it. Secrets and configs in its spec must have ids.
- *
- * @param keepsEqual Without it, an equal spec is sent too, as before the swarm had releases.
- */
+/** Decides whether a deployment changes a service, without changing it. Secrets and configs in its spec must have ids. */
 export async function decideService(
   api: SwarmApi,
   service: PlannedService,
   networkIds: ReadonlyMap<string, string>,
-  keepsEqual: boolean,
 ): Promise<ServiceDecision> {
   const { present, runsOnce } = service;
   const hasFailed = runsOnce && !!present && (await findFinalFailure(api, present)) !== undefined;
@@ -54,7 +49,7 @@ export async function decideService(
   );
   // Every update starts a job again, even one that changes nothing.
   if (runsOnce && isJob(spec)) {
-    // Another release may have hashed the same spec in another spelling, such as with `User: ""`.
+    // The stored hash may be of the same spec in another spelling, such as with `User: ""`.
     const rehashed = withLabel(spec, SPEC_HASH_LABEL, String(before));
     return {
       isKept: hash === before || (await isStored(rehashed, present, networkIds)),
@@ -63,7 +58,6 @@ export async function decideService(
   }
   const { JobStatus } = present;
   const isKept =
-    keepsEqual &&
     ignoresRepeat(readShownState(present), JobStatus && { schedule: JobStatus.Schedule }) &&
     !readBehind(present).some(isRolledBackAlone) &&
     (await isStored(spec, present, networkIds));

@@ -1,7 +1,7 @@
 /** Displays the managers' verdict on an update. No command decides an update's outcome itself (ADR 97). */
 
 import { adviseOnRetry, isRolledBackAlone, nameNodes } from '../../model/updates/behind.ts';
-import { deriveVerdict } from '../../model/updates/older-verdict.ts';
+import { verdictOfState } from '../../model/updates/read-verdict.ts';
 import { withRemedy } from '../../model/updates/texts.ts';
 import {
   readUpdateState,
@@ -36,17 +36,14 @@ const fromJson = (json: VerdictJson) =>
 export function readShownVerdict(service: ServiceJson | undefined): ShownVerdict | undefined {
   const { State: state, Message: message = '', Verdict: json } = service?.UpdateStatus ?? {};
   if (service === undefined || state === undefined) return undefined;
-  const verdict = withRemedy(
-    json ? fromJson(json) : deriveVerdict(state, message),
-    service.Spec.Name,
-  );
+  const verdict = withRemedy(json ? fromJson(json) : verdictOfState(state), service.Spec.Name);
   const { finding, remedy, isRollback } = verdict;
   if (verdict.state !== 'held' || finding?.cause === 'task-unplaced') return verdict;
   const isPausedForAgent = state === 'paused';
-  // The message of a rollback has only its cause, and that of a 0.8 manager advises a permanent label.
+  // The message of a rollback has only its cause, so the remedy is added.
   const holdText =
-    finding?.cause === 'agent-down' && remedy && (isPausedForAgent || isRollback)
-      ? `${isRollback ? 'rollback held' : 'update paused'}: ${finding.evidence}; ${remedy}`
+    finding?.cause === 'agent-down' && remedy && isRollback
+      ? `rollback held: ${finding.evidence}; ${remedy}`
       : message;
   return { ...verdict, holdText, isPausedForAgent };
 }

@@ -1,7 +1,8 @@
 import { writeSync } from 'node:fs';
 import { emitKeypressEvents, type Key } from 'node:readline';
 import { exitCodeOfSignal } from '../foreground.ts';
-import { describeTerminal, type Line, paint, type Size } from './lines.ts';
+import { type Line, paint } from './lines.ts';
+import { describeTerminal, type Size } from './streams.ts';
 
 /** These switch to xterm's alternate screen, hide the cursor and turn line wrapping off, and undo it. */
 const ENTER = '\x1b[?1049h\x1b[?25l\x1b[?7l';
@@ -46,7 +47,7 @@ export class FullScreen {
   draw(): void {
     // A terminal that reads slowly misses frames, which would otherwise pile up.
     if (!this.#isShown || process.stdout.writableLength > 0) return;
-    const terminal = describeTerminal(process.stdout, process.env);
+    const terminal = describeTerminal();
     const lines = this.#view.render(terminal);
     const rows = Array.from(
       { length: terminal.rows },

@@ -1,35 +1,25 @@
 /** Lays out text for a terminal. All text passes through `printable`, so that users' names cannot control it. */
+import { createRequire } from 'node:module';
+import { styleText } from 'node:util';
 import { printable } from '../../base/printable.ts';
+import type { Terminal } from './streams.ts';
 
-/** The parameters of the sequence Select Graphic Rendition (ECMA-48 §8.3.117). */
-const TONES = { good: 32, warning: 33, bad: 31, muted: 2, strong: 1, selected: 7 } as const;
+const STYLES = {
+  good: 'green',
+  warning: 'yellow',
+  bad: 'red',
+  muted: 'dim',
+  strong: 'bold',
+  selected: 'inverse',
+} as const;
 
-export type Color = keyof typeof TONES;
+export type Color = keyof typeof STYLES;
 export type Span = string | { readonly text: string; readonly tone: Color | undefined };
 export type Line = readonly Span[];
 
-export interface Size {
-  readonly columns: number;
-  readonly rows: number;
-}
-
-export interface Terminal extends Size {
-  readonly hasColour: boolean;
-}
-
 const GAP = '  ';
 const NAME_COLUMNS_MIN = 12;
-const WIDE =
-  /[\p{sc=Han}\p{sc=Hiragana}\p{sc=Katakana}\p{sc=Hangul}\p{Emoji_Presentation}\u3000-\u303f\uff01-\uff60]/u;
-
-/** Output that is no terminal, or one that does not know its size, counts as 80 by 24. */
-export function describeTerminal(
-  { isTTY, columns, rows }: Partial<Pick<NodeJS.WriteStream, 'isTTY' | 'columns' | 'rows'>>,
-  env: NodeJS.ProcessEnv,
-): Terminal {
-  const hasColour = isTTY === true && !env['NO_COLOR'] && env['TERM'] !== 'dumb';
-  return { columns: columns || 80, rows: rows || 24, hasColour };
-}
+const NARROW = /^[ -~…–→]*$/;
 
 export const toned = (text: string, tone: Color | undefined): Span => ({ text, tone });
 
@@ -37,20 +27,44 @@ export const plain = (span: Span) => printable(typeof span === 'string' ? span :
 const withText = (span: Span, text: string) =>
   typeof span === 'string' ? text : toned(text, span.tone);
 
-/** Counts the columns that the text takes. A combining mark takes none. */
+let stringWidth: typeof import('string-width') | undefined;
+
+/** The bundler includes the package for the plain `require`. The sources run as ES modules, which have none. */
+const loadStringWidth = (): typeof import('string-width') =>
+  typeof require === 'function'
+    ? require('string-width')
+    : createRequire(import.meta.url)('string-width');
+
+/**
+ * Counts the columns that the text takes. Loading the Unicode tables would add about 60 ms to a command, so they are
+ * loaded only for text beyond ASCII and Shoal's own ellipsis, dash and arrow.
+ */
 export function measure(text: string): number {
-  if (/^[ -~]*$/.test(text)) return text.length;
-  let columns = 0;
-  for (const character of text.replace(/\p{Mn}/gu, '')) columns += WIDE.test(character) ? 2 : 1;
-  return columns;
+  if (NARROW.test(text)) return text.length;
+  stringWidth ??= loadStringWidth();
+  return stringWidth.default(text);
+}
+
+let segmenter: Intl.Segmenter | undefined;
+
+/** An emoji sequence, or a letter with its marks, is one character: its parts do not add up to its width. */
+function charactersOf(text: string): Iterable<string> {
+  if (NARROW.test(text)) return text;
+  segmenter ??= new Intl.Segmenter();
+  return Iterator.from(segmenter.segment(text)).map(({ segment }) => segment);
 }
 
 function takeColumns(text: string, columns: number): string {
-  let [taken, left] = ['', columns];
-  for (const character of text) {
+  return takeWithin(charactersOf(text), columns).join('');
+}
+
+function takeWithin(characters: Iterable<string>, columns: number): string[] {
+  const taken: string[] = [];
+  let left = columns;
+  for (const character of characters) {
     left -= measure(character);
     if (left < 0) break;
-    taken += character;
+    taken.push(character);
   }
   return taken;
 }
@@ -63,8 +77,8 @@ function clip(text: string, columns: number): string {
 /** Keeps `head` columns of the start, and fills the other columns with the end. */
 function clipInside(text: string, columns: number, head: number): string {
   if (measure(text) <= columns) return text;
-  const reverse = (part: string) => [...part].reverse().join('');
-  return `${takeColumns(text, head)}…${reverse(takeColumns(reverse(text), columns - 1 - head))}`;
+  const tail = takeWithin([...charactersOf(text)].reverse(), columns - 1 - head).reverse();
+  return `${takeColumns(text, head)}…${tail.join('')}`;
 }
 
 /** Finds the cut that leaves most names distinct, and among equal ones that nearest to the middle. */
@@ -88,7 +102,7 @@ export function paint(line: Line, { columns, hasColour }: Omit<Terminal, 'rows'>
     const text = clip(plain(span), left);
     left -= measure(text);
     const tone = hasColour && typeof span !== 'string' && text !== '' ? span.tone : undefined;
-    return tone === undefined ? text : `\x1b[${TONES[tone]}m${text}\x1b[0m`;
+    return tone === undefined ? text : styleText(STYLES[tone], text, { validateStream: false });
   });
   return parts.join('').trimEnd();
 }

@@ -21,11 +21,6 @@ interface Column {
   readonly widthMin: number;
 }
 
-/** Returns the width of a stream's terminal. That of a pipe, or of a terminal without a size, is unlimited. */
-export const measureTerminal = (
-  { isTTY, columns }: Partial<Pick<NodeJS.WriteStream, 'isTTY' | 'columns'>> = process.stdout,
-): number => (isTTY && columns) || Infinity;
-
 export const isWithin = (lines: readonly string[], columnsMax: number): boolean =>
   columnsMax === Infinity || widest(lines) <= columnsMax;
 

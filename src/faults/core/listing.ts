@@ -8,8 +8,7 @@ export function mergeParts(
 ): ListedFault[] {
   const all = byNode.flatMap(([nodeId, parts]) => parts.map((part) => ({ ...part, nodeId })));
   return Array.from(groupBy(all, ({ fault }) => fault.id).values(), (parts) => {
-    // Only a node that counts is new enough to keep all fields of the fault.
-    const { fault } = parts.find(({ count }) => count !== undefined) ?? parts[0];
+    const { fault } = parts[0];
     const live = parts.findLast(({ hasEnded }) => !hasEnded);
     const unit = unitOf(fault);
     return {
@@ -37,8 +36,6 @@ function sumCounts(parts: readonly PartState[], unit: Affected['unit']): Affecte
     count: total,
     ...(own > 0 && { applicationCount: total - own }),
     unit,
-    isPartial:
-      required.length !== required[0]?.requiredParts ||
-      required.some(({ count }) => count === undefined),
+    isPartial: required.length !== required[0]?.requiredParts,
   };
 }

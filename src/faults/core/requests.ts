@@ -1,14 +1,7 @@
 /** Turns the faults of one request into the parts of each node. */
 import { invalidFault } from '../wire/invalid.ts';
-import {
-  FAULTS_MAX,
-  type Fault,
-  type FaultDefaults,
-  type FaultRequest,
-  type Part,
-} from '../wire/messages.ts';
-import { readTerms } from '../wire/sides.ts';
-import { isDiskFault, type ParsedFault, parseFault, signalsTasks } from '../wire/syntax.ts';
+import { FAULTS_MAX, type FaultDefaults, type FaultRequest, type Part } from '../wire/messages.ts';
+import { isDiskFault, type ParsedFault, parseFault } from '../wire/syntax.ts';
 import { type Party, resolveNames } from './parties.ts';
 import { type FaultOrigin, planFault } from './plan.ts';
 import type { FaultNode } from './selectors.ts';
@@ -68,11 +61,3 @@ function markRequired({ parts, required }: Plan): Plan {
     marked.set(id, { ...(parts.get(id) as Part), requiredParts: required.length });
   return { parts: marked, required };
 }
-
-/** Whether an agent before 0.7 would misread the fault, and apply less than was asked. */
-export const needsCurrentAgent = (fault: Fault): boolean =>
-  fault.paths === 'all' ||
-  signalsTasks(fault) ||
-  readTerms(fault.between?.sides.flat() ?? []).some(
-    ({ kind, port }) => kind === 'task' || kind === 'address' || port > 0,
-  );

@@ -1,7 +1,7 @@
 import type { NodeEntry } from '../../control/index.ts';
 import { askNodes } from '../../model/io/ask-nodes.ts';
 
-type Entry = Pick<NodeEntry, 'id' | 'hostname' | 'gossipAddress' | 'gossipPort'>;
+type Entry = Pick<NodeEntry, 'id' | 'hostname' | 'gossipAddress' | 'gossipPort' | 'hasLeft'>;
 
 const hostOf = (node: Entry) => `${node.hostname} ${node.gossipAddress} ${node.gossipPort}`;
 
@@ -15,11 +15,10 @@ const hostOf = (node: Entry) => `${node.hostname} ${node.gossipAddress} ${node.g
  */
 export async function askHosts<Node extends Entry, Answer>(
   nodes: readonly Node[],
-  hasLeft: (node: Node) => boolean,
   ask: (node: Node) => Promise<Answer | undefined>,
 ) {
-  const members = new Set(nodes.filter((node) => !hasLeft(node)).map(hostOf));
-  const hasRejoined = (node: Node) => hasLeft(node) && members.has(hostOf(node));
+  const members = new Set(nodes.filter((node) => !node.hasLeft).map(hostOf));
+  const hasRejoined = (node: Node) => node.hasLeft && members.has(hostOf(node));
   const asked = await askNodes(
     nodes.filter((node) => !hasRejoined(node)),
     ask,

@@ -3,12 +3,10 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { SwarmParts } from '../../agent/swarm/swarm-view.ts';
 import { requestJson, type SwarmNodes } from '../../api/index.ts';
 import { printable } from '../../base/printable.ts';
-import { levelOf } from '../../model/feature-level.ts';
 import { askNodes } from '../../model/io/ask-nodes.ts';
 import { SwarmError } from '../../model/swarm-error.ts';
-import { SWITCHOVER_LEVEL } from '../../model/updates/switchover.ts';
 import { mergeParts } from '../core/listing.ts';
-import { type KnownSwarm, needsCurrentAgent, planRequests } from '../core/requests.ts';
+import { type KnownSwarm, planRequests } from '../core/requests.ts';
 import { askBySideChannel, sideChannelKeys } from '../io/side-channel.ts';
 import {
   type Control,
@@ -20,7 +18,7 @@ import {
   partStatesSchema,
   SEED_MAX,
 } from '../wire/messages.ts';
-import { explainTooOld, interruptsAgent, invalidFault } from '../wire/syntax.ts';
+import { interruptsAgent, invalidFault } from '../wire/syntax.ts';
 import { askHosts } from './ask-hosts.ts';
 import type { NodeFaults } from './node-faults.ts';
 
@@ -60,11 +58,6 @@ export class SwarmFaults {
       origin: () => ({ id: randomBytes(4).toString('hex'), by }),
       seed: () => randomInt(SEED_MAX),
     });
-    const hasHold = plans.some(({ parts }) => parts.get(this.#self)?.fault.holdsDown);
-    if (hasHold && levelOf(this.#swarm.assignments.cluster) < SWITCHOVER_LEVEL)
-      throw invalidFault(
-        `holding a task down needs feature level ${SWITCHOVER_LEVEL}: upgrade all nodes, or use pause`,
-      );
     const partsOf = (nodeId: string) => plans.flatMap(({ parts }) => parts.get(nodeId) ?? []);
     const involved = [...new Set(plans.flatMap(({ parts }) => [...parts.keys()]))];
     const required = new Set(plans.flatMap((plan) => plan.required));
@@ -136,13 +129,8 @@ export class SwarmFaults {
   }
 
   async #collect(ask: (nodeId: string) => Promise<readonly PartState[]>): Promise<FaultList> {
-    const { assignments, gossip } = this.#swarm;
-    // Only gossip knows who has left if the managers run an older release.
-    const left = new Set(gossip.members().flatMap(({ id, state }) => (state === 'left' ? id : [])));
-    const asked = await askHosts(
-      assignments.nodes,
-      ({ id, hasLeft }) => hasLeft ?? left.has(id),
-      ({ id }) => ask(id).catch(() => undefined),
+    const asked = await askHosts(this.#swarm.assignments.nodes, ({ id }) =>
+      ask(id).catch(() => undefined),
     );
     return {
       faults: mergeParts(asked.map(({ node, answer = [] }) => [node.id, answer])),
@@ -153,30 +141,9 @@ export class SwarmFaults {
   async #prepare(nodeId: string, parts: readonly Part[], deadline: AbortSignal): Promise<unknown> {
     if (nodeId === this.#self) return this.#local.prepare(this.#swarm, parts);
     const { status, json } = await this.#post(nodeId, 'prepare', parts, deadline);
-    if (status === 200) {
-      const kept = partStatesSchema.safeParse(json).data ?? [];
-      const isUnderstood = ({ fault }: Part) => {
-        const part = kept.find((one) => one.fault.id === fault.id);
-        if (fault.holdsDown) return part?.fault.holdsDown === true;
-        if (needsCurrentAgent(fault)) return part?.count !== undefined;
-        return fault.between === undefined || part?.fault.between !== undefined;
-      };
-      const refused = parts.find((part) => !isUnderstood(part));
-      if (refused === undefined) return;
-      await this.#control(nodeId, { op: 'end', ids: parts.map(({ fault }) => fault.id) });
-      throw invalidFault(
-        `node ${this.#nameOf(nodeId)}: its version of shoal ${needsCurrentAgent(refused.fault) ? 'does not support this fault' : 'does not support faults between services'}: upgrade it`,
-      );
-    }
-    const reason =
-      status === 404
-        ? 'its version of shoal does not support fault injection: upgrade it'
-        : (json as { message?: string } | null)?.message;
-    const node = this.#swarm.manager?.nodes().find(({ id }) => id === nodeId);
-    const tooOld = parts
-      .map(({ fault }) => node && explainTooOld(fault.effect.kind, levelOf(node.description)))
-      .find(Boolean);
-    throw invalidFault(`node ${this.#nameOf(nodeId)}: ${(status === 400 && tooOld) || reason}`);
+    if (status === 200) return;
+    const reason = (json as { message?: string } | null)?.message ?? `HTTP status ${status}`;
+    throw invalidFault(`node ${this.#nameOf(nodeId)}: ${reason}`);
   }
 
   /** Sends a control message through the tunnel and the side channel, and takes the first answer. */

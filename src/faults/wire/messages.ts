@@ -118,11 +118,11 @@ const faultSchema = z.object({
   forMs: durationMs,
   /** The fault is on for this long, and then off for as long. */
   flapMs: durationMs.optional(),
-  /** Only a fault of tasks has this. An agent before 0.5 drops the field. */
+  /** Only a fault of tasks has this. */
   between: betweenSchema.optional(),
-  /** Present if the fault holds tasks down. An agent before 0.9 drops the field, and would do nothing. */
+  /** Present if the fault holds tasks down. */
   holdsDown: z.literal(true).optional(),
-  /** Present on network faults between nodes. An agent before 0.7 drops the field, and applies `direct`. */
+  /** Present on network faults between nodes. */
   paths: paths.optional(),
   /** The topology that chose the sides, and its seed if the choice was random. */
   topology: topology.optional(),
@@ -204,9 +204,9 @@ export const partStatesSchema = z
       /** `waiting`: started, but before `afterMs` or between two flaps. */
       state: z.enum(['prepared', 'waiting', 'active']),
       leftMs: z.number(),
-      /** The packets, queries or tasks that this part has affected. Absent before 0.7. */
-      count: z.number().min(0).optional(),
-      /** How many of those packets were Shoal's own. Absent if none were, and before 0.8. */
+      /** The packets, queries or tasks that this part has affected. */
+      count: z.number().min(0),
+      /** How many of those packets were Shoal's own. Absent if none were. */
       ownCount: z.number().min(0).optional(),
       /** Only in the response to a `list` with `withEnded`. */
       hasEnded: z.literal(true).optional(),
@@ -264,7 +264,7 @@ export interface Affected {
 
 export interface ListedFault extends Fault, Pick<PartState, 'leftMs'> {
   readonly state: PartState['state'] | 'ended';
-  /** Absent for faults of agents, and before 0.7. */
+  /** Absent for faults of agents. */
   readonly affected?: Affected;
   /** Ids of the nodes that a fault of nodes applies to. */
   readonly subjects: readonly string[];

@@ -74,16 +74,11 @@ const RCODE: Amount = {
   read: (text) => ({ rcode: text.toUpperCase() }),
 };
 
-/** The feature level that the nodes of each release report. */
-const RELEASE_LEVELS = { '0.7': 10, '0.9': 12 };
-
 interface Kind {
   /** `nodes`: one list of nodes or tasks, instead of sides. */
   readonly on: 'links' | 'nodes';
   readonly amount?: Amount;
   readonly example: string;
-  /** The first release that knows the kind. An older agent rejects it as malformed. */
-  readonly since?: keyof typeof RELEASE_LEVELS;
 }
 
 const KINDS: Readonly<Record<FaultKind, Kind>> = {
@@ -93,14 +88,14 @@ const KINDS: Readonly<Record<FaultKind, Kind>> = {
   duplicate: { on: 'links', amount: SHARE, example: '5% a-b' },
   reorder: { on: 'links', amount: SHARE, example: '10% a-b' },
   rate: { on: 'links', amount: RATE, example: '10Mbit a-b' },
-  reset: { on: 'links', example: 'service:web-service:db', since: '0.7' },
-  'dns-error': { on: 'nodes', amount: RCODE, example: 'SERVFAIL service:web', since: '0.9' },
-  'dns-timeout': { on: 'nodes', example: 'service:web', since: '0.9' },
-  'dns-delay': { on: 'nodes', amount: LATENCY, example: '2s service:web', since: '0.9' },
+  reset: { on: 'links', example: 'service:web-service:db' },
+  'dns-error': { on: 'nodes', amount: RCODE, example: 'SERVFAIL service:web' },
+  'dns-timeout': { on: 'nodes', example: 'service:web' },
+  'dns-delay': { on: 'nodes', amount: LATENCY, example: '2s service:web' },
   pause: { on: 'nodes', example: 'a' },
   stop: { on: 'nodes', example: 'a' },
   kill: { on: 'nodes', example: 'a' },
-  crash: { on: 'nodes', example: 'task:db.1', since: '0.9' },
+  crash: { on: 'nodes', example: 'task:db.1' },
   reboot: { on: 'nodes', example: 'a' },
   'uplink-down': { on: 'nodes', amount: UPLINK, example: 'eth0 a' },
   'disk-slow': { on: 'nodes', amount: LATENCY, example: '200ms a' },
@@ -110,13 +105,6 @@ const KINDS: Readonly<Record<FaultKind, Kind>> = {
 };
 
 const PROCESS_KINDS: readonly string[] = ['pause', 'kill', 'stop', 'crash'];
-
-/** Returns why a node of this feature level cannot take part in a fault, if it is too old for the kind. */
-export function explainTooOld(kind: FaultKind, level: number): string | undefined {
-  const { since } = KINDS[kind];
-  if (since === undefined || level >= RELEASE_LEVELS[since]) return undefined;
-  return `${kind} needs Shoal ${since} or later: upgrade the node`;
-}
 
 export const isDnsEffect = (effect: Effect): effect is DnsEffect => effect.kind.startsWith('dns-');
 

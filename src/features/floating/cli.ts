@@ -1,11 +1,11 @@
 import { canonicalAddress } from '../../base/ip-address.ts';
 import { printable } from '../../base/printable.ts';
+import { SwarmApi } from '../../cli/client/swarm-api.ts';
 import type { ShoalCommand } from '../../cli/command-tree.ts';
 import { usage } from '../../cli/error.ts';
 import { createAgentClient, type SocketFlags } from '../../cli/flags.ts';
 import { formatTable, printJson } from '../../cli/output.ts';
 import { type AddressOverview, listWords } from '../../health/problems/index.ts';
-import { readOverview } from '../../health/status/read-overview.ts';
 
 export function formatAddresses(addresses: readonly AddressOverview[]): string {
   return formatTable(
@@ -56,7 +56,11 @@ the address over, and still carries its open connections. A worker lists only it
       'shoal address ls --quiet 192.0.2.10',
     )
     .agentAction(async (wanted: string | undefined, flags: SocketFlags<'quiet' | 'json'>) => {
-      const { addresses: all = [], state, problems } = await readOverview(createAgentClient(flags));
+      const {
+        addresses: all = [],
+        state,
+        problems,
+      } = await new SwarmApi(createAgentClient(flags)).overview();
       if (state !== 'active')
         throw usage(
           `this node is not active in a swarm: ${problems[0]?.remedy ?? "see 'shoal status'"}`,

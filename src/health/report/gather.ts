@@ -2,7 +2,7 @@ import { setMaxListeners } from 'node:events';
 import { hostname } from 'node:os';
 import { errorCode } from '../../base/error.ts';
 import { printable, printableJson } from '../../base/printable.ts';
-import { AgentClient, isForbidden, isNotFound } from '../../cli/client/agent-client.ts';
+import { AgentClient, isForbidden } from '../../cli/client/agent-client.ts';
 import { CliError } from '../../cli/error.ts';
 import { paint } from '../../cli/terminal/lines.ts';
 import { askNodes } from '../../model/io/ask-nodes.ts';
@@ -163,8 +163,8 @@ class Gatherer {
 
   #explain(error: CliError): string {
     if (this.#deadline.aborted) return 'the time limit has passed: raise --timeout';
-    if (isForbidden(error)) return 'it needs the role admin, or the agent is too old to give it';
-    return isNotFound(error) ? 'the agent is too old to give it' : redactText(error.message);
+    if (isForbidden(error)) return 'it needs the role admin';
+    return redactText(error.message);
   }
 
   /** Host names are chosen by the nodes: they may repeat, and may hold any character. */

@@ -4,24 +4,17 @@ import { errorCode } from '../../base/error.ts';
 import type { AgentClient } from '../../cli/client/agent-client.ts';
 import { SwarmApi } from '../../cli/client/swarm-api.ts';
 import type { ShoalCommand } from '../../cli/command-tree.ts';
-import {
-  CliError,
-  EXIT_FAILURE,
-  EXIT_OK,
-  ignoreCliError,
-  unfinished,
-  usage,
-} from '../../cli/error.ts';
+import { CliError, EXIT_FAILURE, EXIT_OK, unfinished, usage } from '../../cli/error.ts';
 import { createAgentClient, parseDurationFlag, type SocketFlags } from '../../cli/flags.ts';
 import { formatValue, printJson } from '../../cli/output.ts';
-import { describeTerminal, paint, type Size } from '../../cli/terminal/lines.ts';
+import { paint } from '../../cli/terminal/lines.ts';
+import { describeTerminal, textColumnsOf } from '../../cli/terminal/streams.ts';
 import {
   describeNodeState,
   evaluateHealth,
   findUnreadyNodes,
   type Overview,
 } from '../problems/index.ts';
-import { readOverview } from './read-overview.ts';
 import { layOutShortStatus, layOutStatus } from './screen.ts';
 import { describeService, isSettled } from './tables.ts';
 
@@ -66,9 +59,6 @@ type Waited = { overview?: Overview; obstacle?: string | undefined };
 const ANSWER_MS_MAX = 15_000;
 const POLL_MS = 1000;
 const TIMEOUT_DEFAULT = '5m';
-/** A file or a pager has room for everything. */
-const UNLIMITED: Size = { columns: Number.POSITIVE_INFINITY, rows: Number.POSITIVE_INFINITY };
-const BRIEF_HINT = 'add --brief for a summary';
 
 function describeUnready(overview: Overview): string | undefined {
   const [node] = findUnreadyNodes(overview);
@@ -108,15 +98,13 @@ async function waitForHealth(flags: StatusFlags, timeoutMs: number): Promise<Wai
   const leftMs = () => Math.max(0, deadlineMs - performance.now());
   for (let reported: string | undefined; ; await delay(Math.min(POLL_MS, leftMs()))) {
     const answerMs = Math.round(Math.min(ANSWER_MS_MAX, Math.max(leftMs(), 3 * POLL_MS)));
-    const result = await readOverview(createAgentClient(flags, answerMs)).then(
+    const result = await new SwarmApi(createAgentClient(flags, answerMs)).overview().then(
       (overview) => ({ overview, obstacle: findObstacle(overview, flags.ignoreWarnings === true) }),
       (error) => (isPassing(error) ? { obstacle: error.message } : Promise.reject(error)),
     );
     if (result.obstacle === undefined || leftMs() <= 0) return result;
-    if (result.obstacle !== reported && process.stderr.isTTY) {
-      const terminal = describeTerminal(process.stderr, process.env);
-      console.error(paint([`waiting: ${result.obstacle}`], terminal));
-    }
+    if (result.obstacle !== reported)
+      console.error(paint([`waiting: ${result.obstacle}`], describeTerminal(process.stderr)));
     reported = result.obstacle;
   }
 }
@@ -131,33 +119,25 @@ function isPassing(error: unknown): error is CliError {
 async function printStatus(
   client: AgentClient,
   flags: StatusFlags,
-  getOverview: () => Promise<Overview>,
+  overview: Overview,
 ): Promise<void> {
-  if (flags.brief || flags.short || (process.stdout.isTTY && !flags.json && !flags.all)) {
-    const terminal = describeTerminal(process.stdout, process.env);
-    const size = process.stdout.isTTY ? terminal : UNLIMITED;
-    const overview = await getOverview();
+  if (!flags.json && !flags.all) {
+    const terminal = describeTerminal();
     const lines = flags.short
-      ? layOutShortStatus(overview, terminal.columns)
-      : layOutStatus(overview, size, terminal.columns);
-    console.log(lines.map((line) => paint(line, { ...terminal, ...size })).join('\n'));
-    return;
+      ? layOutShortStatus(overview, textColumnsOf(terminal))
+      : layOutStatus(overview, terminal, textColumnsOf(terminal));
+    return console.log(lines.map((line) => paint(line, terminal)).join('\n'));
   }
-  const status = await new SwarmApi(client).status();
-  if (flags.json) return printJson(status);
-  if (!flags.all) {
-    // Scripts read the tree by its keys, so the verdict is one more key, and the tree does not depend on it.
-    const overview = await getOverview().catch(ignoreCliError);
-    const head = overview && { verdict: describeVerdict(overview), hint: BRIEF_HINT };
-    return console.log(formatValue({ ...head, ...status }));
-  }
-  const overview = await getOverview();
-  const { nodes, networkRoutes } = overview;
+  const { problems, nodes, networkRoutes } = overview;
+  const tree = {
+    verdict: describeVerdict(overview),
+    problems,
+    ...(await client.call('GET', '/shoal/v1/status')),
+    ...(networkRoutes && { networkRoutes }),
+  };
+  if (flags.json) return printJson(tree);
   const names = new Map(nodes.map(({ id, name }) => [id, name]));
-  const tree = { verdict: describeVerdict(overview), ...status };
-  console.log(
-    formatValue(annotateStatus({ ...tree, ...(networkRoutes && { networkRoutes }) }, names)),
-  );
+  console.log(formatValue(annotateStatus(tree, names)));
 }
 
 function describeVerdict(overview: Overview): string {
@@ -172,17 +152,13 @@ async function showStatus(flags: StatusFlags): Promise<boolean> {
   const timeoutMs = parseDurationFlag('--timeout', timeout, '1s', '24h');
   const client = createAgentClient(flags, ANSWER_MS_MAX);
   const waited = wait ? await waitForHealth(flags, timeoutMs) : {};
-  let { overview } = waited;
-  const getOverview = async () => {
-    overview ??= await readOverview(client);
-    return overview;
-  };
-  if (!wait || overview !== undefined) await printStatus(client, flags, getOverview);
+  const overview = wait ? waited.overview : await new SwarmApi(client).overview();
+  if (overview !== undefined) await printStatus(client, flags, overview);
   if (waited.obstacle !== undefined) {
     const goal = overview && evaluateHealth(overview) === 'healthy' ? 'settled' : 'healthy';
     throw unfinished(`not ${goal} after ${timeout}: ${waited.obstacle}`);
   }
-  return !check || findProblem(await getOverview(), ignoreWarnings) === undefined;
+  return !check || (overview !== undefined && findProblem(overview, ignoreWarnings) === undefined);
 }
 
 export function addStatusCommand(program: ShoalCommand): void {
@@ -190,12 +166,7 @@ export function addStatusCommand(program: ShoalCommand): void {
     .command('status')
     .description('Show the health of the swarm on one screen')
     .option('--all', "print everything that this host's agent knows, as a tree")
-    .addOption(
-      new Option('--brief', 'print the summary even when the output is piped').conflicts([
-        'all',
-        'json',
-      ]),
-    )
+    .addOption(new Option('--brief', 'print the summary (the default)').conflicts(['all', 'json']))
     .addOption(
       new Option('--short', 'print only the verdict, and any failures and warnings').conflicts([
         'all',
@@ -209,7 +180,7 @@ export function addStatusCommand(program: ShoalCommand): void {
     .option('--timeout <duration>', `time limit of --wait (default: ${TIMEOUT_DEFAULT})`)
     .option('--ignore-warnings', 'ignore warnings in --check and --wait')
     .notes(`A manager reports on the whole swarm, any other node only on itself.
-Without a terminal the output is the verdict and the tree, with exact numbers and ids.`)
+A terminal shortens the summary to one screen; a pipe gets all of its rows.`)
     .examples(
       'shoal status',
       'shoal status --all',

@@ -1,5 +1,6 @@
 import { sumOf } from '../../base/collections.ts';
-import { type Line, type Size, type Span, toned } from '../../cli/terminal/lines.ts';
+import { type Line, type Span, toned } from '../../cli/terminal/lines.ts';
+import type { Size } from '../../cli/terminal/streams.ts';
 import {
   counted,
   countProblems,
@@ -96,11 +97,7 @@ export function layOutVerdict(overview: Overview): Span[] {
 
 /** Says what the answer does not cover. */
 function describeLimits(overview: Overview): string[] {
-  const { state, scope, staleMs, unanswered, nodes, node } = overview;
-  const older = nodes.filter(({ answer }) => answer === 'older').map(({ name }) => name);
-  const ofOlder = older.includes(node)
-    ? 'This agent is older than the command and finds fewer problems: upgrade it.'
-    : `Older agents report fewer problems: ${listWords(older)}.`;
+  const { state, scope, staleMs, unanswered } = overview;
   return [
     state === 'active' &&
       scope === 'node' &&
@@ -109,7 +106,6 @@ function describeLimits(overview: Overview): string[] {
       `There is no quorum, so the state of services and tasks is ${formatSpan(staleMs)} old.`,
     describeSample(overview),
     unanswered.length > 0 && `No response came from ${listWords(unanswered)}.`,
-    older.length > 0 && ofOlder,
   ].filter((text) => typeof text === 'string');
 }
 

@@ -6,7 +6,8 @@ import { CliError, EXIT_OK, refusedWith } from '../../cli/error.ts';
 import { createAgentClient, parseDurationFlag, type SocketFlags } from '../../cli/flags.ts';
 import { formatTable, printJson } from '../../cli/output.ts';
 import { FullScreen } from '../../cli/terminal/full-screen.ts';
-import { describeTerminal, paint } from '../../cli/terminal/lines.ts';
+import { paint } from '../../cli/terminal/lines.ts';
+import { canPage, describeTerminal } from '../../cli/terminal/streams.ts';
 import { computeLoad, type TopSample, takeSample } from './load.ts';
 import {
   layOutLoad,
@@ -26,8 +27,6 @@ interface TopFlags extends SocketFlags<'once' | 'json'> {
 const OVERVIEW_MS_MAX = 15_000;
 /** A slow node delays the whole view by this time at most. */
 const NODE_MS_MAX = 3000;
-/** Output to a pipe has no width, and keeps names whole. */
-const PIPE_COLUMNS = 1000;
 
 /** A rate needs two samples, so this takes one interval. */
 async function printOnce(
@@ -39,10 +38,9 @@ async function printOnce(
   const sample = await next();
   const load = computeLoad(sample, first.overview);
   if (flags.json) return printJson(table === undefined ? load : load[table]);
-  const terminal = describeTerminal(process.stdout, process.env);
-  const columns = process.stdout.isTTY ? terminal.columns : PIPE_COLUMNS;
+  const terminal = describeTerminal();
   const layOut = (name: TopTableName) =>
-    layOutLoad(load, name, { sort: flags.sort, isReversed: false }, columns);
+    layOutLoad(load, name, { sort: flags.sort, isReversed: false }, terminal.columns);
   const wanted: readonly TopTableName[] =
     table === undefined ? TABLES : table === 'services' ? [table, 'requests'] : [table];
   const lines = [
@@ -51,7 +49,7 @@ async function printOnce(
       .filter((name) => name !== 'requests' || name === table || load.requests.length > 0)
       .map(layOut),
   ].flatMap((part, at) => (at === 0 ? part : [[], ...part]));
-  console.log(lines.map((line) => paint(line, { ...terminal, columns })).join('\n'));
+  console.log(lines.map((line) => paint(line, terminal)).join('\n'));
 }
 
 async function showLive(
@@ -95,21 +93,25 @@ async function top(table: TopTableName | undefined, flags: TopFlags): Promise<nu
     const { summary = `this node is ${state}`, remedy = "see 'shoal status'" } = problems[0] ?? {};
     throw refusedWith(503, `${summary}: ${remedy}`);
   }
-  const isTerminal = process.stdin.isTTY && process.stdout.isTTY && process.env['TERM'] !== 'dumb';
-  if (isTerminal && !flags.once && !flags.json)
+  if (canPage() && !flags.once && !flags.json)
     return showLive(next, first, table ?? 'services', flags.sort);
   await printOnce(next, first, table, flags);
   return EXIT_OK;
 }
 
 function formatPorts(ports: readonly PortItem[]): string {
-  // Programs that read a pipe know the columns of 0.2.
-  const { isTTY } = process.stdout;
-  const total = isTTY ? 'TOTAL' : 'NEW';
   return formatTable(
     [
-      ...['SERVICE', 'PORT', total, 'OPEN', 'REFUSED', 'CONNECTS', 'FAILED'],
-      ...['READY TASKS', 'OPEN AT', ...(isTTY ? ['PATH'] : [])],
+      'SERVICE',
+      'PORT',
+      'TOTAL',
+      'OPEN',
+      'REFUSED',
+      'CONNECTS',
+      'FAILED',
+      'READY TASKS',
+      'OPEN AT',
+      'PATH',
     ],
     ports.map((port) => [
       port.serviceName,
@@ -121,12 +123,12 @@ function formatPorts(ports: readonly PortItem[]): string {
       String(port.failedConnects),
       String(port.readyTasks),
       port.openAt.map((address) => (address === '::' ? '*' : address)).join(',') || '-',
-      ...(isTTY ? [[port.path ?? '-', port.pathReason].filter(Boolean).join(': ')] : []),
+      [port.path ?? '-', port.pathReason].filter(Boolean).join(': '),
     ]),
   );
 }
 
-/** Without flags of its own the command lists ports, as in release 0.1. */
+/** Without flags of its own the command lists ports. */
 async function topServices(own: Partial<TopFlags>, command: Command): Promise<void> {
   const flags = { ...command.optsWithGlobals<TopFlags>(), ...own };
   if (own.once) return void (await top('services', flags));

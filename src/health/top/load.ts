@@ -1,11 +1,11 @@
 /** Takes samples, and turns two of them into the rows of `shoal top`. A figure that no node gave is absent, and not zero. */
 
 import type { AgentClient } from '../../cli/client/agent-client.ts';
+import { SwarmApi } from '../../cli/client/swarm-api.ts';
 import { ignoreCliError } from '../../cli/error.ts';
 import { askNodes } from '../../model/io/ask-nodes.ts';
 import { type NodeUsage, nodeUsage, type Usage } from '../../model/usage.ts';
 import type { Overview } from '../problems/index.ts';
-import { readOverview } from '../status/read-overview.ts';
 
 export interface TopSample {
   readonly overview: Overview;
@@ -15,7 +15,7 @@ export interface TopSample {
 
 /** Asks for the overview, and then asks each node that has answered for it what it uses. */
 export async function takeSample(client: AgentClient, nodeClient: AgentClient): Promise<TopSample> {
-  const overview = await readOverview(client);
+  const overview = await new SwarmApi(client).overview();
   const asked = overview.nodes.filter(({ answer }) => answer === 'full');
   const usages = new Map<string, NodeUsage>();
   await askNodes(asked, async ({ id }) => {

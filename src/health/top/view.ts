@@ -6,10 +6,10 @@ import {
   type Line,
   measureTable,
   plain,
-  type Size,
   type Span,
   toned,
 } from '../../cli/terminal/lines.ts';
+import type { Size } from '../../cli/terminal/streams.ts';
 import { formatBytes, formatCount, formatPercent } from '../../cli/terminal/units.ts';
 import {
   listWords,

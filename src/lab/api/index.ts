@@ -1,4 +1,4 @@
-// The entry point of `shoal/lab`. Everything that it exports is a released interface.
+// The entry point of `shoal/lab`. Everything that it exports is a public interface.
 
 import { compactHistory } from '../../gameday/core/history.ts';
 import { findAnomalies } from '../../gameday/core/history-checker.ts';

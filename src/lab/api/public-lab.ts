@@ -23,7 +23,7 @@ import { type Lab, LabError, type LabErrorCode, type LabNode, type LabOptions } 
 
 const REQUEST_TIMEOUT_MS = 20_000;
 
-/** Implements the released interface: validates arguments, resolves names, and translates errors. */
+/** Implements the public interface: validates arguments, resolves names, and translates errors. */
 export class PublicLab implements Lab {
   readonly nodes: readonly LabNode[];
   readonly #lab: TemporaryLab;

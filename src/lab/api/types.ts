@@ -1,5 +1,5 @@
 /// <reference lib="esnext.disposable" preserve="true" />
-// The released interface of `shoal/lab`. The package's declarations are generated from this file, so it has no imports.
+// The public interface of `shoal/lab`. The package's declarations are generated from this file, so it has no imports.
 
 export interface LabOptions {
   /** The nodes are named `node1`, `node2`, and so on. Default: 3. */

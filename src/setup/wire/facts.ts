@@ -2,7 +2,7 @@
 import * as z from 'zod';
 import { canonicalAddress, isInSubnet, isPublicAddress } from '../../base/ip-address.ts';
 import { parseJson } from '../../base/json.ts';
-import { findInstallMark } from '../../model/older-texts.ts';
+import { findInstallMark } from '../../model/own-texts.ts';
 
 export type SetupAddress = ReturnType<typeof parseAddresses>[number];
 

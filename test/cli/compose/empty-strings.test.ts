@@ -122,6 +122,7 @@ function respond(kind: string, name: string, body: Json): unknown {
     created.set(`${kind}/${body['Name']}`, readCreated(kind, body));
     return { ID: body['Name'], Id: body['Name'] };
   }
+  if (kind === 'shoal') return { stack: 'st', version: 0, nowMs: 0, releases: [] };
   if (kind === 'info') return { Swarm: { ControlAvailable: true } };
   if (name) return name.startsWith('outer') ? { Id: name, Name: name, Scope: 'swarm' } : undefined;
   return [...created]

@@ -33,6 +33,7 @@ async function watchStack(
   timeoutMs = 0,
   State = '',
   Message = '',
+  Verdict?: object,
 ) {
   let tasks: Task[] = [];
   const service = (Name: string) => ({
@@ -44,7 +45,7 @@ async function watchStack(
       UpdateConfig: { Monitor: 1 },
     },
     Endpoint: { Ports: Name === 'web' ? [{ Protocol: 'tcp', PublishedPort: 80 }] : [] },
-    UpdateStatus: Name === 'app' ? { State, Message } : {},
+    UpdateStatus: Name === 'app' ? { State, Message, Verdict } : {},
   });
   const api = {
     client: { socketPath, withNames: async (text: string) => text },
@@ -173,11 +174,12 @@ t.test('only a paused update suggests a rollback', async (t) => {
 
 t.test('an update that waits for a node names it, and suggests no rollback', async (t) => {
   const tasks = [task('app', 'running')];
+  const held = { State: 'held', Finding: { Cause: 'agent-down' } };
   const waits = writeReason('awaitsNodes', { nodes: 'node2' });
-  const waiting = await watchStack({ app: [] }, tasks, 0, 'updating', waits);
+  const waiting = await watchStack({ app: [] }, tasks, 0, 'updating', waits, held);
   t.equal((await waiting.watch.check())[0]?.text, `app: 1/1 running: ${waits}`);
   const pauses = writeReason('pausedForNodes', { nodes: 'node2' });
-  const { watch } = await watchStack({ app: [] }, tasks, 0, 'paused', pauses);
+  const { watch } = await watchStack({ app: [] }, tasks, 0, 'paused', pauses, held);
   await t.rejects(watch.check());
   t.equal(watch.failure?.error.message, `app: ${pauses}`);
   t.equal(watch.failure?.result.outcome, 'unconfirmed');
@@ -200,7 +202,7 @@ t.test('a deployment warns about its own ports that are not open, and succeeds',
   ]);
 
   api.overview = () =>
-    Promise.reject(new CliError({ code: 'CLI_REFUSED', status: 404, refusal: undefined }, 'older'));
+    Promise.reject(new CliError({ code: 'CLI_REFUSED', status: 503, refusal: undefined }, 'busy'));
   await watch.wait();
-  t.strictSame(notices, [], 'an older agent has no overview');
+  t.strictSame(notices, [], 'the wait does not depend on the overview');
 });

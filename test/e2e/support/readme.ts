@@ -53,10 +53,7 @@ export function openShell(t: Test, env: Record<string, string> = {}) {
   symlinkSync(lab, join(checkout, '.shoal/lab'));
   writeFileSync(join(checkout, 'env'), '');
   const type = async (command: string) => {
-    // These print their summary only to a terminal.
-    const isSummarized = /^(?:bin\/)?shoal (?:bench|gameday) /.test(command);
-    const line = isSummarized ? `script -qec '${command}' /dev/null` : command;
-    const script = `cd ${checkout}; . ./env; exec 2>&1\n${line}\ncode=$?; export -p >env; exit $code`;
+    const script = `cd ${checkout}; . ./env; exec 2>&1\n${command}\ncode=$?; export -p >env; exit $code`;
     const { code, stdout } = await run(['sh', '-c', script], { env, timeoutMs: 600_000 });
     // Keeps what a terminal would show. A carriage return in a comment would also stall tap's parser.
     const screen = stripVTControlCharacters(stdout)

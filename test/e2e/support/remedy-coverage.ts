@@ -53,6 +53,8 @@ export const NOT_FOLLOWED: Readonly<Record<string, readonly string[]>> = {
     'engine_missing/none',
     'native_missing',
     'runtime_unsupported',
+    'upgrade_incomplete',
+    'node_outdated',
   ],
   'the repair is to install a package, and the command only makes a task report the cause': [
     'egress_failing/unrestrictable',

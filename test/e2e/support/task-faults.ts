@@ -95,7 +95,7 @@ export async function checkTaskFaults(t: Test, scene: Scene): Promise<void> {
   t.ok(await reaches(web0, at(db0)), 'other ports stay open');
   const listed = await lab.shoal('node2', 'fault', 'ls');
   t.match(listed.stderr, `fault ${idle!.id} has affected nothing`);
-  t.match(listed.stdout, /^ID +FAULT +PLANES +STATE +ENDS IN +BY\n/, 'a pipe keeps its columns');
+  t.match(listed.stdout, /^ID +FAULT +PLANES +STATE +ENDS IN +BY +AFFECTED +PATHS\n/);
   await heal();
 
   const [near, far] = ['node1', 'node2'].map((name) => {

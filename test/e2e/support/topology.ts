@@ -1,5 +1,4 @@
 import { join } from 'node:path';
-import { labRunDir } from '../../../src/base/io/run-directory.ts';
 import type { LabUpOptions } from '../../../src/lab/lab.ts';
 import { type LabNode, prefixOf, readState, writeState } from '../../../src/lab/state.ts';
 import { netnsPath, runIp } from '../../../src/lab/tools.ts';
@@ -215,7 +214,6 @@ export class Topology extends TestLab {
       const files = {
         socket: join(dataDir, 'docker.sock'),
         logFile: join(dataDir, 'agent.log'),
-        runDir: labRunDir(dataDir),
       };
       const netns = this.#netns(name);
       const node = { name, netns, address, address6, dataDir, ...files, agent: undefined };

@@ -171,7 +171,7 @@ t.test('PostgreSQL on GlusterFS', { skip, timeout: 1_800_000 }, async (t) => {
     const missing = await underLoad(async () => {
       await lab.lab.stopAgent(home);
       await delay(AGENT_DOWN_MS);
-      t.match((await attemptShoal('status')).stdout, new RegExp(`held on ${home} .*: s_db`));
+      t.match((await attemptShoal('status --all')).stdout, new RegExp(`held on ${home} .*: s_db`));
       const tasks = (await listTasks()).filter(({ Status }) => Status.ContainerStatus?.PID);
       t.equal(tasks.length, 1, 'no other task has started');
       await startAgent(home);

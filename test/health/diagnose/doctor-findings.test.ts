@@ -6,6 +6,7 @@ import { exactly } from '../../support/exactly.ts';
 import {
   cut,
   down,
+  failPort,
   makeFacts,
   makePath,
   makeService,
@@ -82,18 +83,9 @@ t.test('the probe of a port is not joined with the problem of another', async (t
   );
   for (const finding of [unserved(8083), unserved(8080, 8083)])
     t.strictSame(join(deaf, finding), ['wrong_target_port node4', own]);
-  const failingPorts = [{ port: 'tcp/8080', service: 'web', failures: 9, attempts: 9, since }];
-  const failing = makeFacts({ 4: reporting({ failingPorts }) }, { services });
+  const failing = makeFacts({ 4: reporting(failPort()) }, { services });
   t.strictSame(join(failing, unserved(8080)), [`${own} port_failing`]);
   t.strictSame(join(failing, unserved(8083)), ['port_failing node4', own]);
-});
-
-t.test("an agent's notices are shown once", async (t) => {
-  const notices = [{ code: 'duplicate_address', text: '2 endpoints collide', remedy: 'mend it' }];
-  const facts = makeFacts({ 2: reporting({ notices }) });
-  const finding = (text: string) => probed('duplicate_address', 'node2', { text });
-  t.equal(join(facts, finding('3 endpoints collide')).length, 1);
-  t.equal(join(facts, finding('a host has its address')).length, 2);
 });
 
 t.test('doctor does not send its reader to doctor again', async (t) => {

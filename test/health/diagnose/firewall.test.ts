@@ -95,7 +95,7 @@ t.test('a proxy that reaches no task blames the firewall only with a reason', as
       },
     ]).map(({ remedy }) => commandsOf(remedy));
   const untraced = { ...IPTABLES, isPolicy: false, isGuess: true };
-  t.strictSame(evaluate({}), [], 'an older agent');
+  t.strictSame(evaluate({}), [], 'nothing was reported');
   t.strictSame(evaluate({ unserved: [], untraced }), []);
   t.strictSame(evaluate({ unserved: [81], untraced }), ['shoal trace web:81 --published']);
   t.strictSame(evaluate({ unserved: [80, 81] }), [

@@ -5,6 +5,8 @@ import type {
   ReportedPath,
   ServiceFacts,
 } from '../../../src/health/problems/index.ts';
+import { reportOutcomes } from '../../../src/health/problems/index.ts';
+import { OutcomeTable, packPort } from '../../../src/model/outcomes.ts';
 import type { ServiceObject, TaskObject, TaskState } from '../../../src/model/service-model.ts';
 import type { NodeId } from '../../../src/model/swarm-model.ts';
 import { type TaskOverrides, taskObject } from '../../support/tasks.ts';
@@ -16,13 +18,11 @@ export const makeReport = (more: Partial<NodeReport> = {}): NodeReport => ({
   version: '0.3.0',
   notices: [],
   faults: [],
-  failingPorts: [],
   deafTasks: [],
   failingTasks: [],
   paths: [],
   ports: [],
-  // Release 0.5 reports only its failing ports.
-  ...(more.failingPorts === undefined && { outcomes: [] }),
+  outcomes: [],
   ...more,
 });
 
@@ -47,6 +47,14 @@ export const down = (seconds: number): Partial<NodeFacts> => ({
 });
 
 export const reporting = (more: Partial<NodeReport>) => ({ report: makeReport(more) });
+
+/** For 25 s, no client of the port 8080 of `web` has reached a task. */
+export function failPort(): Partial<NodeReport> {
+  const table = new OutcomeTable('port');
+  for (let atMs = 0; atMs < 25_000; atMs += 1000)
+    table.tally('web', packPort('tcp', 8080)).add('unreachable', atMs);
+  return { outcomes: reportOutcomes(table.read(27_000)) };
+}
 
 export const makePath = (to: number, more: Partial<ReportedPath> = {}): ReportedPath => ({
   node: `n${to}`,

@@ -6,7 +6,7 @@ import {
   buildOverview,
   findProblems,
   type GuardedClient,
-  listFailingPorts,
+  listUnreachedServices,
   type NodeFacts,
   nodeReport,
   reportOutcomes,
@@ -23,7 +23,6 @@ import {
   packPort,
 } from '../../../src/model/outcomes.ts';
 import { NAMESPACE_LABEL } from '../../../src/model/service-model.ts';
-import { exactly } from '../../support/exactly.ts';
 import { ago, makeFacts, makeReport, makeService, makeTask, reporting } from './facts.ts';
 
 type Step = readonly [afterMs: number, apply: (tally: OutcomeTally, nowMs: number) => void];
@@ -321,7 +320,6 @@ t.test('nodes share what they know of a port', async (t) => {
   const denied = reporting({ outcomes: failFor(25, 'denied') });
   t.strictSame(list({ 2: denied }, OLD), PORT_FAILS);
   t.strictSame(list({ 2: denied, 3: reporting({ outcomes: failFor(0, 'admitted') }) }, OLD), []);
-  t.strictSame(list({ 2: denied, 3: reporting({ failingPorts: [] }) }, OLD), [], 'beside 0.5');
   const both = [...failFor(25, 'reset'), ...failFor(25, 'reset', 'vip')];
   t.strictSame(list({ 2: reporting({ outcomes: both }) }, OLD), [
     'failure port_failing < service_failing',
@@ -338,13 +336,12 @@ t.test('requests that wait in the proxy for a hung service are a failure', async
   t.strictSame([stall(1), stall(3)], [[], ['failure service_failing']]);
 });
 
-t.test('a report is valid, and tells a manager of release 0.5 of failing ports', async (t) => {
+t.test('a report is valid, and a failing port names its service', async (t) => {
   const outcomes = failFor(100, 'unreachable');
   const ports = [{ key: 'tcp/8080', serviceId: 'web', serviceName: 'web' }];
-  const failingPorts = listFailingPorts(outcomes, ports);
-  t.match(failingPorts, exactly([{ port: 'tcp/8080', service: 'web' }]));
-  t.ok(nodeReport.safeParse(makeReport({ outcomes, failingPorts })).success);
-  t.strictSame(listFailingPorts(failFor(100, 'denied'), ports), []);
+  t.strictSame([...listUnreachedServices(outcomes, ports)], ['web']);
+  t.ok(nodeReport.safeParse(makeReport({ outcomes })).success);
+  t.strictSame([...listUnreachedServices(failFor(100, 'denied'), ports)], []);
 });
 
 t.test('a policy is a failure if it cuts off most clients', async (t) => {
@@ -373,7 +370,7 @@ t.test('a policy is a failure if it cuts off most clients', async (t) => {
   t.equal(evaluate('b', 'a denied', 'a revoked', 'b admitted'), 'note', 'one of two');
   t.equal(evaluate('b', 'a revoked'), 'note', 'a client that has stopped trying');
   receiver = reporting({});
-  t.equal(evaluate('b', 'a denied'), 'note', 'the task is on a node of 0.5');
+  t.equal(evaluate('b', 'a denied'), 'note', "the task's node reports no clients");
   receiver = { report: undefined };
   t.equal(evaluate('b', 'a denied'), 'note', "the task's agent is away");
 });

@@ -86,10 +86,10 @@ t.test('no problem of a lab advises a command that a lab refuses', async (t) => 
   const isRefused = (line: string) =>
     /^(?:sudo )?shoal (?:node add|node upgrade|install|uninstall|shutdown)\b/.test(line);
   const advising = rows.filter(({ remedies }) => remedies.flatMap(findCommands).some(isRefused));
-  // `checkRuntime` does not report it in a lab.
+  // All agents of a lab run one release, and `checkRuntime` reports nothing there.
   t.strictSame(
     advising.map(({ key }) => key),
-    ['runtime_unsupported'],
+    ['runtime_unsupported', 'upgrade_incomplete', 'node_outdated'],
   );
 });
 

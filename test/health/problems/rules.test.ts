@@ -20,6 +20,7 @@ import {
   ago,
   cut,
   down,
+  failPort,
   makeFacts,
   makeFailure,
   makePath,
@@ -41,17 +42,7 @@ const withTasks = (...service: Parameters<typeof makeService>) =>
 
 const NO_NODE = 'no suitable node (scheduling constraints not satisfied on 5 nodes)';
 const EXIT = { error: 'task: non-zero exit (3)' };
-const FAILING = {
-  failingPorts: [
-    {
-      port: 'tcp/8080',
-      service: 'web',
-      failures: 9,
-      attempts: 9,
-      since: { ageMs: 0, isFirstSeen: true },
-    },
-  ],
-};
+const FAILING = failPort();
 const fault = (more: Partial<ReportedFault>): ReportedFault => ({
   id: 'f1',
   text: 'partition node1,node2,node3 | node4',
@@ -80,6 +71,9 @@ t.test('each code has a case in a real lab, or is known to have none', async (t)
   t.strictSame(
     PROBLEM_CODES.filter((code) => !produced.includes(code)),
     [
+      // The next two need another release, so upgrades.test.ts supplies their facts.
+      'upgrade_incomplete',
+      'node_outdated',
       // test/e2e/fleet.test.ts produces it.
       'site_orphaned',
       'state_differs',
@@ -1033,23 +1027,20 @@ t.test('a manager that cannot be dialled is a failure only while it leads', asyn
   t.strictSame(brief(makeFacts({ 4: unreached })), []);
 });
 
-t.test(
-  'an older manager outside the Raft group is told to upgrade, and no other is blamed',
-  async (t) => {
-    const findLater = (node: object, cutOff: object) => {
-      const facts = makeFacts({ 3: { ...node, ...reporting({ cutOff }) } });
-      return findProblems({ ...facts, atMs: facts.atMs + 10_000 }, findProblems(facts).firstSeen)
-        .problems;
-    };
-    const older = { isPromotionPending: true, cannotRejoin: true };
-    const [problem, ...others] = findLater(older, {});
-    t.has(problem, { code: 'manager_not_member', severity: 'failure' });
-    t.match(problem?.remedy, /^node3 runs a release before 0\.9.*upgrade it by hand$/);
-    t.strictSame(others, []);
-    t.equal(findLater(older, { error: 'no answer' })[0]?.code, 'no_manager');
-    t.equal(findLater({}, {})[0]?.code, 'no_manager');
-  },
-);
+t.test('no other manager is blamed for one outside the Raft group', async (t) => {
+  const findLater = (node: object, cutOff: object) => {
+    const facts = makeFacts({ 3: { ...node, ...reporting({ cutOff }) } });
+    return findProblems({ ...facts, atMs: facts.atMs + 10_000 }, findProblems(facts).firstSeen)
+      .problems;
+  };
+  const outside = { isPromotionPending: true };
+  const [problem, ...others] = findLater(outside, {});
+  t.has(problem, { code: 'manager_not_member', severity: 'failure' });
+  t.match(problem?.remedy, /^it joins by itself/);
+  t.strictSame(others, []);
+  t.equal(findLater(outside, { error: 'no answer' })[0]?.code, 'no_manager');
+  t.equal(findLater({}, {})[0]?.code, 'no_manager');
+});
 
 t.test('a clone is not reported under the name of the manager that has seen it', async (t) => {
   const notices = [{ code: 'node_cloned', text: 'two hosts are node4', remedy: 'stop one' }];

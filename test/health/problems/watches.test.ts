@@ -1,10 +1,7 @@
 import t from 'tap';
 import { PathTrend } from '../../../src/agent/swarm/path-trend.ts';
 import { Path } from '../../../src/dataplane/paths/core/path.ts';
-import { findProblems, GrowthWatch, readOlderStatus } from '../../../src/health/problems/index.ts';
-import { fuzzRuns } from '../../support/fuzz.ts';
-import { fc } from '../../support/properties.ts';
-import { makeFacts } from './facts.ts';
+import { GrowthWatch } from '../../../src/health/problems/index.ts';
 
 t.test('growth of a counter is shown for a minute, with its window', async (t) => {
   const watch = new GrowthWatch(0);
@@ -50,32 +47,4 @@ t.test('a path is slow beside its own usual round trip', async (t) => {
     [false, false, false, false],
   );
   t.strictSame([follow(0.3, 250), follow(150, 500), follow(1200)], [true, true, true]);
-});
-
-t.test('the status of release 0.2 gives a report, and no answer throws', async (t) => {
-  const path = { node: 'n1', state: 'direct', transport: 'vxlan', cause: 'none', loss: 0 };
-  const status = {
-    version: '0.2.0',
-    managerReachable: true,
-    warnings: ['the clock is wrong: set it'],
-    paths: [path],
-    ingress: {
-      problems: [{ key: 'tcp/80', serviceName: 'web', message: 'it is in use' }],
-      ports: [],
-    },
-  };
-  const problemsOf = (json: unknown) =>
-    findProblems(makeFacts({ 4: { answer: 'older', report: readOlderStatus(json) } })).problems;
-  t.match(problemsOf(status), [
-    { code: 'port_taken', object: { name: 'tcp/80' } },
-    { code: 'node_warning', summary: 'node4: the clock is wrong: set it' },
-  ]);
-  const changed = (valid: object) =>
-    fc.dictionary(fc.constantFrom(...Object.keys(valid)), fc.jsonValue(), { maxKeys: 2 });
-  await fc.assert(
-    fc.property(changed(status), changed(path), (top, inner) => {
-      problemsOf({ ...status, paths: [{ ...path, ...inner }], ...top });
-    }),
-    { numRuns: fuzzRuns(300) },
-  );
 });

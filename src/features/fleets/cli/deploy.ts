@@ -216,7 +216,6 @@ async function runRollout(
   { parallel, failuresMaxOf }: Settings,
   options: DeployOptions,
 ): Promise<RolloutResult> {
-  if (options.continueAnyway) await api.requireContinue();
   for (const { stack } of work.filter(({ isCanary }) => isCanary))
     for (const line of listBlindSpots(stack)) options.warn(line);
   const context = createContext(api, fleet, snapshot, lock, options);

@@ -82,10 +82,7 @@ export function planInstances(
     const history = await own.stackHistory(stack.name);
     const ofSite = { ...options, variablesOf: loaded.variablesOf };
     const wanted = { stack, origin: { kind: 'deploy' } } as const;
-    const deployment = await locatedIn(
-      instance,
-      planDeployment(own, wanted, true, resolver, ofSite),
-    );
+    const deployment = await locatedIn(instance, planDeployment(own, wanted, resolver, ofSite));
     if (history?.checksGrants) await checkGrants(own, deployment, ofSite);
     return { ...instance, status, history, deployment };
   });

@@ -1,5 +1,5 @@
 import { printable } from '../../../base/printable.ts';
-import { isNotFound, refusalStatus } from '../../../cli/client/agent-client.ts';
+import { refusalStatus } from '../../../cli/client/agent-client.ts';
 import type { ShoalCommand } from '../../../cli/command-tree.ts';
 import { EXIT_FAILURE, EXIT_OK, usage } from '../../../cli/error.ts';
 import { createAgentClient, type SocketFlags } from '../../../cli/flags.ts';
@@ -19,8 +19,6 @@ export function formatCheck({ source, destination, ports, rulings }: CheckAnswer
 
 /** A script must be able to tell a mistyped name from a denial, so it exits with 2. */
 function asUsage(error: Error): never {
-  if (isNotFound(error))
-    throw usage('this agent is too old to support network policies: upgrade it');
   throw refusalStatus(error) === 400 ? usage(error.message) : error;
 }
 

@@ -2,11 +2,12 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { nearestWord } from '../../../base/nearest-word.ts';
 import { printable, printableJson } from '../../../base/printable.ts';
-import { type AgentClient, isNotFound } from '../../../cli/client/agent-client.ts';
+import type { AgentClient } from '../../../cli/client/agent-client.ts';
 import { CliError, usage } from '../../../cli/error.ts';
 import { parseDurationFlag, type SocketFlags } from '../../../cli/flags.ts';
 import { layOutTable, printJson } from '../../../cli/output.ts';
-import { type Color, describeTerminal, paint } from '../../../cli/terminal/lines.ts';
+import { type Color, paint } from '../../../cli/terminal/lines.ts';
+import { describeTerminal } from '../../../cli/terminal/streams.ts';
 import { formatAge } from '../../../cli/terminal/units.ts';
 import { counted } from '../../../health/problems/core/words.ts';
 import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
@@ -53,21 +54,11 @@ function createQuery({ service, stack, network, verdict, since }: SwarmFlowsFlag
   return query;
 }
 
-async function request(
+const request = (
   client: AgentClient,
   query: URLSearchParams,
   body?: unknown,
-): Promise<SwarmFlows> {
-  try {
-    return await client.call(body ? 'POST' : 'GET', `${SWARM_FLOWS_PATH}?${query}`, body);
-  } catch (error) {
-    if (!(error instanceof CliError && isNotFound(error))) throw error;
-    throw new CliError(
-      error.detail,
-      "this agent is older than 0.5 and does not record flows: upgrade it, or see 'shoal flows --open'",
-    );
-  }
-}
+): Promise<SwarmFlows> => client.call(body ? 'POST' : 'GET', `${SWARM_FLOWS_PATH}?${query}`, body);
 
 /** Returns the flows of the period, and the connections that are open now. */
 export function fetchFlows(client: AgentClient, flags: SwarmFlowsFlags): Promise<SwarmFlows> {
@@ -189,16 +180,15 @@ async function follow(
 }
 
 export async function showSwarmFlows(client: AgentClient, flags: SwarmFlowsFlags): Promise<void> {
-  const { hasColour } = describeTerminal(process.stdout, process.env);
+  const { hasColour } = describeTerminal();
   if (flags.follow) return follow(client, flags, hasColour);
   const answer = await fetchFlows(client, flags);
   if (flags.json) return printJson(answer);
   console.log(formatSwarmFlows(answer, hasColour));
   const { length } = answer.nodes.filter(({ error }) => error === undefined);
-  if (process.stdout.isTTY)
-    console.log(
-      `\nFlows of the last ${formatAge(answer.toMs - coveredFromMs(answer))} on ${counted(length, 'node')}. 'shoal flows --open' lists the clients of this node's published ports.`,
-    );
+  console.log(
+    `\nFlows of the last ${formatAge(answer.toMs - coveredFromMs(answer))} on ${counted(length, 'node')}. 'shoal flows --open' lists the clients of this node's published ports.`,
+  );
   for (const gap of describeGaps(answer)) warn(gap);
   if (answer.total === 0 && answer.scope === 'swarm')
     await checkNames(client, flags).catch(() => {});

@@ -1,12 +1,7 @@
 /** Joins the list of problems and the results of probes, so that one cause is one finding. */
 
-import { isNotFound } from '../../../cli/client/agent-client.ts';
 import type { CliError } from '../../../cli/error.ts';
-import {
-  quotesOlderWarning,
-  repeatsOlderNotice,
-  withoutNodeName,
-} from '../../../model/older-texts.ts';
+import { withoutNodeName } from '../../../model/own-texts.ts';
 import { createProblem, LOSSY_LINKS } from '../../../model/problem-texts.ts';
 import { listPortNames } from '../../../model/sites.ts';
 import {
@@ -107,11 +102,7 @@ export function describeErrors(
     .filter(([node]) => !joined.has(node))
     .map(([{ hostname: node }, error]) => ({
       node,
-      ...toDoctorForm(
-        isNotFound(error)
-          ? createProblem('not_checked/older')
-          : createProblem('node_unreachable/doctor', { error: error.message }),
-      ),
+      ...toDoctorForm(createProblem('node_unreachable/doctor', { error: error.message })),
     }))
     .toArray();
   const [first] = joined.values();
@@ -139,7 +130,7 @@ export function joinFindings(
       (problem) => explains(problem, finding, away) || isOfPort(problem, finding, probed),
     );
     if (cause !== undefined) added.get(cause)?.push(finding);
-    else if (!problems.some((problem) => repeats(finding, problem))) own.push(finding);
+    else own.push(finding);
   }
   const refined = new Set<Problem>();
   const findings = own.map((finding): DoctorEntry => {
@@ -154,10 +145,7 @@ export function joinFindings(
       effects: [...new Set(effects.flatMap(({ code, effects }) => [code, ...effects]))],
     };
   });
-  // The probes of an older agent have brought its warnings with their own causes.
-  const isRepeated = ({ code, summary }: Problem) =>
-    code === 'node_warning' && own.some(({ text }) => quotesOlderWarning(summary, text));
-  const listed = problems.filter((problem) => !refined.has(problem) && !isRepeated(problem));
+  const listed = problems.filter((problem) => !refined.has(problem));
   // Only a manager probes both ends of a path. The remedies for a note and for absent managers name no doctor.
   const isProbed = ({ code, severity, nodes: names }: Problem) =>
     code === 'no_manager'
@@ -190,7 +178,7 @@ function describeLosses({ code, nodes }: Problem, losses: readonly ProbeLoss[]):
 
 /** The node is down or without its agent, so it cannot be examined. */
 export const isNodeUnreachable = ({ state, answer }: Overview['nodes'][number]) =>
-  (state === 'down' || state === 'disconnected') && answer !== 'full' && answer !== 'older';
+  (state === 'down' || state === 'disconnected') && answer !== 'full';
 
 function explains(problem: Problem, finding: DoctorEntry, away: ReadonlySet<string>): boolean {
   const { code, nodes } = problem;
@@ -227,17 +215,6 @@ function isOfPort({ code, object }: Problem, finding: DoctorEntry, all: readonly
   // A port that fails on only one node has its cause there, and the probe knows more about that than the list.
   const isEverywhere = ofPort.some(({ node }) => node !== finding.node);
   return code === 'port_failing' && ofPort.includes(finding) && isEverywhere;
-}
-
-/** An older agent also returns its own notices, and one of release 0.2 the loss of its managers. */
-function repeats(finding: DoctorEntry, { code, effects, nodes, summary, evidence }: Problem) {
-  const codes: readonly string[] = [code, ...effects];
-  if (finding.cause === 'no_leader' || finding.cause === 'no_manager')
-    return (
-      codes.includes('no_leader') || (codes.includes('no_manager') && nodes.includes(finding.node))
-    );
-  if (!codes.includes(finding.cause) || !nodes.includes(finding.node)) return false;
-  return [summary, ...evidence].some((text) => repeatsOlderNotice(text, finding.text));
 }
 
 function refines(finding: DoctorEntry, { code, object, nodes, severity }: Problem): boolean {

@@ -4,7 +4,7 @@ import { compareNames } from '../../../base/compare-names.ts';
 import { errorCode, toError } from '../../../base/error.ts';
 import { printable } from '../../../base/printable.ts';
 import { parseAgentAddress } from '../../../cli/client/address.ts';
-import { type AgentClient, ignoreNotFound, isForbidden } from '../../../cli/client/agent-client.ts';
+import { type AgentClient, isForbidden } from '../../../cli/client/agent-client.ts';
 import { adviseOnUnreachable } from '../../../cli/client/unreachable.ts';
 import { CliError, EXIT_FAILURE, EXIT_OK, usage } from '../../../cli/error.ts';
 import { createAgentClient, type SocketFlags } from '../../../cli/flags.ts';
@@ -72,7 +72,8 @@ async function examine(client: AgentClient, flags: DoctorFlags): Promise<DoctorR
   try {
     all = await fetchNodes(client);
   } catch (error) {
-    if (!(error instanceof CliError) || flags.nodes !== undefined) throw error;
+    if (!(error instanceof CliError) || error.code === 'CLI_OUTDATED' || flags.nodes !== undefined)
+      throw error;
     return examineAlone(client, flags, error);
   }
   const chosen = new Set(flags.local ? [] : selectProbedNodes(all, flags.nodes));
@@ -85,15 +86,15 @@ async function examine(client: AgentClient, flags: DoctorFlags): Promise<DoctorR
     );
   const read = () => readOverview(client, isNamed ? wanted : undefined);
   const overview = await read();
-  const nodes = isNamed ? wanted : sampleNodes(wanted, overview?.problems ?? []);
+  const nodes = isNamed ? wanted : sampleNodes(wanted, overview.problems);
   const asked = nodes.filter(({ isSelf }) => isSelf || mayAsk);
-  const known = overview?.nodes ?? [];
+  const known = overview.nodes;
   const away = new Set(known.filter(isNodeUnreachable).map(({ id }) => id));
   const listed = new Set(known.filter(({ answer }) => answer === 'full').map(({ id }) => id));
   const present = asked.filter(({ id }) => !away.has(id));
   const probed = await examineSwarm(client, nodes, present, listed);
   // These problems last until a connection or a large packet passes, which one of the probes may just have done.
-  const mayBeOver = overview?.problems.some(({ code }) =>
+  const mayBeOver = overview.problems.some(({ code }) =>
     ['published_port_unserved', 'port_failing', 'path_mtu', 'udp_segmentation_off'].includes(code),
   );
   // The nodes have just checked their uplinks.
@@ -107,19 +108,17 @@ async function examine(client: AgentClient, flags: DoctorFlags): Promise<DoctorR
   return nodes.length < wanted.length ? { ...report, sampledFrom: wanted.length } : report;
 }
 
-/** @returns `undefined` from an agent of an older release. */
-async function readOverview(client: AgentClient, chosen?: readonly SwarmMember[]) {
+function readOverview(client: AgentClient, chosen?: readonly SwarmMember[]): Promise<Overview> {
   const only = chosen === undefined ? '' : `&nodes=${chosen.map(({ id }) => id).join()}`;
-  return client.call('GET', `/shoal/v1/overview?thorough=true${only}`).catch(ignoreNotFound);
+  return client.call('GET', `/shoal/v1/overview?thorough=true${only}`);
 }
 
 function withProblems(
   report: DoctorReport,
-  overview: Overview | undefined,
+  overview: Overview,
   losses?: readonly ProbeLoss[],
 ): DoctorReport {
   const probed = report.findings.toSorted((a, b) => compareNames(a.node, b.node));
-  if (overview === undefined) return { ...report, findings: probed };
   const findings = joinFindings(overview, probed, losses);
   return { problems: overview.problems, ...report, findings };
 }
@@ -137,9 +136,9 @@ async function examineAlone(client: AgentClient, flags: DoctorFlags, why: CliErr
   if (socket === undefined && why.code !== 'CLI_REFUSED') throw why;
   if (socket === undefined || why.code !== 'CLI_UNREACHABLE') {
     const overview = await readOverview(client);
-    const request = { run: newRun(), omitsNotices: overview !== undefined };
+    const request = { run: newRun(), omitsNotices: true };
     const { findings } = await perform(client, undefined, 'examine', request, examination);
-    return withProblems(report(overview?.node ?? hostname(), findings), overview);
+    return withProblems(report(overview.node, findings), overview);
   }
   // The agent may be healthy, and the error says how to reach it.
   if (errorCode(why.cause) === 'EACCES') throw why;

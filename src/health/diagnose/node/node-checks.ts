@@ -29,7 +29,7 @@ const PROBED = ['disk_full', 'disk_slow', 'published_port_unserved'];
 /**
  * Runs the checks that are too costly for the list of problems.
  *
- * @param notices They are repeated as findings for the `doctor` of release 0.2, which does not read that list.
+ * @param notices They become findings. The command asks for them if its list of problems lacks this node's report.
  */
 export async function examineNode(
   { config, node, runtimes }: ExaminedParts,

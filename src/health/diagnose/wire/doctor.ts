@@ -147,7 +147,7 @@ export const arrivals = z.object({
   overlay: z
     .array(z.object({ sender: countField, kind: nameField, isIntact: z.boolean() }))
     .optional(),
-  /** Lists what the firewall has dropped. This and the following fields are absent before 0.5. */
+  /** Lists what the firewall has dropped. */
   drops: z.array(z.object({ traffic, blocker })).max(DROPS_MAX).optional(),
   /** Published ports for which the kernel path took a probe behind the firewall. No socket sees such a probe. */
   offloaded: z.array(port).max(PROBED_PORTS_MAX).optional(),

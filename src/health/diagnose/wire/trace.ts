@@ -57,7 +57,7 @@ export const traced = z.object({
       peerUplink: nameField.optional(),
     }),
   ),
-  /** `policy` is absent if no policy applies, and if the client's agent is older than policy. */
+  /** `policy` is absent if no policy applies. */
   policy: z
     .object({ verdict: nameField, reason: textField, remedy: textField.optional() })
     .optional(),

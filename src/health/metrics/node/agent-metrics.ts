@@ -63,8 +63,7 @@ export function createMetrics(
     counter(
       `shoal_io_${toSnakeCase(field)}_total`,
       DRIVER_HELP[field],
-      // The data process of an older release may lack a field.
-      (swarm) => swarm.dataplane.counters.io[field] ?? 0,
+      (swarm) => swarm.dataplane.counters.io[field],
     );
   }
   counter(

@@ -6,7 +6,7 @@ export interface Page {
 }
 
 /**
- * Adjacent charts are arranged side by side. The browser program of an older `shoal ui` draws the title of a kind that it
+ * Adjacent charts are arranged side by side. The browser program of `shoal ui` may be of another version. It draws the title of a kind that it
  * does not know, so each new kind is a `Chart`.
  */
 export type Block =

@@ -30,10 +30,8 @@ import { taskCells, tasksOf } from './service-views.ts';
 
 const PATH_ORDER = ['cut', 'lossy', 'relayed', 'unknown', 'direct'] as const;
 
-const hasReported = (answer: NodeOverview['answer']) => answer === 'full' || answer === 'older';
-
-const nodeStateCell = ({ state, hasLeft }: NodeOverview): Cell =>
-  stateCell(hasLeft ? 'left' : state);
+const nodeStateCell = ({ state, hasLeft, isOutdated }: NodeOverview): Cell =>
+  isOutdated ? { text: 'outdated', tone: 'warning' } : stateCell(hasLeft ? 'left' : state);
 
 const formatVia = ({ via }: PathOverview, nameOf: Sources['nameOf']) =>
   via === undefined ? '' : `via ${via === 'tcp' ? 'TCP' : nameOf(via)}`;
@@ -60,7 +58,7 @@ export function mapBlock({ overview, nameOf }: Pick<Sources, 'overview' | 'nameO
       name,
       view: `nodes/${id}`,
       isManager: role !== 'worker',
-      hasReported: hasReported(answer),
+      hasReported: answer === 'full',
       state: state === 'down' ? state : isWell ? 'well' : 'troubled',
     } as const;
   });
@@ -168,7 +166,6 @@ export function whyNoLoad({ scope }: Overview, { id, name, state, answer }: Node
   if (scope === 'node')
     return `A manager's page has the tasks, the load and the history of ${name}.`;
   if (state !== 'ready') return `${name} is not ready. Its tasks are shown as last known.`;
-  if (answer === 'older') return `Upgrade the agent of ${name} to see its load and history.`;
   if (answer !== 'not_asked')
     return `${name} does not answer, so its load and history are missing.`;
   return `${name} is not polled. 'shoal ui --node ${shellName({ id, name })}' shows its load and history.`;
@@ -217,7 +214,7 @@ export async function nodeView(sources: Sources, node: NodeOverview): Promise<Bl
     ...(timeline ? portPlots(timeline, node.name) : []),
     heading('Paths'),
     ...(node.id === swarm.identity.nodeId ? [describeDriver(sources)] : []),
-    hasReported(node.answer) ? pathTable(sources, node) : inboundTable(sources, node),
+    node.answer === 'full' ? pathTable(sources, node) : inboundTable(sources, node),
     ...(labels === '' ? [] : [heading('Labels'), { kind: 'text', text: labels } as const]),
   ];
 }

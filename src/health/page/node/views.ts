@@ -1,5 +1,4 @@
 import { FULL_VERSION } from '../../../base/io/build-info.ts';
-import { levelOf } from '../../../model/feature-level.ts';
 import { describeActor, describeDetails, type HistoryItem } from '../../../model/history.ts';
 import {
   describeSample,
@@ -239,7 +238,6 @@ function controlView({ swarm: { manager, session, assignments }, nameOf }: Sourc
   const members = manager?.group.raftReport().members ?? [];
   const tiles: [string, Cell][] = [
     ['Session with a manager', stateCell(session.connected ? 'connected' : 'down')],
-    ['Feature level', String(levelOf(assignments.cluster))],
   ];
   const leader = nameOf(members.find(({ raftId }) => raftId === raft?.leader)?.nodeId);
   if (raft !== undefined)
@@ -265,9 +263,6 @@ function controlView({ swarm: { manager, session, assignments }, nameOf }: Sourc
     });
   return [
     facts(tiles),
-    ...(manager?.levelObstacles() ?? []).map((obstacle) =>
-      noteBlock(`The feature level is held back: ${obstacle}`),
-    ),
     heading('Managers'),
     table(['Manager', 'Role', 'State', 'Address', 'Entries behind'], sortByName(rows)),
   ];

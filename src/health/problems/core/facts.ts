@@ -35,6 +35,8 @@ export interface Facts extends Pick<Overview, 'scope' | 'state' | 'atMs' | 'stal
     | undefined;
   /** The ids of the nodes for which a CA rotation waits. Only managers know them. */
   readonly unrotatedNodes?: readonly string[] | undefined;
+  /** Why this manager accepts no changes until the other managers are upgraded. */
+  readonly upgradeObstacles?: readonly string[] | undefined;
   /** A network is encrypted, or is being switched to that. */
   readonly hasEncryption?: boolean;
   /** The managers have recorded these failures of tasks, oldest first, by the name of their service. */
@@ -56,7 +58,7 @@ export interface RecordedFailure {
 }
 
 export interface NodeFacts
-  extends Omit<NodeOverview, 'paths' | 'ports' | 'tasks' | 'version' | 'hasLeft'> {
+  extends Omit<NodeOverview, 'paths' | 'ports' | 'tasks' | 'version' | 'hasLeft' | 'isOutdated'> {
   readonly report?: NodeReport | undefined;
   /** The ages in the report count from this time, and without it from `Facts.atMs`. */
   readonly reportAtMs?: number | undefined;
@@ -84,8 +86,8 @@ export interface NodeFacts
   readonly isUnreachableManager?: boolean | undefined;
   /** The node was promoted but has not joined the Raft group, so it does not count towards the quorum. */
   readonly isPromotionPending?: boolean | undefined;
-  /** Its release does not rejoin the Raft group after role changes that it has missed. */
-  readonly cannotRejoin?: boolean | undefined;
+  /** The node's version, if the managers no longer serve its release. Only managers know it. */
+  readonly outdatedVersion?: string | undefined;
 }
 
 export interface ServiceFacts

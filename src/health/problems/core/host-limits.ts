@@ -15,7 +15,7 @@ export const createLimitProblem = defineProblems({
     remedy: `update that node's kernel, NIC firmware or hypervisor, or run 'ethtool -K ${f.link} tx-udp-segmentation off' there and make that permanent`,
   }),
   encryption_slow: () => ({
-    text: 'the CPU has no AES instructions, so encrypted networks are slower: they use ChaCha20-Poly1305, or software AES with nodes before 0.7',
+    text: 'the CPU has no AES instructions, so encrypted networks are slower: they use ChaCha20-Poly1305',
     remedy:
       "give a virtual machine the host's CPU type; otherwise place services with heavy traffic on other nodes",
   }),

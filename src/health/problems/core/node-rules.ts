@@ -1,6 +1,6 @@
 /** These rules find injected faults, a lost quorum and lost nodes. */
 import { groupBy } from '../../../base/collections.ts';
-import { readFaultNodes } from '../../../model/older-texts.ts';
+import { readFaultNodes } from '../../../model/own-texts.ts';
 import type { DetectedProblem, Severity } from '../../../model/problem-codes.ts';
 import { isWanted } from '../../../model/task-predicates.ts';
 import { causesOfSilence } from './conditions.ts';
@@ -10,6 +10,7 @@ import {
   earliest,
   exactly,
   isManager,
+  isOutdated,
   isUnreachable,
   type Rule,
   type RuleContext,
@@ -54,8 +55,8 @@ const noLeader: Rule = (context) => {
   const { self, nodes, scope, staleMs } = context;
   const cutOff = self.report?.cutOff;
   if (cutOff === undefined || cutOff.error !== undefined) return [];
-  // A quorum has confirmed a read since the node made its report. An older agent's status does not say that.
-  if (scope === 'swarm' && staleMs === undefined && self.answer === 'full') return [];
+  // A quorum has confirmed a read since the node made its report.
+  if (scope === 'swarm' && staleMs === undefined) return [];
   const managers = nodes.filter(isManager);
   const missing = managers.filter((node) => isUnreachable(node) || node.isUnreachableManager);
   const isExplained = 2 * missing.length >= managers.length && missing.length > 0;
@@ -149,10 +150,10 @@ const managersOutsideGroup: Rule = ({ nodes, staleMs }) =>
       durationMsMin: JOIN_MS,
     }));
 
-/** `site_offline` stands for the nodes of its site. */
+/** `site_offline` stands for the nodes of its site, and `node_outdated` for its node. */
 function listSingleNodes({ nodes, offlineSites }: RuleContext): NodeFacts[] {
   const covered = new Set(offlineSites.flatMap((site) => site.nodes));
-  return nodes.filter((node) => !covered.has(node));
+  return nodes.filter((node) => !covered.has(node) && !isOutdated(node));
 }
 
 /** Groups the lost nodes by when they were lost. Those that have left, were superseded or were drained each stand alone. */
@@ -201,7 +202,23 @@ const unreachableNodes: Rule = (context) =>
     };
   });
 
-/** Broken paths to a node that was drained or has left are expected. Only an affected service makes its absence a failure. */
+const outdatedNodes: Rule = (context) =>
+  context.nodes.flatMap((node) =>
+    isOutdated(node)
+      ? {
+          ...createSwarmProblem('node_outdated', { node }),
+          ...outageFields(context, [node]),
+          absorbs: CUT_PATHS,
+        }
+      : [],
+  );
+
+const incompleteUpgrade: Rule = ({ self, upgradeObstacles: obstacles = [] }) =>
+  obstacles.length === 0
+    ? []
+    : [{ ...createSwarmProblem('upgrade_incomplete', { self, obstacles }), object: SWARM }];
+
+/** Broken paths to a node that was drained, has left or is outdated are expected. Only an affected service makes its absence a failure. */
 const CUT_PATHS: NonNullable<DetectedProblem['absorbs']> = {
   services: [],
   isExpected: ({ object }) => object?.kind === 'path',
@@ -329,6 +346,8 @@ export const NODE_RULES: Rules = {
   fault_active: activeFaults,
   no_leader: noLeader,
   no_manager: noManager,
+  upgrade_incomplete: incompleteUpgrade,
+  node_outdated: outdatedNodes,
   partition: partitions,
   node_unreachable: unreachableNodes,
   agent_down: lostAgents,

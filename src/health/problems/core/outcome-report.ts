@@ -1,12 +1,7 @@
 /** Turns a node's outcomes into fields of its report. */
 import { groupBy } from '../../../base/collections.ts';
 import { FAILED_EXCHANGES, FAILED_OPENINGS, packPort } from '../../../model/outcomes.ts';
-import {
-  type FailingPort,
-  LISTED_MAX,
-  REPORTED_OUTCOMES_MAX,
-  type ReportedOutcomes,
-} from '../wire/node-report.ts';
+import { REPORTED_OUTCOMES_MAX, type ReportedOutcomes } from '../wire/node-report.ts';
 import { findStreak } from './streak.ts';
 
 const FAILED = [...FAILED_OPENINGS, ...FAILED_EXCHANGES];
@@ -28,27 +23,14 @@ export function reportOutcomes(all: readonly ReportedOutcomes[]): ReportedOutcom
     .slice(0, REPORTED_OUTCOMES_MAX);
 }
 
-/** Returns the field `failingPorts`, which is all that a manager of release 0.5 reads of a node's outcomes. */
-export function listFailingPorts(
+/** Returns the names of the services to whose tasks most recent connections of a published port have failed. */
+export function listUnreachedServices(
   all: readonly ReportedOutcomes[],
   ports: readonly { key: string; serviceId: string; serviceName: string }[],
-): FailingPort[] {
+): Set<string> {
   const excused = FAILED.filter((outcome) => outcome !== 'unreachable' && outcome !== 'reset');
-  return all
-    .flatMap(({ way, subject, port, slices }) => {
-      const streak = way === 'port' ? findStreak(slices, excused) : undefined;
-      if (streak === undefined) return [];
-      const { failures, attempts, firstAgeMs } = streak;
-      const since = { ageMs: firstAgeMs, isFirstSeen: true };
-      return ports
-        .filter(({ key, serviceId }) => serviceId === subject && parsePortKey(key) === port)
-        .map(({ key: port, serviceName: service }) => ({
-          port,
-          service,
-          failures,
-          attempts,
-          since,
-        }));
-    })
-    .slice(0, LISTED_MAX);
+  const failing = all.filter(({ way, slices }) => way === 'port' && findStreak(slices, excused));
+  const isFailing = ({ key, serviceId }: (typeof ports)[number]) =>
+    failing.some(({ subject, port }) => serviceId === subject && parsePortKey(key) === port);
+  return new Set(ports.filter(isFailing).map(({ serviceName }) => serviceName));
 }

@@ -12,7 +12,6 @@ import type { DetectedProblem } from '../../../model/problem-codes.ts';
 import type { ReportedOutcomes } from '../wire/node-report.ts';
 import { indexByDnsName } from './dependencies.ts';
 import type { NodeFacts, ServiceFacts } from './facts.ts';
-import { parsePortKey } from './outcome-report.ts';
 import { createOutcomeProblem } from './outcome-texts.ts';
 import { groupNonListeningTasks, keyOfPort } from './port-rules.ts';
 import { type Rule, type RuleContext, type Rules, sinceAge } from './rule.ts';
@@ -27,37 +26,33 @@ const TRIED_PORTS_MAX = 2;
 /** A label that has admitted no client counts as a mistake for this long after an update. */
 export const UNPROVEN_MS = 3_600_000;
 
-/** A `verdict` takes the place of slices if the node has evaluated: the ports of release 0.5, and the proxy's stalled requests. */
+/** A `verdict` takes the place of slices for the proxy's stalled requests, which the node has evaluated. */
 type Entry = ReportedOutcomes & { readonly node: NodeFacts; readonly verdict?: Streak };
-type FailureSummary = Omit<Streak, 'lastAgeMs' | 'lead'>;
 type Found = { readonly node: NodeFacts; readonly streak: Streak };
 type Entries = readonly [Entry, ...Entry[]];
 
 function listEntries({ nodes, services }: RuleContext): Entry[] {
   return nodes.flatMap((node) => {
-    const toEntry = (name: string, way: FlowKind, port: number, streak: FailureSummary): Entry => {
-      const subject = services.find((service) => service.name === name)?.id ?? '';
-      const verdict = { ...streak, lastAgeMs: -Infinity, lead: Infinity };
-      return { node, way, subject, port, seen: [], slices: [], verdict };
-    };
-    const { outcomes, failingPorts = [], requests = [] } = node.report ?? {};
-    const own =
-      outcomes?.map((one) => ({ ...one, node })) ??
-      failingPorts.map(({ port, service, since, ...counts }) =>
-        toEntry(service, 'port', parsePortKey(port), {
-          ...counts,
-          outcome: 'unreachable',
-          firstAgeMs: since.ageMs,
-        }),
-      );
+    const { outcomes = [], requests = [] } = node.report ?? {};
+    const own = outcomes.map((one) => ({ ...one, node }));
     const stalls = requests
       .filter(({ stalled }) => stalled >= FAILURES_MIN)
-      .map(({ service, stalled: failures }) =>
-        toEntry(service, 'name', 0, {
-          outcome: 'silent',
-          failures,
-          attempts: failures,
-          firstAgeMs: 0,
+      .map(
+        ({ service, stalled: failures }): Entry => ({
+          node,
+          way: 'name',
+          subject: services.find(({ name }) => name === service)?.id ?? '',
+          port: 0,
+          seen: [],
+          slices: [],
+          verdict: {
+            outcome: 'silent',
+            failures,
+            attempts: failures,
+            firstAgeMs: 0,
+            lastAgeMs: -Infinity,
+            lead: Infinity,
+          },
         }),
       );
     return [...own, ...stalls];
@@ -118,9 +113,8 @@ function evaluateFlowKind(
   // A denial is the label at work if it admits others, or has long guarded a port that only strangers try.
   const isUnproven = atMs - (service.stored?.updatedAtMs ?? 0) < UNPROVEN_MS;
   const isCutOff = !hasSeen(entries, 'admitted') && (isUnproven || hasSeen(entries, 'connected'));
-  // A worker does not know whom the other nodes admit, and release 0.5 does not say.
-  const isMixed = context.nodes.some(({ report }) => report && report.outcomes === undefined);
-  if (!isCutOff || service.stored === undefined || isMixed) excused.push('denied');
+  // A worker does not know whom the other nodes admit.
+  if (!isCutOff || service.stored === undefined) excused.push('denied');
   const startsMs = service.tasks.flatMap(({ runningAtMs }) => runningAtMs ?? []);
   const changedMs = startsMs.reduce((a, b) => Math.max(a, b), service.stored?.updatedAtMs ?? 0);
   // Failures before the last change say nothing about the service as it is now.

@@ -20,6 +20,7 @@ import { listOfflineSites } from './offline-sites.ts';
 import { isGivenUp } from './path-rules.ts';
 import { groupNonListeningTasks, keyOfPort, tcpPortsOf } from './port-rules.ts';
 import { sumRequests } from './requests.ts';
+import { isOutdated } from './rule.ts';
 import { describeProgress } from './service-rules.ts';
 import { byName, formatSpan } from './words.ts';
 
@@ -28,8 +29,14 @@ const SUSPECTED_MS = 60_000;
 
 type HealthInput = Pick<Overview, 'problems' | 'nodes' | 'scope' | 'node'>;
 
-export const describeNodeState = ({ state, answer, hasLeft }: NodeOverview) =>
-  hasLeft ? 'left' : state === 'ready' && answer === 'none' ? 'silent' : state;
+export const describeNodeState = ({ state, answer, hasLeft, ...node }: NodeOverview) => {
+  if (hasLeft) return 'left';
+  if (node.isOutdated) return 'outdated';
+  return state === 'ready' && answer === 'none' ? 'silent' : state;
+};
+
+const describeOutdated = (node: NodeFacts | undefined) =>
+  node && isOutdated(node) && { isOutdated: true as const, version: node.outdatedVersion };
 
 /** Returns the nodes that have not left the swarm. */
 export const listMembers = ({ nodes }: Pick<Overview, 'nodes'>): NodeOverview[] =>
@@ -154,6 +161,7 @@ export function buildOverview(
         answer,
         ...(offlineNodes.has(id) && { isSiteOffline: true as const }),
         ...(state === 'down' && byId.get(id)?.hasLeft && { hasLeft: true as const }),
+        ...describeOutdated(byId.get(id)),
         ...(report && { version: report.version }),
         ...((scope === 'swarm' || id === self.id) && { tasks: taskCounts.get(id) ?? 0 }),
         ...(uplinks && state === 'ready' && { uplinks }),

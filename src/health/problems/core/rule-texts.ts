@@ -2,6 +2,7 @@
 
 import type { TaskHold } from '../../../model/clusters.ts';
 import { matchesAnyValue, parseConstraints } from '../../../model/constraint.ts';
+import { describeOutdatedNode } from '../../../model/outdated-node.ts';
 import { findConstraintMistake } from '../../../model/placement-mistakes.ts';
 import { type DetectedProblem, PROBLEMS } from '../../../model/problem-codes.ts';
 import { defineProblems } from '../../../model/problem-texts.ts';
@@ -375,10 +376,17 @@ export const createSwarmProblem = defineProblems({
   manager_not_member: (f: { node: NodeFacts; members: Nodes; total: number }) => ({
     text: `${f.node.name} has the role of manager, but is missing from the Raft group`,
     evidence: [`only ${f.members.length} of ${counted(f.total, 'manager')} can vote`],
-    remedy: f.node.cannotRejoin
-      ? `${f.node.name} runs a release before 0.9, which does not rejoin after role changes that it has missed: check that it and the leader can connect to each other's control port, and upgrade it by hand`
-      : `it joins by itself once it and the leader can connect to each other's control port; if this lasts, the agent's log on ${f.node.name} says why`,
+    remedy: `it joins by itself once it and the leader can connect to each other's control port; if this lasts, the agent's log on ${f.node.name} says why`,
     causes: [`lost ${f.node.id}`],
+  }),
+  upgrade_incomplete: (f: { self: NodeFacts; obstacles: readonly string[] }) => ({
+    text: `changes through ${f.self.name} and other upgraded managers are paused until all managers are upgraded`,
+    evidence: [...f.obstacles],
+    remedy: "run 'shoal node upgrade'",
+  }),
+  node_outdated: ({ node }: { node: NodeFacts & { outdatedVersion: string } }) => ({
+    ...describeOutdatedNode(node.name, shellName(node), node.outdatedVersion),
+    explains: [`node ${node.id}`],
   }),
   partition: (f: View & Margin & { nodes: Nodes }) => ({
     text: `${listNodes(f.nodes)} became unreachable together`,
@@ -698,12 +706,7 @@ export const createSwarmProblem = defineProblems({
     causes: [`service ${f.service.id}`, 'placement'],
   }),
   'update_paused/overdue': (f: OfTask) => describeOverdue(f, `a new task of ${f.service.name}`),
-  'update_paused/nodes'(f: {
-    service: ServiceFacts;
-    isRollback: boolean;
-    hasVerdict: boolean;
-    nodes: Nodes;
-  }) {
+  'update_paused/nodes'(f: { service: ServiceFacts; isRollback: boolean; nodes: Nodes }) {
     const { name } = f.service;
     const [what, nodes] = [f.isRollback ? 'rollback' : 'update', listNodes(f.nodes)];
     // The old task would be a second writer.

@@ -62,4 +62,8 @@ export const earliest = (all: readonly (Age | undefined)[]) =>
 export const isUnreachable = ({ state, report }: NodeFacts) =>
   report === undefined && (state === 'down' || state === 'disconnected');
 
+/** The managers keep such a node down until it is upgraded, whether or not its host is up. */
+export const isOutdated = (node: NodeFacts): node is NodeFacts & { outdatedVersion: string } =>
+  node.outdatedVersion !== undefined && isUnreachable(node) && !node.hasLeft && !node.isSuperseded;
+
 export const isManager = (node: NodeFacts) => node.role !== 'worker' && !node.isPromotionPending;

@@ -4,7 +4,7 @@ import type { DetectedProblem } from '../../../model/problem-codes.ts';
 import { listNetworks, type ServiceSpec } from '../../../model/service-model.ts';
 import { canonicalJson, normalTask } from '../../../model/spec-changes.ts';
 import { isSharedAndWritable } from '../../../model/update-config.ts';
-import { readVerdict } from '../../../model/updates/older-verdict.ts';
+import { readVerdict } from '../../../model/updates/read-verdict.ts';
 import { readUpdateState } from '../../../model/updates/verdict.ts';
 import type { ServiceFacts } from './facts.ts';
 import type { RuleContext } from './rule.ts';

@@ -2,7 +2,7 @@
 import { readHold } from '../../../model/clusters.ts';
 import type { DetectedProblem } from '../../../model/problem-codes.ts';
 import type { ServiceObject, UpdateStatus } from '../../../model/service-model.ts';
-import { readVerdict } from '../../../model/updates/older-verdict.ts';
+import { readVerdict } from '../../../model/updates/read-verdict.ts';
 import { withRemedy } from '../../../model/updates/texts.ts';
 import { findUndonePolicy } from './policy-facts.ts';
 import { exactly, serviceRule } from './rule.ts';
@@ -28,12 +28,12 @@ export const pausedUpdates = serviceRule((service, context) => {
 
 function describeAwaitedNodes(
   { context, service }: OfService,
-  { state, verdict, awaitedNodes = [] }: UpdateStatus,
+  { state, awaitedNodes = [] }: UpdateStatus,
 ): DetectedProblem | undefined {
   const nodes = awaitedNodes.flatMap((nodeId) => context.nodeById.get(nodeId) ?? []);
   if (nodes.length === 0) return undefined;
-  const facts = { isRollback: state.startsWith('rollback'), hasVerdict: verdict !== undefined };
-  return { ...createSwarmProblem('update_paused/nodes', { service, nodes, ...facts }), nodes };
+  const isRollback = state.startsWith('rollback');
+  return { ...createSwarmProblem('update_paused/nodes', { service, nodes, isRollback }), nodes };
 }
 
 /** The leader also rules on overdue tasks outside an update, as in a drain, so the task's ruling is read and not the verdict. */

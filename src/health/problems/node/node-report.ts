@@ -7,7 +7,7 @@ import { reportDependencies } from '../core/dependencies.ts';
 import {
   type Age,
   LISTED_MAX,
-  listFailingPorts,
+  listUnreachedServices,
   NOTICE_CHARS_MAX,
   type NodeReport,
   REPORTED_NOTICES_MAX,
@@ -74,7 +74,7 @@ export class NodeReporter {
     ]);
     const common = { version: FULL_VERSION, faults: reportFaults(sources) };
     if (swarm === undefined || watches === undefined) {
-      const none = { paths: [], ports: [], failingPorts: [], deafTasks: [], failingTasks: [] };
+      const none = { paths: [], ports: [], deafTasks: [], failingTasks: [] };
       return { ...common, ...none, notices: toNotices(ofHost) };
     }
     const limits = await findHostLimits(swarm, sources.config.dataPathDriver);
@@ -84,7 +84,6 @@ export class NodeReporter {
       ...gathered,
       ...ofFeatures.flatMap((part) => part.outcomes ?? []),
     ]);
-    const failingPorts = listFailingPorts(outcomes, ports);
     const ofSwarm = watches.problems.find(ports);
     const { link } = links.find(({ address }) => address === swarm.underlay.address) ?? {};
     const unboundUdpTasks = watches.udpTasks.find(swarm, new Set());
@@ -116,8 +115,7 @@ export class NodeReporter {
         startMtuBytes: swarm.underlay.mtuBytes,
       },
       outcomes,
-      failingPorts,
-      deafTasks: watches.tasks.find(swarm, new Set(failingPorts.map(({ service }) => service))),
+      deafTasks: watches.tasks.find(swarm, listUnreachedServices(outcomes, ports)),
       ...(unboundUdpTasks.length > 0 && { unboundUdpTasks }),
       ...(addressless.size > 0 && { addresslessServices: [...addressless].slice(0, LISTED_MAX) }),
       dependencies: reportDependencies(
@@ -153,7 +151,7 @@ function mergePausedWrites(
 const toNotices = (problems: readonly DetectedProblem[]): DetectedProblem[] =>
   problems.slice(0, REPORTED_NOTICES_MAX).map((problem) => ({
     ...problem,
-    // An older manager takes a code that it does not know for a warning.
+    // A manager takes a code that it does not know for a warning.
     ...(severityOf(problem) === 'note' && { severity: 'note' }),
     text: problem.text.slice(0, NOTICE_CHARS_MAX),
     remedy: problem.remedy.slice(0, NOTICE_CHARS_MAX) || "read the agent's log on that node",

@@ -25,13 +25,12 @@ export class NodeSample {
 
   note(answers: ReadonlyMap<string, SurveyAnswer>): void {
     for (const [id, { report }] of answers) {
-      const { notices, failingPorts, deafTasks, failingTasks, faults, oomKills } = report ?? {};
+      const { notices, deafTasks, failingTasks, faults, oomKills } = report ?? {};
       const failed = report?.outcomes?.filter(({ slices }) => slices.length > 0);
       const lists = [
         // A whole fleet may have the same note, which must not take the places of nodes in trouble.
         notices?.filter((notice) => severityOf(notice) !== 'note'),
         failed,
-        failingPorts,
         deafTasks,
         failingTasks,
         faults,

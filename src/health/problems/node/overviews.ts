@@ -1,6 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { json, plainRoute, type Route, type RoutePath } from '../../../api/index.ts';
 import type { PartState } from '../../../faults/index.ts';
+import { PREVIOUS_REPORT_FIELDS } from '../../../previous/node-report.ts';
 import type { Facts, NodeReport, Overview, ProblemList } from '../index.ts';
 import type { HealthEvaluator, Question } from './health-evaluator.ts';
 import type { ReportSources } from './sources.ts';
@@ -58,7 +59,10 @@ export class Overviews {
         return this.#answer({ isThorough, chosen: ids && new Set(ids) });
       }),
       get('/shoal/v1/problems', () => this.#list()),
-      get('/shoal/v1/node-report', (query) => this.reportNode(query.get('brief') === 'true')),
+      get('/shoal/v1/node-report', async (query) => ({
+        ...(await this.reportNode(query.get('brief') === 'true')),
+        ...PREVIOUS_REPORT_FIELDS,
+      })),
     ];
   }
 

@@ -1,6 +1,6 @@
 import { waitAtMost } from '../../../base/io/wait-at-most.ts';
 import { askNodes } from '../../../model/io/ask-nodes.ts';
-import { type NodeFacts, nodeReport, readOlderStatus } from '../index.ts';
+import { type NodeFacts, nodeReport } from '../index.ts';
 
 /** A caller waits this long. A request goes on after that, and its answer serves the next caller. */
 const WAIT_MS_MAX = 1500;
@@ -76,9 +76,7 @@ export class Survey {
 
   async #fetch(id: string): Promise<Omit<SurveyAnswer, 'ageMs'>> {
     const { status, json } = await this.#request(id, this.#path);
-    if (status === 200) return { answer: 'full', report: nodeReport.parse(json) };
-    if (status !== 404) throw new Error(`the node answered with status ${status}`);
-    const older = await this.#request(id, '/shoal/v1/status');
-    return { answer: 'older', report: readOlderStatus(older.json) };
+    if (status !== 200) throw new Error(`the node answered with status ${status}`);
+    return { answer: 'full', report: nodeReport.parse(json) };
   }
 }

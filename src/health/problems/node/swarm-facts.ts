@@ -5,10 +5,10 @@ import { waitAtMost } from '../../../base/io/wait-at-most.ts';
 import { isLabNode } from '../../../base/lab-node.ts';
 import type { ManagerParts, NodeEntry } from '../../../control/index.ts';
 import type { GossipMember } from '../../../gossip/index.ts';
-import { levelOf, REJOIN_LEVEL } from '../../../model/feature-level.ts';
 import { isWithdrawnRun } from '../../../model/fleets/withdrawn-runs.ts';
 import { readLabel } from '../../../model/labels.ts';
 import { findMisspelledEncryption } from '../../../model/network-options.ts';
+import { generationOf } from '../../../model/protocol-version.ts';
 import type { Release } from '../../../model/releases.ts';
 import { NAMESPACE_LABEL, type TaskObject } from '../../../model/service-model.ts';
 import { listLocalVolumesAtRisk } from '../../../model/shared-storage.ts';
@@ -88,7 +88,7 @@ async function gatherSwarm(swarm: SwarmParts, gathering: Gathering): Promise<Fac
     .filter(({ id }) => chosen?.has(id) ?? true);
   const asked = sample.choose(askable, Date.now());
   const pinged = others
-    .filter(({ id, hasDataProcess }) => hasDataProcess && members.get(id) !== 'alive')
+    .filter(({ id }) => members.get(id) !== 'alive')
     .filter(({ id, isMetered }) => members.get(id) !== 'left' && (isThorough || !isMetered))
     .slice(0, PINGED_MAX);
   const askedIds = asked.map(({ id }) => id);
@@ -141,6 +141,7 @@ async function gatherSwarm(swarm: SwarmParts, gathering: Gathering): Promise<Fac
       .map(({ spec }) => spec.name),
     addressUse: manager && listAddressUse(manager),
     unrotatedNodes: manager && listUnrotatedNodes(manager.group),
+    upgradeObstacles: manager?.levelObstacles(),
     hasEncryption: swarm.assignments.networks.some((one) => one.isSealed || one.encryptionPhase),
     taskFailures: history.taskFailures,
     disruptionsMs: history.disruptionsMs,
@@ -223,7 +224,10 @@ function describeNode(
     controlAddress: stored?.manager?.address,
     isUnreachableManager: stored?.manager?.reachability === 'unreachable',
     isPromotionPending: role === 'manager' && stored !== undefined && stored.manager === undefined,
-    cannotRejoin: stored && levelOf(stored.description) < REJOIN_LEVEL,
+    outdatedVersion:
+      stored && generationOf(stored.description) === 'outdated'
+        ? stored.description.engineVersion
+        : undefined,
   };
 }
 

@@ -84,16 +84,6 @@ const outcomes = z.object({
 });
 export type ReportedOutcomes = z.infer<typeof outcomes>;
 
-/** Most of the recent attempts to connect to the tasks of this port have failed. `outcomes` replaces it since 0.6. */
-const failingPort = z.object({
-  port: name,
-  service: name,
-  failures: amount,
-  attempts: amount,
-  since: age,
-});
-export type FailingPort = z.infer<typeof failingPort>;
-
 /** No task of the service on this node listens on its target ports. The fields describe the oldest one. */
 const nonListeningTask = z.object({
   service: name,
@@ -135,7 +125,7 @@ const observedGateways = z
   .readonly();
 
 /** `RouteFacts` of the routes feature describes the fields. */
-/** Parts of a routed prefix that subnets on the node hide. Release 0.7 does not report them. */
+/** Parts of a routed prefix that subnets on the node hide. */
 const hidden = z.array(name).max(LISTED_MAX).readonly().optional();
 const networkRoutes = z.object({
   used: z
@@ -247,7 +237,6 @@ export const nodeReport = z.object({
   /** The value of the label `shoal.uplinks`, which reaches the managers a little later. */
   uplinks: name.optional(),
   faults: z.array(fault).max(LISTED_MAX),
-  failingPorts: z.array(failingPort).max(LISTED_MAX),
   outcomes: z.array(outcomes).max(REPORTED_OUTCOMES_MAX).optional(),
   deafTasks: z.array(nonListeningTask).max(LISTED_MAX),
   /** These tasks have not bound one of their published UDP ports. */
@@ -282,21 +271,20 @@ export const nodeReport = z.object({
 });
 export type NodeReport = z.infer<typeof nodeReport>;
 
-const counts = z.record(z.string(), z.number());
-/** An entry of `ingress.ports` in a node's status has these fields. */
-export const statusPort = z.object({
-  key: z.string(),
-  serviceName: z.string(),
-  accepted: z.number(),
-  active: z.number(),
-  bytesUp: z.number(),
-  bytesDown: z.number(),
-  ends: counts,
-  refusals: counts,
-  backends: z.object({ ready: z.number() }),
-});
+/** The fields of an entry of `ingress.ports` in a node's status that its report summarizes. */
+interface StatusPort {
+  readonly key: string;
+  readonly serviceName: string;
+  readonly accepted: number;
+  readonly active: number;
+  readonly bytesUp: number;
+  readonly bytesDown: number;
+  readonly ends: Readonly<Record<string, number>>;
+  readonly refusals: Readonly<Record<string, number>>;
+  readonly backends: { readonly ready: number };
+}
 
-export function reportPort(port: z.infer<typeof statusPort>): PortCounters {
+export function reportPort(port: StatusPort): PortCounters {
   const { no_backend = 0, unreachable = 0, limit = 0 } = port.ends;
   return {
     port: port.key,

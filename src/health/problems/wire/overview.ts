@@ -84,10 +84,12 @@ export interface NodeOverview {
   readonly availability: NodeAvailability;
   readonly address: string;
   readonly version?: string;
-  /** An `older` agent reports only its paths, ports and warnings. Workers ask no node, and managers no metered one. */
-  readonly answer: 'full' | 'older' | 'none' | 'not_asked';
+  /** Workers ask no node, and managers no metered one. */
+  readonly answer: 'full' | 'none' | 'not_asked';
   /** All nodes of its site are down, and a fleet runs there. */
   readonly isSiteOffline?: true;
+  /** The managers no longer serve its release, so it counts as down. */
+  readonly isOutdated?: true;
   /** It is down because it has left the swarm, and stays listed until `node rm`. */
   readonly hasLeft?: true;
   /** This many tasks run on it. A worker knows only its own. */

@@ -9,7 +9,7 @@ import { printableJson } from '../../../base/printable.ts';
 import { type HistoryItem, RECORD_MESSAGE } from '../../../model/history.ts';
 import { TEXT } from '../../../model/label-values.ts';
 import { isLabelName, LABELS } from '../../../model/labels.ts';
-import { findQuotedLabelValue, readWarnedTask } from '../../../model/older-texts.ts';
+import { findQuotedLabelValue, readWarnedTask } from '../../../model/own-texts.ts';
 import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
 import { publicReason, publicTaskNote } from '../../page/core/disclosure.ts';
 

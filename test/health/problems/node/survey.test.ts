@@ -28,14 +28,14 @@ t.test('a survey of 200 nodes is bounded, shared, and not held up by silent ones
 
   const [first] = await Promise.all([survey.ask(ids), survey.ask(ids)]);
   t.equal(openMax, 64);
-  t.equal(asked.length, 201, 'each node is asked once, and an older one for its status too');
+  t.equal(asked.length, 200, 'each node is asked once');
   t.strictSame(
     ['n0', 'n1', 'n2', 'n3', 'n199'].map((id) => first.get(id)?.answer),
-    ['none', 'older', 'none', 'none', 'full'],
+    ['none', 'none', 'none', 'none', 'full'],
   );
   const second = survey.ask(['n0', 'n10']);
   t.ok(await Promise.race([second, setImmediate(false)]), 'nobody waits for them again');
-  t.equal(asked.length, 201);
+  t.equal(asked.length, 200);
 
   for (const answer of silent) answer();
   await setImmediate();
