@@ -187,8 +187,6 @@ export interface ProcessCalls extends LastingCalls {
   askPortUsage(peer: string): Promise<readonly string[] | undefined>;
   /** Probes these paths with GSO batches, for a few seconds at most. @returns All peers for which GSO is off. */
   checkGso(peers: readonly string[]): Promise<string[]>;
-  /** The peer's agent has no probes. */
-  markOlder(peer: string): void;
   /** Makes the path search for a larger MTU at once. */
   raiseMtu(peer: string): void;
   /** Sends a check through each uplink now, and waits a few seconds at most for the results. */

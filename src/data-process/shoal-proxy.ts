@@ -123,7 +123,6 @@ const calls = {
   stopAcceptingReplies: () => data.network.stopAcceptingReplies(),
   askPortUsage: (peer) => data.network.portUsage.ask(peer),
   ping: (peer, timeoutMs) => data.network.paths.ping(peer, timeoutMs),
-  markOlder: (peer) => data.network.dataplane.commandPaths({ kind: 'older', peer }),
   checkGso: (peers) => data.network.paths.checkGso(peers),
   syncFaults: () => data.network.faults.sync(),
   checkUplinks: () => data.network.uplinks.check(),

@@ -1,5 +1,5 @@
 /**
- * `unknown`: not probed yet, or an older agent; VXLAN is sent to its advertised address.
+ * `unknown`: not probed yet, or never heard; VXLAN is sent to its advertised address.
  * `unreachable`: no probe is answered; its tasks get no new flows from this node.
  */
 export const PATH_STATES = ['direct', 'relayed', 'unreachable', 'unknown'] as const;
@@ -35,7 +35,6 @@ export interface PathStatus {
   readonly cause:
     | 'none'
     | 'not_probed'
-    | 'older_agent'
     | 'node_down'
     | 'nat'
     | 'other_address'

@@ -2,7 +2,6 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { BUILD_INFO } from '../../src/base/io/build-info.ts';
 import { AgentClient } from '../../src/cli/client/agent-client.ts';
-import { SHARED_KEYS_GRACE_MS } from '../../src/dataplane/paths/core/key-scopes.ts';
 import { SUPPORTED_LEVEL } from '../../src/model/feature-level.ts';
 import { TRUST_GRACE_MS } from '../../src/model/trust.ts';
 import { shoalArgv, type TestLab } from '../e2e/support/lab.ts';
@@ -177,8 +176,6 @@ class Upgrades {
       reports.push(report);
       await this.#untilStatesEqual();
     }
-    if (this.#flags.isEncrypted)
-      reports.push(await this.#underLoad(undefined, () => delay(1.25 * SHARED_KEYS_GRACE_MS)));
     await this.#untilLevel('node1', 0);
     const format = '{{.Spec.UpdateConfig.Order}}';
     const order = await this.#test.dockerMust('node1', 'service', 'inspect', '-f', format, 'site');

@@ -22,7 +22,7 @@ const BROKEN_NICS: Record<string, SimNode['segment']> = {
 const LAYOUTS: Record<string, Record<string, NodePlan>> = {
   vxlan: { a: {}, b: {} },
   'from behind NAT': { a: { nat: 'symmetric' }, b: {} },
-  'to an older node behind NAT': { a: {}, b: { nat: 'port-restricted', isOld: true } },
+  'to a node behind NAT': { a: {}, b: { nat: 'port-restricted' } },
   relayed: { a: { nat: 'symmetric' }, b: { nat: 'symmetric' }, r: {} },
 };
 

@@ -97,27 +97,6 @@ t.test('a successor whose saved keys are out of date agrees on new ones', async 
   t.equal(lostDuring(world, 1), 0);
 });
 
-t.test('an upgrade from 0.8 loses no frame, and ends the need for the ring', async (t) => {
-  for (const order of ['ab', 'ba']) {
-    const world = new PathsWorld(1, { a: { needsRing: true }, b: { needsRing: true } });
-    world.run(10);
-    for (const id of order) {
-      t.equal(agreementOf(world), undefined);
-      const { routes, marks } = world.save(id);
-      const saved = { routes, marks: marks.map((one) => ({ ...one, agreed: undefined })) };
-      t.equal(
-        lostDuring(world, 2, () => world.restart(id, saved, {})),
-        0,
-      );
-    }
-    world.node('a').cipher.setRing([{ secret: Buffer.alloc(32, 9) }]);
-    t.equal(lostDuring(world, 1), 0);
-    world.restart('a', undefined, { needsRing: true });
-    world.run(0.1);
-    t.equal(lostDuring(world, 1), 0, 'a node can go back');
-  }
-});
-
 t.test('a recording is refused after a reboot, and disturbs nothing', async (t) => {
   const world = new PathsWorld(1, apart({ a: {}, b: {} }));
   const recorded: Buffer[] = [];
@@ -147,17 +126,4 @@ t.test('a removed node is shut out by a node that knows, also through a relay', 
   world.run(60);
   t.equal(lostDuring(world, 1), 400);
   t.equal(world.kind('b', 'r'), 'udp', 'a node that has not heard still accepts it');
-});
-
-t.test('idle probes are no larger and no more than with 0.8', async (t) => {
-  const [current, older] = [false, true].map((needsRing) => {
-    const world = new PathsWorld(1, { a: { needsRing }, b: { needsRing } });
-    world.run(60);
-    const sizes: number[] = [];
-    world.onDatagram = ({ length }) => void sizes.push(length);
-    world.run(3600);
-    return { smallest: Math.min(...sizes), count: sizes.length };
-  });
-  t.equal(current!.smallest, older!.smallest);
-  t.ok(current!.count < 1.02 * older!.count, 'the intervals have jitter');
 });

@@ -3,6 +3,7 @@
 import { rawPublicKeyOf } from '../../src/base/io/ed25519.ts';
 import { Prng } from '../../src/base/prng.ts';
 import { NonceCounter } from '../../src/data-process/nonce-counter.ts';
+import { loadNative } from '../../src/dataplane/io/native-binding.ts';
 import {
   Carrier,
   type CarrierInput,
@@ -10,11 +11,10 @@ import {
   type ReceivedFrame,
 } from '../../src/dataplane/paths/core/carrier.ts';
 import { PathCounters } from '../../src/dataplane/paths/core/counters.ts';
-import type { RingCipher } from '../../src/dataplane/paths/io/cipher.ts';
+import { RingCipher } from '../../src/dataplane/paths/io/cipher.ts';
 import { COUNTER_OFFSET } from '../../src/dataplane/paths/wire/envelope.ts';
 import type { UdpEndpoint } from '../../src/dataplane/paths/wire/messages.ts';
 import type { UplinkObstacle, UplinkReport } from '../../src/model/uplinks.ts';
-import { nameKey, openCipher } from './paths-ciphers.ts';
 
 export const PORT = 4789;
 /** RFC 3489 §5. */
@@ -110,10 +110,6 @@ export interface NodePlan {
   /** The host's routing prefers this uplink to `eth0`, so no VXLAN can be sent. */
   readonly hostRoute?: 'wwan0';
   readonly relayBytesPerSecond?: number;
-  /** The node is of release 0.5: it has no sessions, and never raises its counters. */
-  readonly isOld?: boolean;
-  /** The node is of release 0.8: all its keys come from the ring. */
-  readonly needsRing?: boolean;
   /** Its CPU has no AES instructions, so it asks for ChaCha20. */
   readonly lacksAes?: boolean;
   /** The only key of its ring. Default: 1. */
@@ -290,7 +286,9 @@ export class PathsWorld {
   }
 
   #add(id: string, plan: NodePlan, location = this.#firstLocation(plan)): void {
-    const cipher = openCipher(id, keysOf(id).seed, plan);
+    const { ringKey = 1, lacksAes = false } = plan;
+    const cipher = new RingCipher(id, keysOf(id).seed, loadNative(), { lacksAes, hasChaCha: true });
+    cipher.setRing([{ secret: Buffer.alloc(32, ringKey) }]);
     const counters = new PathCounters();
     const nonces = this.#reserveNonces(id);
     cipher.allowNonces(nonces.first, nonces.count);
@@ -339,7 +337,7 @@ export class PathsWorld {
         },
       },
       raiseCounters: () => {
-        if (!plan.isOld && nonces.raise()) cipher.allowNonces(nonces.first, nonces.count);
+        if (nonces.raise()) cipher.allowNonces(nonces.first, nonces.count);
       },
       report: (path) => {
         const before = node.reports.get(path.peer.id);
@@ -483,4 +481,11 @@ const keys = new Map<string, { seed: Buffer; publicKey: Buffer }>();
 export function keysOf(id: string) {
   const seed = Buffer.from(id.padEnd(32));
   return keys.getOrInsertComputed(id, () => ({ seed, publicKey: rawPublicKeyOf(seed) }));
+}
+
+/** Names the key that encrypts at an index, among those for one peer. The order is that of `RingCipher`'s slots. */
+function nameKey(cipher: RingCipher, index: number): string {
+  const slot = ['ring', 'frames', 'static', 'agreed'][index % 4];
+  if (slot === 'ring' || slot === 'static') return `${slot} key`;
+  return `${slot} key of ${cipher.sessions.agreedKeys(cipher.peerAt(index)!).sending?.id}`;
 }

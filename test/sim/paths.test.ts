@@ -179,22 +179,17 @@ t.test("both ends follow a change of a link's MTU at once", async (t) => {
   }
 });
 
-t.test('peers that never answer, older agents and restarting ones keep VXLAN', async (t) => {
-  const world = settled({ a: {}, b: {}, old: { peers: [] } });
-  t.has(world.report('a', 'old'), { state: 'silent', route: { kind: 'vxlan' } });
-  world.step('a', { kind: 'older', peer: 'old' });
-  world.introduce('a', 'b', false);
+t.test('peers that never answer and restarting ones keep VXLAN', async (t) => {
+  const world = settled({ a: {}, b: {}, deaf: { peers: [] } });
+  t.has(world.report('a', 'deaf'), { state: 'silent', route: { kind: 'vxlan' } });
+  for (const peer of ['b', 'deaf']) world.introduce('a', peer, false);
   world.blocks = () => true;
   world.hasTcp = false;
   world.run(1);
   const { bytes } = world.node('a');
   world.run(60);
-  t.same([world.kind('a', 'old'), world.kind('a', 'b')], ['older', 'vxlan']);
+  t.equal(world.kind('a', 'b'), 'vxlan');
   t.equal(world.node('a').bytes, bytes, 'they are not probed');
-  world.blocks = () => false;
-  world.introduce('old', 'a');
-  world.run(1);
-  t.equal(world.kind('a', 'old'), 'vxlan', 'after an upgrade');
 });
 
 t.test('a relay carries ciphertext of members, once, within its limit', async (t) => {

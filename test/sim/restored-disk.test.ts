@@ -16,8 +16,6 @@ const FRAME = Buffer.alloc(200, 'plain text ');
 const SWARMS: Record<string, Record<string, NodePlan>> = {
   direct: { a: {}, b: {}, r: {} },
   relayed: { a: { nat: 'symmetric' }, b: { nat: 'symmetric' }, r: {} },
-  'a peer of 0.5': { a: {}, b: { isOld: true }, r: {} },
-  'only peers of 0.5': { a: { nat: 'symmetric' }, b: { isOld: true }, r: { isOld: true } },
 };
 
 function exchanges(world: PathsWorld): boolean {
@@ -62,7 +60,7 @@ t.test('a restored node repeats no nonce, and its peers soon accept it', async (
 });
 
 t.test('an image from 500 starts ago is accepted', async (t) => {
-  const world = new PathsWorld(1, SWARMS['a peer of 0.5']!);
+  const world = new PathsWorld(1, SWARMS['direct']!);
   const image = world.disks.get('a')!;
   for (let start = 0; start < 500; start++) world.restart('a');
   boot(world);
@@ -108,19 +106,9 @@ t.test('frames have other keys after each start, even with the same counters', a
   t.equal(new Set(encrypted.map(({ first }) => first)).size, 1, 'the pair key stays');
 });
 
-t.test('a peer that goes back to 0.5 gets frames that it can read', async (t) => {
-  const world = new PathsWorld(1, SWARMS['direct']!);
-  for (const isOld of [true, false, true]) {
-    world.run(15);
-    world.restart('b', undefined, { isOld });
-    world.run(0.5);
-    t.ok(exchanges(world));
-  }
-});
-
 /** One start of a node's encrypted networks, always with the same counters. */
-function start(self: string, peer: string, session: string) {
-  const sessions = new PathSessions(session.repeat(32), (id) =>
+function start(self: string, peer: string) {
+  const sessions = new PathSessions((id) =>
     generateEphemeralKey(self, id, () => Buffer.alloc(32, 2)),
   );
   const cipher = new DatagramCipher();
@@ -137,25 +125,25 @@ function start(self: string, peer: string, session: string) {
   };
 }
 
-t.test('encrypted networks change to session keys without loss', async (t) => {
-  const b = start('b', 'a', 'b');
-  const sent = ['1', '2'].map((session, i) => {
-    const a = start('a', 'b', session);
+t.test('encrypted networks change to agreed keys without loss', async (t) => {
+  const b = start('b', 'a');
+  const sent = [0, 1].map((i) => {
+    const a = start('a', 'b');
     t.equal(b.accepts(a.send()), i === 0, 'the pair key has one replay window');
     b.sessions.accept('a', a.sessions.offerTo('b'));
-    t.ok(a.accepts(b.send()), 'a session is used only after its echo');
+    t.ok(a.accepts(b.send()), 'an agreement is used only after its confirmation');
     a.sessions.accept('b', b.sessions.offerTo('a'));
     const datagram = a.send()!;
     t.ok(b.accepts(datagram));
     b.sessions.accept('a', a.sessions.offerTo('b'));
-    t.notOk(b.accepts(datagram), 'the echo leaves the replay window as it is');
+    t.notOk(b.accepts(datagram), 'the confirmation leaves the replay window as it is');
     t.ok(a.accepts(b.send()));
     return datagram;
   });
   t.same(sent[0]!.subarray(4, 12), sent[1]!.subarray(4, 12), 'the counter repeats');
   t.notSame(sent[0]!.subarray(12), sent[1]!.subarray(12), 'under another key');
-  t.notOk(b.accepts(sent[0]), 'an ended session is refused');
+  t.notOk(b.accepts(sent[0]), 'a datagram of the first start is not accepted again');
   b.vtepKeys.apply([{ index: 3, peer: 'a', keys: undefined }]);
-  b.sessions.accept('a', undefined);
-  t.equal(b.send(), undefined, 'a change of sessions brings no removed key back');
+  b.sessions.accept('a', start('a', 'b').sessions.offerTo('b'));
+  t.equal(b.send(), undefined, 'a new handshake brings no removed key back');
 });

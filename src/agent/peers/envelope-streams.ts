@@ -21,12 +21,10 @@ interface Stream {
 /** The data path of last resort: envelopes in the body of an endless request to each peer, over the gossip port. */
 export class EnvelopeStreams {
   readonly #peers: Pick<PeerClient, 'open'>;
-  readonly #onUnsupported: (peer: string) => void;
   readonly #streams = new Map<string, Stream>();
 
-  constructor(peers: Pick<PeerClient, 'open'>, onUnsupported: (peer: string) => void) {
+  constructor(peers: Pick<PeerClient, 'open'>) {
     this.#peers = peers;
-    this.#onUnsupported = onUnsupported;
   }
 
   /** Best effort. @param bytes Whole frames. */
@@ -60,11 +58,7 @@ export class EnvelopeStreams {
       .catch(close);
     if (!request) return;
     if (closing.signal.aborted) return void request.destroy();
-    stream.request = request.once('close', close).once('response', ({ statusCode }) => {
-      // Older agents refuse the route to workers, and do not find it for managers.
-      if (statusCode === 403 || statusCode === 404) this.#onUnsupported(peer);
-      close();
-    });
+    stream.request = request.once('close', close).once('response', close);
     request.write(first);
   }
 }

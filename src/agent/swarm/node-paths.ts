@@ -18,6 +18,7 @@ import {
 import type { Gossip } from '../../gossip/index.ts';
 import type { PathStatus } from '../../model/path-status.ts';
 import { orderUplinks } from '../../model/uplinks.ts';
+import { PREVIOUS_PATH_PEER_FIELDS } from '../../previous/path-peers.ts';
 import type { Log } from '../host/log.ts';
 import { usableAddressFinder } from '../host/offered-addresses.ts';
 import { EnvelopeStreams } from '../peers/envelope-streams.ts';
@@ -28,7 +29,6 @@ import type { Underlay } from './networks.ts';
 import { exitOf, hintOf } from './path-hints.ts';
 import { describePath, labelsOfPaths, type PathFacts } from './path-reasons.ts';
 import { PathTrend } from './path-trend.ts';
-import { usesPairKeys } from './roster.ts';
 
 /** Changes within this time make one write to the store; it grows with the swarm, all of which may see one change. */
 const LABEL_DELAY_MS = { base: 2000, perNode: 100 };
@@ -62,7 +62,6 @@ interface Peer {
   hostname: string;
   peerId: string;
   hasDataProcess: boolean;
-  hasPairKeys: boolean;
   /** The managers have this address for the peer. */
   assignedAddress: string;
   /** This address comes from the managers or from the peer's records, whichever changed last. */
@@ -101,7 +100,7 @@ export class NodePaths {
     const { data, peers } = options;
     this.#options = options;
     this.#local = this.#currentLocal();
-    this.#streams = new EnvelopeStreams(peers, (peer) => data.notify('markOlder', peer));
+    this.#streams = new EnvelopeStreams(peers);
     data.set('pathLocal', '', this.#local);
   }
 
@@ -283,7 +282,7 @@ export class NodePaths {
       this.#labelSoon();
     }
     for (const [id, peer] of this.#peers) {
-      const { address, memberState, entry, hasPairKeys } = peer;
+      const { address, memberState, entry } = peer;
       const isLive =
         memberState === 'alive' ||
         memberState === 'suspect' ||
@@ -294,7 +293,6 @@ export class NodePaths {
       const next = {
         address,
         isLive,
-        hasPairKeys,
         ...(others.length > 0 && { otherAddresses: others }),
       };
       if (isDeepStrictEqual(next, entry)) continue;
@@ -302,7 +300,7 @@ export class NodePaths {
       if (entry !== undefined && !isSamePath) this.#streams.close(id);
       peer.entry = next;
       const publicKey = Buffer.from(publicKeyOfPeer(peer.peerId)).toString('base64');
-      data.set('pathPeers', id, { id, publicKey, ...next });
+      data.set('pathPeers', id, { id, publicKey, ...next, ...PREVIOUS_PATH_PEER_FIELDS });
     }
     this.#decideDetours();
     data.flushChanges();
@@ -333,7 +331,6 @@ export class NodePaths {
         peerId,
         hostname,
         hasDataProcess,
-        hasPairKeys: usesPairKeys(node, assignments().cluster),
         address,
         assignedAddress: dataPathAddress,
         gossipAddress: node.gossipAddress,

@@ -28,7 +28,6 @@ export function hintOf({ report }: HintedPeer): MemberHint {
   const { route, peer, isMetered } = report;
   return {
     ...(route.kind === 'udp' && isOffered(route, peer) && { address: route.endpoint.address }),
-    // The data process of 0.8 does not say.
-    ...(isMetered === false && { isUnmetered: true }),
+    ...(!isMetered && { isUnmetered: true }),
   };
 }

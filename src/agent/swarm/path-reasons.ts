@@ -26,13 +26,6 @@ export function describePath(
       return { state: 'unreachable', transport, cause: 'port_blocked', reason: silence };
     case 'silent':
       return { state: 'unknown', transport, cause: 'port_blocked', reason: silence };
-    case 'older':
-      return {
-        state: 'unknown',
-        transport,
-        cause: 'older_agent',
-        reason: 'its agent does not answer probes: upgrade it',
-      };
     default:
       return { state: 'unknown', transport, cause: 'not_probed', reason: 'not probed yet' };
   }

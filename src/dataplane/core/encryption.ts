@@ -34,7 +34,7 @@ export interface EncryptionKey {
 /** Keys for the datagrams exchanged with one VTEP. */
 export interface EncryptionKeys {
   readonly encrypt: EncryptionKey;
-  /** Each agreement gives a key per cipher. Each key of the ring gives a pair key, and a session key per cipher. */
+  /** Each agreement gives a key per cipher, and each key of the ring a pair key. */
   readonly decrypt: readonly EncryptionKey[];
 }
 
@@ -46,8 +46,8 @@ export interface ReplayMark {
   readonly counter: string;
 }
 
-/** Six agreed keys, nine private ones, and nine shared ones while the peer may run a release up to 0.7. */
-export const DECRYPTION_KEYS_MAX = 24;
+/** Three agreements with two ciphers each, and three keys of the ring. */
+export const DECRYPTION_KEYS_MAX = 9;
 /** A table remembers the replay marks of this many keys that it no longer has, in case they are installed again. */
 export const REMOVED_MARKS_MAX = 1024;
 export const KEY_SECRET_BYTES = 32;

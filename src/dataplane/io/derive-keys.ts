@@ -15,11 +15,6 @@ export interface RingKey {
 const LABEL = 'shoal sealed vxlan 1';
 const PRIVATE_LABEL = 'shoal private vxlan 1';
 const AGREED_LABEL = 'shoal agreed key 1';
-/** A label per cipher, so that no key is ever used with both. */
-const SESSION_LABELS: Readonly<Record<CipherName, string>> = {
-  'aes-256-gcm': 'shoal session 1',
-  'chacha20-poly1305': 'shoal session chacha20-poly1305 1',
-};
 const ID_BYTES = 3;
 
 /**
@@ -47,15 +42,6 @@ export function deriveEncryptionKeys(
 /** Mixes two nodes' X25519 secret into a key that every holder of the ring can derive. */
 export function derivePrivateKey({ secret }: EncryptionKey, pairSecret: Uint8Array): EncryptionKey {
   return expand(pairSecret, secret, PRIVATE_LABEL);
-}
-
-/** Derives the key that stands for a pair key during one run of the sender's data process. */
-export function deriveSessionKey(
-  { secret }: EncryptionKey,
-  session: string,
-  cipher: CipherName = 'aes-256-gcm',
-): EncryptionKey {
-  return { ...expand(secret, Buffer.from(session, 'hex'), SESSION_LABELS[cipher]), cipher };
 }
 
 /** Derives a key from one direction's secret of a handshake (ADR 108). @param secret Hexadecimal. */

@@ -9,7 +9,6 @@ export {
   deriveAgreedKey,
   deriveEncryptionKeys,
   derivePrivateKey,
-  deriveSessionKey,
   type RingKey,
 } from './derive-keys.ts';
 export { createMemoryFile, duplicate, withFileLock } from './descriptors.ts';

@@ -28,6 +28,7 @@ function reportOf(id: string, fields: Partial<PathReport>): PathReport {
     innerMtuBytes: 1450,
     hasNat: false,
     isBehindNat: false,
+    isMetered: false,
   };
   return { peer, state: 'working', route: { kind: 'vxlan' }, ...measured, ...fields };
 }
@@ -92,13 +93,13 @@ async function open(t: Test, isMetered = false, hasDataProcess = false, first: P
   return { paths, nodes, seen, report };
 }
 
-t.test('ordinary paths and older agents change no record, label or log', async (t) => {
+t.test('ordinary and new paths change no record, label or log', async (t) => {
   const { paths, seen, report } = await open(t);
   await report('b');
-  await report('c', { state: 'older', mtuBytes: undefined });
+  await report('c', { state: 'new', mtuBytes: undefined });
   t.same(
     paths.list().map(({ state, cause }) => `${state} ${cause}`),
-    ['direct none', 'unknown older_agent', 'unknown not_probed'],
+    ['direct none', 'unknown not_probed', 'unknown not_probed'],
   );
   t.same([seen.detours, seen.affected, seen.logs, labelsOfPaths(paths.list())], [[], [], [], {}]);
   t.equal(paths.adapt('b', task), task);
@@ -189,7 +190,7 @@ t.test('a record changes the probed address without a manager', async (t) => {
   const { paths, seen } = await open(t);
   paths.noteRecord('b', { ...task, vtepAddress: '192.0.2.9' });
   await turn();
-  t.equal(seen.rows.of('pathPeers').get('b')?.address, '192.0.2.9');
+  t.has(seen.rows.of('pathPeers').get('b'), { address: '192.0.2.9', hasPairKeys: true });
 });
 
 t.test('a metered node has gossip verify a peer whose direct path has failed', async (t) => {

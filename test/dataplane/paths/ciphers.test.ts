@@ -3,7 +3,7 @@ import t from 'tap';
 import { lacksAes } from '../../../src/dataplane/core/cpu-features.ts';
 import type { CipherSupport, EncryptionKeys } from '../../../src/dataplane/core/encryption.ts';
 import { DatagramCipher } from '../../../src/dataplane/io/datagram-cipher.ts';
-import { deriveEncryptionKeys, deriveSessionKey } from '../../../src/dataplane/io/derive-keys.ts';
+import { deriveAgreedKey, deriveEncryptionKeys } from '../../../src/dataplane/io/derive-keys.ts';
 import { loadNative } from '../../../src/dataplane/io/native-binding.ts';
 import { RingCipher } from '../../../src/dataplane/paths/io/cipher.ts';
 import { VtepKeys } from '../../../src/dataplane/paths/io/vtep-keys.ts';
@@ -16,7 +16,7 @@ const STATS = { add() {} } as never;
 const HOSTS = {
   server: { lacksAes: false, hasChaCha: true },
   pi: { lacksAes: true, hasChaCha: true },
-  // Like release 0.6, this host sets and heeds neither flag.
+  // This host sets and heeds neither flag.
   fips: { lacksAes: true, hasChaCha: false },
 };
 
@@ -93,22 +93,20 @@ t.test('a new data process decrypts ChaCha20 before its first probe', async (t) 
   t.equal(next.envelopes.decrypt(seen[0]!), undefined, 'it keeps the replay window');
   t.strictSame(next.receive(a.send()), [FRAME, FRAME]);
 
-  const older = openNode('b', HOSTS.fips, 2000n);
-  older.envelopes.setReplayMarks(saved);
-  t.strictSame(older.receive(a.send()), [undefined, undefined], 'both formats use ChaCha20');
-  probe(older, a);
-  t.strictSame(older.receive(a.send()), [FRAME, FRAME], 'one probe restores AES after a downgrade');
+  const fips = openNode('b', HOSTS.fips, 2000n);
+  fips.envelopes.setReplayMarks(saved);
+  t.strictSame(fips.receive(a.send()), [undefined, undefined], 'both formats use ChaCha20');
+  probe(fips, a);
+  t.strictSame(fips.receive(a.send()), [FRAME, FRAME], 'one probe restores AES without ChaCha20');
 });
 
-t.test('each cipher and each session has its own key', async (t) => {
-  const pair = deriveEncryptionKeys(RING, 'a', 'b')!.encrypt;
-  const keys = ['00', '01'].flatMap((session) =>
-    [AES, CHACHA].map((cipher) => deriveSessionKey(pair, session.repeat(16), cipher)),
+t.test('each agreement, use and cipher has its own key', async (t) => {
+  const keys = ['00', '01'].flatMap((secret) =>
+    (['vxlan', 'envelope', 'probe'] as const).flatMap((use) =>
+      [AES, CHACHA].map((cipher) => deriveAgreedKey(secret.repeat(32), use, cipher)),
+    ),
   );
-  t.equal(
-    new Set([pair, ...keys].map(({ secret }) => Buffer.from(secret).toString('hex'))).size,
-    5,
-  );
+  t.equal(new Set(keys.map(({ secret }) => Buffer.from(secret).toString('hex'))).size, 12);
 });
 
 t.test('AES instructions are missing only if the CPU lists its features', async (t) => {

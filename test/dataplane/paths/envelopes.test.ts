@@ -12,6 +12,7 @@ import {
   decodePathMessage,
   encodePathMessage,
   type PathMessage,
+  type PathProbe,
 } from '../../../src/dataplane/paths/wire/messages.ts';
 import { keysOf, PathsWorld } from '../../sim/paths-world.ts';
 import { bytes, checksum, ethernet, ipv4, viewOf } from '../../support/frames.ts';
@@ -19,6 +20,7 @@ import { fuzzRuns } from '../../support/fuzz.ts';
 import { skipUnless } from '../../support/prerequisites.ts';
 
 const body = bytes('aabb');
+const RESERVED = 'ff'.repeat(16);
 const MESSAGES: readonly (readonly [PathMessage, string])[] = [
   [
     {
@@ -47,9 +49,9 @@ const MESSAGES: readonly (readonly [PathMessage, string])[] = [
       mtuBytes: 1500,
       publicEndpoint: undefined,
       observed: undefined,
-      session: { own: '000102030405060708090a0b0c0d0e0f', echo: 'aabbccdd' },
+      session: { handshake: { agreement: 'aabbccdd' } },
     },
-    '01 11 00000007 05 05dc 00 00 000102030405060708090a0b0c0d0e0f aabbccdd',
+    `01 11 00000007 05 05dc 00 00 ${RESERVED} aabbccdd 2c`,
   ],
   [
     {
@@ -63,9 +65,9 @@ const MESSAGES: readonly (readonly [PathMessage, string])[] = [
       mtuBytes: 1500,
       publicEndpoint: undefined,
       observed: undefined,
-      session: { own: '000102030405060708090a0b0c0d0e0f', echo: 'aabbccdd', lanes: 3 },
+      session: { handshake: { agreement: 'aabbccdd' }, lanes: 3 },
     },
-    '00 30 00000007 05 05dc 00 00 000102030405060708090a0b0c0d0e0f aabbccdd 03',
+    `00 30 00000007 05 05dc 00 00 ${RESERVED} aabbccdd 03 2c`,
   ],
   ...(
     [
@@ -84,9 +86,9 @@ const MESSAGES: readonly (readonly [PathMessage, string])[] = [
       mtuBytes: 1500,
       publicEndpoint: undefined,
       observed: undefined,
-      session: { own: '000102030405060708090a0b0c0d0e0f', echo: 'aabbccdd', ...flag },
+      session: { handshake: { agreement: 'aabbccdd' }, ...flag },
     },
-    `00 ${hex} 00000007 05 05dc 00 00 000102030405060708090a0b0c0d0e0f aabbccdd`,
+    `00 ${hex} 00000007 05 05dc 00 00 ${RESERVED} aabbccdd 2c`,
   ]),
   [
     {
@@ -107,10 +109,11 @@ const MESSAGES: readonly (readonly [PathMessage, string])[] = [
   ],
   ...(
     [
-      [{}, '00000000 08'],
-      [{ share: 'ee'.repeat(32) }, `00000000 18 ${'ee'.repeat(32)}`],
-      [{ share: 'ee'.repeat(32), agreement: 'aabbccdd' }, `aabbccdd 38 ${'ee'.repeat(32)}`],
-      [{ agreement: 'aabbccdd' }, 'aabbccdd 28'],
+      [{}, 'ffffffff 0c'],
+      [{ share: 'ee'.repeat(32) }, `ffffffff 1c ${'ee'.repeat(32)}`],
+      [{ share: 'ee'.repeat(32), isColdStart: true }, `00000000 1c ${'ee'.repeat(32)}`],
+      [{ share: 'ee'.repeat(32), agreement: 'aabbccdd' }, `aabbccdd 3c ${'ee'.repeat(32)}`],
+      [{ agreement: 'aabbccdd' }, 'aabbccdd 2c'],
     ] as const
   ).map(([handshake, hex]): [PathMessage, string] => [
     {
@@ -124,9 +127,9 @@ const MESSAGES: readonly (readonly [PathMessage, string])[] = [
       mtuBytes: 1500,
       publicEndpoint: undefined,
       observed: undefined,
-      session: { own: '000102030405060708090a0b0c0d0e0f', echo: '00000000', handshake },
+      session: { handshake },
     },
-    `00 10 00000007 05 05dc 00 00 000102030405060708090a0b0c0d0e0f ${hex}`,
+    `00 10 00000007 05 05dc 00 00 ${RESERVED} ${hex}`,
   ]),
   [{ kind: 'frame', vni: 0xfedcba, body }, '02 fedcba aabb'],
   [{ kind: 'fragment', id: 9, index: 1, count: 2, body }, '03 00000009 01 02 aabb'],
@@ -162,6 +165,29 @@ t.test('messages have a fixed encoding', async (t) => {
     t.same(encodePathMessage(message), bytes(hex));
     t.strictSame(decodePathMessage(bytes(hex)), message);
   }
+});
+
+t.test('the reserved bytes, and an id that names no agreement, may have any value', async (t) => {
+  const offer = `00 10 00000007 05 05dc 00 00 ${'12'.repeat(16)} 01020304 1c ${'ee'.repeat(32)}`;
+  const { session } = decodePathMessage(bytes(offer)) as PathProbe;
+  t.strictSame(session, { handshake: { share: 'ee'.repeat(32) } });
+});
+
+t.test('a probe without a handshake is counted, and gets no reply', async (t) => {
+  const world = new PathsWorld(1, { a: {}, b: {} });
+  world.run(30);
+  const { carrier, cipher, counters } = world.node('b');
+  const before = { ...counters.read(), keys: cipher.sessions.agreedKeys('a') };
+  const session = `${'12'.repeat(16)} 00000000`;
+  for (const rest of ['', `10 ${session}`, `10 ${session} 04`]) {
+    const probe = bytes(`00 ${rest.slice(0, 2) || '00'} 00000007 05 05dc 00 00 ${rest.slice(2)}`);
+    t.equal(decodePathMessage(probe)?.kind, 'probe');
+    carrier.receive(world.node('a').cipher.encrypt('b', probe)!, undefined, world.nowMs);
+  }
+  t.strictSame(
+    { ...counters.read(), keys: cipher.sessions.agreedKeys('a') },
+    { ...before, rejectedDrops: before.rejectedDrops + 3 },
+  );
 });
 
 t.test('damaged messages of a member never throw, and do not move a route', async (t) => {
@@ -206,7 +232,7 @@ t.test('an envelope is accepted by its receiver only, unmodified and once', asyn
   t.notOk(cipherOf('a', ringOf(1), 0).encrypt('b', body), 'no nonces');
 });
 
-t.test('both implementations write and read the envelope of release 0.2', async (t) => {
+t.test('both implementations write and read a recorded envelope', async (t) => {
   const recorded = bytes(
     '50ee0000ca978112ca1b0000000000000005c26847480e4e279990ccb5f1fd3704caa1c1',
   );

@@ -31,9 +31,9 @@ t.test('handshakes settle after any loss, reordering, replay and restart', async
     const sent: HandshakeFields[][] = [[], []];
     /** What each side has ever been able to decrypt. */
     const installed = [new Set<string>(), new Set<string>()];
-    const deliver = (to: number, fields: HandshakeFields | undefined, isCold = false) => {
+    const deliver = (to: number, fields: HandshakeFields) => {
       const before = sides[to]!.keys.receiving;
-      sides[to]!.accept(fields, isCold);
+      sides[to]!.accept(fields);
       const { receiving, sending } = sides[to]!.keys;
       for (const { receive } of receiving.filter((one) => !before.includes(one))) {
         assert.ok(!installed[to]!.has(receive), `seed ${seed}: a key is installed once`);
@@ -49,10 +49,9 @@ t.test('handshakes settle after any loss, reordering, replay and restart', async
         const { keys } = sides[side]!;
         sides[side] = open(side);
         if (prng.chance(0.6)) sides[side].restore(keys);
-      } else if (prng.chance(0.02)) deliver(side, undefined);
+      } else if (prng.chance(0.02)) deliver(side, {});
       else if (log.length === 0 || prng.chance(0.45)) sent[side]!.push(sides[side]!.fields());
-      else
-        deliver(side, log.at(prng.chance(0.6) ? -1 : prng.nextBelow(log.length)), prng.chance(0.2));
+      else deliver(side, log.at(prng.chance(0.6) ? -1 : prng.nextBelow(log.length))!);
     }
     const crosses = prng.chance(0.5);
     for (let round = 0; round < 6; round++) {
@@ -68,4 +67,22 @@ t.test('handshakes settle after any loss, reordering, replay and restart', async
     }
   }
   t.pass('held');
+});
+
+t.test('an offer is a cold start exactly if the sender has no agreement', async (t) => {
+  const [a, b] = [open(0), open(1)];
+  t.ok(a.fields().isColdStart);
+  for (const [from, to] of [
+    [a, b],
+    [b, a],
+    [a, b],
+  ] as const)
+    to.accept(from.fields());
+  const successor = open(0);
+  successor.restore(a.keys);
+  t.same(Object.keys(successor.fields()), ['share']);
+  b.accept(successor.fields());
+  t.ok(b.keys.sending, 'the peer keeps sending under an agreement that was handed over');
+  b.accept(open(0).fields());
+  t.notOk(b.keys.sending, 'but not under one that was lost');
 });

@@ -333,7 +333,7 @@ t.test('sends no probe while a predecessor may still send', { skip }, async (t) 
   };
   t.equal(ping(), 0);
   bed.run(function* () {
-    t.equal(ping(), 2, 'under the ring and the static key, as the peer has not been heard');
+    t.equal(ping(), 1);
     yield;
   });
 });

@@ -116,14 +116,13 @@ t.test('a switch moves the remote paths, the most recently used first', async (t
     of('down', { heardMs: nowMs - 2, state: 'unreachable' }),
     of('mapped', { heardMs: nowMs - 1, route: udp(MAPPED) }),
     of('asleep', { heardMs: nowMs - 28_000 }, true),
-    of('older', { state: 'older' }),
     of('near', {}, false, NEIGHBOUR),
   ];
   const { uplinks, obstructed } = node(...paths);
   const ids = (some: Path[]) => some.map(({ peer }) => peer.id).join(' ');
   t.equal(ids(uplinks.movePaths('eth0', nowMs)), 'mapped down dozing quiet');
-  t.equal(ids(paths.filter((one) => !one.isMoved)), 'older near');
-  t.equal(ids(paths.filter((one) => one.hasAnsweredPinned)), 'older near');
+  t.equal(ids(paths.filter((one) => !one.isMoved)), 'near');
+  t.equal(ids(paths.filter((one) => one.hasAnsweredPinned)), 'near');
   t.equal(ids(paths.filter((one) => uplinks.uplinkOf(one) === 'eth0')), 'quiet');
 
   obstructed.add('eth0');
@@ -146,7 +145,6 @@ t.test('the witness is the remote peer that is most likely to reply', async (t) 
   ];
   const unfit = [
     pathOf('metered', { remote: probeOf({ isMetered: true }) }),
-    pathOf('older', { ...known, state: 'older' }),
     pathOf('near', known, NEIGHBOUR),
   ];
   for (let i = 0; i <= ranked.length; i++) {

@@ -51,10 +51,8 @@ export interface EnvelopeCipher {
   readonly sessions: PathSessions;
   tagOf(node: string): number;
   peerOf(tag: number): string | undefined;
-  /** Returns `undefined` without a key or nonce. A probe needs no session. */
+  /** Returns `undefined` without a key or nonce. Probes have their own keys. */
   encrypt(peer: string, message: Buffer, isProbe: boolean): Buffer | undefined;
-  /** Encrypts a probe under the static key too, if the peer has not been heard and so may lack the ring's keys. */
-  encryptCopy(peer: string, probe: Buffer): Buffer | undefined;
   /** Returns `undefined` unless the envelope is a member's, unmodified and new. The message is a copy. */
   decrypt(envelope: Buffer): { readonly peer: string; readonly message: Buffer } | undefined;
 }
@@ -73,7 +71,7 @@ export interface PathReport
   /** Frames to the peer are encrypted with ChaCha20-Poly1305 instead of AES-256-GCM. */
   readonly usesChaCha?: true;
   /** Either end pays for the path's traffic. */
-  readonly isMetered?: boolean;
+  readonly isMetered: boolean;
   /** The listed uplinks of this node and of the peer that the path uses. */
   readonly uplink?: string;
   readonly peerUplink?: string;
@@ -234,7 +232,6 @@ export class Carrier {
       const session = cipher.sessions.offerTo(peer);
       const message = encodePathMessage({ ...probe, session }, paddedBytes);
       this.#send(path, route, message, true);
-      this.#transmit(path, route, cipher.encryptCopy(peer, message), true);
       if (wantsAnswer && path.peer.isLive && this.#silence.onProbeSent(peer, nowMs))
         raiseCounters();
     }
@@ -357,9 +354,10 @@ export class Carrier {
   ): ReceivedFrame | undefined {
     const peer = path.peer.id;
     if (!('body' in message)) {
+      const { session, ...probe } = message;
+      if (session === undefined) return this.#counters.add('rejectedDrops');
       const route = routeBack(message);
       if (route === undefined) return undefined;
-      const { session, ...probe } = message;
       const { sessions } = this.#options.cipher;
       const previousCipher = sessions.sendCipher(peer);
       const isAwaited = sessions.accept(peer, session);

@@ -48,11 +48,9 @@ export const NO_AGREED_KEYS: AgreedKeys = { sending: undefined, receiving: [] };
 export class Handshake {
   /** Replaced by another object when it changes. */
   keys = NO_AGREED_KEYS;
-  /** `older`: the peer runs a release up to 0.8, which has only the keys of the ring. */
-  peerRelease: 'unknown' | 'older' | 'current' = 'unknown';
   readonly #generate: () => EphemeralKey;
   #offer: EphemeralKey | undefined;
-  #response: Required<HandshakeFields> | undefined;
+  #response: { readonly share: string; readonly agreement: string } | undefined;
   #needsOffer = true;
   #rekeyAtMs: number | undefined;
   /** The time of the first probe since the peer was last heard. */
@@ -64,18 +62,17 @@ export class Handshake {
   }
 
   /** A peer that has restarted has lost the agreement, so any doubt selects the static key. */
-  get probeKey(): 'ring' | 'static' | 'agreed' {
-    if (this.peerRelease !== 'current') return 'ring';
+  get probeKey(): 'static' | 'agreed' {
     const isSettled = !this.#needsOffer && this.#response === undefined && !this.#isUnanswered;
     return isSettled && this.keys.sending !== undefined ? 'agreed' : 'static';
   }
 
   /** Returns the fields of the next message. */
   fields(): HandshakeFields {
-    if (this.peerRelease === 'older') return {};
     if (this.#needsOffer) {
       this.#offer ??= this.#generate();
-      return { share: this.#offer.share };
+      const { share } = this.#offer;
+      return this.keys.receiving.length === 0 ? { share, isColdStart: true } : { share };
     }
     const { sending } = this.keys;
     return this.#response ?? (sending === undefined ? {} : { agreement: sending.id });
@@ -90,24 +87,18 @@ export class Handshake {
     if (nowMs >= this.#rekeyAtMs && this.#response === undefined) this.#needsOffer = true;
   }
 
-  /**
-   * @param fields Those of an authenticated message; `undefined` if it has none.
-   * @param isColdStart The peer has never heard this node, so it has no earlier agreement either.
-   */
-  accept(fields: HandshakeFields | undefined, isColdStart = false): void {
+  /** Takes the fields of an authenticated message. */
+  accept({ share, agreement, isColdStart }: HandshakeFields): void {
     this.#askedMs = undefined;
     this.#isUnanswered = false;
-    this.peerRelease = fields === undefined ? 'older' : 'current';
-    if (fields === undefined) this.#stopSending();
-    else if (fields.agreement !== undefined) this.#onAgreement(fields.agreement, fields.share);
-    else if (fields.share !== undefined) this.#onOffer(fields.share, isColdStart);
+    if (agreement !== undefined) this.#onAgreement(agreement, share);
+    else if (share !== undefined) this.#onOffer(share, isColdStart === true);
     else this.#needsOffer = true;
   }
 
   /** Continues with the keys of the previous process, until the next probe has replaced them. */
   restore(keys: AgreedKeys): void {
     this.keys = keys;
-    this.peerRelease = keys.sending === undefined ? 'unknown' : 'current';
   }
 
   #stopSending(): void {

@@ -167,7 +167,6 @@ export class PathFinder implements Core<PathInput, PathReady> {
       else if (input.kind === 'ping')
         this.#send(path, { route: path.route }, { id: this.#prng.nextUint32() || 1 });
       else if (input.kind === 'raise-mtu') this.#measureMtu(path);
-      else if (input.kind === 'older') this.#reset(path.peer).state = 'older';
       else this.#onMessage(path, input.route, input.probe);
     }
   }
@@ -375,10 +374,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
    * keep each other searching.
    */
   #follow(path: Path, route: PathRoute, isNewRoute: boolean, isSearching: boolean): void {
-    if (path.state === 'older') {
-      path.state = 'new';
-      this.#searchNow(path, false);
-    } else if (path.state !== 'working') {
+    if (path.state !== 'working') {
       if (!isSearching) this.#searchNow(path, false);
     } else if (isNewRoute && !isSameRoute(route, unpinned(path.route))) {
       if (compareRoutes(route, path.route) < 0 || isOffered(route, path.peer)) {
@@ -412,7 +408,7 @@ export class PathFinder implements Core<PathInput, PathReady> {
   }
 
   #isIdle(path: Path): boolean {
-    return path.peer.isLive && path.state !== 'older' && !this.#jobs.has(path);
+    return path.peer.isLive && !this.#jobs.has(path);
   }
 
   #searchNow(path: Path, hasTraffic: boolean): void {

@@ -60,9 +60,7 @@ export type PathInput =
   /** The host's links, addresses or routes have changed. Only a node with uplinks needs it. */
   | { readonly kind: 'host-changed' }
   /** Asks for a check of each uplink. */
-  | { readonly kind: 'check-uplinks' }
-  /** The peer's agent has no probes. */
-  | { readonly kind: 'older'; readonly peer: string };
+  | { readonly kind: 'check-uplinks' };
 
 export interface PathReady {
   readonly probes: (RouteAttempt & { readonly path: Path; readonly probe: PathProbe })[];

@@ -25,8 +25,6 @@ export interface PeerEntry {
   readonly otherAddresses?: readonly string[];
   /** Gossip considers the peer's agent running. Other peers keep their route and are not probed. */
   readonly isLive: boolean;
-  /** See `NodeEntry.hasPairKeys`. */
-  readonly hasPairKeys?: boolean;
 }
 
 /** The state that another process needs to take over a path. */
@@ -35,9 +33,8 @@ export interface SavedPath
   readonly peer: string;
   readonly address: string;
   readonly isAsleep: boolean;
-  /** Releases up to 0.8 save none. */
-  readonly epochOffset?: number;
-  readonly isInSite?: boolean;
+  readonly epochOffset: number;
+  readonly isInSite: boolean;
 }
 
 /** A path's damping and measurements from before an injected fault. */
@@ -57,12 +54,11 @@ interface Checkpoint extends Pick<Path, 'route' | 'mtuBytes' | 'mtuLoweredMs' | 
  *    └──────► silent ───────────┘
  *     no answer yet
  *
- * A `silent` peer may be an older agent without probes, so it is sent VXLAN. A peer that is known to be one is `older`,
- * and is not probed until a probe of its own shows that it was upgraded.
+ * A `silent` peer may only just be starting, so it is still sent VXLAN.
  */
 export class Path {
   peer: PeerEntry;
-  state: 'new' | 'silent' | 'older' | 'working' | 'unreachable' = 'new';
+  state: 'new' | 'silent' | 'working' | 'unreachable' = 'new';
   route: PathRoute = VXLAN;
   mtuBytes: number | undefined;
   /** The peer's last message, which describes the peer. */
@@ -169,10 +165,10 @@ export class Path {
 
   /** Takes the saved facts as just confirmed. The next probe checks the route, and searches no other. */
   restore(saved: SavedPath, nowMs: number): void {
-    const { state, route, mtuBytes, remote, source, fruitless, rttMs, epochOffset = 0 } = saved;
+    const { state, route, mtuBytes, remote, source, fruitless, rttMs, epochOffset } = saved;
     Object.assign(this, { state, route, mtuBytes, remote, source, fruitless, epochOffset });
     this.peerUplink = remote?.uplink;
-    this.isInSite = saved.isInSite ?? false;
+    this.isInSite = saved.isInSite;
     if (rttMs !== undefined) this.addRtt(rttMs);
     this.confirmedMs = saved.isAsleep ? NEVER : nowMs;
     this.improvedMs = nowMs;

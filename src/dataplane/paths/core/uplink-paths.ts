@@ -146,9 +146,7 @@ export class UplinkPaths {
    * @returns Those that need a search now, the most recently used first. Sleeping ones move when they are woken.
    */
   movePaths(previous: string | undefined, nowMs: number): Path[] {
-    const remote = [...this.#finder.paths].filter(
-      (path) => path.state !== 'older' && this.isRemote(path, path.route),
-    );
+    const remote = [...this.#finder.paths].filter((path) => this.isRemote(path, path.route));
     for (const path of remote) {
       const uplink = pinOf(path.route) ?? previous;
       const route = unpinned(path.route);
@@ -206,7 +204,7 @@ export class UplinkPaths {
 
   /** A peer on a metered link must not pay for this node's checks. */
   #witnessEndpoint(path: Path | undefined): UdpEndpoint | undefined {
-    if (path === undefined || path.state === 'older' || path.remote?.isMetered) return undefined;
+    if (path === undefined || path.remote?.isMetered) return undefined;
     const endpoint = this.#endpointOf(path);
     return this.#host.isRemote(endpoint.address) ? endpoint : undefined;
   }

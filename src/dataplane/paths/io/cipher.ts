@@ -1,4 +1,4 @@
-import { createHash, randomBytes } from 'node:crypto';
+import { createHash } from 'node:crypto';
 import { keyAgreement } from '../../../base/io/ed25519.ts';
 import type { CipherSupport, EncryptionKeys, ReplayMark } from '../../core/encryption.ts';
 import {
@@ -11,8 +11,7 @@ import {
 } from '../../io/index.ts';
 import type { EnvelopeCipher } from '../core/carrier.ts';
 import type { AgreedKeys } from '../core/handshake.ts';
-import type { KeyScope } from '../core/key-scopes.ts';
-import { PathSessions } from '../core/sessions.ts';
+import { PathSessions, type PeerOptions } from '../core/sessions.ts';
 import {
   ENVELOPE_HEADER_BYTES,
   ENVELOPE_MARKER,
@@ -20,7 +19,6 @@ import {
   NODE_TAG_BYTES,
   SENDER_OFFSET,
 } from '../wire/envelope.ts';
-import { SESSION_BYTES } from '../wire/messages.ts';
 import { generateEphemeralKey } from './ephemeral-key.ts';
 import { deriveFrameKeys } from './frame-keys.ts';
 import { messageOf, PortableKeys } from './portable-keys.ts';
@@ -50,14 +48,10 @@ interface Peer {
   marks?: readonly ReplayMark[] | undefined;
 }
 
-export interface PeerMarks {
+export interface PeerMarks extends Pick<PeerOptions, 'lanes' | 'wantsChaCha'> {
   readonly peer: string;
   readonly marks: readonly ReplayMark[];
-  readonly session?: string | undefined;
-  readonly lanes?: number | undefined;
-  readonly wantsChaCha?: boolean | undefined;
-  readonly scope?: KeyScope | undefined;
-  readonly agreed?: AgreedKeys | undefined;
+  readonly agreed: AgreedKeys;
 }
 
 export function nodeTag(id: string): number {
@@ -67,7 +61,7 @@ export function nodeTag(id: string): number {
 /**
  * Holds the keys of envelopes, for each peer and direction. All depend on the pair secret, so that no relay can derive
  * them. Probes carry a handshake under a static key, and everything else uses the keys that it agrees on (ADR 108). The
- * swarm's ring gives the keys for older peers, and for frames before the first handshake.
+ * swarm's ring gives the keys for frames before the first handshake.
  */
 export class RingCipher implements EnvelopeCipher {
   readonly keys: NativeKeys | PortableKeys;
@@ -88,7 +82,6 @@ export class RingCipher implements EnvelopeCipher {
     support?: CipherSupport,
   ) {
     this.sessions = new PathSessions(
-      randomBytes(SESSION_BYTES).toString('hex'),
       (peer) => generateEphemeralKey(self, peer, () => this.pairSecret(peer)),
       support,
     );
@@ -114,11 +107,10 @@ export class RingCipher implements EnvelopeCipher {
     if (this.keys instanceof NativeKeys) this.keys.suspend();
   }
 
-  addPeer(id: string, publicKey: Uint8Array, hasPairKeys = false): void {
+  addPeer(id: string, publicKey: Uint8Array): void {
     const known = this.#peers.get(id);
     if (known === undefined || Buffer.compare(known.publicKey, publicKey) !== 0)
       this.#replacePeer(id, publicKey);
-    this.sessions.scopes.setPeer(id, hasPairKeys);
   }
 
   /** Returns the secret that only this node and the peer have; `undefined` without a valid public key. */
@@ -142,6 +134,7 @@ export class RingCipher implements EnvelopeCipher {
     });
     this.#idsByTag.set(tag, id);
     this.#idsByIndex[position] = id;
+    this.sessions.notify(id);
   }
 
   removePeer(id: string): void {
@@ -159,20 +152,17 @@ export class RingCipher implements EnvelopeCipher {
     return Array.from(this.#peers, ([peer, { marks, fingerprints }]) => ({
       peer,
       marks: marks ?? fingerprints.flatMap((key) => byKey.get(key) ?? []),
-      session: this.sessions.of(peer).receiving,
       lanes: this.sessions.of(peer).lanes,
       wantsChaCha: this.sessions.of(peer).wantsChaCha,
-      scope: this.sessions.scopes.of(peer),
       agreed: this.sessions.agreedKeys(peer),
     }));
   }
 
   setReplayMarks(all: readonly PeerMarks[]): void {
-    for (const { peer: id, marks, session, lanes, wantsChaCha, scope, agreed } of all) {
+    for (const { peer: id, marks, lanes, wantsChaCha, agreed } of all) {
       const peer = this.#peers.get(id);
       if (peer === undefined) continue;
-      if (session !== undefined) this.sessions.restore(id, session, lanes, wantsChaCha, agreed);
-      this.sessions.scopes.restore(id, scope);
+      if (agreed.receiving.length > 0) this.sessions.restore(id, agreed, { lanes, wantsChaCha });
       if (peer.hasKeys) this.keys.setReplayMarks(marks);
       else peer.marks = marks;
     }
@@ -202,15 +192,7 @@ export class RingCipher implements EnvelopeCipher {
   }
 
   encrypt(id: string, message: Buffer, isProbe = false): Buffer | undefined {
-    return this.#encryptAt(this.prepare(id, isProbe), message);
-  }
-
-  encryptCopy(id: string, probe: Buffer): Buffer | undefined {
-    if (this.sessions.handshakeWith(id).peerRelease !== 'unknown') return undefined;
-    return this.#encryptAt(this.#indexOf(id, SLOT.static), probe);
-  }
-
-  #encryptAt(index: number, message: Buffer): Buffer | undefined {
+    const index = this.prepare(id, isProbe);
     if (index === -1) return undefined;
     const envelope = Buffer.allocUnsafe(message.length + ENVELOPE_OVERHEAD_BYTES);
     envelope.set(message, ENVELOPE_HEADER_BYTES);
@@ -242,7 +224,7 @@ export class RingCipher implements EnvelopeCipher {
       fingerprints.push(...(value?.decrypt.map(fingerprintOf) ?? []));
     };
     set(SLOT.ring, keys);
-    const { encrypt, decrypt } = deriveFrameKeys(this.sessions, id, keys, 'envelope');
+    const { encrypt, decrypt } = deriveFrameKeys(this.sessions, id, 'envelope');
     set(SLOT.frames, { encrypt: encrypt ?? keys.encrypt, decrypt });
     set(SLOT.static, deriveEncryptionKeys([{ secret: pairSecret }], this.#self, id, STATIC_LABEL));
     set(SLOT.agreed, this.#agreedProbeKeys(id));

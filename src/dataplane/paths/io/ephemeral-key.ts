@@ -7,7 +7,7 @@ import {
 } from 'node:crypto';
 import { KEY_SECRET_BYTES } from '../../core/encryption.ts';
 import type { EphemeralKey } from '../core/handshake.ts';
-import { SESSION_ECHO_BYTES, SHARE_BYTES } from '../wire/messages.ts';
+import { AGREEMENT_ID_BYTES, SHARE_BYTES } from '../wire/messages.ts';
 
 const LABEL = 'shoal agreement 1';
 /** The prefix of SubjectPublicKeyInfo for X25519 (RFC 8410). */
@@ -35,7 +35,7 @@ export function generateEphemeralKey(
       const derive = (use: string, bytes: number) =>
         Buffer.from(hkdfSync('sha256', input, '', `${LABEL}\0${parties}\0${use}`, bytes));
       return {
-        id: derive('id', SESSION_ECHO_BYTES).toString('hex'),
+        id: derive('id', AGREEMENT_ID_BYTES).toString('hex'),
         peerShare,
         send: derive(`from ${self}`, KEY_SECRET_BYTES).toString('hex'),
         receive: derive(`from ${peer}`, KEY_SECRET_BYTES).toString('hex'),

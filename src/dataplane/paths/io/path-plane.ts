@@ -115,7 +115,6 @@ export class PathPlane {
     );
     const { sessions } = this.cipher;
     this.vtepKeys = new VtepKeys(lanes, this.cipher);
-    sessions.scopes.advance(nowMs());
     sessions.onChange.add((peer) =>
       emit({ kind: 'session', peer, lanes: sessions.of(peer).lanes ?? 1 }),
     );
@@ -186,8 +185,7 @@ export class PathPlane {
         this.cipher.removePeer(id);
         this.#reportedPeers.delete(id);
       }
-      for (const { id, publicKey, hasPairKeys } of command.set)
-        this.cipher.addPeer(id, publicKey, hasPairKeys);
+      for (const { id, publicKey } of command.set) this.cipher.addPeer(id, publicKey);
     } else if (command.kind === 'local') this.#steering.setUplinks(command.local.uplinks);
     else if (command.kind === 'host-changed') {
       this.#steering.refresh();
@@ -260,7 +258,6 @@ export class PathPlane {
 
   tick(): void {
     const atMs = nowMs();
-    this.cipher.sessions.scopes.advance(atMs);
     const endpoints = this.#gso?.takeBatched();
     if (endpoints?.length) this.#carrier.step({ kind: 'batched', endpoints }, nowMs());
     const deadlineMs = this.#carrier.nextDeadlineMs();

@@ -7,7 +7,7 @@ import { deriveFrameKeys } from './frame-keys.ts';
 export interface PeerKeysUpdate {
   readonly index: number;
   readonly peer: string;
-  /** The keys that follow from the ring alone. `undefined`: delete the keys. */
+  /** The keys that follow from the ring alone, to be mixed with the pair secret. `undefined`: delete the keys. */
   readonly keys: EncryptionKeys | undefined;
 }
 
@@ -41,32 +41,17 @@ export class VtepKeys {
     }
   }
 
-  /** A peer whose public key is unknown gets no keys, rather than the shared ones. */
-  #pairKeys(peer: string, shared: EncryptionKeys): EncryptionKeys | undefined {
-    const secret = this.#secrets.pairSecret(peer);
-    if (secret === undefined) return undefined;
-    const { sendsPrivate, acceptsShared } = this.#sessions.scopes.of(peer);
-    return {
-      encrypt: sendsPrivate ? derivePrivateKey(shared.encrypt, secret) : shared.encrypt,
-      decrypt: [
-        ...shared.decrypt.map((key) => derivePrivateKey(key, secret)),
-        ...(acceptsShared ? shared.decrypt : []),
-      ],
-    };
-  }
-
   #install({ index, peer, keys: shared }: PeerKeysUpdate): void {
-    const pair = shared && this.#pairKeys(peer, shared);
-    if (pair === undefined) {
+    const secret = shared && this.#secrets.pairSecret(peer);
+    // A peer whose public key is unknown gets no keys.
+    if (shared === undefined || secret === undefined) {
       this.#io.setKeys(index, undefined);
       return;
     }
-    const { encrypt = pair.encrypt, decrypt } = deriveFrameKeys(
-      this.#sessions,
-      peer,
-      pair,
-      'vxlan',
-    );
-    this.#io.setKeys(index, { encrypt, decrypt: [...decrypt, ...pair.decrypt] });
+    const agreed = deriveFrameKeys(this.#sessions, peer, 'vxlan');
+    this.#io.setKeys(index, {
+      encrypt: agreed.encrypt ?? derivePrivateKey(shared.encrypt, secret),
+      decrypt: [...agreed.decrypt, ...shared.decrypt.map((key) => derivePrivateKey(key, secret))],
+    });
   }
 }

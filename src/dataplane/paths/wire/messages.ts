@@ -10,36 +10,36 @@ export interface UdpEndpoint {
   readonly port: number;
 }
 
-/** The sender's latest step in `Handshake`. Both fields are hexadecimal. */
+/** The sender's latest step in `Handshake`. The strings are hexadecimal. */
 export interface HandshakeFields {
   /** An ephemeral X25519 key, of `SHARE_BYTES`. */
   readonly share?: string;
-  /** The id of an agreement that the sender can decrypt. On the wire it takes the place of the session's echo. */
+  /** The id of an agreement that the sender can decrypt. */
   readonly agreement?: string;
+  /** The sender has no agreement with the receiver at all, as after a reboot. */
+  readonly isColdStart?: true;
 }
 
-/** Tells the receiver which session keys the sender uses and has. Both fields are hexadecimal. */
+/** Tells the receiver how the sender encrypts, and what it can decrypt. */
 export interface SessionOffer {
-  /** The sender's session, of `SESSION_BYTES`. */
-  readonly own: string;
-  /** The first `SESSION_ECHO_BYTES` of the receiver's session, as far as the sender knows; otherwise zeros. */
-  readonly echo: string;
+  readonly handshake: HandshakeFields;
   /** The number of the sender's lanes (ADR 72), if it has more than one. */
   readonly lanes?: number;
   /** The sender's CPU has no AES instructions, so it asks to use ChaCha20-Poly1305 (ADR 90). */
   readonly wantsChaCha?: true;
-  /** The sender decrypts ChaCha20-Poly1305 under the session that it echoes. */
+  /** The sender decrypts ChaCha20-Poly1305 under its agreements. */
   readonly acceptsChaCha?: true;
-  /** The sender decrypts encrypted networks under keys that only the two nodes have (ADR 101). */
-  readonly hasPrivateKeys?: true;
-  /** Releases up to 0.8 send none, and take it for padding (ADR 108). */
-  readonly handshake?: HandshakeFields;
 }
 
-export const SESSION_BYTES = 16;
-export const SESSION_ECHO_BYTES = 4;
-export const NO_ECHO = '00'.repeat(SESSION_ECHO_BYTES);
+export const AGREEMENT_ID_BYTES = 4;
 export const SHARE_BYTES = 32;
+/** These precede the agreement's id. They are ignored when read. */
+const RESERVED = Buffer.alloc(16, 0xff);
+/** Without an agreement to name, the id is zero for a cold start, and any other value otherwise. */
+const NO_AGREEMENT = {
+  cold: '00'.repeat(AGREEMENT_ID_BYTES),
+  warm: 'ff'.repeat(AGREEMENT_ID_BYTES),
+};
 
 /** The uplink that the sender uses. */
 export interface AnnouncedUplink {
@@ -68,13 +68,12 @@ export interface PathProbe {
   readonly publicEndpoint: UdpEndpoint | undefined;
   /** An answer gives the source of the probe here. */
   readonly observed: UdpEndpoint | undefined;
-  /** Releases up to 0.5 send none, and take it for padding. */
+  /** `Carrier` adds it to each probe that it sends, and drops a received probe without it. */
   readonly session?: SessionOffer;
   /** The probe only tests one of the sender's uplinks, so its source is no route to the sender. */
   readonly isUplinkCheck?: true;
-  /** Releases up to 0.7 take this and the previous field for padding. */
   readonly uplink?: AnnouncedUplink;
-  /** Sent through another uplink than the active one, in search of a route inside the site. 0.8 ignores it. */
+  /** Sent through another uplink than the active one, in search of a route inside the site. */
   readonly isPinned?: true;
 }
 
@@ -123,8 +122,8 @@ const FLAG = {
 const MORE_FLAGS = {
   uplinkCheck: 1,
   uplink: 2,
-  privateKeys: 4,
-  handshake: 8,
+  /** Both bits are set in every probe with a session. */
+  handshake: 4 | 8,
   share: 16,
   agreement: 32,
   pinned: 64,
@@ -229,18 +228,19 @@ function writeProbe(writer: ByteWriter, probe: PathProbe): void {
   writer.u16(probe.mtuBytes);
   writeEndpoint(writer, probe.publicEndpoint);
   writeEndpoint(writer, probe.observed);
-  const { share, agreement } = probe.session?.handshake ?? {};
-  if (probe.session)
-    writer.bytes(Buffer.from(probe.session.own + (agreement ?? probe.session.echo), 'hex'));
+  const { share, agreement, isColdStart } = probe.session?.handshake ?? {};
+  if (probe.session) {
+    writer.bytes(RESERVED);
+    writer.bytes(Buffer.from(agreement ?? NO_AGREEMENT[isColdStart ? 'cold' : 'warm'], 'hex'));
+  }
   if (probe.session?.lanes) writer.u8(probe.session.lanes);
   const more =
     (probe.isUplinkCheck ? MORE_FLAGS.uplinkCheck : 0) |
     (probe.uplink ? MORE_FLAGS.uplink : 0) |
-    (probe.session?.handshake ? MORE_FLAGS.handshake : 0) |
+    (probe.session ? MORE_FLAGS.handshake : 0) |
     (probe.isPinned ? MORE_FLAGS.pinned : 0) |
     (share ? MORE_FLAGS.share : 0) |
-    (agreement ? MORE_FLAGS.agreement : 0) |
-    (probe.session?.hasPrivateKeys ? MORE_FLAGS.privateKeys : 0);
+    (agreement ? MORE_FLAGS.agreement : 0);
   if (more !== 0) writer.u8(more);
   if (probe.uplink) writeUplink(writer, probe.uplink);
   if (share) writer.bytes(Buffer.from(share, 'hex'));
@@ -259,38 +259,33 @@ function readProbe(reader: ByteReader, kind: PathProbe['kind']): PathProbe {
     mtuBytes: reader.u16(),
     publicEndpoint: readEndpoint(reader),
     observed: readEndpoint(reader),
-    ...((flags & FLAG.session) !== 0 && {
-      session: {
-        own: reader.bytes(SESSION_BYTES).toString('hex'),
-        echo: reader.bytes(SESSION_ECHO_BYTES).toString('hex'),
-        ...((flags & FLAG.lanes) !== 0 && { lanes: reader.u8() }),
-        ...((flags & FLAG.wantsChaCha) !== 0 && { wantsChaCha: true }),
-        ...((flags & FLAG.acceptsChaCha) !== 0 && { acceptsChaCha: true }),
-      },
-    }),
   };
-  return { ...probe, ...readMoreFields(reader, probe) };
-}
-
-function readMoreFields(reader: ByteReader, { session }: PathProbe): Partial<PathProbe> {
-  const flags = reader.remaining > 0 ? reader.u8() : 0;
+  const hasSession = (flags & FLAG.session) !== 0;
+  if (hasSession) reader.bytes(RESERVED.length);
+  const agreement = hasSession ? reader.bytes(AGREEMENT_ID_BYTES).toString('hex') : undefined;
+  const options: Omit<SessionOffer, 'handshake'> = {
+    ...((flags & FLAG.lanes) !== 0 && { lanes: reader.u8() }),
+    ...((flags & FLAG.wantsChaCha) !== 0 && { wantsChaCha: true }),
+    ...((flags & FLAG.acceptsChaCha) !== 0 && { acceptsChaCha: true }),
+  };
+  const more = reader.remaining > 0 ? reader.u8() : 0;
   return {
-    ...((flags & MORE_FLAGS.uplinkCheck) !== 0 && { isUplinkCheck: true }),
-    ...((flags & MORE_FLAGS.uplink) !== 0 && { uplink: readUplink(reader) }),
-    ...((flags & MORE_FLAGS.pinned) !== 0 && { isPinned: true }),
-    ...(session && { session: readKeyFields(reader, flags, session) }),
+    ...probe,
+    ...((more & MORE_FLAGS.uplinkCheck) !== 0 && { isUplinkCheck: true }),
+    ...((more & MORE_FLAGS.uplink) !== 0 && { uplink: readUplink(reader) }),
+    ...((more & MORE_FLAGS.pinned) !== 0 && { isPinned: true }),
+    ...(agreement !== undefined &&
+      (more & MORE_FLAGS.handshake) === MORE_FLAGS.handshake && {
+        session: { ...options, handshake: readHandshake(reader, more, agreement) },
+      }),
   };
 }
 
-function readKeyFields(reader: ByteReader, flags: number, session: SessionOffer): SessionOffer {
-  const offer: SessionOffer =
-    (flags & MORE_FLAGS.privateKeys) === 0 ? session : { ...session, hasPrivateKeys: true };
-  if ((flags & MORE_FLAGS.handshake) === 0) return offer;
-  const handshake =
+function readHandshake(reader: ByteReader, flags: number, agreement: string): HandshakeFields {
+  const share =
     (flags & MORE_FLAGS.share) === 0 ? {} : { share: reader.bytes(SHARE_BYTES).toString('hex') };
-  return (flags & MORE_FLAGS.agreement) === 0
-    ? { ...offer, handshake }
-    : { ...offer, echo: NO_ECHO, handshake: { ...handshake, agreement: session.echo } };
+  if ((flags & MORE_FLAGS.agreement) !== 0) return { ...share, agreement };
+  return agreement === NO_AGREEMENT.cold ? { ...share, isColdStart: true } : share;
 }
 
 function writeUplink(writer: ByteWriter, { name, epoch }: AnnouncedUplink): void {
