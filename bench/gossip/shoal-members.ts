@@ -2,8 +2,9 @@
 import { createHash } from 'node:crypto';
 import { createInterface } from 'node:readline';
 import { setTimeout as delay } from 'node:timers/promises';
+import { rawPublicKeyOf } from '../../src/base/io/ed25519.ts';
 import { silentLogger } from '../../src/base/logger.ts';
-import { Gossip } from '../../src/gossip/index.ts';
+import { Gossip, type Roster } from '../../src/gossip/index.ts';
 import { libp2pPeerId } from '../../src/gossip/io/libp2p-node.ts';
 import { addressOf } from './cluster.ts';
 
@@ -17,6 +18,13 @@ const seedOf = (index: number) => createHash('sha256').update(String(index)).dig
 const admitted = new Map<string, string>();
 for (let index = 0; index < total; index++)
   admitted.set(String(index), await libp2pPeerId(seedOf(index)));
+const roster: Roster = new Map(
+  Array.from({ length: total }, (_, index) => {
+    const endpoint = { address: addressOf(index), port: PORT };
+    const publicKey = new Uint8Array(rawPublicKeyOf(seedOf(index)));
+    return [String(index), { endpoint, publicKey, isDown: false, isManager: index === 0 }];
+  }),
+);
 
 async function open(index: number): Promise<Gossip> {
   const gossip = await Gossip.open({
@@ -26,7 +34,7 @@ async function open(index: number): Promise<Gossip> {
     port: PORT,
     advertisePort: PORT,
     profile: 'lan',
-    keys: [{ id: 1, secret: new Uint8Array(32) }],
+    roster: new Map(roster.entries().filter(([id]) => id !== String(index))),
     seed: seedOf(index),
     log: silentLogger,
   });
@@ -47,7 +55,7 @@ async function open(index: number): Promise<Gossip> {
 }
 
 async function join(index: number, gossip: Gossip): Promise<void> {
-  gossip.join([{ address: addressOf(0), port: PORT }]);
+  gossip.join([{ address: addressOf(0), port: PORT, member: '0' }]);
   while (gossip.stats().members.alive < total) await delay(500);
   console.log(`${index} joined`);
 }

@@ -20,7 +20,6 @@ import type { ExpectedMember } from './core/restarts.ts';
 import { AnswerTags } from './io/answer-tags.ts';
 import type { Hub } from './io/connections.ts';
 import { type GossipMember, type GossipMemberChange, MemberList } from './io/member-list.ts';
-import type { GossipKey } from './io/packet-cipher.ts';
 import {
   RecordPlane,
   type RecordPlaneConfig,
@@ -47,10 +46,8 @@ export interface GossipConfig extends Pick<RecordPlaneConfig, 'self' | 'seed' | 
   readonly advertiseAddress: string;
   readonly advertisePort: number;
   readonly profile: SwimProfile;
-  /** One to three keys. The first encrypts, all decrypt. */
-  readonly keys: readonly GossipKey[];
   /** Applies from the first packet until `setRoster` replaces it. */
-  readonly roster?: Roster;
+  readonly roster: Roster;
 }
 
 /** Sends SWIM's datagrams from the gossip port, where the host's routing would choose the wrong uplink. */
@@ -112,7 +109,7 @@ export class Gossip {
 
   /** @throws SwarmError SWARM_PORT_TAKEN, SWARM_BAD_ADDRESS */
   static async open(config: GossipConfig): Promise<Gossip> {
-    const { self, bindAddress, port, profile, keys, log, seed, roster = new Map() } = config;
+    const { self, bindAddress, port, profile, log, seed, roster } = config;
     assert(isMemberId(self), 'a member id is 1 to 64 printable characters');
     const advertise = { address: advertisedAddress(config), port: config.advertisePort };
     const members = new MemberList(
@@ -121,7 +118,7 @@ export class Gossip {
       PROFILES[profile].probeTimeoutMs,
     );
     members.onChange((change) => logChange(log, self, change));
-    const swimConfig = { self, bindAddress, port, advertise, profile, keys, seed, roster };
+    const swimConfig = { self, bindAddress, port, advertise, profile, seed, roster };
     const proofs = new AnswerTags(self, seed);
     proofs.setRoster(roster);
     let plane: RecordPlane | undefined;
@@ -169,7 +166,6 @@ export class Gossip {
     this.#members = members;
     this.#plane = plane;
     this.#proofs = proofs;
-    proofs.onForged = (member) => this.onForgedAnswer(member);
     this.records = plane.records;
     this.rounds = plane.rounds;
     members.onChange(() => this.#scheduleUpdate());
@@ -235,9 +231,11 @@ export class Gossip {
     this.#proofs.setRoster(roster);
   }
 
-  /** Seals this node's records, and verifies those of others. Call it again when a result of `isRequired` changes. */
-  setAuthenticator(authenticator: RecordAuthenticator | undefined): void {
-    this.#proofs.isRequired = (member) => authenticator?.isRequired(member) === true;
+  /** Seals this node's records, and verifies those of others. Call it again when `isRequired` has changed. */
+  setAuthenticator(authenticator: RecordAuthenticator): void {
+    this.#proofs.onForged = (member) => {
+      if (authenticator.isRequired()) this.onForgedAnswer(member);
+    };
     this.#plane.setAuthenticator(authenticator);
   }
 
@@ -273,7 +271,7 @@ export class Gossip {
     return this.#plane.tunnels.open(member, signal);
   }
 
-  /** Like `openTunnel`, for one connection to a forwarded port. Releases 0.1 and 0.2 do not accept it. */
+  /** Like `openTunnel`, for one connection to a forwarded port. */
   openPortTunnel(member: string, signal: AbortSignal): Promise<Duplex> {
     return this.#plane.portTunnels.open(member, signal);
   }
@@ -309,25 +307,16 @@ export class Gossip {
   }
 
   /** Contacts the seeds until a member answers, and again whenever no other member is active. */
-  join(seeds: readonly Omit<GossipRoute, 'stream'>[]): void {
+  join(seeds: readonly Required<Omit<GossipRoute, 'stream'>>[]): void {
     this.#swim.input({
       kind: 'join',
-      seeds: seeds.map(({ address, port, member }) => ({
-        address,
-        port,
-        ...(member && { member }),
-      })),
+      seeds: seeds.map(({ address, port, member }) => ({ address, port, member })),
     });
   }
 
   /** Sets the members on this host's links, which are looked for even while others are active. */
   setNeighbours(neighbours: readonly Neighbour[]): void {
     this.#swim.input({ kind: 'neighbours', neighbours });
-  }
-
-  /** One to three keys. The first encrypts, all decrypt. */
-  setKeys(keys: readonly GossipKey[]): void {
-    this.#swim.input({ kind: 'keys', keys });
   }
 
   /** All members, including this one. Dead and left members are listed for a day. */

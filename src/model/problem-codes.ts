@@ -136,7 +136,6 @@ export const PROBLEMS = {
   flows_uncounted: { severity: 'note', title: 'some flows were not counted' },
   unencrypted_path: { severity: 'warning', title: 'unencrypted traffic uses public addresses' },
   claim_rejected: { severity: 'warning', title: 'a false claim of a node was rejected' },
-  trust_incomplete: { severity: 'note', title: "not all nodes verify each other's claims" },
   data_port_open: { severity: 'warning', title: 'the data port is not guarded' },
   multicast_limit: { severity: 'warning', title: 'multicast traffic exceeds its limit' },
   descriptor_limit: { severity: 'warning', title: 'the open file limit is low' },

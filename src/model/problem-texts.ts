@@ -485,15 +485,6 @@ export const createProblem = defineProblems({
     remedy:
       "a node is compromised, or cannot reach the managers: check 'shoal node ls', and remove a node that you no longer control with 'shoal node rm --force NODE'",
   }),
-  'trust_incomplete/off': (f: { nodes: string[] }) => ({
-    text: `any node can still claim any service's traffic, because verification is waiting for ${listNames('node', f.nodes)}`,
-    remedy:
-      'it starts when all nodes are ready and run 0.8 or later: upgrade, start or remove those',
-  }),
-  'trust_incomplete/legacy': (f: { nodes: string[] }) => ({
-    text: `the release on ${listNames('node', f.nodes)} does not verify the claims of other nodes`,
-    remedy: 'upgrade to 0.8 or later',
-  }),
 
   // The data process and its tables
   ...withLinks((id) => ({ explains: [`node ${id}`] }), {

@@ -33,7 +33,7 @@ t.test('a stolen worker controls only its own work', { skip, timeout }, async (t
     const status = await lab.call(node, 'GET', '/shoal/v1/status');
     return (
       status as {
-        trust: { enforced: boolean; heldBackBy?: string[]; rejected: Record<ClaimKind, number> };
+        trust: { enforced: boolean; rejected: Record<ClaimKind, number> };
       }
     ).trust;
   };
@@ -293,27 +293,20 @@ t.test('a stolen worker controls only its own work', { skip, timeout }, async (t
     t.same(await findHolders(lab, address), [holder]);
   });
 
-  await t.test(
-    "a member says that it is old, and that another node's task has failed on other data",
-    async (t) => {
-      const [task, pins] = [await taskOf('ledger'), await readPins()];
-      await lab.on('node3', 'nft', 'delete table inet cut');
-      const member = startMember(t, 'session', 'node2', task);
-      await until('the member has reported', { timeoutMs: WAIT_MS, explain: member.output }, () =>
-        member.output().includes('reported'),
-      );
-      t.match(member.output(), /SWARM_NOT_ATTACHABLE/);
-      t.equal(await taskOf('ledger'), task);
-      t.same(await readPins(), pins);
-      await untilRejected('task_status');
-      t.match(await problems('claim_rejected'), /volumes of other nodes' tasks from node node3/);
-      t.has(await trustOf('node1'), { enforced: true, heldBackBy: ['node3'] });
-      await until('status names the node', WAIT_MS, async () =>
-        (await problems('trust_incomplete')).includes('node3'),
-      );
-      t.equal(await servers('web'), 'node2');
-    },
-  );
+  await t.test("a member says that another node's task has failed on other data", async (t) => {
+    const [task, pins] = [await taskOf('ledger'), await readPins()];
+    await lab.on('node3', 'nft', 'delete table inet cut');
+    const member = startMember(t, 'session', 'node2', task);
+    await until('the member has reported', { timeoutMs: WAIT_MS, explain: member.output }, () =>
+      member.output().includes('reported'),
+    );
+    t.match(member.output(), /SWARM_NOT_ATTACHABLE/);
+    t.equal(await taskOf('ledger'), task);
+    t.same(await readPins(), pins);
+    await untilRejected('task_status');
+    t.match(await problems('claim_rejected'), /volumes of other nodes' tasks from node node3/);
+    t.equal(await servers('web'), 'node2');
+  });
 
   await t.test(
     "a member registers with another node's name, a floating address and false routes",

@@ -13,7 +13,6 @@ import { newOverlayCounters } from '../../src/dataplane/overlay/core/counters.ts
 import { DEFAULT_SEGMENT_LIMITS } from '../../src/dataplane/overlay/core/vtep.ts';
 import { ServiceVtep } from '../../src/dataplane/services/vtep/index.ts';
 import { parseAddress } from '../../src/dataplane/wire/address.ts';
-import { GOSSIP_KEYS_MAX } from '../../src/gossip/io/packet-cipher.ts';
 import type { EncryptionFields } from '../../src/model/encryption.ts';
 import type { NodeId } from '../../src/model/swarm-model.ts';
 import { clusterCreate, networkId, networkSpec, node, nodeId } from '../control/support.ts';
@@ -154,7 +153,7 @@ class World {
     const { ring, phases } = this.view();
     const { pending, rotatingKeys } = describeEncryption(this.state);
     const isSafe = (keys: typeof ring) => !keys.some(({ secret }) => this.leaked.has(secret));
-    ok(ring.length <= GOSSIP_KEYS_MAX && new Set(ring.map(({ id }) => id)).size === ring.length);
+    ok(ring.length <= 3 && new Set(ring.map(({ id }) => id)).size === ring.length);
     ok(rotatingKeys || isSafe(ring), 'the ring has a key of a removed node');
     const current = [...this.nodes.values()].filter(({ isCurrent }) => isCurrent);
     for (const from of current) {

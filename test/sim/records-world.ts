@@ -24,7 +24,7 @@ export interface WorldConfig {
   readonly latencyMsMax: number;
   /** Time until all members detect that another one is unreachable or back. */
   readonly detectMs: number;
-  readonly proofsOf?: (id: string) => AnswerProofs | undefined;
+  readonly proofsOf?: (id: string) => AnswerProofs;
   readonly idOf?: (index: number) => string;
 }
 

@@ -54,17 +54,13 @@ const LIES: Record<string, (w: World) => Endpoint> = {
   "another node's grant": (w) => w.endpoint('db'),
 };
 
-for (const isLegacy of [false, true])
-  t.test(`a worker${isLegacy ? ' that says it is old' : ''} cannot claim`, async (t) => {
-    for (const [title, lie] of Object.entries(LIES)) {
-      const w = new World();
-      if (isLegacy) w.observe('shop', 'ready', 10);
-      w.dispatch();
-      t.same([claim(w, lie(w)), w.client.takeReports()], [[], ['endpoint_grant shop']], title);
-      const honest = isLegacy ? withoutGrant(w.endpoint('till')) : w.endpoint('till');
-      t.same(claim(w, honest), [honest.record]);
-    }
-  });
+t.test('a worker cannot claim', async (t) => {
+  for (const [title, lie] of Object.entries(LIES)) {
+    const w = new World();
+    t.same([claim(w, lie(w)), w.client.takeReports()], [[], ['endpoint_grant shop']], title);
+    t.same(claim(w, w.endpoint('till')), [w.endpoint('till').record]);
+  }
+});
 
 t.test('a grant cannot be omitted or edited', async (t) => {
   const w = new World();
@@ -112,10 +108,8 @@ t.test("a relay cannot write, delete or revive another node's records", async (t
   w.client.table.subscribe('front', 0);
   const forgeries: Record<string, Delta> = {
     'its own signature': stolen,
-    'no seal': { ...stolen, events: stolen.events.slice(0, -1) },
     'a changed value': { ...second, events: edit(0, { value: stolen.events[0]?.value }) },
     'a seal with a new digest': { ...stolen, epoch: second.epoch, to: second.to, events: resealed },
-    'a renumbered seal': { ...second, events: edit(1, { seq: second.to - 1 }) },
     'a changed key': { ...second, events: edit(0, { key: 'other' }) },
     'a renumbered write': { ...second, events: edit(0, { seq: 1 }) },
     'a deletion': { ...second, events: second.events.slice(1) },
@@ -123,6 +117,10 @@ t.test("a relay cannot write, delete or revive another node's records", async (t
     'an old state in a new epoch': { ...first, epoch: 1000 },
     'a version that blocks later ones': { ...second, to: 999, events: edit(1, { seq: 999 }) },
     'another topic': { ...second, topic: 'front' },
+  };
+  const unsealed: Record<string, Delta> = {
+    'no seal': { ...stolen, events: stolen.events.slice(0, -1) },
+    'a renumbered seal': { ...second, events: edit(1, { seq: second.to - 1 }) },
     'no subscriptions': { ...stolen, topic: '', events: [] },
   };
   t.equal(w.client.receive(first), 'merged');
@@ -132,6 +130,8 @@ t.test("a relay cannot write, delete or revive another node's records", async (t
       ['forged', ['record_signature office']],
       title,
     );
+  for (const [title, delta] of Object.entries(unsealed))
+    t.same([w.client.receive(delta), w.client.takeReports()], ['unsealed', []], title);
   t.equal(w.office.receive(stolen), 'forged', 'the owner does not chase a forged epoch');
   const earlierRun = new Member('office', w.facts, 1000).publish(db);
   t.equal(w.office.receive(earlierRun), 'own_ahead', 'but it does after its clock went back');
@@ -141,40 +141,6 @@ t.test("a relay cannot write, delete or revive another node's records", async (t
   w.office.publish({ key: db.key, record: undefined });
   w.client.receive(w.office.table.deltaFor(NET, 'office', { ...second, seq: second.to }) as Delta);
   t.same([w.client.accepted('office'), w.client.takeReports()], [[], []], 'a real deletion');
-});
-
-t.test(
-  "a legacy node's traffic cannot be diverted, and its upgrade interrupts nothing",
-  async (t) => {
-    const w = new World();
-    w.observe('shop', 'ready', 10);
-    w.dispatch();
-    w.shop.table.setAuthenticator(undefined);
-    w.addTask('later', 'db', 'shop');
-    w.dispatch();
-    const diverted = withoutGrant(w.endpoint('later', { vtepAddress: '192.0.2.99' }));
-    t.match(claim(w, diverted), [{ vtepAddress: '192.0.2.3' }]);
-    w.observe('shop', 'ready');
-    w.dispatch();
-    t.same(states(w), ['ready']);
-    passGrace();
-    t.same(states(w), []);
-  },
-);
-
-t.test('the switch keeps honest records, and removes earlier forgeries', async (t) => {
-  const w = new World(false);
-  claim(w, w.endpoint('till'));
-  w.client.receive(new Member('office', w.facts, 1000).publish(w.endpoint('db')));
-  w.commit({ kind: 'trust_enforce' });
-  w.dispatch();
-  t.same(states(w), ['ready'], 'before its owner has heard of the switch');
-  for (const member of [w.shop, w.office]) member.hear(w.facts);
-  claim(w, w.endpoint('till'));
-  passGrace();
-  t.same(states(w), ['ready']);
-  t.equal(w.client.receive(w.office.publish(w.endpoint('db'))), 'merged');
-  t.same(w.client.takeReports(), []);
 });
 
 t.test('a node that is cut off serves until its replacement runs', async (t) => {

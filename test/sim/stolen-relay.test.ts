@@ -1,7 +1,7 @@
 /** A stolen member relays the rounds of the others. A lab of three nodes has no relays. */
 import t from 'tap';
 import { rawPublicKeyOf } from '../../src/base/io/ed25519.ts';
-import type { RecordInput, RecordReady } from '../../src/gossip/core/record-core.ts';
+import type { RecordInput } from '../../src/gossip/core/record-core.ts';
 import { RoundHop } from '../../src/gossip/core/round-hop.ts';
 import { AnswerTags } from '../../src/gossip/io/answer-tags.ts';
 import { NONCE_BYTES, type RoundRequest } from '../../src/gossip/wire/round.ts';
@@ -14,22 +14,17 @@ const THIEF = 'node-0';
 const seedOf = (id: string) => sha256(Buffer.from(id));
 const KEYS = IDS.map((id) => [id, rawPublicKeyOf(seedOf(id))] as const);
 
-function tagsOf(self: string, older: readonly string[] = []): AnswerTags {
+function tagsOf(self: string): AnswerTags {
   const tags = new AnswerTags(self, seedOf(self));
   const rest = { endpoint: { address: '', port: 0 }, isDown: false, isManager: false };
-  tags.setRoster(
-    new Map(
-      KEYS.map(([id, publicKey]) => [id, { ...rest, publicKey, hasPairKeys: !older.includes(id) }]),
-    ),
-  );
-  tags.isRequired = (id) => !older.includes(id);
+  tags.setRoster(new Map(KEYS.map(([id, publicKey]) => [id, { ...rest, publicKey }])));
   return tags;
 }
 
 type Forgery = (victim: string, request: Required<RoundRequest>) => Uint8Array | undefined;
 
 /** @param forge With this, the thief passes no request on, and confirms it for its whole subtree. */
-function open(forge?: Forgery, older: readonly string[] = []) {
+function open(forge?: Forgery) {
   const reported = new Set<string>();
   class World extends RoundsWorld {
     override input(node: SimNode, input: RecordInput): void {
@@ -50,13 +45,6 @@ function open(forge?: Forgery, older: readonly string[] = []) {
       } as const;
       this.perform(node, { ...node.core.takeReady(), sends: [{ member: input.member, message }] });
     }
-
-    protected override perform(node: SimNode, ready: RecordReady): void {
-      for (const { member, message } of ready.sends)
-        if (older.includes(member) && ('nonce' in message || 'proofs' in message))
-          this.violations.push(`${member} cannot decode a ${message.kind}`);
-      super.perform(node, ready);
-    }
   }
   const world = new World({
     ...{
@@ -68,9 +56,7 @@ function open(forge?: Forgery, older: readonly string[] = []) {
       detectMs: 2500,
     },
     proofsOf: (id) =>
-      older.includes(id)
-        ? undefined
-        : Object.assign(tagsOf(id, older), { onForged: (victim: string) => reported.add(victim) }),
+      Object.assign(tagsOf(id), { onForged: (victim: string) => reported.add(victim) }),
   });
   for (const node of world.up()) world.boot(node);
   world.run(45_000);
@@ -102,11 +88,9 @@ for (const [title, forge] of Object.entries(FORGERIES))
     t.ok(reported.size > 0);
   });
 
-t.test('honest relays are not reported, also among nodes of an older release', async (t) => {
-  for (const older of [[], IDS.slice(3, 8)]) {
-    const { world, reported, confirmAll } = open(undefined, older);
-    t.same([confirmAll(), world.violations, [...reported]], [[], [], []]);
-  }
+t.test('honest relays are not reported', async (t) => {
+  const { world, reported, confirmAll } = open();
+  t.same([confirmAll(), world.violations, [...reported]], [[], [], []]);
 });
 
 t.test("a child cannot replace its sibling's proof", async (t) => {

@@ -2,7 +2,6 @@
 import { createHash } from 'node:crypto';
 import { mock } from 'node:test';
 import { GrantedRecords } from '../../src/agent/trust/granted-records.ts';
-import { PeerTrust } from '../../src/agent/trust/peer-trust.ts';
 import { RejectedClaims } from '../../src/agent/trust/rejected-claims.ts';
 import { Suspicions } from '../../src/agent/trust/suspicions.ts';
 import { projectShared } from '../../src/control/dispatch/core/assignments.ts';
@@ -31,7 +30,6 @@ export const passGrace = () => mock.timers.tick(TRUST_GRACE_MS);
 export class Member {
   readonly table: RecordTable;
   readonly #id: string;
-  readonly #trust: PeerTrust;
   readonly #granted: GrantedRecords;
   readonly #reports: string[] = [];
   readonly claims = new RejectedClaims({
@@ -48,7 +46,6 @@ export class Member {
     };
     this.#id = id;
     this.table = table;
-    this.#trust = new PeerTrust(facts);
     this.#granted = new GrantedRecords({
       self: id,
       seed: sha256(id),
@@ -57,7 +54,6 @@ export class Member {
         members: () => NODES.map((id) => ({ id, state: 'alive' }) as GossipMember),
         setAuthenticator: (keys) => table.setAuthenticator(keys),
       },
-      trust: this.#trust,
       suspicions: new Suspicions((kind, node, ...checks) => {
         this.#reports.push(`${kind} ${node}`);
         this.claims.reject(kind, node, ...checks);
@@ -71,7 +67,6 @@ export class Member {
   }
 
   hear(facts: World['facts']): void {
-    this.#trust.update(facts);
     this.#granted.update(facts);
   }
 
@@ -108,7 +103,7 @@ export class World {
   rootKeys = ['first root'];
   era = 0;
 
-  constructor(isEnforced = true) {
+  constructor() {
     mock.timers.reset();
     mock.timers.enable({ apis: ['setTimeout'] });
     const { store } = this;
@@ -129,7 +124,7 @@ export class World {
       era: () => this.era,
       rootKeyPems: () => this.rootKeys,
     });
-    if (isEnforced) this.commit({ kind: 'trust_enforce' });
+    this.commit({ kind: 'trust_enforce' });
     this.addTask('db', 'db', 'office');
     this.addTask('till', 'till', 'shop');
     this.client = new Member('client', this.facts);
@@ -175,10 +170,8 @@ export class World {
     this.commit({ kind: 'task_status', reports: [{ taskId: id as TaskId, status }] });
   }
 
-  observe(node: string, state: NodeState, featureLevel = TRUST_LEVEL): void {
-    const { id: nodeId, description } = this.store.row('node', node);
-    const observation = { state, description: { ...description, featureLevel } };
-    this.commit({ kind: 'node_observe', nodeId, observation });
+  observe(node: string, state: NodeState): void {
+    this.commit({ kind: 'node_observe', nodeId: node as NodeId, observation: { state } });
   }
 
   /** The record of a task or attachment as its node would publish it, with some fields replaced. */

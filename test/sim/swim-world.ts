@@ -8,7 +8,7 @@ import {
 } from '../../src/gossip/core/membership.ts';
 import type { ConnectResult } from '../../src/gossip/core/probe.ts';
 import { type GossipRoute, streamRoute } from '../../src/gossip/core/reachability.ts';
-import { TAG_MESSAGE_BYTES } from '../../src/gossip/io/packet-tags.ts';
+import { OVERHEAD_BYTES } from '../../src/gossip/io/member-cipher.ts';
 import type { MemberEndpoint } from '../../src/gossip/wire/endpoint.ts';
 import {
   decodePacket,
@@ -79,7 +79,6 @@ interface Event {
   readonly act: () => void;
 }
 
-const ENCRYPTION_BYTES = 30 + TAG_MESSAGE_BYTES;
 const MAPPING_MS = 30_000;
 
 /** Membership cores on a virtual network and clock. All randomness comes from one seed. */
@@ -148,7 +147,6 @@ export class SwimWorld {
     this.roster.getOrInsertComputed(id, () => ({
       endpoint,
       publicKey: new Uint8Array(),
-      hasPairKeys: true,
       isDown: false,
       isManager: index === 1,
     }));
@@ -263,7 +261,7 @@ export class SwimWorld {
     const { swim } = this.#config;
     const prng = new Prng(this.prng.nextUint32());
     const identity = { id: id as MemberId, endpoint };
-    return new SwimMembership(swim, identity, swim.packetBytesMax - ENCRYPTION_BYTES, prng);
+    return new SwimMembership(swim, identity, swim.packetBytesMax - OVERHEAD_BYTES, prng);
   }
 
   #step(node: Node, input: SwimInput): void {
@@ -322,7 +320,7 @@ export class SwimWorld {
     if (to.stream !== undefined && this.nodes.get(this.hub ?? '')?.state !== 'up') return;
     const recipient = to.stream ?? to.member;
     if (recipient === undefined) throw new Error(`${from.id} sent a packet that it cannot tag`);
-    const bytes = swimPacketBytes(packet) + ENCRYPTION_BYTES;
+    const bytes = swimPacketBytes(packet) + OVERHEAD_BYTES;
     this.packets += 1;
     this.bytes += bytes;
     if (bytes > this.#config.swim.packetBytesMax) {

@@ -47,7 +47,7 @@ export interface AcknowledgedFact {
   readonly free?: string | undefined;
 }
 
-/** Format: `has TOPIC EPOCH SEQ`, `free TASK`, or both. Releases before 0.5 never confirm the last form. */
+/** Format: `has TOPIC EPOCH SEQ`, `free TASK`, or both. */
 export function encodeFact({ has, free }: AcknowledgedFact): string {
   const parts = [has && `has ${has.topic} ${has.epoch} ${has.seq}`, free && `free ${free}`];
   return parts.filter(Boolean).join(' ');
@@ -87,7 +87,7 @@ export interface AcknowledgementDependencies {
   tablesApplied(): Promise<void>;
   /** Returns the number of open connections from this node to each task. */
   flowsTo(taskIds: readonly string[]): Promise<readonly number[]>;
-  /** Resolves to those of the facts that hold on a node that takes no rounds. */
+  /** Resolves to those of the facts that hold on a node that rounds cannot reach yet. */
   readonly request: PeerClient['confirm'];
   readonly log: Log;
 }
@@ -310,7 +310,7 @@ export class NodeAcknowledgements {
   /** Performs the effects in the order that `AcknowledgementReady` requires. */
   #perform({ requests, settled }: AcknowledgementReady): void {
     const { rounds } = this.#deps;
-    const byRound = groupBy(requests, ({ member }) => rounds.takesRounds(member));
+    const byRound = groupBy(requests, ({ member }) => rounds.knowsSubscriptions(member));
     if (byRound.has(true)) rounds.ask(byRound.get(true) ?? []);
     for (const { request, member, facts } of byRound.get(false) ?? [])
       void this.#request(request, member, facts);

@@ -11,7 +11,7 @@ import type { LogBlock, NodeLogItem } from './log-merge.ts';
  *
  * Big-endian. `length` excludes itself; `task` is an index into the requested list. Heartbeats keep the
  * stream alive while no task writes. A frame of the kind `attributes` belongs to the next record. It is sent only for a
- * request with `details`, because managers before 0.8 reject it.
+ * request with `details`.
  */
 /** The offsets below count from the end of `length`. */
 const HEAD_BYTES = 11;

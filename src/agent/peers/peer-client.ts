@@ -92,7 +92,7 @@ export class PeerClient {
     return (await this.#post(nodeId, FACTS_PATH, { facts }, factsMessage, signal)).facts;
   }
 
-  /** Resolves to the managers that another node knows. Rejects if that has release 0.2 or earlier. */
+  /** Resolves to the managers that another node knows. */
   async managers(nodeId: string, signal: AbortSignal): Promise<readonly HostPort[]> {
     return (await this.#post(nodeId, MANAGERS_PATH, {}, managersResponse, signal)).managers;
   }

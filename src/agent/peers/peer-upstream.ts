@@ -10,7 +10,7 @@ export function peerUpstream(
     name: `node ${nodeId}`,
     nodeId,
     prefix,
-    // An older agent refuses newer versions. The node lowers the version further if its engine is older.
+    // The node lowers the version further if its engine requires that.
     apiVersion: API_VERSION_COMMON,
     headers: { [HOP_HEADER]: '1' },
     connect,

@@ -43,7 +43,6 @@ import { RECORD_HEAD_START_MS } from '../tasks/task-interfaces.ts';
 import { UdpServers } from '../tasks/udp-servers.ts';
 import { GrantedRecords } from '../trust/granted-records.ts';
 import { LostAttachments } from '../trust/lost-attachments.ts';
-import { PeerTrust } from '../trust/peer-trust.ts';
 import { RejectedClaims } from '../trust/rejected-claims.ts';
 import { Suspicions } from '../trust/suspicions.ts';
 import { connectUplinks } from '../uplinks/connect-uplinks.ts';
@@ -133,7 +132,6 @@ export class ActiveSwarm implements SwarmParts {
   readonly egressTasks: EgressTasks;
   readonly #failoverTasks: FailoverTasks | undefined;
   readonly floods: FloodWarnings;
-  readonly trust: PeerTrust;
   readonly claims: RejectedClaims;
   readonly granted: GrantedRecords;
   readonly encryption: EncryptionReport;
@@ -178,7 +176,6 @@ export class ActiveSwarm implements SwarmParts {
     this.assignments = options.assignments;
     this.siteTopics.update(options.assignments);
     this.dataplane.move(address);
-    this.trust = new PeerTrust(options.assignments);
     this.claims = new RejectedClaims({
       log,
       hostnameOf: (id) => this.assignments.nodes.find((node) => node.id === id)?.hostname,
@@ -252,7 +249,6 @@ export class ActiveSwarm implements SwarmParts {
         members: () => gossip.members(),
         setAuthenticator: (authenticator) => gossip.setAuthenticator(authenticator),
       },
-      trust: this.trust,
       suspicions: new Suspicions((...claim) => this.claims.reject(...claim)),
       onChange: (...change) => this.#tables.recordsChanged(...change),
       save: () => void session.saved(),
@@ -504,7 +500,6 @@ export class ActiveSwarm implements SwarmParts {
   async #stop(forget: boolean): Promise<void> {
     if (this.#isClosed) return;
     this.encryption.close();
-    this.trust.close();
     this.granted.close();
     this.#lostAttachments.close();
     for (const unsubscribe of this.#unsubscribe) unsubscribe();
@@ -567,14 +562,12 @@ export class ActiveSwarm implements SwarmParts {
   }
 
   #onAssignments(assignments: Assignments): void {
-    const { networks, nodes, cluster } = this.assignments;
+    const { networks, nodes } = this.assignments;
     this.timeline.onServices(this.assignments.services, assignments.services);
     this.assignments = assignments;
-    this.trust.update(assignments);
     this.granted.update(assignments);
     this.#gossipSync.update(assignments);
-    if (nodes !== assignments.nodes || cluster.enforcesTrust !== assignments.cluster.enforcesTrust)
-      this.paths.schedule();
+    if (nodes !== assignments.nodes) this.paths.schedule();
     this.siteTopics.update(assignments);
     this.#ownRecords.updateTopics();
     this.#subscriptions.update();

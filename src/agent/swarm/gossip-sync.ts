@@ -25,7 +25,7 @@ function expectMember(node: Assignments['nodes'][number], isMonitored: boolean) 
   return [[id, member] as const];
 }
 
-/** Configures gossip from the managers' assignments: keys, admitted members, addresses, hubs, metered links. */
+/** Configures gossip from the managers' assignments: public keys, admitted members, addresses, hubs, metered links. */
 export class GossipSync {
   readonly #gossip: Gossip;
   readonly #self: string;
@@ -33,7 +33,6 @@ export class GossipSync {
   readonly #uplinks: ListedUplinks;
   #alternateAddress: string | undefined;
   #isMetered = false;
-  #enforcesTrust = false;
   #nodes: Assignments['nodes'] | undefined;
 
   constructor(gossip: Gossip, self: string, session: Session, uplinks: ListedUplinks = {}) {
@@ -44,11 +43,8 @@ export class GossipSync {
   }
 
   update(assignments: Assignments): void {
-    this.#gossip.setKeys(assignments.gossipKeys);
-    const { enforcesTrust = false } = assignments.cluster;
-    if (assignments.nodes !== this.#nodes || enforcesTrust !== this.#enforcesTrust)
+    if (assignments.nodes !== this.#nodes)
       this.#gossip.setRoster(rosterOf(assignments, this.#self));
-    this.#enforcesTrust = enforcesTrust;
     const alternateAddress = this.#alternateAddressIn(assignments);
     if (assignments.nodes === this.#nodes && alternateAddress === this.#alternateAddress) return;
     this.#alternateAddress = alternateAddress;

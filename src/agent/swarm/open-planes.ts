@@ -42,7 +42,6 @@ export async function openPlanes(
     advertiseAddress: saved.advertise.address,
     advertisePort: config.gossipPort,
     profile: config.gossipProfile,
-    keys: assignments.gossipKeys,
     roster: rosterOf(assignments, identity.nodeId),
     seed: identity.seed,
     log: log.child({ part: 'gossip' }),

@@ -7,12 +7,12 @@ import { createHash } from 'node:crypto';
 import type { Assignments } from '../../control/index.ts';
 import type { Records } from '../../gossip/index.ts';
 import { readLabel } from '../../model/labels.ts';
-import { foldSite, SITES_LEVEL } from '../../model/sites.ts';
+import { foldSite } from '../../model/sites.ts';
 
 /** A site's name may not fit into a topic's, so it is hashed. */
 const SITE_HASH_CHARS = 16;
 
-type Facts = Pick<Assignments, 'cluster' | 'networks' | 'services' | 'tasks'>;
+type Facts = Pick<Assignments, 'networks' | 'services' | 'tasks'>;
 
 export const networkOfTopic = (topic: string): string => topic.split('/', 1)[0] ?? topic;
 
@@ -22,9 +22,8 @@ export class SiteTopics {
   #ingressId: string | undefined;
   #topicsByService: ReadonlyMap<string, string> = new Map();
 
-  update({ cluster, networks, services, tasks }: Facts): void {
+  update({ networks, services, tasks }: Facts): void {
     const ingressId = networks.find(({ spec }) => spec.ingress)?.id;
-    const hasSites = ingressId !== undefined && (cluster.featureLevel ?? 0) >= SITES_LEVEL;
     const owned = new Set<string>(tasks.map(({ serviceId }) => serviceId));
     // The tasks of a removed service are drained on the topic that they have used.
     const topics = new Map(
@@ -34,7 +33,7 @@ export class SiteTopics {
         .toArray(),
     );
     const needed = new Set<string>();
-    for (const { id, labels, ports } of hasSites ? services : []) {
+    for (const { id, labels, ports } of ingressId === undefined ? [] : services) {
       const site = (ports.length > 0 || owned.has(id)) && readLabel('shoal.site', labels);
       topics.delete(id);
       if (!site) continue;

@@ -11,7 +11,6 @@ import { egressConflict } from './egress.ts';
 import { obstacleWarnings, plainPathWarnings } from './encryption-warnings.ts';
 import { describeFirewallGap, readSurroundings } from './firewall-gap.ts';
 import type { SwarmParts, SwarmView } from './swarm-view.ts';
-import { describeTrust } from './trust-status.ts';
 
 /** The part of `docker info` about the swarm, on a node that is in none. */
 export const NO_SWARM = {
@@ -123,7 +122,7 @@ export function describeDataPath(
     encryption: manager?.encryption() ?? {
       required: assignments.cluster.requiresEncryption === true,
     },
-    trust: { ...describeTrust(swarm), rejected: swarm.claims.counts },
+    trust: { enforced: swarm.granted.isEnforced, rejected: swarm.claims.counts },
     members: gossip.members(),
     paths: swarm.paths.list(),
     ...(swarm.uplinks && { uplinks: swarm.uplinks.report.uplinks }),

@@ -20,7 +20,6 @@ import type { EgressTasks } from '../tasks/egress-tasks.ts';
 import type { NodeTasks } from '../tasks/node-tasks.ts';
 import type { NodeChecks } from '../tasks/task-checks.ts';
 import type { GrantedRecords } from '../trust/granted-records.ts';
-import type { PeerTrust } from '../trust/peer-trust.ts';
 import type { RejectedClaims } from '../trust/rejected-claims.ts';
 import type { NodeUplinks } from '../uplinks/node-uplinks.ts';
 import type { EncryptionReport } from './encryption-report.ts';
@@ -57,10 +56,9 @@ export interface SwarmParts {
   readonly egressTasks: Pick<EgressTasks, 'namespaces'>;
   readonly floods: Pick<FloodWarnings, 'problems'>;
   readonly encryption: Pick<EncryptionReport, 'obstacles'>;
-  readonly trust: Pick<PeerTrust, 'isEnforced' | 'isStrict' | 'onChange'>;
   readonly claims: RejectedClaims;
   /** Read endpoint records here: those in `gossip` include the ones that the managers have not granted. */
-  readonly granted: Pick<GrantedRecords, 'records'>;
+  readonly granted: Pick<GrantedRecords, 'records' | 'isEnforced'>;
   readonly routes: LocalRoutes;
   /** Absent unless the agent option `uplinks` is set. */
   readonly uplinks?: Pick<NodeUplinks, 'report' | 'isRemote' | 'checkTcp'> | undefined;

@@ -10,7 +10,6 @@ import {
 import {
   type Grant,
   type GrantList,
-  type GrantTerms,
   grantStatement,
   standingIn,
 } from '../../model/endpoint-grants.ts';
@@ -26,8 +25,6 @@ export interface OwnerFacts {
   readonly id: string;
   readonly era: number;
   readonly list: GrantList | undefined;
-  /** Present if the owner's records need no seal, so that any member may have written them. */
-  readonly legacy?: { readonly address: string; readonly vouched: readonly GrantTerms[] };
 }
 
 /** The record to use, or why there is none. */
@@ -61,21 +58,19 @@ export class GrantVerifier {
     const examined = this.#examined.getOrInsertComputed(value, () => examine(owner.id, key, value));
     if (examined === undefined) return value;
     const { record, digest } = examined;
-    const { list, legacy, era } = owner;
+    const { list, era } = owner;
     const grant = this.#isSigned(examined) ? record.grant : undefined;
-    const terms = grant ?? legacy?.vouched.find((one) => one.digest === digest);
-    if (terms === undefined) return 'endpoint_grant';
+    if (grant === undefined) return 'endpoint_grant';
     if (!examined.hasOwnIdentity) return 'endpoint_grant';
-    const { version = terms.specVersion } = record.service ?? {};
-    if (version !== terms.specVersion) return 'endpoint_grant';
-    const isNewer = list && grant && (grant.era - era || grant.serial - list.version) > 0;
+    const { version = grant.specVersion } = record.service ?? {};
+    if (version !== grant.specVersion) return 'endpoint_grant';
+    const isNewer = list && (grant.era - era || grant.serial - list.version) > 0;
     const standing = list === undefined || isNewer ? 'active' : standingIn(list, digest);
     if (standing === 'withdrawn') return 'endpoint_withdrawn';
-    // An honest node can differ in these fields: it may have been renamed or moved, or be about to stop the task.
+    // An honest node can differ in these fields: it may have been renamed, or be about to stop the task.
     const corrections = {
       ...(standing === 'stopping' && record.state !== 'draining' && { state: 'draining' }),
-      ...(!isHostnameAllowed(record, terms.hostname) && { hostname: undefined }),
-      ...(legacy && legacy.address !== record.vtepAddress && { vtepAddress: legacy.address }),
+      ...(!isHostnameAllowed(record, grant.hostname) && { hostname: undefined }),
     };
     if (Object.keys(corrections).length === 0) return value;
     const reduced = Buffer.from(JSON.stringify({ ...record, ...corrections }));

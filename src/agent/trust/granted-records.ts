@@ -1,11 +1,10 @@
 import { syncRows } from '../../base/collections.ts';
-import { canonicalAddress } from '../../base/ip-address.ts';
 import type { Assignments } from '../../control/index.ts';
 import type { Gossip, Records } from '../../gossip/index.ts';
-import type { GrantList, GrantTerms } from '../../model/endpoint-grants.ts';
+import type { GrantList } from '../../model/endpoint-grants.ts';
 import { TRUST_GRACE_MS } from '../../model/trust.ts';
-import { type GrantVerdict, GrantVerifier, type OwnerFacts } from './grant-verifier.ts';
-import type { PeerTrust } from './peer-trust.ts';
+import { UnverifiedSwarm } from '../../previous/unverified-swarm.ts';
+import { type GrantVerdict, GrantVerifier } from './grant-verifier.ts';
 import { RecordKeys } from './record-keys.ts';
 import type { Suspicions } from './suspicions.ts';
 
@@ -15,7 +14,6 @@ export interface GrantedRecordsOptions {
   readonly self: string;
   readonly seed: Uint8Array;
   readonly gossip: Pick<Gossip, 'records' | 'members' | 'setAuthenticator'>;
-  readonly trust: Pick<PeerTrust, 'isEnforced' | 'isStrict' | 'onChange'>;
   readonly suspicions: Suspicions;
   /** The verdicts on the records of these owners may have changed. */
   onChange(topic: string, owners: readonly string[]): void;
@@ -31,19 +29,20 @@ export class GrantedRecords {
   readonly #keys: RecordKeys;
   readonly #verifier = new GrantVerifier();
   readonly #lists = new Map<string, GrantList>();
-  /** An upgraded node's entry stays during its grace period, although its list no longer has one. */
-  readonly #vouched = new Map<string, readonly GrantTerms[]>();
+  readonly #unverified = new UnverifiedSwarm(() => {
+    this.#options.gossip.setAuthenticator(this.#keys);
+    this.#recheck();
+  });
   readonly #suspected = new WeakSet<Uint8Array>();
   #facts: Facts | undefined;
   #keyTimer: NodeJS.Timeout | undefined;
 
   constructor(options: GrantedRecordsOptions) {
-    const { gossip, trust, seed, suspicions } = options;
+    const { gossip, seed, suspicions } = options;
     this.#options = options;
     this.#keys = new RecordKeys(seed, {
-      isRequired: (owner) => trust.isStrict(owner),
-      // The records of a downgraded node can arrive before the managers announce the downgrade.
-      onForged: (owner) => suspicions.raise('record_signature', owner, () => trust.isStrict(owner)),
+      isRequired: () => this.isEnforced,
+      onForged: (owner) => suspicions.raise('record_signature', owner, () => true),
     });
     this.records = {
       ...gossip.records,
@@ -58,10 +57,11 @@ export class GrantedRecords {
           return value ? [[key, value] as const] : [];
         }),
     };
-    trust.onChange(() => {
-      this.#authenticate();
-      this.#recheck();
-    });
+    gossip.setAuthenticator(this.#keys);
+  }
+
+  get isEnforced(): boolean {
+    return !this.#unverified.isExempt;
   }
 
   /** Call it with the first assignments before gossip admits any peer, and then with each change. */
@@ -69,30 +69,19 @@ export class GrantedRecords {
     const before = this.#facts;
     const { cluster, nodes, grantLists } = facts;
     this.#facts = facts;
-    if (nodes !== before?.nodes) {
-      this.#keys.setNodes(nodes);
-      this.#recheck(nodes.flatMap(({ id, isLegacy }) => (isLegacy ? id : [])));
-    }
-    if (cluster.enforcesTrust !== before?.cluster.enforcesTrust) this.#authenticate();
+    if (nodes !== before?.nodes) this.#keys.setNodes(nodes);
+    this.#unverified.update(cluster.grantKeys);
     if (cluster.grantKeys?.join() !== before?.cluster.grantKeys?.join())
       this.#replaceKeys(before?.cluster.grantKeys ?? [], cluster.grantKeys ?? []);
     if (grantLists === before?.grantLists) return;
     const changes = syncRows(this.#lists, [...(grantLists ?? [])]);
-    for (const { id, after } of changes) {
-      if (after?.vouched) this.#vouched.set(id, after.vouched);
-      else if (!after || this.#options.trust.isStrict(id)) this.#vouched.delete(id);
-    }
     this.#recheck(changes.map(({ id }) => id));
   }
 
   close(): void {
     clearTimeout(this.#keyTimer);
+    this.#unverified.close();
     this.#options.suspicions.close();
-  }
-
-  #authenticate(): void {
-    const keys = this.#facts?.cluster.enforcesTrust ? this.#keys : undefined;
-    this.#options.gossip.setAuthenticator(keys);
   }
 
   /** A CA rotation can end before the last node's new grants have spread, so a retired key has a grace period. */
@@ -133,16 +122,8 @@ export class GrantedRecords {
   }
 
   #check(owner: string, key: string, value: Uint8Array): GrantVerdict {
-    const { self, trust } = this.#options;
-    if (owner === self || !trust.isEnforced) return value;
-    return this.#verifier.check(this.#describe(owner), key, value);
-  }
-
-  #describe(id: string): OwnerFacts {
-    const { era = 0, nodes = [] } = this.#facts ?? {};
-    const facts = { id, era, list: this.#lists.get(id) };
-    if (this.#options.trust.isStrict(id)) return facts;
-    const address = canonicalAddress(nodes.find((node) => node.id === id)?.dataPathAddress ?? '');
-    return { ...facts, legacy: { address: address ?? '', vouched: this.#vouched.get(id) ?? [] } };
+    if (owner === this.#options.self || !this.isEnforced) return value;
+    const facts = { id: owner, era: this.#facts?.era ?? 0, list: this.#lists.get(owner) };
+    return this.#verifier.check(facts, key, value);
   }
 }

@@ -10,7 +10,7 @@ const RETRY_MS = 30_000;
 export interface LostAttachmentsOptions {
   readonly session: Pick<ManagerSession, 'attach' | 'detach' | 'hasQuorum' | 'isConfirmed'>;
   readonly log: Pick<Logger, 'warn'>;
-  assignments(): Pick<Assignments, 'cluster' | 'attachments'>;
+  assignments(): Pick<Assignments, 'attachments'>;
   /** The attachments that were requested through this node's API. */
   saved(): readonly SavedAttachment[];
 }
@@ -33,8 +33,8 @@ export class LostAttachments {
 
   update(): void {
     const { session, assignments, saved } = this.#options;
-    const { cluster, attachments } = assignments();
-    if (!cluster.enforcesTrust || !session.isConfirmed || !session.hasQuorum) return;
+    const { attachments } = assignments();
+    if (!session.isConfirmed || !session.hasQuorum) return;
     const unmatched = new Map(attachments.map((row) => [localIdOf(row), row]));
     for (const one of saved())
       if (!unmatched.delete(one.id))

@@ -21,7 +21,7 @@ export const floatingOnNode: NodeFeature = {
         setFloatingRow(swarm);
         swarm.data.flushChanges();
       };
-      const stops = [swarm.trust.onChange(update), swarm.session.onQuorum(update)];
+      const close = swarm.session.onQuorum(update);
       return {
         onAssignments: () => setFloatingRow(swarm),
         async beforeTasksStop() {
@@ -29,15 +29,13 @@ export const floatingOnNode: NodeFeature = {
           if (countServices(swarm.assignments).size > 0 || rows.of('gateways').size > 0)
             await swarm.data.call('leaveAddresses').catch(() => {});
         },
-        close() {
-          for (const stop of stops) stop();
-        },
+        close,
       };
     },
   }),
 };
 
-type FloatingSwarm = SwarmView<'data' | 'identity' | 'session' | 'trust'>;
+type FloatingSwarm = SwarmView<'data' | 'identity' | 'session'>;
 
 /** Returns the number of services on each floating address. Those of other sites have no ports. */
 function countServices({ services }: Assignments): Map<string, number> {

@@ -4,8 +4,6 @@
  * Most hearsay is safe to apply: a suspicion ends in a death only after this member's own pings fail. The rest would take
  * effect immediately: an exit, a departure, another address, or a death that no suspicion precedes. Such a claim is held
  * while its subject is queried, and is applied only if the subject does not respond.
- *
- * This protects only members that authenticate their packets. For an older one, anybody could forge the response.
  */
 import { type MemberEndpoint, sameEndpoint } from '../wire/endpoint.ts';
 import type { Incarnation, MemberId, MemberUpdate } from '../wire/update.ts';
@@ -20,10 +18,6 @@ export interface RosterEntry {
   readonly endpoint: MemberEndpoint;
   /** Ed25519. */
   readonly publicKey: Uint8Array;
-  /** It authenticates its packets, and any others in its name are dropped before they reach the core. */
-  readonly hasPairKeys: boolean;
-  /** It reads packets under a key from the pair secret. */
-  readonly needsNoRing?: boolean;
   readonly isDown: boolean;
   readonly isManager: boolean;
 }
@@ -88,8 +82,9 @@ export class Hearsay {
     this.#roster = roster;
   }
 
+  /** Packets in the name of a listed member reach the core only if its key has decrypted them. */
   isAuthenticated(member: string): boolean {
-    return this.#roster.get(member)?.hasPairKeys === true;
+    return this.#roster.has(member);
   }
 
   /** Whether the managers have listed any other member. Without that, nothing is screened. */
@@ -103,7 +98,6 @@ export class Hearsay {
     const [listed, known] = [this.#roster.get(member), this.#table.get(member)];
     if (listed === undefined)
       return this.#hasRoomFor(claim.update, known) ? claim.update : undefined;
-    if (!listed.hasPairKeys) return claim.update;
     if (claim.from === member) {
       this.#onOwnWord(claim.update, known, nowMs);
       return claim.update;
@@ -113,10 +107,7 @@ export class Hearsay {
     // Right after the subject's own word, the manager is more likely to be behind.
     const sender = this.#roster.get(claim.from);
     const isVouched =
-      update.state === 'alive' &&
-      sender?.isManager &&
-      sender.hasPairKeys &&
-      !this.#hasJustMoved(known, nowMs);
+      update.state === 'alive' && sender?.isManager && !this.#hasJustMoved(known, nowMs);
     if (isVouched || this.#isSafe(update, known, listed, nowMs)) return update;
     this.#hold({ ...claim, update }, nowMs);
     return undefined;

@@ -115,7 +115,7 @@ export type RecordInput =
   | { readonly kind: 'expedite'; readonly topic: string }
   /**
    * Asks other members to confirm conditions, such as having applied our writes. The requests share a spanning-tree
-   * broadcast with any writes that are due, so every addressee must run a release that supports such broadcasts.
+   * broadcast with any writes that are due, so the subscriptions of every addressee must be known.
    */
   | { readonly kind: 'ask'; readonly requests: readonly AcknowledgementRequest[] }
   /** This node's response to a peer's acknowledgement request: which of the requested conditions are true here. */
@@ -130,7 +130,7 @@ export type RecordInput =
    */
   | { readonly kind: 'hubs'; readonly hubs: readonly DialTarget[] }
   | { readonly kind: 'admitted'; readonly ids: ReadonlySet<string> }
-  | { readonly kind: 'authenticator'; readonly authenticator: RecordAuthenticator | undefined }
+  | { readonly kind: 'authenticator'; readonly authenticator: RecordAuthenticator }
   /**
    * A connection to a member has opened. Reported for the first connection, and for an additional one only if we dialed
    * it.
@@ -268,7 +268,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
       self,
       epoch % 2 ** 20,
       {
-        takesRounds: (member) => this.table.takesRounds(member),
+        knowsSubscriptions: (member) => this.table.knowsSubscriptions(member),
         isConnected: (member) => this.#dialer.isConnected(member),
       },
       proofs,
@@ -585,7 +585,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
         this.#admitted.has(member) &&
         this.table.has(topic) &&
         this.table.mayReceive(topic, member) &&
-        this.table.takesRounds(member)
+        this.table.knowsSubscriptions(member)
       );
     };
     for (const write of this.#redelivery.takeDue(nowMs, mayReceive))
@@ -615,11 +615,11 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
 
   /**
    * Sends hashes of our records to a member, which starts a full sync (anti-entropy) if its own differ. We start the
-   * full sync ourselves if the member's release lacks this message, or if its link is metered: such links are not
-   * probed regularly, so only a sync's timeout reveals a broken connection.
+   * full sync ourselves if we lack the member's subscriptions, or if its link is metered: such links are not probed
+   * regularly, so only a sync's timeout reveals a broken connection.
    */
   #compareWith(member: string, nowMs: number): void {
-    if (!this.table.takesRounds(member) || this.#members.get(member)?.isMetered) {
+    if (!this.table.knowsSubscriptions(member) || this.#members.get(member)?.isMetered) {
       this.#scheduleExchange(member, nowMs);
       return;
     }
@@ -763,7 +763,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
 
   /**
    * Takes a topic's unsent writes and pairs them with their receivers, for a broadcast along a spanning tree. If the
-   * receivers are not all known or do not all support that, sends the writes through gossipsub instead.
+   * receivers are not all known, sends the writes through gossipsub instead.
    */
   #announce(topic: string): RoundPayload[] {
     this.#pendingBytes.delete(topic);
@@ -782,8 +782,7 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
 
   /**
    * Lists the members that should get a topic's writes in a "round", which is a broadcast along a spanning tree.
-   * Returns `undefined` if gossipsub must be used instead, for example because some subscribers may still be unknown or
-   * run a release without rounds.
+   * Returns `undefined` if gossipsub must be used instead, for example because some subscribers may still be unknown.
    */
   #receiversByRound(topic: string): readonly string[] | undefined {
     if (topic === DIRECTORY || this.#nowMs < this.#compareOftenUntilMs) return undefined;
@@ -791,7 +790,8 @@ export class RecordCore implements Core<RecordInput, RecordReady> {
       .keys()
       .filter((id) => this.table.mayReceive(topic, id))
       .toArray();
-    const isPlannable = receivers.length > 0 && receivers.every((id) => this.table.takesRounds(id));
+    const isPlannable =
+      receivers.length > 0 && receivers.every((id) => this.table.knowsSubscriptions(id));
     return isPlannable ? receivers : undefined;
   }
 

@@ -53,9 +53,9 @@ export interface TopicChange {
 export interface RecordAuthenticator {
   sign(statement: Uint8Array): Uint8Array;
   verify(owner: string, statement: Uint8Array, signature: Uint8Array): boolean;
-  /** Whether this owner's records are accepted only with its seal. */
-  isRequired(owner: string): boolean;
-  /** A delta in this owner's name was rejected. Honest members relay deltas, so the forger is unknown. */
+  /** Whether records are accepted only with their owner's seal. */
+  isRequired(): boolean;
+  /** A delta in this owner's name had a false seal. Honest members relay deltas, so the forger is unknown. */
   onForged(owner: string): void;
 }
 
@@ -91,6 +91,8 @@ export type Merged =
   | 'stale'
   | 'gap'
   | 'forged'
+  /** The delta has no seal at all. It poses as nobody's signature, so it is counted and not reported. */
+  | 'unsealed'
   | 'own_echo'
   | 'own_ahead'
   | 'topic_unknown'
@@ -220,11 +222,11 @@ export class RecordTable {
   /** Merges a received delta, or buffers it if earlier writes are missing. Returns a reason instead of throwing. */
   merge(delta: Delta, nowMs: number): Merged {
     const { topic, owner } = delta;
-    const needsSeal = this.#authenticator?.isRequired(owner) === true;
+    const needsSeal = this.#authenticator?.isRequired() === true;
     if (owner === this.#self) {
       const verdict = this.isAhead(topic, delta.epoch, delta.to);
       const isForged = verdict === 'own_ahead' && needsSeal && !this.#isSigned(delta);
-      return isForged ? this.#reject(owner) : verdict;
+      return isForged ? this.#reject(delta) : verdict;
     }
     const state = this.#topics.get(topic);
     if (state === undefined) return 'topic_unknown';
@@ -233,7 +235,7 @@ export class RecordTable {
     const log = state.logs.get(owner);
     const fit = RecordLog.fit(log, delta);
     if (fit === 'stale') return fit;
-    if (needsSeal && !this.#isSigned(delta)) return this.#reject(owner);
+    if (needsSeal && !this.#isSigned(delta)) return this.#reject(delta);
     if (fit === 'gap') return this.#defer(state, { delta, receivedMs: nowMs });
     if (log === undefined && state.logs.size >= this.#limits.ownersMax) return 'owners_over_limit';
 
@@ -241,7 +243,7 @@ export class RecordTable {
     // its first batch of writes counts as newer even if it is empty.
     const grown = log ?? new RecordLog(0);
     if (grown.liveCountAfter(delta) > this.#limits.keysPerOwnerMax) return 'keys_over_limit';
-    if (needsSeal && !this.#matchesSeal(grown, delta)) return this.#reject(owner);
+    if (needsSeal && !this.#matchesSeal(grown, delta)) return this.#reject(delta);
     grown.merge(delta, nowMs);
     grown.isSealed = needsSeal;
     grown.forget(Number.NEGATIVE_INFINITY, this.#limits.tombstonesPerOwnerMax);
@@ -253,14 +255,15 @@ export class RecordTable {
   }
 
   /**
-   * Call it again whenever a result of `isRequired` changes. Records that now need a seal and lack a valid one are
+   * Call it again when `isRequired` has changed. Records that now need a seal and lack a valid one are
    * deleted, so that a forged version from earlier cannot keep out the owner's real ones.
    */
-  setAuthenticator(authenticator: RecordAuthenticator | undefined): void {
+  setAuthenticator(authenticator: RecordAuthenticator): void {
     this.#authenticator = authenticator;
+    if (!authenticator.isRequired()) return;
     for (const [topic, state] of this.#topics) {
       for (const [owner, log] of state.logs) {
-        if (owner === this.#self || log.isSealed || !authenticator?.isRequired(owner)) continue;
+        if (owner === this.#self || log.isSealed) continue;
         const whole = this.deltaFor(topic, owner, undefined);
         log.isSealed =
           whole !== undefined && this.#isSigned(whole) && this.#matchesSeal(log, whole);
@@ -368,7 +371,7 @@ export class RecordTable {
     const state = this.#topics.get(topic);
     if (state?.recordsDigest !== undefined) return state.recordsDigest;
     const writer = new ByteWriter(4096);
-    // Older releases take seals for records, and their digests must be comparable.
+    // Seals are included, as on every other node: digests must be comparable.
     const seals = [...(state?.logs ?? [])].flatMap(([owner, log]) => {
       const value = log.valueOf(SEAL_KEY);
       return value ? { owner, key: SEAL_KEY, value } : [];
@@ -427,10 +430,9 @@ export class RecordTable {
     return hasNew;
   }
 
-  /** Whether a node supports tree broadcasts (rounds). Nodes advertise this with their subscriptions. */
-  takesRounds(owner: string): boolean {
-    const [subscription] = this.#subscriptions.get(owner)?.values() ?? [];
-    return owner === this.#self || subscription?.takesRounds === true;
+  /** Whether a node's list of subscriptions has arrived. That implies that the node is admitted. */
+  knowsSubscriptions(owner: string): boolean {
+    return owner === this.#self || this.#subscriptions.has(owner);
   }
 
   /** Sets the nodes that belong to the swarm. Deletes the records of all others, and rejects their future deltas. */
@@ -526,8 +528,9 @@ export class RecordTable {
     return seal !== undefined && same(seal.digest, log.digest(this.#hash, delta));
   }
 
-  #reject(owner: string): Merged {
-    this.#authenticator?.onForged(owner);
+  #reject(delta: Delta): Merged {
+    if (readSeal(delta) === undefined) return 'unsealed';
+    this.#authenticator?.onForged(delta.owner);
     return 'forged';
   }
 
@@ -550,8 +553,8 @@ export class RecordTable {
     return this.#epoch;
   }
 
-  #announce(topic: string, subscription: Omit<Subscription, 'takesRounds'>, nowMs: number): void {
-    const value = encodeSubscription({ ...subscription, takesRounds: true });
+  #announce(topic: string, subscription: Subscription, nowMs: number): void {
+    const value = encodeSubscription(subscription);
     if (this.publish(DIRECTORY, topic, value, nowMs)) return;
     // The write failed because our published subscription list has reached its key limit: each unsubscribed topic stays
     // in it as an inactive entry. Start a new generation (epoch), which rebuilds the list from active topics only.

@@ -19,10 +19,7 @@ interface Placed {
 
 const byPosition = (a: Placed, b: Placed) => a.position - b.position || compareText(a.id, b.id);
 
-/**
- * Returns the position on a ring, which is equal on all nodes: a 32-bit FNV-1a hash. Releases before 0.5 have only ring 0,
- * so that ring keeps a swarm of mixed versions connected.
- */
+/** Returns the position on a ring, which is equal on all nodes: a 32-bit FNV-1a hash. */
 function ringPosition(id: string, ring: number): number {
   let hash = 0x811c9dc5 ^ Math.imul(ring, 0x9e3779b9);
   for (let i = 0; i < id.length; i++) hash = Math.imul(hash ^ id.charCodeAt(i), 0x01000193);

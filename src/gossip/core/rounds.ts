@@ -88,7 +88,7 @@ export interface RoundsReady {
 }
 
 export interface RoundPeers {
-  takesRounds(member: string): boolean;
+  knowsSubscriptions(member: string): boolean;
   isConnected(member: string): boolean;
 }
 
@@ -97,10 +97,6 @@ export interface RoundPeers {
  * round's nonce. Without that, a relay could collect "no connection to this task" in advance, and replay it in a drain.
  */
 export interface AnswerProofs {
-  /** Whether the member's release can decode a nonce. */
-  isSupported(member: string): boolean;
-  /** Whether relayed answers in this member's name need one. For this node itself: whether any do. */
-  isRequired(member: string): boolean;
   newNonce(): Uint8Array;
   /** Returns `undefined` if the origin's key is unknown. */
   prove(origin: string, nonce: Uint8Array, facts: readonly string[]): Uint8Array | undefined;
@@ -275,7 +271,7 @@ export class Rounds {
   }
 
   #isReachable(id: string): boolean {
-    return id !== this.#self && this.#isRunning(id) && this.#peers.takesRounds(id);
+    return id !== this.#self && this.#isRunning(id) && this.#peers.knowsSubscriptions(id);
   }
 
   nextDeadlineMs(): number {
@@ -325,7 +321,7 @@ export class Rounds {
       deltas: payloads.map(({ delta }) => delta),
       facts: asks[0]?.facts ?? [],
       tree,
-      ...(isRelayed && this.#proofs?.isRequired(this.#self) && { nonce: this.#proofs.newNonce() }),
+      ...(isRelayed && this.#proofs && { nonce: this.#proofs.newNonce() }),
     };
     const deltas = payloads.flatMap(({ delta, receivers, repeats }) =>
       receivers.length > 0 && !repeats ? delta : [],
@@ -336,9 +332,7 @@ export class Rounds {
   #mayRelay(id: string): boolean {
     const { state, isIndirect } = this.#members.get(id) ?? {};
     if (this.#silent.ids.has(id)) return false;
-    // An older release would drop the proofs of its subtree.
-    if (this.#proofs?.isRequired(this.#self) && !this.#proofs.isRequired(id)) return false;
-    return state === 'alive' && !isIndirect && this.#peers.takesRounds(id);
+    return state === 'alive' && !isIndirect && this.#peers.knowsSubscriptions(id);
   }
 
   #isRunning(id: string): boolean {
@@ -386,11 +380,11 @@ export class Rounds {
       hasReported: false,
     };
     this.#running.set(round, running);
-    const { nonce: _, ...plain } = request;
-    for (const [member, index] of hop.children) {
-      const form = this.#proofs?.isSupported(member) ? request : plain;
-      this.#ready.sends.push({ member, message: { ...form, round, tree: hop.subtreeAt(index) } });
-    }
+    for (const [member, index] of hop.children)
+      this.#ready.sends.push({
+        member,
+        message: { ...request, round, tree: hop.subtreeAt(index) },
+      });
     for (const { id } of silent) hop.giveUp(id, 'unreached');
     if (tree[0]?.isAsked) this.#ready.questions.push({ question: round, origin, facts });
     else hop.setOwn(ANSWERED);
@@ -455,7 +449,7 @@ export class Rounds {
     const { id, isAsked } = hop.request.tree[index] as TreeMember;
     if (!isAsked || facts.length === 0 || index === 0 || hop.children.has(id)) return false;
     const { nonce } = hop.request;
-    if (nonce === undefined || !this.#proofs?.isRequired(id)) return false;
+    if (nonce === undefined || this.#proofs === undefined) return false;
     const tag = hop.proofs.get(index);
     return tag === undefined || !this.#proofs.verify(id, nonce, facts, tag);
   }

@@ -12,7 +12,6 @@ const tagOf = (key: Buffer, nonce: Uint8Array, facts: readonly string[]) =>
 
 /** Proves the answers of rounds with a truncated HMAC-SHA-256, under a key that only the member and the origin have. */
 export class AnswerTags extends PairKeys implements AnswerProofs {
-  isRequired: AnswerProofs['isRequired'] = () => false;
   onForged: AnswerProofs['onForged'] = () => {};
 
   constructor(self: string, seed: Uint8Array) {

@@ -19,8 +19,7 @@ export const IN_PLACE_OF_IDENTIFY = {
  * Makes every connected member a peer of gossipsub.
  *
  * libp2p would first ask each for its protocols, and keep them in the peer store. That doubles the cost of a connection,
- * and one whose answer is late would never carry gossip. A release that still asks gets a refusal, and adds this member
- * when gossipsub's stream arrives.
+ * and one whose answer is late would never carry gossip.
  */
 export function connectGossipsub(node: Libp2p, gossipsub: object): void {
   const gossip = gossipsub as Internals;

@@ -1,23 +1,13 @@
-import { createHash } from 'node:crypto';
+import { createHash, randomBytes } from 'node:crypto';
 import { AEAD_TAG_BYTES, decryptAead, encryptAead } from '../../base/io/aead.ts';
 import type { Roster } from '../core/hearsay.ts';
 import {
   type DecodedPacket,
   decodePacket,
   encodePacket,
-  PAIR_CIPHER_MESSAGE,
   type Packet,
   type PacketDrop,
 } from '../wire/packet.ts';
-import {
-  type DecryptDrop,
-  ENCRYPTION_BYTES,
-  type GossipKey,
-  NONCE_BYTES,
-  NonceSource,
-  PacketCipher,
-} from './packet-cipher.ts';
-import { PacketTags, TAG_MESSAGE_BYTES } from './packet-tags.ts';
 import { PairKeys } from './pair-keys.ts';
 
 /**
@@ -28,96 +18,77 @@ import { PairKeys } from './pair-keys.ts';
  *  +--------+----------+--------------+---------------------+----------------+
  *  |  0x52  |  sender  |    nonce     | encrypted packet ...|      tag       |
  *  +--------+----------+--------------+---------------------+----------------+
+ *
+ * There is no replay protection, as repeated messages are harmless: updates are ordered by incarnation, and acks are
+ * matched by sequence numbers that are not reused.
  */
 const MAGIC = 0x52;
 const NONCE_OFFSET = 7;
+const NONCE_BYTES = 12;
 const HEADER_BYTES = NONCE_OFFSET + NONCE_BYTES;
 const LABEL = 'shoal swim pair 1';
-/** The messages with which a member makes contact. */
-const REQUESTS = ['ping', 'digest', 'query'];
 
-/** The most that encryption adds to a packet, which is under the ring. */
-export const OVERHEAD_BYTES = ENCRYPTION_BYTES + PAIR_CIPHER_MESSAGE.length + TAG_MESSAGE_BYTES;
+/** The size of header and tag. */
+export const OVERHEAD_BYTES = HEADER_BYTES + AEAD_TAG_BYTES;
 
-/** The packet does not prove that it comes from the member that it names, and is meant for this one. */
+/** Drop reasons, also the names of their counters. */
+export type DecryptDrop = 'seal_truncated' | 'seal_version' | 'seal_key_unknown' | 'seal_broken';
+/** The packet names another sender than the member whose key has decrypted it. */
 export type SenderDrop = 'sender_unproven';
 
 const prefixOf = (member: string) =>
   Buffer.concat([Uint8Array.of(MAGIC), createHash('sha256').update(member).digest()], NONCE_OFFSET);
 const nameOf = (datagram: Buffer) => datagram.readUIntBE(1, NONCE_OFFSET - 1);
 
-/**
- * Encrypts each SWIM packet for its recipient, under a key from their pair secret (ADR 108).
- *
- * Releases up to 0.8 read only packets under the ring. The managers' list says which members those are, but it may be out
- * of date, so a member's latest packet overrides it. A member that is listed as older and has not been heard may have
- * been upgraded and lost the common ring, so it gets each request in both forms.
- */
+/** Encrypts each SWIM packet for its recipient, under a key from their pair secret (ADR 108). */
 export class MemberCipher {
-  readonly #ring: PacketCipher;
-  readonly #tags: PacketTags;
   readonly #keys: PairKeys;
   readonly #prefix: Buffer;
-  readonly #nonces = new NonceSource();
-  /** Whether each listed member that has been heard reads packets under the pair's key. */
-  readonly #heard = new Map<string, boolean>();
-  #roster: Roster = new Map();
+  /**
+   * Every start of the agent uses the same keys, so nonces must be unique across processes. A nonce is a random 32-bit
+   * prefix and a 64-bit counter with a random start. They repeat only if two processes draw the same prefix, and starts
+   * closer together than the number of packets that they send.
+   */
+  readonly #nonce = randomBytes(NONCE_BYTES);
   #names = new Map<string, number>();
   #membersByName = new Map<number, string>();
-  #admitsUnlisted = true;
 
   /** @param seed This member's private key. */
-  constructor(self: string, seed: Uint8Array, ring: readonly GossipKey[]) {
-    this.#ring = new PacketCipher(ring);
-    this.#tags = new PacketTags(self, seed);
+  constructor(self: string, seed: Uint8Array) {
     this.#keys = new PairKeys(LABEL, self, seed);
     this.#prefix = prefixOf(self);
   }
 
-  setRing(ring: readonly GossipKey[]): void {
-    this.#ring.setKeys(ring);
-  }
-
   setRoster(roster: Roster): void {
-    for (const member of this.#heard.keys()) {
-      const entry = roster.get(member);
-      if (entry === undefined || entry.needsNoRing !== this.#roster.get(member)?.needsNoRing)
-        this.#heard.delete(member);
-    }
-    this.#roster = roster;
-    this.#tags.setRoster(roster);
     this.#keys.setRoster(roster);
     this.#names = new Map(
       Array.from(roster.keys(), (id) => [id, this.#names.get(id) ?? nameOf(prefixOf(id))]),
     );
     this.#membersByName = new Map(Array.from(this.#names, ([id, name]) => [name, id]));
-    // A removed member still has the ring. Only an older one can make use of an answer before it is listed.
-    this.#admitsUnlisted = roster.size === 0 || roster.values().some((one) => !one.needsNoRing);
   }
 
-  /** Returns the datagrams to send: usually one, and none for a member that is shut out. */
-  encrypt(packet: Packet, to: string | undefined): Buffer[] {
+  /** Returns `undefined` unless the managers list the recipient. */
+  encrypt(packet: Packet, to: string | undefined): Buffer | undefined {
+    const keys = to === undefined ? undefined : this.#keys.of(to);
+    if (keys === undefined) return undefined;
     const plain = encodePacket(packet);
-    if (to === undefined) return [this.#underRing(plain, to)];
-    const entry = this.#roster.get(to);
-    if (entry === undefined) return this.#admitsUnlisted ? [this.#underRing(plain, to)] : [];
-    const heard = this.#heard.get(to);
-    if (heard ?? entry.needsNoRing) return this.#underPairKey(plain, to);
-    const isRequest = packet.messages.some(({ kind }) => REQUESTS.includes(kind));
-    const copies = heard === undefined && isRequest ? this.#underPairKey(plain, to) : [];
-    return [this.#underRing(plain, to), ...copies];
+    const nonce = this.#nextNonce();
+    const datagram = Buffer.allocUnsafe(plain.length + OVERHEAD_BYTES);
+    datagram.set(this.#prefix);
+    datagram.set(nonce, NONCE_OFFSET);
+    encryptAead(datagram, HEADER_BYTES, keys.send, nonce, this.#prefix, [plain]);
+    return datagram;
   }
 
   /** Checks the header without decryption. */
   precheck(datagram: Buffer): DecryptDrop | undefined {
-    if (datagram[0] !== MAGIC) return this.#ring.precheck(datagram);
-    if (datagram.length < HEADER_BYTES + AEAD_TAG_BYTES) return 'seal_truncated';
+    if (datagram.length < OVERHEAD_BYTES) return 'seal_truncated';
+    if (datagram[0] !== MAGIC) return 'seal_version';
     return this.#membersByName.has(nameOf(datagram)) ? undefined : 'seal_key_unknown';
   }
 
   /** Never throws. */
   decrypt(datagram: Buffer): Buffer | DecryptDrop {
-    if (datagram[0] !== MAGIC) return this.#ring.decrypt(datagram);
     const drop = this.precheck(datagram);
     if (drop !== undefined) return drop;
     const keys = this.#keys.of(this.#membersByName.get(nameOf(datagram)) ?? '');
@@ -131,29 +102,14 @@ export class MemberCipher {
   read(datagram: Buffer, plain: Buffer): DecodedPacket | PacketDrop | SenderDrop {
     const decoded = decodePacket(plain);
     if (typeof decoded === 'string') return decoded;
-    const { from } = decoded.packet;
-    const isListed = this.#roster.has(from);
-    const isUnderPairKey = datagram[0] === MAGIC;
-    const isProven = isUnderPairKey
-      ? this.#membersByName.get(nameOf(datagram)) === from
-      : (isListed || this.#admitsUnlisted) && this.#tags.accepts(plain, from);
-    if (!isProven) return 'sender_unproven';
-    if (isListed) this.#heard.set(from, isUnderPairKey || decoded.hasPairCipher === true);
-    return decoded;
+    const isProven = this.#membersByName.get(nameOf(datagram)) === decoded.packet.from;
+    return isProven ? decoded : 'sender_unproven';
   }
 
-  #underRing(plain: Buffer, to: string | undefined): Buffer {
-    return this.#ring.encrypt(this.#tags.append(Buffer.concat([plain, PAIR_CIPHER_MESSAGE]), to));
-  }
-
-  #underPairKey(plain: Buffer, to: string): Buffer[] {
-    const keys = this.#keys.of(to);
-    if (keys === undefined) return [];
-    const nonce = this.#nonces.next();
-    const datagram = Buffer.allocUnsafe(HEADER_BYTES + plain.length + AEAD_TAG_BYTES);
-    datagram.set(this.#prefix);
-    datagram.set(nonce, NONCE_OFFSET);
-    encryptAead(datagram, HEADER_BYTES, keys.send, nonce, this.#prefix, [plain]);
-    return [datagram];
+  /** The result is valid until the next call. */
+  #nextNonce(): Buffer {
+    const at = NONCE_BYTES - 8;
+    this.#nonce.writeBigUInt64BE(BigInt.asUintN(64, this.#nonce.readBigUInt64BE(at) + 1n), at);
+    return this.#nonce;
   }
 }

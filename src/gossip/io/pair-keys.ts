@@ -35,11 +35,6 @@ export class PairKeys {
     }
   }
 
-  /** Whether the managers say that the member's release has such keys. */
-  isSupported(member: string): boolean {
-    return this.#roster.get(member)?.hasPairKeys === true;
-  }
-
   of(member: string): TagKeys | undefined {
     const known = this.#keys.get(member);
     if (known !== undefined) return known;

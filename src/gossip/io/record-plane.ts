@@ -111,8 +111,8 @@ export interface Records {
 
 /** Carries requests for acknowledgement in rounds, together with this node's urgent writes. */
 export interface RoundChannel {
-  /** Returns whether `ask` can reach a member, which may be this one. */
-  takesRounds(member: string): boolean;
+  /** Returns whether a member's subscriptions have arrived. Only then can `ask` reach it, or this member itself. */
+  knowsSubscriptions(member: string): boolean;
   ask(requests: readonly AcknowledgementRequest[]): void;
   /** Replaces the listener. Without one, no fact holds on this node. */
   listen(listener: RoundChannelListener | undefined): void;
@@ -174,7 +174,7 @@ export class RecordPlane {
   };
 
   readonly rounds: RoundChannel = {
-    takesRounds: (member) => this.#core.table.takesRounds(member),
+    knowsSubscriptions: (member) => this.#core.table.knowsSubscriptions(member),
     ask: (requests) => this.#driver.input({ kind: 'ask', requests }),
     listen: (listener) => {
       this.#roundListener = listener;
@@ -247,7 +247,7 @@ export class RecordPlane {
     this.#driver.input({ kind: 'admitted', ids: new Set([...members.keys(), this.#self]) });
   }
 
-  setAuthenticator(authenticator: RecordAuthenticator | undefined): void {
+  setAuthenticator(authenticator: RecordAuthenticator): void {
     this.#driver.input({ kind: 'authenticator', authenticator });
   }
 

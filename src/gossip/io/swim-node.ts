@@ -20,8 +20,12 @@ import { streamRoute } from '../core/reachability.ts';
 import type { MemberEndpoint } from '../wire/endpoint.ts';
 import type { PacketDrop } from '../wire/packet.ts';
 import type { MemberId } from '../wire/update.ts';
-import { MemberCipher, OVERHEAD_BYTES, type SenderDrop } from './member-cipher.ts';
-import type { DecryptDrop, GossipKey } from './packet-cipher.ts';
+import {
+  type DecryptDrop,
+  MemberCipher,
+  OVERHEAD_BYTES,
+  type SenderDrop,
+} from './member-cipher.ts';
 import { probeTcp } from './tcp-probe.ts';
 
 /** This must be plain data, because it is passed to a worker thread. */
@@ -32,7 +36,6 @@ export interface SwimNodeConfig {
   /** Address in the form of `canonicalAddress`. */
   readonly advertise: MemberEndpoint;
   readonly profile: SwimProfile;
-  readonly keys: readonly GossipKey[];
   /** This member's private key. */
   readonly seed: Uint8Array;
   readonly roster: Roster;
@@ -132,7 +135,7 @@ export class SwimNode {
     this.#config = config;
     this.#emit = emit;
     this.#socket = socket;
-    this.#cipher = new MemberCipher(config.self, config.seed, config.keys);
+    this.#cipher = new MemberCipher(config.self, config.seed);
     const swim = PROFILES[config.profile];
     const identity = { id: config.self, endpoint: config.advertise };
     const prng = newPrng();
@@ -152,10 +155,6 @@ export class SwimNode {
   input(command: SwimCommand): void {
     if (command.kind === 'roster') this.#cipher.setRoster(command.roster);
     this.#driver.input(command);
-  }
-
-  setKeys(keys: readonly GossipKey[]): void {
-    this.#cipher.setRing(keys);
   }
 
   /** Returns counts since the start, except `awareness` and `broadcastsQueued`. */
@@ -221,9 +220,10 @@ export class SwimNode {
     if (changes.length > 0) this.#emit({ kind: 'changes', changes });
     if (indirect !== this.#indirect) this.#emit({ kind: 'indirect', members: indirect });
     this.#indirect = indirect;
-    for (const { to, packet } of ready.sends)
-      for (const datagram of this.#cipher.encrypt(packet, to.stream ?? to.member))
-        this.#send(datagram, to);
+    for (const { to, packet } of ready.sends) {
+      const datagram = this.#cipher.encrypt(packet, to.stream ?? to.member);
+      if (datagram !== undefined) this.#send(datagram, to);
+    }
     for (const connect of ready.connects) this.#connect(connect);
     if (roundTrips.length > 0) this.#emit({ kind: 'roundTrips', roundTrips });
     for (const member of ready.liars) this.#emit({ kind: 'liar', member });

@@ -8,7 +8,6 @@ import { SharedJson } from '../../base/io/shared-json.ts';
 import type { PeerSource } from '../../base/peer-path.ts';
 import type { RoundTrip } from '../core/probe.ts';
 import type { MemberId } from '../wire/update.ts';
-import type { GossipKey } from './packet-cipher.ts';
 import {
   type SwimCommand,
   type SwimEvent,
@@ -21,7 +20,6 @@ import {
 export type ToSwimWorker =
   | SwimCommand
   | { readonly kind: 'datagram'; readonly datagram: Uint8Array }
-  | { readonly kind: 'keys'; readonly keys: readonly GossipKey[] }
   /** The results of the main thread's source chooser, by member address. */
   | { readonly kind: 'sources'; readonly sources: ReadonlyMap<string, PeerSource> }
   /** See `SwimNode.steersExcept`. */
@@ -88,8 +86,6 @@ async function run(): Promise<void> {
     switch (message.kind) {
       case 'datagram':
         return shell.receive(Buffer.from(message.datagram));
-      case 'keys':
-        return shell.setKeys(message.keys);
       case 'sources':
         setSourceChooser((address) => message.sources.get(address));
         return recheck();

@@ -52,7 +52,7 @@ export const PACKET_VERSION = 1;
 /** Hashes in a digest. A power of two. */
 export const DIGEST_BUCKETS = 64;
 
-/** Numbers on the wire: append only, never reuse. */
+/** Numbers on the wire: append only, never reuse. 9 and 10 are retired. */
 const TYPE = {
   ping: 1,
   ack: 2,
@@ -62,16 +62,7 @@ const TYPE = {
   digest: 6,
   mapping: 7,
   query: 8,
-  tag: 9,
-  pairCipher: 10,
 } as const;
-
-/** `PacketTags` appends and checks the last message of a packet, and the decoder skips it. */
-export const TAG_BYTES = 16;
-export const TAG_HEADER = Uint8Array.of(TYPE.tag, 0, TAG_BYTES);
-
-/** In a packet under the ring, this says that its sender also reads packets under the pair's key. */
-export const PAIR_CIPHER_MESSAGE = Uint8Array.of(TYPE.pairCipher, 0, 0);
 
 const FLAG_WANTS_REPLY = 0x01;
 const FLAG_BUSY = 0x02;
@@ -84,8 +75,6 @@ export interface DecodedPacket {
   readonly packet: Packet;
   /** Messages of unknown types, sent by a newer version and skipped. */
   readonly messagesUnknown: number;
-  /** The packet has a `PAIR_CIPHER_MESSAGE`. */
-  readonly hasPairCipher?: true;
 }
 
 /**
@@ -128,20 +117,17 @@ export function decodePacket(bytes: Buffer): DecodedPacket | PacketDrop {
 
   const messages: SwimMessage[] = [];
   let messagesUnknown = 0;
-  let hasPairCipher = false;
   while (reader.remaining > 0) {
     const type = reader.u8();
     const body = reader.part(reader.u16());
     if (reader.failed) return 'packet_truncated';
-    hasPairCipher ||= type === TYPE.pairCipher;
-    if (type === TYPE.tag || type === TYPE.pairCipher) continue;
     const message = decodeBody(type, body);
     if (message === 'malformed') return 'packet_malformed';
     if (message === 'unknown') messagesUnknown += 1;
     else messages.push(message);
   }
   const packet = { from, incarnation, messages };
-  return { packet, messagesUnknown, ...(hasPairCipher && { hasPairCipher }) };
+  return { packet, messagesUnknown };
 }
 
 /** Length of the output of `encodePacket`. */

@@ -109,19 +109,22 @@ export interface Subscription {
   readonly epoch: number;
   /** False after unsubscribing: records written in `epoch` are invalid too. */
   readonly active: boolean;
-  /** The owner takes part in rounds. Releases before 0.5 do not, and omit this field. */
-  readonly takesRounds: boolean;
 }
 
-const SUBSCRIPTION = struct<Subscription>({ epoch: u48, active: flag, takesRounds: flag });
+/** The last flag is always set, and is ignored when read. */
+const SUBSCRIPTION = struct<Subscription & { readonly reserved: boolean }>({
+  epoch: u48,
+  active: flag,
+  reserved: flag,
+});
 
-export const encodeSubscription = (value: Subscription) => codec.encode(SUBSCRIPTION, value, 8);
+export const encodeSubscription = (value: Subscription) =>
+  codec.encode(SUBSCRIPTION, { ...value, reserved: true }, 8);
 
 /** Returns `undefined` if malformed. Later versions may append fields. */
 export function decodeSubscription(bytes: Uint8Array): Subscription | undefined {
   const reader = new ByteReader(bytes);
   const epoch = reader.u48();
   const active = reader.u8() === 1;
-  const takesRounds = reader.remaining > 0 && reader.u8() === 1;
-  return !reader.failed && epoch > 0 ? { epoch, active, takesRounds } : undefined;
+  return !reader.failed && epoch > 0 ? { epoch, active } : undefined;
 }

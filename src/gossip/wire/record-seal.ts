@@ -6,7 +6,7 @@
  *   +-------+--------------------------------+-----------+
  *       6                  32                      64
  *
- * Older releases relay it as an ordinary record. The zeros keep them from reading it as a subscription.
+ * It is stored and relayed like an ordinary record. The zeros make it an invalid subscription.
  */
 import { ByteWriter } from '../../base/bytes.ts';
 import type { Delta, DeltaHead } from './record-delta.ts';

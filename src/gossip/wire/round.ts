@@ -37,7 +37,7 @@ export interface RoundRequest {
   readonly facts: readonly string[];
   /** The receiver is the root. */
   readonly tree: readonly TreeMember[];
-  /** The origin wants a proof of each relayed answer. Releases up to 0.7 cannot decode a request with this. */
+  /** The origin wants a proof of each relayed answer. */
   readonly nonce?: Uint8Array;
 }
 

@@ -43,7 +43,7 @@ class Node {
         expedite: () => {},
       },
       rounds: {
-        takesRounds: (member) => member === 'a' || member.startsWith('new'),
+        knowsSubscriptions: (member) => member === 'a' || member.startsWith('new'),
         ask: (requests) => {
           for (const request of requests) void this.#ask(request);
         },
@@ -193,17 +193,17 @@ t.test('only drains wait for a node whose agent restarts', async (t) => {
   t.equal(await node.acknowledgements.published(['net'], 5000), true);
 });
 
-t.test('a drain asks an idle node once, and one of an older release twice', async (t) => {
+t.test('a drain asks an idle node once, and a node with connections twice', async (t) => {
   const requests: string[] = [];
   const node = new Node(t, async (member, facts) => {
     requests.push(`${member}: ${facts.join()}`);
     return facts.filter((fact) => /^(has \S+ \d+ \d+|free \S+)$/.test(fact));
   });
-  node.acknowledgements.setMembers(['new', 'old']);
+  node.acknowledgements.setMembers(['new', 'busy']);
   node.set('a', 3);
   t.equal(await node.drain(10_000), true);
   t.strictSame(node.asked, ['new: has net 1 3,has net 1 3 free t1']);
-  t.strictSame(requests, ['old: has net 1 3,has net 1 3 free t1', 'old: free t1']);
+  t.strictSame(requests, ['busy: has net 1 3,has net 1 3 free t1', 'busy: free t1']);
 });
 
 t.test('a task is free only after the records that drain it are applied', async (t) => {

@@ -1,22 +1,18 @@
 import t from 'tap';
 import { GossipSync } from '../../../src/agent/swarm/gossip-sync.ts';
-import type { Roster } from '../../../src/gossip/index.ts';
 
 const NODES = [
-  { id: 'boss', role: 'manager', hasPairKeys: true },
-  { id: 'old', role: 'worker', isLegacy: true },
-  { id: 'unflagged', role: 'worker' },
+  { id: 'boss', role: 'manager' },
+  { id: 'till', role: 'worker' },
 ].map((node) => ({ ...node, peerId: '', gossipAddress: '127.0.0.1', gossipPort: 7946 }));
 
 function open() {
-  const seen = { abandoned: [] as string[], roster: new Map() as Roster };
-  const setRoster = (roster: Roster) => Object.assign(seen, { roster });
-  const gossip = new Proxy({}, { get: (_, name) => (name === 'setRoster' ? setRoster : () => {}) });
+  const seen = { abandoned: [] as string[] };
+  const gossip = new Proxy({}, { get: () => () => {} });
   const session = { abandon: (address: string) => seen.abandoned.push(address) };
   const sync = new GossipSync(gossip as never, 'self', session as never);
-  const update = (cluster: object) => sync.update({ nodes: NODES, cluster } as never);
-  update({});
-  return { sync, seen, update };
+  sync.update({ nodes: NODES } as never);
+  return { sync, seen };
 }
 
 t.test("only a manager's move ends the session at its address", async (t) => {
@@ -28,7 +24,7 @@ t.test("only a manager's move ends the session at its address", async (t) => {
       from: 'alive',
       forgotten: false,
     });
-  move('old');
+  move('till');
   move('invented');
   t.strictSame(seen.abandoned, []);
   move('boss');
@@ -54,12 +50,4 @@ t.test("the nodes of this node's site are sought first, however large the swarm 
   const members = (call: string) => seen.get(call)!.map(({ member }) => member);
   t.strictSame(members('join').slice(0, 4), ['boss', 'till', 'left', 'other VLAN']);
   t.strictSame(members('setNeighbours'), ['till']);
-});
-
-t.test('a node that an older manager described is protected once trust is enforced', async (t) => {
-  const { seen, update } = open();
-  const strict = () => [...seen.roster].flatMap(([id, one]) => (one.hasPairKeys ? id : []));
-  t.strictSame(strict(), ['boss']);
-  update({ enforcesTrust: true });
-  t.strictSame(strict(), ['boss', 'unflagged']);
 });

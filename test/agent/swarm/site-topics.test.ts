@@ -2,7 +2,6 @@ import t from 'tap';
 import { mergeTopics, SiteTopics } from '../../../src/agent/swarm/site-topics.ts';
 import type { Records } from '../../../src/gossip/index.ts';
 import { TOPIC_BYTES_MAX } from '../../../src/gossip/wire/record-delta.ts';
-import { SITES_LEVEL } from '../../../src/model/sites.ts';
 
 const service = (id: string, site: string | undefined, isOpen = true) => ({
   id,
@@ -14,10 +13,8 @@ function update(
   topics: SiteTopics,
   services: readonly object[],
   owned: readonly string[] = [],
-  featureLevel = SITES_LEVEL,
 ): SiteTopics {
   topics.update({
-    cluster: { featureLevel },
     networks: [{ id: 'ingress', spec: { ingress: true } }],
     services,
     tasks: owned.map((serviceId) => ({ serviceId, networks: [{ networkId: 'ingress' }] })),
@@ -25,15 +22,14 @@ function update(
   return topics;
 }
 
-const topicAt = (site: string | undefined, level?: number) =>
-  update(new SiteTopics(), [service('web', site)], [], level).topicOf('ingress', 'web');
+const topicAt = (site: string | undefined) =>
+  update(new SiteTopics(), [service('web', site)]).topicOf('ingress', 'web');
 
 t.test("only the ingress records of a site's tasks have a topic of their own", async (t) => {
   t.equal(topicAt('site=berlin'), topicAt('site=Berlin'));
   t.not(topicAt('site=berlin'), topicAt('site=paris'));
   t.ok(Buffer.byteLength(topicAt(`site=${'ü'.repeat(127)}`)) <= TOPIC_BYTES_MAX);
   t.equal(topicAt(undefined), 'ingress');
-  t.equal(topicAt('site=berlin', SITES_LEVEL - 1), 'ingress');
   const topics = update(new SiteTopics(), [service('web', 'site=berlin')]);
   t.equal(topics.topicOf('other', 'web'), 'other');
   t.equal(topics.topicOf('ingress', undefined), 'ingress', "the node's own endpoint");

@@ -2,7 +2,7 @@ import t from 'tap';
 import type { SavedAttachment } from '../../../src/agent/host/state-file.ts';
 import { LostAttachments } from '../../../src/agent/trust/lost-attachments.ts';
 import { silentLogger } from '../../../src/base/logger.ts';
-import type { ClusterFacts } from '../../../src/control/index.ts';
+import type {} from '../../../src/control/index.ts';
 import { localIdOf } from '../../../src/model/endpoint-grants.ts';
 import { createAttachment, SeededStore } from '../../control/store/core/seeded-store.ts';
 
@@ -20,7 +20,6 @@ for (const mac of [undefined, '52:54:00:12:34:56'])
       log: silentLogger,
       saved: () => saved,
       assignments: () => ({
-        cluster: { enforcesTrust: true } as ClusterFacts,
         attachments: rows(),
       }),
       session: {

@@ -38,8 +38,5 @@ t.test(
     const saveTime = () =>
       chooseSaveTime(saved, { ...saved, grantLists: tables().grantLists ?? new Map() });
     t.equal(saveTime(), 'never', "another node's task costs no write");
-    w.observe('shop', 'ready', 10);
-    w.dispatch();
-    t.equal(saveTime(), 'now', "a legacy node's endpoints are needed after a restart");
   },
 );

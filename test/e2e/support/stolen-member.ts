@@ -19,12 +19,11 @@ import { deriveEncryptionKeys } from '../../../src/dataplane/io/derive-keys.ts';
 import { StatsCounter } from '../../../src/dataplane/io/stats.ts';
 import { FrameTrust } from '../../../src/features/floating/io/frame-trust.ts';
 import { LinkPort } from '../../../src/features/floating/io/link-port.ts';
-import { PacketCipher } from '../../../src/gossip/io/packet-cipher.ts';
-import { PacketTags } from '../../../src/gossip/io/packet-tags.ts';
+import { MemberCipher } from '../../../src/gossip/io/member-cipher.ts';
 import { RecordPlane } from '../../../src/gossip/io/record-plane.ts';
-import { encodePacket } from '../../../src/gossip/wire/packet.ts';
 import { INCARNATION_MAX } from '../../../src/gossip/wire/update.ts';
 import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
+import { PROTOCOL_VERSION } from '../../../src/model/protocol-version.ts';
 import type { TaskId } from '../../../src/model/swarm-model.ts';
 import { REGISTRATION } from '../../control/support.ts';
 import { packet, update } from '../../gossip/core/swim-notation.ts';
@@ -60,16 +59,16 @@ function keepSending(port: number, build: () => readonly Buffer[]): void {
 const CLAIMS: Record<string, () => unknown> = {
   /** Tells the manager, in its own name and in the victim's, that the victim has left, exited, or moved here. */
   membership() {
-    const [cipher, tags] = [new PacketCipher(ring), new PacketTags(nodeId, seed)];
-    tags.setRoster(rosterOf({ nodes, cluster: tables.cluster }, nodeId));
+    const cipher = new MemberCipher(nodeId, seed);
+    cipher.setRoster(rosterOf({ nodes }, nodeId));
     const messages = [
       `left ${INCARNATION_MAX} at ${victim.address}`,
       `dead ${INCARNATION_MAX} at ${victim.address} exited`,
       `alive ${INCARNATION_MAX} at ${self.address}`,
     ].map((lie) => ({ kind: 'update', update: update(`${victim.id} ${lie}`) }) as const);
     keepSending(manager.gossipPort, () =>
-      [nodeId, victim.id].map((from) =>
-        cipher.encrypt(tags.append(encodePacket(packet(from, messages)), manager.id)),
+      [nodeId, victim.id].map(
+        (from) => cipher.encrypt(packet(from, messages), manager.id) ?? assert.fail('no key'),
       ),
     );
   },
@@ -181,14 +180,14 @@ const CLAIMS: Record<string, () => unknown> = {
     setInterval(() => port.send([{ kind: 'claim', address: argument, priority: 255 }]), 200);
   },
 
-  /** Registers as an old release, reports the task in the argument as failed on other data, and asks to join the ingress network. */
+  /** Reports the task in the argument as failed on other data, and asks to join the ingress network. */
   async session() {
     const { hostname, address, dataPathAddress, gossipAddress, gossipPort } = self;
     const host = { hostname, os: 'linux', architecture: 'x86_64', nanoCpus: 1, memoryBytes: 1 };
     const description = {
       ...host,
-      engineVersion: '0.7.0',
-      featureLevel: 10,
+      engineVersion: REGISTRATION.description.engineVersion,
+      featureLevel: PROTOCOL_VERSION,
       engineLabels: {},
       plugins: [],
     };

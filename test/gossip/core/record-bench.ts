@@ -25,12 +25,8 @@ export function deltaOf(owner: string, from: number, to: number, more: Partial<D
 }
 
 /** The whole directory of an owner. A higher `version` replaces a lower one. */
-export function directoryOf(
-  owner: string,
-  topics: readonly string[],
-  { takesRounds = true, version = 1 } = {},
-): Delta {
-  const value = encodeSubscription({ epoch: 10, active: true, takesRounds });
+export function directoryOf(owner: string, topics: readonly string[], { version = 1 } = {}): Delta {
+  const value = encodeSubscription({ epoch: 10, active: true });
   const events = topics.map((key, i) => ({ key, seq: i + 1, value }));
   return { topic: DIRECTORY, owner, epoch: version, from: 0, to: topics.length, events };
 }
@@ -88,8 +84,8 @@ export class RecordBench extends TimedBench {
     return this.give({ kind: 'admitted', ids }, { kind: 'members', members: all });
   }
 
-  connect(id: string, topics: readonly string[], takesRounds = true): string[] {
-    const delta = directoryOf(id, topics, { takesRounds });
+  connect(id: string, topics: readonly string[]): string[] {
+    const delta = directoryOf(id, topics);
     return this.give({ kind: 'gossip', delta }, { kind: 'connected', member: id, outbound: false });
   }
 

@@ -288,7 +288,7 @@ t.test('comparisons prefer a fellow subscriber, and fall back to any connection'
   t.strictSame(bench.after([], 100_000, OPENS), ['+300 open b']);
   t.ok(
     bench.after([disconnected('b')], 40_000, OPENS).length > 0,
-    'an exchange, as it may be older',
+    'an exchange, as its subscriptions are unknown',
   );
 
   const mixed = new RecordBench();

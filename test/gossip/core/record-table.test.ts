@@ -372,7 +372,10 @@ t.test('a full directory is rebuilt from the active subscriptions', async (t) =>
     b.recordsOf(DIRECTORY, 'a').map(([topic]) => topic),
     [NET, 'new'],
   );
-  t.strictSame([b.subscribersOf('new'), shown(b), b.takesRounds('a')], [['a'], ['a/k=v'], true]);
+  t.strictSame(
+    [b.subscribersOf('new'), shown(b), b.knowsSubscriptions('a')],
+    [['a'], ['a/k=v'], true],
+  );
 });
 
 t.test(
@@ -412,21 +415,21 @@ t.test('a node that is no longer admitted loses its subscriptions and records', 
     ['b', 'c'],
   );
   t.strictSame(
-    ['a', 'b', 'c'].map((owner) => table.takesRounds(owner)),
+    ['a', 'b', 'c'].map((owner) => table.knowsSubscriptions(owner)),
     [false, true, true],
   );
 });
 
 t.test('a malformed subscription is ignored', async (t) => {
   const table = subscribed();
-  const value = encodeSubscription({ epoch: 10, active: true, takesRounds: true });
+  const value = encodeSubscription({ epoch: 10, active: true });
   const events = [
     { key: 'other', seq: 1, value: bytes('?') },
     { key: NET, seq: 2, value },
   ];
   table.merge(deltaOf('a', 0, 2, { topic: DIRECTORY, events }), 0);
   t.strictSame([table.subscribersOf('other'), table.subscribersOf(NET)], [[], ['a']]);
-  t.ok(table.takesRounds('a'));
+  t.ok(table.knowsSubscriptions('a'));
 });
 
 t.test('only owners whose suspension changes are reported as changed', async (t) => {

@@ -3,7 +3,7 @@ import type { RecordInput } from '../../../src/gossip/core/record-core.ts';
 import { RECORD_LIMITS } from '../../../src/gossip/core/record-table.ts';
 import { eventBytes } from '../../../src/gossip/wire/record-delta.ts';
 import { namesOf } from './bench.ts';
-import { deltaOf, directoryOf, NET, RecordBench } from './record-bench.ts';
+import { deltaOf, NET, RecordBench } from './record-bench.ts';
 import { member, requestOf } from './rounds-bench.ts';
 
 const SENT = /gossip|request/;
@@ -138,11 +138,10 @@ t.test('a delta above 256 KiB is left to anti-entropy', async (t) => {
   }
 });
 
-t.test('a write takes a round only if all its receivers are known to support rounds', async (t) => {
+t.test('a write takes a round only if all its receivers are known', async (t) => {
   const [round, gossip] = [['+10 b: request b deltas net'], ['+10 gossip net 0-1']];
   const cases: [string, string[], (bench: RecordBench) => unknown][] = [
-    ['a subscriber of another topic', round, (bench) => bench.connect('c', ['other'], false)],
-    ['an older subscriber', gossip, (bench) => bench.connect('c', [NET], false)],
+    ['a subscriber of another topic', round, (bench) => bench.connect('c', ['other'])],
     ['unknown subscriptions', gossip, () => {}],
     ['a suspect', gossip, (bench) => bench.setMembers('b', member('c', { state: 'suspect' }))],
     ['a restart', round, (bench) => bench.setMembers('b', member('c', { state: 'restarting' }))],
@@ -220,12 +219,9 @@ t.test('the deltas of a round are applied before its question is answered', asyn
   t.strictSame(bench.give(bench.report('b')), ['10000 result answers']);
 });
 
-t.test('a refutation of silence goes only to members that support rounds', async (t) => {
-  const bench = RecordBench.settled(['b', 'c']);
-  bench.give({
-    kind: 'gossip',
-    delta: directoryOf('c', [NET], { takesRounds: false, version: 2 }),
-  });
+t.test('a refutation of silence goes only to members whose subscriptions are known', async (t) => {
+  const bench = RecordBench.settled(['b']);
+  bench.setMembers('b', 'c');
   const message = requestOf('a', { origin: 'b', silent: [{ id: 'a', incarnation: 0 }] });
   t.strictSame(bench.after([{ kind: 'round_message', member: 'b', message }], 0, /request/), [
     '+0 b: request b incarnation 1',

@@ -95,10 +95,10 @@ export function showRoundMessage(message: RoundMessage): string {
 /** Drives the rounds of member `a`. */
 export class RoundsBench extends TimedBench {
   readonly unconnected = new Set<string>();
-  /** Members whose release does not support rounds. */
-  readonly older = new Set<string>();
+  /** Members whose subscriptions have not arrived. */
+  readonly unknown = new Set<string>();
   readonly rounds = new Rounds('a', 100, {
-    takesRounds: (id) => !this.older.has(id),
+    knowsSubscriptions: (id) => !this.unknown.has(id),
     isConnected: (id) => !this.unconnected.has(id),
   });
   /** The round of the last request to each member. */

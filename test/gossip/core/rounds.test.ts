@@ -8,7 +8,7 @@ import { DELTA, member, RoundsBench, requestOf, run } from './rounds-bench.ts';
 const IDS = ['a', 'b', 'c'];
 
 function startNode(self: string): Rounds {
-  const rounds = new Rounds(self, 0, { takesRounds: () => true, isConnected: () => true });
+  const rounds = new Rounds(self, 0, { knowsSubscriptions: () => true, isConnected: () => true });
   const members = IDS.map((id) => [id, { id, address: id, port: 1, state: 'alive' }] as const);
   rounds.setMembers(new Map(members), 0);
   return rounds;
@@ -260,8 +260,8 @@ t.test('deltas that miss a receiver are handed to gossipsub once', async (t) => 
 
 t.test('a member that leaves a question unanswered is announced as silent to all', async (t) => {
   const down = member('down', { state: 'restarting' });
-  const bench = new RoundsBench('b', member('c', { state: 'suspect' }), down, 'older');
-  bench.older.add('older');
+  const bench = new RoundsBench('b', member('c', { state: 'suspect' }), down, 'unknown');
+  bench.unknown.add('unknown');
   bench.ask(['b']);
   t.strictSame(bench.until(600), [
     '600 answers 1:[]',
@@ -370,14 +370,14 @@ const relayOfFar = (bench: RoundsBench) =>
     .join()
     .match(new RegExp(`(\\w)\\(${FAR}`))?.[1];
 
-t.test('only a live, direct, responsive member that supports rounds relays', async (t) => {
+t.test('only a live, direct, responsive member with known subscriptions relays', async (t) => {
   for (const [unfit = '', other] of [RELAYS, RELAYS.toReversed()]) {
     const start = (more: Partial<RecordMember> = {}) =>
       new RoundsBench(...SUBSCRIBERS.map((id) => member(id, id === unfit ? more : {})));
-    const [older, silent] = [start(), start()];
-    older.older.add(unfit);
+    const [unknown, silent] = [start(), start()];
+    unknown.unknown.add(unfit);
     silent.request('a', silentAt(unfit));
-    const benches = [start({ state: 'suspect' }), start({ isIndirect: true }), older, silent];
+    const benches = [start({ state: 'suspect' }), start({ isIndirect: true }), unknown, silent];
     t.strictSame(benches.map(relayOfFar), [other, other, other, other]);
   }
 });

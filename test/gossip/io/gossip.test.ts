@@ -1,31 +1,55 @@
+import { createHash } from 'node:crypto';
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { mock } from 'node:test';
 import t from 'tap';
 import { RecordKeys } from '../../../src/agent/trust/record-keys.ts';
 import { peerIdOf, rawPublicKeyOf } from '../../../src/control/identity/index.ts';
-import { Gossip, type GossipMember } from '../../../src/gossip/index.ts';
-import type { GossipKey } from '../../../src/gossip/io/packet-cipher.ts';
+import { Gossip, type GossipMember, type Roster } from '../../../src/gossip/index.ts';
 import { SwarmError } from '../../../src/model/swarm-error.ts';
 import type { NodeId } from '../../../src/model/swarm-model.ts';
 import { freePort } from '../../support/free-port.ts';
 import { until } from '../../support/until.ts';
 
 const silent = { debug() {}, info() {}, warn() {}, error() {} };
-const key = (id: number): GossipKey => ({ id, secret: new Uint8Array(32).fill(id) });
+const seedOf = (id: string) => new Uint8Array(32).fill(id.charCodeAt(0));
+/** The listed address of each member. `openGossip` enters it. */
+const endpoints = new Map<string, { address: string; port: number }>();
+const opened = new Map<string, Gossip>();
+const routeTo = (member: string) => ({ ...endpoints.get(member)!, member });
 
-async function openGossip(self: string, port: number, keys = [key(1)]): Promise<Gossip> {
-  return await Gossip.open({
+/** @param wrongKey Replaces the public key of every member. */
+function rosterFor(self: string, wrongKey?: Buffer): Roster {
+  const others = endpoints.entries().filter(([id]) => id !== self);
+  return new Map(
+    others.map(([id, endpoint]) => {
+      const publicKey = wrongKey ?? rawPublicKeyOf(seedOf(id));
+      return [id, { endpoint, publicKey, isDown: false, isManager: false }];
+    }),
+  );
+}
+
+t.afterEach(() => {
+  endpoints.clear();
+  opened.clear();
+});
+
+/** Lists the member on all others, as the managers would. */
+async function openGossip(self: string, port: number): Promise<Gossip> {
+  endpoints.set(self, { address: '127.0.0.1', port });
+  const gossip = await Gossip.open({
     self,
     bindAddress: '127.0.0.1',
     port,
     advertiseAddress: '127.0.0.1',
     advertisePort: port,
     profile: 'lan',
-    keys,
-    seed: new Uint8Array(32).fill(self.charCodeAt(0)),
+    roster: rosterFor(self),
+    seed: seedOf(self),
     log: silent,
   });
+  for (const [id, one] of opened.set(self, gossip)) one.setRoster(rosterFor(id));
+  return gossip;
 }
 
 const stateOf = (gossip: Gossip, id: string): GossipMember['state'] | undefined =>
@@ -36,39 +60,23 @@ const allAlive = (members: readonly Gossip[]) =>
     (gossip) => gossip.members().filter(({ state }) => state === 'alive').length === members.length,
   );
 
-/** Waits until each member has sent two more probes. Statistics are up to one second old. */
-async function probeTwice(members: readonly Gossip[]): Promise<void> {
-  const before = members.map((gossip) => gossip.stats().swim.probes);
-  await until('two probes of each member', { timeoutMs: 15_000, pollMs: 10 }, () =>
-    members.every((gossip, i) => gossip.stats().swim.probes >= (before[i] as number) + 2),
-  );
-}
-
-t.test('members join, rotate keys, detect a closed member and one that leaves', async (t) => {
+t.test('members join, and detect a closed member and one that leaves', async (t) => {
   const ports = [await freePort(), await freePort(), await freePort()] as const;
   const a = await openGossip('a', ports[0]);
   const b = await openGossip('b', ports[1]);
   let c = await openGossip('c', ports[2]);
   t.teardown(() => Promise.all([a, b, c].map((gossip) => gossip.close())));
-  const seed = { address: '127.0.0.1', port: ports[0] };
+  const seed = routeTo('a');
   b.join([seed]);
   c.join([seed]);
   await until('join', { timeoutMs: 5_000, pollMs: 10 }, () => allAlive([a, b, c]));
-
-  // All members must know a key before the first one encrypts with it.
-  for (const keys of [[key(1), key(2)], [key(2), key(1)], [key(2)]]) {
-    for (const gossip of [a, b, c]) gossip.setKeys(keys);
-    await probeTwice([a, b, c]);
-  }
-  for (const gossip of [a, b, c]) t.equal(gossip.stats().drops.seal_key_unknown, 0);
-  t.ok(allAlive([a, b, c]), 'the key rotation fails no member');
 
   await c.close();
   await until('c dead', { timeoutMs: 5_000, pollMs: 10 }, () =>
     [a, b].every((gossip) => stateOf(gossip, 'c') === 'dead'),
   );
 
-  c = await openGossip('c', ports[2], [key(2)]);
+  c = await openGossip('c', ports[2]);
   c.join([seed]);
   await until('c returned', { timeoutMs: 5_000, pollMs: 10 }, () => allAlive([a, b, c]));
 
@@ -85,7 +93,7 @@ t.test('a blocked main thread misses no probe', async (t) => {
     openGossip('c', ports[2]),
   ]);
   t.teardown(() => Promise.all([a, b, c].map((gossip) => gossip.close())));
-  for (const gossip of [b, c]) gossip.join([{ address: '127.0.0.1', port: ports[0] }]);
+  for (const gossip of [b, c]) gossip.join([routeTo('a')]);
   await until('join', { timeoutMs: 10_000, pollMs: 10 }, () => allAlive([a, b, c]));
 
   const changes: string[] = [];
@@ -117,14 +125,14 @@ t.test('a flood of invalid packets does not make a member fail', async (t) => {
     flood.close();
     await Promise.all([a.close(), b.close()]);
   });
-  b.join([{ address: '127.0.0.1', port: ports[0] }]);
+  b.join([routeTo('a')]);
   await until('join', { timeoutMs: 5_000, pollMs: 10 }, () => allAlive([a, b]));
   const changes: string[] = [];
   a.onMembers(({ member }) => changes.push(`${member.id} ${member.state}`));
 
   const forged = Buffer.alloc(200, 7);
-  forged.writeUInt8(0x51, 0);
-  forged.writeUInt8(1, 1);
+  forged.writeUInt8(0x52, 0);
+  createHash('sha256').update('b').digest().copy(forged, 1, 0, 6);
   const garbage = Buffer.alloc(200, 9);
   const drops = () => a.stats().drops;
   const { probes } = a.stats().swim;
@@ -174,7 +182,7 @@ t.test('a thread that starts too late is stopped, so the next attempt gets the p
 
 t.test('rejects addresses that are no literals or not of this host', async (t) => {
   const config = { self: 'a', bindAddress: '192.0.2.1', port: 7946 };
-  const rest = { advertisePort: 7946, profile: 'lan', keys: [key(1)], log: silent } as const;
+  const rest = { advertisePort: 7946, profile: 'lan', roster: new Map(), log: silent } as const;
   const seed = new Uint8Array(32);
   const rejection = (advertiseAddress: string) =>
     Gossip.open({ ...config, ...rest, seed, advertiseAddress }).then(
@@ -193,7 +201,7 @@ t.test(
     const a = await openGossip('a', await freePort());
     t.teardown(() => Promise.all([a.close(), b.close()]));
     a.setExpected(new Map([['b', { endpoint, graceMs: 60_000 }]]));
-    a.join([endpoint]);
+    a.join([routeTo('b')]);
     await until('join', { timeoutMs: 10_000, pollMs: 10 }, () => allAlive([a, b]));
     const states: string[] = [];
     a.onMembers(({ member }) => member.id === 'b' && states.push(member.state));
@@ -211,29 +219,14 @@ t.test(
 t.test('a relayed acknowledgement counts only under the key that the managers list', async (t) => {
   // Up to seven members are all connected, and need no relay.
   const nodes = [...'abcdefgh'].map((id) => {
-    const seed = new Uint8Array(32).fill(id.charCodeAt(0));
-    const publicKey = rawPublicKeyOf(seed);
-    return { id: id as NodeId, seed, publicKey, peerId: peerIdOf(publicKey) };
+    const seed = seedOf(id);
+    return { id: id as NodeId, seed, peerId: peerIdOf(rawPublicKeyOf(seed)) };
   });
-  const endpoint = { address: '127.0.0.1', port: await freePort() };
-  const rosterWith = (wrong?: Buffer) =>
-    new Map(
-      nodes.map(({ id, publicKey }) => [
-        id,
-        {
-          endpoint,
-          publicKey: wrong ?? publicKey,
-          hasPairKeys: true,
-          isDown: false,
-          isManager: false,
-        },
-      ]),
-    );
   const all: Gossip[] = [];
   const [confirmed, forged] = [new Set<number>(), new Set<string>()];
   t.teardown(() => Promise.all(all.map((gossip) => gossip.close())));
   for (const { id, seed } of nodes) {
-    const gossip = await openGossip(id, id === 'a' ? endpoint.port : await freePort());
+    const gossip = await openGossip(id, await freePort());
     all.push(gossip);
     const keys = new RecordKeys(seed, { isRequired: () => true, onForged() {} });
     keys.setNodes(nodes);
@@ -250,8 +243,8 @@ t.test('a relayed acknowledgement counts only under the key that the managers li
           if (facts.length > 0) confirmed.add(request);
       },
     });
-    if (id !== 'a') gossip.join([endpoint]);
   }
+  for (const gossip of all.slice(1)) gossip.join([routeTo('a')]);
   const origin = all[0] as Gossip;
   const wait = { timeoutMs: 60_000, pollMs: 200 };
   const askUntil = (what: string, isDone: () => boolean) =>
@@ -262,11 +255,10 @@ t.test('a relayed acknowledgement counts only under the key that the managers li
   await until(
     'join',
     wait,
-    () => allAlive(all) && nodes.every(({ id }) => origin.rounds.takesRounds(id)),
+    () => allAlive(all) && nodes.every(({ id }) => origin.rounds.knowsSubscriptions(id)),
   );
-  for (const gossip of all) gossip.setRoster(rosterWith());
   await askUntil('all have confirmed', () => confirmed.size === nodes.length);
   t.same([...forged], []);
-  origin.setRoster(rosterWith(rawPublicKeyOf(new Uint8Array(32))));
+  origin.setRoster(rosterFor('a', rawPublicKeyOf(new Uint8Array(32))));
   await t.resolves(askUntil('an answer is rejected', () => forged.size > 0));
 });

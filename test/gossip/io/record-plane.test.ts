@@ -72,7 +72,7 @@ t.test('a round brings a write to all planes, and their answers back', async (t)
     });
   }
   const { records, rounds } = planes.get('a');
-  await t.resolves(until(() => ids.every((id) => rounds.takesRounds(id))));
+  await t.resolves(until(() => ids.every((id) => rounds.knowsSubscriptions(id))));
   let lastRequest = 0;
   /** Asks again, as the agent does, while members have not admitted or reached each other. */
   const ask = async (value: string, expected: readonly string[]) => {

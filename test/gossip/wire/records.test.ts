@@ -91,10 +91,9 @@ t.test('decodes encoded messages', async (t) => {
     }),
     RUNS,
   );
-  const subscription = { epoch: 1_800_000_000_000, active: true, takesRounds: true };
+  const subscription = { epoch: 1_800_000_000_000, active: true };
   t.same(decodeSubscription(encodeSubscription(subscription)), subscription);
-  const older = encodeSubscription(subscription).subarray(0, 7);
-  t.same(decodeSubscription(older), { ...subscription, takesRounds: false });
+  t.equal(Buffer.from(encodeSubscription(subscription)).toString('hex'), '01a3185c50000101');
 });
 
 t.test('never throws on received bytes', async (t) => {

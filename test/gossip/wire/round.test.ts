@@ -50,7 +50,10 @@ t.test('damaged messages throw neither in the decoder nor in the core', async ()
   );
   await fc.assert(
     fc.property(messages, (list) => {
-      const rounds = new Rounds('a', 0, { takesRounds: () => true, isConnected: () => true });
+      const rounds = new Rounds('a', 0, {
+        knowsSubscriptions: () => true,
+        isConnected: () => true,
+      });
       for (const [message, changes] of list) {
         const bytes = encodeRound(message);
         for (const [at, value] of changes) bytes[at % bytes.length] = value;

@@ -102,7 +102,6 @@ t.test('each code has a case in a real lab, or is known to have none', async (t)
       'unencrypted_path',
       // The lab with a stolen worker produces the next two.
       'claim_rejected',
-      'trust_incomplete',
       // host-limits.test.ts produces it.
       'memory_low',
       // The lab of `node add` produces the next two.

@@ -1,6 +1,5 @@
 import { findWarnings } from '../../../agent/swarm/status.ts';
 import type { SwarmParts, SwarmView } from '../../../agent/swarm/swarm-view.ts';
-import { findTrustGaps } from '../../../agent/swarm/trust-status.ts';
 import { statOf } from '../../../base/io/process-stat.ts';
 import { waitAtMost } from '../../../base/io/wait-at-most.ts';
 import type { PortStats } from '../../../dataplane/services/index.ts';
@@ -86,7 +85,6 @@ export class SwarmProblems {
       this.#checkTables(ports),
       addressConflicts + macConflicts === 0 ? [] : createProblem('duplicate_address/endpoints'),
       findWarnings(swarm),
-      findTrustGaps(swarm),
       ingress.problems().map((port) => createProblem('port_taken/published', this.#named(port))),
     ].flat();
   }
