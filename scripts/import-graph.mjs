@@ -7,7 +7,7 @@ const TYPE_IMPORT = /^(?:import|export) type (?:\{[^}]*\}|\* as \w+|\*|\w+) from
 const PATH_LITERAL = /(?:['"`]|\}\/)([\w.@/-]*[./][\w.@/-]*)(?=['"` ]|\$\{)/g;
 /** These modules list many paths without depending on them. */
 const PATH_TABLES =
-  /^scripts\/(setup|suites|import-graph|release-parts|test-(affected|covers))\.|^test\/scripts\/(changed|covers|gate|journal)\./;
+  /^scripts\/(setup|suites|import-graph|release-parts)\.|^test\/scripts\/(import-graph|gate|journal)\./;
 
 /** Gives a source file, its import specifier and its build output the same name. @param {string} path */
 const toKey = (path) =>
@@ -41,11 +41,6 @@ export class ImportGraph {
         this.#dependents.set(key, (this.#dependents.get(key) ?? new Set()).add(file));
   }
 
-  /** Returns the modules that name exactly this file or directory. @param {string} path */
-  namedBy(path) {
-    return [...(this.#dependents.get(toKey(path)) ?? [])];
-  }
-
   /**
    * Returns the modules that name a file or, if it is data, its directory.
    *
@@ -53,7 +48,7 @@ export class ImportGraph {
    */
   #directDependents(path) {
     const names = /\.(tsx?|mjs)$/.test(path) ? [path] : [path, dirname(path)];
-    return names.flatMap((name) => this.namedBy(name));
+    return names.flatMap((name) => [...(this.#dependents.get(toKey(name)) ?? [])]);
   }
 
   /**

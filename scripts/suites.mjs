@@ -55,7 +55,6 @@ export const STRUCTURAL_CHECKS = [
   'test/patterns.test.ts',
   'test/plot.test.ts',
   'test/references/references.test.ts',
-  'test/scripts/covers.test.ts',
   'test/scripts/suites.test.ts',
   'test/scripts/tools.test.ts',
   'test/sentences.test.ts',

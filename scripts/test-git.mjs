@@ -1,4 +1,4 @@
-// What the runner reads from git: the changes that select tests, and the state of the tree that a result belongs to.
+// What the runner reads from git: the state of the tree that a result belongs to.
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -9,29 +9,6 @@ const OUTPUT_BYTES_MAX = 256 * 1024 * 1024;
 /** @param {string} checkout @param {string[]} args */
 const git = (checkout, ...args) =>
   spawnSync('git', args, { cwd: checkout, encoding: 'utf8', maxBuffer: OUTPUT_BYTES_MAX });
-
-/**
- * Returns the paths that differ between the working tree and the commit at which HEAD forked from `ref`, including
- * untracked files and both names of a renamed file. A range `A..B` compares those commits instead.
- *
- * @param {string} ref
- */
-export function listChanges(ref, checkout = root) {
-  const list = (/** @type {string[]} */ ...args) => {
-    const { status, stdout, stderr, error } = git(checkout, ...args);
-    if (status !== 0)
-      throw new Error(
-        `cannot compare with '${ref}': ${error?.message ?? stderr.split('\n')[0]}; --changed needs a git checkout, and a commit, branch or range`,
-      );
-    return stdout.split('\0').filter((path) => path !== '');
-  };
-  const diff = ['diff', '--name-only', '--no-renames', '-z'];
-  if (ref.includes('..')) return list(...diff, '--end-of-options', ref, '--');
-  return [
-    ...list(...diff, '--merge-base', '--end-of-options', ref, '--'),
-    ...list('ls-files', '--others', '--exclude-standard', '-z'),
-  ];
-}
 
 /**
  * Returns HEAD and the paths that are modified, deleted or untracked; undefined outside a git checkout. This runs after

@@ -1,13 +1,11 @@
 // Turns the command line of `npm test` into the files to run, and the options of the run.
 import { parseArgs } from 'node:util';
 import { listSuite, STRUCTURAL_CHECKS, testFilesOf } from './suites.mjs';
-import { selectChanged } from './test-changed.mjs';
 import { parseDeadline } from './test-deadline.mjs';
 import { planGate } from './test-gate.mjs';
-import { listChanges, readTree } from './test-git.mjs';
+import { readTree } from './test-git.mjs';
 
 export const USAGE = `npm test -- [--quick] [--long] [OPTION…] [FILE or DIRECTORY…]
-       npm test -- --changed [REF] [--all] [OPTION…]
        npm test -- --all [--status] [--force] [OPTION…]
        npm test -- --gate [OPTION…]
 options: --list, --minutes N, --coverage, --grep PATTERN, --jobs N, --timeout SECONDS, --verbose`;
@@ -15,7 +13,6 @@ options: --list, --minutes N, --coverage, --grep PATTERN, --jobs N, --timeout SE
 /**
  * @typedef {object} Selection
  * @property {string[]} files
- * @property {string[]} [omitted] Affected files that exceed the budget of `--changed`.
  * @property {string[]} [notes] Lines for the summary.
  * @property {boolean} [isGate] Deferred files do not affect the exit code.
  * @property {boolean} [isResumable] Files with a valid pass need not run.
@@ -24,38 +21,19 @@ options: --list, --minutes N, --coverage, --grep PATTERN, --jobs N, --timeout SE
 
 const SUITE_OPTIONS = { checks: STRUCTURAL_CHECKS, mayRepeatLabs: true };
 
-/** @param {string} ref @param {boolean} isUnlimited @returns {Selection} */
-function selectAffected(ref, isUnlimited) {
-  const changes = listChanges(ref);
-  if (changes.length > 0)
-    return {
-      ...selectChanged(changes, isUnlimited ? { budgetSeconds: Infinity } : {}),
-      options: SUITE_OPTIONS,
-    };
-  const note = `nothing differs from ${ref}; to test the last commit, use --changed HEAD~1`;
-  return { files: [], notes: [note], options: {} };
-}
-
 /**
- * @param {Record<'all' | 'changed' | 'gate' | 'long' | 'quick', boolean>} flags
+ * @param {Record<'all' | 'gate' | 'long' | 'quick', boolean>} flags
  * @param {string[]} words
  * @returns {Selection}
  */
 function select(flags, words) {
   const suites = /** @type {const} */ (['quick', 'long', 'all']).filter((suite) => flags[suite]);
   if (flags.gate) {
-    if (flags.changed || suites.length > 0 || words.length > 0)
+    if (suites.length > 0 || words.length > 0)
       throw new Error('--gate takes no files, and no other selection');
     const { core, rotation } = planGate(readTree()?.head ?? '');
     const options = { mayRepeatLabs: true, isRanked: true, mandatory: core };
     return { files: [...core, ...rotation], isGate: true, options };
-  }
-  if (flags.changed) {
-    if (flags.quick || flags.long || words.length > 1)
-      throw new Error(
-        '--changed takes at most one commit or range, and no files, --quick or --long',
-      );
-    return selectAffected(words[0] ?? 'HEAD', flags.all);
   }
   if (suites.length === 0 && words.length === 0) {
     const files = listSuite('usual');
@@ -82,7 +60,7 @@ export function readRequest(args) {
       jobs: { type: 'string', short: 'j' },
       timeout: { type: 'string', short: 't' },
       minutes: { type: 'string' },
-      ...{ quick: flag, long: flag, all: flag, changed: flag, gate: flag },
+      ...{ quick: flag, long: flag, all: flag, gate: flag },
       ...{ status: flag, force: flag, coverage: flag, list: flag, verbose: flag },
     },
   });
@@ -96,7 +74,7 @@ export function readRequest(args) {
   const isResumable = selection.isResumable === true && isPlain;
   if ((status || force) && !isResumable)
     throw new Error(
-      '--status and --force need --all, without files, --changed, --grep or --coverage',
+      '--status and --force need --all, without files, --grep or --coverage',
     );
   return {
     ...selection,

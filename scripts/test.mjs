@@ -14,7 +14,7 @@ import { printSummary } from './test-summary.mjs';
 /** @typedef {ReturnType<typeof readRequest>} Request */
 
 /** @param {Request} request @param {readonly string[]} files */
-function printPlan({ isListing, options, omitted = [] }, files) {
+function printPlan({ isListing, options }, files) {
   const jobs = toJobs(files, options);
   const isCheck = (/** @type {string} */ file) => options.checks?.includes(file) ?? false;
   const queue = (options.isRanked ? jobs : orderQueue(jobs)).toSorted(
@@ -25,7 +25,6 @@ function printPlan({ isListing, options, omitted = [] }, files) {
       const kind = isCheck(file) ? 'check' : options.mandatory?.includes(file) ? 'core' : load;
       console.log(`${wallSeconds.toFixed(1).padStart(6)} s  ${kind.padEnd(9)}  ${file}`);
     }
-    for (const file of omitted) console.log(`${'over the budget'.padEnd(19)}  ${file}`);
   }
   const minutes = (estimateSeconds(queue) / 60).toFixed(1);
   console.log(`files: ${files.length}, estimated at ${minutes} minutes on two idle cores`);
