@@ -32,12 +32,24 @@ t.test('an update keeps descriptions, marks new routes and drops removed ones', 
     '| `GET /gone` | admin | no | Is gone. |',
   );
   t.equal(
-    replaceTable(before, listRoutes({ routes, metrics: [] }, before)),
+    replaceTable(before, listRoutes({ routes, metrics: [] }, before, 'users')),
     page(
       '| `GET /host` | viewer | managers | Takes a \\| b. |',
       '| `POST /reload` | admin | no | UNDESCRIBED |',
     ),
   );
+});
+
+t.test("the user's reference omits the routes that only agents use", async (t) => {
+  const routes = ['node-report', 'status'].map((name) => ({
+    method: 'GET',
+    path: `/shoal/v1/${name}`,
+  })) as Route[];
+  const list = (audience: 'users' | 'agents') =>
+    listRoutes({ routes, metrics: [] }, '', audience)
+      .slice(1)
+      .map(([name]) => name);
+  t.strictSame([list('users'), list('agents')], [['`GET /status`'], ['`GET /node-report`']]);
 });
 
 t.test("an update corrects a problem's severity, keeps its text and marks new codes", async (t) => {

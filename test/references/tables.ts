@@ -55,12 +55,24 @@ export function listMetrics({ metrics }: AgentSurface): string[][] {
   return [['metric', 'type', 'labels', 'meaning'], ...rows];
 }
 
-/** The code has no descriptions of routes, so they are taken from the page's present table. */
-export function listRoutes({ routes }: AgentSurface, page: string): string[][] {
+/**
+ * The code has no descriptions of routes, so they are taken from the present tables.
+ *
+ * @param page The text of both pages, so that a route keeps its description when it moves between them.
+ */
+export function listRoutes(
+  { routes }: AgentSurface,
+  page: string,
+  audience: 'users' | 'agents',
+): string[][] {
   const present = page.matchAll(/^\| (`[A-Z]+ [^`]+`) \| [^|]+ \| [^|]+ \| (.*) \|$/gm);
   const descriptions = new Map(Array.from(present, ([, name, text = '']) => [name, text]));
   const rows = routes
     .filter(({ path }) => path.startsWith(SHOAL_PREFIX))
+    .filter(
+      ({ method, path }) =>
+        (findAgentRule(`${method} ${path}`)?.isInternal ? 'agents' : 'users') === audience,
+    )
     .sort((a, b) => compare(a.path, b.path) || compare(a.method, b.method))
     .map(({ method, path }) => {
       const { role = 'admin', peers = 'no' } = findAgentRule(`${method} ${path}`) ?? {};

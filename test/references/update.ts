@@ -25,10 +25,16 @@ import {
   UNDESCRIBED,
 } from './tables.ts';
 
+const USER_ROUTES = 'docs/reference/api.md';
+const AGENT_ROUTES = 'docs/internals/agent-routes.md';
+
 /** @returns What is left to do, in one sentence each. */
 async function update(isCheck: boolean): Promise<string[]> {
   const surface = await readAgentSurface();
   const program = await makeProgram(['help', 'agent']);
+  const described = [USER_ROUTES, AGENT_ROUTES]
+    .map((name) => readFileSync(join(packageRoot(), name), 'utf8'))
+    .join('\n');
   const pages: Readonly<Record<string, (page: string) => string>> = {
     'docs/reference/commands.md': (page) => replaceGenerated(page, describeCommands(program)),
     'docs/reference/labels.md': (page) => replaceGenerated(page, describeLabels()),
@@ -36,7 +42,8 @@ async function update(isCheck: boolean): Promise<string[]> {
       replaceTable(page, listOptions(addAgentFlags(new Command()).options)),
     'docs/problems.md': (page) => replaceTable(page, listProblems(page)),
     'docs/reference/metrics.md': (page) => replaceTable(page, listMetrics(surface)),
-    'docs/reference/api.md': (page) => replaceTable(page, listRoutes(surface, page)),
+    [USER_ROUTES]: (page) => replaceTable(page, listRoutes(surface, described, 'users')),
+    [AGENT_ROUTES]: (page) => replaceTable(page, listRoutes(surface, described, 'agents')),
     'docs/reference/limits.md': updateLimits,
     'CHANGELOG.md': updateChangelog,
   };

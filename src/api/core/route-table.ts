@@ -20,6 +20,8 @@ export interface RouteRule {
   readonly role: Role;
   /** Nodes that may call this Shoal route through a tunnel. They call as admins: the client's own agent decides. */
   readonly peers?: 'managers' | 'members';
+  /** Only agents use this route, so it is no public interface, and the user's reference omits it. */
+  readonly isInternal?: true;
   readonly owns?: OwnedKind;
   /** The engine's answer may have values that only admins see. */
   readonly hidesValues?: true;
@@ -31,7 +33,8 @@ const deployer = { role: 'deployer' } as const;
 const owner = (owns: OwnedKind) => ({ role: 'deployer', owns }) as const;
 const admin = { role: 'admin' } as const;
 const forManagers = (rule: RouteRule) => ({ ...rule, peers: 'managers' }) as const;
-const forMembers = { role: 'admin', peers: 'members' } as const;
+const internalForManagers = { role: 'admin', peers: 'managers', isInternal: true } as const;
+const internalForMembers = { role: 'admin', peers: 'members', isInternal: true } as const;
 const hiding = { role: 'viewer', hidesValues: true } as const;
 
 /** The routes that the agent serves. The type `Route` admits no others. */
@@ -97,13 +100,13 @@ export const AGENT_RULES = {
   'GET /shoal/v1/metrics': forManagers(viewer),
   'GET /shoal/v1/usage': forManagers(viewer),
   'GET /shoal/v1/versions': forManagers(viewer),
-  'GET /shoal/v1/node-report': forManagers(admin),
+  'GET /shoal/v1/node-report': internalForManagers,
   'GET /shoal/v1/log': forManagers(admin),
   'GET /shoal/v1/history': viewer,
   'GET /shoal/v1/service-logs': viewer,
   'GET /shoal/v1/ui': viewer,
   'GET /shoal/v1/ui/view': forManagers(viewer),
-  'GET /shoal/v1/ui/load': forManagers(admin),
+  'GET /shoal/v1/ui/load': internalForManagers,
 
   'POST /shoal/v1/client-certificate': admin,
   'GET /shoal/v1/credentials': admin,
@@ -129,10 +132,10 @@ export const AGENT_RULES = {
   'POST /shoal/v1/rebalance/plan': admin,
   'POST /shoal/v1/tasks/:id/move': admin,
   'GET /shoal/v1/tasks/:id/ports': forManagers(owner('task')),
-  'GET /shoal/v1/tasks/:id/evidence': forMembers,
-  'GET /shoal/v1/tasks/:id/sample': forManagers(admin),
-  'GET /shoal/v1/tasks/:id/stopped': forMembers,
-  'GET /shoal/v1/vip-usage/:service': forManagers(admin),
+  'GET /shoal/v1/tasks/:id/evidence': internalForMembers,
+  'GET /shoal/v1/tasks/:id/sample': internalForManagers,
+  'GET /shoal/v1/tasks/:id/stopped': internalForMembers,
+  'GET /shoal/v1/vip-usage/:service': internalForManagers,
   'POST /shoal/v1/exec/:id/signal': forManagers(owner('exec')),
 
   'GET /shoal/v1/attachments': viewer,
@@ -146,12 +149,12 @@ export const AGENT_RULES = {
   'GET /shoal/v1/flows': viewer,
   'GET /shoal/v1/swarm-flows': viewer,
   'POST /shoal/v1/swarm-flows': viewer,
-  'GET /shoal/v1/node-flows': forManagers(admin),
+  'GET /shoal/v1/node-flows': internalForManagers,
   'GET /shoal/v1/policy/check': viewer,
 
   'GET /shoal/v1/https/routes': viewer,
-  'POST /shoal/v1/https/error-counts': forManagers(admin),
-  'POST /shoal/v1/https/replay': forManagers(admin),
+  'POST /shoal/v1/https/error-counts': internalForManagers,
+  'POST /shoal/v1/https/replay': internalForManagers,
   'GET /shoal/v1/certificates': viewer,
   'GET /shoal/v1/exposure/:node': admin,
   'POST /shoal/v1/certificates/revoke': admin,
@@ -161,14 +164,14 @@ export const AGENT_RULES = {
   'POST /shoal/v1/images/missing': deployer,
   'POST /shoal/v1/images/blob': deployer,
   'POST /shoal/v1/images/commit': deployer,
-  'POST /shoal/v1/images/copy': forManagers(admin),
-  'POST /shoal/v1/images/sources': forMembers,
-  'POST /shoal/v1/images/grant': forMembers,
-  'POST /shoal/v1/images/kept': forMembers,
-  'POST /shoal/v1/images/pulled': forMembers,
-  'POST /shoal/v1/images/manifests': forMembers,
-  'POST /shoal/v1/images/offer': forMembers,
-  'POST /shoal/v1/images/content': forMembers,
+  'POST /shoal/v1/images/copy': internalForManagers,
+  'POST /shoal/v1/images/sources': internalForMembers,
+  'POST /shoal/v1/images/grant': internalForMembers,
+  'POST /shoal/v1/images/kept': internalForMembers,
+  'POST /shoal/v1/images/pulled': internalForMembers,
+  'POST /shoal/v1/images/manifests': internalForMembers,
+  'POST /shoal/v1/images/offer': internalForMembers,
+  'POST /shoal/v1/images/content': internalForMembers,
 
   'GET /shoal/v1/volumes': viewer,
   'GET /shoal/v1/pins': viewer,
@@ -192,16 +195,16 @@ export const AGENT_RULES = {
   'POST /shoal/v1/backup/run': admin,
   'POST /shoal/v1/backup/hold': admin,
   'POST /shoal/v1/backup/list': admin,
-  'POST /shoal/v1/backup/probe': forManagers(admin),
-  'POST /shoal/v1/backup/barrier': forManagers(admin),
-  'POST /shoal/v1/backup/replica': forManagers(admin),
-  'GET /shoal/v1/backup/transit': forMembers,
-  'POST /shoal/v1/backup/transit': forMembers,
-  'DELETE /shoal/v1/backup/transit': forMembers,
+  'POST /shoal/v1/backup/probe': internalForManagers,
+  'POST /shoal/v1/backup/barrier': internalForManagers,
+  'POST /shoal/v1/backup/replica': internalForManagers,
+  'GET /shoal/v1/backup/transit': internalForMembers,
+  'POST /shoal/v1/backup/transit': internalForMembers,
+  'DELETE /shoal/v1/backup/transit': internalForMembers,
   'POST /shoal/v1/backup/rebuild': admin,
   'POST /shoal/v1/backup/restore': admin,
   'POST /shoal/v1/backup/restore-group': admin,
-  'POST /shoal/v1/backup/restore-step': forManagers(admin),
+  'POST /shoal/v1/backup/restore-step': internalForManagers,
 
   'POST /shoal/v1/diagnose/:step': forManagers(admin),
   'GET /shoal/v1/capture': forManagers(admin),
@@ -213,8 +216,8 @@ export const AGENT_RULES = {
   'POST /shoal/v1/faults': admin,
   'DELETE /shoal/v1/faults': admin,
   'GET /shoal/v1/faults/nodes': admin,
-  'POST /shoal/v1/faults/prepare': forManagers(admin),
-  'POST /shoal/v1/faults/control': forMembers,
+  'POST /shoal/v1/faults/prepare': internalForManagers,
+  'POST /shoal/v1/faults/control': internalForMembers,
   'POST /shoal/v1/discovery/list': admin,
   'POST /shoal/v1/discovery/join': admin,
   'POST /shoal/v1/discovery/leave': admin,
