@@ -156,7 +156,7 @@ const BUILDS = [
   },
   {
     ...FOR_NODE,
-    entryPoints: ['src/migrate/frozen/store-0.9.cjs'],
+    entryPoints: [{ in: 'src/migrate/frozen/store-0.9.cjs', out: 'frozen-store' }],
     format: 'cjs',
     outExtension: { '.js': '.cjs' },
   },

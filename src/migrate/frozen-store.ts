@@ -59,7 +59,7 @@ export function loadFrozenStore(): FrozenStore {
   const cached = loaded?.deref();
   if (cached !== undefined) return cached;
   const require = createRequire(import.meta.url);
-  const path = require.resolve(builtProgram('store-0.9.cjs'));
+  const path = require.resolve(builtProgram('frozen-store.cjs'));
   const frozen: FrozenStore = require(path);
   delete require.cache[path];
   loaded = new WeakRef(frozen);

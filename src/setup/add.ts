@@ -31,6 +31,7 @@ import {
   planEncryption,
   versionOf,
 } from './core/plan.ts';
+import { isOutdatedFor } from './core/upgrade-order.ts';
 import type { Host } from './host.ts';
 import { installSshKeys } from './key-hosts.ts';
 import { findRebuiltSwarm, Rebuild, type RebuildFlags, readRebuildAccess } from './rebuild.ts';
@@ -66,6 +67,11 @@ export async function addNodes(texts: readonly string[], flags: AddFlags): Promi
         'is a manager, which cannot be untrusted: name it in SHOAL_HOST instead',
       ]);
   checkHosts(rollout, hosts, nodes);
+  for (const node of nodes)
+    if (node.ManagerStatus?.Leader && isOutdatedFor(node, rollout.release))
+      rollout.object(nodeName(node), [
+        `runs ${versionOf(node)}, which cannot lead nodes of ${rollout.release}: run 'shoal node upgrade' first`,
+      ]);
   const empty = hosts.filter(({ agent }) => agent === undefined);
   const newer = nodes.find((one) => compareReleases(versionOf(one), rollout.release) > 0);
   if (newer !== undefined && empty.length > 0)

@@ -49,14 +49,15 @@ This machine remembers its first swarm, and sends later commands there.`)
     )
     .action(async (hosts, flags) => (await import('./add.ts')).addNodes(hosts, flags));
   withCommonFlags(node.command('upgrade'))
-    .argument('[host...]', 'ssh destinations of the nodes to upgrade (default: all nodes)')
+    .argument('[host...]', 'names or ssh destinations of the nodes to upgrade (default: all nodes)')
     .description('Upgrade the nodes by ssh, one at a time, and stop at the first problem')
     .option('--ignore-problems', 'wait only for the upgraded node and the managers')
-    .notes(`Without arguments, a node's destination is its label shoal.ssh, which 'shoal node add' sets,
+    .notes(`Unless it is given, a node's destination is its label shoal.ssh, which 'shoal node add' sets,
 else its address with the user and the port of $SHOAL_HOST.`)
     .examples(
       'shoal node upgrade',
-      'shoal node upgrade --package shoal_0.9.0_amd64.deb root@a root@b root@c',
+      'shoal node upgrade till-7',
+      'shoal node upgrade --package shoal_VERSION_amd64.deb root@a root@b root@c',
     )
     .action(async (hosts, flags) => (await import('./upgrade.ts')).upgradeNodes(hosts, flags));
 }

@@ -4,7 +4,7 @@ import type { Duplex } from 'node:stream';
 import { parseHostPort } from '../base/host-port.ts';
 import { timeoutSignal } from '../base/io/timeout-signal.ts';
 import { formatSshAddress, SOCKET_DEFAULT } from '../cli/client/address.ts';
-import { AgentClient, refusalStatus } from '../cli/client/agent-client.ts';
+import { AgentClient } from '../cli/client/agent-client.ts';
 import { useDialer } from '../cli/client/dialer.ts';
 import type { InfoJson } from '../cli/client/docker-json.ts';
 import { PendingSocket } from '../cli/client/pending-socket.ts';
@@ -182,8 +182,6 @@ export class Host implements SurveyedHost {
       return found?.map(formatProblem) ?? ['egress was not checked: the response is malformed'];
     } catch (error) {
       if (!(error instanceof CliError)) throw error;
-      // Agents before 0.7 lack the check.
-      if ([400, 404].includes(refusalStatus(error))) return [];
       return [`egress was not checked: ${error.message}`];
     }
   }

@@ -163,7 +163,7 @@ function listOwnBinaries(): TarFile[] {
   ].flat();
 }
 
-/** Lists the programs, without their code caches and the chunks that a build of 0.5 has left in a checkout. */
+/** Lists the programs, without their code caches. */
 function listBundle(dist: string): string[] {
-  return readdirSync(dist).filter((name) => /^(?!chunk-)[\w-]+\.\w+$/.test(name));
+  return readdirSync(dist).filter((name) => /^[\w-]+\.\w+$/.test(name));
 }

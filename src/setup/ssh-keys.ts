@@ -47,7 +47,6 @@ export class SshKeys {
     readonly nodeIds?: readonly string[];
     readonly keys?: readonly AuthorizedKey[];
   }): Promise<boolean> {
-    // Older managers lack the route.
     const all = await this.#client.call('GET', '/shoal/v1/credentials').catch(ignoreCliError);
     if (all === undefined) return false;
     const hosts = this.#hosts.filter(({ nodeId }) => only.nodeIds?.includes(nodeId) ?? true);

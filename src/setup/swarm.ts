@@ -30,14 +30,10 @@ import {
 } from '../cli/remote/default-swarm.ts';
 import { identifyServer, isEngineAddress, namesNoSwarm } from '../cli/remote/docker-setting.ts';
 import { doctor } from '../health/diagnose/cli/doctor.ts';
-import { compareReleases } from './core/checks.ts';
-import { isManagerNode, versionOf } from './core/plan.ts';
 import type { Host } from './host.ts';
 import type { Rollout, RolloutFlags } from './rollout.ts';
 
 const SSH_LABEL = 'shoal.ssh';
-/** Earlier managers warn that the label is unknown. */
-const SSH_LABEL_SINCE = '0.5.0';
 const SSH_PORT = 22;
 const UPDATE_ATTEMPTS_MAX = 3;
 
@@ -75,11 +71,9 @@ export class Swarm {
 
   /** Returns the state for `planEncryption`. An unused swarm is still new until `node add` has ended and labelled its node. */
   async readEncryption(hosts: readonly Pick<Host, 'nodeId'>[], nodes: readonly NodeJson[]) {
-    // A manager of 0.2 lacks the route.
-    const status = await this.client.call('GET', '/shoal/v1/encryption').catch(ignoreCliError);
-    if (status?.required) return 'kept';
+    const status = await this.client.call('GET', '/shoal/v1/encryption');
+    if (status.required) return 'kept';
     const isNew =
-      status !== undefined &&
       nodes.every(({ ID, Spec }) => ID === hosts[0]?.nodeId && !Spec.Labels?.[SSH_LABEL]) &&
       (await this.client.get('/services')).length === 0 &&
       (await this.client.get('/networks')).every((one) => one.Scope !== 'swarm' || one.Ingress);
@@ -89,12 +83,6 @@ export class Swarm {
 
   async rememberDestinations(hosts: readonly Host[]): Promise<void> {
     const nodes = await this.nodes();
-    if (
-      nodes.some(
-        (one) => isManagerNode(one) && compareReleases(versionOf(one), SSH_LABEL_SINCE) < 0,
-      )
-    )
-      return;
     for (const { ID, Spec } of nodes) {
       const name = hosts.find(({ nodeId }) => nodeId === ID)?.name;
       if (name === undefined || name === Spec.Labels?.[SSH_LABEL]) continue;

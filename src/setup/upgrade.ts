@@ -1,21 +1,13 @@
-import { ignoreNotFound } from '../cli/client/agent-client.ts';
 import type { NodeJson } from '../cli/client/docker-json.ts';
 import { parseDestination } from '../cli/client/ssh-words.ts';
-import { CliError, unfinished } from '../cli/error.ts';
+import { CliError, ignoreCliError, unfinished } from '../cli/error.ts';
 import type { SocketFlags } from '../cli/flags.ts';
 import { counted } from '../health/problems/index.ts';
 import { findObstacle } from '../health/status/command.ts';
-import { describeChanges } from './core/changes/describe.ts';
 import { checkDuplicates, checkMembership, isSetUp } from './core/checks.ts';
-import {
-  checkUpgrade,
-  findUnready,
-  needsRuntime,
-  nodeName,
-  runsVersion,
-  sortForUpgrade,
-  versionOf,
-} from './core/plan.ts';
+import { describeChanges } from './core/describe-changes.ts';
+import { findUnready, needsRuntime, nodeName, runsVersion, versionOf } from './core/plan.ts';
+import { checkUpgrade, isLeftBehind, isOutdatedFor, planSteps } from './core/upgrade-order.ts';
 import type { Host } from './host.ts';
 import { checkProxyImage, readRuntime } from './outdated.ts';
 import type { Package } from './package.ts';
@@ -24,20 +16,18 @@ import { findSwarm, type Swarm } from './swarm.ts';
 
 type UpgradeFlags = RolloutFlags & SocketFlags<'ignoreProblems'>;
 
+interface Upgrade {
+  readonly node: NodeJson;
+  readonly host: Host;
+  readonly one: Package;
+}
+
 /** Implements `shoal node upgrade`. Nodes that have the version are skipped, so it can be repeated. */
 export async function upgradeNodes(texts: readonly string[], flags: UpgradeFlags): Promise<void> {
-  const destinations = texts.map(parseDestination);
   const rollout = await Rollout.open(flags);
   const { progress } = rollout;
   progress.event('Checking the swarm and its hosts');
-  const named = await rollout.each(destinations, (one) => rollout.connect(one));
-  rollout.stopAtObstacles();
-  const swarm = await findSwarm(rollout, flags, destinations, named);
-  if (swarm === undefined)
-    throw unfinished(
-      "no manager was found: name the swarm's hosts, or run 'export SHOAL_HOST=ssh://USER@MANAGER'",
-    );
-  const nodes = await swarm.nodes();
+  const { swarm, nodes, named } = await findNamed(rollout, texts, flags);
   const runtimes = new Map(
     await rollout.each(
       nodes,
@@ -56,24 +46,35 @@ export async function upgradeNodes(texts: readonly string[], flags: UpgradeFlags
       throw error;
     },
   );
-  const listLeft = (all: readonly NodeJson[], done: readonly Host[] = []) =>
-    sortForUpgrade(all).flatMap((node) =>
-      [...packages].flatMap(([host, one]) =>
-        host.nodeId === node.ID && !done.includes(host) ? [{ node, host, one }] : [],
-      ),
+  const planLeft = (all: readonly NodeJson[], done: readonly Host[] = []): Upgrade[][] => {
+    const left = [...packages].flatMap(([host, one]) => {
+      const node = all.find(({ ID }) => ID === host.nodeId);
+      return node === undefined || done.includes(host) ? [] : { node, host, one };
+    });
+    const pending = left.map(({ node }) => node);
+    return planSteps(pending, all, rollout.release).map((step) =>
+      step.flatMap((node) => left.filter((one) => one.node === node)),
     );
-  for (const { node, host, one } of listLeft(nodes)) {
+  };
+  for (const { node, host, one } of planLeft(nodes).flat()) {
     const change = runsVersion(node, one.version)
       ? `Node ${runtimes.get(node.ID)} to ${one.nodeVersion}`
       : `${versionOf(node)} to ${one.version}`;
-    progress.event(`  ${nodeName(node)} (${host.name}): ${change}`);
+    const restart = isOutdatedFor(node, rollout.release) ? ', with one restart of its tasks' : '';
+    progress.event(`  ${nodeName(node)} (${host.name}): ${change}${restart}`);
   }
+  const upgraded = Array.from(packages.keys(), ({ nodeId }) => nodeId);
+  for (const node of nodes)
+    if (isOutdatedFor(node, rollout.release) && !upgraded.includes(node.ID))
+      progress.event(
+        `warning: ${nodeName(node)} runs ${versionOf(node)}, so upgraded nodes treat it as offline until you run 'shoal node upgrade ${nodeName(node)}'`,
+      );
   const proxyNote = await checkProxyImage(swarm.client);
   if (proxyNote !== undefined) progress.event(proxyNote);
   rollout.warnOfPackages(packages);
   if (packages.size > 0) await printChanges();
 
-  const look = (hosts: readonly Host[]) => findSwarmObstacle(swarm, hosts, flags);
+  const look = (hosts: readonly Host[]) => findSwarmObstacle(swarm, hosts, rollout.release, flags);
   const before = await rollout.waitFor(() => look([...packages.keys()]));
   if (before !== undefined)
     throw unfinished(
@@ -85,16 +86,19 @@ export async function upgradeNodes(texts: readonly string[], flags: UpgradeFlags
 
   // The leader may change meanwhile, so the order is decided again for each node.
   for (const done: Host[] = []; ;) {
-    const [next, ...left] = listLeft(await swarm.nodes(), done);
-    if (next === undefined) break;
-    progress.event(`${nodeName(next.node)}: upgrading`);
-    const obstacle = await upgradeNode(rollout, swarm, next, look);
+    const [step, ...left] = planLeft(await swarm.nodes(), done);
+    if (step === undefined) break;
+    const names = step.map(({ node }) => nodeName(node)).join(', ');
+    progress.event(`${names}: upgrading`);
+    const obstacle = await upgradeTogether(rollout, swarm, step, look);
     if (obstacle !== undefined)
       throw unfinished(
-        `stopped at ${nodeName(next.node)}, with ${counted(left.length, 'more node')} to upgrade: ${obstacle}: correct that, and repeat the command`,
+        `stopped at ${names}, with ${counted(left.flat().length, 'more node')} to upgrade: ${obstacle}: correct that, and repeat the command`,
       );
-    progress.event(`${nodeName(next.node)}: runs ${next.one.version}, and is ready`);
-    done.push(next.host);
+    for (const { node, host, one } of step) {
+      progress.event(`${nodeName(node)}: runs ${one.version}, and is ready`);
+      done.push(host);
+    }
   }
   await swarm.rememberDestinations([...named, ...packages.keys()]);
   const isOther = (node: NodeJson) =>
@@ -103,6 +107,36 @@ export async function upgradeNodes(texts: readonly string[], flags: UpgradeFlags
   console.log(
     `Upgraded ${counted(packages.size, 'node')}. ${others === 0 ? `All nodes run ${rollout.release}` : `Another version remains on ${counted(others, 'node')}`}.`,
   );
+}
+
+/** An argument is an ssh destination or, if ssh does not lead to a node there, the name of a node. */
+async function findNamed(rollout: Rollout, texts: readonly string[], flags: UpgradeFlags) {
+  const destinations = texts.map(parseDestination);
+  const attempts = await rollout.each([...destinations.entries()], async ([at, destination]) => {
+    const text = texts[at] as string;
+    const result = await rollout.connect(destination).catch((error: unknown) => {
+      if (error instanceof CliError && text === destination.host) return error;
+      throw error;
+    });
+    return { text, result };
+  });
+  rollout.stopAtObstacles();
+  const reached = attempts.flatMap(({ result }) => (result instanceof CliError ? [] : [result]));
+  const swarm = await findSwarm(rollout, flags, destinations, reached);
+  const nodes = (await swarm?.nodes()) ?? [];
+  const named = await rollout.each(attempts, async ({ text, result }) => {
+    const isNode = !(result instanceof CliError) && nodes.some(({ ID }) => ID === result.nodeId);
+    const node = isNode ? undefined : nodes.find((one) => [nodeName(one), one.ID].includes(text));
+    if (swarm !== undefined && node !== undefined) return await find(rollout, swarm, node);
+    if (result instanceof CliError) throw result;
+    return result;
+  });
+  rollout.stopAtObstacles();
+  if (swarm === undefined)
+    throw unfinished(
+      "no manager was found: name the swarm's hosts, or run 'export SHOAL_HOST=ssh://USER@MANAGER'",
+    );
+  return { swarm, nodes, named };
 }
 
 /** The managers still run the old release, so the client applies the rules to what Docker's API returns. */
@@ -144,7 +178,7 @@ async function prepare(
       (!isCurrent(node) || rollout.nodeVersions.some((one) => lacksRuntime(node, one))),
   );
   for (const node of wanted)
-    rollout.object(nodeName(node), checkUpgrade(node, rollout.release, skipped));
+    rollout.object(nodeName(node), checkUpgrade(node, rollout.release, nodes, skipped));
   rollout.stopAtObstacles();
 
   const hosts = await rollout.each(
@@ -187,40 +221,57 @@ async function find(rollout: Rollout, swarm: Swarm, node: NodeJson): Promise<Hos
   throw fail(`this node does not run as Shoal's systemd service on ${host.name}`);
 }
 
-/** The swarm is healthy as `shoal status --wait --ignore-warnings` means it. */
-async function findSwarmObstacle(swarm: Swarm, hosts: readonly Host[], flags: UpgradeFlags) {
-  const unready = findUnready(await swarm.nodes(), hosts);
-  if (unready !== undefined || flags.ignoreProblems) return unready;
-  // The first releases have no overview, so only the states of their nodes are checked.
-  const overview = await swarm.client.call('GET', '/shoal/v1/overview').catch(ignoreNotFound);
-  return overview && findObstacle(overview, true);
+/**
+ * The swarm is healthy as `shoal status --wait --ignore-warnings` means it. While nodes are left behind it cannot be, and
+ * only the other nodes' states count.
+ */
+async function findSwarmObstacle(
+  swarm: Swarm,
+  hosts: readonly Host[],
+  release: string,
+  flags: UpgradeFlags,
+) {
+  const nodes = await swarm.nodes();
+  const behind = nodes.filter((node) => isLeftBehind(node, nodes, release));
+  const unready = findUnready(nodes, hosts, behind);
+  if (unready !== undefined || flags.ignoreProblems || behind.length > 0) return unready;
+  return findObstacle(await swarm.client.call('GET', '/shoal/v1/overview'), true);
 }
 
 /** Returns what went wrong, or what was still wrong at the time limit. */
-async function upgradeNode(
+async function upgradeTogether(
   rollout: Rollout,
   swarm: Swarm,
-  { node, host, one }: { node: NodeJson; host: Host; one: Package },
+  step: readonly Upgrade[],
   look: (hosts: readonly Host[]) => Promise<string | undefined>,
 ): Promise<string | undefined> {
   // With autolock a manager starts locked, and the key cannot be asked for without a quorum.
-  const { UnlockKey } = node.ManagerStatus
-    ? await swarm.client.get('/swarm/unlockkey')
-    : { UnlockKey: '' };
-  try {
-    await host.install(one);
-  } catch (error) {
-    if (error instanceof CliError) return error.message;
-    throw error;
+  const managers = step.filter(({ node }) => node.ManagerStatus);
+  const { UnlockKey } =
+    managers.length > 0 ? await swarm.client.get('/swarm/unlockkey') : { UnlockKey: '' };
+  const installs = await Promise.allSettled(step.map(({ host, one }) => host.install(one)));
+  const unlock = async () => {
+    for (const { host } of UnlockKey === '' ? [] : managers)
+      if ((await host.client.get('/info').catch(ignoreCliError))?.Swarm.LocalNodeState === 'locked')
+        await host.client.call('POST', '/swarm/unlock', { UnlockKey });
+  };
+  const failure = installs.find((one) => one.status === 'rejected')?.reason;
+  if (failure !== undefined) {
+    if (!(failure instanceof CliError)) throw failure;
+    // The managers that did restart may still be a quorum.
+    await unlock().catch(ignoreCliError);
+    return failure.message;
   }
   return rollout.waitFor(async () => {
-    if (UnlockKey !== '' && (await host.client.get('/info')).Swarm.LocalNodeState === 'locked')
-      await host.client.call('POST', '/swarm/unlock', { UnlockKey });
-    const now = await swarm.client.get(`/nodes/${node.ID}`);
-    // If only Node changes, Shoal's version does not show that the agent has restarted.
-    const isBack = runsVersion(node, one.version)
-      ? (await readRuntime(swarm.client, now)) === one.nodeVersion
-      : runsVersion(now, one.version);
-    return isBack ? look([host]) : `${nodeName(node)} is not back yet`;
+    await unlock();
+    for (const { node, one } of step) {
+      const now = await swarm.client.get(`/nodes/${node.ID}`);
+      // If only Node changes, Shoal's version does not show that the agent has restarted.
+      const isBack = runsVersion(node, one.version)
+        ? (await readRuntime(swarm.client, now)) === one.nodeVersion
+        : runsVersion(now, one.version);
+      if (!isBack) return `${nodeName(node)} is not back yet`;
+    }
+    return look(step.map(({ host }) => host));
   });
 }

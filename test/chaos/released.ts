@@ -1,11 +1,10 @@
 import { accessSync, existsSync, mkdirSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { packageRoot } from '../../src/base/io/package-root.ts';
-import { must } from '../e2e/support/process.ts';
-import { findPortableNode } from '../support/portable-node.ts';
+import { writeOwnPackage } from '../support/portable-node.ts';
 import { run, tryRun } from '../support/run.ts';
 
-/** The commits of the releases from which the tests upgrade a running swarm. */
+/** The tests run an outdated release, and the previous one. */
 const COMMITS = {
   '0.1': 'd3df048',
   '0.5': 'ced4fe4',
@@ -16,23 +15,6 @@ const COMMITS = {
 } as const;
 export type Release = keyof typeof COMMITS;
 export const RELEASES = Object.keys(COMMITS) as readonly Release[];
-
-const ENTRY_POINTS = [
-  'main.ts',
-  'agent/dataplane-worker.ts',
-  'gossip/io/swim-worker.ts',
-  'control/store/core/machine.ts',
-];
-const INSTALL_FLAGS = ['--prefer-offline', '--ignore-scripts', '--no-audit', '--no-fund'];
-/** For dependencies that are CommonJS modules. The test loader would rewrite the usual spelling of the URL. */
-const BANNER =
-  "import { createRequire as requireAt } from 'node:module'; const require = requireAt(import.meta['url']);";
-/** Without optimization, which would take several times longer. */
-const COMPILE = `cd "$0"
-c++ -std=c++17 src/runtime/host/native/*.cc -o build/shoal-shim
-find src/dataplane/native -name '*.cc' |
-  xargs -P 2 -I {} c++ -std=c++17 -fno-exceptions -fPIC -DNAPI_VERSION=8 -I "$1" -c {} -o {}.o
-c++ -shared -pthread $(find src -name '*.o') -o build/shoal-native.node`;
 
 /** @public `scripts/releases.mjs` imports this from the build. */
 export const findReleasedDir = (release: Release) =>
@@ -59,8 +41,7 @@ export function buildReleased(release: Release): string {
     run('git', '-C', root, 'archive', '-o', archive, COMMITS[release]);
     // The linter refuses a second configuration below the root.
     run('tar', '-C', partial, '-xf', archive, '--exclude=biome.json*');
-    if (release === '0.1') buildFirstRelease(partial);
-    else runInstaller(process.execPath, join(partial, 'scripts/setup.mjs'));
+    runInstaller(process.execPath, join(partial, 'scripts/setup.mjs'));
     // Without a compiler, the set-up of a release only warns.
     for (const name of ['shoal-native.node', 'shoal-shim'])
       accessSync(join(partial, 'build', name));
@@ -74,16 +55,10 @@ export function buildReleased(release: Release): string {
   }
 }
 
-/** Release 0.5 packs itself, as it does for its own `node add`. */
-export async function packReleased(folder: string): Promise<string> {
+/** Packs a built release, as its own `node add` would. @returns The tarball's path. */
+export function packReleased(built: string, folder: string): string {
   const path = join(folder, 'released.tar.gz');
-  const module = join(buildReleased('0.5'), 'dist/src/cli/setup/package.js');
-  const script = `import(process.argv[1]).then(async ({ readPackages }) =>
-    fs.writeFileSync(process.argv[2], (await readPackages()[0].pack()).bytes))`;
-  await must([findPortableNode(), '-e', script, module, path], {
-    timeoutMs: 120_000,
-    env: { NODE_OPTIONS: '' },
-  });
+  writeOwnPackage(path, join(built, 'dist/src/tools/setup/package.js'));
   return path;
 }
 
@@ -92,18 +67,4 @@ function runInstaller(...argv: string[]): void {
   const certificates = process.env['SHOAL_TEST_NPM_CA'];
   const trust = certificates === undefined ? [] : [`NODE_EXTRA_CA_CERTS=${certificates}`];
   run('env', '-u', 'NODE_OPTIONS', ...trust, ...argv);
-}
-
-/** The bundle also exports the store, from which the golden log of level 1 is recorded. */
-function buildFirstRelease(folder: string): void {
-  const modules = join(packageRoot(), 'node_modules');
-  runInstaller('npm', 'install', '--prefix', folder, '--omit=dev', ...INSTALL_FLAGS);
-  run(
-    join(modules, '.bin/esbuild'),
-    ...ENTRY_POINTS.map((path) => join(folder, 'src', path)),
-    ...['--bundle', '--splitting', '--format=esm', '--platform=node', '--external:koffi'],
-    ...['--main-fields=module,main', '--entry-names=[name]', `--banner:js=${BANNER}`],
-    `--outdir=${join(folder, 'dist')}`,
-  );
-  run('sh', '-ec', COMPILE, folder, join(modules, 'node-api-headers/include'));
 }

@@ -1,10 +1,9 @@
+import assert from 'node:assert/strict';
 import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import { BUILD_INFO } from '../../src/base/io/build-info.ts';
 import { AgentClient } from '../../src/cli/client/agent-client.ts';
-import { SUPPORTED_LEVEL } from '../../src/model/feature-level.ts';
-import { TRUST_GRACE_MS } from '../../src/model/trust.ts';
-import { shoalArgv, type TestLab } from '../e2e/support/lab.ts';
+import { PREVIOUS_RELEASE } from '../../src/previous/release.ts';
+import type { TestLab } from '../e2e/support/lab.ts';
 import { countOf, numberOf, readOptions, refuse } from '../support/command-line.ts';
 import { compileLoad } from '../support/compile.ts';
 import { encryptIngress } from '../support/ingress-network.ts';
@@ -14,7 +13,7 @@ import { bodyOf, call, closeConnections } from './api.ts';
 import { type CaseResult, COMMON_HELP, COMMON_OPTIONS, commonFlags, Results } from './cases.ts';
 import { failuresIn, startHttpLoad } from './lab-programs.ts';
 import type { LoadReport } from './programs/http-load.ts';
-import { buildReleased, hasReleasedSource, RELEASES } from './released.ts';
+import { buildReleased, hasReleasedSource } from './released.ts';
 import { docker } from './services.ts';
 import { withLab } from './with-lab.ts';
 
@@ -31,18 +30,15 @@ const HELP = `npm run chaos -- upgrade: rolling upgrades under load
 Three managers and a worker run one task each. Their agents are replaced one by one, while the published port of the
 other nodes is under load.
 
-  release  from a release to this version, as docs/compatibility.md describes it. From 0.5 or later all nodes get requests;
-           no task may be replaced and no request may fail. From 0.1 the feature level must rise with the last manager,
-           and the worker's task must keep running; only requests in progress when its agent stops may fail.
+  release  from the previous release to this version, as docs/compatibility.md describes it. All nodes get requests;
+           no task may be replaced and no request may fail.
   restart  from this version to itself. No task may be replaced and no request may fail.
 
   --only LIST    ${CASES.join(',')}
-  --from NAME    the release: ${RELEASES.join(' or ')} (default 0.1)
-  --from-node F  the Node program that runs the release (default: this one)
   --rounds N     repetitions of restart (default 20)
   --rate N       new connections per second (default 1000)
   --all-nodes    in restart, also send requests to the node whose agent is away
-  --encrypted    encrypt the ingress network, and continue the load until the release's shared keys are dropped
+  --encrypted    encrypt the ingress network
 ${COMMON_HELP}
 Exit code 1: a case failed; 2: wrong arguments or a missing tool.
 `;
@@ -52,8 +48,6 @@ function readFlags(args: string[]) {
     HELP,
     {
       ...COMMON_OPTIONS,
-      from: { type: 'string', default: '0.1' },
-      'from-node': { type: 'string', default: process.execPath },
       rounds: { type: 'string', default: '20' },
       rate: { type: 'string', default: '1000' },
       encrypted: { type: 'boolean', default: false },
@@ -63,10 +57,6 @@ function readFlags(args: string[]) {
   );
   return {
     ...commonFlags(values, CASES),
-    from:
-      RELEASES.find((one) => one === values.from) ??
-      refuse(`--from must be ${RELEASES.join(' or ')}`),
-    fromNode: values['from-node'],
     rounds: countOf('rounds', values.rounds),
     rate: numberOf('rate', values.rate, { min: 1 }),
     isEncrypted: values.encrypted,
@@ -127,99 +117,38 @@ class Upgrades {
     await this.#untilServing();
   }
 
-  /** Managers of 0.1 replace the tasks of any agent that stops, so each is drained first. */
-  async upgradeManagers(): Promise<CaseResult> {
-    const reports: LoadReport[] = [];
-    for (const [position, node] of MANAGERS.entries()) {
-      const report = await this.#underLoad(node, async () => {
-        await docker(this.#test, 'node', 'update', '--availability', 'drain', node);
-        await this.#untilTasks(NODES.length - 1);
-        await this.#test.lab.stopAgent(node);
-        await this.#start(node);
-        await docker(this.#test, 'node', 'update', '--availability', 'active', node);
-      });
-      reports.push(report);
-      await this.#untilLevel(node, MANAGERS.length - 1 - position);
-    }
-    await this.#untilStatesEqual();
-    return resultOf('release, managers', reports, 0);
-  }
-
-  /** A released agent stops without notifying the other nodes. */
-  async upgradeWorker(): Promise<CaseResult> {
-    const before = await this.#untilTasks();
-    let stoppedMs = 0;
-    const report = await this.#underLoad(WORKER, async (nowMs) => {
-      await this.#test.lab.stopAgent(WORKER);
-      stoppedMs = nowMs();
-      await this.#start(WORKER);
-    });
-    const replaced = await this.#countReplaced(before);
-    const isGood = replaced === 0 && (report.new?.lastFailedMs ?? 0) <= stoppedMs;
-    return { ...resultOf('release, worker', [report], replaced), isGood, stoppedMs };
-  }
-
-  /** After each node the mixed swarm must also run a new job on all nodes. */
+  /** After each node, the mixed swarm must run a new job on all nodes. An upgraded manager refuses it until the last one is. */
   async upgradeAll(): Promise<CaseResult> {
     const before = await this.#untilTasks();
     const reports: LoadReport[] = [];
-    await this.#untilVersion(`${this.#flags.from}.0`, NODES.length);
-    await this.#createSite();
+    await this.#untilVersion(PREVIOUS_RELEASE, NODES.length);
     for (const [position, node] of NODES.entries()) {
       const report = await this.#underLoad(undefined, async () => {
         await this.#test.lab.stopAgent(node);
         await this.#start(node);
         await this.#untilVersion(BUILD_INFO.version, position + 1);
-        await this.#runJob(`after-${node}`);
-        if (node === WORKER) await this.#untilVerifying();
+        const waiting = MANAGERS.slice(position + 1);
+        await this.#untilHeldBack(MANAGERS[0] as string, waiting.length);
+        if (waiting.length > 0) await this.#expectPause(node);
+        await this.#runJob(waiting[0] ?? 'node1', `after-${node}`);
       });
       reports.push(report);
-      await this.#untilStatesEqual();
+      if (position >= MANAGERS.length - 1) await this.#untilStatesEqual();
     }
-    await this.#untilLevel('node1', 0);
-    const format = '{{.Spec.UpdateConfig.Order}}';
-    const order = await this.#test.dockerMust('node1', 'service', 'inspect', '-f', format, 'site');
-    return { ...resultOf('release', reports, await this.#countReplaced(before)), order };
+    await this.#expectNoRejectedClaims();
+    return resultOf('release', reports, await this.#countReplaced(before));
   }
 
-  /** Creates a service with a host name, for its update order. Neither it nor a proxy gets a task. */
-  async #createSite(): Promise<void> {
-    await this.#test.on(
-      'node1',
-      ...shoalArgv,
-      'swarm',
-      'update',
-      '--label-add',
-      'shoal.http.image=none',
-    );
-    await this.#test.createNetwork('front');
-    await docker(
-      this.#test,
-      ...[
-        'service',
-        'create',
-        '--detach',
-        '--name',
-        'site',
-        '--replicas',
-        '0',
-        '--network',
-        'front',
-      ],
-      ...[
-        '--label',
-        'shoal.http.host=site.test',
-        '--label',
-        'shoal.http.certificate=none',
-        'host',
-        'true',
-      ],
-    );
+  async #expectPause(node: string): Promise<void> {
+    const answer = await call(this.#test.lab.node(node).socket, 'POST', '/configs/create', {
+      body: { Name: 'a', Data: 'YQ==' },
+    });
+    assert.match(JSON.stringify(answer), /changes are paused/);
   }
 
-  async #runJob(name: string): Promise<void> {
-    await docker(
-      this.#test,
+  async #runJob(manager: string, name: string): Promise<void> {
+    await this.#test.dockerMust(
+      manager,
       ...['service', 'create', '--detach', '--name', name, '--mode', 'global-job', 'host', 'true'],
     );
     await untilValue(
@@ -328,26 +257,24 @@ class Upgrades {
     return before.filter((task) => !after.includes(task)).length;
   }
 
-  async #untilLevel(node: string, oldManagers: number): Promise<void> {
-    const level = oldManagers > 0 ? 1 : SUPPORTED_LEVEL;
+  async #untilHeldBack(node: string, managers: number): Promise<void> {
     await untilValue(
-      `the feature level is ${level}, held back by ${oldManagers} managers`,
+      `${managers} managers hold the migration back`,
       async () => (await this.#get<Status>(node, '/shoal/v1/status'))?.featureLevel,
-      ({ current, heldBackBy }) => current === level && heldBackBy.length === oldManagers,
+      ({ heldBackBy }) => heldBackBy.length === managers,
     );
   }
 
-  /** The last upgrade starts the verification of claims, which rejects nothing until its grace period has ended. */
-  async #untilVerifying(): Promise<void> {
-    const untilEnforced = (node: string) =>
-      untilValue(
-        `${node} enforces trust, and has rejected no claim`,
-        async () => (await this.#get<Status>(node, '/shoal/v1/status'))?.trust,
-        ({ enforced, rejected }) => enforced && Object.values(rejected).every((n) => n === 0),
+  async #expectNoRejectedClaims(): Promise<void> {
+    for (const node of NODES) {
+      const { rejected } =
+        (await this.#get<Status>(node, '/shoal/v1/status'))?.trust ?? assert.fail();
+      assert.deepEqual(
+        Object.entries(rejected).filter(([, count]) => count > 0),
+        [],
+        node,
       );
-    await Promise.all(NODES.map(untilEnforced));
-    await delay(1.25 * TRUST_GRACE_MS, undefined, { signal: this.#test.ending });
-    await Promise.all(NODES.map(untilEnforced));
+    }
   }
 
   async #untilStatesEqual(): Promise<void> {
@@ -389,14 +316,14 @@ function resultOf(name: string, reports: readonly LoadReport[], replaced: number
 
 export async function upgrade(args: string[]): Promise<void> {
   const flags = readFlags(args);
-  const { cases, driver, keep, from } = flags;
+  const { cases, driver, keep } = flags;
   const isFromRelease = cases.includes('release');
   requireRoot();
   requireTools(['ip', 'nsenter', 'docker', 'curl', 'cc', 'c++']);
-  if (isFromRelease && !hasReleasedSource(from))
-    refuse(`the commit of ${from} is missing: use a full git clone, or --only restart`);
+  if (isFromRelease && !hasReleasedSource('0.9'))
+    refuse('the previous release is missing: use a full git clone, or --only restart');
   const agents = isFromRelease
-    ? { command: [flags.fromNode, join(buildReleased(from), 'dist/main.js')] }
+    ? { command: [process.execPath, join(buildReleased('0.9'), 'dist/main.js')] }
     : { driver };
   const results = new Results(flags.json);
   await withLab(
@@ -405,10 +332,7 @@ export async function upgrade(args: string[]): Promise<void> {
       const upgrades = new Upgrades(test, flags);
       try {
         await upgrades.createService();
-        if (isFromRelease && from === '0.1') {
-          results.add(await upgrades.upgradeManagers());
-          results.add(await upgrades.upgradeWorker());
-        } else if (isFromRelease) results.add(await upgrades.upgradeAll());
+        if (isFromRelease) results.add(await upgrades.upgradeAll());
         for (let round = 1; cases.includes('restart') && round <= flags.rounds; round++)
           results.add(await upgrades.restartAll(round));
       } catch (error) {

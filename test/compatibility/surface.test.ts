@@ -15,30 +15,29 @@ import { TestLab } from '../e2e/support/lab.ts';
 import { skipUnless } from '../support/prerequisites.ts';
 
 /**
- * What a program written against a released version uses: commands, configuration, API, labels, metrics. A missing item
- * breaks a promise of docs/compatibility.md. Each release adds a file with what is new in it.
+ * What a program written against the last release uses: commands, configuration, API, labels, metrics. A missing item
+ * breaks a promise of docs/compatibility.md. Each release adds what is new in it to `surface.json`.
  */
 const folder = dirname(fileURLToPath(import.meta.url));
 const root = join(folder, '../..');
 interface Surface {
   readonly commands: Readonly<Record<string, readonly string[]>>;
-  readonly configuration: Readonly<Record<string, unknown>>;
-  readonly configurationValues: Readonly<Record<string, readonly unknown[]>>;
+  readonly configurations: readonly {
+    readonly keys: Readonly<Record<string, unknown>>;
+    readonly values: Readonly<Record<string, readonly unknown[]>>;
+  }[];
   readonly serviceLabels: readonly Readonly<Record<string, string>>[];
-  readonly labels?: Readonly<Record<string, readonly Readonly<Record<string, string>>[]>>;
-  readonly problemCodes?: readonly string[];
-  readonly alerts?: readonly string[];
+  readonly labels: Readonly<Record<string, readonly Readonly<Record<string, string>>[]>>;
+  readonly problemCodes: readonly string[];
+  readonly alerts: readonly string[];
   readonly routes: readonly string[];
   readonly metrics: Readonly<Record<string, string>>;
   readonly errorCodes: readonly string[];
   readonly npmScripts: readonly string[];
   /** The module `shoal/lab`. */
-  readonly lab?: Readonly<Record<'exports' | 'types' | 'errorCodes', readonly string[]>>;
+  readonly lab: Readonly<Record<'exports' | 'types' | 'errorCodes', readonly string[]>>;
 }
-const releases = ['0.1', '0.2', '0.5', '0.6', '0.7', '0.8', '0.9'].map(
-  (name) => JSON.parse(readFileSync(join(folder, `surface-${name}.json`), 'utf8')) as Surface,
-);
-const ofAll = <Item>(read: (release: Surface) => readonly Item[]) => releases.flatMap(read);
+const surface: Surface = JSON.parse(readFileSync(join(folder, 'surface.json'), 'utf8'));
 
 /** Arguments and flags by command path, in the notation of those files. */
 function signatures(command: Command, path = ''): Map<string, readonly string[]> {
@@ -62,7 +61,7 @@ function signatures(command: Command, path = ''): Map<string, readonly string[]>
 
 t.test('commands, arguments and flags exist', async (t) => {
   const found = signatures(await makeProgram(['help', 'agent']));
-  for (const [path, wanted] of ofAll(({ commands }) => Object.entries(commands))) {
+  for (const [path, wanted] of Object.entries(surface.commands)) {
     const now = found.get(path);
     if (now === undefined) t.fail(`shoal ${path} is missing`);
     const isFlag = (part: string) => part.startsWith('-');
@@ -77,13 +76,13 @@ t.test('commands, arguments and flags exist', async (t) => {
 });
 
 t.test('configuration keys and their values are accepted', async (t) => {
-  for (const released of releases) {
-    const all = { ...released.configuration };
+  for (const released of surface.configurations) {
+    const all = { ...released.keys };
     t.equal(loadConfig(all).hostname, all['hostname']);
     // Certificate files need a TLS address, so they don't fit every value.
     for (const key of ['tls-cert', 'tls-key', 'tls-ca']) delete all[key];
     const load = (keys: object) => loadConfig({ ...all, ...keys });
-    for (const [key, values] of Object.entries(released.configurationValues))
+    for (const [key, values] of Object.entries(released.values))
       for (const value of values) t.doesNotThrow(() => load({ [key]: value }), `${key}=${value}`);
     t.throws(() => load({ 'no-such-key': 1 }), { code: 'CONFIG_INVALID' });
   }
@@ -91,38 +90,34 @@ t.test('configuration keys and their values are accepted', async (t) => {
 
 t.test('error codes and npm scripts exist', async (t) => {
   const codes = readFileSync(join(root, 'src/model/swarm-error.ts'), 'utf8');
-  for (const code of ofAll(({ errorCodes }) => errorCodes)) t.ok(codes.includes(`'${code}'`), code);
+  for (const code of surface.errorCodes) t.ok(codes.includes(`'${code}'`), code);
   const { scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
-  for (const name of ofAll(({ npmScripts }) => npmScripts))
-    t.type(scripts[name], 'string', `npm run ${name}`);
+  for (const name of surface.npmScripts) t.type(scripts[name], 'string', `npm run ${name}`);
 });
 
 t.test('shoal/lab has its exports', { skip: skipUnless('build') }, async (t) => {
   const module = await import(createRequire(import.meta.url).resolve('shoal/lab'));
-  for (const name of ofAll(({ lab }) => lab?.exports ?? []))
-    t.equal(typeof module[name], 'function', name);
+  for (const name of surface.lab.exports) t.equal(typeof module[name], 'function', name);
   const types = readFileSync(join(root, 'src/lab/api/types.ts'), 'utf8');
   const declared = Array.from(types.matchAll(/^export \w+ (\w+)/gm), ([, name]) => name);
-  for (const name of ofAll(({ lab }) => lab?.types ?? [])) t.ok(declared.includes(name), name);
-  for (const code of ofAll(({ lab }) => lab?.errorCodes ?? []))
-    t.ok(types.includes(`'${code}'`), code);
+  for (const name of surface.lab.types) t.ok(declared.includes(name), name);
+  for (const code of surface.lab.errorCodes) t.ok(types.includes(`'${code}'`), code);
 });
 
 t.test('problem codes and alerts exist', async (t) => {
-  for (const code of ofAll(({ problemCodes = [] }) => problemCodes)) t.ok(code in PROBLEMS, code);
+  for (const code of surface.problemCodes) t.ok(code in PROBLEMS, code);
   const rules = readFileSync(join(root, 'packaging/monitoring/alerts.yml'), 'utf8');
-  for (const name of ofAll(({ alerts = [] }) => alerts))
-    t.ok(rules.includes(`alert: ${name}\n`), name);
+  for (const name of surface.alerts) t.ok(rules.includes(`alert: ${name}\n`), name);
 });
 
 t.test('labels and their values are taken without a warning', async (t) => {
-  for (const [scope, sets] of ofAll(({ labels = {} }) => Object.entries(labels)))
+  for (const [scope, sets] of Object.entries(surface.labels))
     for (const labels of sets) t.strictSame(labelWarnings(scope as LabelScope, labels), []);
 });
 
 t.test('an agent serves the routes, labels and metrics', { skip: skipUnless('lab') }, async (t) => {
   const lab = await TestLab.up(t, { nodes: 1 });
-  for (const [at, Labels] of ofAll(({ serviceLabels }) => serviceLabels).entries())
+  for (const [at, Labels] of surface.serviceLabels.entries())
     await lab.call('node1', 'POST', '/services/create', {
       Name: `labels-${at}`,
       Labels,
@@ -131,7 +126,7 @@ t.test('an agent serves the routes, labels and metrics', { skip: skipUnless('lab
       EndpointSpec: { Ports: [{ Protocol: 'tcp', TargetPort: 80, PublishedPort: 8000 + at }] },
     });
   const metrics = String(await lab.call('node1', 'GET', '/shoal/v1/metrics'));
-  for (const [name, type] of ofAll((release) => Object.entries(release.metrics)))
+  for (const [name, type] of Object.entries(surface.metrics))
     t.ok(metrics.includes(`# TYPE ${name} ${type}\n`), `metric ${name} (${type})`);
 
   const { socket } = lab.lab.node('node1');
@@ -139,9 +134,7 @@ t.test('an agent serves the routes, labels and metrics', { skip: skipUnless('lab
   t.equal(unknown, await answerOf(socket, 'GET', '/no/such/path'), 'a missing route is recognised');
   // Routes that end the swarm come last.
   const isLast = (route: string) => /leave|recover|restore|manage/.test(route);
-  for (const route of ofAll(({ routes }) => routes).sort(
-    (a, b) => Number(isLast(a)) - Number(isLast(b)),
-  )) {
+  for (const route of surface.routes.toSorted((a, b) => Number(isLast(a)) - Number(isLast(b)))) {
     const [method = '', pattern = ''] = route.split(' ');
     const path = pattern
       .replace(/:image\(.*\)/, 'host')

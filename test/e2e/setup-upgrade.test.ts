@@ -1,8 +1,8 @@
 // @covers src/setup src/control/wire
-/** The hosts begin with the real release 0.5, or with the tarball that `SHOAL_TEST_OLD_PACKAGE` names. */
+/** The hosts begin with the real release 0.9, or with the tarball that `SHOAL_TEST_OLD_PACKAGE` names. */
 import { join } from 'node:path';
 import t from 'tap';
-import { hasReleasedSource, packReleased } from '../chaos/released.ts';
+import { buildReleased, hasReleasedSource, packReleased } from '../chaos/released.ts';
 import { writeOwnPackage } from '../support/portable-node.ts';
 import { skipUnless } from '../support/prerequisites.ts';
 import { until } from '../support/until.ts';
@@ -13,11 +13,12 @@ import { cannotRunSshHosts, SshHosts } from './support/ssh-hosts.ts';
 const skip =
   cannotRunSshHosts ||
   skipUnless('lab', 'nft', 'tc') ||
-  (!hasReleasedSource('0.5') && 'needs the git history');
+  (!hasReleasedSource('0.9') && 'needs the git history');
 const SELECT = 'export SHOAL_HOST=ssh://root@a';
 
 t.test('a swarm grows and is upgraded', { skip, timeout: 880_000 }, async (t) => {
-  const oldPackage = process.env['SHOAL_TEST_OLD_PACKAGE'] ?? (await packReleased(scratch(t)));
+  const oldPackage =
+    process.env['SHOAL_TEST_OLD_PACKAGE'] ?? packReleased(buildReleased('0.9'), scratch(t));
   const add = `shoal node add --package ${oldPackage}`;
   const site = await SshHosts.boot(t);
   const [a, b, c, d] = await Promise.all([
@@ -129,14 +130,14 @@ t.test('a swarm grows and is upgraded', { skip, timeout: 880_000 }, async (t) =>
       printf '[Service]\\nExecStartPre=/bin/false\\n' >/etc/systemd/system/shoal.service.d/test.conf`);
     const { code, stderr } = await upgrade();
     t.equal(code, 1);
-    t.match(stderr, /^ {2}idle: if you need a fixed restart delay .*\n.*--restart-delay 5001ms/m);
+    t.match(stderr, /^ {2}if you read .*shoal status/im, 'the upgrade steps');
     t.match(stderr, /^shoal: stopped at c, with 2 more nodes to upgrade: .*shoal\.service failed/m);
     t.strictSame(await listUpgraded(), ['b']);
     const again = await upgrade('--timeout 1s');
     t.match(again, { code: 1, stderr: /no host was changed\n$/ });
     t.match(again.stderr, /^error: c: root@c has Shoal, but its agent does not answer: /m);
     const dry = await upgrade('--timeout 1s --dry-run');
-    t.match(dry, { code: 1, stderr: /^ {2}idle: if you need a fixed restart delay /m });
+    t.match(dry, { code: 1, stderr: /^ {2}if you read .*shoal status/im });
     t.strictSame(await listUpgraded(), ['b']);
   });
 

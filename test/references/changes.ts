@@ -1,6 +1,6 @@
 /** Renders the changelog's tables under "Before you upgrade". */
 
-import { CHANGES, type Change, LISTED_RELEASES } from '../../src/setup/core/changes/table.ts';
+import { CHANGES, type Change, LISTED_RELEASES } from '../../src/migrate/changes/table.ts';
 import { replaceTable } from './tables.ts';
 
 export function updateChangelog(page: string): string {

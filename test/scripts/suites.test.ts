@@ -91,11 +91,5 @@ t.test('the core labs upgrade from the newest release, and build no other', asyn
   const newest = [...released].at(-1)?.[1];
   t.equal(RELEASES.at(-1), newest);
   t.strictSame(CORE_LABS.flatMap(listNeededReleases), [newest]);
-  t.strictSame(listNeededReleases('test/e2e/docker-socket.test.ts'), ['0.5']);
-  t.strictSame(listNeededReleases('test/e2e/upgrade-older.release.ts'), [
-    '0.1',
-    '0.5',
-    '0.6',
-    '0.7',
-  ]);
+  t.strictSame(listNeededReleases('test/e2e/upgrade-outdated.release.ts'), ['0.6']);
 });

@@ -1,15 +1,15 @@
 import t from 'tap';
 import { readServiceSpec } from '../../src/api/wire/service-requests.ts';
 import { FULL_VERSION } from '../../src/base/io/build-info.ts';
-import type { ServiceSpec } from '../../src/model/service-model.ts';
-import { describeChanges, toPlainText } from '../../src/setup/core/changes/describe.ts';
 import {
   CHANGES,
   type Change,
   type ChangeName,
   LISTED_RELEASES,
-} from '../../src/setup/core/changes/table.ts';
+} from '../../src/migrate/changes/table.ts';
+import type { ServiceSpec } from '../../src/model/service-model.ts';
 import { releaseOf } from '../../src/setup/core/checks.ts';
+import { describeChanges, toPlainText } from '../../src/setup/core/describe-changes.ts';
 
 const SITE = { 'shoal.http.host': 'shop.test' };
 const OFFICE = { 'shoal.allow-from': '192.0.2.0/24' };

@@ -24,13 +24,10 @@ import {
 } from '../../src/setup/core/checks.ts';
 import { describeTraits } from '../../src/setup/core/host-traits.ts';
 import {
-  checkUpgrade,
   countPromotions,
   findUnready,
-  nodeName,
   planEncryption,
   runsVersion,
-  sortForUpgrade,
 } from '../../src/setup/core/plan.ts';
 import { adviseOnLogin } from '../../src/setup/host.ts';
 import { readPackage } from '../../src/setup/package.ts';
@@ -522,25 +519,8 @@ function nodeOf(ID: string, role: string, EngineVersion = '0.4.0+abc', State = '
   };
 }
 
-t.test('an upgrade keeps the order, and never goes back', async (t) => {
-  const [leader, manager, worker] = [
-    nodeOf('a', 'leader'),
-    nodeOf('m', 'manager'),
-    nodeOf('b10', 'worker'),
-  ];
-  const sorted = sortForUpgrade([worker, leader, nodeOf('b9', 'worker'), manager]);
-  t.strictSame(sorted.map(nodeName), ['m', 'a', 'b9', 'b10']);
-  const cases: [NodeJson, NodeJson[], RegExp][] = [
-    [manager, [leader, worker], /^$/],
-    [leader, [manager, worker], /after m:/],
-    [worker, [leader, nodeOf('m', 'manager', '0.5.0+abc')], /after a:/],
-    [nodeOf('n', 'worker', '0.5.0+other'), [], /^$/],
-    [nodeOf('n', 'worker', '0.10.0'), [], /downgrade/],
-    [nodeOf('n', 'manager', '0.1.0'), [], /release 0.1/],
-    [nodeOf('n', 'manager', '0.1.0+2eeabc6'), [], /^$/],
-  ];
-  for (const [node, skipped, want] of cases)
-    t.match(checkUpgrade(node, '0.5.0', skipped).join(), want, want.source);
+t.test('compares versions', async (t) => {
+  const worker = nodeOf('b10', 'worker');
   const versions = ['0.4.0+f', '0.5.0-rc.2', '0.5.0-rc.10', '0.5.0+a', '0.10.0'];
   t.strictSame(versions.toReversed().sort(compareReleases), versions);
   t.strictSame(

@@ -21,8 +21,10 @@ export function findPortableNode(): string {
 }
 
 /** Writes the package of this checkout with that Node to `path`, as `node add` would pack it. */
-export function writeOwnPackage(path: string): void {
-  const module = join(packageRoot(), 'dist/src/setup/package.js');
+export function writeOwnPackage(
+  path: string,
+  module = join(packageRoot(), 'dist/src/setup/package.js'),
+): void {
   const script = `import(process.argv[1]).then(async ({ packOwnProgram }) =>
     fs.writeFileSync(process.argv[2], (await packOwnProgram().pack()).bytes))`;
   run('env', '-u', 'NODE_OPTIONS', findPortableNode(), '-e', script, module, path);

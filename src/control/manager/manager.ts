@@ -13,7 +13,7 @@ import { warnOfDeclared } from '../../model/cluster-warnings.ts';
 import { fitsPlacement } from '../../model/constraint.ts';
 import { INTENT_LEVEL } from '../../model/data-identity.ts';
 import type { EncryptionRequest, EncryptionStatus } from '../../model/encryption.ts';
-import { levelOf, SUPPORTED_LEVEL } from '../../model/feature-level.ts';
+import { levelOf } from '../../model/feature-level.ts';
 import { STABLE_VIP_LEVEL } from '../../model/fixed-vips.ts';
 import type { HistoryItem, RequestItem } from '../../model/history.ts';
 import { labelRefusal } from '../../model/label-problems.ts';
@@ -22,6 +22,7 @@ import type { RouteChanges } from '../../model/network-routes.ts';
 import type { PinChange, ServicePins } from '../../model/pins.ts';
 import type { DetectedProblem } from '../../model/problem-codes.ts';
 import { formatProblem } from '../../model/problem-texts.ts';
+import { generationOf } from '../../model/protocol-version.ts';
 import type { RebalancePlan, RebalanceRequest } from '../../model/rebalance.ts';
 import {
   DEPENDS_ON_LEVEL,
@@ -109,7 +110,6 @@ import {
   describeStack,
   findEncryptionWaits,
   findStoredNetwork,
-  levelObstacles,
   listNewSharers,
   movedVipWarnings,
   type StackTable,
@@ -283,9 +283,17 @@ export class Manager {
     return this.group.cluster;
   }
 
-  /** What keeps the swarm below the feature level of this version. */
+  /** Says why changes through this manager are paused. Empty once its store is migrated. */
   levelObstacles(): string[] {
-    return levelObstacles(this.#state, SUPPORTED_LEVEL);
+    if (!this.group.replica.store.needsMigration) return [];
+    const older = this.nodes().filter(
+      (node) => node.manager && generationOf(node.description) !== 'current',
+    );
+    if (older.length === 0) return ['the managers are migrating their store'];
+    return older.map(
+      ({ description }) =>
+        `manager ${description.hostname} runs ${description.engineVersion}: upgrade it`,
+    );
   }
 
   nodes(): NodeView[] {

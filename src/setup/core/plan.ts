@@ -1,5 +1,4 @@
-// Decides which nodes become managers, and in which order nodes are upgraded.
-import { compareNames } from '../../base/compare-names.ts';
+// Decides which nodes become managers, and whether the swarm is encrypted.
 import { isPublicAddress } from '../../base/ip-address.ts';
 import type { NodeJson } from '../../cli/client/docker-json.ts';
 import { listWords } from '../../health/problems/index.ts';
@@ -81,45 +80,19 @@ export function needsRuntime(
   return isNamed ? offered !== running : compareReleases(offered, running) > 0;
 }
 
-const rankOf = (node: NodeJson) => (node.ManagerStatus?.Leader ? 1 : isManagerNode(node) ? 0 : 2);
-
-/** The managers come first, with the leader last among them. */
-export const sortForUpgrade = (nodes: readonly NodeJson[]) =>
-  nodes.toSorted((a, b) => rankOf(a) - rankOf(b) || compareNames(nodeName(a), nodeName(b)));
-
-/** Returns why `node` cannot get `version` now. @param skipped These nodes will not be upgraded. */
-export function checkUpgrade(
-  node: NodeJson,
-  version: string,
-  skipped: readonly NodeJson[],
-): string[] {
-  if (compareReleases(versionOf(node), version) > 0)
-    return [
-      `runs ${versionOf(node)}, and ${version} would be a downgrade: use a newer shoal, or give a newer --package`,
-    ];
-  // Release 0.2 has this version too, but adds its commit.
-  if (isManagerNode(node) && versionOf(node) === '0.1.0')
-    return [
-      'is a manager of release 0.1, under which a restart replaces tasks: upgrade it by hand',
-    ];
-  const before = skipped.filter(
-    (other) => rankOf(other) < rankOf(node) && compareReleases(versionOf(other), version) < 0,
-  );
-  if (before.length === 0) return [];
-  return [`must be upgraded after ${before.map(nodeName).join(', ')}: name those hosts too`];
-}
-
-/** Says which of these hosts, or which manager, is not yet in working order. */
+/** Says which of these hosts, or which manager, is not yet in working order. @param excused These nodes need not be. */
 export function findUnready(
   nodes: readonly NodeJson[],
   hosts: readonly { readonly name: string; readonly nodeId: string }[],
+  excused: readonly NodeJson[] = [],
 ): string | undefined {
   const missing = hosts.find(({ nodeId }) => !nodes.some(({ ID }) => ID === nodeId));
   if (missing !== undefined) return `${missing.name} is not in the swarm`;
   const ids = hosts.map(({ nodeId }) => nodeId);
-  const unready = nodes.find(({ ID, Status }) => ids.includes(ID) && Status.State !== 'ready');
+  const checked = nodes.filter((node) => !excused.includes(node));
+  const unready = checked.find(({ ID, Status }) => ids.includes(ID) && Status.State !== 'ready');
   if (unready !== undefined) return `${nodeName(unready)} is ${unready.Status.State}`;
-  const away = nodes.find(
+  const away = checked.find(
     (one) => isManagerNode(one) && one.ManagerStatus?.Reachability !== 'reachable',
   );
   return away && `the manager ${nodeName(away)} is not reachable`;

@@ -76,11 +76,9 @@ t.test('isolation: once the route exists, only its gateways call the partner', a
   for (const [address, atMs, checkers] of [
     ['192.0.2.4', 6_000, []],
     ['192.168.5.2', 6_000, []],
-    ['192.0.2.1', 4_000, []],
     ['192.0.2.1', 6_000, ['isolation']],
   ] as const) {
     const seen = new Observations();
-    seen.routedAtMs = 5_000;
     seen.excuses.push({ probes: ['route'], fromMs: 0, untilMs: NEVER });
     seen.reports.push({ atMs, line: `caller ${address}` });
     t.strictSame(listCheckers(seen), checkers, `${address} at ${atMs} ms`);

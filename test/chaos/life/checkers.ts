@@ -55,10 +55,6 @@ export class Observations {
   readonly dueTimeOfTask = new Map<string, string>();
   /** These need no further judgement, such as a secret text on the wire. */
   readonly findings: Finding[] = [];
-  /** Until this time nodes ran the last release, whose `status` misses clients that fail. */
-  upgradedAtMs = 0;
-  /** The route to the partner exists from this time on. */
-  routedAtMs = 0;
 }
 
 export const FAILING_MS = 60_000;
@@ -128,11 +124,9 @@ function checkIsolation({ requests, versions }: Observations): string[] {
   );
 }
 
-function checkRoute({ reports, routedAtMs }: Observations): string[] {
+function checkRoute({ reports }: Observations): string[] {
   const allowed = GATEWAYS.map((host) => `caller ${addressOf(host)}`);
-  const leaks = reports.filter(
-    ({ atMs, line }) => atMs >= routedAtMs && line.startsWith('caller ') && !allowed.includes(line),
-  );
+  const leaks = reports.filter(({ line }) => line.startsWith('caller ') && !allowed.includes(line));
   const [first] = leaks;
   if (first === undefined) return [];
   return [
@@ -163,7 +157,7 @@ function checkService({ requests, excuses }: Observations): string[] {
   );
 }
 
-function checkStatus({ requests, statuses, disturbances, upgradedAtMs }: Observations): string[] {
+function checkStatus({ requests, statuses, disturbances }: Observations): string[] {
   const firstMs = requests[0]?.startMs ?? Number.POSITIVE_INFINITY;
   const lastMs = requests.at(-1)?.endMs ?? 0;
   const wrong = statuses.flatMap((status) => {
@@ -176,7 +170,7 @@ function checkStatus({ requests, statuses, disturbances, upgradedAtMs }: Observa
         !disturbances.some((one) => overlaps(one, { startMs: startMs - WORKING_MS, endMs }));
       return isCalm ? [`all had worked for five minutes, and status said: ${failures[0]}`] : [];
     }
-    if (Math.max(firstMs, upgradedAtMs) > startMs - FAILING_MS) return [];
+    if (firstMs > startMs - FAILING_MS) return [];
     // The outage may have ended between the last request and the sample, so the next requests must fail too.
     if (lastMs < endMs + PROBE_GAP_MS_MAX + REQUEST_MS_MAX) return [];
     const period = { ...before(FAILING_MS), untilMs: endMs + PROBE_GAP_MS_MAX };

@@ -7,7 +7,6 @@ import type { RunLogs } from './logs.ts';
 import { GATEWAYS, type Host, PROBES, type Probe } from './names.ts';
 import type { Observers, Placement } from './observers.ts';
 import {
-  ADD_ROUTE,
   type Command,
   type Context,
   findOperation,
@@ -32,8 +31,6 @@ const SERVES_MS = 1_500;
 const AGENT_START_MS = 20_000;
 /** A fault's command takes up to this long to have an effect. */
 const INJECT_MS = 1_000;
-/** A new route reaches all nodes within this time. */
-const ROUTE_SPREAD_MS = 5_000;
 const REPEAT_PAUSE_MS = 1_500;
 const NEVER = Number.POSITIVE_INFINITY;
 
@@ -146,12 +143,9 @@ export class Driver {
     this.#interruptMs = step.interruptSeconds * 1000;
     const operate = async () => {
       await delay(Math.max(0, -step.offsetSeconds) * 1000);
-      const isUpgrade = step.operation === 'upgrade';
-      if (isUpgrade) this.#seen.upgradedAtMs = NEVER;
       const startMs = Date.now();
       await this.runAll(operation.commands(context));
       if (Date.now() < startMs + step.offsetSeconds * 1000 + INJECT_MS) this.missed.add(step);
-      if (isUpgrade) this.#seen.upgradedAtMs = Date.now();
       await this.#checkRoles(context);
     };
     if (!operation.keepsTasks && step.faults.some((name) => findFault(name).isStale))
@@ -177,7 +171,6 @@ export class Driver {
       exposed.fromMs = this.#faults.fromMs;
       exposed.untilMs = Math.min(disturbance.untilMs, this.#faults.untilMs + RESTART_MS);
     }
-    if (step.operation === 'upgrade') await this.#addRoute();
     await this.awaitBackup(this.#faults.untilMs);
   }
 
@@ -235,28 +228,16 @@ export class Driver {
     }
   }
 
-  /** Connections may fail until the gateways have started. */
-  async #addRoute(): Promise<void> {
-    const excuse = { probes: ['route'] as const, fromMs: Date.now(), untilMs: NEVER };
-    this.#seen.excuses.push(excuse);
-    await this.runAll([ADD_ROUTE]);
-    await delay(ROUTE_SPREAD_MS);
-    excuse.untilMs = Date.now();
-    this.#seen.routedAtMs = excuse.untilMs;
-  }
-
   #describe({ via, subject }: Step): Context {
     const [database = '', [home = 'a'] = []] =
       [...this.#placement].find(([service]) => service.startsWith('data_db')) ?? [];
     return { via, subject, home, database, version: this.#version, serial: ++this.#serial };
   }
 
-  #excuseStaleHost({ operation, offsetSeconds, faultSeconds }: Step): void {
+  #excuseStaleHost({ offsetSeconds, faultSeconds }: Step): void {
     const fromMs = Date.now() + Math.max(0, offsetSeconds) * 1000;
     const untilMs = fromMs + faultSeconds * 1000 + AGENT_START_MS;
-    // Release 0.5 takes the host for lost, and yet leaves the floating address there.
-    const outageMsMax = operation === 'upgrade' ? NEVER : STALE_OUTAGE_MS;
-    this.#seen.excuses.push({ probes: PROBES, fromMs, untilMs, outageMsMax });
+    this.#seen.excuses.push({ probes: PROBES, fromMs, untilMs, outageMsMax: STALE_OUTAGE_MS });
     this.#staleUntilMs = untilMs;
   }
 

@@ -165,12 +165,9 @@ const restoreDatabase = (c: Context): Command => ({
 });
 
 const ROUTE = `'${PARTNER.address}/32 via ${GATEWAYS.join(' ')}'`;
-export const ADD_ROUTE: Command = {
-  run: `${admin({ via: 'a' })} network update --route-add ${ROUTE} backend`,
-};
 
 /**
- * The swarm that all runs begin with. Release 0.5 has no roles, so an admin deploys the shop. It has no routes either.
+ * The swarm that all runs begin with.
  *
  * @returns Lists that run in turn, except that those of `stacks` run at once.
  */
@@ -184,9 +181,8 @@ export function listSetUp(
     `${admin(c)} node add ${packageFlag} root@e`,
     `${admin(c)} swarm update ${swarmFlags}`,
   ];
-  const routeFlag = packageFlag ? '' : `--label shoal.routes=${ROUTE}`;
   const base = [
-    `${admin(c)} network create -d overlay --opt encrypted ${routeFlag} backend`,
+    `${admin(c)} network create -d overlay --opt encrypted --label shoal.routes=${ROUTE} backend`,
     `${admin(c)} stack deploy -c blog/compose.yml --resolve-image never --detach blog`,
     `${admin(c)} service update --detach --label-add shoal.address=${FLOATING} shoal-http`,
   ];
@@ -215,9 +211,8 @@ export const OPERATIONS = {
     commands: (c) => [
       {
         run: `${admin(c)} node upgrade`,
-        done: `all=$(${admin(c)} node ls --format '{{.EngineVersion}}' | sort -u); [[ $(wc -l <<<"$all") = 1 && $all != 0.5.* ]]`,
+        done: `all=$(${admin(c)} node ls --format '{{.EngineVersion}}' | sort -u); [[ $(wc -l <<<"$all") = 1 && $all != 0.9.* ]]`,
       },
-      ...listRoleSetUp(c),
     ],
   },
   deploy: { commands: (c) => [release(c, `v${c.serial}`)] },

@@ -3,7 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { quoteWords } from '../../../src/base/shell-words.ts';
 import { progress } from '../../support/command-line.ts';
 import { withTeardown } from '../../support/teardown.ts';
-import { packReleased } from '../released.ts';
+import { buildReleased, packReleased } from '../released.ts';
 import { checkInvariants, type Finding, formatTime, hasFailed, Observations } from './checkers.ts';
 import { awaitAll, Driver, Stuck } from './driver.ts';
 import { countRunning, type Inventory, listLeftovers, takeInventory } from './leftovers.ts';
@@ -42,13 +42,13 @@ export interface RunResult {
 type NextStep = (index: number, elapsedMs: number) => Step | undefined;
 
 async function setUp(site: Site, driver: Driver, isOld: boolean): Promise<Inventory> {
-  const packageFlag = isOld ? `--package ${await packReleased(site.folder)}` : '';
+  const packageFlag = isOld ? `--package ${packReleased(buildReleased('0.9'), site.folder)}` : '';
   const flags = [...site.pebble.flags, '--label-add', `shoal.http.image=${PROXY_IMAGE}`];
   const { nodes, base, stacks } = listSetUp(packageFlag, quoteWords(flags));
   await awaitAll([driver.runAll(nodes), site.fillRegistry()]);
   const inventory = await takeInventory(site);
   await driver.runAll(base);
-  const lists = [...stacks, isOld ? [] : listRoleSetUp({ via: 'a' })];
+  const lists = [...stacks, listRoleSetUp({ via: 'a' })];
   await awaitAll(lists.map((commands) => driver.runAll(commands)));
   return inventory;
 }
@@ -120,7 +120,6 @@ export function runLife(nextStep: NextStep, options: RunOptions): Promise<RunRes
       checkInvariants(seen).filter(({ text }) => !known.has(text) && known.add(text));
     try {
       const isOld = step?.operation === 'upgrade';
-      if (isOld) seen.routedAtMs = Number.POSITIVE_INFINITY;
       const inventory = await setUp(site, driver, isOld);
       setUpLines = driver.script.length;
       observers.start();

@@ -44,10 +44,8 @@ const FIX_MAC = 'ip link set lan address 02:00:00:00:01:00';
 const addLte = (link: string, remote: string, address: string) =>
   `ip link add ${link} up address 02:00:00:00:02:0${address.at(-1)} mtu 1428 type vxlan id 1 dstport 4700 remote ${remote}; ip address add ${address}/24 dev ${link}`;
 
-/** A run can begin with a release that would reject the option. */
 const LIST_UPLINKS = `
   cat >/etc/uplinks.sh <<'END'
-shoal agent --help | grep -q -e --uplinks || exit 0
 mkdir -p /etc/shoal; echo '{"uplinks": "eth0,wwan0"}' >/etc/shoal/agent.json
 END
   printf '%s\\n' [Service] 'ExecStartPre=/bin/sh /etc/uplinks.sh' >shoal.service.d/uplinks.conf`;

@@ -1,4 +1,4 @@
-import type { ChangeName } from '../../../src/setup/core/changes/table.ts';
+import type { ChangeName } from '../../../src/migrate/changes/table.ts';
 import type { Correction } from './outcomes.ts';
 
 /**

@@ -1,7 +1,7 @@
 import { readdirSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import t from 'tap';
-import { CHANGES, LISTED_RELEASES } from '../../../src/setup/core/changes/table.ts';
+import { CHANGES, LISTED_RELEASES } from '../../../src/migrate/changes/table.ts';
 import { RELEASES } from '../../chaos/released.ts';
 import { CASES, SAMPLE } from './cases.ts';
 import { CORRECTIONS } from './corrections.ts';

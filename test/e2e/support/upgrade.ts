@@ -16,7 +16,7 @@ export function testUpgrade(
     (!hasReleasedSource(release) && 'needs the git history');
 
   t.test(`a rolling upgrade from ${release} under load`, { skip }, async (t) => {
-    const flags = ['upgrade', '--only', 'release', '--from', release, '--rate', '50', '--json'];
+    const flags = ['upgrade', '--only', 'release', '--rate', '50', '--json'];
     const argv = [process.execPath, builtProgram('test/chaos/chaos.js'), ...flags, ...more];
     const { code, stdout, stderr } = await run(argv, { timeoutMs: 360_000 });
     t.equal(code, 0, 'all cases pass', { stdout, stderr });

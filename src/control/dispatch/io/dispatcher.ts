@@ -20,6 +20,7 @@ import { CoreDriver } from '../../../base/io/driver.ts';
 import { waitUntil } from '../../../base/io/wait-until.ts';
 import type { Logger } from '../../../base/logger.ts';
 import { heartbeatMsOf } from '../../../model/link-profile.ts';
+import { generationOf } from '../../../model/protocol-version.ts';
 import {
   NAMESPACE_LABEL,
   type ServiceObject,
@@ -87,6 +88,8 @@ import {
 const HELLO_MS_MAX = 5_000;
 /** Maximum requests in flight per agent. An agent that exceeds it is disconnected. */
 const REQUESTS_MAX = 256;
+/** An outdated agent tries again soon after a goodbye, and gives up waiting for a response after 5 s. */
+const OUTDATED_DELAY_MS = 4_500;
 const REGISTER_RETRY_MS = 1_000;
 /** Throttles gossip membership updates, which cost O(members) each: 1 ms of delay per this many members. */
 const MEMBERS_PER_DELAY_MS = 20;
@@ -505,6 +508,9 @@ export class Dispatcher {
   async #onHello(session: AgentSession, hello: Hello): Promise<void> {
     session.number = hello.session;
     session.lacksSecrets = hello.bare;
+    const isOutdated = generationOf(hello.registration.description) === 'outdated';
+    if (isOutdated && this.#backend.isRemoved?.(session.nodeId) !== true)
+      return this.#turnAway(session, hello.registration);
     const goodbye = await this.#reasonToReject(session, hello);
     if (this.#closed || session.channel.closed) return;
     if (goodbye !== undefined) return this.#reject(session, goodbye);
@@ -516,6 +522,25 @@ export class Dispatcher {
     await this.#register(session);
     clearTimeout(timer);
     if (session.isRegistered) this.#open(session, hello);
+  }
+
+  /**
+   * An outdated agent gets no session, so its node counts as offline and keeps its tasks. It is told only that this
+   * manager is closing: most other refusals would make it leave the swarm and delete its state.
+   */
+  async #turnAway(session: AgentSession, registration: NodeRegistration): Promise<void> {
+    const { nodeId, remoteAddress, peer, closing } = session;
+    const node = this.#backend.node(nodeId);
+    const { engineVersion } = registration.description;
+    // Only for a node that is down, because this agent may run on an old copy of a working node's disk.
+    if (node?.state === 'down' && node.description.engineVersion !== engineVersion)
+      void this.#backend
+        .register(nodeId, registration, remoteAddress, undefined, peer)
+        .catch(() => {});
+    await delay(OUTDATED_DELAY_MS, undefined, { signal: closing.signal, ref: false }).catch(
+      () => {},
+    );
+    if (!session.channel.closed) this.#end(session, 'closing');
   }
 
   async #reasonToReject(

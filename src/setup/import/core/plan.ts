@@ -77,12 +77,7 @@ const step = (kind: ImportStep['kind'], name: string, rest: Decision) => ({ kind
 
 /** Decides what to create, in an order that satisfies references. Objects that exist here are kept. */
 export function planImport(input: PlanInput): ImportStep[] {
-  const { source } = input;
-  // Agents before 0.5 also list the networks of Docker's swarm, if their engine is a node of it.
-  const own = input.target.networks.filter(
-    ({ Id }) => !source.networks.some((one) => one.Id === Id),
-  );
-  const target = { ...input.target, networks: own };
+  const { source, target } = input;
   const networks = source.networks
     .filter(({ Ingress, Name }) => !Ingress && !PREDEFINED_NETWORKS.has(Name))
     // An automatically chosen subnet must not take one that a later network keeps.

@@ -1,7 +1,6 @@
 // Decides from the tasks and ports of a service whether it can move.
 
 import type { NodeJson, ServiceSpecJson, TaskJson } from '../../../cli/client/docker-json.ts';
-import { readOlderPortHolder } from '../../../model/older-texts.ts';
 import { isActiveTask } from './inventory.ts';
 
 /** A task in one of these states has had a node, its image and its mounts. */
@@ -64,7 +63,7 @@ export interface PortFault {
 
 /** Whether a port that is not open on a node will be free once Docker has given it up. */
 export function isHeldByDocker(fault: PortFault, isDockerNode: boolean): boolean {
-  const { holder = readOlderPortHolder(fault.message) } = fault;
+  const { holder } = fault;
   return holder === 'dockerd' || holder === 'docker-proxy' || (isDockerNode && holder === '');
 }
 

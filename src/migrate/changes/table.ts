@@ -4,12 +4,12 @@
  * a row. Within a release, the rows that can lose data or service come first.
  */
 
-import { listEmptyMatches } from '../../../model/constraint.ts';
-import { joinsDayAndWeekday } from '../../../model/cron.ts';
-import { readLabel } from '../../../model/labels.ts';
-import { RESTART_DELAY_MS } from '../../../model/restart-delay.ts';
-import type { ServiceSpec } from '../../../model/service-model.ts';
-import { hasHostName, hasWritableVolume, resolveUpdate } from '../../../model/update-config.ts';
+import { listEmptyMatches } from '../../model/constraint.ts';
+import { joinsDayAndWeekday } from '../../model/cron.ts';
+import { readLabel } from '../../model/labels.ts';
+import { RESTART_DELAY_MS } from '../../model/restart-delay.ts';
+import type { ServiceSpec } from '../../model/service-model.ts';
+import { hasHostName, hasWritableVolume, resolveUpdate } from '../../model/update-config.ts';
 import {
   type FindAffected,
   followsTag,
@@ -24,6 +24,7 @@ import {
 
 /** The releases that have rows. The changes of earlier ones are only in the changelog. */
 export const LISTED_RELEASES = ['0.6.0', '0.7.0', '0.8.0', '0.9.0', '0.10.0'] as const;
+export const LAST_UNLISTED = '0.5.0';
 export type ListedRelease = (typeof LISTED_RELEASES)[number];
 
 export interface Change {

@@ -1,12 +1,14 @@
 /** Turns the table of changes into the list that precedes an upgrade. */
 
-import { counted } from '../../../health/problems/index.ts';
-import { compareReleases } from '../checks.ts';
-import type { SwarmObjects } from './affected.ts';
-import { CHANGES, type Change, LISTED_RELEASES } from './table.ts';
-
-/** The newest release whose changes are only in the changelog. */
-const LAST_UNLISTED = '0.5.0';
+import { counted } from '../../health/problems/index.ts';
+import type { SwarmObjects } from '../../migrate/changes/affected.ts';
+import {
+  CHANGES,
+  type Change,
+  LAST_UNLISTED,
+  LISTED_RELEASES,
+} from '../../migrate/changes/table.ts';
+import { compareReleases } from './checks.ts';
 
 /** Removes the Markdown of a row. Code is kept as it is, in quotes, and a link's page follows its text. */
 export const toPlainText = (markdown: string): string =>

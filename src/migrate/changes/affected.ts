@@ -3,10 +3,10 @@
  * managers still run the old release. A test may name too many objects, but must miss none.
  */
 
-import { isBuiltImage } from '../../../model/images.ts';
-import { IMAGE_LABEL, type Mount, type ServiceSpec } from '../../../model/service-model.ts';
-import type { Labels } from '../../../model/swarm-model.ts';
-import { resolveUpdate } from '../../../model/update-config.ts';
+import { isBuiltImage } from '../../model/images.ts';
+import { IMAGE_LABEL, type Mount, type ServiceSpec } from '../../model/service-model.ts';
+import type { Labels } from '../../model/swarm-model.ts';
+import { resolveUpdate } from '../../model/update-config.ts';
 
 export interface NodeFacts {
   readonly name: string;
