@@ -20,7 +20,7 @@ import { measureDisk } from './raft/disk.ts';
 import { compileEtcdLoad, ETCD_TOOLS, EtcdCluster } from './raft/etcd.ts';
 import { workerPath } from './raft/processes.ts';
 import { ShoalCluster } from './raft/shoal.ts';
-import { type StoreFigures, StoreSwarm } from './raft/store.ts';
+import { type StoreCase, StoreSwarm } from './raft/store.ts';
 import { type Build, readBuild } from './support/other-build.ts';
 import {
   describe,
@@ -57,10 +57,12 @@ Unless --only shoal is given, needs etcd-server, golang-go and golang-etcd-serve
   --kills N         kills of each leader (default 5)
   --parts LIST      writes,failover,install,store (default: all)
   --only NAME       etcd or shoal
-  --other DIR       also measure the built checkout in DIR, as other-shoal (all parts except store)
+  --other DIR       also measure the built checkout in DIR, as other-shoal
   --dir DIR         data folder, on the disk to measure (default: the system's temporary folder)
   --prof DIR        write a CPU profile of each of Shoal's processes to this folder
 `;
+
+type StoreFigures = Record<string, Record<'own' | 'other', Figure | undefined>>;
 
 const PARTS = ['writes', 'failover', 'install', 'store'] as const;
 
@@ -212,20 +214,40 @@ class Run {
     }
   }
 
+  /** Each sample has a new swarm, and the builds take turns. The key describes the case. */
   async store(): Promise<StoreFigures> {
-    const { clients, seconds, prof } = this.#options;
-    const swarm = await StoreSwarm.open(join(this.#dir, 'store'), profiling(prof));
-    try {
-      const figures: StoreFigures = {};
-      for (const count of clients) {
-        if (this.#signal.aborted) break;
-        progress(`writes to the store, ${count} clients`);
-        figures[`${count}`] = {
-          leader: await swarm.write('leader', count, seconds),
-          follower: await swarm.write('follower', count, seconds),
-        };
+    const { clients, rounds } = this.#options;
+    const figures: StoreFigures = {};
+    const cases = (['API writes', 'task updates'] as const).flatMap((work) =>
+      clients.flatMap((count) =>
+        (['leader', 'follower'] as const).map((where) => ({ work, where, clients: count })),
+      ),
+    );
+    for (const one of cases) {
+      const title = `${one.work}, ${one.clients} clients at a ${one.where}`;
+      progress(title);
+      const samples = { own: [] as number[], other: [] as number[] };
+      for (let round = 0; round < rounds && !this.#signal.aborted; round++) {
+        samples.own.push(await this.#writeToStore(one));
+        if (this.#options.other)
+          samples.other.push(await this.#writeToStore(one, this.#options.other));
       }
-      return figures;
+      figures[title] = { own: figureOf(samples.own), other: figureOf(samples.other) };
+    }
+    return figures;
+  }
+
+  async #writeToStore(one: StoreCase, other?: Build): Promise<number> {
+    const { seconds, prof } = this.#options;
+    const swarm = await StoreSwarm.open(
+      join(this.#dir, 'store'),
+      other ? [] : profiling(prof),
+      other,
+    );
+    try {
+      const { perSecond, failed } = await swarm.write(one, seconds);
+      if (failed > 0) throw new Error(`${failed} writes to the store have failed`);
+      return perSecond;
     } finally {
       if (prof !== undefined) await swarm.closeGently();
       await swarm.close();
@@ -401,18 +423,14 @@ async function main(): Promise<number> {
     ]);
     printRatios(intervals);
     if (Object.keys(store).length > 0) {
-      process.stdout.write(
-        '\nstore of a swarm with three managers, label changes of nodes per second\n',
-      );
+      process.stdout.write('\nstore of a swarm with three managers, per second\n');
       printTable([
-        ['clients', 'at the leader', 'p50', 'p99', 'at another manager', 'p50', 'p99'],
-        ...Object.entries(store).map(([count, { leader, follower }]) => [
-          count,
-          ...[leader, follower].flatMap((load) => [
-            formatNumber(load.perSecond),
-            formatNumber(load.p50Ms),
-            formatNumber(load.p99Ms),
-          ]),
+        ['median (min–max)', 'shoal', 'other-shoal', 'against it'],
+        ...Object.entries(store).map(([title, { own, other }]) => [
+          title,
+          formatFigure(own),
+          formatFigure(other),
+          formatRatio(ratioOf(own, other), 'higher'),
         ]),
       ]);
     }

@@ -1,17 +1,20 @@
 import { randomBytes } from 'node:crypto';
 import { newId } from '../../src/base/io/ids.ts';
-import {
-  type ControlAddress,
-  createManager,
-  joinManagers,
-  joinSwarm,
-  type Manager,
-  type NodeRegistration,
-} from '../../src/control/index.ts';
+import type { ControlAddress, Manager, NodeRegistration } from '../../src/control/index.ts';
+import { PROTOCOL_VERSION } from '../../src/model/protocol-version.ts';
+import type { ServiceSpec } from '../../src/model/service-model.ts';
 import type { NodeId } from '../../src/model/swarm-model.ts';
+import { until } from '../../test/support/until.ts';
 import { rateOf } from '../support/statistics.ts';
 import { type Load, VALUE_BYTES } from './cluster.ts';
 import { serve } from './processes.ts';
+
+/** This program also drives the managers of another build, so that both get the same load. */
+const dist = process.env['SHOAL_BENCH_DIST'] ?? new URL('../..', import.meta.url).pathname;
+const { createManager, joinManagers, joinSwarm }: typeof import('../../src/control/index.ts') =
+  await import(`${dist}/src/control/index.js`);
+
+export type Work = 'API writes' | 'task updates';
 
 export type StoreRequest =
   | { readonly kind: 'create'; readonly dir: string; readonly at: ControlAddress }
@@ -25,6 +28,7 @@ export type StoreRequest =
   | { readonly kind: 'leads' }
   | {
       readonly kind: 'load';
+      readonly work: Work;
       readonly clients: number;
       readonly seconds: number;
       readonly warmSeconds: number;
@@ -47,12 +51,13 @@ function onFatal(error: Error): void {
 function registration(address: string): NodeRegistration {
   return {
     description: {
-      hostname: 'bench',
+      hostname: newId(),
       os: 'linux',
       architecture: 'x86_64',
       nanoCpus: 2e9,
       memoryBytes: 2 ** 31,
       engineVersion: '0',
+      featureLevel: PROTOCOL_VERSION,
       engineLabels: {},
       plugins: [],
     },
@@ -98,7 +103,7 @@ async function join({
   });
 }
 
-/** Creates a node object, without an agent, whose labels a client changes. */
+/** Creates a node object, without an agent, for one client. */
 async function newNode(manager: Manager, address: string): Promise<NodeId> {
   const { description, ...rest } = registration(address);
   const id = newId<NodeId>();
@@ -122,25 +127,56 @@ async function newNode(manager: Manager, address: string): Promise<NodeId> {
   return id;
 }
 
-const nodes: NodeId[] = [];
+const label = randomBytes((VALUE_BYTES * 3) / 4).toString('base64url');
+
+/** Each returns the function with which one client makes its next write. */
+const CLIENTS: Record<
+  Work,
+  (manager: Manager, nodeId: NodeId) => Promise<(n: number) => Promise<unknown>>
+> = {
+  'API writes': async (manager, nodeId) => (n) => {
+    const { version, spec } = manager.group.replica.state.row('node', nodeId)!;
+    return manager.updateNode(nodeId, version, { ...spec, labels: { label: `${n}${label}` } });
+  },
+  'task updates': async (manager, nodeId) => {
+    const spec: ServiceSpec = {
+      name: nodeId,
+      labels: {},
+      mode: { kind: 'replicated', replicas: 1 },
+      task: { container: { image: 'web' }, placement: { constraints: [`node.id==${nodeId}`] } },
+    };
+    const { id } = await manager.createService(spec, {});
+    const task = await until('the task is assigned', 30_000, () =>
+      manager.tasksOfService(id).find((one) => one.nodeId),
+    );
+    return (n) => {
+      const status = { state: 'running', atMs: Date.now(), message: `report ${n}` } as const;
+      return manager.group.propose({
+        kind: 'task_status',
+        nodeId,
+        reports: [{ taskId: task.id, status }],
+      });
+    };
+  },
+};
 
 async function load(
   manager: Manager,
-  { clients, seconds, warmSeconds }: Extract<StoreRequest, { kind: 'load' }>,
+  { work, clients, seconds, warmSeconds }: Extract<StoreRequest, { kind: 'load' }>,
 ): Promise<Load> {
-  while (nodes.length < clients) nodes.push(await newNode(manager, '127.0.0.1'));
+  const writers = await Promise.all(
+    Array.from({ length: clients }, async () =>
+      CLIENTS[work](manager, await newNode(manager, '127.0.0.1')),
+    ),
+  );
   const beginMs = performance.now() + warmSeconds * 1_000;
   const endMs = beginMs + seconds * 1_000;
-  const label = randomBytes((VALUE_BYTES * 3) / 4).toString('base64url');
   const tookMs: number[] = [];
   let failed = 0;
-  const client = async (id: NodeId) => {
+  const client = async (write: (n: number) => Promise<unknown>) => {
     for (let nowMs = performance.now(), n = 0; nowMs < endMs; n++) {
-      const node = manager.group.replica.state.row('node', id);
-      if (node === undefined) throw new Error(`node ${id} does not exist`);
       try {
-        const labels = { label: `${n}${label}` };
-        await manager.updateNode(id, node.version, { ...node.spec, labels });
+        await write(n);
         const afterMs = performance.now();
         if (nowMs >= beginMs && afterMs <= endMs) tookMs.push(afterMs - nowMs);
         nowMs = afterMs;
@@ -150,7 +186,7 @@ async function load(
       }
     }
   };
-  await Promise.all(nodes.slice(0, clients).map(client));
+  await Promise.all(writers.map(client));
   return { ...rateOf(tookMs, seconds), failed };
 }
 

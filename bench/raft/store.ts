@@ -2,18 +2,22 @@ import { mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ControlAddress } from '../../src/control/index.ts';
+import type { Build } from '../support/other-build.ts';
 import type { Load } from './cluster.ts';
 import { freePort, Worker } from './processes.ts';
-import type { StoreRequest } from './store-member.ts';
+import type { StoreRequest, Work } from './store-member.ts';
 
-const WARM_SECONDS = 0.5;
+const WARM_SECONDS = 2;
 
-/** The key is the number of clients. */
-export type StoreFigures = Record<string, { readonly leader: Load; readonly follower: Load }>;
+export interface StoreCase {
+  readonly work: Work;
+  readonly where: 'leader' | 'follower';
+  readonly clients: number;
+}
 
 /**
- * A swarm of three managers, each in its own process. Clients run inside one of them, like requests of the Docker API, and
- * change node labels through the whole store, which has no counterpart in etcd.
+ * A swarm of three managers, each in its own process. Clients run inside one of them, like requests of the Docker API
+ * and the dispatcher. They write through the whole store, which has no counterpart in etcd.
  */
 export class StoreSwarm {
   readonly #dir: string;
@@ -23,14 +27,15 @@ export class StoreSwarm {
     this.#dir = dir;
   }
 
-  static async open(dir: string, execArgv: readonly string[] = []): Promise<StoreSwarm> {
+  static async open(dir: string, execArgv: readonly string[], other?: Build): Promise<StoreSwarm> {
+    const env = { ...process.env, ...(other && { SHOAL_BENCH_DIST: join(other.dir, 'dist') }) };
     mkdirSync(dir, { recursive: true });
     const swarm = new StoreSwarm(dir);
     try {
       let token: string | undefined;
       let remote: ControlAddress | undefined;
       for (let i = 1; i <= 3; i++) {
-        const manager = new Worker<StoreRequest>('store-member', execArgv);
+        const manager = new Worker<StoreRequest>('store-member', execArgv, undefined, env);
         swarm.#managers.push(manager);
         const address = `127.0.0.${20 + i}`;
         const at = { address, port: await freePort(address) };
@@ -48,10 +53,16 @@ export class StoreSwarm {
   }
 
   /** A follower forwards the writes of its clients to the leader and waits until it has applied them itself. */
-  async write(where: 'leader' | 'follower', clients: number, seconds: number): Promise<Load> {
+  async write({ work, where, clients }: StoreCase, seconds: number): Promise<Load> {
     for (const manager of this.#managers)
       if ((await manager.request<boolean>({ kind: 'leads' })) === (where === 'leader'))
-        return manager.request<Load>({ kind: 'load', clients, seconds, warmSeconds: WARM_SECONDS });
+        return manager.request<Load>({
+          kind: 'load',
+          work,
+          clients,
+          seconds,
+          warmSeconds: WARM_SECONDS,
+        });
     throw new Error(`no manager is a ${where}`);
   }
 

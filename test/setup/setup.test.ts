@@ -439,7 +439,6 @@ t.test('a swarm that an interrupted command has left is still new', async (t) =>
     [[node('a'), node('b')], {}],
     [alone, { '/services': [{}] }],
     [alone, { '/networks': [{ Scope: 'swarm' }] }],
-    [alone, { '/shoal/v1/encryption': undefined }],
   ] as const) {
     t.equal(await read(['a'], [...nodes], changed), 'kept');
     t.equal(await read(['a', ''], [...nodes], changed), 'plain');

@@ -217,8 +217,7 @@ export const CHANGES = {
   returning_address: {
     release: '0.9.0',
     ifYou: 'have a node that still advertises the address of its modem or VPN',
-    remedy:
-      'Check its address afterwards. It now [returns to its first uplink](docs/compatibility.md#nodes-of-08).',
+    remedy: 'Check its address afterwards. It now returns to its first uplink.',
   },
   scenario_reads: {
     release: '0.9.0',
@@ -363,7 +362,7 @@ export const CHANGES = {
     release: '0.7.0',
     ifYou: 'run 0.5',
     remedy:
-      '[Upgrade directly](docs/compatibility.md#upgrade-from-05-or-older), without installing 0.6, so that services keep their update order.',
+      '[Upgrade directly](docs/compatibility.md#what-to-check-afterwards), without installing 0.6, so that services keep their update order.',
     find: nodes(({ version }) => version.startsWith('0.5.')),
   },
   snapshot_dash: {
@@ -455,7 +454,7 @@ export const CHANGES = {
     release: '0.6.0',
     ifYou: 'must never run two versions of a service with a hostname concurrently',
     remedy:
-      'Set `order: stop-first` under `deploy.update_config`. Such a service now [starts its new task first](docs/reference/updates.md#settings). After a [direct upgrade](docs/compatibility.md#upgrade-from-05-or-older) to 0.7 or later, that applies only once it is created again.',
+      'Set `order: stop-first` under `deploy.update_config`. Such a service now [starts its new task first](docs/reference/updates.md#settings). After a [direct upgrade](docs/compatibility.md#what-to-check-afterwards) to 0.7 or later, that applies only once it is created again.',
     find: services(mayStartFirst),
   },
   automatic_rollback: {
