@@ -1,12 +1,13 @@
 import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import * as z from 'zod';
+import { parseEditedJson } from '../base/edited-json.ts';
 import { parseJson } from '../base/json.ts';
 import { isHostImage } from '../model/host-image.ts';
 import { familiarImageName } from '../model/image-name.ts';
 import { dockerFolder } from './client/docker-context.ts';
 import type { Warn } from './compose/interpolate.ts';
-import { readText } from './compose/read-text.ts';
+import { readBytes } from './compose/read-text.ts';
 import { specError, toolFailed } from './error.ts';
 
 /** Key of Docker Hub in the docker CLI's configuration. */
@@ -79,11 +80,15 @@ function fromVariable(server: string, env: NodeJS.ProcessEnv, warn: Warn): Login
 
 function fromConfig(server: string, env: NodeJS.ProcessEnv): Login | undefined {
   const path = join(dockerFolder(env), 'config.json');
-  const { data: config } = configSchema.safeParse(
-    parseJson(readText(path, CONFIG_BYTES_MAX, true).trim() || '{}'),
-  );
-  if (config === undefined)
-    throw specError(path, "malformed: correct it, or remove it and run 'docker login'");
+  const remedy = "correct it, or remove it and run 'docker login'";
+  const parsed = parseEditedJson(readBytes(path, CONFIG_BYTES_MAX, true));
+  if ('error' in parsed)
+    throw specError(
+      parsed.line ? `${path}:${parsed.line}` : path,
+      `malformed (${parsed.error}): ${remedy}`,
+    );
+  const { data: config } = configSchema.safeParse(parsed.value ?? {});
+  if (config === undefined) throw specError(path, `malformed: ${remedy}`);
   const helper = config.credHelpers?.[server] ?? config.credsStore;
   return helper ? fromHelper(helper, server, env) : fromFile(config.auths ?? {}, server);
 }

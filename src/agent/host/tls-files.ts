@@ -1,7 +1,6 @@
-import { readFileSync } from 'node:fs';
 import type { TlsMaterial } from '../../api/index.ts';
 import { errorMessage } from '../../base/error.ts';
-import { decodeText } from '../../base/text-encoding.ts';
+import { readPem } from '../../base/io/read-pem.ts';
 import { type ApiTls, invalidConfig } from './config.ts';
 
 /** @throws ConfigError if the files cannot be read, or `use` rejects them. */
@@ -9,13 +8,8 @@ export function useTlsFiles(
   files: NonNullable<ApiTls['files']>,
   use: (material: TlsMaterial) => void,
 ): void {
-  const read = (path: string) => {
-    const decoded = decodeText(readFileSync(path));
-    if ('text' in decoded) return decoded.text;
-    throw new Error(`${path} is ${decoded.error}, in PEM format`);
-  };
   try {
-    use({ certPem: read(files.cert), keyPem: read(files.key), caPem: read(files.ca) });
+    use({ certPem: readPem(files.cert), keyPem: readPem(files.key), caPem: readPem(files.ca) });
   } catch (error) {
     throw invalidConfig(
       'tls-cert',

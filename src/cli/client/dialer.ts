@@ -1,11 +1,12 @@
 // A dialer opens connections to the agent at one address, and explains their failures.
 
 import { once } from 'node:events';
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { type IncomingMessage, request } from 'node:http';
 import { connect, isIP } from 'node:net';
 import { join } from 'node:path';
 import type { Duplex } from 'node:stream';
+import { readPem } from '../../base/io/read-pem.ts';
 import { CliError, usage } from '../error.ts';
 import { type AgentEndpoint, parseAgentAddress } from './address.ts';
 import { nameOtherManagers } from './known-swarms.ts';
@@ -84,7 +85,7 @@ function tcpDialer({ host, port, tls }: EndpointOf<'tcp'>): AgentDialer {
     const options = { host, port, allowHalfOpen: true };
     const read = (file: string) => {
       const path = join(tls?.folder ?? '', file);
-      return existsSync(path) ? readFileSync(path) : undefined;
+      return existsSync(path) ? readPem(path) : undefined;
     };
     const socket = tls
       ? (await import('node:tls')).connect({
