@@ -55,7 +55,6 @@ export async function withFleetLock<Result>(
 ): Promise<Result> {
   for (;;) {
     const history = await awaitFreeStack(api, name, waiting);
-    if (history === undefined) throw refusedWith(501, 'fleets need releases: upgrade all managers');
     const lock = await DeployLock.take(api, history, origin, []);
     if (lock === undefined) continue;
     try {

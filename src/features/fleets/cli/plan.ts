@@ -20,7 +20,7 @@ import type { SwarmSnapshot } from './snapshot.ts';
 
 export interface PlannedInstance extends Instance {
   readonly status: FleetSite;
-  readonly history: StackHistory | undefined;
+  readonly history: StackHistory;
   readonly deployment: Deployment;
 }
 
@@ -83,7 +83,7 @@ export function planInstances(
     const ofSite = { ...options, variablesOf: loaded.variablesOf };
     const wanted = { stack, origin: { kind: 'deploy' } } as const;
     const deployment = await locatedIn(instance, planDeployment(own, wanted, resolver, ofSite));
-    if (history?.checksGrants) await checkGrants(own, deployment, ofSite);
+    if (history.checksGrants) await checkGrants(own, deployment, ofSite);
     return { ...instance, status, history, deployment };
   });
 }

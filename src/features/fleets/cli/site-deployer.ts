@@ -44,7 +44,7 @@ export function createSiteEffects(
   let reviewAtMs = 0;
   /** Returns the cause that the managers have recorded for this release. It lacks the advice to roll back. */
   const readFailure = async ({ stack }: RolloutInstance) => {
-    const newest = (await context.api.stackHistory(stack.name))?.releases.at(-1);
+    const newest = (await context.api.stackHistory(stack.name)).releases.at(-1);
     return newest?.origin.fleetRelease === fleetRelease && newest.outcome === 'rolled-back'
       ? newest.cause
       : undefined;

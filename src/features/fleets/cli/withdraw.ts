@@ -26,7 +26,7 @@ export async function withdrawRelease(
   const api = snapshot.apiFor(stack, true);
   try {
     await lock?.renew();
-    const { releases = [] } = (await api.stackHistory(stack)) ?? {};
+    const { releases } = await api.stackHistory(stack);
     const target = findReturnTarget(releases, goal);
     const status = await readSite(context, site);
     if (target === undefined) {
