@@ -4,8 +4,10 @@
  * The settings belong to the attachment's link. systemd-resolved keeps them over its own restarts and forgets them with
  * the link, so detaching needs no call, and a crash leaves nothing behind.
  */
+
 import { existsSync, statSync } from 'node:fs';
 import { attempt } from '../../base/attempt.ts';
+import { backoffMs } from '../../base/backoff.ts';
 import { errorMessage } from '../../base/error.ts';
 import { coalesce } from '../../base/io/coalesce.ts';
 import { addHousekeeping } from '../../base/io/housekeeping.ts';
@@ -105,8 +107,7 @@ export class ResolvedLinks {
       this.#attempts.set(saved.id, { target, failures: 0, retryAtMs: 0 });
     } catch (error) {
       const failures = isRepeated ? last.failures : 0;
-      const retryAtMs =
-        performance.now() + Math.min(BACKOFF_MS.first * 2 ** failures, BACKOFF_MS.max);
+      const retryAtMs = performance.now() + backoffMs(BACKOFF_MS.first, failures, BACKOFF_MS.max);
       this.#attempts.set(saved.id, { target, failures: failures + 1, retryAtMs });
       const detail = { network: saved.networkName, error: errorMessage(error) };
       this.#log.warn(detail, 'overlay names not registered with systemd-resolved');

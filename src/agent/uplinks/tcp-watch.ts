@@ -1,3 +1,4 @@
+import { backoffMs } from '../../base/backoff.ts';
 import { Emitter } from '../../base/emitter.ts';
 import { newPrng } from '../../base/io/ids.ts';
 import { waitAtMost } from '../../base/io/wait-at-most.ts';
@@ -158,7 +159,7 @@ export class TcpWatch {
     if (isSettled && !isUrgent())
       this.#schedule(failures > 0 ? routineAfterFailure : routine, () => this.#checkAll());
     else if (hasFailed)
-      this.#schedule(Math.min(first * 2 ** this.#failedPauses, failedMax), () => {
+      this.#schedule(backoffMs(first, this.#failedPauses, failedMax), () => {
         this.#failedPauses += 1;
         this.#checkAll();
       });

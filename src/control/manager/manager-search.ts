@@ -1,3 +1,4 @@
+import { backoffMs } from '../../base/backoff.ts';
 import { formatHostPort } from '../../base/host-port.ts';
 import type { Logger } from '../../base/logger.ts';
 import { connectTls } from '../transport/connect.ts';
@@ -69,7 +70,7 @@ export class ManagerSearch {
     }
     this.#pausedAtMs ??= nowMs;
     const [firstMs, maxMs] = PAUSES_MS[isMetered ? 'metered' : 'lan'];
-    const pauseMs = Math.min(firstMs * 2 ** this.#searches, maxMs);
+    const pauseMs = backoffMs(firstMs, this.#searches, maxMs);
     if (this.#isSearching || nowMs - this.#pausedAtMs < pauseMs) return;
     this.#pausedAtMs = nowMs;
     this.#searches += 1;

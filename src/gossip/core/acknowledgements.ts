@@ -12,7 +12,9 @@
  * Invariant for callers: once a fact is true on a member, it stays true until that member restarts. This lets
  * concurrent waits share both requests and results.
  */
+
 import { unreachable } from '../../base/assert.ts';
+import { backoffMs } from '../../base/backoff.ts';
 import { MultiMap } from '../../base/collections.ts';
 import type { Core } from '../../base/core.ts';
 import { ROUND_FACTS_MAX } from '../wire/round.ts';
@@ -237,7 +239,7 @@ export class Acknowledgements implements Core<AcknowledgementInput, Acknowledgem
   }
 
   #pause(member: Member, nowMs: number): void {
-    const pauseMs = Math.min(RETRY_MS * 2 ** member.failures, RETRY_MS_MAX);
+    const pauseMs = backoffMs(RETRY_MS, member.failures, RETRY_MS_MAX);
     member.failures = Math.min(member.failures + 1, 10);
     member.retryAtMs = nowMs + pauseMs;
   }

@@ -22,7 +22,9 @@
  * SWIM (§4.2 for suspicion): https://www.cs.cornell.edu/projects/Quicksilver/public_pdfs/SWIM.pdf
  * Lifeguard: https://arxiv.org/abs/1707.00788
  */
+
 import { unreachable } from '../../base/assert.ts';
+import { backoffMs } from '../../base/backoff.ts';
 import type { Core } from '../../base/core.ts';
 import type { Prng } from '../../base/prng.ts';
 import { type MemberEndpoint, sameEndpoint } from '../wire/endpoint.ts';
@@ -823,7 +825,7 @@ export class SwimMembership implements Core<SwimInput, SwimReady> {
 
   /** Syncs member lists with a random member to repair missed gossip. The interval backs off exponentially. */
   #syncWithRandom(nowMs: number): void {
-    this.#syncIntervalMs = Math.min(2 * this.#syncIntervalMs, this.#config.syncIntervalMs);
+    this.#syncIntervalMs = backoffMs(this.#syncIntervalMs, 1, this.#config.syncIntervalMs);
     this.#nextSyncMs = undefined;
     const isMeteredDue = this.#table.metered.has(this.#self.id) && nowMs >= this.#nextMeteredSyncMs;
     if (isMeteredDue) this.#nextMeteredSyncMs = nowMs + METERED_SYNC_INTERVAL_MS;

@@ -1,3 +1,4 @@
+import { backoffMs } from '../../base/backoff.ts';
 import { compareText } from '../../base/collections.ts';
 import type { MemberId } from '../wire/update.ts';
 import type { MemberTable } from './member-table.ts';
@@ -63,7 +64,7 @@ export class NeighbourSearch {
     if (this.#queue.length > 0) this.#dueMs = nowMs + STEP_MS;
     else {
       const limitMs = this.#table.activeCount === 0 ? PAUSE_MS.alone : PAUSE_MS.max;
-      this.#pauseMs = Math.min(2 * this.#pauseMs, limitMs);
+      this.#pauseMs = backoffMs(this.#pauseMs, 1, limitMs);
       this.#dueMs = nowMs + this.#pauseMs;
     }
   }

@@ -1,4 +1,5 @@
 import { assert } from '../../base/assert.ts';
+import { backoffMs, withJitter } from '../../base/backoff.ts';
 import type { Prng } from '../../base/prng.ts';
 import type { MemberStatus } from './restarts.ts';
 import { MESH_MEMBERS_MAX, neighboursOn, RINGS } from './rings.ts';
@@ -143,10 +144,10 @@ export class RecordDialer {
     }
     const usual = link.target?.isMetered ? METERED_RETRY_MS : RETRY_MS;
     const { min, max } = wasSlow ? SLOW_RETRY_MS : usual;
-    const stepMs = Math.min(max, min * 2 ** Math.min(link.attemptCount, 9));
+    const stepMs = backoffMs(min, Math.min(link.attemptCount, 9), max);
     link.attemptCount += 1;
     // Jitter, so that two members that dial each other don't collide repeatedly.
-    link.deadlineMs = nowMs + stepMs * (0.5 + this.#prng.nextFloat() / 2);
+    link.deadlineMs = nowMs + withJitter(stepMs, this.#prng.nextFloat());
   }
 
   /** Dials without waiting for the retry delay, for instance after the member recovered. */

@@ -1,3 +1,4 @@
+import { backoffMs } from '../../base/backoff.ts';
 import type { Prng } from '../../base/prng.ts';
 import type { SwimMessage } from '../wire/packet.ts';
 import type { MemberUpdate } from '../wire/update.ts';
@@ -112,7 +113,7 @@ export class StateSync {
   }
 
   #request(sync: Sync, nowMs: number): void {
-    const intervalMs = this.#config.syncRetryMs * 2 ** Math.max(0, sync.rounds - QUICK_ROUNDS);
+    const intervalMs = backoffMs(this.#config.syncRetryMs, Math.max(0, sync.rounds - QUICK_ROUNDS));
     sync.rounds += 1;
     // Add jitter, because many members that join together would otherwise repeat their requests at the same time.
     sync.nextMs = nowMs + intervalMs * (0.75 + this.#prng.nextFloat() / 2);

@@ -1,4 +1,5 @@
 import { unreachable } from '../../base/assert.ts';
+import { backoffMs } from '../../base/backoff.ts';
 import { nextDelayMs, plannedDelayMs } from '../../model/restart-delay.ts';
 import { isTerminal, type TaskState } from '../../model/service-model.ts';
 import type { TaskId } from '../../model/swarm-model.ts';
@@ -294,7 +295,7 @@ export class TaskTransitions {
   }
 
   #retryLater(entry: TaskEntry, error: string | undefined, nowMs: number): void {
-    entry.retryAtMs = nowMs + Math.min(RETRY_MS * 2 ** entry.retries, RETRY_MS_MAX);
+    entry.retryAtMs = nowMs + backoffMs(RETRY_MS, entry.retries, RETRY_MS_MAX);
     entry.retries = Math.min(entry.retries + 1, 10);
     if (error === undefined || entry.error === error || isEnded(entry)) return;
     entry.error = error;

@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
+import { Backoff, backoffMs } from '../../../base/backoff.ts';
 import { Emitter } from '../../../base/emitter.ts';
 import { errorMessage } from '../../../base/error.ts';
 import { formatHostPort } from '../../../base/host-port.ts';
@@ -9,7 +10,6 @@ import { Prng } from '../../../base/prng.ts';
 import { SwarmError } from '../../../model/swarm-error.ts';
 import type { AttachmentId } from '../../../model/swarm-model.ts';
 import { hasUntrustedMark } from '../../../model/untrusted.ts';
-import { Backoff } from '../../core/backoff.ts';
 import { Channel } from '../../transport/channel.ts';
 import {
   connectTls,
@@ -377,7 +377,7 @@ export class Session {
         this.#logFailure(undefined, new Error('no manager is known'));
       this.#choice.startRound();
       if (this.#leftStale)
-        this.#staleTimeoutMs = Math.min(staleMsMax(this.#heartbeatMs), this.#staleTimeoutMs * 2);
+        this.#staleTimeoutMs = backoffMs(this.#staleTimeoutMs, 1, staleMsMax(this.#heartbeatMs));
       this.#leftStale = false;
       this.#failedRounds += 1;
       const slowMs = Math.min(

@@ -1,8 +1,8 @@
 import type { Duplex } from 'node:stream';
+import { Backoff } from '../../../base/backoff.ts';
 import { newPrng } from '../../../base/io/ids.ts';
 import { onPathChange } from '../../../base/io/peer-sockets.ts';
 import type { Logger } from '../../../base/logger.ts';
-import { Backoff } from '../../core/backoff.ts';
 import { Channel, discardStream } from '../../transport/channel.ts';
 import { corkForThisTick } from '../../transport/cork.ts';
 import { encodeControlFrame } from '../../wire/frame.ts';

@@ -1,3 +1,4 @@
+import { backoffMs } from '../../../base/backoff.ts';
 import { Emitter } from '../../../base/emitter.ts';
 import { withTimeLimit } from '../../../base/io/abort-with.ts';
 import { newId } from '../../../base/io/ids.ts';
@@ -224,7 +225,7 @@ function isSame(a: LeaderLocation, b: LeaderLocation): boolean {
 }
 
 function pauseMs(attempt: number): number {
-  return Math.min(RETRY_MAX_MS, RETRY_FIRST_MS * 2 ** Math.min(attempt, 10));
+  return backoffMs(RETRY_FIRST_MS, attempt, RETRY_MAX_MS);
 }
 
 /** Resolves when `signal` aborts; a local request may still be executed. */

@@ -1,11 +1,11 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { TLSSocket } from 'node:tls';
+import { Backoff } from '../../../base/backoff.ts';
 import { newPrng } from '../../../base/io/ids.ts';
 import type { Logger } from '../../../base/logger.ts';
 import { formatProblem } from '../../../model/problem-texts.ts';
 import { SwarmError } from '../../../model/swarm-error.ts';
-import { Backoff } from '../../core/backoff.ts';
 import { findSkew } from '../../core/clock-skew.ts';
 import { digestOf } from '../../transport/certificates.ts';
 import { ask, type ConnectOptions, connectTls, describeFailure } from '../../transport/connect.ts';

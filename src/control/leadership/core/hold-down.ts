@@ -1,3 +1,5 @@
+import { backoffMs } from '../../../base/backoff.ts';
+
 const HOLD_FIRST_MS = 3_000;
 const HOLD_MS_MAX = 60_000;
 /** Earlier changes are forgotten after this time without one. */
@@ -21,7 +23,7 @@ export class HoldDown {
     if (nowMs - this.#changedMs > FORGET_MS) this.#holdMs = HOLD_FIRST_MS;
     this.#sinceMs ??= nowMs;
     if (nowMs - this.#sinceMs < this.#holdMs) return false;
-    this.#holdMs = Math.min(2 * this.#holdMs, HOLD_MS_MAX);
+    this.#holdMs = backoffMs(this.#holdMs, 1, HOLD_MS_MAX);
     this.#sinceMs = undefined;
     this.#changedMs = nowMs;
     return true;

@@ -1,4 +1,5 @@
 import * as z from 'zod';
+import { backoffMs } from '../../../base/backoff.ts';
 
 /** The pause between surveys doubles from the first value to the second. An election ends within the first. */
 const PAUSE_FIRST_MS = 1_000;
@@ -69,7 +70,7 @@ export class DialSurvey {
     }
     this.#dueMs ??= nowMs + this.#pauseMs;
     if (this.#isRunning || nowMs < this.#dueMs) return;
-    this.#pauseMs = Math.min(2 * this.#pauseMs, PAUSE_MS_MAX);
+    this.#pauseMs = backoffMs(this.#pauseMs, 1, PAUSE_MS_MAX);
     this.#dueMs = nowMs + this.#pauseMs;
     this.#isRunning = true;
     void this.#run().finally(() => {

@@ -1,3 +1,5 @@
+import { backoffMs } from '../../../base/backoff.ts';
+
 /** The pause between checks doubles from the first value to the second, for as long as the result stays the same. */
 const PAUSE_FIRST_MS = 4_000;
 const PAUSE_MS_MAX = 300_000;
@@ -66,7 +68,7 @@ export class WorkerCheck {
       const isChange = hasFailed !== run.failures > 0;
       run.failures = hasFailed ? run.failures + 1 : 0;
       const maxMs = hasFailed ? FAILING_PAUSE_MS_MAX : PAUSE_MS_MAX;
-      run.pauseMs = isChange ? PAUSE_FIRST_MS : Math.min(2 * run.pauseMs, maxMs);
+      run.pauseMs = isChange ? PAUSE_FIRST_MS : backoffMs(run.pauseMs, 1, maxMs);
       run.dueMs = performance.now() + run.pauseMs;
     });
   }

@@ -1,3 +1,4 @@
+import { backoffMs } from '../../../base/backoff.ts';
 import { MultiMap, setOrDelete } from '../../../base/collections.ts';
 import { type HostItem, itemName, type Topic, topicsOf } from './items.ts';
 
@@ -34,7 +35,7 @@ export interface WantedEntry {
 /** `withdraw`: take the item away, because one that it requires is missing. */
 export type ItemStep = 'none' | 'apply' | 'wait' | 'withdraw';
 
-const delayMs = (count: number) => Math.min(DELAY_MS_MIN * 2 ** count, DELAY_MS_MAX);
+const delayMs = (count: number) => backoffMs(DELAY_MS_MIN, count, DELAY_MS_MAX);
 
 /**
  * Keeps the items of all owners. It decides which of them to compare with the kernel, and what to do about the result.

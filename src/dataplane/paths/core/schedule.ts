@@ -1,4 +1,5 @@
 /** Decides when paths are probed. The cost at rest does not grow with the swarm: the interval per peer does. */
+import { backoffMs } from '../../../base/backoff.ts';
 import { NAT_MEMORY_MS, type Path } from './path.ts';
 import type { SearchMode } from './route.ts';
 import { isPinned } from './route.ts';
@@ -66,7 +67,8 @@ export function delayMs(
   isHome: boolean,
   nowMs: number,
 ): number {
-  if (path.state !== 'working') return backoffMs(path, Math.min(pace.retryMs, intervalMs));
+  if (path.state !== 'working')
+    return backoffMs(BACKOFF_FIRST_MS, path.fruitless, Math.min(pace.retryMs, intervalMs));
   if (path.route.kind === 'vxlan') return intervalMs;
   const staysAwake = intervalMs <= KEEPALIVE_MS || (isHome && pace === UNMETERED);
   const routineMs = staysAwake ? Math.min(intervalMs, KEEPALIVE_MS) : intervalMs * pace.sleepFactor;
@@ -111,9 +113,8 @@ export function roundMs(path: Path, round: number): number {
 }
 
 function improveAtMs(path: Path, pace: Pace): number {
-  return Math.max(path.heldUntilMs, path.improvedMs + backoffMs(path, pace.improveMs));
-}
-
-function backoffMs({ fruitless }: Path, maxMs: number): number {
-  return Math.min(BACKOFF_FIRST_MS * 2 ** fruitless, maxMs);
+  return Math.max(
+    path.heldUntilMs,
+    path.improvedMs + backoffMs(BACKOFF_FIRST_MS, path.fruitless, pace.improveMs),
+  );
 }

@@ -1,4 +1,5 @@
 /** Measures the loss of uplinks, and decides whether a standby is clearly better than a lossy one (ADR 110). */
+import { backoffMs } from '../../../base/backoff.ts';
 import type { UplinkStatus } from '../../../model/uplinks.ts';
 
 /** Loss is counted over this many checks, of at most this age. */
@@ -98,7 +99,7 @@ export class LossTrials<Uplink extends Measured> {
     this.#rivals = [];
     if (winner !== undefined || nowMs - this.#nextMs > PAUSE_MS.max) this.#pauseMs = PAUSE_MS.first;
     this.#nextMs = nowMs + this.#pauseMs;
-    this.#pauseMs = Math.min(2 * this.#pauseMs, PAUSE_MS.max);
+    this.#pauseMs = backoffMs(this.#pauseMs, 1, PAUSE_MS.max);
     return winner;
   }
 

@@ -1,3 +1,4 @@
+import { backoffMs } from '../../../base/backoff.ts';
 import type { UplinkObstacle, UplinkStatus } from '../../../model/uplinks.ts';
 import type { UdpEndpoint } from '../wire/messages.ts';
 import { LossWindow } from './uplink-loss.ts';
@@ -106,7 +107,7 @@ export class Uplink {
   /** Records that traffic has left this uplink because it failed. */
   holdDown(nowMs: number): void {
     const isRepeated = nowMs - this.#leftMs < HOLD_MS.forgotten;
-    this.#holdMs = isRepeated ? Math.min(2 * this.#holdMs, HOLD_MS.max) : HOLD_MS.first;
+    this.#holdMs = isRepeated ? backoffMs(this.#holdMs, 1, HOLD_MS.max) : HOLD_MS.first;
     this.#leftMs = nowMs;
   }
 

@@ -13,6 +13,7 @@
  * Each node decides from its own flows (ADR 19). Envoy has a similar mechanism:
  * https://www.envoyproxy.io/docs/envoy/latest/intro/arch_overview/upstream/outlier
  */
+import { backoffMs } from '../../../base/backoff.ts';
 import { grown, TRIAL_MAX } from './backend-set.ts';
 import { EJECTION_MS_MAX, type OutlierConfig, RESPONSE_TIMEOUT_MS } from './config.ts';
 
@@ -260,10 +261,7 @@ export class Outliers {
       return false;
     }
     const previous = this.#ejections[slot] as number;
-    const durationMs = Math.min(
-      this.config.ejectionMs * 2 ** Math.min(previous, 20),
-      EJECTION_MS_MAX,
-    );
+    const durationMs = backoffMs(this.config.ejectionMs, previous, EJECTION_MS_MAX);
     this.#ejections[slot] = previous + 1;
     this.#ejectedUntilMs[slot] = nowMs + durationMs;
     this.ejectionsTotal += 1;

@@ -5,6 +5,7 @@
  * and recorded afterwards, because the worst problems stop the store's writes. Until the store has a record, it is
  * overlaid on the row. All times are monotonic.
  */
+import { backoffMs } from '../../../base/backoff.ts';
 import { CHANNELS, type Channel } from '../../../model/alerts/settings.ts';
 import type { AlertRecord, AlertRow, OpenAlert } from '../../../model/alerts/state.ts';
 import type { Message } from '../wire/message.ts';
@@ -80,9 +81,9 @@ export class Notifier {
     const timing = timingOf(row);
     const webhook = this.#finish('webhook', delivery);
     if (delivery.error) {
-      const backoffMs = Math.min(timing.checkMs * 2 ** (webhook.failures - 1), timing.refillMs);
+      const pauseMs = backoffMs(timing.checkMs, webhook.failures - 1, timing.refillMs);
       const askedMs = Math.min(delivery.retryAfterMs ?? 0, RETRY_AFTER_MS_MAX);
-      webhook.nextAtMs = nowMs + Math.max(backoffMs, askedMs);
+      webhook.nextAtMs = nowMs + Math.max(pauseMs, askedMs);
       return;
     }
     this.#refilledAtMs = Math.max(this.#refilledAtMs, nowMs) + timing.refillMs;

@@ -1,4 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
+import { backoffMs, withJitter } from '../../../base/backoff.ts';
 import { isResticError } from './process.ts';
 
 const FIRST_DELAY_MS = 1_000;
@@ -22,14 +23,14 @@ export class LockWait {
 
   async run<Result>(command: () => Promise<Result>, waitMsMax = Infinity): Promise<Result> {
     let waitedMs = 0;
-    for (let delayMs = FIRST_DELAY_MS; ; delayMs = Math.min(2 * delayMs, DELAY_MS_MAX)) {
+    for (let delayMs = FIRST_DELAY_MS; ; delayMs = backoffMs(delayMs, 1, DELAY_MS_MAX)) {
       try {
         return await command();
       } catch (error) {
         const allowedMs = Math.min(this.#remainingMs, waitMsMax - waitedMs);
         if (!isResticError(error, 'locked') || allowedMs <= 0) throw error;
         // Two processes that lock simultaneously both back off, so the jitter keeps them from colliding again.
-        const ms = Math.min(allowedMs, Math.ceil(delayMs * (0.5 + Math.random() / 2)));
+        const ms = Math.min(allowedMs, Math.ceil(withJitter(delayMs, Math.random())));
         waitedMs += ms;
         this.#remainingMs -= ms;
         await delay(ms, undefined, { signal: this.#signal });

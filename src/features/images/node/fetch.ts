@@ -1,5 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { ApiError } from '../../../api/index.ts';
+import { backoffMs, withJitter } from '../../../base/backoff.ts';
 import { errorMessage } from '../../../base/error.ts';
 import type { WorkSlots } from '../../../base/io/work-slots.ts';
 import type { DiskThreshold } from '../../../model/disk-space.ts';
@@ -146,14 +147,14 @@ export class Fetch {
         if (found && (await this.#install(found.config, peer))) return;
       if (this.#receivedBytes > bytesBefore) [round, emptyRounds] = [0, 0];
       if (found === undefined && this.#mayResume()) {
-        await this.#awaitResumption(2 ** round);
+        await this.#awaitResumption(backoffMs(this.#pauseMs, round));
         continue;
       }
       const mayGoOn =
         found !== undefined || (this.#isIncomplete && ++emptyRounds < EMPTY_ROUNDS_MAX);
       if (!mayGoOn || performance.now() > this.#waitsUntilMs)
         throw this.#diskError ?? this.#notFound();
-      await this.#pause(2 ** round);
+      await this.#pause(backoffMs(this.#pauseMs, round));
     }
   }
 
@@ -165,12 +166,12 @@ export class Fetch {
     return this.#diskError === undefined && (this.#isIncomplete || isLinkDown);
   }
 
-  async #awaitResumption(pauseFactor: number): Promise<void> {
+  async #awaitResumption(pauseMs: number): Promise<void> {
     this.#isInterrupted = true;
     for (const [id, { isTransient }] of this.#failures) if (isTransient) this.#failures.delete(id);
     await this.#parts.marks.setUnfinished(this.#order.image, true);
     // A pull has its own backoff.
-    if (this.#pull === undefined) await this.#pause(pauseFactor);
+    if (this.#pull === undefined) await this.#pause(pauseMs);
     this.#waitsUntilMs = performance.now() + WAIT_MS_MAX;
   }
 
@@ -208,7 +209,7 @@ export class Fetch {
         // That node stops by itself unless its download has begun.
         this.#waitsUntilMs = performance.now() + WAIT_MS_MAX;
       }
-      if (round > 0) await this.#pause(Math.min(round, 4));
+      if (round > 0) await this.#pause(this.#pauseMs * Math.min(round, 4));
       wasClaiming = this.#state === 'claiming';
       near = await this.#offers(asked);
       // A node that is gone would delay each round.
@@ -452,9 +453,13 @@ export class Fetch {
     this.#failures.set(id, { count, reason: `${hostname}: ${reason}`, isTransient });
   }
 
-  #pause(factor: number): Promise<void> {
-    const ms = this.#parts.swarm.times.pauseMs * Math.min(factor, PAUSE_FACTOR_MAX);
-    return delay(ms * (0.5 + Math.random() / 2), undefined, { signal: this.#signal });
+  get #pauseMs(): number {
+    return this.#parts.swarm.times.pauseMs;
+  }
+
+  #pause(wantedMs: number): Promise<void> {
+    const ms = Math.min(wantedMs, this.#pauseMs * PAUSE_FACTOR_MAX);
+    return delay(withJitter(ms, Math.random()), undefined, { signal: this.#signal });
   }
 
   #notFound(): Error {

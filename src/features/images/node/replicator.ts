@@ -1,5 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import * as z from 'zod';
+import { backoffMs } from '../../../base/backoff.ts';
 import { errorMessage } from '../../../base/error.ts';
 import {
   type CommittedImage,
@@ -113,7 +114,9 @@ export class ImageReplicator {
         const isUnanswered = error instanceof PeerError && error.status === 0;
         if (!isUnanswered || attempt >= attempts)
           throw new Error(`${hostnameOf(node)} failed: ${errorMessage(error)}`);
-        await delay(swarm.times.pauseMs * 4 ** attempt, undefined, { signal: this.#closing });
+        await delay(backoffMs(swarm.times.pauseMs, 2 * attempt), undefined, {
+          signal: this.#closing,
+        });
       }
   }
 

@@ -1,4 +1,5 @@
 import * as z from 'zod';
+import { backoffMs } from '../../../base/backoff.ts';
 import { errorMessage } from '../../../base/error.ts';
 import type { DetectedProblem } from '../../../model/problem-codes.ts';
 import { defineProblems } from '../../../model/problem-texts.ts';
@@ -77,7 +78,7 @@ export class SpareCopies {
           node: copy.node.description.hostname,
           error: errorMessage(error),
         });
-        const waitMs = last?.problem ? Math.min(2 * last.waitMs, VERIFY_MS) : RETRY_MS;
+        const waitMs = last?.problem ? backoffMs(last.waitMs, 1, VERIFY_MS) : RETRY_MS;
         this.#attempts.set(keyOf(copy), { atMs: nowMs, waitMs, problem });
       }
     }

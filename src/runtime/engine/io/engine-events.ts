@@ -1,4 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
+import { backoffMs } from '../../../base/backoff.ts';
 import { errorMessage } from '../../../base/error.ts';
 import { parseJson } from '../../../base/json.ts';
 import { eventJson } from '../wire/inspect-json.ts';
@@ -64,7 +65,7 @@ export class EngineEvents {
         isLost = true;
       }
       await delay(waitMs, undefined, { signal, ref: false }).catch(() => undefined);
-      waitMs = Math.min(2 * waitMs, RETRY_MS_MAX);
+      waitMs = backoffMs(waitMs, 1, RETRY_MS_MAX);
     }
   }
 

@@ -1,5 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import * as z from 'zod';
+import { backoffMs, withJitter } from '../../../base/backoff.ts';
 import { errorMessage } from '../../../base/error.ts';
 import { abortWith } from '../../../base/io/abort-with.ts';
 import { SingleFlight } from '../../../base/io/single-flight.ts';
@@ -238,10 +239,14 @@ export class Images {
   /** Returns a function that waits for one download with each call, and remembers how the previous ones ended. */
   #createAttempts(task: RuntimeTask, presentId: string | undefined): PullAttempt {
     let interruption: DownloadInterrupted | undefined;
-    let backoffFactor = 1;
+    let fruitless = 0;
     return async (signal, onProgress) => {
       if (interruption !== undefined) {
-        const ms = this.#limits.backoffMs * backoffFactor * (0.5 + Math.random() / 2);
+        const firstMs = this.#limits.backoffMs;
+        const ms = withJitter(
+          backoffMs(firstMs, fruitless, firstMs * BACKOFF_FACTOR_MAX),
+          Math.random(),
+        );
         await delay(ms, undefined, { signal });
       }
       signal.throwIfAborted();
@@ -262,7 +267,7 @@ export class Images {
           this.#log.info(detail, 'image download interrupted');
           onProgress(writeReason('imageInterrupted'));
         }
-        backoffFactor = hasAdvanced ? 1 : Math.min(2 * backoffFactor, BACKOFF_FACTOR_MAX);
+        fruitless = hasAdvanced ? 0 : fruitless + 1;
         interruption = error;
         throw error;
       } finally {

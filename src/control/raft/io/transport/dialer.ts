@@ -1,6 +1,6 @@
 import type { Duplex } from 'node:stream';
+import { Backoff } from '../../../../base/backoff.ts';
 import type { Prng } from '../../../../base/prng.ts';
-import { Backoff } from '../../../core/backoff.ts';
 import { discardStream } from '../../../transport/channel.ts';
 
 const RETRY_MS_FIRST = 50;

@@ -2,6 +2,7 @@
  * Decides from the stored rows alone when a name needs a certificate, and how long its order must wait. Every leader
  * therefore comes to the same result. The limits are those of Let's Encrypt, and apply to every issuer.
  */
+import { backoffMs } from '../../../../base/backoff.ts';
 import type {
   AcmeFailure,
   CertificateRow,
@@ -125,7 +126,7 @@ export function waitAfterFailure(
   nowMs: number,
 ): RateLimitWait {
   if (failure?.directory !== directory || isAhead(failure.atMs, nowMs)) return NO_WAIT;
-  const delayMs = Math.min(firstMs * 4 ** Math.min(failure.count - 1, 16), maxMs);
+  const delayMs = backoffMs(firstMs, 2 * (failure.count - 1), maxMs);
   return longest(
     { untilMs: failure.retryAfterMs ?? 0, limit: 'the issuer has asked for this delay' },
     { untilMs: failure.cause === cause ? failure.atMs + delayMs : 0 },
