@@ -84,7 +84,6 @@ Needs root, iperf3, ethtool and gcc.
                       wireguard-go,nebula the programs of these names on the PATH
                       floor               a minimal encrypting tunnel in user space: a lower bound for CPU time
                       cipher              Shoal's cipher without I/O, the limit of encrypted TCP
-                      cipher-openssl      the same through OpenSSL's EVP interface, the fallback
                       cipher-chacha       ChaCha20-Poly1305 without I/O
                       no-aes-sealed       kernel-path-sealed with the AES instructions hidden from OpenSSL (x86-64)
                       other-PATH          one of Shoal's paths with the build of --other

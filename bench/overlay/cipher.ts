@@ -13,11 +13,10 @@ const SOURCES = [
   'bench/load/cipher.cc',
   'src/dataplane/native/packets/cipher.cc',
   'src/dataplane/native/packets/direct-chacha.cc',
-  'src/dataplane/native/packets/direct-gcm.cc',
 ];
 
-/** `cipher` is the AES-GCM that the addon chooses on this CPU. `cipher-openssl` always uses OpenSSL's EVP interface. */
-export const CIPHERS = ['cipher', 'cipher-openssl', 'cipher-chacha'] as const;
+/** `cipher` is AES-GCM. */
+export const CIPHERS = ['cipher', 'cipher-chacha'] as const;
 type CipherName = (typeof CIPHERS)[number];
 
 export const isCipher = (path: string): path is CipherName => CIPHERS.some((name) => name === path);
@@ -30,7 +29,7 @@ export function bareCipher(name: CipherName, dir: string) {
   const loaded = koffi.load(library);
   const timeCipher = loaded.func('bool time_cipher(uint8_t, int, uint32_t, double, double *)');
   const algorithm = Number(name === 'cipher-chacha');
-  const limit = CIPHER_BACKENDS.indexOf(name === 'cipher-openssl' ? 'evp' : 'direct');
+  const limit = CIPHER_BACKENDS.indexOf('direct');
   const backend: number = loaded.func('int choose_backend(uint8_t, int)')(algorithm, limit);
   return {
     name,

@@ -32,12 +32,11 @@ const BASELINES: Readonly<Record<string, readonly string[]>> = {
   native: ['kernel', 'kernel-docker'],
   'native-sealed': ['native'],
   portable: ['kernel', 'kernel-docker'],
-  'cipher-openssl': ['cipher'],
   nat: ['kernel-path-sealed'],
   'nat-sealed': ['kernel-path-sealed'],
   relay: ['kernel-path-sealed'],
   'relay-sealed': ['kernel-path-sealed'],
-} satisfies Record<ShoalPathName | 'kernel-nft' | 'cipher-openssl', readonly string[]>;
+} satisfies Record<ShoalPathName | 'kernel-nft', readonly string[]>;
 
 /** Metrics in the JSON's `ratios`. */
 const RATIOS = [

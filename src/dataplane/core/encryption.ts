@@ -2,7 +2,7 @@
 export const CIPHERS = ['aes-256-gcm', 'chacha20-poly1305'] as const;
 export type CipherName = (typeof CIPHERS)[number];
 
-/** How a cipher calls OpenSSL: through its public EVP interface, or its faster internal routines (ADR 90). */
+/** How a cipher calls OpenSSL: through its public EVP interface, or for ChaCha20 its faster internal routines (ADR 90). */
 export const CIPHER_BACKENDS = ['evp', 'direct'] as const;
 export type CipherBackend = (typeof CIPHER_BACKENDS)[number];
 

@@ -66,7 +66,7 @@ export function cipherConformance(
   subject: CipherImplementation,
 ): void {
   const { cipher, backend } = subject;
-  // The addon falls back to EVP if a fast path fails its self-test, which would hide that failure from these tests.
+  // The addon falls back to EVP if the fast path fails its self-test, which would hide that failure from these tests.
   t.test('runs the requested backend', async (t) => {
     const { keys, encrypt } = open(native, subject);
     const forged = encrypt(TEXT.subarray(0, 60));
@@ -74,7 +74,7 @@ export function cipherConformance(
     const before = Buffer.from(forged);
     t.equal(keys.decrypt(3, forged), false);
     // Only the direct ChaCha20 verifies the tag before it decrypts in place.
-    t.equal(forged.equals(before), cipher === 'chacha20-poly1305' && backend === 'direct');
+    t.equal(forged.equals(before), backend === 'direct');
     const limit = CIPHER_BACKENDS.indexOf(backend);
     t.equal(native.chooseCipherBackend(CIPHERS.indexOf(cipher), limit), limit);
   });

@@ -1,7 +1,6 @@
 // The release workflow also runs this file with the Node that the packages contain.
 import t from 'tap';
 import { NODE_MAJOR } from '../../../scripts/package/node.mjs';
-import { CIPHERS } from '../../../src/dataplane/core/encryption.ts';
 import { activeCipherBackends } from '../../../src/dataplane/io/cipher-support.ts';
 import { loadNative, nativeUnavailableReason } from '../../../src/dataplane/io/native-binding.ts';
 import { cipherConformance } from './cipher-conformance.ts';
@@ -13,14 +12,16 @@ const expectsDirect =
   !process.config.variables.node_shared_openssl &&
   (process.versions.openssl.startsWith('3.') || process.versions.node.startsWith(`${NODE_MAJOR}.`));
 
-t.test('the fast paths are active exactly if Node exports them', { skip }, async (t) => {
-  const both = (backend: string) => CIPHERS.map((cipher) => ({ cipher, backend }));
-  t.strictSame(activeCipherBackends('native'), both(expectsDirect ? 'direct' : 'evp'));
-  t.strictSame(activeCipherBackends('portable'), both('evp'));
+const AES = { cipher: 'aes-256-gcm', backend: 'evp' } as const;
+const CHACHA = { cipher: 'chacha20-poly1305', backend: 'evp' } as const;
+const DIRECT = { ...CHACHA, backend: 'direct' } as const;
+
+t.test("ChaCha20's fast path is active exactly if Node exports it", { skip }, async (t) => {
+  t.strictSame(activeCipherBackends('native'), [AES, expectsDirect ? DIRECT : CHACHA]);
+  t.strictSame(activeCipherBackends('portable'), [AES, CHACHA]);
 });
 
-for (const cipher of CIPHERS)
-  for (const backend of expectsDirect ? (['evp', 'direct'] as const) : (['evp'] as const))
-    t.test(`${cipher}, ${backend}`, { skip }, async (t) =>
-      cipherConformance(t, native!, { cipher, backend }),
-    );
+for (const subject of [AES, CHACHA, ...(expectsDirect ? [DIRECT] : [])])
+  t.test(`${subject.cipher}, ${subject.backend}`, { skip }, async (t) =>
+    cipherConformance(t, native!, subject),
+  );

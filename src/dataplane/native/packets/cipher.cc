@@ -53,7 +53,7 @@ const OpenSsl& open_ssl() {
 }  // namespace
 
 /** Self-test against changed OpenSSL internals, with lengths around the block sizes of its routines. */
-bool Cipher::direct_agrees_with_evp(Algorithm algorithm) {
+bool Cipher::direct_agrees_with_evp() {
   uint8_t next = 1;
   const auto fill = [&](uint8_t* bytes, size_t length) {
     for (size_t i = 0; i < length; ++i) bytes[i] = next = static_cast<uint8_t>(next * 37 + 11);
@@ -61,7 +61,7 @@ bool Cipher::direct_agrees_with_evp(Algorithm algorithm) {
   for (const uint32_t text_bytes : {1, 16, 31, 80, 128, 129, 255, 256, 257, 288, 383, 1444, 4200}) {
     EncryptionKey key;
     fill(reinterpret_cast<uint8_t*>(&key), sizeof key);
-    key.algorithm = algorithm;
+    key.algorithm = Algorithm::CHACHA20_POLY1305;
     const uint32_t length = text_bytes + ENCRYPTION_BYTES;
     std::vector<uint8_t> plain(length);
     fill(plain.data(), length);
@@ -82,12 +82,9 @@ bool Cipher::direct_agrees_with_evp(Algorithm algorithm) {
 bool Cipher::is_available() { return open_ssl().is_complete; }
 
 CipherBackend Cipher::choose_backend(Algorithm algorithm, CipherBackend limit) {
-  if (limit == CipherBackend::EVP || !is_available()) return CipherBackend::EVP;
-  static const bool gcm_works =
-      DirectGcm::is_supported() && direct_agrees_with_evp(Algorithm::AES_GCM);
-  static const bool chacha_works =
-      direct_chacha::is_supported() && direct_agrees_with_evp(Algorithm::CHACHA20_POLY1305);
-  const bool works = algorithm == Algorithm::AES_GCM ? gcm_works : chacha_works;
+  if (algorithm == Algorithm::AES_GCM || limit == CipherBackend::EVP || !is_available())
+    return CipherBackend::EVP;
+  static const bool works = direct_chacha::is_supported() && direct_agrees_with_evp();
   return works ? CipherBackend::DIRECT : CipherBackend::EVP;
 }
 
@@ -96,11 +93,7 @@ Cipher::Cipher(const EncryptionKey& key, bool encrypts, CipherBackend limit)
 
 Cipher::Cipher(CipherBackend backend, const EncryptionKey& key, bool encrypts) : key_(key) {
   const bool is_aes = key.algorithm == Algorithm::AES_GCM;
-  uses_direct_chacha_ = !is_aes && backend == CipherBackend::DIRECT;
-  if (is_aes && backend == CipherBackend::DIRECT) {
-    direct_ = std::make_unique<DirectGcm>(key.secret, encrypts);
-    return;
-  }
+  uses_direct_chacha_ = backend == CipherBackend::DIRECT;
   const OpenSsl& ssl = open_ssl();
   const void* cipher = ssl.cipher_by_name(is_aes ? "aes-256-gcm" : "chacha20-poly1305");
   context_ = ssl.context_new();
@@ -125,7 +118,6 @@ bool Cipher::encrypt(uint8_t* datagram, uint32_t length) {
   uint8_t nonce[NONCE_BYTES];
   write_nonce(nonce, datagram);
   const uint32_t text_length = length - ENCRYPTION_BYTES;
-  if (direct_) return direct_->encrypt(nonce, datagram, text_length);
   if (uses_direct_chacha_ && text_length <= direct_chacha::TEXT_BYTES_MAX) {
     direct_chacha::encrypt(key_.secret, nonce, datagram, text_length);
     return true;
@@ -144,7 +136,6 @@ bool Cipher::decrypt(uint8_t* datagram, uint32_t length) {
   uint8_t nonce[NONCE_BYTES];
   write_nonce(nonce, datagram);
   const uint32_t text_length = length - ENCRYPTION_BYTES;
-  if (direct_) return direct_->decrypt(nonce, datagram, text_length);
   if (uses_direct_chacha_ && text_length <= direct_chacha::TEXT_BYTES_MAX)
     return direct_chacha::decrypt(key_.secret, nonce, datagram, text_length);
   const OpenSsl& ssl = open_ssl();

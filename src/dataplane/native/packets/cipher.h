@@ -3,10 +3,8 @@
 
 #include <array>
 #include <cstdint>
-#include <memory>
 
 #include "aead.h"
-#include "direct-gcm.h"
 
 namespace shoal {
 
@@ -16,7 +14,7 @@ constexpr uint32_t COUNTER_AT = 4;
 
 /** In the order of `CIPHERS` in core/encryption.ts. */
 enum class Algorithm : uint8_t { AES_GCM, CHACHA20_POLY1305 };
-/** The fallback and the fast path, in the order of `CIPHER_BACKENDS` in core/encryption.ts. */
+/** The public interface and ChaCha20's fast path, in the order of `CIPHER_BACKENDS` in core/encryption.ts. */
 enum class CipherBackend : int { EVP, DIRECT };
 
 /** Identifies a key by a hash of its secret: see io/key-fingerprint.ts. */
@@ -55,14 +53,13 @@ class Cipher {
  private:
   /** Uses `backend` without a self-test. */
   Cipher(CipherBackend backend, const EncryptionKey& key, bool encrypts);
-  static bool direct_agrees_with_evp(Algorithm algorithm);
+  static bool direct_agrees_with_evp();
   /** Nonce: the key's salt, then the counter from the header. */
   void write_nonce(uint8_t nonce[NONCE_BYTES], const uint8_t* header) const;
 
   EncryptionKey key_;
   bool uses_direct_chacha_;
-  std::unique_ptr<DirectGcm> direct_;
-  /** OpenSSL's EVP context, unless `direct_` is set. It is reused with a new nonce for each datagram. */
+  /** OpenSSL's EVP context. It is reused with a new nonce for each datagram. */
   void* context_ = nullptr;
 };
 

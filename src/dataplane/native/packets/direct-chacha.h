@@ -11,7 +11,9 @@
  * datagram so that one call of each suffices, as OpenSSL itself does for TLS records. The construction is that of
  * RFC 8439 §2.8 (https://www.rfc-editor.org/rfc/rfc8439#section-2.8).
  *
- * The routines are not public API, so the conditions in direct-gcm.h apply here too.
+ * The routines are not public API. Official Node binaries export them because they link OpenSSL statically; a shared
+ * libcrypto does not. So they are used only with OpenSSL 3, outside FIPS mode, and after `Cipher` has compared their
+ * results with EVP's.
  */
 namespace shoal::direct_chacha {
 
