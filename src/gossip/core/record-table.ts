@@ -91,7 +91,7 @@ export type Merged =
   | 'stale'
   | 'gap'
   | 'forged'
-  /** The delta has no seal at all. It poses as nobody's signature, so it is counted and not reported. */
+  /** The delta has no seal at all. It forges no signature, so it is counted and not reported. */
   | 'unsealed'
   | 'own_echo'
   | 'own_ahead'
