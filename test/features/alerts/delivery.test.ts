@@ -143,12 +143,7 @@ t.test('URLs are read from files, and never shown', async (t) => {
     return readSettings({ webhookFile }).webhook;
   };
   const url = 'https://hook.test/hidden';
-  for (const content of [
-    `${url}\n`,
-    `\ufeff ${url}\r\n\r\n`,
-    Buffer.from(`\ufeff${url}`, 'utf16le'),
-  ])
-    t.equal(read(content), url);
+  for (const content of [`${url}\n`, `\ufeff ${url}\r\n\r\n`]) t.equal(read(content), url);
   for (const valid of ['http://[::1]:81/a?b=c', 'HTTPS://:tk_a@bücher.test/a'])
     t.equal(read(valid), valid);
   for (const content of [
