@@ -49,8 +49,8 @@ groups:
         annotations:
           summary: "Other nodes are slow to confirm the task changes of {{ $labels.instance }}"
           description: 'Look for an overloaded node, and run "shoal doctor".'
-  # These are the rules of release 0.2, whose agents have no list of problems. They name the node or the service, but
-  # repeat what ShoalFailure and ShoalWarning say. Delete this group to get one alert for one cause.
+  # These rules name the node or the service, but repeat what ShoalFailure and ShoalWarning say. Delete this group to get
+  # one alert for one cause.
   - name: shoal-details
     rules:
       - alert: ShoalNoLeader

@@ -9,7 +9,8 @@ import { protectFromOomKiller } from '../base/io/oom-score.ts';
 import { SERVICE_RUN_DIR } from '../base/io/run-directory.ts';
 import { Throttle } from '../base/io/throttle.ts';
 import { plannedDataPathDriver, plannedIngressDriver } from '../data-process/driver-info.ts';
-import { detachFromService, removeLegacyCgroups } from '../data-process/systemd/placement.ts';
+import { detachFromService } from '../data-process/systemd/placement.ts';
+import { migrateNode } from '../migrate/node.ts';
 import { labelWarnings } from '../model/label-problems.ts';
 import { PreflightError } from '../model/preflight-error.ts';
 import { createProblem, formatProblem } from '../model/problem-texts.ts';
@@ -95,10 +96,7 @@ async function runLocked(
   const log = openLog(config, output);
   const serviceManager = new ServiceManager(process.env, log);
   const isService = process.env['RUNTIME_DIRECTORY'] === SERVICE_RUN_DIR;
-  if (isService) {
-    recordLocations(config, log);
-    removeLegacyCgroups();
-  }
+  if (isService) recordLocations(config, log);
   const reloader = new Reloader(config, load, log);
   reloader.handle(['log-file'], ({ logFile }) => output.open(logFile));
   reloader.handle(['log-level'], ({ logLevel }) => {
@@ -115,6 +113,7 @@ async function runLocked(
   logConfigWarnings(config, log);
   for (const problem of limitProblems.map(formatProblem))
     log.warn({ ...descriptors, problem }, 'file descriptor limit is low');
+  await serviceManager.extendTimeout(migrateNode(config, log), 'start');
   const state = new StateFile(join(config.dataDir, STATE_FILE));
   const facts = readFacts(config);
   const onFatal = (error: Error) => {
@@ -283,7 +282,8 @@ async function runLocked(
   if (exitCode.restart === undefined) serviceManager.stopping();
   log.info({ code }, 'agent stopping');
   // Stop the tasks first, while their packets are still carried.
-  if (serviceManager.isHostStopping()) await serviceManager.extendStop(node.active?.shutDown());
+  if (serviceManager.isHostStopping())
+    await serviceManager.extendTimeout(node.active?.shutDown(), 'stop');
   const timer = setTimeout(() => {
     log.error({ timeoutMs: SHUTDOWN_TIMEOUT_MS }, 'shutdown timed out');
     if (exitCode.restart === undefined) process.exit(1);

@@ -8,8 +8,8 @@ import { unmountSharedTmpfs } from '../base/io/tmpfs-directory.ts';
 import { silentLogger } from '../base/logger.ts';
 import { savedKeptVolumes, savedTasks } from '../control/index.ts';
 import { endProxies } from '../data-process/processes.ts';
-import { removeLegacyCgroups } from '../data-process/systemd/placement.ts';
 import { HostState } from '../dataplane/host/index.ts';
+import { removeUnrecordedState } from '../migrate/host.ts';
 import { FAULT_SOCKET } from '../model/fault-names.ts';
 import { isHostImage } from '../model/host-image.ts';
 import { isBuiltImage } from '../model/images.ts';
@@ -35,7 +35,8 @@ import { STATE_FILE, StateFile } from './host/state-file.ts';
 import { removeNetworking, removeTasks, TASK_GRACE_MS_MAX } from './swarm/leftovers.ts';
 import { type NodeFeature, removeFeatureFiles } from './swarm/node-feature.ts';
 import { taskJournalPath } from './tasks/node-tasks.ts';
-import { engineFilesOf, Runtimes } from './tasks/runtimes.ts';
+import { engineFilesOf } from './tasks/runtimes.ts';
+import { withRuntimes } from './tasks/with-runtimes.ts';
 
 /**
  * Stops the agent and removes everything that outlives it on purpose. The node stays a member of its swarm: a later start
@@ -55,8 +56,9 @@ export function cleanUpHost(
       endProxies(dataDir),
     );
     const { attachments } = new StateFile(join(dataDir, STATE_FILE));
+    // No agent of this version may have started yet.
+    await removeUnrecordedState();
     await removeNetworking(attachments, new HostState(dataDir, openWarnings(config)));
-    removeLegacyCgroups();
     // An agent that was killed has left its socket. One on which another process listens stays.
     await removeStaleSocket(config.socket).catch(() => {});
     return left;
@@ -102,7 +104,7 @@ export async function shutDownHost(config: AgentConfig): Promise<void> {
   await takeOver(dataDir, async () => {
     endFaults(dataDir);
     // The proxy comes last: it resolves names for the tasks.
-    await withRuntimes(config, stopTasks).finally(() => endProxies(dataDir));
+    await stopWorkloads(config, stopTasks).finally(() => endProxies(dataDir));
   });
 }
 
@@ -137,30 +139,15 @@ async function takeOver<Result>(
  *
  * @returns Whether the container engine responded.
  */
-async function withRuntimes(
+function stopWorkloads(
   config: AgentConfig,
   work: (runtimes: readonly Runtime[], log: Log) => Promise<unknown>,
 ): Promise<boolean> {
   const log = openWarnings(config);
-  const facts = readFacts(config);
-  // The callers say what a missing engine means; they do not retry.
-  const engine = await Engine.watch(config, silentLogger);
-  const hasEngine = engine?.isUnreachable === false;
-  const runtimes = await Runtimes.open(
-    config,
-    facts,
-    hasEngine ? engine : undefined,
-    undefined,
-    log,
-  );
-  try {
-    await work(runtimes.all, log);
-    if (hasEngine) await stopSandboxes(engine, facts.id, config.dataDir);
-    return hasEngine;
-  } finally {
-    await runtimes.close();
-    engine?.close();
-  }
+  return withRuntimes(config, log, async (runtimes, engine) => {
+    await work(runtimes, log);
+    if (engine !== undefined) await stopSandboxes(engine, readFacts(config).id, config.dataDir);
+  });
 }
 
 /** @returns A description of each thing that could not be removed. */
@@ -171,7 +158,7 @@ async function removeWorkloads(
 ): Promise<readonly string[]> {
   const tasks = await assignedTasks(config.dataDir);
   const graceMsOf = (id: TaskId) => Math.min(gracePeriodMs(tasks, id), graceMsMax);
-  const hasEngine = await withRuntimes(config, (runtimes) =>
+  const hasEngine = await stopWorkloads(config, (runtimes) =>
     Promise.all(runtimes.map((runtime) => removeTasks(runtime, graceMsOf))),
   );
   const { id } = readFacts(config);

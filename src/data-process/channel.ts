@@ -35,7 +35,7 @@ function decodeMessage(body: Uint8Array): Message {
 
 /**
  * Calls between two processes, as JSON in frames. Each side starts them in order, and each after the end of the last.
- * From 0.8, the last argument of a notification may be a `Uint8Array`, which follows the JSON unencoded.
+ * The last argument of a notification may be a `Uint8Array`, which follows the JSON unencoded.
  */
 export class ProcessChannel<Remote extends Calls<Remote>> {
   /** Resolves when the channel closes, which invalid input and a peer that stops answering also cause. */

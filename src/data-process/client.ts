@@ -38,14 +38,7 @@ import type {
   ProcessSettings,
   ProcessStats,
 } from './protocol.ts';
-import {
-  type DataRowChange,
-  INHERITED_FORMATS,
-  ROWS_FORMAT,
-  Rows,
-  type RowTable,
-  type RowTypes,
-} from './rows.ts';
+import { type DataRowChange, ROWS_FORMAT, Rows, type RowTable, type RowTypes } from './rows.ts';
 import { placeDataProcesses } from './systemd/placement.ts';
 
 const START_MS_MAX = 30_000;
@@ -160,7 +153,6 @@ export class DataClient {
   #applied: Promise<unknown> = Promise.resolve();
   #startedMs = Number.NEGATIVE_INFINITY;
   #hasFlushed = false;
-  #shouldResume = false;
   #isClosed = false;
 
   private constructor(options: DataClientOptions) {
@@ -179,8 +171,6 @@ export class DataClient {
     const { inherited, rows } = client;
     const counters = [inherited, rows].flatMap((one) => [...one.of('counters').values()].flat());
     client.set('counters', 'ended', endedCounters(counters));
-    const overlay = inherited.one('overlay');
-    client.set('overlay', '', overlay === 'agent' ? 'down' : overlay);
     client.set('isComplete', '', inherited.one('isComplete'));
     return client;
   }
@@ -212,7 +202,6 @@ export class DataClient {
   set<T extends RowTable>(table: T, key: string, row: RowTypes[T] | undefined): void {
     if (this.#isClosed || this.rows.of(table).get(key) === row) return;
     const change = { table, key, row } as DataRowChange;
-    this.#shouldResume ||= endsPause(change, this.rows);
     this.rows.apply(change);
     this.#changes.set(`${table} ${key}`, change);
   }
@@ -238,9 +227,6 @@ export class DataClient {
         channel.close();
         return channel.closed;
       });
-    if (!this.#shouldResume || this.rows.one('overlay') === 'down') return;
-    this.#shouldResume = false;
-    void this.#applied.then(() => this.#askAll((each) => each.channel.call('resume')));
   }
 
   /**
@@ -385,12 +371,11 @@ export class DataClient {
   async #start(): Promise<Connection> {
     const { log } = this.#options;
     const found = await this.#find();
-    if (found !== undefined && !this.#hasFlushed)
-      this.inherited = new Rows(INHERITED_FORMATS.includes(found[1].format) ? found[1].rows : []);
+    if (found !== undefined && !this.#hasFlushed) this.inherited = new Rows(found[1].rows);
     const isCurrent = found !== undefined && this.#isCurrent(found[1]);
     const connection = isCurrent ? found[0] : await this.#spawn(found?.[0]);
     await placeDataProcesses(() => this.#listPids(), log);
-    const predecessor = found && { socketPath: found[0].socketPath, format: found[1].format };
+    const predecessor = found && { socketPath: found[0].socketPath };
     try {
       await this.#open(connection, isCurrent ? undefined : predecessor);
     } catch (error) {
@@ -406,7 +391,7 @@ export class DataClient {
     }
     if (connection.channel.isClosed) throw new Error('the data process exited');
     this.#current = connection;
-    this.#held = new Rows(found?.[1].format === ROWS_FORMAT ? found[1].rows : []);
+    this.#held = new Rows(found?.[1].rows);
     this.flushChanges();
     return connection;
   }
@@ -442,6 +427,7 @@ export class DataClient {
       known.add(found.pid);
       const [connection, hello] = await connecting;
       if (hello.settings.owner !== this.#owner) throw new Error('it belongs to another node');
+      if (hello.format !== ROWS_FORMAT) throw new Error('its rows have another format');
       if (hello.rows.length === 0) return void (await connection.channel.call('retire'));
       // Two data processes are both configured if the agent died in the middle of an upgrade. They are visited oldest
       // first, so tell the one found earlier to exit, and keep this one.
@@ -457,11 +443,11 @@ export class DataClient {
     return serving;
   }
 
-  #isCurrent({ settings, version, nodeVersion, format, hasFailed }: Hello): boolean {
+  #isCurrent({ settings, version, nodeVersion, hasFailed }: Hello): boolean {
     const isSame = JSON.stringify(settings) === JSON.stringify(this.#settings(settings.socketStem));
     const shouldRetry = hasFailed === true && !this.#hasFlushed;
     const isSameBuild = version === FULL_VERSION && nodeVersion === process.versions.node;
-    return isSame && isSameBuild && format === ROWS_FORMAT && !shouldRetry;
+    return isSame && isSameBuild && !shouldRetry;
   }
 
   async #spawn(predecessor: Connection | undefined): Promise<Connection> {
@@ -598,19 +584,4 @@ export class DataClient {
 /** Resolves to `undefined` if the process does not respond within `REFRESH_MS_MAX`. */
 function soon<Result>(answer: Promise<Result> | undefined): Promise<Result | undefined> {
   return Promise.race([answer, delay(REFRESH_MS_MAX, undefined, { ref: false })]);
-}
-
-/**
- * On release 0.2, a node's overlay network is down while its agent restarts, and the proxy delays new connections to
- * the affected tasks. Returns whether this configuration change shows that the local overlay or a backend task is back,
- * so that the delayed connections can proceed.
- */
-function endsPause({ table, key, row }: DataRowChange, before: Rows): boolean {
-  if (table === 'overlay') return before.of(table).get(key) === 'down';
-  if (table !== 'backends' || row?.state !== 'ready') return false;
-  const state = before.of(table).get(key)?.state;
-  // After an agent restart, a local backend that was already `ready` is written again once its interface is reattached.
-  // If the overlay was down, that write shows that the task is reachable again.
-  const isAdopted = row.isLocal && state === 'ready' && before.one('overlay') === 'down';
-  return state === 'draining' || isAdopted;
 }

@@ -23,10 +23,7 @@ export class FlowExport {
     return undefined;
   }
 
-  /**
-   * Returns the flows that have changed since the last complete pass began. The current pass may be incomplete: in a
-   * downgrade to 0.7, the new process requests only three pages.
-   */
+  /** Returns the flows that have changed since the last complete pass began. The current pass may be incomplete. */
   finish(): SavedFlows {
     // After part of the first pass, the successor must also learn which of its flows have closed.
     return this.#vtep.saveFlows(this.#sinceMs ?? (this.#pass && Number.NEGATIVE_INFINITY));

@@ -26,8 +26,6 @@ import { cachedTaskListeners } from './task-listeners.ts';
 
 /** The host's resolvers are read again this long after a change. */
 const REFRESH_MS = 5000;
-/** New connections wait this long for the overlay. */
-const HOLD_MS_MAX = 30_000;
 const PROBE_DELAY_MS = 100;
 /** The agent hears of at most one failed flow in this time. */
 const FAILURE_INTERVAL_MS = 500;
@@ -47,7 +45,6 @@ export class Listeners {
   readonly #servers: NameServers;
   readonly #names: NameRows;
   readonly #inherited: InheritedSockets;
-  #hold: NodeJS.Timeout | undefined;
   #probed: Promise<void> = Promise.resolve();
   #isProbeDue = false;
   #hasPortsRow = false;
@@ -155,10 +152,12 @@ export class Listeners {
 
   /** @returns Whether the list of ports has changed. */
   #applyPorts(changes: readonly AppliedChange[]): boolean {
-    for (const change of changes)
-      if (change.table === 'backends') this.#tasks.set(change.key, change.row);
-    if (changes.some(({ table, row }) => table === 'overlay' && row === 'down'))
-      this.setOverlayDown(true);
+    for (const change of changes) {
+      if (change.table !== 'backends') continue;
+      this.#tasks.set(change.key, change.row);
+      // The task's node was unreachable, and may have a new data process.
+      if (change.before?.state === 'draining' && change.row?.state === 'ready') this.#probe();
+    }
     const tasks = this.#tasks.takeChanges();
     const row = changes.find((change) => change.table === 'ports')?.row;
     if (row === undefined) this.ingress.changeTasks(tasks);
@@ -182,17 +181,11 @@ export class Listeners {
     }, REFRESH_MS);
   }
 
-  setOverlayDown(isDown: boolean): void {
-    clearTimeout(this.#hold);
-    if (isDown) this.#hold = setTimeout(() => this.setOverlayDown(false), HOLD_MS_MAX);
-    this.ingress.setOverlayDown(isDown);
-  }
-
   /**
    * A new packet thread learns the return path of a connection from the next packet to the task. Without a probe, a
    * download would wait for the next keep-alive.
    */
-  probe(): void {
+  #probe(): void {
     if (this.#isProbeDue) return;
     this.#isProbeDue = true;
     this.#probed = this.#probed.then(async () => {

@@ -41,7 +41,7 @@ export class PortUsage {
     this.#options = options;
   }
 
-  /** Resolves to the ID prefixes of the services with clients, or to `undefined` without a reply, as from release 0.7. */
+  /** Resolves to the ID prefixes of the services with clients, or to `undefined` without a reply. */
   async ask(peer: string): Promise<readonly string[] | undefined> {
     const nonce = randomInt(2 ** 32);
     let prefixes: readonly string[] | undefined;

@@ -45,8 +45,8 @@ export interface ProcessSettings extends DataSettings {
 export interface Hello {
   readonly settings: ProcessSettings;
   readonly version: string;
-  /** Absent before 0.8. An upgrade of only Node must replace this process too. */
-  readonly nodeVersion?: string;
+  /** An upgrade of only Node must replace this process too. */
+  readonly nodeVersion: string;
   readonly format: number;
   /** The rows that agents have written, without the process's own. */
   readonly rows: readonly DataRowChange[];
@@ -59,7 +59,7 @@ export interface OpenRequest {
   readonly seed: string;
   readonly address: string;
   /** The process that this one replaces. */
-  readonly predecessor?: { readonly socketPath: string; readonly format: number } | undefined;
+  readonly predecessor?: { readonly socketPath: string } | undefined;
 }
 
 /** The agent shows these facts without asking for the counters. */
@@ -72,8 +72,7 @@ export interface NetworkFacts {
   /** The kernel path is bypassed, because a map had no room for an entry. */
   readonly hasFullMap: boolean;
   readonly canEncrypt: boolean;
-  /** Missing from a data process before 0.8. */
-  readonly ciphers?: readonly CipherImplementation[];
+  readonly ciphers: readonly CipherImplementation[];
   readonly hostProblems: ReturnType<HostState['problems']>;
   /** The services whose `shoal.reach` cannot be enforced. */
   readonly reachProblems?: readonly DetectedProblem[];
@@ -121,11 +120,9 @@ interface LastingCalls {
     flows: FlowItem[];
   };
   flowsTo(taskIds: readonly string[]): number[];
-  /** The overlay reaches tasks again: waiting connections go on, and idle ones send a probe. */
-  resume(): void;
   /** Starts a process that inherits the listening sockets, the data port and the TAPs. @returns Its pid. */
   spawn(command: ProcessCommand): Promise<number>;
-  /** The successor calls this (since format 3) to take over the host and the kernel path. Packets are still carried. */
+  /** The successor calls this to take over the host and the kernel path. Packets are still carried. */
   yield(): Promise<{ settings: ProcessSettings; rows: readonly DataRowChange[] }>;
   /** The successor calls this after `yield`. It returns what the packet thread has learned since the last call. */
   savePackets(): Promise<PacketState | undefined>;
@@ -134,7 +131,7 @@ interface LastingCalls {
   /**
    * Closes everything but TCP connections; the process exits after the last one.
    *
-   * @param keepsSockets Since 0.8: the UDP flows' sockets stay open for the caller to copy, until it disconnects.
+   * @param keepsSockets The UDP flows' sockets stay open for the caller to copy, until it disconnects.
    * @returns The UDP flows.
    */
   retire(keepsSockets?: boolean): Promise<readonly RetiredFlow[]>;
@@ -226,7 +223,7 @@ export interface AgentCalls {
   factsChanged(facts: NetworkFacts): void;
   path(report: PathReport): void;
   uplinks(report: UplinkReport | null): void;
-  /** Envelopes as frames of a stream. Only an agent that has called `open` gets them. */
+  /** Envelopes as frames of a stream. */
   sendTcp(peer: string, frames: Uint8Array): void;
   /** A flow to a published port has failed at this task, whose host may be lost. */
   flowFailed(taskId: string): void;

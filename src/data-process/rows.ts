@@ -18,13 +18,8 @@ import type { GatewayRow, RouteClientRow, RoutedNetworkRow } from '../features/r
 import type { SavedChoices } from '../features/routes/core/selector.ts';
 import type { PortServiceRow } from './port-rows.ts';
 
-/** Version of `RowTypes`. An agent replaces a process of another version. */
+/** Version of `RowTypes`. An agent ends a process with another format, without a handover. */
 export const ROWS_FORMAT = 3;
-/**
- * An agent inherits the rows of these versions. Format 1 has services where 2 has `published`, which no agent reads
- * back. Both are those of a process that had only the proxy and the resolvers.
- */
-export const INHERITED_FORMATS: readonly number[] = [1, 2, 3];
 
 /** The id and the name of a network, separated by a space. */
 type NetworkLabel = string;
@@ -51,11 +46,6 @@ interface AgentRowTypes extends TableRowTypes {
     /** The data process only stores these for the next agent. */
     readonly hostPorts: readonly HostModePort[];
   };
-  /**
-   * Whether the ingress network carries packets. `agent` is written by releases up to 0.2, and means that it does not
-   * without the agent. Their successor writes `down` until it has attached the host again.
-   */
-  overlay: 'kernel' | 'agent' | 'down' | 'up';
   backends: IngressEndpoint & { readonly identity?: EndpointIdentity };
   services: { readonly network: NetworkLabel; readonly service: NamedService };
   endpoints: { readonly network: NetworkLabel; readonly endpoint: NamedEndpoint };
@@ -120,10 +110,7 @@ interface AgentRowTypes extends TableRowTypes {
   // The data process only stores these for the next agent.
   /** Endpoint records of other nodes, by `NETWORK OWNER KEY`. */
   records: string;
-  /**
-   * Holds counters of published ports. The key `ended` has those of earlier processes, and `agent` those of the kernel
-   * path in formats 1 and 2.
-   */
+  /** The counters that earlier processes had for published ports, under the key `ended`. */
   counters: readonly PortStats[];
 }
 

@@ -38,7 +38,7 @@ import { NonceCounter, nonceFile } from './nonce-counter.ts';
 import { applyPriority, boostPriority } from './priority.ts';
 import { LEAVE_ADDRESSES_MS_MAX, type PacketFds } from './processes.ts';
 import type { OpenRequest, ProcessCalls, ProcessStats } from './protocol.ts';
-import { type AppliedChange, type DataRowChange, ROWS_FORMAT, Rows, type SetRow } from './rows.ts';
+import { type AppliedChange, type DataRowChange, Rows, type SetRow } from './rows.ts';
 import { STARTS_MAX, Standby } from './standby.ts';
 
 /** Without an agent, an otherwise unused process stays up this long after it last relayed traffic for other nodes. */
@@ -148,9 +148,7 @@ export class DataProcess {
     const socket = connect(predecessor.socketPath);
     await once(socket, 'connect');
     const channel = new ProcessChannel<ProcessCalls>(socket, {});
-    if (predecessor.format === ROWS_FORMAT) return this.#takeOver(channel, given);
-    this.#predecessor = channel;
-    return this.#start(given);
+    return this.#takeOver(channel, given);
   }
 
   /**
@@ -169,14 +167,10 @@ export class DataProcess {
 
   async update(changes: readonly DataRowChange[]): Promise<void> {
     const { network } = this;
-    // If the old process's configuration format was incompatible, it has kept serving until this first update from the
-    // agent. Stop it now. Both processes share the listening sockets, so new clients queue there instead of being
-    // refused.
-    const flows = this.#predecessor && (await this.#retirePredecessor());
     const applied = this.#write(changes);
     // Order matters when an address is reused: balancers and resolvers must drop the old task before the forwarding
     // tables point to the new one, or a request could reach the wrong service.
-    const opened = this.listeners.apply(applied, flows);
+    const opened = this.listeners.apply(applied);
     network.apply(applied);
     network.revocations.apply(applied);
     await Promise.all([opened, network.dataplane.applied(), network.routes.apply(applied)]);
@@ -271,9 +265,7 @@ export class DataProcess {
       return this.#start([...rows, ...given], async ({ dataplane }) => {
         flushCodeCache();
         for (let copy = 0; copy < EARLY_COPIES;) {
-          // Ignore a failure: a process of an older release lacks `savePackets`, and returns all its flow state from
-          // `stopPackets`.
-          const state = await predecessor.call('savePackets').catch(() => undefined);
+          const state = await predecessor.call('savePackets');
           dataplane.restore(state);
           if (state?.hasMore) continue;
           await dataplane.ask('barrier');
@@ -319,7 +311,7 @@ export class DataProcess {
     // Switch to the steady-state CPU priority before reading packets. A process that is recovering from a crash starts
     // at the highest priority, at which a packet flood could starve the rest of the host.
     applyPriority(process.pid, 'serving');
-    const isHandover = stopPredecessor !== undefined && this.#predecessor !== undefined;
+    const isHandover = this.#predecessor !== undefined;
     // The predecessor's rules are still in place, and reloading them would delay each step while traffic is paused.
     const resumeHost = isHandover ? network.host.pause(HOST_PAUSE_MS_MAX) : undefined;
     const state = await stopPredecessor?.(network);
@@ -333,10 +325,8 @@ export class DataProcess {
     this.#journal = new Journal(files);
     this.#journal.write([], this.rows);
     void network.routes.apply(applied);
-    // Take over published ports and DNS now, unless the old process is from release 0.2. We cannot read its
-    // configuration, so it keeps serving them until the agent sends ours through `update`.
     if (isHandover) await this.#takeOverListeners(applied);
-    else if (this.#predecessor === undefined) await listeners.apply(applied, flows);
+    else await listeners.apply(applied, flows);
     this.#endBoost?.();
     resumeHost?.();
     network.floating.apply(applied);

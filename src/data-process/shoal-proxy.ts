@@ -37,17 +37,11 @@ const settings: ProcessSettings = JSON.parse(process.argv[2] ?? '');
 const { socketPath } = proxyProcess(settings.socketStem, process.pid);
 const unsent: Parameters<AgentCalls['log']>[] = [];
 let agent: ProcessChannel<AgentCalls> | undefined;
-/**
- * The agent that has called `open`, and so has this process's version. Any other is about to replace the process, and
- * one before 0.8 would close the channel at the first binary argument.
- */
-let opener: typeof agent;
 let timer: NodeJS.Timeout | undefined;
 let opened: Promise<unknown> = Promise.resolve();
 let closed: Promise<void> | undefined;
 
-const notify: NotifyAgent = (method, ...args) =>
-  (method === 'sendTcp' ? opener : agent)?.notify(method, ...args) === true;
+const notify: NotifyAgent = (method, ...args) => agent?.notify(method, ...args) === true;
 
 function write(...line: Parameters<AgentCalls['log']>): void {
   if (!notify('log', ...line) && line[0] !== 'debug' && unsent.length < UNSENT_LINES_MAX)
@@ -94,10 +88,6 @@ const calls = {
   stats: () => data.stats(),
   flows: ({ service, countMax }) => listeners.ingress.flows(service, countMax),
   flowsTo: (taskIds) => taskIds.map((id) => listeners.ingress.flowsTo(id)),
-  resume: () => {
-    listeners.setOverlayDown(false);
-    listeners.probe();
-  },
   release: async () => {
     if (!data.isNeeded) await close();
     return closed !== undefined;
@@ -134,10 +124,6 @@ function serve(socket: Socket): void {
   let isTakingOver = false;
   const handlers: ProcessCalls = {
     ...calls,
-    open: (request) => {
-      opener = channel;
-      return calls.open(request);
-    },
     hello: async () => {
       await opened;
       if (closed !== undefined) throw new Error('the process ends');
@@ -233,7 +219,6 @@ process.on('uncaughtExceptionMonitor', ({ message, stack }) =>
   log.error({ error: message, stack }, 'uncaught exception'),
 );
 writeFileSync('/proc/self/comm', 'shoal-proxy');
-// The predecessor that has started this process may be of a release without the protection.
 protectFromOomKiller();
 finishStart();
 // Only root may connect.

@@ -2,7 +2,7 @@
 import { cleanPath } from '../base/paths.ts';
 import type { Rights } from './access.ts';
 import { readLabel } from './labels.ts';
-import { NAMESPACE_LABEL, type TaskObject, type TaskSpec } from './service-model.ts';
+import { NAMESPACE_LABEL } from './service-model.ts';
 import type { Labels } from './swarm-model.ts';
 
 /** Resolves `.` and `..` in an absolute path. On all current distributions `/var/run` is a link to `/run`. */
@@ -20,22 +20,3 @@ export function readSocketRights(labels: Labels): Rights | undefined {
 
 export const findLostRole = (before: Labels, after: Labels) =>
   readSocketRights(after) === undefined ? readSocketRights(before)?.role : undefined;
-
-/**
- * Releases before 0.6 ignore the role, and would mount the full socket, also in a running task. Each of them first expands
- * the task's templates, and gives up at this variable. Later releases drop it.
- */
-export const OLD_NODE_GUARD = 'SHOAL={{the role of the socket needs Shoal 0.6 on this node}}';
-
-/** Dispatchers compare specs by identity. */
-const guardedSpecs = new WeakMap<TaskSpec, TaskSpec>();
-
-/** Returns the task as its node receives and saves it. */
-export function guardFromOldNodes(task: TaskObject): TaskObject {
-  if (readSocketRights(task.serviceLabels) === undefined) return task;
-  const { container } = task.spec;
-  const env = [OLD_NODE_GUARD, ...(container.env ?? [])];
-  const spec = guardedSpecs.get(task.spec) ?? { ...task.spec, container: { ...container, env } };
-  guardedSpecs.set(task.spec, spec);
-  return { ...task, spec };
-}

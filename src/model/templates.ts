@@ -9,7 +9,6 @@ import {
   taskName,
 } from './service-model.ts';
 import type { NodeId, ServiceId, TaskId } from './swarm-model.ts';
-import { OLD_NODE_GUARD } from './task-socket.ts';
 import { ExpansionBudget, expandTemplate, templateMap } from './template-dialect.ts';
 import { usesFullSyntax } from './template-level.ts';
 
@@ -105,7 +104,7 @@ export function expandContainer(task: TemplatedTask, node: TemplateNode): Contai
     ...container,
     ...(env !== undefined && {
       env: withErrorContext('expanding env failed', () =>
-        env.filter((one) => one !== OLD_NODE_GUARD).map((one) => expandVariable(one, expandHidden)),
+        env.map((one) => expandVariable(one, expandHidden)),
       ),
     }),
     ...(mounts !== undefined && {

@@ -101,7 +101,7 @@ t.test('a flow leaves a task that is gone', { skip }, async (t) => {
 
 for (const [name, spoil] of Object.entries({
   'cannot be copied': (flow: Flow) => flow.socket.splice(DETACHED.fd, 1, -1),
-  'is unknown, as from 0.7': (flow: Flow) => Reflect.deleteProperty(flow, 'socket'),
+  'is unknown, as from the portable driver': (flow: Flow) => Reflect.deleteProperty(flow, 'socket'),
 }))
   t.test(`a flow keeps its task if its socket ${name}`, { skip }, async (t) => {
     const { port, replace } = await publish(t);

@@ -179,30 +179,6 @@ t.test('a successor takes over the sockets, also with other drivers', { skip }, 
   t.equal(before + now, accepted, 'each connection is counted once');
 });
 
-for (const ingressDriver of ['auto', 'portable'] as const)
-  t.test(
-    `${ingressDriver}: after release 0.2 new connections wait until the overlay is up`,
-    { skip },
-    async (t) => {
-      const { port, open, publish } = await makeHost(t);
-      const first = await open({ ingressDriver });
-      first.set('overlay', '', 'agent');
-      await publish(first);
-      await first.close(false);
-      const second = await publish(await open({ ingressDriver }), []);
-      const echoed = echo((await client(t, port)).on('error', () => {}));
-      await until(() => {
-        void second.refresh();
-        return second.stats()[0]?.ingress.ports[0]?.accepted === 1;
-      });
-      await publish(second);
-      t.equal(await flowsOf(second), 0, 'neither refused nor connected');
-      second.set('overlay', '', 'up');
-      second.flush();
-      t.equal(await echoed, 'x');
-    },
-  );
-
 for (const step of ['hello', 'open'])
   t.test(
     `the ports stay open if the agent ends after the ${step} of an upgrade`,

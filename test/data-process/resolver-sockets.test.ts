@@ -110,7 +110,7 @@ t.test('queries wait for a successor', { skip }, async (t) => {
   t.strictSame(await ask(FIRST), [FIRST, FIRST]);
 });
 
-t.test('the sockets of release 0.7 stay in use', { skip }, async (t) => {
+t.test("a predecessor's sockets on port 53 stay in use", { skip }, async (t) => {
   const { path, open, ask, untilQueued } = openNamespace(t);
   const fds = [openUdpInNetns(path, FIRST, 53), openTcpListenerInNetns(path, FIRST, 53)];
   const asked = ask(FIRST);

@@ -1,5 +1,5 @@
 // @covers src/agent/tasks src/agent/api src/api/core
-import { readFileSync, statSync, writeFileSync } from 'node:fs';
+import { statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { buildReleased, hasReleasedSource } from '../chaos/released.ts';
@@ -214,9 +214,8 @@ t.test("tasks that mount Docker's socket", { skip, timeout: 300_000 }, async (t)
 });
 
 t.test("a socket's role", { skip: skipUnless('lab', 'curl'), timeout: 900_000 }, async (t) => {
-  const released = hasReleasedSource('0.5') && buildReleased('0.5');
-  // With a command, the nodes use /run/shoal, where the older agent looks for the data process.
-  const lab = await TestLab.up(t, { nodes: 2, managers: 1, command: shoalArgv });
+  // With a command, the nodes use /run/shoal, as a host does.
+  const lab = await TestLab.up(t, { nodes: 1, command: shoalArgv });
   const shoal = async (...args: string[]) => {
     const { code, stderr } = await lab.shoal('node1', ...args);
     if (code !== 0) throw new Error(stderr);
@@ -266,25 +265,39 @@ t.test("a socket's role", { skip: skipUnless('lab', 'curl'), timeout: 900_000 },
     const listed = await run([...asNobody, 'env', 'LC_ALL=C', 'ls', `/run/shoal/sockets/${ID}/.`]);
     t.match(listed.stderr, 'Permission denied', 'a user of the host does not reach the socket');
   });
-
-  await t.test('is not lost on 0.5', { skip: !released && "needs git's history" }, async (t) => {
-    await create('w', 'node2', '--label', 'shoal.docker-socket=viewer');
-    const pid = await untilStatus('w', '403', secret);
-    // The older agent starts from the saved assignments.
-    await lab.lab.stopAgent('node1', 'SIGTERM');
-    await lab.lab.stopAgent('node2', 'SIGTERM');
-    const command = [process.execPath, join(`${released}`, 'dist/main.js')];
-    await lab.lab.startAgent('node2', { command });
-    await until('the older agent has tried to mount its socket', WAIT_MS, () =>
-      /needs Shoal 0.6/.test(readFileSync(lab.lab.node('node2').logFile, 'utf8')),
-    );
-    t.equal(await askThrough(pid, target, 'http://a/_ping'), '000');
-    await lab.lab.startAgent('node1');
-    process.kill(pid, 'SIGKILL');
-    await until('the next task stays off the node', WAIT_MS, async () =>
-      (await statusesOf('w').catch(() => [])).some(
-        ({ State, Err }) => State === 'pending' && /shoal.docker-socket/.test(Err ?? ''),
-      ),
-    );
-  });
 });
+
+const upgradeSkip =
+  skipUnless('lab', 'curl') || (!hasReleasedSource('0.9') && 'needs the git history');
+
+t.test(
+  "a socket's role outlasts the upgrade",
+  { skip: upgradeSkip, timeout: 900_000 },
+  async (t) => {
+    const command = [process.execPath, join(buildReleased('0.9'), 'dist/main.js')];
+    const lab = await TestLab.up(t, { nodes: 2, managers: 1, command });
+    const target = '/run/api/docker.sock';
+    await lab.dockerMust(
+      'node1',
+      ...['service', 'create', '-d', '--name', 'w', '--constraint', 'node.hostname==node2'],
+      ...['--label', 'shoal.docker-socket=viewer', '--restart-delay', '100ms'],
+      ...['--mount', `type=bind,src=/var/run/docker.sock,dst=${target}`, 'host', 'sleep', '1000'],
+    );
+    /** Waits until a task other than `ended` has the rights of a viewer, and returns its process. */
+    const untilViewer = (ended?: number) =>
+      until('the task is a viewer', WAIT_MS, async () => {
+        const tasks = (await lab.call('node1', 'GET', '/tasks')) as {
+          readonly Status: { State: string; ContainerStatus?: { PID: number } };
+        }[];
+        const pid = tasks.find(({ Status }) => Status.State === 'running')?.Status.ContainerStatus
+          ?.PID;
+        if (!pid || pid === ended) return false;
+        return (await askThrough(pid, target, 'http://a/swarm/unlockkey')) === '403' && pid;
+      });
+    const first = await untilViewer();
+    await lab.lab.replaceAgent('node2');
+    t.equal(await untilViewer(), first, 'the running task');
+    process.kill(first, 'SIGKILL');
+    await t.resolves(untilViewer(first), 'a new task from a manager of 0.9');
+  },
+);

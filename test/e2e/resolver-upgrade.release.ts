@@ -15,14 +15,14 @@ import { TestLab } from './support/lab.ts';
 const skip =
   skipUnless('lab', 'c++') ||
   skipWithoutBpf() ||
-  (!hasReleasedSource('0.7') && 'needs the git history');
+  (!hasReleasedSource('0.9') && 'needs the git history');
 const QUERY = dnsPacket.encode({ questions: [{ type: 'A', name: 'old' }] });
 
 t.test(
   'no query is lost while data processes are replaced',
   { skip, timeout: 600_000 },
   async (t) => {
-    const command = [process.execPath, join(buildReleased('0.7'), 'dist/main.js')];
+    const command = [process.execPath, join(buildReleased('0.9'), 'dist/main.js')];
     const lab = await TestLab.up(t, { nodes: 1, command });
     await lab.createNetwork('mesh');
     let isDone = false;
@@ -52,7 +52,7 @@ t.test(
     await replace(['--ingress-threads', '3']);
     await lab.addEndpoint(t, 'node1', 'mesh', { name: 'last' });
     isDone = true;
-    t.strictSame(await readOld(), { failure: undefined, port: 53 });
-    t.strictSame(await readNew(), { failure: undefined, port: REDIRECTED_PORT });
+    for (const read of [readOld, readNew])
+      t.strictSame(await read(), { failure: undefined, port: REDIRECTED_PORT });
   },
 );

@@ -1,5 +1,5 @@
 // @covers src/data-process/systemd packaging
-/** The units of the processes that outlive the agent, under a real systemd and after an upgrade from 0.7. */
+/** The units of the processes that outlive the agent, under a real systemd and after an upgrade from 0.9. */
 
 import { join, relative } from 'node:path';
 import t, { type Test } from 'tap';
@@ -12,7 +12,7 @@ import { cannotBootSystemd, SystemdHost } from './support/systemd-host.ts';
 const skip =
   skipUnless('lab', 'setpriv', 'pivot_root', 'pgrep') ||
   cannotBootSystemd ||
-  (!hasReleasedSource('0.7') && 'needs the git history');
+  (!hasReleasedSource('0.9') && 'needs the git history');
 
 const WAIT_MS = 90_000;
 const SERVICE = '/system.slice/shoal.service';
@@ -32,9 +32,9 @@ const CLIENT = `exec 3<>/dev/tcp/${ALLOWED}/8080
 const DATA_PIDS = `$(pgrep -x shoal-proxy; pgrep -f '^/bin/sh .* shoal-standby')`;
 const SUPERVISOR_PID = '$(pgrep -ox shoal-task)';
 
-/** Boots a host on which 0.7 serves an open connection, with these lines in a drop-in. */
+/** Boots a host on which 0.9 serves an open connection, with these lines in a drop-in. */
 async function bootReleased(t: Test, settings: string) {
-  const released = join('/packages', relative(packageRoot(), buildReleased('0.7')));
+  const released = join('/packages', relative(packageRoot(), buildReleased('0.9')));
   const host = await SystemdHost.boot(t, '/', packageRoot());
   const sh = (script: string) => host.sh(script);
   const eventually = (script: string) =>
@@ -80,9 +80,6 @@ t.test('without limits, the data process has its own scope', { skip }, async (t)
     t,
     'NoNewPrivileges=yes\nLimitCORE=4096\nInaccessiblePaths=/var/log',
   );
-  // 0.7 does this itself only with the `cpu` controller, which the machine may not pass on to a test host.
-  await sh(`mkdir -p /sys/fs/cgroup/shoal-network
-    for pid in ${DATA_PIDS}; do echo $pid >/sys/fs/cgroup/shoal-network/cgroup.procs; done`);
 
   await check(`${SHOAL} install`, NETWORK, DETACHED);
   t.equal(await sh('pgrep -cx shoal-proxy'), '2', 'the old process drains beside the new one');
@@ -119,9 +116,9 @@ t.test('without limits, the data process has its own scope', { skip }, async (t)
   );
 });
 
-t.test('limits in a drop-in for 0.7 keep applying', { skip }, async (t) => {
+t.test('limits in a drop-in for 0.9 keep applying', { skip }, async (t) => {
   const { connectFrom, check } = await bootReleased(t, `IPAddressDeny=${DENIED}`);
-  t.equal(await connectFrom(DENIED), 'dropped', 'with 0.7');
+  t.equal(await connectFrom(DENIED), 'dropped', 'with 0.9');
   for (const command of [`${SHOAL} install`, 'systemctl stop shoal', 'systemctl start shoal']) {
     await check(command, SERVICE, SERVICE);
     t.strictSame([await connectFrom(DENIED), await connectFrom(ALLOWED)], ['dropped', 'served']);

@@ -18,7 +18,6 @@ import type { ContainerPort } from '../../model/container-ports.ts';
 import { IPV6_SYSCTLS, UNPRIVILEGED_SYSCTLS } from '../../model/network-sysctls.ts';
 import {
   NAME_SERVER_ADDRESS,
-  overlayResolvConf,
   parseSearchDomains,
   withSecondNameServer,
 } from '../../model/resolv-conf.ts';
@@ -243,9 +242,7 @@ export class ContainerInterfaces {
     const record = records.get(id);
     if (record === undefined) return;
     try {
-      // Release 0.5 wrote such a file, and saved the engine's.
-      const isSaved = record.resolver && before === overlayResolvConf(record.resolver.before);
-      if (!isSaved) records.set({ ...record, resolver: { path, before } });
+      records.set({ ...record, resolver: { path, before } });
       // Written in place: the file is bind-mounted into the container.
       await writeFile(path, withSecondNameServer(before));
     } catch (error) {

@@ -59,7 +59,7 @@ export async function prepareTaskBridge(engine: UserContainers, name: string): P
   if (!sandbox?.isAlive) throw conflict("the task is not running: see 'docker service ps SERVICE'");
   if (sandbox.nameServers.includes(NAME_SERVER_ADDRESS))
     throw conflict(
-      "the task would lose DNS, because an older release started it or the engine cannot see the agent's data directory: replace it with 'docker service update --force SERVICE'",
+      "the task would lose DNS, because the engine manages its resolv.conf: make sure that the engine can see the agent's data directory, and replace the task with 'docker service update --force SERVICE'",
     );
   if (!sandbox.nameServers.includes(SECOND_NAME_SERVER_ADDRESS)) return;
   try {

@@ -3,8 +3,8 @@ import { attempt } from '../../base/attempt.ts';
 import type { Logger } from '../../base/logger.ts';
 import { watchAddresses } from '../../dataplane/io/index.ts';
 import { followAddresses, type NodeAddresses } from './addresses.ts';
-import { inferHome, isAtHome, lacksAddress, updateAddresses } from './home-address.ts';
-import { hostAddresses, interfacesToward } from './interfaces.ts';
+import { isAtHome, lacksAddress, updateAddresses } from './home-address.ts';
+import { hostAddresses } from './interfaces.ts';
 import type { StateFile } from './state-file.ts';
 
 /** Time for a DHCP client to add the new address and its routes. */
@@ -49,13 +49,11 @@ export function watchNodeAddresses(
 }
 
 export interface HomeWait {
-  readonly state: Pick<StateFile, 'swarm' | 'setSwarm'>;
+  readonly state: Pick<StateFile, 'swarm'>;
   readonly log: Logger;
   readonly uplinks: readonly string[];
   /** The host lacked the advertised address when the node began to connect. */
   readonly wasMissing: boolean;
-  /** The addresses of the swarm's nodes. */
-  peers(): readonly string[];
   onReady(): void;
 }
 
@@ -66,16 +64,11 @@ export interface HomeWait {
  */
 export function awaitHomeAddress(options: HomeWait): () => void {
   const { state, log, uplinks } = options;
-  let saved = state.swarm;
+  const saved = state.swarm;
   if (saved === undefined) return () => {};
   const { address } = saved.advertise;
   const wasMissing = options.wasMissing || lacksAddress(saved, hostAddresses());
   if (wasMissing) log.warn({ address }, 'advertised address missing: waiting for the network');
-  else if (saved.home === undefined && saved.advertiseGiven !== true) {
-    const exits = interfacesToward(options.peers(), address);
-    saved = inferHome(saved, hostAddresses(), uplinks, exits);
-    state.setSwarm(saved);
-  }
   if (!wasMissing && isAtHome(saved, uplinks)) return () => {};
   const timer = setInterval(() => {
     const [now, host] = [state.swarm, attempt(hostAddresses)];

@@ -161,7 +161,11 @@ export function findHome(
 const LOCAL_BRIDGE = /^(docker\d+|docker_gwbridge|br-[0-9a-f]{12}|(cni-)?podman\d+|virbr\d+)$/;
 
 /** Whether other hosts may be able to reach the address. */
-export function isReachable({ loopback, interfaceName, address }: HostAddress): boolean {
+export function isReachable({
+  loopback,
+  interfaceName,
+  address,
+}: Pick<HostAddress, 'loopback' | 'interfaceName' | 'address'>): boolean {
   return !loopback && !LOCAL_BRIDGE.test(interfaceName) && !/^(169\.254\.|fe80:)/.test(address);
 }
 

@@ -6,7 +6,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import ipaddr from 'ipaddr.js';
-import { findHome, type HostAddress, interfaceOf, isReachable } from './addresses.ts';
+import { type HostAddress, interfaceOf, isReachable } from './addresses.ts';
 import type { SavedSwarm } from './state-file.ts';
 
 type Home = NonNullable<SavedSwarm['home']>;
@@ -32,12 +32,8 @@ export function updateAddresses(
   host: readonly HostAddress[],
   uplinks: readonly string[] = [],
 ): SavedSwarm {
-  if (saved.advertiseGiven === true) return saved;
+  if (saved.advertiseGiven === true || saved.home === undefined) return saved;
   const usable = usableAddresses(saved, host);
-  if (saved.home === undefined) {
-    const successor = lacksAddress(saved, host) && findOlderSuccessor(saved, usable, uplinks);
-    return successor ? withAddress(saved, successor.address, host) : saved;
-  }
   const found = locateHome(saved.home, host, usable, uplinks);
   const home = { ...saved.home, ...found };
   const standIn = lacksAddress(saved, host) ? findStandIn(home, usable, uplinks) : undefined;
@@ -46,41 +42,10 @@ export function updateAddresses(
   return isDeepStrictEqual(next, saved) ? saved : next;
 }
 
-/**
- * Gives a node from 0.8 or older a home. Those releases may have replaced its address by that of a modem or VPN, and
- * kept no record. That is taken to have happened if the node is on a backup uplink, or if its packets to all other nodes
- * and the internet leave by one other interface. An interface that the operator passed over at the join is never chosen.
- *
- * @param exits The interfaces by which packets from the advertised address leave for those.
- * @returns `saved` while the host lacks that address.
- */
-export function inferHome(
-  saved: SavedSwarm,
+export function usableAddresses(
+  { advertise }: SavedSwarm,
   host: readonly HostAddress[],
-  uplinks: readonly string[],
-  exits: readonly string[],
-): SavedSwarm {
-  const { otherInterfaces: passedOver = [], ...rest } = saved;
-  const isExplicit = passedOver.length > 0 || saved.listen.address === saved.advertise.address;
-  const present = findHome(saved, host, isExplicit);
-  if (saved.home !== undefined || saved.advertiseGiven === true || present === undefined)
-    return saved;
-  const usable = usableAddresses(saved, host);
-  const isListed = uplinks.includes(present.interfaceName);
-  const isReplaceable =
-    saved.listen.address !== present.address &&
-    usable.some(({ address }) => address === present.address);
-  const routed = exits.length === 1 ? soleOn(exits[0], usable)?.interfaceName : undefined;
-  const interfaceName = (isListed ? uplinks : [routed]).find(
-    (name) => isReplaceable && name !== undefined && !passedOver.includes(name),
-  );
-  if (interfaceName === undefined || interfaceName === present.interfaceName)
-    return { ...rest, home: present };
-  // The present address becomes a stand-in. The home's own is unknown.
-  return { ...rest, home: { ...present, interfaceName, address: '' } };
-}
-
-function usableAddresses({ advertise }: SavedSwarm, host: readonly HostAddress[]): HostAddress[] {
+): HostAddress[] {
   const family = advertise.address.includes(':') ? 'IPv6' : 'IPv4';
   return host.filter((one) => isReachable(one) && one.family === family);
 }
@@ -88,7 +53,7 @@ function usableAddresses({ advertise }: SavedSwarm, host: readonly HostAddress[]
 const sole = (addresses: readonly HostAddress[]) =>
   addresses.length === 1 ? addresses[0] : undefined;
 
-const soleOn = (name: string | undefined, addresses: readonly HostAddress[]) =>
+export const soleOn = (name: string | undefined, addresses: readonly HostAddress[]) =>
   sole(addresses.filter(({ interfaceName }) => interfaceName === name));
 
 /** A node that joined through a backup uplink moves to a preferred one. */
@@ -123,16 +88,6 @@ function findStandIn(
   return neighbour ?? sole(usable);
 }
 
-/** For a node without a home, whose first start after the upgrade finds its address gone. */
-function findOlderSuccessor(
-  { otherInterfaces: passedOver = [] }: SavedSwarm,
-  usable: readonly HostAddress[],
-  uplinks: readonly string[],
-): HostAddress | undefined {
-  const candidates = usable.filter(({ interfaceName }) => !passedOver.includes(interfaceName));
-  return sole(candidates) ?? soleOn(uplinks[0], candidates);
-}
-
 function isInSubnet(address: string, { cidr }: HostAddress): boolean {
   if (cidr === undefined || !ipaddr.isValid(address)) return false;
   return ipaddr.subnetMatch(ipaddr.parse(address), { own: ipaddr.parseCIDR(cidr) }) === 'own';
@@ -158,7 +113,5 @@ function chooseDataPathAddress(
   const own = home?.dataPathInterface;
   if (own === undefined && address === advertise.address) return advertised;
   if (interfaceOf(address, host) !== undefined) return address;
-  // An older release did not record the interface.
-  if (home === undefined) return advertised;
   return soleOn(own, usableAddresses(saved, host))?.address ?? address;
 }

@@ -4,8 +4,8 @@ import { sendUnixDatagram } from '../../dataplane/io/index.ts';
 import type { Log } from './log.ts';
 
 const SYSTEMCTL_MS_MAX = 5_000;
-/** `TimeoutStopSec` of the unit. */
-const STOP_EXTENSION_MS = 15_000;
+/** systemd's default `TimeoutStartSec`, and `TimeoutStopSec` of the unit. */
+const EXTENSIONS_MS = { start: 90_000, stop: 15_000 };
 
 /** Reports the agent's state to systemd, as in sd_notify(3). Does nothing if the agent was started otherwise. */
 export class ServiceManager {
@@ -45,10 +45,10 @@ export class ServiceManager {
     return spawnSync('systemctl', ['is-system-running'], options).stdout?.trim() === 'stopping';
   }
 
-  /** Keeps systemd from killing the stopping agent until `work` is done. */
-  async extendStop(work: Promise<void> | undefined): Promise<void> {
-    const extend = () => this.#send(`EXTEND_TIMEOUT_USEC=${STOP_EXTENSION_MS * 1000}`);
-    const timer = setInterval(extend, STOP_EXTENSION_MS / 5);
+  /** Keeps systemd from killing the starting or stopping agent until `work` is done. */
+  async extendTimeout(work: Promise<void> | undefined, phase: 'start' | 'stop'): Promise<void> {
+    const extend = () => this.#send(`EXTEND_TIMEOUT_USEC=${EXTENSIONS_MS[phase] * 1000}`);
+    const timer = setInterval(extend, EXTENSIONS_MS[phase] / 5);
     try {
       await work;
     } finally {

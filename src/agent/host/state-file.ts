@@ -38,35 +38,33 @@ const attachment = z.object({
   search: z.array(z.string()).optional(),
 });
 
+export const swarmSchema = z.object({
+  listen: hostPort,
+  advertise: hostPort,
+  dataPathAddress: z.string(),
+  /** Known managers; includes this node if it is one. */
+  managers: z.array(hostPort),
+  manager: z.boolean(),
+  /** The advertised address is not one of this host's, such as a NAT address. It is never updated automatically. */
+  advertiseGiven: z.boolean().optional(),
+  /** Where the advertised address belongs, unless `advertiseGiven`. Another address is advertised only while this one has no successor. */
+  home: z
+    .object({
+      interfaceName: z.string(),
+      /** The latest address there. It identifies the interface after a change of names. */
+      address: z.string(),
+      /** The operator chose it. */
+      isExplicit: z.boolean(),
+      /** Set if the data path has an address of its own. */
+      dataPathInterface: z.string().optional(),
+    })
+    .optional(),
+});
+
 const schema = z.object({
   schema: z.literal(1),
   /** Present while the node is in a swarm. */
-  swarm: z
-    .object({
-      listen: hostPort,
-      advertise: hostPort,
-      dataPathAddress: z.string(),
-      /** Known managers; includes this node if it is one. */
-      managers: z.array(hostPort),
-      manager: z.boolean(),
-      /** The advertised address is not one of this host's, such as a NAT address. It is never updated automatically. */
-      advertiseGiven: z.boolean().optional(),
-      /** Where the advertised address belongs. Another address is advertised only while this one has no successor. */
-      home: z
-        .object({
-          interfaceName: z.string(),
-          /** The latest address there. It identifies the interface after a change of names. */
-          address: z.string(),
-          /** The operator chose it. */
-          isExplicit: z.boolean(),
-          /** Set if the data path has an address of its own. */
-          dataPathInterface: z.string().optional(),
-        })
-        .optional(),
-      /** Until 0.8, instead of `home`: the other interfaces that had an address when the node joined. */
-      otherInterfaces: z.array(z.string()).optional(),
-    })
-    .optional(),
+  swarm: swarmSchema.optional(),
   attachments: z.array(attachment).max(4096),
   /** Discovery groups of the classic Swarm: the node's address in each, by token. */
   discovery: z.record(z.string(), z.string()).optional(),

@@ -1,5 +1,4 @@
 /** The steps of attaching that apply only to a virtual machine. */
-import type { AttachRequest } from '../../api/index.ts';
 import { isInSubnet, withoutPrefix } from '../../base/ip-address.ts';
 import { assertUsableTap } from '../../features/guests/io/guest-links.ts';
 import { guestPortName } from '../../features/guests/model/guest.ts';
@@ -30,13 +29,9 @@ export async function checkGuestRequest(
 }
 
 export function guestFieldsOf(
-  request: AttachRequest,
-  { id, mac, addresses }: Pick<AttachmentObject, 'id' | 'mac' | 'addresses'>,
+  { id, addresses }: Pick<AttachmentObject, 'id' | 'addresses'>,
   { subnets }: Network,
 ) {
-  // A manager of release 0.6 or older ignores the field.
-  if (request.mac !== undefined && request.mac !== mac)
-    throw invalidRequest('the manager cannot assign a requested MAC address: upgrade all managers');
   const gateways = subnets
     .filter(({ subnet }) => addresses.some((cidr) => isInSubnet(withoutPrefix(cidr), subnet)))
     .map(({ subnet, gateway }) => `${gateway}/${subnet.split('/')[1]}`);

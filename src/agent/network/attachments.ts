@@ -335,7 +335,7 @@ export class Attachments {
         ...savedOf(object, network, target),
         netnsId,
         ifname: request.ifname ?? freeLinkName(netns, netns === undefined ? 'shoal' : 'eth'),
-        ...(target.kind === 'tap' && guestFieldsOf(request, object, network)),
+        ...(target.kind === 'tap' && guestFieldsOf(object, network)),
         ...(request.container !== undefined && { container: request.container }),
         ...(request.nameServers && { nameServers: [...request.nameServers] }),
         ...(request.search && { search: [...request.search] }),
@@ -415,7 +415,7 @@ export class Attachments {
       ...(assigned !== undefined && { assigned }),
     };
     const link = linkOf(waiting, isIngress);
-    // The sockets of a task that an older node started have joined their groups on the egress link.
+    // An adopted task keeps its multicast routes, because its sockets have joined their groups by them.
     const isNew = netns !== undefined && !linkNames(netns).includes(saved.ifname);
     await this.#barriers.opening.join(this.#deps.links.open(saved.id, link));
     this.#attachments.set(saved.id, waiting);

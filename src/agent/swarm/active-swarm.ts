@@ -685,7 +685,6 @@ export class ActiveSwarm implements SwarmParts {
         this.assignments.cluster.dataPathPort,
       );
       this.#ownRecords.publish(saved.id, { netns, netnsId: saved.netnsId, record });
-      if (attachment.assigned?.purpose === 'ingress') this.data.set('overlay', '', 'up');
     }
     this.#tables.schedule();
   }

@@ -51,7 +51,7 @@ export async function removeNetworking(
 }
 
 export async function removeHostNetworking(host: HostState): Promise<void> {
-  await removeHostState(host, INGRESS_IFNAME);
+  await removeHostState(host);
   await removeKernelPath();
 }
 

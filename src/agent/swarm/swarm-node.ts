@@ -295,7 +295,6 @@ export class SwarmNode implements OwnNode {
     const { log, state, config, onFatal } = this.#options;
     const swarm = this.active;
     if (swarm === undefined) return;
-    const peers = () => swarm.assignments.nodes.map(({ address }) => address);
     const reconnect = async () => {
       if (this.active !== swarm || state.swarm === undefined) return;
       await this.#suspend();
@@ -307,7 +306,6 @@ export class SwarmNode implements OwnNode {
         log,
         uplinks: config.uplinks,
         wasMissing,
-        peers,
         onReady: () => void this.#operations.run(reconnect).catch(onFatal),
       }),
     );

@@ -11,7 +11,7 @@ export class KeptVolumes {
   readonly #runtimes: readonly Pick<Runtime, 'keepVolumes'>[];
   readonly #log: Pick<Log, 'warn'>;
   readonly #stopRepairs: () => void;
-  /** Unknown while the managers are older than release 0.9. */
+  /** Unknown until a manager has sent them. */
   #names: readonly string[] | undefined;
   /** A node without such volumes does not poll its engine once it has removed all keepers. */
   #isSettled = true;

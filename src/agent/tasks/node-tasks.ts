@@ -2,10 +2,8 @@ import { join } from 'node:path';
 import { waitAtMost } from '../../base/io/wait-at-most.ts';
 import type { Assignments, ManagerSession } from '../../control/index.ts';
 import type { DataUse, TaskData } from '../../model/data-identity.ts';
-import { levelOf } from '../../model/feature-level.ts';
 import type { DetectedProblem } from '../../model/problem-codes.ts';
 import { createProblem } from '../../model/problem-texts.ts';
-import { READINESS_LEVEL } from '../../model/readiness.ts';
 import { isTerminal, type TaskObject, taskName } from '../../model/service-model.ts';
 import type { Labels, TaskId } from '../../model/swarm-model.ts';
 import type { TemplateNode } from '../../model/templates.ts';
@@ -201,8 +199,6 @@ export class NodeTasks {
   }
 
   #assign(assignments: Assignments): void {
-    const [before, after] = [levelOf(this.#assignments.cluster), levelOf(assignments.cluster)];
-    if (before < READINESS_LEVEL && after >= READINESS_LEVEL) this.#reportServing(assignments);
     this.#assignments = assignments;
     this.#socketMounts.roles.update(assignments.tasks);
     this.#keptVolumes.set(assignments.keptVolumes);
@@ -229,15 +225,6 @@ export class NodeTasks {
       };
     });
     this.worker.assign(tasks, isConfirmed);
-  }
-
-  /** Below their feature level the managers have dropped the ports of the tasks, which the first update needs. */
-  #reportServing({ tasks }: Assignments): void {
-    const reports = tasks.flatMap(({ id }) => {
-      const status = this.worker.status(id);
-      return status?.serving === undefined ? [] : { taskId: id, status };
-    });
-    this.#options.session.reportTasks(reports);
   }
 
   #lacks(task: TaskObject): string | undefined {

@@ -2,6 +2,7 @@ import { existsSync, readdirSync } from 'node:fs';
 import { link, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { makePrivateFolder, syncFolder } from '../../base/io/durable-files.ts';
+import { ORIGINALS_DIR } from '../../migrate/node-originals.ts';
 import { ASSIGNMENTS_NAME } from '../dispatch/index.ts';
 import { IDENTITY_FOLDER, removeIdentity } from '../identity/index.ts';
 import { STORE_FOLDER } from './manager-disk.ts';
@@ -14,6 +15,7 @@ export async function forgetSwarm(dataDir: string): Promise<void> {
   await rm(join(dataDir, STORE_FOLDER), { recursive: true, force: true });
   await removeIdentity(dataDir);
   await rm(join(dataDir, ASSIGNMENTS_NAME), { force: true });
+  await rm(join(dataDir, ORIGINALS_DIR), { recursive: true, force: true });
 }
 
 export function hasStore(dataDir: string): boolean {

@@ -9,41 +9,35 @@
  * escape the settings of the service's cgroup, however. If the operator has made any, all stay in `shoal.service`.
  */
 
-import { accessSync, constants, rmdirSync, writeFileSync } from 'node:fs';
+import { accessSync, constants, writeFileSync } from 'node:fs';
 import { getPriority } from 'node:os';
 import { join } from 'node:path';
-import { attempt } from '../../base/attempt.ts';
 import { errorCode, errorMessage } from '../../base/error.ts';
 import { readOrEmpty } from '../../base/io/read-or-empty.ts';
 import type { Logger } from '../../base/logger.ts';
 import { findUnitCgroup, readCgroupSettings, type Scope, withScope } from './units.ts';
 
 const MOUNT = '/sys/fs/cgroup';
-const NETWORK_UNIT = 'shoal-network.scope';
+const NETWORK: Scope = {
+  unit: 'shoal-network.scope',
+  // Roughly the weight of nice -10.
+  properties: ['Description=Shoal data process', 'CPUWeight=1000'],
+};
 const DETACHED: Scope = {
   unit: 'shoal-detached.scope',
   properties: ['Description=Shoal task supervisors'],
 };
-/** Roughly the weight of nice -10. */
-const NETWORK_WEIGHT = '1000';
-/** Release 0.7 created these cgroups itself. */
-const LEGACY_NETWORK = '/shoal-network';
-const LEGACY_CGROUPS = [LEGACY_NETWORK, '/shoal-detached'];
 const MOVE_ROUNDS_MAX = 4;
 
-/** Moves the data processes to their scope, or back to the service. Also empties the cgroups of release 0.7. */
+/** Moves the data processes to their scope, or back to the service. */
 export function placeDataProcesses(listPids: () => number[], log: Logger): Promise<void> {
   return inService(log, async (service, settings) => {
     if (settings.length > 0) {
       log.info({ settings }, 'data process stays in shoal.service');
-      const scopes = await Promise.all([NETWORK_UNIT, DETACHED.unit].map(findUnitCgroup));
-      const sources = [...scopes.filter((cgroup) => cgroup !== undefined), ...LEGACY_CGROUPS];
+      const scopes = await Promise.all([NETWORK.unit, DETACHED.unit].map(findUnitCgroup));
+      const sources = scopes.filter((cgroup) => cgroup !== undefined);
       moveProcesses(() => [...listPids(), ...sources.flatMap(listMembers)], service);
-    } else {
-      await moveToScope(listPids, describeNetworkScope());
-      await moveToScope(() => LEGACY_CGROUPS.flatMap(listMembers), DETACHED);
-    }
-    removeLegacyCgroups();
+    } else await moveToScope(listPids, NETWORK);
   });
 }
 
@@ -53,11 +47,6 @@ export function detachFromService(log: Logger): Promise<void> {
     if (settings.length > 0) return;
     await moveToScope(() => listMembers(service).filter((pid) => pid !== process.pid), DETACHED);
   });
-}
-
-/** Keeps those that still have processes. */
-export function removeLegacyCgroups(): void {
-  for (const cgroup of LEGACY_CGROUPS) attempt(() => rmdirSync(join(MOUNT, cgroup)));
 }
 
 /**
@@ -86,15 +75,6 @@ function isHierarchyWritable(): boolean {
   } catch {
     return false;
   }
-}
-
-/** An upgrade keeps a weight that the operator has written to the cgroup of release 0.7. */
-function describeNetworkScope(): Scope {
-  const weight = readOrEmpty(join(MOUNT, LEGACY_NETWORK, 'cpu.weight')).trim() || NETWORK_WEIGHT;
-  return {
-    unit: NETWORK_UNIT,
-    properties: ['Description=Shoal data process', `CPUWeight=${weight}`],
-  };
 }
 
 /** Omits the processes of other PID namespaces, which are listed as 0. */

@@ -1,8 +1,8 @@
 import { withoutPrefix } from '../../base/ip-address.ts';
 import { setAddress } from './netlink/addresses.ts';
 import { getLink } from './netlink/links.ts';
-import { addRule, MAIN_TABLE, removeRule, setNeighbor, setRoute } from './netlink/routes.ts';
-import { ignoring, withNetlink } from './netlink/socket.ts';
+import { addRule, MAIN_TABLE, setNeighbor, setRoute } from './netlink/routes.ts';
+import { withNetlink } from './netlink/socket.ts';
 
 /**
  * Policy routing for clients outside the overlay. The proxy of published ports connects to tasks from
@@ -46,10 +46,7 @@ export async function addClientRoutes(
       source: address,
     });
     const rule = { isV6, from: address };
-    const onLink = { ...rule, priority: table, table: MAIN_TABLE };
-    await addRule(netlink, { ...onLink, to: cidr });
+    await addRule(netlink, { ...rule, priority: table, table: MAIN_TABLE, to: cidr });
     await addRule(netlink, { ...rule, priority: table + 1, table });
-    // Releases up to 0.2 preferred every specific route of the main table.
-    await removeRule(netlink, { ...onLink, suppressPrefixLength: 0 }).catch(ignoring('ENOENT'));
   });
 }

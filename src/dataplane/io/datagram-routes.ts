@@ -1,16 +1,13 @@
 import { withoutPrefix } from '../../base/ip-address.ts';
 import { CLIENT_TABLE, GATEWAY4, GATEWAY6 } from './client-routes.ts';
-import { EGRESS_GROUP, findEgressLink, findSecondAddress, markEgressLink } from './egress-link.ts';
-import { hasNftTable } from './netlink/nft-batch.ts';
+import { EGRESS_GROUP, findEgressLink, findSecondAddress } from './egress-link.ts';
 import { addRule, listRouteEntries, MAIN_TABLE, type RoutingRule } from './netlink/routes.ts';
-import { type Netlink, withNetlink } from './netlink/socket.ts';
+import { withNetlink } from './netlink/socket.ts';
 import { replaceNftTable } from './nft.ts';
 import { ROUTED_REPLIES, routeRepliesToIngress } from './routed-replies.ts';
 import { replyFamilyOf } from './stray-replies.ts';
 
 const TABLE = 'shoal_datagrams';
-/** Releases up to 0.2 used this table to rewrite the addresses of replies. */
-const FORMER_TABLE = 'shoal_answers';
 /** The timeout is above the proxy's UDP flow timeout of two minutes. */
 const FLOW_TIMEOUT_SECONDS = 150;
 /** The last priority before the rule for the table `main`. */
@@ -48,9 +45,7 @@ export interface DatagramRoutes {
 export async function addDatagramRoutes(netns: string, routes: DatagramRoutes): Promise<void> {
   const isV6 = routes.address.includes(':');
   const family = replyFamilyOf(routes.address);
-  // The task's connected sockets depend on that table.
-  if (hasNftTable(netns, [family.ip, FORMER_TABLE])) return;
-  const second = isV6 ? undefined : await withNetlink(netns, prepareEgressLink);
+  const second = isV6 ? undefined : await withNetlink(netns, findSecondAddress);
   // The `fib` expression of IPv6 may ignore the rule that hides the egress link's routes.
   const egress = isV6 ? await withNetlink(netns, findEgressLink) : undefined;
   const load = (hasTimeout: boolean) =>
@@ -67,14 +62,6 @@ export async function addDatagramRoutes(netns: string, routes: DatagramRoutes): 
     for (const rule of rulesOf(routes, isV6, hasEgress)) await addRule(netlink, { isV6, ...rule });
     await routeRepliesToIngress(netlink, await listRouteEntries(netlink, isV6));
   });
-}
-
-/** @returns The task's second address on the link, if it has one. */
-async function prepareEgressLink(netlink: Netlink): Promise<string | undefined> {
-  const link = await findEgressLink(netlink);
-  // Releases up to 0.2 did not mark the link.
-  if (link !== undefined) await markEgressLink(netlink, link.name);
-  return findSecondAddress(netlink);
 }
 
 /** @param hasEgress The table has the chains that redirect the task's own flows, which `ROUTED_REPLIES` depends on. */

@@ -11,7 +11,7 @@ import {
 import { LOCAL_TABLE, listRouteEntries, MAIN_TABLE, setRoute } from './netlink/routes.ts';
 import type { Netlink } from './netlink/socket.ts';
 
-/** The alternative name of the `ethN`. Releases up to 0.2 gave the link only this name. */
+/** The alternative name of the `ethN`. */
 const ALTERNATIVE_NAME = 'out0';
 /** The prefix ends in 172, so that the MACs of the usual subnets spell their addresses. */
 const MAC_PREFIX = '02:53:ac:';
@@ -29,13 +29,13 @@ export function egressMacOf(cidr: string): string {
   return MAC_PREFIX + bytes.map((byte) => Number(byte).toString(16).padStart(2, '0')).join(':');
 }
 
-/** The link is recognized by its MAC, because its name varies, and older kernels have no alternative names. */
+/** The link is recognized by its MAC, because its name varies. */
 export async function findEgressLink(
   netlink: Netlink,
   listed?: readonly Link[],
 ): Promise<Link | undefined> {
   const links = listed ?? (await listLinks(netlink));
-  return links.find(({ name, mac }) => name === ALTERNATIVE_NAME || mac?.startsWith(MAC_PREFIX));
+  return links.find(({ mac }) => mac?.startsWith(MAC_PREFIX));
 }
 
 /** The namespace's second address on the bridge (see `addOutboundRoutes`); `undefined` if it has not joined. */
@@ -54,7 +54,7 @@ export function secondAddressOf(cidr: string): string {
 }
 
 /** Prepares the link for `addDatagramRoutes`. */
-export async function markEgressLink(netlink: Netlink, name: string): Promise<void> {
+async function markEgressLink(netlink: Netlink, name: string): Promise<void> {
   await Promise.all([
     setLink(netlink, { name, group: EGRESS_GROUP }),
     // Replies to masqueraded flows arrive on this link for the ingress address.

@@ -20,6 +20,8 @@ export interface Shutdown {
   }[];
   readonly journalPath: string;
   readonly log: Logger;
+  /** Selects the tasks that are suspended instead of failed. The next agent runs them again under their IDs. */
+  resumes?(id: TaskId): boolean;
   /** `networks` is absent if no agent runs. */
   readonly networks?: Pick<TaskNetworks, 'drain' | 'unwire'>;
   report?(reports: readonly WorkerTaskReport[]): void;
@@ -42,13 +44,13 @@ export async function stopForShutdown(shutdown: Shutdown): Promise<void> {
       .filter(({ state }) => state === 'running')
       .map(({ id, containerId }) => ({
         taskId: id,
-        status: finalStatus(statuses.get(id), containerId),
+        status: finalStatus(statuses.get(id), containerId, shutdown.resumes?.(id) === true),
       }));
     if (reports.length === 0) return;
     // Save the final states before the first signal, because the power may go at any time.
     for (const { taskId, status } of reports) statuses.set(taskId, status);
     journal.touch();
-    journal.flush();
+    journal.flush(true);
     log.info({ runtime: runtime.kind, tasks: reports.length }, 'stopping tasks for the shutdown');
     await Promise.all(reports.map((report) => stopTask(shutdown, runtime, report)));
   });
@@ -59,17 +61,26 @@ export function gracePeriodMs(tasks: Shutdown['tasks'], taskId: TaskId): number 
   return tasks.find(({ id }) => id === taskId)?.spec.container.stopGracePeriodMs ?? GRACE_MS;
 }
 
-function finalStatus(saved: TaskStatus | undefined, containerId: string): TaskStatus {
+function finalStatus(
+  saved: TaskStatus | undefined,
+  containerId: string,
+  resumes: boolean,
+): TaskStatus {
   if (saved !== undefined && isTerminal(saved.state)) return saved;
-  return {
-    state: 'failed',
+  const suspensions = (saved?.suspensions ?? 0) + Number(resumes);
+  const stopped = {
     atMs: Date.now(),
+    container: { id: containerId, pid: 0 },
+    ...(suspensions > 0 && { suspensions }),
+    ...(saved?.switchover && { switchover: saved.switchover }),
+  };
+  if (resumes) return { ...stopped, state: 'accepted', message: 'accepted' };
+  return {
+    ...stopped,
+    state: 'failed',
     message: saved?.message ?? 'started',
     error: writeReason('hostShutDown'),
     causes: ['hostShutDown'],
-    container: { id: containerId, pid: 0 },
-    ...(saved?.suspensions && { suspensions: saved.suspensions }),
-    ...(saved?.switchover && { switchover: saved.switchover }),
   };
 }
 

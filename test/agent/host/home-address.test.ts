@@ -1,6 +1,6 @@
 import t from 'tap';
 import { type HostAddress, resolveAddresses } from '../../../src/agent/host/addresses.ts';
-import { inferHome, isAtHome, updateAddresses } from '../../../src/agent/host/home-address.ts';
+import { isAtHome, updateAddresses } from '../../../src/agent/host/home-address.ts';
 import type { SavedSwarm } from '../../../src/agent/host/state-file.ts';
 import { fc } from '../../support/properties.ts';
 
@@ -81,33 +81,4 @@ t.test('the data path keeps its own interface', async (t) => {
   const after = (...host: string[]) => updateAddresses(saved, hostOf(...host)).dataPathAddress;
   t.equal(after('eth0=192.0.2.9'), '10.8.0.1');
   t.equal(after(LAN, 'wg0=10.8.0.2'), '10.8.0.2');
-});
-
-t.test('a node of 0.8', async (t) => {
-  const older = (entry: string, otherInterfaces?: string[]): SavedSwarm => {
-    const { home: _, ...saved } = join([entry]);
-    return { ...saved, ...(otherInterfaces && { otherInterfaces }) };
-  };
-  const all = hostOf(LAN, MODEM, VPN);
-  const cases: [string, SavedSwarm, uplinks: string[], exits: string[], wanted: string][] = [
-    ['left on its modem', older(MODEM), UPLINKS, ['wwan0'], LAN],
-    ['the same, with a VPN at the join', older(MODEM, ['wg0']), UPLINKS, [], LAN],
-    ['left on a VPN', older(VPN), [], ['eth0'], LAN],
-    ['told to use its modem', older(MODEM, ['eth0']), UPLINKS, ['eth0'], MODEM],
-    ['told to use a VPN', older(VPN, ['eth0']), [], ['eth0'], VPN],
-    ['with a peer in the VPN', older(VPN), [], ['wg0', 'eth0'], VPN],
-    ['upgraded during an outage', older(LAN), UPLINKS, ['wwan0'], LAN],
-    ['alone', older(LAN), [], [], LAN],
-  ];
-  for (const [name, saved, uplinks, exits, wanted] of cases) {
-    const now = updateAddresses(inferHome(saved, all, uplinks, exits), all, uplinks);
-    t.equal(`${now.home?.interfaceName}=${now.advertise.address}`, wanted, name);
-    t.equal(now.dataPathAddress, now.advertise.address);
-    t.notOk(now.otherInterfaces);
-  }
-  t.strictSame(boot(older(LAN, ['wg0']), [], [VPN], [VPN, 'eth0=203.0.113.9']), [
-    '192.0.2.1',
-    '203.0.113.9',
-  ]);
-  t.strictSame(boot(older('wwan0=100.64.9.9'), UPLINKS, [LAN, MODEM]), ['192.0.2.1']);
 });

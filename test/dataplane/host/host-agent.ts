@@ -34,7 +34,7 @@ const lines: object[] = [];
 const write = (fields: object, message: string) => lines.push({ message, ...fields });
 const log = { debug: write, info: write, warn: write, error: write };
 const host = new HostState(dataDir, log);
-if (command === 'leave') await removeHostState(host, 'overlay0');
+if (command === 'leave') await removeHostState(host);
 else {
   await host.watch();
   const bridge = new EgressBridge(host, {

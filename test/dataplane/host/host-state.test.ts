@@ -279,29 +279,8 @@ t.test('the subnet is one that nothing else uses', { skip }, async (t) => {
   t.equal(await subnetWith({ SUBNET: '192.168.77.16/28' }), '192.168.77.16/28');
 });
 
-t.test('the bridge of release 0.2 is taken over', { skip }, async (t) => {
-  const { host, client, task, startAgent, leave, snapshot, dataDir } = await makeSite(t);
-  const original = snapshot();
-  linkByVeth(host.name, 'shoal-o1', task.name, 'out0');
-  shell(
-    task,
-    'ip address add 172.31.0.2/16 dev out0; ip link set out0 up; ip route add default via 172.31.0.1',
-  );
-  shell(
-    host,
-    `ip link add shoal-out address 02:53:ac:1f:00:01 up type bridge; ip address add 172.31.0.1/16 dev shoal-out
-    ip link set shoal-o1 master shoal-out up; ip rule add priority 9474 iif overlay0 lookup 9474; sysctl -qw net.ipv4.ip_forward=1
-    nft 'table ip shoal_out { chain forward { type filter hook forward priority 0; policy drop; }; }'`,
-  );
-  const agent = await startAgent();
-  t.ok(reaches(task, '192.0.2.2', 5));
-  t.notOk(reaches(client, '10.1.0.2'));
-  t.equal(shell(host, 'cat /proc/sys/net/ipv4/ip_forward'), '0\n');
-  t.notMatch(shell(host, 'ip rule'), '9474:');
-  await agent.kill();
-  leave();
-  t.equal(snapshot(), original);
-
+t.test('a damaged record is reported', { skip }, async (t) => {
+  const { startAgent, dataDir } = await makeSite(t);
   writeFileSync(join(dataDir, 'host-state.json'), '{"version":1,"bo');
   const { log } = await (await startAgent()).ask('log');
   t.match(log, [{ message: 'record of host state is damaged' }]);

@@ -90,11 +90,3 @@ t.test('answers more than 65,536 clients', { skip }, async (t) => {
   configure(ingress, 'route add local 198.18.0.0/15 dev lo');
   t.equal(inside(ingress.name, 'python3', '-c', MANY_CLIENTS), '70000\n');
 });
-
-t.test('leaves the datagrams of a task of release 0.2 to its table', { skip }, async (t) => {
-  const { task, publish } = await makeTask(t);
-  inside(task.name, 'nft', 'add table ip shoal_answers');
-  await publish(PORTS);
-  t.notMatch(inside(task.name, 'nft', 'list tables'), 'ip shoal_datagrams');
-  t.notMatch(task.ip('rule'), 'sport');
-});

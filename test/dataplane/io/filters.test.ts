@@ -75,15 +75,6 @@ t.test('the filters of other programs come first, whenever they are added', { sk
   }
 });
 
-t.test('the filter and the qdisc of release 0.2 are taken over', { skip }, async (t) => {
-  const { netlink, set, qdisc, kinds } = makeHost(t);
-  await set(0);
-  await set(RECEIVE_FILTER);
-  t.same(kinds(), ['bpf']);
-  await removeFilter(netlink, LO, RECEIVE_FILTER);
-  t.equal(qdisc(), undefined);
-});
-
 t.test('an egress filter never touches the list of the qdisc ingress', { skip }, async (t) => {
   const { netlink, tc, set } = makeHost(t);
   tc('qdisc add dev lo ingress');

@@ -57,7 +57,7 @@ t.test("the namespace's own choices take precedence", { skip }, async (t) => {
   const { path, run, addLink, addOverlay, linkTo } = await makeTask(t);
   addLink('eth0', '10.0.1.2/24');
   await routeMulticast(path);
-  t.equal(linkTo('239.1.1.1'), 'eth9', 'an overlay of an older release is left alone');
+  t.equal(linkTo('239.1.1.1'), 'eth9', 'an overlay that was there before is left alone');
   await addOverlay('eth1', '10.0.2.2/24');
   run('route add 224.0.0.0/4 dev eth0');
   t.equal(linkTo('239.1.1.1'), 'eth0', 'a route that the task adds');

@@ -1,15 +1,9 @@
 import { spawnSync } from 'node:child_process';
-import { closeSync, readdirSync, readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import * as policy from '../../../src/dataplane/core/policy.ts';
-import {
-  BpfMap,
-  bindMap,
-  createMap,
-  mapInfo,
-  programId,
-} from '../../../src/dataplane/kernel/io/bpf.ts';
+import { mapInfo, programId } from '../../../src/dataplane/kernel/io/bpf.ts';
 import {
   kernelUnavailableReason,
   type ProgramName,
@@ -18,12 +12,10 @@ import {
 import { BYTECODE } from '../../../src/dataplane/kernel/wire/bytecode.ts';
 import {
   CONSTANTS,
-  encode,
   FIELD_BYTES,
   loadedMapName,
   MAPS,
   type MapName,
-  OLD_ENDPOINTS,
   sizeMap,
 } from '../../../src/dataplane/kernel/wire/layout.ts';
 import { KERNEL_DROPS, STRUCTS } from '../../../src/dataplane/kernel/wire/structs.ts';
@@ -105,9 +97,9 @@ t.test(
   },
 );
 
-t.test('the released maps are adopted or converted by their names and sizes', async (t) => {
+t.test('the released maps are adopted by their names and sizes', async (t) => {
   // Never change a size here: the map needs a new name, and its old entries a conversion.
-  const released = `sh1_settings:4:24 sh1_ports:4:24 sh1_endpoints:12:36 sh1_neighbors:20:6 sh1_addresses:16:1
+  const released = `sh1_settings:4:24 sh1_ports:4:24 sh1_neighbors:20:6 sh1_addresses:16:1
     sh1_underlays:4:1 sh1_sockets:4:4 sh1_counters:4:96 sh1_fragments:4:8 sh1_flow_setup:4:12
     sh1_flow_state:4:65548 sh1_frontends:24:8 sh1_services:8:12 sh1_turns:12:4 sh1_backends:12:32
     sh1_gates:4:8 sh1_locals:16:1 sh1_flows:44:96 sh1_new_flows:44:96 sh1_replies:44:24
@@ -121,27 +113,7 @@ t.test('the released maps are adopted or converted by their names and sizes', as
   const loaded = (Object.keys(MAPS) as MapName[]).map(
     (name) => `${loadedMapName(name)}:${MAPS[name].keyBytes}:${MAPS[name].valueBytes}`,
   );
-  const { name, shape } = OLD_ENDPOINTS;
-  loaded.push(`${name}:${shape.keyBytes}:${shape.valueBytes}`);
   t.strictSame(loaded.sort(), released.split(/\s+/).sort());
-});
-
-t.test('the endpoints of 0.2 are converted', { skip: skipWithoutBpf() }, async (t) => {
-  const earlier = new Programs();
-  const old = new BpfMap(createMap(OLD_ENDPOINTS.name, OLD_ENDPOINTS.shape), OLD_ENDPOINTS.shape);
-  t.teardown(() => {
-    earlier.close();
-    closeSync(old.fd);
-  });
-  bindMap(earlier.fds.from_device, old.fd);
-  const mac = 0x0242_0a00_0102;
-  const key = encode('endpoint_key', { vni: 4097, mac });
-  const value = encode('endpoint', { ifindex: 7, mtu: 1450, vtep: [1, 2, 3, 4], flags: 48, mac });
-  old.set(key, value.subarray(0, 36));
-  const info = readFileSync(`/proc/self/fdinfo/${earlier.fds.from_device}`, 'utf8');
-  const next = new Programs(Number(/prog_id:\s(\d+)/.exec(info)?.[1]));
-  t.teardown(() => next.close());
-  t.strictSame([...next.maps.endpoints.entries()], [[key, value]]);
 });
 
 t.test('maps of another size are adopted as they are', { skip: skipWithoutBpf() }, async (t) => {

@@ -47,6 +47,7 @@ import {
 import { isLegacy } from '../../../model/trust.ts';
 import { isUntrusted } from '../../../model/untrusted.ts';
 import { isRollingBack } from '../../../model/update-config.ts';
+import { withoutSocketGuard } from '../../../previous/socket-guard.ts';
 import type { GossipKeyText } from '../../wire/model.ts';
 import type { AssignmentsChange, ClusterFacts, NodeEntry, TableChange } from '../wire/messages.ts';
 import { restartGraceMsOf } from './liveness.ts';
@@ -605,7 +606,11 @@ export function applyAssignmentChange(
 }
 
 function applyOwn(before: OwnAssignments | undefined, change: OwnChange): OwnAssignments {
-  const tasks = applyTable(before?.tasks, change.tasks);
+  const changed = change.tasks && {
+    ...change.tasks,
+    put: change.tasks.put.map(withoutSocketGuard),
+  };
+  const tasks = applyTable(before?.tasks, changed);
   // Unchanged labels and volumes keep their identity, so that a reconnection causes no write to the disk.
   const isRelabelled = change.nodeLabels && !same(change.nodeLabels, before?.nodeLabels);
   const nodeLabels = isRelabelled ? change.nodeLabels : before?.nodeLabels;

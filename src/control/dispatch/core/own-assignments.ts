@@ -14,7 +14,6 @@ import type {
   SecretSpec,
   TaskId,
 } from '../../../model/swarm-model.ts';
-import { guardFromOldNodes } from '../../../model/task-socket.ts';
 import type { AssignedCertificate } from '../../wire/certificate-model.ts';
 import type { KeyedAttachment } from '../../wire/model.ts';
 import type {
@@ -70,9 +69,8 @@ export interface OwnSource {
 /** @param before Assignments sent last; unchanged entries are reused. */
 export function projectOwn(source: OwnSource, before: OwnAssignments): OwnAssignments {
   const tasks = new Map<TaskId, AssignedTask>();
-  for (const stored of source.tasks) {
-    if (!isAssigned(stored)) continue;
-    const task = guardFromOldNodes(stored);
+  for (const task of source.tasks) {
+    if (!isAssigned(task)) continue;
     const known = before.tasks.get(task.id);
     const isUnchanged = known !== undefined && !differsForNode(known, task);
     tasks.set(task.id, isUnchanged ? known : assignedTask(task, source.service(task.serviceId)));

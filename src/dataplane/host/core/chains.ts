@@ -6,15 +6,9 @@ function rulesOf(chain: string, listing: readonly string[]): string[] {
   return listing.flatMap((line) => (line.startsWith(head) ? line.slice(head.length) : []));
 }
 
-/**
- * Returns the rules of the parent that are Shoal's. An earlier release wrote all of its rules; some of them alone are
- * the operator's.
- */
-function ownRules({ parent, name, replaces = [] }: ChainItem, listing: readonly string[]) {
-  const rules = rulesOf(parent, listing);
-  const former = replaces.every((rule) => rules.includes(rule)) ? replaces : [];
-  return rules.filter((rule) => rule === `-j ${name}` || former.includes(rule));
-}
+/** Returns the parent's jumps to the chain. */
+const ownRules = ({ parent, name }: ChainItem, listing: readonly string[]) =>
+  rulesOf(parent, listing).filter((rule) => rule === `-j ${name}`);
 
 const isLog = (rule: string) => /(?:^| )-j (?:NF)?LOG(?: |$)/.test(rule);
 const isAccept = (rule: string) => rule.endsWith('-j ACCEPT');

@@ -139,11 +139,6 @@ function acceptance(program: string): ChainItem {
     name: 'SHOAL-FORWARD',
     position: 'last',
     rules: [`-i ${BRIDGE} -j ACCEPT`, `-o ${BRIDGE} -j ACCEPT`],
-    replaces: [
-      `-i ${BRIDGE} ! -o ${BRIDGE} -j ACCEPT`,
-      `-o ${BRIDGE} -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT`,
-      `-o ${BRIDGE} -j DROP`,
-    ],
   };
 }
 
@@ -273,6 +268,9 @@ const NEIGHBOR_DISCOVERY = ['135 -j RETURN', '136 -j RETURN', '134 -j DROP', '13
   (rule) => `-i ${BRIDGE} -p ipv6-icmp -m icmp6 --icmpv6-type ${rule}`,
 );
 
+const SOURCE_CHAIN = { table: 'mangle', parent: 'PREROUTING', name: 'SHOAL-OUT' };
+const NAT_CHAIN = { table: 'nat', parent: 'POSTROUTING', name: 'SHOAL-OUT' };
+
 /** Returns the rules of `table`, for a host without nftables. */
 function chains(facts: EgressFacts, family: FamilyFacts, subnet: string): ChainItem[] {
   const chain = { kind: 'chain', program: programOf(family.isV6), position: 'first' } as const;
@@ -300,24 +298,19 @@ function chains(facts: EgressFacts, family: FamilyFacts, subnet: string): ChainI
     return `${leaving} -p ${protocol}${match} -j MASQUERADE --to-ports ${to.join('-')}`;
   });
   return [
-    { ...chain, table: 'mangle', parent: 'PREROUTING', name: 'SHOAL-OUT', rules: sources },
+    { ...chain, ...SOURCE_CHAIN, rules: sources },
     { ...chain, table: 'mangle', parent: 'FORWARD', name: 'SHOAL-ISOLATION', rules: forward },
-    { ...formerNat(subnet), ...chain, rules: [...ports, `${leaving} -j MASQUERADE`] },
+    { ...chain, ...NAT_CHAIN, rules: [...ports, `${leaving} -j MASQUERADE`] },
   ];
 }
 
-function formerNat(subnet: string): ChainItem {
-  const replaces = [`-s ${subnet} ! -o ${BRIDGE} -j MASQUERADE`];
-  const place = { table: 'nat', parent: 'POSTROUTING', position: 'first' } as const;
-  return { kind: 'chain', program: 'iptables', name: 'SHOAL-OUT', ...place, rules: [], replaces };
-}
-
-/** Returns what releases up to 0.2 wrote for a bridge with this subnet, and left no record of. */
-export function formerEgressItems(subnet: string): HostItem[] {
+/** Returns the firewall's items for IPv4 without their rules, which is enough to remove them if their record is lost. */
+export function namedEgressItems(): HostItem[] {
+  const chain = { kind: 'chain', program: 'iptables', position: 'first', rules: [] } as const;
   return [
     acceptance('iptables'),
-    formerNat(subnet),
-    { ...formerNat(subnet), table: 'mangle', parent: 'PREROUTING' },
-    { kind: 'table', family: 'ip', name: 'shoal_out', body: '' },
+    { ...chain, ...NAT_CHAIN },
+    { ...chain, ...SOURCE_CHAIN },
+    { kind: 'table', family: 'ip', name: EGRESS_TABLE, body: '' },
   ];
 }

@@ -105,8 +105,6 @@ export interface ChainItem {
   readonly position: 'first' | 'last';
   /** The rules must be spelled as `iptables -S` prints them, because they are compared as text. */
   readonly rules: readonly string[];
-  /** An earlier release wrote these rules into the parent instead. A saved ruleset can bring them back at any time. */
-  readonly replaces?: readonly string[];
 }
 
 /** A setting of a link. When it is no longer wanted, it takes the value `original`, or else that of `all`. */

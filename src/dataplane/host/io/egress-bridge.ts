@@ -1,4 +1,3 @@
-import { writeFileSync } from 'node:fs';
 import { attempt } from '../../../base/attempt.ts';
 import { OperationQueue } from '../../../base/io/operation-queue.ts';
 import { withoutPrefix } from '../../../base/ip-address.ts';
@@ -26,7 +25,6 @@ import {
   omitLinkLocal,
   removeLinks,
   routeMulticast,
-  runCommand,
   SysError,
   secondAddressOf,
   setEgressMtu,
@@ -38,11 +36,10 @@ import {
   EGRESS_TABLE,
   type EgressFacts,
   egressItems,
-  formerEgressItems,
+  namedEgressItems,
 } from '../core/egress-items.ts';
 import { EGRESS_LINKS_PREFIX } from '../core/guard-items.ts';
 import { createIpv6Problem, planIpv6 } from '../core/ipv6-egress.ts';
-import { itemName } from '../core/items.ts';
 import type { BridgePort } from '../core/reach-items.ts';
 import {
   hasIpv6Address,
@@ -63,7 +60,7 @@ const OWNER = EGRESS_OWNER;
 /** Ports are numbered; a namespace's addresses follow from its port's number. */
 const portName = (number: number) => `${EGRESS_LINKS_PREFIX}${number}`;
 const portNumber = (name: string) => Number(name.slice(EGRESS_LINKS_PREFIX.length));
-const isPort = (name: string) => name === portName(portNumber(name));
+export const isEgressPort = (name: string) => name === portName(portNumber(name));
 const portOwner = (number: number) => `${OWNER}:${number}`;
 /** The pause between two checks grows with the routing tables, so that large ones are read less often. */
 const CHECK_PAUSE_MS_PER_ROUTE = 50;
@@ -151,23 +148,18 @@ export class EgressBridge {
    */
   adopt(): Promise<void> {
     return this.#changes.run(async () => {
-      const subnet = await existingSubnet();
+      const subnet = await findBridgeSubnet();
       const links = await withNetlink(undefined, listLinks);
-      const ports = links.filter(({ name }) => isPort(name));
-      const isFormer = subnet !== undefined && this.#host.recorded(OWNER).length === 0;
-      if (isFormer) await closeFormerRouter();
+      const ports = links.filter(({ name }) => isEgressPort(name));
       // The ports of a bridge that was deleted meanwhile keep its subnet.
       this.subnet = ports.length === 0 ? undefined : (subnet ?? this.#recordedSubnet());
       if (this.subnet === undefined) {
         await this.#close();
-        return removeFormerEgress(this.#host);
+        return removeEgressBridge(this.#host);
       }
       for (const { name, alias } of ports) await this.#adoptMember(portNumber(name), Number(alias));
       await this.#declare();
-      for (const { name } of ports) void this.#declarePort(portNumber(name));
-      const current = new Set(this.#host.recorded(OWNER).map(itemName));
-      const former = isFormer ? formerEgressItems(subnet) : [];
-      await this.#host.discard(former.filter((item) => !current.has(itemName(item))));
+      await Promise.all(ports.map(({ name }) => this.#declarePort(portNumber(name))));
     });
   }
 
@@ -217,11 +209,7 @@ export class EgressBridge {
 
   /** Returns the port of each namespace, or `undefined` for one that has not joined or is gone. */
   findPorts(namespaces: readonly Namespace[]): Promise<(BridgePort | undefined)[]> {
-    return this.#changes.run(async () => {
-      const ports: (BridgePort | undefined)[] = [];
-      for (const namespace of namespaces) ports.push(await this.#findPort(namespace));
-      return ports;
-    });
+    return this.#changes.run(async () => namespaces.map((one) => this.#findPort(one)));
   }
 
   /** Resolves when no change is under way. */
@@ -283,7 +271,8 @@ export class EgressBridge {
     const { subnet: chosen, avoided } = this.#options;
     if (this.subnet === undefined || chosen !== undefined) return false;
     if (findOverlap(this.subnet, [...avoided(), ...this.hiddenRoutes]) === undefined) return false;
-    if (this.#members.values().some(isAlive) || linkNames(undefined).some(isPort)) return false;
+    if (this.#members.values().some(isAlive) || linkNames(undefined).some(isEgressPort))
+      return false;
     return chooseSubnet([...avoided(), ...(await reachedByHost())]) !== undefined;
   }
 
@@ -380,7 +369,7 @@ export class EgressBridge {
     return rules.find(({ isV6, to }) => !isV6 && to !== undefined)?.to;
   }
 
-  /** A port of release 0.2 has no alias, and a pid may have been reused. Such a port is not made again. */
+  /** A crash may have left a port without its alias, and a pid may have been reused. Such a port is not made again. */
   async #adoptMember(number: number, pid: number): Promise<void> {
     if (!(pid > 0) || this.subnet === undefined) return;
     const netns = netnsPathOfPid(pid);
@@ -389,15 +378,13 @@ export class EgressBridge {
       this.#members.set(number, { pid, identity: netnsIdentity(netns), name: link.name });
   }
 
-  async #findPort({ netns, netnsId }: Namespace): Promise<BridgePort | undefined> {
+  #findPort({ netns, netnsId }: Namespace): BridgePort | undefined {
     const subnet = this.subnet;
     if (subnet === undefined) return undefined;
     // A namespace can outlive the process that it is known by, and the kernel reuses identities.
     const isSame = (member: Member) =>
       member.identity === netnsId && (netnsPathOfPid(member.pid) === netns || isAlive(member));
-    const [known] = this.#members.entries().find(([, member]) => isSame(member)) ?? [];
-    const number =
-      known ?? (hasIdentity(netns, netnsId) ? await findPortByMac(netns, subnet) : undefined);
+    const [number] = this.#members.entries().find(([, member]) => isSame(member)) ?? [];
     if (number === undefined) return undefined;
     const cidr = addressOf(subnet, number);
     return {
@@ -491,22 +478,14 @@ const pidOf = (netns: string) => /^\/proc\/(\d+)\/ns\/net$/.exec(netns)?.[1];
 async function hasPort(netns: string): Promise<boolean> {
   if (await withNetlink(netns, findEgressLink)) return true;
   const links = await withNetlink(undefined, listLinks);
-  return links.some(({ name, alias }) => isPort(name) && alias === pidOf(netns));
+  return links.some(({ name, alias }) => isEgressPort(name) && alias === pidOf(netns));
 }
 
 function hasIdentity(netns: string, identity: string): boolean {
   return attempt(() => netnsIdentity(netns)) === identity;
 }
 
-/** Finds a port that is no member, because release 0.2 has made it. */
-async function findPortByMac(netns: string, subnet: string): Promise<number | undefined> {
-  const link = await withNetlink(netns, findEgressLink).catch(() => undefined);
-  for (let number = 1; link !== undefined && number <= portCountOf(subnet); number++)
-    if (link.mac === egressMacOf(addressOf(subnet, number))) return number;
-  return undefined;
-}
-
-function existingSubnet(): Promise<string | undefined> {
+export function findBridgeSubnet(): Promise<string | undefined> {
   return withNetlink(undefined, async (netlink) => {
     const bridge = await findLink(netlink, EGRESS_BRIDGE);
     const [first] = bridge === undefined ? [] : await listAddresses(netlink, bridge.index);
@@ -514,20 +493,12 @@ function existingSubnet(): Promise<string | undefined> {
   });
 }
 
-/** Releases up to 0.2 enabled forwarding for the whole host. Without iptables this policy shows that it was off before. */
-async function closeFormerRouter(): Promise<void> {
-  const { stdout } = await runCommand('nft', ['list chain ip shoal_out forward']);
-  if (stdout.includes('policy drop')) writeFileSync('/proc/sys/net/ipv4/ip_forward', '0');
-}
-
-/** Deletes a bridge that no owner wants, with its ports and the rules that a release up to 0.2 wrote for it. */
-export async function removeFormerEgress(host: HostState): Promise<void> {
-  const subnet = await existingSubnet();
-  const links = linkNames(undefined).filter((name) => name === EGRESS_BRIDGE || isPort(name));
+/** Deletes a bridge that no owner wants, with its ports and its firewall rules. */
+export async function removeEgressBridge(host: HostState): Promise<void> {
+  const subnet = await findBridgeSubnet();
+  const links = linkNames(undefined).filter((name) => name === EGRESS_BRIDGE || isEgressPort(name));
   if (links.length > 0) await withNetlink(undefined, (netlink) => removeLinks(netlink, links));
-  if (subnet === undefined) return;
-  await closeFormerRouter();
-  await host.discard(formerEgressItems(subnet));
+  if (subnet !== undefined) await host.discard(namedEgressItems());
 }
 
 const noEgress = (reason: string, cause: { missingTool?: string } = {}) =>

@@ -150,7 +150,7 @@ export class HostState {
     return this.#wanted.entries(owner);
   }
 
-  /** Removes items that no owner wants, such as those of an earlier release. */
+  /** Removes items that no owner wants, such as those that an earlier process has left. */
   discard(items: readonly HostItem[]): Promise<void> {
     this.#unwanted.push(['', [...items]]);
     return this.#reconcile();

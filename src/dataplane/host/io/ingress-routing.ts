@@ -16,7 +16,7 @@ const PREDECESSOR_POLL_MS = 2000;
  * Keeps the proxy's IPv4 route to the ingress network; `ingress-items.ts` explains it.
  *
  * The link gets the node's address, and with it a route in the main table, only if the private route cannot work.
- * Releases up to 0.6 always did that, and their proxy's connections need both until they end.
+ * If a retired data process had to do that, its connections need both until they end.
  */
 export class IngressRouting {
   readonly #host: HostState;

@@ -1,8 +1,8 @@
 /** The proxy connects to tasks from the client's own address, so its node must accept replies to any address. */
 
 import { HOST_PORT_GATEWAY6 } from '../../../model/host-port-subnet.ts';
-import { CLIENT_TABLE, removeRoute, removeRule, withNetlink } from '../../io/index.ts';
-import { type HostItem, LOOPBACK_INDEX } from '../core/items.ts';
+import { CLIENT_TABLE } from '../../io/index.ts';
+import type { HostItem } from '../core/items.ts';
 import { replyFilter } from '../core/reply-filter.ts';
 import type { HostState } from './host-state.ts';
 
@@ -35,7 +35,7 @@ export async function acceptReplies(host: HostState, link: string, cidr: string)
       { kind: 'rule', isV6, priority, inputLink: link, table },
     ];
   });
-  if (error === undefined) return removeFormerRule(link, isV6);
+  if (error === undefined) return;
   await host.want(ownerOf(isV6), []);
   throw new Error(error);
 }
@@ -43,7 +43,7 @@ export async function acceptReplies(host: HostState, link: string, cidr: string)
 /**
  * Drops what tasks send to the host's own ports through the link. `stopAcceptingReplies` ends that.
  *
- * @returns Why it is not possible: it needs nftables 0.9.7 and Linux 5.10.
+ * @returns Why it is not possible: it needs nftables 0.9.7.
  */
 export async function acceptOnlyReplies(
   host: HostState,
@@ -59,18 +59,4 @@ export async function acceptOnlyReplies(
 export async function stopAcceptingReplies(host: HostState): Promise<void> {
   const owners = [false, true].flatMap((isV6) => [ownerOf(isV6), filterOwnerOf(isV6)]);
   await Promise.all(owners.map((owner) => host.want(owner, [])));
-}
-
-/** Releases up to 0.2 left no record of their rules and routes. */
-export async function removeFormerReplies(link: string): Promise<void> {
-  for (const isV6 of [false, true]) {
-    await removeFormerRule(link, isV6);
-    const route = { destination: allOf(isV6), table: CLIENT_TABLE, link: LOOPBACK_INDEX };
-    await withNetlink(undefined, (netlink) => removeRoute(netlink, route)).catch(() => {});
-  }
-}
-
-async function removeFormerRule(inputLink: string, isV6: boolean): Promise<void> {
-  const rule = { isV6, inputLink, table: CLIENT_TABLE, priority: CLIENT_TABLE };
-  await withNetlink(undefined, (netlink) => removeRule(netlink, rule)).catch(() => {});
 }

@@ -39,10 +39,8 @@ const ETH_P_ALL = be16(3).readUInt16LE();
 /**
  * Priorities by rank. Ranks 0 and 1 are for Shoal's own links and for egress. At the ingress of the host's links ranks 2 and 3 come after all
  * other filters, so that shapers and policers see each packet first: tc puts a filter without a priority before them.
- * Releases up to 0.2 used ranks 0 and 1 there.
  */
 const PRIORITIES = [21_320, 21_321, 65_534, 65_535];
-const FIRST_HOST_RANK = 2;
 /** `tcm_info` by rank: the priority and the protocol. */
 const INFOS = PRIORITIES.map((priority) => priority * 0x1_0000 + ETH_P_ALL);
 /**
@@ -130,12 +128,7 @@ export async function setFilter(
   // A failure of the qdisc is the cause of the filter's.
   await filter.finally(() => qdisc);
   if (rank === 0 && hook === 'ingress') return;
-  const hadFormer =
-    rank >= FIRST_HOST_RANK &&
-    hook === 'ingress' &&
-    (await deleteFilter(netlink, filterOf(index, rank - FIRST_HOST_RANK)));
-  // Earlier releases added `clsact` without the mark.
-  if ((await qdisc) || (hadFormer && (await findQdisc(netlink, index)) === 'clsact'))
+  if (await qdisc)
     // The filter works without the mark.
     await netlink.change('mark a qdisc', RTM.NEWCHAIN, markOf(index), NLM_F_CREATE).catch(() => {});
 }

@@ -181,9 +181,7 @@ INLINE int open_flow(Skb skb, const struct port* port, __u32 action, __u32 backe
   flow.id = (__sync_fetch_and_add(&state->last_id, 1) & 0x3fffffff) + 1;
   flow.state = FLOW_OPENING;
   // Drop if the insert failed: without a flow entry, the reinjected frame would loop back here forever.
-  bool is_apart = uses_udp_maps(key);
-  if (!flow_store(is_apart ? &udp_flows : &new_flows, is_apart ? &udp_replies : &new_replies, key,
-                  &flow))
+  if (!flow_store(RECENT(flows, key), RECENT(replies, key), key, &flow))
     return drop(DROP_FLOW_TABLE_FULL);
   if (is_vip_mac(&flow.mac) && (is_udp(&segment) || !is_probe_sequence(segment.header.sequence)))
     count_hairpin(port, key);

@@ -181,7 +181,6 @@ struct rate {
 /** UDP's share of a map of established entries. The programs only raise `used`; each sweep sets it anew. */
 struct udp_quota {
   __u32 used;
-  /** 0 while programs of 0.8 may still be attached, which do not know the `udp_…` maps. */
   __u32 max;
 };
 

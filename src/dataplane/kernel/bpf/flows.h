@@ -10,7 +10,7 @@
 //
 // UDP has no handshake, so nothing tells a busy DNS or syslog port from a flood with forged addresses, not even an
 // answer. Its flows are therefore confined instead of limited. They begin in LRU maps of their own (`udp_…`), where they
-// evict only each other, and have a quota in the hash maps. `new_…` may still hold UDP flows that 0.8 has opened.
+// evict only each other, and have a quota in the hash maps.
 //
 // Invariants:
 // - A TCP flow is established only when the client acknowledges the backend's sequence number.
@@ -33,19 +33,13 @@ extern char flow_setup, flow_state, frontends, services, backend_slots, backends
 /** The MAC shared by all virtual IPs, and by the virtual gateway through which tasks reply to external clients. */
 #define VIP_MAC ((struct mac){{be16(0x0253), be16(0x484f), be16(0x414c)}})
 
-#define FIND(table, key) \
-  (LOOKUP_HOT(table, key)                                                   \
-       ?: ((key)->protocol == IPPROTO_UDP ? LOOKUP_HOT(udp_##table, key) : 0) \
-       ?: LOOKUP_HOT(new_##table, key))
+#define FIND(table, key)                                                \
+  (LOOKUP_HOT(table, key)                                               \
+       ?: (key)->protocol == IPPROTO_UDP ? LOOKUP_HOT(udp_##table, key) \
+                                         : LOOKUP_HOT(new_##table, key))
 
 /** The LRU map in which an entry with this key begins. */
-#define RECENT(table, key) (uses_udp_maps(key) ? &udp_##table : &new_##table)
-
-INLINE bool uses_udp_maps(const struct flow_key* key) {
-  if (key->protocol != IPPROTO_UDP) return false;
-  struct udp_quota* quota = lookup(&udp_quotas, QUOTA_FLOWS);
-  return quota && quota->max;
-}
+#define RECENT(table, key) ((key)->protocol == IPPROTO_UDP ? &udp_##table : &new_##table)
 
 /** Global connection tracking state. Only the eBPF programs write it, never userspace. */
 struct flow_state {

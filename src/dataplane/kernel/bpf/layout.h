@@ -107,7 +107,7 @@ struct lane_header {
   __u32 hash;
   /** The index of `vtep` in the packet thread's tables, in a decrypted frame. */
   __u32 index;
-  /** Nonzero in a frame to encrypt whose datagrams carry its DSCP. Releases up to 0.6 write 0, and ignore it. */
+  /** Nonzero in a frame to encrypt whose datagrams carry its DSCP. */
   __u32 copies_dscp;
   /** The kernel takes the start of this header for an Ethernet header, and this field for its type. */
   __be16 type;
@@ -132,7 +132,7 @@ struct counters {
   __u64 advertisements;
   /** Frames and datagrams passed to the data process. */
   __u64 punts;
-  /** Only the programs of 0.2 count here, until they are replaced. */
+  /** The programs count by reason in the map `drops`, and userspace puts the sum here. */
   __u64 drops;
 };
 

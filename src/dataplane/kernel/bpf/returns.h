@@ -53,7 +53,7 @@ INLINE void track_return(const struct segment* segment, struct return_path* path
     is_reset = track_client(segment, path);
   }
   if (before == FLOW_ESTABLISHED && !is_up && (flags & TCP_ACK)) {
-    // The entries of version 0.2 have a number that is not even near.
+    // A saved number that is not even near is stale.
     if (!is_near(acknowledgment, path->next_down) || acknowledges_more(segment, path->next_down))
       path->next_down = acknowledgment;
     path->fin_up |= acknowledges_fin(segment, path->next_down);

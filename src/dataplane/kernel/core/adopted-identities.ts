@@ -33,7 +33,7 @@ export class AdoptedIdentities {
     if (this.#holders.size === 0) return [];
     return fdbSet.flatMap(({ vni, mac, identityMac }) => {
       const holder = this.#holders.get(`${vni} ${mac}`);
-      // A saved record of an earlier release has no identity.
+      // An entry without an identity says nothing about who holds the address.
       if (holder === undefined || holder.identityMac === identityMac || identityMac === mac)
         return [];
       this.#holders.delete(`${vni} ${mac}`);

@@ -19,7 +19,6 @@ import {
   loadedMapName,
   MAPS,
   type MapName,
-  OLD_ENDPOINTS,
   sizeMap,
 } from '../wire/layout.ts';
 import {
@@ -137,7 +136,7 @@ export class Programs {
     const counters = decodeCounters(this.#read('counters'), this.#baseline.counters);
     return {
       ...counters,
-      drops: Object.values(this.drops()).reduce((sum, count) => sum + count, counters.drops),
+      drops: Object.values(this.drops()).reduce((sum, count) => sum + count, 0),
     };
   }
 
@@ -174,11 +173,6 @@ export class Programs {
       const shape = sizeMap(name, flowsMax, availableParallelism());
       this.maps[name] = new BpfMap(found?.get(label) ?? this.#own(createMap(label, shape)), shape);
     }
-    // The earlier programs go on with their own map until they are replaced.
-    const old = found?.get(OLD_ENDPOINTS.name);
-    if (old === undefined) return;
-    for (const [key, value] of new BpfMap(old, OLD_ENDPOINTS.shape).entries())
-      this.maps.endpoints.set(key, OLD_ENDPOINTS.convert(key, value));
   }
 
   /** A process in bypass may have stopped updating the maps, and a network may have become encrypted since. */

@@ -258,17 +258,6 @@ const RELEASED_NAMES: Partial<Record<MapName, string>> = {
   oversize_udp_flows: 'detours',
 };
 
-/** The endpoints of 0.2 and earlier, whose values end before `mac`. */
-export const OLD_ENDPOINTS = {
-  name: 'sh1_endpoints',
-  shape: { ...MAPS.endpoints, valueBytes: offsetsOf('endpoint').mac },
-  /** Returns the value in today's layout. Frames keep their destination, as they did. */
-  convert: (key: Buffer, value: Buffer): Buffer => {
-    const { mac } = decode('endpoint_key', key);
-    return encode('endpoint', { mac }).fill(value, 0, value.length);
-  },
-} as const;
-
 /** The name that the kernel and `bpftool map` show: at most 15 characters. */
 export function loadedMapName(name: MapName): string {
   return `sh${LAYOUT_VERSION}_${RELEASED_NAMES[name] ?? name}`;

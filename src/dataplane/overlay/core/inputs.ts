@@ -187,7 +187,7 @@ export function addressIn({ subnets }: SegmentPlan, cidr: string): string | unde
     : undefined;
 }
 
-/** Returns `undefined` if the endpoint's agent is older than identities. */
+/** Returns `undefined` if a MAC is missing or malformed. */
 export function parseIdentity(
   endpoint: Pick<LocalPort, 'mac' | 'identityMac'>,
   vni: number,

@@ -49,7 +49,7 @@ export interface FdbEntry {
   readonly port: string | undefined;
   /** Configured on this node only; excluded from `tablesDigest`. */
   readonly isStatic: boolean;
-  /** Replaces the MAC as the destination of frames between nodes. Absent for older agents and configured VTEPs. */
+  /** Replaces the MAC as the destination of frames between nodes. Absent for configured VTEPs. */
   readonly identityMac?: Mac;
 }
 

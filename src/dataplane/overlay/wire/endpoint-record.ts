@@ -33,8 +33,8 @@ const schema = z.object({
   /** `02:42:0a:00:01:05`. */
   mac,
   /**
-   * The destination MAC that other nodes write into frames for this endpoint; see `deriveIdentityMac`. Absent if its
-   * agent is older than this field, and accepts only `mac`.
+   * The destination MAC that other nodes write into frames for this endpoint; see `deriveIdentityMac`. Without it they
+   * write `mac`.
    */
   identityMac: mac.exactOptional(),
   /** `10.0.1.5/24`, `fd00::5/64`. */
@@ -46,7 +46,7 @@ const schema = z.object({
   vtepPort: z.int().min(1).max(0xffff),
   /** Unix milliseconds; in a conflict over an address the older endpoint wins. */
   createdAtMs: z.int().min(0),
-  /** Absent if the endpoint is no service task, or its agent is older than this field. */
+  /** Absent if the endpoint is no service task. */
   service: z
     .object({
       id: z.string().min(1).max(64),
@@ -54,7 +54,7 @@ const schema = z.object({
       taskId: z.string().min(1).max(64),
       /** Replica number from 1; 0 for services with one task per node. */
       slot: z.int().min(0),
-      /** The task's spec version. Absent if its agent is older than this field. */
+      /** The task's spec version. */
       version: z.int().min(0).exactOptional(),
     })
     .readonly()
@@ -78,7 +78,7 @@ const schema = z.object({
   outlivesAgent: z.literal(true).exactOptional(),
   /**
    * Whether UDP datagrams may be forwarded with the client's source address, because the task's
-   * replies are routed back through the ingress network. Absent: no, or the agent is older.
+   * replies are routed back through the ingress network. Absent: no.
    */
   answersDatagrams: z.boolean().exactOptional(),
   /** The same for IPv6 clients; implies `answersDatagrams`. */

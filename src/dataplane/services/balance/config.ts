@@ -100,10 +100,7 @@ export const encodeBalance = (config: BalanceConfig) => ({
   weights: [...config.weights],
 });
 
-/** In an upgrade, the rows come from the previous release's data process. Settings that they lack get their defaults. */
 export const decodeBalance = (row: BalanceRow): BalanceConfig => ({
-  ...DEFAULT_BALANCE,
   ...row,
-  outlier: { ...DEFAULT_BALANCE.outlier, ...row.outlier },
   weights: new Map(row.weights),
 });

@@ -64,7 +64,7 @@ export class FloatingRows {
       return;
     }
     for (const { table, key, row, before } of changes) {
-      isChanged ||= table === 'floating' || table === 'overlay' || table === 'gateways';
+      isChanged ||= table === 'floating' || table === 'gateways';
       if (table !== 'backends') continue;
       const ready = this.#ready.get((row ?? before)?.serviceId ?? '');
       const hadNone = ready?.size === 0;

@@ -117,7 +117,7 @@ function commandOf(
   container: ContainerSpec,
   hostname: string,
   facts: HostRuntimeFacts,
-): CommandRecord {
+): Omit<CommandRecord, 'limits'> {
   const argv = [...(container.command ?? []), ...(container.args ?? [])];
   if (argv.length === 0 || argv[0] === '') {
     throw rejected('no command specified: the image host runs the command given after it');
@@ -193,7 +193,7 @@ export function commandRecords(command: CommandRecord): PlanRecord[] {
     ...command.groups.map((group): PlanRecord => ['V', `${group}`]),
     ['C', command.capabilities],
     ['P', command.noNewPrivileges ? '1' : '0'],
-    ...(command.limits ?? []).map(
+    ...command.limits.map(
       ({ resource, soft, hard }): PlanRecord => ['R', `${resource}`, `${soft}`, `${hard}`],
     ),
   ];

@@ -27,8 +27,7 @@ export interface CommandRecord {
   /** Hexadecimal bit mask. */
   readonly capabilities: string;
   readonly noNewPrivileges: boolean;
-  /** `limits` is absent in files of older agents. */
-  readonly limits?: readonly LimitRecord[];
+  readonly limits: readonly LimitRecord[];
 }
 
 /** Arguments of setrlimit(2); -1: unlimited. */

@@ -278,19 +278,6 @@ t.test(
   },
 );
 
-t.test('UDP flows that began beside the programs of 0.8 continue', { skip }, async (t) => {
-  const { rig, maps, client } = openNode(t);
-  maps.udp_quotas.set(indexKey(CONSTANTS.QUOTA_FLOWS), encode('udp_quota', {}));
-  const [early, late] = [client(1, DNS), client(2, DNS)];
-  const count = () => [maps.new_flows, maps.udp_flows].map((map) => map.entries().length);
-  t.strictSame([early.open(), count()], [true, [1, 0]], 'those programs can find the flow');
-  rig.agent.store.confineUdp(KERNEL_FLOWS.min);
-  t.strictSame([late.open(), count()], [true, [1, 1]]);
-  t.ok(early.down() && early.up() && late.down());
-  rig.sweep(4 * 60_000);
-  t.strictSame(count(), [0, 0]);
-});
-
 for (const method of ['rr', 'lc'])
   t.test(`a UDP port takes only allowed clients (${method})`, { skip }, async (t) => {
     const { maps, publish, client } = openNode(t, { balance: { method } });

@@ -125,7 +125,7 @@ export class FlowStore {
     this.#maps[table].delete(key);
   }
 
-  /** Makes the programs keep UDP apart from TCP. Call it once no program of release 0.8 is attached. */
+  /** Sets UDP's share of the maps of established flows. */
   confineUdp(flowsMax: number): void {
     for (const table of ['flows', 'returns'] as const)
       this.#changeQuota(table, { max: Math.ceil(flowsMax * UDP_SHARE) });

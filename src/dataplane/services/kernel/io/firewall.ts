@@ -74,7 +74,7 @@ export class PortsFirewall {
     return true;
   }
 
-  /** Deletes the tables of an earlier process if this one needs none. Those of release 0.2 do not load at boot. */
+  /** Deletes the tables of an earlier process if this one needs none. */
   async settle(): Promise<void> {
     if (this.#state === 'unused') await this.#host.discard(FAMILIES.map((one) => tableOf(one)));
   }

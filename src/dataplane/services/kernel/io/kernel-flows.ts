@@ -93,7 +93,7 @@ export class KernelFlows implements FlowOffload, KernelServices {
     this.#setup = decode('flow_setup', maps.flow_setup.get(indexKey(0)) as Buffer);
     this.isAdopting = this.#setup.balancer !== 0;
     if (this.isAdopting) this.#run(this.#sweep.flows(performance.now()));
-    else this.#parts.store.confineUdp(programs.flowsMax);
+    this.#parts.store.confineUdp(programs.flowsMax);
     this.#writeSetup({ balancer: balancer.index, is_current: 1 });
     this.#sweeps = setInterval(() => this.#run(this.#sweepAll()), SWEEP_INTERVAL_MS);
   }
@@ -204,9 +204,8 @@ export class KernelFlows implements FlowOffload, KernelServices {
     return mapInfo(this.#programs.maps.oversize_udp_flows.fd).id;
   }
 
-  /** Deletes the services of an earlier process that this one has not confirmed. Its programs are replaced by now. */
+  /** Deletes the services of an earlier process that this one has not confirmed. */
   settle(): void {
-    this.#parts.store.confineUdp(this.#programs.flowsMax);
     this.#parts.tables.settle();
     this.#host.queue(() => this.#firewall.settle());
     if (!this.#parts.accounting.isEmpty) this.#sweepSoon();

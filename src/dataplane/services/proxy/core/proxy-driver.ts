@@ -71,8 +71,6 @@ export interface ProxyDriverOptions {
 /** Called by drivers. Each flow is `accepted` once and `ended` once. */
 export interface ProxyPolicy {
   accepted(listener: number): void;
-  /** Asked before `choose`. @returns If the flow must wait: takes the function that starts it again, with no backend tried. */
-  hold?(listener: number): ((resume: () => void) => void) | undefined;
   /**
    * Selects a backend. The driver must call `released` for its ticket.
    *

@@ -7,7 +7,7 @@ import type { PortOutcomes } from '../../../../model/outcomes.ts';
 import type { IngressLink, PortState, PublishedPort } from '../../model.ts';
 import type { FindDetour, FlowOffload } from '../../offload.ts';
 import { GONE_GRACE_MS } from '../../policy.ts';
-import { type FindListeners, isInside } from '../../ports/host-routes.ts';
+import type { FindListeners } from '../../ports/host-routes.ts';
 import type { TasksChange } from '../../ports/ingress-tasks.ts';
 import { NodePorts, type NodePortsOptions } from '../../ports/node-ports.ts';
 import { type PortStats, PortTable } from '../../ports/port-table.ts';
@@ -68,8 +68,6 @@ export class Ingress {
   readonly #ports = new Map<number, OpenPort>();
   #own: readonly OwnAddress[] = [];
   readonly #stopRetries: () => void;
-  /** These flows wait for the overlay; the driver limits their number. */
-  #held: (() => void)[] | undefined;
   /** The kernel path's counters, after this process has left that path to another. */
   #endedCounters: readonly PortStats[] = [];
   #goneTimer: NodeJS.Timeout | undefined;
@@ -91,9 +89,7 @@ export class Ingress {
       accepted: (listener) => core.accepted(listener, now()),
       choose: (listener, address, port, tried) =>
         core.choose(listener, address, port, tried, now()),
-      hold: (listener) =>
-        this.#isHeld(listener) ? (resume) => this.#held?.push(resume) : undefined,
-      canPreselect: (listener) => !this.#isHeld(listener) && core.canPreselect(listener, now()),
+      canPreselect: (listener) => core.canPreselect(listener, now()),
       returned: (listener, ticket) => core.returned(listener, ticket),
       isLive: (listener, ticket) => core.keepsBackend(listener, ticket, true),
       keepsDatagrams: (listener, ticket) => core.keepsBackend(listener, ticket, false),
@@ -101,9 +97,8 @@ export class Ingress {
         core.connected(listener, ticket, latencyMs, now()),
       responded: (listener, ticket, waitedMs, response) =>
         core.responded(listener, ticket, now(), waitedMs, response),
-      timedOut: (listener, ticket) =>
-        this.#isHeld(listener) || core.timedOut(listener, ticket, now()),
-      failed: (listener, ticket) => this.#isHeld(listener) || core.failed(listener, ticket, now()),
+      timedOut: (listener, ticket) => core.timedOut(listener, ticket, now()),
+      failed: (listener, ticket) => core.failed(listener, ticket, now()),
       released: (listener, ticket) => core.released(listener, ticket),
       ended: (listener, end, up, down) => core.ended(listener, end, up, down, now()),
     });
@@ -234,20 +229,6 @@ export class Ingress {
     const blocked = this.ports.offload?.blockedClients() ?? [];
     const nowMs = performance.now();
     return [...this.#core.outcomes.read(nowMs), ...this.#core.countBlocked(blocked, nowMs)];
-  }
-
-  /** While the overlay is down, new connections wait, and failures do not count against tasks. */
-  setOverlayDown(isDown: boolean): void {
-    const held = this.#held;
-    if (isDown === (held !== undefined)) return;
-    this.#held = isDown ? [] : undefined;
-    this.#driver.returnPreselected();
-    for (const resume of held ?? []) resume();
-  }
-
-  #isHeld(listener: number): boolean {
-    const port = this.#held && this.#core.findPort(listener);
-    return port?.protocol === 'tcp' && !isInside(this.#core.findRoute(listener));
   }
 
   /** Resolves when each port is open or has failed to open. */

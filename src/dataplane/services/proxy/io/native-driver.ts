@@ -348,7 +348,7 @@ export class NativeProxyDriver implements ProxyDriver {
         this.#onAccepted(at, listener);
         return;
       case EVENT_KINDS.needsBackend:
-        this.#onNeedsBackend(at, listener);
+        this.#assign(at, listener);
         return;
       case EVENT_KINDS.connected:
         this.#tried.delete(events[at + EVENT.flow] as number);
@@ -433,21 +433,6 @@ export class NativeProxyDriver implements ProxyDriver {
     // A slow response may have made the balancer eject this backend. If so, take back the backends that were queued in
     // advance for the port's next connections, since they may include it.
     this.#unqueueUnlessPredictable(backend);
-  }
-
-  #onNeedsBackend(at: number, listener: number): void {
-    const hold = this.#policy.hold?.(listener);
-    if (hold === undefined) {
-      this.#assign(at, listener);
-      return;
-    }
-    const event = this.#events.slice(at, at + EVENT_WORDS);
-    event[EVENT.detail] = 0;
-    hold(() => {
-      this.#events.set(event);
-      this.#assign(0, listener);
-      this.#sendAssignments();
-    });
   }
 
   #assign(at: number, listener: number): void {

@@ -151,12 +151,6 @@ class TcpFlow {
 
   connect(): void {
     const { policy } = this.#options;
-    const hold = policy.hold?.(this.listener);
-    hold?.(() => {
-      this.#tried.length = 0;
-      if (this.#end === undefined) this.connect();
-    });
-    if (hold !== undefined) return;
     const { remoteAddress = '', remotePort = 0 } = this.#downstream;
     const upstream = policy.choose(this.listener, remoteAddress, remotePort, this.#tried);
     if (upstream === 'refused' || upstream === undefined) {

@@ -10,7 +10,7 @@ import { VipPlane } from './vips.ts';
 export interface SavedFlows {
   readonly vips: readonly SavedVipFlow[];
   readonly returnPaths: readonly SavedReturnPath[];
-  /** Releases before 0.5 save none. */
+  /** Pages of the other kinds have none. */
   readonly sessions?: readonly SavedSession[];
 }
 
