@@ -64,7 +64,6 @@ export const TOOLS = {
   minio: { conda: ['minio-server==2025.01.20.14.49.07'] },
   mongodb: { conda: ['mongodb==8.3.7'], isForRelease: true },
   // The oldest Node that release 0.8 supports, for upgrades from it.
-  'node-20': { conda: ['nodejs==20.20.2'], isForRelease: true },
   'node-26': { conda: ['nodejs==26.10.0'] },
 };
 

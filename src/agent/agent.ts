@@ -30,7 +30,7 @@ import { recordLocations } from './host/locations.ts';
 import { type Log, LogOutput, openLog } from './host/log.ts';
 import { preflight } from './host/preflight.ts';
 import { openPullProxy } from './host/pull-proxy.ts';
-import { logConfigWarnings, Reloader } from './host/reloader.ts';
+import { Reloader } from './host/reloader.ts';
 import { followHostRoutes } from './host/route-watch.ts';
 import { ServiceManager } from './host/service-manager.ts';
 import { STATE_FILE, StateFile } from './host/state-file.ts';
@@ -110,7 +110,6 @@ async function runLocked(
   const limitProblems = lowLimit ? [createProblem('descriptor_limit', lowLimit)] : [];
   if (descriptors !== undefined && descriptors.now.soft > descriptors.started.soft)
     log.info(descriptors, 'file descriptor limit raised');
-  logConfigWarnings(config, log);
   for (const problem of limitProblems.map(formatProblem))
     log.warn({ ...descriptors, problem }, 'file descriptor limit is low');
   await serviceManager.extendTimeout(migrateNode(config, log), 'start');
@@ -184,11 +183,9 @@ async function runLocked(
     ingressDriver: plannedIngressDriver(config),
     warnings: [
       ...tcpWarnings(config),
-      ...[
-        ...config.warnings,
-        ...labelWarnings('agent', config.labels),
-        ...limitProblems.map(formatProblem),
-      ].map((text) => `WARNING: ${text}`),
+      ...[...labelWarnings('agent', config.labels), ...limitProblems.map(formatProblem)].map(
+        (text) => `WARNING: ${text}`,
+      ),
     ],
     node,
     classic: tools.classic,

@@ -113,7 +113,7 @@ export async function runAgentCommand(
     // Only warnings: the file may be meant for another host, or the network may not be up yet.
     const problems = await findHostWarnings(config);
     // Wait for each write, so that the verdict comes last when both streams share a pipe.
-    for (const text of [...config.warnings, ...problems])
+    for (const text of problems)
       await new Promise((resolve) => process.stderr.write(`warning: ${text}\n`, resolve));
     process.stdout.write('configuration OK\n');
     return 0;

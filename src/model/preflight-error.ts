@@ -5,6 +5,7 @@ import { formatProblem } from './problem-texts.ts';
 export type PreflightCode =
   | 'PREFLIGHT_NOT_ROOT'
   | 'PREFLIGHT_CAPABILITY'
+  | 'PREFLIGHT_KERNEL'
   | 'PREFLIGHT_DEVICE'
   | 'PREFLIGHT_COMMAND'
   | 'PREFLIGHT_SUBNET'

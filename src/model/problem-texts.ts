@@ -2,7 +2,9 @@
  * Declares each problem that a node or a probe of `shoal doctor` detects, with its text, remedy and causes. A detector
  * names a case and gives its fields. Nothing reads these sentences back, so they can be improved freely.
  */
+
 import { listNames } from './encryption.ts';
+import { DOCKER_MIN, LINUX_MIN } from './host-minimums.ts';
 import { MULTICAST_OPTION } from './multicast-limit.ts';
 import type { DetectedProblem, ProbeCode, ProblemCode } from './problem-codes.ts';
 
@@ -208,6 +210,10 @@ export const createProblem = defineProblems({
     text: `the agent lacks ${f.missing.join(' and ')}`,
     remedy: 'grant it, or run the agent outside this container',
   }),
+  'requirement/kernel': (f: { release: string }) => ({
+    text: `Linux ${f.release} is too old`,
+    remedy: `install Linux ${LINUX_MIN} or later, and reboot`,
+  }),
   'requirement/tun': (f: { path: string }) => ({
     text: `${f.path} does not exist`,
     remedy: 'load the tun module (modprobe tun)',
@@ -340,9 +346,9 @@ export const createProblem = defineProblems({
       remedy: 'start it, restart it if it hangs, or correct --engine-socket',
     }),
   }),
-  engine_old: (f: { apiVersion: string; wantedMinor: number }) => ({
-    text: `the container engine has API ${f.apiVersion}, and ignores newer options of tasks`,
-    remedy: `upgrade it to API 1.${f.wantedMinor} (Docker 20.10) or later`,
+  engine_old: (f: { apiVersion: string }) => ({
+    text: `the container engine has API ${f.apiVersion}, which is too old: no new container runs here`,
+    remedy: `upgrade it to Docker ${DOCKER_MIN} or later, or set --engine-socket to none to run only tasks of the image 'host'`,
   }),
   engine_untested: (f: { name: string; version: string; tested: readonly string[] }) => ({
     text: `has ${f.name} ${f.version.slice(0, 40)}, with which this release of Shoal was not tested`,

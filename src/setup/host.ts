@@ -117,7 +117,12 @@ export class Host implements SurveyedHost {
   /** Uploads a package, unless an earlier run has done that. @param onBytes Gets the size of each piece. */
   async stage(one: Package, onBytes: (bytes: number) => void): Promise<void> {
     const { bytes, sha256 } = await one.pack();
-    if (this.facts.staged.includes(scripts.stagedPath(one, sha256))) return onBytes(bytes.length);
+    const path = scripts.stagedPath(one, sha256);
+    if (this.facts.staged.includes(path)) {
+      // The configuration may have changed since.
+      await this.#run('the validation', scripts.validateScript(one, path), UPLOAD_MS_MAX);
+      return onBytes(bytes.length);
+    }
     async function* pieces() {
       for (let at = 0; at < bytes.length; at += CHUNK_BYTES) {
         yield bytes.subarray(at, at + CHUNK_BYTES);

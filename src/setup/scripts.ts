@@ -7,6 +7,7 @@ import { type EnginePackage, LIBRARIES, type PackageFacts } from './core/checks.
 
 /** Each release has a folder of its own here, so a running agent never sees the files of another one. */
 const RELEASES = '/opt/shoal-releases';
+const CONFIG_FILE = '/etc/shoal/agent.json';
 export const CONTROL_PORT = 2377;
 /** The output before this line is that of the user's login shell. */
 export const BEGIN = 'shoal-output-begins\n';
@@ -68,6 +69,7 @@ say apt "$(command -v apt-get)"
 say dnf "$(command -v dnf)"
 say engine "$(ls /run/docker.sock /run/podman/podman.sock)"
 say dockerd "$(command -v dockerd)"
+say docker-version "$([ -S /run/docker.sock ] && ! grep -q '"engine-socket"' ${CONFIG_FILE} && dockerd --version)"
 say podman "$(command -v podman)"
 say read-only "$(for folder in /opt /usr/local/bin; do [ ! -e $folder ] || [ -w $folder ] || echo $folder; done)"
 say free-opt "$(free /opt)"
@@ -121,16 +123,29 @@ export const stagedPath = ({ format, version }: PackageFacts, sha256: string) =>
 const APT = `DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 apt-get install -qq --no-remove --no-install-recommends \
 -o DPkg::Lock::Timeout=120 -o Dpkg::Options::=--force-confold`;
 
+/**
+ * Has the package at `path` check the host's configuration, so that a value that it refuses stops no agent. A .deb without
+ * Node may need a Node that apt has yet to install, so only its exit code for a wrong configuration counts.
+ */
+export function validateScript({ format }: PackageFacts, path: string): string {
+  if (format === 'tar') return `${path}/bin/shoal agent --validate >&2`;
+  return `[ ! -e ${CONFIG_FILE} ] || (
+    files=$(mktemp -d ${RELEASES}/.upload-XXXXXX); trap 'rm -rf "$files"' EXIT
+    dpkg-deb -x ${path} "$files"
+    "$files/usr/lib/shoal/bin/shoal" agent --validate >&2 || [ $? != 2 ])`;
+}
+
 /** Reads a package from its input, and gives it its final path only after it has passed all checks. */
 export function stageScript(facts: PackageFacts, sha256: string): string {
   const path = stagedPath(facts, sha256);
   const check =
     facts.format === 'deb'
-      ? `mv package shoal.deb; ${APT} --simulate ./shoal.deb >&2; ready=shoal.deb`
+      ? `mv package shoal.deb; ${APT} --simulate ./shoal.deb >&2
+        ${validateScript(facts, '"$work/shoal.deb"')}; ready=shoal.deb`
       : `tar -xzf package --no-same-owner --no-same-permissions
         shoal/bin/node -e 'for (const path of process.argv.slice(1)) process.dlopen({ exports: {} }, path)' \
           $(find "$work/shoal" -mindepth 2 -name '*.node')
-        shoal/bin/shoal agent --validate >&2; ready=shoal`;
+        ${validateScript(facts, 'shoal')}; ready=shoal`;
   return `mkdir -p ${RELEASES}; rm -rf ${RELEASES}/.upload-*
 work=$(mktemp -d ${RELEASES}/.upload-XXXXXX); trap 'rm -rf "$work"' EXIT; cd "$work"
 cat >package

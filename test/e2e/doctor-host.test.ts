@@ -73,7 +73,7 @@ t.test('a slow disk, an old engine, a bad configuration', { skip }, async (t) =>
   const expected = [
     NO_AGENT,
     /^warning disk_slow .*takes \d+ ms => .*faster/,
-    /^warning engine_old .*API 1.39.* => upgrade/,
+    /^failure engine_old .*API 1.39.* => upgrade/,
   ];
   t.strictSame(differences(findingsOf(result), expected), []);
   t.equal(result.code, 0);

@@ -17,6 +17,7 @@ import {
   choosePackage,
   compareReleases,
   findEnginePackage,
+  findPackageNeed,
   type PackageFacts,
   suitsHost,
   warnOfEngines,
@@ -115,6 +116,22 @@ t.test('the survey tells how Shoal is installed', async (t) => {
     ['unit=[Unit]\ndeb=installed', 'foreign'],
   ] as const)
     t.equal(parseFacts(text).installation, want, text);
+});
+
+t.test('an old kernel or Docker is an obstacle, and an unknown version is none', async (t) => {
+  const usable = 'system=Linux\nmachine=x86_64\nsystemd=y\ntun=y\nglibc=glibc 2.36';
+  for (const [text, want] of [
+    ['kernel=5.4.0-216-generic', /^runs Linux 5.4.0-216-generic: install Linux 5.10/],
+    ['docker-version=Docker version 19.03.15, build 99e3ed8', /^runs Docker 19.03.15: upgrade it/],
+    [
+      'kernel=4.18.0-553.el8_10.x86_64\ndocker-version=Docker version 20.10.24+dfsg1, build 5d',
+      /^$/,
+    ],
+    ['', /^$/],
+  ] as const) {
+    const need = findPackageNeed(parseFacts(`${usable}\n${text}`), '1.0.0');
+    t.match(Array.isArray(need) ? need.join() : '', want, text);
+  }
 });
 
 t.test('no output of a host throws', async (t) => {
@@ -225,7 +242,7 @@ t.test('the plan names what is special about a host, and nothing else', async (t
   for (const [special, ordinary, want] of [
     ['selinux=1', 'selinux=0', /^note: h0, h2: SELinux is enforcing/],
     ['kernel=5.15.0-91-generic', 'kernel=6.1.0-18-amd64', /Linux 5.15 allows only the slower/],
-    ['kernel=5.4.0', 'kernel=5.17.0', /install Linux 5.17/],
+    ['kernel=5.10.0', 'kernel=5.17.0', /install Linux 5.17/],
     ['kernel=5.17.0\nmachine=aarch64', 'kernel=5.18.0\nmachine=aarch64', /install Linux 5.18/],
     ['kernel=5.14.0-570.el9.x86_64', 'kernel=6.12.0-55.el10.x86_64', /needs backports/],
     ['uid-map=  0  100000  65536', 'uid-map=  0   0 4294967295', /unprivileged container/],
@@ -578,6 +595,7 @@ t.test('a package says what it is, or is refused', async (t) => {
 t.test('the scripts are valid for a POSIX shell', async (t) => {
   const packaged = [TARBALL, DEB].flatMap((one) => [
     scripts.stageScript(one, '00'),
+    scripts.validateScript(one, '/a'),
     scripts.installScript(one, '00'),
   ]);
   const probe = scripts.probeScript([{ address: "it's", port: 1 }]);

@@ -5,6 +5,7 @@ import {
   addDatagramRoutes,
   addOutboundRoutes,
   catchStrayReplies,
+  EGRESS_GROUP,
   filterIngressLink,
   type TargetPorts,
 } from '../../src/dataplane/io/index.ts';
@@ -148,6 +149,8 @@ export async function makeTask(t: Teardown) {
     'address add 203.0.113.9 dev lo',
     'route add 172.31.0.5 dev wire src 203.0.113.9',
   );
+  configure(task, `link set eth2 group ${EGRESS_GROUP}`);
+  inside(task.name, 'sh', '-c', 'echo 2 >/proc/sys/net/ipv4/conf/eth2/rp_filter');
   await serve(t, task);
   /** The agent does the same when it attaches the task, adopts it, or learns of other ports. */
   const publish = async (ports: TargetPorts) => {

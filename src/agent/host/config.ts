@@ -4,6 +4,7 @@ import { availableParallelism, hostname, totalmem } from 'node:os';
 import * as z from 'zod';
 import { BIND_WANTED, type BindTo, parseBindTo } from '../../base/address-ranges.ts';
 import { withoutUndefined } from '../../base/collections.ts';
+import { parseEditedJson } from '../../base/edited-json.ts';
 import { AgentError, errorMessage } from '../../base/error.ts';
 import { parseHostPort } from '../../base/host-port.ts';
 import { usableCpus } from '../../base/io/cpus.ts';
@@ -11,7 +12,6 @@ import { groupIdOf } from '../../base/io/groups.ts';
 import type { ListenAddress } from '../../base/ip-address.ts';
 import { nearestWord } from '../../base/nearest-word.ts';
 import { splitPair } from '../../base/split-pair.ts';
-import { decodeText } from '../../base/text-encoding.ts';
 import { proxyThreads } from '../../dataplane/services/proxy/index.ts';
 import {
   CLASSIC_STRATEGIES,
@@ -44,9 +44,11 @@ const staticVtep = z.strictObject({
   flood: z.boolean().default(true),
 });
 
-/** Flags give numbers as text, and files may quote them. Release 0.2 also took `null` and `""` for 0, and `true` for 1. */
+/** Flags give numbers as text, and files may quote them. */
 function numeric(number: z.ZodNumber) {
-  return z.preprocess((value) => z.coerce.number().safeParse(value).data ?? value, number);
+  const isNumeral = (value: unknown) =>
+    typeof value === 'string' && value.trim() !== '' && !Number.isNaN(Number(value));
+  return z.preprocess((value) => (isNumeral(value) ? Number(value) : value), number);
 }
 
 const whole = (min: number, max: number) => numeric(z.number().int().min(min).max(max));
@@ -90,7 +92,7 @@ const schema = z.strictObject({
   'log-level': z.enum(['trace', 'debug', 'info', 'warn', 'error', 'silent']).default('info'),
   'log-file': z.string().min(1).optional(),
   /** Socket path or `none`; absent: detected. */
-  'engine-socket': socketPath.optional(),
+  'engine-socket': socketPath.refine(isPath, SOCKET_WANTED).optional(),
   /** External connectivity of tasks. */
   outside: z.enum(['auto', 'none']).default('auto'),
   /** Subnet of the egress bridge; absent: one that is not in use. */
@@ -167,10 +169,7 @@ export interface ClassicConfig {
   readonly discovery?: string;
 }
 
-export interface AgentConfig extends Readonly<ReturnType<typeof fromKeys>> {
-  /** One sentence for each value that is taken only because release 0.2 took it. */
-  readonly warnings: readonly string[];
-}
+export type AgentConfig = Readonly<ReturnType<typeof fromKeys>>;
 
 export function invalidConfig(key: string, message: string): ConfigError {
   return new ConfigError({ code: 'CONFIG_INVALID', key }, message);
@@ -185,42 +184,26 @@ function readConfigFile(path: string, explicit: boolean): Record<string, unknown
       );
     return {};
   }
-  const text = readConfigText(path);
-  let value: unknown;
-  try {
-    value = JSON.parse(text);
-  } catch (error) {
-    throw invalidConfig(
-      'config',
-      `config file ${path} is not JSON: ${syntaxProblem(text, error as Error)}`,
-    );
+  const parsed = parseEditedJson(readConfigBytes(path));
+  if ('error' in parsed) {
+    const line = parsed.line === undefined ? '' : `, line ${parsed.line}`;
+    throw invalidConfig('config', `config file ${path}${line}: ${parsed.error}`);
   }
-  if (typeof value !== 'object' || value === null || Array.isArray(value)) {
+  const { value } = parsed;
+  // A file that a failed write has emptied must not silently select the defaults.
+  if (value === undefined)
+    throw invalidConfig('config', `config file ${path} is empty: write {} for the defaults`);
+  if (typeof value !== 'object' || value === null || Array.isArray(value))
     throw invalidConfig('config', `config file ${path} must contain a JSON object`);
-  }
   return value as Record<string, unknown>;
 }
 
-function readConfigText(path: string): string {
-  let bytes: Uint8Array;
+function readConfigBytes(path: string): Uint8Array {
   try {
-    bytes = readFileSync(path);
+    return readFileSync(path);
   } catch (error) {
     throw invalidConfig('config', `config file ${path} cannot be read: ${errorMessage(error)}`);
   }
-  const decoded = decodeText(bytes);
-  if ('text' in decoded) return decoded.text;
-  throw invalidConfig('config', `config file ${path} is ${decoded.error}`);
-}
-
-/** Replaces the offset in the parser's message with the line. */
-function syntaxProblem(text: string, { message }: Error): string {
-  if (text.trim() === '') return 'it is empty: write {} for the defaults';
-  const located = message.replace(
-    /(?: in JSON)? at position (\d+).*/,
-    (_, offset) => ` in line ${text.slice(0, Number(offset)).split('\n').length}`,
-  );
-  return `${located} (use double quotes, no comments and no trailing commas)`;
 }
 
 function parseListenAddress(key: string, text: string): ListenAddress | undefined {
@@ -271,21 +254,7 @@ export function parseConfig(
   const loaded = fromKeys(parsed.data, path);
   const problem = labelRefusal('agent', loaded.labels);
   if (problem !== undefined) throw invalidConfig('label', problem);
-  const warnings = Object.entries(parsed.data).flatMap(([key, taken]) => {
-    const text = describeTolerated(key, settings[key], taken);
-    return text === undefined ? [] : `${locate(key)} ${text}`;
-  });
-  return { ...loaded, warnings };
-}
-
-function describeTolerated(key: string, given: unknown, taken: unknown): string | undefined {
-  if (given === undefined || typeof given === 'number') return undefined;
-  const quoted = shorten(JSON.stringify(given));
-  if (key === 'engine-socket' && !isPath(String(taken)))
-    return `is ${quoted}, where no engine will be found: it ${SOCKET_WANTED}`;
-  if (typeof taken !== 'number' || (typeof given === 'string' && given.trim() !== ''))
-    return undefined;
-  return `is ${quoted}, which counts as ${taken}: write a number, or leave it out for the default`;
+  return loaded;
 }
 
 const TYPE_NAMES: Readonly<Record<string, string>> = {

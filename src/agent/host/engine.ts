@@ -6,6 +6,8 @@ import type { Duplex } from 'node:stream';
 import { API_VERSION, type Upstream } from '../../api/index.ts';
 import { attempt } from '../../base/attempt.ts';
 import type { Logger } from '../../base/logger.ts';
+import { isEngineTooOld } from '../../model/host-minimums.ts';
+import { createProblem, formatProblem } from '../../model/problem-texts.ts';
 import { EngineStorage } from '../../runtime/engine/index.ts';
 import type { AgentConfig } from './config.ts';
 
@@ -21,6 +23,11 @@ export interface EngineOptions {
   /** Paths to try if none is configured. */
   readonly sockets: readonly string[];
   readonly pingIntervalMs: number;
+}
+
+interface Pong {
+  readonly apiVersion: string;
+  readonly isPodman: boolean;
 }
 
 type EngineConfig = Pick<AgentConfig, 'engineSocket' | 'socket'>;
@@ -40,6 +47,7 @@ export class Engine implements Upstream {
   readonly #listeners = new Set<() => void>();
   #socketPath: string | undefined;
   #apiVersion = API_VERSION;
+  #isPodman = false;
   #isUnreachable = true;
   #isClosed = false;
   #timer: NodeJS.Timeout | undefined;
@@ -77,6 +85,11 @@ export class Engine implements Upstream {
     return this.#isUnreachable;
   }
 
+  /** Such an engine gets no new container. Its running tasks are still adopted, and can be stopped. */
+  get isTooOld(): boolean {
+    return isEngineTooOld(this.#apiVersion, this.#isPodman);
+  }
+
   /** Calls `listener` when the engine goes away, returns, or changes its API version. */
   onChange(listener: () => void): void {
     this.#listeners.add(listener);
@@ -107,25 +120,29 @@ export class Engine implements Upstream {
 
   async #check(timeoutMs: number): Promise<void> {
     this.#timer = undefined;
-    const version = await this.#ping(timeoutMs);
+    const { apiVersion: version, isPodman = this.#isPodman } = (await this.#ping(timeoutMs)) ?? {};
     if (this.#isClosed) return;
     this.#checkAfter(version === undefined ? 1 : PRESENT_FACTOR);
     if (version === (this.#isUnreachable ? undefined : this.#apiVersion)) return;
     this.#isUnreachable = version === undefined;
     this.#apiVersion = version ?? this.#apiVersion;
+    this.#isPodman = isPodman;
     if (this.#isUnreachable) this.#warnUnreachable();
-    else
+    else if (this.isTooOld) {
+      const problem = formatProblem(createProblem('engine_old', { apiVersion: this.#apiVersion }));
+      this.#log.error({ socket: this.#socketPath, problem }, 'container engine is too old');
+    } else
       this.#log.info({ socket: this.#socketPath, apiVersion: version }, 'container engine found');
     for (const listener of this.#listeners) listener();
   }
 
-  async #ping(timeoutMs: number): Promise<string | undefined> {
-    if (this.#socketPath !== undefined) return apiVersionAt(this.#socketPath, timeoutMs);
+  async #ping(timeoutMs: number): Promise<Pong | undefined> {
+    if (this.#socketPath !== undefined) return pingAt(this.#socketPath, timeoutMs);
     for (const path of this.#options.sockets.filter(isOther(this.#config.socket))) {
-      const version = await apiVersionAt(path, timeoutMs);
-      if (version === undefined) continue;
+      const pong = await pingAt(path, timeoutMs);
+      if (pong === undefined) continue;
       this.#socketPath = path;
-      return version;
+      return pong;
     }
     return undefined;
   }
@@ -136,7 +153,7 @@ export class Engine implements Upstream {
 }
 
 /** `undefined` if no engine responds. */
-async function apiVersionAt(socketPath: string, timeoutMs: number): Promise<string | undefined> {
+async function pingAt(socketPath: string, timeoutMs: number): Promise<Pong | undefined> {
   const signal = AbortSignal.timeout(timeoutMs);
   const ping = get({
     socketPath,
@@ -149,7 +166,9 @@ async function apiVersionAt(socketPath: string, timeoutMs: number): Promise<stri
     ping.on('error', () => {}),
     'response',
   ).catch(() => []);
-  return response?.resume().headers['api-version'];
+  const { 'api-version': apiVersion, 'libpod-api-version': libpod } =
+    response?.resume().headers ?? {};
+  return apiVersion === undefined ? undefined : { apiVersion, isPodman: libpod !== undefined };
 }
 
 export async function connectUnix(path: string, signal: AbortSignal): Promise<Duplex> {

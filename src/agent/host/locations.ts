@@ -66,7 +66,7 @@ function findLocations(file: DecodedText | undefined): Locations {
 }
 
 function isValid(key: string, value: unknown): boolean {
-  return attempt(() => parseConfig({ [key]: value }, {}))?.warnings.length === 0;
+  return attempt(() => parseConfig({ [key]: value }, {})) !== undefined;
 }
 
 /** The folder of the containers' `hosts` and `resolv.conf`, in the data folder. */

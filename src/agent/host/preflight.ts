@@ -1,8 +1,9 @@
 import { existsSync, readFileSync } from 'node:fs';
-import { networkInterfaces } from 'node:os';
+import { networkInterfaces, release } from 'node:os';
 import { isInstalled } from '../../base/io/is-installed.ts';
 import { EGRESS_BRIDGE } from '../../dataplane/host/index.ts';
 import { findOverlap } from '../../model/egress-subnet.ts';
+import { isKernelTooOld } from '../../model/host-minimums.ts';
 import { type PreflightCode, PreflightError } from '../../model/preflight-error.ts';
 import type { DetectedProblem } from '../../model/problem-codes.ts';
 import { createProblem } from '../../model/problem-texts.ts';
@@ -30,7 +31,9 @@ const COMMANDS = [
 ] as const;
 
 /** Checks the requirements of the agent. @throws PreflightError */
-export function preflight(outsideSubnet?: string): void {
+export function preflight(outsideSubnet?: string, linux = release()): void {
+  if (isKernelTooOld(linux))
+    throw unmet('PREFLIGHT_KERNEL', createProblem('requirement/kernel', { release: linux }));
   checkOutsideSubnet(outsideSubnet);
   if (process.getuid?.() !== 0)
     throw unmet('PREFLIGHT_NOT_ROOT', createProblem('requirement/root'));

@@ -13,10 +13,6 @@ interface Handler {
   readonly apply: (config: AgentConfig, isChanged: boolean) => void | Promise<void>;
 }
 
-export function logConfigWarnings({ warnings }: AgentConfig, log: Pick<Log, 'warn'>): void {
-  for (const problem of warnings) log.warn({ problem }, 'configuration has a wrong value');
-}
-
 /** Applies a changed configuration to the running agent. A key without a handler needs a restart. */
 export class Reloader {
   readonly #load: () => AgentConfig;
@@ -62,7 +58,6 @@ export class Reloader {
   }
 
   async #apply(config: AgentConfig): Promise<ReloadResult> {
-    logConfigWarnings(config, this.#log);
     const keys = Object.keys({ ...this.#current, ...config.keys }).sort() as Key[];
     const pending = new Set(
       keys.filter((key) => !isDeepStrictEqual(this.#current[key], config.keys[key])),

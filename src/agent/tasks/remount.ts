@@ -35,7 +35,7 @@ function check(result: number, call: string, harmless?: string): number {
   if (result !== -1) return result;
   const errno = getSystemErrorName(-koffi.errno());
   if (errno === harmless) return result;
-  throw new Error(errno === 'ENOSYS' ? 'mounting it again needs Linux 5.2' : `${call}: ${errno}`);
+  throw new Error(`${call}: ${errno}`);
 }
 
 function remount(pid: string, source: string, target: string, isReadOnly: boolean): void {

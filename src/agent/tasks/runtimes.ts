@@ -53,7 +53,8 @@ export class Runtimes {
 
   /** The runtimes that can start tasks now. */
   get kinds(): readonly Runtime['kind'][] {
-    return this.#available().map(({ kind }) => kind);
+    const kinds = this.#available().map(({ kind }) => kind);
+    return kinds.filter((kind) => kind !== 'engine' || this.#engine?.isTooOld === false);
   }
 
   get descriptions(): readonly RuntimeDescription[] {

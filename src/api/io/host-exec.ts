@@ -123,7 +123,7 @@ export class HostExecs {
   /** `POST /exec/{id}/start` on a connection that then carries the command's input and output. */
   async attach(id: string, request: IncomingMessage, socket: Duplex, head: Buffer): Promise<void> {
     const exec = this.#get(id);
-    const { input } = await readUpgradeBody(request, socket, head);
+    const { input } = await readUpgradeBody(request, head);
     const type = exec.spec.tty ? 'raw' : 'multiplexed';
     socket.write(
       `HTTP/1.1 101 UPGRADED\r\nContent-Type: application/vnd.docker.${type}-stream\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n`,

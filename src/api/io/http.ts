@@ -43,8 +43,8 @@ async function readBytes(request: IncomingMessage): Promise<Buffer> {
 }
 
 /**
- * Returns the bytes between the headers of an upgrade request and what its socket will deliver. Node 26 takes the body
- * off the connection and gives it on the request; earlier versions leave it in `head` and on the socket.
+ * Returns the bytes between the headers of an upgrade request and what its socket will deliver. Node takes the body
+ * off the connection, and gives it on the request.
  */
 export async function readUpgradeHead(request: IncomingMessage, head: Buffer): Promise<Buffer> {
   if (request.complete && request.readableLength === 0) return head;
@@ -55,16 +55,10 @@ export async function readUpgradeHead(request: IncomingMessage, head: Buffer): P
 }
 
 /** Separates the body of an upgrade request from the `input` that has already followed it. */
-export async function readUpgradeBody(request: IncomingMessage, socket: Duplex, head: Buffer) {
+export async function readUpgradeBody(request: IncomingMessage, head: Buffer) {
   const size = Number(request.headers['content-length'] ?? 0);
   if (size > UPGRADE_BODY_BYTES_MAX) throw badRequest('the request body is too large');
-  let bytes = await readUpgradeHead(request, head);
-  if (bytes.length < size) {
-    for await (const chunk of socket.iterator({ destroyOnReturn: false })) {
-      bytes = Buffer.concat([bytes, chunk]);
-      if (bytes.length >= size) break;
-    }
-  }
+  const bytes = await readUpgradeHead(request, head);
   return { body: bytes.subarray(0, size), input: bytes.subarray(size) };
 }
 

@@ -298,7 +298,7 @@ export async function spliceIfUpgraded(
   socket: Duplex,
   head: Buffer,
 ): Promise<() => void> {
-  const { body, input } = await readUpgradeBody(request, socket, head);
+  const { body, input } = await readUpgradeBody(request, head);
   return sendUpgrade(upstream, request, socket, body, (client, server) => {
     const abandon = () => {
       client.destroy();

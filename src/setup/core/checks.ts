@@ -2,6 +2,12 @@
 
 import { formatBytes } from '../../cli/terminal/units.ts';
 import { nativeProblems } from '../../health/diagnose/index.ts';
+import {
+  DOCKER_MIN,
+  isDockerTooOld,
+  isKernelTooOld,
+  LINUX_MIN,
+} from '../../model/host-minimums.ts';
 import { formatProblem, PODMAN_SOCKET_ON } from '../../model/problem-texts.ts';
 import type { SetupFacts } from '../wire/facts.ts';
 import { findTraitErrors } from './host-traits.ts';
@@ -93,6 +99,12 @@ function checkSystem(facts: SetupFacts): string[] {
       ? []
       : "does not run systemd: install Shoal by hand, and let its service manager start 'shoal agent'",
     findTraitErrors(facts),
+    isKernelTooOld(facts.kernel)
+      ? `runs Linux ${facts.kernel}: install Linux ${LINUX_MIN} or later, and reboot`
+      : [],
+    isDockerTooOld(facts.dockerVersion)
+      ? `runs Docker ${facts.dockerVersion}: upgrade it to ${DOCKER_MIN} or later, or set "engine-socket": "none" in /etc/shoal/agent.json to run only tasks of the image host`
+      : [],
     facts.glibc ? [] : 'has no glibc: install Shoal from source there',
     facts.hasTun ? [] : "has no /dev/net/tun: run 'modprobe tun' there",
     packages.length > 0

@@ -72,6 +72,8 @@ export function parseFacts(text: string) {
     packageManager: has('apt') ? 'apt-get' : has('dnf') ? 'dnf' : undefined,
     /** The socket of an engine exists. */
     hasEngine: has('engine'),
+    /** The version is empty unless Docker runs, and the agent would find it by itself. */
+    dockerVersion: /^Docker version ([^\s,]+)/.exec(read('docker-version'))?.[1] ?? '',
     installedEngine: has('dockerd') ? 'docker' : has('podman') ? 'podman' : 'none',
     readOnlyFolders: words('read-only'),
     freeBytes: { '/opt': free('free-opt'), '/var/lib': free('free-data') },

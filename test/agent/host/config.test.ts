@@ -36,7 +36,7 @@ t.test('names the invalid flag or key', async (t) => {
   });
   const cases = [
     [{ config: join(dir, 'none.json') }, /does not exist/],
-    [{ config: join(dir, 'broken.json') }, /is not JSON/],
+    [{ config: join(dir, 'broken.json') }, /broken.json, line 1: expected '}'/],
     [{ config: join(dir, 'list.json') }, /must contain a JSON object/],
     [{ config: join(dir, 'unknown.json') }, /'datadir' in/],
     [{ 'log-level': 'loud' }, /--log-level/],
@@ -108,10 +108,10 @@ t.test('reads the file as editors save it, or says what to correct', async (t) =
   const text = '{\r\n"label": ["site=Köln"]\r\n}\r\n';
   for (const content of [text, `\ufeff${text}`])
     t.strictSame(load(content).labels, { site: 'Köln' });
+  t.strictSame(load('{\n// rack\n"label": ["a=b",],\n}').labels, { a: 'b' });
   const cases = [
-    [Buffer.from(text, 'latin1'), /agent\.json is not UTF-8 text: save it/],
-    ['{\n"label": [],\n}', /in line 3 .*no trailing commas/],
-    ['{\n// rack\n}', /in line 2 .*no comments/],
+    [Buffer.from(text, 'latin1'), /agent\.json: not UTF-8 text: save it/],
+    ['{\n"label": []\n"outside": "none"}', /line 3: expected ','/],
     ['\n', /empty: write \{\}/],
     ['{"storage-driver": "vfs"}', /'storage-driver' in .*unknown key: use the flag names/],
     ['{"socket-group": "no-such-group"}', /no such group: create it/],
@@ -124,7 +124,7 @@ t.test('reads the file as editors save it, or says what to correct', async (t) =
 t.test('names the key, the expected type and the value', async (t) => {
   const cases = [
     [{ 'relay-limit-mbit': 'x' }, `'relay-limit-mbit' in F: must be a number, not "x"`],
-    [{ 'gossip-port': null }, "'gossip-port' in F: must be at least 1, not null"],
+    [{ 'gossip-port': null }, "'gossip-port' in F: must be a number, not null"],
     [{ 'gossip-port': 1.5 }, "'gossip-port' in F: must be a whole number, not 1.5"],
     [{ 'gossip-port': '70000' }, `'gossip-port' in F: must be at most 65535, not "70000"`],
     [{ 'allow-faults': 'true' }, `'allow-faults' in F: must be true or false, not "true"`],
@@ -162,24 +162,19 @@ t.test('only numbers are converted from another type', async (t) => {
   }
 });
 
-t.test('values that 0.2 took keep their meaning, with a warning', async (t) => {
-  for (const [key, taken, values] of [
-    ['relay-limit-mbit', 0, [null, '', ' ', false, []]],
-    ['busy-poll-micros', 0, [null, '']],
-    ['ingress-threads', 1, [true]],
-    ['gossip-port', 7000, [[7000], ['7000']]],
-    ['engine-socket', 'tcp://a:1', ['tcp://a:1']],
-  ] as const)
-    for (const value of values) {
-      const { keys, warnings } = parseConfig({ [key]: value }, {}, 'F');
-      t.equal(keys[key], taken);
-      t.match(warnings, [`'${key}' in F is ${JSON.stringify(value)}, `]);
-    }
-  t.strictSame(parseConfig({}, { 'relay-limit-mbit': '' }).warnings, [
-    '--relay-limit-mbit is "", which counts as 0: write a number, or leave it out for the default',
-  ]);
-  const right = { 'relay-limit-mbit': 0, 'source-ports': '2', 'engine-socket': 'unix:///a' };
-  t.strictSame(parseConfig(right, {}).warnings, []);
+t.test('a number is a number, or its digits in quotes', async (t) => {
+  for (const key of ['relay-limit-mbit', 'busy-poll-micros', 'ingress-threads', 'gossip-port'])
+    for (const value of [null, '', ' ', true, false, [], [7], ['7']])
+      t.throws(() => parseConfig({ [key]: value }, {}, 'F'), {
+        message: `'${key}' in F: must be a number, not ${JSON.stringify(value)}`,
+      });
+  t.throws(
+    () => parseConfig({}, { 'relay-limit-mbit': '' }),
+    /--relay-limit-mbit: must be a number/,
+  );
+  t.throws(() => parseConfig({ 'engine-socket': 'tcp://a:1' }, {}), /must be a path or a unix/);
+  const right = { 'relay-limit-mbit': 0, 'source-ports': '2', 'engine-socket': 'none' };
+  t.has(parseConfig(right, {}).keys, { ...right, 'source-ports': 2 });
 });
 
 t.test('sockets may be unix:// URLs', async (t) => {

@@ -3,6 +3,7 @@ import t, { type Test } from 'tap';
 import { loadConfig } from '../../../src/agent/host/config.ts';
 import { Engine } from '../../../src/agent/host/engine.ts';
 import { openLog } from '../../../src/agent/host/log.ts';
+import { preflight } from '../../../src/agent/host/preflight.ts';
 import { Runtimes } from '../../../src/agent/tasks/runtimes.ts';
 import { FakeEngine } from '../../support/fake-engine.ts';
 import { until } from '../../support/until.ts';
@@ -31,6 +32,27 @@ async function watch(t: Test, sockets: readonly string[], socket: string): Promi
   });
   return engine;
 }
+
+t.test('an engine that is too old is offered no task until its upgrade', async (t) => {
+  const fake = fakeEngine(t);
+  fake.apiVersion = '1.40';
+  await fake.start();
+  const engine = await watch(t, [fake.socketPath], join(fake.dir, 'own'));
+  const config = loadConfig({ 'data-dir': fake.dir });
+  const runtimes = await Runtimes.open(config, { id: 'a' }, engine, undefined, log);
+  t.teardown(() => runtimes.close());
+  t.strictSame([engine.isTooOld, runtimes.kinds], [true, ['host']]);
+  t.strictSame(await runtimes.all.at(-1)?.list(), [], 'its containers are still listed');
+  fake.apiVersion = '1.41';
+  await until(() => runtimes.kinds.includes('engine'));
+});
+
+t.test('a kernel that is too old is refused with the remedy', async (t) => {
+  t.throws(() => preflight(undefined, '5.4.0-216-generic'), {
+    code: 'PREFLIGHT_KERNEL',
+    message: /Linux 5.4.0-216-generic is too old: install Linux 5.10 or later/,
+  });
+});
 
 t.test('follows an engine that starts later, stops, and returns upgraded', async (t) => {
   const [other, fake] = [fakeEngine(t), fakeEngine(t)];

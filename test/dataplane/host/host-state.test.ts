@@ -13,11 +13,6 @@ const skip = skipUnless('root', 'nft', 'iptables-nft', 'iptables-legacy', 'ping'
 const hasIpv6Egress = existsSync('/proc/sys/net/ipv6/conf/all/force_forwarding');
 const OUTSIDE = ['192.0.2.2', '10.1.0.2', ...(hasIpv6Egress ? ['2001:db8:1::2'] : [])];
 const { SEED } = process.env;
-const FORMER_RULES = [
-  '-o shoal-out -j DROP',
-  '-o shoal-out -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT',
-  '-i shoal-out ! -o shoal-out -j ACCEPT',
-];
 const PRIVATE = ['10.1.0.2', '2001:db8:2::2'];
 
 /** Waits far less than the sweep takes, so only an event can have led to the repair. */
@@ -64,7 +59,7 @@ for (const [seed, backend] of ['nft', 'legacy'].entries())
     const others = [
       reload,
       `${iptables} -F SHOAL-FORWARD`,
-      `${iptables} -D FORWARD -j SHOAL-FORWARD; ${FORMER_RULES.map((rule) => `${iptables} -I FORWARD ${rule}`).join('; ')}`,
+      `${iptables} -D FORWARD -j SHOAL-FORWARD`,
       'ip link del shoal-out',
       'ip link set shoal-out down',
       'ip link del shoal-o1',
@@ -223,9 +218,9 @@ t.test("tasks obey the operator's rules and Docker's isolation", { skip }, async
   shell(host, 'iptables-nft -A FORWARD -d 192.0.2.2 -j DROP');
   t.notOk(await settled(() => reaches(task, '192.0.2.2'), false), 'an appended rule is not');
   t.ok(reaches(task, '10.1.0.2', 5));
-  shell(host, `iptables-nft -I FORWARD ${FORMER_RULES[2]}`);
+  shell(host, 'iptables-nft -I FORWARD -i shoal-out ! -o shoal-out -j ACCEPT');
   await agent.ask('list');
-  t.ok(reaches(task, '192.0.2.2', 5), 'a rule that looks like one of release 0.2 stays');
+  t.ok(reaches(task, '192.0.2.2', 5), 'a rule of the operator that names the bridge stays');
   shell(host, 'iptables-nft -N DOCKER; iptables-nft -I FORWARD -o eth1 -j DOCKER');
   t.notOk(await settled(() => reaches(task, '10.1.0.2'), false), "nor is a bridge of Docker's");
 

@@ -1141,7 +1141,7 @@ export const CASES: Readonly<Record<string, Case>> = {
   },
   'an old engine': {
     code: 'engine_old',
-    severity: 'warning',
+    severity: 'failure',
     object: 'node4',
     summary: /^node4: the container engine has API 1.39/,
     cause(bed) {

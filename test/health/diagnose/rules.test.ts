@@ -60,11 +60,18 @@ t.test('limits of disks, certificates and engines', async (t) => {
   t.equal(certificate(90, 72), '', 'the latest regular renewal');
   t.equal(certificate(7300, 7000), '');
   t.equal(certificate(7300, 7250), 'warning certificate_expiry');
-  const engine = (apiVersion: string) =>
-    causes(engineProblems({ socketPath: '/e', isUnreachable: false, apiVersion }));
-  t.strictSame(['1.9', '1.41', '1.100', '2.0'].map(engine), ['warning engine_old', '', '', '']);
+  const engine = (isTooOld: boolean) =>
+    causes(engineProblems({ socketPath: '/e', isUnreachable: false, apiVersion: '', isTooOld }));
+  t.strictSame([true, false].map(engine), ['failure engine_old', '']);
   t.equal(
-    causes(engineProblems({ socketPath: undefined, isUnreachable: true, apiVersion: '' })),
+    causes(
+      engineProblems({
+        socketPath: undefined,
+        isUnreachable: true,
+        apiVersion: '',
+        isTooOld: false,
+      }),
+    ),
     'note engine_missing',
   );
 });

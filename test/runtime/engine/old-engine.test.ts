@@ -31,16 +31,16 @@ const mounting = (mount: Partial<Mount>) => ({
   mounts: [{ type: 'bind', target: '/a', ...mount } as const],
 });
 
+t.test('an engine below the minimum gets no container', async (t) => {
+  t.match(await outcome('1.40', {}), /^RUNTIME_REJECTED: .*API 1.40.*upgrade it to Docker 20.10/);
+  t.equal(await outcome('1.41', {}), '');
+});
+
 t.test('a field is refused or named up to the version that has it', async (t) => {
   const cases = [
     [mounting({ volume: { subpath: 'a' } }), 45, /^RUNTIME_REJECTED: VolumeOptions.Subpath/],
     [mounting({ bind: { readOnlyForceRecursive: true } }), 44, /^RUNTIME_REJECTED: .*ForceRec/],
-    [mounting({ bind: { nonRecursive: true } }), 40, /^RUNTIME_REJECTED: .*\.NonRecursive/],
-    [mounting({}), 25, /^RUNTIME_REJECTED: Mounts/],
-    [{ init: true }, 25, /^RUNTIME_REJECTED: Init/],
     [{ health: { startIntervalMs: 1 } }, 44, /^\{"field":"Healthcheck.StartInterval"/],
-    [{ health: { startPeriodMs: 1 } }, 29, /^\{"field":"Healthcheck.StartPeriod"/],
-    [mounting({ consistency: 'cached' }), 28, /^\{"field":"Mounts.Consistency"/],
   ] as const;
   for (const [container, minor, wanted] of cases) {
     t.match(await outcome(`1.${minor - 1}`, container), wanted);

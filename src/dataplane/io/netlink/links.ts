@@ -191,7 +191,7 @@ export function loosenReversePathFilter(netlink: Netlink, name: string): Promise
   return setLink(netlink, { name }, attribute(IFLA.AF_SPEC, attribute(AF.INET, mode)));
 }
 
-/** Gives a link a second name. Does nothing before Linux 5.5, which has none, or if the name is taken. */
+/** Gives a link a second name. Does nothing if the name is taken. */
 export async function addAlternativeName(
   netlink: Netlink,
   index: number,
@@ -203,7 +203,7 @@ export async function addAlternativeName(
   );
   await netlink
     .change(`add link name ${name}`, RTM.NEWLINKPROP, [header(index), names])
-    .catch(ignoring('EOPNOTSUPP', 'ENOTSUP', 'EEXIST'));
+    .catch(ignoring('EEXIST'));
 }
 
 /** Deletes a link, if it exists. */

@@ -156,7 +156,7 @@ export class Netlink {
     close(this.#fd);
   }
 
-  /** Makes the kernel apply the filters in requests for dumps. Before Linux 4.20 it sends everything. */
+  /** Makes the kernel apply the filters in requests for dumps. */
   filterDumps(): void {
     trySocketOption(this.#fd, 'NETLINK_GET_STRICT_CHK');
   }

@@ -145,7 +145,7 @@ struct DetachedFlow {
   uint32_t client_scope = 0;
 };
 
-/** Copies a descriptor of another process (Linux 5.6). @returns -1 if that is not possible. */
+/** Copies a descriptor of another process. @returns -1 if that is not possible. */
 int copy_descriptor(pid_t pid, int fd);
 
 /** Drop reasons, in the order of DATAGRAM_DROPS in core/proxy-binding.ts. */

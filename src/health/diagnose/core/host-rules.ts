@@ -66,25 +66,22 @@ export function certificateProblems(
 const span = (ms: number) =>
   ms < 2 * DAY_MS ? `${Math.ceil(ms / 3_600_000)} h` : `${Math.round(ms / DAY_MS)} days`;
 
-/** Docker 20.10, the oldest that tasks are tested with. Capabilities and ulimits of services date from it. */
-const ENGINE_API_MINOR_MIN = 41;
-
 export interface EngineFacts {
   readonly socketPath: string | undefined;
   readonly isUnreachable: boolean;
   readonly apiVersion: string;
+  readonly isTooOld: boolean;
 }
 
 export function engineProblems({
   socketPath,
   isUnreachable,
   apiVersion,
+  isTooOld,
 }: EngineFacts): DetectedProblem[] {
   if (socketPath === undefined) return [createProblem('engine_missing/none')];
   if (isUnreachable) return [createProblem('engine_missing/away', { socketPath })];
-  const minor = /^1\.(\d+)/.exec(apiVersion)?.[1];
-  if (minor === undefined || Number(minor) >= ENGINE_API_MINOR_MIN) return [];
-  return [createProblem('engine_old', { apiVersion, wantedMinor: ENGINE_API_MINOR_MIN })];
+  return isTooOld ? [createProblem('engine_old', { apiVersion })] : [];
 }
 
 /** The release series on which the suite of engines runs. A test compares docs/install.md with this table. */

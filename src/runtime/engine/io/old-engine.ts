@@ -1,5 +1,7 @@
 import { mkdir, stat } from 'node:fs/promises';
 import type { Logger } from '../../../base/logger.ts';
+import { isEngineTooOld } from '../../../model/host-minimums.ts';
+import { createProblem, formatProblem } from '../../../model/problem-texts.ts';
 import { writeReason } from '../../../model/task-reasons.ts';
 import type { RuntimeTask } from '../../core/runtime.ts';
 import { failed, rejected } from '../../core/runtime-error.ts';
@@ -10,7 +12,7 @@ import type { EngineClient } from './engine-client.ts';
 /**
  * Handles the fields of a task that its engine is too old for.
  *
- * @throws RuntimeError RUNTIME_REJECTED if the task must not run without one of them.
+ * @throws RuntimeError RUNTIME_REJECTED if the task must not run without one of them, or the engine is below the minimum.
  */
 export async function handleMissingFields(
   client: EngineClient,
@@ -18,6 +20,8 @@ export async function handleMissingFields(
   log: Logger,
 ): Promise<void> {
   const apiVersion = await client.apiVersion();
+  if (isEngineTooOld(apiVersion, await client.isPodman()))
+    throw rejected(formatProblem(createProblem('engine_old', { apiVersion })));
   const missing = missingFields(task, apiVersion);
   // The newest one comes last, so one upgrade is enough.
   const needed = missing.findLast(([, , , otherwise]) => otherwise === 'reject');

@@ -13,26 +13,19 @@ export type VersionedField = readonly [
    * correctly without the field. `emulate`: the agent does it in the engine's place.
    */
   otherwise: 'reject' | 'warn' | 'emulate',
-  isUsed: (spec: ContainerSpec, task: RuntimeTask) => unknown,
+  isUsed: (spec: ContainerSpec) => unknown,
 ];
 
 const anyMount = (has: (mount: Mount) => unknown) => (spec: ContainerSpec) =>
   spec.mounts?.some(has);
 
 /**
- * The fields of `containerJson` and `sandboxJson` that are newer than API 1.24, from the Engine API's version history.
+ * The fields of `containerJson` and `sandboxJson` that are newer than API 1.40, from the Engine API's version history.
  * `BindOptions.ReadOnlyNonRecursive` (1.44) needs no row: it asks for what older engines always do. Unknown values, such as
  * mount types and security options, need none either, because an engine refuses them.
  */
 // biome-ignore format: One row a line reads as a table.
 const FIELDS: readonly VersionedField[] = [
-  ['Mounts', '1.25', '1.13', 'reject', ({ mounts = [], secrets = [], configs = [] }) => mounts.length + secrets.length + configs.length],
-  ['Init', '1.25', '1.13', 'reject', ({ init }) => init],
-  ['Resources.Limits.NanoCPUs', '1.25', '1.13', 'reject', (_, { resources }) => resources?.limits?.nanoCpus],
-  ['Mounts.Consistency', '1.28', '17.04', 'warn', anyMount(({ consistency }) => consistency)],
-  ['Healthcheck.StartPeriod', '1.29', '17.05', 'warn', ({ health }) => health?.startPeriodMs],
-  ['BindOptions.NonRecursive', '1.40', '19.03', 'reject', anyMount(({ bind }) => bind?.nonRecursive)],
-  ['DeviceRequests', '1.40', '19.03', 'reject', (_, { cdiDevices }) => cdiDevices?.length],
   ['BindOptions.CreateMountpoint', '1.42', '23', 'emulate', anyMount(({ bind }) => bind?.createMountpoint)],
   ['BindOptions.ReadOnlyForceRecursive', '1.44', '25', 'reject', anyMount(({ bind }) => bind?.readOnlyForceRecursive)],
   ['Healthcheck.StartInterval', '1.44', '25', 'warn', ({ health }) => health?.startIntervalMs],
@@ -45,6 +38,6 @@ export const minorVersion = (version: string) => Number(version.split('.')[1] ??
 export function missingFields(task: RuntimeTask, apiVersion: string): VersionedField[] {
   return FIELDS.filter(
     ([, api, , , isUsed]) =>
-      minorVersion(api) > minorVersion(apiVersion) && Boolean(isUsed(task.container, task)),
+      minorVersion(api) > minorVersion(apiVersion) && Boolean(isUsed(task.container)),
   );
 }

@@ -21,7 +21,6 @@ constexpr size_t MOUNTINFO_BYTES_MAX = 16u << 20;
 
 struct State {
   int sources[SOURCES_MAX];
-  bool cloned[SOURCES_MAX];
   /// File systems created by `cover`, in which mount points can be created freely.
   dev_t covers[COVERS_MAX];
   int cover_fds[COVERS_MAX];
@@ -311,14 +310,12 @@ static bool set_covers_read_only() {
 #define SYS_move_mount 429
 #endif
 
-/// Clones the mount at `path`, with its present attributes; kernels before 5.2 only open the path.
+/// Clones the mount at `path`, with its present attributes.
 static bool open_source(int index, const char* path, bool recursive) {
   if (index < 0 || index >= SOURCES_MAX) return errno = EINVAL, false;
   constexpr unsigned int CLONE = 1;
   int fd = static_cast<int>(
       syscall(SYS_open_tree, AT_FDCWD, path, CLONE | O_CLOEXEC | (recursive ? RECURSIVE : 0)));
-  if (fd < 0 && errno == ENOSYS) fd = open(path, O_PATH | O_CLOEXEC);
-  else if (fd >= 0) state.cloned[index] = true;
   return (state.sources[index] = fd) >= 0;
 }
 
@@ -334,15 +331,10 @@ static bool mount_one(char* const* a) {
   const char* source = a[1];
   unsigned long flags = strtoul(a[3], nullptr, 10);
   int index = source_index(source);
-  char name[64];
-  if (index >= 0) {
-    constexpr unsigned int FROM_EMPTY_PATH = 4, TO_SYMLINKS = 0x10;
-    if (state.cloned[index])
-      return syscall(SYS_move_mount, state.sources[index], "", AT_FDCWD, a[0],
-                     FROM_EMPTY_PATH | TO_SYMLINKS) == 0;
-    snprintf(name, sizeof(name), "/proc/self/fd/%d", state.sources[index]);
-    source = name;
-  }
+  constexpr unsigned int FROM_EMPTY_PATH = 4, TO_SYMLINKS = 0x10;
+  if (index >= 0)
+    return syscall(SYS_move_mount, state.sources[index], "", AT_FDCWD, a[0],
+                   FROM_EMPTY_PATH | TO_SYMLINKS) == 0;
   return mount(source, a[0], or_null(a[2]), flags, or_null(a[4])) == 0;
 }
 
