@@ -4,16 +4,32 @@
  * Each entry point (`run-*.ts`) is bundled separately and imports one function from here. The bundler drops the tables
  * that this function does not reach, provided that they remain plain object literals with dynamic imports.
  */
+import type { OpenKeyInstaller } from './cli/authorized-keys.ts';
+import { setHostAgentFinder } from './cli/client/unreachable.ts';
 import type { CommandModules, ShoalCommand } from './cli/command-tree.ts';
 import { buildProgram, runCommands } from './cli/program.ts';
-import { COMMON_FEATURE_COMMANDS, FEATURE_COMMANDS, loadDeploySteps } from './features/cli.ts';
+import {
+  COMMON_FEATURE_COMMANDS,
+  FEATURE_COMMANDS,
+  loadDeploySteps,
+  loadFleets,
+} from './features/cli.ts';
 
 const loadNodeFeatures = async () => (await import('./features/node.ts')).NODE_FEATURES;
+const findHostAgent = async () => (await import('./setup/host-agent.ts')).findHostAgent();
+const openKeys: OpenKeyInstaller = async (client) =>
+  (await import('./setup/key-hosts.ts')).openSshKeys(client);
+const decryptSnapshot = async (file: string, passwordFile: string) =>
+  (await import('./features/backup/cli/snapshot.ts')).readEncryptedSnapshot(file, passwordFile);
 
 /** `run-common.js` has only these commands. `main.ts` names them too. */
 const COMMON_MODULES: CommandModules = {
   network: async () => (await import('./cli/network.ts')).addNetworkCommands,
-  swarm: async () => (await import('./cli/swarm.ts')).addSwarmCommands,
+  swarm: async () => {
+    const { addSwarmCommands } = await import('./cli/swarm.ts');
+    const classic = await import('./features/classic/cli.ts');
+    return (program) => addSwarmCommands(program, classic);
+  },
   service: async () => (await import('./cli/service/command.ts')).addServiceCommands,
   'secret config': async () => (await import('./cli/blobs.ts')).addBlobCommands,
   // Every command from a laptop starts this one on the node.
@@ -22,13 +38,22 @@ const COMMON_MODULES: CommandModules = {
 
 /** All other commands except `agent`, `version` and those of the features. */
 const MODULES: CommandModules = {
-  node: async () => (await import('./cli/node.ts')).addNodeCommands,
+  node: async () => {
+    const { addNodeCommands } = await import('./cli/node.ts');
+    const { addExposureCommand, describeExposure } = await import('./features/exposure/cli.ts');
+    const { addSetupCommands } = await import('./setup/command.ts');
+    return (program) => {
+      const node = addNodeCommands(program, { openKeys, describeExposure });
+      addExposureCommand(node);
+      addSetupCommands(node);
+    };
+  },
   run: async () => (await import('./cli/run/command.ts')).addRunCommand,
   'port-forward': async () => (await import('./cli/port-forward/command.ts')).addPortForwardCommand,
   hello: async () => (await import('./cli/hello/command.ts')).addHelloCommand,
   stack: async () => {
     const { addStackCommands } = await import('./cli/stack/command.ts');
-    return (program) => addStackCommands(program, loadDeploySteps);
+    return (program) => addStackCommands(program, { loadSteps: loadDeploySteps, loadFleets });
   },
   import: async () => (await import('./setup/import/command.ts')).addImportCommand,
   status: async () => (await import('./health/status/command.ts')).addStatusCommand,
@@ -36,16 +61,21 @@ const MODULES: CommandModules = {
   report: async () => (await import('./health/report/command.ts')).addReportCommand,
   ui: async () => (await import('./health/page/cli.ts')).addUiCommand,
   reload: async () => (await import('./cli/reload.ts')).addReloadCommand,
-  flows: async () => (await import('./cli/flows.ts')).addFlowsCommand,
   host: async () => (await import('./cli/host.ts')).addHostCommands,
   'doctor trace capture': async () =>
     (await import('./health/diagnose/cli/command.ts')).addDiagnoseCommands,
   history: async () => (await import('./cli/history.ts')).addHistoryCommand,
-  snapshot: async () => (await import('./cli/snapshot.ts')).addSnapshotCommands,
-  recover: async () => (await import('./cli/recover.ts')).addRecoverCommand,
-  'certificate access': async () => (await import('./cli/access.ts')).addAccessCommands,
+  snapshot: async () => {
+    const { addSnapshotCommands } = await import('./cli/snapshot.ts');
+    return (program) => addSnapshotCommands(program, decryptSnapshot);
+  },
+  recover: async () => (await import('./setup/recover.ts')).addRecoverCommand,
+  'certificate access': async () => {
+    const { addAccessCommands } = await import('./cli/access.ts');
+    return (program) => addAccessCommands(program, openKeys);
+  },
   'install uninstall shutdown': async () => {
-    const { addInstallCommands } = await import('./cli/install.ts');
+    const { addInstallCommands } = await import('./setup/install.ts');
     return (program) => addInstallCommands(program, loadNodeFeatures);
   },
   plugin: async () => (await import('./cli/plugin.ts')).addPluginCommands,
@@ -64,6 +94,7 @@ function findModules(tables: readonly CommandModules[], name: string): Loader[] 
 }
 
 async function addModules(program: ShoalCommand, loaders: readonly Loader[]): Promise<void> {
+  setHostAgentFinder(findHostAgent);
   for (const add of await Promise.all(loaders.map((load) => load()))) add(program);
 }
 

@@ -24,9 +24,7 @@ export const AREAS = {
   uplinks: ['', '-choice', '-loss', '-paths'].map(
     (suffix) => `src/dataplane/paths/core/uplink${suffix}.ts`,
   ),
-  history: ['history', 'history-checker', 'read-series'].map(
-    (name) => `src/faults/core/${name}.ts`,
-  ),
+  history: ['history', 'history-checker', 'read-series'].map((name) => `src/lab/core/${name}.ts`),
 };
 
 /** Most strings are messages, whose wording tests need not repeat, or members of a union, which the compiler checks. */

@@ -3,7 +3,12 @@ import { join, resolve } from 'node:path';
 import { errorMessage } from '../base/error.ts';
 import { quoteWords } from '../base/shell-words.ts';
 import { type Credential, hasExpired, type IssuedCredential } from '../model/access.ts';
-import { type AuthorizedKey, fingerprintOf, formatAuthorizedKey } from './authorized-keys.ts';
+import {
+  type AuthorizedKey,
+  fingerprintOf,
+  formatAuthorizedKey,
+  type OpenKeyInstaller,
+} from './authorized-keys.ts';
 import { parseAgentAddress, SOCKET_DEFAULT } from './client/address.ts';
 import { refusalStatus } from './client/agent-client.ts';
 import type { ShoalCommand } from './command-tree.ts';
@@ -70,17 +75,18 @@ function readPublicKeys(file: string): SshPublicKey[] {
   }
 }
 
-const openSshKeys = async (flags: SocketFlags) =>
-  (await import('../setup/key-hosts.ts')).openSshKeys(createAgentClient(flags));
-
-async function addSshKeys(file: string, flags: SshKeyFlags): Promise<void> {
+async function addSshKeys(
+  file: string,
+  flags: SshKeyFlags,
+  openKeys: OpenKeyInstaller,
+): Promise<void> {
   const keys: AuthorizedKey[] = [];
   for (const key of readPublicKeys(file)) keys.push(await addSshKey(key, flags));
   if (!flags.install && !flags.shell)
     console.error(
       "Add this line to ~/.ssh/authorized_keys on each manager, for a user who may open the agent's socket, or repeat the command with --install.",
     );
-  else if (!(await (await openSshKeys(flags)).install({ keys })))
+  else if (!(await (await openKeys(createAgentClient(flags))).install({ keys })))
     throw unfinished(
       'the key is registered, but was not installed on every host: fix the errors above, and repeat the command',
     );
@@ -111,7 +117,7 @@ async function addSshKey(
 }
 
 /** The agent cannot refuse a key with a shell, so that stays listed until its lines are gone from all nodes. */
-async function revoke(ref: string, flags: SocketFlags): Promise<void> {
+async function revoke(ref: string, flags: SocketFlags, openKeys: OpenKeyInstaller): Promise<void> {
   const client = createAgentClient(flags);
   try {
     await client.call('DELETE', `/shoal/v1/credentials/${encodeURIComponent(ref)}`);
@@ -121,7 +127,7 @@ async function revoke(ref: string, flags: SocketFlags): Promise<void> {
     const key =
       all.find(({ id }) => [id, shortId(id)].includes(ref)) ?? all.find(({ name }) => name === ref);
     if (!key?.hasShell || key.publicKey === undefined) throw error;
-    if (!(await (await openSshKeys(flags)).uninstall({ ...key, publicKey: key.publicKey })))
+    if (!(await (await openKeys(client)).uninstall({ ...key, publicKey: key.publicKey })))
       throw refusedWith(
         409,
         `${ref} stays listed until its key is removed from every node: fix the errors above or remove lost nodes with 'shoal node rm', then repeat the command`,
@@ -148,7 +154,7 @@ function formatCredentials(credentials: readonly Credential[], nowMs: number): s
   );
 }
 
-export function addAccessCommands(program: ShoalCommand): void {
+export function addAccessCommands(program: ShoalCommand, openKeys: OpenKeyInstaller): void {
   const certificate = program
     .command('certificate')
     .description('Issue a client certificate for the Docker API over TLS')
@@ -180,7 +186,7 @@ export function addAccessCommands(program: ShoalCommand): void {
       'shoal access ssh-key --name ci --role deployer --stack shop --install ci.pub',
       'shoal access ssh-key --name ann --role admin --shell ann.pub',
     )
-    .agentAction(addSshKeys);
+    .agentAction((file, flags) => addSshKeys(file, flags, openKeys));
   access
     .command('ls')
     .alias('list')
@@ -199,7 +205,7 @@ export function addAccessCommands(program: ShoalCommand): void {
     .examples('shoal access revoke ci')
     .agentAction((refs: string[], flags: SocketFlags) =>
       forEachArgument(refs, async (ref) => {
-        await revoke(ref, flags);
+        await revoke(ref, flags, openKeys);
         console.log(ref);
       }),
     );

@@ -1,7 +1,9 @@
 /** Shoal's lines in `authorized_keys`. A line counts as Shoal's only if it is exactly what `formatAuthorizedKey` returns. */
+
 import { createHash } from 'node:crypto';
 import { quoteWords } from '../base/shell-words.ts';
 import { type Credential, SSH_KEY_VARIABLE } from '../model/access.ts';
+import type { AgentClient } from './client/agent-client.ts';
 
 export type AuthorizedKey = Pick<Credential, 'id' | 'name' | 'hasShell'> & {
   readonly publicKey: string;
@@ -80,3 +82,14 @@ export function planKeyFile(
   }
   return { add, remove, shadowed };
 }
+
+/** Changes `authorized_keys` on the swarm's hosts. Each method prints its failures, and returns whether it had none. */
+export interface KeyInstaller {
+  install(only: {
+    readonly nodeIds?: readonly string[];
+    readonly keys?: readonly AuthorizedKey[];
+  }): Promise<boolean>;
+  uninstall(key: AuthorizedKey): Promise<boolean>;
+}
+
+export type OpenKeyInstaller = (client: AgentClient) => Promise<KeyInstaller>;

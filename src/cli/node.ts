@@ -1,9 +1,8 @@
 import { compareNames } from '../base/compare-names.ts';
 import { printable } from '../base/printable.ts';
-import { addExposureCommand, formatExposure, readExposure } from '../features/exposure/cli.ts';
 import { describeOutdatedNode } from '../model/outdated-node.ts';
 import { isOutdatedVersion } from '../previous/oldest-served.ts';
-import { addSetupCommands } from '../setup/command.ts';
+import type { OpenKeyInstaller } from './authorized-keys.ts';
 import { parseAgentAddress } from './client/address.ts';
 import type { AgentClient } from './client/agent-client.ts';
 import type { NodeJson } from './client/docker-json.ts';
@@ -35,6 +34,13 @@ const TWO_MANAGERS =
   "warning: two managers tolerate no failure, because every change needs both: add a third with 'shoal node promote', or keep only one";
 
 const OUTDATED_LISTED_MAX = 5;
+
+/** What the composition root passes in. */
+interface NodeHooks {
+  readonly openKeys: OpenKeyInstaller;
+  /** Returns what the user must replace if the node is in other hands, or `undefined` if it has received nothing. */
+  describeExposure(client: AgentClient, nodeId: string): Promise<string | undefined>;
+}
 
 interface NodeFlags extends SocketFlags<'force', 'availability' | 'role'> {
   readonly labelAdd?: readonly string[];
@@ -90,6 +96,7 @@ function inspect(refs: readonly string[], flags: InspectFlags): Promise<void> {
 async function change(
   refs: readonly string[],
   flags: NodeFlags,
+  hooks: NodeHooks,
   after: (spec: NodeJson['Spec']) => NodeJson['Spec'],
 ): Promise<void> {
   const client = createAgentClient(flags);
@@ -117,7 +124,7 @@ async function change(
     }
   } finally {
     if (managers?.size === 2) console.error(TWO_MANAGERS);
-    if (promoted.length > 0) await installKeys(client, promoted);
+    if (promoted.length > 0) await installKeys(client, promoted, hooks);
   }
 }
 
@@ -135,10 +142,13 @@ async function hasSshKeys(client: AgentClient): Promise<boolean> {
 }
 
 /** Only a client that already reaches the swarm by ssh logs in to other hosts unasked. The promotion stands either way. */
-async function installKeys(client: AgentClient, nodeIds: readonly string[]): Promise<void> {
+async function installKeys(
+  client: AgentClient,
+  nodeIds: readonly string[],
+  hooks: NodeHooks,
+): Promise<void> {
   if (parseAgentAddress(client.socketPath, process.env).kind === 'ssh') {
-    const { openSshKeys } = await import('../setup/key-hosts.ts');
-    const keys = await openSshKeys(client).catch(ignoreCliError);
+    const keys = await hooks.openKeys(client).catch(ignoreCliError);
     if (await keys?.install({ nodeIds })) return;
   }
   console.error(
@@ -146,11 +156,11 @@ async function installKeys(client: AgentClient, nodeIds: readonly string[]): Pro
   );
 }
 
-async function update(ref: string, flags: NodeFlags): Promise<void> {
+async function update(ref: string, flags: NodeFlags, hooks: NodeHooks): Promise<void> {
   const { availability, role, labelAdd, labelRm } = flags;
   if ([availability, role, labelAdd, labelRm].every((one) => one === undefined))
     throw usage('nothing to update: pass --availability, --role, --label-add or --label-rm');
-  await change([ref], flags, (spec) => ({
+  await change([ref], flags, hooks, (spec) => ({
     ...spec,
     ...(availability !== undefined && { Availability: availability }),
     ...(role !== undefined && { Role: role }),
@@ -158,20 +168,20 @@ async function update(ref: string, flags: NodeFlags): Promise<void> {
   }));
 }
 
-async function remove(refs: readonly string[], flags: NodeFlags): Promise<void> {
+async function remove(refs: readonly string[], flags: NodeFlags, hooks: NodeHooks): Promise<void> {
   const client = createAgentClient(flags);
   await forEachArgument(refs, async (ref) => {
     const { ID } = await nodeOf(client, ref);
     // Best effort: the report must not prevent the removal.
-    const reports = await readExposure(client, ID).catch(ignoreCliError);
+    const exposure = await hooks.describeExposure(client, ID).catch(ignoreCliError);
     await client.call('DELETE', `/nodes/${ID}?force=${flags.force ? 1 : 0}`);
     console.log(ref);
-    const held = reports?.[0];
-    if (held && (held.items.length > 0 || !held.isComplete)) console.error(formatExposure(held));
+    if (exposure !== undefined) console.error(exposure);
   });
 }
 
-export function addNodeCommands(program: ShoalCommand): void {
+/** Returns the command `node`, to which others add their subcommands. */
+export function addNodeCommands(program: ShoalCommand, hooks: NodeHooks): ShoalCommand {
   const node = program.command('node').description('Manage swarm nodes');
   addListFlags(node.command('ls').alias('list'), 'node').description('List nodes').action(list);
   addTaskListFlags(node.command('ps'))
@@ -190,7 +200,7 @@ export function addNodeCommands(program: ShoalCommand): void {
     .option('--role <role>', 'role: worker or manager')
     .option(...LABEL_ADD_FLAG)
     .option(...LABEL_RM_FLAG)
-    .agentAction(update);
+    .agentAction((ref, flags) => update(ref, flags, hooks));
   for (const [verb, role, description] of [
     ['promote', 'manager', 'Promote nodes to managers'],
     ['demote', 'worker', 'Demote managers to workers'],
@@ -200,7 +210,7 @@ export function addNodeCommands(program: ShoalCommand): void {
       .argument('<node...>')
       .description(description)
       .agentAction((refs: readonly string[], flags: NodeFlags) =>
-        change(refs, flags, (spec) => ({ ...spec, Role: role })),
+        change(refs, flags, hooks, (spec) => ({ ...spec, Role: role })),
       );
   node
     .command('rm')
@@ -208,7 +218,6 @@ export function addNodeCommands(program: ShoalCommand): void {
     .argument('<node...>')
     .description('Remove nodes from the swarm')
     .option('-f, --force', 'remove nodes that are not down')
-    .agentAction(remove);
-  addExposureCommand(node);
-  addSetupCommands(node);
+    .agentAction((refs, flags) => remove(refs, flags, hooks));
+  return node;
 }

@@ -92,14 +92,15 @@ async function save(file: string, flags: SnapshotFlags): Promise<void> {
 /** The absolute path of a regular file, or the contents of a pipe, which are buffered because a restore sends them twice. */
 type SnapshotSource = string | Buffer;
 
+/** Reads a snapshot that a backup has encrypted. */
+type Decrypt = (file: string, passwordFile: string) => Promise<Buffer>;
+
 async function openSnapshot(
   file: string,
   { passwordFile }: SnapshotFlags,
+  decrypt: Decrypt,
 ): Promise<SnapshotSource> {
-  if (passwordFile !== undefined) {
-    const { readEncryptedSnapshot } = await import('../features/backup/cli/snapshot.ts');
-    return readEncryptedSnapshot(file, passwordFile);
-  }
+  if (passwordFile !== undefined) return decrypt(file, passwordFile);
   if (file !== '-') {
     const path = resolve(file);
     if (!existsSync(path)) throw usage(`no such file: ${path}`);
@@ -160,9 +161,9 @@ async function inspectHere(source: SnapshotSource): Promise<SnapshotInfo> {
   return describeSnapshot(parseSnapshotFile(bytes));
 }
 
-async function inspect(file: string, flags: SnapshotFlags): Promise<void> {
+async function inspect(file: string, flags: SnapshotFlags, decrypt: Decrypt): Promise<void> {
   const client = createAgentClient(flags, TIMEOUT_MS);
-  const source = await openSnapshot(file, flags);
+  const source = await openSnapshot(file, flags, decrypt);
   const described = await inspectAt(client, source).catch((error) => {
     if (errorCode(error) !== 'CLI_UNREACHABLE') throw error;
     return inspectHere(source);
@@ -185,9 +186,9 @@ export function explainRestore(snapshot: SnapshotInfo): string {
   ].join('\n');
 }
 
-async function restore(file: string, flags: SnapshotFlags): Promise<void> {
+async function restore(file: string, flags: SnapshotFlags, decrypt: Decrypt): Promise<void> {
   const client = createAgentClient(flags, TIMEOUT_MS);
-  const source = await openSnapshot(file, flags);
+  const source = await openSnapshot(file, flags, decrypt);
   const described = await inspectAt(client, source);
   console.error(explainRestore(described));
   if (flags.force !== true) throw usage('nothing changed: use --force to restore the snapshot');
@@ -203,7 +204,7 @@ async function restore(file: string, flags: SnapshotFlags): Promise<void> {
     );
 }
 
-export function addSnapshotCommands(program: ShoalCommand): void {
+export function addSnapshotCommands(program: ShoalCommand, decrypt: Decrypt): void {
   const snapshot = program
     .command('snapshot')
     .description('Save and restore the state of the swarm');
@@ -232,7 +233,7 @@ export function addSnapshotCommands(program: ShoalCommand): void {
       'shoal snapshot inspect swarm.snapshot',
       'shoal snapshot inspect swarm.snapshot --json',
     )
-    .agentAction(inspect);
+    .agentAction((file, flags) => inspect(file, flags, decrypt));
   snapshot
     .command('restore')
     .argument('<file>', "snapshot file, or '-' for standard input")
@@ -248,5 +249,5 @@ export function addSnapshotCommands(program: ShoalCommand): void {
       'shoal snapshot restore swarm.snapshot --force',
       'gpg --decrypt swarm.snapshot.gpg | shoal snapshot restore - --force',
     )
-    .agentAction(restore);
+    .agentAction((file, flags) => restore(file, flags, decrypt));
 }

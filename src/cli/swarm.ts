@@ -1,4 +1,3 @@
-import { addClassicCommands, isDiscovery, joinGroup, leaveGroup } from '../features/classic/cli.ts';
 import { deriveUntrustedToken } from '../model/io/untrusted-token.ts';
 import type { AgentClient } from './client/agent-client.ts';
 import type { ShoalCommand } from './command-tree.ts';
@@ -114,8 +113,20 @@ async function printJoin(client: AgentClient, role: JoinRole): Promise<void> {
   console.log(`    shoal swarm join --token ${token} ${address}\n`);
 }
 
-async function join(address: string, flags: FlagValues<typeof JOIN_FLAGS>): Promise<void> {
-  if (isDiscovery(address)) return joinGroup(address, flags);
+/** The classic Swarm's node groups share `join` and `leave` with the swarm. */
+interface ClassicCommands {
+  isDiscovery(address: string): boolean;
+  joinGroup(discovery: string, flags: SocketFlags<never, 'addr'>): Promise<void>;
+  leaveGroup(discovery: string, flags: SocketFlags): Promise<void>;
+  addClassicCommands(swarm: ShoalCommand): void;
+}
+
+async function join(
+  address: string,
+  flags: FlagValues<typeof JOIN_FLAGS>,
+  classic: ClassicCommands,
+): Promise<void> {
+  if (classic.isDiscovery(address)) return classic.joinGroup(address, flags);
   if (flags.token === undefined)
     throw usage("--token is required: get it with 'shoal swarm join-token' on a manager");
   const client = createAgentClient(flags);
@@ -131,8 +142,12 @@ async function join(address: string, flags: FlagValues<typeof JOIN_FLAGS>): Prom
   );
 }
 
-async function leave(group: string | undefined, flags: SwarmFlags): Promise<void> {
-  if (group !== undefined) return leaveGroup(group, flags);
+async function leave(
+  group: string | undefined,
+  flags: SwarmFlags,
+  classic: ClassicCommands,
+): Promise<void> {
+  if (group !== undefined) return classic.leaveGroup(group, flags);
   await createAgentClient(flags).call('POST', `/swarm/leave?force=${flags.force ? 1 : 0}`);
   console.log('Node left the swarm.');
 }
@@ -208,7 +223,7 @@ async function unlock(given: string | undefined, flags: SwarmFlags): Promise<voi
   await createAgentClient(flags).call('POST', '/swarm/unlock', { UnlockKey: key });
 }
 
-export function addSwarmCommands(program: ShoalCommand): void {
+export function addSwarmCommands(program: ShoalCommand, classic: ClassicCommands): void {
   const swarm = program.command('swarm').description('Manage the swarm');
   addOptions(swarm.command('init'), INIT_FLAGS)
     .description('Initialize a swarm with this node as its first manager')
@@ -219,13 +234,13 @@ export function addSwarmCommands(program: ShoalCommand): void {
       'address of a manager (default port: 2377), or token://TOKEN to join a node group',
     )
     .description('Join a swarm as a worker or manager, or join a node group')
-    .agentAction(join);
+    .agentAction((address, flags) => join(address, flags, classic));
   swarm
     .command('leave')
     .argument('[group]', 'token://TOKEN to leave only this node group')
     .description('Leave the swarm, or a node group')
     .option('-f, --force', 'leave even if this node is a manager')
-    .agentAction(leave);
+    .agentAction((group, flags) => leave(group, flags, classic));
   swarm
     .command('join-token')
     .argument('<role>', 'worker, manager or untrusted')
@@ -253,5 +268,5 @@ export function addSwarmCommands(program: ShoalCommand): void {
     .description('Unlock this manager after a restart')
     .agentAction(unlock);
   addCaCommand(swarm);
-  addClassicCommands(swarm.commandsGroup('Classic Swarm:'));
+  classic.addClassicCommands(swarm.commandsGroup('Classic Swarm:'));
 }

@@ -5,7 +5,24 @@ import { refusedWith, usage } from '../cli/error.ts';
 import { createAgentClient, type SocketFlags } from '../cli/flags.ts';
 import { formatTable, printJson } from '../cli/output.ts';
 import { affectedNothing, describeAffected, describePaths } from './core/describe.ts';
-import type { FaultDefaults, FaultList, FaultRequest, ListedFault } from './wire/messages.ts';
+import type { FaultNode } from './core/selectors.ts';
+import type {
+  FaultDefaults,
+  FaultList,
+  FaultRequest,
+  ListedFault,
+  PartState,
+} from './wire/messages.ts';
+
+declare module '../cli/client/routes.ts' {
+  interface ShoalAnswers {
+    'GET faults': FaultList;
+    'POST faults': readonly ListedFault[];
+    'DELETE faults': FaultList;
+    'GET faults/nodes': readonly FaultNode[];
+    'POST faults/control': readonly PartState[];
+  }
+}
 
 const PATH = '/shoal/v1/faults';
 

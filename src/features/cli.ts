@@ -14,6 +14,7 @@ export const FEATURE_COMMANDS: CommandModules = {
   alert: async () => (await import('./alerts/cli/command.ts')).addAlertCommands,
   backup: async () => (await import('./backup/cli/command.ts')).addBackupCommands,
   address: async () => (await import('./floating/cli.ts')).addAddressCommands,
+  flows: async () => (await import('./policy/cli/flows-command.ts')).addFlowsCommand,
   policy: async () => (await import('./policy/cli/command.ts')).addPolicyCommands,
 };
 
@@ -24,3 +25,5 @@ const DEPLOY_STEPS: readonly (() => Promise<DeployStep>)[] = [
 ];
 
 export const loadDeploySteps = () => Promise.all(DEPLOY_STEPS.map((load) => load()));
+
+export const loadFleets = () => import('./fleets/cli/index.ts');

@@ -2,6 +2,7 @@
 import { sumOf } from '../base/collections.ts';
 import type { ServiceSpecJson } from '../cli/client/docker-json.ts';
 import { usage } from '../cli/error.ts';
+import { withoutStack } from '../faults/core/stack-names.ts';
 import { checkMemberCount } from '../faults/core/topologies.ts';
 import { type FaultRequest, NAMES_MAX } from '../faults/wire/messages.ts';
 import { readTerms } from '../faults/wire/sides.ts';
@@ -9,7 +10,7 @@ import { parseFault } from '../faults/wire/syntax.ts';
 import { PLACEHOLDER, placeholdersIn } from './commands/spec.ts';
 import { assertionsOf, commandsOf, memberListsOf, type Scenario } from './scenario.ts';
 import type { ScenarioStep } from './step-spec.ts';
-import { splitTarget, withoutSidePrefix, withoutStack } from './tasks.ts';
+import { splitTarget, withoutSidePrefix } from './tasks.ts';
 
 /** The name under which a scenario's compose file is deployed. */
 export const STACK = 'app';

@@ -4,6 +4,7 @@ import type { ServiceSpecJson } from '../cli/client/docker-json.ts';
 import { loadCompose, toStack } from '../cli/compose/load.ts';
 import { specError, usage } from '../cli/error.ts';
 import type { FaultNode } from '../faults/core/selectors.ts';
+import { withoutStack } from '../faults/core/stack-names.ts';
 import { isHostImage } from '../model/host-image.ts';
 import { checkNames, requireService, STACK } from './compose-names.ts';
 import { chooseLoadTarget, tcpPortsOf } from './load-target.ts';
@@ -11,7 +12,6 @@ import { expandRandomSteps } from './random-steps.ts';
 import type { Scenario } from './scenario.ts';
 import { at } from './schema.ts';
 import { expandSteps, requestsDiskFault } from './step-spec.ts';
-import { withoutStack } from './tasks.ts';
 
 export type ComposePlan = ReturnType<typeof planCompose>;
 

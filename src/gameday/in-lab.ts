@@ -10,7 +10,9 @@ import { SwarmApi } from '../cli/client/swarm-api.ts';
 import { ignoreCliError } from '../cli/error.ts';
 import { exitOf } from '../cli/foreground.ts';
 import type { FaultNode } from '../faults/core/selectors.ts';
+import { withoutStack } from '../faults/core/stack-names.ts';
 import { startDiskServer } from '../faults/io/disk-client.ts';
+import { faultNodes } from '../faults/watch/swarm-watch.ts';
 import { TemporaryLab } from '../lab/api/temporary-lab.ts';
 import { readState } from '../lab/state.ts';
 import { createVolumeDisks, type VolumeDisk } from '../lab/volume-disks.ts';
@@ -23,8 +25,7 @@ import { messageOf, runFailure } from './run-state.ts';
 import type { Scenario } from './scenario.ts';
 import { progressOf, type RunContext } from './scenario-run.ts';
 import { collectLogs } from './task-logs.ts';
-import { TaskFinder, withoutStack } from './tasks.ts';
-import { faultNodes } from './watch.ts';
+import { TaskFinder } from './tasks.ts';
 
 const REMEMBERED_LINES_MAX = 1_000;
 

@@ -4,8 +4,8 @@ import { compareNames } from '../base/compare-names.ts';
 import type { FaultNode } from '../faults/core/selectors.ts';
 import type { Lane, LaneNote, Lanes, Span } from '../health/page/index.ts';
 import { textOf } from '../health/page/index.ts';
+import { placesOf } from '../lab/core/history.ts';
 import { groupAnomalies } from './anomalies.ts';
-import { placesOf } from './core/history.ts';
 import {
   countedRequests,
   createPlaceNamer,

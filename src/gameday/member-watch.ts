@@ -1,5 +1,7 @@
 /** Watches the application's replicas during a run, and records their downtime and their exits. */
 import { ignoreCliError } from '../cli/error.ts';
+import type { RecordedWait } from '../faults/watch/healing.ts';
+import { untilHealed } from '../faults/watch/healing.ts';
 import {
   findExitCause,
   findExitMs,
@@ -8,8 +10,7 @@ import {
   mayBeIntended,
 } from './core/exit-causes.ts';
 import { type Absence, type EndedTask, MemberLedger } from './core/members.ts';
-import type { ExitRecord, RecordedWait } from './core/recording.ts';
-import { untilHealed } from './healing.ts';
+import type { ExitRecord } from './core/recording.ts';
 import { joined, type RunState } from './run-state.ts';
 import type { TaskFinder } from './tasks.ts';
 

@@ -6,6 +6,7 @@ import { isOnThisHost } from '../cli/client/address.ts';
 import { AgentClient, isNotFound } from '../cli/client/agent-client.ts';
 import { SwarmApi } from '../cli/client/swarm-api.ts';
 import { removeFaults } from '../faults/cli.ts';
+import { faultNodes } from '../faults/watch/swarm-watch.ts';
 import { GAMEDAY_SERVICE } from '../model/fault-names.ts';
 import { checkReachable, chooseLoadTarget, tcpPortsOf } from './load-target.ts';
 import type { ScenarioOutcome } from './outcome.ts';
@@ -15,7 +16,6 @@ import { ScenarioRun } from './scenario-run.ts';
 import { GamedayService } from './service.ts';
 import { expandSteps, faultsLengthMs } from './step-spec.ts';
 import { TaskFinder } from './tasks.ts';
-import { faultNodes } from './watch.ts';
 
 /** The lease lasts this much longer than the longest fault, during which writes may fail. */
 const LEASE_MARGIN_MS = 60_000;

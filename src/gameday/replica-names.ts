@@ -4,10 +4,10 @@
  */
 
 import type { FaultNode } from '../faults/core/selectors.ts';
+import { withoutStack } from '../faults/core/stack-names.ts';
 import { STACK } from './compose-names.ts';
 import type { Recording } from './core/recording.ts';
 import type { ScenarioOutcome } from './outcome.ts';
-import { withoutStack } from './tasks.ts';
 
 /** Rewrites terms such as `task:redis1`, and the names of the lab's stack. */
 export function nameReplicas(

@@ -3,6 +3,9 @@ import { printable } from '../base/printable.ts';
 import type { AgentClient } from '../cli/client/agent-client.ts';
 import { ignoreCliError } from '../cli/error.ts';
 import { type FaultNode, selectFaultNodes } from '../faults/core/selectors.ts';
+import type { RecordedWait } from '../faults/watch/healing.ts';
+import { type Check, type Healing, untilHealed } from '../faults/watch/healing.ts';
+import { SwarmWatch } from '../faults/watch/swarm-watch.ts';
 import { syncDisks } from '../lab/volume-disks.ts';
 import { auditWrites } from './commands/final-read.ts';
 import { Reader } from './commands/reader.ts';
@@ -15,10 +18,10 @@ import { SuppliedVariables } from './commands/variables.ts';
 import { ANOMALY_METRICS, formatMs } from './core/assertions.ts';
 import { RejectionTally } from './core/command-outcome.ts';
 import { countOperations } from './core/exposure.ts';
-import type { RecordedWait, Window } from './core/recording.ts';
+import type { Window } from './core/recording.ts';
 import { VALUES_PER_RUN, WriteLedger } from './core/write-ledger.ts';
 import { DiskFaults } from './disk-faults.ts';
-import { type Check, type Healing, untilHealed } from './healing.ts';
+import { findHolder } from './holder.ts';
 import { findUnreportedExit } from './killed-tasks.ts';
 import { type LoadTarget, urlOfPort } from './load-target.ts';
 import { listMemberServices } from './member-services.ts';
@@ -48,7 +51,6 @@ import {
 import { collectLogs, readLastLines } from './task-logs.ts';
 import { type ScenarioTask, TaskFinder } from './tasks.ts';
 import { evaluateRun } from './verdicts.ts';
-import { findHolder, SwarmWatch } from './watch.ts';
 import { commandWorkload, controlPlaneWorkload, httpWorkload, type Workload } from './workloads.ts';
 
 const HEAL_MS_MAX = 120_000;
@@ -184,7 +186,7 @@ export class ScenarioRun {
         if (state.hasStarted)
           state.recording.changes.push({ atMs: state.now(), kind, text, ...(task && { task }) });
       },
-      scenario.compose && onCompleted,
+      stack === undefined ? undefined : { name: stack, onCompleted },
     );
   }
 

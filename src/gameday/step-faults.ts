@@ -4,15 +4,15 @@ import { groupBy } from '../base/collections.ts';
 import type { AgentClient } from '../cli/client/agent-client.ts';
 import { addFaults } from '../faults/cli.ts';
 import { groupsOf } from '../faults/core/plan.ts';
+import { faultNodes } from '../faults/watch/swarm-watch.ts';
 import type { FaultDefaults, FaultRequest } from '../faults/wire/messages.ts';
 import { parseFault } from '../faults/wire/syntax.ts';
+import { placesOf } from '../lab/core/history.ts';
 import { isOnFirstSide, type SidedFault } from './core/exposure.ts';
-import { placesOf } from './core/history.ts';
 import type { FaultRecord } from './core/recording.ts';
 import type { DiskFaults } from './disk-faults.ts';
 import { requestsDiskFault } from './step-spec.ts';
 import type { ScenarioTask, TaskFinder } from './tasks.ts';
-import { faultNodes } from './watch.ts';
 
 export interface FaultContext {
   readonly client: AgentClient;

@@ -1,13 +1,14 @@
 import { AgentClient } from '../cli/client/agent-client.ts';
 import { ignoreCliError } from '../cli/error.ts';
 import { removeFaults } from '../faults/cli.ts';
+import type { RecordedWait } from '../faults/watch/healing.ts';
 import type { ListedFault } from '../faults/wire/messages.ts';
 import type { CommandContext } from './commands/retry.ts';
 import type { CommandRunner } from './commands/runner.ts';
 import { runStepCommand } from './commands/step-command.ts';
 import { formatMs } from './core/assertions.ts';
 import { effectOnApplication } from './core/exposure.ts';
-import type { RecordedWait, StepRecord, Window } from './core/recording.ts';
+import type { StepRecord, Window } from './core/recording.ts';
 import { EffectWatch, listFaultIds } from './effect-watch.ts';
 import { listKilled } from './killed-tasks.ts';
 import { cutPower, type PowerContext } from './power-failure.ts';

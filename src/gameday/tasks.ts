@@ -7,6 +7,7 @@ import type { ServiceJson, TaskJson } from '../cli/client/docker-json.ts';
 import { SwarmApi } from '../cli/client/swarm-api.ts';
 import { ignoreCliError } from '../cli/error.ts';
 import type { FaultNode } from '../faults/core/selectors.ts';
+import { withoutStack } from '../faults/core/stack-names.ts';
 import { isHostImage } from '../model/host-image.ts';
 import { NAMESPACE_LABEL } from '../model/service-model.ts';
 import { hasCause, isInterruption } from '../model/task-causes.ts';
@@ -18,9 +19,6 @@ const TIMEOUT_MS = 5_000;
 const REFRESH_MS = 2_000;
 
 export type ScenarioTask = ReturnType<typeof describeTask>;
-
-export const withoutStack = (name: string, stack: string | undefined) =>
-  stack !== undefined && name.startsWith(`${stack}_`) ? name.slice(stack.length + 1) : name;
 
 function hostnameOf(task: TaskJson, { ID, Spec }: ServiceJson, hostname: string) {
   const templated = {

@@ -1,11 +1,11 @@
 /** The background activities of a run: requests, the user's commands, and writes to Shoal's own store. */
 
+import type { Check } from '../faults/watch/healing.ts';
 import { CommandLoad, type CommandLoadOptions } from './commands/command-load.ts';
 import type { CommandContext } from './commands/retry.ts';
 import { placeholdersOf } from './commands/spec.ts';
 import type { SuppliedVariables } from './commands/variables.ts';
 import type { RequestSample } from './core/recording.ts';
-import type { Check } from './healing.ts';
 import type { LoadSpec } from './load-spec.ts';
 import { type RequestTarget, sendAtRate, sendRequest } from './requests.ts';
 import { joined, messageOf, type RunState, runFailure } from './run-state.ts';

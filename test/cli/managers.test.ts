@@ -4,9 +4,9 @@ import { join } from 'node:path';
 import t from 'tap';
 import type { RecoveryReport } from '../../src/agent/swarm/recovery-report.ts';
 import { formatHistory, historyPathOf, summarizeHistory } from '../../src/cli/history.ts';
-import { formatRecovery } from '../../src/cli/recover.ts';
 import { explainRestore, formatSnapshot, type SnapshotInfo } from '../../src/cli/snapshot.ts';
 import type { HistoryItem } from '../../src/model/history.ts';
+import { formatRecovery } from '../../src/setup/recover.ts';
 import { startOnTerminal } from './pty.ts';
 import { fakeAgent, scratch, shoal } from './shoal.ts';
 

@@ -109,7 +109,7 @@ t.test('on macOS', async (t) => {
     /(^|\/)cli[/.]|^(setup|gameday(?!\/scenario-runner)|health\/(status|top|report))\//;
   const own = readdirSync(join(root, 'src'), { recursive: true, encoding: 'utf8' })
     .filter((name) => name.endsWith('.ts') && isCommand.test(name))
-    .filter((name) => !/^cli\/install|shoal-hello/.test(name))
+    .filter((name) => !/^setup\/(install|host-agent)|shoal-hello/.test(name))
     .map((name) => join(built, name.replace(/ts$/, 'js')));
   const lazy = own.flatMap((path) =>
     Array.from(readFileSync(path, 'utf8').matchAll(/import\('(\.[^']+)'\)/g), ([, name = '']) =>
@@ -117,7 +117,7 @@ t.test('on macOS', async (t) => {
     ),
   );
   // Only a node loads these, when its agent does not answer.
-  const linuxOnly = ['health/diagnose/node/host-checks.js', 'agent/host/data-dir.js'];
+  const linuxOnly = ['health/diagnose/node/host-checks.js'];
   const modules = [...own, ...lazy].filter((path) => !linuxOnly.includes(relative(built, path)));
   const script = 'for (const path of process.argv.slice(1)) await import(path)';
   const load = (paths: string[]) => run('node', '--input-type=module', '-e', script, ...paths);

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { BUILD_INFO } from '../../src/base/io/build-info.ts';
 import { packageRoot } from '../../src/base/io/package-root.ts';
-import { unitText } from '../../src/cli/install.ts';
+import { unitText } from '../../src/setup/install.ts';
 import { createProject, TYPE_CHECK } from '../lab/api/project.ts';
 import { serveFolder } from '../support/file-server.ts';
 import { skipUnless } from '../support/prerequisites.ts';

@@ -3,16 +3,15 @@ import { join } from 'node:path';
 import t from 'tap';
 import type { AgentClient } from '../../src/cli/client/agent-client.ts';
 import { CliError } from '../../src/cli/error.ts';
+import { type RecordedWait, untilHealed } from '../../src/faults/watch/healing.ts';
 import {
   evaluateAssertion,
   measureAssertion,
   parseAssertion,
 } from '../../src/gameday/core/assertions.ts';
-import type { RecordedWait } from '../../src/gameday/core/recording.ts';
-import { untilHealed } from '../../src/gameday/healing.ts';
+import { findHolder } from '../../src/gameday/holder.ts';
 import { type Overrides, parseScenario, readScenario } from '../../src/gameday/scenario.ts';
 import { expandSteps } from '../../src/gameday/step-spec.ts';
-import { findHolder } from '../../src/gameday/watch.ts';
 import { scratch } from '../e2e/support/lab.ts';
 import { fuzzRuns } from '../support/fuzz.ts';
 import { fc } from '../support/properties.ts';

@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
 import { Prng } from '../../src/base/prng.ts';
-import { compactHistory } from '../../src/gameday/core/history.ts';
 import { formatJepsenHistory } from '../../src/gameday/core/jepsen-history.ts';
 import { emptyRecording } from '../../src/gameday/core/recording.ts';
 import { type Anomaly, checkHistory, type Operation } from '../../src/lab/api/index.ts';
+import { compactHistory } from '../../src/lab/core/history.ts';
 import { fuzzRuns } from '../support/fuzz.ts';
 import { checkSetFull } from './jepsen-model.ts';
 import { REPLICAS, type StoreSettings, simulateStore } from './simulated-store.ts';

@@ -1,7 +1,5 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
-import { compactHistory, type History } from '../../src/gameday/core/history.ts';
-import { findAnomalies } from '../../src/gameday/core/history-checker.ts';
 import { formatJepsenHistory } from '../../src/gameday/core/jepsen-history.ts';
 import { emptyRecording } from '../../src/gameday/core/recording.ts';
 import { WriteLedger } from '../../src/gameday/core/write-ledger.ts';
@@ -11,6 +9,8 @@ import {
   type ReadOperation,
   type WriteOperation,
 } from '../../src/lab/api/index.ts';
+import { compactHistory, type History } from '../../src/lab/core/history.ts';
+import { findAnomalies } from '../../src/lab/core/history-checker.ts';
 import { fuzzRuns } from '../support/fuzz.ts';
 import { fc } from '../support/properties.ts';
 import { findNemesisIntervals } from './jepsen-model.ts';

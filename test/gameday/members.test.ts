@@ -1,10 +1,11 @@
 /** A scenario's members are fixed at its start, and every exit of their tasks is explained or reported. */
 import t from 'tap';
+import type { RecordedWait } from '../../src/faults/watch/healing.ts';
+import { untilHealed } from '../../src/faults/watch/healing.ts';
 import type { ListedFault } from '../../src/faults/wire/messages.ts';
 import { measureAssertion } from '../../src/gameday/core/assertions.ts';
 import type { SeenService, SeenTask } from '../../src/gameday/core/members.ts';
-import type { RecordedWait, Recording } from '../../src/gameday/core/recording.ts';
-import { untilHealed } from '../../src/gameday/healing.ts';
+import type { Recording } from '../../src/gameday/core/recording.ts';
 import { listMemberServices } from '../../src/gameday/member-services.ts';
 import { MemberWatch } from '../../src/gameday/member-watch.ts';
 import { RunState, runFailure } from '../../src/gameday/run-state.ts';

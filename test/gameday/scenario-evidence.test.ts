@@ -19,7 +19,6 @@ import {
   effectOnApplication,
   explainUntested,
 } from '../../src/gameday/core/exposure.ts';
-import { compactHistory } from '../../src/gameday/core/history.ts';
 import type { Absence } from '../../src/gameday/core/members.ts';
 import { emptyRecording } from '../../src/gameday/core/recording.ts';
 import { WriteLedger } from '../../src/gameday/core/write-ledger.ts';
@@ -31,6 +30,7 @@ import { parseScenario } from '../../src/gameday/scenario.ts';
 import type { ScenarioTask } from '../../src/gameday/tasks.ts';
 import { describeEvidence } from '../../src/gameday/text-report.ts';
 import { evaluateRun } from '../../src/gameday/verdicts.ts';
+import { compactHistory } from '../../src/lab/core/history.ts';
 import { faultOf, outcomeOf, recordingOf } from './recordings.ts';
 
 const TASKS = [1, 2, 3].map(

@@ -1,5 +1,4 @@
 /** What the agent's routes answer. All imports are types, so a command loads nothing through this file. */
-import type { RecoveryReport } from '../../agent/swarm/recovery-report.ts';
 import type {
   FlowsAnswer,
   HostAnswer,
@@ -8,10 +7,6 @@ import type {
   ReloadResult,
 } from '../../api/index.ts';
 import type { NodeEntry } from '../../control/index.ts';
-import type { FaultList, FaultNode, ListedFault, PartState } from '../../faults/index.ts';
-import type { CheckAnswer } from '../../features/policy/core/check.ts';
-import type { SwarmFlows } from '../../features/policy/wire/flows.ts';
-import type { Overview, ProblemList } from '../../health/problems/index.ts';
 import type { Credential, IssuedCredential } from '../../model/access.ts';
 import type { EncryptionStatus } from '../../model/encryption.ts';
 import type { Fleet } from '../../model/fleets/fleet.ts';
@@ -23,7 +18,7 @@ import type { SwarmRoom } from '../../model/swarm-room.ts';
 
 /** The fields of a node's status that commands read. */
 export interface AgentStatus {
-  readonly state: Overview['state'];
+  readonly state: 'inactive' | 'pending' | 'active' | 'error' | 'locked';
   readonly error?: string;
   readonly node?: string;
   readonly role?: 'manager' | 'worker';
@@ -35,7 +30,7 @@ export interface AgentStatus {
   readonly serviceProblems?: Readonly<Record<string, string>>;
 }
 
-/** The keys are a method and a path below `/shoal/v1/`. HTTPS, images and volumes add theirs with `declare module`. */
+/** The keys are a method and a path below `/shoal/v1/`. Features, health, faults and setup add theirs with `declare module`. */
 export interface ShoalAnswers {
   'GET status': AgentStatus;
   'GET nodes': (NodeEntry & { readonly isSelf: boolean })[];
@@ -47,8 +42,6 @@ export interface ShoalAnswers {
   'POST client-certificate': IssuedCredential;
   'POST credentials': IssuedCredential;
   'GET credentials': readonly Credential[];
-  'GET recover': RecoveryReport;
-  'POST recover': { readonly nodeId?: string };
 
   'GET attachments': LocalAttachment[];
   'POST attachments': LocalAttachment;
@@ -64,18 +57,6 @@ export interface ShoalAnswers {
   [route: `GET stacks/${string}/releases`]: StackHistory;
   'GET capacity': SwarmRoom;
   'GET fleets': readonly Fleet[];
-
-  'GET policy/check': CheckAnswer;
-  'GET swarm-flows': SwarmFlows;
-  'POST swarm-flows': SwarmFlows;
-
-  'GET overview': Overview;
-  'GET problems': ProblemList;
-  'GET faults': FaultList;
-  'POST faults': readonly ListedFault[];
-  'DELETE faults': FaultList;
-  'GET faults/nodes': readonly FaultNode[];
-  'POST faults/control': readonly PartState[];
   'POST discovery/join': { readonly address: string };
   'POST discovery/list': readonly string[];
 }

@@ -1,5 +1,4 @@
 import { printable } from '../../base/printable.ts';
-import type { Overview } from '../../health/problems/index.ts';
 import type { RouteChanges } from '../../model/network-routes.ts';
 import { DEPLOY_LOCK_HEADER, SHARERS_HEADER, type StackHistory } from '../../model/releases.ts';
 import { NAMESPACE_LABEL } from '../../model/service-model.ts';
@@ -14,6 +13,7 @@ import type {
   ServiceSpecJson,
   TaskJson,
 } from './docker-json.ts';
+import type { ShoalAnswers } from './routes.ts';
 
 export const authHeader = (auth: string | undefined) =>
   auth === undefined ? {} : { 'x-registry-auth': auth };
@@ -65,7 +65,7 @@ export class SwarmApi {
   }
 
   /** Returns the problems, nodes, services and ports of the swarm; on a worker, those that it knows. */
-  overview(): Promise<Overview> {
+  overview(): Promise<ShoalAnswers['GET overview']> {
     return this.client.call('GET', '/shoal/v1/overview');
   }
 

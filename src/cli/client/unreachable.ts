@@ -1,4 +1,4 @@
-import { existsSync, statSync } from 'node:fs';
+import { statSync } from 'node:fs';
 import { attempt } from '../../base/attempt.ts';
 import { readOrEmpty } from '../../base/io/read-or-empty.ts';
 import { SOCKET_DEFAULT } from './address.ts';
@@ -12,7 +12,12 @@ export interface HostAgent {
   readonly isService: boolean;
 }
 
-const UNIT_FOLDERS = ['/etc/systemd/system', '/lib/systemd/system', '/usr/lib/systemd/system'];
+let findHostAgent: (() => Promise<HostAgent>) | undefined;
+
+/** Lets the advice name the agent of this host. Only the agent's code knows its files, so the composition root passes this in. */
+export function setHostAgentFinder(find: () => Promise<HostAgent>): void {
+  findHostAgent = find;
+}
 
 /** These words say how a user names another socket, and how one becomes root. */
 interface Remedies {
@@ -43,7 +48,7 @@ const REQUEST_REMEDIES: Readonly<Record<string, string>> = {
 export async function adviseOnUnreachable(
   socket: string,
   error: NodeJS.ErrnoException,
-  findAgent: () => Promise<HostAgent> = findHostAgent,
+  findAgent = findHostAgent,
   remedies = LOCAL,
 ): Promise<{ text: string; remedy: string }> {
   const isLab = socket === readLabShell(process.env)?.socket;
@@ -61,7 +66,7 @@ export async function adviseOnUnreachable(
       remedy: `this shell is connected to a lab node that is down, so run 'shoal lab up', choose another node with 'shoal lab env NODE', or disconnect with ${LEAVE_LAB}`,
     };
   // The search loads koffi's binary, which a client on musl lacks.
-  const agent = process.platform === 'linux' && (await findAgent().catch(() => undefined));
+  const agent = process.platform === 'linux' && (await findAgent?.().catch(() => undefined));
   if (!agent) return { text, remedy: ELSEWHERE };
   const { pid, socket: own, isService } = agent;
   const give = remedies.socket;
@@ -82,14 +87,6 @@ export async function adviseOnUnreachable(
 export async function explainUnreachable(...request: Parameters<typeof adviseOnUnreachable>) {
   const { text, remedy } = await adviseOnUnreachable(...request);
   return remedy === '' ? text : `${text}: ${remedy}`;
-}
-
-async function findHostAgent(): Promise<HostAgent> {
-  const { locateAgent } = await import('../../agent/host/locations.ts');
-  const { lockHolder } = await import('../../agent/host/data-dir.ts');
-  const { socket, dataDir } = locateAgent({});
-  const isService = UNIT_FOLDERS.some((folder) => existsSync(`${folder}/shoal.service`));
-  return { socket, pid: lockHolder(dataDir), isService };
 }
 
 function howToGetAccess(socket: string, { sudo }: Remedies): string {

@@ -2,13 +2,6 @@ import { Option } from 'commander';
 import { groupBy } from '../../base/collections.ts';
 import { compareNames } from '../../base/compare-names.ts';
 import { printable } from '../../base/printable.ts';
-import {
-  checkNoFleetFlags,
-  FLEET_FLAGS,
-  type FleetFlags,
-  PARALLEL_FLAG,
-  SITE_FLAG,
-} from '../../features/fleets/cli/flags.ts';
 import { NAMESPACE_LABEL } from '../../model/service-model.ts';
 import { query, SwarmApi } from '../client/swarm-api.ts';
 import type { ShoalCommand } from '../command-tree.ts';
@@ -48,6 +41,14 @@ import { planBlobs } from './blobs.ts';
 import { planStack } from './check.ts';
 import { type DeployOptions, deployStack } from './deploy.ts';
 import { previewStack } from './dry-run.ts';
+import type { FleetCommands } from './fleet-commands.ts';
+import {
+  checkNoFleetFlags,
+  FLEET_FLAGS,
+  type FleetFlags,
+  PARALLEL_FLAG,
+  SITE_FLAG,
+} from './fleet-flags.ts';
 import { type ImageOptions, RESOLVE_MODES } from './images.ts';
 import { addStackLogsCommand } from './logs.ts';
 import { findMissingImages } from './missing-images.ts';
@@ -86,8 +87,6 @@ interface StackFlags
 }
 
 const warn = (message: string) => console.error(`warning: ${printable(message)}`);
-
-const loadFleets = () => import('../../features/fleets/cli/index.ts');
 
 function toLoadOptions(flags: FileFlags, stack?: string): LoadOptions {
   const options = { env: process.env, warn, envFiles: flags.envFile };
@@ -133,13 +132,17 @@ function credentialsOf({ withRegistryAuth }: StackFlags): ImageOptions['authOf']
   return (image) => (withRegistryAuth ? registryAuthOf(image, process.env, warnOnce) : undefined);
 }
 
-type LoadSteps = () => Promise<readonly DeployStep[]>;
+/** What the features add. Each part is loaded only when a command needs it. */
+export interface StackFeatures {
+  loadSteps(): Promise<readonly DeployStep[]>;
+  loadFleets(): Promise<FleetCommands>;
+}
 
 /** Runs a deployment or a rollback, which Ctrl-C ends between two of its steps. */
 async function runInterruptibly(
   name: string,
   flags: StackFlags,
-  loadSteps: LoadSteps,
+  features: StackFeatures,
   work: (api: SwarmApi, options: DeployOptions) => Promise<void>,
 ): Promise<void> {
   const interrupted = new AbortController();
@@ -153,7 +156,7 @@ async function runInterruptibly(
   process.once('SIGINT', onSignal);
   try {
     await work(new SwarmApi(createAgentClient(flags)), {
-      steps: await loadSteps(),
+      steps: await features.loadSteps(),
       variablesOf: () => () => undefined,
       prune: flags.prune === true,
       continueAnyway: flags.continueAnyway === true,
@@ -176,16 +179,16 @@ async function runInterruptibly(
   }
 }
 
-async function deploy(name: string, flags: StackFlags, loadSteps: LoadSteps): Promise<void> {
+async function deploy(name: string, flags: StackFlags, features: StackFeatures): Promise<void> {
   checkStackName(name);
   parseWaitTimeout(flags.waitTimeout);
-  if (flags.per !== undefined) return deployPerSite(name, flags, loadSteps);
+  if (flags.per !== undefined) return deployPerSite(name, flags, features);
   checkNoFleetFlags(flags);
   const file = loadCompose(toLoadOptions(flags, name));
   const loaded = withBuilds(file, await findMissing(name, file, flags));
-  const stack = await prepare(name, loaded, flags, await loadSteps());
+  const stack = await prepare(name, loaded, flags, await features.loadSteps());
   const { variablesOf, locations } = loaded;
-  await runInterruptibly(name, flags, loadSteps, (api, options) =>
+  await runInterruptibly(name, flags, features, (api, options) =>
     (flags.dryRun ? previewStack : deployStack)(api, stack, { ...options, variablesOf }).catch(
       (error) => {
         throw withLocation(error, locations);
@@ -194,16 +197,16 @@ async function deploy(name: string, flags: StackFlags, loadSteps: LoadSteps): Pr
   );
 }
 
-async function deployPerSite(name: string, flags: StackFlags, loadSteps: LoadSteps) {
+async function deployPerSite(name: string, flags: StackFlags, features: StackFeatures) {
   if (flags.detach || flags['detach=true'])
     throw usage('--per cannot be combined with --detach, because this command drives the rollout');
-  const { deployFleet } = await loadFleets();
+  const { deployFleet } = await features.loadFleets();
   const source = {
     load: toLoadOptions(flags),
     siteDir: flags.siteDir,
     findMissing: (stack: string, loaded: LoadedCompose) => findMissing(stack, loaded, flags),
   };
-  await runInterruptibly(name, flags, loadSteps, (api, options) =>
+  await runInterruptibly(name, flags, features, (api, options) =>
     deployFleet(api, name, flags, source, options),
   );
 }
@@ -221,7 +224,7 @@ async function findMissing(name: string, { file }: LoadedCompose, flags: StackFl
 async function rollBack(
   name: string,
   flags: StackFlags & { readonly to?: string },
-  loadSteps: LoadSteps,
+  features: StackFeatures,
 ) {
   checkStackName(name);
   if (flags.to !== undefined && !/^[1-9]\d{0,8}$/.test(flags.to))
@@ -229,22 +232,26 @@ async function rollBack(
       `--to must be a release number from 'shoal stack history ${name}', not '${flags.to}'`,
     );
   const to = flags.to === undefined ? undefined : Number(flags.to);
-  await runInterruptibly(name, flags, loadSteps, async (api, options) => {
-    const { isFleet, rollBackFleet } = await loadFleets();
+  await runInterruptibly(name, flags, features, async (api, options) => {
+    const { isFleet, rollBackFleet } = await features.loadFleets();
     if (flags.site || flags.parallel || (await isFleet(api, name)))
       await rollBackFleet(api, name, to, flags, options);
     else await rollBackStack(api, name, to, options);
   });
 }
 
-async function showHistory(name: string, flags: SocketFlags<'json'>): Promise<void> {
+async function showHistory(
+  name: string,
+  flags: SocketFlags<'json'>,
+  features: StackFeatures,
+): Promise<void> {
   checkStackName(name);
   const client = createAgentClient(flags);
   const api = new SwarmApi(client);
   const found = await api.stackHistory(name);
   if (
     found.releases.length === 0 &&
-    (await (await loadFleets()).showFleetHistory(api, name, flags))
+    (await (await features.loadFleets()).showFleetHistory(api, name, flags))
   )
     return;
   const history = requireReleases(name, found);
@@ -295,13 +302,17 @@ async function ps(name: string, flags: ListFlags): Promise<void> {
   await printTasks(client, tasks, flags);
 }
 
-async function remove(names: readonly string[], flags: StackFlags): Promise<void> {
+async function remove(
+  names: readonly string[],
+  flags: StackFlags,
+  features: StackFeatures,
+): Promise<void> {
   const api = new SwarmApi(createAgentClient(flags));
   const removed: string[] = [];
   await forEachArgument(names, async (name) => {
     if (flags.site === undefined && (await removeStack(api, name, console.log)))
       return void removed.push(name);
-    const { isFleet, removeFleet } = await loadFleets();
+    const { isFleet, removeFleet } = await features.loadFleets();
     if (flags.site === undefined && !(await isFleet(api, name))) throw nothingFound(name);
     removed.push(...(await removeFleet(api, name, flags.site, waitingFor(WAIT_SECONDS * 1000))));
   }).finally(async () => {
@@ -326,7 +337,7 @@ function warnAsDeployment(loaded: LoadedCompose): void {
   }
 }
 
-export function addStackCommands(program: ShoalCommand, loadSteps: LoadSteps): void {
+export function addStackCommands(program: ShoalCommand, features: StackFeatures): void {
   const stack = program.command('stack').description('Manage stacks defined by compose files');
   addOptions(stack.command('deploy').acceptsDash('text-input', '--compose-file', '--env-file'), [
     ...FILE_FLAGS,
@@ -365,13 +376,13 @@ Repeat the command to continue an interrupted rollout.`)
       'shoal stack deploy -c compose.yml -c compose.prod.yml --prune --wait shop',
       'shoal stack deploy --per site --canary berlin shop',
     )
-    .agentAction((name, flags) => deploy(name, flags, loadSteps));
+    .agentAction((name, flags) => deploy(name, flags, features));
   stack
     .command('history')
     .argument('<stack>')
     .description('List the last releases of a stack, with their changes and outcomes')
     .option('--json', 'print JSON, with the images of all services')
-    .agentAction(showHistory);
+    .agentAction((name, flags) => showHistory(name, flags, features));
   stack
     .command('rollback')
     .argument('<stack>')
@@ -389,7 +400,7 @@ Repeat the command to continue an interrupted rollout.`)
     .notes(`Services that were added since are removed, and removed ones return. Volumes are not touched, and migrations and
 other services that run once do not run again. A fleet's rollback withdraws its newest release, and always waits.`)
     .examples('shoal stack rollback --wait shop', 'shoal stack rollback --to 7 shop')
-    .agentAction((name, flags) => rollBack(name, flags, loadSteps));
+    .agentAction((name, flags) => rollBack(name, flags, features));
   stack
     .command('sites')
     .argument('<stack>')
@@ -397,7 +408,7 @@ other services that run once do not run again. A fleet's rollback withdraws its 
     .option('-a, --all', 'list every site, even in a large fleet')
     .option('--json', 'print JSON')
     .agentAction(async (name, flags) =>
-      (await loadFleets()).showSites(new SwarmApi(createAgentClient(flags)), name, flags),
+      (await features.loadFleets()).showSites(new SwarmApi(createAgentClient(flags)), name, flags),
     );
   addListFlags(stack.command('ls').alias('list')).description('List stacks').action(list);
   addListFlags(stack.command('services'), 'service')
@@ -416,7 +427,7 @@ other services that run once do not run again. A fleet's rollback withdraws its 
     .description('Remove stacks with their services, secrets, configs and networks')
     .option('-d, --detach', 'do not wait for the tasks to end (default); --detach=false waits')
     .option(...SITE_FLAG)
-    .agentAction(remove);
+    .agentAction((names, flags) => remove(names, flags, features));
   addOptions(
     stack.command('config').acceptsDash('text-input', '--compose-file', '--env-file'),
     FILE_FLAGS,

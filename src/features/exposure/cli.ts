@@ -130,8 +130,17 @@ export function formatExposure({ id, hostname, isComplete, items }: ExposureRepo
   return lines.map((line) => printable(line)).join('\n');
 }
 
-export const readExposure = async (client: AgentClient, ref: string) =>
+const readExposure = async (client: AgentClient, ref: string) =>
   (await client.call('GET', `/shoal/v1/exposure/${encodeURIComponent(ref)}`)) as ExposureReport[];
+
+/** Returns the report that `node rm` prints, or `undefined` if the node has certainly received nothing. */
+export async function describeExposure(
+  client: AgentClient,
+  nodeId: string,
+): Promise<string | undefined> {
+  const [held] = await readExposure(client, nodeId);
+  return held && (held.items.length > 0 || !held.isComplete) ? formatExposure(held) : undefined;
+}
 
 export function addExposureCommand(node: ShoalCommand): void {
   node

@@ -1,8 +1,8 @@
 import { environmentFor } from '../../cli/client/address.ts';
 import { AgentClient } from '../../cli/client/agent-client.ts';
 import { execInTask } from '../../lab/api/task-exec.ts';
+import { placesOf } from '../../lab/core/history.ts';
 import { type CommandOutcome, exited, timedOut, withoutResult } from '../core/command-outcome.ts';
-import { placesOf } from '../core/history.ts';
 import { messageOf } from '../run-state.ts';
 import type { ScenarioTask, TaskFinder } from '../tasks.ts';
 import { ShellSession } from './shell-session.ts';

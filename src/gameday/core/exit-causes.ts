@@ -1,5 +1,5 @@
 /** Decides whether the scenario ended a task, or the task ended by itself. */
-import { placesOf } from './history.ts';
+import { placesOf } from '../../lab/core/history.ts';
 import { type EndedTask, SIGKILL_EXIT_CODE } from './members.ts';
 import type {
   CheckRecord,

@@ -1,6 +1,6 @@
 /** Formats a recording as a Jepsen history: one EDN map for the start of each operation, and one for its end. */
 import { setOrDelete } from '../../base/collections.ts';
-import type { History } from './history.ts';
+import type { History } from '../../lab/core/history.ts';
 import type { FaultRecord, Recording } from './recording.ts';
 
 const END_TYPES = { ok: 'ok', failed: 'fail', unknown: 'info' } as const;

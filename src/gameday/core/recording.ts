@@ -1,7 +1,9 @@
 import { quantileOf } from '../../base/quantile.ts';
+import type { RecordedWait } from '../../faults/watch/healing.ts';
+import type { SwarmChange } from '../../faults/watch/swarm-watch.ts';
 import type { Affected, ListedFault } from '../../faults/wire/messages.ts';
 import type { Anomaly } from '../../lab/api/types.ts';
-import type { History } from './history.ts';
+import type { History } from '../../lab/core/history.ts';
 
 /** Holds what a run of a scenario has observed. Times are milliseconds since its start. */
 export interface Recording {
@@ -191,10 +193,6 @@ export interface Window {
 }
 
 /** The swarm did not count as healthy during this time, for the reason in `text`. */
-export interface RecordedWait extends Window {
-  readonly text: string;
-}
-
 /** A step lasts from the preparation of its faults until the swarm has healed. */
 export interface StepRecord extends Window {
   readonly text: string;
@@ -214,13 +212,7 @@ export interface StepRecord extends Window {
 
 export interface RecordedChange {
   readonly atMs: number;
-  readonly kind:
-    | 'leader.changes'
-    | 'nodes.down'
-    | 'nodes.up'
-    | 'paths.changed'
-    | 'tasks.replaced'
-    | 'writes.lost';
+  readonly kind: SwarmChange | 'writes.lost';
   readonly text: string;
   /** The replica whose task has ended, such as `app_db.1`. The text has the task's id. */
   readonly task?: string;

@@ -5,8 +5,8 @@ import {
   countCopies,
   type History,
   listChanges,
-} from './history.ts';
-import { findAnomalies } from './history-checker.ts';
+} from '../../lab/core/history.ts';
+import { findAnomalies } from '../../lab/core/history-checker.ts';
 import { findReformatted } from './read-formats.ts';
 import { findReadLimit, type SizedRead } from './read-limits.ts';
 import type { Window, WriteAudit } from './recording.ts';

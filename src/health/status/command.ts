@@ -14,9 +14,17 @@ import {
   evaluateHealth,
   findUnreadyNodes,
   type Overview,
+  type ProblemList,
 } from '../problems/index.ts';
 import { layOutShortStatus, layOutStatus } from './screen.ts';
 import { describeService, isSettled } from './tables.ts';
+
+declare module '../../cli/client/routes.ts' {
+  interface ShoalAnswers {
+    'GET overview': Overview;
+    'GET problems': ProblemList;
+  }
+}
 
 /**
  * Makes the agent's whole status easier to read: it rounds fractions, writes times as dates, and adds the names of nodes

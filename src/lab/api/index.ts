@@ -1,7 +1,7 @@
 // The entry point of `shoal/lab`. Everything that it exports is a public interface.
 
-import { compactHistory } from '../../gameday/core/history.ts';
-import { findAnomalies } from '../../gameday/core/history-checker.ts';
+import { compactHistory } from '../core/history.ts';
+import { findAnomalies } from '../core/history-checker.ts';
 import { historyArguments, parseArguments } from './arguments.ts';
 import { PublicLab } from './public-lab.ts';
 import {

@@ -5,14 +5,14 @@ import { SwarmApi } from '../../cli/client/swarm-api.ts';
 import { CliError, ignoreCliError, unfinished } from '../../cli/error.ts';
 import { addFaults, removeFaults } from '../../faults/cli.ts';
 import type { FaultNode } from '../../faults/core/selectors.ts';
+import { type Check, untilHealed } from '../../faults/watch/healing.ts';
+import { faultNodes, SwarmWatch } from '../../faults/watch/swarm-watch.ts';
 import {
   DURATION_MS_MAX,
   type FaultRequest,
   type ListedFault,
 } from '../../faults/wire/messages.ts';
 import { interruptsAgent } from '../../faults/wire/syntax.ts';
-import { type Check, untilHealed } from '../../gameday/healing.ts';
-import { faultNodes, SwarmWatch } from '../../gameday/watch.ts';
 import { firstResponse } from './first-response.ts';
 import type { TemporaryLab, TemporaryNode } from './temporary-lab.ts';
 import type { Fault, HealedFault } from './types.ts';

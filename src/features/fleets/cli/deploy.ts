@@ -1,4 +1,5 @@
 /** `stack deploy --per`: plans all sites, and rolls the changes out. The rollout keeps no state, so repeating it continues it. */
+
 import { assert } from '../../../base/assert.ts';
 import { listSome } from '../../../base/list-some.ts';
 import { printable } from '../../../base/printable.ts';
@@ -9,6 +10,8 @@ import { refusedWith, specError, unfinished, usage } from '../../../cli/error.ts
 import { describeClosedPorts } from '../../../cli/stack/closed-ports.ts';
 import type { DeployOptions } from '../../../cli/stack/deploy.ts';
 import type { DeployLock } from '../../../cli/stack/deploy-lock.ts';
+import type { FleetSource } from '../../../cli/stack/fleet-commands.ts';
+import { type FleetFlags, parseFleetFlags } from '../../../cli/stack/fleet-flags.ts';
 import { imageResolver } from '../../../cli/stack/images.ts';
 import type { DeployPreparation } from '../../../cli/stack/step.ts';
 import { isSent } from '../../../cli/stack/update.ts';
@@ -20,9 +23,8 @@ import { checkFleetCapacity } from './capacity.ts';
 import { checkSiteValues } from './conflicts.ts';
 import { createContext } from './context.ts';
 import { SiteErrors } from './each-site.ts';
-import { type FleetFlags, parseFleetFlags } from './flags.ts';
 import { NAMED_SITES_MAX, readFleet, selectSites, withFleetLock } from './fleet-api.ts';
-import { type FleetSource, loadInstances } from './load.ts';
+import { loadInstances } from './load.ts';
 import { type PlannedInstance, planInstances, prepareInstances } from './plan.ts';
 import { previewSites } from './preview.ts';
 import { drain, type RolloutResult, rollOut } from './rollout.ts';

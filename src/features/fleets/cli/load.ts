@@ -1,11 +1,13 @@
 /** Loads the compose file once for each site. */
+
 import { join } from 'node:path';
 import { groupBy } from '../../../base/collections.ts';
 import { compareNames } from '../../../base/compare-names.ts';
 import type { NodeJson } from '../../../cli/client/docker-json.ts';
 import type { Stack } from '../../../cli/compose/convert.ts';
-import { type LoadedCompose, type LoadOptions, withBuilds } from '../../../cli/compose/load.ts';
+import { type LoadedCompose, withBuilds } from '../../../cli/compose/load.ts';
 import { withLocation } from '../../../cli/compose/locations.ts';
+import type { FleetSource } from '../../../cli/stack/fleet-commands.ts';
 import type { Fleet, FleetSite } from '../../../model/fleets/fleet.ts';
 import { nameInstance } from '../../../model/fleets/names.ts';
 import { foldSiteValue } from '../../../model/sites.ts';
@@ -19,13 +21,6 @@ export interface Instance {
   readonly name: string;
   readonly stack: Stack;
   readonly loaded: LoadedCompose;
-}
-
-export interface FleetSource {
-  readonly load: LoadOptions;
-  readonly siteDir: string | undefined;
-  /** Returns the services that must be built because their image cannot be pulled. */
-  findMissing(stack: string, loaded: LoadedCompose): Promise<readonly string[]>;
 }
 
 export async function loadInstances(

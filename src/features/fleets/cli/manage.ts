@@ -5,12 +5,16 @@ import { refusedWith, specError } from '../../../cli/error.ts';
 import { warnIfStale } from '../../../cli/format/list.ts';
 import { printJson } from '../../../cli/output.ts';
 import type { DeployOptions } from '../../../cli/stack/deploy.ts';
+import {
+  type FleetFlags,
+  PARALLEL_DEFAULT,
+  parseParallel,
+} from '../../../cli/stack/fleet-flags.ts';
 import { removeStack } from '../../../cli/stack/remove.ts';
 import type { WaitOptions } from '../../../cli/stack/wait.ts';
 import type { Fleet, FleetSite } from '../../../model/fleets/fleet.ts';
 import { findNewestRelease } from '../core/work.ts';
 import { createContext } from './context.ts';
-import { type FleetFlags, PARALLEL_DEFAULT, parseParallel } from './flags.ts';
 import {
   NAMED_SITES_MAX,
   readFleet,

@@ -7,6 +7,12 @@ import { printJson } from '../../../cli/output.ts';
 import type { CheckAnswer } from '../index.ts';
 import { addSuggestCommand } from './suggest.ts';
 
+declare module '../../../cli/client/routes.ts' {
+  interface ShoalAnswers {
+    'GET policy/check': CheckAnswer;
+  }
+}
+
 export function formatCheck({ source, destination, ports, rulings }: CheckAnswer): string {
   const show = (key: string) => key.replace(/^service:/, '');
   const lines = rulings.flatMap(({ verdict, network, reason, remedy }) => [

@@ -22,6 +22,13 @@ import {
   VERDICTS,
 } from '../index.ts';
 
+declare module '../../../cli/client/routes.ts' {
+  interface ShoalAnswers {
+    'GET swarm-flows': SwarmFlows;
+    'POST swarm-flows': SwarmFlows;
+  }
+}
+
 export type SwarmFlowsFlags = SocketFlags<
   'follow' | 'json',
   'service' | 'stack' | 'network' | 'verdict' | 'since' | 'limit'

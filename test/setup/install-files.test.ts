@@ -5,7 +5,7 @@ import {
   relinkCommand,
   removeDefaultConfig,
   removeEmptyTree,
-} from '../../src/cli/install-files.ts';
+} from '../../src/setup/install-files.ts';
 
 t.test('the command follows a rollback only between the releases of node add', async (t) => {
   const directory = t.testdir();

@@ -1,8 +1,13 @@
-import type { RecordedWait } from './core/recording.ts';
-
 const POLL_MS = 200;
 /** A check that passes is a wait of its own only if it takes this long. */
 const SLOW_CHECK_MS = 200;
+
+/** A time that was spent waiting for one thing. */
+export interface RecordedWait {
+  readonly fromMs: number;
+  readonly toMs: number;
+  readonly text: string;
+}
 
 export interface Check {
   /** This names the wait if the check passes slowly. */

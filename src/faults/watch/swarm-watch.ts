@@ -1,18 +1,12 @@
-import { setTimeout as delay } from 'node:timers/promises';
-import { canonicalAddress } from '../base/ip-address.ts';
-import { AgentClient, refusalStatus } from '../cli/client/agent-client.ts';
-import type { ServiceJson, TaskJson } from '../cli/client/docker-json.ts';
-import { SwarmApi } from '../cli/client/swarm-api.ts';
-import { usage } from '../cli/error.ts';
-import type { FaultNode } from '../faults/core/selectors.ts';
-import { askNodes } from '../model/io/ask-nodes.ts';
-import { STACK } from './compose-names.ts';
-import { PathWatch } from './core/path-watch.ts';
-import type { RecordedChange } from './core/recording.ts';
-import { withoutStack } from './tasks.ts';
+import { AgentClient, refusalStatus } from '../../cli/client/agent-client.ts';
+import type { ServiceJson, TaskJson } from '../../cli/client/docker-json.ts';
+import { SwarmApi } from '../../cli/client/swarm-api.ts';
+import { askNodes } from '../../model/io/ask-nodes.ts';
+import { PathWatch } from '../core/path-watch.ts';
+import type { FaultNode } from '../core/selectors.ts';
+import { withoutStack } from '../core/stack-names.ts';
 
 const TIMEOUT_MS = 5_000;
-const HOLDER_WAIT_MS = { poll: 250, max: 15_000 };
 
 /** Status 503 is expected of a node that a fault has stopped, so its advice to check the node is left out. */
 function describeSilence(error: Error): string {
@@ -23,17 +17,14 @@ export async function faultNodes(client: AgentClient): Promise<readonly FaultNod
   return client.call('GET', '/shoal/v1/faults/nodes');
 }
 
-/** Waits for an election in progress. @returns The id of the node, or of the first one in routed mode. @throws CliError */
-export async function findHolder(client: AgentClient, url: string): Promise<string> {
-  const host = new URL(url).hostname.replace(/^\[|\]$/g, '');
-  for (const endMs = performance.now() + HOLDER_WAIT_MS.max; ; await delay(HOLDER_WAIT_MS.poll)) {
-    const { addresses = [], nodes } = await new SwarmApi(client).overview();
-    const { holders } = addresses.find(({ address }) => address === canonicalAddress(host)) ?? {};
-    const holder = nodes.find(({ name }) => holders?.includes(name));
-    if (holder !== undefined) return holder.id;
-    if (holders === undefined || performance.now() > endMs)
-      throw usage(`no node holds ${host} as a floating address: see 'shoal address ls'`);
-  }
+export type SwarmChange =
+  'leader.changes' | 'nodes.down' | 'nodes.up' | 'paths.changed' | 'tasks.replaced';
+
+/** The stack of a lab that exists for one run. */
+interface OwnStack {
+  readonly name: string;
+  /** Its services may end: by exit code 0 if they are not restarted, or because a step removes them or scales them to 0. */
+  onCompleted(service: string): void;
 }
 
 /** Compares the swarm, as the connected manager sees it, with its state before the faults. */
@@ -41,27 +32,23 @@ export class SwarmWatch {
   readonly #client: AgentClient;
   #serviceIds: readonly string[];
   readonly #paths: PathWatch;
-  readonly #onChange: (kind: RecordedChange['kind'], text: string, task?: string) => void;
+  readonly #onChange: (kind: SwarmChange, text: string, task?: string) => void;
   /** Names of the nodes that were ready, by id. */
   readonly #names: ReadonlyMap<string, string>;
   readonly #down = new Set<string>();
   /** The running tasks, by id. */
   #tasks = new Map<string, TaskJson>();
   #leader: string | undefined;
-  readonly #onCompleted: ((service: string) => void) | undefined;
+  readonly #stack: OwnStack | undefined;
 
-  /**
-   * @param onCompleted Present in a scenario's own lab, where a service may end: by exit code 0 if it is not restarted, or because a step removes it
-   * or scales it to 0.
-   */
   constructor(
     socketPath: string,
     nodes: readonly FaultNode[],
     serviceIds: string | readonly string[] | undefined,
-    onChange: (kind: RecordedChange['kind'], text: string, task?: string) => void,
-    onCompleted?: (service: string) => void,
+    onChange: (kind: SwarmChange, text: string, task?: string) => void,
+    stack?: OwnStack,
   ) {
-    this.#onCompleted = onCompleted;
+    this.#stack = stack;
     this.#client = new AgentClient(socketPath, TIMEOUT_MS);
     this.#names = new Map(nodes.filter(({ isReady }) => isReady).map(({ id, name }) => [id, name]));
     this.#serviceIds = [serviceIds ?? []].flat();
@@ -152,19 +139,18 @@ export class SwarmWatch {
     if (completed.length < (ServiceStatus?.DesiredTasks || 1)) return;
     for (const task of completed) this.#tasks.delete(task.ID);
     this.#serviceIds = this.#serviceIds.filter((id) => id !== ID);
-    this.#onCompleted?.(Spec.Name);
+    this.#stack?.onCompleted(Spec.Name);
   }
 
   async #observeTasks(excused: readonly string[]): Promise<string | undefined> {
     if (this.#serviceIds.length === 0) return undefined;
     const api = new SwarmApi(this.#client);
     const services = await api.allServices();
-    if (this.#onCompleted)
+    if (this.#stack)
       this.#serviceIds = this.#serviceIds.filter((id) => services.some(({ ID }) => ID === id));
     const ids = [...this.#serviceIds];
     const tasks = ids.length === 0 ? [] : await api.tasks({ service: ids });
-    for (const service of this.#onCompleted ? services : [])
-      this.#releaseIfCompleted(service, tasks);
+    for (const service of this.#stack ? services : []) this.#releaseIfCompleted(service, tasks);
     const running = new Map(
       tasks.filter(({ Status }) => Status.State === 'running').map((task) => [task.ID, task]),
     );
@@ -186,12 +172,12 @@ export class SwarmWatch {
           (NodeID && !this.#names.has(NodeID)) ||
           running.has(ID) === (DesiredState === 'running' || DesiredState === 'ready'),
       );
-      const isScaledAway = this.#onCompleted && Spec?.Mode.Replicated?.Replicas === 0;
+      const isScaledAway = this.#stack && Spec?.Mode.Replicated?.Replicas === 0;
       if (isSettled && RunningTasks >= Math.max(DesiredTasks, isScaledAway ? 0 : 1))
         return undefined;
       const error =
         RunningTasks < DesiredTasks && own.findLast(({ Status }) => Status.Err)?.Status.Err;
-      const name = withoutStack(Spec?.Name ?? id, this.#onCompleted && STACK);
+      const name = withoutStack(Spec?.Name ?? id, this.#stack?.name);
       const subject = this.#serviceIds.length > 1 ? `tasks of ${name}` : 'tasks';
       return `${subject} are starting or stopping, ${RunningTasks} of ${DesiredTasks} run${error ? ` (${error})` : ''}`;
     });

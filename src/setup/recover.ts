@@ -1,8 +1,15 @@
 import type { RecoveryReport } from '../agent/swarm/recovery-report.ts';
-import type { ShoalCommand } from './command-tree.ts';
-import { refusedWith } from './error.ts';
-import { createAgentClient, type SocketFlags } from './flags.ts';
-import { formatTable, printJson } from './output.ts';
+import type { ShoalCommand } from '../cli/command-tree.ts';
+import { refusedWith } from '../cli/error.ts';
+import { createAgentClient, type SocketFlags } from '../cli/flags.ts';
+import { formatTable, printJson } from '../cli/output.ts';
+
+declare module '../cli/client/routes.ts' {
+  interface ShoalAnswers {
+    'GET recover': RecoveryReport;
+    'POST recover': { readonly nodeId?: string };
+  }
+}
 
 /** Recovery restarts the manager before it answers. */
 const TIMEOUT_MS = 120_000;

@@ -1,5 +1,5 @@
-import type { FaultNode } from '../../faults/core/selectors.ts';
 import { PATH_LABELS, type PathStatus } from '../../model/path-status.ts';
+import type { FaultNode } from './selectors.ts';
 
 /** Best first. */
 const TRANSPORTS: readonly PathStatus['transport'][] = ['vxlan', 'udp', 'relay', 'tcp'];

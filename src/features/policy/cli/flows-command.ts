@@ -1,14 +1,14 @@
-import type { FlowsAnswer } from '../api/index.ts';
-import { formatHostPort } from '../base/host-port.ts';
-import { nearestWord } from '../base/nearest-word.ts';
-import { printable } from '../base/printable.ts';
-import { type SwarmFlowsFlags, showSwarmFlows } from '../features/policy/cli/flows.ts';
-import type { AgentClient } from './client/agent-client.ts';
-import type { ShoalCommand } from './command-tree.ts';
-import { usage } from './error.ts';
-import { checkLimit, createAgentClient, type SocketFlags } from './flags.ts';
-import { formatTable, printJson } from './output.ts';
-import { formatAge, formatBytes } from './terminal/units.ts';
+import type { FlowsAnswer } from '../../../api/index.ts';
+import { formatHostPort } from '../../../base/host-port.ts';
+import { nearestWord } from '../../../base/nearest-word.ts';
+import { printable } from '../../../base/printable.ts';
+import type { AgentClient } from '../../../cli/client/agent-client.ts';
+import type { ShoalCommand } from '../../../cli/command-tree.ts';
+import { usage } from '../../../cli/error.ts';
+import { checkLimit, createAgentClient, type SocketFlags } from '../../../cli/flags.ts';
+import { formatTable, printJson } from '../../../cli/output.ts';
+import { formatAge, formatBytes } from '../../../cli/terminal/units.ts';
+import { type SwarmFlowsFlags, showSwarmFlows } from './flows.ts';
 
 interface FlowsFlags extends SwarmFlowsFlags, SocketFlags<'open' | 'swarm'> {
   readonly limit: string;

@@ -6,11 +6,11 @@ import { attempt } from '../base/attempt.ts';
 import { errorMessage } from '../base/error.ts';
 import { packageRoot } from '../base/io/package-root.ts';
 import { SERVICE_RUN_DIR } from '../base/io/run-directory.ts';
+import type { ShoalCommand } from '../cli/command-tree.ts';
+import { installCompletion, uninstallCompletion } from '../cli/completion/scripts.ts';
+import { toolFailed } from '../cli/error.ts';
+import { addOptions, type FlagValues } from '../cli/flags.ts';
 import { findInstallMark } from '../model/own-texts.ts';
-import type { ShoalCommand } from './command-tree.ts';
-import { installCompletion, uninstallCompletion } from './completion/scripts.ts';
-import { toolFailed } from './error.ts';
-import { addOptions, type FlagValues } from './flags.ts';
 import { relinkCommand, removeDefaultConfig, removeEmptyTree } from './install-files.ts';
 
 const UNIT = 'shoal.service';

@@ -1,6 +1,6 @@
-import { usage } from '../../../cli/error.ts';
-import { type FlagValues, flagOfKey, parseDurationFlag, repeatable } from '../../../cli/flags.ts';
-import { isSiteKey } from '../../../model/sites.ts';
+import { isSiteKey } from '../../model/sites.ts';
+import { usage } from '../error.ts';
+import { type FlagValues, flagOfKey, parseDurationFlag, repeatable } from '../flags.ts';
 
 export const SITE_FLAG = repeatable('--site <site>', 'in a fleet: only this site');
 

@@ -15,7 +15,7 @@ import type {
   HistoryOptions,
   HistoryResult,
   WriteOperation,
-} from '../../lab/api/types.ts';
+} from '../api/types.ts';
 import type { CompactRead, History } from './history.ts';
 import { ReadSeries } from './read-series.ts';
 

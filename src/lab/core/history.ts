@@ -1,5 +1,5 @@
 /** The writes and reads of a run, in a form whose size does not grow with the square of its length. */
-import type { Operation, ReadOperation, WriteOperation } from '../../lab/api/types.ts';
+import type { Operation, ReadOperation, WriteOperation } from '../api/types.ts';
 
 /** A read returns every value so far, so only its difference from the previous successful read of its place is kept. */
 export interface CompactRead extends Omit<ReadOperation, 'values'> {

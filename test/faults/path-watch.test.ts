@@ -1,5 +1,5 @@
 import t from 'tap';
-import { PathWatch } from '../../src/gameday/core/path-watch.ts';
+import { PathWatch } from '../../src/faults/core/path-watch.ts';
 import { PATH_LABELS, type PathStatus } from '../../src/model/path-status.ts';
 
 const NAMES = new Map([...'abrs'].map((id) => [id, id.toUpperCase()]));
