@@ -50,7 +50,7 @@ function chooseNode({ name }, given) {
 
 /** @param {string[]} nodes The programs that were shipped. */
 async function warnOfOldNodes(nodes) {
-  const built = pathToFileURL(join(root, 'dist/src/setup/core/node-support.js'));
+  const built = pathToFileURL(join(root, 'dist/src/model/node-support.js'));
   const { checkNodeSupport, readNodeMajor } = await import(built.href);
   for (const major of new Set(nodes.map((path) => readNodeMajor(readFileSync(path)))))
     for (const text of checkNodeSupport(major, Date.now(), 'give --node FOLDER/bin/node'))

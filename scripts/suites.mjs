@@ -50,6 +50,7 @@ export const STRUCTURAL_CHECKS = [
   'test/cli/compose/manual.test.ts',
   'test/docs.test.ts',
   'test/examples.test.ts',
+  'test/import-order.test.ts',
   'test/linear-time.test.ts',
   'test/model/labels.test.ts',
   'test/patterns.test.ts',

@@ -73,9 +73,7 @@ export function readRequest(args) {
   const isPlain = !grep && !coverage;
   const isResumable = selection.isResumable === true && isPlain;
   if ((status || force) && !isResumable)
-    throw new Error(
-      '--status and --force need --all, without files, --grep or --coverage',
-    );
+    throw new Error('--status and --force need --all, without files, --grep or --coverage');
   return {
     ...selection,
     isResumable,

@@ -11,7 +11,7 @@ import { diagnoseRoutes } from './health/diagnose/node/routes.ts';
 import { createMetrics } from './health/metrics/node/agent-metrics.ts';
 import { serveMetrics } from './health/metrics/node/metrics-server.ts';
 import { publicReason } from './health/page/core/disclosure.ts';
-import { StatusPage } from './health/page/node/status-page.ts';
+import { type FlowViews, StatusPage } from './health/page/node/status-page.ts';
 import { Overviews } from './health/problems/node/overviews.ts';
 import { inspectRoutes } from './health/report/inspect-routes.ts';
 
@@ -26,26 +26,34 @@ export const NODE_TOOLS: NodeTools = {
   open: openTools,
 };
 
+const loadFlowViews = async (): Promise<FlowViews> => ({
+  gatherFlows: (await import('./features/policy/node/swarm-flows.ts')).gatherFlows,
+  createEvaluator: (await import('./features/policy/core/verdicts.ts')).createEvaluator,
+});
+
 function openTools(agent: ToolContext): OpenTools {
   const { config, facts, log, output, reloader, node, nodes, runtimes, features } = agent;
   const classic = { ...agent, endpoints: new Set<symbol>() };
-  const overviews = new Overviews({
-    config,
-    node,
-    nodes,
-    engine: agent.engine,
-    hostRuntimeError: runtimes.hostError,
-    limitProblems: agent.limitProblems,
-    features,
-    labels: () => facts.labels,
-  });
+  const overviews = new Overviews(
+    {
+      config,
+      node,
+      nodes,
+      engine: agent.engine,
+      hostRuntimeError: runtimes.hostError,
+      limitProblems: agent.limitProblems,
+      features,
+      labels: () => facts.labels,
+    },
+    () => import('./features/problems.ts'),
+  );
   const metrics = createMetrics(node, overviews, features);
   return {
     gatherFacts: () => overviews.freshFacts(),
     classic: classicCommands(classic),
     metrics: () => metrics.text(),
     serve(backend, stop) {
-      const page = new StatusPage(node, nodes, overviews, backend);
+      const page = new StatusPage(node, nodes, overviews, backend, loadFlowViews);
       node.onActive.add((swarm) => page.record(swarm));
       const faults = faultRoutes(config, reloader, {
         dataDir: config.dataDir,

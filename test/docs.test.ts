@@ -11,7 +11,19 @@ const homes = [
   ...readdirSync(join(root, 'src/features'), { withFileTypes: true })
     .filter((entry) => entry.isDirectory())
     .map(({ name }) => `features/${name}`),
-  ...['bench', 'faults', 'health', 'health/metrics', 'health/page', 'lab', 'setup', 'setup/import'],
+  ...[
+    'bench',
+    'cli',
+    'data-process/guests',
+    'faults',
+    'gameday',
+    'health',
+    'health/metrics',
+    'health/page',
+    'lab',
+    'setup',
+    'setup/import',
+  ],
 ].map((name) => join('src', name));
 const planes = ['dataplane', 'gossip', 'control', 'runtime', 'api'].map((name) =>
   join('src', name),

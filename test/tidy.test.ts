@@ -54,7 +54,9 @@ const HOSTS: Partial<Record<string, string>> = {
 };
 
 const isExtension = (path: string) =>
-  /^src\/(bench|faults|features|gameday|health|lab|setup)\//.test(path);
+  /^src\/(bench|data-process\/(floating|guests|routes)|faults|features|gameday|health|lab|setup)\//.test(
+    path,
+  );
 
 const knowsReleases = (path: string) => /^src\/(migrate|previous)\//.test(path);
 
@@ -186,7 +188,7 @@ t.test('modules import only allowed layers', async (t) => {
         t.fail(`${path} imports ${specifier}, outside src`);
         continue;
       }
-      // The tests below say who may import a feature or tool.
+      // import-order.test.ts says who may import these.
       if (isExtension(target) || knowsReleases(target)) continue;
       const isAllowed =
         isExtension(path) || knowsReleases(path)
@@ -206,15 +208,6 @@ const findImports = (isWrong: (from: string, to: string) => boolean) =>
 /** Returns the folder of the feature or tool that has the file. */
 const homeOf = (path: string) => /^src\/features\/[^/]+\//.exec(path)?.[0];
 
-t.test('no plane imports a feature or a tool', async (t) => {
-  const plane = /^src\/(api|base|control|dataplane|gossip|model|runtime)\//;
-  t.strictSame(
-    findImports((from, to) => plane.test(from) && isExtension(to)),
-    [],
-  );
-  t.ok(findImports((_, to) => isExtension(to)).length > 0, 'imports of features are found');
-});
-
 t.test('the data process imports neither the agent nor the CLI, even indirectly', async (t) => {
   const imports = new Map(files.map((file) => [file.path, file]));
   const reached = new Set(
@@ -228,18 +221,6 @@ t.test('the data process imports neither the agent nor the CLI, even indirectly'
     }
   t.strictSame(wrong, []);
   t.ok(reached.has('src/base/error.ts'), 'imports are followed');
-});
-
-t.test('the entry points pass in the lists of features and tools', async (t) => {
-  const isEntry = (path: string) => /^src\/[^/]+$/.test(path);
-  const isList = (path: string) => /^src\/features\/[^/]+$/.test(path);
-  const isWrong = (from: string, to: string) => {
-    if (from === 'src/agent/agent.ts' && isExtension(to)) return true;
-    return !isEntry(from) && (isEntry(to) || (isList(to) && !isExtension(from)));
-  };
-  t.strictSame(findImports(isWrong), []);
-  t.ok(isWrong('src/cli/program.ts', 'src/features/cli.ts'));
-  t.notOk(isWrong('src/commands.ts', 'src/features/cli.ts'));
 });
 
 t.test('only the lists of features import HTTPS, images and volumes', async (t) => {
@@ -268,10 +249,6 @@ t.test('features and tools get views of the node, and never its class', async (t
 
 t.test('base knows nothing of swarms', async (t) => {
   const inBase = files.filter(({ path }) => path.startsWith('src/base/'));
-  t.strictSame(
-    inBase.flatMap(targetsOf).filter((to) => !to.startsWith('src/base/')),
-    [],
-  );
   for (const { path, text } of inBase) t.notMatch(text, /swarm|overlay|gossip|manager/i, path);
 });
 
@@ -283,12 +260,16 @@ const PURE_IN_CLI = ['error', 'comparison', 'client/docker-json', 'terminal/unit
 /** An import of types runs no code. */
 const withoutTypes = (text: string) => text.replace(/^(?:import|export) type [^;]*;/gm, '');
 
-/** An `index.ts` or a `problems.ts` only lists other modules, and is pure if they are. */
+/** An `index.ts` or a `problems.ts` only lists other modules, and is pure if they are. So is a table of releases. */
 function isPureModule(path: string): boolean {
   if (['wire', 'core'].includes(locationOf(path).layer) || PURE_IN_CLI.includes(path)) return true;
-  if (!/(index|\/problems)\.ts$/.test(path)) return false;
+  if (!/(index|\/problems)\.ts$/.test(path) && !knowsReleases(path)) return false;
   const text = withoutTypes(readFileSync(join(root, path), 'utf8'));
-  return targetsOf({ path, text }).every(isPureModule);
+  const packages = importsOf(text).filter((name) => !name.startsWith('.'));
+  return (
+    packages.every((name) => PURE_PACKAGES.has(name)) &&
+    targetsOf({ path, text }).every(isPureModule)
+  );
 }
 
 t.test('the cores of features and tools import only pure modules', async (t) => {

@@ -1,6 +1,6 @@
 import { INGRESS_IFNAME } from '../dataplane/host/index.ts';
 import { configureLink } from '../dataplane/io/index.ts';
-import { openGuestLinks } from '../features/guests/io/guest-links.ts';
+import { openGuestLinks } from './guests/io/guest-links.ts';
 import type { LinkRow } from './rows.ts';
 
 /** Frames queued in a TAP while the packet thread is busy. */

@@ -10,9 +10,9 @@ import {
 import { IngressTasks, withTasks } from '../dataplane/services/index.ts';
 import { findDetour, type KernelFlows } from '../dataplane/services/kernel/index.ts';
 import { Ingress, type RetiredFlow } from '../dataplane/services/proxy/index.ts';
-import { GuestGateways } from '../features/guests/io/guest-gateways.ts';
 import type { PortOutcomes } from '../model/outcomes.ts';
 import type { FaultyResolvers } from './dns-faults.ts';
+import { GuestGateways } from './guests/io/guest-gateways.ts';
 import { type IngressDriverConfig, openIngressDriver } from './ingress-driver.ts';
 import { NameRows } from './name-rows.ts';
 import { type EgressWays, NameServers } from './name-servers.ts';

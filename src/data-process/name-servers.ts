@@ -17,10 +17,10 @@ import {
   type ServerGroup,
   usableUpstreams,
 } from '../dataplane/names/index.ts';
-import type { Guest } from '../features/guests/model/guest.ts';
 import { OutcomeTable } from '../model/outcomes.ts';
 import { parseSearchDomains, SECOND_NAME_SERVER_ADDRESS } from '../model/resolv-conf.ts';
 import { BackupServers } from './backup-servers.ts';
+import type { Guest } from './guests/model/guest.ts';
 import { tcpSocketIn, udpSocketIn } from './ingress-driver.ts';
 import { currentIdentityOf } from './namespaces.ts';
 import type { ResolverSockets } from './resolver-sockets.ts';

@@ -12,8 +12,6 @@ import type { CountedFlows, FloodKind, OverlayStats } from '../dataplane/overlay
 import type { PathCounters, PathReport } from '../dataplane/paths/index.ts';
 import type { FlowItem, NodePorts, PortProblem, VipOutliers } from '../dataplane/services/index.ts';
 import type { IngressStats, RetiredFlow } from '../dataplane/services/proxy/index.ts';
-import type { AddressStatus } from '../features/floating/index.ts';
-import type { RouteFacts } from '../features/routes/core/rows.ts';
 import type { PortOutcomes } from '../model/outcomes.ts';
 import type { DetectedProblem } from '../model/problem-codes.ts';
 import type { FirewallGap } from '../model/problem-texts.ts';
@@ -21,8 +19,10 @@ import type { ClaimKind } from '../model/trust.ts';
 import type { UplinkReport } from '../model/uplinks.ts';
 import type { DataPathConfig } from './config.ts';
 import type { PacketState } from './dataplane-worker.ts';
+import type { AddressStatus } from './floating/index.ts';
 import type { NameTotals } from './name-servers.ts';
 import type { ProcessCommand } from './processes.ts';
+import type { RouteFacts } from './routes/core/rows.ts';
 import type { DataRowChange, LinkRow } from './rows.ts';
 
 /** The part of the agent's configuration that a data process has for its life. */

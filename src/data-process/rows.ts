@@ -12,11 +12,11 @@ import type {
 } from '../dataplane/overlay/index.ts';
 import type { Detour, LocalNode, PeerEntry, SavedPaths } from '../dataplane/paths/index.ts';
 import type { HostModePort, IngressEndpoint, PortStats } from '../dataplane/services/index.ts';
-import type { AddressGrants } from '../features/floating/core/address-grants.ts';
-import type { Guest, GuestLinks } from '../features/guests/model/guest.ts';
-import type { GatewayRow, RouteClientRow, RoutedNetworkRow } from '../features/routes/core/rows.ts';
-import type { SavedChoices } from '../features/routes/core/selector.ts';
+import type { AddressGrants } from './floating/core/address-grants.ts';
+import type { Guest, GuestLinks } from './guests/model/guest.ts';
 import type { PortServiceRow } from './port-rows.ts';
+import type { GatewayRow, RouteClientRow, RoutedNetworkRow } from './routes/core/rows.ts';
+import type { SavedChoices } from './routes/core/selector.ts';
 
 /** Version of `RowTypes`. An agent ends a process with another format, without a handover. */
 export const ROWS_FORMAT = 3;

@@ -1,3 +1,4 @@
+import { withFeatureRules } from '../health/problems/core/problem-rules.ts';
 import type { FeatureProblems } from '../health/problems/core/rule.ts';
 import { alertsProblems } from './alerts/problems.ts';
 import { backupProblems } from './backup/problems.ts';
@@ -11,7 +12,7 @@ import { routesProblems } from './routes/problems.ts';
 import { volumesProblems } from './volumes/problems.ts';
 
 /** The features with rules of their own. The rules run in the order of their codes, not of this list. */
-export const FEATURE_PROBLEMS: readonly FeatureProblems[] = [
+const FEATURE_PROBLEMS: readonly FeatureProblems[] = [
   httpsProblems,
   volumesProblems,
   alertsProblems,
@@ -23,3 +24,5 @@ export const FEATURE_PROBLEMS: readonly FeatureProblems[] = [
   exposureProblems,
   fleetsProblems,
 ];
+
+export const { findProblems, buildOverview } = withFeatureRules(FEATURE_PROBLEMS);

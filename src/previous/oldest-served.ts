@@ -1,5 +1,6 @@
-/** The oldest release with which today's commands and managers work. */
-const OLDEST_SERVED = { major: 0, minor: 9 };
+import { PREVIOUS_RELEASE } from './release.ts';
+
+const [OLDEST_MAJOR = 0, OLDEST_MINOR = 0] = PREVIOUS_RELEASE.split('.').map(Number);
 
 /**
  * The client's equivalent of `generationOf`, for responses that name only a version.
@@ -9,5 +10,5 @@ const OLDEST_SERVED = { major: 0, minor: 9 };
 export function isOutdatedVersion(version: string): boolean {
   const [, major, minor] = /^(\d+)\.(\d+)\./.exec(version) ?? [];
   if (major === undefined) return false;
-  return (Number(major) - OLDEST_SERVED.major || Number(minor) - OLDEST_SERVED.minor) < 0;
+  return (Number(major) - OLDEST_MAJOR || Number(minor) - OLDEST_MINOR) < 0;
 }

@@ -9,9 +9,9 @@ import { NATIVE_PARTS, nativePart, packageRoot } from '../base/io/package-root.t
 import { readTar, type TarFile } from '../base/io/tar.ts';
 import { parseJson } from '../base/json.ts';
 import { usage } from '../cli/error.ts';
+import { readNodeMajor, readNodeVersion } from '../model/node-support.ts';
 import { type Archive, compressCached, withChecksum } from './archive-cache.ts';
 import { ARCHITECTURES, compareReleases, LIBRARIES, type PackageFacts } from './core/checks.ts';
-import { readNodeMajor, readNodeVersion } from './core/node-support.ts';
 
 export interface Package extends PackageFacts {
   /** Compresses the running program, which takes seconds unless an earlier command has done it. */

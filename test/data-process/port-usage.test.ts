@@ -1,6 +1,6 @@
 import t from 'tap';
 import { PortUsage, type PortUsageOptions } from '../../src/data-process/port-usage.ts';
-import { decodeGatewayMessage } from '../../src/features/routes/wire/messages.ts';
+import { decodeGatewayMessage } from '../../src/data-process/routes/wire/messages.ts';
 import { EXPECTED_MS } from '../../src/model/outcomes.ts';
 import { fc } from '../support/properties.ts';
 

@@ -1,4 +1,4 @@
-// @covers src/dataplane/paths src/gossip/io src/features/floating/io
+// @covers src/dataplane/paths src/gossip/io src/data-process/floating
 import t from 'tap';
 import type { ReportedAddress } from '../../src/health/problems/wire/node-report.ts';
 import { endTasks } from '../../src/lab/agent.ts';

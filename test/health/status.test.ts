@@ -1,11 +1,10 @@
 import t from 'tap';
 import { measure, paint, wrap } from '../../src/cli/terminal/lines.ts';
 import { formatAge, formatBytes, formatCount } from '../../src/cli/terminal/units.ts';
+import { buildOverview, findProblems } from '../../src/features/problems.ts';
 import {
-  buildOverview,
   evaluateHealth,
   type Facts,
-  findProblems,
   type NodeFacts,
   type Overview,
   SEVERITIES,

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { findProblems } from '../../src/health/problems/index.ts';
+import { findProblems } from '../../src/features/problems.ts';
 import { isWithdrawnRun } from '../../src/model/fleets/withdrawn-runs.ts';
 import type { Release } from '../../src/model/releases.ts';
 import type { ServiceObject, TaskObject } from '../../src/model/service-model.ts';

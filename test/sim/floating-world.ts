@@ -1,15 +1,18 @@
 /** Runs the elections of several nodes on a simulated link, with a model of each host's kernel. */
 
 import { Prng } from '../../src/base/prng.ts';
-import type { AddressState } from '../../src/features/floating/core/candidate.ts';
-import type { Dependencies } from '../../src/features/floating/core/dependencies.ts';
-import { AddressElection, type ElectionInput } from '../../src/features/floating/core/election.ts';
-import { TaskProbes } from '../../src/features/floating/core/task-probes.ts';
-import { LIFETIME_MS } from '../../src/features/floating/core/timers.ts';
+import type { AddressState } from '../../src/data-process/floating/core/candidate.ts';
+import type { Dependencies } from '../../src/data-process/floating/core/dependencies.ts';
+import {
+  AddressElection,
+  type ElectionInput,
+} from '../../src/data-process/floating/core/election.ts';
+import { TaskProbes } from '../../src/data-process/floating/core/task-probes.ts';
+import { LIFETIME_MS } from '../../src/data-process/floating/core/timers.ts';
 import {
   decodeFloatingMessage,
   encodeFloatingMessage,
-} from '../../src/features/floating/wire/messages.ts';
+} from '../../src/data-process/floating/wire/messages.ts';
 
 export const STEP_MS = 10;
 const RENEW_MS = 2000;

@@ -1,6 +1,6 @@
 import t from 'tap';
-import { findDependencies } from '../../src/features/floating/core/dependencies.ts';
-import { LIFETIME_MS } from '../../src/features/floating/core/timers.ts';
+import { findDependencies } from '../../src/data-process/floating/core/dependencies.ts';
+import { LIFETIME_MS } from '../../src/data-process/floating/core/timers.ts';
 import { seedCount } from '../support/seeds.ts';
 import { FloatingWorld, type SimHost } from './floating-world.ts';
 

@@ -3,9 +3,9 @@
 import t from 'tap';
 import { RecordKeys } from '../../src/agent/trust/record-keys.ts';
 import { rawPublicKeyOf } from '../../src/base/io/ed25519.ts';
+import type { AddressGrants } from '../../src/data-process/floating/core/address-grants.ts';
+import { FrameTrust } from '../../src/data-process/floating/io/frame-trust.ts';
 import { type EndpointRecord, ingressAddress6 } from '../../src/dataplane/overlay/index.ts';
-import type { AddressGrants } from '../../src/features/floating/core/address-grants.ts';
-import { FrameTrust } from '../../src/features/floating/io/frame-trust.ts';
 import type { Delta } from '../../src/gossip/wire/record-delta.ts';
 import { encodeSeal, readSeal, SEAL_KEY, type Seal } from '../../src/gossip/wire/record-seal.ts';
 import type { Grant } from '../../src/model/endpoint-grants.ts';

@@ -13,11 +13,7 @@ import type { ListenAddress } from '../../base/ip-address.ts';
 import { nearestWord } from '../../base/nearest-word.ts';
 import { splitPair } from '../../base/split-pair.ts';
 import { proxyThreads } from '../../dataplane/services/proxy/index.ts';
-import {
-  CLASSIC_STRATEGIES,
-  type ClassicStrategy,
-  parseDiscovery,
-} from '../../features/classic/index.ts';
+import { CLASSIC_STRATEGIES, type ClassicStrategy, parseDiscovery } from '../../model/classic.ts';
 import { isEgressSubnet, SUBNET_WANTED } from '../../model/egress-subnet.ts';
 import { chooseKernelFlows, KERNEL_FLOWS } from '../../model/kernel-flows.ts';
 import { labelRefusal } from '../../model/label-problems.ts';

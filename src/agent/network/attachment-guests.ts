@@ -1,7 +1,7 @@
 /** The steps of attaching that apply only to a virtual machine. */
 import { isInSubnet, withoutPrefix } from '../../base/ip-address.ts';
-import { assertUsableTap } from '../../features/guests/io/guest-links.ts';
-import { guestPortName } from '../../features/guests/model/guest.ts';
+import { assertUsableTap } from '../../data-process/guests/io/guest-links.ts';
+import { guestPortName } from '../../data-process/guests/model/guest.ts';
 import { invalidRequest } from '../../model/swarm-error.ts';
 import type { AttachmentObject, NetworkObject } from '../../model/swarm-model.ts';
 import { type Attachment, matches } from './attachment.ts';

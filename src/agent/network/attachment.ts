@@ -1,7 +1,7 @@
 import type { AttachTarget, DetachRequest, LocalAttachment } from '../../api/index.ts';
+import type { Guest, GuestLinks } from '../../data-process/guests/model/guest.ts';
 import { netnsPathOf, netnsPathOfPid, type TargetPorts } from '../../dataplane/io/index.ts';
 import type { EndpointRecord } from '../../dataplane/overlay/index.ts';
-import type { Guest, GuestLinks } from '../../features/guests/model/guest.ts';
 import type { TaskObject } from '../../model/service-model.ts';
 import type { AttachmentId, NetworkId } from '../../model/swarm-model.ts';
 import type { SavedAttachment } from '../host/state-file.ts';

@@ -1,9 +1,9 @@
 import { attempt } from '../../base/attempt.ts';
+import { removeGuestLinks } from '../../data-process/guests/io/guest-links.ts';
 import { identifyNamespace } from '../../data-process/namespaces.ts';
 import { type HostState, INGRESS_IFNAME, removeHostState } from '../../dataplane/host/index.ts';
 import { deleteLink } from '../../dataplane/io/index.ts';
 import { removeKernelPath } from '../../dataplane/kernel/index.ts';
-import { removeGuestLinks } from '../../features/guests/io/guest-links.ts';
 import type { TaskId } from '../../model/swarm-model.ts';
 import type { Runtime } from '../../runtime/index.ts';
 import type { SavedAttachment } from '../host/state-file.ts';

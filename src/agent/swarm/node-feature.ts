@@ -2,7 +2,6 @@
 import type { FeatureBackend, Route, SwarmNodes } from '../../api/index.ts';
 import type { Metrics } from '../../base/io/metrics.ts';
 import type { Throttle } from '../../base/io/throttle.ts';
-import type { Facts } from '../../health/problems/index.ts';
 import type { DetectedProblem } from '../../model/problem-codes.ts';
 import type { NodeDescription } from '../../model/swarm-model.ts';
 import type { ImagePeers, ImageSource } from '../../runtime/index.ts';
@@ -26,6 +25,7 @@ export function removeFeatureFiles(features: readonly NodeFeature[], dataDir: st
   for (const feature of features) feature.removeFiles?.(dataDir);
 }
 
+/** Health adds `gatherFacts` with `declare module`. */
 export interface AgentParts {
   readonly config: AgentConfig;
   readonly log: Log;
@@ -36,8 +36,6 @@ export interface AgentParts {
   readonly imageSource?: ImageSource | undefined;
   /** Limits bulk transfers, if the configuration says so. */
   readonly throttle: Throttle | undefined;
-  /** Gathers the facts of the list of problems anew. It queries every node, so only requests and configured alerts may call it. */
-  gatherFacts(): Promise<Facts>;
 }
 
 /** The hooks that last as long as the agent. */

@@ -1,6 +1,6 @@
 import { FULL_VERSION } from '../../base/io/build-info.ts';
 import type { NodeRegistration } from '../../control/index.ts';
-import { discoveryLabel } from '../../features/classic/index.ts';
+import { discoveryLabel } from '../../model/classic.ts';
 import { SUPPORTED_LEVEL } from '../../model/feature-level.ts';
 import { RUNTIME_PLUGIN } from '../../model/host-image.ts';
 import { LINK_PROFILE_LABEL } from '../../model/link-profile.ts';

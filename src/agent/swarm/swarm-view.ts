@@ -5,7 +5,6 @@ import type { Assignments, Manager, ManagerSession, NodeIdentity } from '../../c
 import type { DataClient } from '../../data-process/client.ts';
 import type { NameTotals } from '../../data-process/name-servers.ts';
 import type { Gossip } from '../../gossip/index.ts';
-import type { Facts, NodeReport } from '../../health/problems/index.ts';
 import type { DetectedProblem } from '../../model/problem-codes.ts';
 import { SwarmError } from '../../model/swarm-error.ts';
 import type { OwnLinks } from '../host/own-links.ts';
@@ -80,14 +79,10 @@ export interface SwarmParts {
   nameStats(): NameTotals;
 }
 
-/** What a feature tells the tools about its part of the swarm on this node. */
+/** What a feature tells the tools about its part of the swarm on this node. Health adds its hooks with `declare module`. */
 export interface FeatureReports {
   /** Returns the warnings that `docker info` prints too. */
   warnings?(): readonly DetectedProblem[];
-  /** Returns the feature's fields of the node's report. Only a request calls it, so import its code here. */
-  report?(): Promise<Partial<NodeReport>>;
-  /** Returns the facts that the feature's rules need beyond the common ones. Only a request calls it too. */
-  facts?(common: Facts): Promise<Partial<Facts>>;
 }
 
 /** The assignments, the node's manager, and the named parts. */

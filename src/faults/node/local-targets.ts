@@ -5,7 +5,7 @@ import { startTimeOf } from '../../base/io/process-stat.ts';
 import { withoutPrefix } from '../../base/ip-address.ts';
 import { listLinks, netnsIdentity, withNetlink } from '../../dataplane/io/index.ts';
 import type { EndpointRecord } from '../../dataplane/overlay/index.ts';
-import { identifyEndpoint } from '../../features/policy/index.ts';
+import { identifyEndpoint } from '../../model/policy/index.ts';
 import { isTerminal, slotName } from '../../model/service-model.ts';
 import { Matcher, type Names } from '../core/matching.ts';
 import { deriveServiceTargets, type OwnInterface } from '../core/task-targets.ts';

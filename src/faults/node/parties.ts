@@ -2,8 +2,8 @@ import type { SwarmView } from '../../agent/swarm/swarm-view.ts';
 import { attempt } from '../../base/attempt.ts';
 import { groupBy } from '../../base/collections.ts';
 import { withoutPrefix } from '../../base/ip-address.ts';
-import { formatIdentity, type Identity } from '../../features/policy/index.ts';
 import { isGatewayAttachment } from '../../model/network-routes.ts';
+import { formatIdentity, type Identity } from '../../model/policy/index.ts';
 import {
   compareTaskStates,
   NAMESPACE_LABEL,

@@ -8,7 +8,7 @@ export { foldFleetRepeats } from './core/fleet-repeats.ts';
 export * from './core/host-limits.ts';
 export { listUnreachedServices, reportOutcomes } from './core/outcome-report.ts';
 export * from './core/overview.ts';
-export { type FirstSeen, findProblems } from './core/problems.ts';
+export type { FirstSeen } from './core/problems.ts';
 export { REQUEST_COLUMNS } from './core/requests.ts';
 export * from './core/site-states.ts';
 export * from './core/words.ts';

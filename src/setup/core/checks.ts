@@ -8,10 +8,10 @@ import {
   isKernelTooOld,
   LINUX_MIN,
 } from '../../model/host-minimums.ts';
+import { checkNodeSupport } from '../../model/node-support.ts';
 import { formatProblem, PODMAN_SOCKET_ON } from '../../model/problem-texts.ts';
 import type { SetupFacts } from '../wire/facts.ts';
 import { findTraitErrors } from './host-traits.ts';
-import { checkNodeSupport } from './node-support.ts';
 
 /** Each row has the names of Node, uname and Debian, and the field `e_machine` of ELF. */
 export const ARCHITECTURES = [

@@ -44,14 +44,17 @@ t.test('explicit placement and the diagnosis agree', async (t) => {
   t.strictSame(blockingConstraints(task.placement, [NODES[2]]), [ANY_SITE]);
 });
 
-t.test('a stored service without the flag stays where it is until it drops the constraint', async (t) => {
-  const older = specOf(ANY_SITE);
-  const updated = withLabelPatterns(specOf(ANY_SITE, 'node.id!=a'), older);
-  for (const spec of [older, updated]) {
-    t.equal(select(spec), 'shop blank office');
-    t.match(labelPatternWarnings(spec), [/takes a missing label for an empty one/]);
-  }
-  const newer = withLabelPatterns(specOf(ANY_SITE), specOf());
-  t.equal(select(newer), 'shop blank');
-  t.strictSame(withLabelPatterns(specOf(ANY_SITE), newer), newer, 'a repeat changes nothing');
-});
+t.test(
+  'a stored service without the flag stays where it is until it drops the constraint',
+  async (t) => {
+    const older = specOf(ANY_SITE);
+    const updated = withLabelPatterns(specOf(ANY_SITE, 'node.id!=a'), older);
+    for (const spec of [older, updated]) {
+      t.equal(select(spec), 'shop blank office');
+      t.match(labelPatternWarnings(spec), [/takes a missing label for an empty one/]);
+    }
+    const newer = withLabelPatterns(specOf(ANY_SITE), specOf());
+    t.equal(select(newer), 'shop blank');
+    t.strictSame(withLabelPatterns(specOf(ANY_SITE), newer), newer, 'a repeat changes nothing');
+  },
+);

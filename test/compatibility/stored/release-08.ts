@@ -19,8 +19,8 @@ import {
   type ReadonlyState,
   type StoreChange,
 } from '../../../src/control/store/index.ts';
+import { PinFile } from '../../../src/data-process/routes/io/pin-file.ts';
 import { HostRecord } from '../../../src/dataplane/host/io/record.ts';
-import { PinFile } from '../../../src/features/routes/io/pin-file.ts';
 import { hostPortLinkId } from '../../../src/model/host-port-subnet.ts';
 import { TaskJournal } from '../../../src/runtime/io/task-journal.ts';
 import { shoalArgv, type TestLab } from '../../e2e/support/lab.ts';

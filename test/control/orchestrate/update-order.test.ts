@@ -4,10 +4,10 @@ import t from 'tap';
 import { withDefaults } from '../../../src/api/core/service-spec.ts';
 import type { CommandBody } from '../../../src/control/store/core/command.ts';
 import type { ServiceSpec } from '../../../src/model/service-model.ts';
-import { nodeOf } from './objects.ts';
-import { VirtualSwarm } from './virtual-swarm.ts';
 import { serviceId, serviceSpec } from '../store/core/commands.ts';
 import { networkId, networkSpec } from '../support.ts';
+import { nodeOf } from './objects.ts';
+import { VirtualSwarm } from './virtual-swarm.ts';
 
 const id = serviceId(1);
 const specOf = (image: string, more: Partial<ServiceSpec> = {}) =>
@@ -56,7 +56,11 @@ for (const [defaultsToStopFirst, order] of [
       t.strictSame(site.desiredStates(), ['running'], 'an unchanged file replaces no task');
       if (action === 'drain') site.drain();
       else site.deploy(specOf('two'));
-      t.strictSame(site.desiredStates(), ['running', defaultsToStopFirst ? 'ready' : 'running'], action);
+      t.strictSame(
+        site.desiredStates(),
+        ['running', defaultsToStopFirst ? 'ready' : 'running'],
+        action,
+      );
     }
   });
 
@@ -67,4 +71,3 @@ t.test('inspect shows the kept order, and an explicit one overrides it', async (
   t.equal(site.inspect(), 'start-first');
   t.strictSame(site.desiredStates(), ['running', 'running']);
 });
-

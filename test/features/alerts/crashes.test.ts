@@ -1,12 +1,8 @@
 /** Follows crashes at long intervals from the store's tasks and history through the real rules to the messages. */
 import t from 'tap';
+import { buildOverview, findProblems } from '../../../src/features/problems.ts';
 import { readHistory } from '../../../src/health/problems/core/history-facts.ts';
-import {
-  buildOverview,
-  evaluateHealth,
-  type Facts,
-  findProblems,
-} from '../../../src/health/problems/index.ts';
+import { evaluateHealth, type Facts } from '../../../src/health/problems/index.ts';
 import type { HistoryItem } from '../../../src/model/history.ts';
 import { type TaskObject, taskName } from '../../../src/model/service-model.ts';
 import { writeReason } from '../../../src/model/task-reasons.ts';

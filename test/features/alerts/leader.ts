@@ -1,7 +1,8 @@
 import { Notifier } from '../../../src/features/alerts/core/notifier.ts';
 import { observeAsLeader } from '../../../src/features/alerts/core/observation.ts';
 import type { Message } from '../../../src/features/alerts/wire/message.ts';
-import { type Facts, findProblems } from '../../../src/health/problems/index.ts';
+import { findProblems } from '../../../src/features/problems.ts';
+import type { Facts } from '../../../src/health/problems/index.ts';
 import type { AlertSettings } from '../../../src/model/alerts/settings.ts';
 import { type AlertRow, applyRecord, configure } from '../../../src/model/alerts/state.ts';
 import { NOW_MS } from '../../health/problems/facts.ts';

@@ -6,7 +6,8 @@ import {
   observeAsLeader,
   observeWithoutQuorum,
 } from '../../../src/features/alerts/core/observation.ts';
-import { type Facts, findProblems } from '../../../src/health/problems/index.ts';
+import { findProblems } from '../../../src/features/problems.ts';
+import type { Facts } from '../../../src/health/problems/index.ts';
 import type { HistoryItem } from '../../../src/model/history.ts';
 import { writeNoNode, writeReason } from '../../../src/model/task-reasons.ts';
 import {

@@ -1,6 +1,7 @@
 /** Follows a rollback from the store's state through the real rules to the messages, with the default settings. */
 import t from 'tap';
-import { buildOverview, evaluateHealth, findProblems } from '../../../src/health/problems/index.ts';
+import { buildOverview, findProblems } from '../../../src/features/problems.ts';
+import { evaluateHealth } from '../../../src/health/problems/index.ts';
 import type { UpdateStatus } from '../../../src/model/service-model.ts';
 import { writeReason } from '../../../src/model/task-reasons.ts';
 import {

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { buildOverview, findProblems } from '../../../src/health/problems/index.ts';
+import { buildOverview, findProblems } from '../../../src/features/problems.ts';
 import { buildTables } from '../../../src/health/status/tables.ts';
 import type { FleetSite } from '../../../src/model/fleets/fleet.ts';
 import { makeFleetOverview } from '../../health/page/fleets.ts';

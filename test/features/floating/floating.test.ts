@@ -1,18 +1,18 @@
 import t from 'tap';
+import type { CandidateInputs } from '../../../src/data-process/floating/core/candidate.ts';
+import { AddressElection } from '../../../src/data-process/floating/core/election.ts';
+import { findSite } from '../../../src/data-process/floating/core/sites.ts';
+import { TaskProbes } from '../../../src/data-process/floating/core/task-probes.ts';
+import {
+  decodeFloatingMessage,
+  encodeFloatingMessage,
+} from '../../../src/data-process/floating/wire/messages.ts';
 import { derivePublishedPorts } from '../../../src/dataplane/services/index.ts';
 import {
   decodeAnswer,
   encodeAnnouncement,
   encodeProbe,
 } from '../../../src/dataplane/wire/neighbor-frames.ts';
-import type { CandidateInputs } from '../../../src/features/floating/core/candidate.ts';
-import { AddressElection } from '../../../src/features/floating/core/election.ts';
-import { findSite } from '../../../src/features/floating/core/sites.ts';
-import { TaskProbes } from '../../../src/features/floating/core/task-probes.ts';
-import {
-  decodeFloatingMessage,
-  encodeFloatingMessage,
-} from '../../../src/features/floating/wire/messages.ts';
 import { FLOATING_ADDRESSES } from '../../../src/model/floating-addresses.ts';
 import { labelRefusal } from '../../../src/model/label-problems.ts';
 import { fuzzRuns } from '../../support/fuzz.ts';

@@ -1,12 +1,7 @@
 import t from 'tap';
 import { formatAddresses, selectFloatingAddresses } from '../../../src/features/floating/cli.ts';
-import {
-  buildOverview,
-  type Facts,
-  findProblems,
-  type NodeFacts,
-  type ReportedAddress,
-} from '../../../src/health/problems/index.ts';
+import { buildOverview, findProblems } from '../../../src/features/problems.ts';
+import type { Facts, NodeFacts, ReportedAddress } from '../../../src/health/problems/index.ts';
 import {
   makeFacts,
   makeService,

@@ -1,9 +1,9 @@
 import t from 'tap';
 import { readAttach } from '../../../src/api/wire/attach-requests.ts';
 import { levelRefusal } from '../../../src/control/store/core/level.ts';
-import { answerDhcp } from '../../../src/features/guests/core/lease.ts';
-import type { Guest } from '../../../src/features/guests/model/guest.ts';
-import { decodeDhcpRequest } from '../../../src/features/guests/wire/dhcp.ts';
+import { answerDhcp } from '../../../src/data-process/guests/core/lease.ts';
+import type { Guest } from '../../../src/data-process/guests/model/guest.ts';
+import { decodeDhcpRequest } from '../../../src/data-process/guests/wire/dhcp.ts';
 import { attachmentId, Bench, node, nodeId } from '../../control/support.ts';
 import { fc } from '../../support/properties.ts';
 

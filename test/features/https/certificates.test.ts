@@ -5,7 +5,7 @@ import {
   selectOrdered,
 } from '../../../src/features/https/cli/command.ts';
 import type { CertificateStatus } from '../../../src/features/https/core/certificate-status.ts';
-import { findProblems } from '../../../src/health/problems/index.ts';
+import { findProblems } from '../../../src/features/problems.ts';
 import { ago, makeFacts, NOW_MS } from '../../health/problems/facts.ts';
 
 const DAY_MS = 86_400_000;

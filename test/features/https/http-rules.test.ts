@@ -4,7 +4,8 @@ import {
   listHttpRoutes,
   type RouteFacts,
 } from '../../../src/features/https/core/http-rules.ts';
-import { type Facts, findProblems, type NodeReport } from '../../../src/health/problems/index.ts';
+import { findProblems } from '../../../src/features/problems.ts';
+import type { Facts, NodeReport } from '../../../src/health/problems/index.ts';
 import {
   ago,
   makeFacts,

@@ -1,7 +1,7 @@
 import t, { type Test } from 'tap';
+import { setClientRoutes } from '../../../src/data-process/routes/io/client-namespace.ts';
+import { TrafficWatch } from '../../../src/data-process/routes/io/traffic-watch.ts';
 import { netnsIdentity } from '../../../src/dataplane/io/index.ts';
-import { setClientRoutes } from '../../../src/features/routes/io/client-namespace.ts';
-import { TrafficWatch } from '../../../src/features/routes/io/traffic-watch.ts';
 import {
   ask,
   configure,

@@ -1,15 +1,11 @@
 import t from 'tap';
 import { formatAddresses } from '../../../src/features/floating/cli.ts';
 import { describeAddresses } from '../../../src/features/floating/core/address-rules.ts';
-import { type CheckedSwarm, checkFlow } from '../../../src/features/policy/core/check.ts';
+import { findProblems } from '../../../src/features/problems.ts';
 import { explainRouteTrace } from '../../../src/health/diagnose/core/route-trace.ts';
 import type { RouteTraced } from '../../../src/health/diagnose/wire/trace.ts';
-import {
-  type Facts,
-  findProblems,
-  type NodeFacts,
-  type NodeReport,
-} from '../../../src/health/problems/index.ts';
+import type { Facts, NodeFacts, NodeReport } from '../../../src/health/problems/index.ts';
+import { type CheckedSwarm, checkFlow } from '../../../src/model/policy/check.ts';
 import type { NodeId } from '../../../src/model/swarm-model.ts';
 import { networkId, networkSpec } from '../../control/support.ts';
 import { makeFacts, NOW_MS, reporting } from '../../health/problems/facts.ts';

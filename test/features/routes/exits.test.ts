@@ -1,11 +1,11 @@
 import { rmSync } from 'node:fs';
 import t, { type Test } from 'tap';
 import { silentLogger } from '../../../src/base/logger.ts';
+import { rateExits } from '../../../src/data-process/routes/core/exits.ts';
+import { findHiddenSubnets } from '../../../src/data-process/routes/core/hidden-subnets.ts';
+import { RoutingReader } from '../../../src/data-process/routes/io/host-reachability.ts';
+import { PinFile } from '../../../src/data-process/routes/io/pin-file.ts';
 import { withNetlink } from '../../../src/dataplane/io/index.ts';
-import { rateExits } from '../../../src/features/routes/core/exits.ts';
-import { findHiddenSubnets } from '../../../src/features/routes/core/hidden-subnets.ts';
-import { RoutingReader } from '../../../src/features/routes/io/host-reachability.ts';
-import { PinFile } from '../../../src/features/routes/io/pin-file.ts';
 import { makeTempDir } from '../../support/cleanup/index.ts';
 import { inside, makeNetns } from '../../support/netns-fixture.ts';
 import { skipUnless } from '../../support/prerequisites.ts';

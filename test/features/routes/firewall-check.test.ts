@@ -3,7 +3,7 @@ import {
   FirewallCheck,
   type Observation,
   type Probe,
-} from '../../../src/features/routes/core/firewall-check.ts';
+} from '../../../src/data-process/routes/core/firewall-check.ts';
 
 type Firewall = (port: number, kind: Observation['kind']) => boolean;
 const [OPEN, CLOSED]: [Firewall, Firewall] = [() => true, () => false];

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { LanCheck, type LanNeighbor } from '../../../src/features/routes/core/lan-check.ts';
+import { LanCheck, type LanNeighbor } from '../../../src/data-process/routes/core/lan-check.ts';
 
 type Table = Record<number, LanNeighbor['state']>;
 

@@ -1,18 +1,18 @@
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.ts';
-import { planClientRoutes } from '../../../src/features/routes/core/client-plan.ts';
-import type { RouteGateway } from '../../../src/features/routes/core/rows.ts';
+import { planClientRoutes } from '../../../src/data-process/routes/core/client-plan.ts';
+import type { RouteGateway } from '../../../src/data-process/routes/core/rows.ts';
 import {
   FAILBACK_MS,
   GatewaySelector,
   REST_INTERVAL_MS,
-} from '../../../src/features/routes/core/selector.ts';
+} from '../../../src/data-process/routes/core/selector.ts';
 import {
   decodeGatewayMessage,
   encodeGatewayMessage,
   GATEWAY_STATES,
   type GatewayState,
-} from '../../../src/features/routes/wire/messages.ts';
+} from '../../../src/data-process/routes/wire/messages.ts';
 import { fuzzRuns } from '../../support/fuzz.ts';
 import { fc } from '../../support/properties.ts';
 

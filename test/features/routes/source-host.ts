@@ -1,7 +1,7 @@
 /** Applies a gateway's routing rules in this namespace: `DATA-DIR ['PREFIX [ADDRESS]'…]`. Prints the problems. */
 import { silentLogger } from '../../../src/base/logger.ts';
+import { SourceRouting } from '../../../src/data-process/routes/io/source-routing.ts';
 import { HostState } from '../../../src/dataplane/host/index.ts';
-import { SourceRouting } from '../../../src/features/routes/io/source-routing.ts';
 
 const [dataDir = '', ...texts] = process.argv.slice(2);
 const host = new HostState(dataDir, silentLogger);

@@ -1,10 +1,10 @@
 import t from 'tap';
-import { Subscribers } from '../../../src/features/routes/core/subscribers.ts';
+import { Subscribers } from '../../../src/data-process/routes/core/subscribers.ts';
 import {
   decodeGatewayMessage,
   encodeGatewayMessage,
   KEEPALIVE,
-} from '../../../src/features/routes/wire/messages.ts';
+} from '../../../src/data-process/routes/wire/messages.ts';
 
 t.test('a node gets keepalives from a missed query until its subscription ends', async (t) => {
   const subscribers = new Subscribers();

@@ -1,7 +1,8 @@
 import t from 'tap';
+import { buildOverview, findProblems } from '../../../src/features/problems.ts';
 import { joinFindings } from '../../../src/health/diagnose/cli/doctor-findings.ts';
 import type { DoctorEntry } from '../../../src/health/diagnose/index.ts';
-import { buildOverview, type Facts, findProblems } from '../../../src/health/problems/index.ts';
+import type { Facts } from '../../../src/health/problems/index.ts';
 import { exactly } from '../../support/exactly.ts';
 import {
   cut,

@@ -191,7 +191,7 @@ t.test('without a login, no part of a reason is copied', async (t) => {
 
 t.test('a sample that cannot be read does not end the agent', async (t) => {
   let tries = 0;
-  const page = new StatusPage({} as never, {} as never, {} as never, {});
+  const page = new StatusPage({} as never, {} as never, {} as never, {}, {} as never);
   for (const ports of [[], [{}]])
     page.record({
       assignments: { services: [{ ports }] },

@@ -1,17 +1,13 @@
 import t from 'tap';
 import { type Line, paint } from '../../../src/cli/terminal/lines.ts';
+import { buildOverview, findProblems } from '../../../src/features/problems.ts';
 import { layOutGraph } from '../../../src/health/page/browser/graph-layout.ts';
 import { type Page, textOf } from '../../../src/health/page/index.ts';
 import { stackLink } from '../../../src/health/page/node/blocks.ts';
 import { mapBlock } from '../../../src/health/page/node/node-views.ts';
 import { verdict } from '../../../src/health/page/node/problem-blocks.ts';
 import { viewPage } from '../../../src/health/page/node/views.ts';
-import {
-  buildOverview,
-  findProblems,
-  type NodeFacts,
-  type Overview,
-} from '../../../src/health/problems/index.ts';
+import type { NodeFacts, Overview } from '../../../src/health/problems/index.ts';
 import { layOutShortStatus, layOutStatus } from '../../../src/health/status/screen.ts';
 import type { ReleaseSummary } from '../../../src/model/releases.ts';
 import { NAMESPACE_LABEL } from '../../../src/model/service-model.ts';

@@ -1,14 +1,14 @@
 /** Outages of a site with a database: which problem comes first, and which commands its remedy may name. */
 
 import t from 'tap';
+import { findProblems } from '../../../src/features/problems.ts';
 import { reportDependencies } from '../../../src/health/problems/core/dependencies.ts';
-import {
-  type Facts,
-  findProblems,
-  type NodeFacts,
-  type NodeReport,
-  type Problem,
-  type ServiceFacts,
+import type {
+  Facts,
+  NodeFacts,
+  NodeReport,
+  Problem,
+  ServiceFacts,
 } from '../../../src/health/problems/index.ts';
 import {
   type FlowKind,

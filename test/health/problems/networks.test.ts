@@ -1,5 +1,5 @@
 import t from 'tap';
-import { findProblems } from '../../../src/health/problems/index.ts';
+import { findProblems } from '../../../src/features/problems.ts';
 import { exactly } from '../../support/exactly.ts';
 import { makeFacts } from './facts.ts';
 

@@ -1,10 +1,9 @@
 /** Simulates clients, counts their flows as the executors do, and asks the rules without any earlier question. */
 import t from 'tap';
 import { Prng } from '../../../src/base/prng.ts';
+import { buildOverview, findProblems } from '../../../src/features/problems.ts';
 import { OUTCOME_RULES } from '../../../src/health/problems/core/outcome-rules.ts';
 import {
-  buildOverview,
-  findProblems,
   type GuardedClient,
   listUnreachedServices,
   type NodeFacts,

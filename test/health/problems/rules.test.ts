@@ -2,13 +2,12 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../../src/base/io/package-root.ts';
+import { buildOverview, findProblems } from '../../../src/features/problems.ts';
 import {
-  buildOverview,
   checkKernelPath,
   disambiguateNodeNames,
   evaluateHealth,
   type Facts,
-  findProblems,
   PROBLEM_CODES,
   PROBLEMS,
   type ReportedFault,

@@ -1,9 +1,8 @@
 /** Sites share ports and floating addresses, and each has its own problems with them. */
 import t from 'tap';
+import { buildOverview, findProblems } from '../../../src/features/problems.ts';
 import { problemsByService } from '../../../src/health/page/node/problem-blocks.ts';
 import type { Facts, NodeFacts } from '../../../src/health/problems/core/facts.ts';
-import { buildOverview } from '../../../src/health/problems/core/overview.ts';
-import { findProblems } from '../../../src/health/problems/core/problems.ts';
 import type { NodeReport } from '../../../src/health/problems/wire/node-report.ts';
 import { buildTables } from '../../../src/health/status/tables.ts';
 import { down, makeFacts, makeService, makeTask, NOW_MS, reporting } from './facts.ts';

@@ -1,13 +1,8 @@
 import t from 'tap';
 import { paint } from '../../../src/cli/terminal/lines.ts';
 import { observeAsLeader } from '../../../src/features/alerts/core/observation.ts';
-import {
-  buildOverview,
-  type Facts,
-  findProblems,
-  type NodeFacts,
-  type ServiceFacts,
-} from '../../../src/health/problems/index.ts';
+import { buildOverview, findProblems } from '../../../src/features/problems.ts';
+import type { Facts, NodeFacts, ServiceFacts } from '../../../src/health/problems/index.ts';
 import { findObstacle } from '../../../src/health/status/command.ts';
 import { layOutStatus } from '../../../src/health/status/screen.ts';
 import type { OpenAlert } from '../../../src/model/alerts/state.ts';

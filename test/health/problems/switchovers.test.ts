@@ -1,10 +1,6 @@
 import t from 'tap';
-import {
-  buildOverview,
-  evaluateHealth,
-  findProblems,
-  type ServiceFacts,
-} from '../../../src/health/problems/index.ts';
+import { buildOverview, findProblems } from '../../../src/features/problems.ts';
+import { evaluateHealth, type ServiceFacts } from '../../../src/health/problems/index.ts';
 import { buildTables, isSettled } from '../../../src/health/status/tables.ts';
 import type { ServiceObject, TaskObject } from '../../../src/model/service-model.ts';
 import type { BehindReplica } from '../../../src/model/updates/behind.ts';

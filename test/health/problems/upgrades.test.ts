@@ -1,12 +1,11 @@
 /** The problems of a swarm in which not all nodes run this release. */
 import t from 'tap';
 import { observeAsLeader } from '../../../src/features/alerts/core/observation.ts';
+import { buildOverview, findProblems } from '../../../src/features/problems.ts';
 import {
-  buildOverview,
   describeNodeState,
   evaluateHealth,
   type Facts,
-  findProblems,
 } from '../../../src/health/problems/index.ts';
 import { findObstacle } from '../../../src/health/status/command.ts';
 import { exactly } from '../../support/exactly.ts';

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { findProblems } from '../../../src/health/problems/index.ts';
+import { findProblems } from '../../../src/features/problems.ts';
 import { checkOwnLink } from '../../../src/health/problems/node/host-problems.ts';
 import { severityOf } from '../../../src/model/problem-codes.ts';
 import { decodeUplinks } from '../../../src/model/uplinks.ts';

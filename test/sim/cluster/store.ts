@@ -1,11 +1,10 @@
-import { change } from '../../../src/control/store/core/decision.ts';
-import { type ServiceObject } from '../../../src/model/service-model.ts';
 import { storeView, viewChanges } from '../../../src/control/manager/orchestrate-store.ts';
 import type { View, ViewChange } from '../../../src/control/orchestrate/core/view.ts';
 import type { CommandBody } from '../../../src/control/store/core/command.ts';
 import { apply } from '../../../src/control/store/core/decide.ts';
-import { clusterOf } from '../../../src/control/store/core/decision.ts';
+import { change, clusterOf } from '../../../src/control/store/core/decision.ts';
 import { State } from '../../../src/control/store/core/state.ts';
+import type { ServiceObject } from '../../../src/model/service-model.ts';
 import { SwarmError } from '../../../src/model/swarm-error.ts';
 import { clusterCreate } from '../../control/support.ts';
 

@@ -1,7 +1,8 @@
 import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
 import type { Manager } from '../../../control/index.ts';
-import { type FirstSeen, findProblems } from '../../../health/problems/index.ts';
+import type { FirstSeen } from '../../../health/problems/index.ts';
 import type { AlertRow } from '../../../model/alerts/state.ts';
+import { findProblems } from '../../problems.ts';
 import { findMaintenance } from '../core/drains.ts';
 import { Notifier } from '../core/notifier.ts';
 import { type Observation, observeAsLeader, observeWithoutQuorum } from '../core/observation.ts';

@@ -1,8 +1,8 @@
 import { sumOf } from '../../../base/collections.ts';
 import { sizeText } from '../../../base/docker-units.ts';
+import type { ClassicStrategy } from '../../../model/classic.ts';
 import { FILTERS } from './filters.ts';
 import { type ClassicNode, reservedOf } from './node.ts';
-import type { ClassicStrategy } from './scheduler.ts';
 
 /** Name and value of a line in `docker info`. */
 export type InfoRow = readonly [string, string];

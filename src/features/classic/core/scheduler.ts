@@ -1,9 +1,7 @@
 import type { Prng } from '../../../base/prng.ts';
+import type { ClassicStrategy } from '../../../model/classic.ts';
 import { filterNodes, type Requirements } from './filters.ts';
 import { type ClassicNode, reservedOf } from './node.ts';
-
-export const CLASSIC_STRATEGIES = ['spread', 'binpack', 'random'] as const;
-export type ClassicStrategy = (typeof CLASSIC_STRATEGIES)[number];
 
 /** Score of a resource that the container does not reserve. */
 const SCORE_UNRESERVED = 100;

@@ -2,6 +2,7 @@ import { conflict } from '../../../api/wire/errors.ts';
 import { asList, asObject, asText, asTextMap } from '../../../api/wire/json-values.ts';
 import { OperationQueue } from '../../../base/io/operation-queue.ts';
 import type { Prng } from '../../../base/prng.ts';
+import type { ClassicStrategy } from '../../../model/classic.ts';
 import {
   type CreateRequest,
   localBody,
@@ -13,7 +14,7 @@ import {
 import type { Requirements } from '../core/filters.ts';
 import { type ClassicContainer, splitNodeName } from '../core/node.ts';
 import { hasPolicy } from '../core/reschedule.ts';
-import { type ClassicStrategy, chooseNode } from '../core/scheduler.ts';
+import { chooseNode } from '../core/scheduler.ts';
 import { isImage } from '../wire/image-name.ts';
 import { type ClassicCluster, type ClassicNodeState, clusterRefusal } from './cluster.ts';
 import { type PullHeaders, pull } from './pull.ts';

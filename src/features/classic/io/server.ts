@@ -28,7 +28,7 @@ import type { ListenAddress } from '../../../base/ip-address.ts';
 import type { Logger } from '../../../base/logger.ts';
 import type { Prng } from '../../../base/prng.ts';
 import type { Caller } from '../../../model/access.ts';
-import type { ClassicStrategy } from '../core/scheduler.ts';
+import type { ClassicStrategy } from '../../../model/classic.ts';
 import { type ClassicBackend, ClassicCluster } from './cluster.ts';
 import { ContainerLocations } from './container-locations.ts';
 import { containerRoutes } from './containers.ts';

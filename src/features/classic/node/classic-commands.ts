@@ -1,8 +1,8 @@
 import { ConfigError, refuseInsecure } from '../../../agent/host/config.ts';
 import type { ClassicCommands } from '../../../api/index.ts';
 import { formatHostPort } from '../../../base/host-port.ts';
+import { CLASSIC_STRATEGIES, discoveryLabel, parseDiscovery } from '../../../model/classic.ts';
 import { invalidRequest, SwarmError } from '../../../model/swarm-error.ts';
-import { CLASSIC_STRATEGIES, discoveryLabel, parseDiscovery } from '../index.ts';
 import { type ClassicOptions, ENGINE_PORT, openClassic } from './classic-endpoint.ts';
 
 /** Discovery groups (`token://`) of one node. They are stored as labels in its registration. */

@@ -9,14 +9,13 @@ import { ENGINE_PREFIX } from '../../../agent/peers/peer-protocol.ts';
 import { API_VERSION_COMMON, HOP_HEADER, type Upstream } from '../../../api/index.ts';
 import { formatHostPort } from '../../../base/host-port.ts';
 import { Prng } from '../../../base/prng.ts';
+import { discoveryLabel, isDiscoveryLabel } from '../../../model/classic.ts';
 import type { NodeView } from '../../../model/swarm-model.ts';
 import {
   type ClassicBackend,
   type ClassicFallback,
   type ClassicMember,
   ClassicServer,
-  discoveryLabel,
-  isDiscoveryLabel,
 } from '../index.ts';
 
 const NANO = 1e9;

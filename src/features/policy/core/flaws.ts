@@ -2,10 +2,10 @@
 
 import { nearestWord } from '../../../base/nearest-word.ts';
 import { readLabel } from '../../../model/labels.ts';
+import { listFleetSources, resolveSource } from '../../../model/policy/policy.ts';
 import { formatAcceptRule, isPolicyLabel } from '../../../model/policy-rules.ts';
 import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
 import type { Labels } from '../../../model/swarm-model.ts';
-import { listFleetSources, resolveSource } from './policy.ts';
 
 const FLAWS_MAX = 64;
 

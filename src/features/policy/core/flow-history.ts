@@ -9,7 +9,7 @@ import {
   MANY_OUTSIDE,
   type NodeFlows,
   OUTSIDE,
-} from '../wire/flows.ts';
+} from '../../../model/policy/flows.ts';
 
 /** A pair has edges for this many ports, so that a port scan does not crowd out the other edges. */
 export const PAIR_PORTS_MAX = 64;

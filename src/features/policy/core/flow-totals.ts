@@ -1,5 +1,5 @@
-import { type Edge, FLOW_WINDOW_MS } from '../wire/flows.ts';
-import { formatEnd } from './flows.ts';
+import { formatEnd } from '../../../model/policy/edges.ts';
+import { type Edge, FLOW_WINDOW_MS } from '../../../model/policy/flows.ts';
 
 /** The flows of further pairs count under `OTHER`, which no service can be called. */
 export const SERIES_MAX = 512;

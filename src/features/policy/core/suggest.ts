@@ -1,6 +1,23 @@
 /** This file turns counted flows into rules. */
 import { compareNames } from '../../../base/compare-names.ts';
 import { readLabel } from '../../../model/labels.ts';
+import { formatEdgePort, formatEnd, listFlowNames } from '../../../model/policy/edges.ts';
+import {
+  type Edge,
+  formatEdgeKey,
+  MANY_OUTSIDE,
+  OUTSIDE,
+  type SwarmEdge,
+} from '../../../model/policy/flows.ts';
+import { parsePolicyIdentity } from '../../../model/policy/identity.ts';
+import {
+  coversPort,
+  evaluatePolicy,
+  findReachRule,
+  type Reach,
+  readPolicy,
+  readReach,
+} from '../../../model/policy/policy.ts';
 import { findAcceptMode, findReachMode, listPolicyModes } from '../../../model/policy-modes.ts';
 import {
   ACCEPT_RULES,
@@ -16,18 +33,7 @@ import {
 } from '../../../model/policy-rules.ts';
 import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
 import type { Labels } from '../../../model/swarm-model.ts';
-import { type Edge, formatEdgeKey, MANY_OUTSIDE, OUTSIDE, type SwarmEdge } from '../wire/flows.ts';
 import { PAIR_PORTS_MAX } from './flow-history.ts';
-import { formatEdgePort, formatEnd, listFlowNames } from './flows.ts';
-import { parsePolicyIdentity } from './identity.ts';
-import {
-  coversPort,
-  evaluatePolicy,
-  findReachRule,
-  type Reach,
-  readPolicy,
-  readReach,
-} from './policy.ts';
 
 /** The maps have the labels of each object by its name. */
 export interface SwarmLabels {

@@ -1,7 +1,12 @@
 import type { Assignments } from '../../../control/index.ts';
-import { type Edge, OUTSIDE } from '../wire/flows.ts';
-import { parsePolicyIdentity } from './identity.ts';
-import { evaluatePolicy, readIngressPolicy, readPolicy, readReach } from './policy.ts';
+import { type Edge, OUTSIDE } from '../../../model/policy/flows.ts';
+import { parsePolicyIdentity } from '../../../model/policy/identity.ts';
+import {
+  evaluatePolicy,
+  readIngressPolicy,
+  readPolicy,
+  readReach,
+} from '../../../model/policy/policy.ts';
 import { reachesOutside } from './suggest.ts';
 
 /** Returns a function that gives the verdict which a flow would get by the present labels. */

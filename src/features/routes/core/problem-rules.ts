@@ -1,11 +1,14 @@
 import { groupBy } from '../../../base/collections.ts';
+import {
+  describeGatewayState,
+  isBrokenState,
+} from '../../../data-process/routes/core/gateway-states.ts';
 import { linkBetween, type RuleContext, type Rules } from '../../../health/problems/core/rule.ts';
 import { listNodes, listWords } from '../../../health/problems/core/words.ts';
 import { readLabel } from '../../../model/labels.ts';
 import { ROUTES_LABEL } from '../../../model/network-routes.ts';
 import type { Condition, DetectedProblem } from '../../../model/problem-codes.ts';
 import { defineProblems } from '../../../model/problem-texts.ts';
-import { describeGatewayState, isBrokenState } from './gateway-states.ts';
 import { assessRoutes, type GatewayHealth, isImpaired, type RouteHealth } from './route-health.ts';
 
 /** A new gateway needs a few seconds, and clients check standbys only every 5 s. */

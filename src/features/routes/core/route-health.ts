@@ -1,12 +1,15 @@
 /** Combines the declared routes with what gateways report about themselves, and what clients observe. */
 import { groupBy } from '../../../base/collections.ts';
 import { compareNames } from '../../../base/compare-names.ts';
+import {
+  describeGatewayState,
+  isBrokenState,
+} from '../../../data-process/routes/core/gateway-states.ts';
 import type { Facts, NodeFacts } from '../../../health/problems/core/facts.ts';
 import { REPORTED_ROUTES_MAX } from '../../../health/problems/wire/node-report.ts';
 import type { NetworkRouteOverview } from '../../../health/problems/wire/overview.ts';
 import { gatewaysOf, type NetworkRoute, readRoutes } from '../../../model/network-routes.ts';
 import type { NetworkObject } from '../../../model/swarm-model.ts';
-import { describeGatewayState, isBrokenState } from './gateway-states.ts';
 
 declare module '../../../health/problems/core/facts.ts' {
   interface Facts {

@@ -1,4 +1,5 @@
 import type { SwarmView } from '../../../agent/swarm/swarm-view.ts';
+import type { ServedRoute } from '../../../data-process/routes/core/rows.ts';
 import {
   LISTED_MAX,
   NOTICE_CHARS_MAX,
@@ -6,7 +7,6 @@ import {
   REPORTED_ROUTES_MAX,
 } from '../../../health/problems/wire/node-report.ts';
 import { gatewayKeyOf, readRoutes } from '../../../model/network-routes.ts';
-import type { ServedRoute } from '../core/rows.ts';
 
 const NO_ADDRESS = 'the network has no free address for the gateway';
 

@@ -5,13 +5,8 @@ import type { TableEndpoint } from '../../../agent/swarm/table-inputs.ts';
 import type { TableFollower, TableSources } from '../../../agent/swarm/table-publisher.ts';
 import { compareText, groupBy, setOrDelete } from '../../../base/collections.ts';
 import { canonicalAddress, withoutPrefix } from '../../../base/ip-address.ts';
+import { guestPortName } from '../../../data-process/guests/model/guest.ts';
 import { identifyNamespace } from '../../../data-process/namespaces.ts';
-import type { RowTable, RowTypes } from '../../../data-process/rows.ts';
-import { type NetworkRoute, readRoutes } from '../../../model/network-routes.ts';
-import type { ServiceEntry } from '../../../model/service-model.ts';
-import type { Labels, NetworkObject } from '../../../model/swarm-model.ts';
-import { guestPortName } from '../../guests/model/guest.ts';
-import { readReach } from '../../policy/index.ts';
 import {
   type GatewayRow,
   isServedBy,
@@ -19,8 +14,13 @@ import {
   type RouteClientRow,
   type RoutedNetworkRow,
   type RouteRow,
-} from '../core/rows.ts';
-import { routeId } from '../wire/messages.ts';
+} from '../../../data-process/routes/core/rows.ts';
+import { routeId } from '../../../data-process/routes/wire/messages.ts';
+import type { RowTable, RowTypes } from '../../../data-process/rows.ts';
+import { type NetworkRoute, readRoutes } from '../../../model/network-routes.ts';
+import type { ServiceEntry } from '../../../model/service-model.ts';
+import type { Labels, NetworkObject } from '../../../model/swarm-model.ts';
+import { readReach } from '../../policy/index.ts';
 
 type Swarm = SwarmView<'data' | 'endpoints' | 'identity'>;
 

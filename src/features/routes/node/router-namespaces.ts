@@ -18,10 +18,10 @@ import {
   proxyProcess,
   socketStem,
 } from '../../../data-process/processes.ts';
+import { OVERLAY_LINK } from '../../../data-process/routes/core/gateway-rules.ts';
 import { inNetns, netnsPathOfPid, withNewNetns } from '../../../dataplane/io/index.ts';
 import { isGatewayAttachment } from '../../../model/network-routes.ts';
 import type { AttachmentObject } from '../../../model/swarm-model.ts';
-import { OVERLAY_LINK } from '../core/gateway-rules.ts';
 
 const FOREVER_SECONDS = String(2 ** 31 - 1);
 /** A new namespace inherits the host's IPv4 settings. The data process enables forwarding after loading the filter. */

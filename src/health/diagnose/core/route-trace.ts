@@ -1,4 +1,4 @@
-import { describeGatewayState } from '../../../features/routes/core/gateway-states.ts';
+import { describeGatewayState } from '../../../data-process/routes/core/gateway-states.ts';
 import type { RouteTraced } from '../wire/trace.ts';
 import {
   describeHop,

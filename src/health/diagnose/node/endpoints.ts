@@ -3,7 +3,7 @@ import { findNetwork } from '../../../agent/swarm/networks.ts';
 import type { SwarmView } from '../../../agent/swarm/swarm-view.ts';
 import { withoutPrefix } from '../../../base/ip-address.ts';
 import { decodeEndpointRecord, type EndpointRecord } from '../../../dataplane/overlay/index.ts';
-import { findByShortName } from '../../../features/policy/index.ts';
+import { findByShortName } from '../../../model/policy/index.ts';
 import type { ServiceEntry } from '../../../model/service-model.ts';
 import { invalidRequest } from '../../../model/swarm-error.ts';
 import type { NetworkObject } from '../../../model/swarm-model.ts';

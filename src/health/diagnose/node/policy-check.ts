@@ -1,8 +1,8 @@
 import { json, type Reply } from '../../../api/index.ts';
 import { withoutPrefix } from '../../../base/ip-address.ts';
 import type { Assignments } from '../../../control/index.ts';
-import { type CheckedSwarm, checkFlow } from '../../../features/policy/index.ts';
 import { gatewaysOf, readRoutes } from '../../../model/network-routes.ts';
+import { type CheckedSwarm, checkFlow } from '../../../model/policy/index.ts';
 import { withRouteNetworks } from '../../../model/route-networks.ts';
 import { usesHostNetwork } from '../../../model/service-model.ts';
 import { invalidRequest } from '../../../model/swarm-error.ts';

@@ -9,16 +9,16 @@ import {
   queryLink,
   withNetlink,
 } from '../../../dataplane/io/index.ts';
+import { findRouteTo } from '../../../model/network-route-lookup.ts';
+import { formatRoute } from '../../../model/network-route-syntax.ts';
+import { readRoutes } from '../../../model/network-routes.ts';
 import {
   checkFlow,
   findNamed,
   formatIdentity,
   identifyEndpoint,
   type NamedIdentity,
-} from '../../../features/policy/index.ts';
-import { findRouteTo } from '../../../model/network-route-lookup.ts';
-import { formatRoute } from '../../../model/network-route-syntax.ts';
-import { readRoutes } from '../../../model/network-routes.ts';
+} from '../../../model/policy/index.ts';
 import { invalidRequest } from '../../../model/swarm-error.ts';
 import type { RouteTraced, RouteTraceRequest } from '../index.ts';
 import { endpointName, localEndpoints } from './endpoints.ts';

@@ -14,6 +14,8 @@ import {
   openUdpInNetns,
 } from '../../../dataplane/io/index.ts';
 import { NAME_SERVER_ADDRESS } from '../../../dataplane/names/index.ts';
+import { portKeyOf } from '../../../model/floating-addresses.ts';
+import { readLabel } from '../../../model/labels.ts';
 import {
   type CheckedSwarm,
   findNamed,
@@ -22,9 +24,7 @@ import {
   type NamedIdentity,
   type Ruling,
   ruleOn,
-} from '../../../features/policy/index.ts';
-import { portKeyOf } from '../../../model/floating-addresses.ts';
-import { readLabel } from '../../../model/labels.ts';
+} from '../../../model/policy/index.ts';
 import { type ServiceEntry, slotName, type TaskObject } from '../../../model/service-model.ts';
 import { invalidRequest } from '../../../model/swarm-error.ts';
 import type { NetworkObject } from '../../../model/swarm-model.ts';

@@ -2,7 +2,7 @@ import type { SwarmParts } from '../../../agent/swarm/swarm-view.ts';
 import type { SwarmEvent } from '../../../api/index.ts';
 import { sumOf } from '../../../base/collections.ts';
 import { compareNames } from '../../../base/compare-names.ts';
-import type { SwarmFlows } from '../../../features/policy/index.ts';
+import type { SwarmEdge, SwarmFlows } from '../../../model/policy/index.ts';
 import { NAMESPACE_LABEL, type TaskObject } from '../../../model/service-model.ts';
 import type { NodeOverview, Overview } from '../../problems/index.ts';
 import { HIDDEN_VALUE, publicReason } from '../core/disclosure.ts';
@@ -36,6 +36,8 @@ export interface Sources {
   /** Resolves to `undefined` if the node may not be asked, or does not answer. */
   loadOf(node: NodeOverview): Promise<NodeUsageView | undefined>;
   flows(): Promise<SwarmFlows>;
+  /** The function gives the verdict that a flow would get by the present labels. */
+  flowEvaluator(): Promise<(edge: SwarmEdge) => SwarmEdge['verdict']>;
   /** Only an administrator has it, because a log may hold anything. */
   readonly logOf?: (task: TaskObject) => Promise<readonly string[] | Error>;
 }

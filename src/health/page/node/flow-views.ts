@@ -1,7 +1,6 @@
 import { groupBy } from '../../../base/collections.ts';
 import { compareNames } from '../../../base/compare-names.ts';
 import type { Assignments } from '../../../control/index.ts';
-import { createEvaluator } from '../../../features/policy/core/verdicts.ts';
 import {
   coveredFromMs,
   describeGaps,
@@ -10,7 +9,7 @@ import {
   OUTSIDE,
   readPolicy,
   type SwarmEdge,
-} from '../../../features/policy/index.ts';
+} from '../../../model/policy/index.ts';
 import { counted, formatSpan } from '../../problems/index.ts';
 import type { Block, Cell, Graph, Tone } from '../index.ts';
 import {
@@ -155,7 +154,7 @@ export async function flowsView(sources: Sources, filter: string, view?: string)
       edge.open > 0 ? 'now' : `${formatSpan(answer.toMs - edge.lastMs)} ago`,
     ],
   }));
-  const evaluate = createEvaluator(swarm.assignments);
+  const evaluate = await sources.flowEvaluator();
   // An audited flow that has got its rule needs no second arrow.
   const settle = (edge: SwarmEdge): SwarmEdge =>
     edge.verdict === 'audited' && evaluate(edge) === 'allowed'

@@ -11,7 +11,7 @@ import {
   type SwarmNodes,
 } from '../../../api/index.ts';
 import { addHousekeeping } from '../../../base/io/housekeeping.ts';
-import type { SwarmFlows } from '../../../features/policy/index.ts';
+import type { SwarmEdge, SwarmFlows } from '../../../model/policy/index.ts';
 import type { TaskObject } from '../../../model/service-model.ts';
 import { type NodeOverview, type Overview, reportPort } from '../../problems/index.ts';
 import type { Overviews } from '../../problems/node/overviews.ts';
@@ -28,9 +28,23 @@ const LOG_FRESH_MS = { running: 1500, ended: 10_000 };
 /** An open page makes a manager ask at most 20 nodes a second for their reports. */
 const OVERVIEW_FRESH_MS_PER_NODE = 50;
 
+/** What the page needs of the policy feature. */
+export interface FlowViews {
+  gatherFlows(
+    swarm: SwarmParts,
+    nodes: SwarmNodes,
+    query: URLSearchParams,
+    options: { readonly sparesMetered: boolean },
+  ): Promise<SwarmFlows>;
+  createEvaluator(
+    assignments: SwarmParts['assignments'],
+  ): (edge: SwarmEdge) => SwarmEdge['verdict'];
+}
+
 /** Serves this node's status page. Without a browser it only takes one sample a minute for the plots. */
 export class StatusPage {
   readonly #node: OwnNode;
+  readonly #loadFlowViews: () => Promise<FlowViews>;
   readonly #nodes: SwarmNodes;
   readonly #overviews: Overviews;
   readonly #history = new SampleHistory();
@@ -46,7 +60,9 @@ export class StatusPage {
     nodes: SwarmNodes,
     overviews: Overviews,
     backend: Pick<ApiBackend, 'onEvent'>,
+    loadFlowViews: () => Promise<FlowViews>,
   ) {
+    this.#loadFlowViews = loadFlowViews;
     this.#node = node;
     this.#nodes = nodes;
     this.#overviews = overviews;
@@ -119,6 +135,7 @@ export class StatusPage {
       nameOf: (id = '') => names.get(id) ?? id,
       loadOf: (node) => this.#loadOf(swarm, node),
       flows: () => this.#flowsOf(swarm),
+      flowEvaluator: async () => (await this.#loadFlowViews()).createEvaluator(swarm.assignments),
       ...(isAdministrator && { logOf: (task) => this.#logOf(swarm, task) }),
     });
   }
@@ -144,7 +161,7 @@ export class StatusPage {
   }
 
   async #flowsOf(swarm: SwarmParts): Promise<SwarmFlows> {
-    const { gatherFlows } = await import('../../../features/policy/node/swarm-flows.ts');
+    const { gatherFlows } = await this.#loadFlowViews();
     const freshMs = FLOWS_FRESH_MS + OVERVIEW_FRESH_MS_PER_NODE * swarm.assignments.nodes.length;
     const query = new URLSearchParams({ open: 'true' });
     const gather = () => gatherFlows(swarm, this.#nodes, query, { sparesMetered: true });

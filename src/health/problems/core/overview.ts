@@ -1,6 +1,5 @@
 import { addCount, addCounts, withoutUndefined } from '../../../base/collections.ts';
 import { compareNames } from '../../../base/compare-names.ts';
-import { FEATURE_PROBLEMS } from '../../../features/problems.ts';
 import type { ProblemCode } from '../../../model/problem-codes.ts';
 import { isLive } from '../../../model/task-predicates.ts';
 import { readUpdateState } from '../../../model/updates/verdict.ts';
@@ -20,7 +19,7 @@ import { listOfflineSites } from './offline-sites.ts';
 import { isGivenUp } from './path-rules.ts';
 import { groupNonListeningTasks, keyOfPort, tcpPortsOf } from './port-rules.ts';
 import { sumRequests } from './requests.ts';
-import { isOutdated } from './rule.ts';
+import { type FeatureProblems, isOutdated } from './rule.ts';
 import { describeProgress } from './service-rules.ts';
 import { byName, formatSpan } from './words.ts';
 
@@ -100,6 +99,7 @@ export function describeSample({ sampled, nodes }: Overview): string | undefined
 }
 
 export function buildOverview(
+  features: readonly FeatureProblems[],
   facts: Facts,
   problems: readonly Problem[],
   pending?: ReadonlySet<string>,
@@ -182,7 +182,7 @@ export function buildOverview(
     nodes,
     services: services.sort(byName),
     ports: sumPorts(facts),
-    ...Object.assign({}, ...FEATURE_PROBLEMS.map((feature) => feature.overview?.(facts, isPublic))),
+    ...Object.assign({}, ...features.map((feature) => feature.overview?.(facts, isPublic))),
   };
 }
 

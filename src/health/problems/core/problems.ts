@@ -1,6 +1,5 @@
 import { assert } from '../../../base/assert.ts';
 import { compareNames } from '../../../base/compare-names.ts';
-import { FEATURE_PROBLEMS } from '../../../features/problems.ts';
 import {
   type Condition,
   type DetectedProblem,
@@ -20,13 +19,13 @@ import { OUTCOME_RULES } from './outcome-rules.ts';
 import { PATH_RULES } from './path-rules.ts';
 import { addresslessPorts, hiddenClients, wrongTargetPorts } from './port-rules.ts';
 import { findRootCauses } from './root-causes.ts';
-import { type RuleContext, type Rules, SWARM } from './rule.ts';
+import { type FeatureProblems, type RuleContext, type Rules, SWARM } from './rule.ts';
 import { joinAdvice } from './service-advice.ts';
 import { SERVICE_RULES } from './service-rules.ts';
 import { offlineSites } from './site-rules.ts';
 import { UPLINK_RULES, unlistedPreferences } from './uplink-rules.ts';
 
-/** A code without a rule here comes only from the notices of nodes. */
+/** A code without a rule here or in a feature comes only from the notices of nodes. */
 const RULES: Rules = Object.assign(
   {
     label_ignored: (context) => [...ignoredLabels(context), ...unlistedPreferences(context)],
@@ -36,7 +35,6 @@ const RULES: Rules = Object.assign(
     clients_hidden: hiddenClients,
   } satisfies Rules,
   ...[NODE_RULES, PATH_RULES, UPLINK_RULES, SERVICE_RULES, OUTCOME_RULES],
-  ...FEATURE_PROBLEMS.map((one) => one.rules),
 );
 
 export const PROBLEMS_MAX = 500;
@@ -56,10 +54,12 @@ export type FirstSeen = ReadonlyMap<string, number>;
  * @returns `pending` has the conditions of problems that are too young to be listed.
  */
 export function findProblems(
+  features: readonly FeatureProblems[],
   facts: Facts,
   before: FirstSeen = new Map(),
   disclose?: (error: string) => string,
 ) {
+  const rules: Rules = Object.assign({}, RULES, ...features.map((one) => one.rules));
   const firstSeen = new Map<string, number>();
   const effectsOf = new Map<DetectedProblem, DetectedProblem[]>();
   const explained = new Map<Condition, DetectedProblem>();
@@ -79,7 +79,7 @@ export function findProblems(
     dependenciesOf: indexDependencies(facts),
   };
   for (const code of PROBLEM_CODES)
-    for (const found of [...(RULES[code]?.(context) ?? []), ...findNotices(context, code)]) {
+    for (const found of [...(rules[code]?.(context) ?? []), ...findNotices(context, code)]) {
       if (found === undefined) continue;
       const { kind, name } = objectOf(found);
       const key = `${code} ${kind} ${name}`;

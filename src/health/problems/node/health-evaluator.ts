@@ -1,12 +1,6 @@
 import { requestJson } from '../../../api/index.ts';
-import {
-  buildOverview,
-  type Facts,
-  type FirstSeen,
-  findProblems,
-  type NodeFacts,
-  type Overview,
-} from '../index.ts';
+import type { ProblemRules } from '../core/problem-rules.ts';
+import type { Facts, FirstSeen, NodeFacts, Overview } from '../index.ts';
 import { NodeReporter } from './node-report.ts';
 import { NodeSample } from './node-sample.ts';
 import type { ReportSources } from './sources.ts';
@@ -31,15 +25,17 @@ interface Source {
 export class HealthEvaluator {
   readonly reporter: NodeReporter;
   readonly #sources: ReportSources;
+  readonly #rules: ProblemRules;
   readonly #brief: Source;
   readonly #full: Source;
   readonly #sample = new NodeSample();
   #firstSeen: FirstSeen = new Map();
 
-  constructor(sources: ReportSources) {
+  constructor(sources: ReportSources, rules: ProblemRules) {
     const request: SurveyRequest = (nodeId, path) =>
       requestJson(sources.nodes.upstream(nodeId), { path, timeoutMs: SURVEY_MS_MAX });
     this.#sources = sources;
+    this.#rules = rules;
     this.reporter = new NodeReporter(sources);
     this.#brief = { survey: new Survey(request, true) };
     this.#full = { survey: new Survey(request, false) };
@@ -49,9 +45,13 @@ export class HealthEvaluator {
     const { chosen, disclose } = question;
     const facts = await this.#gather(question);
     if (chosen !== undefined) return this.#answerFor(chosen, facts);
-    const { problems, firstSeen, pending } = findProblems(facts, this.#firstSeen, disclose);
+    const { problems, firstSeen, pending } = this.#rules.findProblems(
+      facts,
+      this.#firstSeen,
+      disclose,
+    );
     this.#firstSeen = firstSeen;
-    return buildOverview(facts, problems, pending, disclose !== undefined);
+    return this.#rules.buildOverview(facts, problems, pending, disclose !== undefined);
   }
 
   /** The facts are never older than the call. */
@@ -90,8 +90,8 @@ export class HealthEvaluator {
     );
     const facts = { ...all, nodes, self: nodes.find(({ id }) => id === all.self.id) ?? all.self };
     const names = new Set(nodes.flatMap(({ id, name }) => (chosen.has(id) ? name : [])));
-    const { problems } = findProblems(facts, this.#firstSeen);
+    const { problems } = this.#rules.findProblems(facts, this.#firstSeen);
     const own = problems.filter((problem) => problem.nodes.some((name) => names.has(name)));
-    return buildOverview(facts, own);
+    return this.#rules.buildOverview(facts, own);
   }
 }

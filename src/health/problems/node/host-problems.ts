@@ -4,10 +4,10 @@ import { MEMORY_MIB_MIN, readMemoryBytes } from '../../../base/io/memory-setting
 import { NATIVE_PARTS, nativePart } from '../../../base/io/package-root.ts';
 import { isLabNode } from '../../../base/lab-node.ts';
 import { labelWarnings } from '../../../model/label-problems.ts';
+import { findPastEndOfLife } from '../../../model/node-support.ts';
 import type { DetectedProblem } from '../../../model/problem-codes.ts';
 import { createProblem } from '../../../model/problem-texts.ts';
 import type { UplinkReport } from '../../../model/uplinks.ts';
-import { findPastEndOfLife } from '../../../setup/core/node-support.ts';
 import { engineProblems, nativeProblems, SLOW_FLUSH_MS } from '../../diagnose/index.ts';
 import { checkMemory, isPlainWord } from '../index.ts';
 import { checkApiCertificate } from './certificates.ts';

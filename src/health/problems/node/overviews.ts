@@ -2,6 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { json, plainRoute, type Route, type RoutePath } from '../../../api/index.ts';
 import type { PartState } from '../../../faults/index.ts';
 import { PREVIOUS_REPORT_FIELDS } from '../../../previous/node-report.ts';
+import type { ProblemRules } from '../core/problem-rules.ts';
 import type { Facts, NodeReport, Overview, ProblemList } from '../index.ts';
 import type { HealthEvaluator, Question } from './health-evaluator.ts';
 import type { ReportSources } from './sources.ts';
@@ -12,10 +13,12 @@ const SCRAPE = { waitMs: 300, ageMsMax: 120_000 };
 /** Serves the overview of the swarm with its problems. Nothing is loaded or gathered before the first request. */
 export class Overviews {
   readonly #sources: ReportSources;
+  readonly #loadRules: () => Promise<ProblemRules>;
   #evaluator: Promise<HealthEvaluator> | undefined;
   #last: { readonly list: ProblemList; readonly atMs: number } | undefined;
 
-  constructor(sources: ReportSources) {
+  constructor(sources: ReportSources, loadRules: () => Promise<ProblemRules>) {
+    this.#loadRules = loadRules;
     this.#sources = sources;
   }
 
@@ -88,7 +91,7 @@ export class Overviews {
 
   #load(): Promise<HealthEvaluator> {
     this.#evaluator ??= import('./health-evaluator.ts').then(
-      ({ HealthEvaluator }) => new HealthEvaluator(this.#sources),
+      async ({ HealthEvaluator }) => new HealthEvaluator(this.#sources, await this.#loadRules()),
     );
     return this.#evaluator;
   }

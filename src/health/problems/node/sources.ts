@@ -1,6 +1,23 @@
 import type { AgentHooks, AgentParts } from '../../../agent/swarm/node-feature.ts';
 import type { PartState } from '../../../faults/index.ts';
 import type { DetectedProblem } from '../../../model/problem-codes.ts';
+import type { Facts, NodeReport } from '../index.ts';
+
+declare module '../../../agent/swarm/node-feature.ts' {
+  interface AgentParts {
+    /** Gathers the facts of the list of problems anew. It queries every node, so only requests and configured alerts may call it. */
+    gatherFacts(): Promise<Facts>;
+  }
+}
+
+declare module '../../../agent/swarm/swarm-view.ts' {
+  interface FeatureReports {
+    /** Returns the feature's fields of the node's report. Only a request calls it, so import its code here. */
+    report?(): Promise<Partial<NodeReport>>;
+    /** Returns the facts that the feature's rules need beyond the common ones. Only a request calls it too. */
+    facts?(common: Facts): Promise<Partial<Facts>>;
+  }
+}
 
 /** A node's report and the swarm's facts are read from these parts of the agent. */
 export interface ReportSources extends Pick<AgentParts, 'config' | 'node' | 'nodes' | 'engine'> {

@@ -2,10 +2,8 @@ import t from 'tap';
 import { Prng } from '../../../../src/base/prng.ts';
 import { filterNodes } from '../../../../src/features/classic/core/filters.ts';
 import type { ClassicNode } from '../../../../src/features/classic/core/node.ts';
-import {
-  type ClassicStrategy,
-  chooseNode,
-} from '../../../../src/features/classic/core/scheduler.ts';
+import { chooseNode } from '../../../../src/features/classic/core/scheduler.ts';
+import type { ClassicStrategy } from '../../../../src/model/classic.ts';
 import { fc } from '../../../support/properties.ts';
 import { asked, containerOf, nodeOf } from './nodes.ts';
 

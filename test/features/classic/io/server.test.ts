@@ -10,8 +10,8 @@ import {
   type ClassicBackend,
   type ClassicMember,
   ClassicServer,
-  type ClassicStrategy,
 } from '../../../../src/features/classic/index.ts';
+import type { ClassicStrategy } from '../../../../src/model/classic.ts';
 import { temporaryFolder } from '../../../api/harness.ts';
 import { fc } from '../../../support/properties.ts';
 

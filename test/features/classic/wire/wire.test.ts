@@ -6,7 +6,6 @@ import {
   parseCreate,
 } from '../../../../src/features/classic/core/create-request.ts';
 import { clusterInfo, systemStatus } from '../../../../src/features/classic/core/info.ts';
-import { discoveryLabel, parseDiscovery } from '../../../../src/features/classic/wire/discovery.ts';
 import { isImage } from '../../../../src/features/classic/wire/image-name.ts';
 import {
   classicLocalNetworks,
@@ -17,6 +16,7 @@ import {
   mergeImages,
   withNamesFor,
 } from '../../../../src/features/classic/wire/lists.ts';
+import { discoveryLabel, parseDiscovery } from '../../../../src/model/classic.ts';
 import { exactly } from '../../../support/exactly.ts';
 import { fc } from '../../../support/properties.ts';
 import { containerOf, nodeOf } from '../core/nodes.ts';

@@ -1,4 +1,4 @@
-import { BENCH_NAME } from '../../../model/temporary-objects.ts';
+import { BENCH_NAME } from '../temporary-objects.ts';
 
 /**
  * Who sends or receives a packet. All tasks of a service have one identity. Identities are made of names, as rules are,

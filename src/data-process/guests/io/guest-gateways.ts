@@ -2,7 +2,7 @@ import { setOrDelete } from '../../../base/collections.ts';
 import { errorMessage } from '../../../base/error.ts';
 import { KeyedQueue } from '../../../base/io/operation-queue.ts';
 import type { Logger } from '../../../base/logger.ts';
-import type { NameServers, NamespaceNames } from '../../../data-process/name-servers.ts';
+import type { NameServers, NamespaceNames } from '../../name-servers.ts';
 import type { NetworkRoutes } from '../../routes/io/network-routes.ts';
 import { GuestGateway } from './guest-gateway.ts';
 

@@ -1,9 +1,9 @@
 /** Answers `shoal policy check`, and gives `shoal trace` its sentence about policy. */
-import { canonicalAddress } from '../../../base/ip-address.ts';
-import { nearestWord } from '../../../base/nearest-word.ts';
-import { readLabel } from '../../../model/labels.ts';
-import { findRouteTo, isExcludedFromRoute } from '../../../model/network-route-lookup.ts';
-import type { PolicyScope } from '../../../model/policy-modes.ts';
+import { canonicalAddress } from '../../base/ip-address.ts';
+import { nearestWord } from '../../base/nearest-word.ts';
+import { readLabel } from '../labels.ts';
+import { findRouteTo, isExcludedFromRoute } from '../network-route-lookup.ts';
+import type { PolicyScope } from '../policy-modes.ts';
 import {
   formatAcceptRule,
   formatPorts,
@@ -11,9 +11,9 @@ import {
   type Ports,
   parsePorts,
   type ReachRule,
-} from '../../../model/policy-rules.ts';
-import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
-import type { Labels } from '../../../model/swarm-model.ts';
+} from '../policy-rules.ts';
+import { NAMESPACE_LABEL } from '../service-model.ts';
+import type { Labels } from '../swarm-model.ts';
 import { formatIdentity, type Identity } from './identity.ts';
 import {
   coversAddress,

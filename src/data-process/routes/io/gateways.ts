@@ -1,9 +1,6 @@
 import { errorMessage } from '../../../base/error.ts';
 import { canonicalAddress, isInSubnet } from '../../../base/ip-address.ts';
 import type { Logger } from '../../../base/logger.ts';
-import { setNamespaceSysctls } from '../../../data-process/namespace-sysctls.ts';
-import { currentIdentityOf } from '../../../data-process/namespaces.ts';
-import type { Rows } from '../../../data-process/rows.ts';
 import { type BridgePort, REACH_TABLE } from '../../../dataplane/host/core/reach-items.ts';
 import {
   type EgressBridge,
@@ -19,7 +16,10 @@ import {
 } from '../../../dataplane/io/index.ts';
 import { formatMac } from '../../../dataplane/wire/ethernet.ts';
 import { isPrefixWithin } from '../../../model/network-route-syntax.ts';
-import { parsePolicyIdentity } from '../../policy/core/identity.ts';
+import { parsePolicyIdentity } from '../../../model/policy/identity.ts';
+import { setNamespaceSysctls } from '../../namespace-sysctls.ts';
+import { currentIdentityOf } from '../../namespaces.ts';
+import type { Rows } from '../../rows.ts';
 import type { ExitRating } from '../core/exits.ts';
 import {
   GATEWAY_TABLE,

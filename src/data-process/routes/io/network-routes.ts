@@ -1,4 +1,4 @@
-import type { AppliedChange, RowTable } from '../../../data-process/rows.ts';
+import type { AppliedChange, RowTable } from '../../rows.ts';
 import { DNS_ROUTE, type RouteFacts, type RouteGateway } from '../core/rows.ts';
 import { CHECKS_OWNER, SOURCE_NAT_OWNER } from './gateways.ts';
 import { type RoutesOptions, RunningRoutes } from './running-routes.ts';

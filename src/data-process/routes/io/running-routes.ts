@@ -3,7 +3,7 @@ import { errorMessage } from '../../../base/error.ts';
 import { coalesce } from '../../../base/io/coalesce.ts';
 import { CoreDriver, nowMs } from '../../../base/io/driver.ts';
 import { addHousekeeping } from '../../../base/io/housekeeping.ts';
-import type { SetRow } from '../../../data-process/rows.ts';
+import type { SetRow } from '../../rows.ts';
 import type { RouteFacts } from '../core/rows.ts';
 import { GatewaySelector, type SelectorInput, type SelectorReady } from '../core/selector.ts';
 import { Subscribers } from '../core/subscribers.ts';

@@ -1,11 +1,11 @@
 import { groupBy, MultiMap } from '../../../base/collections.ts';
 import { withoutPrefix } from '../../../base/ip-address.ts';
 import type { Logger } from '../../../base/logger.ts';
-import type { Listeners } from '../../../data-process/listeners.ts';
-import type { PortServiceRow } from '../../../data-process/port-rows.ts';
-import type { AppliedChange, LinkRow, Rows } from '../../../data-process/rows.ts';
 import type { HostState } from '../../../dataplane/host/index.ts';
 import { INGRESS_IFNAME } from '../../../dataplane/host/index.ts';
+import type { Listeners } from '../../listeners.ts';
+import type { PortServiceRow } from '../../port-rows.ts';
+import type { AppliedChange, LinkRow, Rows } from '../../rows.ts';
 import { type Dependencies, findDependencies } from '../core/dependencies.ts';
 import {
   type AddressStatus,

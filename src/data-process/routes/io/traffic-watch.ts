@@ -1,6 +1,6 @@
 import { canonicalAddress } from '../../../base/ip-address.ts';
-import { currentIdentityOf } from '../../../data-process/namespaces.ts';
 import { decodeAddress, queryNftSet, replaceNftTable } from '../../../dataplane/io/index.ts';
+import { currentIdentityOf } from '../../namespaces.ts';
 import { familyOf, type RouteClientRow, type RoutedNetworkRow } from '../core/rows.ts';
 
 const TABLE = ['inet', 'shoal_route_use'] as const;

@@ -1,14 +1,14 @@
 /** This file defines what the labels of policy mean. All executors must agree with `evaluatePolicy`. */
 
 import ipaddr from 'ipaddr.js';
-import { readLabel } from '../../../model/labels.ts';
+import { readLabel } from '../labels.ts';
 import {
   findAcceptMode,
   findReachMode,
   POLICY_SCOPES,
   type PolicyLabels,
   type PolicyScope,
-} from '../../../model/policy-modes.ts';
+} from '../policy-modes.ts';
 import {
   type AcceptRule,
   INTERNET6,
@@ -17,9 +17,9 @@ import {
   type ReachRule,
   type RuleProtocol,
   type RuleSource,
-} from '../../../model/policy-rules.ts';
-import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
-import type { Labels } from '../../../model/swarm-model.ts';
+} from '../policy-rules.ts';
+import { NAMESPACE_LABEL } from '../service-model.ts';
+import type { Labels } from '../swarm-model.ts';
 import type { Identity } from './identity.ts';
 
 export type PolicyMode = 'audit' | 'enforce';

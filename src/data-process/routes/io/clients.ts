@@ -1,7 +1,7 @@
 import { errorMessage } from '../../../base/error.ts';
-import { currentIdentityOf } from '../../../data-process/namespaces.ts';
-import type { Rows } from '../../../data-process/rows.ts';
 import type { EgressBridge } from '../../../dataplane/host/index.ts';
+import { currentIdentityOf } from '../../namespaces.ts';
+import type { Rows } from '../../rows.ts';
 import { planClientRoutes } from '../core/client-plan.ts';
 import { findHiddenSubnets } from '../core/hidden-subnets.ts';
 import type { ClientFailure, RouteClientRow } from '../core/rows.ts';

@@ -1,3 +1,6 @@
+export const CLASSIC_STRATEGIES = ['spread', 'binpack', 'random'] as const;
+export type ClassicStrategy = (typeof CLASSIC_STRATEGIES)[number];
+
 /** A group of nodes (`token://…`). Its members have a label with the token. */
 export interface Discovery {
   readonly token: string;

@@ -2,7 +2,6 @@ import { createSocket, type Socket } from 'node:dgram';
 import { closeSync } from 'node:fs';
 import { withoutPrefix } from '../../../base/ip-address.ts';
 import type { Logger } from '../../../base/logger.ts';
-import { setNamespaceSysctls } from '../../../data-process/namespace-sysctls.ts';
 import {
   addVeth,
   configured,
@@ -17,6 +16,7 @@ import {
   setSocketOption,
   withNetlink,
 } from '../../../dataplane/io/index.ts';
+import { setNamespaceSysctls } from '../../namespace-sysctls.ts';
 import { setClientRoutes } from '../../routes/io/client-namespace.ts';
 import type { RouteNextHop } from '../../routes/io/network-routes.ts';
 import { answerDhcp } from '../core/lease.ts';

@@ -1,7 +1,7 @@
 /** These functions filter, sum and name the edges that nodes report. */
-import { groupBy } from '../../../base/collections.ts';
-import { compareNames } from '../../../base/compare-names.ts';
-import { listSome } from '../../../base/list-some.ts';
+import { groupBy } from '../../base/collections.ts';
+import { compareNames } from '../../base/compare-names.ts';
+import { listSome } from '../../base/list-some.ts';
 import {
   type Edge,
   type FlowFilter,
@@ -11,7 +11,7 @@ import {
   type SwarmEdge,
   type SwarmFlows,
   VERDICTS,
-} from '../wire/flows.ts';
+} from './flows.ts';
 
 const NAMED_MAX = 10;
 /** A node that has begun to count this much later than the period is named. */
