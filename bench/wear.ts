@@ -1,7 +1,6 @@
-import { cpSync, mkdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import { mkdirSync, readFileSync, rmSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { packageRoot } from '../src/base/io/package-root.ts';
 import { AgentClient } from '../src/cli/client/agent-client.ts';
 import { Lab } from '../src/lab/lab.ts';
 import { netnsPath } from '../src/lab/tools.ts';
@@ -27,14 +26,14 @@ import {
 
 const HELP = `shoal bench wear: the bytes that a crash loop writes to an ext4 disk
 
-  --cases LIST  of plain, portable, pinned, anonymous, container (default: all, at the same time)
+  --cases LIST  of plain, pinned, anonymous, container (default: all, at the same time)
   --rounds N    attempts to measure, a minute each, after three minutes of backing off (default 3)
   --json FILE   write the results as JSON
 
 The exit code is 1 if Shoal writes more than 200 MB a day in any case.
 `;
 
-const CASES = ['plain', 'portable', 'pinned', 'anonymous', 'container'] as const;
+const CASES = ['plain', 'pinned', 'anonymous', 'container'] as const;
 type Case = (typeof CASES)[number];
 
 const ATTEMPTS_A_DAY = 1440;
@@ -68,17 +67,6 @@ class Disk {
   unmount(): void {
     tryRun('umount', '-l', this.#path);
   }
-}
-
-/** Returns the command of a copy of this build that lacks the native supervisor. */
-function copyWithoutShim(dir: string): string[] {
-  for (const name of ['package.json', 'dist', 'build'])
-    cpSync(join(packageRoot(), name), join(dir, name), {
-      recursive: true,
-      filter: (path) => basename(path) !== 'shoal-shim' && !path.endsWith('dist/test'),
-    });
-  symlinkSync(join(packageRoot(), 'node_modules'), join(dir, 'node_modules'));
-  return [process.execPath, join(dir, 'dist/main.js')];
 }
 
 async function createLoop(client: AgentClient, name: Case): Promise<void> {
@@ -135,7 +123,6 @@ async function runCase(name: Case, rounds: number) {
     }
     await lab.up({
       signal,
-      command: name === 'portable' ? copyWithoutShim(join(dir, 'copy')) : undefined,
       extraFlags: engine && ['--engine-socket', engine.socket],
     });
     const client = new AgentClient(socket);

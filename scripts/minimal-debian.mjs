@@ -13,7 +13,7 @@ const UNSHARE = ['--pdeathsig=KILL', 'unshare', '--pid', '--mount-proc', '--uts'
 
 const BOOTSTRAP = `
   apt-config dump Acquire::http Acquire::https >proxies.conf
-  mmdebstrap --quiet --mode=root --variant=minbase --include=git,curl,iproute2,util-linux,libatomic1 \\
+  mmdebstrap --quiet --mode=root --variant=minbase --include=g++,git,curl,iproute2,util-linux,libatomic1 \\
     --aptopt=proxies.conf --dpkgopt=force-unsafe-io bookworm partial "$MIRROR"
   rm partial/etc/apt/apt.conf.d/99mmdebstrap proxies.conf
   echo minimal >partial/etc/hostname
@@ -23,10 +23,12 @@ const BOOTSTRAP = `
 
 /**
  * Debian 12's own Node is too old, so the system gets this machine's Node, which needs libatomic, and npm. The clone includes
- * uncommitted changes and the installed dependencies, but no build output: the native parts must be missing, as without a compiler.
+ * uncommitted changes and the installed dependencies, but no build output. Only the labs need the compiler, so a user, who
+ * cannot run them, builds without it.
  */
 const POPULATE = `
   cp -a "$IMAGE/." .
+  [ "$ACCOUNT" = root ] || rm usr/bin/*++*
   cp "$NODE" usr/local/bin/node
   cp -rL "$(dirname "$(realpath "$(command -v npm)")")/.." usr/local/lib/npm
   ln -s ../lib/npm/bin/npm-cli.js usr/local/bin/npm

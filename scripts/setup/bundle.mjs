@@ -22,7 +22,6 @@ const PLAIN_PROGRAMS = [
   'features/backup/copy/volume-copier.js',
   'features/backup/copy/writer-pauser.js',
   'features/backup/restic/mount-restrictor.js',
-  'runtime/host/io/portable-shim.js',
   'faults/io/disk-server.js',
   'faults/io/fault-injector.js',
   'gameday/scenario-runner.js',

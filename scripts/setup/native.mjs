@@ -1,4 +1,4 @@
-// The three C++ parts. Without a compiler the agent uses its portable drivers.
+// The three C++ parts. Without a compiler the agent uses its portable drivers, and runs only containers.
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { put } from '../package/files.mjs';
@@ -43,7 +43,7 @@ export const NATIVE = [
     flags: ['-O2', '-fno-rtti'],
     // A static binary starts faster and uses less memory, but not every system has static libraries.
     variants: [['-static'], []],
-    fallback: 'the agent will use its portable supervisor (more memory per task)',
+    fallback: "tasks of the image 'host' cannot run",
   },
   {
     folder: 'src/bench/native',

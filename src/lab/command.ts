@@ -9,7 +9,12 @@ import type { LabDriver } from './agent.ts';
 import { pathWithShoal, printEnv } from './env-command.ts';
 import { recordedCommand } from './exec.ts';
 import { LAB_SIGNALS, Lab, type LabSignal, type LabStatus, type LabUpOptions } from './lab.ts';
-import { checkInternetPrograms, chooseEngine, findMachineEngine } from './prerequisites.ts';
+import {
+  checkInternetPrograms,
+  checkTaskSupervisor,
+  chooseEngine,
+  findMachineEngine,
+} from './prerequisites.ts';
 import { runRootless } from './rootless/enter.ts';
 import { clearConflicts } from './shell.ts';
 import { readState, TEMPORARY_VARIABLE } from './state.ts';
@@ -76,6 +81,7 @@ function labOf(flags: LabFlags): Lab {
 async function findMachineOptions(flags: UpFlags): Promise<LabUpOptions> {
   const wanted = flags.engine === true ? (readState(flags.dir)?.engine ?? true) : flags.engine;
   const engine = wanted === undefined ? undefined : chooseEngine(wanted);
+  if ((engine ?? readState(flags.dir)?.engine) === undefined) checkTaskSupervisor();
   if (flags.internet) checkInternetPrograms();
   return {
     engine,

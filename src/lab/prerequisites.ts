@@ -1,6 +1,8 @@
-/** Checks what `lab up --engine` and `--internet` need from the machine, before anything is created. */
+/** Checks what `lab up` and its options need from the machine, before anything is created. */
 
+import { existsSync } from 'node:fs';
 import { isInstalled } from '../base/io/is-installed.ts';
+import { nativePart } from '../base/io/package-root.ts';
 import { withoutLabShell } from '../cli/client/lab-shell.ts';
 import { CliError, toolFailed, usage } from '../cli/error.ts';
 import { ENGINE_KINDS, ENGINE_PROGRAMS, type EngineKind } from './engine-command.ts';
@@ -17,6 +19,15 @@ export function chooseEngine(wanted: string | true): EngineKind {
     programs,
     `--engine needs ${programs} in the PATH: install it, or omit --engine and run services of the image 'host'`,
   );
+}
+
+/** A lab without engines runs only tasks of the image `host`. @throws CliError CLI_TOOL_FAILED */
+export function checkTaskSupervisor(): void {
+  if (!existsSync(nativePart('shoal-shim')))
+    throw toolFailed(
+      'g++',
+      "the task supervisor has not been built, so tasks of the image 'host' cannot run: install g++, and run 'npm run build' or install Shoal again; or add --engine to run only containers",
+    );
 }
 
 /** @throws CliError CLI_TOOL_FAILED */

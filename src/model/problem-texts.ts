@@ -232,7 +232,7 @@ export const createProblem = defineProblems({
     remedy: "correct the agent's configuration, and run 'shoal reload'",
   }),
   native_missing: (f: { missing: readonly string[] }) => ({
-    text: `the agent was built without ${f.missing.join(', ')}, and its portable fallbacks are slower and need more memory`,
+    text: `the agent was built without ${f.missing.join(', ')}, and its portable fallbacks are slower`,
     remedy: "install g++ where Shoal was built, run 'npm run build' there, and install the result",
   }),
   runtime_unsupported: (f: { major: number; end: string }) => ({

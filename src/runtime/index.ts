@@ -18,6 +18,12 @@ export { RuntimeError, rejected } from './core/runtime-error.ts';
 export { type ChecksReady, TaskChecks } from './core/task-checks.ts';
 export type { DataCheck, EndpointState, PublishedTask } from './core/task-input.ts';
 export * from './engine/index.ts';
-export { CGROUP_PARENT, findOomEvents, openHostRuntime, readCgroupLayout } from './host/index.ts';
+export {
+  CGROUP_PARENT,
+  checkShim,
+  findOomEvents,
+  openHostRuntime,
+  readCgroupLayout,
+} from './host/index.ts';
 export { gracePeriodMs, stopForShutdown } from './io/shutdown.ts';
 export { type ReadinessWatch, type TaskNetworks, TaskWorker, WORKER_CONFIG } from './io/worker.ts';

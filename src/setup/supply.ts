@@ -39,7 +39,7 @@ const hashOf = (content: string | Buffer) => createHash('sha256').update(content
 /**
  * Returns the packages for a host. There is none if it needs a .deb that no release supplies.
  *
- * @param own The running program, if the host can run it. No other package may lack compiled parts.
+ * @param own The running program, if the host can run it. It is used only if it has all compiled parts.
  * @param isDryRun A download or a build is only announced, and its package has the expected version.
  * @throws CliError if there is no source, or if a download or a build fails.
  */
@@ -64,7 +64,7 @@ async function findSource(need: PackageNeed, own: Package | undefined, say: Say)
   const noted = readOrEmpty(join(packageRoot(), 'RELEASE_URL'));
   const address = (process.env['SHOAL_RELEASE_URL'] ?? noted).trim().replace(/\/$/, '');
   if (address !== '') return { name: address, get: () => download(address, need.fileName) };
-  return need.format === 'tar' ? findBuild(need.architecture, own, say) : [];
+  return need.format === 'tar' ? findBuild(need.architecture, say) : [];
 }
 
 async function download(address: string, name: string): Promise<Package> {
@@ -94,7 +94,7 @@ async function readReleaseFile(address: string, name: string): Promise<Buffer> {
 }
 
 /** A build packs the running program with the binaries that the builder writes. */
-async function findBuild(architecture: string, own: Package | undefined, say: Say) {
+async function findBuild(architecture: string, say: Say) {
   const script = readFileSync(builtProgram(BUILDER), 'utf8');
   // A client with a new Node builds again, so that the hosts get Node's fixes too.
   const key = hashOf(FULL_VERSION + process.version + script);
@@ -104,11 +104,14 @@ async function findBuild(architecture: string, own: Package | undefined, say: Sa
 
   const finding = LocalEngine.find(process.env, new AbortController().signal);
   const engine = await finding.catch((error) => void say(`note: ${errorMessage(error)}`));
-  if (!engine && own) return [own];
   const fail = (cause: string) =>
     unfinished(`no host was changed, because ${cause}, or pass --package or SHOAL_RELEASE_URL`);
+  const compiler =
+    process.platform === 'linux' && process.arch === architecture ? 'install g++, ' : '';
   if (!engine && !(await buildHere(architecture, 'check')).isOk)
-    throw fail(`this machine cannot compile for Linux on ${architecture}: start Docker or podman`);
+    throw fail(
+      `this machine cannot compile for Linux on ${architecture}: ${compiler}start Docker or podman`,
+    );
   const place = engine ? `in a container of ${engine.name}` : 'on this machine';
   const get = async () => {
     const ended = await (engine ? buildIn(engine, architecture, script) : buildHere(architecture));

@@ -5,9 +5,4 @@ import { runtimeConformance } from './runtime.ts';
 
 const skip = skipUnless('root', 'native');
 if (skip) t.plan(0, skip);
-else {
-  runtimeConformance(
-    t,
-    hostRuntimeBed('native', ['netns', 'health', 'limits', 'mounts', 'tty', 'exec']),
-  );
-}
+else runtimeConformance(t, hostRuntimeBed());

@@ -2,14 +2,7 @@
 // @covers src/run-lab.ts src/run-part.ts src/features/files.ts
 // @covers src/run-agent.ts src/run-cli.ts src/features/node.ts src/dataplane/host bin scripts/run.mjs
 
-import {
-  copyFileSync,
-  existsSync,
-  mkdirSync,
-  readFileSync,
-  symlinkSync,
-  writeFileSync,
-} from 'node:fs';
+import { copyFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import t, { type Test } from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.ts';
@@ -26,7 +19,6 @@ import { must, run } from './support/process.ts';
 
 const skip = skipUnless('lab', 'curl');
 const ANSWER = /^Hello from task (hi\.\d) on (node\d)\. Your address is ([\d.]+)\.\n$/;
-const NATIVE_NOTES = skipUnless('native') ? ['native_missing'] : [];
 const WARNING = /service \w+ publishes a port and runs as root.*--user nobody/;
 
 t.test("the README's first commands", { skip }, async (t) => {
@@ -44,8 +36,7 @@ t.test("the README's first commands", { skip }, async (t) => {
   const lab = new TestLab(labFolder(t));
   const clone = dirname(lab.dir);
   const parts = ['bin', 'build', 'dist', 'package.json'].map((name) => join(packageRoot(), name));
-  // `build` does not exist on a machine without a compiler.
-  await must(['cp', '-r', ...parts.filter(existsSync), clone]);
+  await must(['cp', '-r', ...parts, clone]);
   await must(['chmod', '-R', 'go-rwx', clone]);
   symlinkSync(join(packageRoot(), 'node_modules'), join(clone, 'node_modules'));
   mkdirSync(join(clone, '.shoal'));
@@ -82,7 +73,7 @@ t.test("the README's first commands", { skip }, async (t) => {
   await t.test('without firewall tools the output is that of the README', async (t) => {
     t.equal(ANSWER.exec((await inLab(curl)).stdout)?.[3], ANSWER.exec(`${shown}\n`)?.[3]);
     const codes = await checkStatus(t);
-    t.strictSame(codes, ['data_port_open', ...NATIVE_NOTES]);
+    t.strictSame(codes, ['data_port_open']);
   });
 
   if (!skipUnless('nft'))
@@ -92,7 +83,7 @@ t.test("the README's first commands", { skip }, async (t) => {
         await until(`${name} has its rules`, 90_000, async () => {
           return (await lab.shoal(name, 'host', 'show')).code === 0;
         });
-      t.strictSame(await checkStatus(t), NATIVE_NOTES);
+      t.strictSame(await checkStatus(t), []);
     });
 
   await t.test("every node answers with task, node and the client's address", async (t) => {

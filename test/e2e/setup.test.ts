@@ -37,6 +37,17 @@ t.test('shoal node add', { skip: cannotRunSshHosts }, async (t) => {
     t.match(stderr, /^Checking 1 host\nerror: root@a lacks libstdc\+\+.so.6, .*\nshoal: 1 problem/);
   });
 
+  await t.test('a client without the task supervisor does not send itself', async (t) => {
+    const build = quoteWord(`${packageRoot()}/build`);
+    await site.laptop.sh(
+      `rm -f /usr/{,local/}bin/{docker,podman,*++*}; mount -t tmpfs none ${build}`,
+    );
+    const { code, stderr } = await site.run('shoal node add root@a');
+    await site.laptop.sh(`umount ${build}`);
+    t.equal(code, 1);
+    t.match(stderr, /no host was changed, because this machine cannot compile .* install g\+\+/);
+  });
+
   // The hosts reach no mirror, so a script stands in for apt. The first host gets the library in the next subtest.
   const libraries = await a.sh('echo /usr/lib/$(uname -m)-linux-gnu');
   const fakeApt = (body: string) =>
@@ -60,10 +71,6 @@ t.test('shoal node add', { skip: cannotRunSshHosts }, async (t) => {
     *) exit 100;;
   esac`);
 
-  // From here on, the laptop's checkout was built without a compiler, and no engine can make up for that.
-  await site.laptop.sh(
-    `rm -f /usr/{,local/}bin/{docker,podman}; mount -t tmpfs none ${quoteWord(`${packageRoot()}/build`)}`,
-  );
   // Each host has a private address that leads nowhere, as behind a hypervisor's NAT.
   await onAll('ip link add nat up type veth peer name out; ip link set out up');
   await onAll('ip address add 10.0.2.15/24 dev nat');
@@ -78,11 +85,6 @@ t.test('shoal node add', { skip: cannotRunSshHosts }, async (t) => {
     const { code, stdout, stderr } = await site.run(add);
     t.equal(code, 0, stderr);
     t.match(stderr, /^ {2}admin@b +b +192\.0\.2\.2 +manager +empty$/m);
-    t.match(
-      stderr,
-      /^warning: the agent was built without .*shoal-shim.*: start Docker or podman/m,
-    );
-    t.match(stdout, /^NOTE .*built without .*\[native_missing\]$/m);
     t.match(stdout, /Examined 3 nodes and 6 paths: 0 failures/);
     t.match(stdout, /now go to this swarm.*\nexport SHOAL_HOST=ssh:\/\/root@a\n$/);
     const format =

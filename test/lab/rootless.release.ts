@@ -156,10 +156,10 @@ t.test('temporary labs of a game day and of shoal/lab', { skip }, async (t) => {
   await until('nothing is left', WAIT, async () => (await user.listLeftovers()) === '');
 });
 
-t.test('the portable driver and supervisor', { skip: skip || skipUnless('native') }, async (t) => {
+t.test('the portable driver', { skip }, async (t) => {
   const user = await createUnprivilegedUser(t);
-  await user.asRoot('mount -t tmpfs -o mode=755 empty /mnt/shoal/build');
-  const output = await user.sh(`shoal lab up --nodes 1 >&2; eval "$(shoal lab env)"
+  const output =
+    await user.sh(`shoal lab up --nodes 1 --driver portable >&2; eval "$(shoal lab env)"
     printf word | shoal secret create word - >&2
     shoal service create --name web --secret word -p 8080:80 host busybox httpd -f -h /run/secrets >&2
     shoal service exec web id -u

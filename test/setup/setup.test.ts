@@ -195,6 +195,7 @@ t.test('a host gets a package, or a sentence with the remedy', async (t) => {
     [{ missingLibraries: ['libatomic.so.1'], packageManager: 'apt-get' }, [ATOMIC], ATOMIC],
     [{ missingLibraries: ['libatomic.so.1'], packageManager: 'dnf' }, [ATOMIC], ATOMIC],
     [{ glibc: '' }, [TARBALL], /has no glibc/],
+    [{}, [{ ...TARBALL, missingParts: ['shoal-shim'] }], /^would get a package without shoal-shim/],
     [{ system: 'FreeBSD', glibc: '' }, [TARBALL], /^runs FreeBSD, and Shoal needs Linux$/],
     [{ hasSystemd: false, hasTun: false }, [TARBALL], /not run systemd.*\nhas no \/dev\/net\/tun/],
     [{ missingPrograms: ['ip', 'tar'] }, [TARBALL], /lacks ip, tar: install iproute2, tar/],

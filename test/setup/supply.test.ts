@@ -143,7 +143,7 @@ t.test(
   },
 );
 
-t.test('the running program is the first choice if it is complete, else the last', async (t) => {
+t.test('the running program is used only if it is complete', async (t) => {
   isolate(t);
   const said: string[] = [];
   const supply = (own: Package) => supplyPackages(NEED, own, (line) => said.push(line));
@@ -151,10 +151,9 @@ t.test('the running program is the first choice if it is complete, else the last
   const lesser = { ...complete, missingParts: NATIVE_PARTS };
   t.equal((await supply(complete))[0], complete);
   t.strictSame(said, []);
-  t.equal((await supply(lesser))[0], lesser);
-  t.match(said, [/^note: no container engine was found/]);
+  await t.rejects(supply(lesser), /cannot compile for Linux on \w+: start Docker or podman/);
   process.env['SHOAL_RELEASE_URL'] = scratch(t);
-  await t.rejects(supply(lesser), /SHA256SUMS cannot be read/, 'a release comes before it');
+  await t.rejects(supply(lesser), /SHA256SUMS cannot be read/);
   await supplyPackages(NEED, lesser, (line) => said.push(line), true);
   t.equal(said.at(-1), `Would get ${NEED.fileName} from ${process.env['SHOAL_RELEASE_URL']}`);
 });

@@ -2,16 +2,13 @@ import { rmSync } from 'node:fs';
 import type { Test } from 'tap';
 import { silentLogger } from '../../src/base/logger.ts';
 import { openHostRuntime } from '../../src/runtime/index.ts';
-import type { RuntimeBed, RuntimeFeature } from '../conformance/runtime.ts';
+import type { RuntimeBed } from '../conformance/runtime.ts';
 import { makeTempDir } from './cleanup/index.ts';
 
 const descriptors = { soft: 700, hard: 900 };
 
-/** Adapts the conformance suite to the host runtime with one of its two supervisors. */
-export function hostRuntimeBed(
-  shim: 'native' | 'portable',
-  features: readonly RuntimeFeature[],
-): RuntimeBed {
+/** Adapts the conformance suite to the host runtime. */
+export function hostRuntimeBed(): RuntimeBed {
   // One folder per test, so that successive runtimes of a test find the same tasks.
   const folders = new Map<Test, string>();
   const dataDirOf = (t: Test): string => {
@@ -20,7 +17,7 @@ export function hostRuntimeBed(
     const folder = makeTempDir('shl-runtime-');
     folders.set(t, folder);
     t.teardown(async () => {
-      const last = await openHostRuntime({ dataDir: folder, log: silentLogger, shim });
+      const last = await openHostRuntime({ dataDir: folder, log: silentLogger });
       for (const { id } of await last.list()) await last.remove(id);
       await last.close();
       rmSync(folder, { recursive: true });
@@ -30,12 +27,12 @@ export function hostRuntimeBed(
   return {
     open: async (t) => {
       const dataDir = dataDirOf(t);
-      const runtime = await openHostRuntime({ dataDir, log: silentLogger, shim, descriptors });
+      const runtime = await openHostRuntime({ dataDir, log: silentLogger, descriptors });
       t.teardown(() => runtime.close());
       return runtime;
     },
     command: (...args) => ({ image: 'host', args }),
     descriptors,
-    features: new Set(features),
+    features: new Set(['netns', 'health', 'limits', 'mounts', 'tty', 'exec']),
   };
 }

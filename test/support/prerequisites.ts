@@ -4,7 +4,7 @@ import { builtProgram, nativePart } from '../../src/base/io/package-root.ts';
 
 /** Prerequisites that stand for several others. */
 const GROUPS: Readonly<Record<string, readonly string[]>> = {
-  lab: ['root', 'build', 'ip', 'nsenter'],
+  lab: ['root', 'build', 'native', 'ip', 'nsenter'],
   engine: ['lab', 'dockerd', 'containerd', 'docker', 'busybox'],
   // Lets a test that loops over the drivers pass the driver's name, `native` or `portable`.
   portable: [],

@@ -8,6 +8,7 @@ import { errorMessage } from '../../base/error.ts';
 import { coalesce } from '../../base/io/coalesce.ts';
 import { findRunDir, LAB_RUN_ROOT, SERVICE_RUN_DIR } from '../../base/io/run-directory.ts';
 import {
+  checkShim,
   EngineRuntime,
   type EngineRuntimeConfig,
   openHostRuntime,
@@ -28,7 +29,7 @@ const DESCRIBE_RETRY_MS = 5_000;
 /** The runtimes of this node's tasks: the host runtime, and containers whenever an engine runs. */
 export class Runtimes {
   readonly all: readonly Runtime[];
-  /** Why the host runtime could not be opened. */
+  /** Why the host runtime cannot start tasks. */
   hostError: string | undefined;
   readonly #engine: Engine | undefined;
   readonly #log: Log;
@@ -54,7 +55,9 @@ export class Runtimes {
   /** The runtimes that can start tasks now. */
   get kinds(): readonly Runtime['kind'][] {
     const kinds = this.#available().map(({ kind }) => kind);
-    return kinds.filter((kind) => kind !== 'engine' || this.#engine?.isTooOld === false);
+    return kinds.filter((kind) =>
+      kind === 'engine' ? this.#engine?.isTooOld === false : this.hostError === undefined,
+    );
   }
 
   get descriptions(): readonly RuntimeDescription[] {
@@ -76,7 +79,7 @@ export class Runtimes {
   ): Promise<Runtimes> {
     const part = log.child({ part: 'runtime' });
     const all: Runtime[] = [];
-    let hostError: string | undefined;
+    let hostError = checkShim();
     const outdated = new Emitter();
     try {
       const dataDir = join(config.dataDir, 'host');
@@ -85,8 +88,8 @@ export class Runtimes {
       all.push(await openHostRuntime({ dataDir, runDir, descriptors, hidden, log: part }));
     } catch (error) {
       hostError = errorMessage(error);
-      log.error({ error: hostError }, 'opening the host runtime failed');
     }
+    if (hostError !== undefined) log.error({ error: hostError }, 'opening the host runtime failed');
     if (engine !== undefined) {
       const socketPath = () => engine.socketPath;
       const filesDir = engineFilesOf(config.dataDir, facts.id);

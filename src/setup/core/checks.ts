@@ -1,15 +1,18 @@
 // Decides from the facts of hosts whether they can be set up. Each obstacle is a sentence with its remedy.
 
 import { formatBytes } from '../../cli/terminal/units.ts';
-import { nativeProblems } from '../../health/diagnose/index.ts';
 import {
   DOCKER_MIN,
   isDockerTooOld,
   isKernelTooOld,
   LINUX_MIN,
 } from '../../model/host-minimums.ts';
+
+
 import { checkNodeSupport } from '../../model/node-support.ts';
-import { formatProblem, PODMAN_SOCKET_ON } from '../../model/problem-texts.ts';
+import { PODMAN_SOCKET_ON } from '../../model/problem-texts.ts';
+
+
 import type { SetupFacts } from '../wire/facts.ts';
 import { findTraitErrors } from './host-traits.ts';
 
@@ -160,6 +163,10 @@ export function choosePackage<Package extends PackageFacts>(
     return [
       `${need.format === 'deb' ? 'has Shoal from a .deb' : `needs a package for Linux on ${need.architecture}`}: add --package ${need.fileName}, which 'npm run release' builds`,
     ];
+  if (chosen.missingParts?.length)
+    return [
+      `would get a package without ${chosen.missingParts.join(', ')}: use one that 'npm run release' builds`,
+    ];
   const unmet = checkLibraries(facts, chosen);
   return unmet.length > 0 ? unmet : chosen;
 }
@@ -187,15 +194,11 @@ export function warnOfPackage(facts: PackageFacts, isOwn: boolean, nowMs: number
   const use = isOwn
     ? 'run this command with FOLDER/bin first in PATH; a shoal that contains its Node needs a new package'
     : 'make a new package';
-  const remedy = isOwn && { remedy: 'start Docker or podman on this machine for a complete one' };
-  return [
-    ...checkNodeSupport(
-      facts.nodeMajor,
-      nowMs,
-      `${use}, with 'npm run package -- --node FOLDER/bin/node'`,
-    ),
-    ...nativeProblems(facts.missingParts ?? []).map((one) => formatProblem({ ...one, ...remedy })),
-  ];
+  return checkNodeSupport(
+    facts.nodeMajor,
+    nowMs,
+    `${use}, with 'npm run package -- --node FOLDER/bin/node'`,
+  );
 }
 
 const ENGINE_REMEDIES = {

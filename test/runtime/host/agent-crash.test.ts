@@ -75,7 +75,7 @@ function supervisorsOf(dataDir: string): number[] {
     .filter((pid) => {
       try {
         if (!readFileSync(`/proc/${pid}/comm`, 'utf8').startsWith('shoal-')) return false;
-        return readFileSync(`/proc/${pid}/mountinfo`, 'utf8').includes(dataDir);
+        return readFileSync(`/proc/${pid}/mountinfo`, 'utf8').includes(`${dataDir}/tasks/`);
       } catch {
         return false;
       }
@@ -88,7 +88,7 @@ function cgroupsLeft(): string[] {
   return parents.map((name) => join(folder, name, CGROUP)).filter((path) => existsSync(path));
 }
 
-const skip = skipUnless('root');
+const skip = skipUnless('root', 'native');
 if (skip) t.plan(0, skip);
 else {
   t.setTimeout(240_000);
@@ -107,7 +107,10 @@ else {
       const [known, ...others] = await runtime.list();
       t.strictSame(others, []);
       const last = said.at(-1);
-      if (last === 'prepared') t.match(known, { state: /prepared|running/ });
+      if (last === 'prepared') {
+        t.match(known, { state: /prepared|running/ });
+        t.ok(supervisorsOf(dataDir).length > 0);
+      }
       if (last === 'started') t.match(known, { state: /running|exited/ });
       if (last === 'stopped' && known !== undefined) {
         t.match(known, { state: 'exited', exitCode: 143 });

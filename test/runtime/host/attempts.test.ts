@@ -12,14 +12,9 @@ import { until } from '../../support/until.ts';
 const { signal } = new AbortController();
 
 /** Starts a script as an attempt of a crash loop. The script has an anonymous volume if it names `/shl-data`. */
-async function startAttempt(
-  t: Test,
-  shim: 'native' | 'portable',
-  script: string,
-  mayComplete = false,
-) {
+async function startAttempt(t: Test, script: string, mayComplete = false) {
   const id = newTaskId();
-  const open = () => openHostRuntime({ dataDir, log: silentLogger, shim });
+  const open = () => openHostRuntime({ dataDir, log: silentLogger });
   const [dataDir, shared] = [scratch(t), scratch(t)];
   const mounts = [
     { type: 'bind', source: shared, target: '/mnt' } as const,
@@ -71,50 +66,48 @@ async function startAttempt(
   };
 }
 
-for (const shim of ['native', 'portable'] as const) {
-  const skip = skipUnless('root', shim);
-  t.test(`${shim}: an attempt writes nothing to the disk`, { skip }, async (t) => {
-    const attempt = await startAttempt(t, shim, 'echo cannot start');
-    await attempt.untilExited();
-    await attempt.reopen();
-    t.match(await attempt.list(), [{ state: 'exited', exitCode: 0 }], 'a new agent finds it');
-    await attempt.release();
-    await attempt.start();
-    t.strictSame(await attempt.readLog(), ['cannot start', 'cannot start']);
-    const files = readdirSync(attempt.dataDir, { recursive: true }).sort();
-    t.strictSame(files, ['tasks', 'trash', 'volumes']);
-    await attempt.remove();
-    t.strictSame(await attempt.listFolders(), []);
-  });
+const skip = skipUnless('root', 'native');
+t.test('an attempt writes nothing to the disk', { skip }, async (t) => {
+  const attempt = await startAttempt(t, 'echo cannot start');
+  await attempt.untilExited();
+  await attempt.reopen();
+  t.match(await attempt.list(), [{ state: 'exited', exitCode: 0 }], 'a new agent finds it');
+  await attempt.release();
+  await attempt.start();
+  t.strictSame(await attempt.readLog(), ['cannot start', 'cannot start']);
+  const files = readdirSync(attempt.dataDir, { recursive: true }).sort();
+  t.strictSame(files, ['tasks', 'trash', 'volumes']);
+  await attempt.remove();
+  t.strictSame(await attempt.listFolders(), []);
+});
 
-  t.test(`${shim}: a long log moves to the disk while it is followed`, { skip }, async (t) => {
-    const waitFor = (name: string) => `until [ -e /mnt/${name} ]; do sleep 0.1; done`;
-    const script = `echo 0; ${waitFor('0')}; seq 1 50000; ${waitFor('50000')}; exit 3`;
-    const attempt = await startAttempt(t, shim, script);
-    const expected = Array.from({ length: 50_001 }, (_, i) => i).join();
-    const followed = await attempt.readLog((line) => {
-      if (line === '0' || line === '50000') writeFileSync(join(attempt.shared, line), '');
-    });
-    t.ok(followed.join() === expected, 'no line is lost or repeated');
-    await attempt.reopen(true);
-    t.match(await attempt.list(), [{ state: 'exited', exitCode: 3 }], 'it outlives a reboot');
-    t.ok((await attempt.readLog()).join() === expected);
+t.test('a long log moves to the disk while it is followed', { skip }, async (t) => {
+  const waitFor = (name: string) => `until [ -e /mnt/${name} ]; do sleep 0.1; done`;
+  const script = `echo 0; ${waitFor('0')}; seq 1 50000; ${waitFor('50000')}; exit 3`;
+  const attempt = await startAttempt(t, script);
+  const expected = Array.from({ length: 50_001 }, (_, i) => i).join();
+  const followed = await attempt.readLog((line) => {
+    if (line === '0' || line === '50000') writeFileSync(join(attempt.shared, line), '');
   });
+  t.ok(followed.join() === expected, 'no line is lost or repeated');
+  await attempt.reopen(true);
+  t.match(await attempt.list(), [{ state: 'exited', exitCode: 3 }], 'it outlives a reboot');
+  t.ok((await attempt.readLog()).join() === expected);
+});
 
-  t.test(`${shim}: a success that ends the loop outlives a reboot`, { skip }, async (t) => {
-    const attempt = await startAttempt(t, shim, 'echo done', true);
-    await attempt.untilExited();
-    await attempt.reopen(true);
-    t.match(await attempt.list(), [{ state: 'exited', exitCode: 0 }]);
-    t.strictSame(await attempt.readLog(), ['done']);
-  });
+t.test('a success that ends the loop outlives a reboot', { skip }, async (t) => {
+  const attempt = await startAttempt(t, 'echo done', true);
+  await attempt.untilExited();
+  await attempt.reopen(true);
+  t.match(await attempt.list(), [{ state: 'exited', exitCode: 0 }]);
+  t.strictSame(await attempt.readLog(), ['done']);
+});
 
-  t.test(`${shim}: an anonymous volume is on the disk`, { skip }, async (t) => {
-    const attempt = await startAttempt(t, shim, 'echo row > /shl-data/rows');
-    await attempt.untilExited();
-    t.strictSame(readdirSync(attempt.disk), ['volumes']);
-    t.equal(readFileSync(join(attempt.disk, 'volumes/-shl-data/rows'), 'utf8'), 'row\n');
-    await attempt.remove();
-    t.notOk(existsSync(attempt.disk));
-  });
-}
+t.test('an anonymous volume is on the disk', { skip }, async (t) => {
+  const attempt = await startAttempt(t, 'echo row > /shl-data/rows');
+  await attempt.untilExited();
+  t.strictSame(readdirSync(attempt.disk), ['volumes']);
+  t.equal(readFileSync(join(attempt.disk, 'volumes/-shl-data/rows'), 'utf8'), 'row\n');
+  await attempt.remove();
+  t.notOk(existsSync(attempt.disk));
+});

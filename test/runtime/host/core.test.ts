@@ -9,8 +9,7 @@ import { logOptionsOf } from '../../../src/runtime/host/core/log-options.ts';
 import { environmentOf } from '../../../src/runtime/host/core/task-plan.ts';
 import { usageOf } from '../../../src/runtime/host/core/usage.ts';
 import { resolveUser } from '../../../src/runtime/host/core/users.ts';
-import { decodePlan, encodePlan, type PlanRecord } from '../../../src/runtime/host/wire/plan.ts';
-import { fc } from '../../support/properties.ts';
+import { encodePlan } from '../../../src/runtime/host/wire/plan.ts';
 
 const UNIFIED =
   '30 23 0:26 / /sys/fs/cgroup rw,nosuid - cgroup2 cgroup2 rw,nsdelegate,memory_recursiveprot\n';
@@ -158,29 +157,10 @@ t.test('log options', async (t) => {
   }
 });
 
-t.test('property: a plan survives encoding and decoding', async (t) => {
-  const record = fc
-    .tuple(
-      fc.constantFrom('D' as const, 'm' as const, 'f' as const),
-      fc.array(fc.oneof(fc.string(), fc.uint8Array({ maxLength: 300 })), { maxLength: 6 }),
-    )
-    .map(([op, values]): PlanRecord => [op, ...values]);
-  await fc.assert(
-    fc.property(fc.array(record, { maxLength: 10 }), (records) => {
-      const bytes = encodePlan(records);
-      const back = decodePlan(bytes.subarray(4));
-      const plain = (list: readonly PlanRecord[] | undefined) =>
-        list?.map(([op, ...values]) => [op, ...values.map((v) => Buffer.from(v).toString('hex'))]);
-      t.strictSame(plain(back), plain(records));
-    }),
-    { numRuns: 50 },
-  );
-  await fc.assert(
-    fc.property(fc.uint8Array({ maxLength: 60 }), (bytes) => {
-      decodePlan(bytes);
-      return true;
-    }),
-  );
+t.test('a plan has the layout that the supervisor reads', async (t) => {
+  const plan = encodePlan([['y'], ['w', 'é', Uint8Array.of(0xff)]]);
+  const fields = ['11000000', '7900', '7702', '02000000c3a900', '01000000ff00'];
+  t.equal(Buffer.from(plan).toString('hex'), fields.join(''));
 });
 
 t.test("a task has the host's search domains unless it has its own", async (t) => {

@@ -5,7 +5,7 @@ import type { TaskId } from '../../../src/model/swarm-model.ts';
 import { openHostRuntime } from '../../../src/runtime/index.ts';
 import { run } from '../../support/run.ts';
 
-const [shim, dataDir = '', name] = process.argv.slice(2) as ['native' | 'portable', string, string];
+const [dataDir = '', name] = process.argv.slice(2);
 if (!existsSync('/dev/private-copy')) throw new Error("this /dev is the machine's own");
 
 const SCRIPT = `
@@ -17,7 +17,7 @@ const SCRIPT = `
 
 const id = name as TaskId;
 const { signal } = new AbortController();
-const runtime = await openHostRuntime({ dataDir, log: silentLogger, shim });
+const runtime = await openHostRuntime({ dataDir, log: silentLogger });
 try {
   const container = { image: 'host', args: ['sleep', '600'] };
   const empty = { labels: {}, hosts: [], secrets: new Map(), configs: new Map() };

@@ -14,20 +14,18 @@ const WITH_PRIVATE_DEV = `
   mount --move "$0" /dev
   exec "$@"`;
 
-for (const shim of ['native', 'portable'] as const) {
-  const options = { skip: skipUnless('root', shim) };
-  t.test(`${shim}: a root task cannot delete or replace /dev/null`, options, async (t) => {
-    const output = await must([
-      ...['unshare', '--mount', '--propagation', 'private'],
-      ...['sh', '-ec', WITH_PRIVATE_DEV, makeTempDir('shl-dev-')],
-      process.execPath,
-      join(packageRoot(), 'test/runtime/host/delete-devices.ts'),
-      ...[shim, makeTempDir('shl-devices-'), newTaskId()],
-    ]);
-    const [zeros, plugged, devices, links] = output.split('\n');
-    t.equal(devices, 'full null plugged random tty urandom zero');
-    t.equal(zeros, '3', 'the devices still work');
-    t.equal(plugged, '/dev/plugged', 'the task sees a device that is added later');
-    t.equal(links, 'fd link', 'and can still add entries for the host');
-  });
-}
+const options = { skip: skipUnless('root', 'native') };
+t.test('a root task cannot delete or replace /dev/null', options, async (t) => {
+  const output = await must([
+    ...['unshare', '--mount', '--propagation', 'private'],
+    ...['sh', '-ec', WITH_PRIVATE_DEV, makeTempDir('shl-dev-')],
+    process.execPath,
+    join(packageRoot(), 'test/runtime/host/delete-devices.ts'),
+    ...[makeTempDir('shl-devices-'), newTaskId()],
+  ]);
+  const [zeros, plugged, devices, links] = output.split('\n');
+  t.equal(devices, 'full null plugged random tty urandom zero');
+  t.equal(zeros, '3', 'the devices still work');
+  t.equal(plugged, '/dev/plugged', 'the task sees a device that is added later');
+  t.equal(links, 'fd link', 'and can still add entries for the host');
+});

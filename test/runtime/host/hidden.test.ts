@@ -25,7 +25,7 @@ const never = new AbortController().signal;
 const FILE = { uid: '0', gid: '0', mode: 0o444 };
 
 /** A host whose private files contain `PRIVATE`. */
-async function makeHost(t: Test, shim: 'native' | 'portable', moreFiles: readonly string[] = []) {
+async function makeHost(t: Test, moreFiles: readonly string[] = []) {
   const root = makeTempDir('shl-hidden-');
   chmodSync(root, 0o755);
   const put = (name: string, text: string) => {
@@ -52,7 +52,6 @@ async function makeHost(t: Test, shim: 'native' | 'portable', moreFiles: readonl
   const runtime = await openHostRuntime({
     dataDir: join(root, 'data/host'),
     log: silentLogger,
-    shim,
     hidden: () => ({
       folders: inRoot('link-to-data', 'run', 'missing'),
       files: [
@@ -103,73 +102,71 @@ const survey = (root: string) => `
   for way in / /proc/[0-9]*/root /proc/[0-9]*/cwd; do (cd $way${root} && find . ! -type d) 2>/dev/null; done | sort -u
   for fd in /proc/[0-9]*/fd/*; do [ -d $fd ] && echo folder $fd; done; :`;
 
-for (const shim of ['native', 'portable'] as const) {
-  const options = { skip: skipUnless('root', shim) };
+const options = { skip: skipUnless('root', 'native') };
 
-  t.test(`${shim}: private paths stay hidden when they are made anew`, options, async (t) => {
-    const { root, put, replace, runtime, start, exec } = await makeHost(t, shim);
-    const visible = './link-to-data\n./shared/public\n';
-    const report = (name: string) =>
-      `{ ${survey(root)}; } > /dev/shm/${name}.new; mv /dev/shm/${name}.new /dev/shm/${name}`;
+t.test('private paths stay hidden when they are made anew', options, async (t) => {
+  const { root, put, replace, runtime, start, exec } = await makeHost(t);
+  const visible = './link-to-data\n./shared/public\n';
+  const report = (name: string) =>
+    `{ ${survey(root)}; } > /dev/shm/${name}.new; mv /dev/shm/${name}.new /dev/shm/${name}`;
+  const id = await start({
+    args: ['sh', '-c', `${report('command')}; exec sleep 600`],
+    // With this capability the task may look into its init process.
+    capabilityAdd: ['SYS_PTRACE'],
+    // A survey has folders open itself, so no two may run at once.
+    health: {
+      test: [
+        'CMD-SHELL',
+        `[ -e /dev/shm/command -a ! -e /dev/shm/check ] || exit 0; ${report('check')}`,
+      ],
+      intervalMs: 200,
+    },
+  });
+  for (const name of ['command', 'check']) {
+    const read = () => exec(id, `cat /dev/shm/${name} 2>/dev/null`);
+    t.equal(await until(name, 20_000, async () => (await read()) || undefined), visible, name);
+  }
+  await replace();
+  put('shared/later', 'PRIVATE');
+  t.equal(await exec(id, survey(root)), visible, 'exec');
+  await runtime.stop(id, { graceMs: 0 });
+  await runtime.start(id);
+  t.equal(await exec(id, survey(root)), visible, 'the next run');
+  t.equal(readFileSync(join(root, 'live/key'), 'utf8'), 'PRIVATE', 'the host keeps its files');
+});
+
+for (const readOnly of [false, true])
+  t.test(`mounts show what they name; read-only: ${readOnly}`, options, async (t) => {
+    const { root, start, exec } = await makeHost(t);
+    const bind = (source: string, target = source) =>
+      ({ type: 'bind', source: join(root, source), target: join(root, target) }) as const;
     const id = await start({
-      args: ['sh', '-c', `${report('command')}; exec sleep 600`],
-      // With this capability the task may look into its init process.
-      capabilityAdd: ['SYS_PTRACE'],
-      // A survey has folders open itself, so no two may run at once.
-      health: {
-        test: [
-          'CMD-SHELL',
-          `[ -e /dev/shm/command -a ! -e /dev/shm/check ] || exit 0; ${report('check')}`,
-        ],
-        intervalMs: 200,
-      },
+      readOnly,
+      secrets: [{ secretId: 's' as SecretId, secretName: 's', file: { ...FILE, name: 's' } }],
+      configs: [
+        { configId: 'c' as ConfigId, configName: 'c', file: { ...FILE, name: `${root}/run/c` } },
+      ],
+      mounts: [
+        bind('shared/api.sock'),
+        bind('data/identity'),
+        { type: 'bind', source: root, target: '/shl-parent' },
+        { type: 'volume', source: 'named', target: '/shl-named' },
+        { type: 'volume', target: join(root, 'shared/anonymous') },
+      ],
     });
-    for (const name of ['command', 'check']) {
-      const read = () => exec(id, `cat /dev/shm/${name} 2>/dev/null`);
-      t.equal(await until(name, 20_000, async () => (await read()) || undefined), visible, name);
-    }
-    await replace();
-    put('shared/later', 'PRIVATE');
-    t.equal(await exec(id, survey(root)), visible, 'exec');
-    await runtime.stop(id, { graceMs: 0 });
-    await runtime.start(id);
-    t.equal(await exec(id, survey(root)), visible, 'the next run');
-    t.equal(readFileSync(join(root, 'live/key'), 'utf8'), 'PRIVATE', 'the host keeps its files');
+    const run = (script: string) => exec(id, `cd ${root}; ${script}`);
+    t.equal(await run('cat /run/secrets/s run/c data/identity'), 'secret config PRIVATE');
+    t.equal(await run('ls data run'), 'data:\nidentity\n\nrun:\nc\n', 'and nothing beside it');
+    t.equal(await run('stat -c %F shared/api.sock'), 'socket\n');
+    t.equal(await run('cat /shl-parent/run/proxy /shl-parent/live/key'), 'PRIVATEPRIVATE');
+    t.equal(await run('touch /shl-named/a shared/anonymous/a'), '');
+    t.ok(existsSync(join(root, 'data/host/volumes/named/_data/a')));
+    const writable =
+      'for f in /a a shared/a shared/public; do touch $f 2>/dev/null && echo $f; done';
+    t.equal(await run(writable), readOnly ? '' : '/a\na\nshared/a\nshared/public\n');
   });
 
-  for (const readOnly of [false, true])
-    t.test(`${shim}: mounts show what they name; read-only: ${readOnly}`, options, async (t) => {
-      const { root, start, exec } = await makeHost(t, shim);
-      const bind = (source: string, target = source) =>
-        ({ type: 'bind', source: join(root, source), target: join(root, target) }) as const;
-      const id = await start({
-        readOnly,
-        secrets: [{ secretId: 's' as SecretId, secretName: 's', file: { ...FILE, name: 's' } }],
-        configs: [
-          { configId: 'c' as ConfigId, configName: 'c', file: { ...FILE, name: `${root}/run/c` } },
-        ],
-        mounts: [
-          bind('shared/api.sock'),
-          bind('data/identity'),
-          { type: 'bind', source: root, target: '/shl-parent' },
-          { type: 'volume', source: 'named', target: '/shl-named' },
-          { type: 'volume', target: join(root, 'shared/anonymous') },
-        ],
-      });
-      const run = (script: string) => exec(id, `cd ${root}; ${script}`);
-      t.equal(await run('cat /run/secrets/s run/c data/identity'), 'secret config PRIVATE');
-      t.equal(await run('ls data run'), 'data:\nidentity\n\nrun:\nc\n', 'and nothing beside it');
-      t.equal(await run('stat -c %F shared/api.sock'), 'socket\n');
-      t.equal(await run('cat /shl-parent/run/proxy /shl-parent/live/key'), 'PRIVATEPRIVATE');
-      t.equal(await run('touch /shl-named/a shared/anonymous/a'), '');
-      t.ok(existsSync(join(root, 'data/host/volumes/named/_data/a')));
-      const writable =
-        'for f in /a a shared/a shared/public; do touch $f 2>/dev/null && echo $f; done';
-      t.equal(await run(writable), readOnly ? '' : '/a\na\nshared/a\nshared/public\n');
-    });
-
-  t.test(`${shim}: an entry of the root directory can be hidden`, options, async (t) => {
-    const { start, exec } = await makeHost(t, shim, ['/var']);
-    t.equal(await exec(await start({}), 'ls -d /var /usr 2>/dev/null'), '/usr\n');
-  });
-}
+t.test('an entry of the root directory can be hidden', options, async (t) => {
+  const { start, exec } = await makeHost(t, ['/var']);
+  t.equal(await exec(await start({}), 'ls -d /var /usr 2>/dev/null'), '/usr\n');
+});

@@ -12,8 +12,6 @@ import { skipUnless } from '../../support/prerequisites.ts';
 import { taskObject } from '../../support/tasks.ts';
 import { until } from '../../support/until.ts';
 
-const parentOf = (pid: number) =>
-  Number(/^PPid:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]);
 const hasExited = (pid: number) => !existsSync(`/proc/${pid}/ns/net`);
 const untilExited = (pid: number) =>
   until(`process ${pid} has exited`, EVENT_TIMEOUT_MS, () => hasExited(pid));
@@ -45,60 +43,53 @@ async function startTask(t: Test, runtime: Runtime, trap: string) {
   return { id, pid, holder: Number(netns.split('/')[2]) };
 }
 
-for (const shim of ['native', 'portable'] as const) {
-  const skip = skipUnless('root', shim);
-  const bed = hostRuntimeBed(shim, []);
+const skip = skipUnless('root', 'native');
+const bed = hostRuntimeBed();
 
-  t.test(`${shim}: a shutdown stops tasks and records them as failed`, { skip }, async (t) => {
-    const runtime = await bed.open(t);
-    const polite = await startTask(t, runtime, "trap 'exit 0' USR1");
-    const stubborn = await startTask(t, runtime, "trap '' USR1");
-    const done = await startTask(t, runtime, "trap 'exit 0' USR1");
-    await runtime.stop(done.id, { graceMs: EVENT_TIMEOUT_MS });
-    const journalPath = join(scratch(t), 'tasks.json');
-    const saved = () => JSON.parse(readFileSync(journalPath, 'utf8')).tasks;
-    const steps = new Map([polite, stubborn].map(({ id }) => [id, [] as string[]]));
-    await stopForShutdown({
-      runtimes: [runtime],
-      tasks: [taskObject({ container: { stopGracePeriodMs: 50 } })].map(({ spec }) => ({
-        id: stubborn.id,
-        spec,
-      })),
-      journalPath,
-      log: silentLogger,
-      networks: {
-        drain: async (id) => void steps.get(id)?.push(`drained as ${saved()[id].state}`),
-        unwire: (id) => steps.get(id)?.push('unwired'),
-      },
-      report: (reports) => {
-        for (const { taskId, status } of reports)
-          steps.get(taskId)?.push(`reported ${status.state}`);
-      },
-    });
-    for (const taken of steps.values())
-      t.strictSame(taken, ['drained as failed', 'unwired', 'reported failed']);
-    t.equal((await known(runtime, polite.id))?.exitCode, 0);
-    t.equal((await known(runtime, stubborn.id))?.exitCode, 137);
-    t.equal(saved()[done.id], undefined, 'a task that has completed keeps its result');
-    await runtime.release?.();
-    for (const { holder } of [polite, stubborn, done]) await untilExited(holder);
+t.test('a shutdown stops tasks and records them as failed', { skip }, async (t) => {
+  const runtime = await bed.open(t);
+  const polite = await startTask(t, runtime, "trap 'exit 0' USR1");
+  const stubborn = await startTask(t, runtime, "trap '' USR1");
+  const done = await startTask(t, runtime, "trap 'exit 0' USR1");
+  await runtime.stop(done.id, { graceMs: EVENT_TIMEOUT_MS });
+  const journalPath = join(scratch(t), 'tasks.json');
+  const saved = () => JSON.parse(readFileSync(journalPath, 'utf8')).tasks;
+  const steps = new Map([polite, stubborn].map(({ id }) => [id, [] as string[]]));
+  await stopForShutdown({
+    runtimes: [runtime],
+    tasks: [taskObject({ container: { stopGracePeriodMs: 50 } })].map(({ spec }) => ({
+      id: stubborn.id,
+      spec,
+    })),
+    journalPath,
+    log: silentLogger,
+    networks: {
+      drain: async (id) => void steps.get(id)?.push(`drained as ${saved()[id].state}`),
+      unwire: (id) => steps.get(id)?.push('unwired'),
+    },
+    report: (reports) => {
+      for (const { taskId, status } of reports) steps.get(taskId)?.push(`reported ${status.state}`);
+    },
   });
+  for (const taken of steps.values())
+    t.strictSame(taken, ['drained as failed', 'unwired', 'reported failed']);
+  t.equal((await known(runtime, polite.id))?.exitCode, 0);
+  t.equal((await known(runtime, stubborn.id))?.exitCode, 137);
+  t.equal(saved()[done.id], undefined, 'a task that has completed keeps its result');
+  await runtime.release?.();
+  for (const { holder } of [polite, stubborn, done]) await untilExited(holder);
+});
 
-  t.test(`${shim}: after SIGTERM a supervisor exits with its task`, { skip }, async (t) => {
-    const runtime = await bed.open(t);
-    const busy = await startTask(t, runtime, "trap 'exit 0' USR1");
-    const idle = await startTask(t, runtime, "trap 'exit 0' USR1");
-    await runtime.stop(idle.id, { graceMs: EVENT_TIMEOUT_MS });
-    const supervisors = [busy, idle].map(({ holder }) =>
-      shim === 'native' ? holder : parentOf(holder),
-    );
-    for (const pid of new Set([busy.holder, idle.holder, ...supervisors]))
-      process.kill(pid, 'SIGTERM');
-    await untilExited(idle.holder);
-    t.equal((await known(runtime, idle.id))?.exitCode, 0);
-    t.notOk(hasExited(busy.pid), 'the task has time to end');
-    await runtime.stop(busy.id, { graceMs: EVENT_TIMEOUT_MS });
-    for (const pid of [busy.holder, ...supervisors]) await untilExited(pid);
-    t.equal((await known(runtime, busy.id))?.exitCode, 143, 'it has not completed');
-  });
-}
+t.test('after SIGTERM a supervisor exits with its task', { skip }, async (t) => {
+  const runtime = await bed.open(t);
+  const busy = await startTask(t, runtime, "trap 'exit 0' USR1");
+  const idle = await startTask(t, runtime, "trap 'exit 0' USR1");
+  await runtime.stop(idle.id, { graceMs: EVENT_TIMEOUT_MS });
+  for (const { holder } of [busy, idle]) process.kill(holder, 'SIGTERM');
+  await untilExited(idle.holder);
+  t.equal((await known(runtime, idle.id))?.exitCode, 0);
+  t.notOk(hasExited(busy.pid), 'the task has time to end');
+  await runtime.stop(busy.id, { graceMs: EVENT_TIMEOUT_MS });
+  await untilExited(busy.holder);
+  t.equal((await known(runtime, busy.id))?.exitCode, 143, 'it has not completed');
+});

@@ -1,7 +1,7 @@
 /** The wrapper that runs restic, both on a host and in a container, and the meaning of restic's errors. */
 import { parseJson } from '../../../base/json.ts';
+import { quoteWord } from '../../../base/shell-words.ts';
 import { parseLocation, type RepositoryAccess } from '../../../model/backup/settings.ts';
-import { shQuote } from '../../../runtime/host/core/portable-script.ts';
 
 /**
  * Arguments: a private in-memory directory, the file for standard output, and the command line.
@@ -67,7 +67,9 @@ export function describeAccess(
     ...(s3?.region && { AWS_DEFAULT_REGION: s3.region }),
     ...proxyVariables,
   };
-  const exports = Object.entries(env).map(([name, value]) => `export ${name}=${shQuote(value)}\n`);
+  const exports = Object.entries(env).map(
+    ([name, value]) => `export ${name}=${quoteWord(value)}\n`,
+  );
   const files = { password, env: exports.join('') };
   if (s3?.ca) return { files: { ...files, ca: s3.ca }, flags: [`--cacert=${directory}/ca`] };
   const location = parseLocation(repository);

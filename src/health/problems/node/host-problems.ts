@@ -15,7 +15,10 @@ import type { DiskWatch } from './disk-watch.ts';
 import type { ReportSources } from './sources.ts';
 
 /** Read once: parts that are built later take effect with the agent's next start. */
-const MISSING_PARTS = NATIVE_PARTS.filter((name) => !existsSync(nativePart(name)));
+/** The host runtime reports its own part. */
+const MISSING_PARTS = NATIVE_PARTS.filter(
+  (name) => name !== 'shoal-shim' && !existsSync(nativePart(name)),
+);
 
 /** Finds the problems that a node can have in a swarm and outside. @param flushMs The lately measured time of a flush. */
 export async function findHostProblems(

@@ -1,4 +1,4 @@
-import { type ChildProcess, spawn } from 'node:child_process';
+import type { ChildProcess } from 'node:child_process';
 import type { Duplex } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { chooseTaskOomScore } from '../../../base/io/oom-score.ts';
@@ -12,7 +12,7 @@ import { resolveUser } from '../core/users.ts';
 import { encodePlan, hasNul, type PlanRecord } from '../wire/plan.ts';
 import { readUserNamespace } from './host-facts.ts';
 import type { ProcessId } from './process.ts';
-import { type Shim, sendPlan } from './shim.ts';
+import { sendPlan, spawnShim } from './shim.ts';
 
 const EXIT_UNKNOWN = 255;
 
@@ -23,7 +23,6 @@ const EXIT_UNKNOWN = 255;
  * @throws RuntimeError RUNTIME_FAILED
  */
 export async function runExec(
-  shim: Shim,
   record: TaskRecord,
   folder: string,
   first: ProcessId,
@@ -32,9 +31,7 @@ export async function runExec(
   signal: AbortSignal,
 ): Promise<ExecProcess> {
   const plan = encodePlan(execRecords(record, folder, first, spec));
-  const child = spawn(shim.program, [...shim.args, 'exec'], {
-    cwd: '/',
-    env: shim.env,
+  const child = spawnShim('exec', {
     stdio: [streams.stdin === undefined ? 'ignore' : 'pipe', 'pipe', 'pipe', 'pipe'],
   });
   const control = child.stdio[3] as Duplex;

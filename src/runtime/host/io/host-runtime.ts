@@ -40,7 +40,7 @@ import { checkBindSources, hostFactsOf } from './host-facts.ts';
 import { HostTask } from './host-task.ts';
 import { readLogs } from './log-reader.ts';
 import { processesOf, usageOfProcesses } from './process.ts';
-import { findShim, type Shim, startSupervisor } from './shim.ts';
+import { startSupervisor } from './shim.ts';
 import { TaskDirectories } from './task-directories.ts';
 import type { TaskDirectory } from './task-directory.ts';
 
@@ -50,8 +50,6 @@ export interface HostRuntimeOptions {
   /** The agent's runtime directory; default: /run/shoal. */
   readonly runDir?: string;
   readonly log: Logger;
-  /** The default is the native shim if it has been built, and else the portable one. */
-  readonly shim?: 'native' | 'portable';
   /** Parent of all tasks' control groups in each hierarchy. */
   readonly cgroupParent?: string;
   /** Default descriptor limits of tasks; absent: those of this process. */
@@ -85,7 +83,6 @@ class HostRuntime implements Runtime {
   readonly #options: HostRuntimeOptions;
   readonly #folders: TaskDirectories;
   readonly #volumes: string;
-  readonly #shim: Shim;
   readonly #cgroupParent: string;
   readonly #cgroups = readCgroupLayout();
   readonly #tasks = new Map<TaskId, HostTask>();
@@ -95,23 +92,16 @@ class HostRuntime implements Runtime {
   readonly #starts = new QueueLimits();
   #isClosed = false;
 
-  private constructor(options: HostRuntimeOptions, shim: Shim) {
+  private constructor(options: HostRuntimeOptions) {
     this.#options = options;
     this.#folders = new TaskDirectories(options.dataDir, options.runDir);
     this.#volumes = join(options.dataDir, 'volumes');
-    this.#shim = shim;
     this.#cgroupParent = options.cgroupParent ?? CGROUP_PARENT;
     this.#events.setMaxListeners(0);
   }
 
   static async open(options: HostRuntimeOptions): Promise<HostRuntime> {
-    const shim = findShim(options.shim);
-    if (shim === undefined)
-      throw failed('the task supervisor has not been built: run npm run build');
-    if (shim.kind === 'portable') {
-      options.log.warn({}, 'native task supervisor missing: using the slower portable one');
-    }
-    const runtime = new HostRuntime(options, shim);
+    const runtime = new HostRuntime(options);
     mkdirSync(runtime.#volumes, { recursive: true, mode: 0o700 });
     await Promise.all((await runtime.#folders.open()).map((folder) => runtime.#adopt(folder)));
     return runtime;
@@ -153,11 +143,6 @@ class HostRuntime implements Runtime {
     try {
       checkBindSources(task);
       const groups = cgroupPlanOf(this.#cgroups, this.#cgroupParent, task.id, task.resources);
-      if (this.#shim.kind === 'portable' && task.container.tty === true) {
-        throw failed(
-          'a terminal needs the native supervisor: build shoal on a host with a C++ compiler',
-        );
-      }
       const { dataDir, descriptors } = this.#options;
       const { folders = [], files = [] } = this.#options.hidden?.() ?? {};
       const hidden = { folders: [dataDir, ...folders], files };
@@ -176,14 +161,13 @@ class HostRuntime implements Runtime {
       for (const name of ['root', 'private'])
         if (plan.records.some((record) => record.includes(`${facts.folder}/${name}`)))
           mkdirSync(folder.file(name));
-      if (this.#shim.kind === 'portable') mkdirSync(folder.file('hold'));
       writePublic(folder.file('hosts'), hostsTextOf(task, plan.hostname));
       writePublic(folder.file('resolv.conf'), resolvConfOf(task, readOrEmpty('/etc/resolv.conf')));
       writePublic(folder.file('hostname'), `${plan.hostname}\n`);
       folder.writeRecord(plan.record);
       signal.throwIfAborted();
-      const supervisor = await startSupervisor(this.#shim, encodePlan(plan.records), signal);
-      const known = new HostTask(this.#shim, plan.record, folder, supervisor, this.#listener);
+      const supervisor = await startSupervisor(encodePlan(plan.records), signal);
+      const known = new HostTask(plan.record, folder, supervisor, this.#listener);
       this.#tasks.set(task.id, known);
       return known.prepared;
     } catch (error) {
@@ -294,7 +278,7 @@ class HostRuntime implements Runtime {
     const record = folder.record();
     const supervisor = folder.supervisor();
     if (record !== undefined && supervisor !== undefined) {
-      const task = new HostTask(this.#shim, record, folder, supervisor, this.#listener);
+      const task = new HostTask(record, folder, supervisor, this.#listener);
       this.#tasks.set(record.id, task);
       return;
     }

@@ -18,7 +18,6 @@ import type { TaskRecord } from '../core/task-record.ts';
 import { runExec } from './exec.ts';
 import { type HealthChecks, startHealthChecks } from './health-checker.ts';
 import { killProcess, type ProcessId } from './process.ts';
-import type { Shim } from './shim.ts';
 import type { Exit, Start, TaskDirectory } from './task-directory.ts';
 
 const EXIT_KILLED = 137;
@@ -37,7 +36,6 @@ export class HostTask {
   readonly id: TaskId;
   readonly record: TaskRecord;
   readonly folder: TaskDirectory;
-  readonly #shim: Shim;
   readonly #supervisor: ProcessId;
   readonly #listener: (event: RuntimeEvent) => void;
   readonly #changes = new Set<() => void>();
@@ -49,13 +47,11 @@ export class HostTask {
   #isClosed = false;
 
   constructor(
-    shim: Shim,
     record: TaskRecord,
     folder: TaskDirectory,
     supervisor: ProcessId,
     listener: (event: RuntimeEvent) => void,
   ) {
-    this.#shim = shim;
     this.id = record.id;
     this.record = record;
     this.folder = folder;
@@ -114,7 +110,7 @@ export class HostTask {
   /** @throws RuntimeError RUNTIME_FAILED */
   async exec(spec: ExecSpec, streams: ExecStreams, signal: AbortSignal): Promise<ExecProcess> {
     const { path } = this.folder;
-    return await runExec(this.#shim, this.record, path, this.firstProcess, spec, streams, signal);
+    return await runExec(this.record, path, this.firstProcess, spec, streams, signal);
   }
 
   /** The first process of the current run. @throws RuntimeError RUNTIME_FAILED */

@@ -1,38 +1,28 @@
-import { spawn } from 'node:child_process';
+import { type ChildProcess, type SpawnOptions, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import type { Duplex } from 'node:stream';
-import { builtProgram, nativePart } from '../../../base/io/package-root.ts';
+import { nativePart } from '../../../base/io/package-root.ts';
 import { failed, RuntimeError } from '../../core/runtime-error.ts';
 import type { ProcessId } from './process.ts';
 
-const NATIVE_SHIM = 'shoal-shim';
 const ANSWER_BYTES_MAX = 4096;
 
 /** The program that supervises a task, and runs further commands inside it. */
-export interface Shim {
-  readonly kind: 'native' | 'portable';
-  readonly program: string;
-  /** The word `task` or `exec` follows these. */
-  readonly args: readonly string[];
-  readonly env: NodeJS.ProcessEnv;
+const findShim = (): string => nativePart('shoal-shim');
+
+/** Returns why no task can be started. Those that run can still be watched and stopped, through their folders. */
+export function checkShim(): string | undefined {
+  return existsSync(findShim())
+    ? undefined
+    : "the task supervisor has not been built: install g++, and run 'npm run build' or install Shoal again";
 }
 
-/**
- * Finds the native shim if it has been built, else the portable one.
- *
- * @param wanted Restricts the search to one kind.
- */
-export function findShim(wanted: Shim['kind'] | undefined): Shim | undefined {
-  const native = nativePart(NATIVE_SHIM);
-  if (wanted !== 'portable' && existsSync(native))
-    return { kind: 'native', program: native, args: [], env: {} };
-  const portable = builtProgram('portable-shim.js');
-  if (wanted === 'native' || !existsSync(portable)) return undefined;
-  const args = ['--max-semi-space-size=1', portable];
-  const path = process.env['PATH'] ?? '/usr/bin:/bin';
-  const env = { PATH: `${path}:/usr/local/sbin:/usr/sbin:/sbin` };
-  return { kind: 'portable', program: process.execPath, args, env };
+/** @throws RuntimeError RUNTIME_FAILED if the shim is missing. */
+export function spawnShim(verb: 'task' | 'exec', options: SpawnOptions): ChildProcess {
+  const obstacle = checkShim();
+  if (obstacle !== undefined) throw failed(obstacle);
+  return spawn(findShim(), [verb], { cwd: '/', env: {}, ...options });
 }
 
 /**
@@ -41,14 +31,8 @@ export function findShim(wanted: Shim['kind'] | undefined): Shim | undefined {
  * @returns The supervisor, once the task is prepared.
  * @throws RuntimeError RUNTIME_FAILED with the supervisor's error message.
  */
-export async function startSupervisor(
-  shim: Shim,
-  plan: Uint8Array,
-  signal: AbortSignal,
-): Promise<ProcessId> {
-  const child = spawn(shim.program, [...shim.args, 'task'], {
-    cwd: '/',
-    env: shim.env,
+export async function startSupervisor(plan: Uint8Array, signal: AbortSignal): Promise<ProcessId> {
+  const child = spawnShim('task', {
     detached: true,
     stdio: ['ignore', 'ignore', 'ignore', 'pipe'],
   });
