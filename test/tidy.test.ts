@@ -440,13 +440,10 @@ t.test('zod is imported as a namespace, so that the bundle omits its unused part
   t.strictSame(found, [], "write: import * as z from 'zod'");
 });
 
-t.test(
-  'descriptors are polled only through pollReadable, which lets promises settle',
-  async (t) => {
-    const names = readdirSync(join(root, 'src'), { encoding: 'utf8', recursive: true });
-    const polls = (name: string) =>
-      /\bnode\.poll\b/.test(readFileSync(join(root, 'src', name), 'utf8'));
-    const found = names.filter((name) => name.endsWith('.ts') && polls(name));
-    t.strictSame(found, ['base/io/poll-readable.ts']);
-  },
-);
+t.test('only one module uses koffi', async (t) => {
+  const found = files.filter(({ text }) => importsOf(text).includes('koffi'));
+  t.strictSame(
+    found.map(({ path }) => path),
+    ['src/base/io/ffi.ts'],
+  );
+});

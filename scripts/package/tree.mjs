@@ -69,7 +69,6 @@ export function stageProgram(tree) {
     type,
     engines,
     bin,
-    // Besides `shoal/lab`, this keeps the paths that resolved before 0.7, also those that `require` completes with an extension.
     exports,
     dependencies: { koffi },
   };

@@ -4,8 +4,7 @@
  * systems there may hang. Nothing may be loaded after `setns`: the files would be the task's.
  */
 import { openSync, readlinkSync, writeSync } from 'node:fs';
-import { getSystemErrorName } from 'node:util';
-import koffi from 'koffi';
+import { libcFunction, readErrnoName } from '../../base/io/ffi.ts';
 
 /** These numbers are the same on x86-64 and arm64. */
 const SYS_OPEN_TREE = 428;
@@ -22,18 +21,17 @@ const MS_REMOUNT = 0x20;
 const MS_BIND = 0x1000;
 const MS_PRIVATE = 0x40000;
 
-const libc = koffi.load(null);
-const openTree = libc.func('syscall', 'long', ['long', 'long', 'str', 'long']);
-const moveMount = libc.func('syscall', 'long', ['long', 'long', 'str', 'long', 'str', 'long']);
-const unshare = libc.func('unshare', 'int', ['int']);
-const setns = libc.func('setns', 'int', ['int', 'int']);
-const umount = libc.func('umount2', 'int', ['str', 'int']);
-const mount = libc.func('mount', 'int', ['str', 'str', 'str', 'ulong', 'void *']);
-const exit = libc.func('_exit', 'void', ['int']);
+const openTree = libcFunction('syscall', 'long', ['long', 'long', 'str', 'long']);
+const moveMount = libcFunction('syscall', 'long', ['long', 'long', 'str', 'long', 'str', 'long']);
+const unshare = libcFunction('unshare', 'int', ['int']);
+const setns = libcFunction('setns', 'int', ['int', 'int']);
+const umount = libcFunction('umount2', 'int', ['str', 'int']);
+const mount = libcFunction('mount', 'int', ['str', 'str', 'str', 'ulong', 'void *']);
+const exit = libcFunction('_exit', 'void', ['int']);
 
 function check(result: number, call: string, harmless?: string): number {
   if (result !== -1) return result;
-  const errno = getSystemErrorName(-koffi.errno());
+  const errno = readErrnoName();
   if (errno === harmless) return result;
   throw new Error(`${call}: ${errno}`);
 }

@@ -29,10 +29,9 @@ const RLIMIT_NOFILE = 7;
 const limitOf = (value = 0n) => Math.min(Number(value), Number.MAX_SAFE_INTEGER);
 
 async function loadCalls(): Promise<LimitCalls> {
-  const { default: koffi } = await import('koffi');
-  const libc = koffi.load(null);
+  const { libcFunction } = await import('./ffi.ts');
   const types = ['int', 'int', 'void *', 'void *'];
-  const declare = (name: string) => libc.func(name, 'int', types);
+  const declare = (name: string) => libcFunction(name, 'int', types);
   // The call with 64-bit limits is `prlimit64` in glibc, and `prlimit` in musl.
   const prlimit = attempt(() => declare('prlimit64')) ?? declare('prlimit');
   return {

@@ -112,8 +112,8 @@ export function finishStart(): void {
   const release = async () => {
     compactHeap();
     getCollector()({ type: 'minor' });
-    const { default: koffi } = await import('koffi');
-    koffi.load(null).func('malloc_trim', 'int', ['size_t'])(0);
+    const { libcFunction } = await import('./ffi.ts');
+    libcFunction('malloc_trim', 'int', ['size_t'])(0);
   };
   // Another C library may lack the function.
   for (const afterMs of isMemoryTight() ? [0, START_MS / 4, START_MS] : [START_MS])

@@ -1,7 +1,6 @@
 /** The socket options that Node does not expose. */
 import { closeSync } from 'node:fs';
 import { isIPv4, type Server, Socket } from 'node:net';
-import { getSystemErrorName } from 'node:util';
 import type { PeerSource, TcpProgress } from '../peer-path.ts';
 
 const AF = { INET: 2, INET6: 10 };
@@ -41,11 +40,10 @@ function descriptorOf(owner: Socket | Server): number {
 }
 
 async function load(): Promise<TcpCalls> {
-  const { default: koffi } = await import('koffi');
-  const libc = koffi.load(null);
-  const openSocket = libc.func('socket', 'int', ['int', 'int', 'int']);
-  const setsockopt = libc.func('setsockopt', 'int', ['int', 'int', 'int', 'void *', 'uint']);
-  const getsockopt = libc.func('getsockopt', 'int', ['int', 'int', 'int', 'void *', 'void *']);
+  const { libcFunction, readErrnoName } = await import('./ffi.ts');
+  const openSocket = libcFunction('socket', 'int', ['int', 'int', 'int']);
+  const setsockopt = libcFunction('setsockopt', 'int', ['int', 'int', 'int', 'void *', 'uint']);
+  const getsockopt = libcFunction('getsockopt', 'int', ['int', 'int', 'int', 'void *', 'void *']);
   const info = Buffer.alloc(INFO.end);
   const infoBytes = Uint32Array.of(INFO.end);
   return {
@@ -71,7 +69,7 @@ async function load(): Promise<TcpCalls> {
       const fd: number = openSocket(family, SOCK.STREAM | SOCK.NONBLOCK | SOCK.CLOEXEC, 0);
       if (fd >= 0 && setsockopt(fd, SOL_SOCKET, SO_BINDTODEVICE, name, name.length) === 0)
         return new Socket({ fd, readable: true, writable: true });
-      const code = getSystemErrorName(-koffi.errno());
+      const code = readErrnoName();
       if (fd >= 0) closeSync(fd);
       throw Object.assign(new Error(`cannot use the interface ${device}: ${code}`), { code });
     },

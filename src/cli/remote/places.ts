@@ -147,7 +147,7 @@ export async function checkPlace(
     throw usage(`'${path}' needs Linux: run it on a node, or set up one with 'shoal node add'`);
   // The npm package installs on any system, for its client.
   if (path === 'shoal agent' || path === 'shoal install')
-    await import('koffi').catch(() => {
+    await import('../../base/io/ffi.ts').catch(() => {
       throw usage(
         `this package has no agent for ${process.arch} with this C library: install Shoal from source`,
       );

@@ -1,5 +1,5 @@
 import { constants } from 'node:os';
-import koffi from 'koffi';
+import { readErrno } from '../../base/io/ffi.ts';
 import { portHolder } from '../../base/io/port-holder.ts';
 import { SwarmError } from '../../model/swarm-error.ts';
 import { AF, bindSocket, openSocket, SOCK, setSocketOption, trySocketOption } from './sockets.ts';
@@ -31,7 +31,7 @@ export function writeFrame(fd: number, frame: Buffer): number {
 }
 
 function failure(): number {
-  const errno = koffi.errno();
+  const errno = readErrno();
   return errno === EAGAIN || errno === EINTR ? WOULD_BLOCK : FAILED;
 }
 

@@ -3,8 +3,8 @@ import { closeSync } from 'node:fs';
 import { isIPv6 } from 'node:net';
 import { performance } from 'node:perf_hooks';
 import { withoutUndefined } from '../../base/collections.ts';
+import { type Poll, pollReadable } from '../../base/io/ffi.ts';
 import { literalLookup } from '../../base/io/literal-lookup.ts';
-import { type Poll, pollReadable } from '../../base/io/poll-readable.ts';
 import { withoutZone } from '../../base/ip-address.ts';
 import {
   GSO_NONE,

@@ -1,5 +1,5 @@
 import { close } from 'node:fs';
-import { type Poll, pollReadable } from '../../base/io/poll-readable.ts';
+import { type Poll, pollReadable } from '../../base/io/ffi.ts';
 import type { Instruction } from '../wire/socket-filters.ts';
 import {
   AF,

@@ -2,8 +2,8 @@
 import { closeSync } from 'node:fs';
 import { isIP, isIPv4 } from 'node:net';
 import ipaddr from 'ipaddr.js';
-import koffi from 'koffi';
 import { assert } from '../../base/assert.ts';
+import { addressOf } from '../../base/io/ffi.ts';
 import {
   encodeInstructions,
   FORGED_LOOPBACK_FILTER,
@@ -119,7 +119,7 @@ export function attachFilter(
   const head = 16;
   const program = Buffer.from(new ArrayBuffer(head + 8 * filter.length));
   program.writeUInt16LE(filter.length, 0);
-  program.writeBigUInt64LE(koffi.address(program) + BigInt(head), 8);
+  program.writeBigUInt64LE(addressOf(program) + BigInt(head), 8);
   program.set(encodeInstructions(filter), head);
   setSocketOption(fd, option, program.subarray(0, head));
 }

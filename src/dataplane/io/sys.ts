@@ -1,8 +1,8 @@
 import { closeSync, writeSync } from 'node:fs';
 import { constants } from 'node:os';
-import koffi from 'koffi';
 import { assert } from '../../base/assert.ts';
 import { AgentError, errorCode } from '../../base/error.ts';
+import { libcFunction, readErrno } from '../../base/io/ffi.ts';
 
 export type SysErrorDetail =
   /** `errno` is the name (`EBUSY`), or the number if it has none. */
@@ -24,41 +24,46 @@ const ERRNO_NAMES = new Map(
 );
 
 /**
- * libc functions through the FFI. `koffi.load(null)` searches the process itself, whose libc (glibc or
- * musl) is loaded. `ioctl` is variadic; on all Linux ABIs supported by Node variadic integers and
+ * libc functions through the FFI. `ioctl` is variadic; on all Linux ABIs supported by Node variadic integers and
  * pointers are passed like named parameters.
  */
 function loadCalls() {
-  const libc = koffi.load(null);
   return {
-    open: libc.func('open', 'int', ['str', 'int']),
-    setns: libc.func('setns', 'int', ['int', 'int']),
-    unshare: libc.func('unshare', 'int', ['int']),
-    ioctlPointer: libc.func('ioctl', 'int', ['int', 'ulong', 'void *']),
-    ioctlValue: libc.func('ioctl', 'int', ['int', 'ulong', 'long']),
-    socket: libc.func('socket', 'int', ['int', 'int', 'int']),
-    setsockopt: libc.func('setsockopt', 'int', ['int', 'int', 'int', 'void *', 'uint']),
-    bind: libc.func('bind', 'int', ['int', 'void *', 'uint']),
-    getsockname: libc.func('getsockname', 'int', ['int', 'void *', 'void *']),
-    getpeername: libc.func('getpeername', 'int', ['int', 'void *', 'void *']),
-    getsockopt: libc.func('getsockopt', 'int', ['int', 'int', 'int', 'void *', 'void *']),
-    connect: libc.func('connect', 'int', ['int', 'void *', 'uint']),
-    send: libc.func('send', 'long', ['int', 'void *', 'size_t', 'int']),
-    sendto: libc.func('sendto', 'long', ['int', 'void *', 'size_t', 'int', 'void *', 'uint']),
-    recv: libc.func('recv', 'long', ['int', 'void *', 'size_t', 'int']),
-    read: libc.func('read', 'long', ['int', 'void *', 'size_t']),
-    write: libc.func('write', 'long', ['int', 'void *', 'size_t']),
-    getpagesize: libc.func('getpagesize', 'int', []),
-    mmap: libc.func('mmap', 'intptr_t', ['void *', 'size_t', 'int', 'int', 'int', 'long']),
-    munmap: libc.func('munmap', 'int', ['intptr_t', 'size_t']),
-    recvfrom: libc.func('recvfrom', 'long', ['int', 'void *', 'size_t', 'int', 'void *', 'void *']),
-    syscall: libc.func('syscall', 'long', ['long', 'long', 'void *', 'long']),
-    listen: libc.func('listen', 'int', ['int', 'int']),
-    fcntl: libc.func('fcntl', 'int', ['int', 'int', 'long']),
-    flock: libc.func('flock', 'int', ['int', 'int']),
-    pipe2: libc.func('pipe2', 'int', ['void *', 'int']),
-    waitpid: libc.func('waitpid', 'int', ['int', 'void *', 'int']),
-    memfdCreate: libc.func('memfd_create', 'int', ['str', 'uint']),
+    open: libcFunction('open', 'int', ['str', 'int']),
+    setns: libcFunction('setns', 'int', ['int', 'int']),
+    unshare: libcFunction('unshare', 'int', ['int']),
+    ioctlPointer: libcFunction('ioctl', 'int', ['int', 'ulong', 'void *']),
+    ioctlValue: libcFunction('ioctl', 'int', ['int', 'ulong', 'long']),
+    socket: libcFunction('socket', 'int', ['int', 'int', 'int']),
+    setsockopt: libcFunction('setsockopt', 'int', ['int', 'int', 'int', 'void *', 'uint']),
+    bind: libcFunction('bind', 'int', ['int', 'void *', 'uint']),
+    getsockname: libcFunction('getsockname', 'int', ['int', 'void *', 'void *']),
+    getpeername: libcFunction('getpeername', 'int', ['int', 'void *', 'void *']),
+    getsockopt: libcFunction('getsockopt', 'int', ['int', 'int', 'int', 'void *', 'void *']),
+    connect: libcFunction('connect', 'int', ['int', 'void *', 'uint']),
+    send: libcFunction('send', 'long', ['int', 'void *', 'size_t', 'int']),
+    sendto: libcFunction('sendto', 'long', ['int', 'void *', 'size_t', 'int', 'void *', 'uint']),
+    recv: libcFunction('recv', 'long', ['int', 'void *', 'size_t', 'int']),
+    read: libcFunction('read', 'long', ['int', 'void *', 'size_t']),
+    write: libcFunction('write', 'long', ['int', 'void *', 'size_t']),
+    getpagesize: libcFunction('getpagesize', 'int', []),
+    mmap: libcFunction('mmap', 'intptr_t', ['void *', 'size_t', 'int', 'int', 'int', 'long']),
+    munmap: libcFunction('munmap', 'int', ['intptr_t', 'size_t']),
+    recvfrom: libcFunction('recvfrom', 'long', [
+      'int',
+      'void *',
+      'size_t',
+      'int',
+      'void *',
+      'void *',
+    ]),
+    syscall: libcFunction('syscall', 'long', ['long', 'long', 'void *', 'long']),
+    listen: libcFunction('listen', 'int', ['int', 'int']),
+    fcntl: libcFunction('fcntl', 'int', ['int', 'int', 'long']),
+    flock: libcFunction('flock', 'int', ['int', 'int']),
+    pipe2: libcFunction('pipe2', 'int', ['void *', 'int']),
+    waitpid: libcFunction('waitpid', 'int', ['int', 'void *', 'int']),
+    memfdCreate: libcFunction('memfd_create', 'int', ['str', 'uint']),
   };
 }
 
@@ -75,7 +80,7 @@ export function calls(): Calls {
 /** Throws if `result` is -1. Must be called directly after the system call, because it reads `errno`. */
 export function check(result: number, call: string): number {
   if (result !== -1) return result;
-  throw errnoError(koffi.errno(), call);
+  throw errnoError(readErrno(), call);
 }
 
 /** @param explanation The kernel's own text, if it gave one. */

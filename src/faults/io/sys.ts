@@ -1,4 +1,4 @@
-import { type Poll, pollReadable } from '../../base/io/poll-readable.ts';
+import { type Poll, pollReadable } from '../../base/io/ffi.ts';
 import { calls, configured, openSocket, setSocketOption } from '../../dataplane/io/index.ts';
 import { EXEMPT_PRIORITY } from '../wire/packet.ts';
 

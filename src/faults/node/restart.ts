@@ -27,10 +27,9 @@ export async function restartProgram(kind: FaultKind): Promise<never> {
   const environment = readFileSync('/proc/self/environ', 'utf8')
     .split('\0')
     .filter((pair) => pair !== '' && !pair.startsWith(`${FAULT_RESTART_VARIABLE}=`));
-  const { default: koffi } = await import('koffi');
-  const libc = koffi.load(null);
-  const execve = libc.func('execve', 'int', ['str', 'str *', 'str *']);
-  const fcntl = libc.func('fcntl', 'int', ['int', 'int', 'long']);
+  const { libcFunction } = await import('../../base/io/ffi.ts');
+  const execve = libcFunction('execve', 'int', ['str', 'str *', 'str *']);
+  const fcntl = libcFunction('fcntl', 'int', ['int', 'int', 'long']);
   // Node sets FD_CLOEXEC on the standard streams.
   for (const descriptor of [0, 1, 2]) fcntl(descriptor, F_SETFD, 0);
   const argv = [process.execPath, ...process.execArgv, ...process.argv.slice(1), null];

@@ -1,7 +1,7 @@
 import { close, closeSync } from 'node:fs';
 import { assert } from '../../../base/assert.ts';
 import { attempt } from '../../../base/attempt.ts';
-import { type Poll, pollReadable } from '../../../base/io/poll-readable.ts';
+import { type Poll, pollReadable } from '../../../base/io/ffi.ts';
 import { ACCEPT, BPF, DROP } from '../../wire/socket-filters.ts';
 import { inNetnsOrHere } from '../netns.ts';
 import {

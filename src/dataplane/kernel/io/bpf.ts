@@ -2,8 +2,8 @@
 
 import { readFileSync } from 'node:fs';
 import { constants } from 'node:os';
-import koffi from 'koffi';
 import { errorMessage } from '../../../base/error.ts';
+import { addressOf, readErrno } from '../../../base/io/ffi.ts';
 import { calls, check, isErrno } from '../../io/index.ts';
 import type { ByteMap } from '../core/mirror.ts';
 import type { MapShape } from '../wire/layout.ts';
@@ -71,7 +71,7 @@ function pack(attributes: readonly Attribute[]): Buffer & { readonly targets: un
     else if (typeof value === 'string') {
       bytes.write(value, at, NAME_BYTES - 1);
       at += NAME_BYTES;
-    } else at = bytes.writeBigUInt64LE(value === null ? 0n : koffi.address(value), (at + 7) & ~7);
+    } else at = bytes.writeBigUInt64LE(value === null ? 0n : addressOf(value), (at + 7) & ~7);
   }
   // Keep the buffers alive: the garbage collector does not see the pointers to them.
   return Object.assign(bytes, { targets: attributes });
@@ -92,7 +92,7 @@ export const bpf = (command: keyof typeof COMMANDS, ...attributes: Attribute[]) 
 /** @returns False if there is no such entry, which is too common for an exception. */
 function onEntry(command: keyof typeof COMMANDS, packed: Buffer): boolean {
   const result = syscall(command, packed);
-  if (result === -1 && koffi.errno() === constants.errno.ENOENT) return false;
+  if (result === -1 && readErrno() === constants.errno.ENOENT) return false;
   return check(result, `BPF_${command}`) === 0;
 }
 
@@ -133,7 +133,7 @@ export class BpfMap implements ByteMap {
     const packed = pack([this.fd, key, value]);
     for (let attempt = 1; attempt < UPDATE_ATTEMPTS; attempt++) {
       if (syscall('MAP_UPDATE_ELEM', packed) === 0) return;
-      if (koffi.errno() !== constants.errno.ENOMEM) break;
+      if (readErrno() !== constants.errno.ENOMEM) break;
       reclaimMemory();
     }
     call('MAP_UPDATE_ELEM', packed);

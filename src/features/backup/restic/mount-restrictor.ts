@@ -8,7 +8,7 @@
  */
 import { openSync } from 'node:fs';
 import { constants } from 'node:os';
-import koffi from 'koffi';
+import { libcFunction, readErrno } from '../../../base/io/ffi.ts';
 import { check } from '../../../dataplane/io/index.ts';
 import { serveParent } from '../copy/io/subprocess.ts';
 
@@ -24,10 +24,9 @@ const MOUNT_ATTR = { RDONLY: 0x1n, NODEV: 0x4n, NOSYMFOLLOW: 0x20_0000n };
 /** The same on x86-64 and arm64. glibc has no wrapper before 2.36. */
 const SYS_MOUNT_SETATTR = 442;
 
-const libc = koffi.load(null);
-const unshare = libc.func('int unshare(int)');
-const setns = libc.func('int setns(int, int)');
-const syscall = libc.func('long syscall(long, long, str, long, void *, size_t)');
+const unshare = libcFunction('int unshare(int)');
+const setns = libcFunction('int setns(int, int)');
+const syscall = libcFunction('long syscall(long, long, str, long, void *, size_t)');
 
 function restrict(target: string): void {
   const { RDONLY, NODEV, NOSYMFOLLOW } = MOUNT_ATTR;
@@ -35,7 +34,7 @@ function restrict(target: string): void {
   const attr = BigUint64Array.of(RDONLY | NODEV | NOSYMFOLLOW, 0n, 0n, 0n);
   const result = syscall(SYS_MOUNT_SETATTR, AT.FDCWD, target, AT.RECURSIVE, attr, attr.byteLength);
   const { ENOSYS, EINVAL } = constants.errno;
-  if (result < 0 && [ENOSYS, EINVAL].includes(koffi.errno()))
+  if (result < 0 && [ENOSYS, EINVAL].includes(readErrno()))
     throw new Error(
       'reading files in place needs Linux 5.14 or later: upgrade the kernel, or remove the label shoal.backup.in-place',
     );

@@ -1,7 +1,7 @@
 /** Node has no functions for these calls of the C library. They are loaded at the first use. */
 import { open } from 'node:fs/promises';
 import { constants } from 'node:os';
-import { getSystemErrorName, promisify } from 'node:util';
+import { promisify } from 'node:util';
 
 const AT_FDCWD = -100;
 const RENAME_EXCHANGE = 2;
@@ -17,17 +17,16 @@ export function loadSys() {
 }
 
 async function load() {
-  const { default: koffi } = await import('koffi');
-  const libc = koffi.load(null);
-  const llistxattr = libc.func('llistxattr', 'long', ['void *', 'void *', 'size_t']);
-  const lgetxattr = libc.func('lgetxattr', 'long', ['void *', 'void *', 'void *', 'size_t']);
-  const renameat2 = libc.func('renameat2', 'int', ['int', 'str', 'int', 'str', 'uint']);
-  const lseek = libc.func('lseek', 'long', ['int', 'long', 'int']);
-  const syncfs = promisify(libc.func('syncfs', 'int', ['int']).async);
+  const { libcFunction, readErrno, readErrnoName } = await import('../../../base/io/ffi.ts');
+  const llistxattr = libcFunction('llistxattr', 'long', ['void *', 'void *', 'size_t']);
+  const lgetxattr = libcFunction('lgetxattr', 'long', ['void *', 'void *', 'void *', 'size_t']);
+  const renameat2 = libcFunction('renameat2', 'int', ['int', 'str', 'int', 'str', 'uint']);
+  const lseek = libcFunction('lseek', 'long', ['int', 'long', 'int']);
+  const syncfs = promisify(libcFunction('syncfs', 'int', ['int']).async);
   const buffer = Buffer.alloc(XATTR_BYTES_MAX);
   const terminated = (bytes: Buffer) => Buffer.concat([bytes, Buffer.of(0)]);
   const failure = (syscall: string, path: unknown) => {
-    const code = getSystemErrorName(-koffi.errno());
+    const code = readErrnoName();
     return Object.assign(new Error(`${code}: ${syscall} '${path}'`), { code, syscall });
   };
   return {
@@ -35,7 +34,7 @@ async function load() {
     readAttributes(path: Buffer): [name: string, value: Buffer][] {
       const file = terminated(path);
       const length = Number(llistxattr(file, buffer, buffer.length));
-      if (length < 0 && koffi.errno() === constants.errno.ENOTSUP) return [];
+      if (length < 0 && readErrno() === constants.errno.ENOTSUP) return [];
       if (length < 0) throw failure('llistxattr', path);
       const names = buffer.toString('latin1', 0, length).split('\0').slice(0, -1).sort();
       return names.map((name) => {
@@ -48,7 +47,7 @@ async function load() {
     /** Returns the first offset from `offset` on that may be no hole, or `undefined` if only a hole follows (lseek(2)). */
     findData(fd: number, offset: number): number | undefined {
       const found = Number(lseek(fd, offset, SEEK_DATA));
-      return found < 0 && koffi.errno() === constants.errno.ENXIO
+      return found < 0 && readErrno() === constants.errno.ENXIO
         ? undefined
         : Math.max(found, offset);
     },

@@ -1,5 +1,5 @@
 import { closeSync, writevSync } from 'node:fs';
-import { type Poll, pollReadable } from '../../../../base/io/poll-readable.ts';
+import { type Poll, pollReadable } from '../../../../base/io/ffi.ts';
 import { calls, VNET_HEADER_BYTES } from '../../../io/index.ts';
 
 const FRAMES_PER_TURN = 128;

@@ -1,4 +1,4 @@
-import koffi from 'koffi';
+import { viewMemory } from '../../../../base/io/ffi.ts';
 import { calls, check } from '../../../io/index.ts';
 
 const PROT_READ = 1;
@@ -62,6 +62,6 @@ export class EventRing {
       check(calls().mmap(null, bytes, protection, MAP_SHARED, fd, offset), 'mmap'),
     );
     this.#mappings.push([address, bytes]);
-    return koffi.view(address, bytes);
+    return viewMemory(address, bytes);
   }
 }

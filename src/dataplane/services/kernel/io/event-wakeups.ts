@@ -1,4 +1,4 @@
-import { type Poll, pollReadable } from '../../../../base/io/poll-readable.ts';
+import { type Poll, pollReadable } from '../../../../base/io/ffi.ts';
 import { MAPS } from '../../../kernel/wire/layout.ts';
 import { EventRing } from './event-ring.ts';
 

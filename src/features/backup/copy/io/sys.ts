@@ -1,7 +1,7 @@
 /** System calls that Node lacks. File and attribute names are Latin-1 strings, because they need not be UTF-8. */
 import { fdatasyncSync, statfsSync } from 'node:fs';
 import { constants, release } from 'node:os';
-import koffi from 'koffi';
+import { libcFunction, readErrno, writeErrno } from '../../../../base/io/ffi.ts';
 import { check } from '../../../../dataplane/io/index.ts';
 
 export const O_PATH = 0o10000000;
@@ -13,22 +13,21 @@ const SEEK_DATA = 3;
 const SYNC_FILE_RANGE_WRITE_AND_WAIT = 7;
 export const NS_PER_SECOND = 1_000_000_000n;
 
-const libc = koffi.load(null);
 const c = {
-  clockGettime: libc.func('int clock_gettime(int, void *)'),
-  fchdir: libc.func('int fchdir(int)'),
-  getxattr: libc.func('long getxattr(str, void *, void *, size_t)'),
-  ioctl: libc.func('int ioctl(int, ulong, long)'),
-  listxattr: libc.func('long listxattr(str, void *, size_t)'),
-  lseek: libc.func('long lseek(int, long, int)'),
-  lsetxattr: libc.func('int lsetxattr(void *, void *, void *, size_t, int)'),
-  prctl: libc.func('int prctl(int, ulong)'),
-  readlinkat: libc.func('long readlinkat(int, str, void *, size_t)'),
-  removexattr: libc.func('int removexattr(str, str)'),
-  syncFileRange: libc.func('int sync_file_range(int, int64_t, int64_t, uint)'),
-  syscall: libc.func('long syscall(long, long, void *, void *, long)'),
-  syscallWithPath: libc.func('long syscall(long, long, void *, long, long)'),
-  utimensat: libc.func('int utimensat(int, void *, void *, int)'),
+  clockGettime: libcFunction('int clock_gettime(int, void *)'),
+  fchdir: libcFunction('int fchdir(int)'),
+  getxattr: libcFunction('long getxattr(str, void *, void *, size_t)'),
+  ioctl: libcFunction('int ioctl(int, ulong, long)'),
+  listxattr: libcFunction('long listxattr(str, void *, size_t)'),
+  lseek: libcFunction('long lseek(int, long, int)'),
+  lsetxattr: libcFunction('int lsetxattr(void *, void *, void *, size_t, int)'),
+  prctl: libcFunction('int prctl(int, ulong)'),
+  readlinkat: libcFunction('long readlinkat(int, str, void *, size_t)'),
+  removexattr: libcFunction('int removexattr(str, str)'),
+  syncFileRange: libcFunction('int sync_file_range(int, int64_t, int64_t, uint)'),
+  syscall: libcFunction('long syscall(long, long, void *, void *, long)'),
+  syscallWithPath: libcFunction('long syscall(long, long, void *, long, long)'),
+  utimensat: libcFunction('int utimensat(int, void *, void *, int)'),
 };
 /** Before version 2.34, glibc does not export these from libc itself. */
 const SYS =
@@ -53,7 +52,7 @@ export const reflink = (from: number, to: number) => c.ioctl(to, FICLONE, from) 
 /** Returns the first offset from `offset` on that may hold data, or infinity if only a hole follows. */
 export function findData(fd: number, offset: number): number {
   const found = Number(c.lseek(fd, offset, SEEK_DATA));
-  const isEnd = found < 0 && koffi.errno() === constants.errno.ENXIO;
+  const isEnd = found < 0 && readErrno() === constants.errno.ENXIO;
   return isEnd ? Number.POSITIVE_INFINITY : Math.max(found, offset);
 }
 
@@ -77,17 +76,17 @@ const FUSE_SUPER_MAGIC = 0x65735546;
 export function readXattrs(fd: number): Xattrs {
   const length = Number(c.listxattr(pathOfFd(fd), scratch, scratch.length));
   if (length < 0) {
-    const errno = koffi.errno();
+    const errno = readErrno();
     // Some FUSE programs without attributes, such as rclone, reply with EIO. A real failure also fails the file's read.
     const isFuse = () => statfsSync(pathOfFd(fd)).type === FUSE_SUPER_MAGIC;
     if (errno === constants.errno.ENOTSUP || (errno === constants.errno.EIO && isFuse())) return [];
-    koffi.errno(errno);
+    writeErrno(errno);
   }
   const names = scratch.toString('latin1', 0, check(length, 'listxattr')).split('\0');
   return names.flatMap((name) => {
     if (name === '' || name === 'security.selinux') return [];
     const size = Number(c.getxattr(pathOfFd(fd), toCString(name), scratch, scratch.length));
-    if (size < 0 && koffi.errno() === constants.errno.ENODATA) return [];
+    if (size < 0 && readErrno() === constants.errno.ENODATA) return [];
     return [[name, scratch.toString('latin1', 0, check(size, 'getxattr'))] as const];
   });
 }

@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import t, { type Test } from 'tap';
+import { pollReadable } from '../../../src/base/io/ffi.ts';
 import { packageRoot } from '../../../src/base/io/package-root.ts';
-import { pollReadable } from '../../../src/base/io/poll-readable.ts';
 import { makeTempDir } from '../../support/cleanup/index.ts';
 import { until } from '../../support/until.ts';
 
@@ -29,7 +29,7 @@ function pollPipe(t: Test, onByte: () => void) {
 
 t.test('ticks and promises of the callback run without another event', async (t) => {
   // Any event would run them, so the process must have none after its start.
-  const source = pathToFileURL(join(packageRoot(), 'src/base/io/poll-readable.ts'));
+  const source = pathToFileURL(join(packageRoot(), 'src/base/io/ffi.ts'));
   const script = `
     import { writeSync } from 'node:fs';
     import { pollReadable } from '${source}';
