@@ -3,6 +3,7 @@ import { Socket } from 'node:net';
 import { bindUdp } from '../base/io/bind-udp.ts';
 import {
   attachFilter,
+  FORGED_LOOPBACK_FILTER,
   inNetns,
   isErrno,
   loadNative,
@@ -22,7 +23,6 @@ import {
   type ProxyDriver,
   type TakeSocket,
 } from '../dataplane/services/proxy/index.ts';
-import { FORGED_LOOPBACK_FILTER } from '../dataplane/wire/socket-filters.ts';
 import { SwarmError } from '../model/swarm-error.ts';
 import type { DataPathConfig } from './config.ts';
 

@@ -1,5 +1,5 @@
 import { attempt } from '../base/attempt.ts';
-import { LOOPBACK_INDEX } from '../dataplane/host/core/items.ts';
+import { LOOPBACK_INDEX } from '../dataplane/host/index.ts';
 import { LOCAL_TABLE, Netlink, setRouteSync } from '../dataplane/io/index.ts';
 import { type StandIn, WILDCARD_DESTINATION } from '../dataplane/services/index.ts';
 

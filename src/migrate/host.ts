@@ -4,10 +4,15 @@ import type { SavedAttachment } from '../agent/host/state-file.ts';
 import { removeNetworking } from '../agent/swarm/leftovers.ts';
 import { attempt } from '../base/attempt.ts';
 import type { Logger } from '../base/logger.ts';
-import { LOOPBACK_INDEX } from '../dataplane/host/core/items.ts';
-import { EGRESS_BRIDGE, HostState, INGRESS_IFNAME } from '../dataplane/host/index.ts';
-import { findBridgeSubnet, isEgressPort } from '../dataplane/host/io/egress-bridge.ts';
-import { listChains } from '../dataplane/host/io/iptables.ts';
+import {
+  EGRESS_BRIDGE,
+  findBridgeSubnet,
+  HostState,
+  INGRESS_IFNAME,
+  isEgressPort,
+  LOOPBACK_INDEX,
+  listChains,
+} from '../dataplane/host/index.ts';
 import {
   CLIENT_TABLE,
   listLinks,

@@ -40,7 +40,7 @@ function runSwarm(managers: number, featureLevel: number, work: (world: World) =
 
 const issue = (manager: Manager, role: Role, lifeMs = HOUR_MS) =>
   manager.createCredential({ ...ADMIN_RIGHTS, role, kind: 'certificate', name: role, lifeMs });
-/** Issues a certificate as release 0.5 did. */
+/** Issues a certificate that no credential lists. */
 const issueUnlisted = (manager: Manager, name = 'old', use: 'client' | 'server' = 'client') =>
   manager.apiCertificate({ use, name, names: ['x'], addresses: [], lifeMs: HOUR_MS });
 

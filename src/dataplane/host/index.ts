@@ -7,14 +7,15 @@ export {
   isOffInternet,
 } from './core/failover-items.ts';
 export { INGRESS_IFNAME } from './core/ingress-items.ts';
-export { type HostItem, isPlainName, isShoalLink, itemName } from './core/items.ts';
+export { type HostItem, isPlainName, isShoalLink, itemName, LOOPBACK_INDEX } from './core/items.ts';
 export { selectOwnedPorts, type UdpServer } from './core/source-ports.ts';
-export { EGRESS_OWNER, EgressBridge } from './io/egress-bridge.ts';
+export { EGRESS_OWNER, EgressBridge, findBridgeSubnet, isEgressPort } from './io/egress-bridge.ts';
 export { EgressFailover, type FailoverTask } from './io/egress-failover.ts';
 export { firewallFailureLevel, hasFirewallTool } from './io/firewall-tools.ts';
 export { DataPortGuard, GUARD_OWNER } from './io/guard.ts';
 export { HostState } from './io/host-state.ts';
 export { IngressRouting } from './io/ingress-routing.ts';
+export { listChains } from './io/iptables.ts';
 export { LateEgress } from './io/late-egress.ts';
 export { hasNftables, hasNftSampling } from './io/nftables.ts';
 export { listOutsideAttempts } from './io/outside-attempts.ts';

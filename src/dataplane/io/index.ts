@@ -1,6 +1,7 @@
 export type { CipherImplementation, EncryptionKeys, ReplayMark } from '../core/encryption.ts';
 export type { PacketIo, PacketIoConfig, PacketIoKind, PacketIoStats } from '../core/packet-io.ts';
 export { chooseSource, DriverVteps, NO_SOURCE, type VtepSource } from '../core/vtep-source.ts';
+export { FORGED_LOOPBACK_FILTER } from '../wire/socket-filters.ts';
 export { activeCipherBackends, detectCipherSupport } from './cipher-support.ts';
 export { addClientRoutes, CLIENT_TABLE } from './client-routes.ts';
 export { NOT_INSTALLED, runCommand } from './command.ts';

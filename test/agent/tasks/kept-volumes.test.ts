@@ -22,7 +22,7 @@ t.test(
     const set = (names?: string[]) => () => kept.set(names);
     const repair = () => kept.repair();
 
-    t.strictSame(await after(set(), repair), [], 'an older manager changes nothing');
+    t.strictSame(await after(set(), repair), [], 'assignments without a list change nothing');
     t.strictSame(await after(set(['a']), set(['b']), set(['c'])), ['a', 'c']);
     t.strictSame(await after(set(['c']), set()), []);
     t.strictSame(await after(repair), ['c']);

@@ -22,11 +22,6 @@ for (const [family, address, gateway] of [
         ip('tuntap', 'add', 'eth0', 'mode', 'tap');
         await configureLink(path, { name: 'eth0', addresses: [cidr] });
       }
-      // The rule of release 0.2.
-      ours.ip(
-        family,
-        ...`rule add from ${address} table main suppress_prefixlength 0 pref 9474`.split(' '),
-      );
       for (let i = 0; i < 2; i++) await addClientRoutes(ours.path, 'eth0', cidr, MAC);
       for (const line of [
         `neigh replace ${gateway} lladdr ${MAC} dev eth0 nud permanent`,

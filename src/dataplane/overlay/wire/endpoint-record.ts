@@ -83,7 +83,7 @@ const schema = z.object({
   answersDatagrams: z.boolean().exactOptional(),
   /** The same for IPv6 clients; implies `answersDatagrams`. */
   answersDatagrams6: z.boolean().exactOptional(),
-  /** Absent until the swarm enforces trust, or if the agent is older than this field. */
+  /** Absent until the swarm enforces trust. */
   grant: grantSchema.exactOptional(),
 });
 

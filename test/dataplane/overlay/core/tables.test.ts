@@ -47,7 +47,7 @@ t.test('accepts derived IPv6 addresses only on ingress networks', async (t) => {
     return [[...(neighbors?.keys() ?? [])], stats.addressInvalid];
   };
   t.strictSame(neighborsOf(true, own), [['10.0.1.2', own.replace('/64', '')], 0]);
-  t.strictSame(neighborsOf(true), [['10.0.1.2'], 0], 'records of older agents have none');
+  t.strictSame(neighborsOf(true), [['10.0.1.2'], 0], 'the address is optional');
   t.strictSame(neighborsOf(true, foreign), [['10.0.1.2'], 1], 'derived for another network');
   t.strictSame(neighborsOf(false, own), [['10.0.1.2'], 1]);
 });

@@ -111,12 +111,8 @@ t.test(
   },
 );
 
-t.test(
-  'a row of an older data process gets the defaults of the settings that it lacks',
-  async (t) => {
-    const config = balanceOfLabels({ 'shoal.balance': 'p2c', 'shoal.outlier.failures': '7' });
-    const { slowStartMs: _, outlier, ...rest } = encodeBalance(config);
-    const { ceiling: __, ...olderOutlier } = outlier;
-    t.strictSame(decodeBalance({ ...rest, outlier: olderOutlier } as BalanceRow), config);
-  },
-);
+t.test('a configuration survives its row', async (t) => {
+  const config = balanceOfLabels({ 'shoal.balance': 'p2c', 'shoal.outlier.failures': '7' });
+  const row: BalanceRow = JSON.parse(JSON.stringify(encodeBalance(config)));
+  t.strictSame(decodeBalance(row), config);
+});
