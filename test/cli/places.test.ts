@@ -116,8 +116,8 @@ t.test('on macOS', async (t) => {
       join(dirname(path), name),
     ),
   );
-  // Only a node loads these, when its agent does not answer.
-  const linuxOnly = ['health/diagnose/node/host-checks.js'];
+  // Only a node loads these: when its agent does not answer, and before it starts one.
+  const linuxOnly = ['health/diagnose/node/host-checks.js', 'base/io/ffi.js'];
   const modules = [...own, ...lazy].filter((path) => !linuxOnly.includes(relative(built, path)));
   const script = 'for (const path of process.argv.slice(1)) await import(path)';
   const load = (paths: string[]) => run('node', '--input-type=module', '-e', script, ...paths);
