@@ -19,7 +19,7 @@ export type Line = readonly Span[];
 
 const GAP = '  ';
 const NAME_COLUMNS_MIN = 12;
-const NARROW = /^[ -~…–→]*$/;
+const NARROW = /^[ -~\u2026\u2013\u2192]*$/;
 
 export const toned = (text: string, tone: Color | undefined): Span => ({ text, tone });
 
