@@ -1,5 +1,5 @@
 // @covers src/dataplane/native src/dataplane/overlay
-/** A node without AES instructions beside current nodes and one of release 0.6. */
+/** A node without AES instructions beside current nodes and one of release 0.9. */
 import { join } from 'node:path';
 import t from 'tap';
 import { buildReleased, hasReleasedSource } from '../chaos/released.ts';
@@ -19,14 +19,14 @@ const HIDE_AES = ['env', 'OPENSSL_ia32cap=~0x200000200000000'];
 const skip =
   skipUnless('lab', 'ping', 'nft') ||
   (process.arch !== 'x64' && 'needs x86-64') ||
-  (!hasReleasedSource('0.6') && 'needs git history');
+  (!hasReleasedSource('0.9') && 'needs git history');
 
 t.setTimeout(timeout);
 t.test(
   'each pair of nodes uses the fastest cipher that both have',
   { skip, timeout },
   async (t) => {
-    const released = [process.execPath, join(buildReleased('0.6'), 'dist/main.js')];
+    const released = [process.execPath, join(buildReleased('0.9'), 'dist/main.js')];
     const extraFlags = ['--encryption-threads', '3'];
     const lab = await TestLab.up(t, { nodes: 3, managers: 1, command: released, extraFlags });
     await lab.createNetwork('private', { Options: { encrypted: '' } });
@@ -55,9 +55,12 @@ t.test(
 
     await replace('node1', shoalArgv);
     await replace('node2', [...HIDE_AES, ...shoalArgv]);
-    await expectCiphers({ 'node1 → node2': CHACHA, 'node2 → node1': CHACHA, 'node2 → node3': AES });
+    await expectCiphers({
+      'node1 → node2': CHACHA,
+      'node2 → node1': CHACHA,
+      'node2 → node3': CHACHA,
+    });
 
-    await replace('node3', shoalArgv);
     await blockAllBetterThan(lab.lab, 'udp');
     await untilTransport(lab.lab, 'udp');
     await expectCiphers({ 'node2 → node1': CHACHA, 'node3 → node2': CHACHA, 'node1 → node3': AES });
