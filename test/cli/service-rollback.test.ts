@@ -1,6 +1,5 @@
 /** `shoal service rollback` and the errors that suggest it, against an agent that reports a given verdict. */
 import t, { type Test } from 'tap';
-import { VERDICT_LEVEL } from '../../src/model/updates/verdict.ts';
 import { fakeAgent, startRunner } from './shoal.ts';
 
 const TASK = {
@@ -28,8 +27,6 @@ async function run(t: Test, line: string, UpdateStatus: object, continued = Upda
   const { socket } = await fakeAgent(t, ({ method, path }) => {
     if (method === 'POST') writes.push(path);
     if (path.endsWith('/continue')) service.UpdateStatus = continued;
-    if (path === '/shoal/v1/status')
-      return { status: 200, body: { featureLevel: { current: VERDICT_LEVEL } } };
     const list = path.startsWith('/tasks') ? [TASK] : [];
     return { status: 200, body: path.startsWith('/services/') ? service : list };
   });

@@ -22,7 +22,6 @@ export interface AgentStatus {
   readonly error?: string;
   readonly node?: string;
   readonly role?: 'manager' | 'worker';
-  readonly featureLevel?: { readonly current: number };
   readonly managerReachable?: boolean;
   readonly raft?: { readonly leader: string; readonly readOnly?: boolean };
   readonly members?: readonly { readonly id: string; readonly state: string }[];

@@ -8,10 +8,8 @@ import {
   LINUX_MIN,
 } from '../../model/host-minimums.ts';
 
-
 import { checkNodeSupport } from '../../model/node-support.ts';
 import { PODMAN_SOCKET_ON } from '../../model/problem-texts.ts';
-
 
 import type { SetupFacts } from '../wire/facts.ts';
 import { findTraitErrors } from './host-traits.ts';

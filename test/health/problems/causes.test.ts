@@ -24,7 +24,7 @@ import {
   type TaskObject,
 } from '../../../src/model/service-model.ts';
 import type { NetworkId, NodeId } from '../../../src/model/swarm-model.ts';
-import { writeObstacle, writeReason } from '../../../src/model/task-reasons.ts';
+import { writeObstacle } from '../../../src/model/task-reasons.ts';
 import { findCommands } from '../../support/remedies.ts';
 import { ago, down, makeFacts, makeService, makeTask, reporting } from './facts.ts';
 
@@ -308,15 +308,21 @@ t.test('a worker that exits with 0 is healthy between its runs', async (t) => {
 });
 
 t.test("an overdue task is listed with its node's whole remedy", async (t) => {
-  const remedy = `${'wait and '.repeat(50)}run '${ROLLBACK}'`;
-  const message = writeReason('overdue', {
+  const fix = 'wait and '.repeat(50);
+  const remedy = `${fix}; to continue anyway, run 'shoal service update --continue-anyway app'; to go back, run '${ROLLBACK}'`;
+  const report = {
+    symptom: 'starting',
+    previous: 'none',
+    ageMs: 130_000,
+    erringMs: 0,
     lack: 'port 80 is closed',
     ports: 'no port',
-    why: 'it is still working',
-    remedy,
-  });
+    fix,
+  } as const;
   const overdue = makeTask('starting', 130, {
-    status: { state: 'starting', atMs: ago(10), message },
+    serviceName: 'app',
+    status: { state: 'starting', atMs: ago(10), message: 'starting', overdue: report },
+    ruling: { decision: 'alone', canRollBack: true },
   });
   const list = (...tasks: TaskObject[]) =>
     find([service('app', {}, tasks)]).map((one) => [one.severity, one.code, one.remedy]);
