@@ -10,19 +10,17 @@ import t from 'tap';
 
 const READERS = [
   'model/task-reasons.ts',
-  'model/older-texts.ts',
   'model/own-texts.ts',
   'cli/client/docker-refusal.ts',
+  'migrate/update-verdicts.ts',
 ];
 
 /** These files match the words of another program, which Shoal happens to write too. */
 const FOREIGN: Readonly<Record<string, readonly string[]>> = {
-  'cli/client/ssh-words.ts': ['Permission denied', 'key in'],
+  'cli/client/ssh-words.ts': ['key in'],
   'cli/local-engine.ts': ['no such image'],
-  'dataplane/host/io/egress-bridge.ts': ['policy drop'],
   'features/backup/core/read-errors.ts': ['no such file or directory'],
   'features/backup/core/restic-script.ts': [
-    'Permission denied',
     'does not exist',
     'is not valid',
     'no space left',
@@ -34,7 +32,6 @@ const FOREIGN: Readonly<Record<string, readonly string[]>> = {
     'does not exist',
     'does not match',
     'no such file',
-    'not found in',
     'timed out',
   ],
   'features/backup/restic/extract.ts': ['no space left'],
@@ -44,6 +41,7 @@ const FOREIGN: Readonly<Record<string, readonly string[]>> = {
   'runtime/engine/wire/pull-failure.ts': ['no space left', 'too many requests'],
   'features/classic/io/placer.ts': ['no such image'],
   'gameday/core/command-outcome.ts': ['not found', 'syntax error'],
+  'migrate/host.ts': ['policy drop'],
   'setup/package.ts': ['env node'],
   'setup/supply.ts': ['docker run'],
 };

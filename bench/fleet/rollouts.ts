@@ -10,7 +10,6 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { sumOf } from '../../src/base/collections.ts';
 import { builtProgram } from '../../src/base/io/package-root.ts';
 import type { Manager } from '../../src/control/index.ts';
-import { levelOf, SUPPORTED_LEVEL } from '../../src/model/feature-level.ts';
 import { progress } from '../../test/support/command-line.ts';
 import { until } from '../../test/support/until.ts';
 import type { Note } from '../scale/lab.ts';
@@ -172,7 +171,6 @@ export async function measureRollouts(
     const emptyHeapBytes = await nodes.call('readHeapBytes');
     await nodes.call('join', sites, dir, manager.cluster().joinTokens.worker, address);
     await untilReady(count);
-    await until('the feature level', WAIT, () => levelOf(manager.cluster()) === SUPPORTED_LEVEL);
     for (const site of sites) await label(site, { site });
     if (isShared) await must(shoal('network', 'create', '--subnet', '10.254.0.0/16', 'central'));
     const { code, output } = await deploy(1, '--dry-run');

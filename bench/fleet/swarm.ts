@@ -6,14 +6,14 @@ import { silentLogger as log } from '../../src/base/logger.ts';
 import { createManager, ManagerSession, type NodeRegistration } from '../../src/control/index.ts';
 import { fleetsOnNode } from '../../src/features/fleets/node.ts';
 import { MANAGER_FEATURES } from '../../src/features/manager.ts';
-import { levelOf, SUPPORTED_LEVEL } from '../../src/model/feature-level.ts';
+import { PROTOCOL_VERSION } from '../../src/model/protocol-version.ts';
 import { FakeBackend } from '../../test/api/fake-backend.ts';
 import { REGISTRATION } from '../../test/control/support.ts';
 import { freePort } from '../../test/support/free-port.ts';
 
 export const registrationOf = (hostname: string): NodeRegistration => ({
   ...REGISTRATION,
-  description: { ...REGISTRATION.description, hostname, featureLevel: SUPPORTED_LEVEL },
+  description: { ...REGISTRATION.description, hostname },
 });
 
 export async function openSwarm(dir: string) {
@@ -47,7 +47,7 @@ export async function openSwarm(dir: string) {
     freshen: () => manager.fresh().then(() => ({})),
     networks: () => manager.networks(),
     attachments: () => manager.attachments(),
-    status: async () => ({ featureLevel: { current: levelOf(manager.cluster()) } }),
+    status: async () => ({ featureLevel: { current: PROTOCOL_VERSION } }),
   };
   const backend = new Proxy(fake, {
     get: (target, key: keyof ApiBackend) => real[key] ?? bind(target, Reflect.get(target, key)),

@@ -2,10 +2,6 @@
 
 import { compareFields } from '../base/compare-fields.ts';
 
-export const ACCESS_LEVEL = 9;
-/** From this level the store keeps the public key of an ssh credential. */
-export const PUBLIC_KEY_LEVEL = 10;
-
 /** Each role has the rights of those before it. */
 export const ROLES = ['viewer', 'deployer', 'admin'] as const;
 export type Role = (typeof ROLES)[number];
@@ -84,7 +80,6 @@ export type CredentialRequest = Rights &
 
 /** A certificate has the contents of the three files that the docker CLI needs for TLS. */
 export interface IssuedCredential {
-  /** Absent for an admin's certificate below `ACCESS_LEVEL`, which the swarm does not list. */
   readonly id?: string;
   readonly caPem?: string;
   readonly certPem?: string;

@@ -4,8 +4,6 @@
  */
 import type { Syntax } from './label-values.ts';
 
-export const CLUSTERS_LEVEL = 12;
-
 export interface ClusterDeclaration {
   /** In lower case. It is scoped to the service's stack and site. */
   readonly name: string;

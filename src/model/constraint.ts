@@ -43,7 +43,7 @@ export interface Constraint {
   readonly value: string;
   /** Present if the value is a glob (`ssd*`) or a regular expression (`/^ssd[12]$/`). */
   readonly pattern?: Pattern;
-  /** A missing label matches nothing. Otherwise it is matched as an empty one, as before feature level 12. */
+  /** A missing label matches nothing. Otherwise it is matched as an empty one. */
   readonly needsLabel?: true;
 }
 

@@ -1,14 +1,10 @@
 /**
  * A pinned replica's data has an identity (ADR 54). The proof is a mark beside the volume's files, and the pin has a
- * claim that the mark must satisfy. The store's rules use these functions, so their results must not change.
+ * claim that the mark must satisfy.
  */
 import type { Parsed } from '../base/parsed.ts';
 import type * as schemas from './data-schemas.ts';
 import type { NodeId } from './swarm-model.ts';
-
-export const IDENTITY_LEVEL = 9;
-/** From this level a deployment itself expresses the intent to share, replace or reset a volume. */
-export const INTENT_LEVEL = 10;
 
 export type VolumeRuntime = TaskClaim['runtime'];
 /** Two copies with the same id have a common history. Of these the one with the higher numbers is the newer. */
@@ -25,7 +21,7 @@ export type MountDisk = Parsed<typeof schemas.mountDiskSchema>;
 export type DataWait = NonNullable<TaskData['wait']>;
 
 export interface PinClaim extends Omit<DataClaim, 'runtime'> {
-  /** Unknown if the service was removed before level 9. */
+  /** Unknown if the service was removed before its data was identified. */
   readonly runtime?: VolumeRuntime;
   /** The replica last ran with the volume at this path. */
   readonly target?: string;
@@ -123,7 +119,7 @@ export interface DataUse {
   readonly shareable?: readonly string[];
   /** The services and containers that may write beside it. */
   readonly sharedWith: readonly string[];
-  /** Absent unless the swarm has level 9 and the task is pinned. */
+  /** Absent unless the task is pinned. */
   readonly claims: readonly TaskClaim[] | undefined;
   readonly volumes: readonly { readonly name: string; readonly target: string }[];
   /**

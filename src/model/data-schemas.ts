@@ -58,7 +58,7 @@ export const taskClaimsSchema = z.object({
       version: versionSchema.exactOptional(),
       /** The replica is new, or a user has agreed that it starts without data. The first start ends that. */
       isOpen: z.literal(true).exactOptional(),
-      /** The replica last ran with that other volume in this one's place. Set only at feature level 9. */
+      /** The replica last ran with that other volume in this one's place. Only a stored task that already waits has this. */
       replaces: name.exactOptional(),
     }),
   ),
@@ -93,7 +93,7 @@ export const nodeVolumesSchema = z.object({
   runtimes: z.array(z.enum(VOLUME_RUNTIMES)),
   /** The node has a container engine that does not answer, so its volumes are unknown. */
   isEngineAway: z.boolean().optional(),
-  /** The newest format that the node knows. Release 0.5 states none: it knows format 1, and keeps no marks. */
+  /** The format of the node's digests. Managers pass it on to the CLI. */
   digestFormat: z.number().optional(),
   /** The error says why the list is incomplete. */
   error: z.string().optional(),

@@ -4,9 +4,6 @@ import type { NetworkObject } from './swarm-model.ts';
 /** The driver option by which the API shows an encryption that the network's own options did not ask for. */
 export const ENCRYPTION_OPTION = 'shoal.encryption';
 
-/** The lowest feature level of nodes that confirm changes of encryption. */
-export const ENCRYPTION_LEVEL = 5;
-
 /** The body of `POST /shoal/v1/encryption`. */
 export interface EncryptionRequest {
   /** If this is absent, the setting stays as it is. */

@@ -39,8 +39,6 @@ export const grantListSchema = z.object({
   active: z.array(z.string()),
   /** The tasks of these endpoints were told to stop. They keep their flows, and get no new ones. */
   stopping: z.array(z.string()),
-  /** Only for a legacy node, whose records carry no grants. */
-  vouched: z.array(termsSchema).exactOptional(),
 });
 
 /** The grants that one node has left. */

@@ -1,9 +1,5 @@
 /** The record of which nodes have received each credential. It never has a credential's value. */
 
-export const EXPOSURE_LEVEL = 11;
-/** From this level on, a row's key has a fingerprint of the value, which follows it to its other uses. */
-export const FINGERPRINT_LEVEL = 12;
-
 /** In the order of a report. */
 export const EXPOSURE_KINDS = [
   'manager',
@@ -27,7 +23,7 @@ export interface ExposedItem {
   /** Unique, and different once the credential is replaced. */
   readonly key: string;
   readonly name: string;
-  /** The variable or config, among the `settings` of the service `name` (feature level 12). */
+  /** The variable or config, among the `settings` of the service `name`. */
   readonly part?: string;
 }
 

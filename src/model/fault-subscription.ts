@@ -32,7 +32,7 @@ export interface SubscribedFault {
   readonly dns?: Omit<DnsFault, 'id'> & { readonly namespaces: readonly string[] };
 }
 
-/** The injector sends `faults` at each change, twice a second, and before each answer. An injector of release 0.6 never does. */
+/** The injector sends `faults` at each change, twice a second, and before each answer. */
 export interface SubscriptionMessage {
   readonly faults?: readonly SubscribedFault[];
   readonly isAnswer?: boolean;

@@ -1,13 +1,11 @@
 import { canonicalAddress } from '../base/ip-address.ts';
 import type { Syntax } from './label-values.ts';
 
-/** The feature level of fixed and retained VIPs (ADR 89). */
-export const STABLE_VIP_LEVEL = 10;
 /** The number of fixed VIPs that one deployment can reserve in advance. */
 export const RESERVED_VIPS_MAX = 1_024;
 const SERVICE_VIPS_MAX = 32;
 
-/** Parses to canonical, distinct addresses. A store rule reads them, so the syntax must not change. */
+/** Parses to canonical, distinct addresses. */
 export const FIXED_VIPS: Syntax<readonly string[]> = {
   wanted: `1 to ${SERVICE_VIPS_MAX} IP addresses without a prefix length, such as 10.0.1.200,fd00:1::200`,
   parse(text) {

@@ -9,7 +9,7 @@ export const SWARM_ADDRESSES_MAX = 256;
 export const ADDRESS_MODES = ['link', 'routed'] as const;
 export type AddressMode = (typeof ADDRESS_MODES)[number];
 
-/** The ranges are spelled out because a rule of the store reads them, and a library may change its own. */
+/** The ranges are spelled out because stored labels must stay valid, and a library may change its own. */
 const UNUSABLE = Object.entries({
   '0.0.0.0/8': 'not a unicast address',
   '224.0.0.0/3': 'not a unicast address',
@@ -33,7 +33,7 @@ function findFault(item: string): string | undefined {
   return reason && `${address} is ${reason}: choose an unused address that clients can reach`;
 }
 
-/** The parsed addresses are canonical and distinct. A rule of the store reads them, so the syntax must not change. */
+/** The parsed addresses are canonical and distinct. */
 export const FLOATING_ADDRESSES: Syntax<readonly string[]> = {
   wanted: `1 to ${SERVICE_ADDRESSES_MAX} IP addresses, such as 192.0.2.10,2001:db8::10`,
   parse(text) {

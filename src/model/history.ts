@@ -2,7 +2,6 @@
 import { printable } from '../base/printable.ts';
 import type { Caller, Role } from './access.ts';
 
-export const RECORD_LEVEL = 9;
 export const RECORD_MESSAGE = 'history entry recorded';
 
 /** The origin of a change or request. Only `by` is present for Shoal itself, which has no credential. */

@@ -5,8 +5,6 @@ import { isBuiltImage } from './image-name.ts';
 
 export { isBuiltImage, parseBuiltImage } from './image-name.ts';
 
-/** Nodes and swarms below this feature level cannot exchange images. */
-export const IMAGES_LEVEL = 8;
 /** Docker's limit is about 125. */
 export const LAYERS_MAX = 256;
 export const CONFIG_BYTES_MAX = 8 << 20;

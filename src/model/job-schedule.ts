@@ -3,9 +3,7 @@ import { readLabel } from './labels.ts';
 import type { JobSchedule, ServiceObject, ServiceSpec } from './service-model.ts';
 import type { Labels } from './swarm-model.ts';
 
-export const SCHEDULE_LEVEL = 7;
-
-/** A rule of the store reads this. It ignores the value, because managers may differ in what their calendars accept. */
+/** Ignores the value: a job with an invalid schedule never runs, instead of running at each update. */
 export const hasSchedule = ({ labels }: Pick<ServiceSpec, 'labels'>) =>
   labels['shoal.schedule'] !== undefined;
 
@@ -25,7 +23,7 @@ export function findNextRunMs({ spec, job }: ServiceObject): number | undefined 
 /** Returns the first due time after `afterMs` that has not had its run. */
 export function findUnrunMs(
   calendar: Calendar,
-  { ranSpans = [] }: JobSchedule,
+  { ranSpans }: JobSchedule,
   afterMs: number,
 ): number | undefined {
   let dueMs = findNextDueMs(calendar, afterMs);

@@ -141,7 +141,6 @@ export const NAMES: Syntax<readonly string[]> = {
   },
 };
 
-/** A rule of the store reads these, so the syntax must not change. */
 export const IPV4_SUBNETS: Syntax<readonly string[]> = {
   wanted: 'IPv4 subnets such as 10.0.0.0/24,10.8.0.0/16',
   parse(text) {

@@ -1,9 +1,8 @@
-import { ACCESS_LEVEL } from './access.ts';
 import { MOUNT_TARGETS, SHELL_COMMAND } from './backup/label-values.ts';
-import { CLUSTER_SYNTAX, CLUSTERS_LEVEL } from './clusters.ts';
+import { CLUSTER_SYNTAX } from './clusters.ts';
 import { CRON_PATTERN, TIME_ZONE } from './cron.ts';
 import { CDI_KIND, DEVICE_LIST, UNIT_REQUEST } from './device-values.ts';
-import { FIXED_VIPS, STABLE_VIP_LEVEL } from './fixed-vips.ts';
+import { FIXED_VIPS } from './fixed-vips.ts';
 import { ADDRESS_MODES, FLOATING_ADDRESSES } from './floating-addresses.ts';
 import {
   ACME_DIRECTORY,
@@ -48,10 +47,9 @@ import {
   WEIGHTS,
 } from './label-values.ts';
 import { NETWORK_ROUTES } from './network-route-syntax.ts';
-import { NETWORK_ROUTES_LEVEL } from './network-routes.ts';
 import { ACCEPT_RULES, REACH_RULES } from './policy-rules.ts';
 import { RELABEL_LIST } from './relabel.ts';
-import { SITE_SYNTAX, SITES_LEVEL } from './sites.ts';
+import { SITE_SYNTAX } from './sites.ts';
 import { PREREQUISITES } from './start-order.ts';
 import type { Labels } from './swarm-model.ts';
 import { isUplinkName } from './uplinks.ts';
@@ -63,16 +61,8 @@ export type LabelScope =
 export interface Label<Value = unknown> {
   /** Where it has an effect. */
   readonly scopes: readonly LabelScope[];
-  /** Where an invalid value is refused. Elsewhere it gives a warning. Only a label with a `level` may be added to these. */
+  /** Where an invalid value is refused. Elsewhere it gives a warning. */
   readonly refusedOn?: readonly LabelScope[];
-  /** Below this feature level the swarm refuses to set or change the label. */
-  readonly level?: number;
-  /** Releases below `level` know these values, so they need no level. */
-  readonly olderValues?: readonly string[];
-  /** The task's node applies the label, so the scheduler keeps the task off nodes below `level`. */
-  readonly isAppliedByNode?: true;
-  /** On a service with a hostname the HTTP proxy applies the label, which needs nodes of `ROUTE_LEVEL`. */
-  readonly isAppliedByProxy?: true;
   /** Any value but the default takes published ports off the kernel path. */
   readonly needsProxy?: true;
   /** Shoal writes it, and users need not. */
@@ -101,23 +91,13 @@ const OFFLINE = { refusedOn: ['service', 'swarm', 'secret'] } as const;
 const POLICY = {
   scopes: ['service', 'network', 'swarm'],
   refusedOn: ['service', 'network', 'swarm'],
-  level: 7,
-  isAppliedByNode: true,
 } as const;
-const SCHEDULE = { ...STRICT, level: 7 } as const;
 /** Labels of the container, because a change must replace the tasks. */
 const DEVICE = {
   scopes: ['container'],
   refusedOn: ['container'],
-  level: 7,
-  isAppliedByNode: true,
 } as const;
-const FLOATING = { ...STRICT, level: 7 } as const;
-const HTTP = { ...STRICT, level: 8 } as const;
-export const ROUTE_LEVEL = 9;
-const ROUTE = { ...STRICT, level: ROUTE_LEVEL, isAppliedByProxy: true } as const;
-const BACKUP = { ...STRICT, level: 10 } as const;
-const ACME = { scopes: ['swarm'], refusedOn: ['swarm'], level: 8 } as const;
+const ACME = { scopes: ['swarm'], refusedOn: ['swarm'] } as const;
 const INTERNAL = { isInternal: true, syntax: TEXT } as const;
 
 /** Every `shoal.*` label. `npm run docs` writes the manual's tables from it. */
@@ -210,7 +190,6 @@ export const LABELS = {
     help: 'maximum share of ready tasks that may be ejected or excluded at the same time',
   },
 
-  // Without a level, so that it can be set before an upgrade.
   'shoal.ready-timeout': {
     ...BALANCING,
     syntax: orWord(
@@ -270,7 +249,6 @@ export const LABELS = {
 
   'shoal.allow-from': {
     ...ACCESS,
-    isAppliedByProxy: true,
     syntax: ADDRESS_RANGES,
     ifInvalid: [],
     help: 'IP allowlist: clients that may connect',
@@ -282,19 +260,18 @@ export const LABELS = {
     help: 'node addresses to listen on',
   },
   'shoal.address': {
-    ...FLOATING,
+    ...STRICT,
     syntax: FLOATING_ADDRESSES,
     help: 'floating addresses at which the published ports listen',
   },
   'shoal.address.mode': {
-    ...FLOATING,
+    ...STRICT,
     syntax: oneOfSyntax(...ADDRESS_MODES),
     default: 'link',
     help: 'whether one node announces an address on its LAN, or all hold it for a routing daemon (BGP)',
   },
   'shoal.vip': {
     ...STRICT,
-    level: STABLE_VIP_LEVEL,
     syntax: FIXED_VIPS,
     help: 'fixed virtual IPs, at most one per network and address family',
   },
@@ -310,65 +287,64 @@ export const LABELS = {
   },
 
   'shoal.http.host': {
-    ...HTTP,
+    ...STRICT,
     syntax: HOST_NAMES,
     help: 'hostnames that the HTTP proxy routes to the service',
   },
   'shoal.http.port': {
-    ...HTTP,
+    ...STRICT,
     syntax: TASK_PORT,
     default: '80',
     help: 'port at which the tasks serve plain HTTP',
   },
   'shoal.http.protocol': {
-    ...ROUTE,
+    ...STRICT,
     syntax: TASK_PROTOCOL,
     default: 'http',
     help: 'protocol of the tasks; gRPC needs h2c',
   },
   'shoal.http.port-by-name': {
-    ...ROUTE,
+    ...STRICT,
     syntax: PORTS_BY_HOST,
     help: 'names that go to another port or protocol of the tasks',
   },
   'shoal.http.path': {
-    ...HTTP,
+    ...STRICT,
     syntax: PATH_PREFIX,
     default: '/',
     help: 'path prefix: only requests for this path and those below it go to the service',
   },
   'shoal.http.redirect': {
-    ...ROUTE,
+    ...STRICT,
     syntax: REDIRECTS,
     help: 'additional names, which redirect to the first hostname or to the one after =',
   },
   'shoal.http.auth': {
-    ...ROUTE,
+    ...STRICT,
     syntax: SECRET_NAME,
     // No secret has this name, so the site is closed.
     ifInvalid: '?',
     help: 'secret with an htpasswd file for HTTP basic authentication',
   },
   'shoal.http.trusted-proxies': {
-    ...ROUTE,
+    ...STRICT,
     syntax: ADDRESS_RANGES,
     help: "trusted proxies, such as a CDN's, whose X-Forwarded-For identifies the client",
   },
   'shoal.http.certificate': {
-    ...HTTP,
+    ...STRICT,
     syntax: CERTIFICATE_SOURCE,
     default: 'auto',
     help: "source of the hostnames' TLS certificate",
   },
   'shoal.http.proxy': {
-    ...HTTP,
-    isAppliedByNode: true,
+    ...STRICT,
     syntax: BOOLEAN,
     default: 'false',
     help: 'marks a Caddy service as the HTTP proxy, which receives all routes and certificates',
   },
   'shoal.http.image': {
-    ...HTTP,
+    ...STRICT,
     scopes: ['swarm'],
     refusedOn: ['swarm'],
     syntax: PROXY_IMAGE,
@@ -426,8 +402,6 @@ export const LABELS = {
   'shoal.routes': {
     scopes: ['network'],
     refusedOn: ['network'],
-    level: NETWORK_ROUTES_LEVEL,
-    isAppliedByNode: true,
     syntax: NETWORK_ROUTES,
     help: 'prefixes that the network reaches through gateway nodes',
   },
@@ -455,7 +429,6 @@ export const LABELS = {
     default: 'false',
     help: 'tasks get all capabilities and all devices',
   },
-  // It needs no level: an older node ignores it, as it has always ignored `:z`.
   'shoal.relabel': {
     scopes: ['container'],
     syntax: RELABEL_LIST,
@@ -468,24 +441,24 @@ export const LABELS = {
   },
 
   'shoal.schedule': {
-    ...SCHEDULE,
+    ...STRICT,
     syntax: CRON_PATTERN,
     help: 'cron schedule of a job',
   },
   'shoal.schedule.timezone': {
-    ...SCHEDULE,
+    ...STRICT,
     syntax: TIME_ZONE,
     default: 'UTC',
     help: 'time zone of the schedule',
   },
   'shoal.schedule.overlap': {
-    ...SCHEDULE,
+    ...STRICT,
     syntax: oneOfSyntax('wait', 'skip', 'replace'),
     default: 'wait',
     help: 'what happens if a run is due while the previous one is still running',
   },
   'shoal.schedule.deadline': {
-    ...SCHEDULE,
+    ...STRICT,
     // A shorter deadline would skip runs that the leader handles in time.
     syntax: orWord('none', Infinity, duration('a duration from 1s, such as 30m', 1_000)),
     default: 'none',
@@ -501,60 +474,52 @@ export const LABELS = {
   },
   'shoal.volumes': {
     ...STRICT,
-    level: 7,
     syntax: anyCase(oneOfSyntax('pinned', 'free')),
     help: 'whether each replica stays on the node that has its data',
   },
   'shoal.volumes.shared-with': {
     ...STRICT,
-    level: 9,
     syntax: NAMES,
     help: 'services and containers that may write to its volumes while it runs',
   },
   'shoal.backup.dump': {
-    ...BACKUP,
+    ...STRICT,
     syntax: SHELL_COMMAND,
     help: 'command that writes a backup to standard output, instead of copying the volumes',
   },
   'shoal.backup.restore': {
-    ...BACKUP,
+    ...STRICT,
     syntax: SHELL_COMMAND,
     help: 'command that loads a dump from standard input',
   },
   'shoal.backup.files': {
-    ...BACKUP,
+    ...STRICT,
     syntax: MOUNT_TARGETS,
     help: 'mounts, or paths within them, that backups copy as files in addition to the dump',
   },
   'shoal.backup.in-place': {
-    ...BACKUP,
-    level: 11,
+    ...STRICT,
     syntax: MOUNT_TARGETS,
     help: 'mounts that backups read while they change, without a temporary copy; not for databases',
   },
   'shoal.backup.per-node': {
-    ...BACKUP,
-    level: 11,
+    ...STRICT,
     syntax: BOOLEAN,
     default: 'false',
     help: 'backs up a global service on each of its nodes',
   },
   'shoal.backup.shared': {
-    ...BACKUP,
-    level: 12,
+    ...STRICT,
     syntax: BOOLEAN,
     help: 'whether its mounts on shared storage are backed up; they are by default',
   },
   'shoal.backup.exclude': {
-    ...BACKUP,
+    ...STRICT,
     syntax: MOUNT_TARGETS,
     help: 'mounts that backups do not copy',
   },
   'shoal.docker-socket': {
     ...STRICT,
-    level: ACCESS_LEVEL,
-    olderValues: ['agent', 'engine'],
-    isAppliedByNode: true,
     syntax: oneOfSyntax('viewer', 'deployer', 'agent', 'engine'),
     default: 'agent',
     help: 'the role or the API that tasks get if they mount /var/run/docker.sock',
@@ -567,7 +532,6 @@ export const LABELS = {
   'shoal.untrusted': {
     scopes: ['node'],
     refusedOn: ['node'],
-    level: 11,
     syntax: BOOLEAN,
     help: 'limits a worker to the tasks, keys and backups of the services that are explicitly placed on it',
   },
@@ -579,7 +543,6 @@ export const LABELS = {
   'shoal.preferred-uplink': {
     scopes: ['node'],
     refusedOn: ['node'],
-    level: 12,
     syntax: {
       wanted: 'the name of an interface, such as wwan0',
       parse: (text) => (isUplinkName(text) ? text : undefined),
@@ -597,15 +560,12 @@ export const LABELS = {
 
   'shoal.cluster': {
     ...STRICT,
-    level: CLUSTERS_LEVEL,
     syntax: CLUSTER_SYNTAX,
     help: 'the cluster whose members its replicas are; they update in turn and keep their majority',
   },
   'shoal.site': {
     scopes: ['service', 'network'],
     refusedOn: ['service', 'network'],
-    level: SITES_LEVEL,
-    isAppliedByNode: true,
     syntax: SITE_SYNTAX,
     help: 'the site that owns it; only its nodes run the tasks and publish the ports',
   },
@@ -642,7 +602,6 @@ export const LABELS = {
   },
   'shoal.egress': {
     ...STRICT,
-    level: 12,
     syntax: oneOfSyntax('host', 'failover'),
     default: 'host',
     help: "whether the tasks' internet traffic and DNS take the host's route, or follow the node's active uplink",
@@ -706,7 +665,6 @@ export const LABELS = {
   'shoal.stack.after': {
     ...INTERNAL,
     ...STRICT,
-    level: SITES_LEVEL,
     syntax: PREREQUISITES,
     help: "the depends_on of a fleet's service, which the leader enforces for sites that were offline",
   },
@@ -807,8 +765,8 @@ export function invalidLabels(labels: Labels): LabelName[] {
 }
 
 /**
- * Returns a user's labels with keywords such as `Audit` in lower case. The syntaxes cannot ignore case themselves, because
- * rules of the store and nodes of 0.5 read what is stored.
+ * Returns a user's labels with keywords such as `Audit` in lower case. The syntaxes do not ignore case themselves, because
+ * that would give an effect to stored values that have had none.
  */
 export function lowerKeywords(labels: Labels): Labels {
   const lowered = LABEL_NAMES.flatMap((name) => {

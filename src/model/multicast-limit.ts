@@ -1,7 +1,7 @@
 /** The driver option of a network that limits the broadcast and multicast UDP which each node sends into it. */
 export const MULTICAST_OPTION = 'shoal.multicast-mbit';
 export const MULTICAST_MBIT_MAX = 10_000;
-/** The default is above the 2,000 frames a second that release 0.2 allowed, also with an MTU of 9,000 bytes. */
+/** The default allows more than 2,000 frames a second, also with an MTU of 9,000 bytes. */
 export const MULTICAST_MBIT_DEFAULT = 150;
 
 /** Returns the limit in Mbit/s, or `undefined` if the option is absent or invalid. */

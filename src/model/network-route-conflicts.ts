@@ -14,7 +14,7 @@ export function findEnclosingSubnet(network: RoutedNetwork, prefix: string): str
 
 /**
  * Explains why one namespace cannot be on all these networks, if it cannot. Nested prefixes are valid, because the longest
- * match wins. Store rules use the messages, so they must not change.
+ * match wins.
  */
 export function findRouteConflict(networks: readonly RoutedNetwork[]): string | undefined {
   const seen = new Map<string, { readonly name: string; readonly text: string }>();

@@ -1,4 +1,4 @@
-/** The syntax of `shoal.routes`. Store rules use it, so the accepted values and the messages must not change. */
+/** The syntax of `shoal.routes`. */
 import ipaddr from 'ipaddr.js';
 import { canonicalAddress, isInSubnet } from '../base/ip-address.ts';
 import { FLOATING_ADDRESSES } from './floating-addresses.ts';

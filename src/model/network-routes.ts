@@ -1,8 +1,7 @@
 /** Routes of a network: destination prefixes that its endpoints reach through gateway nodes. */
-import type { Labels, NetworkId, NetworkObject, NodeObject } from './swarm-model.ts';
+import type { NetworkId, NetworkObject, NodeObject } from './swarm-model.ts';
 
 export const ROUTES_LABEL = 'shoal.routes';
-export const NETWORK_ROUTES_LEVEL = 10;
 export const ROUTES_PER_NETWORK_MAX = 64;
 export const GATEWAYS_PER_ROUTE_MAX = 8;
 
@@ -30,16 +29,9 @@ export interface RouteChanges {
 
 const NO_ROUTES: readonly NetworkRoute[] = [];
 
-/** Returns the routes that the store has accepted. A label that an older release stored unchecked has no effect. */
+/** Returns the routes that the store has accepted. A stored label that it has not checked has no effect. */
 export function readRoutes(network: Pick<NetworkObject, 'routes'>): readonly NetworkRoute[] {
   return network.routes ?? NO_ROUTES;
-}
-
-/** Returns a network's labels, without a routes label that has no effect. */
-export function activeLabelsOf(network: NetworkObject | undefined): Labels {
-  if (network?.routes !== undefined) return network.spec.labels;
-  const { [ROUTES_LABEL]: _, ...labels } = network?.spec.labels ?? {};
-  return labels;
 }
 
 /** A node chooses its own engine labels and host name, so the former never match, and the latter cannot imitate an ID. */

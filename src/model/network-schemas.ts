@@ -46,7 +46,7 @@ export const networkSchema = z.object({
   mtuBytes: z.int().exactOptional(),
   /** Encrypted on the underlay. */
   isSealed: z.literal(true).exactOptional(),
-  /** Multicasts of programs that name no interface take this network. Older networks must not start to flood them. */
+  /** Multicasts of programs that name no interface take this network. Stored networks without it must not start to flood them. */
   isMulticastDefault: z.literal(true).exactOptional(),
   /** Only a network that began without encryption has this. The last phase comes with `isSealed`. */
   encryptionPhase: z.enum(ENCRYPTION_PHASES).exactOptional(),

@@ -41,16 +41,16 @@ export const selfDescriptionSchema = z.object({
       units: z.array(devices).max(NAMED_DEVICES_MAX),
     })
     .exactOptional(),
-  /** The node's shared storage; absent from older nodes. */
+  /** The node's shared storage; absent until it has looked. */
   shares: z.array(shareSchema).max(SHARES_MAX).exactOptional(),
   engineVersion: textSchema,
-  /** Highest supported feature level; read it with `levelOf`. */
+  /** The node's `PROTOCOL_VERSION`; read it with `generationOf`. The first release does not send it. */
   featureLevel: z.int().min(1).exactOptional(),
-  /** IPv4 destinations of the host's routes, in CIDR notation; absent from older nodes. */
+  /** IPv4 destinations of the host's routes, in CIDR notation. */
   routes: z.array(z.string().max(64)).max(ROUTES_MAX).exactOptional(),
-  /** New subnets avoid these from feature level 10 on; absent from older nodes. */
+  /** New subnets avoid these. */
   surroundings: z.object({ gateways: nearby, dnsServers: nearby, subnets: nearby }).exactOptional(),
-  /** Sent from feature level 5 on, and only if it is not empty. */
+  /** Sent only if it is not empty. */
   encryption: z
     .object({
       /** The swarm's `encryptionStep` that the node has applied and saved. */

@@ -41,7 +41,7 @@ export type LookupResult = 'connected' | 'no_task' | 'unknown';
 export interface OutcomeSlice {
   /** The slice's last outcome is this old. */
   readonly ageMs: number;
-  /** The time since the slice began. Nodes before release 0.7 do not report it. */
+  /** The time since the slice began; by default `ageMs`. */
   readonly startAgeMs?: number | undefined;
   readonly counts: Readonly<Partial<Record<FlowOutcome, number>>>;
 }

@@ -1,4 +1,4 @@
-/** A pin keeps a replica on the node that has its data. The store's rules use these functions, so their results must not change. */
+/** A pin keeps a replica on the node that has its data. */
 
 import { parseConstraint } from './constraint.ts';
 import type { DataClaim, DataVersion, PinClaim, VolumeRuntime } from './data-identity.ts';
@@ -9,7 +9,6 @@ import type { Mount, ServiceSpec, TaskObject, TaskSpec } from './service-model.t
 import type { Labels, NodeId } from './swarm-model.ts';
 import { expandForReplica } from './templates.ts';
 
-export const PINS_LEVEL = 7;
 export const SHARERS_PER_SERVICE_MAX = 256;
 
 /** The other services that are known to be in the file from which a service is deployed. */
@@ -30,11 +29,11 @@ export interface Pin {
   readonly version: number;
   /** The data was copied from this node, and no task has run on the copy yet. */
   readonly movedFrom?: NodeId;
-  /** The identities of the replica's volumes, from feature level 9. Those that it no longer mounts stay, for a rollback. */
+  /** The identities of the replica's volumes. Those that it no longer mounts stay, for a rollback. */
   readonly claims?: readonly PinClaim[];
-  /** These services had the replica's data mounted before level 9 or before an import, and may go on writing beside it. */
+  /** These services had the replica's data mounted before it was identified, or before an import, and may go on writing beside it. */
   readonly sharedWith?: readonly string[];
-  /** The overlay addresses of the replica's latest task, from feature level 11. */
+  /** The overlay addresses of the replica's latest task. */
   readonly addresses?: readonly PinnedAddress[];
 }
 
@@ -59,11 +58,11 @@ export interface PinChange {
   readonly nodeId?: NodeId;
   /** The change follows a copy or a survey of the data, and is refused unless the pin still has this version. */
   readonly copiedVersion?: number;
-  /** Without a node: releases all pins of the service, and its tasks keep running (level 12). */
+  /** Without a node: releases all pins of the service, and its tasks keep running. */
   readonly keepsTasks?: true;
-  /** The replica is to start on these copies, also if it is on the node already (level 9). */
+  /** The replica is to start on these copies, also if it is on the node already. */
   readonly volumes?: readonly ChosenCopy[];
-  /** The services that wrote to the replica's data in the swarm from which it was imported (level 9). */
+  /** The services that wrote to the replica's data in the swarm from which it was imported. */
   readonly sharedWith?: readonly string[];
 }
 

@@ -1,4 +1,4 @@
-/** The values of the labels `shoal.accept` and `shoal.reach`. A rule of the store reads them, so valid text must stay valid. */
+/** The values of the labels `shoal.accept` and `shoal.reach`. They are stored, so valid text must stay valid. */
 import ipaddr from 'ipaddr.js';
 import { canonicalAddress } from '../base/ip-address.ts';
 import type { Syntax } from './label-values.ts';

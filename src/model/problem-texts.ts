@@ -464,10 +464,6 @@ export const createProblem = defineProblems({
     text: `the static VTEPs of ${listNames('network', f.networks)} are ignored, because they cannot encrypt`,
     remedy: 'remove them from static-vteps',
   }),
-  'encryption_incomplete/old_node': (f: Unencrypted & { version: string }) => ({
-    text: `${unencrypted(f)} runs ${f.version}, which cannot switch a network`,
-    remedy: 'upgrade that node',
-  }),
   'encryption_incomplete/driver': (f: Unencrypted) => ({
     text: `${unencrypted(f)} has a packet driver without encryption`,
     remedy: 'start its agent with --data-path-driver portable',

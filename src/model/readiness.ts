@@ -4,11 +4,7 @@ import * as z from 'zod';
 import type { Parsed } from '../base/parsed.ts';
 import { readLabel } from './labels.ts';
 import type { Labels } from './swarm-model.ts';
-import { VERDICT_LEVEL } from './updates/verdict.ts';
 
-export const READINESS_LEVEL = 9;
-/** From this level on, the store keeps `startupMs`, `standbyPorts` and `warning`. */
-export const STANDBY_LEVEL = 10;
 export const WARNING_CHARS_MAX = 512;
 /** A task reports this many ports of each protocol, the lowest first. */
 export const SERVED_PORTS_MAX = 32;
@@ -21,7 +17,7 @@ const common = {
   udp: ports,
   /** The probes of the host names got a status below 500. */
   answersWell: z.literal(true).exactOptional(),
-  /** With `answersWell`: the highest of those statuses (feature level 11). */
+  /** With `answersWell`: the highest of those statuses. */
   httpStatus: z.int().min(0).max(999).exactOptional(),
   /** How long the task took to open its ports and pass its probes. */
   startupMs: z.int().min(0).exactOptional(),
@@ -40,30 +36,13 @@ export const predecessorSchema = z.object({
   ...common,
   /** No task of the service goes on serving, so holding flows back from the successor would help no client. */
   isLast: z.literal(true).exactOptional(),
-  /** The replaced task is broken, and `answersWell` describes an earlier version (feature level 11). */
+  /** The replaced task is broken, and `answersWell` describes an earlier version. */
   isBroken: z.literal(true).exactOptional(),
 });
 
 export type TaskServing = Parsed<typeof servingSchema>;
 /** What the task served that an update replaces. */
 export type Predecessor = Parsed<typeof predecessorSchema>;
-
-/** Returns the feature level that the store needs for these fields. */
-export function levelOfServing(serving: TaskServing | undefined): number {
-  if (serving === undefined) return 1;
-  if (serving.httpStatus !== undefined || 'isBroken' in serving) return VERDICT_LEVEL;
-  const { startupMs, standbyPorts, warning } = serving;
-  return (startupMs ?? standbyPorts ?? warning) === undefined ? READINESS_LEVEL : STANDBY_LEVEL;
-}
-
-/** Returns the fields that a store below `VERDICT_LEVEL` keeps. */
-export function limitServing(
-  { httpStatus: _status, ...serving }: TaskServing,
-  level: number,
-): TaskServing {
-  const { startupMs: _, standbyPorts: __, warning: ___, ...older } = serving;
-  return level < STANDBY_LEVEL ? older : serving;
-}
 
 /** `shoal.ready-timeout=off` disables every rule that stops or reverts a deployment because of how its tasks respond. */
 export const usesHeuristics = (labels: Labels): boolean =>
@@ -77,7 +56,7 @@ export function withTaskPorts(service: {
   const { httpPorts } = service;
   const { labels } = service.spec;
   if (httpPorts === undefined) return labels;
-  // A proxy of release 0.5 reads only `shoal.http.port`.
+  // Readers of `shoal.http.port` get the detected port too.
   const detected = labels['shoal.http.port'] === undefined && {
     'shoal.http.port': `${httpPorts[0]}`,
     'shoal.http.port-detected': 'true',

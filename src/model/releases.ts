@@ -3,7 +3,6 @@
 import type { ServiceSpec } from './service-model.ts';
 import type { BehindReplica } from './updates/behind.ts';
 
-export const RELEASES_LEVEL = 9;
 /** The header with which a deployment's writes name its deploy lock, as `STACK/ID`. */
 export const DEPLOY_LOCK_HEADER = 'shoal-turn';
 /** The header with which a service's write names the other services of its file that write to the same data. */
@@ -11,7 +10,6 @@ export const SHARERS_HEADER = 'shoal-shared-with';
 /** Another client may take a deploy lock that was not renewed for this long. */
 export const DEPLOY_LOCK_LEASE_MS = 15_000;
 export const CAUSE_CHARS_MAX = 500;
-export const DEPENDS_ON_LEVEL = 10;
 /** A stack stores, and a node reports, at most this many dependencies. */
 export const DEPENDENCIES_MAX = 256;
 
@@ -25,7 +23,7 @@ export type ReleaseOrigin = (
 ) & {
   /** The store sets the authenticated caller, as `NAME@ADDRESS` or `NAME@NODE`. */
   readonly by?: string;
-  /** In an instance of a fleet: the number that this release has at all sites (feature level 12). */
+  /** In an instance of a fleet: the number that this release has at all sites. */
   readonly fleetRelease?: number;
 };
 
@@ -95,7 +93,7 @@ export interface StackLock {
   readonly origin: ReleaseOrigin;
   readonly startedAtMs: number;
   readonly renewedAtMs: number;
-  /** The deployment's fixed VIPs, which automatic allocation avoids while the lock is held (feature level 10). */
+  /** The deployment's fixed VIPs, which automatic allocation avoids while the lock is held. */
   readonly vips?: readonly string[];
 }
 
@@ -109,7 +107,7 @@ export interface StackRow {
   /** The size of all specs in `releases`. */
   readonly chars: number;
   readonly turn?: StackLock;
-  /** The `depends_on` of the last file that changed the stack (feature level 10). Only the list of problems reads it. */
+  /** The `depends_on` of the last file that changed the stack. Only the list of problems reads it. */
   readonly dependsOn?: readonly ServiceDependency[];
 }
 
@@ -126,8 +124,6 @@ export interface ReleaseSummary extends ReleaseFacts {
 /** The answer of `GET /shoal/v1/stacks/STACK/releases`. */
 export interface StackHistory {
   readonly stack: string;
-  /** False below the feature level of releases. */
-  readonly isKept: boolean;
   /** 0 if the stack has no row. */
   readonly version: number;
   /** The manager's clock, by which all times here were taken. */

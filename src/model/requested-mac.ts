@@ -1,6 +1,3 @@
-/** From this feature level on, an attachment can request its MAC. */
-export const REQUESTED_MAC_LEVEL = 10;
-
 /** Returns why an attachment cannot have this MAC, which must be in lower case. */
 export function findMacProblem(mac: string): string | undefined {
   if (!/^[0-9a-f][02468ace](?::[0-9a-f]{2}){5}$/.test(mac) || mac === '00:00:00:00:00:00')

@@ -3,9 +3,6 @@
 /** Both ends belong to the span. A list of spans is sorted, and no two of them touch. */
 export type RunSpan = readonly [fromMs: number, toMs: number];
 
-/** From this feature level on the store keeps the spans, and counts replaced runs. */
-export const SPANS_LEVEL = 9;
-
 const SPANS_MAX = 16;
 
 export const hasRun = (spans: readonly RunSpan[] = [], dueMs: number) =>

@@ -106,7 +106,7 @@ export type UpdateState =
 
 export interface UpdateStatus {
   readonly state: UpdateState;
-  /** The first few of the nodes whose agents must return before the update continues (feature level 10). */
+  /** The first few of the nodes whose agents must return before the update continues. */
   readonly awaitedNodes?: readonly string[];
   readonly startedAtMs?: number;
   readonly completedAtMs?: number;
@@ -116,13 +116,11 @@ export interface UpdateStatus {
    * and makes no progress. During a `trial`, only the outdated tasks get requests.
    */
   readonly hold?: 'wait' | 'trial';
-  /** Feature level 11. Absent until the leader has evaluated the update. */
-  readonly verdict?: UpdateVerdict;
-  /** The user has chosen to continue anyway. The store removes this when the update ends (feature level 11). */
+  readonly verdict: UpdateVerdict;
+  /** The user has chosen to continue anyway. The store removes this when the update ends. */
   readonly isUnchecked?: true;
   /** The status only carries that choice for tasks outside an update, so no failure action applies. */
   readonly replacesNothing?: true;
-  /** Feature level 12. */
   readonly deferral?: Deferral;
 }
 
@@ -137,8 +135,8 @@ export interface JobStatus {
 export interface JobSchedule {
   /** The next run is that of a later due time. The leader sets this back if it is ahead of the clock. */
   readonly handledMs: number;
-  /** No due time in these spans runs again. Below their feature level, `handledMs` never goes back instead. */
-  readonly ranSpans?: readonly RunSpan[];
+  /** No due time in these spans runs again. */
+  readonly ranSpans: readonly RunSpan[];
   /** The job gets tasks only while this is true. */
   readonly isRunning: boolean;
   /** The present or last run was due, or was asked for, at this time. */
@@ -160,22 +158,20 @@ export interface ServiceObject extends ObjectMeta {
   readonly specVersion: number;
   readonly previousSpec?: ServiceSpec;
   readonly previousSpecVersion?: number;
-  /** Whether the two specs have served (feature level 11). */
+  /** Whether the two specs have served. */
   readonly standings?: Standings;
-  /** The rollback of its stack has written the spec (feature level 9). */
+  /** The rollback of its stack has written the spec. */
   readonly isReturning?: true;
   /**
-   * The service had a host name before that implied start-first (feature level 10). This is not in the spec, which
+   * The service had a host name before that implied start-first. This is not in the spec, which
    * every deployment replaces.
    */
   readonly defaultsToStopFirst?: true;
-  /** It was created at feature level 12 or later with data of its own, which backups save by default if it is shared. */
-  readonly savesShares?: true;
-  /** The existing services that were deployed from one file with it, and write to the same data (feature level 10). */
+  /** The existing services that were deployed from one file with it, and write to the same data. */
   readonly sharedWith?: readonly string[];
   readonly endpoint: ServiceEndpoint;
   readonly updateStatus?: UpdateStatus;
-  /** The ports at which the tasks serve HTTP, if that is not just the label's port (feature level 9). */
+  /** The ports at which the tasks serve HTTP, if that is not just the label's port. */
   readonly httpPorts?: readonly number[];
   /** Only the job modes have it. */
   readonly job?: JobStatus;
@@ -211,15 +207,15 @@ export interface TaskObject extends Parsed<typeof taskSchema> {
   readonly dueMs?: number;
   /** This task was created to take over from that one of its slot, which runs until then. */
   readonly movedFrom?: TaskId;
-  /** The replica was rolled back to this task's version, and ignores the spec that failed on it (feature level 12). */
+  /** The replica was rolled back to this task's version, and ignores the spec that failed on it. */
   readonly skips?: SkippedUpdate;
-  /** The task got an older spec, because the update to this spec version had not reached its replica (feature level 12). */
+  /** The task got an older spec, because the update to this spec version had not reached its replica. */
   readonly keptAt?: number;
-  /** The task restarts a version that was serving on its replica (feature level 12). */
+  /** The task restarts a version that was serving on its replica. */
   readonly hasServed?: true;
-  /** The task replaces that one, whose node is down, unless the node returns first (feature level 12). */
+  /** The task replaces that one, whose node is down, unless the node returns first. */
   readonly standsInFor?: TaskId;
-  /** Why the task's cluster keeps an update or a drain from stopping it (feature level 12). */
+  /** Why the task's cluster keeps an update or a drain from stopping it. */
   readonly hold?: TaskHold;
 }
 
@@ -247,7 +243,7 @@ export type NewTask = Pick<
   | 'standsInFor'
   | 'hasServed'
 > & {
-  /** The store copies the spec from this task of the service, instead of from the service (feature level 12). */
+  /** The store copies the spec from this task of the service, instead of from the service. */
   readonly like?: TaskId;
 };
 

@@ -173,7 +173,7 @@ export const taskSpecSchema = z.object({
     .object({
       /** Such as `node.labels.zone==a`. */
       constraints: texts.exactOptional(),
-      /** No pattern matches a label that a node lacks (feature level 12). The API sets it, and does not show it. */
+      /** No pattern matches a label that a node lacks. The API sets it, and does not show it. */
       needsLabels: z.literal(true).exactOptional(),
       /** Keys such as `node.labels.rack`, coarsest first: tasks are spread evenly over their values. */
       spreadOver: texts.exactOptional(),
@@ -222,7 +222,7 @@ export const serviceEntrySchema = z.object({
   /** Ports published in ingress mode. On a node, those that it opens: see `sitePorts`. */
   ports: z.array(openPortSchema),
   /**
-   * The ports of a service with `shoal.site`. Managers leave `ports` empty, so that older releases open none, and the
+   * The ports of a service with `shoal.site`. Managers leave `ports` empty, so that other sites' nodes open none, and the
    * site's nodes fill it in.
    */
   sitePorts: z.array(openPortSchema).exactOptional(),

@@ -6,7 +6,6 @@
 import { cleanPath, isBelow } from '../base/paths.ts';
 import { findBoundDirectory } from './bound-volumes.ts';
 import { fitsPlacement } from './constraint.ts';
-import { levelOf } from './feature-level.ts';
 import { readLabel } from './labels.ts';
 import {
   isEverywhere,
@@ -15,12 +14,10 @@ import {
   type Mounting,
   type ServicePins,
 } from './pins.ts';
+import { generationOf } from './protocol-version.ts';
 import type { Mount, ServiceSpec, TaskObject } from './service-model.ts';
 import type { NodeDescription, NodeObject } from './swarm-model.ts';
 import { expandForReplica } from './templates.ts';
-
-/** Nodes report their shares from this feature level on. */
-export const SHARES_LEVEL = 12;
 
 /** A network filesystem or shared volume of one node. */
 export type Share = NonNullable<NodeDescription['shares']>[number];
@@ -99,10 +96,10 @@ export interface ShareFacts {
 const reportsShare = ({ description }: Node, place: string) =>
   (findShare(description.shares, place)?.type ?? AUTOMOUNT) !== AUTOMOUNT;
 
-/** A node of an older release reports no shares, so it may have any. */
+/** An outdated node may not have reported its shares, so it may have any. */
 export function mayHaveShare({ description }: Node, place: string): boolean {
   const share = findShare(description.shares, place);
-  return levelOf(description) < SHARES_LEVEL || (share !== undefined && !share.isMissing);
+  return generationOf(description) === 'outdated' || (share !== undefined && !share.isMissing);
 }
 
 /**

@@ -70,7 +70,7 @@ export const mayBeWriting = ({ status: { state }, desiredState }: TaskObject): b
 export const isHeld = (
   service: Service,
   task: TaskObject,
-  node: Pick<NodeObject, 'state' | 'stateMessage' | 'description'> | undefined,
+  node: Pick<NodeObject, 'state' | 'stateMessage' | 'hasLeft' | 'description'> | undefined,
 ): boolean =>
   (node?.state === 'disconnected' || hasLiveHost(node)) &&
   isWanted(task) &&

@@ -1,8 +1,7 @@
-/** A site is the set of nodes that have one value of a node label. The store's rules use this, so results must not change. */
+/** A site is the set of nodes that have one value of a node label. */
 import type { Syntax } from './label-values.ts';
 import type { Labels } from './swarm-model.ts';
 
-export const SITES_LEVEL = 12;
 /** Constraints match only this many characters of a label. */
 export const SITE_CHARS_MAX = 127;
 

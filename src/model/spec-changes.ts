@@ -1,4 +1,4 @@
-/** Comparisons of specs. Rules of the store depend on them, so their results must never change. */
+/** Comparisons of specs. */
 import { familiarImageName } from './image-name.ts';
 import { RESTART_DELAY_MS } from './restart-delay.ts';
 import type {

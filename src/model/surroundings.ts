@@ -7,7 +7,6 @@
 import ipaddr from 'ipaddr.js';
 import { subnetOfCidr } from '../base/ip-address.ts';
 
-export const SURROUNDINGS_LEVEL = 10;
 export const SURROUNDINGS_MAX = 64;
 export const DEFAULT_ADDRESS_POOL = '10.0.0.0/8';
 const SITE_PREFIX = 16;

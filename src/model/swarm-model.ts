@@ -2,6 +2,7 @@ import type { Parsed } from '../base/parsed.ts';
 import type { networkSchema, networkSpecSchema, subnetSpecSchema } from './network-schemas.ts';
 import type { selfDescriptionSchema } from './node-schemas.ts';
 import type * as ids from './object-values.ts';
+import { generationOf } from './protocol-version.ts';
 import type { genericResourceSchema } from './value-schemas.ts';
 
 export * from './object-values.ts';
@@ -29,12 +30,6 @@ export type NodeState = 'unknown' | 'down' | 'ready' | 'disconnected';
 /** `stateMessage` of a node that is down and will not return. */
 export const NODE_LEFT_MESSAGE = 'the node left the swarm';
 
-/** Below feature level 12 only the message says so. Older logs replay with these words, so they must not change. */
-export const hasNodeLeft = (
-  node: Pick<NodeObject, 'state' | 'stateMessage' | 'hasLeft'>,
-): boolean =>
-  node.state === 'down' && (node.hasLeft ?? node.stateMessage === 'the node left the swarm');
-
 /** `stateMessage` of a node that is down and has stopped its tasks. */
 export const NODE_SHUT_DOWN_MESSAGE = 'the host was shut down';
 /** Allocation key of a host's own attachment to the ingress network. */
@@ -47,9 +42,16 @@ export const AGENT_STALLED_MESSAGE = 'the agent does not respond, but its host i
 /** `stateMessage` of a node that is down, while its host responds and has tasks that must not be replaced. */
 export const HOST_UP_MESSAGE = 'the agent has no session, but its host is up';
 
-export const hasLiveHost = (
-  node: Pick<NodeObject, 'state' | 'stateMessage'> | undefined,
-): boolean => node?.state === 'down' && node.stateMessage === HOST_UP_MESSAGE;
+/**
+ * Returns whether a node is down, but its tasks must be assumed to run. That includes an outdated node: it gets no
+ * session and no probes, so nothing tells whether its host is up.
+ */
+export function hasLiveHost(
+  node: Pick<NodeObject, 'state' | 'stateMessage' | 'hasLeft' | 'description'> | undefined,
+): boolean {
+  if (node?.state !== 'down' || node.hasLeft) return false;
+  return node.stateMessage === HOST_UP_MESSAGE || generationOf(node.description) === 'outdated';
+}
 
 /** Desired state of a node, set by the operator. */
 export interface NodeSpec {
@@ -86,7 +88,7 @@ export interface NodeObject extends ObjectMeta {
   readonly formerHostname?: string;
   readonly state: NodeState;
   readonly stateMessage: string;
-  /** Whether a node that is down has left the swarm. Every such node has it from feature level 12 on. */
+  /** Whether a node that is down has left the swarm. */
   readonly hasLeft?: boolean;
   /** Address seen by the managers, shown by `docker node inspect`. */
   readonly address: string;
@@ -197,12 +199,8 @@ export interface ClusterObject extends ObjectMeta {
   readonly certIssuerSubject: string;
   readonly certIssuerPublicKey: string;
   readonly rootRotationInProgress: boolean;
-  /** Read it with `levelOf`. */
-  readonly featureLevel?: number;
   /** All networks are encrypted or being switched, and new ones are encrypted. */
   readonly requiresEncryption?: true;
-  /** Nodes verify each other's claims (ADR 98). Once set, it stays. */
-  readonly enforcesTrust?: true;
 }
 
 /** Template driver that expands the content on the node, such as `golang`. */

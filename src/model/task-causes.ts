@@ -1,7 +1,4 @@
-/**
- * The typed causes of a task's error. The node or leader that writes an error stores its causes with it, from feature
- * level 12 on. Readers call `readCauses`, which parses the text only for what an older release has stored or sent.
- */
+/** The typed causes of a task's error. The node or leader that writes an error stores its causes with it. */
 import {
   CAUSES,
   type CauseCode,
@@ -41,9 +38,8 @@ export function classifyError(error: string): TaskCause[] {
 }
 
 /** Returns the causes of an error, without those that only a newer release knows. */
-export function readCauses({ error, causes }: TaskError): readonly TaskCause[] {
-  if (error === undefined) return [];
-  return causes?.filter((one): one is TaskCause => KNOWN.has(one)) ?? classifyError(error);
+export function readCauses({ error, causes = [] }: TaskError): readonly TaskCause[] {
+  return error === undefined ? [] : causes.filter((one): one is TaskCause => KNOWN.has(one));
 }
 
 /**

@@ -1,4 +1,4 @@
-/** The questions that many parts ask about a task. Rules of the store use them, so their results must not change. */
+/** The questions that many parts ask about a task. */
 import { isTerminal, type TaskObject } from './service-model.ts';
 import { isSuspended } from './updates/switchover.ts';
 

@@ -1,8 +1,8 @@
 /**
  * Docker's API has only text for why a task waits or has failed, so the store holds text too. This module writes those
  * texts and the store's few others, and reads them back from the same tables. Code that branches on a task's error uses
- * `task-causes.ts` instead. Do not reword one: stored rows and older
- * nodes have the old words, many are Docker's, and all managers must replay the log to the same state.
+ * `task-causes.ts` instead. Many texts are Docker's, and must stay as they are. A stored text whose wording has changed
+ * since has no public form.
  */
 import {
   containsSentence,
@@ -24,9 +24,6 @@ export interface Wording {
 export const OBSTACLES = {
   unavailable: { text: '{nodes} not available for new tasks' },
   full: { text: 'limit of {count} tasks reached on {nodes}' },
-  labelLevel: { text: 'label {label} needs a newer Shoal (feature level {count}) on {nodes}' },
-  imageLevel: { text: 'a built image needs a newer Shoal (feature level {count}) on {nodes}' },
-  templateLevel: { text: 'a template needs a newer Shoal (feature level {count}) on {nodes}' },
   resources: { text: 'insufficient resources on {nodes}' },
   held: {
     text: 'resources are held for the pinned service {name} on {nodes}',
@@ -58,13 +55,13 @@ export type ObstacleCode = keyof typeof OBSTACLES;
 export interface NodeObstacle {
   readonly code: ObstacleCode;
   /** `nodes` has the form `2 nodes`, and `count` has only digits. The other fields are unchecked. */
-  readonly fields: Readonly<Partial<Record<'nodes' | 'count' | 'label' | 'name', string>>>;
+  readonly fields: Readonly<Partial<Record<'nodes' | 'count' | 'name', string>>>;
 }
 
 /** Returns a function that writes the obstacle for a number of nodes. */
 export function writeObstacle(
   code: ObstacleCode,
-  fields: { readonly count?: number; readonly label?: string; readonly name?: string } = {},
+  fields: { readonly count?: number; readonly name?: string } = {},
 ): (nodes: number) => string {
   return (nodes) =>
     writeSentence(OBSTACLES[code].text, {
@@ -153,7 +150,7 @@ export const CAUSES = {
     text: 'not ready after {seconds} s: {lack}; it listens on {ports}: {remedy}',
     shown: 'the task did not become ready',
   },
-  /** Also matches `awaitsReady`, which is all that older clients know. */
+  /** Also matches `awaitsReady`. */
   overdue: {
     text: 'not ready yet: {lack}; it listens on {ports}; it keeps running because {why}: {remedy}',
     shown: 'the task is overdue, and keeps running',
@@ -283,10 +280,6 @@ export const CAUSES = {
     shown: 'update waiting for an agent that is not responding',
   },
   pausedForNodes: {
-    text: 'update paused: the agent on {nodes} is not responding, so clients there could not reach new tasks; restart that agent and the update resumes, or set the service label shoal.ready-timeout=off to update without it',
-    shown: 'update paused until an agent responds again',
-  },
-  pausedWithRemedy: {
     text: 'update paused: the agent on {nodes} is not responding, so clients there could not reach new tasks; restart that agent and the update resumes, or run {command} to update without it',
     shown: 'update paused until an agent responds again',
   },
@@ -370,7 +363,7 @@ const FRAMES = {
   nodeNote: { text: '{before} → {after}' },
 } as const;
 
-/** The store keeps a refusal with the outcome of its command. These share one code. */
+/** Refusals of the store that share one code, and that the API tells apart. */
 const STORE_REFUSALS = {
   blobName: {
     text: 'invalid name, only 64 [a-zA-Z0-9-_.] characters allowed, and the start and end character must be [a-zA-Z0-9]',

@@ -26,18 +26,17 @@ export const taskStatusSchema = z.object({
   state: z.enum(TASK_STATES),
   atMs: z.number(),
   health: z.enum(['none', 'starting', 'healthy', 'unhealthy']).exactOptional(),
-  /** Feature level 9. */
   data: taskDataSchema.exactOptional(),
-  /** Feature level 9. It stays after the task has ended. */
+  /** It stays after the task has ended. */
   serving: servingSchema.exactOptional(),
-  /** What the node observes of a task that stays unready (feature level 11). */
+  /** What the node observes of a task that stays unready. */
   overdue: overdueReportSchema.exactOptional(),
-  /** The task counts as ready, although its ports are closed or it fails all probes (feature level 11). */
+  /** The task counts as ready, although its ports are closed or it fails all probes. */
   outage: z.enum(['closed', 'errors']).exactOptional(),
-  /** How often the node has suspended the task for a successor or a fault (feature level 12). */
+  /** How often the node has suspended the task for a successor or a fault. */
   suspensions: z.int().min(1).exactOptional(),
   /**
-   * The end of the task's switchover, as its node saw it (feature level 12). `passed`: the task has outlasted the
+   * The end of the task's switchover, as its node saw it. `passed`: the task has outlasted the
    * monitor period. `failed`: it ended sooner. `reverted`: it failed, and without a manager the node has gone back to the
    * predecessor.
    */
@@ -46,7 +45,7 @@ export const taskStatusSchema = z.object({
   message: z.string(),
   /** Why the task failed or cannot be scheduled. */
   error: z.string().exactOptional(),
-  /** The error's typed causes (feature level 12). A newer release may know more, so read them with `readCauses`. */
+  /** The error's typed causes. A newer release may know more, so read them with `readCauses`. */
   causes: z.array(z.string()).readonly().exactOptional(),
   container: taskContainerSchema.exactOptional(),
   /** Ports published in host mode. */
@@ -80,12 +79,12 @@ export const taskSchema = z.object({
   ports: z.array(schemas.portConfigSchema),
   /** Named generic resources of the node that are reserved for the task. */
   assignedResources: z.array(genericResourceSchema).exactOptional(),
-  /** What the node checks before it starts a pinned replica (feature level 9). */
+  /** What the node checks before it starts a pinned replica. */
   claims: taskClaimsSchema.exactOptional(),
-  /** The task is not ready until it serves this too (feature level 9). */
+  /** The task is not ready until it serves this too. */
   predecessor: predecessorSchema.exactOptional(),
-  /** The leader's response to the latest `status.overdue` (feature level 11). */
+  /** The leader's response to the latest `status.overdue`. */
   ruling: rulingSchema.exactOptional(),
-  /** How the task takes over from an earlier one of its replica (feature level 12). */
+  /** How the task takes over from an earlier one of its replica. */
   switchover: switchoverSchema.exactOptional(),
 });

@@ -1,6 +1,6 @@
 /**
- * Go templates with swarmkit's functions. The store expands the names of pinned volumes, so neither the result of a
- * template nor its cost may change without a feature level.
+ * Go templates with swarmkit's functions. The store expands the names of pinned volumes, so a template that
+ * changes its result would part a stored replica from its data.
  */
 import type { TemplateBudget } from '../base/template/dialect.ts';
 import { Template } from '../base/template/execute.ts';

@@ -10,7 +10,6 @@ import {
 } from './service-model.ts';
 import type { NodeId, ServiceId, TaskId } from './swarm-model.ts';
 import { ExpansionBudget, expandTemplate, templateMap } from './template-dialect.ts';
-import { usesFullSyntax } from './template-level.ts';
 
 export interface TemplateNode {
   readonly id: string;
@@ -67,20 +66,12 @@ export function expandForReplica(
   slot: number,
 ): string {
   if (!source.includes('{{')) return source;
-  // Logs below level 10 have only the basic syntax. They must replay with the context and budget that they had.
-  const isFull = usesFullSyntax(source);
   const context = templateMap({
-    Service: templateMap({
-      Name: name,
-      Labels: templateMap(labels),
-      ...(isFull && { ID: VARYING }),
-    }),
-    Task: templateMap({ Slot: `${slot}`, ...(isFull && { ID: VARYING, Name: VARYING }) }),
-    ...(isFull && { Node: VARYING }),
+    Service: templateMap({ Name: name, Labels: templateMap(labels), ID: VARYING }),
+    Task: templateMap({ Slot: `${slot}`, ID: VARYING, Name: VARYING }),
+    Node: VARYING,
   });
-  const budget = isFull
-    ? new ExpansionBudget(REPLICA_BUDGET.steps, REPLICA_BUDGET.chars)
-    : new ExpansionBudget();
+  const budget = new ExpansionBudget(REPLICA_BUDGET.steps, REPLICA_BUDGET.chars);
   return attempt(() => expandTemplate(source, context, { budget })) ?? source;
 }
 

@@ -4,7 +4,7 @@ import { GAMEDAY_LEASE_LABEL, GAMEDAY_SERVICE } from './fault-names.ts';
 import { readLabel } from './labels.ts';
 import type { Labels } from './swarm-model.ts';
 
-/** Holds a run or a lease. Benchmarks and game days keep their own labels, which older managers also act on. */
+/** Holds a run or a lease. Benchmarks and game days keep their own labels. */
 export const TEMPORARY_LABEL = 'shoal.temporary';
 export const BENCH_LABEL = 'shoal.bench';
 /** Name of the config that exists during a benchmark, and excludes others; prefix of its network and service. */

@@ -1,10 +1,6 @@
 /** A node is trusted only with its own work (ADR 98). This file has what all checks of a node's claims share. */
 
-import { levelOf } from './feature-level.ts';
 import type { TaskObject } from './service-model.ts';
-import { hasNodeLeft, type NodeObject } from './swarm-model.ts';
-
-export const TRUST_LEVEL = 11;
 
 /** Nodes learn of a stricter rule at different moments, so each accepts the previous form for this long. */
 export const TRUST_GRACE_MS = 30_000;
@@ -28,21 +24,6 @@ export const CLAIMS = {
 } as const;
 
 export type ClaimKind = keyof typeof CLAIMS;
-
-type Node = Pick<NodeObject, 'description' | 'state' | 'stateMessage' | 'hasLeft'>;
-
-/** A legacy node runs a release that neither signs its own claims nor verifies those of others. */
-export const isLegacy = ({ description }: Node): boolean => levelOf(description) < TRUST_LEVEL;
-
-/**
- * Returns the nodes that keep enforcement from starting or, once it has started, that take no part in it. A node that is
- * not ready delays the start, because it would not receive its grants, and its neighbours would then reject it.
- */
-export function listTrustObstacles(nodes: Iterable<Node>, isEnforced: boolean): Node[] {
-  return [...nodes]
-    .filter((node) => !hasNodeLeft(node))
-    .filter((node) => isLegacy(node) || (!isEnforced && node.state !== 'ready'));
-}
 
 /** A task never changes its node. An unknown or unassigned one proves no lie, because a manager's state can lag. */
 export const isForeignTask = (task: Pick<TaskObject, 'nodeId'> | undefined, nodeId: string) =>

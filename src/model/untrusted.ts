@@ -12,11 +12,10 @@ import {
   isManagedProxy,
   toRoutedServices,
 } from './https/http-routes.ts';
-import { LABELS, readLabel } from './labels.ts';
+import { readLabel } from './labels.ts';
 import { listNetworks, type ServiceObject, type ServiceSpec } from './service-model.ts';
 import type { Labels, NetworkObject, NodeObject } from './swarm-model.ts';
 
-export const UNTRUSTED_LEVEL = LABELS['shoal.untrusted'].level;
 export const UNTRUSTED_MARK = { 'shoal.untrusted': 'true' } as const;
 
 type Node = Omit<NodeObject, 'manager'>;

@@ -16,9 +16,6 @@ import {
 export type UpdateKind = 'update' | 'rollback';
 export type EffectiveUpdate = Required<UpdateConfig>;
 
-/** The feature level of `hold` and `awaitedNodes` in `UpdateStatus`. */
-export const HOLD_LEVEL = 10;
-
 export const DOCKER_UPDATE: EffectiveUpdate = {
   parallelism: 1,
   delayMs: 0,
@@ -49,16 +46,11 @@ export const isUpdateChecked = ({ spec, updateStatus }: ServiceObject): boolean 
 export const hasHostName = ({ labels }: Pick<ServiceSpec, 'labels'>) =>
   labels['shoal.http.host'] !== undefined;
 
-/** From this level on, a service with a host name starts its new task first by default. */
-export const START_FIRST_LEVEL = 9;
-/** From this level on, the store can exempt a service from that default. */
-export const KEPT_ORDER_LEVEL = 10;
-
 /** What affects the update order besides the spec. */
 export interface OrderFacts {
   /** The service has pins, which hold without its label. */
   readonly isPinned?: boolean;
-  /** The service predates `START_FIRST_LEVEL`, so its author may rely on Docker's default order. */
+  /** The service had a host name before that implied start-first, so its author may rely on Docker's default order. */
   readonly defaultsToStopFirst?: boolean;
 }
 

@@ -13,12 +13,7 @@ import { errorMessage } from '../../src/base/error.ts';
 import { silentLogger } from '../../src/base/logger.ts';
 import type { Manager } from '../../src/control/index.ts';
 import { readNodeCertificate } from '../../src/control/transport/certificates.ts';
-import {
-  ACCESS_LEVEL,
-  ADMIN_RIGHTS,
-  type IssuedCredential,
-  type Role,
-} from '../../src/model/access.ts';
+import { ADMIN_RIGHTS, type IssuedCredential, type Role } from '../../src/model/access.ts';
 import { temporaryFolder } from '../api/harness.ts';
 import { MANAGER_WAIT, World } from '../control/manager/managers.ts';
 import { skipUnless } from '../support/prerequisites.ts';
@@ -27,13 +22,10 @@ import { until } from '../support/until.ts';
 const HOUR_MS = 3_600_000;
 const REFUSED = 'refused';
 
-function runSwarm(managers: number, featureLevel: number, work: (world: World) => Promise<void>) {
-  return World.run({ managers, featureLevel }, async (world) => {
+function runSwarm(managers: number, work: (world: World) => Promise<void>) {
+  return World.run({ managers }, async (world) => {
     await world.settled();
     for (const host of world.hosts) await host.openSession();
-    const hasLevel = () => world.manager.cluster().featureLevel === featureLevel;
-    if (featureLevel === ACCESS_LEVEL)
-      await until('the level is raised', { ...MANAGER_WAIT, timeoutMs: 30_000 }, hasLevel);
     await work(world);
   });
 }
@@ -100,7 +92,7 @@ async function listen(
 }
 
 t.test('a certificate has its role on all managers, until it is revoked', async (t) => {
-  await runSwarm(3, ACCESS_LEVEL, async (world) => {
+  await runSwarm(3, async (world) => {
     const { manager } = world;
     const ports = await Promise.all(world.hosts.map((host) => listen(t, host.manager)));
     for (const role of ['viewer', 'admin'] as const) {
@@ -137,7 +129,7 @@ t.test('a certificate has its role on all managers, until it is revoked', async 
 });
 
 t.test('names stay text, and certificates end with their time and their CA', async (t) => {
-  await runSwarm(1, ACCESS_LEVEL, async (world) => {
+  await runSwarm(1, async (world) => {
     const { manager } = world;
     const port = await listen(t, manager);
     const name = 'a, b+c\nOU=swarm-client\\0A "é" $(x)';
@@ -184,7 +176,7 @@ t.test(
   "--tls-ca with the swarm's CA takes no restricted certificate for an admin's",
   { skip: skipUnless('openssl') },
   async (t) => {
-    await runSwarm(1, ACCESS_LEVEL, async (world) => {
+    await runSwarm(1, async (world) => {
       const { manager } = world;
       const folder = temporaryFolder(t);
       const [cert = '', key = '', ca = ''] = ['cert', 'key', 'ca'].map((name) =>
@@ -221,13 +213,3 @@ t.test(
     });
   },
 );
-
-t.test('below level 9 only an unlisted certificate of an admin is issued', async (t) => {
-  await runSwarm(1, 8, async (world) => {
-    const { manager } = world;
-    await t.rejects(issue(manager, 'viewer'), { message: /level 9.*upgrade all managers/ });
-    const admin = await issue(manager, 'admin');
-    t.equal(admin.id, undefined);
-    t.equal(await (await listen(t, manager)).ask(admin), 'admin admin');
-  });
-});

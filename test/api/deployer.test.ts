@@ -18,6 +18,7 @@ import type {
   ServiceSpec,
   TaskObject,
 } from '../../src/model/service-model.ts';
+import { statusOf } from '../control/support.ts';
 import {
   BLOG_BUILT,
   BLOG_DIGEST,
@@ -292,7 +293,7 @@ function update(service: Partial<ServiceObject>, spec: ServiceSpec, rollback = f
   const row = { spec: plain, ...service } as ServiceObject;
   return (caller: Caller) => admitUpdate(swarm, caller, row, change);
 }
-const paused = { state: 'paused', startedAtMs: 0, message: '' } as const;
+const paused = statusOf('paused', { startedAtMs: 0 });
 await expectNeeds(update({}, bound), 'bind=/srv', 'an update');
 await expectNeeds(update({ spec: bound }, plain), 'bind=/srv', 'an update that may be rolled back');
 await expectNeeds(update({ previousSpec: bound }, plain, true), 'bind=/srv', 'a rollback');

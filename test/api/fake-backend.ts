@@ -372,7 +372,7 @@ export class FakeBackend implements ApiBackend, SwarmManager {
   }
 
   stackHistory(stack: string): StackHistory {
-    return { stack, isKept: true, version: 0, nowMs: 0, releases: [] };
+    return { stack, version: 0, nowMs: 0, releases: [] };
   }
 
   async changeDeployLock(turn: DeployLockRef, request: DeployLockRequest): Promise<void> {

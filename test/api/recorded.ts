@@ -15,6 +15,7 @@ import type {
   ServiceId,
   TaskId,
 } from '../../src/model/swarm-model.ts';
+import { statusOf } from '../control/support.ts';
 
 /**
  * Recorded requests about services and tasks, and the conversion from an engine's answers to the
@@ -117,12 +118,11 @@ export function serviceOf(json: Json): ServiceObject {
       })),
     },
     ...(update && {
-      updateStatus: {
-        state: update.State as UpdateState,
+      updateStatus: statusOf(update.State as UpdateState, {
         ...(update.StartedAt && { startedAtMs: timeMs(update.StartedAt) }),
         ...(update.CompletedAt && { completedAtMs: timeMs(update.CompletedAt) }),
         message: update.Message ?? '',
-      },
+      }),
     }),
     ...(job && {
       job: {

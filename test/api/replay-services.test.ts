@@ -227,6 +227,10 @@ function explained(answer: Json): Json {
   return JSON.parse(withoutIpam).sort((a: Json, b: Json) => (a.ID < b.ID ? -1 : 1));
 }
 
+/** Removes Shoal's addition to the status of an update. */
+const withoutVerdicts = (answer: unknown): Json =>
+  JSON.parse(JSON.stringify(answer, (key, value) => (key === 'Verdict' ? undefined : value)));
+
 for (const { name, command, exchanges } of recordings) {
   t.test(`${name}: ${command} gets the engine's answer`, async (t) => {
     for (const exchange of exchanges) {
@@ -263,7 +267,7 @@ for (const { name, command, exchanges } of recordings) {
       } else if (answer === undefined) {
         t.equal(got.text, '', what);
       } else {
-        t.strictSame(explained(got.body), explained(inMilliseconds(answer)), what);
+        t.strictSame(explained(withoutVerdicts(got.body)), explained(inMilliseconds(answer)), what);
       }
     }
   });

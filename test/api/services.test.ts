@@ -1,6 +1,7 @@
 import t from 'tap';
 import type { ServiceObject, TaskObject } from '../../src/model/service-model.ts';
 import type { AttachmentId, NetworkId, NodeId, TaskId } from '../../src/model/swarm-model.ts';
+import { statusOf } from '../control/support.ts';
 import { startStopwatch } from '../sim/fleet/thread-time.ts';
 import { exactly } from '../support/exactly.ts';
 import { networkObject, nodeObject } from './fake-backend.ts';
@@ -611,7 +612,7 @@ t.test('a service has `Behind` only while replicas are outdated', async (t) => {
 
 t.test('the docker CLI sees a replica that was rolled back alone', async (t) => {
   const { backend, call, service } = await withWeb(t);
-  const updateStatus = { state: 'completed', message: 'update completed' } as const;
+  const updateStatus = statusOf('completed', { message: 'update completed' });
   backend.serviceObjects[0] = { ...service, updateStatus };
   backend.behind = [{ node: 'shop', nodeId: 'n2', slot: 1, reason: 'rolled-back', detail: 'bad' }];
   t.equal(

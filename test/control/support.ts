@@ -1,19 +1,24 @@
+import assert from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import { silentLogger } from '../../src/base/logger.ts';
 import type { Command, CommandBody } from '../../src/control/store/core/command.ts';
 import { decide } from '../../src/control/store/core/decide.ts';
+import { change } from '../../src/control/store/core/decision.ts';
 import { State } from '../../src/control/store/core/state.ts';
 import type { NodeRegistration } from '../../src/control/wire/model.ts';
 import { PROTOCOL_VERSION } from '../../src/model/protocol-version.ts';
+import type { UpdateState, UpdateStatus } from '../../src/model/service-model.ts';
 import type {
   AttachmentId,
   ClusterId,
   ClusterSpec,
+  Labels,
   NetworkId,
   NetworkSpec,
   NodeId,
   NodeObject,
 } from '../../src/model/swarm-model.ts';
+import type { UpdateVerdict } from '../../src/model/updates/verdict.ts';
 import { makeTempDir } from '../support/cleanup/index.ts';
 import { pluginsWith } from './orchestrate/objects.ts';
 
@@ -180,4 +185,30 @@ export class Bench {
       request: { key: `k${id}`, network, addresses: [], name: `n${id}`, aliases: [], ...more },
     });
   }
+}
+
+/** Gives a stored object labels that no rule has seen, as if it had been stored before they had a meaning. */
+export function relabel(
+  state: State,
+  table: 'service' | 'network' | 'node' | 'secret' | 'cluster',
+  key: string,
+  labels: Labels,
+): void {
+  const row = state.row(table, key) ?? assert.fail(`${table} ${key} does not exist`);
+  state.commit([
+    change(state, table, key, { ...row, spec: { ...row.spec, labels } } as typeof row),
+  ]);
+}
+
+/** Returns an update's status with the plainest verdict that fits its state. */
+export function statusOf(state: UpdateState, more: Partial<UpdateStatus> = {}): UpdateStatus {
+  const verdict: UpdateVerdict = {
+    state: state.endsWith('paused')
+      ? 'paused'
+      : state.endsWith('completed')
+        ? 'completed'
+        : 'progressing',
+    ...(state.startsWith('rollback') && { isRollback: true }),
+  };
+  return { state, message: '', verdict, ...more };
 }

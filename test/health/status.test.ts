@@ -15,6 +15,7 @@ import type { ServiceObject } from '../../src/model/service-model.ts';
 import { changeAt, makeOverview, makeProblem } from '../cli/overviews.ts';
 import { startOnTerminal } from '../cli/pty.ts';
 import { fakeAgent, shoal } from '../cli/shoal.ts';
+import { statusOf } from '../control/support.ts';
 import { fc } from '../support/properties.ts';
 import { ago, cut, down, makeFacts, makeService, makeTask, reporting } from './problems/facts.ts';
 
@@ -323,7 +324,7 @@ t.test('an automatic rollback is on the row, and a note for an hour', async (t) 
   const tasks = [makeTask('running', 9000), makeTask('failed', 70, { specVersion: 2, error: 'x' })];
   const after = (seconds: number, more = {}) =>
     withTasks(tasks, 1, {
-      updateStatus: { state: 'rollback_completed', message: '', completedAtMs: ago(seconds) },
+      updateStatus: statusOf('rollback_completed', { completedAtMs: ago(seconds) }),
       ...more,
     });
   t.match(after(60).problems, [{ code: 'update_rolled_back', evidence: ['a new task failed: x'] }]);

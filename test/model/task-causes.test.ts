@@ -8,7 +8,7 @@ import {
   withCauses,
 } from '../../src/model/task-causes.ts';
 
-t.test('the causes of an older error are read from its text', async (t) => {
+t.test('only the writer of an error derives its causes from the text', async (t) => {
   for (const [error, causes] of [
     ['task: non-zero exit (1)', ['exit']],
     ['task: non-zero exit (137): out of memory', ['outOfMemory', 'exit']],
@@ -17,7 +17,7 @@ t.test('the causes of an older error are read from its text', async (t) => {
     ['something else', []],
   ] as const) {
     t.strictSame(classifyError(error), causes);
-    t.strictSame(readCauses({ error }), causes);
+    t.strictSame(readCauses({ error }), []);
   }
 });
 

@@ -68,11 +68,11 @@ t.test("each of the scheduler's reasons is public, without a user's text", async
   );
 });
 
-t.test('a field of an obstacle is shown only if it is a number or a label of Shoal', async (t) => {
+t.test('a field of an obstacle is shown only if it is a number', async (t) => {
   for (const code of obstacleCodes) t.notMatch(publicReason(fill(OBSTACLES[code].text)), '§', code);
   t.equal(
-    publicReason(writeObstacle('labelLevel', { label: '§', count: 9 })(1)),
-    'label LABEL needs a newer Shoal (feature level 9) on 1 node',
+    publicReason(writeObstacle('full', { count: 9 })(1)),
+    'limit of 9 tasks reached on 1 node',
   );
 });
 

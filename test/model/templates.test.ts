@@ -1,9 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import t from 'tap';
-import { levelRefusal } from '../../src/control/store/core/level.ts';
-import { State } from '../../src/control/store/core/state.ts';
 import { expandTemplate } from '../../src/model/template-dialect.ts';
-import { containerUsesFullSyntax, usesFullSyntax } from '../../src/model/template-level.ts';
 import { expandForReplica, templateContext } from '../../src/model/templates.ts';
 import { fuzzRuns } from '../support/fuzz.ts';
 import { fc } from '../support/properties.ts';
@@ -14,7 +11,7 @@ const context = templateContext(taskObject({ serviceLabels: { b: '2', 'a\t': '1\
 const expand = (source: string) =>
   expandTemplate(source, context, { lookups: { secret: () => 'hunter2' } });
 
-t.test('expands the full syntax, which needs level 10', async (t) => {
+t.test('expands conditions, loops, pipelines and functions', async (t) => {
   for (const [source, expected] of [
     ['{{if eq .Task.Slot "1"}}primary{{else}}replica{{end}}', 'primary'],
     ['{{printf "db-%02s" .Task.Slot}}', 'db-01'],
@@ -27,7 +24,7 @@ t.test('expands the full syntax, which needs level 10', async (t) => {
     ['{{"\\x41"}}', 'A'],
     ['{{"}}"}}', '}}'],
   ] as const)
-    t.strictSame([expand(source), usesFullSyntax(source)], [expected, true], source);
+    t.equal(expand(source), expected, source);
   t.throws(
     () => expand('{{upper "a"}}'),
     /unknown function/,
@@ -46,11 +43,7 @@ t.test('keeps the results of stored templates where Go differs', async (t) => {
     ['a\f{{-\u00a0index\v.Task `Slot`\u00a0-}}\u00a0b', 'a1b'],
     ['{{""}}x'.repeat(60_000), 'x'.repeat(60_000)],
   ] as const)
-    t.strictSame(
-      [expand(source), usesFullSyntax(source)],
-      [expected, false],
-      JSON.stringify(source.slice(0, 50)),
-    );
+    t.equal(expand(source), expected, JSON.stringify(source.slice(0, 50)));
 });
 
 t.test(
@@ -58,7 +51,7 @@ t.test(
   async (t) => {
     for (const [source, expected = source] of [
       ['{{printf "%s-%s" .Service.Name .Task.Slot}}', 'db-2'],
-      ['a{{index .Task "ID"}}', 'a'],
+      ['a{{index .Task "ID"}}'],
       ['{{print (index .Task "ID")}}'],
       ['{{if .Node.Hostname}}a{{end}}'],
       ['{{print .Service}}'],
@@ -68,27 +61,6 @@ t.test(
       t.equal(expandForReplica(source, { name: 'db', labels: {} }, 2), expected, source);
   },
 );
-
-t.test('a swarm below level 10 refuses the full syntax in any expanded field', async (t) => {
-  const full = '{{print 1}}';
-  const mounts = [
-    { source: full },
-    { target: full },
-    { volume: { labels: { a: full } } },
-    { volume: { driver: { options: { a: full } } } },
-  ];
-  for (const container of [
-    { hostname: full },
-    { env: [`A=${full}`] },
-    ...mounts.map((mount) => ({ mounts: [{ type: 'volume', target: '/a', ...mount }] })),
-  ]) {
-    const command = { kind: 'service_create', spec: { labels: {}, task: { container } } };
-    t.match(levelRefusal(new State(), command as never)?.message, 'needs feature level 10');
-  }
-  t.notOk(
-    containerUsesFullSyntax({ image: 'a', args: [full], env: [full, `${full}={{.Task.ID}}`] }),
-  );
-});
 
 t.test('expensive templates end within a heap of 128 MiB', async (t) => {
   const [steps, text] = ['templates take too many steps', 'templates process too much text'];

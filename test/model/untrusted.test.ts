@@ -1,6 +1,5 @@
 import t from 'tap';
 import { formatJoinToken, parseJoinToken } from '../../src/control/identity/wire/token.ts';
-import { levelRefusal } from '../../src/control/store/core/level.ts';
 import { listIdleHolders, warnOfKeySpread } from '../../src/features/https/core/key-spread.ts';
 import { listServedSites } from '../../src/features/https/core/served-sites.ts';
 import { listNodeCertificates } from '../../src/features/https/manager/own-certificates.ts';
@@ -30,10 +29,10 @@ const site = (host: string, network: string, constraints: string[], labels: Labe
 });
 
 /** The untrusted node `shop` and the ordinary node `office` both run the proxy. */
-function open(level = 11) {
-  const store = new SeededStore(level);
-  store.node('shop', { featureLevel: 11 }, { spec: shop.spec });
-  store.node('office', { featureLevel: 11 });
+function open() {
+  const store = new SeededStore();
+  store.node('shop', {}, { spec: shop.spec });
+  store.node('office');
   for (const name of ['front', 'tills', 'payroll']) store.network(name);
   const { id: serviceId } = store.service('proxy', { labels: PROXY, ...onNetworks('front') });
   for (const nodeId of ['shop', 'office'] as NodeId[])
@@ -99,16 +98,12 @@ t.test('the token has the usual form, and changes with the worker token', async 
   const derived = workers.map(deriveUntrustedToken);
   t.match(derived.map(parseJoinToken), [{ caDigest }, { caDigest }]);
   t.equal(new Set([...workers, ...derived]).size, 4);
-  const join = { kind: 'node_create', node: shop } as const;
-  t.match(levelRefusal(open(10).store.state, join)?.message, /needs feature level 11/);
-  t.equal(levelRefusal(open().store.state, join), undefined);
 });
 
 t.test('the node keeps its mark and its name, and is not promoted', async (t) => {
   const { store, update } = open();
   const description = {
     ...shop.description,
-    featureLevel: 11,
     hostname: 'db-9',
     engineLabels: { 'shoal.untrusted': 'false' },
   };

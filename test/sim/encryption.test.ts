@@ -98,7 +98,6 @@ class World {
 
   constructor() {
     this.do(clusterCreate());
-    this.do({ kind: 'cluster_level', level: 5 });
     for (const [i, id] of NETWORKS.entries())
       this.do({ kind: 'network_create', id, spec: networkSpec(`net${i}`) });
   }
@@ -116,8 +115,7 @@ class World {
 
   join(): void {
     const fresh = node(nodeId(++this.#count));
-    const description = { ...fresh.description, featureLevel: 5 };
-    this.do({ kind: 'node_create', node: { ...fresh, description } });
+    this.do({ kind: 'node_create', node: fresh });
     this.receive(fresh.id);
   }
 

@@ -1,6 +1,8 @@
 /** A database on shared storage while its node's agent is down. At no time may two of its tasks run. */
+
 import t from 'tap';
 import { Orchestrator } from '../../src/control/orchestrate/core/orchestrator.ts';
+import { PROTOCOL_VERSION } from '../../src/model/protocol-version.ts';
 import type { Mount, ServiceSpec } from '../../src/model/service-model.ts';
 import type { Share } from '../../src/model/shared-storage.ts';
 import {
@@ -167,6 +169,37 @@ const ACTIONS: Record<string, (swarm: Swarm) => void> = {
   'a removal and a new deployment': (swarm) => swarm.recreate(),
 };
 
+t.test('a single writer stays on an outdated node until that is upgraded or removed', async (t) => {
+  for (const end of ['upgrade', 'removal']) {
+    const swarm = new Swarm();
+    const { world, home } = swarm;
+    const first = swarm.run(0);
+    const { description } = world.store.node(home.id) ?? nodeOf('');
+    const describe = (featureLevel: number) =>
+      world.commit(() => [
+        {
+          kind: 'node_observe',
+          nodeId: home.id,
+          observation: { description: { ...description, featureLevel } },
+        },
+      ]);
+    home.stopAgent();
+    describe(PROTOCOL_VERSION - 2);
+    swarm.observe('down', 'heartbeat failure');
+    t.equal(swarm.run(600_000), first, 'it is held');
+    if (end === 'upgrade') {
+      describe(PROTOCOL_VERSION);
+      swarm.startAgent();
+      t.strictSame([swarm.run(60_000), swarm.starts], [first, 1]);
+    } else {
+      home.crash();
+      world.commit(() => [{ kind: 'node_remove', nodeId: home.id, force: false }]);
+      t.match(swarm.run(60_000), new RegExp(`^v1@[^${home.id}]$`));
+    }
+    t.equal(swarm.writersMax, 1);
+  }
+});
+
 for (const [name, act] of Object.entries(ACTIONS))
   t.test(`${name} without the agent starts no second writer`, async (t) => {
     for (let seed = 0; seed < 16; seed++) {
@@ -283,7 +316,6 @@ t.test('the pin of a restore ends without a restart, and the failover returns', 
   const swarm = new Swarm({ shares: { b: [SHARE], c: [SHARE] } });
   const { world, home } = swarm;
   const replica = { kind: 'volume_pin', service: 'db', slot: 1 } as const;
-  t.equal(swarm.service.savesShares, true);
   world.commit(() => [{ ...replica, nodeId: home.id }]);
   swarm.run(5000);
   t.equal(world.store.pinsOf('db')?.pins[0]?.nodeId, home.id);

@@ -328,7 +328,7 @@ t.test('a held update keeps its reserve, and replaces no further slot', async (t
   const swarm = new Swarm({ replicas: 2 });
   swarm.deploy();
   swarm.run(3000);
-  const status = { ...swarm.service.updateStatus, state: 'updating', message: 'held' } as const;
+  const status = { ...swarm.service.updateStatus!, state: 'updating', message: 'held' } as const;
   swarm.setStatus({ ...status, hold: 'wait' });
   t.equal(swarm.run(60_000), 'updating v1,v1,v2');
   t.equal(swarm.service.updateStatus?.message, 'held');

@@ -18,7 +18,7 @@ import { RecordTable } from '../../src/gossip/core/record-table.ts';
 import type { GossipMember, Records } from '../../src/gossip/index.ts';
 import type { Delta } from '../../src/gossip/wire/record-delta.ts';
 import type { NodeId, NodeState, TaskId } from '../../src/model/swarm-model.ts';
-import { TRUST_GRACE_MS, TRUST_LEVEL } from '../../src/model/trust.ts';
+import { TRUST_GRACE_MS } from '../../src/model/trust.ts';
 import { onNetworks, SeededStore } from '../control/store/core/seeded-store.ts';
 
 export const NET = 'back';
@@ -95,7 +95,7 @@ export class Member {
 
 /** `db` runs on `office`, and `till` on `shop`. Each task has the id of its service. */
 export class World {
-  readonly store = new SeededStore(TRUST_LEVEL);
+  readonly store = new SeededStore();
   readonly issuer: GrantIssuer;
   readonly client: Member;
   readonly office: Member;
@@ -109,11 +109,7 @@ export class World {
     const { store } = this;
     for (const [i, id] of NODES.entries()) {
       const peerId = peerIdOf(rawPublicKeyOf(sha256(id)));
-      store.node(
-        id,
-        { featureLevel: TRUST_LEVEL },
-        { peerId, dataPathAddress: `192.0.2.${i + 1}` },
-      );
+      store.node(id, {}, { peerId, dataPathAddress: `192.0.2.${i + 1}` });
     }
     store.network(NET, { attachable: true });
     const container = { image: 'host', hostname: 'at-{{.Node.Hostname}}' };
@@ -124,7 +120,6 @@ export class World {
       era: () => this.era,
       rootKeyPems: () => this.rootKeys,
     });
-    this.commit({ kind: 'trust_enforce' });
     this.addTask('db', 'db', 'office');
     this.addTask('till', 'till', 'shop');
     this.client = new Member('client', this.facts);

@@ -61,7 +61,6 @@ export interface NodePathsOptions {
 interface Peer {
   hostname: string;
   peerId: string;
-  hasDataProcess: boolean;
   /** The managers have this address for the peer. */
   assignedAddress: string;
   /** This address comes from the managers or from the peer's records, whichever changed last. */
@@ -199,7 +198,7 @@ export class NodePaths {
 
   /** Another node's record as this node must use it, given the path to that node. */
   adapt(owner: string, record: EndpointRecord): EndpointRecord {
-    const { detour, isAvoided, report, hasDataProcess } = this.#peers.get(owner) ?? {};
+    const { detour, isAvoided, report } = this.#peers.get(owner) ?? {};
     const drained =
       isAvoided && record.service ? ({ ...record, state: 'draining' } as const) : record;
     if (detour === undefined) {
@@ -210,7 +209,7 @@ export class NodePaths {
     }
     const { outlivesAgent: _, ...withAgent } = drained;
     // The tunnel on the gossip port needs the agents at both ends.
-    const needsAgent = report?.route.kind === 'tcp' || !hasDataProcess;
+    const needsAgent = report?.route.kind === 'tcp';
     return { ...(needsAgent ? withAgent : drained), vtepAddress: detour.address };
   }
 
@@ -284,9 +283,7 @@ export class NodePaths {
     for (const [id, peer] of this.#peers) {
       const { address, memberState, entry } = peer;
       const isLive =
-        memberState === 'alive' ||
-        memberState === 'suspect' ||
-        (memberState === 'restarting' && peer.hasDataProcess);
+        memberState === 'alive' || memberState === 'suspect' || memberState === 'restarting';
       this.#noteChange(id, peer);
       const isSamePath = entry?.address === address && entry.isLive === isLive;
       const others = peer.otherAddresses;
@@ -318,7 +315,7 @@ export class NodePaths {
     const removed = new Set(this.#peers.keys());
     const otherAddressesOf = usableAddressFinder(this.#options);
     for (const node of assignments().nodes) {
-      const { id, hostname, peerId, dataPathAddress, hasDataProcess = false } = node;
+      const { id, hostname, peerId, dataPathAddress } = node;
       const known = this.#peers.get(id);
       const address =
         known?.assignedAddress === dataPathAddress
@@ -330,7 +327,6 @@ export class NodePaths {
       const read = {
         peerId,
         hostname,
-        hasDataProcess,
         address,
         assignedAddress: dataPathAddress,
         gossipAddress: node.gossipAddress,

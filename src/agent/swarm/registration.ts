@@ -1,10 +1,10 @@
 import { FULL_VERSION } from '../../base/io/build-info.ts';
 import type { NodeRegistration } from '../../control/index.ts';
 import { discoveryLabel } from '../../model/classic.ts';
-import { SUPPORTED_LEVEL } from '../../model/feature-level.ts';
 import { RUNTIME_PLUGIN } from '../../model/host-image.ts';
 import { LINK_PROFILE_LABEL } from '../../model/link-profile.ts';
 import { OTHER_ADDRESSES_LABEL } from '../../model/other-addresses.ts';
+import { PROTOCOL_VERSION } from '../../model/protocol-version.ts';
 import type { NodeAvailability } from '../../model/swarm-model.ts';
 import { encodeUplinks, UPLINKS_LABEL } from '../../model/uplinks.ts';
 import type { NodeAddresses } from '../host/addresses.ts';
@@ -50,7 +50,7 @@ export function registrationOf(
       ...(genericResources.length > 0 && { genericResources }),
       ...Object.assign({}, ...(active?.features.map((one) => one.describe?.()) ?? [])),
       engineVersion: FULL_VERSION,
-      featureLevel: SUPPORTED_LEVEL,
+      featureLevel: PROTOCOL_VERSION,
       ...describeUnderlay(state, active?.routes.remoteSites),
       ...(encryption && { encryption }),
       engineLabels: Object.assign(

@@ -5,8 +5,8 @@ import type { Manager } from '../../control/index.ts';
 import { GUARD_OWNER } from '../../dataplane/host/index.ts';
 import { tablesDigest } from '../../dataplane/overlay/index.ts';
 import { readEncryption } from '../../model/encryption.ts';
-import { levelOf, SUPPORTED_LEVEL } from '../../model/feature-level.ts';
 import type { DetectedProblem } from '../../model/problem-codes.ts';
+import { PROTOCOL_VERSION } from '../../model/protocol-version.ts';
 import { egressConflict } from './egress.ts';
 import { obstacleWarnings, plainPathWarnings } from './encryption-warnings.ts';
 import { describeFirewallGap, readSurroundings } from './firewall-gap.ts';
@@ -106,8 +106,8 @@ export function describeDataPath(
     ...(manager && { serviceProblems: manager.serviceProblems() }),
     version: FULL_VERSION,
     featureLevel: {
-      current: levelOf(assignments.cluster),
-      supported: SUPPORTED_LEVEL,
+      current: PROTOCOL_VERSION,
+      supported: PROTOCOL_VERSION,
       ...(manager && { heldBackBy: manager.levelObstacles() }),
     },
     dataPath: {

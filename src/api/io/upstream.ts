@@ -168,14 +168,14 @@ export async function requestJson(
   }
 }
 
-/** Asks the agent of another node, and checks its answer. An `older` agent lacks the route. */
+/** Asks the agent of another node, and checks its answer. */
 export async function askAgent<Answer extends object>(
   upstream: Upstream,
   request: Parameters<typeof requestJson>[1],
   schema: z.ZodType<Answer>,
-): Promise<Answer | 'older' | 'silent'> {
+): Promise<Answer | 'silent'> {
   const answer = await requestJson(upstream, request).catch(() => undefined);
-  return answer?.status === 404 ? 'older' : (schema.safeParse(answer?.json).data ?? 'silent');
+  return schema.safeParse(answer?.json).data ?? 'silent';
 }
 
 /** The body of a successful response; `undefined` if the upstream is unreachable or fails. */

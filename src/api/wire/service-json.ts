@@ -11,7 +11,6 @@ import type {
 } from '../../model/service-model.ts';
 import { withDockerOrder } from '../../model/update-config.ts';
 import type { BehindReplica } from '../../model/updates/behind.ts';
-import { withRemedy } from '../../model/updates/texts.ts';
 import type { UpdateFinding, UpdateVerdict } from '../../model/updates/verdict.ts';
 import { containerCodec } from './container-spec.ts';
 import { goText, list, metaJson, number, sorted } from './go-json.ts';
@@ -104,15 +103,19 @@ const verdictJson = (verdict: UpdateVerdict) => ({
   Remedy: verdict.remedy,
 });
 
-const updateStatusJson = (
-  { state, startedAtMs, completedAtMs, message, verdict, isUnchecked }: UpdateStatus,
-  service: string,
-) => ({
+const updateStatusJson = ({
+  state,
+  startedAtMs,
+  completedAtMs,
+  message,
+  verdict,
+  isUnchecked,
+}: UpdateStatus) => ({
   State: state,
   StartedAt: startedAtMs === undefined ? undefined : formatTimeMs(startedAtMs),
   CompletedAt: completedAtMs === undefined ? undefined : formatTimeMs(completedAtMs),
   Message: goText(message),
-  Verdict: verdict && verdictJson(withRemedy(verdict, service)),
+  Verdict: verdictJson(verdict),
   ContinueAnyway: isUnchecked,
 });
 
@@ -136,7 +139,7 @@ export const serviceJson = (service: ServiceObject) => ({
   Spec: serviceSpecJson(service.spec),
   PreviousSpec: service.previousSpec && serviceSpecJson(service.previousSpec),
   Endpoint: endpointJson(service.endpoint),
-  UpdateStatus: service.updateStatus && updateStatusJson(service.updateStatus, service.spec.name),
+  UpdateStatus: service.updateStatus && updateStatusJson(service.updateStatus),
   JobStatus: service.job && {
     JobIteration: { Index: number(service.job.iteration) },
     LastExecution: formatTimeMs(service.job.lastExecutionMs),

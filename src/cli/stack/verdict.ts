@@ -1,8 +1,6 @@
 /** Displays the managers' verdict on an update. No command decides an update's outcome itself (ADR 97). */
 
 import { adviseOnRetry, isRolledBackAlone, nameNodes } from '../../model/updates/behind.ts';
-import { verdictOfState } from '../../model/updates/read-verdict.ts';
-import { withRemedy } from '../../model/updates/texts.ts';
 import {
   readUpdateState,
   type UpdateFinding,
@@ -33,10 +31,17 @@ const fromJson = (json: VerdictJson) =>
     remedy: json.Remedy,
   }) as UpdateVerdict;
 
+/** Returns what Docker's state alone says, for a server whose status has no verdict. */
+function verdictOfState(state: string): UpdateVerdict {
+  const kind = state.startsWith('rollback') ? ({ isRollback: true } as const) : {};
+  if (state.endsWith('paused')) return { state: 'paused', ...kind };
+  return { state: state.endsWith('completed') ? 'completed' : 'progressing', ...kind };
+}
+
 export function readShownVerdict(service: ServiceJson | undefined): ShownVerdict | undefined {
   const { State: state, Message: message = '', Verdict: json } = service?.UpdateStatus ?? {};
   if (service === undefined || state === undefined) return undefined;
-  const verdict = withRemedy(json ? fromJson(json) : verdictOfState(state), service.Spec.Name);
+  const verdict = json ? fromJson(json) : verdictOfState(state);
   const { finding, remedy, isRollback } = verdict;
   if (verdict.state !== 'held' || finding?.cause === 'task-unplaced') return verdict;
   const isPausedForAgent = state === 'paused';

@@ -102,7 +102,6 @@ export class EraWatch {
   }
 }
 
-/** Resolves to `undefined` for a manager of release 0.5 or older. */
 async function askEra(remote: ControlAddress, caPem: string) {
   const socket = await connectTls({ remote, alpn: ALPN_CA, caPem, timeoutMs: ANSWER_MS_MAX });
   const peer = readPeerCertificate(socket, caPem);

@@ -7,6 +7,7 @@ import {
   grantStatement,
   localIdOf,
 } from '../../model/endpoint-grants.ts';
+import { awaitsUpgradedManagers } from '../../previous/unverified-managers.ts';
 import {
   describeEndpoint,
   GrantLists,
@@ -33,7 +34,7 @@ export interface GrantSource {
 
 /** Signs grants. They are derived from the store, and Ed25519 is deterministic, so all managers issue identical ones. */
 export class GrantIssuer {
-  /** In base64. Both fields are absent until the swarm enforces trust. */
+  /** In base64. Both fields are absent until the swarm exists, and while `awaitsUpgradedManagers`. */
   publicKeys: readonly string[] | undefined;
   lists: GrantLists | undefined;
   readonly #source: GrantSource;
@@ -54,7 +55,11 @@ export class GrantIssuer {
   changed(changes: readonly StoreChange[] | undefined): boolean {
     const { state, rootKeyPems } = this.#source;
     const cluster = state.row('cluster', ONLY_ROW);
-    if (!cluster?.enforcesTrust) return false;
+    if (
+      cluster === undefined ||
+      (!this.lists && awaitsUpgradedManagers(cluster, state.rows('node')))
+    )
+      return false;
     if (changes && this.lists) for (const change of changes) this.lists.note(change);
     else this.lists = new GrantLists(state, (row) => this.#termsOf(row));
     const pems = rootKeyPems();

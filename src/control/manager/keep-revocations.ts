@@ -8,14 +8,11 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { listSome } from '../../base/list-some.ts';
-import { ENCRYPTION_LEVEL } from '../../model/encryption.ts';
-import { EXPOSURE_LEVEL, toDroppedKey } from '../../model/exposure.ts';
+import { toDroppedKey } from '../../model/exposure.ts';
 import type { HistoryItem } from '../../model/history.ts';
-import { TRUST_LEVEL } from '../../model/trust.ts';
 import { isUntrusted } from '../../model/untrusted.ts';
 import { newJoinToken, parseCaState } from '../identity/index.ts';
 import {
-  clusterLevel,
   clusterOf,
   ONLY_ROW,
   type ReadonlyState,
@@ -119,12 +116,11 @@ const keepNetworkKeys: Step = (draft, { state, isAhead, atMs }) => {
   const areExposed =
     (known.keyReplacement ?? old.keyReplacement) !== undefined ||
     [...state.rows('node')].some(({ id }) => !draft.state.row('node', id));
-  const isDue = areExposed && clusterLevel(draft.state) >= ENCRYPTION_LEVEL;
   draft.put('secrets', ONLY_ROW, {
     ...old,
     gossipKeys,
     gossipKeysRotatedAtMs,
-    ...(isDue && { keyReplacement: { phase: 'due', sinceMs: atMs } }),
+    ...(areExposed && { keyReplacement: { phase: 'due', sinceMs: atMs } }),
   });
   return [];
 };
@@ -145,8 +141,6 @@ const keepNodesRemoved: Step = (draft, current) => {
 };
 
 const keepDistrust: Step = (draft, { state }) => {
-  if (clusterOf(state).enforcesTrust && clusterLevel(draft.state) >= TRUST_LEVEL)
-    draft.put('cluster', ONLY_ROW, { ...clusterOf(draft.state), enforcesTrust: true });
   const marked = [...draft.state.rows('node')].filter(
     (node) => !isUntrusted(node) && isUntrusted(state.row('node', node.id)),
   );
@@ -179,7 +173,7 @@ const keepExposure: Step = (draft, { state, nodeId, atMs }) => {
   const dropped = [...state.rows('node')].filter(
     ({ id }) => id !== nodeId && !draft.state.row('node', id),
   );
-  for (const { id, description } of clusterLevel(state) >= EXPOSURE_LEVEL ? dropped : []) {
+  for (const { id, description } of dropped) {
     const key = toDroppedKey(id);
     draft.put('exposure', key, {
       kind: 'removal',

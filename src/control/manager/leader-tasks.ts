@@ -2,7 +2,6 @@ import { randomBytes } from 'node:crypto';
 import { coalesce } from '../../base/io/coalesce.ts';
 import { addHousekeeping } from '../../base/io/housekeeping.ts';
 import { newId } from '../../base/io/ids.ts';
-import { SUPPORTED_LEVEL } from '../../model/feature-level.ts';
 import { compareTaskStates, isTerminal, type TaskObject } from '../../model/service-model.ts';
 import type { NetworkId, NodeId } from '../../model/swarm-model.ts';
 import { hasLiveHost } from '../../model/swarm-model.ts';
@@ -11,10 +10,7 @@ import { type Member, RaftError } from '../raft/index.ts';
 import {
   type CommandBody,
   isKeyStepDue,
-  isTrustDue,
-  levelRefusal,
   networksToAdvance,
-  nextLevel,
   nodesWithoutIngress,
   type ReadonlyState,
   shouldMoveIngress,
@@ -38,7 +34,7 @@ const SETTLE_MS_PER_NODE = 0.1;
 
 /**
  * Background tasks of the leader: raft membership and roles, key and CA rotation, switches to encryption, ingress
- * network, the features' tasks, orphaned tasks, feature level, state checks. All are idempotent, so a new leader can repeat them.
+ * network, the features' tasks, orphaned tasks, state checks. All are idempotent, so a new leader can repeat them.
  */
 export class LeaderTasks {
   readonly #group: ManagerGroup;
@@ -92,8 +88,6 @@ export class LeaderTasks {
       () => this.#settleIngress(),
       ...this.#features.map((feature) => () => feature.settle?.()),
       () => this.#orphanTasks(),
-      () => this.#raiseLevel(),
-      () => this.#enforceTrust(),
       () => this.#checkState(),
     ]) {
       try {
@@ -158,12 +152,12 @@ export class LeaderTasks {
         ({ id, context }) =>
           id === manager.raftId || parseMemberContext(context)?.nodeId === nodeId,
       );
-      if (!isMember) await this.#proposeIfAllowed({ kind: 'node_role', nodeId, role: 'worker' });
+      if (!isMember) await this.#proposeAsLeader({ kind: 'node_role', nodeId, role: 'worker' });
     }
   }
 
   /**
-   * Creates the ingress network, which swarms of early versions lack, and attaches all nodes to it
+   * Creates the ingress network if the swarm has never had one, and attaches all nodes to it
    * as far as it has free addresses.
    */
   async #settleIngress(): Promise<void> {
@@ -192,10 +186,8 @@ export class LeaderTasks {
     if (state.version === this.#subnetVersion) return;
     this.#subnetVersion = state.version;
     if (!shouldMoveIngress(state)) return;
-    if (
-      await this.#proposeIfAllowed({ kind: 'ingress_move', id: newId<NetworkId>(), ifUnused: true })
-    )
-      this.#group.log.info({}, 'ingress network moved: subnet overlapped a route');
+    await this.#proposeAsLeader({ kind: 'ingress_move', id: newId<NetworkId>(), ifUnused: true });
+    this.#group.log.info({}, 'ingress network moved: subnet overlapped a route');
   }
 
   /** Marks tasks of nodes that have been down for a day as orphaned. */
@@ -218,22 +210,6 @@ export class LeaderTasks {
     }
   }
 
-  async #raiseLevel(): Promise<void> {
-    const level = nextLevel(this.#group.replica.state);
-    if (
-      level <= SUPPORTED_LEVEL &&
-      (await this.#proposeIfAllowed({ kind: 'cluster_level', level }))
-    )
-      this.#group.log.info({ featureLevel: level }, 'feature level raised');
-  }
-
-  async #enforceTrust(): Promise<void> {
-    const { replica, log } = this.#group;
-    if (!isTrustDue(replica.state)) return;
-    await this.#proposeIfAllowed({ kind: 'trust_enforce' });
-    if (this.#group.cluster.enforcesTrust) log.info({}, 'verification of claims started');
-  }
-
   /** Lets the managers compare their states after each snapshot, election and return of a manager. */
   async #checkState(): Promise<void> {
     const { term, snapshots, followers } = this.#group.replica.status;
@@ -244,17 +220,16 @@ export class LeaderTasks {
     );
     const at = `${term} ${snapshots.lastIndex} ${active} ${sessions}`;
     if (active.length === 0 || at === this.#checkedAt) return;
-    if (await this.#proposeIfAllowed({ kind: 'state_check' })) this.#checkedAt = at;
+    await this.#proposeAsLeader({ kind: 'state_check' });
+    this.#checkedAt = at;
   }
 
-  /** @returns False if the feature level or a manager's version does not allow the command yet. */
-  async #proposeIfAllowed(command: CommandBody): Promise<boolean> {
-    if (levelRefusal(this.#group.replica.state, command) !== undefined) return false;
+  /** Unlike `ManagerGroup.propose`, this never forwards the command to another leader. */
+  async #proposeAsLeader(command: CommandBody): Promise<void> {
     await this.#group.replica.propose({
       dedupe: '',
       command: { ...command, atMs: this.#group.nowMs() },
     });
-    return true;
   }
 
   async #rotateGossipKeys(): Promise<void> {

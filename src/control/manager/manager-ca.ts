@@ -1,11 +1,6 @@
 import { assert } from '../../base/assert.ts';
 import { newId } from '../../base/io/ids.ts';
-import {
-  ACCESS_LEVEL,
-  type CredentialRequest,
-  type IssuedCredential,
-  PUBLIC_KEY_LEVEL,
-} from '../../model/access.ts';
+import type { CredentialRequest, IssuedCredential } from '../../model/access.ts';
 import type { NodeId, NodeObject, NodeSpec } from '../../model/swarm-model.ts';
 import { UNTRUSTED_MARK } from '../../model/untrusted.ts';
 import {
@@ -19,7 +14,7 @@ import {
   publicTrust,
   rawPublicKeyOf,
 } from '../identity/index.ts';
-import { type CommandBody, clusterLevel } from '../store/index.ts';
+import type { CommandBody } from '../store/index.ts';
 import type { NodeRegistration } from '../wire/model.ts';
 import { certifiedRoleOf, type ManagerGroup } from './manager-group.ts';
 
@@ -56,7 +51,6 @@ export function caBackend(group: ManagerGroup): CaServerBackend {
   };
 }
 
-/** @throws SwarmError `SWARM_UNSUPPORTED` below `ACCESS_LEVEL`, except for an admin's certificate. */
 export async function issueCredential(
   group: ManagerGroup,
   request: CredentialRequest,
@@ -64,9 +58,7 @@ export async function issueCredential(
 ): Promise<IssuedCredential> {
   const id = newId();
   if (request.kind === 'ssh') {
-    const { publicKey: _, ...older } = request;
-    const stored = clusterLevel(group.replica.state) < PUBLIC_KEY_LEVEL ? older : request;
-    return { id: await propose({ kind: 'credential_create', credential: { ...stored, id } }) };
+    return { id: await propose({ kind: 'credential_create', credential: { ...request, id } }) };
   }
   const { lifeMs, ...holder } = request;
   const { ca, clusterId } = group;
@@ -81,8 +73,6 @@ export async function issueCredential(
     atMs,
     lifeMs,
   } as const;
-  if (use === 'client' && clusterLevel(group.replica.state) < ACCESS_LEVEL)
-    return issueApiCertificate(ca, leaf);
   const files = await issueApiCertificate(ca, { ...leaf, credentialId: id });
   const { certIssuerPublicKey: issuer } = await publicTrust(ca);
   const credential = { ...holder, id, issuer, expiresAtMs: atMs + lifeMs };

@@ -1,16 +1,11 @@
 import { assert } from '../../base/assert.ts';
 import { newId } from '../../base/io/ids.ts';
-import { IDENTITY_LEVEL } from '../../model/data-identity.ts';
-import { limitServing } from '../../model/readiness.ts';
-import type { TaskStatus } from '../../model/service-model.ts';
 import { isKeptWithoutAgent } from '../../model/single-writers.ts';
 import type { AttachmentId, NodeId } from '../../model/swarm-model.ts';
 import { isForeignTask } from '../../model/trust.ts';
-import { SWITCHOVER_LEVEL } from '../../model/updates/switchover.ts';
-import { VERDICT_LEVEL } from '../../model/updates/verdict.ts';
 import type { DispatchBackend } from '../dispatch/index.ts';
 import { trustBundle } from '../identity/index.ts';
-import { clusterLevel, isNewStatus, ONLY_ROW } from '../store/index.ts';
+import { isNewStatus, ONLY_ROW } from '../store/index.ts';
 import type { KeyedAttachment } from '../wire/model.ts';
 import { refuseFloatingClaim } from './claimed-addresses.ts';
 import { claimsServiceName } from './claimed-names.ts';
@@ -131,12 +126,7 @@ export function dispatchBackend(
       // The store ignores these reports.
       if (reports.some(({ taskId }) => isForeignTask(state.row('task', taskId), nodeId)))
         group.rejectedClaims.emit('task_status', nodeId);
-      const level = clusterLevel(group.replica.state);
-      const known = reports.map(({ taskId, status }) => ({
-        taskId,
-        status: limitToLevel(status, level),
-      }));
-      await statuses.add({ kind: 'task_status', nodeId, reports: known });
+      await statuses.add({ kind: 'task_status', nodeId, reports });
     },
     leave: async (nodeId) => {
       await group.propose({ kind: 'node_leave', nodeId });
@@ -155,21 +145,4 @@ export function dispatchBackend(
         log.info({ node: nodeId, state: nodeState, stateMessage }, 'node state changed');
     },
   };
-}
-
-/** A node reports its ports at any level, and has claims from a higher one after the restore of an old snapshot. */
-function limitToLevel(reported: TaskStatus, level: number): TaskStatus {
-  if (level >= SWITCHOVER_LEVEL) return reported;
-  const {
-    suspensions: _suspensions,
-    switchover: _switchover,
-    causes: _causes,
-    ...older
-  } = reported;
-  if (level >= VERDICT_LEVEL) return older;
-  const { overdue: _overdue, outage: _outage, ...status } = older;
-  const { data: _, serving, ...common } = status;
-  if (level < IDENTITY_LEVEL) return common;
-  if (serving === undefined) return status;
-  return { ...status, serving: limitServing(serving, level) };
 }

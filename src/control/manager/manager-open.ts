@@ -2,7 +2,6 @@ import { randomBytes } from 'node:crypto';
 import { formatHostPort } from '../../base/host-port.ts';
 import { newId } from '../../base/io/ids.ts';
 import { waitUntil } from '../../base/io/wait-until.ts';
-import { SUPPORTED_LEVEL } from '../../model/feature-level.ts';
 import { DEFAULT_ADDRESS_POOL } from '../../model/surroundings.ts';
 import { invalidRequest } from '../../model/swarm-error.ts';
 import type { ClusterId, ClusterSpec, NetworkId, NodeId } from '../../model/swarm-model.ts';
@@ -180,7 +179,6 @@ async function firstCommands(
         dataPathPort: o.dataPathPort ?? DEFAULT_DATA_PATH_PORT,
         joinTokens: { worker: newJoinToken(caPem), manager: newJoinToken(caPem) },
         ...trust,
-        enforcesTrust: true,
       },
       secrets: {
         ca,
@@ -191,10 +189,6 @@ async function firstCommands(
       },
     },
     nodeCreation(node, o.node, advertised.address, trust),
-    {
-      kind: 'cluster_level',
-      level: Math.min(o.node.description.featureLevel ?? 1, SUPPORTED_LEVEL),
-    },
     { kind: 'ingress_create', id: newId<NetworkId>() },
     { kind: 'ingress_attach' },
   ];

@@ -37,8 +37,8 @@ export interface ManagerSearchConfig {
 /**
  * Finds the managers for a node that was unreachable while all those that it knows were replaced.
  *
- * It asks the other members in turn, and also tries their own addresses: a member of release 0.2 or earlier does not
- * answer, and neither does one that joined in the meantime. Both are only hints. An address counts if the server there
+ * It asks the other members in turn, and also tries their own addresses: a member that joined in the meantime does
+ * not answer. Both are only hints. An address counts if the server there
  * shows a manager's certificate of this swarm.
  */
 export class ManagerSearch {

@@ -11,25 +11,19 @@ import type { Credential, CredentialRequest, IssuedCredential } from '../../mode
 import { declaredClusterKey } from '../../model/cluster-members.ts';
 import { warnOfDeclared } from '../../model/cluster-warnings.ts';
 import { fitsPlacement } from '../../model/constraint.ts';
-import { INTENT_LEVEL } from '../../model/data-identity.ts';
 import type { EncryptionRequest, EncryptionStatus } from '../../model/encryption.ts';
-import { levelOf } from '../../model/feature-level.ts';
-import { STABLE_VIP_LEVEL } from '../../model/fixed-vips.ts';
 import type { HistoryItem, RequestItem } from '../../model/history.ts';
-import { labelRefusal } from '../../model/label-problems.ts';
-import type { LabelScope } from '../../model/labels.ts';
 import type { RouteChanges } from '../../model/network-routes.ts';
 import type { PinChange, ServicePins } from '../../model/pins.ts';
 import type { DetectedProblem } from '../../model/problem-codes.ts';
 import { formatProblem } from '../../model/problem-texts.ts';
 import { generationOf } from '../../model/protocol-version.ts';
 import type { RebalancePlan, RebalanceRequest } from '../../model/rebalance.ts';
-import {
-  DEPENDS_ON_LEVEL,
-  type DeployLockRef,
-  type DeployLockRequest,
-  type StackHistory,
-  type StackRow,
+import type {
+  DeployLockRef,
+  DeployLockRequest,
+  StackHistory,
+  StackRow,
 } from '../../model/releases.ts';
 import {
   NAMESPACE_LABEL,
@@ -46,7 +40,6 @@ import type {
   ConfigId,
   ConfigObject,
   ConfigSpec,
-  Labels,
   ManagerStatus,
   NetworkId,
   NetworkObject,
@@ -71,9 +64,7 @@ import type {
 } from '../../model/swarm-requests.ts';
 import { writeReason } from '../../model/task-reasons.ts';
 import { isTrustedWith } from '../../model/untrusted.ts';
-import { hasRollbackTarget } from '../../model/update-config.ts';
 import { type BehindReplica, isRolledBackAlone, listBehind } from '../../model/updates/behind.ts';
-import { VERDICT_LEVEL } from '../../model/updates/verdict.ts';
 import { Dispatcher, type MembershipState, refuseExpired } from '../dispatch/index.ts';
 import { NotLeader } from '../forward/index.ts';
 import {
@@ -500,7 +491,6 @@ export class Manager {
 
   /** @throws SwarmError `SWARM_OUT_OF_SEQUENCE`, `SWARM_INVALID`, `SWARM_UNSUPPORTED`. */
   async updateCluster(version: number, spec: ClusterSpec, rotation: Rotation = {}): Promise<void> {
-    checkLabels('swarm', spec.labels, this.cluster().spec.labels);
     refuseExternalCas(spec.ca?.externalCas ?? []);
     const { rootCaPem } = this.cluster();
     const needsKey = rotation.managerUnlockKey === true || this.unlockKey() === undefined;
@@ -534,7 +524,6 @@ export class Manager {
   /** @throws SwarmError `SWARM_NOT_FOUND`, `SWARM_OUT_OF_SEQUENCE`, `SWARM_INVALID` for the role. */
   async updateNode(id: string, version: number, spec: NodeSpec): Promise<void> {
     const node = this.#state.row('node', id);
-    checkLabels('node', spec.labels, node?.spec.labels);
     if (node?.manager !== undefined && spec.role === 'worker') this.#checkDemotion(node);
     await this.#propose({ kind: 'node_update', nodeId: id as NodeId, version, spec });
   }
@@ -546,7 +535,6 @@ export class Manager {
 
   /** @throws SwarmError as `checkNetworkSpec` and `allocateSubnets` of the store. */
   async createNetwork(spec: NetworkSpec): Promise<NetworkObject> {
-    checkLabels('network', spec.labels);
     const id = await this.#propose({ kind: 'network_create', id: newId<NetworkId>(), spec });
     return findStoredNetwork(this.#state, id);
   }
@@ -587,12 +575,10 @@ export class Manager {
 
   /** @param data Base64. */
   async createSecret(spec: SecretSpec, data: string): Promise<string> {
-    checkLabels('secret', spec.labels);
     return this.#propose({ kind: 'secret_create', id: newId<SecretId>(), spec, data });
   }
 
   async updateSecret(id: string, version: number, update: BlobUpdate): Promise<void> {
-    checkLabels('secret', update.labels, this.#state.row('secret', id)?.spec.labels);
     if (await this.#repeatsBlob('secret', id, version, update)) return;
     await this.#propose({ kind: 'secret_update', id: id as SecretId, version, ...update });
   }
@@ -664,17 +650,14 @@ export class Manager {
     if (!rollback) for (const feature of this.#features) feature.checkService?.(spec, labels);
     const applied = rollback ? this.service(id)?.previousSpec : spec;
     const warnings = applied && this.#warningsFor(applied, labels);
-    const stored = this.service(id);
-    // A rollback that needs no override must work below the override's feature level too.
-    const overrides = isForced && stored?.previousSpec && !hasRollbackTarget(stored);
     await this.#propose({
       kind: 'service_update',
       id: id as ServiceId,
       version,
       authFrom,
       ...(!rollback && { spec }),
-      ...(overrides && { isForced }),
-      ...(dropsPrevious && levelOf(this.cluster()) >= VERDICT_LEVEL && { dropsPrevious }),
+      ...(isForced && { isForced }),
+      ...(dropsPrevious && { dropsPrevious }),
       ...(encoded !== undefined && { registryAuth: encoded }),
       ...(turn && { turn }),
     });
@@ -695,14 +678,13 @@ export class Manager {
     return warnOfHeldDrain(storeView(this.#state), nodeId as NodeId, this.group.nowMs());
   }
 
-  /** @throws SwarmError `SWARM_NOT_FOUND`, `SWARM_UNSUPPORTED` below feature level 11. */
+  /** @throws SwarmError `SWARM_NOT_FOUND`. */
   async continueUpdate(id: string, turn?: DeployLockRef): Promise<void> {
     await this.#propose({ kind: 'service_continue', id: id as ServiceId, ...(turn && { turn }) });
   }
 
   /** Lets the named services of the same file write to a service's volumes. Proposes nothing if they already may. */
   async shareVolumes(id: string, names: readonly string[]): Promise<void> {
-    if (levelOf(this.cluster()) < INTENT_LEVEL) return;
     const services = listNewSharers(this.#state, id, names).map(({ spec }) => spec.name);
     if (services.length > 0)
       await this.#propose({ kind: 'service_share', id: id as ServiceId, services });
@@ -722,15 +704,9 @@ export class Manager {
     return describeStack(this.#state, name, this.group.nowMs(), (id) => this.listBehind(id));
   }
 
-  /** @throws SwarmError as `changeDeployLock` of the store, `SWARM_UNSUPPORTED` below feature level 9. */
+  /** @throws SwarmError as `changeDeployLock` of the store. */
   async changeDeployLock(turn: DeployLockRef, request: DeployLockRequest): Promise<void> {
-    const known = { ...request };
-    // Dependencies only improve the list of problems, so a swarm that cannot store them deploys without them.
-    if (known.action === 'take' && levelOf(this.cluster()) < DEPENDS_ON_LEVEL)
-      delete known.dependsOn;
-    // Such a swarm refuses the label itself, with a clearer message.
-    if (known.action === 'take' && levelOf(this.cluster()) < STABLE_VIP_LEVEL) delete known.vips;
-    await this.#propose({ kind: 'stack_turn', turn, ...known });
+    await this.#propose({ kind: 'stack_turn', turn, ...request });
   }
 
   /** @throws SwarmError `SWARM_PRECONDITION` if the deployment has lost its turn. */
@@ -754,7 +730,7 @@ export class Manager {
    * Starts a successor of a running task on another node. The leader then stops the original, or the successor if that fails.
    *
    * @returns The id of the successor.
-   * @throws SwarmError `SWARM_NOT_FOUND`, `SWARM_PRECONDITION`, `SWARM_UNSUPPORTED` below feature level 6.
+   * @throws SwarmError `SWARM_NOT_FOUND`, `SWARM_PRECONDITION`.
    */
   moveTask(from: string, nodeId: string): Promise<string> {
     const task = this.task(from);
@@ -773,7 +749,7 @@ export class Manager {
    * Starts a run of a scheduled job now.
    *
    * @returns The run's iteration.
-   * @throws SwarmError `SWARM_NOT_FOUND`, `SWARM_PRECONDITION`, `SWARM_UNSUPPORTED` below feature level 7.
+   * @throws SwarmError `SWARM_NOT_FOUND`, `SWARM_PRECONDITION`.
    */
   async runJob(id: string): Promise<number> {
     await this.#propose({ kind: 'job_run', id: id as ServiceId });
@@ -794,7 +770,7 @@ export class Manager {
     return this.#state.row('pin', serviceName);
   }
 
-  /** Makes all changes or none. @throws SwarmError as `changePin` of the store, `SWARM_UNSUPPORTED` below feature level 7. */
+  /** Makes all changes or none. @throws SwarmError as `changePin` of the store. */
   async changePins(changes: readonly PinChange[]): Promise<void> {
     const commands = changes.map((one) => ({ kind: 'volume_pin' as const, ...one }));
     await this.#propose({ kind: 'transaction', commands });
@@ -1026,10 +1002,4 @@ export class Manager {
       }
     }
   }
-}
-
-/** Not in the store, whose rules for existing commands must not change. */
-function checkLabels(scope: LabelScope, labels: Labels, stored?: Labels): void {
-  const problem = labelRefusal(scope, labels, stored);
-  if (problem !== undefined) throw invalidRequest(problem);
 }

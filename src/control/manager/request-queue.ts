@@ -1,7 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { newId } from '../../base/io/ids.ts';
-import { RECORD_LEVEL, type RequestItem } from '../../model/history.ts';
-import { clusterLevel } from '../store/index.ts';
+import type { RequestItem } from '../../model/history.ts';
 import type { ManagerGroup } from './manager-group.ts';
 
 const WAITING_MAX = 1_000;
@@ -18,8 +17,7 @@ export class RequestQueue {
   }
 
   add(item: RequestItem): void {
-    const isKept = clusterLevel(this.#group.replica.state) >= RECORD_LEVEL;
-    if (!isKept || this.#waiting.length >= WAITING_MAX) return;
+    if (this.#waiting.length >= WAITING_MAX) return;
     if (this.#waiting.push(item) === 1) void this.#sendAll();
   }
 

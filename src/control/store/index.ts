@@ -12,20 +12,12 @@ export { isKeyStepDue } from './core/decide-keys.ts';
 export { findStoredNetwork } from './core/decide-network.ts';
 export { checkDeployLock, describeStack } from './core/decide-release.ts';
 export { isNewStatus } from './core/decide-task.ts';
-export { isTrustDue } from './core/decide-trust.ts';
 export { clusterOf, secretsOf } from './core/decision.ts';
 export { attachGateways } from './core/gateways.ts';
 export { GrantLists } from './core/grant-lists.ts';
 export { describeEndpoint, optionalTermsOf } from './core/grant-terms.ts';
 export * from './core/image.ts';
 export type { StackTable } from './core/indexes.ts';
-export {
-  checkManagerLevel,
-  clusterLevel,
-  levelObstacles,
-  levelRefusal,
-  nextLevel,
-} from './core/level.ts';
 export * from './core/machine.ts';
 export { shouldMoveIngress } from './core/move-ingress.ts';
 export { checkNetworkSpec } from './core/network-spec.ts';

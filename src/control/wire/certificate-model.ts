@@ -42,7 +42,7 @@ export interface AcmeAccount {
   };
   /** The failure concerns the issuer or the account, so it delays all names. */
   readonly failure?: AcmeFailure;
-  /** From feature level 9. An account of an earlier key stays until its issuer has confirmed its deactivation. */
+  /** An account of an earlier key stays until its issuer has confirmed its deactivation. */
   readonly held?: readonly HeldAccount[];
 }
 
@@ -87,11 +87,9 @@ export interface NameCheck {
   readonly hasPassed: boolean;
 }
 
-export const REVOCATION_LEVEL = 11;
-
 export interface CertificateState {
   readonly issued?: IssuedCertificate;
-  /** From `REVOCATION_LEVEL`: earlier certificates that are not revoked, without their chains. Their keys sign a revocation. */
+  /** Earlier certificates that are not revoked, without their chains. Their keys sign a revocation. */
   readonly replaced?: readonly IssuedCertificate[];
   readonly order?: OpenOrder;
   /** The oldest comes first, and an open order is the last. */
@@ -118,7 +116,7 @@ export const assignedCertificateSchema = z.object({
   id: z.string(),
   chainPem: z.string(),
   keyPem: z.string(),
-  /** A row with the accounts of a route has another id, and empty strings as its certificate, which 0.5 requires. */
+  /** A row with the accounts of a route has another id, and empty strings as its certificate. */
   accounts: z.string().optional(),
   /** The certificate comes from a secret that nodes do not save. */
   isMemoryOnly: z.literal(true).optional(),

@@ -82,7 +82,7 @@ const blobFields = {
 export const assignedSecretSchema = z.object({
   id: secretIdSchema,
   ...blobFields,
-  /** Changes with the secret's labels. Older managers send neither this field nor `storage`. */
+  /** Changes with the secret's labels. */
   version: z.number().exactOptional(),
   /** `default`: as `ClusterFacts.savesSecrets` says. Absent: in memory. */
   storage: z.enum(['disk', 'memory', 'default']).catch('memory').exactOptional(),

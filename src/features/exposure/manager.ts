@@ -14,7 +14,7 @@ import type { RepositoryAccess } from '../../model/backup/settings.ts';
 import type { ExposedItem, Exposure } from '../../model/exposure.ts';
 import { isProxy, isProxyTask } from '../../model/https/http-routes.ts';
 import { compareTaskStates, type TaskObject } from '../../model/service-model.ts';
-import { NODE_LEFT_MESSAGE, type NodeObject } from '../../model/swarm-model.ts';
+import type { NodeObject } from '../../model/swarm-model.ts';
 import { isUntrusted } from '../../model/untrusted.ts';
 import { type Credential, lacksFingerprint, newFingerprintKey, toItem } from './fingerprints.ts';
 import {
@@ -181,7 +181,7 @@ export class ExposureRecorder implements ManagerHooks {
         listStoreItems(this.#state, this.#keys.listProxyCertificates(this.#state)),
       );
     if (before && !after) {
-      const kind = before.stateMessage === NODE_LEFT_MESSAGE ? 'departure' : 'removal';
+      const kind = before.hasLeft ? 'departure' : 'removal';
       this.#addItems(before.id, [makeItem(kind, before.description.hostname, before.id)]);
     } else if (after && after.spec !== before?.spec) {
       if (after.spec.role === 'manager') this.#add(after.id, listManagerItems(this.#state));

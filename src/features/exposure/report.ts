@@ -12,7 +12,7 @@ import {
 import { readRoutes, toRoutedServices } from '../../model/https/http-routes.ts';
 import type { FileTarget } from '../../model/service-model.ts';
 import { SwarmError } from '../../model/swarm-error.ts';
-import { type Labels, NODE_LEFT_MESSAGE } from '../../model/swarm-model.ts';
+import type { Labels } from '../../model/swarm-model.ts';
 import { ExposureRecorder } from './manager.ts';
 import type { Use, Uses } from './uses.ts';
 
@@ -137,10 +137,10 @@ export function reportExposure(manager: Manager, ref: string): ExposureReport[] 
         hasLeft: kind === 'departure',
       }))
       .filter(({ id }) => state.row('removed', id) ?? state.row('exposure', toDroppedKey(id))),
-    ...manager.nodes().map(({ id, description: { hostname }, stateMessage }) => ({
+    ...manager.nodes().map(({ id, description: { hostname }, hasLeft = false }) => ({
       id,
       hostname,
-      hasLeft: stateMessage === NODE_LEFT_MESSAGE,
+      hasLeft,
     })),
   ];
   // A node chooses its hostname, so an id takes precedence.

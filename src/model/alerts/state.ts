@@ -1,8 +1,7 @@
-/** The store's alert row and its transitions. Managers replay them, so their results must not change. */
+/** The store's alert row and its transitions. */
 import type { ProblemObjectKind } from '../problem-codes.ts';
 import type { AlertSettings, AlertSeverity, Channel } from './settings.ts';
 
-export const ALERT_LEVEL = 10;
 export const OPEN_ALERTS_MAX = 1000;
 
 /** A problem that the receiver has been told about. */

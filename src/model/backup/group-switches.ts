@@ -1,8 +1,7 @@
 /**
  * The store's record of a switch that replaces the data of several replicas as one. It is the decision of a two-phase
- * commit, and stays until every member's node has applied it. Managers replay these transitions.
+ * commit, and stays until every member's node has applied it.
  */
-export const GROUP_SWITCH_LEVEL = 12;
 
 export interface SwitchMember {
   readonly item: string;

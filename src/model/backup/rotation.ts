@@ -1,9 +1,8 @@
 /**
  * The progress of `--verify rotate`, with which each run reads one part of the repository. restic assigns a pack file to
  * a part by its name, which never changes. The position is stored, and advances only when a part was read without an
- * error, so a missed or failed run delays the rotation but skips nothing. Managers replay this, so it must not change.
+ * error, so a missed or failed run delays the rotation but skips nothing.
  */
-export const ROTATION_LEVEL = 11;
 export const ROTATION_PARTS = 20;
 
 export interface Rotation {

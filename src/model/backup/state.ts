@@ -1,25 +1,7 @@
-/** The store's backup row and its transitions. Managers replay them, so their results must not change. */
-import {
-  applySwitchEvent,
-  GROUP_SWITCH_LEVEL,
-  type GroupSwitch,
-  type SwitchEvent,
-} from './group-switches.ts';
-import {
-  advanceRotation,
-  NEW_ROTATION,
-  type PartCheck,
-  ROTATION_LEVEL,
-  type Rotation,
-} from './rotation.ts';
+/** The store's backup row and its transitions. */
+import { applySwitchEvent, type GroupSwitch, type SwitchEvent } from './group-switches.ts';
+import { advanceRotation, NEW_ROTATION, type PartCheck, type Rotation } from './rotation.ts';
 import type { BackupSettings } from './settings.ts';
-
-export const BACKUP_LEVEL = 10;
-export const DUMP_REPORT_LEVEL = 11;
-export const ADOPTION_LEVEL = 11;
-export const SPLIT_DUMP_LEVEL = 11;
-export const HOLD_END_LEVEL = 12;
-const DOUBT_LEVEL = 12;
 
 /**
  * Why a complete backup may be of no use. `crashing`: the program kept exiting on these files. `undumped`: the files
@@ -70,17 +52,14 @@ export interface Success {
   readonly pauseMs?: number | undefined;
   /** The replica's volumes and bind mounts that the backup covers. */
   readonly sources?: readonly string[] | undefined;
-  /** Stored from `DUMP_REPORT_LEVEL` on. Nodes of release 0.7 send none. */
   readonly dump?: DumpReport | undefined;
-  /** If files were read in place: how many paths changed meanwhile, and a few of them. Stored from the same level. */
+  /** If files were read in place: how many paths changed meanwhile, and a few of them. */
   readonly changes?: { readonly count: number; readonly examples: readonly string[] } | undefined;
-  /** Stored from the same level. Absent if nothing was read back, or the node runs release 0.7. */
+  /** Absent if nothing was read back. */
   readonly readBack?: ReadBack | undefined;
-  /** Stored from the same level. */
   readonly filled?: readonly Filled[] | undefined;
-  /** Stored from `DOUBT_LEVEL` on. The snapshots' tags have it at any level. */
   readonly doubt?: Doubt | undefined;
-  /** A member of a declared cluster that was not copied at the same instant as the others. Stored from the same level. */
+  /** A member of a declared cluster that was not copied at the same instant as the others. */
   readonly isApart?: true;
 }
 
@@ -96,11 +75,6 @@ export interface ItemState {
 export interface BackupRow {
   readonly settings: BackupSettings;
   readonly repositoryId: string;
-  /**
-   * A dump and the files beside it may be separate snapshots. A setup from before `SPLIT_DUMP_LEVEL` lacks this, because
-   * its user's scripts may expect both in one.
-   */
-  readonly splitsDumps?: true;
   readonly configuredAtMs: number;
   /** Differs from the managers' era after the state was restored or recovered. */
   readonly era: number;
@@ -124,10 +98,7 @@ export interface BackupRow {
   readonly switches?: readonly GroupSwitch[];
 }
 
-export type BackupConfiguration = Pick<
-  BackupRow,
-  'settings' | 'repositoryId' | 'era' | 'splitsDumps'
->;
+export type BackupConfiguration = Pick<BackupRow, 'settings' | 'repositoryId' | 'era'>;
 export type ItemOutcome = { readonly success: Success } | { readonly error: string };
 
 export type BackupEvent =
@@ -154,47 +125,18 @@ export type BackupEvent =
       readonly error?: string;
     };
 
-export function levelOfConfiguration(given: BackupConfiguration | undefined): number {
-  if (given?.splitsDumps) return SPLIT_DUMP_LEVEL;
-  return given?.settings?.verify === 'rotate' ? ROTATION_LEVEL : BACKUP_LEVEL;
-}
-
-export function levelOfEvent(event: BackupEvent | undefined): number {
-  if (event?.type === 'switch') return GROUP_SWITCH_LEVEL;
-  if (event?.type === 'hold_end') return HOLD_END_LEVEL;
-  if (event?.type === 'adopt')
-    return event.results?.some(({ success }) => success?.doubt) ? DOUBT_LEVEL : ADOPTION_LEVEL;
-  if (event && 'success' in event && (event.success.doubt || event.success.isApart))
-    return DOUBT_LEVEL;
-  if (event?.type === 'end' && event.check) return ROTATION_LEVEL;
-  return event &&
-    'success' in event &&
-    (event.success.dump || event.success.changes || event.success.readBack || event.success.filled)
-    ? DUMP_REPORT_LEVEL
-    : BACKUP_LEVEL;
-}
-
-/** Omits what a swarm of this level cannot store. */
-export function fitToLevel(success: Success, level: number): Success {
-  if (level >= DOUBT_LEVEL) return success;
-  const { doubt: _doubt, isApart: _isApart, ...reported } = success;
-  const { dump: _, changes: __, readBack: ___, filled: ____, ...rest } = reported;
-  return level < DUMP_REPORT_LEVEL ? rest : reported;
-}
-
 /** Results belong to a repository, so a different one starts with none, and cancels the current run. */
 export function configure(
   old: BackupRow | undefined,
   given: BackupConfiguration,
   atMs: number,
 ): BackupRow {
-  const { settings, repositoryId, era, splitsDumps } = given;
+  const { settings, repositoryId, era } = given;
   if (old?.repositoryId === repositoryId) return { ...old, settings, configuredAtMs: atMs };
   return {
     settings,
     repositoryId,
     era,
-    ...(splitsDumps && { splitsDumps }),
     configuredAtMs: atMs,
     run: 0,
     isRunning: false,

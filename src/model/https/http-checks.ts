@@ -1,6 +1,6 @@
-/** The store and `shoal stack deploy` share these rules. Those of a released level must not change. */
+/** The store and `shoal stack deploy` share these rules. */
 
-import { ROUTE_LEVEL, readLabel } from '../labels.ts';
+import { readLabel } from '../labels.ts';
 import { findRouteNetwork } from '../route-networks.ts';
 import { listNetworks, type ServiceSpec } from '../service-model.ts';
 import type { Site } from '../sites.ts';
@@ -8,13 +8,12 @@ import type { Labels } from '../swarm-model.ts';
 import { isProxy, isWildcard, listClaimedHosts, mapRedirects, PROXY_PORTS } from './http-routes.ts';
 
 /** Returns why the names of a service cannot be served, whatever other services there are. */
-export function findSpecFault(spec: ServiceSpec, level = ROUTE_LEVEL): string | undefined {
+export function findSpecFault(spec: ServiceSpec): string | undefined {
   const hosts = readLabel('shoal.http.host', spec.labels);
   if (hosts === undefined) return undefined;
-  const isKnown = level >= ROUTE_LEVEL;
-  const fault = findHostFault(spec, isKnown ? listClaimedHosts(spec.labels) : hosts);
+  const fault = findHostFault(spec, listClaimedHosts(spec.labels));
   if (fault !== undefined) return `label shoal.http.host ${fault}`;
-  return isKnown ? findNameFault(spec.labels, hosts) : undefined;
+  return findNameFault(spec.labels, hosts);
 }
 
 function findHostFault(spec: ServiceSpec, hosts: readonly string[]): string | undefined {

@@ -1,7 +1,7 @@
 /** This file defines what the labels `shoal.http.*` mean. Managers and nodes derive the same routes from it. */
 import type { AddressRange } from '../../base/address-ranges.ts';
 import { compareText } from '../../base/collections.ts';
-import { LABELS, readLabel } from '../labels.ts';
+import { readLabel } from '../labels.ts';
 import { readHttpPorts, withTaskPorts } from '../readiness.ts';
 import { findRouteNetwork } from '../route-networks.ts';
 import {
@@ -14,7 +14,6 @@ import {
 import type { Labels, NetworkId, ServiceId } from '../swarm-model.ts';
 import type { CertificateSource, TaskProtocol } from './http-values.ts';
 
-export const HTTP_LEVEL = LABELS['shoal.http.host'].level;
 /** Caddy listens at these ports inside its task. */
 export const PROXY_PORTS = { http: 80, https: 443 } as const;
 

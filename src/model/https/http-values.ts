@@ -1,4 +1,4 @@
-/** This file has the syntax of the labels `shoal.http.*`. Rules of the store read them, so it must not change. */
+/** This file has the syntax of the labels `shoal.http.*`. */
 
 import { attempt } from '../../base/attempt.ts';
 import { anyCase, oneOfSyntax, positive, type Syntax } from '../label-values.ts';

@@ -2,8 +2,8 @@ import pMap from 'p-map';
 
 const NODE_CONCURRENCY = 64;
 
-/** Why a node gave no answer. An `older` agent lacks the route, and the turn of a `late` node came after the time limit. */
-export type NoAnswer = 'down' | 'metered' | 'late' | 'older' | 'silent';
+/** Why a node gave no answer. The turn of a `late` node came after the time limit. */
+export type NoAnswer = 'down' | 'metered' | 'late' | 'silent';
 
 interface AskedNode {
   readonly id: string;

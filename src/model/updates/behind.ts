@@ -6,7 +6,6 @@ import { hasRuntime, runtimeOfImage } from '../host-image.ts';
 import { compareTaskStates, type ServiceObject, type TaskObject } from '../service-model.ts';
 import type { NodeObject } from '../swarm-model.ts';
 import { awaitsSwitch, isLive, isServing, isWanted } from '../task-predicates.ts';
-import { readVerdict } from './older-verdict.ts';
 import { Outdated } from './outdated.ts';
 import { isSuspended } from './switchover.ts';
 
@@ -97,7 +96,7 @@ function explain(
     if (!hasRuntime(node, runtimeOfImage(service.spec.task.container.image)))
       return { reason: 'no-engine' };
   }
-  const { state } = service.updateStatus ? readVerdict(service.updateStatus) : { state: '' };
+  const state = service.updateStatus?.verdict.state;
   const isStopped = state === 'paused' || state === 'held';
   return { reason: 'waiting', ...(isStopped && { detail: `the update is ${state}` }) };
 }

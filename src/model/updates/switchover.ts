@@ -9,9 +9,6 @@ import * as z from 'zod';
 import type { Parsed } from '../../base/parsed.ts';
 import { nodeIdSchema, taskIdSchema } from '../value-schemas.ts';
 
-/** The feature level of switchovers, and of replicas that keep their version. */
-export const SWITCHOVER_LEVEL = 12;
-
 export const switchoverSchema = z.object({
   /** The predecessor, and its node. */
   from: taskIdSchema,

@@ -2,7 +2,7 @@
 import type { ClusterWait } from '../clusters.ts';
 import type { TaskObject } from '../service-model.ts';
 import type { OverdueReport, OverdueWaitReason, Ruling } from './overdue.ts';
-import type { HoldCause, UpdateVerdict } from './verdict.ts';
+import type { HoldCause } from './verdict.ts';
 
 export const HOLD_FINDINGS: Record<HoldCause, string> = {
   comparing: 'the versions are being compared',
@@ -26,19 +26,7 @@ const WAIT_REASONS: Record<OverdueWaitReason, string> = {
 export const NO_ROLLBACK_TARGET =
   'the previous version has never served, so there is none to roll back to';
 
-/**
- * Adds the remedy of a pause that was stored without one. A rule of the store pauses an update whose rollback it
- * refuses, and writes no advice, because all managers must replay it to the same text. Older managers stored no verdict.
- */
-export function withRemedy(verdict: UpdateVerdict, service: string): UpdateVerdict {
-  if (verdict.state !== 'paused' || verdict.remedy !== undefined) return verdict;
-  if (verdict.finding?.cause === 'rollback-refused')
-    return { ...verdict, steps: ['redeploy'], remedy: REFUSED_ROLLBACK_REMEDY };
-  const remedy = `correct the service, or run 'shoal service rollback ${service}'`;
-  return { ...verdict, steps: ['redeploy', 'rollback'], remedy };
-}
-
-const REFUSED_ROLLBACK_REMEDY =
+export const REFUSED_ROLLBACK_REMEDY =
   'deploy a version that works, or the previous one without the setting that was refused';
 
 export const adviseOnForcedRollback = (service: string): string =>

@@ -1,10 +1,5 @@
 /** The leader's verdict on an update, which commands, problems and alerts only display (ADR 97). */
 
-/** The feature level of verdicts, rulings, standings and "continue anyway". */
-export const VERDICT_LEVEL = 11;
-/** The feature level of `Deferral`. */
-export const DEFERRAL_LEVEL = 12;
-
 export type UpdateCause =
   | 'task-failed'
   | 'task-overdue'
@@ -26,7 +21,7 @@ export interface UpdateFinding {
   readonly evidence: string;
   /** With the cause `dependency`, a task of that service, and only if it has failed. */
   readonly task?: string;
-  /** The typed causes of a failed task's error (feature level 12). */
+  /** The typed causes of a failed task's error. */
   readonly taskCauses?: readonly string[];
 }
 
@@ -89,7 +84,7 @@ export interface Standings {
   readonly degradedSinceMs?: number;
   /** The current version replaces a broken one, and is expected to serve as an earlier one did. */
   readonly isRepair?: true;
-  /** The update to the current version had completed when a write, such as scaling, cleared its status (level 12). */
+  /** The update to the current version had completed when a write, such as scaling, cleared its status. */
   readonly isRolledOut?: true;
 }
 

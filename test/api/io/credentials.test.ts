@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { Agent, createServer, type IncomingMessage, request } from 'node:http';
 import { join } from 'node:path';
+import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
@@ -173,10 +174,12 @@ t.test('the forced command of an ssh key', { timeout: 120_000 }, async (t) => {
   t.match(await asDocker(socketPath, '/nodes'), { code: 0, stdout: /^HTTP\/1.1 200 .*mn1/s });
   t.match(await asDocker(socketPath, PATH), { code: 0, stdout: /^HTTP\/1.1 403 / });
 
-  // The client of release 0.5 waits for the greeting.
   const child = force(socketPath);
+  const input = new PassThrough();
+  const tunnel = new Tunnel(input, child.stdin);
   await awaitGreeting(child.stdout);
-  const stream = new Tunnel(child.stdout, child.stdin).connect();
+  child.stdout.pipe(input);
+  const stream = tunnel.connect();
   stream.write(get(PATH));
   t.match(await text(stream), /^HTTP\/1.1 403 /);
   child.stdin.end();

@@ -5,13 +5,15 @@ import { STATUS_COMMANDS, updateSpec } from '../../../src/api/io/spec-update.ts'
 import type { CommandBody, SingleCommand } from '../../../src/control/store/core/command.ts';
 import { decide } from '../../../src/control/store/core/decide.ts';
 import { describeApplied, History } from '../../../src/control/store/core/history.ts';
-import { State } from '../../../src/control/store/core/state.ts';
+import { ONLY_ROW, type ReadonlyState, State } from '../../../src/control/store/core/state.ts';
 import { LAST_LEVEL } from '../../../src/migrate/frozen-store.ts';
+import { PROTOCOL_VERSION } from '../../../src/model/protocol-version.ts';
 import { SwarmError } from '../../../src/model/swarm-error.ts';
+import type { NodeObject } from '../../../src/model/swarm-model.ts';
 import { readLogs } from '../../compatibility/golden-log.ts';
 import { serviceId, serviceSpec } from '../../control/store/core/commands.ts';
 import { LocalStore } from '../../control/store/core/local-store.ts';
-import { clusterCreate } from '../../control/support.ts';
+import { clusterCreate, statusOf } from '../../control/support.ts';
 import { serve } from '../harness.ts';
 
 const BODY = {
@@ -123,7 +125,7 @@ t.test("agrees with the store's own commands", async (t) => {
     kind: 'service_status',
     id,
     specVersion: row().specVersion,
-    updateStatus: { state: 'updating', message },
+    updateStatus: statusOf('updating', { message }),
   });
   const update = (replicas?: number): CommandBody => ({
     kind: 'service_update',
@@ -138,7 +140,7 @@ t.test("agrees with the store's own commands", async (t) => {
     kind: 'service_rollback',
     id,
     specVersion: row().specVersion,
-    updateStatus: { state: 'rollback_started', message: '' },
+    updateStatus: statusOf('rollback_started'),
   });
   const steps = [
     () => status('a'),
@@ -172,6 +174,24 @@ t.test("agrees with the store's own commands", async (t) => {
   }
 });
 
+/** Replaces the versions of the store and the nodes that recorded a command. */
+function withCurrentVersions(
+  state: ReadonlyState,
+  command: { kind: string; id?: string; nodeId?: string; node?: Pick<NodeObject, 'description'> },
+): object {
+  const { kind, id = '', nodeId = '', node } = command;
+  if (node !== undefined) {
+    const description = { ...node.description, featureLevel: PROTOCOL_VERSION };
+    return { ...command, node: { ...node, description } };
+  }
+  const service = state.row('service', id);
+  const row =
+    kind === 'cluster_update'
+      ? state.row('cluster', ONLY_ROW)
+      : (service ?? state.row('node', nodeId));
+  return { ...command, version: row?.version, specVersion: service?.specVersion };
+}
+
 t.test(
   'a command that raises a version is a status command, unless it can change the spec',
   async (t) => {
@@ -191,7 +211,7 @@ t.test(
       });
       for (const { command } of steps) {
         kind = command.kind;
-        store.give(['', command]);
+        store.give(['', withCurrentVersions(store.machine.state, command)]);
         store.machine.applied();
       }
     }

@@ -178,7 +178,7 @@ t.test('an update that waits for a node names it, and suggests no rollback', asy
   const waits = writeReason('awaitsNodes', { nodes: 'node2' });
   const waiting = await watchStack({ app: [] }, tasks, 0, 'updating', waits, held);
   t.equal((await waiting.watch.check())[0]?.text, `app: 1/1 running: ${waits}`);
-  const pauses = writeReason('pausedForNodes', { nodes: 'node2' });
+  const pauses = writeReason('pausedForNodes', { nodes: 'node2', command: 'it' });
   const { watch } = await watchStack({ app: [] }, tasks, 0, 'paused', pauses, held);
   await t.rejects(watch.check());
   t.equal(watch.failure?.error.message, `app: ${pauses}`);

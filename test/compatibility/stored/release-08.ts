@@ -112,7 +112,7 @@ function checkUpdates(
 }
 
 function checkTrust(t: Test, state: ReadonlyState, expected: Expected): void {
-  t.equal(clusterOf(state).enforcesTrust, true);
+  t.hasStrict(clusterOf(state), { enforcesTrust: true });
   t.hasStrict(state.row('node', WORKER), {
     ...expected.worker,
     spec: { labels: { 'shoal.untrusted': 'true' } },
@@ -190,10 +190,9 @@ async function checkAssignments(t: Test, dataDir: string, keys: KeyStore): Promi
   const { cluster, nodes, grantLists, attachments, services } = saved.tables;
   t.hasStrict(cluster, {
     autolock: true,
-    enforcesTrust: true,
     grantKeys: ['BT4qjMdhtZV1QGuX6R/gRau3WzLtBeBZLsP8o6VhQGY='],
   });
-  t.hasStrict(Object.fromEntries(nodes)[WORKER], { hasPairKeys: true, isUntrusted: true });
+  t.hasStrict(Object.fromEntries(nodes)[WORKER], { isUntrusted: true });
   t.hasStrict(Object.fromEntries(grantLists ?? [])[WORKER], { version: 255, active: ['0LQL5cDL'] });
   t.match([...attachments.values()].find(({ key }) => key === 'ingress')?.grant, {
     era: ERA,

@@ -575,7 +575,6 @@ t.test('messages are validated without exceptions', async (t) => {
 
 t.test('a declared cluster is the member key, whatever its services run', async (t) => {
   const bench = new Bench();
-  bench.do({ kind: 'cluster_level', level: 12 });
   for (const [n, name] of ['one', 'one', 'two'].entries()) {
     const task = { container: { image: n === 1 ? 'arbiter' : 'db' } };
     const spec = serviceSpec(`db${n}`, { labels: { 'shoal.cluster': name }, task });

@@ -11,7 +11,7 @@ import { GrantIssuer } from '../../../src/control/manager/grant-issuer.ts';
 import type { CommandBody } from '../../../src/control/store/core/command.ts';
 import { Channel } from '../../../src/control/transport/channel.ts';
 import type { ServiceSpec } from '../../../src/model/service-model.ts';
-import { constraintOfSite, SITES_LEVEL } from '../../../src/model/sites.ts';
+import { constraintOfSite } from '../../../src/model/sites.ts';
 import type {
   NetworkSpec,
   NodeId,
@@ -72,6 +72,9 @@ async function settle(log: Log, session: Session): Promise<void> {
   const { description } = node(SELF);
   const hostname = `h${String(log.length).padStart(4, '0')}`;
   await until('connected', DISPATCH_WAIT, () => session.connected);
+  // An untrusted node needs this approval.
+  const { labels } = log.state.row('node', SELF)!.spec;
+  changeNode(log, { labels: { ...labels, 'shoal.hostname': hostname } });
   const observation = { description: { ...description, hostname } };
   log.commit({ kind: 'node_observe', nodeId: SELF, observation });
   await until(
@@ -270,7 +273,7 @@ t.test('an untrusted node gets all labels only of its own services, connected or
   }),
 );
 
-t.test('an older agent, which cannot list its rows, gets all anew once there are sites', (t) =>
+t.test('an agent that does not list its rows gets all anew once there are sites', (t) =>
   inBerlin(async ({ log, managers: [manager] }) => {
     let session = 0;
     const isReset = async () => {
@@ -302,14 +305,13 @@ t.test('an older agent, which cannot list its rows, gets all anew once there are
 
 /** A task of `web`, a service of Berlin on the ingress network and on `network`, has just ended. */
 function endTask(network: 'own' | 'shared') {
-  const store = new SeededStore(SITES_LEVEL);
-  store.node('a', { featureLevel: SITES_LEVEL });
+  const store = new SeededStore();
+  store.node('a');
   store.network('ingress', { ...INGRESS, ipam: [{ subnet: '10.9.0.0/29' }] });
   store.network('own', { labels: labelsOf('berlin'), attachable: false });
   store.network('shared');
   const web = { ...specAt('berlin', [network]), ...publishing(portOf(80, 80)) };
   const { id: serviceId, specVersion } = store.service('web', web);
-  store.do({ kind: 'trust_enforce' });
   const status = { state: 'assigned', atMs: 0, message: '' } as const;
   const task = {
     id: 't' as TaskId,

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
 import type { ManagerSession, NodeIdentity } from '../../../src/control/index.ts';
-import { SITES_LEVEL } from '../../../src/model/sites.ts';
 import { until } from '../../support/until.ts';
 import { useVirtualClock } from '../../support/virtual-clock.ts';
 import { serviceSpec } from '../store/core/commands.ts';
@@ -172,7 +171,7 @@ t.test('gossip keys rotate after 12 hours', async (t) => {
 });
 
 t.test("a node has its site's ports, also after a relabelling and without a manager", async (t) => {
-  await World.run({ featureLevel: SITES_LEVEL }, async (world) => {
+  await World.run({}, async (world) => {
     const { identity, session, dataDir } = await world.worker();
     const { manager, remote } = world.first;
     const moveTo = async (site: string) => {
@@ -185,7 +184,6 @@ t.test("a node has its site's ports, also after a relabelling and without a mana
         ?.services.flatMap(({ name, ports }) => ports.map(() => name))
         .sort()
         .join();
-    await until('the level', MANAGER_WAIT, () => manager.cluster().featureLevel === SITES_LEVEL);
     await until('ingress exists', MANAGER_WAIT, () => manager.networks().length > 0);
     for (const site of ['berlin', 'paris'])
       await manager.createService(

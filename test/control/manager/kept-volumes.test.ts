@@ -14,7 +14,7 @@ function onEngine(name: string, mounts: string) {
 t.test(
   'a node keeps the volumes on which the pinned replicas of existing services have run',
   async (t) => {
-    const store = new TestStore(10);
+    const store = new TestStore();
     const index = new KeptVolumeIndex(store.state);
     const expect = (why: string, kept: string[], outdated: number[]) => {
       t.strictSame(index.update(store.last.changes), outdated.map(nodeId), why);

@@ -169,8 +169,6 @@ export interface WorldOptions {
   readonly spec?: Partial<ClusterSpec>;
   /** The leader checks host names at this port. */
   readonly httpPort?: number;
-  /** All nodes support this level. By default they state none, like release 0.1. */
-  readonly featureLevel?: number;
 }
 
 /** Managers and workers of one test, on loopback and with real files; closed at its end. */
@@ -186,11 +184,9 @@ export class World {
   aheadMs = 0;
   #nodes = 0;
   readonly #httpPort: number;
-  readonly registration: NodeRegistration;
+  readonly registration: NodeRegistration = REGISTRATION;
 
-  private constructor(dir: string, { httpPort = 80, featureLevel }: WorldOptions) {
-    const description = { ...REGISTRATION.description, ...(featureLevel && { featureLevel }) };
-    this.registration = { ...REGISTRATION, description };
+  private constructor(dir: string, { httpPort = 80 }: WorldOptions) {
     this.#httpPort = httpPort;
     this.dir = dir;
   }

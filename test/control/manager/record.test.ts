@@ -17,14 +17,9 @@ const exec: RequestItem = {
 };
 
 t.test('the record outlasts an outage, and is logged once', { timeout: 180_000 }, async (t) => {
-  await World.run({ managers: 2, featureLevel: 9 }, async (world) => {
+  await World.run({ managers: 2 }, async (world) => {
     await world.settled();
     const [leader, follower] = [world.leader, world.followers[0]!];
-    await until(
-      'level 9',
-      { ...MANAGER_WAIT, timeoutMs: WAIT_MS },
-      () => follower.manager.cluster().featureLevel === 9,
-    );
     const create = (name: string) => follower.manager.createConfig({ name, labels: {} }, 'eA==');
     const request = { actor, isRecorded: false };
     const { afterwards } = await runAsRequest(request, async () => {

@@ -17,9 +17,8 @@ import {
 } from '../../../src/control/index.ts';
 import { clusterOf, inspectSnapshot, secretsOf } from '../../../src/control/store/index.ts';
 import { reportExposure } from '../../../src/features/exposure/report.ts';
-import { ACCESS_LEVEL, ADMIN_RIGHTS } from '../../../src/model/access.ts';
+import { ADMIN_RIGHTS } from '../../../src/model/access.ts';
 import { DEFAULT_SETTINGS } from '../../../src/model/backup/settings.ts';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
 import { ROTATION_ADVICE } from '../../../src/model/snapshot-file.ts';
 import type { Rotation } from '../../../src/model/swarm-requests.ts';
 import { until } from '../../support/until.ts';
@@ -250,15 +249,10 @@ t.test('a manager refuses to open the state of another swarm', async (t) => {
 });
 
 t.test('a credential that is newer than a restored state does not count as revoked', async (t) => {
-  await World.run({ featureLevel: ACCESS_LEVEL }, async (world) => {
+  await World.run({}, async (world) => {
     await world.settled();
     const host = world.first;
     await host.openSession();
-    await until(
-      'the level is raised',
-      { ...MANAGER_WAIT, timeoutMs: 30_000 },
-      () => host.manager.cluster().featureLevel === ACCESS_LEVEL,
-    );
     const issue = async (name: string) =>
       (await host.manager.createCredential({ ...ADMIN_RIGHTS, kind: 'ssh', name })).id ?? '';
     const save = () => parseSnapshotFile(saveSnapshotFile(host.manager));
@@ -281,7 +275,7 @@ t.test('a credential that is newer than a restored state does not count as revok
 });
 
 t.test('a restore revives no node, token or key, also when it is repeated', async (t) => {
-  await World.run({ featureLevel: SUPPORTED_LEVEL }, async (world) => {
+  await World.run({}, async (world) => {
     const host = world.first;
     await host.openSession();
     const [lost, kept] = [await world.worker(), await world.worker()];
@@ -387,7 +381,7 @@ t.test('an older state does not put its token into a newer snapshot', async (t) 
 t.test(
   'a restore keeps the unlock key, and replaces the keys of nodes that it drops',
   async (t) => {
-    await World.run({ featureLevel: SUPPORTED_LEVEL, spec: { autolock: true } }, async (world) => {
+    await World.run({ spec: { autolock: true } }, async (world) => {
       const night = saveSnapshotFile(world.manager);
       await rotate(world.first, { managerUnlockKey: true });
       const read = () => secretsOf(restoredBy(world.first, night).state);
@@ -402,7 +396,7 @@ t.test(
 t.test(
   'a restore keeps the mark of an untrusted node, and what the node has received',
   async (t) => {
-    await World.run({ featureLevel: SUPPORTED_LEVEL }, async (world) => {
+    await World.run({}, async (world) => {
       const { manager } = world;
       const { nodeId } = (await world.worker()).identity;
       const night = saveSnapshotFile(manager);
@@ -419,7 +413,7 @@ t.test(
 );
 
 t.test('a restore names the nodes that it drops, and keeps what they have received', async (t) => {
-  await World.run({ featureLevel: SUPPORTED_LEVEL }, async ({ first: host }) => {
+  await World.run({}, async ({ first: host }) => {
     const record = (id: string) =>
       host.manager.group.propose({
         kind: 'exposure_record',

@@ -4,7 +4,6 @@ import t, { type Test } from 'tap';
 import { loadIdentity } from '../../../src/control/index.ts';
 import { certifiedRoleOf } from '../../../src/control/manager/manager-group.ts';
 import type { ControlAddress } from '../../../src/control/wire/model.ts';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
 import { freePort } from '../../support/free-port.ts';
 import { until } from '../../support/until.ts';
 import { useVirtualClock } from '../../support/virtual-clock.ts';
@@ -116,7 +115,7 @@ t.test('a promoted node joins at a manager that it learns of meanwhile', async (
 });
 
 t.test('the state checks in the log do not interrupt a join', async (t) => {
-  await World.run({ featureLevel: SUPPORTED_LEVEL }, async (world) => {
+  await World.run({}, async (world) => {
     await world.manager.group.propose({ kind: 'state_check' });
     const { identity, dataDir } = await promoteWorker(world);
     const manager = await world.becomeManager(dataDir, identity);

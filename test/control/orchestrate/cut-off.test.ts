@@ -5,11 +5,7 @@ import {
   mayOutliveRun,
   settleCutOff,
 } from '../../../src/control/orchestrate/core/cut-off.ts';
-import {
-  NODE_LEFT_MESSAGE,
-  NODE_SHUT_DOWN_MESSAGE,
-  type TaskId,
-} from '../../../src/model/swarm-model.ts';
+import { NODE_SHUT_DOWN_MESSAGE, type TaskId } from '../../../src/model/swarm-model.ts';
 import {
   ago,
   avoiding,
@@ -61,7 +57,7 @@ t.test('a task that is not worth waiting for is left to the usual rules', async 
   const check = checker(t, settleCutOff, { ...downFor(0), tasks: [OLD] });
   check('disconnected only', '', withA({ state: 'disconnected' }));
   check('drained', '', withA({ ...DOWN, ...DRAINED }));
-  check('left', '', withA({ ...DOWN, stateMessage: NODE_LEFT_MESSAGE }));
+  check('left', '', withA({ ...DOWN, hasLeft: true }));
   check('removed', '', { nodes: {} });
   check('ruled out by constraints', '', avoiding('a'));
   for (const rest of ['running noncompliant', 'running>shutdown', 'failed'])

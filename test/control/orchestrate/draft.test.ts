@@ -8,6 +8,7 @@ import { isWanted, slotRows } from '../../../src/control/orchestrate/core/task-s
 import { fitsPlacement } from '../../../src/model/constraint.ts';
 import type { ServiceObject } from '../../../src/model/service-model.ts';
 import type { NodeId, TaskId } from '../../../src/model/swarm-model.ts';
+import { statusOf } from '../support.ts';
 import {
   ago,
   avoiding,
@@ -151,7 +152,7 @@ t.test('JSON values are compared by content, and by type', async (t) => {
 });
 
 const updatingSince = (startedAtMs: number, specVersion = 2) => ({
-  service: { specVersion, updateStatus: { state: 'updating', startedAtMs, message: '' } } as const,
+  service: { specVersion, updateStatus: statusOf('updating', { startedAtMs }) } as const,
 });
 const newTimes = (sketch: Sketch = {}) => new OwnTimes(buildState(sketch).view, NOW_MS);
 const startOf = (times: OwnTimes, service: ServiceObject) =>

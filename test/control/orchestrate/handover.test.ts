@@ -12,6 +12,7 @@ import {
 } from '../../../src/control/orchestrate/core/start-first.ts';
 import type { UpdateState } from '../../../src/model/service-model.ts';
 import type { TaskId } from '../../../src/model/swarm-model.ts';
+import { statusOf } from '../support.ts';
 import {
   ago,
   buildDraft,
@@ -165,7 +166,7 @@ const BLOCKED = [`${OLD} outdated`, 'new pending'];
 
 t.test('an old task is stopped first if only it keeps its successor off the node', async (t) => {
   const check = checker(t, stopBlocking, { ...ONE_PER_NODE, tasks: BLOCKED });
-  const inState = (state: UpdateState) => ({ service: { updateStatus: { state, message: '' } } });
+  const inState = (state: UpdateState) => ({ service: { updateStatus: statusOf(state) } });
   check('blocked', 'old>shutdown');
   check('updating', 'old>shutdown', inState('updating'));
   check('paused', '', inState('paused'));

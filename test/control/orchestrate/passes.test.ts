@@ -2,6 +2,7 @@
 
 import t from 'tap';
 import { AGENT_RESTARTING_MESSAGE } from '../../../src/model/swarm-model.ts';
+import { statusOf } from '../support.ts';
 import { Leader } from './leader.ts';
 import {
   ago,
@@ -148,7 +149,7 @@ t.test('a new leader counts the staleness of a node from its last change', async
         a: {},
         b: { state: 'disconnected', stateMessage: AGENT_RESTARTING_MESSAGE, updatedAtMs },
       },
-      service: { updateStatus: { state: 'updating', message: '' } },
+      service: { updateStatus: statusOf('updating') },
       tasks: ['t@a running outdated'],
     });
   t.strictSame([staleSince(ago(29_999)), staleSince(ago(30_000))], ['updating', 'paused']);

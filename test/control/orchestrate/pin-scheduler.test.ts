@@ -8,7 +8,6 @@ import {
 import { PinScheduler } from '../../../src/control/orchestrate/core/pins.ts';
 import { GroupScheduler } from '../../../src/control/orchestrate/core/scheduler.ts';
 import type { Mount } from '../../../src/model/service-model.ts';
-import { NODE_LEFT_MESSAGE } from '../../../src/model/swarm-model.ts';
 import {
   ago,
   amountOf,
@@ -72,7 +71,7 @@ t.test('a pinned replica goes to its node, or says why it cannot', async (t) => 
   t.equal(place(pinned), 'b');
   const rows: [NodeSketch | undefined, string][] = [
     [undefined, 'was removed'],
-    [{ ...DOWN, stateMessage: NODE_LEFT_MESSAGE }, 'has left the swarm'],
+    [{ ...DOWN, hasLeft: true }, 'has left the swarm'],
     [DOWN, 'is down'],
     [{ state: 'disconnected' }, 'is not ready'],
     [DRAINED, 'is drained'],

@@ -4,6 +4,7 @@ import t from 'tap';
 import { planRebalance } from '../../../src/control/orchestrate/index.ts';
 import type { RebalancePlan } from '../../../src/model/rebalance.ts';
 import type { TaskId } from '../../../src/model/swarm-model.ts';
+import { statusOf } from '../support.ts';
 import {
   avoiding,
   buildService,
@@ -56,7 +57,7 @@ t.test('a service is skipped if moving its tasks is unsafe or meaningless', asyn
     [{ taskSpec: { container: { image: 'web', mounts } } }, 'volumes'],
     [{ tasks: [...CROWDED, 't.3@a running outdated'] }, 'updating'],
     [{ tasks: [...CROWDED, 't.3@a shutdown>shutdown outdated'] }, 't.2>b'],
-    [{ service: { updateStatus: { state: 'rollback_completed', message: '' } } }, 't.2>b'],
+    [{ service: { updateStatus: statusOf('rollback_completed') } }, 't.2>b'],
     [
       { ...avoiding('c'), tasks: CROWDED.map((text) => task(text, { spec, specVersion: 1 })) },
       't.2>b',

@@ -4,6 +4,7 @@ import type { RebalancePlan, RebalanceRequest } from '../../../src/model/rebalan
 import type { ServiceObject, TaskObject, TaskSpec } from '../../../src/model/service-model.ts';
 import type { NodeId, NodeObject, ServiceId, TaskId } from '../../../src/model/swarm-model.ts';
 import { fc } from '../../support/properties.ts';
+import { statusOf } from '../support.ts';
 import { nodeOf, taskOf } from './objects.ts';
 
 interface Placed extends Partial<TaskSpec> {
@@ -213,7 +214,7 @@ t.test('services that must not move are named with the reason', async (t) => {
     readable: mounting('bind', true),
     memory: mounting('tmpfs'),
     packed: { on: 'aa', labels: { 'shoal.strategy': 'binpack' } },
-    paused: { on: 'aa', more: { updateStatus: { state: 'paused', startedAtMs: 0, message: '' } } },
+    paused: { on: 'aa', more: { updateStatus: statusOf('paused', { startedAtMs: 0 }) } },
   });
   const moved = (plan: RebalancePlan) => [...new Set(plan.moves.map(({ service }) => service))];
   t.strictSame(moved(swarm.plan()), ['memory', 'readable']);

@@ -3,6 +3,7 @@ import type { Draft } from '../../../src/control/orchestrate/core/draft.ts';
 import { reconcileRuns } from '../../../src/control/orchestrate/core/runs.ts';
 import type { JobSchedule } from '../../../src/model/service-model.ts';
 import type { Labels } from '../../../src/model/swarm-model.ts';
+import { statusOf } from '../support.ts';
 import { pluginsWith } from './objects.ts';
 import {
   ago,
@@ -52,13 +53,12 @@ t.test('a run starts at its due time, and the clock is checked every minute', as
   check('never', '', { labels: { 'shoal.schedule': 'never' } });
 });
 
-t.test('a store that keeps spans learns whether a due time was left out', async (t) => {
+t.test('the store learns whether a due time was left out', async (t) => {
   const due = { kind: 'job_due', id: 'web', iteration: 2, specVersion: 2, dueMs: NOW_MS };
   const run = { ...due, isSkipped: false };
-  const after = (hours: number) => ({ ...DUE, ...idle(ago(hours * HOUR_MS), { ranSpans: [] }) });
+  const after = (hours: number) => ({ ...DUE, ...idle(ago(hours * HOUR_MS)) });
   t.strictSame(listCommands(after(1)), [{ ...run, isNext: true }]);
   t.strictSame(listCommands(after(2)), [run]);
-  t.strictSame(listCommands(DUE), [run], 'an older store');
 });
 
 t.test('shoal.schedule.overlap decides about a due time during a run', async (t) => {
@@ -100,7 +100,6 @@ t.test('the schedule follows a clock that has gone back, but repeats no run', as
   check('a skew of 10 s', 'wake +60000', clockAt(-10_000));
   check('a larger step', 'rewind -20002', clockAt(-10_001));
   check('a long step looks back a minute', 'rewind -660000', clockAt(-600_000));
-  check('an older store', 'wake +60000', { ...clockAt(-600_000), ...idle(NOW_MS) });
   check('no due time in between', 'wake +60000', { ...clockAt(-600_000), ...spans(ago(1)) });
   check('never', '', { ...clockAt(-600_000), labels: { 'shoal.schedule': 'never' } });
   const ran: [number, number] = [NOW_MS, NOW_MS];
@@ -179,12 +178,13 @@ t.test('a global run waits for each node that may still get a task', async (t) =
 
 t.test('the rollback of a scheduled job completes immediately', async (t) => {
   const after = (state: 'rollback_started' | 'rollback_completed') =>
-    listCommands({ ...RUNNING, service: { updateStatus: { state, startedAtMs: 7, message: '' } } });
+    listCommands({ ...RUNNING, service: { updateStatus: statusOf(state, { startedAtMs: 7 }) } });
   const updateStatus = {
     state: 'rollback_completed',
     startedAtMs: 7,
     completedAtMs: NOW_MS,
     message: 'rollback completed',
+    verdict: { state: 'completed', isRollback: true },
   };
   t.strictSame(after('rollback_started'), [
     { kind: 'service_status', id: 'web', specVersion: 2, updateStatus },

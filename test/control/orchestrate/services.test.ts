@@ -7,6 +7,7 @@ import {
   reconcileReplicated,
   reconcileReplicatedJob,
 } from '../../../src/control/orchestrate/core/services.ts';
+import { statusOf } from '../support.ts';
 import { pluginsWith } from './objects.ts';
 import {
   ago,
@@ -77,10 +78,10 @@ t.test('a replica that may not restart occupies its slot until an update', async
   check('failed', '');
   check('scaled down meanwhile', 'create 1 running', { tasks: ['t@a failed>remove'] });
   check('an update', 'updating, create 1 ready', { tasks: ['t@a failed>shutdown outdated'] });
-  check('a rollback', 'create 1 running, rollback_started', {
-    service: { updateStatus: { state: 'rollback_started', message: '' } },
+  check('a rollback', 'create 1 running', {
+    service: { updateStatus: statusOf('rollback_started') },
   });
-  const rollback = { state: 'rollback_started', message: '', startedAtMs: 0 } as const;
+  const rollback = statusOf('rollback_started', { startedAtMs: 0 });
   for (const [end, outcome] of [
     ['failed', 'rollback_paused'],
     ['complete', 'rollback_completed'],

@@ -39,6 +39,7 @@ export const ago = (ms: number) => NOW_MS - ms;
 
 export interface NodeSketch extends NodeOptions {
   readonly stateMessage?: string;
+  readonly hasLeft?: boolean;
   readonly devices?: NodeDevices;
   readonly featureLevel?: number;
   readonly updatedAtMs?: number;
@@ -122,14 +123,14 @@ export function pin(slot: number, node: string, ...data: string[]): Pin {
 }
 
 export function buildNode(id: string, sketch: NodeSketch = {}): NodeObject {
-  const { stateMessage = '', updatedAtMs = 0, devices, featureLevel } = sketch;
+  const { stateMessage = '', updatedAtMs = 0, devices, featureLevel, hasLeft } = sketch;
   const node = nodeOf(id, sketch);
   const description = {
     ...node.description,
     ...(devices && { devices }),
     ...(featureLevel !== undefined && { featureLevel }),
   };
-  return { ...node, description, stateMessage, updatedAtMs };
+  return { ...node, description, stateMessage, updatedAtMs, ...(hasLeft && { hasLeft }) };
 }
 
 export function buildService(sketch: ServiceSketch = {}): ServiceObject {
@@ -139,6 +140,7 @@ export function buildService(sketch: ServiceSketch = {}): ServiceObject {
     handledMs: NOW_MS,
     isRunning: true,
     failedRuns: 0,
+    ranSpans: [],
     ...sketch.schedule,
   };
   const job = { iteration: 2, lastExecutionMs: 0, ...(schedule && { schedule }) };

@@ -13,6 +13,7 @@ import {
   type NetworkId,
   type NodeId,
 } from '../../../src/model/swarm-model.ts';
+import { statusOf } from '../support.ts';
 import {
   ago,
   buildDraft,
@@ -145,17 +146,22 @@ t.test('a stale node knows the tasks that ran 10 s before it was noticed', async
   t.equal(count(10_000), 0);
 });
 
-const UPDATING: UpdateStatus = { state: 'updating', startedAtMs: 7, message: 'update in progress' };
-const ROLLING_BACK: UpdateStatus = { state: 'rollback_started', message: 'the cause' };
+const UPDATING: UpdateStatus = statusOf('updating', {
+  startedAtMs: 7,
+  message: 'update in progress',
+});
+const ROLLING_BACK: UpdateStatus = statusOf('rollback_started', { message: 'the cause' });
 const waitingFor = (...awaitedNodes: string[]): UpdateStatus => ({
   ...UPDATING,
   awaitedNodes,
   message: `update waiting for the agent on ${awaitedNodes.join(', ')}, which is not responding`,
 });
 
+const withoutVerdict = ({ verdict: _, ...rest }: UpdateStatus) => rest;
+
 /** Returns Docker's part of the statuses that are stored if these nodes have been stale for these times. */
 function report(staleMs: Record<string, number>, stored = UPDATING, status = UPDATING) {
-  return write(staleMs, stored, status).map(({ verdict: _, ...rest }) => rest);
+  return write(staleMs, stored, status).map(withoutVerdict);
 }
 
 function write(staleMs: Record<string, number>, stored = UPDATING, status = UPDATING) {
@@ -174,8 +180,10 @@ function write(staleMs: Record<string, number>, stored = UPDATING, status = UPDA
 }
 
 t.test('a waiting update names the first five nodes, and is paused after 30 s', async (t) => {
-  t.strictSame(report({ f: 0, b: 0, a: 0, e: 0, d: 0, c: 0 }), [waitingFor(...'abcde')]);
-  t.strictSame(report({ a: 29_999 }), [waitingFor('a')]);
+  t.strictSame(report({ f: 0, b: 0, a: 0, e: 0, d: 0, c: 0 }), [
+    withoutVerdict(waitingFor(...'abcde')),
+  ]);
+  t.strictSame(report({ a: 29_999 }), [withoutVerdict(waitingFor('a'))]);
   t.match(report({ a: 0, b: 30_000 })[0], {
     state: /^paused$/,
     message: /^update paused: the agent on a, b is not responding/,
@@ -184,7 +192,7 @@ t.test('a waiting update names the first five nodes, and is paused after 30 s', 
 
 t.test('a waiting rollback keeps its state and its message', async (t) => {
   t.strictSame(report({ a: 30_000 }, ROLLING_BACK, ROLLING_BACK), [
-    { ...ROLLING_BACK, awaitedNodes: ['a'] },
+    { ...withoutVerdict(ROLLING_BACK), awaitedNodes: ['a'] },
   ]);
   t.strictSame(withoutWait({ ...ROLLING_BACK, awaitedNodes: ['a'] }), ROLLING_BACK);
 });
@@ -192,14 +200,16 @@ t.test('a waiting rollback keeps its state and its message', async (t) => {
 t.test('the status is stored only when it changes', async (t) => {
   t.strictSame(write({}, write({})[0]), []);
   t.strictSame(write({ a: 0 }, write({ a: 0 })[0]), []);
-  t.strictSame(report({}, waitingFor('a')), [UPDATING]);
-  t.strictSame(report({}, { ...UPDATING, state: 'paused' }), [UPDATING]);
-  t.strictSame(report({}, { ...UPDATING, message: 'held' }), [UPDATING]);
-  t.strictSame(report({}, { ...ROLLING_BACK, awaitedNodes: ['a'] }, ROLLING_BACK), [ROLLING_BACK]);
+  t.strictSame(report({}, waitingFor('a')), [withoutVerdict(UPDATING)]);
+  t.strictSame(report({}, { ...UPDATING, state: 'paused' }), [withoutVerdict(UPDATING)]);
+  t.strictSame(report({}, { ...UPDATING, message: 'held' }), [withoutVerdict(UPDATING)]);
+  t.strictSame(report({}, { ...ROLLING_BACK, awaitedNodes: ['a'] }, ROLLING_BACK), [
+    withoutVerdict(ROLLING_BACK),
+  ]);
 });
 
 t.test('a pause for nodes is undone, and one after failures is not', async (t) => {
   t.strictSame(withoutWait({ ...waitingFor('a'), state: 'paused' }), UPDATING);
-  const failed = { state: 'paused', message: 'a task has failed' } as const;
+  const failed = statusOf('paused', { message: 'a task has failed' });
   t.strictSame(withoutWait(failed), failed);
 });

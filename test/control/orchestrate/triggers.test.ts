@@ -9,6 +9,7 @@ import {
   type ServiceId,
   type TaskId,
 } from '../../../src/model/swarm-model.ts';
+import { statusOf } from '../support.ts';
 import { Leader } from './leader.ts';
 import {
   avoiding,
@@ -28,7 +29,7 @@ import {
 
 const STEADY = { tasks: ['t@a running'] };
 const READY = { state: 'ready', stateMessage: '' } as const;
-const inState = (state: UpdateState) => ({ service: { updateStatus: { state, message: '' } } });
+const inState = (state: UpdateState) => ({ service: { updateStatus: statusOf(state) } });
 const service = (name: string, rest: string, more: ServiceSketch = {}) => ({
   name,
   tasks: [`${name}${rest}`],

@@ -7,6 +7,7 @@ import { Stacks } from '../../../src/control/orchestrate/core/stacks.ts';
 import { update } from '../../../src/control/orchestrate/core/updater.ts';
 import type { ServiceObject, TaskStatus, UpdateStatus } from '../../../src/model/service-model.ts';
 import type { Standing, TrafficFinding } from '../../../src/model/updates/verdict.ts';
+import { statusOf } from '../support.ts';
 import {
   ago,
   buildDraft,
@@ -42,7 +43,7 @@ const replica = (state: TaskStatus['state'], more: Partial<TaskStatus> = {}): Sk
 const service = (status: Partial<UpdateStatus>, more: Partial<ServiceObject> = {}): Sketch => ({
   service: {
     previousSpec: buildService().spec,
-    updateStatus: { state: 'updating', startedAtMs: 0, message: '', ...status },
+    updateStatus: statusOf('updating', { startedAtMs: 0, ...status }),
     ...more,
   },
 });

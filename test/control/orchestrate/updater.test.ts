@@ -5,7 +5,7 @@ import { settleSwitchovers } from '../../../src/control/orchestrate/core/switcho
 import { update } from '../../../src/control/orchestrate/core/updater.ts';
 import type { UpdateConfig, UpdateState, UpdateStatus } from '../../../src/model/service-model.ts';
 import type { NodeId, TaskId } from '../../../src/model/swarm-model.ts';
-import { deriveVerdict } from '../../../src/model/updates/older-verdict.ts';
+import { statusOf } from '../support.ts';
 import {
   ago,
   buildDraft,
@@ -32,7 +32,7 @@ const inState = (state: UpdateState, more: Partial<UpdateStatus> = {}) => ({
       state,
       startedAtMs: 0,
       message: 'update in progress',
-      verdict: deriveVerdict(state, ''),
+      verdict: statusOf(state).verdict,
       ...more,
     },
   },

@@ -22,7 +22,6 @@ import { StatsCounter } from '../../../src/dataplane/io/stats.ts';
 import { MemberCipher } from '../../../src/gossip/io/member-cipher.ts';
 import { RecordPlane } from '../../../src/gossip/io/record-plane.ts';
 import { INCARNATION_MAX } from '../../../src/gossip/wire/update.ts';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
 import { PROTOCOL_VERSION } from '../../../src/model/protocol-version.ts';
 import type { TaskId } from '../../../src/model/swarm-model.ts';
 import { REGISTRATION } from '../../control/support.ts';
@@ -90,7 +89,6 @@ const CLAIMS: Record<string, () => unknown> = {
     const description = {
       ...REGISTRATION.description,
       hostname,
-      featureLevel: SUPPORTED_LEVEL,
       routes: ['10.0.0.0/8'],
     };
     const addresses = {

@@ -1,9 +1,11 @@
 /** Follows a rollback from the store's state through the real rules to the messages, with the default settings. */
+
 import t from 'tap';
 import { buildOverview, findProblems } from '../../../src/features/problems.ts';
 import { evaluateHealth } from '../../../src/health/problems/index.ts';
 import type { UpdateStatus } from '../../../src/model/service-model.ts';
 import { writeReason } from '../../../src/model/task-reasons.ts';
+import { statusOf } from '../../control/support.ts';
 import {
   ago,
   makeFacts,
@@ -20,7 +22,7 @@ const failed = makeTask('failed', 20, { specVersion: 2, error: ERROR });
 
 function swarm(status: Partial<UpdateStatus>, stored = {}, more = {}, facts = {}) {
   const updateStatus = {
-    state: 'rollback_completed',
+    ...statusOf('rollback_completed'),
     message: '',
     startedAtMs: ago(30),
     completedAtMs: ago(1),

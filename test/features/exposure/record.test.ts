@@ -2,7 +2,6 @@ import t from 'tap';
 import { formatExposure } from '../../../src/features/exposure/cli.ts';
 import { RETIRED_MAX, recordRepository } from '../../../src/features/exposure/manager.ts';
 import { listExposedRemovals, reportExposure } from '../../../src/features/exposure/report.ts';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
 import type { SecretId } from '../../../src/model/swarm-model.ts';
 import { MANAGER_WAIT, World } from '../../control/manager/managers.ts';
 import { serviceSpec } from '../../control/store/core/commands.ts';
@@ -37,7 +36,7 @@ async function addWorker(world: World, name: string, target = name) {
 }
 
 t.test("a node's record outlasts its tasks, its removal and the leader", async (t) => {
-  await World.run({ managers: 3, featureLevel: SUPPORTED_LEVEL }, async (world) => {
+  await World.run({ managers: 3 }, async (world) => {
     await world.settled();
     const [a, b] = [await addWorker(world, 'a'), await addWorker(world, 'b', 'x;reboot')];
     const s3 = { accessKeyId: 'ID', secretAccessKey: 'hunter2' };
@@ -97,7 +96,7 @@ t.test("a node's record outlasts its tasks, its removal and the leader", async (
 });
 
 t.test('retired items are bounded, and never displace current ones', async (t) => {
-  await World.run({ featureLevel: SUPPORTED_LEVEL }, async (world) => {
+  await World.run({}, async (world) => {
     const a = await addWorker(world, 'a');
     const add = Array.from({ length: RETIRED_MAX + 200 }, (_, n) => ({
       kind: 'secret' as const,
@@ -123,7 +122,7 @@ t.test("a new CA key leaves a former manager's other steps", async (t) => {
 });
 
 t.test('a demoted manager has had every secret until then', async (t) => {
-  await World.run({ managers: 2, featureLevel: SUPPORTED_LEVEL }, async (world) => {
+  await World.run({ managers: 2 }, async (world) => {
     await world.settled();
     const { manager } = world.leader;
     const { id } = world.hosts.find((host) => !host.isLeader)!;

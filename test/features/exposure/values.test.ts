@@ -8,7 +8,6 @@ import { lacksFingerprint } from '../../../src/features/exposure/fingerprints.ts
 import { makeItem } from '../../../src/features/exposure/items.ts';
 import { listExposedRemovals, reportExposure } from '../../../src/features/exposure/report.ts';
 import type { ExposedItem } from '../../../src/model/exposure.ts';
-import { SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
 import type { ContainerSpec } from '../../../src/model/service-model.ts';
 import type { SecretId } from '../../../src/model/swarm-model.ts';
 import { MANAGER_WAIT, World } from '../../control/manager/managers.ts';
@@ -62,7 +61,7 @@ async function open(world: World) {
 }
 
 const inSwarm = (work: (swarm: Awaited<ReturnType<typeof open>>, world: World) => Promise<void>) =>
-  World.run({ featureLevel: SUPPORTED_LEVEL }, async (world) => work(await open(world), world));
+  World.run({}, async (world) => work(await open(world), world));
 
 t.test('a password is listed wherever it is, until no use is left', (t) =>
   inSwarm(async ({ deploy, createSecret, list, report, remove, isNoted }, { manager }) => {

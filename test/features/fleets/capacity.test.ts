@@ -103,7 +103,7 @@ t.test('a full swarm accepts what needs no more room', async (t) => {
 });
 
 t.test('the store counts the subnets that it can still allocate', async (t) => {
-  const store = new SeededStore(12, clusterCreate(['10.0.0.0/21', '10.1.0.0/24']));
+  const store = new SeededStore(clusterCreate(['10.0.0.0/21', '10.1.0.0/24']));
   store.network('ingress', INGRESS);
   store.service('web', publishing(portOf(80, 80)));
   for (const subnet of ['10.0.2.0/23', '10.0.4.0/26', '10.0.4.64/26', '10.1.0.0/16', '10.2.0.0/24'])

@@ -1,6 +1,5 @@
 import t from 'tap';
 import { readAttach } from '../../../src/api/wire/attach-requests.ts';
-import { levelRefusal } from '../../../src/control/store/core/level.ts';
 import { answerDhcp } from '../../../src/data-process/guests/core/lease.ts';
 import type { Guest } from '../../../src/data-process/guests/model/guest.ts';
 import { decodeDhcpRequest } from '../../../src/data-process/guests/wire/dhcp.ts';
@@ -110,7 +109,7 @@ t.test('the API checks the TAP and the MAC', async (t) => {
     t.throws(() => read({ target: { kind: 'tap', name } }), /TAP name/, name);
 });
 
-t.test('a requested MAC is unique in its network, and needs level 10', async (t) => {
+t.test('a requested MAC is unique in its network', async (t) => {
   const bench = new Bench();
   bench.do({ kind: 'node_create', node: node(nodeId(1)) });
   const [first, second] = [
@@ -125,12 +124,4 @@ t.test('a requested MAC is unique in its network, and needs level 10', async (t)
   t.ok(bench.attach(3, second, { mac }), 'another network');
   bench.do({ kind: 'attachment_remove', id: attachmentId(1) });
   t.ok(bench.attach(2, first, { mac }), 'after its release');
-  const request = { key: 'k', network: first, addresses: [], name: 'n', aliases: [], mac };
-  const command = {
-    kind: 'attachment_create',
-    id: attachmentId(4),
-    nodeId: nodeId(1),
-    request,
-  } as const;
-  t.match(levelRefusal(bench.state, command)?.message, /needs feature level 10/);
 });

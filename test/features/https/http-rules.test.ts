@@ -6,6 +6,7 @@ import {
 } from '../../../src/features/https/core/http-rules.ts';
 import { findProblems } from '../../../src/features/problems.ts';
 import type { Facts, NodeReport } from '../../../src/health/problems/index.ts';
+import { statusOf } from '../../control/support.ts';
 import {
   ago,
   makeFacts,
@@ -193,7 +194,7 @@ t.test('a wrong port is a problem with the right one as its remedy', async (t) =
 
 t.test('a name is not reported as served while errors hold its update', async (t) => {
   const during = (more: object) => {
-    const updateStatus = { state: 'updating', message: 'why', ...more } as const;
+    const updateStatus = statusOf('updating', { message: 'why', ...more });
     const task = makeTask('running', 100);
     const services = [makeService([task], 1, { updateStatus }), proxyWith(task)];
     return stateOf(factsOf(caddy(), {}, { services }));

@@ -5,14 +5,13 @@ import {
 } from '../../../src/features/https/core/second-opinion.ts';
 import type { ProxyNodes } from '../../../src/features/https/manager/update-watch.ts';
 import { HttpsManager } from '../../../src/features/https/manager.ts';
-import { levelOf, SUPPORTED_LEVEL } from '../../../src/model/feature-level.ts';
 import {
   NAMESPACE_LABEL,
   type ServiceSpec,
   type UpdateStatus,
 } from '../../../src/model/service-model.ts';
 import { readReason } from '../../../src/model/task-reasons.ts';
-import { MANAGER_WAIT, type ManagerHost, World } from '../../control/manager/managers.ts';
+import { MANAGER_WAIT, World } from '../../control/manager/managers.ts';
 import { networkSpec } from '../../control/support.ts';
 import { until } from '../../support/until.ts';
 
@@ -23,11 +22,7 @@ const intervals = (errors: number) => Array.from({ length: 8 }, () => ({ request
 t.test(
   'an update is held while both versions fail, and the next leader rolls it back once the old one works',
   async (t) => {
-    await World.run({ managers: 3, featureLevel: SUPPORTED_LEVEL }, async (world) => {
-      const levelAt = ({ manager }: ManagerHost) => levelOf(manager.cluster());
-      await until('the level is raised', { ...MANAGER_WAIT, timeoutMs: WAIT_MS }, () =>
-        world.hosts.every((host) => levelAt(host) === SUPPORTED_LEVEL),
-      );
+    await World.run({ managers: 3 }, async (world) => {
       const { identity, session } = await world.worker();
       const asked = new Map<string, Set<string>>();
       let errors = 2;
@@ -196,7 +191,7 @@ t.test(
 );
 
 t.test('a worker without a task rolls an update back only if another proxy agrees', async (t) => {
-  await World.run({ managers: 1, featureLevel: SUPPORTED_LEVEL }, async (world) => {
+  await World.run({ managers: 1 }, async (world) => {
     const { manager } = world.first;
     const [runner, accuser] = [await world.worker(), await world.worker()];
     const wait = (what: string, isDone: () => unknown) =>
@@ -208,7 +203,6 @@ t.test('a worker without a task rolls an update back only if another proxy agree
           );
         return Boolean(isDone());
       });
-    await wait('trust is enforced', () => manager.cluster().enforcesTrust);
     const isAccuser = (id: string) => id === accuser.identity.nodeId;
     let path = '/invented';
     manager.feature(HttpsManager).watchUpdates({

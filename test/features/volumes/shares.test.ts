@@ -36,8 +36,7 @@ const specOf = (mount: Mount, more: Partial<ServiceSpec> = {}, constraints: stri
 
 function nodeWith(id: string, shares?: readonly Share[]) {
   const node = nodeOf(id);
-  const own = shares ? { shares, featureLevel: 12 } : { featureLevel: 11 };
-  return { ...node, description: { ...node.description, ...own } };
+  return { ...node, description: { ...node.description, ...(shares && { shares }) } };
 }
 
 const NODES = [nodeWith('a', [NFS]), nodeWith('b', [NFS]), nodeWith('c', [])];
@@ -190,7 +189,7 @@ t.test('a deployment names the setting for a partition, and never advises a pin'
   const warn = (spec: ServiceSpec, labels = {}, allowed = 'abc') =>
     listWarnings(spec, {
       ...{ services: () => [], pins: () => [], pinsOf: () => undefined, tasksOfService: () => [] },
-      cluster: () => ({ featureLevel: 12, spec: { labels } }),
+      cluster: () => ({ spec: { labels } }),
       nodes: () => NODES,
       isAllowed: (id: string) => allowed.includes(id),
     } as never).join('\n');

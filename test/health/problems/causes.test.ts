@@ -25,6 +25,7 @@ import {
 } from '../../../src/model/service-model.ts';
 import type { NetworkId, NodeId } from '../../../src/model/swarm-model.ts';
 import { writeObstacle } from '../../../src/model/task-reasons.ts';
+import { statusOf } from '../../control/support.ts';
 import { findCommands } from '../../support/remedies.ts';
 import { ago, down, makeFacts, makeService, makeTask, reporting } from './facts.ts';
 
@@ -203,13 +204,10 @@ t.test('a rollback is suggested only for a recent change of tasks without data',
   const cases: Record<string, [Partial<ServiceObject>, boolean]> = {
     'a new image': [{}, true],
     'a day ago': [{ updatedAtMs: ago(86_400) }, false],
-    'paused for a day': [
-      { updatedAtMs: ago(86_400), updateStatus: { state: 'paused', message: '' } },
-      true,
-    ],
+    'paused for a day': [{ updatedAtMs: ago(86_400), updateStatus: statusOf('paused') }, true],
     'a new label': [{ previousSpec: { ...BASE, labels: { a: 'b' } } }, false],
     'a forced restart': [{ previousSpec: specWith({}, { forceUpdate: 7 }) }, false],
-    'a rollback': [{ updateStatus: { state: 'rollback_completed', message: '' } }, false],
+    'a rollback': [{ updateStatus: statusOf('rollback_completed') }, false],
     "a stack's rollback": [{ isReturning: true }, false],
     'a writable volume': [{ spec: STATEFUL }, false],
   };
@@ -334,7 +332,7 @@ t.test("an overdue task is listed with its node's whole remedy", async (t) => {
 });
 
 t.test('an update that waits for an agent is not to be rolled back', async (t) => {
-  const updateStatus = { state: 'paused', message: '', awaitedNodes: ['n5'] } as const;
+  const updateStatus = statusOf('paused', { awaitedNodes: ['n5'] });
   const problems = find([service('app', { updateStatus, previousSpec: STATEFUL })]);
   t.strictSame(
     problems.map(({ summary }) => summary),

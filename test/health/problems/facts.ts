@@ -9,6 +9,7 @@ import { reportOutcomes } from '../../../src/health/problems/index.ts';
 import { OutcomeTable, packPort } from '../../../src/model/outcomes.ts';
 import type { ServiceObject, TaskObject, TaskState } from '../../../src/model/service-model.ts';
 import type { NodeId } from '../../../src/model/swarm-model.ts';
+import { classifyError } from '../../../src/model/task-causes.ts';
 import { type TaskOverrides, taskObject } from '../../support/tasks.ts';
 
 export const NOW_MS = 1_800_000_000_000;
@@ -78,7 +79,12 @@ export function makeTask(
     createdAtMs: ago(seconds),
     ...(state !== 'pending' && { nodeId: `n${node}` as NodeId }),
     desiredState: hasEnded ? 'shutdown' : 'running',
-    status: { state, atMs: ago(seconds), message: state, ...(error && { error }) },
+    status: {
+      state,
+      atMs: ago(seconds),
+      message: state,
+      ...(error && { error, causes: classifyError(error) }),
+    },
     ...((hasEnded || state === 'running') && { runningAtMs: ago(seconds) }),
     ...(hasEnded && { endedAtMs: ago(seconds - 1) }),
     ...more,

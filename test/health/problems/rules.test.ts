@@ -13,6 +13,7 @@ import {
   type ReportedFault,
 } from '../../../src/health/problems/index.ts';
 import type { JobSchedule, ServiceObject, TaskObject } from '../../../src/model/service-model.ts';
+import { statusOf } from '../../control/support.ts';
 import { CASES } from '../../e2e/support/problem-cases.ts';
 import { exactly } from '../../support/exactly.ts';
 import {
@@ -230,7 +231,9 @@ t.test('a task without an address needs a larger subnet', async (t) => {
 t.test('services that are short of tasks or crash', async (t) => {
   const pending = makeTask('pending', 60, { error: NO_NODE });
   const loop = [makeTask('failed', 13, EXIT), makeTask('failed', 7, EXIT)];
-  const paused: Partial<ServiceObject> = { updateStatus: { state: 'paused', message: 'paused' } };
+  const paused: Partial<ServiceObject> = {
+    updateStatus: statusOf('paused', { message: 'paused' }),
+  };
   const cases: [TaskObject[], number, string, RegExp, Partial<ServiceObject>?][] = [
     [[pending], 1, 'failure tasks_missing web', /^web runs 0 of 1 task: no suitable node/],
     [[pending, makeTask('running', 60, { slot: 2 })], 2, 'warning tasks_missing web', /1 of 2/],
@@ -295,7 +298,7 @@ t.test('services that are short of tasks or crash', async (t) => {
     [
       [makeTask('running', 900)],
       ...([1, 'warning update_paused web', /^the rollback of web is held/] as const),
-      { updateStatus: { state: 'rollback_started', message: '', hold: 'wait' } },
+      { updateStatus: statusOf('rollback_started', { hold: 'wait' }) },
     ],
     [
       [makeTask('running', 900)],
@@ -387,7 +390,7 @@ t.test('a schedule that does not complete its runs is named', async (t) => {
   const { spec } = makeService([]).stored as ServiceObject;
   const labels = { 'shoal.schedule': '@yearly' };
   const evaluate = (more: Partial<JobSchedule>) => {
-    const schedule = { handledMs: ago(5), isRunning: false, failedRuns: 0, ...more };
+    const schedule = { handledMs: ago(5), isRunning: false, failedRuns: 0, ranSpans: [], ...more };
     const job = { iteration: 1, lastExecutionMs: ago(5), schedule };
     return find(withTasks([], 0, { spec: { ...spec, labels, mode: { kind: 'global-job' } }, job }));
   };
@@ -805,7 +808,7 @@ t.test('a reader without a login gets no text of users or hosts', async (t) => {
           'a',
         ),
         makeService([...failed, makeTask('ready', 6)], 1, {}, 'b'),
-        makeService([], 0, { updateStatus: { state: 'paused', message: secret } }, 'c'),
+        makeService([], 0, { updateStatus: statusOf('paused', { message: secret }) }, 'c'),
         { ...makeService([], 0, {}, 'd'), labels: { 'shoal.balance': secret } },
       ],
     },

@@ -13,6 +13,7 @@ import {
   type Sketch,
   task,
 } from '../../control/orchestrate/sketches.ts';
+import { statusOf } from '../../control/support.ts';
 
 function list(sketch: Sketch): string[] {
   const { services, tasks, nodes } = buildState(sketch);
@@ -38,7 +39,7 @@ const skipping = (specVersion: number) => task(OLD, { skips: { specVersion, evid
 const suspended = task(OLD, {
   status: { state: 'accepted', atMs: 0, message: '', suspensions: 1 },
 });
-const paused = { updateStatus: { state: 'paused', message: '' } } as const;
+const paused = { updateStatus: statusOf('paused') };
 
 t.test('each outdated replica has its reason', async (t) => {
   for (const [sketch, expected] of [

@@ -25,7 +25,7 @@ export class ClusterStore extends StoreView {
     const state = new State();
     super(state);
     this.#state = state;
-    this.apply([clusterCreate(), { kind: 'cluster_level', level: 12 }], 0);
+    this.apply([clusterCreate()], 0);
   }
 
   get version(): number {

@@ -1,6 +1,5 @@
 /** The record traffic of one site in a fleet, with the real record cores and the agent's choice of topics. */
 import { SiteTopics } from '../../../src/agent/swarm/site-topics.ts';
-import { SITES_LEVEL } from '../../../src/model/sites.ts';
 import type { SimNode } from '../records-world.ts';
 import { RoundsWorld, TOPIC } from '../rounds-world.ts';
 import { idOf } from './counts.ts';
@@ -23,7 +22,6 @@ const STEP_MS = 300;
 function ingressTopicOf({ index }: SimNode): string {
   const topics = new SiteTopics();
   topics.update({
-    cluster: { featureLevel: SITES_LEVEL },
     networks: [{ id: TOPIC, spec: { ingress: true } }],
     services: [{ id: 'web', labels: { 'shoal.site': `site=s${index}` }, ports: [{}] }],
     tasks: [],

@@ -12,16 +12,17 @@
  * - An agent keeps a secret or config only while one of its tasks refers to it. So removals need not be sent, but a
  *   task must never arrive later than its secrets.
  */
+
 import { setOrDelete } from '../../../base/collections.ts';
 import { parseHostPort } from '../../../base/host-port.ts';
 import { declaredClusterKey, deriveMemberKey } from '../../../model/cluster-members.ts';
 import { listNamedDevices, readDevices } from '../../../model/devices.ts';
 import type { GrantList } from '../../../model/endpoint-grants.ts';
-import { DATA_PROCESS_LEVEL, levelOf, RINGLESS_LEVEL } from '../../../model/feature-level.ts';
 import { readLabel } from '../../../model/labels.ts';
 import { isMetered } from '../../../model/link-profile.ts';
 import { decodeOtherAddresses } from '../../../model/other-addresses.ts';
 import { isPolicyLabel } from '../../../model/policy-rules.ts';
+import { generationOf } from '../../../model/protocol-version.ts';
 import { withTaskPorts } from '../../../model/readiness.ts';
 import {
   listNetworks,
@@ -39,14 +40,14 @@ import type {
   ServiceId,
   TaskId,
 } from '../../../model/swarm-model.ts';
-import {
-  hasLiveHost,
-  NODE_LEFT_MESSAGE,
-  NODE_SHUT_DOWN_MESSAGE,
-} from '../../../model/swarm-model.ts';
-import { isLegacy } from '../../../model/trust.ts';
+import { hasLiveHost, NODE_SHUT_DOWN_MESSAGE } from '../../../model/swarm-model.ts';
 import { isUntrusted } from '../../../model/untrusted.ts';
 import { isRollingBack } from '../../../model/update-config.ts';
+import {
+  CLUSTER_FACT_FIELDS,
+  GRANT_KEY_FIELDS,
+  NODE_ENTRY_FIELDS,
+} from '../../../previous/control-fields.ts';
 import { withoutSocketGuard } from '../../../previous/socket-guard.ts';
 import type { GossipKeyText } from '../../wire/model.ts';
 import type { AssignmentsChange, ClusterFacts, NodeEntry, TableChange } from '../wire/messages.ts';
@@ -68,7 +69,7 @@ export interface SharedAssignments {
   readonly networks: ReadonlyMap<NetworkId, NetworkObject>;
   readonly nodes: ReadonlyMap<NodeId, NodeEntry>;
   readonly services: ReadonlyMap<ServiceId, ServiceEntry>;
-  /** Absent until the swarm enforces trust. */
+  /** Absent while no grants are issued: see `previous/unverified-managers.ts`. */
   readonly grantLists?: ReadonlyMap<NodeId, GrantList>;
 }
 
@@ -111,8 +112,10 @@ function entryOf(
   const preferredUplink = readLabel('shoal.preferred-uplink', node.spec.labels);
   const otherAddresses = decodeOtherAddresses(node.description.engineLabels);
   // A node without a session gets no new task, so this list needs no update until the node changes.
-  const mayRunTasks = ![NODE_LEFT_MESSAGE, NODE_SHUT_DOWN_MESSAGE].includes(node.stateMessage);
-  const isAway = node.state !== 'ready' && mayRunTasks;
+  const mayRunTasks = !node.hasLeft && node.stateMessage !== NODE_SHUT_DOWN_MESSAGE;
+  // An outdated node stays listed, for `status`. Without its key no peer talks to it, or sends clients to its tasks.
+  const isOutdated = generationOf(node.description) === 'outdated';
+  const isAway = node.state !== 'ready' && mayRunTasks && !isOutdated;
   const keptServices = (isAway && source.listKeptServices?.(node.id)) || [];
   // An untrusted node must not make the others resolve paths of its choice.
   const shares = (!isUntrusted(node) && node.description.shares) || [];
@@ -123,8 +126,8 @@ function entryOf(
     role: node.spec.role,
     ...((node.manager || node.spec.role === 'manager') && { raftId: node.manager?.raftId ?? 0 }),
     availability: node.spec.availability,
-    state: node.state,
-    peerId: node.peerId,
+    state: isOutdated ? 'down' : node.state,
+    peerId: isOutdated ? '' : node.peerId,
     address: node.address,
     dataPathAddress: node.dataPathAddress,
     gossipAddress: node.gossipAddress,
@@ -133,14 +136,12 @@ function entryOf(
     restartGraceMs: restartGraceMsOf(node),
     ...(keptServices.length > 0 && { keptServices }),
     ...(soughtShares.length > 0 && { soughtShares }),
-    ...(hasLiveHost(node) && { hasLiveHost: true }),
+    ...(hasLiveHost(node) && !isOutdated && { hasLiveHost: true }),
     ...(isMetered(node.description.engineLabels) && { isMetered: true }),
-    ...(levelOf(node.description) >= DATA_PROCESS_LEVEL && { hasDataProcess: true }),
-    ...(isLegacy(node) ? { isLegacy: true } : { hasPairKeys: true }),
-    ...(levelOf(node.description) >= RINGLESS_LEVEL && { needsNoRing: true }),
     ...(isUntrusted(node) && { isUntrusted: true }),
-    ...(node.stateMessage === NODE_LEFT_MESSAGE && { hasLeft: true }),
+    ...(node.hasLeft && { hasLeft: true }),
     ...(preferredUplink && { preferredUplink }),
+    ...NODE_ENTRY_FIELDS,
   };
   const kept = before !== undefined && same(before, entry) ? before : entry;
   entries.set(node, kept);
@@ -165,7 +166,7 @@ function serviceEntryOf(service: ServiceObject, before: ServiceEntry | undefined
     id,
     version,
     name: spec.name,
-    // Nodes get "continue anyway" as the label with that effect, which older releases know too.
+    // Nodes get "continue anyway" as the label with that effect.
     labels: service.updateStatus?.isUnchecked
       ? { ...labels, 'shoal.ready-timeout': 'off' }
       : labels,
@@ -184,7 +185,7 @@ function serviceEntryOf(service: ServiceObject, before: ServiceEntry | undefined
 
 /**
  * Copies a service's floating IPs from the `shoal.address` label into `shoal.bind`, which restricts the addresses that
- * its ports listen on. Nodes on older releases only know `shoal.bind`, and would otherwise listen on all addresses.
+ * its ports listen on.
  */
 function withBindOfFloating(labels: ServiceEntry['labels']): ServiceEntry['labels'] {
   const addresses = readLabel('shoal.address', labels);
@@ -259,7 +260,7 @@ export function projectShared(
     cluster: {
       id,
       dataPathPort,
-      featureLevel: levelOf(source.cluster),
+      ...CLUSTER_FACT_FIELDS,
       savesSecrets: secretStorage === 'disk',
       ...(spec.autolock && { autolock: true }),
       ...(reservedSubnets && { reservedSubnets }),
@@ -270,8 +271,7 @@ export function projectShared(
       ...(devices.length > 0 && { devices }),
       ...(acmeThumbprint !== undefined && { acmeThumbprint }),
       ...(requiresEncryption && { requiresEncryption }),
-      ...(source.cluster.enforcesTrust && { enforcesTrust: true }),
-      ...(grantKeys && { grantKeys }),
+      ...(grantKeys && { grantKeys, ...GRANT_KEY_FIELDS }),
       ...(encryptionStep !== undefined && { encryptionStep }),
       rootCaPem,
       heartbeatMs: spec.dispatcherHeartbeatMs,

@@ -25,9 +25,9 @@ import type {
 
 /** Assignments of one node. Unchanged entries keep their identity, which makes comparisons cheap. */
 export interface OwnAssignments {
-  /** The node's labels, which decide its sites. An older manager sends none. */
+  /** The node's labels, which decide its sites. */
   readonly nodeLabels?: Labels;
-  /** The engine's volumes that hold the data of pinned replicas, running or not. An older manager sends none. */
+  /** The engine's volumes that hold the data of pinned replicas, running or not. */
   readonly keptVolumes?: readonly string[];
   readonly attachments: ReadonlyMap<AttachmentId, KeyedAttachment>;
   /** `status` may be out of date: it alone does not cause an update, since the node reports it. */

@@ -23,14 +23,10 @@ export function chooseSaveTime(
   saved: AssignmentTables,
   after: AssignmentTables,
 ): 'now' | 'late' | 'never' {
-  const { version: _, tasks, attachments, grantLists, ...others } = after;
+  const { version: _, tasks, attachments, grantLists: __, ...others } = after;
   const names = Object.keys(others) as (keyof typeof others)[];
   if (names.some((name) => saved[name] !== others[name])) return 'now';
-  // Lists change whenever a task ends anywhere. The agent asks for a save when one makes it reject a record, but it
-  // needs the list of a legacy node to accept any.
-  if (grantLists !== saved.grantLists)
-    for (const [id, list] of grantLists ?? [])
-      if (list.vouched && list !== saved.grantLists?.get(id)) return 'now';
+  // Lists change whenever a task ends anywhere. The agent asks for a save when one makes it reject a record.
   const ids = changedIds(saved.tasks, tasks);
   const old = ids.flatMap((id) => saved.tasks.get(id) ?? []);
   const current = ids.flatMap((id) => tasks.get(id) ?? []);

@@ -678,7 +678,7 @@ export class Dispatcher {
     try {
       const attachment = await this.#perform(session, message);
       // The agent needs the attachment's grant before it publishes the endpoint.
-      if (attachment && this.#shared.cluster.enforcesTrust && !this.#closed) this.#publish();
+      if (attachment && this.#shared.cluster.grantKeys && !this.#closed) this.#publish();
       session.send({ kind: 'answer', request, ...(attachment && { attachment }) });
     } catch (error) {
       const refusal = refusalOf(error);

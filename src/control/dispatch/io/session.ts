@@ -455,7 +455,7 @@ export class Session {
       session: this.#number,
       era,
       version,
-      // Secrets from an older manager do not say whether they may be saved.
+      // A secret from the saved assignments may not say whether it may be saved again.
       bare: this.#lacksSecrets || secrets.some(({ storage }) => storage === undefined),
       ...(lists.length > 0 && { listsVersion: Math.max(...lists.map((list) => list.version)) }),
       siteRows: listSiteRows(this.#tables),

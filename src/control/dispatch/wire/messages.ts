@@ -60,18 +60,18 @@ const agentMessageSchema = z.discriminatedUnion('kind', [
     bare: z.boolean().default(false),
     /** The highest version among the agent's grant lists, which lag behind its other assignments. */
     listsVersion: versionSchema.exactOptional(),
-    /** The agent's rows with the label `shoal.site`, of which it may no longer need some. An older agent omits this. */
+    /** The agent's rows with the label `shoal.site`, of which it may no longer need some. */
     siteRows: z
       .object({ networks: z.array(networkIdSchema), services: z.array(serviceIdSchema) })
       .exactOptional(),
-    /** The agent's assignments are those of an untrusted node. An older agent omits this. */
+    /** The agent's assignments are those of an untrusted node. */
     isUntrusted: z.boolean().exactOptional(),
   }),
   /** An agent sends this in place of `hello`, to ask whether its node has a live session. The answer is `session_state`. */
   z.object({
     kind: z.literal('session_query'),
     request: requestSchema,
-    /** What the asking host knows about itself. An older agent omits this. */
+    /** What the asking host knows about itself. */
     origin: withFallback(z.enum(['original', 'copy', 'unknown']), 'unknown').exactOptional(),
   }),
   z.object({ kind: z.literal('heartbeat') }),
@@ -128,7 +128,7 @@ const nodeEntrySchema = z.object({
   id: nodeIdSchema,
   hostname: textSchema,
   role: withFallback(roleSchema, 'worker'),
-  /** The ID under which a manager is a member of the Raft group, or 0 while it is none. An older manager does not set this. */
+  /** The ID under which a manager is a member of the Raft group, or 0 while it is none. */
   raftId: z.int().min(0).exactOptional(),
   availability: withFallback(availabilitySchema, 'pause'),
   state: withFallback(nodeStateSchema, 'unknown'),
@@ -139,7 +139,6 @@ const nodeEntrySchema = z.object({
   gossipPort: portSchema,
   /** Where the node may be reached if the addresses above do not reply. */
   otherAddresses: z.array(textSchema).exactOptional(),
-  /** Absent if the manager is older than this field. */
   restartGraceMs: z.number().min(0).exactOptional(),
   /**
    * Set while a node that is not ready has single writers or pinned replicas of these services. They get clients beyond
@@ -152,16 +151,8 @@ const nodeEntrySchema = z.object({
   hasLiveHost: z.literal(true).exactOptional(),
   /** The node has the link profile `wan`: other nodes must not poll it. */
   isMetered: z.boolean().exactOptional(),
-  /** The node answers probes and carries envelopes while its agent is unreachable. */
-  hasDataProcess: z.boolean().exactOptional(),
-  /** The node says that its release cannot sign its claims. This must relax only what protects that node itself. */
-  isLegacy: z.literal(true).exactOptional(),
-  /** The opposite, which protects a node before enforcement starts. An older manager sets neither. */
-  hasPairKeys: z.boolean().exactOptional(),
-  /** The node's release gossips under keys from the pair secret. An older manager does not set this. */
-  needsNoRing: z.boolean().exactOptional(),
   isUntrusted: z.boolean().exactOptional(),
-  /** The node is down because it ran `swarm leave`. An older manager does not set this. */
+  /** The node is down because it ran `swarm leave`. */
   hasLeft: z.boolean().exactOptional(),
   /** The value of the label `shoal.preferred-uplink`. */
   preferredUplink: textSchema.exactOptional(),
@@ -172,7 +163,6 @@ export type NodeEntry = Parsed<typeof nodeEntrySchema>;
 const clusterFactsSchema = z.object({
   id: clusterIdSchema,
   dataPathPort: portSchema,
-  featureLevel: z.int().min(1).exactOptional(),
   /** The value of the label `shoal.reserved-subnets`. */
   reservedSubnets: z.array(z.string()).exactOptional(),
   /** The swarm was created with `--default-addr-pool`. */
@@ -184,8 +174,6 @@ const clusterFactsSchema = z.object({
   /** The proxy answers ACME challenges with this thumbprint. It is absent until a host name needs a certificate. */
   acmeThumbprint: z.string().exactOptional(),
   requiresEncryption: z.boolean().exactOptional(),
-  /** Nodes sign their claims, and verify those of others. */
-  enforcesTrust: z.literal(true).exactOptional(),
   /** The public keys that sign grants, in base64. */
   grantKeys: z.array(z.string()).exactOptional(),
   /** The node reports this number when it has applied and saved the keys and networks that came with it. */

@@ -104,7 +104,7 @@ export async function crossSign(
 
 /**
  * Returns the root CA's key under another name. No chain leads from the root CA to what this one issues, so a server
- * that trusts the root CA and knows no roles, such as an agent of release 0.5, refuses restricted certificates.
+ * that trusts the root CA and knows no roles refuses restricted certificates.
  */
 function restrictedRoot(root: Pick<CaState, 'rootPem' | 'rootKeyPem'>): Promise<string> {
   const caPem = root.rootPem;

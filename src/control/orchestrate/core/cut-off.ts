@@ -1,10 +1,6 @@
 import { readLabel } from '../../../model/labels.ts';
 import { compareTaskStates, isTerminal, type TaskObject } from '../../../model/service-model.ts';
-import {
-  NODE_LEFT_MESSAGE,
-  NODE_SHUT_DOWN_MESSAGE,
-  type NodeObject,
-} from '../../../model/swarm-model.ts';
+import { NODE_SHUT_DOWN_MESSAGE, type NodeObject } from '../../../model/swarm-model.ts';
 import type { Draft } from './draft.ts';
 import { keepAfterMove } from './kept-versions.ts';
 import { hasTakenOver, isAllowed, Outdated } from './outdated.ts';
@@ -228,8 +224,7 @@ function isCutOff(draft: Draft, task: TaskObject): boolean {
   const node = draft.nodeOf(task);
   if (node?.state !== 'down' || !isWanted(task) || isFinished(task)) return false;
   // A member that its cluster needs may be replaced at once, but is not stopped without a replacement.
-  const isGivenUp =
-    (isDrained(node) && !draft.holds.has(task.id)) || node.stateMessage === NODE_LEFT_MESSAGE;
+  const isGivenUp = (isDrained(node) && !draft.holds.has(task.id)) || node.hasLeft;
   return !isGivenUp && !draft.isNoncompliant(task) && isAllowed(draft, node);
 }
 

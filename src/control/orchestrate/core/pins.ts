@@ -8,7 +8,7 @@ import {
   listHeldData,
 } from '../../../model/pins.ts';
 import type { TaskObject } from '../../../model/service-model.ts';
-import { NODE_LEFT_MESSAGE, type NodeId, type NodeObject } from '../../../model/swarm-model.ts';
+import type { NodeId, NodeObject } from '../../../model/swarm-model.ts';
 import { writeObstacle, writeReason } from '../../../model/task-reasons.ts';
 import type { Draft } from './draft.ts';
 import type { Filter } from './filters.ts';
@@ -165,7 +165,7 @@ export class PinScheduler {
 
 function findAbsence(node: NodeObject | undefined) {
   if (node === undefined) return 'dataNodeRemoved';
-  if (node.stateMessage === NODE_LEFT_MESSAGE) return 'dataNodeLeft';
+  if (node.hasLeft) return 'dataNodeLeft';
   if (node.state !== 'ready') return node.state === 'down' ? 'dataNodeDown' : 'dataNodeNotReady';
   const { availability } = node.spec;
   if (availability === 'active') return undefined;

@@ -20,7 +20,6 @@ import type { TaskId } from '../../../model/swarm-model.ts';
 import { isServing } from '../../../model/task-predicates.ts';
 import { writeReason } from '../../../model/task-reasons.ts';
 import { isRolledOut } from '../../../model/update-config.ts';
-import { readVerdict } from '../../../model/updates/older-verdict.ts';
 import type { Draft, UnmetPrerequisite } from './draft.ts';
 import { Outdated } from './outdated.ts';
 import { hasEndedByItself, hasStarted, isUntried, isWanted, keyOf } from './task-state.ts';
@@ -137,7 +136,7 @@ function evaluate(
     countSlots(completed) >= (countReplicas(spec.mode) ?? Math.max(1, countSlots(tasks)));
   const isUndone = status?.state.startsWith('rollback') === true;
   if (status && (isUndone || (isPaused(dependency) && !hasCompleted))) {
-    const { rolledBackFor, finding = rolledBackFor } = readVerdict(status);
+    const { rolledBackFor, finding = rolledBackFor } = status.verdict;
     const text = `the update of ${spec.name} ${isUndone ? 'was rolled back' : 'has failed'}`;
     return { text, ...(finding?.task && { failedTask: finding.task as TaskId }) };
   }

@@ -40,8 +40,13 @@ export function reconcileRuns(draft: Draft, schedule: JobSchedule, reconcileJob:
 function completeRollback(draft: Draft): void {
   const status = draft.service.updateStatus;
   if (status?.state !== 'rollback_started') return;
-  const completed = { completedAtMs: draft.nowMs, message: writeReason('rolledBack') };
-  draft.setUpdateStatus({ ...status, ...completed, state: 'rollback_completed' });
+  draft.setUpdateStatus({
+    ...status,
+    state: 'rollback_completed',
+    completedAtMs: draft.nowMs,
+    message: writeReason('rolledBack'),
+    verdict: { ...status.verdict, state: 'completed' },
+  });
 }
 
 /** Follows a clock that has gone back behind due times without a run. @returns Whether it has done so. */
@@ -49,8 +54,7 @@ function rewind(draft: Draft, schedule: JobSchedule): boolean {
   const { id, job, spec, specVersion } = draft.service;
   const { wallMs } = draft.scope;
   const aheadMs = schedule.handledMs - wallMs;
-  // Only a store that keeps the spans knows the command.
-  if (schedule.ranSpans === undefined || aheadMs <= SKEW_MS_MAX) return false;
+  if (aheadMs <= SKEW_MS_MAX) return false;
   // A due time may have passed since the step.
   const afterMs = wallMs - Math.min(aheadMs, CLOCK_CHECK_MS);
   const calendar = readCalendar(spec.labels);
@@ -83,7 +87,7 @@ function abandonLateRun(draft: Draft, { dueMs }: JobSchedule): boolean {
   return true;
 }
 
-function handleDueTime(draft: Draft, { handledMs, isRunning, ranSpans }: JobSchedule): void {
+function handleDueTime(draft: Draft, { handledMs, isRunning }: JobSchedule): void {
   const { id, job, spec, specVersion } = draft.service;
   const overlap = readLabel('shoal.schedule.overlap', spec.labels);
   if (isRunning && overlap === 'wait') return;
@@ -107,7 +111,7 @@ function handleDueTime(draft: Draft, { handledMs, isRunning, ranSpans }: JobSche
     specVersion,
     dueMs,
     isSkipped,
-    ...(ranSpans !== undefined && dueMs === nextMs && { isNext: true }),
+    ...(dueMs === nextMs && { isNext: true }),
   });
 }
 

@@ -6,7 +6,6 @@ import type { UpdateStatus } from '../../../model/service-model.ts';
 import { readCauses } from '../../../model/task-causes.ts';
 import { readReason, writeReason } from '../../../model/task-reasons.ts';
 import { hasRollbackTarget, isRollingBack, isUpdateChecked } from '../../../model/update-config.ts';
-import { readVerdict } from '../../../model/updates/older-verdict.ts';
 import {
   adviseOnCluster,
   adviseOnForcedRollback,
@@ -28,7 +27,6 @@ const OUTAGES: Record<Outage, string> = {
   errors: 'all tasks fail their probes',
 };
 
-type Described = UpdateStatus & { readonly verdict: UpdateVerdict };
 type DecisionOf<Kind> = Extract<UpdateDecision, { kind: Kind }>;
 
 const formatShare = (share: number) => `${Math.round(share * 100)}%`;
@@ -47,7 +45,7 @@ export function storeDecision(
   const startsRollback =
     decision.kind === 'member-rolled-back' ||
     (described.state === 'rollback_started' && status.state === 'updating');
-  const { rolledBackFor } = readVerdict(status);
+  const { rolledBackFor } = status.verdict;
   const verdict: UpdateVerdict = {
     ...((startsRollback || isRollingBack(draft.service)) && { isRollback: true }),
     ...(rolledBackFor && { rolledBackFor }),
@@ -60,7 +58,7 @@ export function storeDecision(
     draft.setUpdateStatus(wanted, startsRollback ? 'service_rollback' : 'service_status');
 }
 
-function describe(draft: Draft, stored: UpdateStatus, decision: UpdateDecision): Described {
+function describe(draft: Draft, stored: UpdateStatus, decision: UpdateDecision): UpdateStatus {
   const status = withoutHold(stored);
   switch (decision.kind) {
     case 'task-failed':
@@ -74,7 +72,7 @@ function describe(draft: Draft, stored: UpdateStatus, decision: UpdateDecision):
       return startRollback(status, message, { cause: 'server-errors', evidence: message });
     }
     case 'server-errors':
-      if (decision.cause === undefined) return { ...stored, verdict: readVerdict(stored) };
+      if (decision.cause === undefined) return stored;
       return describeErrors(draft, status, decision.cause);
     case 'deferred':
       return describeDeferral(draft, status, decision);
@@ -141,7 +139,7 @@ function describe(draft: Draft, stored: UpdateStatus, decision: UpdateDecision):
 }
 
 function withoutHold({ hold, ...status }: UpdateStatus): UpdateStatus {
-  const cause = status.verdict?.finding?.cause;
+  const cause = status.verdict.finding?.cause;
   const isInMessage = [
     'task-overdue',
     'not-serving',
@@ -184,7 +182,7 @@ function startRollback(
   { deferral: _, ...status }: UpdateStatus,
   message: string,
   rolledBackFor: UpdateFinding,
-): Described {
+): UpdateStatus {
   return {
     ...status,
     state: 'rollback_started',
@@ -197,7 +195,7 @@ function describeFailure(
   draft: Draft,
   { completedAtMs: _, ...status }: UpdateStatus,
   { task: failed, action }: DecisionOf<'task-failed'>,
-): Described {
+): UpdateStatus {
   const { service } = draft;
   const task = failed.id;
   const evidence = (failed.status.error ?? 'the task has exited with 0').slice(0, CAUSE_CHARS_MAX);
@@ -234,7 +232,7 @@ function describeErrors(
   draft: Draft,
   status: UpdateStatus,
   cause: keyof typeof HOLD_FINDINGS,
-): Described {
+): UpdateStatus {
   const advice = adviseOnHold(draft, 'it resumes when the errors end');
   const { what } = nameUpdate(draft);
   const evidence = HOLD_FINDINGS[cause];
@@ -250,7 +248,7 @@ function describeDeferral(
   draft: Draft,
   status: UpdateStatus,
   { deferral, failure, pending, hold }: DecisionOf<'deferred'>,
-): Described {
+): UpdateStatus {
   const back = findWayBack(draft);
   const remedy = `it is decided once the stack has settled; ${back.text}`;
   return {
@@ -271,7 +269,7 @@ function describeDependency(
   draft: Draft,
   status: UpdateStatus,
   { unmet }: DecisionOf<'dependency'>,
-): Described {
+): UpdateStatus {
   const { text: evidence, failedTask: task, isHold } = unmet;
   const end = task ? 'correct the dependency, and deploy again' : 'it resumes when that changes';
   return {
@@ -290,7 +288,7 @@ function describeCluster(
   { service }: Draft,
   status: UpdateStatus,
   { kind, wait }: Extract<UpdateDecision, { wait: unknown }>,
-): Described {
+): UpdateStatus {
   const { evidence } = wait;
   const finding = { cause: 'cluster', evidence } as const;
   if (kind === 'cluster') {
@@ -314,7 +312,7 @@ function describeCluster(
 function describeOverdue(
   status: UpdateStatus,
   { task, text }: DecisionOf<'task-overdue'>,
-): Described {
+): UpdateStatus {
   const evidence = `${text.lack}; the task keeps running because ${text.why}`;
   return {
     ...status,
@@ -332,7 +330,7 @@ function describeCompletion(
   draft: Draft,
   status: UpdateStatus,
   outage: Outage | undefined,
-): Described {
+): UpdateStatus {
   const isRollback = status.state.startsWith('rollback');
   // Failing probes are normal for some APIs, and without checks a slow task has not been given time to listen.
   const isDown = outage === 'stopped' || (outage === 'closed' && isUpdateChecked(draft.service));

@@ -27,7 +27,7 @@ export function describeWait(
   { nowMs, service }: Draft,
   status: UpdateStatus,
   stale: readonly StaleNode[],
-): UpdateStatus & { readonly verdict: UpdateVerdict } {
+): UpdateStatus {
   const named = stale
     .map(({ node }) => node)
     .sort((a, b) => compareText(a.id, b.id))
@@ -47,7 +47,7 @@ export function describeWait(
   const waiting = { ...status, verdict, awaitedNodes: named.map(({ id }) => id) };
   // The message of a rollback has its cause.
   if (status.state === 'rollback_started') return waiting;
-  const message = writeReason('pausedWithRemedy', { nodes, command });
+  const message = writeReason('pausedForNodes', { nodes, command });
   return stale.some(({ sinceMs }) => nowMs - sinceMs >= PAUSE_AFTER_MS)
     ? { ...waiting, state: 'paused', message }
     : { ...waiting, message: writeReason('awaitsNodes', { nodes }) };

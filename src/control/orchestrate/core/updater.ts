@@ -210,5 +210,10 @@ function stopSuperseded(draft: Draft, slot: Slot, outdated: Outdated, config: Ro
 }
 
 function startStatus({ nowMs }: Draft): UpdateStatus {
-  return { state: 'updating', startedAtMs: nowMs, message: writeReason('updating') };
+  return {
+    state: 'updating',
+    startedAtMs: nowMs,
+    message: writeReason('updating'),
+    verdict: { state: 'progressing' },
+  };
 }

@@ -11,7 +11,6 @@ import type { NetworkObject, NodeId } from '../../../model/swarm-model.ts';
 import { isSame } from '../../../model/updates/outdated.ts';
 import { parsedSubnet } from './addresses.ts';
 import { countReplicas } from './indexes.ts';
-import { clusterLevel } from './level.ts';
 import { TASKS_MAX } from './limits.ts';
 import { exhausted, invalid } from './refuse.ts';
 import { networksOf } from './service-spec.ts';
@@ -28,7 +27,7 @@ const SPARE_TASKS = 16;
 const TASK_ROWS_MAX = 4 * TASKS_MAX;
 
 /**
- * Refuses a spec that the swarm cannot run. Only growth is refused, so that a service from before level 4 can still
+ * Refuses a spec that the swarm cannot run. Only growth is refused, so that a stored service beyond a limit can still
  * be updated and scaled down.
  *
  * @throws SwarmError `SWARM_INVALID`, `SWARM_EXHAUSTED`.
@@ -38,7 +37,6 @@ export function checkCapacity(
   spec: ServiceSpec,
   before: ServiceObject | undefined,
 ): void {
-  if (clusterLevel(state) < 4) return;
   const grows = (measure: (spec: ServiceSpec) => number) =>
     measure(spec) > (before === undefined ? 0 : measure(before.spec));
   const isCounted = (row: ServiceObject | undefined) => row && row.pendingDelete !== true;
@@ -53,8 +51,7 @@ export function checkCapacity(
     throw invalid(
       `${countReplicas(spec)} replicas of this spec take more than ${REPLICATED_CHARS_MAX >> 20} MiB: use fewer replicas, or move its environment and labels to a config`,
     );
-  const movesPorts =
-    countIngressPorts(spec) > 0 && !isSame(siteOf(state, spec), siteOf(state, before?.spec));
+  const movesPorts = countIngressPorts(spec) > 0 && !isSame(siteOf(spec), siteOf(before?.spec));
   if (grows(countIngressPorts) || grows(countHostPorts) || movesPorts)
     checkPorts(state, spec, others());
 }
@@ -86,7 +83,7 @@ function checkPorts(
   }
   const specs = [...others.map((other) => other.spec), spec];
   const total =
-    sumOnOneNode(specs.map((one) => [siteOf(state, one), countIngressPorts(one)])) + hostPortsMax;
+    sumOnOneNode(specs.map((one) => [siteOf(one), countIngressPorts(one)])) + hostPortsMax;
   if (total > PUBLISHED_PORTS_MAX)
     throw exhausted(
       'port',
@@ -94,12 +91,11 @@ function checkPorts(
     );
 }
 
-export const servicesMaxOf = (state: ReadonlyState): number =>
-  clusterLevel(state) < 8 ? 4_096 : 8_192;
+export const SERVICES_MAX = 8_192;
 
 /** @throws SwarmError `SWARM_EXHAUSTED`. */
 export function checkRoomForService(state: ReadonlyState): void {
-  const countMax = servicesMaxOf(state);
+  const countMax = SERVICES_MAX;
   if (state.size('service') >= countMax)
     throw exhausted('service', `the swarm has ${countMax} services, and no room for more`);
 }
@@ -109,7 +105,7 @@ export function isTaskTableFull(state: ReadonlyState): boolean {
 }
 
 /**
- * From level 4 on, a full table still has room for each service's tasks and their replacements.
+ * A full table still has room for each service's tasks and their replacements.
  *
  * @throws SwarmError `SWARM_EXHAUSTED`.
  */
@@ -117,7 +113,7 @@ export function checkRoomForTask(state: ReadonlyState, { id, spec }: ServiceObje
   if (!isTaskTableFull(state)) return;
   const slots = spec.mode.kind.startsWith('global') ? state.size('node') : countReplicas(spec);
   const isWithinShare = state.tasksOfService(id).size < 2 * slots + SPARE_TASKS;
-  if (clusterLevel(state) < 4 || !isWithinShare || state.size('task') >= TASK_ROWS_MAX)
+  if (!isWithinShare || state.size('task') >= TASK_ROWS_MAX)
     throw exhausted('task', `the swarm has ${TASKS_MAX} tasks, and no room for more`);
 }
 

@@ -72,8 +72,8 @@ type BlobCommand<Kind extends string, Id, Spec> =
   | { readonly kind: `${Kind}_remove`; readonly id: Id };
 
 /**
- * A change of the cluster's state, as data. Random values and the time are chosen by the proposer,
- * so that applying the same log gives the same state on every manager.
+ * A change of the cluster's state, as data. Its sender chooses the random values and the time, so deciding it is a
+ * pure function of the state.
  */
 export type CommandBody =
   | {
@@ -89,10 +89,6 @@ export type CommandBody =
       /** Replaces the key; required when autolock is turned on. */
       readonly unlockKey?: string;
     }
-  /** Raises the feature level; no effect if it is that high already. */
-  | { readonly kind: 'cluster_level'; readonly level: number }
-  /** Sets `enforcesTrust`; no effect while a node holds that back. */
-  | { readonly kind: 'trust_enforce' }
   /** Changes nothing: marks a position in the log at which the managers compare their states. */
   | { readonly kind: 'state_check' }
   /** Changes no row, and adds requests to the history. */
@@ -248,7 +244,7 @@ export type CommandBody =
       readonly kind: 'exposure_record';
       readonly add: readonly Exposure[];
       readonly drop: readonly string[];
-      /** Is added to the swarm's `fingerprintKeys` (feature level 12). */
+      /** Is added to the swarm's `fingerprintKeys`. */
       readonly fingerprintKey?: string;
     }
   /** Creates the task `id` on `nodeId`, to take over from the running task `from`. The orchestrator stops one of the two. */
@@ -272,7 +268,7 @@ interface CommandContext {
   readonly atMs: number;
   /** Initiator, for the history. */
   readonly by?: string;
-  /** The caller who asked for the command. Below feature level 9 it is ignored. */
+  /** The caller who asked for the command. */
   readonly actor?: Actor;
   /** The `Replica.id` of the manager that writes the command's log lines. */
   readonly proposer?: string;

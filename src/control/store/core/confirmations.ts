@@ -15,7 +15,7 @@ export function nextEncryptionStep(
 /** Includes a node whose agent is unreachable for less than its restart grace. */
 export const isUp = ({ state }: NodeObject): boolean => state !== 'down';
 
-/** Includes nodes that are down, and those of older releases, which never confirm. */
+/** Includes nodes that are down. */
 export function unconfirmedNodes(state: ReadonlyState): NodeObject[] {
   const { encryptionStep } = secretsOf(state);
   if (encryptionStep === undefined) return [];

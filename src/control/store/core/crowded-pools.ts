@@ -1,8 +1,6 @@
 import { compareText, sumOf } from '../../../base/collections.ts';
-import { TRUST_LEVEL } from '../../../model/trust.ts';
 import { cidrOf } from './addresses.ts';
 import { type Cidr, overlaps, subnetSize } from './ip.ts';
-import { clusterLevel } from './level.ts';
 import { underlayBlocks } from './routes.ts';
 import type { ReadonlyState } from './state.ts';
 import { freeBlock, type SubnetPools } from './subnets.ts';
@@ -15,7 +13,7 @@ import { freeBlock, type SubnetPools } from './subnets.ts';
 export function makeRoom(state: ReadonlyState, pools: Required<SubnetPools>): SubnetPools {
   const hasRoom = (avoided: readonly Cidr[]) =>
     freeBlock(pools, [...pools.taken, ...avoided]) !== undefined;
-  if (clusterLevel(state) < TRUST_LEVEL || hasRoom(pools.avoided)) return pools;
+  if (hasRoom(pools.avoided)) return pools;
   const ranges = pools.defaultAddressPool.map(cidrOf);
   // Even a single address takes a whole subnet from the pool.
   const weigh = (cidr: Cidr) =>

@@ -12,6 +12,7 @@ import {
   newMeta,
   touched,
 } from './decision.ts';
+import { checkLabels } from './label-checks.ts';
 import { checkSpecSize } from './limits.ts';
 import { exhausted, invalid, refuse } from './refuse.ts';
 import type { StoreRows } from './rows.ts';
@@ -37,6 +38,7 @@ const BASE64 = /^(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?$
 
 export function createBlob(state: ReadonlyState, kind: BlobKind, command: Create): Decision {
   const { id, spec, data } = command;
+  checkLabels(kind, spec.labels);
   checkBlob(kind, spec, data);
   if (state[`${kind}ByName`](spec.name) !== undefined)
     throw refuse(
@@ -84,6 +86,7 @@ export function updateBlob(state: ReadonlyState, kind: BlobKind, command: Update
   const { name = row.spec.name, data = row.data } = command;
   if (name !== row.spec.name || data !== row.data) throw invalid(writeReason('blobChanged'));
   checkVersion(row, command.version);
+  checkLabels(kind, command.labels, row.spec.labels);
   const spec = { ...row.spec, labels: command.labels };
   checkSpec(spec);
   const after = { ...touched(state, row, command.atMs), spec };

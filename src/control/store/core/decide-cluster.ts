@@ -11,6 +11,7 @@ import {
   secretsOf,
   touched,
 } from './decision.ts';
+import { checkLabels } from './label-checks.ts';
 import { checkSpecSize } from './limits.ts';
 import { invalid, unsupported } from './refuse.ts';
 import type { ClusterSecrets } from './rows.ts';
@@ -43,6 +44,7 @@ export function updateCluster(
 ): Decision {
   const cluster = clusterOf(state);
   checkVersion(cluster, command.version);
+  checkLabels('swarm', command.spec.labels, cluster.spec.labels);
   checkClusterSpec(command.spec);
   const after: ClusterObject = {
     ...touched(state, cluster, command.atMs),

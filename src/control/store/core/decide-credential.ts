@@ -1,9 +1,7 @@
 /** A credential is revoked by removing its row, so the table has no entry that must be kept for ever. */
 import { compareText } from '../../../base/collections.ts';
 import { type Credential, hasExpired } from '../../../model/access.ts';
-import { KEEP_EXPIRED_LEVEL } from '../../../model/feature-level.ts';
 import { type CommandOf, change, type Decision } from './decision.ts';
-import { clusterLevel } from './level.ts';
 import { exhausted, invalid, notFound } from './refuse.ts';
 import type { ReadonlyState, StoreChange } from './state.ts';
 
@@ -19,8 +17,6 @@ export function dropCredentials(
 
 /** The proposer's clock may be ahead, so only a full table gives up a credential: the one that expired first. */
 function makeRoom(state: ReadonlyState, atMs: number): StoreChange[] {
-  if (clusterLevel(state) < KEEP_EXPIRED_LEVEL)
-    return dropCredentials(state, (one) => hasExpired(one, atMs));
   if (state.size('credential') < CREDENTIALS_MAX) return [];
   const [first] = [...state.rows('credential')]
     .filter((one) => hasExpired(one, atMs))

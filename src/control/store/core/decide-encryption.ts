@@ -1,11 +1,5 @@
 /** The switch of running networks to encryption, and the swarm's requirement of it. */
-import {
-  ENCRYPTION_LEVEL,
-  type EncryptionStatus,
-  isSwitching,
-  readEncryption,
-} from '../../../model/encryption.ts';
-import { levelOf } from '../../../model/feature-level.ts';
+import { type EncryptionStatus, isSwitching, readEncryption } from '../../../model/encryption.ts';
 import { OPTION_ENCRYPTED } from '../../../model/network-options.ts';
 import type { DetectedProblem } from '../../../model/problem-codes.ts';
 import { createProblem, formatProblem } from '../../../model/problem-texts.ts';
@@ -27,14 +21,10 @@ import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.ts';
 const byId = <Row extends { readonly id: string }>(rows: Iterable<Row>) =>
   [...rows].sort((a, b) => (a.id < b.id ? -1 : 1));
 
-const canConfirm = ({ description }: NodeObject) => levelOf(description) >= ENCRYPTION_LEVEL;
-
 /** Returns why the node would lose traffic if the network were switched. */
 function findObstacle(node: NodeObject, network: NetworkObject): DetectedProblem | undefined {
-  const { hostname, engineVersion, encryption } = node.description;
+  const { hostname, encryption } = node.description;
   const fields = { network: network.spec.name, node: hostname };
-  if (!canConfirm(node))
-    return createProblem('encryption_incomplete/old_node', { ...fields, version: engineVersion });
   if (encryption?.isUnsupported) return createProblem('encryption_incomplete/driver', fields);
   if (encryption?.staticVnis?.includes(network.vni))
     return createProblem('encryption_incomplete/vtep', { ...fields, vni: network.vni });
@@ -48,7 +38,7 @@ function findObstacles(
   const suspects = byId(
     [...state.rows('node')].filter((node) => {
       const { isUnsupported, staticVnis } = node.description.encryption ?? {};
-      return isUp(node) && (!canConfirm(node) || isUnsupported || staticVnis);
+      return isUp(node) && (isUnsupported || staticVnis);
     }),
   );
   return (network) => {
@@ -89,8 +79,7 @@ export function updateEncryption(
   return { id: cluster.id, changes };
 }
 
-const awaitedNodes = (state: ReadonlyState) =>
-  unconfirmedNodes(state).filter((node) => isUp(node) && canConfirm(node));
+const awaitedNodes = (state: ReadonlyState) => unconfirmedNodes(state).filter(isUp);
 
 /** Once nodes send encrypted datagrams, an obstacle no longer holds a network back: waiting would not help its node. */
 export function networksToAdvance(state: ReadonlyState): NetworkObject[] {

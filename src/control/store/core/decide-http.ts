@@ -9,7 +9,6 @@ import {
 } from '../../../model/https/http-checks.ts';
 import {
   findInStack,
-  HTTP_LEVEL,
   isProxy,
   isProxyTask,
   listClaimedHosts,
@@ -19,7 +18,7 @@ import {
   taskIdOfRouteKey,
   toRoutedServices,
 } from '../../../model/https/http-routes.ts';
-import { LABELS, ROUTE_LEVEL, readLabel } from '../../../model/labels.ts';
+import { readLabel } from '../../../model/labels.ts';
 import { findRouteNetwork } from '../../../model/route-networks.ts';
 import {
   isTerminal,
@@ -31,11 +30,10 @@ import {
 } from '../../../model/service-model.ts';
 import { SwarmError } from '../../../model/swarm-error.ts';
 import type { Labels } from '../../../model/swarm-model.ts';
-import { isUntrusted, listPlacedSites, UNTRUSTED_LEVEL } from '../../../model/untrusted.ts';
+import { isUntrusted, listPlacedSites } from '../../../model/untrusted.ts';
 import { AddressPlan } from './address-plan.ts';
 import { isAssigned } from './decide-task.ts';
 import { type CommandOf, change, clusterOf, type Decision } from './decision.ts';
-import { clusterLevel } from './level.ts';
 import { ATTACHMENTS_PER_NODE_MAX } from './limits.ts';
 import { exhausted, invalid } from './refuse.ts';
 import { networksOf } from './service-spec.ts';
@@ -48,7 +46,7 @@ const ROUTES_MAX = 2_048;
 const ROUTED_NETWORKS_MAX = 400;
 
 /**
- * What an older release has stored stays accepted, so a service is checked only if its routes change.
+ * A service is checked only if its routes change, so that stored labels never block an update.
  *
  * @throws SwarmError `SWARM_INVALID`, `SWARM_EXHAUSTED`.
  */
@@ -57,8 +55,7 @@ export function checkHttp(
   spec: ServiceSpec,
   before: ServiceObject | undefined,
 ): void {
-  if (clusterLevel(state) < HTTP_LEVEL) return;
-  if (clusterLevel(state) >= ROUTE_LEVEL) checkProxyPorts(state, spec, before);
+  checkProxyPorts(state, spec, before);
   if (before !== undefined && describe(before.spec) === describe(spec)) return;
   if (before !== undefined && isProxy(before.spec.labels) !== isProxy(spec.labels))
     throw invalid(
@@ -68,16 +65,15 @@ export function checkHttp(
     throw invalid(
       'label shoal.http.proxy needs a task on an overlay network: publish its ports 80 and 443 in ingress mode, and leave out the network host',
     );
-  for (const { label, name } of listSecrets(state, spec.labels))
+  for (const { label, name } of listSecrets(spec.labels))
     if (findSecret(state, spec.labels, name) === undefined)
       throw invalid(
         `label ${label} names the secret ${name}, which does not exist: create it first${label === 'shoal.http.auth' ? '' : ', or write auto or none'}`,
       );
-  const hosts = readLabel('shoal.http.host', spec.labels);
-  if (hosts === undefined) return;
-  const fault = findSpecFault(spec, clusterLevel(state));
+  if (readLabel('shoal.http.host', spec.labels) === undefined) return;
+  const fault = findSpecFault(spec);
   if (fault !== undefined) throw invalid(fault);
-  checkOtherRoutes(state, spec, hosts, before);
+  checkOtherRoutes(state, spec, before);
 }
 
 /** Returns all that `checkHttp` reads of a spec. */
@@ -107,11 +103,10 @@ function findSecret(state: ReadonlyState, labels: Labels, name: string) {
   return findInStack(name, labels[NAMESPACE_LABEL], (one) => state.secretByName(one));
 }
 
-/** Below their level the store ignores the newer labels, as older managers do. */
-function listSecrets(state: ReadonlyState, labels: Labels) {
-  return listLabelSecrets(labels)
-    .filter(([label]) => clusterLevel(state) >= LABELS[label].level)
-    .flatMap(([label, names]) => names.map((name) => ({ label, name })));
+function listSecrets(labels: Labels) {
+  return listLabelSecrets(labels).flatMap(([label, names]) =>
+    names.map((name) => ({ label, name })),
+  );
 }
 
 function checkProxyPorts(state: ReadonlyState, spec: ServiceSpec, before?: ServiceObject): void {
@@ -127,22 +122,18 @@ function checkProxyPorts(state: ReadonlyState, spec: ServiceSpec, before?: Servi
 function checkOtherRoutes(
   state: ReadonlyState,
   spec: ServiceSpec,
-  served: readonly string[],
   before: ServiceObject | undefined,
 ): void {
-  const hasRedirects = clusterLevel(state) >= ROUTE_LEVEL;
-  const hosts = hasRedirects ? listClaimedHosts(spec.labels) : served;
+  const hosts = listClaimedHosts(spec.labels);
   const path = readLabel('shoal.http.path', spec.labels);
   const others = toRoutedServices(state.rows('service'))
     .filter(({ id }) => id !== before?.id)
-    .flatMap(readRoutes)
-    .filter(({ redirectTo }) => hasRedirects || redirectTo === undefined);
+    .flatMap(readRoutes);
   const [conflict] = others
     .filter((route) => route.path === path && hosts.includes(route.host))
     .map(({ host, serviceName }) => `${host}${path} is already routed to service ${serviceName}`)
     .sort();
-  if (conflict !== undefined)
-    throw invalid(`${conflict}: ${adviseOnTakenRoute(siteOf(state, spec))}`);
+  if (conflict !== undefined) throw invalid(`${conflict}: ${adviseOnTakenRoute(siteOf(spec))}`);
   if (others.length + hosts.length > ROUTES_MAX)
     throw exhausted('service', `a swarm has at most ${ROUTES_MAX} routes: use a wildcard name`);
   const networkIds = [findRouteNetwork(networksOf(spec)), ...others.map((one) => one.networkId)];
@@ -159,14 +150,11 @@ export function usesInLabels(
   { spec: { labels } }: ServiceObject,
   secretId: string,
 ): boolean {
-  return listSecrets(state, labels).some(
-    ({ name }) => findSecret(state, labels, name) === secretId,
-  );
+  return listSecrets(labels).some(({ name }) => findSecret(state, labels, name) === secretId);
 }
 
 /** Returns the spec that an automatic rollback restores. */
-export function withProtections(state: ReadonlyState, spec: ServiceSpec, failed: ServiceSpec) {
-  if (clusterLevel(state) < ROUTE_LEVEL) return spec;
+export function withProtections(spec: ServiceSpec, failed: ServiceSpec): ServiceSpec {
   return { ...spec, labels: keepProtections(spec.labels, failed.labels) };
 }
 
@@ -193,10 +181,9 @@ export function attachProxies(
     const { nodeId } = task;
     const node = state.row('node', nodeId ?? '');
     if (nodeId === undefined || node === undefined) continue;
-    const allowed =
-      isUntrusted(node) && clusterLevel(state) >= UNTRUSTED_LEVEL
-        ? listPlacedSites(node, services).flatMap((site) => site.routes)
-        : undefined;
+    const allowed = isUntrusted(node)
+      ? listPlacedSites(node, services).flatMap((site) => site.routes)
+      : undefined;
     for (const network of networks) {
       if (allowed?.every(({ networkId }) => networkId !== network.id)) continue;
       if (task.networks.some(({ networkId }) => networkId === network.id)) continue;

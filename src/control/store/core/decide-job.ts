@@ -1,6 +1,6 @@
 /** These rules keep the runs of scheduled jobs. They know no calendar: the leader names each due time. */
-import { hasSchedule, SCHEDULE_LEVEL } from '../../../model/job-schedule.ts';
-import { addSpan, cutSpans, hasRun, SPANS_LEVEL } from '../../../model/run-spans.ts';
+import { hasSchedule } from '../../../model/job-schedule.ts';
+import { addSpan, cutSpans, hasRun } from '../../../model/run-spans.ts';
 import {
   compareTaskStates,
   isTerminal,
@@ -10,19 +10,13 @@ import {
   type ServiceSpec,
   type TaskObject,
 } from '../../../model/service-model.ts';
-import { SITES_LEVEL } from '../../../model/sites.ts';
 import { canonicalJson } from '../../../model/spec-changes.ts';
 import { type CommandOf, change, type Decision, touched } from './decision.ts';
-import { clusterLevel } from './level.ts';
 import { notFound, precondition } from './refuse.ts';
 import type { ReadonlyState } from './state.ts';
 
-/** Below the level of spans, an update forgets a due time that is further ahead than this. */
-const OLD_SKEW_MS_MAX = 3_600_000;
 /** A forced update forgets the due times that are further ahead than this. Less may be the skew between managers. */
 const SKEW_MS_MAX = 60_000;
-
-const keepsSpans = (state: ReadonlyState) => clusterLevel(state) >= SPANS_LEVEL;
 
 /**
  * Returns the status of a job's last run, if that had this spec and no later run has reached a node. A stack's rollback
@@ -33,8 +27,7 @@ export function withdrawRun(
   { id, job }: ServiceObject,
   spec: ServiceSpec,
 ): JobStatus | undefined {
-  if (!job || job.schedule || hasSchedule(spec) || clusterLevel(state) < SITES_LEVEL)
-    return undefined;
+  if (!job || job.schedule || hasSchedule(spec)) return undefined;
   const reached = state
     .pick('task', state.tasksOfService(id))
     .filter(({ status }) => compareTaskStates(status.state, 'assigned') >= 0);
@@ -57,7 +50,7 @@ export function respecifyJob(
   atMs: number,
 ): JobStatus {
   const job = before?.job;
-  if (!hasSchedule(spec) || clusterLevel(state) < SCHEDULE_LEVEL)
+  if (!hasSchedule(spec))
     return { iteration: job === undefined ? 0 : job.iteration + 1, lastExecutionMs: atMs };
   if (before === undefined || job?.schedule === undefined) {
     const isRunning = before !== undefined && hasUnfinishedTask(state, before);
@@ -65,14 +58,12 @@ export function respecifyJob(
       handledMs: atMs,
       isRunning,
       failedRuns: 0,
-      ...(keepsSpans(state) && { ranSpans: [] }),
+      ranSpans: [],
     };
     return { iteration: 0, lastExecutionMs: atMs, ...job, schedule };
   }
-  if (!keepsSpans(state) && job.schedule.handledMs - atMs > OLD_SKEW_MS_MAX)
-    return { ...job, schedule: { ...job.schedule, handledMs: atMs } };
   const isForced = (spec.task.forceUpdate ?? 0) > (before.spec.task.forceUpdate ?? 0);
-  const schedule = keepsSpans(state) && isForced ? forgetFuture(job.schedule, atMs) : job.schedule;
+  const schedule = isForced ? forgetFuture(job.schedule, atMs) : job.schedule;
   const isSameCalendar = ['shoal.schedule', 'shoal.schedule.timezone'].every(
     (name) => spec.labels[name] === before.spec.labels[name],
   );
@@ -85,11 +76,11 @@ export function respecifyJob(
 /** Lets the due times that ran early, under a clock that was ahead, run again. */
 function forgetFuture(schedule: JobSchedule, atMs: number): JobSchedule {
   const { handledMs, ranSpans } = schedule;
-  if (Math.max(handledMs, ranSpans?.at(-1)?.[1] ?? 0) - atMs <= SKEW_MS_MAX) return schedule;
+  if (Math.max(handledMs, ranSpans.at(-1)?.[1] ?? 0) - atMs <= SKEW_MS_MAX) return schedule;
   return {
     ...schedule,
     handledMs: Math.min(handledMs, atMs),
-    ...(ranSpans && { ranSpans: cutSpans(ranSpans, atMs) }),
+    ranSpans: cutSpans(ranSpans, atMs),
   };
 }
 
@@ -106,13 +97,10 @@ export function handleDueTime(state: ReadonlyState, command: CommandOf<'job_due'
   const schedule = { ...before, handledMs: dueMs };
   if (isSkipped || hasRun(before.ranSpans, dueMs))
     return withJob(state, row, { ...job, schedule: { ...schedule, skippedMs: dueMs } });
-  if (!keepsSpans(state)) return withJob(state, row, startRun(job, schedule, dueMs, atMs));
   const { handledMs, isRunning, replacedRuns = 0 } = before;
-  // A job from below the level may have run any due time since its creation.
-  const earlier = before.ranSpans ?? [[Math.min(row.createdAtMs, handledMs), handledMs]];
   const recorded = {
     ...schedule,
-    ranSpans: addSpan(earlier, [isNext ? handledMs : dueMs, dueMs]),
+    ranSpans: addSpan(before.ranSpans, [isNext ? handledMs : dueMs, dueMs]),
     ...(isRunning && { replacedRuns: replacedRuns + 1 }),
   };
   return withJob(state, row, startRun(job, recorded, dueMs, atMs));
@@ -121,8 +109,7 @@ export function handleDueTime(state: ReadonlyState, command: CommandOf<'job_due'
 export function rewindSchedule(state: ReadonlyState, command: CommandOf<'job_rewind'>): Decision {
   const { id, handledMs } = command;
   const found = findCurrent(state, command);
-  if (found?.before.ranSpans === undefined || !(handledMs < found.before.handledMs))
-    return { id, changes: [] };
+  if (found === undefined || !(handledMs < found.before.handledMs)) return { id, changes: [] };
   const { row, job, before } = found;
   const { skippedMs: _, ...rest } = before;
   return withJob(state, row, { ...job, schedule: { ...rest, handledMs } });

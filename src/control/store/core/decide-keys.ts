@@ -1,10 +1,8 @@
 /** The ring of keys for gossip and encrypted networks. Its first key encrypts, all decrypt, and the last is the next. */
 import { assert } from '../../../base/assert.ts';
-import { ENCRYPTION_LEVEL } from '../../../model/encryption.ts';
 import type { GossipKeyText } from '../../wire/model.ts';
 import { isUp, nextEncryptionStep, unconfirmedNodes } from './confirmations.ts';
 import { type CommandOf, change, type Decision, secretsOf } from './decision.ts';
-import { clusterLevel } from './level.ts';
 import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.ts';
 
 /** A node that does not confirm must not keep a removed node's keys valid. */
@@ -50,7 +48,6 @@ export function rotateGossipKeys(
  * knows its keys too.
  */
 export function startKeyReplacement(state: ReadonlyState, atMs: number): StoreChange[] {
-  if (clusterLevel(state) < ENCRYPTION_LEVEL) return [];
   const keyReplacement = { phase: 'due', sinceMs: atMs } as const;
   return [change(state, 'secrets', ONLY_ROW, { ...secretsOf(state), keyReplacement })];
 }

@@ -1,10 +1,8 @@
-import { MULTICAST_DEFAULT_LEVEL } from '../../../model/feature-level.ts';
 import { taskIdOfRouteKey } from '../../../model/https/http-routes.ts';
 import { OPTION_ENCRYPTED } from '../../../model/network-options.ts';
 import { isPrefixWithin } from '../../../model/network-route-syntax.ts';
 import {
   isGatewayAttachment,
-  NETWORK_ROUTES_LEVEL,
   type NetworkRoute,
   ROUTES_LABEL,
   readRoutes,
@@ -12,7 +10,7 @@ import {
 import { findMacProblem } from '../../../model/requested-mac.ts';
 import { compareTaskStates } from '../../../model/service-model.ts';
 import type { NetworkObject } from '../../../model/swarm-model.ts';
-import { mayAttach, UNTRUSTED_LEVEL } from '../../../model/untrusted.ts';
+import { mayAttach } from '../../../model/untrusted.ts';
 import type { KeyedAttachment } from '../../wire/model.ts';
 import { AddressPlan } from './address-plan.ts';
 import { cidrOf } from './addresses.ts';
@@ -27,12 +25,12 @@ import {
   newMeta,
   secretsOf,
 } from './decision.ts';
-import { clusterLevel } from './level.ts';
+import { checkLabels } from './label-checks.ts';
 import { ATTACHMENTS_PER_NODE_MAX } from './limits.ts';
 import { checkNetworkSpec, INGRESS_VNI, lowestFreeVni } from './network-spec.ts';
 import { listFormerSubnets } from './pinned-addresses.ts';
 import { exhausted, invalid, notFound, precondition, refuse } from './refuse.ts';
-import { checkIngressAgainstRoutes, checkNodeSupportsRoutes } from './route-checks.ts';
+import { checkIngressAgainstRoutes } from './route-checks.ts';
 import { nearbyBlocks, underlayBlocks } from './routes.ts';
 import { networksOf } from './service-spec.ts';
 import { ONLY_ROW, type ReadonlyState, type StoreChange } from './state.ts';
@@ -46,6 +44,7 @@ export function createNetwork(
   command: CommandOf<'network_create'>,
 ): Decision {
   const { spec } = command;
+  checkLabels('network', spec.labels);
   const { mtuBytes, vni: wantedVni, isEncrypted } = checkNetworkSpec(spec);
   const { requiresEncryption } = clusterOf(state);
   if (requiresEncryption && !isEncrypted && spec.driverOptions[OPTION_ENCRYPTED] !== undefined)
@@ -60,10 +59,7 @@ export function createNetwork(
     );
   const ingress = spec.ingress ? others.find((other) => other.spec.ingress) : undefined;
   if (ingress !== undefined) throw invalid(`ingress network (${ingress.id}) is already present`);
-  const routes =
-    clusterLevel(state) >= NETWORK_ROUTES_LEVEL
-      ? requireRoutes(spec.labels[ROUTES_LABEL] ?? '')
-      : [];
+  const routes = requireRoutes(spec.labels[ROUTES_LABEL] ?? '');
   const network: NetworkObject = {
     id: command.id,
     ...newMeta(state, command.atMs),
@@ -76,8 +72,7 @@ export function createNetwork(
     ),
     ...(mtuBytes === undefined ? {} : { mtuBytes }),
     ...((isEncrypted || requiresEncryption) && { isSealed: true }),
-    ...(!spec.ingress &&
-      clusterLevel(state) >= MULTICAST_DEFAULT_LEVEL && { isMulticastDefault: true }),
+    ...(!spec.ingress && { isMulticastDefault: true }),
   };
   if (spec.ingress) checkIngressAgainstRoutes(state, network);
   if (routes.length > 0) return setRoutes(state, network, routes, command.atMs);
@@ -97,7 +92,7 @@ export function poolsOf(
     taken: [...state.rows('network')].flatMap(({ subnets }) =>
       subnets.map(({ subnet }) => cidrOf(subnet)),
     ),
-    avoided: clusterLevel(state) >= 3 ? underlayBlocks(state).map(({ cidr }) => cidr) : [],
+    avoided: underlayBlocks(state).map(({ cidr }) => cidr),
     nearby: nearbyBlocks(state),
     // A prefix that covers all pools, such as a default route, cannot be avoided.
     routed: [...newRoutes, ...[...state.rows('network')].flatMap(readRoutes)]
@@ -225,11 +220,10 @@ export function createAttachment(
       { code: 'SWARM_NOT_ATTACHABLE', network: network.spec.name },
       `network ${network.spec.name} not manually attachable`,
     );
-  if (clusterLevel(state) >= UNTRUSTED_LEVEL && !mayAttach(node, network, state.rows('service')))
+  if (!mayAttach(node, network, state.rows('service')))
     throw invalid(
       `node ${node.description.hostname} is untrusted, and no service on network ${network.spec.name} is placed on it: place one there with a constraint, or use another node`,
     );
-  checkNodeSupportsRoutes(node, network);
   if (state.attachmentsOf(nodeId).size >= ATTACHMENTS_PER_NODE_MAX)
     throw exhausted('attachment', `node ${nodeId} has ${ATTACHMENTS_PER_NODE_MAX} attachments`);
   if (request.mac !== undefined) checkRequestedMac(state, network, request.mac);

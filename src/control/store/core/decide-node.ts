@@ -1,4 +1,4 @@
-import { KEEP_EXPIRED_LEVEL } from '../../../model/feature-level.ts';
+import { generationOf } from '../../../model/protocol-version.ts';
 import { isTerminal } from '../../../model/service-model.ts';
 import {
   NODE_LEFT_MESSAGE,
@@ -8,9 +8,7 @@ import {
   type NodeSpec,
 } from '../../../model/swarm-model.ts';
 import { writeReason } from '../../../model/task-reasons.ts';
-import { TRUST_LEVEL } from '../../../model/trust.ts';
-import { hasUntrustedMark, isPlacedOn, UNTRUSTED_LEVEL } from '../../../model/untrusted.ts';
-import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.ts';
+import { hasUntrustedMark, isPlacedOn } from '../../../model/untrusted.ts';
 import type { NodeObservation } from './command.ts';
 import { startKeyReplacement } from './decide-keys.ts';
 import {
@@ -23,7 +21,7 @@ import {
   newMeta,
   touched,
 } from './decision.ts';
-import { checkManagerLevel, clusterLevel } from './level.ts';
+import { checkLabels } from './label-checks.ts';
 import { checkSpecSize } from './limits.ts';
 import { renameNode } from './node-names.ts';
 import { exhausted, precondition, refuse } from './refuse.ts';
@@ -45,6 +43,7 @@ export function createNode(state: ReadonlyState, command: CommandOf<'node_create
       'node',
       `the swarm has ${NODES_MAX} nodes, and no room for more: remove some that are down`,
     );
+  checkProgram(command.node.description);
   if (command.node.spec.role === 'manager') checkNewManager(state, command.node.description);
   const node: NodeObject = {
     ...command.node,
@@ -54,6 +53,15 @@ export function createNode(state: ReadonlyState, command: CommandOf<'node_create
   return { id: node.id, changes: [change(state, 'node', node.id, node)] };
 }
 
+/** An outdated program would get no session, so it would only ever be down. */
+function checkProgram(description: NodeDescription): void {
+  const { hostname, engineVersion } = description;
+  if (generationOf(description) === 'outdated')
+    throw precondition(
+      `node ${hostname} runs Shoal ${engineVersion}, which is too old to join this swarm: install the managers' version on it, or add it with 'shoal node add'`,
+    );
+}
+
 export function updateNode(state: ReadonlyState, command: CommandOf<'node_update'>): Decision {
   const node = existing(state, 'node', command.nodeId);
   checkVersion(node, command.version);
@@ -61,11 +69,12 @@ export function updateNode(state: ReadonlyState, command: CommandOf<'node_update
     command.spec,
     'the description of the node is too large: use fewer or shorter labels',
   );
+  checkLabels('node', command.spec.labels, node.spec.labels);
   checkRole(state, node, command.spec);
   const updated = { ...touched(state, node, command.atMs), spec: command.spec };
   // The new spec may approve a refused name.
   const after = renameNode(state, updated, node.refusedHostname ?? node.description.hostname);
-  if (clusterLevel(state) >= UNTRUSTED_LEVEL) checkUntrusted(state, node, after);
+  checkUntrusted(state, node, after);
   return { id: node.id, changes: [change(state, 'node', node.id, after)] };
 }
 
@@ -106,7 +115,11 @@ function checkRole(state: ReadonlyState, node: NodeObject, spec: NodeSpec): void
 }
 
 function checkNewManager(state: ReadonlyState, description: NodeDescription): void {
-  checkManagerLevel(description, clusterLevel(state));
+  const { hostname, engineVersion } = description;
+  if (generationOf(description) !== 'current')
+    throw precondition(
+      `node ${hostname} runs Shoal ${engineVersion}, and a manager needs the version of the other managers: upgrade it first, with 'shoal node upgrade' if it is a worker of this swarm`,
+    );
   if (managersOf(state) >= MANAGERS_MAX)
     throw precondition(
       `the swarm has ${MANAGERS_MAX} managers, and more would only be slower: demote one first`,
@@ -140,11 +153,11 @@ function withObservation(
   hasLeft = false,
 ): StoreChange[] {
   let after: NodeObject = { ...touched(state, node, atMs), ...observation };
-  if (observation.state !== undefined && clusterLevel(state) >= SWITCHOVER_LEVEL) {
+  if (observation.state !== undefined) {
     const { hasLeft: _, ...rest } = after;
     after = observation.state === 'down' ? { ...rest, hasLeft } : rest;
   }
-  if (observation.description !== undefined && clusterLevel(state) >= TRUST_LEVEL) {
+  if (observation.description !== undefined) {
     const description = { ...observation.description, hostname: node.description.hostname };
     after = renameNode(state, { ...after, description }, observation.description.hostname);
   }
@@ -255,19 +268,16 @@ function orphanTasks(
 /**
  * Keeps the removed node's id, which locks out its certificate. An entry that appears expired only releases its host
  * name: the proposer's clock may be ahead, and a certificate that was renewed across a clock step outlasts the estimate.
- * Below `KEEP_EXPIRED_LEVEL` such entries are dropped.
  */
 function rememberRemoved(state: ReadonlyState, command: CommandOf<'node_remove'>): StoreChange[] {
   const { nodeId, atMs } = command;
   const expiresAtMs = command.certExpiresAtMs ?? atMs + clusterOf(state).spec.nodeCertExpiryMs;
   const removed = [...state.rows('removed')].filter((one) => one.nodeId !== nodeId);
-  const keepsExpired = clusterLevel(state) >= KEEP_EXPIRED_LEVEL;
-  const valid = removed
-    .filter((one) => keepsExpired || one.expiresAtMs > atMs)
-    .sort((a, b) => a.expiresAtMs - b.expiresAtMs || (a.nodeId < b.nodeId ? -1 : 1));
+  const sorted = removed.toSorted(
+    (a, b) => a.expiresAtMs - b.expiresAtMs || (a.nodeId < b.nodeId ? -1 : 1),
+  );
   const { hostname } = existing(state, 'node', nodeId).description;
-  const name = clusterLevel(state) >= TRUST_LEVEL && { hostname };
-  const kept = new Set(valid.slice(-(REMOVED_NODES_MAX - 1)));
+  const kept = new Set(sorted.slice(-(REMOVED_NODES_MAX - 1)));
   return [
     ...removed
       .filter((one) => !kept.has(one))
@@ -276,6 +286,6 @@ function rememberRemoved(state: ReadonlyState, command: CommandOf<'node_remove'>
       .values()
       .filter((one) => one.expiresAtMs <= atMs && one.hostname !== undefined)
       .map(({ hostname: _, ...row }) => change(state, 'removed', row.nodeId, row)),
-    change(state, 'removed', nodeId, { nodeId, atMs, expiresAtMs, ...name }),
+    change(state, 'removed', nodeId, { nodeId, atMs, expiresAtMs, hostname }),
   ];
 }

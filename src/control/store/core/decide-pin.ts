@@ -10,22 +10,18 @@
  * - A pin is written atomically with the assignment, so no leader change can separate the two.
  * - Each assignment increments the pin's version. A move commits only if the version did not change during the copy.
  * - Pins are keyed by service name, and outlive the service.
- * - All managers must compute identical changes, so iteration is sorted and newer rules check the feature level.
  *
  * See ADR 54.
  */
 
 import { compareText, groupBy } from '../../../base/collections.ts';
-import { IDENTITY_LEVEL, INTENT_LEVEL } from '../../../model/data-identity.ts';
 import { readLabel } from '../../../model/labels.ts';
 import {
   findPin,
   isClaimOf,
   isPinned,
-  isVolumeName,
   listData,
   listIdentified,
-  PINS_LEVEL,
   type Pin,
   type PinChange,
   type ServicePins,
@@ -42,19 +38,16 @@ import { isWanted } from '../../../model/task-predicates.ts';
 import type { SingleCommand } from './command.ts';
 import { type CommandOf, change, type Decision, existing, touched } from './decision.ts';
 import { taskOf } from './grant-terms.ts';
-import { clusterLevel } from './level.ts';
 import {
   chooseCopies,
   claimExisting,
   claimNew,
   closeClaims,
-  listSharers,
   projectClaims,
   recordStart,
   retireReplaced,
-  withIntent,
 } from './pin-claims.ts';
-import { listTaskAddresses, PINNED_ADDRESSES_LEVEL } from './pinned-addresses.ts';
+import { listTaskAddresses } from './pinned-addresses.ts';
 import { exhausted, invalid, precondition } from './refuse.ts';
 import type { ReadonlyState, StoreChange } from './state.ts';
 
@@ -63,8 +56,6 @@ import type { ReadonlyState, StoreChange } from './state.ts';
  * on services, because pins are kept after their service is removed.
  */
 const PINNED_SERVICES_MAX = 8_192;
-/** From this level on, the limit also applies to an update that pins an existing service. */
-const UPDATE_LIMIT_LEVEL = 11;
 
 const wasAssigned = ({ nodeId, status }: TaskObject) =>
   nodeId !== undefined && compareTaskStates(status.state, 'assigned') >= 0;
@@ -75,11 +66,7 @@ const hasRun = ({ runningAtMs, status }: TaskObject) =>
 const isSame = (a: unknown, b: unknown) => JSON.stringify(a) === JSON.stringify(b);
 
 export function isServicePinned(state: ReadonlyState, service: ServiceObject | undefined): boolean {
-  return (
-    service !== undefined &&
-    clusterLevel(state) >= PINS_LEVEL &&
-    isPinned(service.spec, state.row('pin', service.spec.name))
-  );
+  return service !== undefined && isPinned(service.spec, state.row('pin', service.spec.name));
 }
 
 export function findPinOfTask(state: ReadonlyState, task: TaskObject): Pin | undefined {
@@ -167,20 +154,19 @@ class PinEdit {
   }
 
   /**
-   * A pin binds a replica to a node, and its claims list the volumes that must exist there. Fills in the claims of pins
-   * that have none: newly created pins, and those stored before claims were introduced (feature level 9).
+   * A pin binds a replica to a node, and its claims list the volumes that must exist there. Fills in the claims of newly
+   * created pins.
    */
-  identify(service: ServiceObject | undefined, except?: number): void {
-    const tasks = groupBy(service ? listTasks(this.#state, service) : [], (task) => task.slot);
+  identify(service: ServiceObject, except?: number): void {
+    const tasks = groupBy(listTasks(this.#state, service), (task) => task.slot);
     for (const [slot, pin] of this.#pins) {
       if (pin.claims !== undefined || slot === except) continue;
       const rows = (tasks.get(slot) ?? []).filter(({ nodeId }) => nodeId === pin.nodeId);
       const last = rows.findLast(hasRun);
-      const recorded = pin.data.filter(isVolumeName).map((name) => ({ name }));
-      const mounted = service ? listIdentified(last ? toMounting(last) : service.spec, slot) : [];
+      const mounted = listIdentified(last ? toMounting(last) : service.spec, slot);
       // A replica whose first task is about to start has no volumes yet, so do not require them to exist.
       const isNew = last === undefined && rows.some(mayRun);
-      this.#pins.set(slot, claimExisting(pin, isNew ? [] : service ? mounted : recorded));
+      this.#pins.set(slot, claimExisting(pin, isNew ? [] : mounted));
       for (const task of rows.filter(mayRun))
         this.update(slot, (one) => claimNew(this.#state, one, task));
     }
@@ -202,11 +188,8 @@ class PinEdit {
       const task = at < 0 ? state.row('task', id) : (changes[at]?.after as TaskObject | undefined);
       const pin = task?.serviceName === this.#name ? this.#pins.get(task.slot) : undefined;
       if (task === undefined || !mayRun(task) || pin?.nodeId !== task.nodeId || !pin) continue;
-      const projected = projectClaims(pin, task);
-      const claims =
-        clusterLevel(state) < INTENT_LEVEL
-          ? projected
-          : withIntent(projected, findServiceAfter(state, changes, task.serviceId)?.sharedWith);
+      const sharers = findServiceAfter(state, changes, task.serviceId)?.sharedWith;
+      const claims = projectClaims(pin, task, sharers);
       if (isSame(claims, task.claims)) continue;
       const after = { ...touched(state, task, atMs), claims };
       changes[at < 0 ? changes.length : at] = change(state, 'task', id, after);
@@ -272,50 +255,39 @@ export function withPins(
       // Pinning replicas to nodes has just become active for this service. If it has no stored pins, pin each replica
       // where it runs now. Stored pins take precedence: they date from an earlier spec that mounted volumes, and still
       // point to that data even if the tasks have since moved to other nodes.
-      if (row === undefined) edit(name).adopt(service);
-      if (row === undefined && hasIdentities) edit(name).identify(service);
+      if (row === undefined) {
+        edit(name).adopt(service);
+        edit(name).identify(service);
+      }
       more.push(...edit(name).stopMisplaced(service, atMs));
     }
     edit(name).recordData(service);
   };
-  const isActive = clusterLevel(state) >= PINS_LEVEL;
-  let hasIdentities = clusterLevel(state) >= IDENTITY_LEVEL;
-  const keepsAddresses = clusterLevel(state) >= PINNED_ADDRESSES_LEVEL;
   const affected: TaskObject[] = [];
   for (const { table, before, after } of decision.changes) {
-    if (table === 'attachment' && keepsAddresses && before && !after) {
-      // A task may be older than its pin or than this rule. Its addresses are then recorded when it releases them.
+    if (table === 'attachment' && before && !after) {
+      // A task may be older than its pin. Its addresses are then recorded when it releases them.
       const task = taskOf(state, before);
       const pin = task && findPin(state.row('pin', task.serviceName), task.slot);
       if (task && pin?.nodeId === before.nodeId && pin.addresses === undefined)
         edit(task.serviceName).recordAddresses(task);
     }
     if (after === undefined) continue;
-    if (table === 'cluster' && !isActive && (after.featureLevel ?? 1) >= PINS_LEVEL) {
-      // The cluster has just reached the feature level that supports pinning replicas to nodes. Pin the existing
-      // services that request it with the `shoal.volumes` label, which older releases stored but ignored.
-      const services = [...state.rows('service')].filter((one) => one.pendingDelete !== true);
-      for (const service of services.sort((a, b) => compareText(a.id, b.id)))
-        settle(undefined, service);
-    } else if (table === 'service' && isActive && before?.spec !== after.spec) {
+    if (table === 'service' && before?.spec !== after.spec) {
       // An automatic rollback is exempt: if it were refused, the failed version would stay.
       const isLimited =
-        before === undefined ||
-        (kind === 'service_update' &&
-          clusterLevel(state) >= UPDATE_LIMIT_LEVEL &&
-          !isPinned(before.spec, undefined));
+        before === undefined || (kind === 'service_update' && !isPinned(before.spec, undefined));
       if (isLimited && isPinned(after.spec, undefined)) checkRoom(state, after.spec.name);
       settle(before, after);
     } else if (table === 'service' && before?.sharedWith !== after.sharedWith) {
       edit(after.spec.name);
       affected.push(...listTasks(state, after).filter(({ claims }) => claims !== undefined));
-    } else if (table === 'task' && isActive && after.nodeId !== undefined) {
+    } else if (table === 'task' && after.nodeId !== undefined) {
       const isAssigned = mayRun(after) && !(before !== undefined && wasAssigned(before));
       const hasStarted = after.runningAtMs !== undefined && before?.runningAtMs === undefined;
       const hasVersions =
-        hasIdentities &&
-        (!isSame(after.status.data?.versions, before?.status.data?.versions) ||
-          (hasRun(after) && !(before !== undefined && hasRun(before))));
+        !isSame(after.status.data?.versions, before?.status.data?.versions) ||
+        (hasRun(after) && !(before !== undefined && hasRun(before)));
       const isEvent = isAssigned || hasStarted || hasVersions;
       const service = isEvent ? state.row('service', after.serviceId) : undefined;
       if (service === undefined || !isServicePinned(state, service)) continue;
@@ -325,26 +297,21 @@ export function withPins(
       if (isAssigned) {
         pins.set(slot, nodeId, pin?.movedFrom);
         pins.recordData(service, [slot]);
-        if (keepsAddresses) pins.recordAddresses(after);
-        if (hasIdentities) pins.update(slot, (one) => claimNew(state, one, after));
+        pins.recordAddresses(after);
+        pins.update(slot, (one) => claimNew(state, one, after));
         affected.push(after);
       } else if (pin?.nodeId === nodeId) {
         if (hasStarted && pin.movedFrom !== undefined) pins.set(slot, nodeId);
-        if (hasVersions) pins.update(slot, (one) => recordStart(one, after));
-        if (hasVersions && clusterLevel(state) >= INTENT_LEVEL)
-          settleStart(state, edit, pin, after);
+        if (!hasVersions) continue;
+        pins.update(slot, (one) => recordStart(one, after));
+        settleStart(state, edit, pin, after);
       }
-    }
-    if (table === 'cluster' && !hasIdentities && (after.featureLevel ?? 1) >= IDENTITY_LEVEL) {
-      hasIdentities = true;
-      const names = new Set([...edits.keys(), ...[...state.rows('pin')].map((row) => row.service)]);
-      identifyAll(state, new Map([...names].sort().map((name) => [name, edit(name)])));
     }
   }
   if (edits.size === 0) return decision;
   const changes = [...decision.changes, ...more];
   for (const one of edits.values()) {
-    if (hasIdentities) one.informTasks(changes, affected, atMs);
+    one.informTasks(changes, affected, atMs);
     changes.push(...one.changes());
   }
   return { ...decision, changes };
@@ -374,23 +341,6 @@ function settleStart(
   for (const { service, pins } of rows.sort((a, b) => compareText(a.service, b.service)))
     for (const { slot } of pins.filter(isAffected))
       edit(service).update(slot, (pin) => closeClaims(pin, started));
-}
-
-/**
- * Runs once, when the cluster reaches the feature level that verifies volumes before a task starts. Records the volumes
- * that each node-bound (pinned) replica requires. That level also allows only one writer per volume, so services that
- * already share a volume are recorded as exceptions.
- */
-function identifyAll(state: ReadonlyState, edits: ReadonlyMap<string, PinEdit>): void {
-  const sharers = edits.size === 0 ? undefined : listSharers(state);
-  for (const [name, edit] of edits) {
-    edit.identify(state.row('service', state.serviceByName(name) ?? ''));
-    for (const { slot, data } of edit.row?.pins ?? []) {
-      const others = new Set(data.flatMap((one) => [...(sharers?.get(one) ?? [])]));
-      others.delete(name);
-      if (others.size > 0) edit.update(slot, (pin) => ({ ...pin, sharedWith: [...others].sort() }));
-    }
-  }
 }
 
 function checkRoom(state: ReadonlyState, name: string): void {
@@ -424,14 +374,13 @@ export function changePin(state: ReadonlyState, command: CommandOf<'volume_pin'>
   if (volumes) edit.update(slot, (one) => chooseCopies(one, volumes, pin?.nodeId, mounted));
   if (sharedWith) edit.update(slot, (one) => ({ ...one, sharedWith }));
   if (service === undefined) return { id: name, changes: edit.changes() };
-  const hasIdentities = clusterLevel(state) >= IDENTITY_LEVEL;
   if (nodeId !== undefined && !isServicePinned(state, service)) {
     edit.adopt(service, slot);
-    if (hasIdentities) edit.identify(service, slot);
+    edit.identify(service, slot);
   }
   edit.recordData(service);
   const changes = edit.stopMisplaced(service, atMs, slot);
-  if (hasIdentities) edit.informTasks(changes, [], atMs);
+  edit.informTasks(changes, [], atMs);
   return { id: name, changes: [...changes, ...edit.changes()] };
 }
 

@@ -23,7 +23,6 @@ import {
   hasReleaseFailed,
   isDeployLockHeld,
   isGoodRelease,
-  RELEASES_LEVEL,
   type Release,
   type ReleaseChange,
   type ReleaseOrigin,
@@ -37,15 +36,13 @@ import {
   type ServiceObject,
   type ServiceSpec,
 } from '../../../model/service-model.ts';
-import { SITES_LEVEL } from '../../../model/sites.ts';
 import { isSameSpec, listChangedSettings } from '../../../model/spec-changes.ts';
 import { isWanted } from '../../../model/task-predicates.ts';
 import type { BehindReplica } from '../../../model/updates/behind.ts';
-import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.ts';
-import { readUpdateState, VERDICT_LEVEL } from '../../../model/updates/verdict.ts';
+import { readUpdateState } from '../../../model/updates/verdict.ts';
+import { STACK_HISTORY_FIELDS } from '../../../previous/control-fields.ts';
 import type { SingleCommand } from './command.ts';
 import { type CommandOf, change, checkVersion, type Decision } from './decision.ts';
-import { clusterLevel } from './level.ts';
 import { exhausted, precondition } from './refuse.ts';
 import type { ReadonlyState, StoreChange } from './state.ts';
 
@@ -99,10 +96,7 @@ const hasSkippingTask = (state: ReadonlyState, { id, specVersion }: ServiceObjec
     .some((task) => isWanted(task) && task.skips?.specVersion === specVersion);
 
 export function isRepeatedSpec(state: ReadonlyState, row: ServiceObject, spec: ServiceSpec) {
-  const level = clusterLevel(state);
-  const applies =
-    (level >= RELEASES_LEVEL && stackOf(row) !== undefined) ||
-    (level >= SWITCHOVER_LEVEL && hasSkippingTask(state, row));
+  const applies = stackOf(row) !== undefined || hasSkippingTask(state, row);
   return applies && isSameSpec(row.spec, spec);
 }
 
@@ -179,7 +173,7 @@ export function withReleases(
   // and that is not recorded in any stack's release history.
   const changed = decision.changes.find((one) => one.table === 'service');
   if (command.kind === 'service_continue') return decision;
-  if (changed === undefined || clusterLevel(state) < RELEASES_LEVEL) return decision;
+  if (changed === undefined) return decision;
   const { before, after } = changed;
   const isWrite = ['service_create', 'service_update', 'service_remove'].includes(command.kind);
   // Update the history of both the old and the new stack, since a label change can move a service between them.
@@ -189,8 +183,7 @@ export function withReleases(
     const row = rowOf(state, stack);
     if (isWrite) return recordChange(state, row, old, now, command) ?? [];
     // A rollback can move the service back to another stack. The failure belongs to the stack that it leaves.
-    const result = clusterLevel(state) >= VERDICT_LEVEL ? after : now;
-    return (old && result && recordFailure(state, row, old, result)) ?? [];
+    return (old && after && recordFailure(state, row, old, after)) ?? [];
   });
   return { ...decision, changes: [...decision.changes, ...rows] };
 }
@@ -209,9 +202,7 @@ function toChange(
   const fields = listChangedSettings({ spec: before.spec }, { spec: after.spec });
   if (fields.length > 0) return { service, action: 'changed', fields };
   const isRetry =
-    clusterLevel(state) < SWITCHOVER_LEVEL
-      ? before.updateStatus?.state.endsWith('paused')
-      : readUpdateState(before.updateStatus)?.endsWith('paused') || hasSkippingTask(state, before);
+    readUpdateState(before.updateStatus)?.endsWith('paused') || hasSkippingTask(state, before);
   return isRetry ? { service, action: 'retried', fields } : undefined;
 }
 
@@ -315,8 +306,7 @@ function withinLimits(state: ReadonlyState, row: StackRow, all: readonly Release
   for (const release of [...ranked].slice(0, RELEASES_MAX)) {
     const size = release.services.reduce((sum, one) => sum + one.chars, 0);
     // Other stacks' history must not cost a stack its rollback. They give up old releases when they are next deployed.
-    const isExempt = release === good && clusterLevel(state) >= SITES_LEVEL;
-    const charsMax = isExempt ? STACK_CHARS_MAX : Math.min(STACK_CHARS_MAX, room);
+    const charsMax = release === good ? STACK_CHARS_MAX : Math.min(STACK_CHARS_MAX, room);
     if (releases.length > 0 && chars + size > charsMax) break;
     releases.push(release);
     chars += size;
@@ -339,8 +329,7 @@ function recordFailure(
   const stateOf = (one: ServiceObject['updateStatus']) =>
     one?.state === 'paused' && one.awaitedNodes ? 'updating' : one?.state;
   if (status === undefined || stateOf(status) === 'updating') return undefined;
-  if (clusterLevel(state) >= SWITCHOVER_LEVEL && status.verdict?.state === 'completed')
-    return undefined;
+  if (status.verdict.state === 'completed') return undefined;
   if (status.state === stateOf(before.updateStatus)) return undefined;
   if (status.state !== 'rollback_started' && !status.state.endsWith('paused')) return undefined;
   const { name, task } = before.spec;
@@ -385,8 +374,8 @@ export function describeStack(
     .map(({ spec: { name } }) => [name, listBehind(state.serviceByName(name) ?? '')] as const)
     .filter(([, replicas]) => replicas.length > 0);
   return {
+    ...STACK_HISTORY_FIELDS,
     stack,
-    isKept: clusterLevel(state) >= RELEASES_LEVEL,
     version,
     nowMs,
     ...(turn && { turn: { origin: turn.origin, startedAtMs: turn.startedAtMs } }),

@@ -1,5 +1,4 @@
 import { readLabel } from '../../../model/labels.ts';
-import { READINESS_LEVEL } from '../../../model/readiness.ts';
 import {
   type ConfigReference,
   PREDEFINED_NETWORKS,
@@ -9,14 +8,16 @@ import {
   type ServiceSpec,
   type UpdateStatus,
 } from '../../../model/service-model.ts';
-import { SHARES_LEVEL } from '../../../model/shared-storage.ts';
 import { canonicalJson } from '../../../model/spec-changes.ts';
 import { SwarmError } from '../../../model/swarm-error.ts';
 import type { NetworkObject } from '../../../model/swarm-model.ts';
 import { writeReason } from '../../../model/task-reasons.ts';
-import { hasHostName, hasRollbackTarget, hasWritableVolume } from '../../../model/update-config.ts';
-import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.ts';
-import { adviseOnForcedRollback, NO_ROLLBACK_TARGET } from '../../../model/updates/texts.ts';
+import { hasHostName, hasRollbackTarget } from '../../../model/update-config.ts';
+import {
+  adviseOnForcedRollback,
+  NO_ROLLBACK_TARGET,
+  REFUSED_ROLLBACK_REMEDY,
+} from '../../../model/updates/texts.ts';
 import { checkCapacity, checkRoomForService } from './capacity.ts';
 import { checkHttp, withProtections } from './decide-http.ts';
 import { respecifyJob, withdrawRun } from './decide-job.ts';
@@ -30,7 +31,6 @@ import {
   newMeta,
   touched,
 } from './decision.ts';
-import { clusterLevel } from './level.ts';
 import { allocatePorts } from './ports.ts';
 import { invalid, notFound, precondition, refuse, unsupported } from './refuse.ts';
 import { chooseTarget } from './rollback-target.ts';
@@ -74,8 +74,6 @@ export function createService(
     endpoint,
     ...(isJob(spec.mode) && { job: respecifyJob(state, spec, undefined, atMs) }),
     ...(registryAuth !== undefined && { registryAuth }),
-    ...(clusterLevel(state) >= SHARES_LEVEL &&
-      hasWritableVolume(spec.task.container) && { savesShares: true }),
   };
   return { id, changes: [...changes, change(state, 'service', id, row)] };
 }
@@ -133,7 +131,7 @@ export function updateService(
   }
   checkAuth(registryAuth);
   const row = serviceOf(state, id);
-  const spec = command.spec ?? previousOf(state, row, command.isForced);
+  const spec = command.spec ?? previousOf(row, command.isForced);
   checkCapacity(state, spec, row);
   const ports = allocatePorts(state, spec, row);
   if (command.spec !== undefined) checkChange(row, command.spec);
@@ -162,10 +160,10 @@ export function updateService(
   const after: ServiceObject = {
     ...respecified,
     ...(standings && { standings }),
-    ...keepRunningUpdate(state, row, spec),
+    ...keepRunningUpdate(row, spec),
     ...authAfter(row, command, keepsPrevious),
     ...((goesOnReturning || isStackRollback(state, command)) && { isReturning: true }),
-    ...keepHttpPort(state, row, spec),
+    ...keepHttpPort(row, spec),
     endpoint,
     ...(row.job && { job: respecifyJob(state, spec, row, atMs) }),
     ...(lastRun && isStackRollback(state, command) && { job: lastRun }),
@@ -174,21 +172,20 @@ export function updateService(
         state: 'rollback_started',
         startedAtMs: atMs,
         message: writeReason('rollbackRequested'),
+        verdict: { state: 'progressing', isRollback: true },
       },
     }),
   };
   return serviceDecision(state, after, changes);
 }
 
-function previousOf(state: ReadonlyState, row: ServiceObject, isForced = false): ServiceSpec {
+function previousOf(row: ServiceObject, isForced = false): ServiceSpec {
   if (row.previousSpec === undefined)
     throw precondition(`service ${row.id} does not have a previous spec`);
   if (isForced || hasRollbackTarget(row)) return row.previousSpec;
   const { name } = row.spec;
-  const override =
-    clusterLevel(state) < SWITCHOVER_LEVEL ? '' : `, or ${adviseOnForcedRollback(name)}`;
   throw precondition(
-    `service ${name}: ${NO_ROLLBACK_TARGET}: deploy the version that you want${override}`,
+    `service ${name}: ${NO_ROLLBACK_TARGET}: deploy the version that you want, or ${adviseOnForcedRollback(name)}`,
   );
 }
 
@@ -330,13 +327,12 @@ export function setHttpPorts(state: ReadonlyState, command: CommandOf<'service_p
 
 /** Requests go on to the old port until the leader has seen a task with the new one. */
 function keepHttpPort(
-  state: ReadonlyState,
   { spec: before, httpPorts }: ServiceObject,
   after: ServiceSpec,
 ): Pick<ServiceObject, 'httpPorts'> {
   const port = readLabel('shoal.http.port', before.labels);
   const moves = hasHostName(before) && port !== readLabel('shoal.http.port', after.labels);
-  return moves && clusterLevel(state) >= READINESS_LEVEL ? { httpPorts: httpPorts ?? [port] } : {};
+  return moves ? { httpPorts: httpPorts ?? [port] } : {};
 }
 
 /**
@@ -354,7 +350,7 @@ export function rollBackService(
   if (row?.previousSpec === undefined || row.specVersion !== specVersion || !updateStatus)
     return { id, changes: [] };
   try {
-    return restorePreviousSpec(state, row, withProtections(state, row.previousSpec, row.spec), {
+    return restorePreviousSpec(state, row, withProtections(row.previousSpec, row.spec), {
       ...command,
       updateStatus,
     });
@@ -366,7 +362,7 @@ export function rollBackService(
       ...updateStatus,
       state: 'paused',
       message,
-      ...(updateStatus.verdict && { verdict: { state: 'paused', finding, steps: ['redeploy'] } }),
+      verdict: { state: 'paused', finding, steps: ['redeploy'], remedy: REFUSED_ROLLBACK_REMEDY },
     };
     return serviceDecision(state, { ...touched(state, row, atMs), updateStatus: paused });
   }
@@ -398,7 +394,7 @@ function restorePreviousSpec(
     spec,
     specVersion: previousSpecVersion ?? row.version,
     ...(standings?.previous && { standings: { current: standings.previous } }),
-    ...keepHttpPort(state, row, spec),
+    ...keepHttpPort(row, spec),
     endpoint,
     updateStatus,
     ...(previousRegistryAuth !== undefined && { registryAuth: previousRegistryAuth }),

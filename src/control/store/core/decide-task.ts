@@ -10,11 +10,10 @@ import {
 import { SwarmError } from '../../../model/swarm-error.ts';
 import type { TaskId } from '../../../model/swarm-model.ts';
 import { writeReason } from '../../../model/task-reasons.ts';
-import { isSuspended, SWITCHOVER_LEVEL } from '../../../model/updates/switchover.ts';
+import { isSuspended } from '../../../model/updates/switchover.ts';
 import { checkRoomForTask } from './capacity.ts';
 import { findPinOfTask, isServicePinned } from './decide-pin.ts';
 import { type CommandOf, change, type Decision, existing, newMeta, touched } from './decision.ts';
-import { clusterLevel } from './level.ts';
 import { precondition } from './refuse.ts';
 import type { ReadonlyState, StoreChange } from './state.ts';
 import { attachTask, detachTask } from './task-attachments.ts';
@@ -173,7 +172,7 @@ function assignOrWait(
       ...row.status,
       message: writeReason('awaitsAddresses'),
       error: error.message,
-      ...(clusterLevel(state) >= SWITCHOVER_LEVEL && { causes }),
+      causes,
     };
     const isSame = JSON.stringify({ ...status, atMs: sinceMs }) === JSON.stringify(row.status);
     const isNew = state.row('task', id) === undefined;

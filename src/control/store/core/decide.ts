@@ -1,4 +1,3 @@
-import { SUPPORTED_LEVEL } from '../../../model/feature-level.ts';
 import type { Command, CommandBody, SingleCommand } from './command.ts';
 import { configureAlerts, recordAlerts } from './decide-alert.ts';
 import { advanceBackups, configureBackups } from './decide-backup.ts';
@@ -51,10 +50,8 @@ import {
   setRuling,
   setSwitchover,
 } from './decide-task.ts';
-import { enforceTrust } from './decide-trust.ts';
 import type { CommandOf, Decision } from './decision.ts';
 import { attachGateways } from './gateways.ts';
-import { raiseLevel } from './level.ts';
 import { moveIngress } from './move-ingress.ts';
 import { invalid } from './refuse.ts';
 import type { ReadonlyState, State, StoreChange } from './state.ts';
@@ -70,8 +67,6 @@ type Decide<Kind extends CommandBody['kind']> = (
 const DECIDE_BY_KIND: { readonly [Kind in CommandBody['kind']]: Decide<Kind> } = {
   cluster_create: createCluster,
   cluster_update: updateCluster,
-  cluster_level: raiseLevel,
-  trust_enforce: enforceTrust,
   state_check: () => ({ id: '', changes: [] }),
   request_record: () => ({ id: '', changes: [] }),
   ca_rotation_start: changeCa,
@@ -142,8 +137,7 @@ const DECIDE_BY_KIND: { readonly [Kind in CommandBody['kind']]: Decide<Kind> } =
 
 function isKnown(value: unknown): value is { readonly kind: CommandBody['kind'] } {
   if (typeof value !== 'object' || value === null) return false;
-  const { kind, level } = value as Record<string, unknown>;
-  if (kind === 'cluster_level') return Number.isInteger(level) && Number(level) <= SUPPORTED_LEVEL;
+  const { kind } = value as Record<string, unknown>;
   return typeof kind === 'string' && Object.hasOwn(DECIDE_BY_KIND, kind);
 }
 

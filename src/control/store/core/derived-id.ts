@@ -1,8 +1,8 @@
 const ID_CHARS = 25;
 
 /**
- * Id derived from a text, for objects that a decision creates in addition to the command's own:
- * every manager gets the same id. 128 bits, as random ids have. The text contains random ids, so
+ * Id derived from a text, for objects that a decision creates in addition to the command's own,
+ * because deciding draws no random numbers. 128 bits, as random ids have. The text contains random ids, so
  * clients cannot provoke collisions.
  */
 export function derivedId(text: string): string {

@@ -1,21 +1,14 @@
 import { canonicalAddress } from '../../../base/ip-address.ts';
 import { SWARM_ADDRESSES_MAX } from '../../../model/floating-addresses.ts';
-import { LABELS, readLabel } from '../../../model/labels.ts';
+import { readLabel } from '../../../model/labels.ts';
 import type { ServiceObject, ServiceSpec } from '../../../model/service-model.ts';
 import { areDisjointSites, formatSite, type Site } from '../../../model/sites.ts';
-import { clusterLevel } from './level.ts';
 import { exhausted, invalid } from './refuse.ts';
 import { siteOf, sumOnOneNode } from './sites.ts';
 import type { ReadonlyState } from './state.ts';
 
-/** Below the label's level the store ignores it, as older managers do. */
-export function floatingAddressesOf(
-  state: ReadonlyState,
-  spec: ServiceSpec | undefined,
-): readonly string[] | undefined {
-  if (spec === undefined || clusterLevel(state) < LABELS['shoal.address'].level) return undefined;
-  return readLabel('shoal.address', spec.labels);
-}
+export const floatingAddressesOf = (spec: ServiceSpec | undefined): readonly string[] | undefined =>
+  spec && readLabel('shoal.address', spec.labels);
 
 /** @throws SwarmError `SWARM_INVALID`, `SWARM_EXHAUSTED`. */
 export function checkFloatingAddresses(
@@ -23,7 +16,7 @@ export function checkFloatingAddresses(
   spec: ServiceSpec,
   before: ServiceObject | undefined,
 ): void {
-  const addresses = floatingAddressesOf(state, spec);
+  const addresses = floatingAddressesOf(spec);
   if (addresses === undefined) return;
   const ports = spec.endpoint?.ports ?? [];
   if (ports.length === 0 || ports.some(({ publishMode }) => publishMode !== 'ingress'))
@@ -32,13 +25,13 @@ export function checkFloatingAddresses(
     );
   if (spec.labels['shoal.bind'] !== undefined)
     throw invalid('labels shoal.address and shoal.bind both say where ports listen: remove one');
-  const known = floatingAddressesOf(state, before?.spec) ?? [];
+  const known = floatingAddressesOf(before?.spec) ?? [];
   checkNotOfNodes(
     state,
     addresses.filter((address) => !known.includes(address)),
   );
   const mode = readLabel('shoal.address.mode', spec.labels);
-  const site = siteOf(state, spec);
+  const site = siteOf(spec);
   // Services of one site that share an address count once.
   const all = new Map<string, readonly [Site | undefined, number]>();
   const count = (at: Site | undefined, address: string) =>
@@ -47,8 +40,8 @@ export function checkFloatingAddresses(
   const conflicts: string[] = [];
   for (const other of state.rows('service')) {
     if (other.id === before?.id || other.pendingDelete === true) continue;
-    for (const address of floatingAddressesOf(state, other.spec) ?? []) {
-      const otherSite = siteOf(state, other.spec);
+    for (const address of floatingAddressesOf(other.spec) ?? []) {
+      const otherSite = siteOf(other.spec);
       count(otherSite, address);
       const otherMode = readLabel('shoal.address.mode', other.spec.labels);
       if (addresses.includes(address) && otherMode !== mode && !areDisjointSites(site, otherSite))

@@ -1,20 +1,13 @@
 /** Selects the gateway nodes of each route, and gives each of them one attachment to the route's network. */
 import { compareText } from '../../../base/collections.ts';
 import { errorCode } from '../../../base/error.ts';
-import { levelOf } from '../../../model/feature-level.ts';
 import {
   GATEWAYS_PER_ROUTE_MAX,
   gatewayKeyOf,
-  NETWORK_ROUTES_LEVEL,
   type NetworkRoute,
   selectNodes,
 } from '../../../model/network-routes.ts';
-import {
-  hasNodeLeft,
-  type NetworkObject,
-  type NodeId,
-  type NodeObject,
-} from '../../../model/swarm-model.ts';
+import type { NetworkObject, NodeId, NodeObject } from '../../../model/swarm-model.ts';
 import { AddressPlan } from './address-plan.ts';
 import { change, type Decision, touched } from './decision.ts';
 import { ATTACHMENTS_PER_NODE_MAX } from './limits.ts';
@@ -27,7 +20,7 @@ const HOSTNAME_CHARS_MAX = 255;
 /** Returns the nodes that have not left, in the same order on every manager. */
 export function listMembers(state: ReadonlyState): NodeObject[] {
   return [...state.rows('node')]
-    .filter((node) => !hasNodeLeft(node))
+    .filter((node) => !node.hasLeft)
     .sort(
       (a, b) =>
         compareText(a.description.hostname, b.description.hostname) || compareText(a.id, b.id),
@@ -37,9 +30,9 @@ export function listMembers(state: ReadonlyState): NodeObject[] {
 export function withGateways(route: NetworkRoute, members: readonly NodeObject[]) {
   const preferences = new Map<NodeId, number>();
   for (const [index, selector] of route.via.entries())
-    for (const { id, description } of selectNodes(selector, members)) {
+    for (const { id } of selectNodes(selector, members)) {
       if (preferences.has(id) || preferences.size === GATEWAYS_PER_ROUTE_MAX) continue;
-      if (levelOf(description) >= NETWORK_ROUTES_LEVEL) preferences.set(id, index);
+      preferences.set(id, index);
     }
   return { ...route, gateways: [...preferences.keys()], preferences: [...preferences.values()] };
 }

@@ -2,14 +2,7 @@ import { MultiMap, setOrDelete } from '../../../base/collections.ts';
 import { type GrantList, type GrantTerms, shortDigest } from '../../../model/endpoint-grants.ts';
 import type { TaskObject } from '../../../model/service-model.ts';
 import { siteOfNetwork, siteOfService } from '../../../model/site-rows.ts';
-import {
-  hasNodeLeft,
-  type NetworkId,
-  type NodeId,
-  type NodeObject,
-  type ServiceId,
-} from '../../../model/swarm-model.ts';
-import { isLegacy } from '../../../model/trust.ts';
+import type { NetworkId, NodeId, NodeObject, ServiceId } from '../../../model/swarm-model.ts';
 import type { KeyedAttachment } from '../../wire/model.ts';
 import { isStarting, isStopped, judgeTasks, taskOf } from './grant-terms.ts';
 import type { ReadonlyState, StoreChange } from './state.ts';
@@ -103,7 +96,6 @@ export class GrantLists {
     }
     if (after === undefined) return;
     for (const address of after.addresses) this.#noteUse(`${after.networkId} ${address}`);
-    if (this.rows.get(after.nodeId)?.vouched) this.#mark(after.nodeId, true);
   }
 
   /** The grant of an address's former holder is older, and would win the conflict. */
@@ -139,10 +131,7 @@ export class GrantLists {
   #noteNode(before: NodeObject | undefined, after: NodeObject | undefined): void {
     const node = after ?? before;
     if (node === undefined) return;
-    // The templates in vouched hostnames depend on the node's name.
-    const vouchedAs = (one?: NodeObject) =>
-      one && isLegacy(one) ? one.description.hostname : undefined;
-    if (after === undefined || vouchedAs(before) !== vouchedAs(after)) this.#mark(node.id, true);
+    if (after === undefined) this.#mark(node.id, true);
     if (before?.state === node.state && before.spec.availability === node.spec.availability) return;
     const tasks = this.#attachmentsOf(node.id).flatMap((row) => taskOf(this.#state, row) ?? []);
     if (tasks.some(isStopped)) this.#mark(node.id, true);
@@ -152,9 +141,9 @@ export class GrantLists {
   #mark(id: NodeId, isUrgent = false, site?: string): void {
     const node = this.#state.row('node', id);
     this.#outdated.add(id);
-    if (site === undefined || !node || isLegacy(node)) this.#outdatedForAll.add(id);
+    if (site === undefined || !node) this.#outdatedForAll.add(id);
     else this.#sitesOf.set(id, site);
-    this.isUrgent ||= isUrgent || (node?.state === 'down' && !hasNodeLeft(node));
+    this.isUrgent ||= isUrgent || (node?.state === 'down' && !node.hasLeft);
   }
 
   #attachmentsOf(id: NodeId): KeyedAttachment[] {
@@ -163,7 +152,6 @@ export class GrantLists {
 
   #listOf(node: NodeObject, judge: ReturnType<typeof judgeTasks>): GrantList {
     const digests = { active: [] as string[], stopping: [] as string[] };
-    const vouched: GrantTerms[] = [];
     for (const row of this.#attachmentsOf(node.id)) {
       const task = taskOf(this.#state, row);
       const standing = task ? judge(task, node) : 'active';
@@ -171,9 +159,8 @@ export class GrantLists {
         this.#awaiting.set(task.serviceId, node.id);
       const terms = this.#termsOf(row);
       if (standing !== 'withdrawn') digests[standing].push(shortDigest(terms.digest));
-      vouched.push(terms);
     }
     const { version } = this.#state;
-    return { id: node.id, version, ...digests, ...(isLegacy(node) && { vouched }) };
+    return { id: node.id, version, ...digests };
   }
 }

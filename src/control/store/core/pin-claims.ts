@@ -1,4 +1,4 @@
-/** These rules keep the claims of a pin: what it knows about the identity of the replica's volumes (feature level 9). */
+/** These rules keep the claims of a pin: what it knows about the identity of the replica's volumes. */
 import { compareText } from '../../../base/collections.ts';
 import {
   compareVersions,
@@ -10,7 +10,6 @@ import { CLAIMS_MAX } from '../../../model/data-values.ts';
 import {
   type ChosenCopy,
   isClaimOf,
-  listData,
   listIdentified,
   overlap,
   type Pin,
@@ -63,7 +62,7 @@ export function claimNew(state: ReadonlyState, pin: Pin, task: TaskObject): Pin 
   return withClaims(pin, added);
 }
 
-/** Records the versions on which a task has started. A node of an older release reports none, and only that the task has run. */
+/** Records the versions on which a task has started. Without a reported version, it records only that the task has run. */
 export function recordStart(pin: Pin, task: TaskObject): Pin {
   const changed = listMounted(task).flatMap((volume): PinClaim[] => {
     const found = pin.claims?.find((one) => isClaimOf(one, volume));
@@ -119,7 +118,7 @@ export function chooseCopies(
   return { ...pin, claims: claims.map((one) => (isReplaced(one) ? retire(one) : one)) };
 }
 
-/** After a start, the volumes that the task's mounts have replaced are no longer the replica's current data (level 10). */
+/** After a start, the volumes that the task's mounts have replaced are no longer the replica's current data. */
 export function retireReplaced(pin: Pin, task: TaskObject): Pin {
   const mounted = listMounted(task);
   const isReplaced = (claim: PinClaim) =>
@@ -128,7 +127,7 @@ export function retireReplaced(pin: Pin, task: TaskObject): Pin {
   return { ...pin, claims: (pin.claims ?? []).map((one) => (isReplaced(one) ? retire(one) : one)) };
 }
 
-/** Another replica on the node has started on these volumes, so the permission to start without data ends (level 10). */
+/** Another replica on the node has started on these volumes, so the permission to start without data ends. */
 export function closeClaims(pin: Pin, started: readonly PinClaim[]): Pin {
   const close = (claim: PinClaim): PinClaim => {
     const { isOpen, ...rest } = claim;
@@ -140,41 +139,22 @@ export function closeClaims(pin: Pin, started: readonly PinClaim[]): Pin {
   return { ...pin, claims: (pin.claims ?? []).map(close) };
 }
 
-/** Returns what the node must check before it starts the task. */
-export function projectClaims({ claims = [], sharedWith }: Pin, task: TaskObject): TaskClaims {
-  const mounted = listMounted(task);
-  const unmounted = claims.filter((claim) => !mounted.some((one) => isClaimOf(claim, one)));
-  const volumes = mounted.flatMap((volume) => {
-    const found = claims.find((one) => isClaimOf(one, volume));
+/**
+ * Returns what the node must check before it starts the task.
+ *
+ * @param sharers The services that were deployed from one file with the task's, and may write beside it.
+ */
+export function projectClaims(
+  pin: Pin,
+  task: TaskObject,
+  sharers: readonly string[] = [],
+): TaskClaims {
+  const volumes = listMounted(task).flatMap((volume) => {
+    const found = pin.claims?.find((one) => isClaimOf(one, volume));
     if (found === undefined) return [];
-    const { target, former: _, ...claim } = found;
-    const replaced =
-      target === volume.target
-        ? undefined
-        : (claims.find((one) => one.target === volume.target) ??
-          unmounted.find((one) => overlap(volume.target, one.target)));
-    return { ...claim, runtime: volume.runtime, ...(replaced && { replaces: replaced.name }) };
+    const { target: _, former: __, ...claim } = found;
+    return { ...claim, runtime: volume.runtime };
   });
-  return { volumes, ...(sharedWith && { sharedWith }) };
-}
-
-/** From level 10 a task gets the volumes that its spec names, and shares them with the services of its file. */
-export function withIntent(claims: TaskClaims, sharers: readonly string[] = []): TaskClaims {
-  const sharedWith = [...new Set([...(claims.sharedWith ?? []), ...sharers])];
-  const volumes = claims.volumes.map(({ replaces: _, ...claim }) => claim);
+  const sharedWith = [...new Set([...(pin.sharedWith ?? []), ...sharers])];
   return { volumes, ...(sharedWith.length > 0 && { sharedWith }) };
-}
-
-/** Maps each volume and bind mount to the services that have it mounted. */
-export function listSharers(state: ReadonlyState): Map<string, Set<string>> {
-  const sharers = new Map<string, Set<string>>();
-  const add = (service: string, data: readonly string[]) => {
-    for (const name of data) sharers.set(name, (sharers.get(name) ?? new Set()).add(service));
-  };
-  for (const { spec, pendingDelete } of state.rows('service'))
-    if (pendingDelete !== true) add(spec.name, listData(spec, 1));
-  for (const task of state.rows('task'))
-    if (sharers.size > 0 && state.row('service', task.serviceId)?.pendingDelete !== true)
-      add(task.serviceName, listData(toMounting(task), task.slot));
-  return sharers;
 }

@@ -13,8 +13,6 @@ import { formatCidr, networkOf } from './ip.ts';
 import type { ReadonlyState } from './state.ts';
 import type { FormerSubnets } from './subnets.ts';
 
-export const PINNED_ADDRESSES_LEVEL = 11;
-
 /** Omits the ingress network, on which tasks do not talk to each other. */
 export function listTaskAddresses(state: ReadonlyState, task: TaskObject): PinnedAddress[] {
   return task.networks.flatMap(({ networkId, addresses }) => {

@@ -26,10 +26,10 @@ export function allocatePorts(
   before: ServiceObject | undefined,
 ): readonly Port[] {
   const wanted = spec.endpoint?.ports ?? [];
-  checkSite(state, spec, before?.spec);
+  checkSite(spec, before?.spec);
   checkFloatingAddresses(state, spec, before);
-  const addresses = floatingAddressesOf(state, spec);
-  const rivalsOf = (port: Port) => findRivals(state, port, siteOf(state, spec), before?.id);
+  const addresses = floatingAddressesOf(spec);
+  const rivalsOf = (port: Port) => findRivals(state, port, siteOf(spec), before?.id);
   for (const port of wanted.filter(isNumbered))
     checkConflict(state, port, addresses, rivalsOf(port));
   // A port that others have on their floating addresses is not kept, because the service's own addresses may change.
@@ -89,7 +89,7 @@ function findRivals(
 ): Rivals {
   const { ingress, host } = state.publishersOf(protocol, publishedPort);
   const isRival = (id: string) =>
-    id !== self && !areDisjointSites(site, siteOf(state, state.row('service', id)?.spec));
+    id !== self && !areDisjointSites(site, siteOf(state.row('service', id)?.spec));
   return {
     ingress: ingress.values().filter(isRival).toArray().sort(),
     host: host.values().filter(isRival).toArray().sort(),
@@ -112,7 +112,7 @@ function checkConflict(
   { ingress, host: [other] }: Rivals,
 ): void {
   for (const id of ingress) {
-    const others = floatingAddressesOf(state, state.row('service', id)?.spec);
+    const others = floatingAddressesOf(state.row('service', id)?.spec);
     if (canSharePort(addresses, others)) continue;
     const remedy = (addresses ?? others) ? ': give each its own shoal.address' : '';
     throw inUse(state, port, id, `an ingress port${remedy}`);

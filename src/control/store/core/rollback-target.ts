@@ -1,13 +1,13 @@
 /**
  * Decides whether a replaced spec becomes the rollback target (ADR 97).
  *
- * In Docker it always does, so any write after a bad update, even of a label, discards the version that worked. From
- * `VERDICT_LEVEL` on, the target stays if the replaced version has done worse than it. A version is a task spec with
+ * In Docker it always does, so any write after a bad update, even of a label, discards the version that worked. Here
+ * the target stays if the replaced version has done worse than it. A version is a task spec with
  * its ports. Its standing is read from its tasks at each write and then stored, because the task history is short.
  */
 
 import { IMPORT_PENDING_LABEL } from '../../../model/import-pin.ts';
-import { READINESS_LEVEL, usesHeuristics } from '../../../model/readiness.ts';
+import { usesHeuristics } from '../../../model/readiness.ts';
 import type {
   ServiceObject,
   ServiceSpec,
@@ -23,15 +23,8 @@ import {
   isRolledOut,
   resolveUpdate,
 } from '../../../model/update-config.ts';
-import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.ts';
-import {
-  readUpdateState,
-  type Standing,
-  type Standings,
-  VERDICT_LEVEL,
-} from '../../../model/updates/verdict.ts';
+import { readUpdateState, type Standing, type Standings } from '../../../model/updates/verdict.ts';
 import type { CommandOf } from './decision.ts';
-import { clusterLevel } from './level.ts';
 import type { ReadonlyState } from './state.ts';
 
 const RANK: Record<Standing, number> = {
@@ -64,7 +57,7 @@ export function chooseTarget(
 ): TargetChoice {
   const isOvertaking = spec !== undefined && overtakes(state, row, spec);
   // An import rehearses with a temporary spec, and reads the real one back from the previous spec.
-  if (clusterLevel(state) < VERDICT_LEVEL || row.job || IMPORT_PENDING_LABEL in row.spec.labels)
+  if (row.job || IMPORT_PENDING_LABEL in row.spec.labels)
     return { keepsPrevious: isRepeated || isOvertaking };
 
   const replaced = findStanding(state, row, atMs);
@@ -75,8 +68,7 @@ export function chooseTarget(
   const keepsPrevious = spec !== undefined && (isRepeated || isSkipped) && !dropsPrevious;
   const next = spec ?? row.previousSpec ?? row.spec;
   const target = keepsPrevious ? previous : rateAsTarget(row, next, replaced, isWorse);
-  const staysRolledOut =
-    clusterLevel(state) >= SWITCHOVER_LEVEL && isRolledOut(row) && isSameVersion(next, row.spec);
+  const staysRolledOut = isRolledOut(row) && isSameVersion(next, row.spec);
   return {
     keepsPrevious,
     standings: {
@@ -90,8 +82,7 @@ export function chooseTarget(
 
 /** The update to the current version has not begun, because all replicas are offline and still have the previous one. */
 function hasReachedNoReplica(state: ReadonlyState, row: ServiceObject): boolean {
-  if (clusterLevel(state) < SWITCHOVER_LEVEL || isSameVersion(row.spec, row.previousSpec))
-    return false;
+  if (isSameVersion(row.spec, row.previousSpec)) return false;
   const own = new Set(listOwnTasks(state, row));
   const isRemaining = (task: TaskObject) =>
     !own.has(task) && (task.desiredState === 'ready' || task.desiredState === 'running');
@@ -163,12 +154,9 @@ function describeNext(
 
 /** Returns whether `spec` replaces one whose update is unfinished, which an automatic rollback must not restore. */
 function overtakes(state: ReadonlyState, row: ServiceObject, spec: ServiceSpec): boolean {
-  if (clusterLevel(state) < READINESS_LEVEL || row.isReturning || !row.previousSpec) return false;
+  if (row.isReturning || !row.previousSpec) return false;
   if (resolveUpdate(spec).failureAction !== 'rollback') return false;
-  const update =
-    clusterLevel(state) < SWITCHOVER_LEVEL
-      ? row.updateStatus?.state
-      : readUpdateState(row.updateStatus);
+  const update = readUpdateState(row.updateStatus);
   if (update !== undefined && update !== 'paused') return update === 'updating';
   // Each write clears the status, and the tasks of a paused update may have recovered.
   const running = state.pick('task', state.tasksOfService(row.id)).filter(isSteady);
@@ -194,7 +182,7 @@ function findStanding(state: ReadonlyState, row: ServiceObject, atMs: number): S
       ? true
       : runningAtMs !== undefined && endedAtMs - runningAtMs > provenMs,
   );
-  // A task that was started by release 0.7 reports failing probes only as a warning.
+  // The status of a task that has ended may show its failing probes only as a warning.
   const isDegraded = ({ status: { outage, serving } }: TaskObject) =>
     outage !== undefined ||
     (hasHostName(row.spec) &&
@@ -202,7 +190,7 @@ function findStanding(state: ReadonlyState, row: ServiceObject, atMs: number): S
       !serving.answersWell &&
       row.spec.labels['shoal.check'] === undefined);
   if (ran.length > 0) return ran.every(isDegraded) ? 'degraded' : 'served';
-  if (status?.state === 'completed' && status.verdict?.finding === undefined) return 'served';
+  if (status?.state === 'completed' && status.verdict.finding === undefined) return 'served';
   if (known === 'degraded') return known;
   const isOnRecord =
     known !== undefined ||

@@ -1,7 +1,7 @@
 import { sumOf } from '../../../base/collections.ts';
 import type { SwarmRoom } from '../../../model/swarm-room.ts';
 import { cidrOf } from './addresses.ts';
-import { countAddresses, servicesMaxOf } from './capacity.ts';
+import { countAddresses, SERVICES_MAX } from './capacity.ts';
 import { BLOBS_MAX } from './decide-blob.ts';
 import { NETWORKS_MAX } from './decide-network.ts';
 import { clusterOf } from './decision.ts';
@@ -16,7 +16,7 @@ export function describeRoom(state: ReadonlyState): SwarmRoom {
   const pools = blocks.map(cidrOf);
   return {
     limits: {
-      services: { used: state.size('service'), total: servicesMaxOf(state) },
+      services: { used: state.size('service'), total: SERVICES_MAX },
       replicas: { used: state.replicas, total: TASKS_MAX },
       networks: { used: networks.length, total: NETWORKS_MAX },
       secrets: { used: state.size('secret'), total: BLOBS_MAX },

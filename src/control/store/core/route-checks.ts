@@ -1,7 +1,6 @@
-/** Refuses routes that cannot work. No network has routes below their feature level, so these rules need no level check. */
+/** Refuses routes that cannot work. */
 import { compareText } from '../../../base/collections.ts';
 import { canonicalAddress } from '../../../base/ip-address.ts';
-import { levelOf } from '../../../model/feature-level.ts';
 import { readLabel } from '../../../model/labels.ts';
 import {
   describeServiceConflict,
@@ -9,14 +8,10 @@ import {
   findRouteConflict,
 } from '../../../model/network-route-conflicts.ts';
 import { formatRoute } from '../../../model/network-route-syntax.ts';
-import {
-  NETWORK_ROUTES_LEVEL,
-  type NetworkRoute,
-  readRoutes,
-} from '../../../model/network-routes.ts';
+import { type NetworkRoute, readRoutes } from '../../../model/network-routes.ts';
 import type { ServiceSpec } from '../../../model/service-model.ts';
 import type { NetworkObject, NodeObject } from '../../../model/swarm-model.ts';
-import { invalid, precondition } from './refuse.ts';
+import { invalid } from './refuse.ts';
 import { networksOf } from './service-spec.ts';
 import type { ReadonlyState } from './state.ts';
 import { ingressOf } from './task-attachments.ts';
@@ -48,8 +43,6 @@ export function checkRoutes(
     checkPrefix(state, network, route.prefix);
     checkSourceAddress(route, members);
   }
-  // Once a network has routes, older nodes that join get no endpoints on it.
-  if (stored.length === 0) for (const node of members) checkNodeSupportsRoutes(node, network);
   const services = [...state.rows('service')]
     .filter((one) => one.pendingDelete !== true)
     .filter(({ spec }) => networksOf(spec).some(({ target }) => target === network.id))
@@ -85,14 +78,6 @@ function checkSourceAddress({ address }: NetworkRoute, members: readonly NodeObj
     throw invalid(
       `${address} belongs to node ${owner.description.hostname}, so it cannot float: leave out 'from' to use the gateway's own address`,
     );
-}
-
-/** @throws SwarmError `SWARM_PRECONDITION` if the node's endpoints would ignore the network's routes. */
-export function checkNodeSupportsRoutes({ description }: NodeObject, network: NetworkObject): void {
-  if (network.routes === undefined || levelOf(description) >= NETWORK_ROUTES_LEVEL) return;
-  throw precondition(
-    `node ${description.hostname} runs ${description.engineVersion}, which would ignore the routes of network ${network.spec.name} and send their traffic through its own uplink: upgrade or remove the node`,
-  );
 }
 
 /** @throws SwarmError `SWARM_INVALID` if a new ingress network would hide a routed prefix. */

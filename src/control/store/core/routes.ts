@@ -1,11 +1,10 @@
 import { readLabel } from '../../../model/labels.ts';
 import type { DetectedProblem } from '../../../model/problem-codes.ts';
 import { createProblem } from '../../../model/problem-texts.ts';
-import { SURROUNDINGS_LEVEL, type Surroundings } from '../../../model/surroundings.ts';
+import type { Surroundings } from '../../../model/surroundings.ts';
 import type { NetworkObject, NodeObject } from '../../../model/swarm-model.ts';
 import { clusterOf } from './decision.ts';
 import { type Cidr, overlaps, parseCidr } from './ip.ts';
-import { clusterLevel } from './level.ts';
 import type { ReadonlyState } from './state.ts';
 
 /** Addresses outside the overlays that nodes or their tasks must be able to reach. */
@@ -64,19 +63,17 @@ export function underlayBlocks(
         blocksOfNode({ ...node.description, address: node.address }),
       ),
     );
-  if (clusterLevel(state) >= SURROUNDINGS_LEVEL)
-    for (const { description } of nodes)
-      blocks.push(
-        ...parsedServers.getOrInsertComputed(description, () =>
-          serverBlocks(description.hostname, description.surroundings),
-        ),
-      );
+  for (const { description } of nodes)
+    blocks.push(
+      ...parsedServers.getOrInsertComputed(description, () =>
+        serverBlocks(description.hostname, description.surroundings),
+      ),
+    );
   return blocks;
 }
 
 /** Returns the subnets that are probably in use around any node. */
 export function nearbyBlocks(state: ReadonlyState): Cidr[] {
-  if (clusterLevel(state) < SURROUNDINGS_LEVEL) return [];
   const subnets = [...state.rows('node')].flatMap(
     ({ description }) => description.surroundings?.subnets ?? [],
   );

@@ -37,7 +37,7 @@ export interface ClusterSecrets {
   readonly ingressMade?: boolean;
   /** Encrypts the managers' disks; present while autolock is on. */
   readonly unlockKey?: string;
-  /** The HMAC keys of the table `exposure`. New rows use the first (feature level 12). */
+  /** The HMAC keys of the table `exposure`. New rows use the first. */
   readonly fingerprintKeys?: readonly string[];
 }
 
@@ -45,7 +45,7 @@ export interface ClusterSecrets {
 export interface AddressCursor {
   readonly id: NetworkId;
   readonly last: Readonly<Record<string, string>>;
-  /** Oldest first (feature level 10). */
+  /** Oldest first. */
   readonly retained?: readonly RetainedVip[];
 }
 
@@ -65,10 +65,10 @@ export interface SecretRow extends SecretObject {
 /** A removed node; its certificate is no longer accepted. */
 export interface RemovedNode {
   readonly nodeId: NodeId;
-  /** Stored from feature level 11 on, so that no worker takes it. */
+  /** Kept until the certificate expires, so that no worker takes it. */
   readonly hostname?: string;
   readonly atMs: number;
-  /** Expiry of the certificate, after which the entry is dropped. */
+  /** Expiry of the certificate, after which the entry may be dropped for a newer one. */
   readonly expiresAtMs: number;
 }
 

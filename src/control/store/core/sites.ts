@@ -3,22 +3,11 @@ import { addCount, sumOf } from '../../../base/collections.ts';
 import { parseConstraint, parsePlacement } from '../../../model/constraint.ts';
 import { readLabel } from '../../../model/labels.ts';
 import type { ServiceSpec } from '../../../model/service-model.ts';
-import {
-  constraintOfSite,
-  foldSiteValue,
-  formatSite,
-  SITES_LEVEL,
-  type Site,
-} from '../../../model/sites.ts';
-import { clusterLevel } from './level.ts';
+import { constraintOfSite, foldSiteValue, formatSite, type Site } from '../../../model/sites.ts';
 import { invalid } from './refuse.ts';
-import type { ReadonlyState } from './state.ts';
 
-/** Below the label's level the store ignores it, as older managers do. */
-export function siteOf(state: ReadonlyState, spec: ServiceSpec | undefined): Site | undefined {
-  if (spec === undefined || clusterLevel(state) < SITES_LEVEL) return undefined;
-  return readLabel('shoal.site', spec.labels);
-}
+export const siteOf = (spec: ServiceSpec | undefined): Site | undefined =>
+  spec && readLabel('shoal.site', spec.labels);
 
 function hasConstraintOf(site: Site, { task }: ServiceSpec): boolean {
   const wanted = parseConstraint(constraintOfSite(site));
@@ -33,16 +22,12 @@ function hasConstraintOf(site: Site, { task }: ServiceSpec): boolean {
 
 /**
  * Requires the site's constraint beside the label, so that everything that places tasks needs to know only constraints.
- * A label that an older release has stored without it stays valid.
+ * A label that is stored without it stays valid.
  *
  * @throws SwarmError `SWARM_INVALID`.
  */
-export function checkSite(
-  state: ReadonlyState,
-  spec: ServiceSpec,
-  before: ServiceSpec | undefined,
-): void {
-  const site = siteOf(state, spec);
+export function checkSite(spec: ServiceSpec, before: ServiceSpec | undefined): void {
+  const site = siteOf(spec);
   if (site === undefined || hasConstraintOf(site, spec)) return;
   const isStored =
     before !== undefined && before.labels['shoal.site'] === spec.labels['shoal.site'];

@@ -3,12 +3,8 @@
 import { usesHeuristics } from '../../../model/readiness.ts';
 import type { ServiceObject, ServiceSpec, UpdateStatus } from '../../../model/service-model.ts';
 import { writeReason } from '../../../model/task-reasons.ts';
-import { SWITCHOVER_LEVEL } from '../../../model/updates/switchover.ts';
-import { VERDICT_LEVEL } from '../../../model/updates/verdict.ts';
-import { clusterLevel } from './level.ts';
 import { isSameVersion, listOwnTasks } from './rollback-target.ts';
 import type { ReadonlyState } from './state.ts';
-import { isOlderTimeout } from './typed-facts.ts';
 
 /** A pause for a node's agent ends by itself. */
 const isRunning = ({ state, awaitedNodes }: UpdateStatus) =>
@@ -33,19 +29,25 @@ export function acceptStatus(
  * unmonitored, and scaling a service would cancel its failure action.
  */
 export function keepRunningUpdate(
-  state: ReadonlyState,
   row: ServiceObject,
   spec: ServiceSpec,
 ): Pick<ServiceObject, 'updateStatus'> {
   const status = row.updateStatus;
-  if (clusterLevel(state) < VERDICT_LEVEL || status === undefined || !isRunning(status)) return {};
+  if (status === undefined || !isRunning(status)) return {};
   // The docker CLI would take the end of a rollback for the failure of its own update.
   if (status.state === 'rollback_started' || isScaledToZero(spec) || !isSameVersion(spec, row.spec))
     return {};
   // Adding `shoal.ready-timeout=off` has always abandoned a held update, instead of completing it.
   if (usesHeuristics(row.spec.labels) && !usesHeuristics(spec.labels)) return {};
-  const { hold: _, awaitedNodes: __, verdict: ___, ...kept } = status;
-  return { updateStatus: { ...kept, state: 'updating', message: writeReason('updating') } };
+  const { hold: _, awaitedNodes: __, ...kept } = status;
+  return {
+    updateStatus: {
+      ...kept,
+      state: 'updating',
+      message: writeReason('updating'),
+      verdict: { state: 'progressing' },
+    },
+  };
 }
 
 /** Returns the status after "continue anyway", or `undefined` if there is nothing to continue. */
@@ -59,26 +61,28 @@ export function continueStatus(
   const work = open ? 'update' : findWork(state, row);
   if (row.job || status?.isUnchecked || work === undefined) return undefined;
   // Crashes still count, so only a pause after a readiness timeout, or for another member of its cluster, is lifted.
-  const isForCluster = open?.verdict?.finding?.cause === 'cluster';
-  if (open && !isRunning(open) && !isTimeout(state, open) && !isForCluster) return undefined;
+  const isForCluster = open?.verdict.finding?.cause === 'cluster';
+  if (open && !isRunning(open) && !isTimeout(open) && !isForCluster) return undefined;
   const isRollback = open?.state.startsWith('rollback') === true;
-  const rolledBackFor = open?.verdict?.rolledBackFor;
+  const rolledBackFor = open?.verdict.rolledBackFor;
   return {
     state: isRollback ? 'rollback_started' : 'updating',
     // A paused update starts again, so that its earlier failures no longer count.
     startedAtMs: open && isRunning(open) ? (open.startedAtMs ?? atMs) : atMs,
     message: writeReason(isRollback ? 'rollingBack' : 'updating'),
-    ...(rolledBackFor && { verdict: { state: 'progressing', isRollback: true, rolledBackFor } }),
+    verdict: {
+      state: 'progressing',
+      ...(isRollback && { isRollback }),
+      ...(rolledBackFor && { isRollback: true, rolledBackFor }),
+    },
     ...(open?.deferral && { deferral: open.deferral }),
     isUnchecked: true,
     ...(work === 'start' && { replacesNothing: true }),
   };
 }
 
-const isTimeout = (state: ReadonlyState, { verdict }: UpdateStatus): boolean =>
-  clusterLevel(state) < SWITCHOVER_LEVEL
-    ? isOlderTimeout(verdict?.finding)
-    : verdict?.finding?.taskCauses?.includes('notReady') === true;
+const isTimeout = ({ verdict }: UpdateStatus): boolean =>
+  verdict.finding?.taskCauses?.includes('notReady') === true;
 
 /** Returns whether tasks are about to be replaced, or only have yet to start. */
 function findWork(state: ReadonlyState, row: ServiceObject): 'update' | 'start' | undefined {

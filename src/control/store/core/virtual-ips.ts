@@ -1,7 +1,6 @@
 /** Chooses the VIPs of a service: fixed by its label, kept, retained under its name, or new (ADR 89). */
 import { withoutPrefix } from '../../../base/ip-address.ts';
 import { listNames } from '../../../model/encryption.ts';
-import { STABLE_VIP_LEVEL } from '../../../model/fixed-vips.ts';
 import { readLabel } from '../../../model/labels.ts';
 import {
   listNetworks,
@@ -14,7 +13,6 @@ import { SwarmError } from '../../../model/swarm-error.ts';
 import type { NetworkId, NetworkObject } from '../../../model/swarm-model.ts';
 import { AddressPlan } from './address-plan.ts';
 import { subnetOf } from './addresses.ts';
-import { clusterLevel } from './level.ts';
 import { invalid } from './refuse.ts';
 import type { ReadonlyState, StoreChange } from './state.ts';
 
@@ -32,7 +30,7 @@ export function allocateVips(
   atMs: number,
 ): VipDecision {
   const plan = new AddressPlan(state, atMs);
-  const fixed = readFixedVips(state, spec, before);
+  const fixed = readFixedVips(spec, before);
   checkFixedVips(fixed, spec, networks);
   const kept = before?.endpoint.virtualIps ?? [];
   const owner = { name: spec.name, stack: spec.labels[NAMESPACE_LABEL] };
@@ -103,18 +101,16 @@ function listUnreachableNodes(state: ReadonlyState, networkId: NetworkId): strin
 
 /** No client caches a VIP of the ingress network. */
 function isRetainable(state: ReadonlyState, vip: VirtualIp): vip is Required<VirtualIp> {
-  if (clusterLevel(state) < STABLE_VIP_LEVEL || vip.address === undefined) return false;
+  if (vip.address === undefined) return false;
   const network = state.row('network', vip.networkId);
   return network !== undefined && !network.spec.ingress;
 }
 
-/** A label that an older release stored without applying it has no effect until it changes, so it blocks no update. */
+/** A stored label that was never applied has no effect until it changes, so it blocks no update. */
 function readFixedVips(
-  state: ReadonlyState,
   { labels }: ServiceSpec,
   before: ServiceObject | undefined,
 ): readonly string[] {
-  if (clusterLevel(state) < STABLE_VIP_LEVEL) return [];
   const fixed = readLabel('shoal.vip', labels) ?? [];
   if (before === undefined || before.spec.labels['shoal.vip'] !== labels['shoal.vip']) return fixed;
   const own = new Set(before.endpoint.virtualIps.map(({ address = '' }) => withoutPrefix(address)));

@@ -1,6 +1,6 @@
 import type { Metrics } from '../../../base/io/metrics.ts';
 import type { Manager } from '../../../control/index.ts';
-import { levelOf } from '../../../model/feature-level.ts';
+import { PROTOCOL_VERSION } from '../../../model/protocol-version.ts';
 import { byField, declareMetrics } from './declare.ts';
 
 const NODE_STATES = ['unknown', 'down', 'ready', 'disconnected'] as const;
@@ -35,9 +35,7 @@ export function addManagerMetrics(metrics: Metrics, manager: () => Manager | und
     'Configs in the swarm.',
     ({ manager }) => manager.configs().length,
   );
-  gauge('shoal_feature_level', 'Feature level of the swarm.', ({ manager }) =>
-    levelOf(manager.cluster()),
-  );
+  gauge('shoal_feature_level', 'Protocol version of this manager.', () => PROTOCOL_VERSION);
   gauge(
     'shoal_raft_state_differences',
     'Managers whose state differed from that of this one at the last check.',

@@ -5,7 +5,6 @@
  */
 
 import { writeSentence } from '../../../base/sentence.ts';
-import { isLabelName } from '../../../model/labels.ts';
 import {
   CAUSES,
   DATA_WAITS,
@@ -40,10 +39,8 @@ const STATE_MESSAGES: ReadonlySet<string> = new Set([
 
 const publicForm = ({ text = '', shown = text }: Wording) => shown;
 
-function publicObstacle({ code, fields }: NodeObstacle): string {
-  const { nodes, count, label = '' } = fields;
-  const shown = { nodes, count, label: isLabelName(label) ? label : 'LABEL' };
-  return writeSentence(publicForm(OBSTACLES[code]), shown);
+function publicObstacle({ code, fields: { nodes, count } }: NodeObstacle): string {
+  return writeSentence(publicForm(OBSTACLES[code]), { nodes, count });
 }
 
 function publicUnplaced({ code, obstacles: found }: Unplaced): string {

@@ -1,7 +1,7 @@
 /** Extracts the facts that the rules need from the managers' history. */
 
 import type { HistoryItem } from '../../../model/history.ts';
-import { isInterruption } from '../../../model/task-causes.ts';
+import { classifyError, isInterruption } from '../../../model/task-causes.ts';
 import { readReason } from '../../../model/task-reasons.ts';
 import type { RecordedFailure } from './facts.ts';
 
@@ -14,7 +14,9 @@ export function readHistory(entries: readonly HistoryItem[]) {
   const disruptionsMs: number[] = [];
   for (const { kind, objectKind, id, name, note, fields, atMs } of entries) {
     const states = objectKind === 'node' ? readReason('nodeNote', note) : undefined;
-    const end = objectKind === 'task' ? readReason('taskNote', note) : undefined;
+    const noted = objectKind === 'task' ? readReason('taskNote', note) : undefined;
+    // A note has only the text of an error.
+    const end = noted && { ...noted, causes: classifyError(noted.error) };
     if (states?.before === 'ready') unreachableAtMs.set(id, atMs);
     if (end !== undefined) {
       // A task's name is that of its service, its slot and its id.

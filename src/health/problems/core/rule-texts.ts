@@ -241,7 +241,6 @@ function adviseOnPlacement(
     return `plug the device in, or install its CDI file, and the task starts automatically; 'shoal service inspect ${name}' has its name in the labels of the container`;
   if (has('share'))
     return 'mount the share on a node that may run it, and the task starts automatically; if its data is now local, set the label shoal.volumes to pinned, or to free if it may be lost';
-  if (has('labelLevel', 'imageLevel', 'templateLevel')) return 'upgrade Shoal on the nodes';
   if (has('held'))
     return `add a node, or release what the pinned service holds with '${update} --reserve-cpu 0 --reserve-memory 0 SERVICE'`;
   if (has('untrusted'))

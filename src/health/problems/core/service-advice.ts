@@ -4,7 +4,6 @@ import type { DetectedProblem } from '../../../model/problem-codes.ts';
 import { listNetworks, type ServiceSpec } from '../../../model/service-model.ts';
 import { canonicalJson, normalTask } from '../../../model/spec-changes.ts';
 import { isSharedAndWritable } from '../../../model/update-config.ts';
-import { readVerdict } from '../../../model/updates/read-verdict.ts';
 import { readUpdateState } from '../../../model/updates/verdict.ts';
 import type { ServiceFacts } from './facts.ts';
 import type { RuleContext } from './rule.ts';
@@ -55,7 +54,7 @@ export function adviseOnRollback({ context, service }: OfService): string | unde
   const { state, hold } = stored?.updateStatus ?? {};
   if (stored?.isReturning || hold !== undefined || state?.startsWith('rollback')) return undefined;
   if (stored?.standings?.previous === 'failed') return undefined;
-  const finding = stored?.updateStatus && readVerdict(stored.updateStatus).finding;
+  const finding = stored?.updateStatus?.verdict.finding;
   if (finding?.cause === 'rollback-refused') return undefined;
   const undo = `'shoal service rollback ${name}' undoes the update`;
   const hasStarted = tasks.some(

@@ -2,8 +2,6 @@
 import { readHold } from '../../../model/clusters.ts';
 import type { DetectedProblem } from '../../../model/problem-codes.ts';
 import type { ServiceObject, UpdateStatus } from '../../../model/service-model.ts';
-import { readVerdict } from '../../../model/updates/read-verdict.ts';
-import { withRemedy } from '../../../model/updates/texts.ts';
 import { findUndonePolicy } from './policy-facts.ts';
 import { exactly, serviceRule } from './rule.ts';
 import { createSwarmProblem } from './rule-texts.ts';
@@ -67,7 +65,7 @@ function describeVerdict(
   status: UpdateStatus,
 ): DetectedProblem | undefined {
   const { context, service } = f;
-  const verdict = withRemedy(readVerdict(status), service.name);
+  const verdict = status.verdict;
   const { cause, task: taskId } = verdict.finding ?? {};
   // The verdict was the last change of the service, because any write replaces it.
   const since = exactly(context, stored.updatedAtMs);

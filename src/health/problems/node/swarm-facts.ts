@@ -12,7 +12,7 @@ import { generationOf } from '../../../model/protocol-version.ts';
 import type { Release } from '../../../model/releases.ts';
 import { NAMESPACE_LABEL, type TaskObject } from '../../../model/service-model.ts';
 import { listLocalVolumesAtRisk } from '../../../model/shared-storage.ts';
-import { NODE_LEFT_MESSAGE, type NodeId, type NodeState } from '../../../model/swarm-model.ts';
+import type { NodeId, NodeState } from '../../../model/swarm-model.ts';
 import { isOnDuty } from '../../../model/task-predicates.ts';
 import { isForeignTask } from '../../../model/trust.ts';
 import { decodeUplinks, UPLINKS_LABEL } from '../../../model/uplinks.ts';
@@ -218,9 +218,7 @@ function describeNode(
     labels: stored?.spec.labels,
     keptServices: state === 'down' && !entry.hasLiveHost ? undefined : entry.keptServices,
     refusedHostname: stored?.refusedHostname,
-    hasLeft: stored
-      ? stored.stateMessage === NODE_LEFT_MESSAGE
-      : (entry.hasLeft ?? member === 'left'),
+    hasLeft: stored ? stored.hasLeft === true : (entry.hasLeft ?? member === 'left'),
     controlAddress: stored?.manager?.address,
     isUnreachableManager: stored?.manager?.reachability === 'unreachable',
     isPromotionPending: role === 'manager' && stored !== undefined && stored.manager === undefined,

@@ -1,4 +1,5 @@
 /** The ports, host names, aliases and images that a deployer's service may claim. */
+
 import t from 'tap';
 import {
   imageViolations,
@@ -9,6 +10,7 @@ import {
 import type { Release } from '../../../../src/model/releases.ts';
 import type { PortConfig, ServiceSpec } from '../../../../src/model/service-model.ts';
 import type { Labels, NetworkId, NodeView } from '../../../../src/model/swarm-model.ts';
+import { statusOf } from '../../../control/support.ts';
 import { blobsOf, needsOf, networksOf, scopeOf, serviceOf, specOf, stackRowOf } from './scopes.ts';
 
 const DIGEST = `sha256:${'c'.repeat(64)}`;
@@ -158,7 +160,7 @@ t.test('the previous spec may run again only while an update is unfinished', asy
     ['paused', [spec, previousSpec]],
     ['completed', [spec]],
   ] as const) {
-    const updateStatus = { state, message: '' };
+    const updateStatus = statusOf(state);
     t.strictSame(listFallbackSpecs(serviceOf(spec, { previousSpec, updateStatus })), specs, state);
   }
 });

@@ -28,8 +28,8 @@ const RANGED = {
   ipam: [{ subnet: '10.9.0.0/24', ipRange: '10.9.0.4/30' }, { subnet: 'fd09::/64' }],
 };
 
-function open(spec: Partial<NetworkSpec> = DUAL, level = 10) {
-  const store = new SeededStore(level);
+function open(spec: Partial<NetworkSpec> = DUAL) {
+  const store = new SeededStore();
   const network = store.network('net', spec);
   const newPlan = () => new AddressPlan(store.state, store.nowMs);
   return {
@@ -167,10 +167,10 @@ t.test('an unchanged label is enforced only if all its VIPs were applied', async
   applied.service('web', fixed('10.9.0.9', 'net'));
   t.match(applied.refusal(applied.updateOf('web', fixed('10.9.0.9'))), /is not a host address/);
 
-  const { store } = open(DUAL, 9);
+  const { store } = open();
   const spec = fixed('10.9.0.2,fd09::9', 'net');
-  store.service('web', spec);
-  store.do({ kind: 'cluster_level', level: 10 });
+  store.service('web', onNetworks('net'));
+  store.relabel('service', 'web', spec.labels);
   store.do(store.updateOf('web', spec));
   t.strictSame(vipsOf(store), ['10.9.0.2/24', 'fd09::2/64']);
 });

@@ -221,9 +221,17 @@ t.test('allocates one virtual IP per network and keeps it', async (t) => {
   change({ ...on(1), endpoint: { mode: 'dnsrr' } });
   t.strictSame(service(bench, 1).endpoint.virtualIps, [{ networkId: networkId(1) }]);
   change(on(1));
-  t.strictSame(service(bench, 1).endpoint.virtualIps[0]?.address, '10.0.1.3/24', 'a new address');
+  t.strictSame(
+    service(bench, 1).endpoint.virtualIps[0]?.address,
+    '10.0.1.2/24',
+    'the same address',
+  );
   bench.do({ kind: 'service_remove', id: serviceId(1) });
-  t.ok(bench.state.addressesOn(networkId(1)).has('10.0.1.3'), 'kept while its tasks may still run');
+  t.match(
+    bench.state.row('cursor', networkId(1))?.retained,
+    [{ address: '10.0.1.2' }],
+    'kept for its name',
+  );
   bench.do({ kind: 'service_purge', id: serviceId(1) });
   t.equal(bench.state.addressesOn(networkId(1)).size, 0);
 });
@@ -556,22 +564,19 @@ const subnetOf = (bench: Bench, id: string) => bench.state.row('network', id)?.s
 t.test('automatic subnets avoid routes, node addresses and reserved subnets', async (t) => {
   const bench = begun();
   setRoutes(bench, '10.0.0.0/16', 'nonsense');
-  t.equal(subnetOf(bench, bench.network(2)), '10.0.2.0/24', 'not below level 3');
-  bench.do({ kind: 'cluster_level', level: 3 });
   bench.do({ kind: 'node_observe', nodeId: nodeId(1), observation: { address: '10.1.0.9' } });
   const { version, spec } = clusterOf(bench.state);
   const labels = { 'shoal.reserved-subnets': '10.1.1.0/24, 10.1.2.128/25' };
   bench.do({ kind: 'cluster_update', version, spec: { ...spec, labels }, joinTokens: {} });
   t.equal(subnetOf(bench, bench.network(3)), '10.1.3.0/24');
   setRoutes(bench, '10.0.0.0/9', '10.128.0.0/9');
-  t.equal(subnetOf(bench, bench.network(4)), '10.0.3.0/24', 'unless they cover the pool');
+  t.equal(subnetOf(bench, bench.network(4)), '10.0.2.0/24', 'unless they cover the pool');
 });
 
 t.test('the ingress network moves by itself only while it is unused', async (t) => {
   const bench = begun();
   const move = (id: string, ifUnused: boolean) =>
     subnetOf(bench, bench.do({ kind: 'ingress_move', id: networkId(id), ifUnused }));
-  bench.do({ kind: 'cluster_level', level: 3 });
   t.equal(move('j', true), undefined);
   t.throws(() => move('j', false), /overlaps no route/);
   setRoutes(bench, '10.0.0.0/9', '10.128.0.0/9');
@@ -649,19 +654,17 @@ function setSurroundings(
 }
 
 t.test("automatic subnets keep away from the nodes' surroundings", async (t) => {
-  for (const [level, subnets, dnsServers, expected] of [
-    [9, ['10.0.0.0/16'], ['10.0.2.2'], '10.0.2.0/24'],
-    [10, ['192.168.0.0/16', '10.128.0.0/16', 'nonsense'], [], '10.0.2.0/24'],
-    [10, ['10.0.0.0/16'], [], '10.72.0.0/24'],
-    [10, ['10.1.0.0/16'], [], '10.72.0.0/24'],
-    [10, ['10.0.0.0/16', '10.72.0.0/16'], [], '10.73.0.0/24'],
-    [10, ['10.0.0.0/16', '10.64.0.0/10'], [], '10.1.0.0/24'],
-    [10, ['10.0.0.0/9', '10.128.0.0/9'], ['10.0.2.2'], '10.0.3.0/24'],
+  for (const [subnets, dnsServers, expected] of [
+    [['192.168.0.0/16', '10.128.0.0/16', 'nonsense'], [], '10.0.2.0/24'],
+    [['10.0.0.0/16'], [], '10.72.0.0/24'],
+    [['10.1.0.0/16'], [], '10.72.0.0/24'],
+    [['10.0.0.0/16', '10.72.0.0/16'], [], '10.73.0.0/24'],
+    [['10.0.0.0/16', '10.64.0.0/10'], [], '10.1.0.0/24'],
+    [['10.0.0.0/9', '10.128.0.0/9'], ['10.0.2.2'], '10.0.3.0/24'],
   ] as const) {
     const bench = begun();
-    bench.do({ kind: 'cluster_level', level });
     setSurroundings(bench, subnets, dnsServers);
-    t.equal(subnetOf(bench, bench.network(2)), expected, `level ${level}: ${subnets}`);
+    t.equal(subnetOf(bench, bench.network(2)), expected, `${subnets}`);
   }
 });
 
@@ -669,7 +672,6 @@ t.test('a nearby ingress network moves on request, or while the swarm is empty',
   const bench = begun();
   const move = (id: string, ifUnused: boolean) =>
     subnetOf(bench, bench.do({ kind: 'ingress_move', id: networkId(id), ifUnused }));
-  bench.do({ kind: 'cluster_level', level: 10 });
   setSurroundings(bench, ['10.0.0.0/16']);
   t.equal(move('j', true), undefined);
   t.equal(move('j', false), '10.72.0.0/24');

@@ -25,40 +25,35 @@ function ports(first: number, length: number, publishMode: PortConfig['publishMo
   return { endpoint: { mode: 'vip', ports: all } as const };
 }
 
-t.test('the last service fits, and the limit doubles at level 8', async (t) => {
-  for (const [level, countMax] of [
-    [7, 4_096],
-    [8, 8_192],
-  ] as const) {
-    const store = new TestStore(level);
-    store.state.padTo('service', countMax - 1);
-    t.strictSame(
-      ['last', 'more'].map((name) => refusalOf(() => store.create(serviceSpec(name)))),
-      [undefined, `the swarm has ${countMax} services, and no room for more`],
-    );
-  }
+t.test('a swarm has room for 8,192 services', async (t) => {
+  const store = new TestStore();
+  store.state.padTo('service', 8_191);
+  t.strictSame(
+    ['last', 'more'].map((name) => refusalOf(() => store.create(serviceSpec(name)))),
+    [undefined, 'the swarm has 8192 services, and no room for more'],
+  );
 });
 
 t.test('the replicas of a spec take at most 128 MiB', async (t) => {
   const spec = serviceSpec('web', { labels: { a: '' }, ...replicas(1_024) });
   const room = (128 << 10) - JSON.stringify([spec.task, spec.labels, spec.endpoint]).length;
   const create = (length: number) =>
-    refusalOf(() => new TestStore(4).create({ ...spec, labels: { a: 'x'.repeat(length) } }));
+    refusalOf(() => new TestStore().create({ ...spec, labels: { a: 'x'.repeat(length) } }));
   t.equal(create(room), undefined);
   t.match(create(room + 1), /^1024 replicas of this spec take more than 128 MiB/);
 });
 
 t.test('a full task table has room for two tasks of each slot and 16 more', async (t) => {
   // A global service has a slot on each of the three nodes.
-  const cases: readonly (readonly [string, number, number, Partial<ServiceSpec>, number])[] = [
-    ['below level 4, one row free', 3, TASKS_MAX - 1, replicas(5), 1],
-    ['replicated', 4, TASKS_MAX, replicas(5), 26],
-    ['global', 4, TASKS_MAX, { mode: { kind: 'global' } }, 22],
-    ['a global job', 4, TASKS_MAX, { mode: { kind: 'global-job' } }, 22],
-    ['up to four times the limit', 4, 4 * TASKS_MAX - 2, replicas(5), 2],
+  const cases: readonly (readonly [string, number, Partial<ServiceSpec>, number])[] = [
+    ['one row free', TASKS_MAX - 1, replicas(5), 26],
+    ['replicated', TASKS_MAX, replicas(5), 26],
+    ['global', TASKS_MAX, { mode: { kind: 'global' } }, 22],
+    ['a global job', TASKS_MAX, { mode: { kind: 'global-job' } }, 22],
+    ['up to four times the limit', 4 * TASKS_MAX - 2, replicas(5), 2],
   ];
-  for (const [label, level, size, more, room] of cases) {
-    const store = new TestStore(level);
+  for (const [label, size, more, room] of cases) {
+    const store = new TestStore();
     store.create(serviceSpec('web', more));
     store.state.padTo('task', size);
     t.equal(isTaskTableFull(store.state), size >= TASKS_MAX, label);
@@ -77,7 +72,7 @@ t.test("another service's host ports count only while it has a task on a node", 
     ['removed', [run, (store) => store.remove('old')], false],
   ];
   for (const [label, steps, isCounted] of cases) {
-    const store = new TestStore(4);
+    const store = new TestStore();
     store.run({ kind: 'ingress_create', id: networkId('i') });
     store.create(serviceSpec('old', ports(1, 2_048, 'host')));
     for (const step of steps) step(store);
@@ -89,7 +84,7 @@ t.test("another service's host ports count only while it has a task on a node", 
 
 /** Returns a store with a dual-stack network of 13 IPv4 addresses, and a large one. */
 function createNetworks() {
-  const store = new TestStore(9);
+  const store = new TestStore();
   const small = networkSpec('small', { ipv6: true, ipam: [{ subnet: '10.9.0.0/28' }] });
   store.run({ kind: 'network_create', id: networkId(1), spec: small });
   store.run({ kind: 'network_create', id: networkId(2), spec: networkSpec('large') });

@@ -1,15 +1,14 @@
 import t from 'tap';
 import { addressShortage } from '../../../../src/control/store/core/capacity.ts';
 import type { CommandBody } from '../../../../src/control/store/core/command.ts';
-import { levelRefusal } from '../../../../src/control/store/core/level.ts';
+import { change, existing } from '../../../../src/control/store/core/decision.ts';
 import type { PortConfig, ServiceSpec } from '../../../../src/model/service-model.ts';
 import type { NetworkId } from '../../../../src/model/swarm-model.ts';
 import { Bench, networkId, node, nodeId } from '../../support.ts';
 import { serviceId, serviceSpec, taskId } from './commands.ts';
 
-function benchAt(level: number): Bench {
+function openBench(): Bench {
   const bench = new Bench();
-  bench.do({ kind: 'cluster_level', level });
   bench.do({ kind: 'ingress_create', id: networkId('i') });
   return bench;
 }
@@ -80,7 +79,7 @@ t.test('refuses what the swarm cannot run, at a creation and at an update', asyn
   for (const limit of LIMITS) {
     const [first = {}, fitting = {}, excessive = {}] = limit as unknown as Partial<ServiceSpec>[];
     const message = limit.at(-1);
-    const bench = benchAt(4);
+    const bench = openBench();
     bench.do(create(1, first));
     t.match(bench.refusal(create(2, excessive)), { message });
     t.equal(bench.refusal(create(2, fitting)), undefined);
@@ -89,14 +88,16 @@ t.test('refuses what the swarm cannot run, at a creation and at an update', asyn
 });
 
 t.test(
-  'a service from before level 4 can be updated and shrunk, but not rolled back',
+  'a stored service beyond a limit can be updated and shrunk, but not rolled back',
   async (t) => {
     for (const limit of LIMITS) {
       const [first = {}, fitting = {}, excessive = {}] = limit as unknown as Partial<ServiceSpec>[];
-      const bench = benchAt(3);
+      const bench = openBench();
       bench.do(create(1, first));
-      bench.do(create(2, excessive));
-      bench.do({ kind: 'cluster_level', level: 4 });
+      bench.do(create(2, fitting));
+      const row = existing(bench.state, 'service', serviceId(2));
+      const spec = serviceSpec('s2', excessive);
+      bench.state.commit([change(bench.state, 'service', row.id, { ...row, spec })]);
       t.equal(bench.refusal(update(bench, 2, excessive)), undefined);
       t.equal(bench.refusal(update(bench, 2, fitting)), undefined);
       t.match(bench.refusal(update(bench, 2)), { message: limit.at(-1) });
@@ -105,14 +106,14 @@ t.test(
 );
 
 t.test('a removed service frees its share at once', async (t) => {
-  const bench = benchAt(4);
+  const bench = openBench();
   bench.do(create(1, replicas(65_536)));
   bench.do({ kind: 'service_remove', id: serviceId(1) });
   t.equal(bench.refusal(create(2, replicas(65_536))), undefined);
 });
 
 t.test('ingress ports do not displace the host-mode ports of running tasks', async (t) => {
-  const bench = benchAt(4);
+  const bench = openBench();
   bench.do({ kind: 'node_create', node: node(nodeId(1)) });
   for (const n of [1, 2]) {
     bench.do(create(n, ports(n * 10_000, 2_000, HOST)));
@@ -123,7 +124,7 @@ t.test('ingress ports do not displace the host-mode ports of running tasks', asy
 });
 
 t.test('warns when a network has too few addresses for the replicas', async (t) => {
-  const bench = benchAt(4);
+  const bench = openBench();
   bench.do({ kind: 'node_create', node: node(nodeId(1)) });
   const id = bench.network(1, { ipam: [{ subnet: '10.9.0.0/28' }] });
   const warningFor = (count: number) => {
@@ -139,30 +140,4 @@ t.test('warns when a network has too few addresses for the replicas', async (t) 
   t.equal(bench.state.addressesOn(id as NetworkId).size, 13, 'all but the gateway');
   t.equal(warningFor(12), undefined);
   t.match(warningFor(13), /network net1 has addresses for about 12 of the 13 replicas/);
-});
-
-t.test('patterns that an older leader cannot match wait for level 4', async (t) => {
-  const needsLevel = (value: string, level: number) => {
-    const placement = { constraints: ['node.role==worker', `node.hostname==${value}`] };
-    const command = create(1, { task: { container: { image: 'host' }, placement } });
-    return levelRefusal(benchAt(level).state, command) !== undefined;
-  };
-  for (const value of ['web', 'web*', '*a*b*', '/(?i)^(a|b)-\\d+\\*\\*\\*$/', 'a+b+c+d+e'])
-    t.notOk(needsLevel(value, 3), value);
-  for (const value of ['*a*b*c*', '/(a+)+/', `/${'(|)'.repeat(40)}x/`]) {
-    t.ok(needsLevel(value, 3), value);
-    t.notOk(needsLevel(value, 4), value);
-  }
-});
-
-t.test('a swarm has room for 4,096 services, and from level 8 on for 8,192', async (t) => {
-  const bench = benchAt(7);
-  let count = 0;
-  const fill = (countMax: number) => {
-    while (count < countMax) bench.do(create(count++, replicas(0)));
-    t.throws(() => bench.do(create(count, replicas(0))), { message: `has ${countMax} services` });
-  };
-  fill(4096);
-  bench.do({ kind: 'cluster_level', level: 8 });
-  fill(8192);
 });

@@ -10,7 +10,7 @@ const create = (id: string, expiresAtMs: number) =>
   ({ kind: 'credential_create', credential: credential(id, { expiresAtMs }) }) as const;
 
 t.test('a credential that appears expired is deleted only to make room', async (t) => {
-  const store = new SeededStore(12);
+  const store = new SeededStore();
   store.do(create('later', store.nowMs + 2_000));
   store.do(create('sooner', store.nowMs + 1_000));
   store.nowMs += YEAR_MS;
@@ -22,8 +22,8 @@ t.test('a credential that appears expired is deleted only to make room', async (
 });
 
 t.test('a removed node stays locked out when its certificate appears expired', async (t) => {
-  const findEntry = (level: number, stepMs: number) => {
-    const store = new SeededStore(level);
+  const findEntry = (stepMs: number) => {
+    const store = new SeededStore();
     for (const name of ['first', 'second']) {
       store.node(name);
       store.do({ kind: 'node_remove', nodeId: name as NodeId, force: true });
@@ -32,7 +32,6 @@ t.test('a removed node stays locked out when its certificate appears expired', a
     const row = store.state.row('removed', 'first');
     return row && [row.nodeId, row.hostname];
   };
-  t.strictSame(findEntry(12, 0), ['first', 'first']);
-  t.strictSame(findEntry(12, YEAR_MS), ['first', undefined], 'its name is free again');
-  t.equal(findEntry(11, YEAR_MS), undefined, 'older logs replay as before');
+  t.strictSame(findEntry(0), ['first', 'first']);
+  t.strictSame(findEntry(YEAR_MS), ['first', undefined], 'its name is free again');
 });

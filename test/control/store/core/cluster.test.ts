@@ -111,17 +111,12 @@ t.test('a removed node releases its attachments and tasks in the order of their 
   ]);
 });
 
-t.test('a removed node is forgotten when its certificate expires', async (t) => {
+t.test('a removed node stays known after its certificate has expired', async (t) => {
   const store = new SeededStore();
   remember(store, 'expired', store.nowMs);
   remember(store, 'valid', store.nowMs + 1);
   remember(store, 'a', store.nowMs);
-  t.strictSame(removeNode(store, 'a'), [
-    '-node a',
-    '-removed expired',
-    '~removed a',
-    '~secrets only',
-  ]);
+  t.strictSame(removeNode(store, 'a'), ['-node a', '~removed a', '~secrets only']);
 });
 
 t.test('of more than 16,384 removed nodes, the one that expires first is forgotten', async (t) => {

@@ -20,6 +20,7 @@ import {
   networkSpec,
   node,
   nodeId,
+  statusOf,
 } from '../../support.ts';
 
 const padded = (text: string) => text.padStart(25, '0');
@@ -139,11 +140,11 @@ const taskStatus = fc
 const specVersion = fc.integer({ min: 1, max: 12 });
 const updateStatus = fc
   .constantFrom('updating' as const, 'paused' as const, 'completed' as const)
-  .map((state) => ({ state, message: state }));
+  .map((state) => statusOf(state, { message: state }));
 
 const heldStatus = fc
   .constantFrom('wait' as const, 'trial' as const)
-  .map((hold) => ({ state: 'updating' as const, message: 'held', hold }));
+  .map((hold) => statusOf('updating', { message: 'held', hold }));
 const waitingStatus = updateStatus.map((status) => ({ ...status, awaitedNodes: ['edge'] }));
 const anyStatus = fc.oneof(updateStatus, heldStatus, waitingStatus);
 
@@ -186,7 +187,6 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
         unlockKey,
       } as CommandBody),
     ),
-  cluster_level: fc.constantFrom(1, 2).map((level) => ({ kind: 'cluster_level', level })),
   state_check: fc.constant({ kind: 'state_check' }),
   ca_rotation_start: few.map((n) => ({ kind: 'ca_rotation_start', ca: { n }, trust: TRUST })),
   ca_rotation_finish: version.map((at) => ({
@@ -262,7 +262,6 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
       ...(required !== undefined && { required }),
       networks: named.map((n) => `net${n}`),
     })),
-  trust_enforce: fc.constant({ kind: 'trust_enforce' }),
   encryption_advance: fc.constant({ kind: 'encryption_advance' }),
   ingress_attach: fc.constant({ kind: 'ingress_attach' }),
   proxy_attach: fc.constant({ kind: 'proxy_attach' }),

@@ -5,7 +5,6 @@ import {
   createCredential,
 } from '../../../../src/control/store/core/decide-credential.ts';
 import { describeApplied, History } from '../../../../src/control/store/core/history.ts';
-import { levelRefusal } from '../../../../src/control/store/core/level.ts';
 import { ONLY_ROW } from '../../../../src/control/store/core/state.ts';
 import { Bench } from '../../support.ts';
 import { credential, TRUST } from './commands.ts';
@@ -15,12 +14,8 @@ const create = (...row: Parameters<typeof credential>) =>
   ({ kind: 'credential_create', credential: credential(...row) }) as const;
 const listIds = ({ state }: Bench) => [...state.rows('credential')].map(({ id }) => id);
 
-t.test('credentials need level 9, and are revoked one by one', async (t) => {
+t.test('credentials are revoked one by one', async (t) => {
   const bench = new Bench();
-  bench.do({ kind: 'cluster_level', level: 8 });
-  t.match(levelRefusal(bench.state, create('a')), { message: /level 9.*upgrade all managers/ });
-  bench.do({ kind: 'cluster_level', level: 9 });
-  t.equal(levelRefusal(bench.state, create('a')), undefined);
   for (const id of ['a', 'b']) bench.do(create(id));
   t.match(bench.refusal(create('a', { role: 'admin' })), { code: 'SWARM_INVALID' });
   bench.do({ kind: 'credential_revoke', id: 'a' });
@@ -111,15 +106,11 @@ t.test('an object hides the callers and the role of its name', async (t) => {
   }
 });
 
-t.test('public keys need level 10, and a stored one never changes', async (t) => {
+t.test('a stored public key never changes', async (t) => {
   const bench = new Bench();
   const store = (publicKey: string, id = 'a') =>
     ({ kind: 'credential_key', id, publicKey }) as const;
-  bench.do({ kind: 'cluster_level', level: 9 });
   bench.do(create('a'));
-  for (const command of [store('first'), create('b', { hasShell: true })])
-    t.match(levelRefusal(bench.state, command), { code: 'SWARM_UNSUPPORTED', message: /level 10/ });
-  bench.do({ kind: 'cluster_level', level: 10 });
   for (const key of ['first', 'second']) bench.do(store(key));
   t.equal(bench.state.row('credential', 'a')?.publicKey, 'first');
   t.match(bench.refusal(store('first', 'b')), { code: 'SWARM_NOT_FOUND' });

@@ -1,6 +1,6 @@
 import t from 'tap';
 import type { CommandBody } from '../../../../src/control/store/core/command.ts';
-import { apply, decide } from '../../../../src/control/store/core/decide.ts';
+import { apply, decide, isCommand } from '../../../../src/control/store/core/decide.ts';
 import { ONLY_ROW, State } from '../../../../src/control/store/core/state.ts';
 import { fc } from '../../../support/properties.ts';
 import {
@@ -176,7 +176,7 @@ t.test('limits a swarm to seven managers', async (t) => {
   t.equal(bench.refusal(promotion)?.code, 'SWARM_PRECONDITION');
 });
 
-t.test('keeps removed nodes until their certificates expire', async (t) => {
+t.test('keeps removed nodes, with the expiry of their certificates', async (t) => {
   const bench = new Bench();
   const removed = () => [...bench.state.rows('removed')].map((one) => one.nodeId);
   const remove = (n: number, certExpiresAtMs?: number) => {
@@ -195,7 +195,7 @@ t.test('keeps removed nodes until their certificates expire', async (t) => {
   remove(3);
   t.strictSame(removed(), [nodeId(1), nodeId(2), nodeId(3)]);
   remove(4);
-  t.strictSame(removed(), [nodeId(1), nodeId(3), nodeId(4)], 'drops the expired entry');
+  t.strictSame(removed(), [1, 2, 3, 4].map(nodeId), 'also an expired entry');
 });
 
 t.test('ignores observations of outdated node sessions', async (t) => {
@@ -423,3 +423,19 @@ function sortedText(snapshot: string): string {
   for (const table of Object.values(rows)) table.sort(([a], [b]) => (a < b ? -1 : 1));
   return JSON.stringify({ version, rows });
 }
+
+t.test('only commands that this version can decide may be proposed', async (t) => {
+  const within = (part: unknown) => ({ kind: 'transaction', atMs: 1, commands: [part] });
+  for (const [value, isKnown] of [
+    [{ kind: 'state_check', atMs: 1 }, true],
+    [{ kind: 'unknown', atMs: 1 }, false],
+    [{ kind: 'state_check' }, false],
+    [{ kind: ['state_check'], atMs: 1 }, false],
+    [null, false],
+    [undefined, false],
+    [within({ kind: 'state_check' }), true],
+    [within(null), false],
+    [within(undefined), false],
+  ] as const)
+    t.equal(isCommand(value), isKnown, String(JSON.stringify(value)));
+});

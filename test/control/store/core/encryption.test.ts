@@ -1,7 +1,6 @@
 import t from 'tap';
 import { describeEncryption } from '../../../../src/control/store/core/decide-encryption.ts';
 import { secretsOf } from '../../../../src/control/store/core/decision.ts';
-import { levelRefusal } from '../../../../src/control/store/core/level.ts';
 import type { NodeDescription, NodeState } from '../../../../src/model/swarm-model.ts';
 import { exactly } from '../../../support/exactly.ts';
 import { Bench, networkId, networkSpec, node, nodeId } from '../../support.ts';
@@ -9,12 +8,11 @@ import { Bench, networkId, networkSpec, node, nodeId } from '../../support.ts';
 const REQUIRE = { kind: 'encryption_update', required: true, networks: [] } as const;
 
 /** A swarm with the nodes host1 and host2, and the network net1. */
-function openSwarm(level = 5) {
+function openSwarm() {
   const bench = new Bench();
-  bench.do({ kind: 'cluster_level', level });
   const report = (n: number, more: Partial<NodeDescription> = {}, state: NodeState = 'ready') => {
     const { description: base } = node(nodeId(n));
-    const description = { ...base, hostname: `host${n}`, featureLevel: 5, ...more };
+    const description = { ...base, hostname: `host${n}`, ...more };
     bench.do({ kind: 'node_observe', nodeId: nodeId(n), observation: { description, state } });
   };
   for (const n of [1, 2]) {
@@ -36,7 +34,6 @@ function openSwarm(level = 5) {
 }
 
 const OBSTACLES = [
-  [{ featureLevel: 4 }, /net1 cannot be encrypted, because node host2 runs 0.1.0.*: upgrade/],
   [{ encryption: { isUnsupported: true } }, /host2 has a packet driver without encryption: /],
   [{ encryption: { staticVnis: [4097] } }, /host2 has a static VTEP in it: remove VNI 4097/],
 ] as const;
@@ -100,11 +97,4 @@ t.test('a silent node delays each step of a key replacement by 15 s', async (t) 
     rings.set(ring.join(' '), rings.get(ring.join(' ')) ?? second);
   }
   t.strictSame(Object.fromEntries(rings), { 'a k0': 0, 'k0 a k15': 15, 'k0 k15': 30 });
-});
-
-t.test('below level 5 nothing changes', async (t) => {
-  const { bench, status } = openSwarm(4);
-  bench.do({ kind: 'node_remove', nodeId: nodeId(2), force: true });
-  t.notOk(status().rotatingKeys);
-  t.match(levelRefusal(bench.state, REQUIRE)?.message, /needs feature level 5/);
 });

@@ -3,14 +3,12 @@ import { projectShared } from '../../../../src/control/dispatch/core/assignments
 import { refuseFloatingClaim } from '../../../../src/control/manager/claimed-addresses.ts';
 import type { CommandBody } from '../../../../src/control/store/core/command.ts';
 import { clusterOf } from '../../../../src/control/store/core/decision.ts';
-import { levelRefusal } from '../../../../src/control/store/core/level.ts';
 import type { PortConfig } from '../../../../src/model/service-model.ts';
 import { Bench, networkId, node, nodeId } from '../../support.ts';
 import { serviceId, serviceSpec } from './commands.ts';
 
-function benchAt(level: number): Bench {
+function openBench(): Bench {
   const bench = new Bench();
-  bench.do({ kind: 'cluster_level', level });
   bench.do({ kind: 'ingress_create', id: networkId('i') });
   return bench;
 }
@@ -29,7 +27,7 @@ function create(n: number, labels: Record<string, string>, ports: PortConfig[] =
 }
 
 t.test('services share a port only on different addresses', async (t) => {
-  const bench = benchAt(7);
+  const bench = openBench();
   bench.do(create(1, at('192.0.2.10,2001:db8::10')));
   bench.do(create(2, at('192.0.2.11')));
   bench.do(create(3, at('192.0.2.10'), [{ ...HTTPS, protocol: 'udp' }]));
@@ -45,7 +43,7 @@ t.test('services share a port only on different addresses', async (t) => {
 });
 
 t.test('what cannot work is refused', async (t) => {
-  const bench = benchAt(7);
+  const bench = openBench();
   bench.do({ kind: 'node_create', node: { ...node(nodeId(2)), address: '192.0.2.2' } });
   bench.do(create(1, at('192.0.2.10'), [{ ...HTTPS, publishedPort: 80 }]));
   const cases = [
@@ -61,15 +59,8 @@ t.test('what cannot work is refused', async (t) => {
   t.match(bench.refusal(create(25, many(25)))?.message, /at most 256 floating addresses/);
 });
 
-t.test('below its level the label is refused, and a stored one frees no port', async (t) => {
-  const bench = benchAt(6);
-  t.match(levelRefusal(bench.state, create(1, at('192.0.2.10')))?.message, /needs feature level 7/);
-  bench.do(create(1, at('192.0.2.10')));
-  t.match(bench.refusal(create(2, at('192.0.2.11')))?.message, /as an ingress port$/);
-});
-
 t.test('older nodes get a shoal.bind that keeps the ports closed', async (t) => {
-  const bench = benchAt(7);
+  const bench = openBench();
   bench.do(create(1, at('192.0.2.10 2001:db8::10')));
   const { services } = projectShared({
     version: 1,
@@ -83,7 +74,7 @@ t.test('older nodes get a shoal.bind that keeps the ports closed', async (t) => 
 });
 
 t.test('a worker moves to a floating address only if it connects from there', async (t) => {
-  const bench = benchAt(7);
+  const bench = openBench();
   bench.do(create(1, at('2001:db8::10')));
   bench.do({ kind: 'node_create', node: node(nodeId(1)) });
   const own = { address: '127.0.0.1', dataPathAddress: '127.0.0.1' };

@@ -1,7 +1,7 @@
 /** Changes of a network's routes, and the attachments of their gateways. */
 import t from 'tap';
 import { listMembers } from '../../../../src/control/store/core/gateways.ts';
-import { type NetworkId, NODE_LEFT_MESSAGE } from '../../../../src/model/swarm-model.ts';
+import type { NetworkId } from '../../../../src/model/swarm-model.ts';
 import { clusterCreate } from '../../support.ts';
 import { createNetwork, INGRESS, onNetworks, SeededStore, summarize } from './seeded-store.ts';
 
@@ -10,8 +10,8 @@ const routed = (text: string) => ({ labels: { 'shoal.routes': text } });
 const update = (add: string[], remove: string[] = [], id = 'net') =>
   ({ kind: 'network_routes', id: id as NetworkId, add, remove }) as const;
 
-function open(level = 10): SeededStore {
-  const store = new SeededStore(level);
+function open(): SeededStore {
+  const store = new SeededStore();
   store.node('a');
   return store;
 }
@@ -31,9 +31,9 @@ t.test('a route is removed by its prefix, which must be valid and present', asyn
 });
 
 t.test('an inactive label can be cleared, even on a network that cannot have routes', async (t) => {
-  const store = open(9);
-  store.network('net', { internal: true, ...routed('anything') });
-  store.do({ kind: 'cluster_level', level: 10 });
+  const store = open();
+  store.network('net', { internal: true });
+  store.relabel('network', 'net', routed('anything').labels);
   store.do(update([]));
   t.strictSame(store.row('network', 'net').spec.labels, {});
 });
@@ -72,7 +72,7 @@ t.test('a new ingress network must not hide a routed prefix', async (t) => {
 });
 
 t.test('an automatic subnet avoids a routed prefix that covers one of two pools', async (t) => {
-  const store = new SeededStore(10, clusterCreate(['10.0.0.0/24', '10.1.0.0/24']));
+  const store = new SeededStore(clusterCreate(['10.0.0.0/24', '10.1.0.0/24']));
   t.equal(store.network('net', routed('10.0.0.0/16 via a')).subnets[0]?.subnet, '10.1.0.0/24');
 });
 
@@ -82,11 +82,11 @@ t.test(
     const store = new SeededStore();
     for (const [id, hostname] of Object.entries({ a: 'y', c: 'x', b: 'x' }))
       store.node(id, { hostname });
-    store.node('left', {}, { state: 'down', stateMessage: NODE_LEFT_MESSAGE });
-    store.node('back', { hostname: 'z' }, { stateMessage: NODE_LEFT_MESSAGE });
+    store.node('left', {}, { state: 'down', hasLeft: true });
+    store.node('away', { hostname: 'z' }, { state: 'down', hasLeft: false });
     t.strictSame(
       listMembers(store.state).map(({ id }) => id),
-      ['b', 'c', 'a', 'back'],
+      ['b', 'c', 'a', 'away'],
     );
   },
 );

@@ -20,7 +20,7 @@ const summarize = (store: TestStore) =>
   );
 
 t.test('an entry has the version, time, command and object, and no empty field', async (t) => {
-  const store = new TestStore(9);
+  const store = new TestStore();
   const { id, version } = store.create(serviceSpec('web'));
   const common = { version, atMs: store.nowMs, by: 'shoal' };
   t.strictSame(record(store).entries, [
@@ -42,7 +42,7 @@ t.test('of the states of a task, only its first failure is recorded', async (t) 
     ['rejected', true],
     ['orphaned', true],
   ] as const) {
-    const store = new TestStore(9);
+    const store = new TestStore();
     store.create(serviceSpec('web'));
     const id = store.addTask('web', 1, 1);
     t.strictSame(summarize(store), [], 'its creation');
@@ -57,7 +57,7 @@ t.test('of the states of a task, only its first failure is recorded', async (t) 
 });
 
 t.test("a node's entry has its name, and a note if its state has changed", async (t) => {
-  const store = new TestStore(9);
+  const store = new TestStore();
   const observe = { kind: 'node_observe', nodeId: nodeId(1) } as const;
   const { version, spec } = store.state.row('node', nodeId(2))!;
   const cases: readonly (readonly [CommandBody, string])[] = [
@@ -80,7 +80,7 @@ t.test("a node's entry has its name, and a note if its state has changed", async
 });
 
 t.test("the order of a node's fields is no change", async (t) => {
-  const { state, last } = new TestStore(9);
+  const { state, last } = new TestStore();
   const row = state.row('node', nodeId(1))!;
   const reordered = Object.fromEntries(Object.entries(row).reverse());
   t.strictSame(
@@ -93,7 +93,7 @@ t.test("the order of a node's fields is no change", async (t) => {
 });
 
 t.test("a job's scheduled runs are not recorded, but a user's run is", async (t) => {
-  const store = new TestStore(9);
+  const store = new TestStore();
   const labels = { 'shoal.schedule': '@daily' };
   const job = serviceSpec('cron', { labels, mode: { kind: 'global-job' } });
   const { id, specVersion } = store.create(job);
@@ -110,11 +110,11 @@ t.test("a job's scheduled runs are not recorded, but a user's run is", async (t)
 });
 
 t.test("a caller's command has an entry whichever table it changes", async (t) => {
-  for (const [label, level, actor, expected] of [
-    ['a caller', 9, ACTOR, ['create pin db']],
-    ['the leader', 9, undefined, []],
+  for (const [label, actor, expected] of [
+    ['a caller', ACTOR, ['create pin db']],
+    ['the leader', undefined, []],
   ] as const) {
-    const store = new TestStore(level);
+    const store = new TestStore();
     store.actor = actor;
     store.setPin('db', 1, 1);
     t.strictSame(summarize(store), expected, label);
@@ -122,7 +122,7 @@ t.test("a caller's command has an entry whichever table it changes", async (t) =
 });
 
 t.test('that entry is of the last row that really changed, and never of a stack', async (t) => {
-  const store = new TestStore(9);
+  const store = new TestStore();
   const { state } = store;
   store.actor = ACTOR;
   store.setPin('same', 1, 1);
@@ -136,7 +136,7 @@ t.test('that entry is of the last row that really changed, and never of a stack'
 });
 
 t.test('an update without effect has an entry without fields, which is not logged', async (t) => {
-  const store = new TestStore(9);
+  const store = new TestStore();
   store.actor = ACTOR;
   for (const [labels, fields] of [
     [{}, []],
@@ -155,7 +155,7 @@ t.test('an update without effect has an entry without fields, which is not logge
 });
 
 t.test("joins and callers' changes are logged, but no attachments or steps of Shoal", async (t) => {
-  const store = new TestStore(9);
+  const store = new TestStore();
   const network = (n: number) =>
     ({ kind: 'network_create', id: networkId(n), spec: networkSpec(`net${n}`) }) as const;
   const request = { key: 'k', network: networkId(1), addresses: [], name: 'n', aliases: [] };
@@ -187,7 +187,7 @@ const repeat = (length: number, item: Omit<HistoryItem, 'version'>): HistoryItem
   Array.from({ length }, (_, n) => ({ version: n + 1, ...item }));
 
 t.test('a recorded request is in the whole history, but is no change', async (t) => {
-  const store = new TestStore(9);
+  const store = new TestStore();
   const item = { ...REQUEST, action: 'refuse' } as const;
   const history = new History();
   const applied = store.run({ kind: 'request_record', items: [item] });
@@ -199,7 +199,7 @@ t.test('a recorded request is in the whole history, but is no change', async (t)
 t.test('the latest 10,000 changes are kept, however many requests follow', async (t) => {
   const history = new History();
   history.replace([...repeat(10_000, STEP), ...repeat(3, { ...REQUEST, action: 'access' })]);
-  history.add(describeApplied(new TestStore(8).last));
+  history.add(describeApplied(new TestStore().last));
   t.strictSame([history.entries().length, history.entries()[0]?.version], [10_000, 2]);
   t.strictSame([history.all().length, history.all()[0]?.version], [10_003, 2]);
 });

@@ -8,7 +8,7 @@ import { describeOrigin } from '../../../../src/model/releases.ts';
 import { NAMESPACE_LABEL, type ServiceSpec } from '../../../../src/model/service-model.ts';
 import { listChangedSettings } from '../../../../src/model/spec-changes.ts';
 import { exactly } from '../../../support/exactly.ts';
-import { clusterCreate } from '../../support.ts';
+import { clusterCreate, statusOf } from '../../support.ts';
 import { ACTOR, secretId, serviceId, serviceSpec } from './commands.ts';
 import { LocalStore } from './local-store.ts';
 
@@ -20,7 +20,7 @@ const specOf = (container: object = {}, labels = {}): ServiceSpec =>
     task: { container: { image: 'web', ...container } },
   });
 
-function createStore(level = 9) {
+function createStore() {
   const logged: HistoryItem[] = [];
   const store = new LocalStore({ onRecord: (one) => logged.push(one) });
   const { machine } = store;
@@ -37,7 +37,6 @@ function createStore(level = 9) {
       actor,
     );
   run(clusterCreate());
-  run({ kind: 'cluster_level', level });
   run({ kind: 'service_create', id, spec: specOf() }, ADMIN);
   return { machine, logged, run, row, update, last: () => machine.wholeHistory().at(-1) };
 }
@@ -47,7 +46,7 @@ t.test('a change has its caller and the names of its settings, and no value', as
   update(specOf({ env: ['KEY=hunter2'], labels: { b: 'hunter2' } }, { a: 'hunter2' }), ACTOR);
   t.match(last(), { ...ACTOR, name: 'web' });
   t.strictSame(last()?.fields, ['environment', 'labels.a', 'container_labels.b']);
-  const updateStatus = { state: 'rollback_started', message: '' } as const;
+  const updateStatus = statusOf('rollback_started');
   run({ kind: 'service_rollback', id, specVersion: row()?.specVersion ?? 0, updateStatus });
   t.match(last(), { by: 'shoal', role: undefined, fields: { length: 3 } });
 
@@ -63,7 +62,7 @@ t.test('a change has its caller and the names of its settings, and no value', as
   t.strictSame(last()?.fields, ['autolock', 'join_tokens', 'unlock_key']);
 
   t.notMatch(JSON.stringify(machine.wholeHistory()), /hunter2|aHVu/);
-  t.strictSame(logged, machine.wholeHistory().slice(2), 'each has one line');
+  t.strictSame(logged, machine.wholeHistory().slice(1), 'each has one line');
   t.strictSame(
     describeStack(machine.state, 'shop', 0).releases.map(({ origin }) => describeOrigin(origin)),
     ['other commands by ann@b', 'other commands by ci@::1'],

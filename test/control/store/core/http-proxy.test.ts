@@ -30,8 +30,8 @@ const site = (host: string, network = 'net', labels: Labels = {}) => ({
   labels: { 'shoal.http.host': host, ...labels },
 });
 
-function open(level = 10): SeededStore {
-  const store = new SeededStore(level);
+function open(): SeededStore {
+  const store = new SeededStore();
   store.node('a');
   store.network('ingress', INGRESS);
   store.network('net');
@@ -78,12 +78,12 @@ t.test('an update is checked if it takes away what the labels need', async (t) =
   t.match(store.refusal(dnsrr), /needs a virtual IP/);
 });
 
-t.test('labels that an older release stored block no update that leaves them alone', async (t) => {
-  const store = open(7);
+t.test('labels that were stored unchecked block no update that leaves them alone', async (t) => {
+  const store = open();
   const [host, path] = [{ 'shoal.http.host': 'a.example' }, { 'shoal.http.path': '/a' }];
   const labels = { ...host, ...path };
-  store.service('web', { labels });
-  store.do({ kind: 'cluster_level', level: 8 });
+  store.service('web');
+  store.relabel('service', 'web', labels);
   const update = (more: Partial<ServiceSpec>) => store.refusal(store.updateOf('web', more));
   t.equal(update({ labels: { ...labels, team: 'a' } }), undefined, 'another label');
   t.equal(update({ labels: { ...path, ...host } }), undefined, 'another order');
@@ -145,11 +145,10 @@ t.test('each secret in the labels must exist, and cannot be removed', async (t) 
     t.match(store.refusal({ kind: 'secret_remove', id }), /^SWARM_IN_USE: /, id);
 });
 
-t.test('an automatic rollback keeps protections only from level 9', async (t) => {
+t.test('an automatic rollback keeps protections', async (t) => {
   const previous = serviceSpec('web', site('a.example'));
   const failed = serviceSpec('web', site('a.example', 'net', { 'shoal.http.auth': 'users' }));
-  t.strictSame(withProtections(open(8).state, previous, failed), previous);
-  t.strictSame(withProtections(open(9).state, previous, failed), failed);
+  t.strictSame(withProtections(previous, failed), failed);
 });
 
 t.test(

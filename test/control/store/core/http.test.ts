@@ -4,20 +4,18 @@ import type { ManagerGroup } from '../../../../src/control/manager/manager-group
 import type { CommandBody } from '../../../../src/control/store/core/command.ts';
 import { attachProxies } from '../../../../src/control/store/core/decide-http.ts';
 import { clusterOf } from '../../../../src/control/store/core/decision.ts';
-import { levelRefusal } from '../../../../src/control/store/core/level.ts';
 import { findManagedProxy, planProxy } from '../../../../src/features/https/core/managed-proxy.ts';
 import { ProxyReconciler } from '../../../../src/features/https/manager/proxy-reconciler.ts';
 import { taskIdOfRouteKey } from '../../../../src/model/https/http-routes.ts';
 import type { ServiceSpec, TaskState } from '../../../../src/model/service-model.ts';
 import type { SecretId } from '../../../../src/model/swarm-model.ts';
-import { Bench, networkId, node, nodeId } from '../../support.ts';
+import { Bench, networkId, node, nodeId, relabel, statusOf } from '../../support.ts';
 import { serviceId, serviceSpec, taskId } from './commands.ts';
 
 const PROXY = 9;
 
-function benchAt(level: number): Bench {
+function openBench(): Bench {
   const bench = new Bench();
-  bench.do({ kind: 'cluster_level', level });
   for (const n of [1, 2]) bench.do({ kind: 'node_create', node: node(nodeId(n)) });
   bench.do({ kind: 'ingress_create', id: networkId('i') });
   for (const n of [1, 2]) bench.network(n);
@@ -77,7 +75,7 @@ const attached = ({ state }: Bench) =>
     .sort();
 
 t.test('a name with a path belongs to one service, in any spelling', async (t) => {
-  const bench = benchAt(8);
+  const bench = openBench();
   bench.do(create(1, { host: 'a.example,bücher.example' }));
   bench.do(create(2, { host: 'a.example', path: '/api' }));
   for (const http of [{ host: 'x.example, A.example.' }, { host: 'xn--bcher-kva.example' }])
@@ -91,7 +89,7 @@ t.test('a name with a path belongs to one service, in any spelling', async (t) =
 });
 
 t.test('what cannot work is refused', async (t) => {
-  const bench = benchAt(8);
+  const bench = openBench();
   const host = 'a.example';
   for (const [command, reason] of [
     [create(1, { host }, on()), 'needs an overlay network'],
@@ -114,7 +112,7 @@ t.test('what cannot work is refused', async (t) => {
 });
 
 t.test('a name that redirects is claimed like any other, and has a served target', async (t) => {
-  const bench = benchAt(9);
+  const bench = openBench();
   bench.do(create(1, { host: 'a.example', redirect: 'www.a.example' }));
   const host = 'b.example';
   for (const [http, reason] of [
@@ -128,9 +126,6 @@ t.test('a name that redirects is claimed like any other, and has a served target
     [{ host, auth: 'users' }, 'secret users, which does not exist'],
   ] as const)
     t.match(bench.refusal(create(2, http))?.message, reason);
-  const older = benchAt(8);
-  older.do(create(1, { host: 'a.example', redirect: 'b.example', auth: 'users' }));
-  t.equal(older.refusal(create(2, { host })), undefined, 'level 8 ignores the labels');
 });
 
 t.test("a conflict over the proxy's ports is refused in either order", async (t) => {
@@ -142,12 +137,12 @@ t.test("a conflict over the proxy's ports is refused in either order", async (t)
     const published = { ...on(1), endpoint: { mode: 'vip', ports: [port] } } as const;
     const [named, holder] = [create(1, { host: 'a.example' }), create(2, {}, published)];
     const reason = `service s2 publishes port ${publishedPort}, which the HTTP proxy needs`;
-    t.match(benchAt(9).refusal(create(2, { host: 'a.example' }, published))?.message, reason);
+    t.match(openBench().refusal(create(2, { host: 'a.example' }, published))?.message, reason);
     for (const [first, second] of [
       [named, holder],
       [holder, named],
     ] as const) {
-      const bench = benchAt(9);
+      const bench = openBench();
       bench.do(first);
       t.match(bench.refusal(second)?.message, reason);
       if (first === named) setImage(bench, 'none');
@@ -167,7 +162,7 @@ t.test('an automatic rollback opens nothing', async (t) => {
     [{ ...auth, ...cdn }, office, { ...auth, ...office }],
     [{ ...auth, 'shoal.allow-from': '0.0.0.0/0' }, office, { ...auth, ...office }],
   ] as const) {
-    const bench = benchAt(9);
+    const bench = openBench();
     const id = 'users'.padEnd(25, '0') as SecretId;
     bench.do({ kind: 'secret_create', id, spec: { name: 'users', labels: {} }, data: 'AAAA' });
     const createWith = (labels: Record<string, string>) =>
@@ -179,26 +174,25 @@ t.test('an automatic rollback opens nothing', async (t) => {
       kind: 'service_rollback',
       id: serviceId(1),
       specVersion: row()?.specVersion ?? 0,
-      updateStatus: { state: 'rollback_started', startedAtMs: 1, message: '' },
+      updateStatus: statusOf('rollback_started', { startedAtMs: 1 }),
     });
     t.strictSame(row()?.spec.labels, createWith(expected).spec.labels);
     t.match(bench.refusal({ kind: 'secret_remove', id })?.message, 'service: s1');
   }
 });
 
-t.test('what an older release has stored stays, and can be scaled', async (t) => {
-  const bench = benchAt(7);
-  t.match(levelRefusal(bench.state, create(1, { host: 'a.example' }))?.message, 'feature level 8');
-  for (const n of [1, 2]) bench.do(create(n, { host: 'a.example' }));
-  t.match(planProxy(bench.state, serviceId(PROXY)).obstacle, 'feature level 8');
-  bench.do({ kind: 'cluster_level', level: 8 });
+t.test('a stored duplicate of a name stays, and can be scaled', async (t) => {
+  const bench = openBench();
+  for (const n of [1, 2]) bench.do(create(n, { host: `${n}.example` }));
+  for (const n of [1, 2])
+    relabel(bench.state, 'service', serviceId(n), create(n, { host: 'a.example' }).spec.labels);
   const { spec } = create(2, { host: 'a.example' });
   const scaled = { ...spec, mode: { kind: 'replicated', replicas: 7 } } as const;
   t.equal(bench.refusal(update(bench, 2, scaled)), undefined);
 });
 
 t.test("a certificate's secret is found in the stack first, and cannot be removed", async (t) => {
-  const bench = benchAt(8);
+  const bench = openBench();
   const id = (name: string) => name.replace('_', '').padEnd(25, '0') as SecretId;
   for (const name of ['pem', 'shop_pem'])
     bench.do({ kind: 'secret_create', id: id(name), spec: { name, labels: {} }, data: 'AAAA' });
@@ -209,7 +203,7 @@ t.test("a certificate's secret is found in the stack first, and cannot be remove
 });
 
 t.test('the leader creates a proxy for the first route, and follows the swarm label', async (t) => {
-  const bench = benchAt(8);
+  const bench = openBench();
   const plan = () => planProxy(bench.state, serviceId(PROXY));
   const settle = () => {
     bench.do(plan().command ?? { kind: 'state_check' });
@@ -217,7 +211,7 @@ t.test('the leader creates a proxy for the first route, and follows the swarm la
     return findManagedProxy(bench.state)?.spec;
   };
   t.strictSame(plan(), {}, 'a swarm without routes has none');
-  bench.do(create(1, { host: 'a.example' }));
+  bench.do(create(1, {}));
   const port = {
     protocol: 'tcp',
     targetPort: 80,
@@ -225,6 +219,7 @@ t.test('the leader creates a proxy for the first route, and follows the swarm la
     publishMode: 'ingress',
   } as const;
   bench.do(create(2, {}, { endpoint: { mode: 'vip', ports: [port] } }));
+  relabel(bench.state, 'service', serviceId(1), create(1, { host: 'a.example' }).spec.labels);
   t.match(plan(), { command: undefined, obstacle: "port '80' is already in use by service 's2'" });
   bench.do({ kind: 'service_remove', id: serviceId(2) });
   const made = settle() as ServiceSpec;
@@ -248,7 +243,7 @@ t.test('the leader creates a proxy for the first route, and follows the swarm la
 });
 
 t.test('proxies follow the networks of the routes, and hold none of them', async (t) => {
-  const bench = benchAt(8);
+  const bench = openBench();
   const settle = () => {
     bench.do({ kind: 'proxy_attach' });
     t.strictSame(attachProxies(bench.state, { atMs: 0 }).changes, []);
@@ -276,7 +271,7 @@ t.test('proxies follow the networks of the routes, and hold none of them', async
 });
 
 t.test('the leader of a swarm without routes reads no table for the proxy', async (t) => {
-  const bench = benchAt(8);
+  const bench = openBench();
   const { state } = bench;
   const propose = async (body: CommandBody) => bench.do(body);
   const group = { replica: { state }, log: silentLogger, propose, options: {} };
@@ -297,7 +292,7 @@ t.test('the leader of a swarm without routes reads no table for the proxy', asyn
 });
 
 t.test("the leader pins the proxy's image once, and does not wait for the registry", async (t) => {
-  const bench = benchAt(8);
+  const bench = openBench();
   const answers: ((image: string) => void)[] = [];
   const options = { pinImage: () => new Promise((resolve) => answers.push(resolve)) };
   const propose = async (body: CommandBody) => bench.do(body);

@@ -7,7 +7,7 @@ import { TestStore } from './test-store.ts';
 
 const DAILY = { 'shoal.schedule': '@daily' };
 const NOW_MS = 10_000_000;
-const IDLE = { handledMs: NOW_MS, isRunning: false, failedRuns: 0 };
+const IDLE = { handledMs: NOW_MS, isRunning: false, failedRuns: 0, ranSpans: [] };
 const cron = (labels: Labels = DAILY, forceUpdate = 0) =>
   serviceSpec('cron', {
     labels,
@@ -15,8 +15,8 @@ const cron = (labels: Labels = DAILY, forceUpdate = 0) =>
     task: { container: { image: 'host' }, forceUpdate },
   });
 
-function begin(level: number, spec: ServiceSpec = cron()) {
-  const store = new TestStore(level);
+function begin(spec: ServiceSpec = cron()) {
+  const store = new TestStore();
   store.nowMs = NOW_MS;
   const { id } = store.create(spec);
   const current = () => {
@@ -37,8 +37,8 @@ function begin(level: number, spec: ServiceSpec = cron()) {
   };
 }
 
-t.test('a new schedule is idle, and from level 9 on records its runs', async (t) => {
-  t.strictSame([begin(8).schedule(), begin(9).schedule()], [IDLE, { ...IDLE, ranSpans: [] }]);
+t.test('a new schedule is idle, and records its runs', async (t) => {
+  t.strictSame(begin().schedule(), IDLE);
 });
 
 t.test('a job that gets a schedule is running if it has an unfinished task', async (t) => {
@@ -46,7 +46,7 @@ t.test('a job that gets a schedule is running if it has an unfinished task', asy
     ['running', true],
     ['complete', false],
   ] as const) {
-    const { store, schedule } = begin(8, cron({}));
+    const { store, schedule } = begin(cron({}));
     store.runTask('cron', 0, 1, 'complete');
     store.runTask('cron', 0, 2, state);
     store.update(cron());
@@ -61,37 +61,23 @@ t.test('only a new calendar drops the past due times and the skipped one', async
     ['another pattern', { 'shoal.schedule': '@hourly' }, IDLE],
     ['another time zone', { ...DAILY, 'shoal.schedule.timezone': 'Asia/Tokyo' }, IDLE],
   ] as const) {
-    const { store, schedule, setSchedule } = begin(9);
+    const { store, schedule, setSchedule } = begin();
     setSchedule(before);
     store.update(cron(labels));
     t.strictSame(schedule(), expected, label);
   }
 });
 
-t.test('below level 9 an update forgets a due time more than an hour ahead', async (t) => {
-  for (const [aheadMs, keptMs] of [
-    [3_600_000, 3_600_000],
-    [3_600_001, 0],
-  ] as const) {
-    const { store, schedule, due } = begin(8);
-    due(NOW_MS + aheadMs);
-    store.update(cron());
-    t.equal(schedule()?.handledMs, NOW_MS + keptMs);
-  }
-});
-
 t.test('a forced update forgets the runs that are more than a minute ahead', async (t) => {
   const handled = (aheadMs: number): JobSchedule => ({ ...IDLE, handledMs: NOW_MS + aheadMs });
   const ran = (aheadMs: number): JobSchedule => ({ ...IDLE, ranSpans: [[0, NOW_MS + aheadMs]] });
-  const noRuns = { ranSpans: [] };
   for (const [label, before, expected] of [
     ['a due time within the skew', handled(60_000), handled(60_000)],
     ['a due time beyond it', handled(60_001), IDLE],
-    ['a skipped due time', { ...handled(60_001), ...noRuns }, { ...IDLE, ...noRuns }],
     ['a run within the skew', ran(60_000), ran(60_000)],
     ['a run beyond it', ran(60_001), ran(0)],
   ] as const) {
-    const { store, schedule, setSchedule } = begin(9);
+    const { store, schedule, setSchedule } = begin();
     setSchedule(before);
     store.update(cron(DAILY, 1));
     t.strictSame(schedule(), expected, label);
@@ -99,7 +85,7 @@ t.test('a forced update forgets the runs that are more than a minute ahead', asy
 });
 
 t.test('failed and replaced runs are counted until a run completes', async (t) => {
-  const { store, schedule, due, end } = begin(9);
+  const { store, schedule, due, end } = begin();
   const counts = () => [schedule()?.isRunning, schedule()?.failedRuns, schedule()?.replacedRuns];
   const startRun = () => due(++store.nowMs);
   startRun();
@@ -119,7 +105,7 @@ t.test('failed and replaced runs are counted until a run completes', async (t) =
 });
 
 t.test("the leader's commands apply only to the job's current spec and run", async (t) => {
-  const { store, current, due, end } = begin(9);
+  const { store, current, due, end } = begin();
   const plain = store.create(serviceSpec('web'));
   const once = store.create({ ...cron({}), name: 'once' });
   due(NOW_MS + 1);
@@ -145,7 +131,7 @@ t.test("the leader's commands apply only to the job's current spec and run", asy
 });
 
 t.test('a rewind only goes back', async (t) => {
-  const { store, current } = begin(9);
+  const { store, current } = begin();
   const counts = [1, 0, -1].map(
     (byMs) =>
       store.run({ kind: 'job_rewind', ...current(), handledMs: NOW_MS + byMs }).changes.length,
@@ -154,7 +140,7 @@ t.test('a rewind only goes back', async (t) => {
 });
 
 t.test('a user can run only a job that exists', async (t) => {
-  const { store, current } = begin(9);
+  const { store, current } = begin();
   const removed = current().id;
   store.remove('cron');
   for (const id of [removed, serviceId(1)])

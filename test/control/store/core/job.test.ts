@@ -1,7 +1,7 @@
 import t from 'tap';
 import type { CommandBody } from '../../../../src/control/store/core/command.ts';
 import { apply } from '../../../../src/control/store/core/decide.ts';
-import { levelRefusal } from '../../../../src/control/store/core/level.ts';
+import { change, existing } from '../../../../src/control/store/core/decision.ts';
 import { State } from '../../../../src/control/store/core/state.ts';
 import type { ServiceSpec } from '../../../../src/model/service-model.ts';
 import type { Labels, ServiceId } from '../../../../src/model/swarm-model.ts';
@@ -12,11 +12,10 @@ const id = 'cron'.padEnd(25, '0') as ServiceId;
 const DAILY = { 'shoal.schedule': '@daily' };
 const jobOf = (labels: Labels) => serviceSpec('cron', { labels, mode: { kind: 'global-job' } });
 
-function createStore(level: number, labels: Labels = DAILY) {
+function createStore(labels: Labels = DAILY) {
   const state = new State();
   const run = (body: CommandBody, atMs = 1_000) => apply(state, { ...body, atMs });
   run(clusterCreate());
-  run({ kind: 'cluster_level', level });
   run({ kind: 'service_create', id, spec: jobOf(labels) });
   const row = () => state.row('service', id);
   const update = (spec: ServiceSpec) =>
@@ -30,7 +29,7 @@ function createStore(level: number, labels: Labels = DAILY) {
 }
 
 t.test('a due time starts one run, and leaves the version alone', async (t) => {
-  const { row, due } = createStore(7);
+  const { row, due } = createStore();
   const version = row()?.version;
   t.strictSame([due(1_000), due(5_000), due(5_000), due(4_000), due(6_000, 0)], [0, 1, 1, 1, 1]);
   t.equal(due(6_000), 2);
@@ -38,7 +37,7 @@ t.test('a due time starts one run, and leaves the version alone', async (t) => {
 });
 
 t.test('a user can start a run between runs, and the next due time stays', async (t) => {
-  const { run, row, update } = createStore(7);
+  const { run, row, update } = createStore();
   run({ kind: 'job_run', id }, 9_000);
   t.match(row()?.job, { iteration: 1, schedule: { handledMs: 1_000, isRunning: true } });
   t.throws(() => run({ kind: 'job_run', id }), /the last run of cron has not ended/);
@@ -47,46 +46,31 @@ t.test('a user can start a run between runs, and the next due time stays', async
   t.throws(() => run({ kind: 'job_run', id }), /no job with a schedule/);
 });
 
-t.test('an update forgets the due time of a clock that was far ahead', async (t) => {
-  const { run, row, update, due } = createStore(7);
-  due(5_000);
-  run(update(jobOf({ 'shoal.schedule': '@hourly' })), 4_000);
-  t.equal(row()?.job?.schedule?.handledMs, 5_000, 'but not that of a small skew');
-  due(1e12);
-  run(update(jobOf(DAILY)), 7_000);
-  t.equal(row()?.job?.schedule?.handledMs, 7_000);
-});
+/** Removes what the store has recorded about the job's schedule. */
+function forgetSchedule(state: State): void {
+  const row = existing(state, 'service', id);
+  const { schedule: _, ...job } = row.job!;
+  state.commit([change(state, 'service', id, { ...row, job })]);
+}
 
-t.test('below its level a label is refused, unless an older release has stored it', async (t) => {
-  const { state, run, row, update } = createStore(6);
-  const refusal = (body: CommandBody) => levelRefusal(state, body)?.message;
-  const text = /^label shoal.schedule needs feature level 7, and the swarm has level 6/;
-  t.match(refusal({ kind: 'service_create', id: 'x' as ServiceId, spec: jobOf(DAILY) }), text);
-  t.match(refusal(update(jobOf({ 'shoal.schedule': '@hourly' }))), text);
-  t.equal(refusal(update(jobOf({ ...DAILY, other: '1' }))), undefined);
-  t.equal(refusal(update(jobOf({}))), undefined);
+t.test('a label that was stored without effect applies at the next update', async (t) => {
+  const { state, run, row, update } = createStore();
+  forgetSchedule(state);
   run(update(jobOf(DAILY)));
-  t.strictSame(row()?.job, { iteration: 1, lastExecutionMs: 1_000 }, 'the old rule applies');
-  run({ kind: 'cluster_level', level: 7 });
-  run(update(jobOf(DAILY)));
-  t.match(row()?.job, { iteration: 1, schedule: { isRunning: false } });
+  t.match(row()?.job, { iteration: 0, schedule: { isRunning: false } });
 });
 
 t.test('a schedule goes back only over due times without a run', async (t) => {
-  const { state, run, row, update, due } = createStore(7);
+  const { run, row, update, due } = createStore();
   const rewind = (handledMs: number) => {
     const { specVersion = 0, job } = row() ?? {};
     const iteration = job?.iteration ?? 0;
     return { kind: 'job_rewind', id, iteration, specVersion, handledMs } as const;
   };
   due(5_000);
-  t.match(levelRefusal(state, rewind(0))?.message, /needs feature level 9/);
-  run({ kind: 'cluster_level', level: 9 });
-  run(rewind(0));
-  t.equal(row()?.job?.schedule?.handledMs, 5_000, 'its earlier runs are not recorded yet');
   due(1e9);
   run(rewind(0));
-  t.strictSame([due(3_000), due(5_000), due(6_000), due(1e9)], [2, 2, 3, 3]);
+  t.strictSame([due(5_000), due(6_000), due(1e9)], [2, 3, 3]);
   t.equal(row()?.job?.schedule?.skippedMs, 1e9);
 
   const spec = jobOf(DAILY);

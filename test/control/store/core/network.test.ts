@@ -40,12 +40,13 @@ t.test('a swarm has at most 4,096 networks', async (t) => {
   t.match(store.refusal(createNetwork('more')), /^SWARM_EXHAUSTED: the swarm has 4096 networks/);
 });
 
-t.test('a network without options stores no optional field', async (t) => {
+t.test('a network without options stores only its defaults', async (t) => {
   const store = new SeededStore();
   const { id, spec } = createNetwork('net');
   t.strictSame(store.network('net'), {
     ...{ id, version: store.state.version, createdAtMs: store.nowMs, updatedAtMs: store.nowMs },
     ...{ spec, vni: 4097, subnets: [{ subnet: '10.0.0.0/24', gateway: '10.0.0.1' }] },
+    isMulticastDefault: true,
   });
 });
 
@@ -79,8 +80,7 @@ t.test(
 );
 
 t.test('a removed network takes its cursor and leftover attachments with it', async (t) => {
-  // Below level 10 a removed service keeps its VIP until it is purged.
-  const store = new SeededStore(9);
+  const store = new SeededStore();
   store.node('a');
   for (const name of ['unused', 'net']) store.network(name);
   store.service('web', onNetworks('net'));
@@ -178,7 +178,7 @@ t.test('nodes join the ingress network in the order of their ids', async (t) => 
 });
 
 t.test('one command attaches at most 256 nodes to the ingress network', async (t) => {
-  const store = new SeededStore(10, clusterCreate(['10.0.0.0/8'], 22));
+  const store = new SeededStore(clusterCreate(['10.0.0.0/8'], 22));
   for (let n = 0; n < 257; n++) store.node(`n${n}`);
   store.network('ingress', INGRESS);
   store.do({ kind: 'ingress_attach' });
@@ -233,10 +233,11 @@ t.test('a moved ingress network keeps its size, and gets a new VNI and new VIPs'
   t.strictSame(store.do(move('new')), { id: 'new', changes: [] }, 'a repeated command');
 });
 
-t.test('only a network that is created at level 12 is the default for multicast', async (t) => {
-  const store = new SeededStore(11);
-  store.network('old');
-  store.do({ kind: 'cluster_level', level: 12 });
-  t.equal([...store.state.rows('network')].filter((one) => one.isMulticastDefault).length, 0);
-  t.equal(store.network('new').isMulticastDefault, true);
-});
+t.test(
+  'a new network is the default for multicast, unless it is the ingress network',
+  async (t) => {
+    const store = new SeededStore();
+    t.equal(store.network('ingress', INGRESS).isMulticastDefault, undefined);
+    t.equal(store.network('new').isMulticastDefault, true);
+  },
+);

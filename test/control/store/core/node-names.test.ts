@@ -2,13 +2,11 @@ import t from 'tap';
 import { Bench, node, nodeId } from '../../support.ts';
 
 /** Node 0 is a manager. */
-function open(names: string[], level = 11) {
+function open(names: string[]) {
   const bench = new Bench();
-  bench.do({ kind: 'cluster_level', level });
   const describe = (hostname: string) => ({
     ...node(nodeId(0)).description,
     hostname,
-    featureLevel: 11,
   });
   const id = (n: number) => nodeId(`n${n}x`);
   for (const [n, name] of names.entries())
@@ -44,7 +42,6 @@ t.test('renames, reinstalled hosts and duplicates keep working', async (t) => {
   t.strictSame([report(2, 'pi'), report(3, 'pi'), report(3, 'Pi')], ['pi', 'pi', 'Pi']);
   t.strictSame([report(1, 'shop'), report(1, 'edge')], ['shop', 'edge']);
   t.equal(report(0, 'edge'), 'edge', 'a manager is trusted');
-  t.equal(open(['boss', 'edge'], 10).report(1, 'boss'), 'boss', 'older managers know no such rule');
 });
 
 t.test('an admin approves one name', async (t) => {

@@ -7,8 +7,8 @@ import { mountingSpec, pinnedSpec, refusalOf, TestStore } from './test-store.ts'
 const IS_RUNNING = /^db\.1 is running: stop it first/;
 const COPY = { name: 'data', runtime: 'host', generation: 0 } as const;
 
-function begin(spec: ServiceSpec = pinnedSpec('db'), level = 9) {
-  const store = new TestStore(level);
+function begin(spec: ServiceSpec = pinnedSpec('db')) {
+  const store = new TestStore();
   store.create(spec);
   return store;
 }
@@ -70,23 +70,17 @@ t.test('moving one replica does not pin another that was released', async (t) =>
 
 t.test("a service's first pin also pins its other replicas where they run", async (t) => {
   const existing = [{ name: 'data', runtime: 'host', target: '/d', generation: 0 }];
-  for (const [level, claims] of [
-    [8, undefined],
-    [9, existing],
-  ] as const) {
-    const store = begin(mountingSpec('db'), level);
-    store.runTask('db', 1, 1, 'running', 'shutdown');
-    store.runTask('db', 2, 3, 'running');
-    store.setPin('db', 1, 2);
-    t.strictSame(
-      store.state.row('pin', 'db')?.pins.map((pin) => [pin.nodeId, pin.data, pin.claims]),
-      [
-        [nodeId(2), ['data'], undefined],
-        [nodeId(3), ['data'], claims],
-      ],
-      `level ${level}`,
-    );
-  }
+  const store = begin(mountingSpec('db'));
+  store.runTask('db', 1, 1, 'running', 'shutdown');
+  store.runTask('db', 2, 3, 'running');
+  store.setPin('db', 1, 2);
+  t.strictSame(
+    store.state.row('pin', 'db')?.pins.map((pin) => [pin.nodeId, pin.data, pin.claims]),
+    [
+      [nodeId(2), ['data'], undefined],
+      [nodeId(3), ['data'], existing],
+    ],
+  );
 });
 
 t.test('a running replica can be pinned only to the node where it runs', async (t) => {
@@ -162,7 +156,7 @@ t.test('a choice reaches the task that waits on the node', async (t) => {
 });
 
 t.test('an import pins a replica before its service exists, with its sharers', async (t) => {
-  const store = new TestStore(9);
+  const store = new TestStore();
   const sharedWith = ['worker'];
   store.setPin('db', 1, 2, { volumes: [COPY], sharedWith });
   store.setPin('db', 1, 2, { volumes: [COPY] });

@@ -61,21 +61,6 @@ const listCurrent = ({ claims = [] }: Pin) =>
     .sort()
     .join(' ');
 
-/** Returns the volumes that make a task with these mounts wait. */
-function listSwaps(pin: Pin, mounts: string): string {
-  const fresh = split(mounts)
-    .filter(([name]) => !pin.claims?.some((one) => one.name === name))
-    .map(([name]): PinClaim => ({ name, runtime: 'host', generation: 0, isOpen: true }));
-  const { volumes } = projectClaims(
-    { ...pin, claims: [...(pin.claims ?? []), ...fresh] },
-    createTask(mounts),
-  );
-  return volumes
-    .flatMap(({ name, replaces }) => (replaces ? `${name}>${replaces}` : []))
-    .sort()
-    .join(' ');
-}
-
 function choose(pin: Pin, mounts: string, only?: string): Pin {
   const mounted = listIdentified(toMounting(createTask(mounts)), 1);
   const copies = mounted
@@ -84,39 +69,9 @@ function choose(pin: Pin, mounts: string, only?: string): Pin {
   return chooseCopies(pin, copies, pin.nodeId, mounted);
 }
 
-t.test('a volume does not take the place of another without a choice', async (t) => {
-  for (const [before, after, swaps] of [
-    ['a:/d', 'a:/d', ''],
-    ['a:/d', 'a:/e', ''],
-    ['a:/d', 'a:/d b:/e', ''],
-    ['a:/d', 'a:/d b:/d/wal', ''],
-    ['a:/d', 'b:/d', 'b>a'],
-    ['a:/d/data', 'b:/d', 'b>a'],
-    ['a:/d b:/e', 'a:/e b:/d', 'a>b b>a'],
-    ['a:/d b:/e', 'b:/d', 'b>a'],
-  ] as const) {
-    t.equal(listSwaps(createPin(before), after), swaps, `${before} to ${after}`);
-    t.equal(listSwaps(choose(createPin(before), after), after), '', 'chosen');
-  }
-});
-
-t.test('a choice agrees to no other change', async (t) => {
-  t.equal(listSwaps(choose(createPin('a:/d'), 'a:/d'), 'b:/d'), 'b>a', 'a later update');
-  t.equal(listSwaps(choose(createPin('a:/d'), 'b:/d'), 'a:/d'), 'a>b', 'a rollback');
-  const imported = choose(createPin('a:/d b:/e'), 'a:/d c:/e', 'a');
-  t.equal(listSwaps(imported, 'a:/d c:/e'), 'c>b', 'the import of another volume');
-  const moved = chooseCopies(
-    createPin('a:/d'),
-    [{ name: 'a', runtime: 'host', generation: 0 }],
-    undefined,
-    [],
-  );
-  t.equal(listSwaps(moved, 'b:/d'), 'b>a', 'a move');
-});
-
 t.test('a start takes the path from the volume that had it', async (t) => {
   const started = recordStart(createPin('a:/d b:/e'), createTask('b:/d'));
-  t.equal(listSwaps(started, 'a:/d'), 'a>b');
+  t.equal(listCurrent(started), 'b:/d');
 });
 
 t.test('a late report does not undo a choice', async (t) => {

@@ -1,6 +1,5 @@
 /** How the store learns which volumes a pinned replica requires, and copies those claims into its tasks. */
 import t from 'tap';
-import { listSharers } from '../../../../src/control/store/core/pin-claims.ts';
 import { NAMESPACE_LABEL } from '../../../../src/model/service-model.ts';
 import type { TaskId } from '../../../../src/model/swarm-model.ts';
 import { taskId } from './commands.ts';
@@ -33,7 +32,7 @@ t.test('a new replica may start without its volume, until a task has run', async
     ['running', existing('data')],
     ['complete', existing('data')],
   ] as const) {
-    const store = new TestStore(9);
+    const store = new TestStore();
     store.create(pinnedSpec('db'));
     const id = store.addTask('db', 1, 1);
     t.strictSame(store.task(id).claims, { volumes: [open('data')] });
@@ -43,7 +42,7 @@ t.test('a new replica may start without its volume, until a task has run', async
 });
 
 t.test('each newly reported version becomes the minimum for the next task', async (t) => {
-  const store = new TestStore(9);
+  const store = new TestStore();
   store.create(pinnedSpec('db'));
   const id = store.addTask('db', 1, 1);
   for (const starts of [1, 2]) start(store, id, ['data'], version(starts));
@@ -53,7 +52,7 @@ t.test('each newly reported version becomes the minimum for the next task', asyn
 });
 
 t.test('a report without news does not end a permission to start without data', async (t) => {
-  const store = new TestStore(10);
+  const store = new TestStore();
   store.create(pinnedSpec('db'));
   const id = store.runTask('db', 1, 1, 'running');
   store.setPin('db', 1, 1, WITHOUT_DATA);
@@ -62,7 +61,7 @@ t.test('a report without news does not end a permission to start without data', 
 });
 
 t.test("new claims rewrite only the replica's unfinished tasks, in order of id", async (t) => {
-  const store = new TestStore(9);
+  const store = new TestStore();
   store.create(pinnedSpec('db', 'data-{{.Task.Slot}}:/d'));
   store.create(pinnedSpec('cache', 'other:/d'));
   store.runTask('db', 1, 1, 'rejected');
@@ -77,7 +76,7 @@ t.test("new claims rewrite only the replica's unfinished tasks, in order of id",
 });
 
 t.test('new sharers reach only the tasks on the pinned node', async (t) => {
-  const store = new TestStore(10);
+  const store = new TestStore();
   for (const name of ['db', 'worker'])
     store.create(pinnedSpec(name, 'data:/d', { [NAMESPACE_LABEL]: 'shop' }));
   store.addTask('db', 1, 1);
@@ -89,7 +88,7 @@ t.test('new sharers reach only the tasks on the pinned node', async (t) => {
 });
 
 t.test('new sharers give no claims to a task that started without any', async (t) => {
-  const store = new TestStore(10);
+  const store = new TestStore();
   for (const name of ['db', 'worker'])
     store.create(mountingSpec(name, 'data:/d', { [NAMESPACE_LABEL]: 'shop' }));
   store.runTask('db', 1, 1, 'running');
@@ -98,135 +97,75 @@ t.test('new sharers give no claims to a task that started without any', async (t
   t.strictSame([store.service('db').sharedWith, store.changed('task')], [['worker'], []]);
 });
 
-t.test('a new label claims the volumes of running replicas, from level 9 on', async (t) => {
-  for (const [level, ofPin, ofTask] of [
-    [8, undefined, undefined],
-    [9, [existing('data')], { volumes: [claim('data')] }],
-  ] as const) {
-    const store = new TestStore(level);
-    store.create(mountingSpec('db'));
-    const id = store.runTask('db', 1, 1, 'running');
-    store.update(pinnedSpec('db'));
-    t.strictSame([store.pin('db')?.claims, store.task(id).claims], [ofPin, ofTask]);
-  }
+t.test('a new label claims the volumes of running replicas', async (t) => {
+  const store = new TestStore();
+  store.create(mountingSpec('db'));
+  const id = store.runTask('db', 1, 1, 'running');
+  store.update(pinnedSpec('db'));
+  t.strictSame(store.pin('db')?.claims, [existing('data')]);
+  t.strictSame(store.task(id).claims, { volumes: [claim('data')] });
 });
 
 t.test('a replica that was pinned in advance may start without its volume', async (t) => {
-  const store = new TestStore(9);
+  const store = new TestStore();
   store.setPin('db', 1, 1);
   store.create(mountingSpec('db'));
   t.strictSame(store.task(store.addTask('db', 1, 1)).claims, { volumes: [open('data')] });
 });
 
-t.test('level 9 claims the volumes on which each pinned replica last ran', async (t) => {
+t.test('a new label claims the volumes on which each replica last ran', async (t) => {
   type Step = (store: TestStore) => unknown;
   const run: Step = (store) => store.runTask('db', 1, 1, 'running', 'shutdown');
   const assign: Step = (store) => store.addTask('db', 1, 1);
   const reject: Step = (store) => store.runTask('db', 1, 1, 'rejected');
-  const swap: Step = (store) => store.update(pinnedSpec('db', 'next:/d'));
-  const repin: Step = (store) => store.setPin('db', 1, 2);
-  const remove: Step = (store) => store.remove('db');
+  const swap: Step = (store) => store.update(mountingSpec('db', 'next:/d'));
   const cases: readonly (readonly [string, readonly Step[], readonly object[]])[] = [
     ['it has run', [run], [existing('data')]],
     ['it is restarting', [run, assign], [existing('data')]],
     ['its first task is starting', [assign], [open('data')]],
     ['its first task was rejected, and another is starting', [reject, assign], [open('data')]],
-    ['the tasks that ran may have been purged', [reject], [existing('data')]],
     ['the new volume has had no task', [run, swap], [existing('data')]],
     ['the task on the new volume was rejected', [run, swap, reject], [existing('data')]],
     ['a task starts on the new volume', [run, swap, assign], [existing('data'), open('next')]],
     ['it has run on the new volume', [run, swap, run], [existing('next')]],
-    ['it ran only on another node', [run, swap, repin], [existing('next')]],
-    ['its service was removed', [run, remove], [{ name: 'data', generation: 0 }]],
   ];
   for (const [label, steps, expected] of cases) {
-    const store = new TestStore(7);
-    store.create(pinnedSpec('db', 'data:/d /srv:/s'));
+    const store = new TestStore();
+    store.create(mountingSpec('db', 'data:/d /srv:/s'));
     for (const step of steps) step(store);
-    store.raiseLevel(8);
-    t.equal(store.pin('db')?.claims, undefined);
-    store.raiseLevel(9);
+    store.update({ ...store.service('db').spec, labels: { 'shoal.volumes': 'pinned' } });
     t.strictSame(store.pin('db')?.claims, expected, label);
   }
 });
 
-t.test('a swarm that skips from level 6 to 9 gets pins and claims in one step', async (t) => {
-  const store = new TestStore(6);
-  store.create(pinnedSpec('db'));
-  store.create(pinnedSpec('idle', 'other:/d'));
-  const id = store.runTask('db', 1, 1, 'running');
-  store.raiseLevel(9);
-  t.strictSame(store.changed('pin'), ['db']);
-  t.strictSame(store.task(id).claims, { volumes: [claim('data')] });
-});
-
-t.test('services that share data when level 9 begins may go on sharing it', async (t) => {
-  const store = new TestStore(8);
-  store.create(pinnedSpec('db', 'data:/d /srv:/s'));
-  store.create(pinnedSpec('alone', 'own:/d'));
-  store.create(mountingSpec('worker', '/srv:/s'));
-  store.create(mountingSpec('backup'));
-  store.create(pinnedSpec('removed', 'unused:/d'));
-  const [db] = ['db', 'removed', 'alone'].map((name) => store.runTask(name, 1, 1, 'running'));
-  store.remove('removed');
-  store.raiseLevel(9);
-  t.strictSame(store.changed('pin'), ['alone', 'db', 'removed']);
-  t.strictSame(store.task(db!).claims?.sharedWith, ['backup', 'worker']);
-  store.create(mountingSpec('late', 'own:/d'));
-  store.raiseLevel(10);
-  for (const name of ['alone', 'removed']) t.equal(store.pin(name)?.sharedWith, undefined, name);
-});
-
-t.test("a volume's users are the services whose spec or tasks mount it", async (t) => {
-  const store = new TestStore(8);
-  for (const name of ['db', 'updated', 'removed']) store.create(mountingSpec(name));
-  for (const name of ['updated', 'removed']) store.runTask(name, 1, 1, 'running');
-  store.update(mountingSpec('updated', 'next:/d'));
-  store.remove('removed');
+t.test('a start retires a volume that was mounted below its own', async (t) => {
+  const store = new TestStore();
+  store.create(pinnedSpec('db', 'data:/d/data'));
+  store.runTask('db', 1, 1, 'running', 'shutdown');
+  store.update(pinnedSpec('db', 'next:/d'));
+  store.runTask('db', 1, 1, 'running');
   t.strictSame(
-    [...listSharers(store.state)].map(([volume, names]) => [volume, ...names]),
-    [
-      ['data', 'db', 'updated'],
-      ['next', 'updated'],
-    ],
+    store.pin('db')?.claims?.map((one) => one.target),
+    [undefined, '/d'],
   );
 });
 
-t.test('from level 10 a start retires a volume that was mounted below its own', async (t) => {
-  for (const [level, target] of [
-    [9, '/d/data'],
-    [10, undefined],
-  ] as const) {
-    const store = new TestStore(level);
-    store.create(pinnedSpec('db', 'data:/d/data'));
-    store.runTask('db', 1, 1, 'running', 'shutdown');
-    store.update(pinnedSpec('db', 'next:/d'));
-    store.runTask('db', 1, 1, 'running');
-    t.strictSame(
-      store.pin('db')?.claims?.map((one) => one.target),
-      [target, '/d'],
-    );
-  }
-});
-
-t.test('from level 10 a first start closes the claims on that volume and node', async (t) => {
-  for (const level of [9, 10]) {
-    const store = new TestStore(level);
-    const mounts = { db: 'data:/d log:/l', worker: 'data:/d own:/o', backup: 'log:/l' };
-    for (const [name, text] of Object.entries(mounts)) store.create(pinnedSpec(name, text));
-    store.setPin('unclaimed', 1, 1);
-    const [id] = Object.keys(mounts).map((name) => store.addTask(name, 1, 1));
-    store.addTask('worker', 2, 2);
-    start(store, id!, ['data', 'log']);
-    const stillOpen = [listOpen(store, 'backup'), listOpen(store, 'worker')?.sort()];
-    t.strictSame(stillOpen, level === 9 ? [['log'], ['data', 'own']] : [[], ['own']]);
-    t.strictSame(listOpen(store, 'worker', 2)?.sort(), ['data', 'own'], 'on another node');
-    t.strictSame(store.changed('pin'), level === 9 ? ['db'] : ['db', 'backup', 'worker']);
-  }
+t.test('a first start closes the claims on that volume and node', async (t) => {
+  const store = new TestStore();
+  const mounts = { db: 'data:/d log:/l', worker: 'data:/d own:/o', backup: 'log:/l' };
+  for (const [name, text] of Object.entries(mounts)) store.create(pinnedSpec(name, text));
+  store.setPin('unclaimed', 1, 1);
+  const [id] = Object.keys(mounts).map((name) => store.addTask(name, 1, 1));
+  store.addTask('worker', 2, 2);
+  start(store, id!, ['data', 'log']);
+  const stillOpen = [listOpen(store, 'backup'), listOpen(store, 'worker')?.sort()];
+  t.strictSame(stillOpen, [[], ['own']]);
+  t.strictSame(listOpen(store, 'worker', 2)?.sort(), ['data', 'own'], 'on another node');
+  t.strictSame(store.changed('pin'), ['db', 'backup', 'worker']);
 });
 
 t.test("a restart leaves another replica's permission to start without data", async (t) => {
-  const store = new TestStore(10);
+  const store = new TestStore();
   store.create(pinnedSpec('db'));
   store.runTask('db', 1, 1, 'running', 'shutdown');
   store.setPin('worker', 1, 1, WITHOUT_DATA);

@@ -1,28 +1,34 @@
-/** How assignments, service updates and a rising feature level create and remove pins. */
+/** How assignments and service updates create and remove pins. */
 import t from 'tap';
 import { findPinOfTask, isServicePinned } from '../../../../src/control/store/core/decide-pin.ts';
 import type { TaskState } from '../../../../src/model/service-model.ts';
 import { nodeId } from '../../support.ts';
-import { serviceId, taskId } from './commands.ts';
+import { taskId } from './commands.ts';
 import { mountingSpec, pinnedSpec, refusalOf, TestStore, taskStatus } from './test-store.ts';
 
 const FREE = { 'shoal.volumes': 'free' };
 
 t.test('an assignment pins a replica with its host name and data, in slot order', async (t) => {
-  const store = new TestStore(8);
+  const store = new TestStore();
   store.create(pinnedSpec('db', 'data-{{.Task.Slot}}:/d'));
   const pins = [2, 3, 1].map((slot) => {
     const id = store.addTask('db', slot, slot);
     const { version } = store.state;
     store.report(id, 'running');
-    t.equal(store.task(id).claims, undefined, 'claims need level 9');
-    return { slot, nodeId: nodeId(slot), hostname: `node${slot}`, data: [`data-${slot}`], version };
+    return {
+      slot,
+      nodeId: nodeId(slot),
+      hostname: `node${slot}`,
+      data: [`data-${slot}`],
+      version,
+      claims: [{ name: `data-${slot}`, runtime: 'host', generation: 0, target: '/d' }],
+    };
   });
   t.strictSame(store.state.row('pin', 'db'), { service: 'db', pins: [pins[2], pins[0], pins[1]] });
 });
 
 t.test('a preassigned task pins its replica only once it is assigned', async (t) => {
-  const store = new TestStore(7);
+  const store = new TestStore();
   store.create(pinnedSpec('db'));
   const id = store.addTask('db', 1, 2, { status: taskStatus('pending') });
   t.equal(store.pin('db'), undefined);
@@ -30,15 +36,14 @@ t.test('a preassigned task pins its replica only once it is assigned', async (t)
   t.equal(store.pin('db')?.nodeId, nodeId(2));
 });
 
-t.test('only a replicated service with the label is pinned, from level 7 on', async (t) => {
-  for (const [label, level, spec, expected] of [
-    ['labelled', 7, pinnedSpec('db'), true],
-    ['below the level', 6, pinnedSpec('db'), false],
-    ['without the label', 7, mountingSpec('db'), false],
-    ['free', 7, mountingSpec('db', 'data:/d', FREE), false],
-    ['global', 7, { ...pinnedSpec('db'), mode: { kind: 'global' } }, false],
+t.test('only a replicated service with the label is pinned', async (t) => {
+  for (const [label, spec, expected] of [
+    ['labelled', pinnedSpec('db'), true],
+    ['without the label', mountingSpec('db'), false],
+    ['free', mountingSpec('db', 'data:/d', FREE), false],
+    ['global', { ...pinnedSpec('db'), mode: { kind: 'global' } }, false],
   ] as const) {
-    const store = new TestStore(level);
+    const store = new TestStore();
     store.create(spec);
     store.runTask('db', 1, 1, 'running');
     t.equal(store.pin('db') !== undefined, expected, label);
@@ -48,7 +53,7 @@ t.test('only a replicated service with the label is pinned, from level 7 on', as
 });
 
 t.test('pins hold without the label, and the label "free" releases them all', async (t) => {
-  const store = new TestStore(7);
+  const store = new TestStore();
   store.create(pinnedSpec('db'));
   for (const slot of [1, 2]) store.runTask('db', slot, slot, 'running');
   t.ok(isServicePinned(store.state, store.update(mountingSpec('db'))));
@@ -58,7 +63,7 @@ t.test('pins hold without the label, and the label "free" releases them all', as
 });
 
 t.test('a pin lists the latest mounts, and keeps them if the spec has none', async (t) => {
-  const store = new TestStore(7);
+  const store = new TestStore();
   store.create(pinnedSpec('db', ''));
   store.runTask('db', 1, 1, 'failed');
   t.strictSame(store.pin('db')?.data, []);
@@ -70,7 +75,7 @@ t.test('a pin lists the latest mounts, and keeps them if the spec has none', asy
 });
 
 t.test('pins are dormant without mounts, and then stop the tasks that have strayed', async (t) => {
-  const store = new TestStore(7);
+  const store = new TestStore();
   store.create(pinnedSpec('db'));
   const atHome = store.runTask('db', 1, 1, 'running');
   store.runTask('db', 2, 1, 'running', 'shutdown');
@@ -114,7 +119,7 @@ t.test('a new label pins a replica where it serves, last ran, or is starting', a
     ['not a replica that was scaled away', [[['running'], 'remove']], undefined],
   ];
   for (const [label, tasks, expected] of cases) {
-    const store = new TestStore(7);
+    const store = new TestStore();
     store.create(mountingSpec('db'));
     for (const [at, [reported, desired = 'running']] of tasks.entries())
       store.desire(store.runTask('db', 1, at + 1, ...reported), desired);
@@ -134,7 +139,7 @@ t.test("a replica's last task is the one created last, or with the highest id", 
     ['by time', [3, 1, 2], [10, 30, 20], 2],
     ['by id at the same time', [2, 3, 1], [10, 10, 10], 2],
   ] as const) {
-    const store = new TestStore(7);
+    const store = new TestStore();
     store.create(mountingSpec('db'));
     for (const [at, n] of ids.entries()) {
       store.nowMs = timesMs[at]!;
@@ -146,34 +151,20 @@ t.test("a replica's last task is the one created last, or with the highest id", 
 });
 
 t.test('a released replica is pinned again only by its next assignment', async (t) => {
-  const store = new TestStore(7);
+  const store = new TestStore();
   store.create(pinnedSpec('db'));
   const late = store.addTask('db', 1, 1);
   store.markDown(1);
   store.setPin('db', 1);
   store.report(late, 'running');
   store.update(pinnedSpec('db', 'other:/d'));
-  store.raiseLevel(8);
   t.equal(store.pin('db'), undefined);
   store.addTask('db', 1, 2);
   t.equal(store.pin('db')?.nodeId, nodeId(2));
 });
 
-t.test('level 7 pins the labelled services that still exist, in order of their ids', async (t) => {
-  const store = new TestStore(5);
-  for (const [name, n] of Object.entries({ a: 2, b: 3, c: 1, removed: 4 })) {
-    store.create(pinnedSpec(name), { id: serviceId(n) });
-    store.runTask(name, 1, 1, 'running');
-  }
-  store.remove('removed');
-  store.raiseLevel(6);
-  t.strictSame(store.changed('pin'), []);
-  store.raiseLevel(7);
-  t.strictSame(store.changed('pin'), ['c', 'a', 'b']);
-});
-
 t.test('a move is finished only by a task that runs on the new node', async (t) => {
-  const store = new TestStore(9);
+  const store = new TestStore();
   store.create(pinnedSpec('db'));
   const old = store.runTask('db', 1, 1, 'failed');
   store.setPin('db', 1, 2, { copiedVersion: store.pin('db')!.version });
@@ -188,7 +179,7 @@ t.test('a move is finished only by a task that runs on the new node', async (t) 
 });
 
 t.test('at most 8,192 services have pins', async (t) => {
-  const store = new TestStore(7);
+  const store = new TestStore();
   store.setPin('known', 1, 1);
   store.state.padTo('pin', 8_191);
   store.create(pinnedSpec('last'));
@@ -205,25 +196,23 @@ t.test('at most 8,192 services have pins', async (t) => {
     t.equal(refusalOf(work), undefined, label);
 });
 
-t.test('from level 11 the limit also applies to an update that adds the label', async (t) => {
-  for (const level of [10, 11]) {
-    const store = new TestStore(level);
-    store.setPin('known', 1, 1);
-    for (const name of ['plain', 'known', 'early']) store.create(mountingSpec(name));
-    for (const name of ['waiting', 'manual', 'automatic']) store.create(pinnedSpec(name));
-    for (const name of ['manual', 'automatic']) store.update(mountingSpec(name));
-    store.state.padTo('pin', 8_191);
-    store.update(pinnedSpec('early'));
-    store.addTask('early', 1, 1);
-    for (const [label, isLimited, work] of [
-      ['an update without the label', false, () => store.update(mountingSpec('plain', 'a:/d'))],
-      ['an update with it', true, () => store.update(pinnedSpec('plain'))],
-      ["a user's rollback to it", true, () => store.revert('manual')],
-      ['an automatic rollback', false, () => store.setUpdate('automatic', 'rollback_started')],
-      ['a name that has pins', false, () => store.update(pinnedSpec('known'))],
-      ['a service that had the label', false, () => store.update(pinnedSpec('waiting', 'a:/d'))],
-    ] as const)
-      if (isLimited && level === 11) t.throws(work, { code: 'SWARM_EXHAUSTED' }, label);
-      else t.equal(refusalOf(work), undefined, `${label} at level ${level}`);
-  }
+t.test('the limit also applies to an update that adds the label', async (t) => {
+  const store = new TestStore();
+  store.setPin('known', 1, 1);
+  for (const name of ['plain', 'known', 'early']) store.create(mountingSpec(name));
+  for (const name of ['waiting', 'manual', 'automatic']) store.create(pinnedSpec(name));
+  for (const name of ['manual', 'automatic']) store.update(mountingSpec(name));
+  store.state.padTo('pin', 8_191);
+  store.update(pinnedSpec('early'));
+  store.addTask('early', 1, 1);
+  for (const [label, isLimited, work] of [
+    ['an update without the label', false, () => store.update(mountingSpec('plain', 'a:/d'))],
+    ['an update with it', true, () => store.update(pinnedSpec('plain'))],
+    ["a user's rollback to it", true, () => store.revert('manual')],
+    ['an automatic rollback', false, () => store.setUpdate('automatic', 'rollback_started')],
+    ['a name that has pins', false, () => store.update(pinnedSpec('known'))],
+    ['a service that had the label', false, () => store.update(pinnedSpec('waiting', 'a:/d'))],
+  ] as const)
+    if (isLimited) t.throws(work, { code: 'SWARM_EXHAUSTED' }, label);
+    else t.equal(refusalOf(work), undefined, label);
 });

@@ -1,6 +1,5 @@
 import t from 'tap';
 import type { CommandBody } from '../../../../src/control/store/core/command.ts';
-import { levelRefusal } from '../../../../src/control/store/core/level.ts';
 import { listData, listVolumesAtRisk } from '../../../../src/model/pins.ts';
 import type { Mount, ServiceSpec, TaskState } from '../../../../src/model/service-model.ts';
 import { exactly } from '../../../support/exactly.ts';
@@ -18,9 +17,8 @@ const withMounts = (mounts: readonly Mount[], more: Partial<ServiceSpec['task']>
 const status = (state: TaskState) => ({ state, atMs: 1, message: state });
 
 /** Returns a swarm whose replica db.1 runs on node 1. */
-function begin(level = 7) {
+function begin() {
   const bench = new Bench();
-  bench.do({ kind: 'cluster_level', level });
   for (const n of [1, 2]) bench.do({ kind: 'node_create', node: node(nodeId(n), 'worker') });
   const spec = { ...withMounts([volume('data')]), labels: { 'shoal.volumes': 'pinned' } };
   bench.do({ kind: 'service_create', id: serviceId(1), spec });
@@ -82,14 +80,6 @@ t.test('a move is refused if a task has run during the copy', async (t) => {
   t.match(pin(), { nodeId: nodeId(2), movedFrom: nodeId(1) }, 'the source is still needed');
   report(3, 'running');
   t.equal(pin()?.movedFrom, undefined);
-});
-
-t.test('a label from an older release takes effect when the level rises', async (t) => {
-  const { bench, pin } = begin(6);
-  t.equal(pin(), undefined);
-  t.match(levelRefusal(bench.state, release)?.message, /needs feature level 7/);
-  bench.do({ kind: 'cluster_level', level: 7 });
-  t.match(pin(), { nodeId: nodeId(1), data: exactly([/^data$/]) });
 });
 
 t.test('only mounts with data of one node count', async (t) => {

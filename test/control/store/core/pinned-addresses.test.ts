@@ -10,8 +10,8 @@ const PINNED = { 'shoal.volumes': 'pinned' };
 class Store extends TestStore {
   #networks = 0;
 
-  constructor(level = 11, network: Partial<NetworkSpec> = { ipv6: true }, labels: Labels = PINNED) {
-    super(level);
+  constructor(network: Partial<NetworkSpec> = { ipv6: true }, labels: Labels = PINNED) {
+    super();
     this.addNetwork('lower', { ipv6: true });
     this.addNetwork('net', network);
     this.create(this.spec('db', labels));
@@ -62,15 +62,13 @@ t.test('a replica keeps its addresses until its pin is released', async (t) => {
   t.not(store.cycle(), first);
 });
 
-t.test('a running task passes on its addresses after an upgrade or a new label', async (t) => {
-  for (const store of [new Store(10), new Store(11, {}, {})]) {
-    t.not(store.cycle(), store.cycle(), 'not before');
-    const running = store.runTask('db', 1, 1, 'running');
-    store.raiseLevel(11);
-    store.update(store.spec('db', PINNED));
-    store.report(running, 'shutdown');
-    t.equal(store.cycle(), store.addressesOf(running));
-  }
+t.test('a running task passes on its addresses after a new label', async (t) => {
+  const store = new Store({}, {});
+  t.not(store.cycle(), store.cycle(), 'not before');
+  const running = store.runTask('db', 1, 1, 'running');
+  store.update(store.spec('db', PINNED));
+  store.report(running, 'shutdown');
+  t.equal(store.cycle(), store.addressesOf(running));
 });
 
 t.test('a task that may still run on a lost node keeps its addresses to itself', async (t) => {
@@ -85,7 +83,7 @@ t.test('a task that may still run on a lost node keeps its addresses to itself',
 });
 
 t.test('others get the address of a stopped replica only from a full subnet', async (t) => {
-  const store = new Store(11, { ipam: [{ subnet: '10.9.0.0/29' }] });
+  const store = new Store({ ipam: [{ subnet: '10.9.0.0/29' }] });
   const own = store.cycle();
   store.create(store.spec('web'));
   for (let round = 0; round < 6; round++) t.not(store.cycle('web'), own);
@@ -96,7 +94,7 @@ t.test('others get the address of a stopped replica only from a full subnet', as
 });
 
 t.test('a fixed VIP overrides the address of a stopped replica', async (t) => {
-  const store = new Store(11, {});
+  const store = new Store({});
   const own = store.cycle();
   const web = store.create(store.spec('web', { 'shoal.vip': own.split('/')[0]! }));
   t.equal(web.endpoint.virtualIps[0]?.address, own);
@@ -124,7 +122,7 @@ t.test('the settings of a recreated network override former addresses', async (t
     [[{ subnet, ipRange: '10.9.0.64/26' }], '10.9.0.65/25'],
     [[], '10.0.1.3/24'],
   ] as const) {
-    const store = new Store(11, { ipam: [{ subnet }] });
+    const store = new Store({ ipam: [{ subnet }] });
     store.cycle();
     store.removeStack();
     store.addNetwork('net', { ipam });

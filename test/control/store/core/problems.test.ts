@@ -6,6 +6,7 @@ import {
 } from '../../../../src/control/store/core/problems.ts';
 import type { ServiceSpec, TaskState } from '../../../../src/model/service-model.ts';
 import type { NodeId, ServiceId } from '../../../../src/model/swarm-model.ts';
+import { classifyError } from '../../../../src/model/task-causes.ts';
 import { writeNoNode, writeObstacle } from '../../../../src/model/task-reasons.ts';
 import { nodeOf, type TaskOptions, taskOf } from '../../orchestrate/objects.ts';
 import { portOf, SeededStore } from './seeded-store.ts';
@@ -16,7 +17,12 @@ const TWO = { mode: { kind: 'replicated', replicas: 2 } } as const;
 const inState = (state: TaskState, error?: string, createdAtMs = 0): TaskOptions => ({
   nodeId: 'a' as NodeId,
   createdAtMs,
-  status: { state, atMs: SINCE_MS, message: '', ...(error && { error }) },
+  status: {
+    state,
+    atMs: SINCE_MS,
+    message: '',
+    ...(error && { error, causes: classifyError(error) }),
+  },
 });
 
 const errorOf = ({ state }: SeededStore, options: TaskOptions, elapsedMs = 0) =>

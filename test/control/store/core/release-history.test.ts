@@ -1,6 +1,8 @@
 /** Which writes and failures a stack's releases record, and how releases and deploy locks are bounded. */
+
 import t from 'tap';
 import { describeStack } from '../../../../src/control/store/core/decide-release.ts';
+import { change } from '../../../../src/control/store/core/decision.ts';
 import {
   CAUSE_CHARS_MAX,
   DEPLOY_LOCK_LEASE_MS,
@@ -19,6 +21,11 @@ const SCALED = { mode: { kind: 'replicated', replicas: 9 } } as const;
 const ROLLS_BACK = { update: { parallelism: 1, failureAction: 'rollback' } } as const;
 
 class StackStore extends TestStore {
+  /** As if the stack had been deployed before releases were kept. */
+  forgetReleases(): void {
+    this.state.commit([change(this.state, 'stack', 'shop', undefined)]);
+  }
+
   /** Creates or updates a service, too late to join the release of an earlier write without a lock. */
   write(spec: ServiceSpec, turn?: DeployLockRef) {
     this.nowMs += 60_000;
@@ -54,17 +61,16 @@ class StackStore extends TestStore {
 }
 
 t.test(
-  "the first release of an older stack follows a baseline of the stack's services",
+  "the first release of a stack without releases follows a baseline of the stack's services",
   async (t) => {
-    const store = new StackStore(8);
+    const store = new StackStore();
     const [db, web] = [member('db'), member('web')];
     store.write(web);
     const atMs = store.write(db).updatedAtMs;
     store.write(member('other', 'v1', inStack('blog')));
     store.write(member('removed'));
     store.remove('removed');
-    store.raiseLevel(9);
-    t.ok(store.history().isKept);
+    store.forgetReleases();
     const next = store.write(member('web', 'v2'));
     const entries = (...specs: ServiceSpec[]) =>
       specs.map((spec) => ({ spec, chars: JSON.stringify(spec).length }));
@@ -85,7 +91,7 @@ t.test(
 );
 
 t.test('a service outside a stack has no releases', async (t) => {
-  const store = new StackStore(9);
+  const store = new StackStore();
   store.write(serviceSpec('web'));
   t.strictSame(
     store.last.changes.map(({ table }) => table),
@@ -94,7 +100,7 @@ t.test('a service outside a stack has no releases', async (t) => {
 });
 
 t.test('a service that changes its stack is removed from one and added to the other', async (t) => {
-  const store = new StackStore(9);
+  const store = new StackStore();
   for (const name of ['db', 'web']) store.write(member(name));
   store.write(member('web', 'v1', inStack('blog')));
   t.strictSame([store.changes().at(-1), store.changes('blog')], ['web: removed', ['web: added']]);
@@ -102,7 +108,7 @@ t.test('a service that changes its stack is removed from one and added to the ot
 });
 
 t.test('a removal is a release, and that of the last service deletes the stack', async (t) => {
-  const store = new StackStore(9);
+  const store = new StackStore();
   for (const name of ['db', 'web']) store.write(member(name));
   store.remove('web');
   t.strictSame(store.changes(), ['db: added', 'web: added', 'web: removed']);
@@ -114,7 +120,7 @@ t.test('a removal is a release, and that of the last service deletes the stack',
 });
 
 t.test('a deployment keeps the releases while it replaces the last service', async (t) => {
-  const store = new StackStore(9);
+  const store = new StackStore();
   const { id } = store.write(member('old'));
   const turn = store.take();
   store.run({ kind: 'service_remove', id, turn });
@@ -124,9 +130,9 @@ t.test('a deployment keeps the releases while it replaces the last service', asy
 });
 
 t.test('removing the last service of a stack without releases writes no stack', async (t) => {
-  const store = new StackStore(8);
+  const store = new StackStore();
   store.write(member('web'));
-  store.raiseLevel(9);
+  store.forgetReleases();
   store.remove('web');
   t.strictSame(store.changed('stack'), []);
 });
@@ -139,7 +145,7 @@ t.test('writes without a lock form one release if one caller makes them within 1
     ['a large step back', -10_000, undefined, 2],
     ['another caller', 0, ACTOR, 2],
   ] as const) {
-    const store = new StackStore(9);
+    const store = new StackStore();
     store.create(member('db'));
     store.nowMs += gapMs;
     store.actor = actor;
@@ -149,7 +155,7 @@ t.test('writes without a lock form one release if one caller makes them within 1
 });
 
 t.test("a deployment's release has only the writes under its own lock", async (t) => {
-  const store = new StackStore(9);
+  const store = new StackStore();
   const [shop, blog] = [store.take(), store.take('blog')];
   store.create(member('db'), { turn: shop });
   store.create(member('web'), { turn: blog });
@@ -169,7 +175,7 @@ t.test(
       [member('web', 'v1', SCALED), true, ['web: replicas']],
       [member('web', 'v2', SCALED), false, ['web: image, replicas']],
     ] as const) {
-      const store = new StackStore(9);
+      const store = new StackStore();
       store.write(member('web'));
       store.write(spec, isLocked ? store.take() : undefined);
       t.strictSame(store.changes().slice(1), expected);
@@ -184,7 +190,7 @@ t.test('an overtaken update makes the releases with its spec unconfirmed', async
     ['not one that was confirmed', 'succeeded', overtaking, 'succeeded'],
     ['not by scaling', 'deployed', member('web', 'v2', { ...ROLLS_BACK, ...SCALED }), 'deployed'],
   ] as const) {
-    const store = new StackStore(9);
+    const store = new StackStore();
     store.write(member('web', 'v1', ROLLS_BACK));
     const turn = store.take();
     store.write(member('web', 'v2', ROLLS_BACK), turn);
@@ -196,7 +202,7 @@ t.test('an overtaken update makes the releases with its spec unconfirmed', async
 });
 
 t.test('a paused rollback fails its release, and a repeated spec retries it', async (t) => {
-  const store = new StackStore(9);
+  const store = new StackStore();
   for (const image of ['v1', 'v2']) store.write(member('web', image));
   store.revert('web');
   store.setUpdate('web', 'rollback_paused');
@@ -206,7 +212,7 @@ t.test('a paused rollback fails its release, and a repeated spec retries it', as
 });
 
 t.test('a failure spares an earlier release that had the same spec', async (t) => {
-  const store = new StackStore(9);
+  const store = new StackStore();
   store.write(member('web'));
   for (const [image, other] of Object.entries({ v2: 'db', v1: 'cache' })) {
     store.write(member('web', image));
@@ -218,7 +224,7 @@ t.test('a failure spares an earlier release that had the same spec', async (t) =
 });
 
 t.test('a failure is recorded once, and only for a spec that a release has', async (t) => {
-  const store = new StackStore(9);
+  const store = new StackStore();
   for (const image of ['v1', 'v2']) store.write(member('web', image));
   store.setUpdate('web', 'paused', 'first');
   store.setUpdate('web', 'paused', 'second');
@@ -236,7 +242,7 @@ t.test('a pause fails no release if tasks may finish and none has an error', asy
     ['none', 'paused', 'exit 1', 'failed (web: exit 1)'],
     ['none', 'rollback_started', undefined, 'rolled-back (web: why)'],
   ] as const) {
-    const store = new StackStore(9);
+    const store = new StackStore();
     store.write(member('web'));
     store.write(
       member('web', '', { task: { container: { image: 'v2' }, restart: { condition } } }),
@@ -248,7 +254,7 @@ t.test('a pause fails no release if tasks may finish and none has an error', asy
 });
 
 t.test("a failure's cause is the latest error of a task with the new spec", async (t) => {
-  const store = new StackStore(9);
+  const store = new StackStore();
   store.write(member('web'));
   const outdated = store.addTask('web', 1, 1);
   store.write(member('web', 'v2'));
@@ -275,7 +281,7 @@ t.test("a client's result replaces a recorded failure only by one with a cause",
     [{ outcome: 'rolled-back' }, 'failed (web: why)'],
     [{ outcome: 'rolled-back', cause: 'timeout' }, 'rolled-back (timeout)'],
   ] as const) {
-    const store = new StackStore(9);
+    const store = new StackStore();
     const turn = store.take();
     store.write(member('web'), turn);
     store.setUpdate('web', 'paused');
@@ -289,7 +295,7 @@ t.test('an update keeps only the latest, unconfirmed release in progress', async
     ['deployed', true],
     ['succeeded', false],
   ] as const) {
-    const store = new StackStore(9);
+    const store = new StackStore();
     store.write(member('web'));
     const turn = store.take();
     for (const name of ['db', 'web']) store.write(member(name, 'v2'), turn);
@@ -302,23 +308,34 @@ t.test('an update keeps only the latest, unconfirmed release in progress', async
   }
 });
 
-t.test('all stacks share 32 MiB of releases, but each keeps its newest', async (t) => {
-  const size = JSON.stringify(member('web')).length;
-  for (const [room, expected] of [
-    [3 * size, [2, 3, 4]],
-    [3 * size - 1, [3, 4]],
-    [0, [4]],
-  ] as const) {
-    const store = new StackStore(9);
-    store.put('stack', 'big', { name: 'big', version: 1, releases: [], chars: (32 << 20) - room });
-    for (const n of [1, 2, 3, 4]) store.write(member('web', `v${n}`));
-    const { releases, chars } = store.state.row('stack', 'shop')!;
-    t.strictSame([releases.map(({ number }) => number), chars], [expected, expected.length * size]);
-  }
-});
+t.test(
+  'all stacks share 32 MiB of releases, but each keeps its newest and its rollback',
+  async (t) => {
+    const size = JSON.stringify(member('web')).length;
+    for (const [room, expected] of [
+      [3 * size, [2, 3, 4]],
+      [3 * size - 1, [3, 4]],
+      [0, [3, 4]],
+    ] as const) {
+      const store = new StackStore();
+      store.put('stack', 'big', {
+        name: 'big',
+        version: 1,
+        releases: [],
+        chars: (32 << 20) - room,
+      });
+      for (const n of [1, 2, 3, 4]) store.write(member('web', `v${n}`));
+      const { releases, chars } = store.state.row('stack', 'shop')!;
+      t.strictSame(
+        [releases.map(({ number }) => number), chars],
+        [expected, expected.length * size],
+      );
+    }
+  },
+);
 
-t.test("from level 12 on, other stacks' releases leave a stack one to roll back to", async (t) => {
-  const store = new StackStore(12);
+t.test("other stacks' releases leave a stack one to roll back to", async (t) => {
+  const store = new StackStore();
   store.write(member('other', 'v1', inStack('big')));
   store.put('stack', 'big', { ...store.state.row('stack', 'big')!, chars: 32 << 20 });
   for (const outcome of ['succeeded', 'succeeded', 'failed', 'failed'] as const) {
@@ -337,7 +354,7 @@ t.test('a stack keeps at most 4 MiB of releases', async (t) => {
     [0, 2],
     [1, 1],
   ] as const) {
-    const store = new StackStore(9);
+    const store = new StackStore();
     const { spec } = store.write(member('web'));
     const row = store.state.row('stack', 'shop')!;
     const chars = (4 << 20) - row.chars + excess;
@@ -349,7 +366,7 @@ t.test('a stack keeps at most 4 MiB of releases', async (t) => {
 });
 
 t.test('a renewal extends the lease of a lock, and keeps its reserved addresses', async (t) => {
-  const store = new StackStore(10);
+  const store = new StackStore();
   store.take('blog');
   const turn = store.take('shop', { vips: ['10.0.1.9'] });
   const startedAtMs = store.nowMs;
@@ -363,7 +380,7 @@ t.test('a renewal extends the lease of a lock, and keeps its reserved addresses'
 });
 
 t.test('taking a lock deletes the empty stacks whose lock has expired, by name', async (t) => {
-  const store = new StackStore(9);
+  const store = new StackStore();
   store.write(member('web', 'v1', inStack('deployed')));
   for (const stack of ['b', 'c', 'a', 'shop']) store.take(stack);
   store.nowMs += 1;
@@ -375,7 +392,7 @@ t.test('taking a lock deletes the empty stacks whose lock has expired, by name',
 });
 
 t.test('a swarm has at most 16,384 stacks, not counting abandoned ones', async (t) => {
-  const store = new StackStore(9);
+  const store = new StackStore();
   store.state.padTo('stack', 16_383);
   const take = (stack: string) => refusalOf(() => store.take(stack));
   t.equal(take('last'), undefined);

@@ -2,7 +2,6 @@ import t from 'tap';
 import type { CommandBody } from '../../../../src/control/store/core/command.ts';
 import { apply } from '../../../../src/control/store/core/decide.ts';
 import { describeStack } from '../../../../src/control/store/core/decide-release.ts';
-import { levelRefusal } from '../../../../src/control/store/core/level.ts';
 import { State } from '../../../../src/control/store/core/state.ts';
 import {
   DEPLOY_LOCK_LEASE_MS,
@@ -17,15 +16,14 @@ import {
   type ServiceSpec,
   type UpdateState,
 } from '../../../../src/model/service-model.ts';
-import { clusterCreate } from '../../support.ts';
+import { clusterCreate, statusOf } from '../../support.ts';
 import { serviceId, serviceSpec } from './commands.ts';
 
-function createStore(level = 9) {
+function createStore() {
   const state = new State();
   const clock = { nowMs: 0 };
   const run = (body: CommandBody) => apply(state, { ...body, atMs: clock.nowMs });
   run(clusterCreate());
-  run({ kind: 'cluster_level', level });
   const row = (n: number) => state.row('service', serviceId(n));
   const put = (n: number, image: string, turn?: DeployLockRef, more: Partial<ServiceSpec> = {}) => {
     const labels = { [NAMESPACE_LABEL]: 'shop' };
@@ -48,7 +46,7 @@ function createStore(level = 9) {
       kind: update === 'rollback_started' ? 'service_rollback' : 'service_status',
       id: serviceId(n),
       specVersion: row(n)?.specVersion ?? 0,
-      updateStatus: { state: update, message: 'why', ...more },
+      updateStatus: statusOf(update, { message: 'why', ...more }),
     });
   const lines = () =>
     history().releases.map(
@@ -137,7 +135,7 @@ t.test('a failed update fails each release with its spec, and a retry is a chang
 });
 
 t.test('a pause for a node fails no release, but a failure during it does', async (t) => {
-  const { clock, put, report, lines } = createStore(10);
+  const { clock, put, report, lines } = createStore();
   put(1, 'v1');
   clock.nowMs += 60_000;
   put(1, 'v2');
@@ -200,14 +198,13 @@ t.test('failed deployments do not evict the last good release', async (t) => {
 });
 
 t.test('an automatic rollback skips a spec whose update was overtaken', async (t) => {
-  for (const [level, failureAction, update, restored] of [
-    [9, 'rollback', 'updating', 'v1'],
-    [9, 'rollback', 'paused', 'v1'],
-    [9, 'rollback', 'completed', 'v2'],
-    [9, 'pause', 'updating', 'v2'],
-    [8, 'rollback', 'updating', 'v2'],
+  for (const [failureAction, update, restored] of [
+    ['rollback', 'updating', 'v1'],
+    ['rollback', 'paused', 'v1'],
+    ['rollback', 'completed', 'v2'],
+    ['pause', 'updating', 'v2'],
   ] as const) {
-    const { run, row, put, report, lines } = createStore(level);
+    const { run, row, put, report, lines } = createStore();
     const more = { update: { parallelism: 1, failureAction } };
     put(1, 'v0', undefined, more);
     for (const image of ['v1', 'v2', 'v3']) {
@@ -225,7 +222,7 @@ t.test('an automatic rollback skips a spec whose update was overtaken', async (t
     }
     report(1, 'rollback_started');
     t.match(row(1), { spec: { task: { container: { image: restored } } }, registryAuth: restored });
-    if (level === 9) t.equal(lines()[2]?.includes('deployed'), restored === 'v2', 'release of v2');
+    t.equal(lines()[2]?.includes('deployed'), restored === 'v2', 'release of v2');
   }
 });
 
@@ -244,25 +241,8 @@ t.test('the turn of a stack that never got a service leaves no row', async (t) =
   t.equal(state.size('stack'), 0);
 });
 
-t.test('below level 9 nothing changes, and what ran then becomes release 1', async (t) => {
-  const { state, run, row, put, history } = createStore(8);
-  for (const image of ['web:1', 'web:2', 'web:2']) put(1, image);
-  t.equal(row(1)?.previousSpec?.task.container.image, 'web:2');
-  t.match([state.size('stack'), history().isKept], [0, false]);
-  const turn = { stack: 'shop', id: 'a' };
-  t.match(levelRefusal(state, { kind: 'service_remove', id: serviceId(1), turn }), {
-    code: 'SWARM_UNSUPPORTED',
-  });
-  run({ kind: 'cluster_level', level: 9 });
-  put(1, 'web:3');
-  t.strictSame(
-    history().releases.map(({ images }) => images),
-    [{ s1: 'web:2' }, { s1: 'web:3' }],
-  );
-});
-
-t.test('a stack keeps the dependencies of its last file, from level 10 on', async (t) => {
-  const { state, run, put, take, end } = createStore(10);
+t.test('a stack keeps the dependencies of its last file', async (t) => {
+  const { state, run, put, take, end } = createStore();
   const turn = { stack: 'shop', id: 'a' };
   const dependsOn = [['shop_web', 'shop_db']] as const;
   const plain = {
@@ -272,8 +252,6 @@ t.test('a stack keeps the dependencies of its last file, from level 10 on', asyn
     version: 0,
     origin: { kind: 'deploy' },
   } as const;
-  t.equal(levelRefusal(createStore(9).state, plain), undefined);
-  t.equal(levelRefusal(createStore(9).state, { ...plain, dependsOn })?.code, 'SWARM_UNSUPPORTED');
   run({ ...plain, dependsOn });
   put(1, 'web:1', turn);
   end(turn);

@@ -1,12 +1,12 @@
 import t from 'tap';
-import { levelRefusal } from '../../../../src/control/store/core/level.ts';
 import {
   NAMESPACE_LABEL,
   type ServiceSpec,
   type UpdateStatus,
 } from '../../../../src/model/service-model.ts';
 import type { TaskId } from '../../../../src/model/swarm-model.ts';
-import { networkId, networkSpec } from '../../support.ts';
+import { classifyError } from '../../../../src/model/task-causes.ts';
+import { networkId, networkSpec, statusOf } from '../../support.ts';
 import { serviceSpec } from './commands.ts';
 import { refusalOf, TestStore } from './test-store.ts';
 
@@ -36,8 +36,8 @@ const specOf = (image: string, more: Partial<ServiceSpec> = {}) =>
 class History extends TestStore {
   tasks: TaskId[] = [];
 
-  constructor(level: number) {
-    super(level);
+  constructor() {
+    super();
     this.run({
       kind: 'network_create',
       id: networkId(1),
@@ -95,7 +95,7 @@ class History extends TestStore {
   }
 }
 
-const play = (script: string, level = 11) => new History(level).play(script);
+const play = (script: string) => new History().play(script);
 
 t.test('the rollback target is the last version that served', async (t) => {
   for (const [script, target] of [
@@ -127,7 +127,6 @@ t.test('the rollback target is the last version that served', async (t) => {
     ['slow1 slow2 slow3', 'slow2'],
   ] as const)
     t.equal(play(script).target, target, script);
-  t.equal(play('good1 deaf label', 10).target, 'deaf', 'the rule needs its feature level');
 });
 
 t.test('a rollback is refused only if its target has failed and never served', async (t) => {
@@ -177,7 +176,12 @@ t.test('"continue anyway" lifts a pause after a timeout, but not after a crash',
   ] as const) {
     const store = play('good crash');
     const { id, specVersion } = store.web;
-    const verdict = { state: 'paused', finding: { cause: 'task-failed', evidence } } as const;
+    const finding = {
+      cause: 'task-failed',
+      evidence,
+      taskCauses: classifyError(evidence),
+    } as const;
+    const verdict = { state: 'paused', finding } as const;
     store.run({
       kind: 'service_status',
       id,
@@ -201,8 +205,6 @@ t.test('a caller who may not run the target does not keep it', async (t) => {
   } as const;
   store.run(command);
   t.equal(store.target, 'crash');
-  for (const one of [command, { kind: 'service_continue', id } as const])
-    t.match(levelRefusal(play('good1', 10).state, one)?.message, /needs feature level 11/);
 });
 
 t.test('"continue anyway" lasts for one update', async (t) => {
@@ -214,7 +216,7 @@ t.test('"continue anyway" lasts for one update', async (t) => {
       kind,
       id,
       specVersion,
-      updateStatus: { state: 'updating', message: '', ...status },
+      updateStatus: statusOf('updating', { ...status }),
     });
     return `${store.web.updateStatus?.state} ${store.web.updateStatus?.isUnchecked}`;
   };
@@ -236,7 +238,7 @@ t.test('"continue anyway" lasts for one update', async (t) => {
 t.test(
   'a rollback that returns a service to another stack is recorded in the one that it leaves',
   async (t) => {
-    const store = new History(11);
+    const store = new History();
     store.create(specOf('a', { labels: { [NAMESPACE_LABEL]: 'one' } }));
     store.update(specOf('b', { labels: { [NAMESPACE_LABEL]: 'two' } }));
     store.setUpdate('web', 'rollback_started');
@@ -245,7 +247,7 @@ t.test(
 );
 
 t.test('an operator can force a refused rollback', async (t) => {
-  const store = play('crash1 crash2', 12);
+  const store = play('crash1 crash2');
   const { id, version } = store.web;
   const command = {
     kind: 'service_update',
@@ -261,5 +263,4 @@ t.test('an operator can force a refused rollback', async (t) => {
   store.run(command);
   t.equal(store.web.spec.task.container.image, 'crash1');
   t.equal(store.web.updateStatus?.state, 'rollback_started');
-  t.match(levelRefusal(play('good1', 11).state, command)?.message, /needs feature level 12/);
 });

@@ -1,20 +1,23 @@
 import t from 'tap';
-import { changeSince, projectShared } from '../../../../src/control/dispatch/core/assignments.ts';
-import { NO_OWN_ASSIGNMENTS } from '../../../../src/control/dispatch/core/own-assignments.ts';
-import { clusterOf, existing } from '../../../../src/control/store/core/decision.ts';
+import { existing } from '../../../../src/control/store/core/decision.ts';
 import { attachGateways } from '../../../../src/control/store/core/gateways.ts';
-import { levelRefusal } from '../../../../src/control/store/core/level.ts';
 import { State } from '../../../../src/control/store/core/state.ts';
-import { nodeLevelNeed } from '../../../../src/model/label-levels.ts';
 import {
-  activeLabelsOf,
   gatewayKeyOf,
   gatewaysOf,
   isGatewayAttachment,
   readRoutes,
 } from '../../../../src/model/network-routes.ts';
 import type { Labels, NodeDescription } from '../../../../src/model/swarm-model.ts';
-import { attachmentId, Bench, clusterCreate, networkId, node, nodeId } from '../../support.ts';
+import {
+  attachmentId,
+  Bench,
+  clusterCreate,
+  networkId,
+  node,
+  nodeId,
+  relabel,
+} from '../../support.ts';
 import { serviceId, serviceSpec } from './commands.ts';
 
 const LAN = '192.168.1.0/24';
@@ -23,16 +26,15 @@ const update = (n: number | string, add: string, ...remove: string[]) =>
   ({ kind: 'network_routes', id: networkId(n), add: [add], remove }) as const;
 
 class Swarm extends Bench {
-  constructor(level = 10, pool = '10.0.0.0/8') {
+  constructor(pool = '10.0.0.0/8') {
     super(clusterCreate([pool]));
-    this.do({ kind: 'cluster_level', level });
     this.do({ kind: 'ingress_create', id: networkId('i') });
     for (const n of [1, 2]) this.join(n);
   }
 
   join(n: number, labels: Labels = {}, more: Partial<NodeDescription> = {}): void {
     const row = { ...node(nodeId(n)), address: `192.0.2.${n}` };
-    const description = { ...row.description, hostname: `e${n}`, featureLevel: 10, ...more };
+    const description = { ...row.description, hostname: `e${n}`, ...more };
     this.do({ kind: 'node_create', node: { ...row, spec: { ...row.spec, labels }, description } });
   }
 
@@ -151,7 +153,7 @@ t.test('no change gives a service conflicting routes', async (t) => {
 });
 
 t.test('automatic subnets avoid routed prefixes while the pool has room', async (t) => {
-  const swarm = new Swarm(10, '10.0.0.0/22');
+  const swarm = new Swarm('10.0.0.0/22');
   swarm.network(1, routed('10.0.1.7 via e1, 0.0.0.0/0 via e1'));
   for (const n of [2, 3]) swarm.network(n);
   t.strictSame(
@@ -160,36 +162,12 @@ t.test('automatic subnets avoid routed prefixes while the pool has room', async 
   );
 });
 
-t.test('an older node gets no endpoint on a routed network', async (t) => {
-  const swarm = new Swarm();
-  swarm.network(1, routed(`${LAN} via e1`));
-  swarm.join(3, {}, { featureLevel: 9 });
-  t.throws(() => swarm.network(2, routed(`${LAN} via e1`)), /node e3 .* upgrade or remove/);
-  swarm.do(update(1, `${LAN} via e3 e2`));
-  t.equal(swarm.settle(), '2; 2');
-  t.equal(nodeLevelNeed('network', activeLabelsOf(swarm.row(1)))?.level, 10);
-  const request = { key: 'k', network: 'net1', addresses: [], name: 'x', aliases: [] };
-  const attach = { kind: 'attachment_create', id: attachmentId(1), request } as const;
-  t.match(swarm.refusal({ ...attach, nodeId: nodeId(3) })?.message, /node e3/);
-  t.equal(swarm.refusal({ ...attach, nodeId: nodeId(1) }), undefined);
-
-  const { state } = swarm;
-  const { version } = state;
-  const source = { networks: [...state.rows('network')], nodes: [], services: [] };
-  const shared = projectShared({ ...source, version, cluster: clusterOf(state), gossipKeys: [] });
-  const since = { version, removals: [], lacksSecrets: false };
-  const delta = changeSince(since, { ...shared, ...NO_OWN_ASSIGNMENTS }, source);
-  t.strictSame(delta.networks?.put, [swarm.row(1)], 'it learns the routes after its upgrade');
-});
-
-t.test('a label that an older release stored stays inactive', async (t) => {
+t.test('a label that was stored unchecked stays inactive', async (t) => {
   for (const text of [`${LAN} via e1`, 'anything']) {
-    const swarm = new Swarm(9);
-    swarm.network(1, routed(text));
-    t.match(levelRefusal(swarm.state, update(1, text))?.message, /feature level 10/);
-    swarm.do({ kind: 'cluster_level', level: 10 });
+    const swarm = new Swarm();
+    swarm.network(1);
+    relabel(swarm.state, 'network', networkId(1), routed(text).labels);
     t.equal(swarm.settle(), '; ');
-    t.equal(nodeLevelNeed('network', activeLabelsOf(swarm.row(1))), undefined);
     swarm.do(update(1, `${LAN} via e1`));
     t.equal(swarm.settle(), '1; 1');
   }

@@ -10,6 +10,7 @@ import type { PortConfig, ServiceSpec } from '../../../../src/model/service-mode
 import { SwarmError } from '../../../../src/model/swarm-error.ts';
 import type {
   AttachmentId,
+  Labels,
   NetworkId,
   NetworkSpec,
   NodeDescription,
@@ -18,7 +19,7 @@ import type {
   ServiceId,
 } from '../../../../src/model/swarm-model.ts';
 import { nodeOf, type TaskOptions, taskOf } from '../../orchestrate/objects.ts';
-import { clusterCreate, networkSpec } from '../../support.ts';
+import { clusterCreate, networkSpec, relabel } from '../../support.ts';
 import { serviceSpec } from './commands.ts';
 
 export const INGRESS = { ingress: true, attachable: false } as const;
@@ -69,9 +70,8 @@ export class SeededStore {
   readonly state = new State();
   nowMs = 100_000_000;
 
-  constructor(level = 10, first = clusterCreate()) {
+  constructor(first = clusterCreate()) {
     this.do(first);
-    this.do({ kind: 'cluster_level', level });
   }
 
   /** Does not commit the decision. */
@@ -103,6 +103,11 @@ export class SeededStore {
     this.put(table, key, { ...this.row(table, key), ...fields });
   }
 
+  /** Gives a stored object labels that no rule has seen, as if it had been stored before they had a meaning. */
+  relabel(table: Parameters<typeof relabel>[1], key: string, labels: Labels): void {
+    relabel(this.state, table, key, labels);
+  }
+
   /** Adds rows until the table has `size` of them. */
   fill<Name extends TableName>(
     table: Name,
@@ -122,12 +127,12 @@ export class SeededStore {
     this.fill('attachment', size, (key) => ({ ...common, id: key as AttachmentId, key }));
   }
 
-  /** Adds or replaces a ready worker of feature level 10. */
+  /** Adds or replaces a ready worker. */
   node(name: string, description: Partial<NodeDescription> = {}, more: Partial<NodeObject> = {}) {
     const node = nodeOf(name, { address: '198.51.100.1' });
     return this.put('node', name, {
       ...node,
-      description: { ...node.description, featureLevel: 10, ...description },
+      description: { ...node.description, ...description },
       ...more,
     });
   }

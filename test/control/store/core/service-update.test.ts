@@ -1,4 +1,5 @@
 /** What a service's row keeps across updates and rollbacks: its previous spec, credentials and HTTP ports. */
+
 import t from 'tap';
 import {
   NAMESPACE_LABEL,
@@ -7,7 +8,7 @@ import {
   type UpdateState,
 } from '../../../../src/model/service-model.ts';
 import type { Labels } from '../../../../src/model/swarm-model.ts';
-import { networkId, networkSpec } from '../../support.ts';
+import { networkId, networkSpec, statusOf } from '../../support.ts';
 import { configId, serviceId, serviceSpec } from './commands.ts';
 import { refusalOf, TestStore } from './test-store.ts';
 
@@ -17,7 +18,7 @@ const IN_STACK = { labels: { [NAMESPACE_LABEL]: 'shop' } };
 const ROLLS_BACK = { update: { parallelism: 1, failureAction: 'rollback' } } as const;
 
 t.test('a new service has credentials and a job status only if they apply', async (t) => {
-  const store = new TestStore(9);
+  const store = new TestStore();
   const job = serviceSpec('job', { mode: { kind: 'global-job' } });
   for (const [spec, given, added] of [
     [web('v1'), {}, {}],
@@ -40,7 +41,7 @@ t.test('a new service has credentials and a job status only if they apply', asyn
 });
 
 t.test('an update and its automatic rollback add no field that does not apply', async (t) => {
-  const store = new TestStore(9);
+  const store = new TestStore();
   const first = store.create(web('v1'));
   t.strictSame(store.update(web('v2')), {
     ...first,
@@ -49,16 +50,18 @@ t.test('an update and its automatic rollback add no field that does not apply', 
     specVersion: first.version + 1,
     previousSpec: first.spec,
     previousSpecVersion: first.specVersion,
+    standings: { previous: 'untried' },
   });
   t.strictSame(store.setUpdate('web', 'rollback_started'), {
     ...first,
     version: first.version + 2,
-    updateStatus: { state: 'rollback_started', message: 'why' },
+    updateStatus: statusOf('rollback_started', { message: 'why' }),
+    standings: { current: 'untried' },
   });
 });
 
 t.test('only a port in ingress mode needs the ingress network', async (t) => {
-  const store = new TestStore(9);
+  const store = new TestStore();
   const publishing = (publishMode: 'host' | 'ingress') => {
     const port = { protocol: 'tcp', targetPort: 80, publishedPort: 80, publishMode } as const;
     return web('v1', { endpoint: { mode: 'vip', ports: [port] } });
@@ -69,7 +72,7 @@ t.test('only a port in ingress mode needs the ingress network', async (t) => {
 });
 
 t.test('an update checks the spec and its networks', async (t) => {
-  const store = new TestStore(9);
+  const store = new TestStore();
   const { spec } = store.create(web('v1'));
   t.throws(() => store.update(web('')), /image reference must be provided/);
   const task = { ...spec.task, networks: [{ target: networkId(1) }] };
@@ -77,7 +80,7 @@ t.test('an update checks the spec and its networks', async (t) => {
 });
 
 t.test('a config must exist under its id and name, and all missing ones are listed', async (t) => {
-  const store = new TestStore(9);
+  const store = new TestStore();
   const spec = { name: 'a', labels: {} };
   store.run({ kind: 'config_create', id: configId(1), spec, data: 'eA==' });
   const create = (ids: Record<string, number>) => {
@@ -96,7 +99,7 @@ t.test('a config must exist under its id and name, and all missing ones are list
 });
 
 t.test('registry credentials have at most 65,536 characters', async (t) => {
-  const store = new TestStore(9);
+  const store = new TestStore();
   const auth = (length: number) => ({ registryAuth: 'a'.repeat(length) });
   const tooLarge = /^the credentials for the registry are too large$/;
   t.throws(() => store.create(web('v1'), auth(65_537)), tooLarge);
@@ -115,7 +118,7 @@ t.test('an update takes the credentials that it names, and a rollback swaps them
     ['a rollback of an unfinished update', (store) => store.revert('web'), ['one', 'two']],
   ];
   for (const [label, work, expected] of cases) {
-    const store = new TestStore(9);
+    const store = new TestStore();
     store.create(web('v1', ROLLS_BACK), { registryAuth: 'one' });
     store.update(web('v2', ROLLS_BACK), { registryAuth: 'two' });
     store.setUpdate('web', 'updating');
@@ -126,16 +129,17 @@ t.test('an update takes the credentials that it names, and a rollback swaps them
 });
 
 t.test('a rollback between equal specs swaps their credentials too', async (t) => {
-  const store = new TestStore(8);
+  const store = new TestStore();
   store.create(web('v1', IN_STACK), { registryAuth: 'one' });
-  store.update(web('v1', IN_STACK), { registryAuth: 'two' });
-  store.raiseLevel(9);
+  store.update(web('v2', IN_STACK), { registryAuth: 'two' });
+  const row = store.service('web');
+  store.put('service', row.id, { ...row, spec: web('v1', IN_STACK) });
   const { registryAuth, previousRegistryAuth } = store.revert('web');
   t.strictSame([registryAuth, previousRegistryAuth], ['one', 'two']);
 });
 
 t.test('a failed assertion in a rollback is thrown, and does not pause the update', async (t) => {
-  const store = new TestStore(9);
+  const store = new TestStore();
   store.run({ kind: 'network_create', id: networkId(1), spec: networkSpec('net') });
   const task = { container: { image: 'v1' }, networks: [{ target: networkId(1) }] };
   store.create(web('', { task }));
@@ -149,7 +153,7 @@ t.test('a repeated spec keeps the previous one only in a stack', async (t) => {
     [IN_STACK, 'v1'],
     [{}, 'v2'],
   ] as const) {
-    const store = new TestStore(9);
+    const store = new TestStore();
     store.create(web('v1', more));
     store.update(web('v2', more));
     t.strictSame(store.update(web('v2', more)).previousSpec, web(previous, more));
@@ -170,7 +174,7 @@ t.test('without a clear status, the running tasks show whether an update finishe
     ['the old task has failed', undefined, [['failed', 'running']], [runs], 'v2'],
   ];
   for (const [label, update, old, updated, expected] of cases) {
-    const store = new TestStore(9);
+    const store = new TestStore();
     const add = (tasks: readonly Task[]) => {
       for (const [state, desired] of tasks)
         store.desire(store.runTask('web', 1, 1, state), desired);
@@ -189,7 +193,7 @@ t.test('without a clear status, the running tasks show whether an update finishe
 });
 
 t.test("a stack's rollback marks the service as returning, until its tasks change", async (t) => {
-  const store = new TestStore(9);
+  const store = new TestStore();
   store.create(web('v2', IN_STACK));
   const isReturning = (image: string, replicas: number, more = {}) =>
     store.update(web(image, { ...IN_STACK, mode: { kind: 'replicated', replicas } }), more)
@@ -205,7 +209,7 @@ t.test("a stack's rollback marks the service as returning, until its tasks chang
 });
 
 t.test("the leader's commands ignore purged services, old specs and repetitions", async (t) => {
-  const store = new TestStore(9);
+  const store = new TestStore();
   const { id, specVersion } = store.create(web('v1'));
   const { updateStatus } = store.setUpdate('web', 'updating');
   const status = { id, specVersion, updateStatus: updateStatus! };
@@ -224,7 +228,7 @@ t.test("the leader's commands ignore purged services, old specs and repetitions"
 });
 
 t.test('the leader sets the HTTP ports, and an empty list removes them', async (t) => {
-  const store = new TestStore(9);
+  const store = new TestStore();
   const first = store.create(web('v1'));
   const set = (...httpPorts: number[]) => {
     store.run({ kind: 'service_ports', id: first.id, specVersion: first.specVersion, httpPorts });
@@ -235,21 +239,20 @@ t.test('the leader sets the HTTP ports, and an empty list removes them', async (
   t.strictSame(set(), { ...first, version: first.version + 2 });
 });
 
-t.test('from level 9 a site keeps its old HTTP port when the label changes', async (t) => {
+t.test('a site keeps its old HTTP port when the label changes', async (t) => {
   const host = { 'shoal.http.host': 'a.example' };
   const at = (port: number, labels: Labels = host) =>
     web('', {
       labels: { ...labels, 'shoal.http.port': `${port}` },
       task: { container: { image: 'v1' }, networks: [{ target: networkId(1) }] },
     });
-  for (const [label, level, updates, expected] of [
-    ['another port', 9, [at(81), at(82)], [81]],
-    ['two changes before a task has the new port', 9, [at(81), at(82), at(83)], [81]],
-    ['the same port', 9, [at(81), at(81)], undefined],
-    ['no host name before', 9, [at(81, {}), at(82)], undefined],
-    ['below the level', 8, [at(81), at(82)], undefined],
+  for (const [label, updates, expected] of [
+    ['another port', [at(81), at(82)], [81]],
+    ['two changes before a task has the new port', [at(81), at(82), at(83)], [81]],
+    ['the same port', [at(81), at(81)], undefined],
+    ['no host name before', [at(81, {}), at(82)], undefined],
   ] as const) {
-    const store = new TestStore(level);
+    const store = new TestStore();
     store.run({ kind: 'network_create', id: networkId(1), spec: networkSpec('net') });
     store.create(updates[0]);
     for (const spec of updates.slice(1)) store.update(spec);

@@ -2,7 +2,7 @@ import t from 'tap';
 import type { CommandBody } from '../../../../src/control/store/core/command.ts';
 import type { PortConfig, ServiceSpec } from '../../../../src/model/service-model.ts';
 import type { NetworkId } from '../../../../src/model/swarm-model.ts';
-import { Bench, networkId } from '../../support.ts';
+import { Bench, networkId, statusOf } from '../../support.ts';
 import { serviceId, serviceSpec } from './commands.ts';
 
 const create = (n: number, name: string, more: Partial<ServiceSpec> = {}): CommandBody => ({
@@ -229,11 +229,12 @@ t.test('assigns ports from 30000 to 32767, and keeps them', async (t) => {
   t.strictSame(row(bench, 2).spec.endpoint?.ports?.[0]?.publishedPort, 0, 'the spec is unchanged');
   bench.do(create(4, 'd', publishing(port(0, { publishMode: 'host' }))));
   t.strictSame(ports(4), [0], 'the node chooses');
-  const range = Array.from({ length: 2_768 }, (_, i) => port(30_000 + i, { protocol: 'sctp' }));
+  bench.do({ kind: 'service_remove', id: serviceId(3) });
+  const range = Array.from({ length: 2_768 }, (_, i) => port(30_000 + i, { protocol: 'udp' }));
   bench.do(create(5, 'all', publishing(...range)));
-  t.strictSame(bench.refusal(create(6, 'more', publishing(port(0, { protocol: 'sctp' })))), {
+  t.strictSame(bench.refusal(create(6, 'more', publishing(port(0, { protocol: 'udp' })))), {
     code: 'SWARM_EXHAUSTED',
-    message: 'no sctp port from 30000 to 32767 is free: name one',
+    message: 'no udp port from 30000 to 32767 is free: name one',
   });
 });
 
@@ -262,7 +263,7 @@ t.test('an update keeps the previous spec, and a rollback swaps both', async (t)
     registryAuth: 'two',
     previousRegistryAuth: 'one',
   });
-  const updateStatus = { state: 'updating', message: 'update in progress' } as const;
+  const updateStatus = statusOf('updating', { message: 'update in progress' });
   const status = { kind: 'service_status', id: serviceId(1), updateStatus } as const;
   bench.do({ ...status, specVersion: first.specVersion });
   t.equal(row(bench, 1), second, 'ignores the status of an earlier spec');
@@ -276,7 +277,7 @@ t.test('an update keeps the previous spec, and a rollback swaps both', async (t)
     previousSpecVersion: second.specVersion,
     registryAuth: 'one',
     previousRegistryAuth: 'two',
-    updateStatus: { state: 'rollback_started', message: 'manually requested rollback' },
+    updateStatus: statusOf('rollback_started', { message: 'manually requested rollback' }),
   });
   bench.do(update(1, row(bench, 1).version, spec));
   t.equal(row(bench, 1).updateStatus, undefined, 'an update resets the status');
@@ -288,7 +289,7 @@ t.test('rolls back automatically once, and only from the failed spec', async (t)
   const { specVersion: first } = row(bench, 1);
   bench.do(update(1, first, serviceSpec('web', replicas(3)), { registryAuth: 'new' }));
   const { specVersion } = row(bench, 1);
-  const updateStatus = { state: 'rollback_started', message: 'too many failures' } as const;
+  const updateStatus = statusOf('rollback_started', { message: 'too many failures' });
   const back = { kind: 'service_rollback', id: serviceId(1), updateStatus } as const;
   bench.do({ ...back, specVersion: first });
   t.equal(row(bench, 1).specVersion, specVersion);
@@ -312,7 +313,7 @@ t.test('pauses an update that cannot be rolled back', async (t) => {
     kind: 'service_rollback',
     id: serviceId(1),
     specVersion,
-    updateStatus: { state: 'rollback_started', message: 'too many failures' },
+    updateStatus: statusOf('rollback_started', { message: 'too many failures' }),
   });
   t.match(row(bench, 1), {
     spec,

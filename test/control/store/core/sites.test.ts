@@ -1,8 +1,10 @@
 /** What services of different sites may share, and the constraint that keeps them apart. */
+
 import t from 'tap';
 import type { PortConfig, ServiceSpec } from '../../../../src/model/service-model.ts';
-import { constraintOfSite, SITE_SYNTAX, SITES_LEVEL } from '../../../../src/model/sites.ts';
+import { constraintOfSite, SITE_SYNTAX } from '../../../../src/model/sites.ts';
 import type { ServiceId } from '../../../../src/model/swarm-model.ts';
+import { statusOf } from '../../support.ts';
 import { serviceSpec } from './commands.ts';
 import {
   createService,
@@ -16,8 +18,8 @@ import {
 const WEB = portOf(80, 8080);
 const HOST_WEB = portOf(80, 8080, 'host');
 
-function open(level = SITES_LEVEL): SeededStore {
-  const store = new SeededStore(level);
+function open(): SeededStore {
+  const store = new SeededStore();
   store.network('ingress', INGRESS);
   return store;
 }
@@ -75,7 +77,7 @@ t.test('an update or a rollback cannot bring a port to a site that has it', asyn
   const id = 'web' as ServiceId;
   const rollback = { kind: 'service_update', id, version, authFrom: 'spec' } as const;
   t.match(store.refusal(rollback), /in use by service 'lyon'/);
-  const updateStatus = { state: 'rollback_started', message: '' } as const;
+  const updateStatus = statusOf('rollback_started');
   store.do({ kind: 'service_rollback', id, specVersion, updateStatus });
   t.match(store.row('service', 'web'), {
     spec: { labels: { 'shoal.site': 'site=berlin' } },
@@ -113,20 +115,6 @@ t.test("the label needs its site's constraint", async (t) => {
   t.match(store.refusal(store.updateOf('web', { labels })), refusal, 'nor can it be removed');
   store.patch('service', 'web', { spec: serviceSpec('web', { labels }) });
   t.equal(store.refusal(store.updateOf('web', { labels })), undefined, 'stored by 0.8');
-});
-
-t.test('below the level, a stored label shares no port', async (t) => {
-  const store = open(SITES_LEVEL - 1);
-  for (const [name, port] of [
-    ['berlin', 81],
-    ['paris', 8080],
-  ] as const) {
-    store.service(name, at('', [portOf(80, port)]));
-    store.patch('service', name, {
-      spec: serviceSpec(name, at(`site=${name}`, [portOf(80, port)])),
-    });
-  }
-  t.match(store.refusal(store.updateOf('berlin', at('site=berlin'))), /in use by service 'paris'/);
 });
 
 t.test("the limit of ports applies to a node, not to the sites' sum", async (t) => {

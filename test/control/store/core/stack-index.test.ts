@@ -5,7 +5,7 @@ import { SeededStore } from './seeded-store.ts';
 const inStack = (stack: string, more = {}) => ({ labels: { [NAMESPACE_LABEL]: stack, ...more } });
 
 t.test("the index of a stack's rows follows their labels", async (t) => {
-  const store = new SeededStore(12);
+  const store = new SeededStore();
   const membersOf = (stack: string) => [...store.state.membersOf('service', stack)].sort();
   for (const name of ['db', 'web']) store.service(name, inStack('shop'));
   store.service('loose');
@@ -20,7 +20,7 @@ t.test("the index of a stack's rows follows their labels", async (t) => {
 });
 
 t.test("updating a stack's service scans no table of services or stacks", async (t) => {
-  const store = new SeededStore(12);
+  const store = new SeededStore();
   store.service('web', inStack('shop'));
   store.nowMs += 60_000;
   const rows = t.capture(store.state, 'rows', store.state.rows);

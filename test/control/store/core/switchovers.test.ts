@@ -17,7 +17,7 @@ class Store extends TestStore {
   readonly old: TaskId;
 
   constructor() {
-    super(12);
+    super();
     this.run({ kind: 'network_create', id: networkId(1), spec: networkSpec('net') });
     this.create(specOf('v1'));
     this.old = this.runTask('db', 1, 1, 'running');

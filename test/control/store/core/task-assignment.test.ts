@@ -12,7 +12,7 @@ const GPU = [{ kind: 'named', name: 'gpu', value: 'a' }] as const;
 const PENDING = 'pending task scheduling';
 
 function begin(spec: ServiceSpec = serviceSpec('web'), network: Partial<NetworkSpec> = {}) {
-  const store = new TestStore(9);
+  const store = new TestStore();
   store.run({ kind: 'network_create', id: networkId(1), spec: networkSpec('net', network) });
   store.create(spec);
   return store;

@@ -1,6 +1,5 @@
 import t from 'tap';
 import type { CommandBody } from '../../../../src/control/store/core/command.ts';
-import { levelRefusal } from '../../../../src/control/store/core/level.ts';
 import type {
   NewTask,
   TaskObject,
@@ -192,5 +191,4 @@ t.test('a move creates a successor, and is refused unless the task runs alone', 
   for (const from of [1, 2]) t.match(refusal(move(4, from, 2)), /web\.1 is being replaced/);
   bench.do({ kind: 'task_desired', id: taskId(1), desiredState: 'shutdown' });
   bench.do(move(4, 2, 2));
-  t.match(levelRefusal(bench.state, move(5, 2, 2))?.message, /needs feature level 6/);
 });

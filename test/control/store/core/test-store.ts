@@ -19,7 +19,7 @@ import type {
 } from '../../../../src/model/service-model.ts';
 import { SwarmError } from '../../../../src/model/swarm-error.ts';
 import type { Labels, ServiceId, TaskId } from '../../../../src/model/swarm-model.ts';
-import { clusterCreate, node, nodeId } from '../../support.ts';
+import { clusterCreate, node, nodeId, statusOf } from '../../support.ts';
 import { serviceId, serviceSpec, taskId } from './commands.ts';
 
 /** Counts rows that it does not hold, so that a test reaches a table's limit without filling it. */
@@ -57,9 +57,8 @@ export class TestStore {
   last!: Applied;
   #count = 100;
 
-  constructor(level: number) {
+  constructor() {
     this.run(clusterCreate());
-    this.raiseLevel(level);
     for (const n of [1, 2, 3]) {
       const row = node(nodeId(n));
       const description = { ...row.description, hostname: `node${n}` };
@@ -90,10 +89,6 @@ export class TestStore {
       ...row,
       subnets: row.subnets.map((one) => ({ ...one, subnet: '' })),
     });
-  }
-
-  raiseLevel(level: number): Applied {
-    return this.run({ kind: 'cluster_level', level });
   }
 
   markDown(n: number): Applied {
@@ -130,7 +125,7 @@ export class TestStore {
   setUpdate(name: string, state: UpdateState, message = 'why'): ServiceObject {
     const { id, specVersion } = this.service(name);
     const kind = state === 'rollback_started' ? 'service_rollback' : 'service_status';
-    this.run({ kind, id, specVersion, updateStatus: { state, message } });
+    this.run({ kind, id, specVersion, updateStatus: statusOf(state, { message }) });
     return this.service(name);
   }
 

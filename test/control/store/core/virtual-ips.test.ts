@@ -3,12 +3,11 @@ import t from 'tap';
 import { withoutPrefix } from '../../../../src/base/ip-address.ts';
 import { Prng } from '../../../../src/base/prng.ts';
 import { apply } from '../../../../src/control/store/core/decide.ts';
-import { levelRefusal } from '../../../../src/control/store/core/level.ts';
 import { movedVipWarnings } from '../../../../src/control/store/core/virtual-ips.ts';
 import { FIXED_VIPS } from '../../../../src/model/fixed-vips.ts';
 import { NAMESPACE_LABEL, type ServiceSpec } from '../../../../src/model/service-model.ts';
 import type { NetworkSpec } from '../../../../src/model/swarm-model.ts';
-import { Bench, networkId, node, nodeId } from '../../support.ts';
+import { Bench, networkId, node, nodeId, relabel } from '../../support.ts';
 import { serviceId, serviceSpec } from './commands.ts';
 
 const DUAL = { ipv6: true, ipam: [{ subnet: '10.9.0.0/24' }, { subnet: 'fd09::/64' }] };
@@ -16,9 +15,8 @@ const DUAL = { ipv6: true, ipam: [{ subnet: '10.9.0.0/24' }, { subnet: 'fd09::/6
 const TINY = { ipam: [{ subnet: '10.9.0.0/29' }] };
 
 class VipBench extends Bench {
-  constructor(network: Partial<NetworkSpec> = DUAL, level = 10) {
+  constructor(network: Partial<NetworkSpec> = DUAL) {
     super();
-    this.do({ kind: 'cluster_level', level });
     this.network(1, { ...network, attachable: true });
   }
 
@@ -125,14 +123,11 @@ t.test('moving a VIP warns of unreachable nodes on its network', async (t) => {
   t.strictSame(warnings('new'), [], 'a later update');
 });
 
-t.test('level 9 neither fixes nor retains, and its stored label blocks no update', async (t) => {
-  const bench = new VipBench(TINY, 9);
-  t.match(levelRefusal(bench.state, create(1, 'a', '10.9.0.5'))?.message, /shoal.vip needs/);
-  t.equal(bench.add(1, 'a', '10.9.0.5'), '10.9.0.2');
-  bench.remove(1);
-  t.equal(bench.add(2, 'a', '192.0.2.1'), '10.9.0.3');
-  bench.do({ kind: 'cluster_level', level: 10 });
-  t.equal(bench.update(2, 'a', '192.0.2.1'), '10.9.0.3');
+t.test('a stored label that was never applied blocks no update', async (t) => {
+  const bench = new VipBench(TINY);
+  const vip = bench.add(1, 'a');
+  relabel(bench.state, 'service', serviceId(1), { 'shoal.vip': '192.0.2.1' });
+  t.equal(bench.update(1, 'a', '192.0.2.1'), vip);
 });
 
 t.test('a recreated service gets its VIPs back for an hour', async (t) => {

@@ -6,9 +6,8 @@ import { Bench, node, nodeId } from '../../support.ts';
 import { serviceId, serviceSpec, taskId } from './commands.ts';
 import { mountingSpec, TestStore } from './test-store.ts';
 
-function begin(level = 10) {
+function begin() {
   const bench = new Bench();
-  bench.do({ kind: 'cluster_level', level });
   bench.do({ kind: 'node_create', node: node(nodeId(1), 'worker') });
   return {
     bench,
@@ -74,26 +73,21 @@ t.test("a start ends another pin's permission to start without the data", async 
   ]);
 });
 
-t.test('from level 10 a task gets the new volume that its spec names', async (t) => {
-  for (const [level, replaces] of [
-    [9, 'data'],
-    [10, undefined],
-  ] as const) {
-    const { bench, create, start, claimsOf } = begin(level);
-    create(1, 'db');
-    start(1);
-    bench.do({ kind: 'service_remove', id: serviceId(1) });
-    create(2, 'db', 'next');
-    t.strictSame(
-      claimsOf(2)?.volumes.map((one) => [one.name, one.replaces]),
-      [['next', replaces]],
-    );
-  }
+t.test('a task gets the new volume that its spec names', async (t) => {
+  const { bench, create, start, claimsOf } = begin();
+  create(1, 'db');
+  start(1);
+  bench.do({ kind: 'service_remove', id: serviceId(1) });
+  create(2, 'db', 'next');
+  t.strictSame(
+    claimsOf(2)?.volumes.map((one) => [one.name, one.replaces]),
+    [['next', undefined]],
+  );
 });
 
 /** Returns a store with a service of one stack for each name and its mounts. */
 function createStack(mounts: Record<string, string>) {
-  const store = new TestStore(10);
+  const store = new TestStore();
   for (const [name, text] of Object.entries(mounts))
     store.create(mountingSpec(name, text, { [NAMESPACE_LABEL]: 'shop' }));
   const listNew = (id: string, ...names: string[]) =>

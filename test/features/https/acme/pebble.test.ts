@@ -10,7 +10,6 @@ import t, { type Test } from 'tap';
 import { reportExposure } from '../../../../src/features/exposure/report.ts';
 import { AcmeClient } from '../../../../src/features/https/acme/io/client.ts';
 import { HttpsManager } from '../../../../src/features/https/manager.ts';
-import { SUPPORTED_LEVEL } from '../../../../src/model/feature-level.ts';
 import type { Labels } from '../../../../src/model/swarm-model.ts';
 import { World } from '../../../control/manager/managers.ts';
 import { serviceSpec } from '../../../control/store/core/commands.ts';
@@ -53,34 +52,31 @@ class Bed {
 
   run(managers: number, labels: Labels, work: (world: World) => Promise<void>): Promise<void> {
     const spec = { labels: { 'shoal.http.image': 'none', ...labels } };
-    return World.run(
-      { managers, spec, httpPort: this.port, featureLevel: SUPPORTED_LEVEL },
-      async (world) => {
-        this.world = world;
-        this.proxy = await world.worker();
-        const { session, identity } = this.proxy;
-        this.#networkId = (await world.manager.createNetwork(networkSpec('net'))).id;
-        const task = {
-          container: { image: 'host' },
-          networks: [{ target: this.#networkId as never }],
-          placement: { constraints: [`node.id==${identity.nodeId}`] },
-        };
-        await world.manager.createService(
-          serviceSpec('proxy', { labels: { 'shoal.http.proxy': 'true' }, task }),
-          {},
-        );
-        await until(
-          'the task is assigned',
-          ACME_WAIT,
-          () => session.assignments()?.tasks.length === 1,
-        );
-        const status = { state: 'running', atMs: Date.now(), message: '' } as const;
-        session.reportTasks(
-          session.assignments()?.tasks.map(({ id }) => ({ taskId: id, status })) ?? [],
-        );
-        await work(world);
-      },
-    );
+    return World.run({ managers, spec, httpPort: this.port }, async (world) => {
+      this.world = world;
+      this.proxy = await world.worker();
+      const { session, identity } = this.proxy;
+      this.#networkId = (await world.manager.createNetwork(networkSpec('net'))).id;
+      const task = {
+        container: { image: 'host' },
+        networks: [{ target: this.#networkId as never }],
+        placement: { constraints: [`node.id==${identity.nodeId}`] },
+      };
+      await world.manager.createService(
+        serviceSpec('proxy', { labels: { 'shoal.http.proxy': 'true' }, task }),
+        {},
+      );
+      await until(
+        'the task is assigned',
+        ACME_WAIT,
+        () => session.assignments()?.tasks.length === 1,
+      );
+      const status = { state: 'running', atMs: Date.now(), message: '' } as const;
+      session.reportTasks(
+        session.assignments()?.tasks.map(({ id }) => ({ taskId: id, status })) ?? [],
+      );
+      await work(world);
+    });
   }
 
   get manager() {

@@ -2,7 +2,6 @@ import crypto from 'node:crypto';
 import { syncBuiltinESMExports } from 'node:module';
 import { Prng } from '../../../../src/base/prng.ts';
 import type { CommandBody } from '../../../../src/control/store/core/command.ts';
-import { SUPPORTED_LEVEL } from '../../../../src/model/feature-level.ts';
 import type { NetworkId, NodeId } from '../../../../src/model/swarm-model.ts';
 import { UNTRUSTED_MARK } from '../../../../src/model/untrusted.ts';
 import { clusterCreate, networkSpec, node, REGISTRATION } from '../../../control/support.ts';
@@ -88,7 +87,6 @@ export class ReachabilityWorld {
     await this.makeLeader(0);
     const commands: CommandBody[] = [clusterCreate()];
     for (let i = 0; i < managers + workers; i++) {
-      if (i === managers) commands.push({ kind: 'cluster_level', level: SUPPORTED_LEVEL });
       const description = { ...REGISTRATION.description, hostname: `node${i}` };
       const manager = this.managers[i];
       const base = node(idOf('n', i) as NodeId);
