@@ -1,5 +1,7 @@
 /** `shoal service rollback` and the errors that suggest it, against an agent that reports a given verdict. */
+
 import t, { type Test } from 'tap';
+import { REFUSED_ROLLBACK_REMEDY } from '../../src/model/updates/texts.ts';
 import { fakeAgent, startRunner } from './shoal.ts';
 
 const TASK = {
@@ -59,7 +61,11 @@ t.test('only `rollback --force` overrides a refusal', async (t) => {
 
 t.test('a refused automatic rollback is not advised again', async (t) => {
   const Message = 'the spec before cannot be used any more: the port is taken';
-  const Verdict = { State: 'paused', Finding: { Cause: 'rollback-refused', Evidence: Message } };
+  const Verdict = {
+    State: 'paused',
+    Finding: { Cause: 'rollback-refused', Evidence: Message },
+    Remedy: REFUSED_ROLLBACK_REMEDY,
+  };
   const { code, stderr } = await run(t, 'service update --force web', {
     State: 'paused',
     Message,

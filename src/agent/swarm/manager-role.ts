@@ -156,7 +156,8 @@ function isFormerMember({ session, identity }: Swarm, manager: Manager): boolean
   const { member, replica } = manager.group;
   if (tables.era !== member.era || tables.version <= replica.state.version) return false;
   const own = tables.nodes.get(identity.nodeId);
-  return own !== undefined && own.raftId !== member.raftId;
+  // A saved entry may lack the Raft ID. Then only a demotion justifies deleting the store.
+  return own?.raftId === undefined ? own?.role === 'worker' : own.raftId !== member.raftId;
 }
 
 /** The node's role according to the latest assignments, unless a recovery has outdated them. */

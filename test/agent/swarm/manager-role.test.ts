@@ -90,7 +90,7 @@ t.test('a store is deleted only when a later state of its era lacks its Raft ID'
     ['the disk of an earlier member', { entry: { role: 'manager', raftId: 8 } }, 'deleted'],
     ['a member that is cut off', { entry: { role: 'manager', raftId: 7 } }, 'kept'],
     ['demoted, but still a voter', { entry: { role: 'worker', raftId: 7 } }, 'kept'],
-    ['an older manager lists no IDs', { entry: { role: 'manager' } }, 'kept'],
+    ['a saved entry without the ID', { entry: { role: 'manager' } }, 'kept'],
     ['the node is not listed', { entry: undefined }, 'kept'],
     ['a stale peer', { version: 99 }, 'kept'],
     ['its own state', { version: 100 }, 'kept'],

@@ -33,7 +33,7 @@ function reportOf(id: string, fields: Partial<PathReport>): PathReport {
   return { peer, state: 'working', route: { kind: 'vxlan' }, ...measured, ...fields };
 }
 
-async function open(t: Test, isMetered = false, hasDataProcess = false, first: PathReport[] = []) {
+async function open(t: Test, isMetered = false, first: PathReport[] = []) {
   const rows = new Rows();
   const nodes = Object.entries({ a: '192.0.2.1', b: '192.0.2.2', c: HOME, d: HOME }).map(
     ([id, dataPathAddress]) => ({
@@ -41,7 +41,6 @@ async function open(t: Test, isMetered = false, hasDataProcess = false, first: P
       peerId: id,
       hostname: `host-${id}`,
       dataPathAddress,
-      hasDataProcess,
       state: 'alive',
     }),
   );
@@ -108,10 +107,7 @@ t.test('ordinary and new paths change no record, label or log', async (t) => {
 t.test(
   'a new agent tells gossip at once which nodes the data process knows behind NAT',
   async (t) => {
-    const { seen, report } = await open(t, false, true, [
-      reportOf('b', {}),
-      reportOf('d', RELAYED),
-    ]);
+    const { seen, report } = await open(t, false, [reportOf('b', {}), reportOf('d', RELAYED)]);
     t.same(Object.fromEntries(seen.behindNat), { b: false, d: true });
     await report('d', { state: 'unreachable' });
     t.equal(seen.behindNat.get('d'), true, 'silence changes nothing');
@@ -151,7 +147,7 @@ t.test('a detour never takes the traffic of another node with the same address',
   await report('d', RELAYED);
   const { vtepAddress, outlivesAgent } = paths.adapt('d', task);
   t.match(vtepAddress, /^100::/);
-  t.same([paths.aliases().get(vtepAddress), outlivesAgent], [HOME, undefined]);
+  t.same([paths.aliases().get(vtepAddress), outlivesAgent], [HOME, true]);
   t.same(seen.detours, [
     { peer: 'c', address: HOME, isVxlan: true, innerMtuBytes: 1350 },
     { peer: 'd', address: vtepAddress, isVxlan: false, innerMtuBytes: 1378 },
@@ -168,21 +164,20 @@ t.test('a detour never takes the traffic of another node with the same address',
 });
 
 t.test('a new agent has the detours of the data process before its first tables', async (t) => {
-  const { seen } = await open(t, false, true, [reportOf('d', RELAYED)]);
+  const { seen } = await open(t, false, [reportOf('d', RELAYED)]);
   t.has(seen.detours, [{ peer: 'd', isVxlan: false }]);
 });
 
 t.test('a restarting peer is probed and gets flows, if no part of its path needs it', async (t) => {
-  for (const [hasDataProcess, route, isServed] of [
-    [true, RELAYED.route, true],
-    [true, { kind: 'tcp' }, false],
-    [false, RELAYED.route, false],
+  for (const [route, isServed] of [
+    [RELAYED.route, true],
+    [{ kind: 'tcp' }, false],
   ] as const) {
-    const { paths, nodes, seen, report } = await open(t, false, hasDataProcess);
+    const { paths, nodes, seen, report } = await open(t);
     nodes[3]!.state = 'restarting';
     await report('d', { ...RELAYED, route });
     t.equal(paths.adapt('d', task).outlivesAgent === true, isServed);
-    t.equal(seen.rows.of('pathPeers').get('d')?.isLive, hasDataProcess);
+    t.equal(seen.rows.of('pathPeers').get('d')?.isLive, true);
   }
 });
 

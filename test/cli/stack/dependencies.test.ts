@@ -13,7 +13,7 @@ const task = (State: string, status = {}, DesiredState = 'running', Slot = 1) =>
 const STARTED = task('starting', { ContainerStatus: { PID: 7 } });
 const UNHEALTHY = task(
   'failed',
-  { Err: 'task: non-zero exit (137): unhealthy container' },
+  { Err: 'task: non-zero exit (137): unhealthy container', Causes: ['unhealthy', 'exit'] },
   'shutdown',
 );
 const PLAIN = 'depends_on: [db]';

@@ -3,6 +3,7 @@ import t from 'tap';
 import { CliError } from '../../../src/cli/error.ts';
 import { readDependency, waitingFor } from '../../../src/cli/stack/wait.ts';
 import { DeployWatch } from '../../../src/cli/stack/watch.ts';
+import { classifyError } from '../../../src/model/task-causes.ts';
 import { writeReason } from '../../../src/model/task-reasons.ts';
 import { makeTempDir } from '../../support/cleanup/index.ts';
 
@@ -11,14 +12,19 @@ const EXIT = 'task: non-zero exit (1)';
 const socketPath = join(makeTempDir('shoal-watch-'), 's');
 let count = 0;
 
-const task = (ServiceID: string, State: string, status: object = {}, Slot = 1) => ({
+const task = (
+  ServiceID: string,
+  State: string,
+  status: { Err?: string; [more: string]: unknown } = {},
+  Slot = 1,
+) => ({
   ID: `task${++count}`,
   ServiceID,
   Slot,
   CreatedAt: new Date(count * 1000).toISOString(),
   DesiredState: ['failed', 'rejected', 'shutdown'].includes(State) ? 'shutdown' : 'running',
   Spec: {},
-  Status: { State, ...status },
+  Status: { State, ...status, ...(status.Err && { Causes: classifyError(status.Err) }) },
 });
 type Task = ReturnType<typeof task>;
 const loop = (service: string, state = 'failed', status: object = {}) => [
@@ -162,7 +168,12 @@ t.test('only an exit beside the previous task suggests stop-first', async (t) =>
 
 t.test('only a paused update suggests a rollback', async (t) => {
   for (const state of ['paused', 'rollback_paused', 'rollback_completed']) {
-    const { api } = await watchStack({ app: [] }, [task('app', 'failed', { Err: EXIT })], 0, state);
+    const tasks = [task('app', 'failed', { Err: EXIT })];
+    const { api } = await watchStack({ app: [] }, tasks, 0, state, '', {
+      State: state.replace('rollback_', ''),
+      Rollback: state !== 'paused',
+      Remedy: "run 'shoal service rollback app'",
+    });
     const error = await readDependency(api as never, {
       service: 'app',
       condition: 'service_started',

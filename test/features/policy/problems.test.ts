@@ -5,7 +5,9 @@ import { checkPolicies } from '../../../src/features/policy/node/flow-report.ts'
 import { findProblems } from '../../../src/features/problems.ts';
 import { checkedSwarmOf } from '../../../src/health/diagnose/node/policy-check.ts';
 import type { RefusedFlow } from '../../../src/health/problems/index.ts';
+import type { UpdateState } from '../../../src/model/service-model.ts';
 import type { Labels } from '../../../src/model/swarm-model.ts';
+import { statusOf } from '../../control/support.ts';
 import { ago, makeFacts, makeService, makeTask, reporting } from '../../health/problems/facts.ts';
 import { exactly } from '../../support/exactly.ts';
 
@@ -109,12 +111,10 @@ t.test('an automatic rollback says what it has done to the policy', async (t) =>
       makeTask('running', 900),
       makeTask('failed', 50, { specVersion: 2, serviceLabels }),
     ];
-    const updateStatus = {
-      state,
+    const updateStatus = statusOf(state as UpdateState, {
       startedAtMs: ago(60),
       completedAtMs: ago(40),
-      message: '',
-    } as never;
+    });
     const service = { ...makeService(tasks, 1, { specVersion: 1, updateStatus }), labels };
     return findProblems(makeFacts({}, { services: [service] })).problems.find(({ code }) =>
       code.startsWith('update_'),

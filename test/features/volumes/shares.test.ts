@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { listWarnings } from '../../../src/features/volumes/core/warnings.ts';
 import { listShares, Shares } from '../../../src/features/volumes/storage/shares.ts';
+import { PROTOCOL_VERSION } from '../../../src/model/protocol-version.ts';
 import type { Mount, ServiceSpec, TaskObject } from '../../../src/model/service-model.ts';
 import {
   listRequiredShares,
@@ -34,9 +35,11 @@ const specOf = (mount: Mount, more: Partial<ServiceSpec> = {}, constraints: stri
     ...more,
   });
 
+const OUTDATED = { featureLevel: PROTOCOL_VERSION - 2 };
+
 function nodeWith(id: string, shares?: readonly Share[]) {
   const node = nodeOf(id);
-  return { ...node, description: { ...node.description, ...(shares && { shares }) } };
+  return { ...node, description: { ...node.description, ...(shares ? { shares } : OUTDATED) } };
 }
 
 const NODES = [nodeWith('a', [NFS]), nodeWith('b', [NFS]), nodeWith('c', [])];

@@ -8,6 +8,7 @@ import type { RuleContext } from '../../../src/health/problems/core/rule.ts';
 import { DEFAULT_SETTINGS } from '../../../src/model/backup/settings.ts';
 import type { DataWait } from '../../../src/model/data-identity.ts';
 import type { TaskObject } from '../../../src/model/service-model.ts';
+import { classifyError } from '../../../src/model/task-causes.ts';
 import { writeObstacle, writeReason } from '../../../src/model/task-reasons.ts';
 import type { SwarmVolumes } from '../../../src/model/volumes.ts';
 import { makeContext } from '../../health/problems/context.ts';
@@ -32,7 +33,14 @@ const pending = (error: string, more: TaskOverrides = {}) =>
 /** The task's node, node4, has refused to start it. */
 const refused = (wait: DataWait, more: TaskOverrides = {}) =>
   makeTask('preparing', 60, {
-    status: { state: 'preparing', atMs: ago(60), message: '', error: REFUSED, data: { wait } },
+    status: {
+      state: 'preparing',
+      atMs: ago(60),
+      message: '',
+      error: REFUSED,
+      causes: classifyError(REFUSED),
+      data: { wait },
+    },
     ...more,
   });
 

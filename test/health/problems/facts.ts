@@ -98,6 +98,7 @@ export const makeFailure = (atMs: number, error = 'task: non-zero exit (1)', mor
   atMs,
   state: 'failed',
   error,
+  causes: classifyError(error),
   ...more,
 });
 

@@ -55,6 +55,7 @@ export interface RecordedFailure {
   readonly atMs: number;
   readonly state: string;
   readonly error: string;
+  readonly causes: readonly string[];
 }
 
 export interface NodeFacts

@@ -96,13 +96,13 @@ export const unstableTasks: Rule = (context) => {
       .sort((a, b) => b.last.atMs - a.last.atMs);
     if (unstable[0] === undefined) return undefined;
     const { newest, series, first, last } = unstable[0];
-    const { error } = series.findLast(isOutOfMemory) ?? last;
+    const { error, causes = [] } = series.findLast(isOutOfMemory) ?? last;
     return {
       ...createSwarmProblem('tasks_unstable', {
         context,
         service,
         // The task that crashed may be gone, and its successor has the same spec.
-        task: { ...newest, status: { ...newest.status, state: 'failed', error } },
+        task: { ...newest, status: { ...newest.status, state: 'failed', error, causes } },
         count: series.length,
         spanMs: last.atMs - first.atMs,
         agoMs: context.atMs - last.atMs,
