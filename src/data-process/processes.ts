@@ -20,7 +20,8 @@ import { findRunDir } from '../base/io/run-directory.ts';
 import { applyPriority } from './priority.ts';
 
 /** Preferred to the data directory, whose path may be too long for a socket, and whose disk may be full. */
-const socketDirOf = (dataDir: string): string => join(findRunDir(dataDir), 'proxy');
+const socketDirOf = (dataDir: string, runDir = findRunDir(dataDir)): string =>
+  join(runDir, 'proxy');
 const END_MS_MAX = 2000;
 /** A process that ends first hands its floating addresses over, for at most this long. */
 export const LEAVE_ADDRESSES_MS_MAX = 8000;
@@ -76,7 +77,7 @@ export const standbyMarker = (stem: string, pid: number) => markerOf(proxyProces
 const markerOf = ({ socketPath }: ProxyProcess) => socketPath.replace(/sock$/, 'standby');
 
 /** Oldest first; includes those that were killed and left their socket. */
-export const findProxies = (dataDir: string) => find(dataDir, 'sock');
+export const findProxies = (dataDir: string, runDir?: string) => find(dataDir, 'sock', runDir);
 
 /** The processes that wait for a crash, or start after one. Each will listen at its `socketPath`. */
 export const findStandbys = (dataDir: string) => find(dataDir, 'standby');
@@ -86,9 +87,9 @@ export const findHolders = (dataDir: string) => find(dataDir, 'holder');
 
 export const holderMarker = ({ socketPath }: ProxyProcess) => socketPath.replace(/sock$/, 'holder');
 
-function find(dataDir: string, suffix: string): ProxyProcess[] {
+function find(dataDir: string, suffix: string, runDir?: string): ProxyProcess[] {
   const pattern = new RegExp(`^(${prefixOf(dataDir)}-(\\d+)-(\\d+))\\.${suffix}$`);
-  return [socketDirOf(dataDir), dataDir]
+  return [socketDirOf(dataDir, runDir), dataDir]
     .filter((folder) => existsSync(folder))
     .flatMap((folder) =>
       readdirSync(folder).flatMap((name) => {
@@ -145,10 +146,10 @@ export async function endProxy(
     rmSync(path, { force: true });
 }
 
-export async function endProxies(dataDir: string): Promise<void> {
+export async function endProxies(dataDir: string, runDir?: string): Promise<void> {
   for (;;) {
     // Standbys come first, and a process replaces one that has ended.
-    const found = [...findStandbys(dataDir), ...findProxies(dataDir), ...findHolders(dataDir)];
+    const found = ['standby', 'sock', 'holder'].flatMap((suffix) => find(dataDir, suffix, runDir));
     if (found.length === 0) return;
     await Promise.all(found.map((one) => endProxy(one, undefined, LEAVE_ADDRESSES_MS_MAX)));
   }

@@ -14,6 +14,7 @@ import type { Log } from '../agent/host/log.ts';
 import { STATE_FILE, StateFile } from '../agent/host/state-file.ts';
 import { withRuntimes } from '../agent/tasks/with-runtimes.ts';
 import { attempt } from '../base/attempt.ts';
+import { SERVICE_RUN_DIR } from '../base/io/run-directory.ts';
 import { endProxies } from '../data-process/processes.ts';
 import { FAULT_SOCKET } from '../model/fault-names.ts';
 import { generationOf, PROTOCOL_VERSION } from '../model/protocol-version.ts';
@@ -54,6 +55,8 @@ async function stopOutdatedNode(config: AgentConfig, state: StateFile, log: Log)
   // The data process ends after the tasks, which may need their networks and names to shut down cleanly.
   await withRuntimes(config, log, (runtimes) => suspendTasks(dataDir, runtimes, log));
   await endProxies(dataDir);
+  // The first releases used the service's runtime directory in a lab too.
+  await endProxies(dataDir, SERVICE_RUN_DIR);
   await removeOutdatedNetworking(dataDir, state.attachments, log);
   // These records would announce the removed interfaces, in their old format.
   rmSync(join(dataDir, 'endpoints'), { recursive: true, force: true });

@@ -2,6 +2,7 @@
 import { statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { findRunDir } from '../../src/base/io/run-directory.ts';
 import { buildReleased, hasReleasedSource } from '../chaos/released.ts';
 import { TestEngine } from '../support/engine.ts';
 import { importImage, TEST_IMAGE } from '../support/image.ts';
@@ -262,7 +263,9 @@ t.test("a socket's role", { skip: skipUnless('lab', 'curl'), timeout: 900_000 },
     t.strictSame([await remove('other'), await remove('shop_b')], ['403', '200']);
     const { ID } = (await lab.call('node1', 'GET', '/nodes/node1')) as { ID: string };
     const asNobody = ['setpriv', '--reuid=65534', '--regid=65534', '--clear-groups'];
-    const listed = await run([...asNobody, 'env', 'LC_ALL=C', 'ls', `/run/shoal/sockets/${ID}/.`]);
+    const folder = join(findRunDir(lab.lab.node('node1').dataDir), 'sockets', ID);
+    t.ok(statSync(folder).isDirectory());
+    const listed = await run([...asNobody, 'env', 'LC_ALL=C', 'ls', `${folder}/.`]);
     t.match(listed.stderr, 'Permission denied', 'a user of the host does not reach the socket');
   });
 });

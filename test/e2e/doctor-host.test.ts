@@ -69,15 +69,18 @@ t.test('a slow disk, an old engine, a bad configuration', { skip }, async (t) =>
   t.teardown(() => void engine.close());
   await once(engine.listen(socket), 'listening');
   const argv = doctorArgv(folder, { 'engine-socket': socket });
-  const result = await host.run(argv, { env: { LD_PRELOAD: library, UV_USE_IO_URING: '0' } });
+  const slow = { env: { LD_PRELOAD: library, UV_USE_IO_URING: '0' } };
+  const result = await host.run(argv, slow);
   const expected = [
     NO_AGENT,
     /^warning disk_slow .*takes \d+ ms => .*faster/,
     /^failure engine_old .*API 1.39.* => upgrade/,
   ];
   t.strictSame(differences(findingsOf(result), expected), []);
-  t.equal(result.code, 0);
-  t.equal((await host.run([...argv, '--strict'])).code, 1);
+  t.equal(result.code, 1);
+  const withoutEngine = doctorArgv(folder, { 'engine-socket': 'none' });
+  t.equal((await host.run(withoutEngine, slow)).code, 0, 'a warning alone');
+  t.equal((await host.run([...withoutEngine, '--strict'], slow)).code, 1);
   t.strictSame(
     readdirSync(folder).sort(),
     ['config.json', 'engine.sock', 'slow.so'],

@@ -6,6 +6,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { readOrEmpty } from '../../src/base/io/read-or-empty.ts';
+import { SERVICE_RUN_DIR } from '../../src/base/io/run-directory.ts';
 import { findProxies, isRunning } from '../../src/data-process/processes.ts';
 import { buildReleased, hasReleasedSource } from '../chaos/released.ts';
 import { importImage } from '../support/image.ts';
@@ -88,7 +89,7 @@ t.test('host tasks with a pinned volume', { skip, timeout: 900_000 }, async (t) 
   writeFileSync(join(volume, 'rows'), '1000 rows');
   writeFileSync(join(volume, 'busy'), '');
   await untilServed();
-  const oldProcesses = findProxies(dataDir);
+  const oldProcesses = findProxies(dataDir, SERVICE_RUN_DIR);
   const marker = readFileSync(join(volume, '../shoal-data.json'), 'utf8');
   const readPins = async () =>
     (await lab.shoal('node1', 'volume', 'ls')).stdout
