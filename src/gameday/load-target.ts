@@ -1,9 +1,11 @@
 /** Decides where a scenario's requests go. */
 
+import { isInSubnet } from '../base/ip-address.ts';
 import { printable } from '../base/printable.ts';
 import type { ServiceJson } from '../cli/client/docker-json.ts';
 import { specError, usage } from '../cli/error.ts';
 import type { FaultNode } from '../faults/core/selectors.ts';
+import { ADDRESS_PREFIX_BITS } from '../lab/state.ts';
 import { NODE_VARIABLE } from './load-spec.ts';
 import type { ScenarioOutcome } from './outcome.ts';
 import { assertionsOf, type Scenario } from './scenario.ts';
@@ -63,17 +65,17 @@ export function chooseLoadTarget(scenario: Scenario, ports: readonly number[]): 
  * A lab's addresses exist only in its own namespaces. From outside, requests to them would leave by the machine's default
  * route. A loopback URL can still reach the lab through a forwarded port.
  *
- * @param ownAddresses The addresses of this process's network namespace.
+ * @param ownSubnets The addresses of this process's network namespace, with their prefix lengths.
  * @throws CliError CLI_USAGE
  */
 export function checkReachable(
   { name }: Scenario,
   { requestsTo, url }: LoadTarget,
   nodes: readonly FaultNode[],
-  ownAddresses: readonly string[],
+  ownSubnets: readonly string[],
 ): void {
   const labNode = nodes.find(({ isInLab }) => isInLab);
-  if (labNode === undefined || nodes.some(({ address }) => ownAddresses.includes(address))) return;
+  if (labNode === undefined || ownSubnets.some((cidr) => isLabLink(cidr, nodes))) return;
   const leavesMachine = requestsTo === 'built-in' || (requestsTo === 'url' && !isLoopbackUrl(url));
   if (leavesMachine)
     throw usage(
@@ -82,6 +84,11 @@ export function checkReachable(
       ),
     );
 }
+
+/** A wider subnet, such as 10.0.0.0/8, is a network of the machine that happens to contain the lab's addresses. */
+const isLabLink = (cidr: string, nodes: readonly FaultNode[]): boolean =>
+  Number(cidr.split('/')[1]) >= ADDRESS_PREFIX_BITS &&
+  nodes.some(({ address }) => isInSubnet(address, cidr));
 
 const parseLoadUrl = (url: string): URL => new URL(url.replaceAll(NODE_VARIABLE, 'node.invalid'));
 

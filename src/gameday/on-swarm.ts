@@ -21,9 +21,9 @@ import { TaskFinder } from './tasks.ts';
 const LEASE_MARGIN_MS = 60_000;
 const CLEANUP_MS_MAX = 15_000;
 
-const listOwnAddresses = (): string[] =>
+const listOwnSubnets = (): string[] =>
   Object.values(networkInterfaces()).flatMap((entries = []) =>
-    entries.map(({ address }) => address),
+    entries.flatMap(({ cidr }) => cidr ?? []),
   );
 
 /** Checks the scenarios against the swarm, and changes nothing. @throws CliError */
@@ -41,7 +41,7 @@ export async function planOnSwarm(client: AgentClient, scenarios: readonly Scena
     const name = scenario.load.service;
     const service = name === undefined ? undefined : await new SwarmApi(client).service(name);
     const target = chooseLoadTarget(scenario, tcpPortsOf(service?.Endpoint?.Ports));
-    checkReachable(scenario, target, nodes, listOwnAddresses());
+    checkReachable(scenario, target, nodes, listOwnSubnets());
     runs.push({ scenario, target, serviceIds: service ? [service.ID] : [] });
   }
   return { client, nodes, runs };

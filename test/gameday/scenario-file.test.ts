@@ -195,19 +195,25 @@ t.test('requests to a lab are refused from outside it', async (t) => {
   const swarm = [nodeOf('node1', '10.213.0.11'), nodeOf('node2', '10.213.0.12')];
   const lab = swarm.map((node) => (node.isSelf ? { ...node, isInLab: true as const } : node));
   const check = (text: string, nodes: readonly FaultNode[], own: string) => () =>
-    checkReachable(read(text), chooseLoadTarget(read(text), [80]), nodes, ['127.0.0.1', own]);
+    checkReachable(read(text), chooseLoadTarget(read(text), [80]), nodes, [
+      '127.0.0.1/8',
+      '::1/128',
+      own,
+    ]);
   const urlOf = (host: string) => `load: { url: "http://${host}:80/" }`;
   const hosts = ['{node}', '10.213.0.100', '127.0.0.1.example'];
   for (const text of ['', 'load: { service: web }', ...hosts.map(urlOf)]) {
-    t.throws(check(text, lab, '192.0.2.1'), /'shoal lab exec node1 -- shoal gameday/, text);
-    t.doesNotThrow(check(text, lab, '10.213.0.12'), 'on any node of the lab');
-    t.doesNotThrow(check(text, swarm, '192.0.2.1'), 'a real swarm with the same addresses');
+    t.throws(check(text, lab, '192.0.2.1/24'), /'shoal lab exec node1 -- shoal gameday/, text);
+    t.throws(check(text, lab, '10.1.2.3/8'), /from outside/, "the machine's own network");
+    t.doesNotThrow(check(text, lab, '10.213.0.12/16'), 'on any node of the lab');
+    t.doesNotThrow(check(text, lab, '10.213.0.90/24'), "on another host of the lab's network");
+    t.doesNotThrow(check(text, swarm, '192.0.2.1/24'), 'a real swarm with the same addresses');
   }
   for (const text of [
     'load: { in: db, run: ping }',
     ...['127.0.0.1', 'localhost', '[::1]'].map(urlOf),
   ])
-    t.doesNotThrow(check(text, lab, '192.0.2.1'), text);
+    t.doesNotThrow(check(text, lab, '192.0.2.1/24'), text);
 });
 
 t.test('the verdict says that no request went to the named service', async (t) => {
