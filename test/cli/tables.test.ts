@@ -1,6 +1,6 @@
 import t from 'tap';
 import { formatTable, layOutTable } from '../../src/cli/output.ts';
-import { measure } from '../../src/cli/terminal/lines.ts';
+import { measure, paint } from '../../src/cli/terminal/lines.ts';
 import { measureTerminal } from '../../src/cli/terminal/streams.ts';
 import { skipUnless } from '../support/prerequisites.ts';
 import { fc } from '../support/properties.ts';
@@ -14,6 +14,32 @@ t.test('only a terminal that knows its size limits a table', async (t) => {
     ),
     [80, Infinity, Infinity],
   );
+});
+
+t.test('text is measured and cut by whole characters', async (t) => {
+  const family = '👩‍👩‍👧';
+  t.strictSame(['a…→', '語', 'e\u0301', family, '❤️'].map(measure), [3, 2, 1, 2, 2]);
+  t.equal(paint([family.repeat(3)], { columns: 5, hasColour: false }), `${family.repeat(2)}…`);
+});
+
+t.test('the built command aligns wide characters', async (t) => {
+  const nodes = ['語語語語語語', 'b'].map((Hostname) => ({
+    ID: 'n',
+    Spec: { Availability: 'active' },
+    Description: { Hostname },
+    Status: { State: 'ready' },
+  }));
+  const agent = await fakeAgent(t, ({ path }) => ({
+    status: 200,
+    body: path === '/info' ? { Swarm: {} } : nodes,
+  }));
+  const { stdout } = await shoal(['node', 'ls', '--format', 'table {{.Hostname}}\t{{.Status}}'], {
+    SHOAL_SOCKET: agent.socket,
+  });
+  t.strictSame(stdout.split('\n').slice(1, 3).sort(), [
+    'b              Ready',
+    '語語語語語語   Ready',
+  ]);
 });
 
 t.test('a wide table gives up as little of its form as it must', async (t) => {
