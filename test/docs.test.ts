@@ -21,6 +21,8 @@ const homes = [
     'health/metrics',
     'health/page',
     'lab',
+    'migrate',
+    'previous',
     'setup',
     'setup/import',
   ],

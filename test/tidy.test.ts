@@ -247,6 +247,47 @@ t.test('features and tools get views of the node, and never its class', async (t
   );
 });
 
+t.test('only migrate and previous know other releases', async (t) => {
+  const RELEASE =
+    /\b(?:[Rr]eleases?|Shoal|[Vv]ersions?|[Bb]efore|[Ss]ince|[Uu]ntil|[Ff]rom|[Oo]f|[Ii]n|than) 0\.[1-9]\d*(?![\d/]|\.\d+\.| ?(?:m?s\b|%))|(?<![\d.])0\.[1-9]\d*\.0(?![\d.])/;
+  const LEVEL =
+    /(?<!SHARED)_LEVEL\b|[Ff]eature level \d|featureLevel\s*(?:[<>]|[!=]==)|\bolder (?:nodes?|agents?|managers?|workers?)\b/;
+  // The first compares the numbers for all others. The second has the version of Docker's plugin protocol.
+  const exempt = ['src/model/protocol-version.ts', 'src/cli/plugin.ts'];
+  const texts = readdirSync(join(root, 'src'), { encoding: 'utf8', recursive: true })
+    .map((name) => `src/${name}`)
+    .filter(
+      (path) => /\.(tsx?|cc?|h|md)$/.test(path) && !knowsReleases(path) && !exempt.includes(path),
+    )
+    .map((path) => ({ path, text: readFileSync(join(root, path), 'utf8') }));
+  t.strictSame(
+    texts.flatMap(
+      ({ path, text }) =>
+        (RELEASE.exec(text) ?? LEVEL.exec(text))?.map((words) => `${path}: ${words}`) ?? [],
+    ),
+    [],
+  );
+  for (const text of ['Nodes of 0.9 send', 'since 0.10,', "=== '0.1.0'"]) t.match(text, RELEASE);
+  for (const text of ['from 0.0.0.0', 'in 0.5 s', '0.7 * ms', '10.9.0.0/24'])
+    t.notMatch(text, RELEASE);
+});
+
+t.test('only the code that opens stored data imports migrate', async (t) => {
+  const importers = files.filter(
+    (file) =>
+      !knowsReleases(file.path) && targetsOf(file).some((to) => to.startsWith('src/migrate/')),
+  );
+  t.strictSame(importers.map(({ path }) => path).sort(), [
+    'src/agent/agent.ts',
+    'src/agent/cleanup.ts',
+    'src/control/manager/forget.ts',
+    'src/control/manager/manager-group.ts',
+    'src/control/manager/recovery.ts',
+    'src/control/manager/replica.ts',
+    'src/setup/core/describe-changes.ts',
+  ]);
+});
+
 t.test('base knows nothing of swarms', async (t) => {
   const inBase = files.filter(({ path }) => path.startsWith('src/base/'));
   for (const { path, text } of inBase) t.notMatch(text, /swarm|overlay|gossip|manager/i, path);

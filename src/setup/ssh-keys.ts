@@ -99,7 +99,7 @@ export class SshKeys {
     );
   }
 
-  /** Below feature level 10 the swarm stored only fingerprints. Such keys are read from the managers' files, and stored. */
+  /** Some stored credentials have only a fingerprint. Their keys are read from the managers' files, and stored. */
   async #withPublicKeys(credentials: readonly Credential[]): Promise<AuthorizedKey[]> {
     const known = new Map(credentials.map(({ id, publicKey }) => [id, publicKey]));
     for (const { ssh } of this.#hosts.filter(({ isManager }) => isManager)) {
@@ -112,7 +112,7 @@ export class SshKeys {
         const publicKey = byFingerprint.get(fingerprint);
         known.set(id, publicKey);
         if (publicKey === undefined) continue;
-        // Best effort: the swarm may still be below that level.
+        // Best effort: the next installation looks the key up again.
         await this.#client
           .call('POST', `/shoal/v1/credentials/${id}/key`, { publicKey })
           .catch(ignoreCliError);

@@ -6,11 +6,7 @@ import { run, tryRun } from '../support/run.ts';
 
 /** The tests run an outdated release, and the previous one. */
 const COMMITS = {
-  '0.1': 'd3df048',
-  '0.5': 'ced4fe4',
   '0.6': '7dee229',
-  '0.7': '71ec5bb',
-  '0.8': '955b050',
   '0.9': '958272f',
 } as const;
 export type Release = keyof typeof COMMITS;

@@ -130,14 +130,14 @@ t.test('a swarm grows and is upgraded', { skip, timeout: 880_000 }, async (t) =>
       printf '[Service]\\nExecStartPre=/bin/false\\n' >/etc/systemd/system/shoal.service.d/test.conf`);
     const { code, stderr } = await upgrade();
     t.equal(code, 1);
-    t.match(stderr, /^ {2}if you read .*shoal status/im, 'the upgrade steps');
+    t.match(stderr, /^ {2}if you read the piped output/im, 'the upgrade steps');
     t.match(stderr, /^shoal: stopped at c, with 2 more nodes to upgrade: .*shoal\.service failed/m);
     t.strictSame(await listUpgraded(), ['b']);
     const again = await upgrade('--timeout 1s');
     t.match(again, { code: 1, stderr: /no host was changed\n$/ });
     t.match(again.stderr, /^error: c: root@c has Shoal, but its agent does not answer: /m);
     const dry = await upgrade('--timeout 1s --dry-run');
-    t.match(dry, { code: 1, stderr: /^ {2}if you read .*shoal status/im });
+    t.match(dry, { code: 1, stderr: /^ {2}if you read the piped output/im });
     t.strictSame(await listUpgraded(), ['b']);
   });
 

@@ -46,6 +46,9 @@ const swarmOf = (versions: readonly string[], ...services: ServiceSpec[]) => ({
 
 /** For each test on services: those that it must name, and similar ones that it must not. */
 const CASES: { readonly [Name in ChangeName]?: readonly [ServiceSpec[], ServiceSpec[]] } = {
+  host_port_is_not_local: [[withPort('host')], [withPort('ingress')]],
+  htpasswd_utf8: [[specOf({ 'shoal.http.auth': 'users' })], [specOf(SITE)]],
+  shared_storage_is_saved: [[specOf({}, {}, DATA), specOf({}, {}, BIND)], [specOf({})]],
   pinned_volume_removal: [[specOf(PINNED, {}, DATA)], [specOf({}, {}, DATA)]],
   unmounted_disk: [[specOf(PINNED, {}, BIND)], [specOf(PINNED, {}, DATA), specOf({}, {}, BIND)]],
   udp_allow_from: [
@@ -137,7 +140,7 @@ const CASES: { readonly [Name in ChangeName]?: readonly [ServiceSpec[], ServiceS
   ],
 };
 /** The tests below cover these. */
-const ON_NODES: readonly ChangeName[] = ['direct_upgrade'];
+const ON_NODES: readonly ChangeName[] = ['direct_upgrade', 'outdated_nodes'];
 
 t.test('each test names the affected services, and no similar one', async (t) => {
   for (const [name, { find }] of Object.entries<Change>(CHANGES)) {
@@ -149,6 +152,9 @@ t.test('each test names the affected services, and no similar one', async (t) =>
   }
   const immediate = { ...swarmOf([], specOf({})), labels: { 'shoal.replace-after': '0' } };
   t.strictSame(CHANGES.replace_after.find(immediate), [], "the swarm's label counts");
+  t.strictSame(CHANGES.outdated_nodes.find(swarmOf(['0.9.0+958272f', '0.8.0', '0.10.0'])), [
+    'node2',
+  ]);
   t.strictSame(CHANGES.direct_upgrade.find(swarmOf(['0.6.0', '0.5.0+ced4fe4'])), ['node2']);
 });
 

@@ -131,7 +131,7 @@ t.test(
       const [first, second, third] = world.managers as [SimManager, SimManager, SimManager];
       upgrade(first);
       await world.time.advance(3_000);
-      first.process?.raft.takeLeadership();
+      void world.leader?.process?.raft.transferLeadership(first.raftId).catch(() => {});
       first.afterEvent = () => {
         if (first.isLeader) for (const one of [second, third]) one.crash();
       };

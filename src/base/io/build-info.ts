@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { packageRoot } from './package-root.ts';
 
 export interface BuildInfo {
-  /** Version of the package, such as `0.1.0`. */
+  /** Version of the package, such as `1.2.3`. */
   readonly version: string;
   /** Abbreviated commit that was built; empty if the source did not come from git. */
   readonly commit: string;
@@ -23,5 +23,5 @@ export function readBuildInfo(root: string): BuildInfo {
 /** The running program. Read once: an upgrade replaces the files while the agent runs. */
 export const BUILD_INFO = readBuildInfo(packageRoot());
 
-/** Version with the commit as build metadata (Semantic Versioning §10), such as `0.9.0+1a2b3c4`. */
+/** Version with the commit as build metadata (Semantic Versioning §10), such as `1.2.3+1a2b3c4`. */
 export const FULL_VERSION = [BUILD_INFO.version, BUILD_INFO.commit].filter(Boolean).join('+');

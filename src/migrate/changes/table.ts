@@ -10,6 +10,7 @@ import { readLabel } from '../../model/labels.ts';
 import { RESTART_DELAY_MS } from '../../model/restart-delay.ts';
 import type { ServiceSpec } from '../../model/service-model.ts';
 import { hasHostName, hasWritableVolume, resolveUpdate } from '../../model/update-config.ts';
+import { isOutdatedVersion } from '../../previous/oldest-served.ts';
 import {
   type FindAffected,
   followsTag,
@@ -47,6 +48,128 @@ const LONG_MONITOR_MS = 60_000;
 const isPinned = ({ labels }: ServiceSpec) => readLabel('shoal.volumes', labels) === 'pinned';
 
 export const CHANGES = {
+  outdated_nodes: {
+    release: '0.10.0',
+    ifYou: 'have nodes that run 0.8 or older',
+    remedy:
+      'Expect their tasks to [restart once](docs/compatibility.md#upgrade-from-08-or-older), in place. Let their jobs end first, which would fail. Until its upgrade, such a node counts as offline, and none can join. To avoid the restart, upgrade to 0.9 first.',
+    find: nodes(({ version }) => isOutdatedVersion(version)),
+  },
+  no_downgrade: {
+    release: '0.10.0',
+    ifYou: 'downgrade nodes, or run managers of different releases for long',
+    remedy:
+      'Save a snapshot instead: there is no downgrade. An upgraded manager [refuses changes](docs/compatibility.md#while-the-managers-are-upgraded) until the others follow, and only upgraded nodes can become managers.',
+  },
+  host_port_is_not_local: {
+    release: '0.10.0',
+    ifYou:
+      'publish a port with `mode=host` for a program that listens only on 127.0.0.1, or allows clients by address',
+    remedy:
+      'Make it listen on `0.0.0.0` or `::`, with a password: other machines no longer reach it as local clients. Where their address cannot be kept, [allow the one that replaces it](docs/reference/balancing.md#which-address-a-task-sees). `shoal service update --force` ends the connections that are still open.',
+    find: services(hasHostPort),
+  },
+  proxy_is_obeyed: {
+    release: '0.10.0',
+    ifYou: 'set `HTTPS_PROXY` or `HTTP_PROXY` for the agent, `node add` or `node upgrade`',
+    remedy:
+      'List the servers that must be reached directly in `NO_PROXY`, **also alert receivers, issuers and S3 servers on your LAN**. The proxy is no longer bypassed when a direct connection works. Remove `SHOAL_FORCE_PROXY`. An `https://` proxy gets no server name, so it needs its own address or port.',
+  },
+  htpasswd_utf8: {
+    release: '0.10.0',
+    ifYou: 'have an htpasswd secret that is not UTF-8',
+    remedy: 'Replace it **before the upgrade**. Its routes would reject all requests.',
+    find: services(({ labels }) => 'shoal.http.auth' in labels),
+  },
+  shared_storage_is_saved: {
+    release: '0.10.0',
+    ifYou: 'have services from before 0.9 that write to shared storage',
+    remedy:
+      'Backups now save it, and pause its writers for the copy. Set `shoal.backup.shared=false` on the services that must stay out.',
+    find: services(({ task }) => hasWritableVolume(task.container)),
+  },
+  minimum_versions: {
+    release: '0.10.0',
+    ifYou: 'have a host with Linux before 5.10, or Docker before 20.10',
+    remedy:
+      "Upgrade that first. `shoal node upgrade` refuses the host. RHEL 8's kernel is accepted.",
+  },
+  native_supervisor: {
+    release: '0.10.0',
+    ifYou:
+      'run `host` tasks, a lab or `node add` from a checkout or a git URL, without a C++ compiler',
+    remedy: 'Install g++ and build again, or use a package. The portable task supervisor is gone.',
+  },
+  claims_are_verified: {
+    release: '0.10.0',
+    ifYou: 'see `trust_incomplete` in the status, or read `trust.heldBackBy`',
+    remedy:
+      "Reconnect the nodes that reach no manager first. Claims are now [always verified](docs/reference/security.md#verification-of-claims), from 30 s after the managers' upgrade, and a node without its grants is rejected. The problem `node_outdated` names old nodes.",
+  },
+  pipes_get_the_same: {
+    release: '0.10.0',
+    ifYou:
+      'read the piped output of `shoal status`, `top`, `history`, `fault ls`, `gameday`, `bench mesh`, or a list of services or tasks',
+    remedy:
+      'Use `--json` or `--format`. A pipe now gets what a terminal shows, on standard error too. `status --all`, `history --all` and `--details` print the former detail.',
+  },
+  flows_in_a_pipe: {
+    release: '0.10.0',
+    ifYou: 'use `shoal flows` in a pipe or with `--json`',
+    remedy:
+      "Add `--open` for one node's open flows. Without it you get the swarm's traffic, as on a terminal.",
+  },
+  load_needs_a_target: {
+    release: '0.10.0',
+    ifYou:
+      'have a scenario that asserts on `requests`, whose `load.service` has not exactly one TCP port that serves HTTP',
+    remedy:
+      "Add `load.url` or `load.run`. Such a scenario used to pass on Shoal's own test service, and is now rejected or fails.",
+  },
+  reads_during_faults: {
+    release: '0.10.0',
+    ifYou: 'have a scenario whose `writes.read` must not run during its steps',
+    remedy: 'Set its `rate: 0`. Reads now always run.',
+  },
+  gameday_in_the_lab: {
+    release: '0.10.0',
+    ifYou: "run `shoal gameday` on a lab's socket from outside the lab",
+    remedy:
+      "Use `shoal lab exec node1 -- shoal gameday …`. From outside, its requests would leave by the machine's default route.",
+  },
+  utf8_only: {
+    release: '0.10.0',
+    ifYou: 'keep a compose, env, scenario, configuration or credentials file in UTF-16',
+    remedy:
+      'Save it as UTF-8, with or without a byte order mark. In Windows PowerShell 5, `>` writes UTF-16.',
+  },
+  configuration_numbers: {
+    release: '0.10.0',
+    ifYou:
+      'have `null`, `""` or `true` for a number in the configuration file, or an `engine-socket` that is not a path',
+    remedy:
+      'Correct the value, or delete the key. The agent refuses it, and `shoal node upgrade` stops before it changes that node.',
+  },
+  dump_layout: {
+    release: '0.10.0',
+    ifYou: 'set up backups with 0.7, and read their dumps with your own scripts',
+    remedy:
+      'Read the files beside a dump from the snapshot `part=files`. Existing backups restore as before.',
+  },
+  private_interfaces: {
+    release: '0.10.0',
+    ifYou:
+      'import a file of the package, or call a [route that only agents use](docs/internals/agent-routes.md)',
+    remedy:
+      'Use `shoal/lab` and the [documented API](docs/reference/api.md). The others may change in any release.',
+  },
+  metric_values: {
+    release: '0.10.0',
+    ifYou:
+      'alert on `shoal_cipher_backend{backend="evp"}`, or compare `shoal_feature_level` or `featureLevel` of the status',
+    remedy:
+      'Add `cipher="chacha20-poly1305"` to the first: AES-GCM now always uses `evp`. The level is 13, the protocol version of the responding node.',
+  },
   pinned_volume_removal: {
     release: '0.9.0',
     ifYou: "delete a stopped pinned replica's volume with `docker volume rm`",

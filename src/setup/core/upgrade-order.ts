@@ -1,6 +1,7 @@
 /** Decides in which order nodes are upgraded to a release, and which of them must restart together. */
 import { compareNames } from '../../base/compare-names.ts';
 import type { NodeJson } from '../../cli/client/docker-json.ts';
+import { isOutdatedVersion } from '../../previous/oldest-served.ts';
 import { PREVIOUS_RELEASE } from '../../previous/release.ts';
 import { compareReleases } from './checks.ts';
 import { isManagerNode, nodeName, versionOf } from './plan.ts';
@@ -9,7 +10,7 @@ const isBefore = (node: NodeJson, release: string) => compareReleases(versionOf(
 
 /** Whether a node cannot work with nodes of `release`. Its upgrade restarts its tasks. */
 export const isOutdatedFor = (node: NodeJson, release: string): boolean =>
-  isBefore(node, PREVIOUS_RELEASE) && compareReleases(release, PREVIOUS_RELEASE) > 0;
+  isOutdatedVersion(versionOf(node)) && compareReleases(release, PREVIOUS_RELEASE) > 0;
 
 /** Whether a node's release keeps it from working, now or once the others are upgraded. Only its upgrade repairs that. */
 export function isLeftBehind(node: NodeJson, nodes: readonly NodeJson[], release: string): boolean {

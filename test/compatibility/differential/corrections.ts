@@ -6,4 +6,11 @@ import type { Correction } from './outcomes.ts';
  * Recording the next release makes all entries obsolete.
  * `change` names the row that tells users, in the changelog and before an upgrade.
  */
-export const CORRECTIONS: readonly (Correction & { readonly change: ChangeName })[] = [];
+export const CORRECTIONS: readonly (Correction & { readonly change: ChangeName })[] = [
+  {
+    change: 'load_needs_a_target',
+    reason:
+      "The scenario passed on Shoal's own test service, although it names one that publishes no port.",
+    cases: { 'gameday-without-port': { '2. shoal gameday': 'exit 2' } },
+  },
+];

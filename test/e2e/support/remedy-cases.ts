@@ -189,11 +189,11 @@ async function joinNode3(bed: Bed, flags = ''): Promise<void> {
   await bed.sh('node3', `shoal ${await readJoinArguments(bed)} ${flags}`);
 }
 
-const findOldSkipReason = () => (hasReleasedSource('0.1') ? undefined : 'needs the commit of 0.1');
+const findOldSkipReason = () => (hasReleasedSource('0.6') ? undefined : 'needs the commit of 0.6');
 
-/** Starts an agent of release 0.1. @param within Returns the command line that runs a program on its host. */
+/** Starts an agent of release 0.6. @param within Returns the command line that runs a program on its host. */
 async function startOldAgent(bed: Bed, within: (argv: string[]) => readonly string[]) {
-  const program = [process.execPath, join(buildReleased('0.1'), 'dist/main.js')];
+  const program = [process.execPath, join(buildReleased('0.6'), 'dist/main.js')];
   const dataDir = scratch(bed.t);
   const socket = `--socket=${dataDir}/sock`;
   const flags = [`--data-dir=${dataDir}`, `--config=${write(bed, 'agent.json', '{}')}`, socket];
@@ -1463,7 +1463,7 @@ export const REMEDY_CASES: Readonly<Record<string, RemedyCase>> = {
       await bed.sh('node3', /shoal swarm join .*/.exec(printed)?.[0] ?? `false ${printed}`);
     },
   },
-  'a label for routes that was set under release 0.1': {
+  'a label for routes that was set under release 0.6': {
     row: 'routes_not_applied/inactive',
     text: /^the label shoal.routes of network mill is inactive/,
     at: 'node3',

@@ -25,7 +25,7 @@ t.test('an outdated node gets the command that upgrades it, and no other advice'
         {
           code: 'node_outdated',
           severity: 'warning',
-          object: { kind: 'node', name: 'node4' },
+          object: { kind: /^node$/, name: 'node4' },
           summary: /^node4 runs 0\.6\.0: its tasks keep running, but get no updates$/,
           remedy: /^run 'shoal node upgrade node4', which restarts its tasks once$/,
         },

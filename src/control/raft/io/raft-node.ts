@@ -267,13 +267,6 @@ export class RaftNode {
       throw timeoutError('leadership transfer', timeoutMs);
   }
 
-  /** Starts an election as if the leader had asked for it. It fails if a quorum has a longer log. */
-  takeLeadership(): void {
-    const { id: to, leader: from, term } = this.#status;
-    if (from === 0 || from === to) return;
-    this.#loop.input({ kind: 'message', message: { kind: 'timeout_now', from, to, term } });
-  }
-
   /**
    * Call this when another connection to the leader has failed. A stateful firewall keeps established connections, so
    * the leader learns that it cannot be dialled only if this member gives up its own.

@@ -9,7 +9,7 @@ import type { FirewalldItem } from '../core/items.ts';
 import { hasNftChain } from './nftables.ts';
 
 const ZONES = '/etc/firewalld/zones';
-/** firewalld has policies since 0.9. */
+/** Policies need firewalld 0.9. */
 const POLICIES = '/etc/firewalld/policies';
 /** An exit code of firewall-cmd. */
 const INVALID_POLICY = 140;

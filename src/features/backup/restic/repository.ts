@@ -247,7 +247,7 @@ export class Repository {
     for (let at = 0; at < snapshots.length; at += FORGET_BATCH)
       await this.run(['forget', ...snapshots.slice(at, at + FORGET_BATCH)]);
     if (snapshots.length === 0) return;
-    // Before 0.19, restic exits with 0 even if it has deleted nothing.
+    // Before restic 0.19, it exits with 0 even if it has deleted nothing.
     const wanted = new Set(snapshots);
     const left = (await this.listSnapshots()).filter(({ snapshot }) => wanted.has(snapshot));
     if (left.length > 0)

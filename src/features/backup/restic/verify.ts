@@ -18,7 +18,7 @@ export interface Upload {
 
 /**
  * Downloads every file. restic checks the hash of each blob, including those that it deduplicated against older backups.
- * Before 0.19, `restic dump` ends its archive at a directory that it cannot read, and exits with 0, so the bytes are counted.
+ * Before restic 0.19, `dump` ends its archive at a directory that it cannot read, and exits with 0, so the bytes are counted.
  *
  * @returns The paths of a few small files.
  */
