@@ -172,6 +172,10 @@ t.test('only a paused update suggests a rollback', async (t) => {
     const { api } = await watchStack({ app: [] }, tasks, 0, state, '', {
       State: state.replace('rollback_', ''),
       Rollback: state !== 'paused',
+      [state.endsWith('paused') ? 'Finding' : 'RolledBackFor']: {
+        Cause: 'task-failed',
+        Evidence: EXIT,
+      },
       Remedy: "run 'shoal service rollback app'",
     });
     const error = await readDependency(api as never, {

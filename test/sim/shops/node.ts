@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { differsForNode } from '../../../src/control/dispatch/core/own-assignments.ts';
 import { isTerminal, type TaskObject, type TaskStatus } from '../../../src/model/service-model.ts';
 import type { TaskId } from '../../../src/model/swarm-model.ts';
+import { withCauses } from '../../../src/model/task-causes.ts';
 import { writeReason } from '../../../src/model/task-reasons.ts';
 import { TaskCore } from '../../../src/runtime/core/task-core.ts';
 import type {
@@ -212,7 +213,8 @@ export class ShopNode extends SimNode {
     }
     const save = () => (this.#saved = { ...this.#saved, statuses: new Map(this.#statuses) });
     for (const [id, draft] of new Map(reports.map(({ id, status }) => [id, status]))) {
-      const [before, status] = [this.#statuses.get(id), { ...draft, atMs: time.nowMs }];
+      const before = this.#statuses.get(id);
+      const status = { ...withCauses(draft, before), atMs: time.nowMs };
       if (isDeepStrictEqual({ ...before, atMs: time.nowMs }, status)) continue;
       this.#world.trace(
         `  ${this.id}: ${id.replace(/x0+$/, '')} ${status.state} ${status.switchover ?? ''}`,
