@@ -1,6 +1,11 @@
 /** A manager with the real Raft node on a disk in memory. It runs today's replica, or the frozen store of 0.9. */
 import { Replica } from '../../../src/control/manager/replica.ts';
-import { type RaftId, RaftNode, type RaftPurpose } from '../../../src/control/raft/index.ts';
+import {
+  type RaftId,
+  RaftNode,
+  type RaftPurpose,
+  refusalError,
+} from '../../../src/control/raft/index.ts';
 import type { Command, CommandResult } from '../../../src/control/store/index.ts';
 import { formatMemberContext } from '../../../src/control/wire/member-context.ts';
 import { loadFrozenStore } from '../../../src/migrate/frozen-store.ts';
@@ -62,6 +67,18 @@ export class SimManager implements Host {
 
   get isLeader(): boolean {
     return this.process?.raft.current.role === 'leader';
+  }
+
+  /** Raft refuses the next entry, as in an overload, and reports that only after it may have taken later ones. */
+  refuseNextEntry(): void {
+    const { raft, replica } = this.process ?? {};
+    if (raft === undefined || replica === undefined) return;
+    raft.propose = () => {
+      Reflect.deleteProperty(raft, 'propose');
+      return new Promise((_, reject) =>
+        this.#time.after(100, this, () => reject(refusalError('overloaded', 0))),
+      );
+    };
   }
 
   /** Takes effect in an event of its own, so that the timers belong to this manager. */

@@ -89,11 +89,12 @@ export class StoreWorld implements Disposable {
   async injectFault(): Promise<void> {
     const { prng, time, managers } = this;
     const victim = (prng.chance(0.7) && this.leader) || managers[prng.nextBelow(3)]!;
-    const kind = prng.nextBelow(5);
+    const kind = prng.nextBelow(6);
     if (kind === 0) victim.side = 1;
     else if (kind === 1) victim.crash();
     else if (kind === 2) victim.disk.full = true;
     else if (kind === 3) void victim.process?.raft.transferLeadership().catch(() => {});
+    else if (kind === 4) victim.refuseNextEntry();
     else void victim.process?.raft.snapshot().catch(() => {});
     await time.advance(prng.nextBelow(2_500));
     victim.side = 0;
