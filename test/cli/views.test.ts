@@ -2,6 +2,7 @@ import t from 'tap';
 import type { ServiceJson, TaskJson } from '../../src/cli/client/docker-json.ts';
 import { SERVICE_VIEW, viewTasks } from '../../src/cli/format/views.ts';
 import { measureProgress } from '../../src/cli/stack/progress.ts';
+import { classifyError } from '../../src/model/task-causes.ts';
 
 t.test('the list of services says where their ports listen', async (t) => {
   const Ports = [{ Protocol: 'tcp', PublishedPort: 80, TargetPort: 8080, PublishMode: 'ingress' }];
@@ -58,9 +59,10 @@ t.test('the progress of an update quotes its message only while it is held', asy
 t.test('an update that waits for an old task to leave a node shows no error', async (t) => {
   const Spec = { Name: 'web', Mode: { Replicated: { Replicas: 1 } }, TaskTemplate: {} };
   const measure = (State: string, obstacles: string) => {
-    const Status = { State: 'pending', Err: `no suitable node (${obstacles})` };
+    const Err = `no suitable node (${obstacles})`;
+    const Status = { State: 'pending', Err, Causes: classifyError(Err) };
     const service = { Spec, UpdateStatus: { State } } as unknown as ServiceJson;
-    const task = { Slot: 1, DesiredState: 'running', Status } as TaskJson;
+    const task = { Slot: 1, DesiredState: 'running', Status } as unknown as TaskJson;
     return measureProgress(service, [task], 'update');
   };
   const port = 'host-mode port already in use on 2 nodes';

@@ -156,7 +156,6 @@ function checkVolumes(
   };
   t.hasStrict([...state.rows('backup')][0], {
     settings: { verify: 'rotate' },
-    splitsDumps: true,
     rotation,
     items: [
       { item: 'swarm' },

@@ -144,7 +144,6 @@ function checkSwarm(t: Test, state: ReadonlyState, expected: Expected): void {
 
 function checkVolumes(t: Test, state: ReadonlyState, { crashingId }: Expected): void {
   t.strictSame(state.row('node', MANAGER)?.description.shares, [SHARE]);
-  t.hasStrict(findService(state, 'files'), { savesShares: true });
   const [backup] = state.rows('backup');
   t.hasStrict(Object.fromEntries(backup?.items.map((one) => [one.item, one.success]) ?? []), {
     'crashy.1': { id: crashingId, doubt: 'crashing' },
@@ -188,7 +187,6 @@ async function checkAssignments(t: Test, dataDir: string, keys: KeyStore): Promi
   const { nodes, nodeLabels, services } = saved.tables;
   t.hasStrict(Object.fromEntries(nodes)[MANAGER], {
     raftId: 114065340899050,
-    needsNoRing: true,
     preferredUplink: 'wwan0',
     otherAddresses: ['10.215.0.11'],
   });

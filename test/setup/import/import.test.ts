@@ -569,16 +569,15 @@ t.test('the tasks here tell whether a service can take over', async (t) => {
     t.match(whyCrowded(Spec, together), 'too few suitable nodes for 2 tasks');
   }
   t.equal(whyCrowded(service().Spec, together), undefined);
-  for (const [holder, text, ...isFreed] of [
-    ['dockerd', 'process 7 (dockerd)', true, true],
-    ['nginx', 'process 7 (nginx)', false, false],
-    ['', 'another program', false, true],
+  for (const [holder, ...isFreed] of [
+    ['dockerd', true, true],
+    ['nginx', false, false],
+    ['', false, true],
   ] as const)
-    for (const fault of [{ holder, message: '' }, { message: `in use by ${text}` }])
-      t.strictSame(
-        [false, true].map((isDockerNode) => isHeldByDocker(fault, isDockerNode)),
-        isFreed,
-      );
+    t.strictSame(
+      [false, true].map((isDockerNode) => isHeldByDocker({ holder, message: '' }, isDockerNode)),
+      isFreed,
+    );
 });
 
 t.test('says that the host of the data of a service without tasks is unknown', async (t) => {

@@ -4,6 +4,7 @@ import { DataGuard } from '../../../src/features/volumes/storage/data-guard.ts';
 import type { LocalVolumes } from '../../../src/features/volumes/storage/local-volumes.ts';
 import { isTerminal, type TaskObject, type TaskStatus } from '../../../src/model/service-model.ts';
 import type { TaskId } from '../../../src/model/swarm-model.ts';
+import { withCauses } from '../../../src/model/task-causes.ts';
 import { TaskCore } from '../../../src/runtime/core/task-core.ts';
 import type { ActionOutcome, TaskAction, TaskInput } from '../../../src/runtime/core/task-input.ts';
 import { WORKER_CONFIG } from '../../../src/runtime/io/worker.ts';
@@ -161,7 +162,7 @@ export class DataNode extends SimNode {
       });
     }
     for (const { id, status: draft } of reports) {
-      const status = { ...draft, atMs: time.nowMs };
+      const status = { ...withCauses(draft, this.#statuses.get(id)), atMs: time.nowMs };
       if (isDeepStrictEqual({ ...this.#statuses.get(id), atMs: time.nowMs }, status)) continue;
       this.#statuses.set(id, status);
       this.unreported.set(id, status);

@@ -44,8 +44,8 @@ async function restore(
 }
 
 t.test('a shared replica is pinned only during its restore', async (t) => {
-  t.equal(await restore([writer('b', '/mnt/nfs/db')]), 'release b work release');
-  t.equal(await restore([], { fails: true }), 'release b work release failed');
+  t.equal(await restore([writer('b', '/mnt/nfs/db')]), 'b work release');
+  t.equal(await restore([], { fails: true }), 'b work release failed');
   t.equal(await restore([], { source: '/srv' }), 'work', 'local data');
   t.match(await restore([], { nodeId: 'a' }), /^db.1 cannot be restored on a, .* lacks its shared/);
 });
@@ -54,7 +54,7 @@ t.test('a writer on another node must be stopped first', async (t) => {
   for (const source of ['/mnt/nfs', '/mnt/nfs/db', '/mnt/nfs/db/wal'])
     t.match(await restore([writer('c', source)]), /^web.1 writes to the data of db.1 on c: stop/);
   for (const other of [writer('c', '/mnt/nfs/web'), writer('a', '/mnt/nfs/db')])
-    t.equal(await restore([other]), 'release b work release');
+    t.equal(await restore([other]), 'b work release');
 });
 
 t.test('a volume that the engine mounts is restored only while nothing writes to it', async (t) => {
