@@ -37,6 +37,8 @@ export class ProposalQueue {
   readonly #raft: RaftNode;
   readonly #log: Logger;
   readonly #waiting: Waiting[] = [];
+  /** The unsettled requests by deduplication ID. A retry shares the fate of its original. */
+  readonly #pending = new Map<string, Promise<AppliedCommand>>();
   #proposer: Proposer | undefined;
   #proposers = 0;
   /** Proposals whose outcome Raft has not reported yet. */
@@ -59,12 +61,15 @@ export class ProposalQueue {
    * @throws RaftError as `RaftNode.propose`; SwarmError the store's refusal.
    */
   async add(dedupe: string, command: Command): Promise<AppliedCommand> {
+    const original = this.#pending.get(dedupe);
+    if (original !== undefined) return await original;
     const waiting = {
       ...Promise.withResolvers<AppliedCommand>(),
       request: { dedupe, command: toPlain(command) },
     };
     if (this.#waiting.push(waiting) === 1) this.wake();
-    return await waiting.promise;
+    if (dedupe !== '') this.#pending.set(dedupe, waiting.promise);
+    return await waiting.promise.finally(() => this.#pending.delete(dedupe));
   }
 
   /**
@@ -131,7 +136,6 @@ export class ProposalQueue {
     const last = (await Promise.allSettled(appended)).at(-1) as PromiseSettledResult<EntryResult>;
     this.#unsettled--;
     if (last.status === 'fulfilled' && last.value.isApplied) {
-      proposal.onApplied();
       for (const [position, result] of proposal.results.entries()) {
         if (result instanceof SwarmError) waiting[position]?.reject(result);
         else waiting[position]?.resolve({ ...result, index: last.value.index });

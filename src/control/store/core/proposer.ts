@@ -47,8 +47,6 @@ export interface Proposal {
   readonly entries: readonly Uint8Array[];
   /** For consecutive requests. */
   readonly results: readonly (CommandResult | SwarmError)[];
-  /** Call once the proposal has succeeded. */
-  onApplied(): void;
 }
 
 export interface ProposerConfig {
@@ -70,8 +68,6 @@ export class Proposer {
   readonly #config: ProposerConfig;
   readonly #machine: Pick<StoreMachine, 'outcomeOf' | 'expect'>;
   readonly #state: State;
-  /** The outcomes that the machine does not have yet. */
-  readonly #outcomes = new Map<string, Outcome>();
   #proposals = 0;
 
   /** @param machine Has applied the whole log. */
@@ -88,7 +84,7 @@ export class Proposer {
     return this.#config.term;
   }
 
-  /** Decides the requests in order, each with its own result. */
+  /** Decides the requests in order, each with its own result. A retry must wait until its original has been settled. */
   *propose(requests: readonly StoreRequest[]): Generator<Proposal> {
     let base = this.#state.version;
     let batch: Decided[] = [];
@@ -111,11 +107,8 @@ export class Proposer {
   }
 
   #decideOnce({ dedupe, command }: StoreRequest): Decided {
-    const known = this.#outcomes.get(dedupe) ?? this.#machine.outcomeOf(dedupe);
-    if (known !== undefined) return this.#withoutChanges('', known);
-    const decided = this.#decide(dedupe, command);
-    if (dedupe !== '') this.#outcomes.set(dedupe, decided.outcome);
-    return decided;
+    const known = this.#machine.outcomeOf(dedupe);
+    return known === undefined ? this.#decide(dedupe, command) : this.#withoutChanges('', known);
   }
 
   #decide(dedupe: string, command: Command): Decided {
@@ -189,10 +182,6 @@ export class Proposer {
           ? errorOf(outcome.refusal)
           : { id: outcome.ids.at(-1) ?? '', ids: outcome.ids },
       ),
-      onApplied: () => {
-        for (const { answer } of effects)
-          if (answer !== undefined) this.#outcomes.delete(answer[0]);
-      },
     };
   }
 }

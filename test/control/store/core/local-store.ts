@@ -58,7 +58,6 @@ export class LocalStore {
   give(...requests: readonly (readonly [string, object])[]) {
     return this.decide(...requests).flatMap((proposal) => {
       assert.ok(this.commit(proposal.entries));
-      proposal.onApplied();
       return proposal.results;
     });
   }

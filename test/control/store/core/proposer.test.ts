@@ -26,12 +26,8 @@ const configs = (count: number, first = 0) => ({
 t.test('decides on uncommitted decisions, which no reader sees', async (t) => {
   const store = begun();
   const [first] = store.decide(['a', net(1)]);
-  const [second] = store.decide(['b', net(1, 2)], ['a', net(1)], ['c', net(3)]);
-  t.match(second?.results, [
-    { code: 'SWARM_NAME_TAKEN' },
-    { id: networkId(1) },
-    { id: networkId(3) },
-  ]);
+  const [second] = store.decide(['b', net(1, 2)], ['c', net(3)]);
+  t.match(second?.results, [{ code: 'SWARM_NAME_TAKEN' }, { id: networkId(3) }]);
   t.equal(store.leader.state.size('network'), 0);
   t.ok(store.commit([...first!.entries, ...second!.entries]));
   t.equal(new Set(Array.from(store.machine.state.rows('network'), ({ vni }) => vni)).size, 2);
