@@ -3,7 +3,7 @@ import { dirname, join } from 'node:path';
 import { ApiServer } from '../api/index.ts';
 import { AssertionFailed } from '../base/assert.ts';
 import { findLowLimit } from '../base/descriptor-limits.ts';
-import { toError } from '../base/error.ts';
+import { firstError, toError } from '../base/error.ts';
 import { raiseDescriptorLimits } from '../base/io/descriptor-limits.ts';
 import { protectFromOomKiller } from '../base/io/oom-score.ts';
 import { SERVICE_RUN_DIR } from '../base/io/run-directory.ts';
@@ -46,10 +46,9 @@ const EXIT_FINAL = 2;
 
 /** The exit code of the process: the first one requested. */
 class ExitCode {
-  request!: (code: number) => void;
-  readonly requested = new Promise<number>((resolve) => {
-    this.request = resolve;
-  });
+  readonly #first = Promise.withResolvers<number>();
+  readonly request = this.#first.resolve;
+  readonly requested = this.#first.promise;
   /** Set by the fault `stop`: called instead of exiting. */
   restart: (() => Promise<never>) | undefined;
 }
@@ -68,7 +67,6 @@ export async function runAgent(
 ): Promise<number> {
   preflight(config.outsideSubnet);
   protectFromOomKiller();
-  let unlock = () => {};
   try {
     await extensions.tools.beforeStart(config, async () => {
       const { cleanUpHost } = await import('./cleanup.ts');
@@ -77,12 +75,10 @@ export async function runAgent(
         openLog(config).error({ error: message }, 'simulated reboot incomplete'),
       );
     });
-    unlock = lockDataDir(config.dataDir);
+    using _lock = lockDataDir(config.dataDir);
     return await runLocked(config, load, extensions);
   } catch (error) {
-    throw explainDataDirError(config.dataDir, error);
-  } finally {
-    unlock();
+    throw explainDataDirError(config.dataDir, firstError(error));
   }
 }
 

@@ -2,6 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { removeStaleSocket } from '../api/index.ts';
+import { defer } from '../base/defer.ts';
 import { errorMessage } from '../base/error.ts';
 import { findRunDir } from '../base/io/run-directory.ts';
 import { unmountSharedTmpfs } from '../base/io/tmpfs-directory.ts';
@@ -126,12 +127,8 @@ async function takeOver<Result>(
 ): Promise<Result | undefined> {
   if (!existsSync(join(dataDir, AGENT_ID_FILE))) return undefined;
   await stopAgent(dataDir);
-  const unlock = lockDataDir(dataDir);
-  try {
-    return await work();
-  } finally {
-    unlock();
-  }
+  using _lock = lockDataDir(dataDir);
+  return await work();
 }
 
 /**
@@ -187,9 +184,6 @@ async function stopSandboxes(engine: Engine, owner: string, dataDir: string): Pr
     { socketPath: () => engine.socketPath, owner, namesDir: join(dataDir, NAMES_FOLDER) },
     { onConnected: () => {}, onEvent: () => {} },
   );
-  try {
-    for (const name of await containers.sandboxes()) await containers.stopSandbox(name);
-  } finally {
-    containers.close();
-  }
+  using _connection = defer(() => containers.close());
+  for (const name of await containers.sandboxes()) await containers.stopSandbox(name);
 }

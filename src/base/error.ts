@@ -18,16 +18,23 @@ export abstract class AgentError<Detail extends { readonly code: string }> exten
   }
 }
 
-export function errorMessage(error: unknown): string {
+/** If a block fails and then the disposal of its resources does too, `using` wraps both errors. Returns the block's. */
+export function firstError(error: unknown): unknown {
+  return error instanceof SuppressedError ? firstError(error.suppressed) : error;
+}
+
+export function errorMessage(caught: unknown): string {
+  const error = firstError(caught);
   return error instanceof Error ? error.message : String(error);
 }
 
 /** Returns the code of a caught value, such as `ENOENT`; empty if it has none. */
 export function errorCode(error: unknown): string {
-  const code = (error as { code?: unknown } | null | undefined)?.code;
+  const code = (firstError(error) as { code?: unknown } | null | undefined)?.code;
   return typeof code === 'string' ? code : '';
 }
 
-export function toError(error: unknown): Error {
+export function toError(caught: unknown): Error {
+  const error = firstError(caught);
   return error instanceof Error ? error : new Error(String(error));
 }

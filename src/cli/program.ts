@@ -1,6 +1,6 @@
 import { CommanderError } from 'commander';
 import { AssertionFailed } from '../base/assert.ts';
-import { AgentError } from '../base/error.ts';
+import { AgentError, firstError } from '../base/error.ts';
 import { BUILD_INFO } from '../base/io/build-info.ts';
 import { printable } from '../base/printable.ts';
 import { PROTOCOL_VERSION } from '../model/protocol-version.ts';
@@ -59,7 +59,7 @@ export async function runCommands(line: readonly string[], add: AddCommands): Pr
     await program.parseAsync([...argv], { from: 'user' });
     return exitCode;
   } catch (error) {
-    if (!(error instanceof CommanderError)) return report(error);
+    if (!(error instanceof CommanderError)) return report(firstError(error));
     // commander also throws after it has printed help or the version.
     if (error.exitCode === 0 || error.code === 'commander.help') return EXIT_OK;
     return report(usage(explainUsage(error, program, argv)));

@@ -121,27 +121,23 @@ function findGroups(
 ): ServerGroup[] {
   const resolvConf = readOrEmpty('/etc/resolv.conf');
   const lines = [resolvConf, ...LINK_FILES.map(readOrEmpty)].flatMap((text) => text.split('\n'));
-  const netlink = new Netlink();
-  try {
-    const { local, moved } = planBackupServers(
-      {
-        host: parseUpstreams(resolvConf),
-        all: lines.flatMap(parseUpstreams),
-        placeOf: (server) => findPlace(netlink, server, exits, isAtSite),
-      },
-      exits,
-    );
-    return [
-      ...(local.length > 0 ? [{ servers: local }] : []),
-      ...moved.map(({ server, exit }) => ({
-        servers: [server],
-        via: exit.link,
-        sockets: socketsOn(exit),
-      })),
-    ].map((group) => ({ ...group, isDoubtful: true }));
-  } finally {
-    netlink.close();
-  }
+  using netlink = new Netlink();
+  const { local, moved } = planBackupServers(
+    {
+      host: parseUpstreams(resolvConf),
+      all: lines.flatMap(parseUpstreams),
+      placeOf: (server) => findPlace(netlink, server, exits, isAtSite),
+    },
+    exits,
+  );
+  return [
+    ...(local.length > 0 ? [{ servers: local }] : []),
+    ...moved.map(({ server, exit }) => ({
+      servers: [server],
+      via: exit.link,
+      sockets: socketsOn(exit),
+    })),
+  ].map((group) => ({ ...group, isDoubtful: true }));
 }
 
 function findPlace(

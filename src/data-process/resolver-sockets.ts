@@ -7,6 +7,7 @@
  */
 import { closeSync } from 'node:fs';
 import { errorMessage } from '../base/error.ts';
+import { ownFd } from '../base/io/own-fd.ts';
 import type { Logger } from '../base/logger.ts';
 import {
   AF,
@@ -125,36 +126,23 @@ function attachProgram(
   { udpFd, tcpFd }: NameServerSockets,
 ): number {
   const encode = (value: number) => Buffer.from(int32(value).buffer);
-  const resolvers = new BpfMap(createMap('shoal_resolvers', RESOLVERS_MAP), RESOLVERS_MAP);
-  const fds = [resolvers.fd];
-  const own = collectIn(fds);
-  try {
-    for (const [i, fd] of [udpFd, tcpFd].entries())
-      resolvers.set(encode(2 * ADDRESSES.indexOf(address) + i), encode(fd));
-    const code = linkProgram(NAMES_BYTECODE.select_resolver, { resolvers });
-    const program = own(loadProgram('select_resolver', 'socket-lookup', code));
-    return attachSocketLookup(program, own(openNetns(netns)));
-  } finally {
-    for (const fd of fds) closeSync(fd);
-  }
+  using map = ownFd(createMap('shoal_resolvers', RESOLVERS_MAP));
+  const resolvers = new BpfMap(map.fd, RESOLVERS_MAP);
+  for (const [i, fd] of [udpFd, tcpFd].entries())
+    resolvers.set(encode(2 * ADDRESSES.indexOf(address) + i), encode(fd));
+  const code = linkProgram(NAMES_BYTECODE.select_resolver, { resolvers });
+  using program = ownFd(loadProgram('select_resolver', 'socket-lookup', code));
+  using target = ownFd(openNetns(netns));
+  return attachSocketLookup(program.fd, target.fd);
 }
 
 /** Registers a descriptor for closing, and returns it. */
 type Own = (fd: number) => number;
 
-function collectIn(fds: number[]): Own {
-  return (fd) => {
-    fds.push(fd);
-    return fd;
-  };
-}
-
 function closeOnError<Result>(open: (own: Own) => Result): Result {
-  const fds: number[] = [];
-  try {
-    return open(collectIn(fds));
-  } catch (error) {
-    for (const fd of fds) closeSync(fd);
-    throw error;
-  }
+  using opened = new DisposableStack();
+  const result = open((fd) => opened.adopt(fd, closeSync));
+  // The result owns the descriptors now.
+  opened.move();
+  return result;
 }

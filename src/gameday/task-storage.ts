@@ -30,17 +30,16 @@ const ignore = () => undefined;
 
 async function readEnds(path: string, size: number): Promise<string> {
   // The task may have replaced the file with a link or a pipe meanwhile.
-  const file = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
-  try {
-    const ends: string[] = [];
-    for (const position of new Set([0, Math.max(0, size - SAMPLE_BYTES)])) {
-      const { buffer, bytesRead } = await file.read(Buffer.alloc(SAMPLE_BYTES), { position });
-      ends.push(buffer.toString('latin1', 0, bytesRead));
-    }
-    return ends.join('\n');
-  } finally {
-    await file.close();
+  await using file = await open(
+    path,
+    constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK,
+  );
+  const ends: string[] = [];
+  for (const position of new Set([0, Math.max(0, size - SAMPLE_BYTES)])) {
+    const { buffer, bytesRead } = await file.read(Buffer.alloc(SAMPLE_BYTES), { position });
+    ends.push(buffer.toString('latin1', 0, bytesRead));
   }
+  return ends.join('\n');
 }
 
 /** Follows no symbolic link, and stays on one filesystem. @param name The directory's name for the user. */

@@ -1,6 +1,7 @@
 import { spawn } from 'node:child_process';
-import { closeSync, openSync, writeFileSync } from 'node:fs';
+import { openSync, writeFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
+import { ownFd } from '../base/io/own-fd.ts';
 import { readOrEmpty } from '../base/io/read-or-empty.ts';
 import { parseJson } from '../base/json.ts';
 import { toolFailed } from '../cli/error.ts';
@@ -25,20 +26,16 @@ export function spawnDetached(
   cwd?: string,
 ): ProcessRecord | undefined {
   const inherited = Object.entries(process.env).filter(([name]) => !NOT_INHERITED.test(name));
-  const output = openSync(outputFile, 'a');
-  try {
-    const child = spawn(program, args, {
-      cwd,
-      detached: true,
-      stdio: ['ignore', output, output],
-      env: { ...Object.fromEntries(inherited), ...env },
-    });
-    child.on('error', () => {});
-    child.unref();
-    return child.pid === undefined ? undefined : recordProcess(child.pid);
-  } finally {
-    closeSync(output);
-  }
+  using output = ownFd(openSync(outputFile, 'a'));
+  const child = spawn(program, args, {
+    cwd,
+    detached: true,
+    stdio: ['ignore', output.fd, output.fd],
+    env: { ...Object.fromEntries(inherited), ...env },
+  });
+  child.on('error', () => {});
+  child.unref();
+  return child.pid === undefined ? undefined : recordProcess(child.pid);
 }
 
 /** The last meaningful line of a log: skips indented lines and brackets of stacks and objects. */

@@ -5,6 +5,7 @@ import { connect } from 'node:net';
 import { join } from 'node:path';
 import * as z from 'zod';
 import type { SavedSwarm } from '../agent/host/state-file.ts';
+import { defer } from '../base/defer.ts';
 import { writeFileAtomically } from '../base/io/atomic-file.ts';
 import { readOrEmpty } from '../base/io/read-or-empty.ts';
 import { waitAtMost } from '../base/io/wait-at-most.ts';
@@ -66,9 +67,6 @@ async function askHello({ socketPath }: ProxyProcess, log: Logger) {
   const channel = new ProcessChannel<{ hello(): unknown }>(socket, {
     log: (level, fields, message) => log[level](fields, message),
   } satisfies Partial<AgentCalls>);
-  try {
-    return helloSchema.parse(await waitAtMost(HELLO_MS_MAX, channel.call('hello')));
-  } finally {
-    channel.close();
-  }
+  using _channel = defer(() => channel.close());
+  return helloSchema.parse(await waitAtMost(HELLO_MS_MAX, channel.call('hello')));
 }

@@ -35,14 +35,14 @@ function makeFolder(path: string): void {
  * @returns Releases the lock.
  * @throws PreflightError PREFLIGHT_LOCKED
  */
-export function lockDataDir(dataDir: string): () => void {
+export function lockDataDir(dataDir: string): Disposable {
   makeFolder(dataDir);
   const path = join(dataDir, LOCK_FILE);
   const own = `${process.pid} ${startTimeOf(process.pid) ?? ''}`;
   for (let attempt = 0; attempt < 3; attempt++) {
     try {
       writeFileSync(path, own, { flag: 'wx', mode: 0o600 });
-      return () => rmSync(path, { force: true });
+      return { [Symbol.dispose]: () => rmSync(path, { force: true }) };
     } catch (error) {
       if (errorCode(error) !== 'EEXIST') throw error;
     }

@@ -34,14 +34,8 @@ export function hostAddresses(interfaces = networkInterfaces()): readonly HostAd
 }
 
 function floatingAddresses(): string[] {
-  const netlink = new Netlink();
-  try {
-    return queryAddresses(netlink).flatMap(({ address, isFloating }) =>
-      isFloating ? address : [],
-    );
-  } finally {
-    netlink.close();
-  }
+  using netlink = new Netlink();
+  return queryAddresses(netlink).flatMap(({ address, isFloating }) => (isFloating ? address : []));
 }
 
 /** The addresses that this host can send VXLAN datagrams from. */
@@ -93,7 +87,7 @@ export function underlayMtuBytes(address: string, peers: readonly string[]): num
   if (isIP(address) === 0) return UNDERLAY_MTU_DEFAULT;
   const own = hostAddresses().find((a) => a.address === address);
   const parsed = ipaddr.parse(address);
-  const netlink = new Netlink();
+  using netlink = new Netlink();
   const ofLink = (id: string | number) => {
     const link = queryLink(netlink, id);
     // The private address of a peer behind another NAT may lie in one of Shoal's own subnets.
@@ -108,33 +102,25 @@ export function underlayMtuBytes(address: string, peers: readonly string[]): num
     smallest(peers.flatMap(ofRoute)) ??
     smallest(ofRoute(ELSEWHERE[parsed.kind()])) ??
     UNDERLAY_MTU_DEFAULT;
-  try {
-    if (own === undefined) return Math.min(ofRoutes(), UNDERLAY_MTU_DEFAULT);
-    if (own.loopback && parsed.range() !== 'loopback') return ofRoutes();
-    // An address with a label is listed under `eth0:label`.
-    const link = queryLink(netlink, own.interfaceName.replace(/:.*/, ''));
-    return link?.mtuBytes ?? UNDERLAY_MTU_DEFAULT;
-  } finally {
-    netlink.close();
-  }
+  if (own === undefined) return Math.min(ofRoutes(), UNDERLAY_MTU_DEFAULT);
+  if (own.loopback && parsed.range() !== 'loopback') return ofRoutes();
+  // An address with a label is listed under `eth0:label`.
+  const link = queryLink(netlink, own.interfaceName.replace(/:.*/, ''));
+  return link?.mtuBytes ?? UNDERLAY_MTU_DEFAULT;
 }
 
 /** Returns the interfaces by which packets from `source` leave for the peers and the internet. Empty without peers. */
 export function interfacesToward(peers: readonly string[], source: string): string[] {
   const others = peers.filter((peer) => peer !== source && isIP(peer) === isIP(source));
   if (others.length === 0) return [];
-  const netlink = new Netlink();
-  try {
-    const links = [...others, ELSEWHERE[ipaddr.parse(source).kind()]].map(
-      // An unreachable peer counts as an interface of its own.
-      (peer) => findRoute(netlink, peer, source)?.links ?? [0],
-    );
-    return new Set(links.flat())
-      .values()
-      .map((index) => (index === 0 ? '' : (queryLink(netlink, index)?.name ?? '')))
-      .filter((name) => !isAgentLink(name))
-      .toArray();
-  } finally {
-    netlink.close();
-  }
+  using netlink = new Netlink();
+  const links = [...others, ELSEWHERE[ipaddr.parse(source).kind()]].map(
+    // An unreachable peer counts as an interface of its own.
+    (peer) => findRoute(netlink, peer, source)?.links ?? [0],
+  );
+  return new Set(links.flat())
+    .values()
+    .map((index) => (index === 0 ? '' : (queryLink(netlink, index)?.name ?? '')))
+    .filter((name) => !isAgentLink(name))
+    .toArray();
 }

@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer, isIP } from 'node:net';
 import { join } from 'node:path';
 import { attempt } from '../../base/attempt.ts';
+import { defer } from '../../base/defer.ts';
 import { errorCode, errorMessage } from '../../base/error.ts';
 import { formatHostPort } from '../../base/host-port.ts';
 import { findPortHolder, listListeners, listSocketInodes } from '../../base/io/port-holder.ts';
@@ -47,12 +48,9 @@ async function tryBind({ protocol, host, port }: Listener): Promise<string> {
     protocol === 'tcp'
       ? createServer().listen(port, host)
       : createSocket(isIP(host) === 6 ? 'udp6' : 'udp4').bind(port, host);
-  try {
-    await once(socket, 'listening');
-    return (socket.address() as AddressInfo).address;
-  } finally {
-    socket.close();
-  }
+  using _socket = defer(() => socket.close());
+  await once(socket, 'listening');
+  return (socket.address() as AddressInfo).address;
 }
 
 /** Whether a socket of the agent on `host` also occupies `address`. */

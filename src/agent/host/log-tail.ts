@@ -17,18 +17,14 @@ export function takeLastLines(text: string, bytesMax = TAIL_BYTES_MAX): string {
 /** @returns `undefined` unless the path is a regular file that can be read. */
 export async function readFileTail(path: string): Promise<string | undefined> {
   const flags = constants.O_RDONLY | constants.O_NONBLOCK | constants.O_NOCTTY;
-  const file = await open(path, flags).catch(() => undefined);
-  try {
-    const stats = await file?.stat();
-    if (file === undefined || !stats?.isFile()) return undefined;
-    // One byte more shows whether the first line is whole.
-    const buffer = Buffer.alloc(Math.min(stats.size, TAIL_BYTES_MAX + 1));
-    const { bytesRead } = await file.read(buffer, 0, buffer.length, stats.size - buffer.length);
-    const start = buffer.length > TAIL_BYTES_MAX ? buffer.indexOf('\n') + 1 || bytesRead : 0;
-    return buffer.toString('utf8', start, bytesRead);
-  } finally {
-    await file?.close();
-  }
+  await using file = await open(path, flags).catch(() => undefined);
+  const stats = await file?.stat();
+  if (file === undefined || !stats?.isFile()) return undefined;
+  // One byte more shows whether the first line is whole.
+  const buffer = Buffer.alloc(Math.min(stats.size, TAIL_BYTES_MAX + 1));
+  const { bytesRead } = await file.read(buffer, 0, buffer.length, stats.size - buffer.length);
+  const start = buffer.length > TAIL_BYTES_MAX ? buffer.indexOf('\n') + 1 || bytesRead : 0;
+  return buffer.toString('utf8', start, bytesRead);
 }
 
 /** @returns `undefined` if the journal has no lines of `shoal.service`, or cannot be read. */

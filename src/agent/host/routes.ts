@@ -1,4 +1,5 @@
-import { closeSync, openSync, readSync } from 'node:fs';
+import { openSync, readSync } from 'node:fs';
+import { ownFd } from '../../base/io/own-fd.ts';
 import { ROUTES_MAX } from '../../model/swarm-model.ts';
 
 /** 2,048 routes; a router's full table is not read. */
@@ -39,17 +40,14 @@ export function parseGateways(text: string, ignored: ReadonlySet<string>): strin
 export function readRouteTable(): string {
   const buffer = Buffer.allocUnsafe(4096);
   let text = '';
-  let fd: number | undefined;
   try {
-    fd = openSync('/proc/net/route', 'r');
+    using table = ownFd(openSync('/proc/net/route', 'r'));
     for (let read = 1; read > 0 && text.length < TABLE_BYTES_MAX;) {
-      read = readSync(fd, buffer);
+      read = readSync(table.fd, buffer);
       text += buffer.toString('latin1', 0, read);
     }
   } catch {
     return '';
-  } finally {
-    if (fd !== undefined) closeSync(fd);
   }
   return text;
 }

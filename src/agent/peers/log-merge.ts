@@ -103,11 +103,10 @@ export class LogMerge {
   }
 
   async #change(timeoutMs?: number): Promise<void> {
-    const timer = timeoutMs === undefined ? undefined : setTimeout(() => this.#wake(), timeoutMs);
-    await new Promise<void>((resolve) => {
-      this.#wake = resolve;
-    });
-    clearTimeout(timer);
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#wake = resolve;
+    using _timer = timeoutMs === undefined ? undefined : setTimeout(() => this.#wake(), timeoutMs);
+    await promise;
   }
 }
 

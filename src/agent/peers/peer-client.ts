@@ -8,7 +8,7 @@ import {
   type Upstream,
 } from '../../api/index.ts';
 import type { HostPort } from '../../base/host-port.ts';
-import { abortWith } from '../../base/io/abort-with.ts';
+import { abortWith, ScopedAbortController } from '../../base/io/abort-with.ts';
 import { IdleTimeout } from '../../base/io/watch-pauses.ts';
 import type { Gossip } from '../../gossip/index.ts';
 import type { LogRange } from '../../runtime/index.ts';
@@ -62,15 +62,11 @@ export class PeerClient {
     signal: AbortSignal,
   ): AsyncIterable<LogBlock> {
     const { self, readLog } = this.#options;
-    const reading = new AbortController();
+    using reading = new ScopedAbortController();
     const stopped = abortWith(reading, signal, this.#closing.signal);
-    try {
-      yield* nodeId === self
-        ? readLocalLogs(readLog, tasks, query, stopped)
-        : this.#remoteLogs(nodeId, tasks, query, stopped);
-    } finally {
-      reading.abort();
-    }
+    yield* nodeId === self
+      ? readLocalLogs(readLog, tasks, query, stopped)
+      : this.#remoteLogs(nodeId, tasks, query, stopped);
   }
 
   /** Opens a request without sending its body. It lasts until `signal` aborts. @throws SwarmError SWARM_UNREACHABLE */

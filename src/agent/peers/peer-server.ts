@@ -155,16 +155,12 @@ export class PeerServer {
     const signal = watchClose(response, this.#closing.signal);
     response.writeHead(200, { 'Content-Type': 'application/octet-stream' });
     response.flushHeaders();
-    const timer = setInterval(() => response.write(HEARTBEAT_FRAME), HEARTBEAT_MS);
+    using _heartbeat = setInterval(() => response.write(HEARTBEAT_FRAME), HEARTBEAT_MS);
     const indexes = new Map(tasks.map((id, index) => [id, index]));
-    try {
-      for await (const block of readLocalLogs(this.#options.readLog, tasks, query, signal)) {
-        // Rejects if the client disconnects; the loop ends then.
-        if (!response.write(encodeLogFrames(block, indexes)))
-          await once(response, 'drain', { signal }).catch(() => undefined);
-      }
-    } finally {
-      clearInterval(timer);
+    for await (const block of readLocalLogs(this.#options.readLog, tasks, query, signal)) {
+      // Rejects if the client disconnects; the loop ends then.
+      if (!response.write(encodeLogFrames(block, indexes)))
+        await once(response, 'drain', { signal }).catch(() => undefined);
     }
     response.end();
   }

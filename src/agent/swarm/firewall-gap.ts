@@ -27,13 +27,9 @@ export function describeFirewallGap(
 }
 
 export function readSurroundings(): Surroundings {
-  const netlink = new Netlink();
-  try {
-    return {
-      isLab: isLabNode(process.env),
-      hasDefaultRoute: [false, true].some((isV6) => findDefaultRoute(netlink, isV6) !== undefined),
-    };
-  } finally {
-    netlink.close();
-  }
+  using netlink = new Netlink();
+  return {
+    isLab: isLabNode(process.env),
+    hasDefaultRoute: [false, true].some((isV6) => findDefaultRoute(netlink, isV6) !== undefined),
+  };
 }

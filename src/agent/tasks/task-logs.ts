@@ -2,8 +2,9 @@ import { setMaxListeners } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { TaskLogQuery, TaskLogRecord } from '../../api/index.ts';
 import { chunks, groupBy } from '../../base/collections.ts';
+import { defer } from '../../base/defer.ts';
 import { errorMessage } from '../../base/error.ts';
-import { abortWith } from '../../base/io/abort-with.ts';
+import { abortWith, ScopedAbortController } from '../../base/io/abort-with.ts';
 import { oncePerTick } from '../../base/io/once-per-tick.ts';
 import {
   compareTaskStates,
@@ -54,14 +55,10 @@ export async function* taskLogs(
   query: TaskLogQuery,
   signal: AbortSignal,
 ): AsyncGenerator<readonly TaskLogRecord[], void, undefined> {
-  const stopping = new AbortController();
+  using stopping = new ScopedAbortController();
   // Each node that waits for a retry has a listener.
   setMaxListeners(0, stopping.signal);
-  try {
-    yield* new LogRun(sources, query, abortWith(stopping, signal)).read();
-  } finally {
-    stopping.abort();
-  }
+  yield* new LogRun(sources, query, abortWith(stopping, signal)).read();
 }
 
 class LogRun {
@@ -89,16 +86,12 @@ class LogRun {
   }
 
   async *read(): AsyncGenerator<readonly TaskLogRecord[], void, undefined> {
-    const unsubscribe = this.#query.follow
-      ? this.#sources.onTasks(() => this.#schedule())
-      : () => undefined;
-    try {
-      if (this.#signal.aborted) return;
-      this.#update();
-      for await (const block of this.#merge.read()) yield block.map((item) => this.#recordOf(item));
-    } finally {
-      unsubscribe();
-    }
+    using _subscription = this.#query.follow
+      ? defer(this.#sources.onTasks(() => this.#schedule()))
+      : undefined;
+    if (this.#signal.aborted) return;
+    this.#update();
+    for await (const block of this.#merge.read()) yield block.map((item) => this.#recordOf(item));
   }
 
   /** Forgets the tasks that the managers have removed, once the client has their last lines. */

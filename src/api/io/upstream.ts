@@ -13,7 +13,7 @@ import {
 import { type Duplex, Readable } from 'node:stream';
 import type * as z from 'zod';
 import { errorMessage } from '../../base/error.ts';
-import { abortWith } from '../../base/io/abort-with.ts';
+import { abortWith, ScopedAbortController } from '../../base/io/abort-with.ts';
 import { readBounded } from '../../base/io/read-bounded.ts';
 import { watchStreamed } from '../../base/io/stream-garbage.ts';
 import { IdleTimeout, watchPauses } from '../../base/io/watch-pauses.ts';
@@ -217,7 +217,7 @@ export async function requestChunks(
   signal: AbortSignal,
 ): Promise<{ readonly response: IncomingMessage; readonly chunks: AsyncIterable<Buffer> }> {
   const own = new AbortController();
-  const timer = setTimeout(
+  using _timer = setTimeout(
     () => own.abort(new IdleTimeout('it does not answer')),
     request.idleMsMax,
   );
@@ -228,8 +228,6 @@ export async function requestChunks(
   } catch (error) {
     own.signal.throwIfAborted();
     throw error;
-  } finally {
-    clearTimeout(timer);
   }
 }
 
@@ -243,15 +241,11 @@ export async function requestOperation(
   request: Pick<UpstreamRequest, 'path' | 'json'>,
   signal: AbortSignal,
 ): Promise<OperationOutcome<unknown>> {
-  const done = new AbortController();
-  try {
-    const sent = { ...request, method: 'POST', idleMsMax: OPERATION_IDLE_MS_MAX };
-    const { chunks } = await requestChunks(upstream, sent, abortWith(done, signal));
-    const body = await readBounded(chunks, OUTCOME_BYTES_MAX, tooLarge);
-    return readOutcome(parseJson(body.toString()));
-  } finally {
-    done.abort();
-  }
+  using done = new ScopedAbortController();
+  const sent = { ...request, method: 'POST', idleMsMax: OPERATION_IDLE_MS_MAX };
+  const { chunks } = await requestChunks(upstream, sent, abortWith(done, signal));
+  const body = await readBounded(chunks, OUTCOME_BYTES_MAX, tooLarge);
+  return readOutcome(parseJson(body.toString()));
 }
 
 /** Forwards a protocol upgrade: connects the client to the upstream. @returns Closes both connections. */

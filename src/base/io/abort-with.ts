@@ -1,5 +1,12 @@
 import { setMaxListeners } from 'node:events';
 
+/** Declared with `using`, it aborts whatever work is left when the enclosing block ends. */
+export class ScopedAbortController extends AbortController implements Disposable {
+  [Symbol.dispose](): void {
+    this.abort();
+  }
+}
+
 /**
  * Aborts `own` when one of the signals aborts. The caller aborts it when its work ends, which removes the listeners.
  * `AbortSignal.any` would leave a reference in a long-lived signal for each call.

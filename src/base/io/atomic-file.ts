@@ -1,5 +1,6 @@
 import { closeSync, fsyncSync, openSync, renameSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
+import { ownFd } from './own-fd.ts';
 import { flushedSync } from './slow-disk.ts';
 
 /**
@@ -19,10 +20,6 @@ export function writeFileAtomically(path: string, data: string | Uint8Array, mod
   }
   renameSync(partial, path);
   // The rename is durable only after an fsync of the directory.
-  const folder = openSync(dirname(path), 'r');
-  try {
-    fsyncSync(folder);
-  } finally {
-    closeSync(folder);
-  }
+  using folder = ownFd(openSync(dirname(path), 'r'));
+  fsyncSync(folder.fd);
 }

@@ -13,12 +13,8 @@ export async function makePrivateFolder(path: string): Promise<void> {
 
 /** Makes created, renamed and removed files of a folder durable. */
 export async function syncFolder(path: string): Promise<void> {
-  const folder = await open(path, 'r');
-  try {
-    await folder.sync();
-  } finally {
-    await folder.close();
-  }
+  await using folder = await open(path, 'r');
+  await folder.sync();
 }
 
 let temporaries = 0;

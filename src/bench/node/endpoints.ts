@@ -5,6 +5,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { z } from 'zod';
 import type { SwarmParts } from '../../agent/swarm/swarm-view.ts';
 import { conflict } from '../../api/index.ts';
+import { ScopedAbortController } from '../../base/io/abort-with.ts';
 import { nativePart } from '../../base/io/package-root.ts';
 import { parseJson } from '../../base/json.ts';
 import { netnsPathOfPid } from '../../dataplane/io/index.ts';
@@ -102,7 +103,7 @@ export class BenchEndpoints {
     const durationMs = plannedMs + trial.extensionMs + STALL_MS;
     const args = [...this.#argumentsOf({ ...trial, durationMs }), trial.pingIntervalMs];
     const samples: LoadSample[] = [];
-    const finished = new AbortController();
+    using finished = new ScopedAbortController();
     try {
       await this.#start(args, AbortSignal.any([ended, finished.signal]), (line) => {
         // The last line of a failed process may be incomplete.
@@ -114,8 +115,6 @@ export class BenchEndpoints {
     } catch (error) {
       // On a very lossy path a stream may time out during the extension. Report what was measured until then.
       if (ended.aborted || (samples.at(-1)?.atMs ?? 0) < plannedMs) throw error;
-    } finally {
-      finished.abort();
     }
     const result = summarizeLoad(samples, trial);
     if (result.value <= 0)

@@ -18,18 +18,15 @@ export interface FullScreenView {
 
 /** Shows a view on the whole terminal. It restores the terminal when the process ends in any way that it can notice. */
 export class FullScreen {
+  readonly #end = Promise.withResolvers<number>();
   /** Resolves to the exit code when the user or a signal has ended the view. */
-  readonly ended: Promise<number>;
+  readonly ended: Promise<number> = this.#end.promise;
   readonly #view: FullScreenView;
   readonly #undo: (() => void)[] = [];
-  #end: (code: number) => void = () => {};
   #isShown = false;
 
   constructor(view: FullScreenView) {
     this.#view = view;
-    this.ended = new Promise((resolve) => {
-      this.#end = resolve;
-    });
     const { stdin, stdout } = process;
     for (const signal of ENDING_SIGNALS) this.#on(process, signal, () => this.#endBy(signal));
     // The stack of a bug must be printed on the ordinary screen, or it would vanish with this one.
@@ -79,11 +76,11 @@ export class FullScreen {
     if (signal !== undefined) this.#endBy(signal);
     else if (control === 'z') process.kill(0, 'SIGTSTP');
     else if (ctrl || this.#view.onKey(name)) this.draw();
-    else this.#end(0);
+    else this.#end.resolve(0);
   }
 
   #endBy(signal: NodeJS.Signals): void {
-    this.#end(exitCodeOfSignal(signal));
+    this.#end.resolve(exitCodeOfSignal(signal));
   }
 
   #suspend(): void {

@@ -1,5 +1,6 @@
 /** Operations on file descriptors that Node lacks. */
-import { closeSync, openSync } from 'node:fs';
+import { openSync } from 'node:fs';
+import { ownFd } from '../../base/io/own-fd.ts';
 import { calls, check } from './sys.ts';
 
 const F_DUPFD_CLOEXEC = 1030;
@@ -15,11 +16,7 @@ export const createMemoryFile = (name: string) =>
 
 /** Waits for the lock of a file or folder. A file system without locks, such as NFS for folders, is used without. */
 export function withFileLock<Result>(path: string, work: () => Result): Result {
-  const fd = openSync(path, 'r');
-  try {
-    calls().flock(fd, LOCK_EX);
-    return work();
-  } finally {
-    closeSync(fd);
-  }
+  using lock = ownFd(openSync(path, 'r'));
+  calls().flock(lock.fd, LOCK_EX);
+  return work();
 }

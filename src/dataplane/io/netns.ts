@@ -1,5 +1,6 @@
-import { closeSync, readFileSync, statfsSync, statSync } from 'node:fs';
+import { readFileSync, statfsSync, statSync } from 'node:fs';
 import { AssertionFailed, assert } from '../../base/assert.ts';
+import { ownFd } from '../../base/io/own-fd.ts';
 import { openTcpListener, openTcpSocket, openUdpSocket } from './sockets.ts';
 import { calls, check, isErrno, O_CLOEXEC, O_RDONLY, SysError } from './sys.ts';
 
@@ -63,14 +64,12 @@ export function openNetns(path: string): number {
 
 /** Moves the calling thread to the namespace at `path`. @throws SysError NETNS_NOT_FOUND, NETNS_INVALID. */
 export function enterNetns(path: string): void {
-  const target = openNetns(path);
+  using target = ownFd(openNetns(path));
   try {
-    check(calls().setns(target, CLONE_NEWNET), 'setns');
+    check(calls().setns(target.fd, CLONE_NEWNET), 'setns');
   } catch (error) {
     if (isErrno(error, 'EINVAL')) throw invalid(path);
     throw error;
-  } finally {
-    closeSync(target);
   }
 }
 
@@ -83,18 +82,14 @@ export function enterNetns(path: string): void {
  * @throws SysError NETNS_NOT_FOUND, NETNS_INVALID; errors of `work`.
  */
 export function inNetns<Result>(path: string, work: () => Result): Result {
-  const home = openNetns(OWN_NETNS);
+  using home = ownFd(openNetns(OWN_NETNS));
+  enterNetns(path);
   try {
-    enterNetns(path);
-    try {
-      const result = work();
-      assert(!(result instanceof Promise), 'work in a namespace is synchronous');
-      return result;
-    } finally {
-      returnTo(home);
-    }
+    const result = work();
+    assert(!(result instanceof Promise), 'work in a namespace is synchronous');
+    return result;
   } finally {
-    closeSync(home);
+    returnTo(home.fd);
   }
 }
 
@@ -117,8 +112,8 @@ export function createNetns(): number {
 export async function withNewNetns<Result>(
   work: (path: string) => Promise<Result>,
 ): Promise<Result> {
-  const fd = createNetns();
-  return work(`/proc/self/fd/${fd}`).finally(() => closeSync(fd));
+  using netns = ownFd(createNetns());
+  return await work(`/proc/self/fd/${netns.fd}`);
 }
 
 /** Runs `work` with `inNetns`, or in the current namespace if `path` is `undefined`. */

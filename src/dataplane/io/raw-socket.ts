@@ -54,7 +54,7 @@ let scratch: Buffer | undefined;
 let closing: Promise<unknown> = Promise.resolve();
 
 /** Receives copies of packets in the current network namespace. They queue in the kernel until they are read. */
-export class RawSocket {
+export class RawSocket implements Disposable {
   #fd: number;
   #poll: Poll | undefined;
 
@@ -143,6 +143,10 @@ export class RawSocket {
     const fd = this.#fd;
     this.#fd = -1;
     if (fd >= 0) closing = closing.then(() => new Promise((done) => close(fd, done)));
+  }
+
+  [Symbol.dispose](): void {
+    this.close();
   }
 
   #lastTimeUs(): number {

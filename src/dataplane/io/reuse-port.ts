@@ -1,4 +1,5 @@
-import { closeSync, fchownSync } from 'node:fs';
+import { fchownSync } from 'node:fs';
+import { ownFd } from '../../base/io/own-fd.ts';
 import { LANE_MARKER, LANES_MAX } from '../wire/encrypted.ts';
 import { BPF, type Instruction } from '../wire/socket-filters.ts';
 import { inNetns } from './netns.ts';
@@ -42,17 +43,14 @@ export function openLaneSocket(first: number, isIpv6: boolean): number {
  */
 export function preferNewerListener(netns: string, port: number, uid: number): void {
   const { fd, address } = inNetns(netns, openWildcard);
-  try {
-    fchownSync(fd, uid, -1);
-    setSocketOption(fd, 'SO_REUSEADDR');
-    setSocketOption(fd, 'SO_REUSEPORT');
-    bindSocket(fd, address, port);
-    // Only a listener can set the group's program, so this socket is one for a moment.
-    check(calls().listen(fd, 64), 'listen');
-    attachFilter(fd, [[BPF.RETURN, 0, 0, 1]], 'SO_ATTACH_REUSEPORT_CBPF');
-  } finally {
-    closeSync(fd);
-  }
+  using _socket = ownFd(fd);
+  fchownSync(fd, uid, -1);
+  setSocketOption(fd, 'SO_REUSEADDR');
+  setSocketOption(fd, 'SO_REUSEPORT');
+  bindSocket(fd, address, port);
+  // Only a listener can set the group's program, so this socket is one for a moment.
+  check(calls().listen(fd, 64), 'listen');
+  attachFilter(fd, [[BPF.RETURN, 0, 0, 1]], 'SO_ATTACH_REUSEPORT_CBPF');
 }
 
 /** A server listens with one socket for both families, unless the kernel has no IPv6. */

@@ -1,9 +1,9 @@
 /** Sockets and socket options that Node does not offer. x64 and arm64 are little-endian, and have the same numbers. */
-import { closeSync } from 'node:fs';
 import { isIP, isIPv4 } from 'node:net';
 import ipaddr from 'ipaddr.js';
 import { assert } from '../../base/assert.ts';
 import { addressOf } from '../../base/io/ffi.ts';
+import { ownFd } from '../../base/io/own-fd.ts';
 import {
   encodeInstructions,
   FORGED_LOOPBACK_FILTER,
@@ -273,12 +273,8 @@ export function openTcpSocketWithSequence(address: string, sequence: number): nu
 
 /** Node has no unix datagram sockets. @param path Abstract if it begins with NUL. @throws SysError SYS_CALL_FAILED */
 export function sendUnixDatagram(path: string, data: Uint8Array): void {
-  const fd = openSocket(AF.UNIX, SOCK.DGRAM);
-  try {
-    const target = Buffer.concat([Buffer.of(AF.UNIX, 0), Buffer.from(path)]);
-    check(calls().connect(fd, target, target.length), 'connect');
-    check(calls().send(fd, data, data.length, 0), 'send');
-  } finally {
-    closeSync(fd);
-  }
+  using socket = ownFd(openSocket(AF.UNIX, SOCK.DGRAM));
+  const target = Buffer.concat([Buffer.of(AF.UNIX, 0), Buffer.from(path)]);
+  check(calls().connect(socket.fd, target, target.length), 'connect');
+  check(calls().send(socket.fd, data, data.length, 0), 'send');
 }

@@ -1,5 +1,6 @@
 /** Diverts packets with the programs of bpf/divert.c. */
-import { close, closeSync } from 'node:fs';
+import { close } from 'node:fs';
+import { ownFd } from '../../base/io/own-fd.ts';
 import {
   calls,
   inNetnsOrHere,
@@ -168,17 +169,15 @@ class BpfHook implements CaptureHook {
   }
 
   async #attach(netlink: Netlink, code: Buffer, index: number): Promise<void> {
-    const program = loadProgram('shoal_fault', 'tc', code);
-    const attach = () => this.#context.attach(program, index, this.#direction);
+    using program = ownFd(loadProgram('shoal_fault', 'tc', code));
+    const attach = () => this.#context.attach(program.fd, index, this.#direction);
     try {
       this.#fds.push(inNetnsOrHere(this.#point.netns, attach));
     } catch (error) {
       // Kernels before 6.6 refuse the link with EINVAL.
       if (!isErrno(error, 'EINVAL')) throw error;
-      await setFilter(netlink, index, program, 0, this.#direction);
+      await setFilter(netlink, index, program.fd, 0, this.#direction);
       this.#hasFilter = true;
-    } finally {
-      closeSync(program);
     }
   }
 }

@@ -73,10 +73,10 @@ export class InjectorClient {
     socket.write(`${JSON.stringify(request)}\n`);
     // Counted in ticks, because the agent itself may be paused meanwhile.
     let ticks = 0;
-    const timer = setInterval(() => ++ticks * 1000 >= TIMEOUT_MS && socket.destroy(), 1000);
-    return new Promise<InjectorMessage | undefined>((resolve) => {
-      this.#onAnswer = resolve;
-    }).finally(() => clearInterval(timer));
+    using _timer = setInterval(() => ++ticks * 1000 >= TIMEOUT_MS && socket.destroy(), 1000);
+    const { promise, resolve } = Promise.withResolvers<InjectorMessage | undefined>();
+    this.#onAnswer = resolve;
+    return await promise;
   }
 
   async #connect(): Promise<void> {

@@ -8,6 +8,7 @@ import { createSecretKey, hkdfSync, type KeyObject, randomFillSync, randomUUID }
 import { createSocket } from 'node:dgram';
 import { on } from 'node:events';
 import * as z from 'zod';
+import { defer } from '../../base/defer.ts';
 import { AEAD_TAG_BYTES, decryptAead, encryptAead } from '../../base/io/aead.ts';
 import { parseJson } from '../../base/json.ts';
 import {
@@ -73,22 +74,18 @@ export async function askBySideChannel(
   const isIpv6 = address.includes(':');
   const fd = openExemptSocket(isIpv6 ? AF.INET6 : AF.INET, SOCK.DGRAM, 0);
   const socket = createSocket(isIpv6 ? 'udp6' : 'udp4').bind({ fd });
+  using _socket = defer(() => socket.close());
   const token = randomUUID();
   // Under each key, because the injector does not follow a rotation.
-  const timer = setInterval(() => {
+  using _timer = setInterval(() => {
     for (const key of keys)
       socket.send(encode(MAGIC.request, key, { token, control }), port, address, () => {});
   }, RETRY_MS);
-  try {
-    for await (const [datagram] of on(socket, 'message', { signal })) {
-      const answer = decode(datagram, keys, answerSchema);
-      if (answer?.token === token) return answer.parts;
-    }
-    throw new Error('socket closed');
-  } finally {
-    clearInterval(timer);
-    socket.close();
+  for await (const [datagram] of on(socket, 'message', { signal })) {
+    const answer = decode(datagram, keys, answerSchema);
+    if (answer?.token === token) return answer.parts;
   }
+  throw new Error('socket closed');
 }
 
 /** Answers requests for as long as the process runs. */

@@ -25,9 +25,9 @@ export async function beforeAgentStarts(
   releaseOwnLock(dataDir);
   if (kind === 'reboot') await reboot();
   // A second agent fails here, before it disturbs the faults of the first.
-  const unlock = lockDataDir(dataDir);
+  using _lock = lockDataDir(dataDir);
   if (!keys['allow-faults']) endInjector(dataDir);
-  await untilRestartIsDue(dataDir).finally(unlock);
+  await untilRestartIsDue(dataDir);
 }
 
 const hasInjector = (dataDir: string) => existsSync(join(dataDir, FAULT_SOCKET));

@@ -2,6 +2,7 @@ import { randomBytes, randomInt } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { SwarmParts } from '../../agent/swarm/swarm-view.ts';
 import { requestJson, type SwarmNodes } from '../../api/index.ts';
+import { ScopedAbortController } from '../../base/io/abort-with.ts';
 import { printable } from '../../base/printable.ts';
 import { askNodes } from '../../model/io/ask-nodes.ts';
 import { SwarmError } from '../../model/swarm-error.ts';
@@ -159,8 +160,8 @@ export class SwarmFaults {
       assignments.gossipKeys.map(({ secret }) => secret),
       nodeId,
     );
-    const done = new AbortController();
-    const timer = setTimeout(() => done.abort(), CONTROL_MS_MAX);
+    using done = new ScopedAbortController();
+    using _timer = setTimeout(() => done.abort(), CONTROL_MS_MAX);
     try {
       return await Promise.any([
         this.#post(nodeId, 'control', control, done.signal).then(({ status, json }) =>
@@ -170,9 +171,6 @@ export class SwarmFaults {
       ]);
     } catch {
       throw this.#unreachable(nodeId);
-    } finally {
-      clearTimeout(timer);
-      done.abort();
     }
   }
 

@@ -37,25 +37,21 @@ export async function retryCommand(
   const deadline = new AbortController();
   const cancel = () => deadline.abort();
   const leftMs = deadlineMs - state.now();
-  const timer = leftMs > 0 && leftMs < Infinity ? setTimeout(cancel, leftMs) : undefined;
+  using _timer = leftMs > 0 && leftMs < Infinity ? setTimeout(cancel, leftMs) : undefined;
   if (leftMs <= 0) cancel();
   const signal = AbortSignal.any([state.signal, deadline.signal]);
   const isLate = () => deadline.signal.aborted || state.now() > deadlineMs;
   let last: PlacedOutcome | undefined;
-  try {
-    for (let attempts = 1; ; attempts++) {
-      const outcome = await runner.run(command, runner.choose(command, attempts - 1), signal);
-      state.signal.throwIfAborted();
-      if (isLate()) {
-        const detail = leftMs > 0 ? 'did not finish in time' : 'was not started';
-        return { outcome: last ?? { ...outcome, detail }, attempts, isLate: true };
-      }
-      if (isFinal(outcome)) return { outcome, attempts, isLate: false };
-      last = outcome;
-      await state.sleep(Math.min(RETRY_MS, deadlineMs - state.now()));
-      if (isLate()) return { outcome, attempts, isLate: true };
+  for (let attempts = 1; ; attempts++) {
+    const outcome = await runner.run(command, runner.choose(command, attempts - 1), signal);
+    state.signal.throwIfAborted();
+    if (isLate()) {
+      const detail = leftMs > 0 ? 'did not finish in time' : 'was not started';
+      return { outcome: last ?? { ...outcome, detail }, attempts, isLate: true };
     }
-  } finally {
-    clearTimeout(timer);
+    if (isFinal(outcome)) return { outcome, attempts, isLate: false };
+    last = outcome;
+    await state.sleep(Math.min(RETRY_MS, deadlineMs - state.now()));
+    if (isLate()) return { outcome, attempts, isLate: true };
   }
 }

@@ -456,14 +456,12 @@ export class Connections {
     const peer = this.#peers.get(member);
     if (peer === undefined || dial.isCancelled || this.#connected.has(member)) return undefined;
     dial.attempt = new AbortController();
-    const timer = setTimeout(() => dial.attempt.abort(), HANDSHAKE_MS_MAX);
+    using _timer = setTimeout(() => dial.attempt.abort(), HANDSHAKE_MS_MAX);
     try {
       return await connect(peer, dial.attempt.signal);
     } catch (error) {
       this.#config.log.debug({ error: String(error), member }, 'dial failed');
       return error;
-    } finally {
-      clearTimeout(timer);
     }
   }
 

@@ -94,7 +94,7 @@ export class Tunnels {
       throw new SwarmError({ code: 'SWARM_EXHAUSTED', what }, `too many ${what}: close some first`);
     }
     const gone = new AbortController();
-    const checks = setInterval(() => {
+    using _checks = setInterval(() => {
       if (!this.#connections.isLive?.(member)) gone.abort();
     }, LIVENESS_CHECK_MS).unref();
     try {
@@ -108,8 +108,6 @@ export class Tunnels {
       signal.throwIfAborted();
       if (error instanceof SwarmError) throw error;
       throw unreachableMember(member, this.#connections.portOf?.(member), error);
-    } finally {
-      clearInterval(checks);
     }
   }
 

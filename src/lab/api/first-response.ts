@@ -1,4 +1,5 @@
 import { setMaxListeners } from 'node:events';
+import { ScopedAbortController } from '../../base/io/abort-with.ts';
 import { AgentClient, isAgentUnreachable } from '../../cli/client/agent-client.ts';
 import { CliError } from '../../cli/error.ts';
 import type { TemporaryNode } from './temporary-lab.ts';
@@ -14,7 +15,7 @@ export async function firstResponse<Result>(
   signal: AbortSignal,
   read: (client: AgentClient) => Promise<Result>,
 ): Promise<{ socket: string; result: Result }> {
-  const settled = new AbortController();
+  using settled = new ScopedAbortController();
   const either = AbortSignal.any([signal, settled.signal]);
   setMaxListeners(0, either);
   try {
@@ -35,7 +36,5 @@ export async function firstResponse<Result>(
         { cause: failure },
       )
     );
-  } finally {
-    settled.abort();
   }
 }

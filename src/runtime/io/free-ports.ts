@@ -3,6 +3,7 @@ import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { dropOldest } from '../../base/collections.ts';
+import { defer } from '../../base/defer.ts';
 import { errorCode } from '../../base/error.ts';
 import type { PortConfig } from '../../model/service-model.ts';
 
@@ -63,10 +64,7 @@ async function openListener(host: string, port: number): Promise<void> {
 
 async function openDatagrams(host: string, port: number): Promise<void> {
   const socket = createSocket(host === '::' ? 'udp6' : 'udp4');
-  try {
-    socket.bind(port, host);
-    await once(socket, 'listening');
-  } finally {
-    socket.close();
-  }
+  using _socket = defer(() => socket.close());
+  socket.bind(port, host);
+  await once(socket, 'listening');
 }

@@ -37,6 +37,10 @@ class Timer {
     this.#generation++;
   }
 
+  [Symbol.dispose](): void {
+    this.cancel();
+  }
+
   unref(): this {
     return this;
   }

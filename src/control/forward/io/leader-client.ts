@@ -1,4 +1,5 @@
 import { backoffMs } from '../../../base/backoff.ts';
+import { defer } from '../../../base/defer.ts';
 import { Emitter } from '../../../base/emitter.ts';
 import { withTimeLimit } from '../../../base/io/abort-with.ts';
 import { newId } from '../../../base/io/ids.ts';
@@ -168,20 +169,15 @@ export class LeaderClient {
   ): Promise<Awaited<ReturnType<Send<Done>>>> {
     const timeoutMs = Math.min(leftMs, this.#config.attemptMsMax ?? ATTEMPT_MS_MAX);
     const cancel = new AbortController();
-    const timer = setTimeout(() => cancel.abort(), timeoutMs);
+    using _timer = setTimeout(() => cancel.abort(), timeoutMs);
     const check = () => {
       const current = this.#config.leader();
       if (this.#closing.signal.aborted || (current && !isSame(current, leader))) cancel.abort();
     };
-    const unwatch = this.#changed.on(check);
-    try {
-      const sent = send(leader, { timeoutMs, signal: cancel.signal });
-      // Remote requests observe the signal themselves, and know whether they were sent.
-      return await (leader.local ? Promise.race([sent, aborted(cancel.signal)]) : sent);
-    } finally {
-      clearTimeout(timer);
-      unwatch();
-    }
+    using _watch = defer(this.#changed.on(check));
+    const sent = send(leader, { timeoutMs, signal: cancel.signal });
+    // Remote requests observe the signal themselves, and know whether they were sent.
+    return await (leader.local ? Promise.race([sent, aborted(cancel.signal)]) : sent);
   }
 
   /** Returns `undefined` if the hint names the manager that gave it. */

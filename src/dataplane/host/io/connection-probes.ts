@@ -27,13 +27,9 @@ export async function probeConnections(netns: string, port: BridgePort): Promise
   if (sockets.length === 0) return;
   const mac = parseMac(egressMacOf(port.addresses[0] ?? '')) ?? 0;
   // Frames from a packet socket bypass conntrack, which would take a probe for the start of a flow.
-  const link = RawSocket.onLink({ link: port.name, header: 'ethernet', filter: SEND_ONLY });
-  try {
-    for (const [index, { local, remote }] of sockets.entries()) {
-      if (index % BURST_MAX === 0) await delay(PAUSE_MS);
-      link.send(encodeProbe({ ...remote, mac: SOURCE_MAC }, { ...local, mac }));
-    }
-  } finally {
-    link.close();
+  using link = RawSocket.onLink({ link: port.name, header: 'ethernet', filter: SEND_ONLY });
+  for (const [index, { local, remote }] of sockets.entries()) {
+    if (index % BURST_MAX === 0) await delay(PAUSE_MS);
+    link.send(encodeProbe({ ...remote, mac: SOURCE_MAC }, { ...local, mac }));
   }
 }

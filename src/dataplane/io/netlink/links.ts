@@ -1,4 +1,4 @@
-import { closeSync } from 'node:fs';
+import { ownFd } from '../../../base/io/own-fd.ts';
 import { openNetns } from '../netns.ts';
 import { AF } from '../sockets.ts';
 import {
@@ -251,14 +251,10 @@ export async function addVeth(
 ): Promise<void> {
   // By default the kernel creates a queue per CPU and removes all but one, which waits for RCU.
   const queues = [attribute(IFLA.NUM_TX_QUEUES, u32(1)), attribute(IFLA.NUM_RX_QUEUES, u32(1))];
-  const fd = peerNetns === undefined ? undefined : openNetns(peerNetns);
-  try {
-    const netns = optional(IFLA.NET_NS_FD, fd, u32);
-    const data = attribute(VETH_INFO_PEER, ...encodeSettings(peer), ...queues, ...netns);
-    await addLink(netlink, peer.name, [...encodeSettings(end), ...queues], 'veth', [data]);
-  } finally {
-    if (fd !== undefined) closeSync(fd);
-  }
+  using target = peerNetns === undefined ? undefined : ownFd(openNetns(peerNetns));
+  const netns = optional(IFLA.NET_NS_FD, target?.fd, u32);
+  const data = attribute(VETH_INFO_PEER, ...encodeSettings(peer), ...queues, ...netns);
+  await addLink(netlink, peer.name, [...encodeSettings(end), ...queues], 'veth', [data]);
 }
 
 /** A vxlan device without tables: each packet carries its VNI and destination as metadata. */

@@ -29,25 +29,21 @@ export interface NeighborEntry {
 
 /** @throws SysError NETNS_NOT_FOUND, NETNS_INVALID, SYS_CALL_FAILED. */
 export function listNeighbors(netns: string | undefined): NeighborEntry[] {
-  const netlink = new Netlink(netns);
+  using netlink = new Netlink(netns);
   const request = { what: 'list neighbours', type: RTM.GETNEIGH, flags: NLM_F_DUMP };
-  try {
-    return netlink.query({ ...request, parts: [Buffer.alloc(NDMSG.bytes)] }).flatMap((body) => {
-      const state = STATES[body.readUInt16LE(NDMSG.state)];
-      const values = decodeAttributes(body, NDMSG.bytes);
-      const [address, ages] = [values.get(NDA.DST), values.get(NDA.CACHEINFO)];
-      if (!state || !address || !ages) return [];
-      const idleMs = USED.tickMs * ages.readUInt32LE(USED.offset);
-      return {
-        link: body.readUInt32LE(NDMSG.link),
-        address: decodeAddress(address),
-        state,
-        idleMs,
-      };
-    });
-  } finally {
-    netlink.close();
-  }
+  return netlink.query({ ...request, parts: [Buffer.alloc(NDMSG.bytes)] }).flatMap((body) => {
+    const state = STATES[body.readUInt16LE(NDMSG.state)];
+    const values = decodeAttributes(body, NDMSG.bytes);
+    const [address, ages] = [values.get(NDA.DST), values.get(NDA.CACHEINFO)];
+    if (!state || !address || !ages) return [];
+    const idleMs = USED.tickMs * ages.readUInt32LE(USED.offset);
+    return {
+      link: body.readUInt32LE(NDMSG.link),
+      address: decodeAddress(address),
+      state,
+      idleMs,
+    };
+  });
 }
 
 /**

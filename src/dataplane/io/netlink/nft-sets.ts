@@ -47,9 +47,8 @@ export function queryNftIn(
 ): Map<number, Buffer>[] | undefined {
   const name = table === undefined ? undefined : netlinkText(table);
   const parts = [...nftHeader(family, table ?? ''), ...names];
-  let netlink: Netlink | undefined;
   try {
-    netlink = new Netlink(netns, NETLINK_NETFILTER);
+    using netlink = new Netlink(netns, NETLINK_NETFILTER);
     // A dump of chains has those of all tables.
     return netlink
       .query({ what: 'list nftables', type, flags, parts })
@@ -57,8 +56,6 @@ export function queryNftIn(
       .filter((values) => name === undefined || values.get(NFTA_TABLE)?.equals(name));
   } catch {
     return undefined;
-  } finally {
-    netlink?.close();
   }
 }
 

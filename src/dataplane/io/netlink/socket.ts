@@ -61,7 +61,7 @@ interface Queued {
 }
 
 /** A netlink socket in one network namespace. */
-export class Netlink {
+export class Netlink implements Disposable {
   readonly #fd: number;
   readonly #queue: Queued[] = [];
   #sending: Promise<void> | undefined;
@@ -218,6 +218,10 @@ export class Netlink {
     if (this.#sending === undefined) closeSync(this.#fd);
   }
 
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
   #send(bytes: Buffer): Promise<unknown> {
     return new Promise((resolve) =>
       calls().send.async(this.#fd, bytes, bytes.length, 0, resolve),
@@ -287,12 +291,8 @@ export async function withNetlink<Result>(
   work: (netlink: Netlink) => Promise<Result>,
   protocol?: number,
 ): Promise<Result> {
-  const netlink = new Netlink(netns, protocol);
-  try {
-    return await work(netlink);
-  } finally {
-    netlink.close();
-  }
+  using netlink = new Netlink(netns, protocol);
+  return await work(netlink);
 }
 
 /** Returns a handler for `catch` that turns the named errors into an empty list of replies. */

@@ -83,21 +83,17 @@ function dumpSockets(
   states: readonly number[],
   extensions = 0,
 ): Buffer[] {
-  const netlink = new Netlink(netns, NETLINK_SOCK_DIAG);
+  using netlink = new Netlink(netns, NETLINK_SOCK_DIAG);
   const request = { what: 'list TCP sockets', type: SOCK_DIAG_BY_FAMILY, flags: NLM_F_DUMP };
-  try {
-    return [AF.INET, AF.INET6].flatMap((family) => {
-      const header = u8(family, IPPROTO_TCP, extensions, 0);
-      const parts = [
-        header,
-        u32(states.reduce((mask, state) => mask | (1 << state), 0)),
-        Buffer.alloc(SOCKID_BYTES),
-      ];
-      return netlink.query({ ...request, parts });
-    });
-  } finally {
-    netlink.close();
-  }
+  return [AF.INET, AF.INET6].flatMap((family) => {
+    const header = u8(family, IPPROTO_TCP, extensions, 0);
+    const parts = [
+      header,
+      u32(states.reduce((mask, state) => mask | (1 << state), 0)),
+      Buffer.alloc(SOCKID_BYTES),
+    ];
+    return netlink.query({ ...request, parts });
+  });
 }
 
 const addressAt = (body: Buffer, offset: number) =>

@@ -7,11 +7,9 @@ import {
 } from 'node:crypto';
 import { KEY_SECRET_BYTES } from '../../core/encryption.ts';
 import type { EphemeralKey } from '../core/handshake.ts';
-import { AGREEMENT_ID_BYTES, SHARE_BYTES } from '../wire/messages.ts';
+import { AGREEMENT_ID_BYTES } from '../wire/messages.ts';
 
 const LABEL = 'shoal agreement 1';
-/** The prefix of SubjectPublicKeyInfo for X25519 (RFC 8410). */
-const PUBLIC_PREFIX = '302a300506032b656e032100';
 
 /**
  * Creates one side of the Full Unified Model (NIST SP 800-56A §6.1.1.2). The ephemeral secret makes the keys fresh, and
@@ -23,8 +21,7 @@ export function generateEphemeralKey(
   pairSecret: () => Buffer | undefined,
 ): EphemeralKey {
   const { privateKey, publicKey } = generateKeyPairSync('x25519');
-  const spki = publicKey.export({ format: 'der', type: 'spki' });
-  const share = spki.subarray(-SHARE_BYTES).toString('hex');
+  const share = publicKey.export({ format: 'raw-public' }).toString('hex');
   return {
     share,
     agree(peerShare) {
@@ -45,9 +42,9 @@ export function generateEphemeralKey(
 }
 
 function x25519(privateKey: KeyObject, share: string): Buffer | undefined {
-  const key = Buffer.from(PUBLIC_PREFIX + share, 'hex');
+  const key = Buffer.from(share, 'hex');
   try {
-    const publicKey = createPublicKey({ key, format: 'der', type: 'spki' });
+    const publicKey = createPublicKey({ key, format: 'raw-public', asymmetricKeyType: 'x25519' });
     return diffieHellman({ privateKey, publicKey });
   } catch {
     // OpenSSL refuses points of small order.

@@ -96,18 +96,14 @@ async function takeCopy(request: CopyRequest): Promise<VolumeCopy> {
 }
 
 async function runCopier(order: CopyOrder, { meet, signal }: CopyRequest): Promise<CopySummary> {
-  const copier = new Subprocess<CopyOrder, Barrier | CopySummary>(
+  await using copier = new Subprocess<CopyOrder, Barrier | CopySummary>(
     'volume-copier.js',
     (status) => `the copying process ended with ${status}: check the host's free memory`,
   );
-  try {
-    for (;;) {
-      const reply = await untilAborted(copier.ask(order), signal);
-      if (!('waitMsMax' in reply)) return reply;
-      await meet?.(reply.waitMsMax, signal);
-    }
-  } finally {
-    await copier.kill();
+  for (;;) {
+    const reply = await untilAborted(copier.ask(order), signal);
+    if (!('waitMsMax' in reply)) return reply;
+    await meet?.(reply.waitMsMax, signal);
   }
 }
 

@@ -145,16 +145,12 @@ async function* copy(order: CopyOrder, pauser: Pauser): AsyncGenerator<Barrier, 
 async function* serve(order: CopyOrder): AsyncGenerator<Barrier, CopySummary> {
   // The agent may have died before `dieWithParent`.
   if (process.ppid !== order.parentPid) process.exit(1);
-  const pauser: Pauser = new Subprocess('writer-pauser.js', (status) =>
+  await using pauser: Pauser = new Subprocess('writer-pauser.js', (status) =>
     status === 'SIGKILL'
       ? describeLongPause(order.pauseMsMax)
       : `the process that pauses the writers ended with ${status}: repeat the backup`,
   );
-  try {
-    return yield* copy(order, pauser);
-  } finally {
-    await pauser.kill();
-  }
+  return yield* copy(order, pauser);
 }
 
 dieWithParent();

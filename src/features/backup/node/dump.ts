@@ -1,6 +1,6 @@
 import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
 import { errorMessage } from '../../../base/error.ts';
-import { abortWith } from '../../../base/io/abort-with.ts';
+import { abortWith, ScopedAbortController } from '../../../base/io/abort-with.ts';
 import type { ReplicaRequest } from '../wire/requests.ts';
 import { runInTask } from './task-command.ts';
 
@@ -25,8 +25,8 @@ export async function runDump(
     isWriting = false;
     bytes += chunk.length;
   };
-  const own = new AbortController();
-  const timer = setInterval(() => {
+  using own = new ScopedAbortController();
+  using _timer = setInterval(() => {
     if (!isWriting) runningMs += TIME_CHECK_MS;
     if (runningMs >= DUMP_HOURS_MAX * 3_600_000)
       own.abort(new Error(`it took more than ${DUMP_HOURS_MAX} hours`));
@@ -39,8 +39,5 @@ export async function runDump(
     return bytes;
   } catch (error) {
     throw new Error(`the dump failed: ${errorMessage(error)}`);
-  } finally {
-    clearInterval(timer);
-    own.abort();
   }
 }

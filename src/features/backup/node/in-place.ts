@@ -33,8 +33,8 @@ async function unlessGone<Result>(reading: Promise<Result>): Promise<Result | un
  */
 async function enter<Result>(path: Buffer, work: (stable: string) => Promise<Result>) {
   const { O_RDONLY, O_DIRECTORY, O_NOFOLLOW } = constants;
-  const handle = await unlessGone(open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW));
-  return handle && work(`/proc/self/fd/${handle.fd}/`).finally(() => handle.close());
+  await using handle = await unlessGone(open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW));
+  return handle && (await work(`/proc/self/fd/${handle.fd}/`));
 }
 
 export class InPlaceRead {

@@ -4,6 +4,7 @@ import { Socket } from 'node:net';
 import { finished } from 'node:stream/promises';
 import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
+import { defer } from '../../../base/defer.ts';
 import { errorCode } from '../../../base/error.ts';
 import { onAbort, withTimeLimit } from '../../../base/io/abort-with.ts';
 
@@ -32,16 +33,13 @@ export async function readFifo(
 ): Promise<void> {
   const fd = openSync(path, constants.O_RDONLY | constants.O_NONBLOCK);
   const reader = new Socket({ fd, readable: true, writable: false });
-  try {
-    // Without a writer of our own, the stream would end before the real one has opened it.
-    const writer = openSync(path, constants.O_WRONLY | constants.O_NONBLOCK);
-    // `finished` reports an error later.
-    reader.on('data', onData).on('error', () => {});
-    await work().finally(() => closeSync(writer));
-    await withTimeLimit(DRAIN_MS_MAX, [], (signal) => finished(reader, { signal }));
-  } finally {
-    reader.destroy();
-  }
+  using _reader = defer(() => reader.destroy());
+  // Without a writer of our own, the stream would end before the real one has opened it.
+  const writer = openSync(path, constants.O_WRONLY | constants.O_NONBLOCK);
+  // `finished` reports an error later.
+  reader.on('data', onData).on('error', () => {});
+  await work().finally(() => closeSync(writer));
+  await withTimeLimit(DRAIN_MS_MAX, [], (signal) => finished(reader, { signal }));
 }
 
 /** A FIFO drops its contents if the writer closes it before a reader has opened it. */

@@ -108,11 +108,11 @@ const runOnHost: Launcher = async ({ argv, cwd, views, onMounted }, signal) => {
 };
 
 async function restrictMounts(order: RestrictOrder, signal: AbortSignal): Promise<void> {
-  const restrictor = new Subprocess<RestrictOrder, object>(
+  await using restrictor = new Subprocess<RestrictOrder, object>(
     'mount-restrictor.js',
     (status) => `preparing restic's mounts ended with ${status}: check the host's free memory`,
   );
-  await untilAborted(restrictor.ask(order), signal).finally(() => restrictor.kill());
+  await untilAborted(restrictor.ask(order), signal);
 }
 
 async function chooseLauncher(
@@ -141,7 +141,7 @@ async function supervise(
   signal: AbortSignal,
   run: (giveUp: AbortSignal, release: () => Promise<unknown>) => Promise<unknown>,
 ) {
-  const alive = await open(fifo, 'r+');
+  await using alive = await open(fifo, 'r+');
   const giveUp = new AbortController();
   onAbort(signal, () => {
     void alive.close();
@@ -151,8 +151,6 @@ async function supervise(
     await run(giveUp.signal, () => alive.write('\n'));
   } catch (error) {
     if (!signal.aborted) throw error;
-  } finally {
-    await alive.close();
   }
 }
 

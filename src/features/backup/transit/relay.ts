@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { forward, type SwarmNodes } from '../../../api/index.ts';
+import { defer } from '../../../base/defer.ts';
 import { parseTransit, type RepositoryAccess } from '../../../model/backup/settings.ts';
 
 const CONNECTIONS_MAX = 64;
@@ -26,10 +27,7 @@ export async function withRelay<Result>(
   });
   server.maxConnections = CONNECTIONS_MAX;
   await once(server.listen(0, '127.0.0.1'), 'listening');
-  try {
-    const { port } = server.address() as AddressInfo;
-    return await work({ ...access, repository: `rest:http://127.0.0.1:${port}/${transit.id}/` });
-  } finally {
-    server.close().closeAllConnections();
-  }
+  using _server = defer(() => server.close().closeAllConnections());
+  const { port } = server.address() as AddressInfo;
+  return await work({ ...access, repository: `rest:http://127.0.0.1:${port}/${transit.id}/` });
 }

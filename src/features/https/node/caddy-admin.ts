@@ -1,5 +1,6 @@
-import { closeSync, constants, lstatSync, openSync } from 'node:fs';
+import { constants, lstatSync, openSync } from 'node:fs';
 import { asText, sendRequest } from '../../../base/io/http-request.ts';
+import { ownFd } from '../../../base/io/own-fd.ts';
 import { parseJson } from '../../../base/json.ts';
 import { listeningPorts, preferNewerListener } from '../../../dataplane/io/index.ts';
 import { PROXY_PORTS } from '../../../model/https/http-routes.ts';
@@ -17,13 +18,12 @@ export type LoadResult =
 
 /** Replaces Caddy's configuration. Caddy does nothing if it has the same one. Never rejects. */
 export async function loadCaddyConfig(socketPath: string, config: string): Promise<LoadResult> {
-  let fd: number | undefined;
   try {
     // The task may write to the socket's folder, and a link there could lead to any socket of the host.
-    fd = openSync(socketPath, O_PATH | constants.O_NOFOLLOW);
+    using socket = ownFd(openSync(socketPath, O_PATH | constants.O_NOFOLLOW));
     const headers = { 'content-type': 'application/json' };
     const request = {
-      socketPath: `/proc/self/fd/${fd}`,
+      socketPath: `/proc/self/fd/${socket.fd}`,
       method: 'POST',
       headers,
       body: config,
@@ -37,8 +37,6 @@ export async function loadCaddyConfig(socketPath: string, config: string): Promi
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     return { kind: 'silent', error: code ?? message };
-  } finally {
-    if (fd !== undefined) closeSync(fd);
   }
 }
 

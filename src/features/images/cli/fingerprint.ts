@@ -1,7 +1,8 @@
 // A build without its cache gives the same files new times, and so a new digest. A fingerprint leaves the times out.
 
 import { createHash, type Hash } from 'node:crypto';
-import { closeSync, openSync, readFileSync, readSync } from 'node:fs';
+import { openSync, readFileSync, readSync } from 'node:fs';
+import { ownFd } from '../../../base/io/own-fd.ts';
 import { decodeTarHeader, TAR_BLOCK_BYTES, tarPaddingBytes } from '../../../base/tar-header.ts';
 import { FILE_CHUNK_BYTES, type SavedImage } from '../io/saved-image.ts';
 
@@ -25,12 +26,8 @@ export function fingerprintImage({ configDigest, layers, blobs }: SavedImage): s
 
 function hashLayer(path: string): string {
   const hash = createHash('sha256');
-  const file = openSync(path, 'r');
-  try {
-    hashEntries(file, hash);
-  } finally {
-    closeSync(file);
-  }
+  using file = ownFd(openSync(path, 'r'));
+  hashEntries(file.fd, hash);
   return hash.digest('hex');
 }
 

@@ -1,4 +1,4 @@
-import { mkdtemp, rm } from 'node:fs/promises';
+import { mkdtempDisposable } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import {
@@ -27,33 +27,29 @@ export async function withSavedImage<Result>(
     engine.failure(
       `cannot save the image to ${tmpdir()}: ${message}: set TMPDIR to a directory with space for it`,
     );
-  const folder = await mkdtemp(join(tmpdir(), 'shoal-image-')).catch((error) =>
+  await using folder = await mkdtempDisposable(join(tmpdir(), 'shoal-image-')).catch((error) =>
     Promise.reject(cannotWrite(error)),
   );
-  try {
-    let saved: SavedImage | undefined;
-    let failure: NodeJS.ErrnoException | undefined;
-    // Only containerd's store can have a second platform under one id.
-    const flags = isForeign ? [`--platform=${platform}`] : [];
-    const ended = await engine.run(['save', ...flags, image.Id], {
-      read: async (archive) => {
-        saved = await unpackSavedImage(archive, folder).catch((error) => {
-          failure = error;
-          return undefined;
-        });
-      },
-    });
-    if (failure?.syscall !== undefined) throw cannotWrite(failure);
-    if (isForeign && saved?.platform !== wanted)
-      throw engine.failure(
-        `has the image for ${platformOf(image)}, but the nodes need ${wanted}: pull or build it with --platform ${wanted}`,
-      );
-    if (saved === undefined)
-      throw engine.failure(
-        `cannot save the image: ${ended.stderr.trim() ? lastLine(ended) : failure?.message}`,
-      );
-    return await use(saved);
-  } finally {
-    await rm(folder, { recursive: true, force: true });
-  }
+  let saved: SavedImage | undefined;
+  let failure: NodeJS.ErrnoException | undefined;
+  // Only containerd's store can have a second platform under one id.
+  const flags = isForeign ? [`--platform=${platform}`] : [];
+  const ended = await engine.run(['save', ...flags, image.Id], {
+    read: async (archive) => {
+      saved = await unpackSavedImage(archive, folder.path).catch((error) => {
+        failure = error;
+        return undefined;
+      });
+    },
+  });
+  if (failure?.syscall !== undefined) throw cannotWrite(failure);
+  if (isForeign && saved?.platform !== wanted)
+    throw engine.failure(
+      `has the image for ${platformOf(image)}, but the nodes need ${wanted}: pull or build it with --platform ${wanted}`,
+    );
+  if (saved === undefined)
+    throw engine.failure(
+      `cannot save the image: ${ended.stderr.trim() ? lastLine(ended) : failure?.message}`,
+    );
+  return await use(saved);
 }

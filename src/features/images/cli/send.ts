@@ -183,12 +183,8 @@ export class ImageSender {
 async function isCompressible({ path, bytes }: BlobFile): Promise<boolean> {
   if (bytes <= SAMPLES * SAMPLE_BYTES) return true;
   const samples = Buffer.alloc(SAMPLES * SAMPLE_BYTES);
-  const file = await open(path);
-  try {
-    for (let at = 0; at < SAMPLES; at++)
-      await file.read(samples, at * SAMPLE_BYTES, SAMPLE_BYTES, Math.floor((bytes / SAMPLES) * at));
-  } finally {
-    await file.close();
-  }
+  await using file = await open(path);
+  for (let at = 0; at < SAMPLES; at++)
+    await file.read(samples, at * SAMPLE_BYTES, SAMPLE_BYTES, Math.floor((bytes / SAMPLES) * at));
   return gzipSync(samples, { level: 1 }).length < samples.length * COMPRESSED_SHARE_MAX;
 }

@@ -161,14 +161,10 @@ export class BlobStore {
     unpack: Unpack<Saved>,
   ): Promise<Saved> {
     return this.#write(SAVING, async () => {
-      const folder = await fs.mkdtemp(join(this.#options.folder, SAVING));
-      try {
-        const saved = await unpack(archive, folder, (bytes) => this.#makeRoom(bytes));
-        for (const [digest, { path }] of saved.blobs) await fs.rename(path, this.pathOf(digest));
-        return saved;
-      } finally {
-        await fs.rm(folder, { recursive: true, force: true });
-      }
+      await using folder = await fs.mkdtempDisposable(join(this.#options.folder, SAVING));
+      const saved = await unpack(archive, folder.path, (bytes) => this.#makeRoom(bytes));
+      for (const [digest, { path }] of saved.blobs) await fs.rename(path, this.pathOf(digest));
+      return saved;
     });
   }
 

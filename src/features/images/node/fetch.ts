@@ -2,6 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { ApiError } from '../../../api/index.ts';
 import { backoffMs, withJitter } from '../../../base/backoff.ts';
 import { errorMessage } from '../../../base/error.ts';
+import { ScopedAbortController } from '../../../base/io/abort-with.ts';
 import type { WorkSlots } from '../../../base/io/work-slots.ts';
 import type { DiskThreshold } from '../../../model/disk-space.ts';
 import { CONFIG_BYTES_MAX, parseBuiltImage } from '../../../model/images.ts';
@@ -386,33 +387,29 @@ export class Fetch {
     const { swarm, local } = this.#parts;
     // Within a site, compression would take longer than the transfer.
     const encoding = peer.isNear ? undefined : 'gzip';
-    const done = new AbortController();
+    using done = new ScopedAbortController();
     const signal = AbortSignal.any([this.#signal, done.signal]);
-    try {
-      await local.store.receive(digest, async (offset) => {
-        const json = { image: this.#order.image, digest, offset, encoding };
-        const call = { nodeId: peer.id, path: PEER_PATHS.content, json };
-        const { response, chunks } = await request(swarm, call, signal);
-        const bytes = Number(response.headers[BYTES_HEADER]);
-        if (!Number.isSafeInteger(bytes) || (place === undefined && bytes > CONFIG_BYTES_MAX))
-          throw new WrongContent(digest, true);
-        const show = (have: number) => {
-          const part = place && `: layer ${place.layer} of ${place.layers}`;
-          const amount = `${(have / 1e6).toFixed(1)} of ${(bytes / 1e6).toFixed(1)} MB`;
-          if (place) {
-            this.#markBegun();
-            this.#isInterrupted = false;
-          }
-          this.#progress = writeReason('imageFetching', {
-            source: part ? `${peer.hostname}${part}, ${amount}` : peer.hostname,
-          });
-        };
-        const decoded = decodeBlob(chunks, encoding, swarm.throttle);
-        return { bytes, offset, chunks: this.#count(decoded, offset, bytes, show) };
-      });
-    } finally {
-      done.abort();
-    }
+    await local.store.receive(digest, async (offset) => {
+      const json = { image: this.#order.image, digest, offset, encoding };
+      const call = { nodeId: peer.id, path: PEER_PATHS.content, json };
+      const { response, chunks } = await request(swarm, call, signal);
+      const bytes = Number(response.headers[BYTES_HEADER]);
+      if (!Number.isSafeInteger(bytes) || (place === undefined && bytes > CONFIG_BYTES_MAX))
+        throw new WrongContent(digest, true);
+      const show = (have: number) => {
+        const part = place && `: layer ${place.layer} of ${place.layers}`;
+        const amount = `${(have / 1e6).toFixed(1)} of ${(bytes / 1e6).toFixed(1)} MB`;
+        if (place) {
+          this.#markBegun();
+          this.#isInterrupted = false;
+        }
+        this.#progress = writeReason('imageFetching', {
+          source: part ? `${peer.hostname}${part}, ${amount}` : peer.hostname,
+        });
+      };
+      const decoded = decodeBlob(chunks, encoding, swarm.throttle);
+      return { bytes, offset, chunks: this.#count(decoded, offset, bytes, show) };
+    });
   }
 
   #markBegun(): void {

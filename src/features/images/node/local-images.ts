@@ -1,3 +1,4 @@
+import { ScopedAbortController } from '../../../base/io/abort-with.ts';
 import { packTar } from '../../../base/io/tar.ts';
 import { WorkSlots } from '../../../base/io/work-slots.ts';
 import {
@@ -189,13 +190,9 @@ export class LocalImages {
   }
 
   async #export<Saved extends Pick<SavedImage, 'blobs'>>(name: string, unpack: Unpack<Saved>) {
-    const ending = new AbortController();
-    try {
-      const signal = AbortSignal.any([ending.signal, this.#closing]);
-      return await this.store.addSaved(await this.requireEngine().save(name, signal), unpack);
-    } finally {
-      ending.abort();
-    }
+    using ending = new ScopedAbortController();
+    const signal = AbortSignal.any([ending.signal, this.#closing]);
+    return await this.store.addSaved(await this.requireEngine().save(name, signal), unpack);
   }
 
   /** Saves the blobs that the engine has of an image, and takes the other layers from images that share them. */

@@ -1,4 +1,5 @@
 import { errorMessage } from '../../../base/error.ts';
+import { ScopedAbortController } from '../../../base/io/abort-with.ts';
 import { parseJson } from '../../../base/json.ts';
 import { CONFIG_BYTES_MAX, digestHex, localTagOf } from '../../../model/images.ts';
 import {
@@ -111,7 +112,7 @@ export class RegistryDownloader {
     { digest, size: bytes }: Descriptor,
     onBytes: (haveBytes: number) => void,
   ): Promise<void> {
-    const done = new AbortController();
+    using done = new ScopedAbortController();
     const asTransient = (error: unknown) => new TransientPullError(errorMessage(error));
     async function* count(chunks: AsyncIterable<Buffer>, offset: number) {
       let haveBytes = offset;
@@ -141,8 +142,6 @@ export class RegistryDownloader {
       if (this.#mismatches.size >= MISMATCHES_MAX) this.#mismatches.clear();
       this.#mismatches.add(digest);
       throw asTransient(error);
-    } finally {
-      done.abort();
     }
   }
 }

@@ -131,7 +131,7 @@ export class ImageServer {
     const { local, swarm } = this.#parts;
     // The tunnel of a manager is limited as a whole.
     const throttle = asker.isManager ? undefined : swarm.throttle;
-    const stall = setTimeout(() => response.destroy(), STALL_FACTOR * swarm.times.answerMs);
+    using stall = setTimeout(() => response.destroy(), STALL_FACTOR * swarm.times.answerMs);
     async function* pace(chunks: AsyncIterable<Buffer>) {
       for await (const chunk of throttle?.limit(chunks) ?? chunks) {
         stall.refresh();
@@ -147,8 +147,6 @@ export class ImageServer {
         : pipeline(source, pace, response));
     } catch (error) {
       swarm.log.info({ to: asker.id, error: errorMessage(error) }, 'image not sent');
-    } finally {
-      clearTimeout(stall);
     }
   }
 }

@@ -5,8 +5,9 @@ import { createGunzip } from 'node:zlib';
 import * as z from 'zod';
 import { readPeerJson } from '../../../agent/peers/peer-protocol.ts';
 import { requestChunks, type Upstream } from '../../../api/index.ts';
+import { defer } from '../../../base/defer.ts';
 import { errorMessage } from '../../../base/error.ts';
-import { abortWith } from '../../../base/io/abort-with.ts';
+import { abortWith, ScopedAbortController } from '../../../base/io/abort-with.ts';
 import type { Throttle } from '../../../base/io/throttle.ts';
 import type { Logger } from '../../../base/logger.ts';
 import type { ImagePeer } from '../core/choices.ts';
@@ -88,7 +89,7 @@ export async function askUntilDone<Answer>(
 ): Promise<Answer> {
   for (;;) {
     const startedMs = performance.now();
-    const done = new AbortController();
+    using done = new ScopedAbortController();
     signal.throwIfAborted();
     abortWith(done, signal);
     try {
@@ -98,8 +99,6 @@ export async function askUntilDone<Answer>(
       if (!(error instanceof PeerError)) throw new PeerError(0, 'its answer is malformed');
       const wasHeld = performance.now() - startedMs > swarm.times.holdMs / 2;
       if (error.status !== STATUS_LATER || !wasHeld) throw error;
-    } finally {
-      done.abort();
     }
   }
 }
@@ -141,9 +140,6 @@ export async function* decodeBlob(
   if (encoding === undefined) return yield* limited;
   const gunzip = createGunzip({ chunkSize: 1 << 17 });
   const source = Readable.from(limited, { objectMode: false });
-  try {
-    yield* source.on('error', (error) => gunzip.destroy(error)).pipe(gunzip);
-  } finally {
-    source.destroy();
-  }
+  using _source = defer(() => source.destroy());
+  yield* source.on('error', (error) => gunzip.destroy(error)).pipe(gunzip);
 }

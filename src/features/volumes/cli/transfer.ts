@@ -1,5 +1,6 @@
 /** Archives pass through this process, so an interrupted command leaves nothing running on the nodes. */
 import { PassThrough, type Writable } from 'node:stream';
+import { ScopedAbortController } from '../../../base/io/abort-with.ts';
 import { AgentClient } from '../../../cli/client/agent-client.ts';
 import { CliError } from '../../../cli/error.ts';
 import { isReaderGone } from '../../../cli/standard-streams.ts';
@@ -87,7 +88,7 @@ export class RemoteVolume {
   /** Resolves when the target has verified the copy. */
   async copyTo(target: RemoteVolume, summary: TreeSummary, options: ImportFlags) {
     const pipe = new PassThrough();
-    const stop = new AbortController();
+    using stop = new ScopedAbortController();
     let failure: unknown;
     this.export(summary, pipe, stop.signal).catch((error) => {
       failure = error;
@@ -99,8 +100,6 @@ export class RemoteVolume {
       // A failure of the source breaks the upload too, and its own error arrives a moment later.
       await new Promise(setImmediate);
       throw failure ?? error;
-    } finally {
-      stop.abort();
     }
   }
 

@@ -256,14 +256,10 @@ export function openEngineStore(engine: Upstream): VolumeStore {
 }
 
 export async function isEmptyFolder(path: string): Promise<boolean> {
-  const folder = await opendir(path).catch((error) => {
+  await using folder = await opendir(path).catch((error) => {
     if (errorCode(error) !== 'ENOENT') throw error;
     const message = `the agent cannot see the directory ${path}: run it on the engine's host`;
     throw conflict(message);
   });
-  try {
-    return (await folder.read()) === null;
-  } finally {
-    await folder.close();
-  }
+  return (await folder.read()) === null;
 }

@@ -57,15 +57,11 @@ async function load() {
     },
     /** Writes everything on the folder's file system to the disk. */
     async syncFileSystem(path: string): Promise<void> {
-      const folder = await open(path, 'r');
-      try {
-        if ((await syncfs(folder.fd)) !== 0)
-          throw new Error(
-            `the disk failed to store ${path}: check its free space and the kernel log`,
-          );
-      } finally {
-        await folder.close();
-      }
+      await using folder = await open(path, 'r');
+      if ((await syncfs(folder.fd)) !== 0)
+        throw new Error(
+          `the disk failed to store ${path}: check its free space and the kernel log`,
+        );
     },
   };
 }

@@ -172,12 +172,8 @@ async function describeContent(
   if (stats.isSymbolicLink()) return readlink(path, { encoding: 'latin1' });
   if (!stats.isFile()) return `${stats.rdev}`;
   const hash = createHash('sha256');
-  const file = await open(path, OPEN_FLAGS);
-  try {
-    await hashFile(file, hash, chunk, signal);
-  } finally {
-    await file.close();
-  }
+  await using file = await open(path, OPEN_FLAGS);
+  await hashFile(file, hash, chunk, signal);
   // Some file systems store only whole seconds.
   return `${Math.floor(Number(stats.mtimeMs) / 1_000)} ${hash.digest('hex')}`;
 }

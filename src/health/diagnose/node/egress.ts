@@ -9,6 +9,8 @@ import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { AgentConfig } from '../../../agent/host/config.ts';
 import type { SwarmView } from '../../../agent/swarm/swarm-view.ts';
+import { defer } from '../../../base/defer.ts';
+import { ScopedAbortController } from '../../../base/io/abort-with.ts';
 import { withoutPrefix } from '../../../base/ip-address.ts';
 import { currentIdentityOf } from '../../../data-process/namespaces.ts';
 import { EGRESS_OWNER, hasFirewallTool } from '../../../dataplane/host/index.ts';
@@ -113,13 +115,10 @@ async function withScratchClient<Result>(swarm: Swarm, use: (client: Client) => 
     await once(child, 'spawn');
     return child;
   });
-  try {
-    const netns = netnsPathOfPid(holder.pid ?? 0);
-    await swarm.host.joinEgress(netns);
-    return await use(await readEgressClient(netns));
-  } finally {
-    holder.stdin.destroy();
-  }
+  using _holder = defer(() => holder.stdin.destroy());
+  const netns = netnsPathOfPid(holder.pid ?? 0);
+  await swarm.host.joinEgress(netns);
+  return await use(await readEgressClient(netns));
 }
 
 function readEgressClient(netns: string): Promise<Client> {
@@ -215,34 +214,29 @@ async function probe(
   answerMsMax: number,
 ): Promise<EgressProbe['stage']> {
   const filter = flowFilter(sequence);
-  const links = RawSocket.onLink({ header: 'ip', filter, bufferBytes: BUFFER_BYTES });
-  const giveUp = new AbortController();
-  try {
-    const fd = inNetnsOrHere(netns, () => openTcpSocketWithSequence(target.host, sequence));
-    let result: string | undefined;
-    void connectFrom(fd, target, giveUp.signal).then((connection) => {
-      connection.socket.destroy();
-      result = connection.result;
-    });
-    const seen = new Set<EgressProbe['stage']>();
-    for (let waitedMs = 0, isOver = false; !isOver;) {
-      await delay(POLL_MS);
-      for (const packet of links.drain(HEADERS_BYTES)) {
-        const stage = stageOf(packet, sequence, addresses, target.host);
-        if (stage !== undefined) seen.add(stage);
-      }
-      if (seen.has('left') && !seen.has('answered')) waitedMs += POLL_MS;
-      isOver = result !== undefined || isDropped() || waitedMs >= answerMsMax;
+  using links = RawSocket.onLink({ header: 'ip', filter, bufferBytes: BUFFER_BYTES });
+  using giveUp = new ScopedAbortController();
+  const fd = inNetnsOrHere(netns, () => openTcpSocketWithSequence(target.host, sequence));
+  let result: string | undefined;
+  void connectFrom(fd, target, giveUp.signal).then((connection) => {
+    connection.socket.destroy();
+    result = connection.result;
+  });
+  const seen = new Set<EgressProbe['stage']>();
+  for (let waitedMs = 0, isOver = false; !isOver;) {
+    await delay(POLL_MS);
+    for (const packet of links.drain(HEADERS_BYTES)) {
+      const stage = stageOf(packet, sequence, addresses, target.host);
+      if (stage !== undefined) seen.add(stage);
     }
-    // The host's own firewall may refuse the connection too, but then the request has not left.
-    if (result === 'ok' || (result === 'ECONNREFUSED' && seen.has('left'))) return 'complete';
-    const stages = ['answered', 'left', 'unmasqueraded', 'received'] as const;
-    const isOut = seen.has('left') || seen.has('unmasqueraded');
-    return stages.find((stage) => seen.has(stage) && (isOut || stage === 'received')) ?? 'sent';
-  } finally {
-    giveUp.abort();
-    links.close();
+    if (seen.has('left') && !seen.has('answered')) waitedMs += POLL_MS;
+    isOver = result !== undefined || isDropped() || waitedMs >= answerMsMax;
   }
+  // The host's own firewall may refuse the connection too, but then the request has not left.
+  if (result === 'ok' || (result === 'ECONNREFUSED' && seen.has('left'))) return 'complete';
+  const stages = ['answered', 'left', 'unmasqueraded', 'received'] as const;
+  const isOut = seen.has('left') || seen.has('unmasqueraded');
+  return stages.find((stage) => seen.has(stage) && (isOut || stage === 'received')) ?? 'sent';
 }
 
 function stageOf(

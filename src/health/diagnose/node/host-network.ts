@@ -112,24 +112,19 @@ export async function duplicateAddresses(addresses: readonly string[]): Promise<
 async function otherOwners(address: string): Promise<string[]> {
   const link = findInterface(address);
   if (link === undefined || link.mac === NO_MAC) return [];
-  const socket = RawSocket.onLink({ link: link.name, header: 'ethernet', filter: ARP_FILTER });
-  try {
-    for (let probe = 0; probe < ARP_PROBES; probe++) {
-      socket.send(encodeProbe(parseMac(link.mac) ?? 0, address));
-      await delay(ARP_INTERVAL_MS);
-    }
-    const answers = socket.drain().map(({ bytes }) => decodeAnswer(bytes));
-    const owners = new Set(
-      answers.flatMap((one) => (one?.address === address ? formatMac(one.mac) : [])),
-    );
-    owners.delete(link.mac);
-    // Linux answers for all its addresses on all its links.
-    if (owners.size > 0)
-      for (const own of await ip('-brief link')) owners.delete(own.address ?? '');
-    return [...owners].slice(0, LISTED_MAX);
-  } finally {
-    socket.close();
+  using socket = RawSocket.onLink({ link: link.name, header: 'ethernet', filter: ARP_FILTER });
+  for (let probe = 0; probe < ARP_PROBES; probe++) {
+    socket.send(encodeProbe(parseMac(link.mac) ?? 0, address));
+    await delay(ARP_INTERVAL_MS);
   }
+  const answers = socket.drain().map(({ bytes }) => decodeAnswer(bytes));
+  const owners = new Set(
+    answers.flatMap((one) => (one?.address === address ? formatMac(one.mac) : [])),
+  );
+  owners.delete(link.mac);
+  // Linux answers for all its addresses on all its links.
+  if (owners.size > 0) for (const own of await ip('-brief link')) owners.delete(own.address ?? '');
+  return [...owners].slice(0, LISTED_MAX);
 }
 
 async function isTaken(protocol: 'tcp' | 'udp', port: number): Promise<boolean> {

@@ -95,7 +95,7 @@ export function watchProbes(
 }
 
 export async function sendProbes(swarm: SwarmParts, request: ProbeRequest): Promise<Probes> {
-  const overlay = overlayProber(swarm, request);
+  using overlay = overlayProber(swarm, request);
   // The ingress network may be plain, and then says nothing about the GSO batches of encrypted networks and envelopes.
   // The overlay probes wait for this check, so that they see the path after a fallback.
   const peers = request.targets.map(({ node }) => node);
@@ -108,22 +108,18 @@ export async function sendProbes(swarm: SwarmParts, request: ProbeRequest): Prom
     () => {},
   );
   const checked = waitAtMost(GSO_CHECK_MS_MAX, check);
-  try {
-    const sent = request.targets.map(async ({ node: id, published }, index) => {
-      const node = swarm.assignments.nodes.find((one) => one.id === id);
-      if (node === undefined) return [];
-      await delay(index * TARGET_INTERVAL_MS);
-      const [overlayBytes, ...attempts] = await Promise.all([
-        checked.then(() => delay(index * TARGET_INTERVAL_MS)).then(() => overlay?.send(id)),
-        ...portsOf(swarm, node, published).map((port) => attempt(port, request)),
-      ]);
-      await delay(TRANSIT_MS);
-      return { node: id, attempts, overlayBytes, isGsoOff: gsoOff.has(id) };
-    });
-    return (await Promise.all(sent)).flat();
-  } finally {
-    overlay?.close();
-  }
+  const sent = request.targets.map(async ({ node: id, published }, index) => {
+    const node = swarm.assignments.nodes.find((one) => one.id === id);
+    if (node === undefined) return [];
+    await delay(index * TARGET_INTERVAL_MS);
+    const [overlayBytes, ...attempts] = await Promise.all([
+      checked.then(() => delay(index * TARGET_INTERVAL_MS)).then(() => overlay?.send(id)),
+      ...portsOf(swarm, node, published).map((port) => attempt(port, request)),
+    ]);
+    await delay(TRANSIT_MS);
+    return { node: id, attempts, overlayBytes, isGsoOff: gsoOff.has(id) };
+  });
+  return (await Promise.all(sent)).flat();
 }
 
 type Port = Omit<ProbeAttempt, 'result'> & { readonly address: string };
@@ -203,7 +199,7 @@ function overlayProber(swarm: SwarmParts, { run, sender }: ProbeRequest) {
   const overheadBytes = network && sendsEncrypted(network) ? ENCRYPTION_OVERHEAD_BYTES : 0;
   const socket = openOverlay(ingress.saved.ifname);
   return {
-    close: () => socket.close(),
+    [Symbol.dispose]: () => socket.close(),
     /** @returns The size of the full packets, if all were sent. */
     async send(nodeId: string): Promise<number | undefined> {
       const to = hosts.get(nodeId);

@@ -6,6 +6,7 @@ import type { Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import dns from 'dns-packet';
 import type { SwarmParts, SwarmView } from '../../../agent/swarm/swarm-view.ts';
+import { defer } from '../../../base/defer.ts';
 import { withoutPrefix } from '../../../base/ip-address.ts';
 import {
   inNetnsOrHere,
@@ -303,19 +304,16 @@ export async function exchange(
 ): Promise<Pick<Traced, 'connect' | 'http' | 'taskId'>> {
   const fd = inNetnsOrHere(netns, () => openTcpSocketWithSequence(host, sequence));
   const { socket, ...connect } = await connectFrom(fd, { host, port });
-  try {
-    if (connect.result !== 'ok') return { connect };
-    const taskId = await findTask?.(socket);
-    if (httpPath === undefined) return { connect, taskId };
-    const startMs = performance.now();
-    socket.write(
-      `GET ${httpPath} HTTP/1.1\r\nHost: ${service}\r\nUser-Agent: shoal-trace\r\nConnection: close\r\n\r\n`,
-    );
-    const line = await firstLine(socket);
-    return { connect, taskId, http: { line, ms: performance.now() - startMs } };
-  } finally {
-    socket.destroy();
-  }
+  using _socket = defer(() => socket.destroy());
+  if (connect.result !== 'ok') return { connect };
+  const taskId = await findTask?.(socket);
+  if (httpPath === undefined) return { connect, taskId };
+  const startMs = performance.now();
+  socket.write(
+    `GET ${httpPath} HTTP/1.1\r\nHost: ${service}\r\nUser-Agent: shoal-trace\r\nConnection: close\r\n\r\n`,
+  );
+  const line = await firstLine(socket);
+  return { connect, taskId, http: { line, ms: performance.now() - startMs } };
 }
 
 async function firstLine(socket: Socket): Promise<string> {

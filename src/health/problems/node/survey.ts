@@ -61,10 +61,8 @@ export class Survey {
 
   /** Marks the request as pending while it waits for its turn. @returns Sends it. */
   #prepare(id: string, entry: Entry): () => Promise<void> {
-    let settle = () => {};
-    entry.pending = new Promise((resolve) => {
-      settle = resolve;
-    });
+    const { promise, resolve: settle } = Promise.withResolvers<void>();
+    entry.pending = promise;
     return async () => {
       const answer = await this.#fetch(id).catch(() => undefined);
       entry.answer = answer && { ...answer, atMs: performance.now() };

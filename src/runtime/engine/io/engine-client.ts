@@ -99,14 +99,10 @@ export class EngineClient {
   async stream(call: EngineCall & { readonly signal: AbortSignal }): Promise<IncomingMessage> {
     const head = new AbortController();
     const { msMax = CALL_MS_MAX } = call;
-    const timer = setTimeout(() => head.abort(), msMax);
-    try {
-      // Fails first while the engine is unreachable: each `AbortSignal.any` leaves a reference in a long-lived signal.
-      await this.apiVersion(head.signal);
-      return await this.#send(call, AbortSignal.any([head.signal, call.signal]));
-    } finally {
-      clearTimeout(timer);
-    }
+    using _timer = setTimeout(() => head.abort(), msMax);
+    // Fails first while the engine is unreachable: each `AbortSignal.any` leaves a reference in a long-lived signal.
+    await this.apiVersion(head.signal);
+    return await this.#send(call, AbortSignal.any([head.signal, call.signal]));
   }
 
   /** Returns the answer as text. @throws EngineError */

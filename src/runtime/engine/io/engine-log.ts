@@ -1,3 +1,4 @@
+import { defer } from '../../../base/defer.ts';
 import { RawStreamReader } from '../../../model/stream-frames.ts';
 import type { LogRange, LogRecord } from '../../core/runtime.ts';
 import { EngineLogPosition, logQuery, restQuery } from '../wire/log-position.ts';
@@ -20,12 +21,9 @@ export async function* readLog(
   const read = async function* (parameters: Record<string, string>) {
     const path = `/containers/${container.id}/logs`;
     const answer = await client.stream({ path, query: parameters, signal });
-    try {
-      for await (const block of records(answer))
-        yield query.details ? block.map(splitAttributes) : block;
-    } finally {
-      answer.destroy();
-    }
+    using _answer = defer(() => answer.destroy());
+    for await (const block of records(answer))
+      yield query.details ? block.map(splitAttributes) : block;
   };
   const position = new EngineLogPosition();
   const startedAtMs = Date.now();

@@ -624,7 +624,7 @@ export class EngineRuntime implements Runtime {
 
   async #hasEnded(containerId: string, withinMs: number): Promise<boolean> {
     const limit = new AbortController();
-    const timer = setTimeout(() => limit.abort(), withinMs);
+    using _timer = setTimeout(() => limit.abort(), withinMs);
     try {
       await this.#wait(containerId, 'not-running', {
         msMax: withinMs + KILL_MS_MAX,
@@ -634,8 +634,6 @@ export class EngineRuntime implements Runtime {
     } catch (error) {
       if (limit.signal.aborted) return false;
       throw error;
-    } finally {
-      clearTimeout(timer);
     }
   }
 

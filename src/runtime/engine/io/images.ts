@@ -1,8 +1,9 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import * as z from 'zod';
 import { backoffMs, withJitter } from '../../../base/backoff.ts';
+import { defer } from '../../../base/defer.ts';
 import { errorMessage } from '../../../base/error.ts';
-import { abortWith } from '../../../base/io/abort-with.ts';
+import { abortWith, ScopedAbortController } from '../../../base/io/abort-with.ts';
 import { SingleFlight } from '../../../base/io/single-flight.ts';
 import { packTar } from '../../../base/io/tar.ts';
 import { untilAborted } from '../../../base/io/until-aborted.ts';
@@ -252,8 +253,8 @@ export class Images {
       signal.throwIfAborted();
       const download = this.#join(task, presentId, interruption);
       download.hold(signal);
-      const unwatch = download.watch(onProgress);
-      const waited = new AbortController();
+      using waited = new ScopedAbortController();
+      using _watch = defer(download.watch(onProgress));
       const ending = abortWith(waited, signal);
       const restart = presentId === undefined ? undefined : task.restart;
       try {
@@ -270,9 +271,6 @@ export class Images {
         fruitless = hasAdvanced ? 0 : fruitless + 1;
         interruption = error;
         throw error;
-      } finally {
-        unwatch();
-        waited.abort();
       }
     };
   }

@@ -55,12 +55,8 @@ async function wouldSeedInUse(client: EngineClient, mount: Mount): Promise<boole
 
 /** False if the agent cannot see the directory. The engine then decides at the start. */
 async function hasFiles(path: string): Promise<boolean> {
-  const directory = path === '/' ? undefined : await opendir(path).catch(() => undefined);
-  try {
-    return Boolean(await directory?.read().catch(() => null));
-  } finally {
-    await directory?.close();
-  }
+  await using directory = path === '/' ? undefined : await opendir(path).catch(() => undefined);
+  return Boolean(await directory?.read().catch(() => null));
 }
 
 /** Seeds the volumes that `deferSeeding` has skipped, if they are still empty. @throws EngineError */

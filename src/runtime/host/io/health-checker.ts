@@ -1,4 +1,4 @@
-import { abortWith } from '../../../base/io/abort-with.ts';
+import { abortWith, ScopedAbortController } from '../../../base/io/abort-with.ts';
 import { CoreDriver, nowMs } from '../../../base/io/driver.ts';
 import { timeoutSignal } from '../../../base/io/timeout-signal.ts';
 import type { HealthConfig } from '../../../model/service-model.ts';
@@ -59,7 +59,7 @@ async function runProbe(config: HealthConfig, exec: Exec, stop: AbortSignal): Pr
     },
   };
   const spec = { command: healthCommand(config), tty: false };
-  const probing = new AbortController();
+  using probing = new ScopedAbortController();
   try {
     const signal = abortWith(probing, late, stop);
     const { exited } = await exec(spec, streams, signal);
@@ -71,7 +71,5 @@ async function runProbe(config: HealthConfig, exec: Exec, stop: AbortSignal): Pr
     return { kind: 'result', exitCode: undefined, output: full };
   } catch (error) {
     return { kind: 'result', exitCode: undefined, output: String(error) };
-  } finally {
-    probing.abort();
   }
 }

@@ -35,19 +35,15 @@ export async function* readLogs(
   signal: AbortSignal,
 ): AsyncGenerator<readonly LogRecord[]> {
   if (!query.stdout && !query.stderr) return;
-  const changes = query.follow ? watchChanges(task, signal) : undefined;
-  try {
-    const start = await startOf(task.folder.logPath, query);
-    const untilNs = query.untilMs === undefined ? undefined : nanoseconds(query.untilMs);
-    const isLate = ({ atNs }: LogRecord) => untilNs !== undefined && atNs > untilNs;
-    for await (const block of recordsFrom(task, start, changes, signal)) {
-      const records = block.filter((record) => isWanted(record, query));
-      yield records.filter((record) => !isLate(record));
-      // Later records may have earlier times if the clock was set back, so only following ends here.
-      if (query.follow && records.some(isLate)) return;
-    }
-  } finally {
-    changes?.close();
+  using changes = query.follow ? watchChanges(task, signal) : undefined;
+  const start = await startOf(task.folder.logPath, query);
+  const untilNs = query.untilMs === undefined ? undefined : nanoseconds(query.untilMs);
+  const isLate = ({ atNs }: LogRecord) => untilNs !== undefined && atNs > untilNs;
+  for await (const block of recordsFrom(task, start, changes, signal)) {
+    const records = block.filter((record) => isWanted(record, query));
+    yield records.filter((record) => !isLate(record));
+    // Later records may have earlier times if the clock was set back, so only following ends here.
+    if (query.follow && records.some(isLate)) return;
   }
 }
 
@@ -77,15 +73,11 @@ async function startOf(folder: string, query: LogRange): Promise<Position> {
   let missing = query.tail;
   if (missing <= 0) return await endOf(folder, files);
   for (const file of files.reverse()) {
-    const handle = await openLog(folder, file);
+    await using handle = await openLog(folder, file);
     if (handle === undefined) break;
-    try {
-      const found = await tailOf(handle, missing, query);
-      if (found.offset !== undefined) return { file, offset: found.offset };
-      missing -= found.count;
-    } finally {
-      await handle.close();
-    }
+    const found = await tailOf(handle, missing, query);
+    if (found.offset !== undefined) return { file, offset: found.offset };
+    missing -= found.count;
   }
   return first;
 }
@@ -202,7 +194,7 @@ function watchChanges(task: LogSource, signal: AbortSignal) {
       new Promise<void>((resolve) => {
         resolveNext = resolve;
       }),
-    close() {
+    [Symbol.dispose]() {
       signal.removeEventListener('abort', wake);
       stopListening();
       stopWatching();

@@ -107,10 +107,7 @@ export class SnapshotReceiver {
   async #receiveNext(stream: SnapshotStream, from: RaftId, offer: Offer): Promise<void> {
     const previous = this.#current;
     previous?.stream.end();
-    let finished = () => {};
-    const done = new Promise<void>((resolve) => {
-      finished = resolve;
-    });
+    const { promise: done, resolve: finished } = Promise.withResolvers<void>();
     const current = { stream, term: offer.term, done };
     this.#current = current;
     try {

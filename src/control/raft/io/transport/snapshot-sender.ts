@@ -106,15 +106,11 @@ export class SnapshotSender {
   }
 
   async #dial(member: Member, abort: AbortController): Promise<Duplex> {
-    const timer = setTimeout(() => abort.abort(), DIAL_MS_MAX);
-    try {
-      const stream = await this.#config.dial(member, abort.signal);
-      if (!abort.signal.aborted) return stream;
-      discardStream(stream);
-      throw new SnapshotStreamEnd('closed');
-    } finally {
-      clearTimeout(timer);
-    }
+    using _timer = setTimeout(() => abort.abort(), DIAL_MS_MAX);
+    const stream = await this.#config.dial(member, abort.signal);
+    if (!abort.signal.aborted) return stream;
+    discardStream(stream);
+    throw new SnapshotStreamEnd('closed');
   }
 
   async #offer(

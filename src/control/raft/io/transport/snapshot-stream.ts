@@ -86,11 +86,10 @@ export class SnapshotStream {
 
   async #receive(timeoutMs: number): Promise<Uint8Array> {
     if (this.#inbox.length === 0 && !this.ended) {
-      const timer = setTimeout(() => this.#connection.end('silent'), timeoutMs);
-      await new Promise<void>((resolve) => {
-        this.#wake = resolve;
-      });
-      clearTimeout(timer);
+      using _timer = setTimeout(() => this.#connection.end('silent'), timeoutMs);
+      const { promise, resolve } = Promise.withResolvers<void>();
+      this.#wake = resolve;
+      await promise;
     }
     const body = this.#inbox.shift();
     if (body === undefined) throw this.#ended();

@@ -1,7 +1,8 @@
 /** Finds the writers of a volume in /proc, so the result depends on no runtime or engine. */
-import { closeSync, openSync, readlinkSync, statSync } from 'node:fs';
+import { openSync, readlinkSync, statSync } from 'node:fs';
 import { attempt } from '../../../../base/attempt.ts';
 import { groupBy } from '../../../../base/collections.ts';
+import { ownFd } from '../../../../base/io/own-fd.ts';
 import { statOf } from '../../../../base/io/process-stat.ts';
 import { listPids, listThreads, readNamespace } from '../../../../base/io/processes.ts';
 import { readOrEmpty } from '../../../../base/io/read-or-empty.ts';
@@ -13,13 +14,9 @@ const readRoot = (pid: number) => attempt(() => readlinkSync(`/proc/${pid}/root`
 const readMounts = (pid: number) => parseMounts(readOrEmpty(`/proc/${pid}/mountinfo`));
 
 export function locateData(path: string): Subtree[] {
-  const fd = openSync(path, O_PATH);
-  try {
-    const [, mountId = ''] = /mnt_id:\t(\d+)/.exec(readOrEmpty(`/proc/self/fdinfo/${fd}`)) ?? [];
-    return listSubtrees(readMounts(process.pid), mountId, readlinkSync(pathOfFd(fd)));
-  } finally {
-    closeSync(fd);
-  }
+  using data = ownFd(openSync(path, O_PATH));
+  const [, mountId = ''] = /mnt_id:\t(\d+)/.exec(readOrEmpty(`/proc/self/fdinfo/${data.fd}`)) ?? [];
+  return listSubtrees(readMounts(process.pid), mountId, readlinkSync(pathOfFd(data.fd)));
 }
 
 /** A container has its own /usr. A `host` task or a sandboxed daemon has the host's, along with the host's mounts. */

@@ -4,7 +4,7 @@ import { errorMessage } from '../../../../base/error.ts';
 import { builtProgram } from '../../../../base/io/package-root.ts';
 import type { Reply } from '../core/messages.ts';
 
-export class Subprocess<Order extends object, Result> {
+export class Subprocess<Order extends object, Result> implements AsyncDisposable {
   readonly #child: ChildProcess;
   readonly #ended: Promise<Reply<Result>>;
 
@@ -31,7 +31,8 @@ export class Subprocess<Order extends object, Result> {
     return reply.result;
   }
 
-  async kill(): Promise<void> {
+  /** Kills the process, and waits until it has ended. */
+  async [Symbol.asyncDispose](): Promise<void> {
     this.#child.kill('SIGKILL');
     await this.#ended;
   }

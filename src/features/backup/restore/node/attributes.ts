@@ -5,9 +5,8 @@ import { readXattrs, writeXattrs } from '../../copy/io/sys.ts';
 /** Reads them now, and returns the function that gives them to a directory. */
 export async function captureAttributes(path: string) {
   const { uid, gid, mode, atime, mtime } = await stat(path);
-  const handle = await open(path);
-  const read = async () => readXattrs(handle.fd);
-  const xattrs = await read().finally(() => handle.close());
+  await using handle = await open(path);
+  const xattrs = readXattrs(handle.fd);
   return async (target: string): Promise<void> => {
     await chown(target, uid, gid);
     writeXattrs(Buffer.from(target).toString('latin1'), xattrs);

@@ -3,7 +3,7 @@
  * size counts the holes of sparse files and each hard link, and a dump grows when it is loaded. So the disk is watched.
  */
 import { sizeText } from '../../../../base/docker-units.ts';
-import { abortWith } from '../../../../base/io/abort-with.ts';
+import { abortWith, ScopedAbortController } from '../../../../base/io/abort-with.ts';
 import { type DiskSpace, findReserveBreach, reserveBytesOf } from '../../../../model/disk-space.ts';
 import { measureSpace } from '../../../../model/io/measure-space.ts';
 
@@ -48,16 +48,13 @@ export async function keepReserve(
   const check = () =>
     Promise.all(limits.map(async ({ path, enforce }) => enforce(await measureSpace(path))));
   await check();
-  const own = new AbortController();
-  const timer = setInterval(() => check().catch((error) => own.abort(error)), POLL_MS);
+  using own = new ScopedAbortController();
+  using _timer = setInterval(() => check().catch((error) => own.abort(error)), POLL_MS);
   try {
     await work(abortWith(own, signal));
     if (!writing.isRecovery) await check();
   } catch (error) {
     own.signal.throwIfAborted();
     throw error;
-  } finally {
-    clearInterval(timer);
-    own.abort();
   }
 }
