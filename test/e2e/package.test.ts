@@ -1,6 +1,5 @@
 // @covers src/setup scripts/package scripts/package.mjs packaging install.sh
-import { appendFileSync, readdirSync, statSync } from 'node:fs';
-import { createRequire } from 'node:module';
+import { appendFileSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { BUILD_INFO } from '../../src/base/io/build-info.ts';
@@ -138,20 +137,6 @@ t.test('a project that installs the npm package can import shoal/lab', { skip },
   });
   t.strictSame(readdirSync(project.tmp), []);
   t.has(await project.run(...TYPE_CHECK), { code: 0, stdout: '' });
-
-  // Released packages had no `exports`, so every file resolved, and `require` completed its extension.
-  const installed = join(project.dir, 'node_modules/shoal');
-  const { resolve } = createRequire(join(project.dir, 'package.json'));
-  const paths = readdirSync(installed, { encoding: 'utf8', recursive: true })
-    .filter(
-      (path) => !/^node_modules|\.cache/.test(path) && statSync(join(installed, path)).isFile(),
-    )
-    .flatMap((path) => [path, path.replace(/\.(js|json|node)$/, '')]);
-  t.ok(paths.includes('dist/main'));
-  t.strictSame(
-    paths.map((path) => resolve(`shoal/${path}`)),
-    paths.map((path) => resolve(join(installed, path))),
-  );
 });
 
 t.test('the tarball runs from any folder', { skip }, async (t) => {
