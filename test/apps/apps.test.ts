@@ -1,5 +1,3 @@
-// @covers src/runtime/engine src/agent/readiness src/agent/tasks src/control/orchestrate src/dataplane/names
-// @covers src/dataplane/services src/features/volumes examples
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.ts';
 import { selectApps } from './catalog.ts';

@@ -1,4 +1,3 @@
-// @covers src/faults src/lab
 import t from 'tap';
 import { testVerdicts } from './consistency.ts';
 

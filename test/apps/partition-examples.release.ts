@@ -1,4 +1,3 @@
-// @covers src/faults src/lab examples
 /** Runs the partition tests of `examples/` as a user would. SHOAL_EXAMPLE_RUNS sets how often. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';

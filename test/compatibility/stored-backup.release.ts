@@ -1,5 +1,3 @@
-// @covers src/features/backup
-
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';

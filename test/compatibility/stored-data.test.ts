@@ -1,4 +1,3 @@
-// @covers src/agent/swarm src/control/raft src/control/store src/control/identity src/model
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';

@@ -1,4 +1,3 @@
-// @covers src/api src/cli src/model src/agent/host src/health/metrics src/commands.ts src/features/cli.ts
 import { readFileSync } from 'node:fs';
 import { request } from 'node:http';
 import { createRequire } from 'node:module';

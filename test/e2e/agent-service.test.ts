@@ -1,4 +1,3 @@
-// @covers src/agent/host src/agent/command.ts src/run-agent.ts src/run-common.ts
 import { mkdirSync, readFileSync, renameSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

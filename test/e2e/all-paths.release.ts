@@ -1,4 +1,3 @@
-// @covers src/faults src/dataplane/paths
 /** Faults with `paths: all` on real drivers, and the recovery after faults. */
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';

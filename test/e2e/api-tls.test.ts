@@ -1,4 +1,3 @@
-// @covers src/api src/agent/api src/control/identity
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/agent/network src/cli/run src/dataplane/io
 import { existsSync } from 'node:fs';
 import t, { type Test } from 'tap';
 import { recordFigure } from '../support/figures.ts';

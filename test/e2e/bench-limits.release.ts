@@ -1,4 +1,3 @@
-// @covers src/bench
 /**
  * Imposes known limits on the path from node1 to node2, and checks the diagnosis of `bench mesh`. A wrong limit fails
  * its case. "Unknown" is never wrong, but may be the result of only one case.

@@ -1,4 +1,3 @@
-// @covers src/bench
 import { join } from 'node:path';
 import t from 'tap';
 import { readResult } from '../../src/bench/cli/result.ts';

@@ -1,6 +1,5 @@
 // What packets, flows and a replaced task cost a node's processes, in counts that no machine changes.
 // test/dataplane/kernel/budgets.test.ts has the counts of the eBPF programs.
-// @covers src/base src/agent/swarm src/data-process
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,3 @@
-// @covers src/features/images
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.ts';
 import { checkImageTransfer } from './support/image-transfer.ts';

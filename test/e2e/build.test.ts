@@ -1,4 +1,3 @@
-// @covers src/features/images src/cli/stack
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { readdirSync, utimesSync } from 'node:fs';

@@ -1,4 +1,3 @@
-// @covers src/features/https src/model/https src/features/manager.ts
 /** Three managers with a real Caddy each get their certificates from a real pebble. */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,3 @@
-// @covers src/control/dispatch src/control/orchestrate src/gossip
 import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.ts';
 import type { CaseResult } from '../chaos/cases.ts';

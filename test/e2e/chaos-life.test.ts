@@ -1,5 +1,3 @@
-// @covers src/control/orchestrate src/features/https src/features/volumes src/features/floating src/features/routes
-// @covers src/features/jobs src/features/policy src/setup src/health/problems
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

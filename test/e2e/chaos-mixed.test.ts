@@ -1,4 +1,3 @@
-// @covers src/agent/swarm src/control/store src/data-process src/dataplane/overlay src/dataplane/services
 import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.ts';
 import { skipUnless } from '../support/prerequisites.ts';

@@ -1,4 +1,3 @@
-// @covers src/control/raft src/control/forward src/control/store src/control/transport
 import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.ts';
 import { COUNTS_MIN, OVERTIME_MS_MAX } from '../chaos/managers.ts';

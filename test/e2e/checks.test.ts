@@ -1,4 +1,3 @@
-// @covers src/agent/tasks src/agent/readiness src/runtime src/dataplane/services
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.ts';
 import { until } from '../support/until.ts';

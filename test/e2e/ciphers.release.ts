@@ -1,4 +1,3 @@
-// @covers src/dataplane/native src/dataplane/overlay
 /** A node without AES instructions beside current nodes and one of release 0.9. */
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/cli src/agent/api src/agent/swarm src/main.ts src/commands.ts src/run-cli.ts bin
 import { readFileSync } from 'node:fs';
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.ts';

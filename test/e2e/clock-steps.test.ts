@@ -1,4 +1,3 @@
-// @covers src/control/manager/renewal.ts src/control/identity src/control/manager/orchestrator.ts
 import { mkdirSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

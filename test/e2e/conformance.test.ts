@@ -1,4 +1,3 @@
-// @covers src/api src/features/classic src/control/orchestrate
 import { spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';

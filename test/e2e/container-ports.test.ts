@@ -1,4 +1,3 @@
-// @covers src/agent/api/container-interfaces.ts src/agent/network
 import t from 'tap';
 import { importImage } from '../support/image.ts';
 import { findPortableNode } from '../support/portable-node.ts';

@@ -1,4 +1,3 @@
-// @covers src/runtime/core src/runtime/host src/runtime/io src/control/orchestrate
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

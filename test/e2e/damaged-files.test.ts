@@ -1,4 +1,3 @@
-// @covers src/agent/swarm src/control/raft/io src/control/manager src/base/io
 import { cpSync, existsSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { truncate, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,6 +1,5 @@
 // The same seeded frames on real links, through the kernel path and the userspace path: every endpoint receives the
 // same frames, and the nodes count the same drops and replies.
-// @covers src/dataplane/kernel src/dataplane/overlay src/dataplane/wire src/dataplane/core
 import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import { Prng } from '../../src/base/prng.ts';

@@ -1,4 +1,3 @@
-// @covers src/control/orchestrate src/cli/stack src/model/clusters.ts
 /** The unmodified docker CLI updates and drains a cluster with one service per member. */
 import { chmodSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,3 @@
-// @covers src/cli/stack src/cli/remote src/control/orchestrate src/agent/readiness
 import t from 'tap';
 import { CASES, SAMPLE } from '../compatibility/differential/cases.ts';
 import { compareWithRelease } from '../compatibility/differential/compare.ts';

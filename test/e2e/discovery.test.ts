@@ -1,4 +1,3 @@
-// @covers src/dataplane/io/multicast-routes.ts src/dataplane/io/multicast-copies.ts src/agent/network/attachment-multicast.ts
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';

@@ -1,4 +1,3 @@
-// @covers src/features/images src/runtime/engine
 /** Checks log limits, disk reports and image garbage collection against each supported engine. */
 import { readFileSync, rmSync, statfsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

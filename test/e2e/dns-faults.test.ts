@@ -1,4 +1,3 @@
-// @covers src/faults src/dataplane/names src/data-process/dns-faults.ts
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/agent/tasks src/agent/api src/api/core
 import { statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/health/diagnose src/dataplane/host
 import { createSocket } from 'node:dgram';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,3 @@
-// @covers src/health/diagnose
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.ts';
 import { Topology } from './support/topology.ts';

@@ -1,4 +1,3 @@
-// @covers src/health/diagnose src/agent/host
 import { once } from 'node:events';
 import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';

@@ -1,4 +1,3 @@
-// @covers src/health/diagnose src/health/report
 import t, { type Test } from 'tap';
 import { MEMORY_FLAGS } from '../../src/base/io/memory-settings.ts';
 import { skipUnless } from '../support/prerequisites.ts';

@@ -1,4 +1,3 @@
-// @covers src/cli/stack src/model/updates/outdated.ts src/api/core/equal-spec.ts
 /** What `stack deploy --dry-run` predicts is what the deployment then does. */
 import { writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';

@@ -1,4 +1,3 @@
-// @covers src/dataplane/kernel src/dataplane/overlay
 /** Reads the outer headers on the wire. node1 sends the requests on the kernel path, and node2 the replies. */
 import t from 'tap';
 import { inNetns, RawSocket } from '../../src/dataplane/io/index.ts';

@@ -1,4 +1,3 @@
-// @covers src/features/routes src/dataplane/paths examples
 /**
  * Deploys examples/edge unchanged, and reads its collectors' output through failures.
  *

@@ -1,4 +1,3 @@
-// @covers src/dataplane/host src/agent/tasks src/runtime
 /** A service without a network gets the label during an outage, as a container and as a process. */
 import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';

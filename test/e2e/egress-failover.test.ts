@@ -1,4 +1,3 @@
-// @covers src/dataplane/host src/dataplane/names src/features/routes src/agent/tasks
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/dataplane src/data-process
 import t from 'tap';
 import { PacketSocket } from '../support/driver-lab.ts';
 import { skipUnless } from '../support/prerequisites.ts';

@@ -1,4 +1,3 @@
-// @covers src/dataplane src/data-process
 import t from 'tap';
 import { INGRESS_IFNAME } from '../../src/dataplane/host/index.ts';
 import type { EncryptionStatus } from '../../src/model/encryption.ts';

@@ -1,4 +1,3 @@
-// @covers src/dataplane/names src/runtime/engine
 import { createSocket } from 'node:dgram';
 import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';

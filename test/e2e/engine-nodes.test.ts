@@ -1,4 +1,3 @@
-// @covers src/runtime/engine src/agent/tasks src/agent/api
 import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import t from 'tap';

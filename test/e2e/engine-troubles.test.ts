@@ -1,4 +1,3 @@
-// @covers src/runtime/engine src/agent/host src/health/problems
 import t from 'tap';
 import type { ProblemList } from '../../src/health/problems/index.ts';
 import { importTestImage, TEST_IMAGE } from '../support/image.ts';

@@ -1,4 +1,3 @@
-// @covers src/agent/api src/agent/tasks/socket-mounts.ts src/api/io src/runtime/engine
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';

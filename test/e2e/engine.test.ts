@@ -1,4 +1,3 @@
-// @covers src/runtime/engine src/agent/api src/api/io
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,6 +1,5 @@
 // The same scenarios for every executor of services: VIP and published port, TCP and UDP, IPv4 and IPv6. Where the
 // executors differ, the table in docs/internals/data-path.md has a row.
-// @covers src/dataplane/services src/dataplane/native src/dataplane/kernel
 
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';

@@ -1,4 +1,3 @@
-// @covers src/features/exposure src/model/exposure.ts src/features/https/manager/wide-keys.ts src/model/io/key-files.ts
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/faults src/node-tools.ts packaging/gameday
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,5 +1,4 @@
 // The first packet of a published port on its way through the host's firewall, on hosts with rules, NAT and bridges.
-// @covers src/dataplane/host src/dataplane/kernel
 
 import { closeSync } from 'node:fs';
 import t, { type Test } from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/setup src/cli/remote install.sh docs/install.md README.md
 import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

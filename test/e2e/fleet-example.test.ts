@@ -1,4 +1,3 @@
-// @covers src/features/fleets src/cli/hello examples/fleet README.md
 /** A newcomer tries a fleet in the lab, with the README's commands. */
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.ts';

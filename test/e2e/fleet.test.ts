@@ -1,4 +1,3 @@
-// @covers src/features/fleets src/model/fleets src/cli/stack
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/features/floating packaging/routing
 import { chmodSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/features/floating
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.ts';
 import { until } from '../support/until.ts';

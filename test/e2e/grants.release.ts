@@ -1,4 +1,3 @@
-// @covers src/agent/trust src/agent/swarm/own-records.ts src/control/dispatch
 /** Honest endpoints that lack a current grant must keep working. */
 import { join } from 'node:path';
 import t from 'tap';

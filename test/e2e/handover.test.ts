@@ -1,4 +1,3 @@
-// @covers src/data-process src/dataplane/services src/dataplane/native src/agent/network
 import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.ts';
 import { skipUnless } from '../support/prerequisites.ts';

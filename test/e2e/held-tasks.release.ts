@@ -1,4 +1,3 @@
-// @covers src/faults/node/held-tasks.ts src/agent/tasks/task-holds.ts
 import { spawn } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,3 @@
-// @covers src/agent/host src/dataplane/io src/health/problems
 /** Nodes whose NIC, kernel or CPU lacks something keep working, and report it. */
 import { createHash, randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';

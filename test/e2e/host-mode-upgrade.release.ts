@@ -1,4 +1,3 @@
-// @covers src/agent/network src/dataplane/services
 import { join } from 'node:path';
 import t from 'tap';
 import { buildReleased, hasReleasedSource } from '../chaos/released.ts';

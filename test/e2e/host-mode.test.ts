@@ -1,4 +1,3 @@
-// @covers src/agent/network src/dataplane/services src/model/host-port-subnet.ts src/data-process/task-listeners.ts src/data-process/stand-in-routes.ts
 import { randomBytes } from 'node:crypto';
 import t from 'tap';
 import { skipWithoutBpf } from '../support/bpf.ts';

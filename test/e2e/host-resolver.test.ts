@@ -1,4 +1,3 @@
-// @covers src/agent/network/resolved-links.ts src/dataplane/names/io/loop-guard.ts
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

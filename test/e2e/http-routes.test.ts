@@ -1,4 +1,3 @@
-// @covers src/features/https src/model/https src/features/node.ts
 import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

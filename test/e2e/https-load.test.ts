@@ -1,4 +1,3 @@
-// @covers src/features/https src/agent/readiness src/control/orchestrate
 /** Caddy runs as a container on two nodes, and a third node only passes clients on. Pebble is the issuer. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,3 @@
-// @covers src/features/images src/runtime/engine
 /** The code for images meets the engines that differ from Docker 20.10. No agent runs. */
 
 import { execFileSync, spawn } from 'node:child_process';

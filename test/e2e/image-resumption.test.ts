@@ -1,4 +1,3 @@
-// @covers src/features/images src/runtime/engine
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';

@@ -1,4 +1,3 @@
-// @covers src/features/images src/runtime/engine
 import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';

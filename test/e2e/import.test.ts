@@ -1,4 +1,3 @@
-// @covers src/setup/import
 import { mkdirSync, rmdirSync, unlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/dataplane/services src/dataplane/native src/data-process src/agent/network src/cli/hello
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

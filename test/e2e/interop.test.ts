@@ -1,4 +1,3 @@
-// @covers src/dataplane/overlay src/dataplane/wire src/dataplane/kernel
 import { statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

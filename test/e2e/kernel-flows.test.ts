@@ -1,5 +1,4 @@
 // VIPs and published ports on the kernel path, on real links. test/dataplane/services/kernel/flows.test.ts has single packets.
-// @covers src/dataplane/kernel src/dataplane/services/kernel
 
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';

@@ -1,4 +1,3 @@
-// @covers src/dataplane/kernel src/data-process
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t, { type Test } from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/lab src/runtime/host
 import { readdirSync, readFileSync } from 'node:fs';
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.ts';

@@ -1,4 +1,3 @@
-// @covers src/lab
 import { existsSync, readlinkSync } from 'node:fs';
 import t from 'tap';
 import { netnsNames } from '../../src/lab/tools.ts';

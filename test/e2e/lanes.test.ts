@@ -1,4 +1,3 @@
-// @covers src/dataplane/native src/dataplane/io src/data-process
 import t, { type Test } from 'tap';
 import type { EncryptionStatus } from '../../src/model/encryption.ts';
 import { skipWithoutBpf } from '../support/bpf.ts';

@@ -1,4 +1,3 @@
-// @covers src/faults/node src/agent/swarm/advertise-conflict.ts src/agent/swarm/swarm-node.ts
 import { join } from 'node:path';
 import t from 'tap';
 import { Lab } from '../../src/lab/lab.ts';

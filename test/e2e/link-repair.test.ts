@@ -1,4 +1,3 @@
-// @covers src/dataplane/host src/agent/network
 import { readFileSync } from 'node:fs';
 import { isDeepStrictEqual } from 'node:util';
 import t, { type Test } from 'tap';

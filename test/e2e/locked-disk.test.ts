@@ -1,4 +1,3 @@
-// @covers src/control/dispatch src/control/manager src/agent/swarm
 /** Searches every file of a locked manager for what autolock promises to protect, after each way of becoming one. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join, relative } from 'node:path';

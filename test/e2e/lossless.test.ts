@@ -1,4 +1,3 @@
-// @covers src/dataplane/services src/control/orchestrate src/agent/tasks
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/control/manager src/control/transport src/agent/swarm
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.ts';
 import {

@@ -1,4 +1,3 @@
-// @covers src/control/dispatch src/agent/tasks src/gossip
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.ts';
 import { until } from '../support/until.ts';

@@ -1,4 +1,3 @@
-// @covers src/control/manager src/control/raft src/agent/swarm
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.ts';
 import { until } from '../support/until.ts';

@@ -1,4 +1,3 @@
-// @covers src/control/manager src/control/raft/io src/control/identity
 import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/control/leadership src/control/manager src/agent/swarm/manager-role.ts
 import t from 'tap';
 import type { Overview } from '../../src/health/problems/index.ts';
 import { skipUnless } from '../support/prerequisites.ts';

@@ -1,4 +1,3 @@
-// @covers src/control
 import t from 'tap';
 import { recordFigure } from '../support/figures.ts';
 import { skipUnless } from '../support/prerequisites.ts';

@@ -1,4 +1,3 @@
-// @covers src/control/manager src/control/raft src/control/store
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

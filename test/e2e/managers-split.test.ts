@@ -1,4 +1,3 @@
-// @covers src/control/manager src/agent/swarm
 import { join } from 'node:path';
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.ts';

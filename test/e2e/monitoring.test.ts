@@ -1,4 +1,3 @@
-// @covers src/health/metrics src/node-tools.ts packaging/monitoring
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/dataplane/names src/agent/network
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.ts';
 import { until } from '../support/until.ts';

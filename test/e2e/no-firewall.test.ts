@@ -1,6 +1,3 @@
-// @covers src/dataplane/host src/agent/swarm/firewall-gap.ts src/agent/network src/data-process/node-network.ts
-// @covers src/agent/tasks/egress-tasks.ts src/agent/tasks/egress-runtime.ts
-// @covers src/health/diagnose/node/egress.ts src/dataplane/services/kernel/io/firewall.ts
 import { readFileSync } from 'node:fs';
 import t, { type Test } from 'tap';
 import { findProxies, isRunning } from '../../src/data-process/processes.ts';

@@ -1,4 +1,3 @@
-// @covers src/setup scripts/package scripts/package.mjs packaging install.sh
 import { appendFileSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/health/page
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gunzipSync } from 'node:zlib';

@@ -1,4 +1,3 @@
-// @covers src/health/page
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

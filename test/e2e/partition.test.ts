@@ -1,4 +1,3 @@
-// @covers src/gossip src/agent/swarm scripts/noise-without-wasm.mjs
 import t, { type Test } from 'tap';
 import { recordFigure } from '../support/figures.ts';
 import { skipUnless } from '../support/prerequisites.ts';

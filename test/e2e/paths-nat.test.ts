@@ -1,4 +1,3 @@
-// @covers src/dataplane/paths src/gossip
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.ts';
 import { driver } from './support/lab.ts';

@@ -1,4 +1,3 @@
-// @covers src/cli bin
 import type { Command } from 'commander';
 import t from 'tap';
 import { makeProgram } from '../../src/commands.ts';

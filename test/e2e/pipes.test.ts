@@ -1,4 +1,3 @@
-// @covers src/cli bin
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Writable } from 'node:stream';

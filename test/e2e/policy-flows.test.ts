@@ -1,5 +1,4 @@
 // Real connections through network policy, with one node on each data path. policy.test.ts covers the rules.
-// @covers src/features/policy src/dataplane/kernel
 
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

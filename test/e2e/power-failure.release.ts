@@ -1,4 +1,3 @@
-// @covers src/faults src/lab
 import { readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import t from 'tap';

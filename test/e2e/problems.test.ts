@@ -1,4 +1,3 @@
-// @covers src/health/problems src/health/status src/features/problems.ts
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';

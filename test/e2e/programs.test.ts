@@ -1,4 +1,3 @@
-// @covers src/dataplane/kernel src/dataplane/overlay
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/lab src/bench src/faults examples
 /**
  * Runs the README's root commands in order, and compares their output with the page. The commands for real hosts
  * are covered by first-stack.release.ts and tutorial.test.ts.

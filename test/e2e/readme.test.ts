@@ -1,7 +1,3 @@
-// @covers src/agent src/base src/cli src/lab src/health/status src/main.ts src/commands.ts
-// @covers src/run-lab.ts src/run-part.ts src/features/files.ts
-// @covers src/run-agent.ts src/run-cli.ts src/features/node.ts src/dataplane/host bin scripts/run.mjs
-
 import { copyFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import t, { type Test } from 'tap';

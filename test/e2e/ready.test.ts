@@ -1,4 +1,3 @@
-// @covers src/agent/readiness src/agent/tasks src/control/orchestrate
 /** One replica with a host name is updated under load, with no setting but a short monitor period. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

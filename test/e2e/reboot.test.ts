@@ -1,4 +1,3 @@
-// @covers src/agent/host src/agent/swarm
 import { join } from 'node:path';
 import t from 'tap';
 import { STATE_FILE, StateFile } from '../../src/agent/host/state-file.ts';

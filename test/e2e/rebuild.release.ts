@@ -1,4 +1,3 @@
-// @covers src/features/backup src/setup
 /** Destroys all hosts of the tutorial's site, and brings it back from an SFTP repository with one command. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,3 @@
-// @covers src/cli/stack src/control/store
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/health/problems src/model/problem-texts.ts
 /** Follows remedies as an operator would, and checks that each problem ends before anything else is undone. */
 import t, { type Test } from 'tap';
 import type { DoctorReport } from '../../src/health/diagnose/cli/doctor.ts';

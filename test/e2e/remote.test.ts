@@ -1,4 +1,3 @@
-// @covers src/cli/client src/cli/remote
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/data-process/resolver-sockets.ts src/data-process/shoal-proxy.ts src/dataplane/names
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { join } from 'node:path';

@@ -1,4 +1,3 @@
-// @covers src/agent/swarm src/agent/network src/data-process src/gossip
 import { existsSync } from 'node:fs';
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.ts';

@@ -1,4 +1,3 @@
-// @covers src/dataplane/paths src/gossip/io src/data-process/floating
 import t from 'tap';
 import type { ReportedAddress } from '../../src/health/problems/wire/node-report.ts';
 import { endTasks } from '../../src/lab/agent.ts';

@@ -1,4 +1,3 @@
-// @covers src/dataplane/native src/dataplane/overlay src/dataplane/wire src/gossip/wire src/control/transport
 import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.ts';
 import { isBenchmark, recordFigure } from '../support/figures.ts';

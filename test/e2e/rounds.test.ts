@@ -1,4 +1,3 @@
-// @covers src/agent/peers src/gossip
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';

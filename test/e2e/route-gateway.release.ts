@@ -1,4 +1,3 @@
-// @covers src/features/routes
 /** Checks what the host of a gateway does to routed traffic: its firewall, and its source NAT. */
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';

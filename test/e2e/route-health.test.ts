@@ -1,4 +1,3 @@
-// @covers src/features/routes
 /** Breaks the way of routed packets through a gateway's host, for both address families. */
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';

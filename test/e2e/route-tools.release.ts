@@ -1,4 +1,3 @@
-// @covers src/features/routes src/dataplane/inspect
 /** Deploys a stack with routes, and checks what the CLI's tools say about them. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

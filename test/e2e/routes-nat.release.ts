@@ -1,4 +1,3 @@
-// @covers src/features/routes src/dataplane/paths
 /** Routes whose gateways are behind NAT, and whose devices send nothing unless they are asked. */
 import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/features/routes
 import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';

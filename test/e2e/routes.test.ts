@@ -1,4 +1,3 @@
-// @covers src/features/routes
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.ts';
 import { startRouteLab } from './support/route-lab.ts';

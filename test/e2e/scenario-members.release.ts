@@ -1,4 +1,3 @@
-// @covers src/faults src/lab
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

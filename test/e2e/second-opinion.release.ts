@@ -1,4 +1,3 @@
-// @covers src/features/https/manager/update-watch.ts src/features/https/node.ts src/features/https/node/proxy-requests.ts
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.ts';

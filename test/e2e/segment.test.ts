@@ -1,4 +1,3 @@
-// @covers src/dataplane/overlay src/agent/network
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

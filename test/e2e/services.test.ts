@@ -1,4 +1,3 @@
-// @covers src/api src/cli/service src/control/orchestrate src/control/store src/model
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/setup src/control/wire
 /** The hosts begin with the real release 0.9, or with the tarball that `SHOAL_TEST_OLD_PACKAGE` names. */
 import { join } from 'node:path';
 import t from 'tap';

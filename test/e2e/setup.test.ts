@@ -1,4 +1,3 @@
-// @covers src/setup
 import t from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.ts';
 import { quoteWord } from '../../src/base/shell-words.ts';

@@ -1,4 +1,3 @@
-// @covers src/model/single-writers.ts src/control/orchestrate/core/single-writers.ts src/gossip/core/restarts.ts
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';

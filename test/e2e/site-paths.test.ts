@@ -1,4 +1,3 @@
-// @covers src/agent/uplinks src/dataplane/paths src/gossip/core src/agent/swarm/path-hints.ts src/model/other-addresses.ts
 /** Neighbours keep the overlay, gossip and records between them, whatever fails outside. sim/site-paths has the variants. */
 import { setTimeout as delay } from 'node:timers/promises';
 import t, { type Test } from 'tap';

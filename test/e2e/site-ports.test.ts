@@ -1,4 +1,3 @@
-// @covers src/model/sites.ts src/control/store/core/sites.ts src/control/manager/manager-session.ts
 /** Two sites publish the same port and floating address, and neither's clients reach the other's tasks. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,3 @@
-// @covers src/agent/swarm/site-topics.ts src/agent/swarm/own-records.ts src/control/dispatch
 /** A site's service works among its nodes, although other sites learn nothing of it. */
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/gossip src/agent/swarm
 import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

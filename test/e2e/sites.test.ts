@@ -1,4 +1,3 @@
-// @covers src/dataplane/paths
 import { readFileSync } from 'node:fs';
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.ts';

@@ -1,4 +1,3 @@
-// @covers src/runtime/host src/agent/host
 import { join } from 'node:path';
 import t from 'tap';
 import { MEMORY_MIB_MIN } from '../../src/base/io/memory-settings.ts';

@@ -1,4 +1,3 @@
-// @covers src/dataplane/io src/dataplane/paths
 import t from 'tap';
 import { skipWithoutBpf } from '../support/bpf.ts';
 import { skipUnless } from '../support/prerequisites.ts';

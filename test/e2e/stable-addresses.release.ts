@@ -1,4 +1,3 @@
-// @covers src/control/store src/dataplane/services
 import { createSocket } from 'node:dgram';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

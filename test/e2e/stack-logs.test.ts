@@ -1,4 +1,3 @@
-// @covers src/cli/stack/logs.ts src/cli/service/logs.ts src/agent/tasks/task-logs.ts src/api/io/logs.ts
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/cli/compose src/cli/stack src/runtime/engine
 import { mkdirSync, readFileSync, readlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

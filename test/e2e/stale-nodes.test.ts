@@ -1,4 +1,3 @@
-// @covers src/data-process/port-usage.ts src/control/orchestrate/core/stale-nodes.ts src/control/manager/orchestrator.ts
 import { join } from 'node:path';
 import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.ts';

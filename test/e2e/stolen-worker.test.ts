@@ -1,4 +1,3 @@
-// @covers src/agent/trust src/control/dispatch src/control/manager src/gossip/core src/features/floating src/model/trust.ts src/model/endpoint-grants.ts
 /** node3 is stolen. sim/stolen-*.test.ts have every variant of these claims, and forged acknowledgements. */
 
 import { readFileSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,3 @@
-// @covers src/runtime/core src/runtime/io src/control/orchestrate src/model/updates
 /** A site loses its link at the moment when an update stops its only task. */
 import { chmodSync, existsSync, rmSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,3 @@
-// @covers src/data-process/systemd packaging
 /** The units of the processes that outlive the agent, under a real systemd and after an upgrade from 0.9. */
 
 import { join, relative } from 'node:path';

@@ -1,4 +1,3 @@
-// @covers src/agent/host src/setup scripts/package packaging
 /**
  * The .deb under a real systemd. Variables select other circumstances than CI's:
  *

@@ -1,4 +1,3 @@
-// @covers src/agent/peers src/cli/port-forward src/cli/service src/runtime/host
 import { createHash, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';

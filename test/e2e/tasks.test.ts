@@ -1,4 +1,3 @@
-// @covers src/agent/tasks src/control/dispatch src/runtime
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/dataplane/inspect src/health
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

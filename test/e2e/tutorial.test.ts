@@ -1,4 +1,3 @@
-// @covers src/cli/stack src/setup src/features/https src/features/images src/features/volumes
 /** Follows docs/tutorial.md: saves its files, runs its commands as they are written, and compares their output. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

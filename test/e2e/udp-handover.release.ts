@@ -1,4 +1,3 @@
-// @covers src/data-process src/dataplane/services/proxy src/dataplane/native/proxy
 import t from 'tap';
 import { netnsPath } from '../../src/lab/tools.ts';
 import { dataProcessOf } from '../chaos/restart/swarm.ts';

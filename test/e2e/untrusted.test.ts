@@ -1,4 +1,3 @@
-// @covers src/model/untrusted.ts src/features/backup/transit src/features/https/core/key-spread.ts
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

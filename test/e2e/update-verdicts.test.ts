@@ -1,4 +1,3 @@
-// @covers src/agent/readiness src/model/updates src/control/orchestrate src/cli/stack
 /** A site with a volume gets versions that respond with 500, while visitors make it log. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,3 @@
-// @covers src/migrate src/runtime/io/shutdown.ts
 /** A single node of 0.6 has no live handover. Its tasks restart once, in place, also if the new agent crashes. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';

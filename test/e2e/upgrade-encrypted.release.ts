@@ -1,4 +1,3 @@
-// @covers src/dataplane/paths src/data-process/peer-keys.ts
 import t from 'tap';
 import { testUpgrade } from './support/upgrade.ts';
 

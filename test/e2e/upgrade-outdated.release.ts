@@ -1,4 +1,3 @@
-// @covers src/setup src/migrate src/control/dispatch
 /** A swarm of the real release 0.6 is upgraded while the node with its database is off. */
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/agent/uplinks src/dataplane/paths examples
 import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.ts';

@@ -1,4 +1,3 @@
-// @covers src/agent/uplinks src/dataplane/paths src/dataplane/host src/faults
 import t from 'tap';
 import type { ProblemList } from '../../src/health/problems/index.ts';
 import { skipUnless } from '../support/prerequisites.ts';

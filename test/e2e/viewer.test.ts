@@ -1,4 +1,3 @@
-// @covers src/api src/agent/api
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

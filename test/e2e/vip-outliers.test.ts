@@ -1,4 +1,3 @@
-// @covers src/dataplane/services/balance src/dataplane/services/vtep
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

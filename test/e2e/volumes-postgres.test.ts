@@ -1,4 +1,3 @@
-// @covers src/features/volumes
 import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/dataplane/overlay
 /** Checks the manual's table of what a kernel VXLAN device can reach. node1 and node2 list the peer; node3 does not. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,3 @@
-// @covers src/runtime/host src/agent/tasks/runtimes.ts src/lab/prerequisites.ts
 import { cpSync, existsSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

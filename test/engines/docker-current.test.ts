@@ -1,4 +1,3 @@
-// @covers src/runtime/engine
 import { DOCKER_CURRENT } from './engines.ts';
 import { testPlatform } from './platform.ts';
 

@@ -1,5 +1,4 @@
 // The suite with a whole Debian 13 as the worker, and then what only such a host can show.
-// @covers src/runtime/engine packaging
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

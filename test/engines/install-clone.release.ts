@@ -1,4 +1,3 @@
-// @covers src/setup bin docs/install.md README.md
 import t from 'tap';
 import { createHome, readInstallLine } from '../e2e/support/newcomer.ts';
 import { installOptions, reachHttps, runAsUser } from './install.ts';

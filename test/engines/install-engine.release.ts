@@ -1,4 +1,3 @@
-// @covers src/setup
 import t from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.ts';
 import { scratch } from '../e2e/support/lab.ts';

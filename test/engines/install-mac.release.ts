@@ -1,4 +1,3 @@
-// @covers src/setup docs/install.md README.md
 import t from 'tap';
 import { packageRoot } from '../../src/base/io/package-root.ts';
 import { createHome, readInstallLine } from '../e2e/support/newcomer.ts';

@@ -1,4 +1,3 @@
-// @covers src/setup scripts/package install.sh
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

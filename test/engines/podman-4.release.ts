@@ -1,4 +1,3 @@
-// @covers src/runtime/engine
 import { PODMAN_4 } from './engines.ts';
 import { testPlatform } from './platform.ts';
 

@@ -1,4 +1,3 @@
-// @covers src/runtime/engine/io/volume-keepers.ts src/agent/tasks/kept-volumes.ts
 import { join } from 'node:path';
 import t from 'tap';
 import { TestLab } from '../e2e/support/lab.ts';

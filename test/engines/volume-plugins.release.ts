@@ -1,4 +1,3 @@
-// @covers src/runtime/engine src/features/volumes src/api/io/cluster-volumes.ts
 /** Runs services on rclone's volume plugin. Its remote is a directory that both engines see. */
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

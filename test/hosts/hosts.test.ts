@@ -1,4 +1,3 @@
-// @covers src/dataplane/host src/agent/host
 /** Shoal on hosts as people configure them. `npm run test:hosts` names the setups in SHOAL_TEST_HOSTS. */
 
 import { existsSync } from 'node:fs';

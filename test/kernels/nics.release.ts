@@ -1,5 +1,4 @@
 // Sends traffic between Linux 6.1 and 6.12 through the drivers of three NICs, and verifies the payloads.
-// @covers src/dataplane/kernel src/dataplane/io
 import t, { type Test } from 'tap';
 import { hostOf, type Status } from '../e2e/support/lab.ts';
 import {

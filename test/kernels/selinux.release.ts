@@ -1,5 +1,4 @@
 // Deploys a stack under enforcing SELinux, and uses each kind of mount from inside its confined containers.
-// @covers src/runtime/engine packaging
 import t, { type Test } from 'tap';
 import { must } from '../e2e/support/process.ts';
 import { skipUnless } from '../support/prerequisites.ts';

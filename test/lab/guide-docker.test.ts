@@ -1,4 +1,3 @@
-// @covers src/lab docs/lab.md examples
 import t from 'tap';
 import { followGuide, skipGuide } from './guide.ts';
 

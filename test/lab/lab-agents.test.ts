@@ -1,4 +1,3 @@
-// @covers src/lab
 import { randomBytes } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,3 @@
-// @covers src/lab
 import t from 'tap';
 import { silentLogger } from '../../src/base/logger.ts';
 import { MachineImages } from '../../src/lab/node/machine-images.ts';

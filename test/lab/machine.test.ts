@@ -1,4 +1,3 @@
-// @covers src/lab
 /** What a lab does to the machine around it. The machine is a set of namespaces that has never run Shoal. */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

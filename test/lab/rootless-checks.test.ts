@@ -1,4 +1,3 @@
-// @covers src/lab/rootless
 import t from 'tap';
 import { Prng } from '../../src/base/prng.ts';
 import { planIdMap } from '../../src/lab/rootless/core/id-maps.ts';

@@ -1,4 +1,3 @@
-// @covers src/lab
 /** Rootless labs beyond rootless.test.ts: subordinate ids, refusals, and recovery. */
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.ts';

@@ -1,4 +1,3 @@
-// @covers src/lab
 /** One small lab of a user with a single id. rootless.release.ts has subordinate ids, recovery and more faults. */
 import t from 'tap';
 import { skipUnless } from '../support/prerequisites.ts';

@@ -1,4 +1,3 @@
-// @covers src/lab
 import t from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.ts';
 import { LAB_RUN_ROOT, SERVICE_RUN_DIR } from '../../src/base/io/run-directory.ts';

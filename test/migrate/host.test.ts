@@ -1,4 +1,3 @@
-// @covers src/migrate/host.ts
 import { execFileSync } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import t from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/dataplane/paths src/gossip src/agent/trust src/previous
 // Workers of this release and of 0.9 share encrypted networks and gossip, under a manager of 0.9.
 import { cpSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,5 +1,4 @@
 // Swarms whose hosts are behind the NATs of different providers.
-// @covers src/setup src/dataplane/paths
 import t, { type Test } from 'tap';
 import { PROFILES, type Profile } from './profiles.ts';
 import { checkTransfers, deploy, shoal, TASK_PORT, taskOn } from './traffic.ts';

@@ -1,4 +1,3 @@
-// @covers src/setup src/dataplane/host src/agent/host
 import t from 'tap';
 import { PROFILES } from './profiles.ts';
 import { runScenario } from './scenario.ts';

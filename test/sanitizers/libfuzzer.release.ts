@@ -1,4 +1,3 @@
-// @covers src/dataplane/native
 import t from 'tap';
 import { fuzzCampaign } from './fuzz/campaign.ts';
 

@@ -1,4 +1,3 @@
-// @covers src/dataplane/native
 import t from 'tap';
 import { sanitizerSuites } from './suites.ts';
 

@@ -1,4 +1,3 @@
-// @covers src/agent/trust src/model/trust.ts
 /** Removes each check of a worker's claims from a copy of the sources, and expects a simulation to fail. */
 import { readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,5 +1,3 @@
-// @covers src/cli/stack src/cli/service src/cli/remote src/control/orchestrate src/agent/readiness src/runtime/core
-// @covers src/features/https src/features/volumes
 import { mkdirSync } from 'node:fs';
 import t from 'tap';
 import { BUILD_INFO } from '../../../src/base/io/build-info.ts';

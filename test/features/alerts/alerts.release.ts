@@ -1,4 +1,3 @@
-// @covers src/features/alerts src/model/alerts
 /** Three managers alert a real ntfy server, which requires a password. Heartbeats publish to a second topic. */
 import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';

@@ -1,4 +1,3 @@
-// @covers src/features/backup src/model/backup
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/features/backup
 /**
  * Backs up databases under load while agents, the leader and the repository are killed. Every backup that is listed as
  * good must restore with plain restic. SHOAL_BACKUP_SEED and SHOAL_BACKUP_ROUNDS choose the faults.

@@ -1,4 +1,3 @@
-// @covers src/features/backup
 /** Restores Redis from an RDB file, and SQLite from a dump with other mounts beside it. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,3 @@
-// @covers src/features/backup
 /** The photo server: a volume that fills 70 % of an ext4 disk, which has no room for a copy. */
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';

@@ -1,4 +1,3 @@
-// @covers src/features/backup
 /** Backs up and restores real databases with the labels that the manual prints. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,3 @@
-// @covers src/features/backup/restic src/features/backup/transit
 import { mkdirSync, rmdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

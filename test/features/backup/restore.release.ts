@@ -1,4 +1,3 @@
-// @covers src/features/backup src/agent/swarm/temporary-objects.ts src/cli/client/task-exec.ts
 /** Restores PostgreSQL from a dump, and a service with a volume and a bind mount from files, with failures on the way. */
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

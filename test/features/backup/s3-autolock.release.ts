@@ -1,4 +1,3 @@
-// @covers src/features/backup
 /** Backups to S3 over TLS in an autolocked swarm, whose clock steps. */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,3 @@
-// @covers src/data-process/guests
 /** Virtual machines on overlays. node1 uses the kernel path, and node2 the userspace path. */
 import { createHash } from 'node:crypto';
 import { createServer } from 'node:net';

@@ -1,4 +1,3 @@
-// @covers src/features/https
 /** Runs the manual's lego recipe, with a local issuer, DNS provider and resolver in place of the public ones. */
 import { X509Certificate } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';

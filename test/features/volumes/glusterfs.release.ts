@@ -1,4 +1,3 @@
-// @covers src/features/volumes src/features/backup src/control/orchestrate
 /**
  * PostgreSQL under write load, on a bind mount of GlusterFS. node1 is the manager and the client, and has only the empty
  * mount point. The other two nodes mount the share, each in the mount namespace of its agent.

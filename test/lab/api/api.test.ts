@@ -1,5 +1,4 @@
 // The parts of shoal/lab that need no running lab. lab.release.ts has the rest.
-// @covers src/lab/api
 import { once } from 'node:events';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { createServer } from 'node:http';

@@ -1,5 +1,4 @@
 // However the owner of a lab ends, no process, namespace or file remains.
-// @covers src/lab
 import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

@@ -1,4 +1,3 @@
-// @covers src/lab
 import { once } from 'node:events';
 import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';

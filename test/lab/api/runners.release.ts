@@ -1,5 +1,4 @@
 // Runs a user's test under each supported runner. e2e/package.test.ts covers node:test and the types.
-// @covers src/lab/api
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';

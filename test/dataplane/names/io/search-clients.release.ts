@@ -1,4 +1,3 @@
-// @covers src/dataplane/names
 /** Resolves names with real resolver libraries and a task's `resolv.conf`. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,3 @@
-// @covers src/features/backup/copy
 /** The copy on real filesystems and engines. */
 import { mkdirSync, readdirSync, statfsSync, statSync, writeFileSync } from 'node:fs';
 import { createConnection } from 'node:net';

@@ -1,4 +1,3 @@
-// @covers src/features/backup
 /** Backs up real clusters under write load, loses their data, and restores them. */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,3 @@
-// @covers src/features/backup src/model/backup
 /** Interrupts the restore of a cluster of three services, whose members record the data on which they start. */
 import { spawn } from 'node:child_process';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,3 @@
-// @covers src/features/backup/restore
 import t from 'tap';
 import { dieAt, MEMBER, openMember, PREVIOUS } from '../support/switch-node.ts';
 

@@ -1,4 +1,3 @@
-// @covers src/features/backup
 /** Restores the replicas of a service while the swarm is upgraded from 0.9. */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,3 @@
-// @covers src/features/backup/restore src/setup/rebuild.ts
 /** A rebuild restores the members of a cluster in turn, so a majority is running before the last one has its data. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

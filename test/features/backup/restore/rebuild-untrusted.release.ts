@@ -1,4 +1,3 @@
-// @covers src/features/backup/transit src/setup/add.ts src/setup/rebuild.ts
 import t from 'tap';
 import { scratch } from '../../../e2e/support/lab.ts';
 import type { Netns } from '../../../e2e/support/netns.ts';

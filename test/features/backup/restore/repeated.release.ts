@@ -1,4 +1,3 @@
-// @covers src/features/backup src/features/volumes/storage
 /**
  * Restores two running services again and again on a starved machine: one from files, and one from a dump.
  * SHOAL_RESTORE_ROUNDS sets the number of restores of each, and SHOAL_RESTORE_BUSY that of the busy processes.

@@ -1,4 +1,3 @@
-// @covers src/features/backup src/model/bound-volumes.ts
 import { mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
