@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import t from 'tap';
 import {
   classifyResticError,
@@ -16,7 +17,10 @@ function describe(repository: string, more: Partial<RepositoryAccess> = {}) {
   const access = { repository, password: 'hunter2', ...more };
   const { files, flags } = describeAccess(access, '/private', '/scratch');
   const { env, ...others } = files;
-  const exports = env.trimEnd().split('\n');
+  const exports = execFileSync('/bin/sh', ['-ec', `${env} /usr/bin/env`], { env: {} })
+    .toString()
+    .split('\n')
+    .sort();
   return { files: others, flags, exports, aws: exports.filter((line) => line.includes('AWS_')) };
 }
 
@@ -24,21 +28,20 @@ t.test('restic reads the password from a file, and caches only in scratch space'
   const { files, flags, exports, aws } = describe('/mnt/my backups');
   t.strictSame([files, flags, aws], [{ password: 'hunter2' }, [], []]);
   for (const line of [
-    "export RESTIC_REPOSITORY='/mnt/my backups'",
-    "export RESTIC_PASSWORD_FILE='/private/password'",
-    "export RESTIC_CACHE_DIR='/scratch/cache'",
+    'RESTIC_REPOSITORY=/mnt/my backups',
+    'RESTIC_PASSWORD_FILE=/private/password',
+    'RESTIC_CACHE_DIR=/scratch/cache',
   ])
     t.ok(exports.includes(line), line);
-  for (const line of exports) t.match(line, /^export [A-Z_]+='[^']+'$/);
   t.notMatch(exports.join(), /hunter2/);
 });
 
 t.test('S3 credentials are quoted variables, and a private CA is a file', async (t) => {
-  const keys = ["export AWS_ACCESS_KEY_ID='id'", "export AWS_SECRET_ACCESS_KEY='it'\\''s secret'"];
+  const keys = ['AWS_ACCESS_KEY_ID=id', "AWS_SECRET_ACCESS_KEY=it's secret"];
   const plain = describe('s3:s3.test/b', { s3: S3 });
   t.strictSame([plain.aws, plain.files, plain.flags], [keys, { password: 'hunter2' }, []]);
   const full = describe('s3:s3.test/b', { s3: { ...S3, region: 'eu', ca: 'PEM' } });
-  t.strictSame(full.aws, [...keys, "export AWS_DEFAULT_REGION='eu'"]);
+  t.strictSame(full.aws, [...keys, 'AWS_DEFAULT_REGION=eu'].sort());
   t.strictSame(full.files, { password: 'hunter2', ca: 'PEM' });
   t.strictSame(full.flags, ['--cacert=/private/ca']);
 });
