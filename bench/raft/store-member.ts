@@ -9,8 +9,9 @@ import { rateOf } from '../support/statistics.ts';
 import { type Load, VALUE_BYTES } from './cluster.ts';
 import { serve } from './processes.ts';
 
-/** This program also drives the managers of another build, so that both get the same load. */
-const dist = process.env['SHOAL_BENCH_DIST'] ?? new URL('../..', import.meta.url).pathname;
+/** This program also drives the managers of the previous release, so that both get the same load. */
+const otherDist = process.env['SHOAL_BENCH_DIST'];
+const dist = otherDist ?? new URL('../..', import.meta.url).pathname;
 const { createManager, joinManagers, joinSwarm }: typeof import('../../src/control/index.ts') =
   await import(`${dist}/src/control/index.js`);
 
@@ -57,7 +58,7 @@ function registration(address: string): NodeRegistration {
       nanoCpus: 2e9,
       memoryBytes: 2 ** 31,
       engineVersion: '0',
-      featureLevel: PROTOCOL_VERSION,
+      featureLevel: PROTOCOL_VERSION - (otherDist === undefined ? 0 : 1),
       engineLabels: {},
       plugins: [],
     },
