@@ -1,4 +1,4 @@
-# Publishes a release when a tag such as v0.9.0 is pushed and its tests pass.
+# Publishes a release when a tag such as v0.10.0 is pushed and its tests pass.
 name: release
 
 on:

@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { newId } from '../../src/base/io/ids.ts';
 import type { ControlAddress, Manager, NodeRegistration } from '../../src/control/index.ts';
+import { RUNTIME_PLUGIN } from '../../src/model/host-image.ts';
 import { PROTOCOL_VERSION } from '../../src/model/protocol-version.ts';
 import type { ServiceSpec } from '../../src/model/service-model.ts';
 import type { NodeId } from '../../src/model/swarm-model.ts';
@@ -60,7 +61,7 @@ function registration(address: string): NodeRegistration {
       engineVersion: '0',
       featureLevel: PROTOCOL_VERSION - (otherDist === undefined ? 0 : 1),
       engineLabels: {},
-      plugins: [],
+      plugins: [{ type: RUNTIME_PLUGIN, name: 'engine' }],
     },
     availability: 'active',
     address,
