@@ -31,6 +31,19 @@ for (const [name, block] of [
     t.strictSame(seen, { accepted: [0, 1, 2], hasMoved: true, changes: 1 });
   });
 
+t.test('a manager of the previous release does not move the leadership', async (t) => {
+  const changes = await run({ previous: 2 }, async (world) => {
+    world.managers[2]!.isShutOut = true;
+    for (const block of ['drop', undefined] as const) {
+      world.block(2, block);
+      for (const to of [0, 1]) world.block(to, block, [2]);
+      await world.time.run(block ? 30_000 : 120_000);
+    }
+    return world.leaderChanges;
+  });
+  t.equal(changes, 0);
+});
+
 t.test('without the leader watch, the majority refuses changes', async (t) => {
   const accepted = await run({ hasWatch: false }, async (world) => {
     world.block(0, 'drop');

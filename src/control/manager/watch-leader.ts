@@ -1,5 +1,6 @@
 import { parseHostPort } from '../../base/host-port.ts';
 import { isMetered } from '../../model/link-profile.ts';
+import { generationOf } from '../../model/protocol-version.ts';
 import type { NodeId } from '../../model/swarm-model.ts';
 import { isUntrusted } from '../../model/untrusted.ts';
 import type { Dispatcher } from '../dispatch/index.ts';
@@ -33,6 +34,10 @@ export function watchLeader(group: Group, dispatcher: Pick<Dispatcher, 'checkDia
       return node && (await group.callManager(node.id, method, params, CALL_MS_MAX));
     },
     mayLead: (id) => nodeOf(id)?.spec.role === 'manager',
+    isShutOut: (id) => {
+      const node = nodeOf(id);
+      return node !== undefined && generationOf(node.description) !== 'current';
+    },
     workerSessions: () => {
       if (listed.version !== state.version)
         listed = { version: state.version, sessions: listWorkerSessions(state) };

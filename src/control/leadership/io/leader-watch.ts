@@ -29,6 +29,8 @@ export interface LeaderWatchConfig extends Pick<DialSurveyConfig, 'probe' | 'cal
   readonly log: Logger;
   /** The member's node has the role of manager: it is not being demoted. */
   mayLead(id: number): boolean;
+  /** The member runs an older release. Its probes succeed, but no leader accepts its Raft connection. */
+  isShutOut(id: number): boolean;
   workerSessions(): readonly WorkerSession[];
   /** Asks a worker that has a session with this manager to dial the member `target`. `undefined` without a response. */
   askWorker(nodeId: string, target: number): Promise<boolean | undefined>;
@@ -124,17 +126,20 @@ export class LeaderWatch {
   }
 
   #checkAsLeader({ id: self, peers, followers }: MemberStatus, nowMs: number): void {
-    const { raft, log, mayLead } = this.#config;
+    const { raft, log, mayLead, isShutOut } = this.#config;
     const voters = this.#voters();
     const sessions = this.#config.workerSessions();
     const { isUnreached } = this.#workers;
     const dialsSelf = (from: number) => peers.some(({ id, inbound }) => id === from && inbound);
-    const notDialledBy = voters.filter((id) => id !== self && !dialsSelf(id));
+    const notDialledBy = voters.filter((id) => id !== self && !dialsSelf(id) && !isShutOut(id));
     const hasDoubt = notDialledBy.length > 0 || isUnreached;
     this.#survey.step(hasDoubt, nowMs);
     const graph: DialGraph = {
       voters,
-      dials: (from, to) => (to === self ? dialsSelf(from) : this.#survey.dials(from, to)),
+      dials: (from, to) => {
+        if (to === self) return dialsSelf(from);
+        return isShutOut(from) || isShutOut(to) ? false : this.#survey.dials(from, to);
+      },
     };
     const candidates = (hasDoubt ? followers : [])
       .filter(({ id, active }) => active && voters.includes(id) && mayLead(id))

@@ -29,6 +29,8 @@ export class SimManager {
   readonly hint: LeaderHint;
   /** Without the leader watch, a test can show what it prevents. */
   readonly hasWatch: boolean;
+  /** No Raft connection to or from this manager succeeds, as with one of the previous release. */
+  isShutOut = false;
   replica!: Replica;
   dispatcher!: Dispatcher;
   readonly #network: OneWayNetwork;
@@ -76,6 +78,7 @@ export class SimManager {
       log: silent,
       dial: (nodeId, _, purpose) => {
         const peer = this.#peer(nodeId);
+        if (this.isShutOut || peer.isShutOut) return Promise.reject(new Error('unknown purpose'));
         return this.#network.dial(this.index, peer.index, (far) =>
           peer.replica.raft.accept(far, purpose, this.raftId),
         );

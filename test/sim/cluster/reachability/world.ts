@@ -2,6 +2,7 @@ import crypto from 'node:crypto';
 import { syncBuiltinESMExports } from 'node:module';
 import { Prng } from '../../../../src/base/prng.ts';
 import type { CommandBody } from '../../../../src/control/store/core/command.ts';
+import { PROTOCOL_VERSION } from '../../../../src/model/protocol-version.ts';
 import type { NetworkId, NodeId } from '../../../../src/model/swarm-model.ts';
 import { UNTRUSTED_MARK } from '../../../../src/model/untrusted.ts';
 import { clusterCreate, networkSpec, node, REGISTRATION } from '../../../control/support.ts';
@@ -18,6 +19,8 @@ export interface WorldOptions {
   readonly hasWatch?: boolean;
   /** Indices of hosts. Managers come first, and manager 0 leads at the start. */
   readonly untrusted?: readonly number[];
+  /** The index of a host that is stored with the previous release. */
+  readonly previous?: number;
 }
 
 /** Managers and workers on virtual time, in a network where a host may dial another but not be dialled by it. */
@@ -79,7 +82,8 @@ export class ReachabilityWorld {
     return accepted;
   }
 
-  async #open({ managers = 3, workers = 0, hasWatch = true, untrusted = [] }: WorldOptions) {
+  async #open(options: WorldOptions) {
+    const { managers = 3, workers = 0, hasWatch = true, untrusted = [], previous } = options;
     for (let i = 0; i < managers; i++)
       this.managers.push(new SimManager(this.network, i, this.managers, hasWatch));
     await this.#settle(Promise.all(this.managers.map((one) => one.open())));
@@ -101,6 +105,10 @@ export class ReachabilityWorld {
       } else {
         const member = { raftId: manager.raftId, address: manager.address };
         commands.push({ kind: 'node_role', nodeId: manager.id, role: 'manager', manager: member });
+      }
+      if (i === previous) {
+        const observation = { description: { ...described, featureLevel: PROTOCOL_VERSION - 1 } };
+        commands.push({ kind: 'node_observe', nodeId: row.id, observation });
       }
     }
     for (const command of commands) await this.#settle(this.managers[0]!.propose(command));
