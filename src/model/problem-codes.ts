@@ -31,12 +31,12 @@ export const PROBLEMS = {
   link_down: { severity: 'failure', title: "the link with the node's address is down" },
   fault_active: { severity: 'warning', title: 'an injected fault is active' },
   no_leader: { severity: 'failure', title: 'the managers have no quorum' },
+  node_outdated: { severity: 'warning', title: 'a node runs an older release' },
   no_manager: { severity: 'failure', title: 'the node cannot reach a manager' },
   upgrade_incomplete: {
     severity: 'warning',
     title: 'changes are paused until all managers are upgraded',
   },
-  node_outdated: { severity: 'warning', title: 'a node runs a release that gets no updates' },
   site_offline: { severity: 'note', title: 'all nodes of a site are down or cut off' },
   site_orphaned: { severity: 'warning', title: "a fleet's instance has no node left" },
   partition: { severity: 'failure', title: 'several nodes became unreachable together' },

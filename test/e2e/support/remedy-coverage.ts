@@ -55,6 +55,8 @@ export const NOT_FOLLOWED: Readonly<Record<string, readonly string[]>> = {
     'runtime_unsupported',
     'upgrade_incomplete',
     'node_outdated',
+    'node_outdated/manager',
+    'node_outdated/workers',
   ],
   'the repair is to install a package, and the command only makes a task report the cause': [
     'egress_failing/unrestrictable',

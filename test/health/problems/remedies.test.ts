@@ -89,7 +89,13 @@ t.test('no problem of a lab advises a command that a lab refuses', async (t) => 
   // All agents of a lab run one release, and `checkRuntime` reports nothing there.
   t.strictSame(
     advising.map(({ key }) => key),
-    ['runtime_unsupported', 'upgrade_incomplete', 'node_outdated'],
+    [
+      'runtime_unsupported',
+      'upgrade_incomplete',
+      'node_outdated',
+      'node_outdated/manager',
+      'node_outdated/workers',
+    ],
   );
 });
 

@@ -72,8 +72,8 @@ t.test('each code has a case in a real lab, or is known to have none', async (t)
     PROBLEM_CODES.filter((code) => !produced.includes(code)),
     [
       // The next two need another release, so upgrades.test.ts supplies their facts.
-      'upgrade_incomplete',
       'node_outdated',
+      'upgrade_incomplete',
       // test/e2e/fleet.test.ts produces it.
       'site_orphaned',
       'state_differs',

@@ -53,6 +53,36 @@ t.test('outdated nodes are no partition, and hide no other loss', async (t) => {
   t.strictSame(codesOf(makeFacts({ 4: { ...OUTDATED, hasLeft: true } })), ['node_unreachable']);
 });
 
+t.test('a manager that returns on the previous release is told to upgrade', async (t) => {
+  const cutOff = reporting({ cutOff: { since: { ageMs: 60_000 }, error: 'no leader' } });
+  for (const state of [cutOff, { ...down(600), isGossiping: true }]) {
+    const facts = makeFacts({ 3: { ...state, previousVersion: '0.9.0+958272f' } });
+    t.match(
+      evaluate(facts).problems,
+      exactly([
+        {
+          code: 'node_outdated',
+          severity: 'warning',
+          summary: /^the manager node3 runs 0\.9\.0, and cannot vote/,
+          remedy: "run 'shoal node upgrade node3'",
+        },
+      ]),
+    );
+  }
+  const isOff = { ...down(600), previousVersion: '0.9.0' };
+  t.strictSame(codesOf(makeFacts({ 3: isOff })), ['node_unreachable'], 'one that is off is lost');
+});
+
+t.test('workers on the previous release are one note', async (t) => {
+  const previous = { previousVersion: '0.9.0' };
+  const overview = evaluate(makeFacts({ 4: previous, 5: previous }));
+  t.match(
+    overview.problems,
+    exactly([{ severity: 'note', summary: 'node4 and node5 still run the previous release' }]),
+  );
+  t.equal(evaluateHealth(overview), 'healthy');
+});
+
 t.test('paused changes are a warning, which does not stop the upgrade', async (t) => {
   const obstacle = 'manager node2 runs 0.9.0';
   const overview = evaluate(makeFacts({}, { upgradeObstacles: [obstacle] }));

@@ -89,6 +89,8 @@ export interface NodeFacts
   readonly isPromotionPending?: boolean | undefined;
   /** The node's version, if the managers no longer serve its release. Only managers know it. */
   readonly outdatedVersion?: string | undefined;
+  /** The node's version, if it runs the release before the managers'. Only managers know it. */
+  readonly previousVersion?: string | undefined;
 }
 
 export interface ServiceFacts

@@ -202,16 +202,37 @@ const unreachableNodes: Rule = (context) =>
     };
   });
 
-const outdatedNodes: Rule = (context) =>
-  context.nodes.flatMap((node) =>
-    isOutdated(node)
-      ? {
-          ...createSwarmProblem('node_outdated', { node }),
-          ...outageFields(context, [node]),
-          absorbs: CUT_PATHS,
-        }
-      : [],
-  );
+const outdatedNodes: Rule = (context) => [
+  ...context.nodes.filter(isOutdated).map((node) => ({
+    ...createSwarmProblem('node_outdated', { node }),
+    ...outageFields(context, [node]),
+    absorbs: CUT_PATHS,
+  })),
+  ...findPreviousNodes(context),
+];
+
+/** Until the managers have migrated their store, `upgrade_incomplete` stands for these nodes. */
+function findPreviousNodes({ nodes, upgradeObstacles = [] }: RuleContext): ReturnType<Rule> {
+  if (upgradeObstacles.length > 0) return [];
+  const left = nodes.filter((node) => node.previousVersion !== undefined && !node.hasLeft);
+  const workers = left.filter((node) => !isManager(node) && !isUnreachable(node));
+  return [
+    ...left
+      .filter((node) => isManager(node) && (node.isGossiping || !isUnreachable(node)))
+      .map((node) => ({
+        ...createSwarmProblem('node_outdated/manager', { node }),
+        nodes: [node],
+        absorbs: NO_SESSION,
+      })),
+    workers.length === 0
+      ? undefined
+      : {
+          ...createSwarmProblem('node_outdated/workers', { nodes: workers }),
+          nodes: workers,
+          severity: 'note',
+        },
+  ];
+}
 
 const incompleteUpgrade: Rule = ({ self, upgradeObstacles: obstacles = [] }) =>
   obstacles.length === 0
@@ -222,6 +243,11 @@ const incompleteUpgrade: Rule = ({ self, upgradeObstacles: obstacles = [] }) =>
 const CUT_PATHS: NonNullable<DetectedProblem['absorbs']> = {
   services: [],
   isExpected: ({ object }) => object?.kind === 'path',
+};
+
+const NO_SESSION: NonNullable<DetectedProblem['absorbs']> = {
+  services: [],
+  isExpected: ({ object }) => object?.kind !== 'service',
 };
 
 /** A manager that has left may still count towards the quorum. */
@@ -345,9 +371,9 @@ const stuckRotation: Rule = ({ nodes: all, unrotatedNodes }) => {
 export const NODE_RULES: Rules = {
   fault_active: activeFaults,
   no_leader: noLeader,
+  node_outdated: outdatedNodes,
   no_manager: noManager,
   upgrade_incomplete: incompleteUpgrade,
-  node_outdated: outdatedNodes,
   partition: partitions,
   node_unreachable: unreachableNodes,
   agent_down: lostAgents,

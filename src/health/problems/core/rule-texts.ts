@@ -387,6 +387,15 @@ export const createSwarmProblem = defineProblems({
     ...describeOutdatedNode(node.name, shellName(node), node.outdatedVersion),
     explains: [`node ${node.id}`],
   }),
+  'node_outdated/manager': ({ node }: { node: NodeFacts }) => ({
+    text: `the manager ${node.name} runs ${node.previousVersion?.split('+')[0]}, and cannot vote until it is upgraded`,
+    remedy: `run 'shoal node upgrade ${shellName(node)}'`,
+    explains: [`node ${node.id}`, `lost ${node.id}`],
+  }),
+  'node_outdated/workers': ({ nodes }: { nodes: Nodes }) => ({
+    text: `${listNodes(nodes)} still ${nodes.length > 1 ? 'run' : 'runs'} the previous release`,
+    remedy: "run 'shoal node upgrade'",
+  }),
   partition: (f: View & Margin & { nodes: Nodes }) => ({
     text: `${listNodes(f.nodes)} became unreachable together`,
     evidence: describeMargin(f).concat(

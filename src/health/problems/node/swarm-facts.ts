@@ -8,7 +8,7 @@ import type { GossipMember } from '../../../gossip/index.ts';
 import { isWithdrawnRun } from '../../../model/fleets/withdrawn-runs.ts';
 import { readLabel } from '../../../model/labels.ts';
 import { findMisspelledEncryption } from '../../../model/network-options.ts';
-import { generationOf } from '../../../model/protocol-version.ts';
+import { type Generation, generationOf } from '../../../model/protocol-version.ts';
 import type { Release } from '../../../model/releases.ts';
 import { NAMESPACE_LABEL, type TaskObject } from '../../../model/service-model.ts';
 import { listLocalVolumesAtRisk } from '../../../model/shared-storage.ts';
@@ -200,6 +200,10 @@ function describeNode(
   );
   const isCurrent = hasQuorum(swarm);
   const isStarting = performance.now() - swarm.timeline.startMs < DISCOVERY_MS;
+  const versionIf = (generation: Generation) =>
+    stored && generationOf(stored.description) === generation
+      ? stored.description.engineVersion
+      : undefined;
   return {
     id,
     name,
@@ -222,10 +226,8 @@ function describeNode(
     controlAddress: stored?.manager?.address,
     isUnreachableManager: stored?.manager?.reachability === 'unreachable',
     isPromotionPending: role === 'manager' && stored !== undefined && stored.manager === undefined,
-    outdatedVersion:
-      stored && generationOf(stored.description) === 'outdated'
-        ? stored.description.engineVersion
-        : undefined,
+    outdatedVersion: versionIf('outdated'),
+    previousVersion: versionIf('previous'),
   };
 }
 
