@@ -103,9 +103,9 @@ function copySources(target) {
     'CONTRIBUTING.md',
     'SECURITY.md',
     'bench/README.md',
-    ...['dataplane', 'gossip', 'control', 'runtime', 'api'].map(
-      (plane) => `src/${plane}/README.md`,
-    ),
+    ...listLinks('docs/internals', read('docs/internals/README.md'))
+      .map(({ path }) => path)
+      .filter((path) => path.startsWith('src/')),
     ...pages,
   ]) {
     const text = read(page);
@@ -114,7 +114,7 @@ function copySources(target) {
       if (!path.endsWith('.md')) cpSync(join(root, path), join(target, path), { recursive: true });
     mkdirSync(dirname(join(target, page)), { recursive: true });
     // mdBook renames README.md to index.html, but not in links.
-    writeFileSync(join(target, page), text.replace(/(\]\([\w./]*)README\.md/g, '$1index.md'));
+    writeFileSync(join(target, page), text.replace(/(\]\([\w./-]*)README\.md/g, '$1index.md'));
   }
 }
 
