@@ -180,7 +180,7 @@ t.test('the game day moves the address twice', { skip }, async (t) => {
       timeoutMs: 180_000,
     });
   t.match(await play(), { code: 2, stderr: /no default for 'address': add --set address=VALUE/ });
-  t.match((await play('--set', 'address=10.213.0.99')).stderr, /no node holds 10.213.0.99/);
+  t.match((await play('--set', 'address=10.213.0.99')).stdout, /no node holds 10.213.0.99/);
   await untilHolder(lab, SITE);
   const { stdout, stderr } = await play('--set', `address=${SITE}`, '--set', 'for=3s', '--json');
   const [{ stoppedBy, measurements }] = JSON.parse(stdout).scenarios;
