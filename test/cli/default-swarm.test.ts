@@ -80,6 +80,7 @@ t.test('commands without a setting', { skip: cannotRunSshd, timeout: 300_000 }, 
       else if (url === '/shoal/v1/status')
         send({ node: name, members: [{ id: name === 'x' ? 'x' : 'a' }] });
       else if (url === '/swarm') send({ ID: name === 'x' ? 'other' : 'ours' });
+      else if (url.startsWith('/shoal/v1/exposure/')) send([]);
       else if (url.startsWith('/nodes?')) send([...managers].map(nodeOf));
       else if (url.startsWith('/nodes/n/update')) send(managers.add('n') && {});
       else send(nodeOf(url.slice(url.lastIndexOf('/') + 1)));
