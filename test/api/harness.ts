@@ -1,7 +1,7 @@
 import { rmSync } from 'node:fs';
 import { type IncomingHttpHeaders, request } from 'node:http';
 import { join } from 'node:path';
-import { ApiServer } from '../../src/api/index.ts';
+import { ApiServer, type Route } from '../../src/api/index.ts';
 import { silentLogger } from '../../src/base/logger.ts';
 import { makeTempDir } from '../support/cleanup/index.ts';
 import { FakeBackend } from './fake-backend.ts';
@@ -24,9 +24,14 @@ export function temporaryFolder(t: Teardown): string {
 }
 
 /** Starts a server with a fake backend on its own socket; closes it after the test. */
-export async function serve(t: Teardown, backend = FakeBackend.manager(), log = silentLogger) {
+export async function serve(
+  t: Teardown,
+  backend = FakeBackend.manager(),
+  log = silentLogger,
+  routes: readonly Route[] = [],
+) {
   const socketPath = join(temporaryFolder(t), 'api.sock');
-  const api = await ApiServer.listen({ socketPath }, { backend, log });
+  const api = await ApiServer.listen({ socketPath }, { backend, log, routes });
   t.teardown(() => api.close());
   return {
     api,

@@ -2,6 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
+import { json, readingRoute } from '../../src/api/index.ts';
 import { namesOf, resolveCommand } from '../../src/cli/command-tree.ts';
 import { splitWords } from '../../src/cli/compose/words.ts';
 import { FILTER_KEYS, type FilterKind } from '../../src/cli/format/filters.ts';
@@ -22,7 +23,8 @@ const skip = !(Number(/\d+/.exec(version)?.[0]) >= 28) && 'needs the docker CLI 
 const words = (line: string) => splitWords(line, 'line');
 
 async function both(t: Test) {
-  const { socketPath, backend } = await serve(t);
+  const noFleets = readingRoute('GET', '/shoal/v1/fleets', () => json([]));
+  const { socketPath, backend } = await serve(t, undefined, undefined, [noFleets]);
   const folder = scratch(t);
   const env = { PATH, HOME: folder, DOCKER_HOST: `unix://${socketPath}` };
   const runner = startRunner(t, socketPath);

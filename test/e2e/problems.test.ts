@@ -159,7 +159,7 @@ async function check(t: Test, one: Case): Promise<void> {
   if (one.hasStart) t.notOk(problem.isFirstSeen, `it began ${problem.sinceMs - causedMs} ms after`);
 
   const status = JSON.parse((await lab.shoal(at, 'status', '--json')).stdout);
-  t.equal(Object.keys(status)[0], 'problems');
+  t.strictSame(Object.keys(status).slice(0, 2), ['verdict', 'problems']);
   t.ok(
     status.problems.some((shown: Problem) => shown.code === code),
     'status has it',
