@@ -14,15 +14,15 @@ import { basename, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { TOOLS_CACHE } from './tool-paths.mjs';
 
-const PACKAGES = `aardvark-dns acl attr bird2 busybox-static caddy catatonit chromium clang clang-format-14 crun curl
-  dnsmasq-base dnsutils docker-registry docker.io etcd-client etcd-server ethtool faketime fish frr g++ iperf3 iproute2 iptables iputils-ping keepalived
+const PACKAGES = `aardvark-dns acl attr bindfs bird2 busybox-static caddy catatonit chromium clang clang-format-14 crun curl
+  dnsmasq-base dnsutils docker-registry docker.io etcd-client etcd-server ethtool faketime fish frr fuse3 g++ iperf3 iproute2 iptables iputils-ping keepalived
   libclang-rt-dev llvm netavark nftables nginx-light nmap openssh-client openssh-server openssl pebble podman postgresql procps prometheus
   python3 qemu-system-x86 redis-server redis-tools strace sudo systemd tcpdump tshark ufw util-linux wireguard-go wireguard-tools
   mosquitto mosquitto-clients restic slirp4netns zsh zstd`;
 export const RELEASE_PACKAGES = `celery dbus default-jre-headless firewalld g++-aarch64-linux-gnu galera-4 gunicorn
   libpostgresql-jdbc-java libzookeeper-java mariadb-server mmdebstrap php8.2-fpm
   python3-django python3-kazoo python3-psycopg2 python3-pymongo python3-redis qemu-system-arm rabbitmq-server uidmap
-  golang-go lego musl-tools sqlite3 tomcat10-user btrfs-progs xfsprogs rclone fuse3 glusterfs-server`;
+  golang-go lego musl-tools sqlite3 tomcat10-user btrfs-progs xfsprogs rclone glusterfs-server`;
 
 /**
  * @typedef {object} Tool

@@ -13,7 +13,6 @@ services:
     volumes: ["data:/data"]
     healthcheck: { test: [CMD, redis-cli, ping], interval: 2s, start_period: 30s }
     deploy:
-      labels: { shoal.volumes: pinned }
       placement: { constraints: [node.role == manager] }
 volumes:
   data:

@@ -16,7 +16,7 @@ services:
     volumes: ["data:/data"]
     deploy:
       replicas: 3
-      labels: { shoal.volumes: pinned, shoal.cluster: etcd }
+      labels: { shoal.cluster: etcd }
       placement: { max_replicas_per_node: 1 }
       # Lets each member rejoin before the next one stops.
       update_config: { delay: 5s }

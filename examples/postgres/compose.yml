@@ -22,7 +22,6 @@ services:
     configs: [{ source: init, target: /docker-entrypoint-initdb.d/replication.sh }]
     volumes: ["primary:/var/lib/postgresql/data"]
     deploy:
-      labels: { shoal.volumes: pinned }
       placement: { constraints: [node.labels.data == primary] }
   replica:
     <<: *postgres
@@ -32,7 +31,6 @@ services:
     configs: [{ source: start, target: /start-replica.sh }]
     volumes: ["replica:/var/lib/postgresql/data"]
     deploy:
-      labels: { shoal.volumes: pinned }
       placement: { constraints: [node.labels.data == secondary] }
 configs:
   init: { file: init-primary.sh }

@@ -19,7 +19,7 @@ services:
     volumes: ["redis:/data"]
     deploy:
       <<: *deploy
-      labels: { shoal.volumes: pinned, shoal.cluster: redis }
+      labels: { shoal.cluster: redis }
   sentinel:
     <<: *member
     hostname: "sentinel{{.Task.Slot}}"
@@ -27,7 +27,7 @@ services:
     volumes: ["sentinel:/data"]
     deploy:
       <<: *deploy
-      labels: { shoal.volumes: pinned, shoal.cluster: sentinel }
+      labels: { shoal.cluster: sentinel }
 configs:
   redis: { file: start-redis.sh }
   sentinel: { file: start-sentinel.sh }

@@ -14,7 +14,7 @@ services:
     volumes: ["data:/data", "datalog:/datalog"]
     deploy:
       replicas: 3
-      labels: { shoal.volumes: pinned, shoal.cluster: zoo }
+      labels: { shoal.cluster: zoo }
       placement: { max_replicas_per_node: 1 }
       # Lets each member rejoin before the next one stops.
       update_config: { delay: 30s, monitor: 30s }

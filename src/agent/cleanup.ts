@@ -14,10 +14,11 @@ import { removeUnrecordedState } from '../migrate/host.ts';
 import { FAULT_SOCKET } from '../model/fault-names.ts';
 import { isHostImage } from '../model/host-image.ts';
 import { isBuiltImage } from '../model/images.ts';
+import { limitGrace } from '../model/lasting-data.ts';
 import type { TaskId } from '../model/swarm-model.ts';
 import {
   EngineImages,
-  gracePeriodMs,
+  findGrace,
   KEEPER_LABEL,
   OWNER_LABEL,
   type Runtime,
@@ -154,9 +155,9 @@ async function removeWorkloads(
   graceMsMax: number,
 ): Promise<readonly string[]> {
   const tasks = await assignedTasks(config.dataDir);
-  const graceMsOf = (id: TaskId) => Math.min(gracePeriodMs(tasks, id), graceMsMax);
+  const graceOf = (id: TaskId) => limitGrace(findGrace(tasks, id), graceMsMax);
   const hasEngine = await stopWorkloads(config, (runtimes) =>
-    Promise.all(runtimes.map((runtime) => removeTasks(runtime, graceMsOf))),
+    Promise.all(runtimes.map((runtime) => removeTasks(runtime, graceOf))),
   );
   const { id } = readFacts(config);
   const secrets = engineFilesOf(config.dataDir, id);

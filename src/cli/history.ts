@@ -42,6 +42,7 @@ const CHANGES: ReadonlyMap<string, string> = new Map([
   ['task_move', 'started by a move'],
   ['service_continue', 'update continued anyway'],
   ['service_remove', 'removed'],
+  ['service_data', ''],
   ['service_ports', ''],
   ['service_purge', ''],
   ['service_share', ''],

@@ -17,6 +17,7 @@ export type TaskClaim = TaskClaims['volumes'][number];
 export type TaskClaims = Parsed<typeof schemas.taskClaimsSchema>;
 /** What a node reports about the data of a task. */
 export type TaskData = Parsed<typeof schemas.taskDataSchema>;
+export type ImageVolume = NonNullable<TaskData['imageVolumes']>[number];
 export type MountDisk = Parsed<typeof schemas.mountDiskSchema>;
 export type DataWait = NonNullable<TaskData['wait']>;
 
@@ -113,6 +114,16 @@ export interface DataUse {
   readonly runtime: VolumeRuntime;
   readonly isPinned: boolean;
   readonly isJob: boolean;
+  /** Its image and command. Absent with the label `shoal.volumes=pinned`, which tolerates no other program either. */
+  readonly program?: string;
+  /** A start-first update runs it beside this earlier task of its replica. */
+  readonly overlaps?: string;
+  /** The bind mounts that may hold lasting data. */
+  readonly binds?: readonly { readonly source: string; readonly target: string }[];
+  /** It can write to a named volume. */
+  readonly hasVolumes?: true;
+  /** The targets of the mounts in its spec. Absent unless the volumes of its image may have to be kept. */
+  readonly declared?: readonly string[];
   /** The names of its writable volumes, and the paths of its writable bind mounts. */
   readonly writes: readonly string[];
   /** The paths and volumes whose shares, if they have any, must be present. Absent if the user has decided where it runs. */
@@ -129,10 +140,32 @@ export interface DataUse {
   readonly isWithdrawn?: true;
 }
 
+const isExclusive = ({ isPinned, program }: DataUse) => isPinned && program === undefined;
+const findTarget = ({ volumes }: DataUse, volume: string) =>
+  volumes.find(({ name }) => name === volume)?.target;
+
+/**
+ * Different programs often share a directory on purpose. The danger is a second copy of one server, as after a service
+ * was renamed, which has the same program, or mounts the volume at the same path.
+ */
+function isConflict(use: DataUse, other: DataUse, source: string): boolean {
+  const isPath = source.startsWith('/');
+  if (!isPath && use.runtime !== other.runtime) return false;
+  if (use.service === other.service) return true;
+  if (isPath ? [use, other].every(isExclusive) : [use, other].some(isExclusive)) return true;
+  if (use.isJob || other.isJob) return false;
+  return (
+    use.program === other.program ||
+    (!isPath && findTarget(use, source) === findTarget(other, source))
+  );
+}
+
 /** Returns the wait of a task that would write to a pinned replica's data beside another task. */
 export function findOtherWriter(use: DataUse, others: readonly DataUse[]): DataWait | undefined {
   for (const other of others) {
-    const isSameReplica = use.service === other.service && use.slot === other.slot && use.isPinned;
+    const overlaps = use.overlaps !== undefined || other.overlaps === use.taskId;
+    const isSameReplica =
+      use.service === other.service && use.slot === other.slot && use.isPinned && !overlaps;
     const isNamed =
       use.sharedWith.includes(other.service) || other.sharedWith.includes(use.service);
     const isShared =
@@ -142,9 +175,7 @@ export function findOtherWriter(use: DataUse, others: readonly DataUse[]): DataW
       (use.isJob !== other.isJob && (use.isJob ? use : other).isPinned);
     if (isShared || !(isSameReplica || (use.claims ?? other.claims))) continue;
     const volume = use.writes.find(
-      (one) =>
-        other.writes.includes(one) &&
-        (one.startsWith('/') ? use.isPinned && other.isPinned : use.runtime === other.runtime),
+      (one) => other.writes.includes(one) && isConflict(use, other, one),
     );
     if (volume === undefined) continue;
     const name = other.slot > 0 ? `${other.service}.${other.slot}` : other.service;

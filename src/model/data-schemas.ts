@@ -28,11 +28,19 @@ export const markSchema = versionSchema.extend({
   superseded: supersededSchema.optional(),
 });
 
+/** The volumes that hold what a replica writes to its image's `VOLUME` paths. */
+const imageVolumesSchema = z
+  .array(z.object({ source: z.string().regex(/^[a-zA-Z0-9][\w.-]{0,254}$/), target: name }))
+  .max(CLAIMS_MAX);
+
 export const taskDataSchema = z.object({
   /** The versions on which the task has started. */
   versions: z.array(versionSchema.extend({ name })).max(CLAIMS_MAX).exactOptional(),
-  /** The paths at which the task has an anonymous volume, as an image's `VOLUME` makes one. */
-  anonymous: z.array(name).max(CLAIMS_MAX).exactOptional(),
+  /** The targets of the writable bind mounts that hold no lasting data, such as single files, and of those on shares. */
+  binds: z
+    .object({ transient: z.array(name).max(CLAIMS_MAX), shared: z.array(name).max(CLAIMS_MAX) })
+    .exactOptional(),
+  imageVolumes: imageVolumesSchema.exactOptional(),
   wait: z
     .object({
       // A later release may know more reasons.
@@ -63,6 +71,7 @@ export const taskClaimsSchema = z.object({
     }),
   ),
   sharedWith: z.array(z.string()).exactOptional(),
+  imageVolumes: imageVolumesSchema.exactOptional(),
 });
 
 export const mountDiskSchema = z.object({
@@ -82,6 +91,8 @@ export const nodeVolumesSchema = z.object({
       mark: z.union([markSchema, z.enum(['damaged', 'unreadable'])]).optional(),
       /** A driver or a mount option decides where the files are, so the agent cannot copy them. */
       isForeign: z.boolean(),
+      /** See `describeDevice`. */
+      device: z.string().optional(),
       /** These tasks and containers have the volume mounted, or may mount it at any moment. */
       users: z.array(z.string()),
     }),

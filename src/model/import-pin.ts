@@ -4,6 +4,8 @@ import { parseConstraint } from './constraint.ts';
 export const IMPORT_CONSTRAINT_LABEL = 'shoal.import.constraint';
 /** An imported service has this label until its cutover. It holds what the cutover restores, as JSON. */
 export const IMPORT_PENDING_LABEL = 'com.docker.shoal.import';
+/** Marks the requests of a cutover, which alone may start such a service. */
+export const CUTOVER_HEADER = 'shoal-cutover';
 /** Stops a global service, which has no number of replicas. */
 export const NO_NODE = 'node.id==stopped-by-shoal-import';
 

@@ -32,3 +32,9 @@ export function findUnrunMs(
       dueMs = findNextDueMs(calendar, toMs);
   return dueMs;
 }
+
+/** A job whose schedule is removed must not run for that reason, so it is paused. */
+export const keepSchedule = (before: ServiceSpec, spec: ServiceSpec): ServiceSpec =>
+  hasSchedule(before) && !hasSchedule(spec) && spec.mode.kind.endsWith('-job')
+    ? { ...spec, labels: { ...spec.labels, 'shoal.schedule': NEVER } }
+    : spec;

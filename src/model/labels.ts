@@ -475,7 +475,7 @@ export const LABELS = {
   'shoal.volumes': {
     ...STRICT,
     syntax: anyCase(oneOfSyntax('pinned', 'free')),
-    help: 'whether each replica stays on the node that has its data',
+    help: 'free lets replicas move without their data; pinned holds them on their nodes whatever they mount, and tolerates no second writer',
   },
   'shoal.volumes.shared-with': {
     ...STRICT,
@@ -501,17 +501,6 @@ export const LABELS = {
     ...STRICT,
     syntax: MOUNT_TARGETS,
     help: 'mounts that backups read while they change, without a temporary copy; not for databases',
-  },
-  'shoal.backup.per-node': {
-    ...STRICT,
-    syntax: BOOLEAN,
-    default: 'false',
-    help: 'backs up a global service on each of its nodes',
-  },
-  'shoal.backup.shared': {
-    ...STRICT,
-    syntax: BOOLEAN,
-    help: 'whether its mounts on shared storage are backed up; they are by default',
   },
   'shoal.backup.exclude': {
     ...STRICT,
@@ -580,6 +569,13 @@ export const LABELS = {
     help: "the fleet of which the service's stack is an instance",
   },
 
+  'shoal.rebuilt': {
+    scopes: ['swarm'],
+    syntax: BOOLEAN,
+    default: 'false',
+    help: 'set by a rebuild: backups, heartbeats and scheduled jobs wait until you remove it',
+  },
+
   'shoal.replace-after': {
     ...OFFLINE,
     scopes: ['service', 'swarm'],
@@ -590,7 +586,7 @@ export const LABELS = {
       duration('a duration from 0 to 480h, such as 90s or 10m', 0, 480 * HOUR_MS),
     ),
     default: '20s',
-    help: 'time that a node may be unreachable before its tasks are replaced',
+    help: 'time that a node may be unreachable before its tasks are replaced; single writers wait unless it is set',
   },
   'shoal.on-return': {
     ...OFFLINE,

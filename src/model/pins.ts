@@ -1,11 +1,17 @@
 /** A pin keeps a replica on the node that has its data. */
 
 import { parseConstraint } from './constraint.ts';
-import type { DataClaim, DataVersion, PinClaim, VolumeRuntime } from './data-identity.ts';
+import type {
+  DataClaim,
+  DataVersion,
+  ImageVolume,
+  PinClaim,
+  VolumeRuntime,
+} from './data-identity.ts';
 import { CLAIMS_MAX } from './data-values.ts';
 import { isHostImage } from './host-image.ts';
 import { readLabel } from './labels.ts';
-import type { Mount, ServiceSpec, TaskObject, TaskSpec } from './service-model.ts';
+import type { Mount, ServiceObject, ServiceSpec, TaskObject, TaskSpec } from './service-model.ts';
 import type { Labels, NodeId } from './swarm-model.ts';
 import { expandForReplica } from './templates.ts';
 
@@ -35,6 +41,10 @@ export interface Pin {
   readonly sharedWith?: readonly string[];
   /** The overlay addresses of the replica's latest task. */
   readonly addresses?: readonly PinnedAddress[];
+  /** Those of earlier images stay, for a rollback. */
+  readonly imageVolumes?: readonly ImageVolume[];
+  /** The service ran without pins before, so other nodes may have earlier data. */
+  readonly isAdopted?: true;
 }
 
 export interface PinnedAddress {
@@ -183,13 +193,50 @@ export const listHeldData = ({ claims = [], data }: Pin) => [
 /** Returns whether an entry of `Pin.data` names one volume, which is the same on every node. */
 export const isVolumeName = (text: string) => /^[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}$/.test(text);
 
-/** Existing pins hold without the label, so a deployment from an older file cannot separate a replica from its data. */
-export function isPinned(spec: ServiceSpec, pins: ServicePins | undefined): boolean {
-  if (spec.mode.kind.startsWith('global')) return false;
-  const wanted = readLabel('shoal.volumes', spec.labels);
-  if (wanted !== undefined) return wanted === 'pinned';
-  return pins !== undefined && (spec.task.container.mounts ?? []).some(holdsLocalData);
+/** The label also pins a replica that has no lasting data, and keeps every other writer off its volumes. */
+export const hasPinLabel = (labels: Labels): boolean =>
+  readLabel('shoal.volumes', labels) === 'pinned';
+
+/** Returns whether pins would hold the service's replicas. */
+export function isPinnable({ mode, labels, task }: ServiceSpec): boolean {
+  if (mode.kind.startsWith('global')) return false;
+  const wanted = readLabel('shoal.volumes', labels);
+  return wanted ? wanted === 'pinned' : (task.container.mounts ?? []).some(holdsLocalData);
 }
+
+/** Existing pins hold for as long as the service mounts anything local. */
+export function isPinned(
+  { spec, lastingData }: Pick<ServiceObject, 'spec' | 'lastingData'>,
+  pins: ServicePins | undefined,
+): boolean {
+  if (lastingData === 'local') return !spec.mode.kind.startsWith('global');
+  return isPinnable(spec) && (pins !== undefined || hasPinLabel(spec.labels));
+}
+
+/** Returns a spec that also mounts the volumes of a replica's image. */
+export function withImageVolumes(
+  spec: ServiceSpec,
+  { imageVolumes = [] }: Pick<Pin, 'imageVolumes'>,
+): ServiceSpec {
+  const { container } = spec.task;
+  const { mounts = [] } = container;
+  const added = imageVolumes
+    .filter((own) => !mounts.some(({ target }) => target === own.target))
+    .map((own): Mount => ({ type: 'volume', ...own }));
+  if (added.length === 0) return spec;
+  return {
+    ...spec,
+    task: { ...spec.task, container: { ...container, mounts: [...mounts, ...added] } },
+  };
+}
+
+/** Returns whether an earlier replica of the service has the very same data, because the two share a node. */
+export const sharesAllData = (
+  pins: readonly Pick<Pin, 'slot' | 'nodeId' | 'data'>[],
+  { slot, nodeId, data }: Pick<Pin, 'slot' | 'nodeId' | 'data'>,
+): boolean =>
+  data.length > 0 &&
+  pins.some((one) => one.slot < slot && one.nodeId === nodeId && one.data.join() === data.join());
 
 export const findPin = (row: ServicePins | undefined, slot: number) =>
   row?.pins.find((pin) => pin.slot === slot);
@@ -219,32 +266,6 @@ export function findHolders<Holder extends Pick<Pin, 'data' | 'claims'>>(
     const named = claims.filter(({ name }) => name === volume.name);
     return named.length === 0 || named.some((claim) => isClaimOf(claim, volume));
   });
-}
-
-/**
- * Returns the writable local volumes that a replica would leave behind, because no pin or constraint holds it.
- *
- * @param listAllPins Called only for a job, which follows the pins of other services.
- */
-export function listVolumesAtRisk(
-  spec: ServiceSpec,
-  pins: ServicePins | undefined,
-  listAllPins: () => readonly ServicePins[] = () => [],
-): string[] {
-  const { labels, mode, task } = spec;
-  const volumes = (task.container.mounts ?? []).filter(
-    (mount) => mount.type === 'volume' && mount.readOnly !== true && holdsLocalData(mount),
-  );
-  const isSettled =
-    volumes.length === 0 ||
-    mode.kind.startsWith('global') ||
-    pins !== undefined ||
-    readLabel('shoal.volumes', labels) !== undefined ||
-    choosesNodes(spec) ||
-    listFollowed(spec, 1).some((one) =>
-      listAllPins().some((row) => findHolders(row.pins, one).length > 0),
-    );
-  return isSettled ? [] : [...new Set(volumes.map(({ source = '' }) => source))];
 }
 
 export const choosesNodes = ({ task }: ServiceSpec) =>

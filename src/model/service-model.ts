@@ -167,6 +167,8 @@ export interface ServiceObject extends ObjectMeta {
    * every deployment replaces.
    */
   readonly defaultsToStopFirst?: true;
+  /** Where its replicas keep lasting data, if they have any: see `locateData`. */
+  readonly lastingData?: 'local' | 'shared';
   /** The existing services that were deployed from one file with it, and write to the same data. */
   readonly sharedWith?: readonly string[];
   readonly endpoint: ServiceEndpoint;

@@ -7,17 +7,11 @@ import { cleanPath, isBelow } from '../base/paths.ts';
 import { findBoundDirectory } from './bound-volumes.ts';
 import { fitsPlacement } from './constraint.ts';
 import { readLabel } from './labels.ts';
-import {
-  isEverywhere,
-  isPinned,
-  listVolumesAtRisk,
-  type Mounting,
-  type ServicePins,
-} from './pins.ts';
+import { listLastingMounts } from './lasting-data.ts';
+import { findPin, type ServicePins } from './pins.ts';
 import { generationOf } from './protocol-version.ts';
 import type { Mount, ServiceSpec, TaskObject } from './service-model.ts';
 import type { NodeDescription, NodeObject } from './swarm-model.ts';
-import { expandForReplica } from './templates.ts';
 
 /** A network filesystem or shared volume of one node. */
 export type Share = NonNullable<NodeDescription['shares']>[number];
@@ -34,33 +28,6 @@ const SHARED_FILE_SYSTEMS: ReadonlySet<string> = new Set([
 
 export const isSharedFileSystem = (type: string): boolean =>
   SHARED_FILE_SYSTEMS.has(type.replace(/^fuse\./, ''));
-
-/** These hold sockets and other state that a reboot clears. */
-const RUNTIME_DIRECTORIES = ['/run', '/var/run'];
-/** udisks mounts removable disks here. */
-const MEDIA_DIRECTORY = '/run/media';
-
-/** Returns whether a task can store data in a mount. Sockets, devices and files of the system are not data. */
-export function holdsData({ type, source = '', readOnly, volume }: Mount): boolean {
-  if (readOnly) return false;
-  if (type === 'volume') return volume?.driver?.options?.['type'] !== 'tmpfs';
-  return (
-    type === 'bind' &&
-    !isEverywhere(source) &&
-    !/\.sock(?:et)?$/.test(source) &&
-    (isBelow(cleanPath(source), MEDIA_DIRECTORY) ||
-      !RUNTIME_DIRECTORIES.some((directory) => isBelow(cleanPath(source), directory)))
-  );
-}
-
-/** Returns a replica's mounts whose data outlives its task. Templates that depend on the node or the task stay as they are. */
-export const listLastingMounts = ({ name, labels, task }: Mounting, slot: number) =>
-  (task.container.mounts ?? [])
-    .filter((mount) => mount.source && holdsData(mount))
-    .map((mount) => ({
-      ...mount,
-      source: expandForReplica(mount.source ?? '', { name, labels }, slot),
-    }));
 
 /** Returns whether the engine itself reaches a volume's data from any node: through a plugin, or by its mount options. */
 export function isSharedByDriver({ type, volume }: Mount): boolean {
@@ -149,9 +116,9 @@ export function listSharedMounts(spec: ServiceSpec, slot: number, facts: ShareFa
   );
 }
 
-/** Returns the shares that a node must have to start a replica. With a pin, or with `shoal.volumes=free`, the user has decided. */
+/** Returns the shares that a node must have to start a replica. With a pin, or with the label `shoal.volumes`, the user has decided. */
 export const listRequiredShares = (spec: ServiceSpec, slot: number, facts: ShareFacts): string[] =>
-  isPinned(spec, facts.pins) || readLabel('shoal.volumes', spec.labels) !== undefined
+  findPin(facts.pins, slot) || readLabel('shoal.volumes', spec.labels) !== undefined
     ? []
     : listReportedShares(spec, slot, facts);
 
@@ -168,17 +135,3 @@ export const gatherShareFacts = (store: ShareStore, name: string, id = ''): Shar
   pins: store.pinsOf(name),
   tasks: [...store.tasksOfService(id)],
 });
-
-/** Returns the writable volumes that a replica would leave behind on its node. A shared one is not among them. */
-export function listLocalVolumesAtRisk(
-  store: ShareStore & { pins(): readonly ServicePins[] },
-  spec: ServiceSpec,
-  id?: string,
-): string[] {
-  const volumes = listVolumesAtRisk(spec, store.pinsOf(spec.name), () => store.pins());
-  if (volumes.length === 0) return volumes;
-  const shared = listSharedMounts(spec, 1, gatherShareFacts(store, spec.name, id));
-  const isShared = (name: string) =>
-    shared.some(({ source }) => source === expandForReplica(name, spec, 1));
-  return volumes.filter((name) => !isShared(name));
-}

@@ -4,8 +4,10 @@
  * on the type of its filesystem (ADR 115).
  */
 
+import type { TaskData } from './data-identity.ts';
 import { readLabel } from './labels.ts';
-import { type Mounting, toMounting } from './pins.ts';
+import { isDisposable, listLastingMounts } from './lasting-data.ts';
+import { hasPinLabel, type Mounting, toMounting } from './pins.ts';
 import {
   compareTaskStates,
   isTerminal,
@@ -15,12 +17,16 @@ import {
 import {
   findShare,
   isSharedByDriver,
-  listLastingMounts,
   listSharedMounts,
   locateMount,
   type ShareFacts,
 } from './shared-storage.ts';
-import { hasLiveHost, type Labels, type NodeObject } from './swarm-model.ts';
+import {
+  hasLiveHost,
+  type Labels,
+  NODE_SHUT_DOWN_MESSAGE,
+  type NodeObject,
+} from './swarm-model.ts';
 import { isWanted } from './task-predicates.ts';
 
 type Service = Pick<ServiceSpec, 'mode' | 'labels'>;
@@ -28,9 +34,12 @@ type Service = Pick<ServiceSpec, 'mode' | 'labels'>;
 type Host = Partial<Pick<NodeObject, 'description'>> | undefined;
 
 /** With `shoal.volumes=free`, each node has its own disposable data, unless that is shared, or its node cannot tell. */
-function listValuableMounts(mounting: Mounting, slot: number, labels: Labels, node: Host) {
-  const mounts = listLastingMounts(mounting, slot);
-  if (mounts.length === 0 || readLabel('shoal.volumes', labels) !== 'free') return mounts;
+function listValuableMounts(
+  mounts: ReturnType<typeof listLastingMounts>,
+  labels: Labels,
+  node: Host,
+) {
+  if (mounts.length === 0 || !isDisposable(labels)) return mounts;
   const shares = node?.description?.shares;
   const mayBeShared = (place: string) =>
     shares ? findShare(shares, place) !== undefined : place.startsWith('/');
@@ -43,9 +52,10 @@ export function listOwnMounts(
   mounting: Mounting,
   slot: number,
   node?: Host,
+  found?: TaskData,
 ) {
   if (mode.kind !== 'replicated') return [];
-  const mounts = listValuableMounts(mounting, slot, labels, node);
+  const mounts = listValuableMounts(listLastingMounts(mounting, slot, found), labels, node);
   if (mode.replicas <= 1) return mounts;
   const others = listLastingMounts(mounting, slot + 1);
   return mounts.filter(({ source }) => !others.some((one) => one.source === source));
@@ -59,7 +69,26 @@ export function listOwnSharedMounts(spec: ServiceSpec, slot: number, facts: Shar
 }
 
 export const isSingleWriter = (service: Service, task: TaskObject, node: Host): boolean =>
-  listOwnMounts(service, toMounting(task), task.slot, node).length > 0;
+  listOwnMounts(service, toMounting(task), task.slot, node, task.status.data).length > 0;
+
+/**
+ * Returns whether a task stays on a node that is down until a user moves it. Managers cannot tell a dead host from one
+ * that has lost only its link to them, and still writes to the storage.
+ */
+export function awaitsItsNode(
+  service: Service,
+  task: TaskObject,
+  node: NodeObject | undefined,
+  swarmLabels: Labels,
+): boolean {
+  if (node?.state !== 'down' || node.hasLeft || node.spec.availability === 'drain') return false;
+  if (node.stateMessage === NODE_SHUT_DOWN_MESSAGE || isDisposable(service.labels)) return false;
+  const hasChosen = [service.labels, swarmLabels].some((one) => 'shoal.replace-after' in one);
+  if (hasChosen && readLabel('shoal.replace-after', service.labels, swarmLabels) < Infinity)
+    return false;
+  // A node starts an assigned task without a manager.
+  return !isTerminal(task.status.state) && isSingleWriter(service, task, node);
+}
 
 /** A prepared task that may start, or resume, can have done so since its node's last report. */
 export const mayBeWriting = ({ status: { state }, desiredState }: TaskObject): boolean =>
@@ -79,8 +108,7 @@ export const isHeld = (
 
 /** Returns whether a task's node is watched, and the task gets clients, for as long as its host responds. */
 export function isKeptWithoutAgent(service: Service, task: TaskObject, node: Host): boolean {
-  const isPinned =
-    task.claims !== undefined || readLabel('shoal.volumes', service.labels) === 'pinned';
+  const isPinned = task.claims !== undefined || hasPinLabel(service.labels);
   return (
     mayBeWriting(task) &&
     (isSingleWriter(service, task, node) || (isPinned && service.mode.kind === 'replicated'))

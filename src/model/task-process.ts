@@ -1,5 +1,6 @@
 /** The processes of a task, as runtimes report them and the API shows them. */
 
+import type { Grace } from './lasting-data.ts';
 import type { Health } from './service-model.ts';
 import type { TaskId } from './swarm-model.ts';
 
@@ -79,7 +80,7 @@ export interface TaskRun extends Partial<TaskExit> {
   readonly labels: Readonly<Record<string, string>>;
 }
 
-export type StopOrder = { readonly signal?: string; readonly graceMs: number };
+export type StopOrder = Grace & { readonly signal?: string };
 
 /** Absent values are those of the task's spec. */
 export type StopOptions = Partial<StopOrder>;

@@ -235,6 +235,14 @@ export const CAUSES = {
     text: "node {node} is down: this is the task's last known state",
     shown: 'its node is down: this is the last known state',
   },
+  writerNodeDown: {
+    text: 'waits for node {node}, which is down and may still write to its data: start that node, or drain it once you know that it is off',
+    shown: 'waits for its node, which is down and may still write to its data',
+  },
+  killedAtStop: {
+    text: 'killed, because it had not exited {seconds} s after its stop signal',
+    shown: 'killed at the end of its grace period',
+  },
   awaitsWriter: {
     text: 'waits until the previous task on node {node} has stopped, because both would write to the same data',
     shown: 'waits until the previous task has stopped, because both would write to the same data',

@@ -46,10 +46,10 @@ export const isUpdateChecked = ({ spec, updateStatus }: ServiceObject): boolean 
 export const hasHostName = ({ labels }: Pick<ServiceSpec, 'labels'>) =>
   labels['shoal.http.host'] !== undefined;
 
-/** What affects the update order besides the spec. */
-export interface OrderFacts {
-  /** The service has pins, which hold without its label. */
-  readonly isPinned?: boolean;
+/** What affects an update besides the spec. */
+export interface UpdateFacts {
+  /** A failed version may have migrated the data, so that the previous one cannot run on it. */
+  readonly lastingData?: ServiceObject['lastingData'];
   /** The service had a host name before that implied start-first, so its author may rely on Docker's default order. */
   readonly defaultsToStopFirst?: boolean;
 }
@@ -58,7 +58,7 @@ export interface OrderFacts {
 export function resolveUpdate(
   spec: ServiceSpec,
   kind: UpdateKind = 'update',
-  { isPinned, defaultsToStopFirst }: OrderFacts = {},
+  { lastingData, defaultsToStopFirst }: UpdateFacts = {},
 ): EffectiveUpdate {
   const isSite = hasHostName(spec);
   const startsFirst = isSite && !defaultsToStopFirst && !hasExclusiveUse(spec);
@@ -70,10 +70,10 @@ export function resolveUpdate(
     ...(isSite && {
       order: spec.update?.order ?? (startsFirst ? 'start-first' : 'stop-first'),
     }),
-    ...(isSite && kind === 'update' && { failureAction: 'rollback' }),
+    ...(isSite && kind === 'update' && !lastingData && { failureAction: 'rollback' }),
     ...spec[kind],
     // Two tasks would write to the same files. A global service needs no pins, but has that risk too.
-    ...((isPinned || readLabel('shoal.volumes', spec.labels) === 'pinned') && {
+    ...(readLabel('shoal.volumes', spec.labels) === 'pinned' && {
       order: 'stop-first',
     }),
     // A member never runs twice, and the first one that fails ends the update.

@@ -1,8 +1,10 @@
 /** The answers of the routes that `shoal volume` uses. */
+
 import type { Parsed } from '../base/parsed.ts';
 import type { VolumeRuntime } from './data-identity.ts';
 import type { nodeVolumesSchema } from './data-schemas.ts';
 import type { Pin } from './pins.ts';
+import type { Labels } from './swarm-model.ts';
 
 /** An archive is unpacked into a volume with this prefix, and gets its name only when it is verified. */
 export const INCOMING_PREFIX = 'shoal-incoming-';
@@ -19,7 +21,11 @@ export interface SwarmVolumes {
     readonly hostname: string;
     readonly isUntrusted?: boolean;
   })[];
-  readonly pins: readonly (Pin & { readonly service: string })[];
+  readonly pins: readonly (Pin & {
+    readonly service: string;
+    /** The replica is a member of a cluster whose majority is serving. */
+    readonly hasPeers?: true;
+  })[];
 }
 
 export interface TreeSummary {
@@ -60,6 +66,19 @@ export function parseArchiveHead(start: Uint8Array): ArchiveHead | undefined {
   const [, format, digest = '', bytes, runtime] = match;
   const head = { digest, bytes: Number(bytes), runtime: runtime as VolumeRuntime };
   return format === '2' ? { ...head, format: 2 } : head;
+}
+
+/** Marks the volume for an image's `VOLUME`, and names its replica. */
+export const IMAGE_VOLUME_LABEL = 'com.docker.shoal.image-volume';
+
+/** Returns what a volume's mount options mount. It leaves out the other options, which may include a password. */
+export function describeDevice({
+  type = '',
+  device = '',
+  o = '',
+}: Labels = {}): string | undefined {
+  const [, address = ''] = /(?:^|,)addr=([^,]*)/.exec(o) ?? [];
+  return device === '' ? undefined : [type, address, device].filter(Boolean).join(' ');
 }
 
 /** An engine gives an anonymous volume a random name of this form. */

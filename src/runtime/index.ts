@@ -25,5 +25,5 @@ export {
   openHostRuntime,
   readCgroupLayout,
 } from './host/index.ts';
-export { gracePeriodMs, stopForShutdown } from './io/shutdown.ts';
+export { findGrace, stopForShutdown } from './io/shutdown.ts';
 export { type ReadinessWatch, type TaskNetworks, TaskWorker, WORKER_CONFIG } from './io/worker.ts';

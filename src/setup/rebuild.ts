@@ -15,6 +15,7 @@ import type {
   RebuildRequest,
 } from '../features/backup/restore/wire/requests.ts';
 import type { RepositoryAccess } from '../model/backup/settings.ts';
+import { CONFIRM_REBUILD } from '../model/backup/settings.ts';
 import { ROTATION_ADVICE } from '../model/snapshot-file.ts';
 import { hasUntrustedMark } from '../model/untrusted.ts';
 import type { AddressPlan } from './address-plan.ts';
@@ -60,8 +61,11 @@ export class Rebuild {
   readonly swarm: Swarm;
   readonly #parts: RebuildParts;
   readonly #former: FormerSwarm;
+  /** The user has not chosen the backup. */
+  readonly #isDefault: boolean;
 
-  private constructor(parts: RebuildParts, former: FormerSwarm) {
+  private constructor(parts: RebuildParts, former: FormerSwarm, isDefault: boolean) {
+    this.#isDefault = isDefault;
     this.swarm = new Swarm(parts.first);
     this.#parts = parts;
     this.#former = former;
@@ -83,7 +87,7 @@ export class Rebuild {
     rollout.progress.event(
       `Found backup ${backup} of swarm ${id}, taken at ${new Date(atMs).toISOString()}`,
     );
-    const rebuild = new Rebuild(parts, former);
+    const rebuild = new Rebuild(parts, former, flags.backup === undefined);
     if (rebuild.listUntrustedHosts().includes(first))
       throw usage(
         `${first.name} would replace an untrusted node, so it cannot be a manager: name a trusted host first`,
@@ -140,7 +144,14 @@ export class Rebuild {
       const command = `'shoal backup restore --backup ${backup} --node NODE ${service}'`;
       if (one.state === 'waiting') {
         const replica = { service, slot: 0, nodeId: one.successorId };
-        await attempt(replica, restoreItem(first.client, { item: nameItem(replica), backup }));
+        await attempt(
+          replica,
+          restoreItem(first.client, {
+            item: nameItem(replica),
+            backup,
+            isDefault: this.#isDefault,
+          }),
+        );
       } else if (one.state === 'failed')
         rollout.object(service, [`was not restored, and needs ${command}: ${one.error}`]);
       else
@@ -155,6 +166,9 @@ export class Rebuild {
     await first.client.call('POST', '/shoal/v1/backup/hold', { ms: 0 });
     const waiting = await rollout.waitFor(() => this.#findStarting());
     if (waiting !== undefined) rollout.progress.event(`warning: ${waiting}: see 'shoal status'`);
+    rollout.progress.event(
+      `note: backups, heartbeats and scheduled jobs are held: ${CONFIRM_REBUILD}`,
+    );
     rollout.progress.event('note: point your DNS records at the new hosts');
     for (const line of `note: ${ROTATION_ADVICE}`.split('\n')) rollout.progress.event(line);
   }
@@ -191,7 +205,7 @@ export class Rebuild {
     const backup = this.#former.items[item];
     if (backup === undefined)
       throw unfinished(`it has no backup; 'shoal volume release ${item}' starts it without data`);
-    return restoreItem(client, { item, backup, successorId });
+    return restoreItem(client, { item, backup, successorId, isDefault: this.#isDefault });
   }
 
   async #findStarting(): Promise<string | undefined> {

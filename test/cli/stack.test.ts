@@ -898,41 +898,26 @@ t.test('applies changed routes to an existing network', async (t) => {
   t.match(await run('', '10.9.0.0/16 via c'), /st_n \(remove .*\n.*st_m \(add/);
 });
 
-t.test('warns of changes to networks and volumes that exist', async (t) => {
+t.test('warns of changes to networks that exist', async (t) => {
   const subnet = (cidr: string) => `{ipam: {config: [{subnet: "${cidr}"}]}}`;
   const vni = 'com.docker.network.driver.overlay.vxlanid_list';
   const rows = [
-    ['n', '{}', '{internal: true}', /st_n exists .*\(internal is false, not true\).*stack rm st'/],
-    ['n', '{attachable: true}', '{}', /\(attachable is true, not false\)/],
-    ['n', '{}', '{enable_ipv6: true}', /\(enable_ipv6 is false, not true\)/],
-    ['n', '{}', '{driver_opts: {encrypted: ""}}', /\(encrypted is false, not true\)/],
-    ['n', '{driver_opts: {a: 1}}', '{driver_opts: {a: 2}}', /\(driver_opts.a is '1', not '2'\)/],
-    ['n', '{}', '{labels: {a: b}}', /\(labels.a is not set, not 'b'\)/],
-    ['n', subnet('10.1.0.0/24'), subnet('10.2.0.0/24'), /\(it has no subnet 10.2.0.0\/24\)/],
-    ['n', subnet('fd00::/64'), subnet('FD00:0::/64'), undefined],
-    ['n', subnet('10.1.0.0/24'), '{}', undefined],
-    [
-      'n',
-      `{driver_opts: {encrypted: "", ${vni}: 1}}`,
-      '{driver_opts: {encrypted: "true"}}',
-      undefined,
-    ],
-    ['v', '{}', '{driver: other}', /^volume st_v: the change of driver has .*volume rm st_v'/],
-    ['v', '{driver_opts: {o: a}}', '{driver_opts: {o: b}}', /change of driver_opts.o has/],
-    ['v', '{driver_opts: {o: a}}', '{}', /change of driver_opts.o has/],
-    ['v', '{}', '{driver: local}', undefined],
-    ['v', '{}', '{driver: other, name: new}', undefined],
-    ['v', '{driver: other}', '{external: true, name: st_v}', undefined],
+    ['{}', '{internal: true}', /st_n exists .*\(internal is false, not true\).*stack rm st'/],
+    ['{attachable: true}', '{}', /\(attachable is true, not false\)/],
+    ['{}', '{enable_ipv6: true}', /\(enable_ipv6 is false, not true\)/],
+    ['{}', '{driver_opts: {encrypted: ""}}', /\(encrypted is false, not true\)/],
+    ['{driver_opts: {a: 1}}', '{driver_opts: {a: 2}}', /\(driver_opts.a is '1', not '2'\)/],
+    ['{}', '{labels: {a: b}}', /\(labels.a is not set, not 'b'\)/],
+    [subnet('10.1.0.0/24'), subnet('10.2.0.0/24'), /\(it has no subnet 10.2.0.0\/24\)/],
+    [subnet('fd00::/64'), subnet('FD00:0::/64'), undefined],
+    [subnet('10.1.0.0/24'), '{}', undefined],
+    [`{driver_opts: {encrypted: "", ${vni}: 1}}`, '{driver_opts: {encrypted: "true"}}', undefined],
   ] as const;
-  for (const [key, before, after, warning] of rows) {
+  for (const [before, after, warning] of rows) {
     const { api } = await fakeApi(t);
     const warnings: string[] = [];
-    for (const text of [before, before, after]) {
-      const [n, v] = key === 'n' ? [text, '{}'] : ['{}', text];
-      const stack = stackOf(
-        'a: {image: x, networks: [n], volumes: ["v:/v"]}',
-        `networks: {n: ${n}}\nvolumes: {v: ${v}}`,
-      );
+    for (const n of [before, before, after]) {
+      const stack = stackOf('a: {image: x, networks: [n]}', `networks: {n: ${n}}`);
       await deploy(api, stack, [], { warn: (message) => warnings.push(message) });
     }
     t.match(warnings, warning ? { length: 1, 0: warning } : { length: 0 }, `${before} to ${after}`);

@@ -1,20 +1,30 @@
+import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { builtProgram } from '../../src/base/io/package-root.ts';
+import { makeTempDir } from '../support/cleanup/index.ts';
 import { skipUnless } from '../support/prerequisites.ts';
 import { until } from '../support/until.ts';
 import { TestLab } from './support/lab.ts';
 import { run } from './support/process.ts';
 
-const skip = skipUnless('lab', 'docker', 'node', 'curl', 'caddy');
+const skip = skipUnless('lab', 'docker', 'node', 'curl', 'caddy', 'bindfs');
 const server = [process.execPath, join(builtProgram('test/chaos/programs'), 'http-server.js')];
+
+/** Returns a directory that the lab's nodes take for a GlusterFS mount. */
+function mountShare(t: Test): string {
+  const [source, target] = [makeTempDir('shoal-share-'), makeTempDir('shoal-share-')];
+  execFileSync('bindfs', ['-o', 'subtype=glusterfs', source, target]);
+  t.teardown(() => void execFileSync('umount', ['-l', target]));
+  return target;
+}
 
 t.test(
   'a single writer stays, and is served, while only its agent is down',
   { skip },
   async (t) => {
-    const share = t.testdir();
+    const share = mountShare(t);
     const lab = await TestLab.up(t, { nodes: 2 });
     const docker = (...args: readonly string[]) => lab.dockerMust('node1', ...args);
     const shoal = (...args: readonly string[]) => lab.shoal('node1', ...args);
@@ -44,7 +54,7 @@ t.test(
     await docker('network', 'create', '--driver', 'overlay', 'net');
     await create('client', '--constraint', 'node.hostname==node1', 'host', 'sleep', '9999');
     await docker('node', 'update', '--availability', 'pause', 'node1');
-    const labels = ['replace-after=5s', 'http.host=db.test', 'http.certificate=none'];
+    const labels = ['http.host=db.test', 'http.certificate=none'];
     await create(
       ...['db', '--publish', '8080:80', '--mount', `type=bind,source=${share},target=/mnt`],
       ...labels.flatMap((label) => ['--label', `shoal.${label}`]),
@@ -84,6 +94,16 @@ t.test(
     t.ok(await probe(), 'and still routes to it');
 
     await lab.lab.partition(['node1', 'node2']);
+    await untilMessage(/^(?!.*host is up)/);
+    // Longer than a stateless task waits.
+    await delay(25_000);
+    t.equal(await listTasks('db'), 'node2 Running', 'a node that is cut off may still write');
+    const { stdout } = await shoal('status', '--brief');
+    const drain = /'shoal (node update --availability drain node2)'/.exec(
+      stdout.replace(/\s+/g, ' '),
+    );
+    t.ok(drain, 'the status names the way out', { stdout });
+    await shoal(...(drain?.[1] ?? '').split(' '));
     await until('it fails over', 60_000, async () => /node1 Running/.test(await listTasks('db')));
     await until('all clients are served again', 30_000, probe);
   },

@@ -40,18 +40,17 @@ volumes: { data: {} }`,
         );
       });
 
-    // The first deployment has no pin, and can only go to node2.
+    // The first deployment can only go to node2.
     await shoal('node update --availability pause node1');
-    t.match(await deploy(''), /would start without the data of volume shop_data: set the label/);
+    t.notMatch(await deploy(''), /warning/i);
     t.equal(await untilRuns(), 'node2');
     await untilStarts('node2', 'node2 ');
-    t.match((await attempt('doctor')).stdout, /^WARNING +on another node .*\[volume_unpinned\]/m);
     await shoal('stack rm shop');
     await untilStopped();
 
     await shoal('node update --availability active node1');
     await shoal('node update --availability drain node2');
-    t.notMatch(await deploy('labels: [shoal.volumes=pinned]'), /without the data/);
+    await deploy('');
     await untilWaits('waits for its data on node node2, which is drained');
     t.match(await shoal('volume ls'), /^shop_data +node2 +host +not in use +shop_db\.1$/m);
 

@@ -14,6 +14,7 @@ import { describeChanges, toPlainText } from '../../src/setup/core/describe-chan
 const SITE = { 'shoal.http.host': 'shop.test' };
 const OFFICE = { 'shoal.allow-from': '192.0.2.0/24' };
 const PINNED = { 'shoal.volumes': 'pinned' };
+const FREE = { 'shoal.volumes': 'free' };
 const DIGEST = `web:1@sha256:${'a'.repeat(64)}`;
 const DATA = { Mounts: [{ Type: 'volume', Source: 'a', Target: '/a' }] };
 const BIND = { Mounts: [{ Type: 'bind', Source: '/a', Target: '/a' }] };
@@ -48,7 +49,40 @@ const swarmOf = (versions: readonly string[], ...services: ServiceSpec[]) => ({
 const CASES: { readonly [Name in ChangeName]?: readonly [ServiceSpec[], ServiceSpec[]] } = {
   host_port_is_not_local: [[withPort('host')], [withPort('ingress')]],
   htpasswd_utf8: [[specOf({ 'shoal.http.auth': 'users' })], [specOf(SITE)]],
-  shared_storage_is_saved: [[specOf({}, {}, DATA), specOf({}, {}, BIND)], [specOf({})]],
+  data_is_pinned: [
+    [specOf({}, {}, DATA), specOf({}, THREE, BIND)],
+    [
+      specOf({}, {}, ANONYMOUS),
+      specOf(PINNED, {}, DATA),
+      specOf(FREE, {}, DATA),
+      specOf({}, GLOBAL, DATA),
+    ],
+  ],
+  single_writer_waits: [
+    [specOf({}, {}, BIND)],
+    [specOf({}, THREE, BIND), specOf({ 'shoal.replace-after': '1m' }, {}, BIND)],
+  ],
+  data_gets_time: [
+    [specOf(PINNED, {}, DATA)],
+    [specOf({}), specOf({}, {}, { ...DATA, StopGracePeriod: 1 })],
+  ],
+  image_volumes_are_kept: [
+    [specOf({}, {}, BIND)],
+    [specOf({}), specOf({}, {}, { ...DATA, Image: 'host' })],
+  ],
+  data_is_not_rolled_back: [
+    [specOf(SITE, {}, DATA), specOf({ 'shoal.fleet': 'shop' }, ROLLBACK, DATA)],
+    [specOf(SITE), specOf(SITE, ROLLBACK, DATA), specOf({}, {}, DATA)],
+  ],
+  start_first_is_obeyed: [
+    [specOf({}, { UpdateConfig: { Order: 'start-first' } }, DATA)],
+    [specOf({}, {}, DATA), specOf(PINNED, { UpdateConfig: { Order: 'start-first' } }, DATA)],
+  ],
+  all_data_is_saved: [
+    [specOf({}, {}, BIND), specOf(PINNED, GLOBAL, DATA)],
+    [specOf({}), specOf(PINNED, {}, DATA), specOf(FREE, {}, DATA)],
+  ],
+  unscheduled_job_pauses: [[specOf({ 'shoal.schedule': '@daily' })], [specOf({})]],
   pinned_volume_removal: [[specOf(PINNED, {}, DATA)], [specOf({}, {}, DATA)]],
   unmounted_disk: [[specOf(PINNED, {}, BIND)], [specOf(PINNED, {}, DATA), specOf({}, {}, BIND)]],
   udp_allow_from: [

@@ -33,6 +33,11 @@ t.test(
   },
 );
 
+t.test('the same holds without any label', async (t) => {
+  for (let seed = 1; seed <= seedCount(SEEDS / 2); seed++)
+    t.equal((await runDataSeed(seed, undefined, false)).failure, undefined, `seed ${seed}`);
+});
+
 const REGRESSIONS: Record<string, readonly number[]> = {
   'after a restore, a task waits for a namesake of the service that it shares with': [
     188, 398, 602, 191, 226, 400,

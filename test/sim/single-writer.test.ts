@@ -19,6 +19,8 @@ import { imageOf, ShopNode } from './shops/node.ts';
 
 const DATA: Mount = { type: 'bind', source: '/mnt/share/db', target: '/data' };
 const SHARE: Share = { source: '/mnt/share', type: 'nfs4' };
+const EVERYWHERE = { a: [SHARE], b: [SHARE], c: [SHARE] };
+const FAILOVER = { labels: { 'shoal.replace-after': '20s' } };
 
 interface Options {
   readonly seed?: number;
@@ -35,7 +37,7 @@ class Swarm {
   #id = serviceId(1);
   readonly #nodes: ShopNode[] = [];
 
-  constructor({ seed = 1, mount = DATA, spec = {}, shares }: Options = {}) {
+  constructor({ seed = 1, mount = DATA, spec = {}, shares = EVERYWHERE }: Options = {}) {
     const world: ClusterWorld = new ClusterWorld(seed, {
       orchestrator: Orchestrator,
       conditions: {
@@ -53,7 +55,7 @@ class Swarm {
     const ingress = networkSpec('ingress', { ingress: true, attachable: false });
     world.store.apply([{ kind: 'network_create', id: networkId(2), spec: ingress }], 0);
     for (const node of ['a', 'b', 'c'].map((name) => nodeOf(name))) {
-      const own = { shares: shares?.[node.id] ?? [] };
+      const own = { shares: shares[node.id] ?? [] };
       const row = { ...node, description: { ...node.description, ...own } };
       const host = world.addNode(row) as ShopNode;
       host.onProcess = () => (this.writersMax = Math.max(this.writersMax, this.#list().length));
@@ -215,6 +217,10 @@ for (const [name, act] of Object.entries(ACTIONS))
       t.equal(swarm.run(600_000), first, `seed ${seed}: it is held`);
       if (returns) swarm.startAgent();
       else swarm.loseHost();
+      if (!returns && !name.includes('drain')) {
+        t.equal(swarm.run(120_000), '', 'the silent host may still write');
+        swarm.drain();
+      }
       const image = name.includes('update') ? 'v2' : 'v1';
       t.match(swarm.run(120_000), new RegExp(`^${image}@.$`), 'it runs again');
       t.equal(swarm.writersMax, 1);
@@ -257,7 +263,7 @@ t.test('a replica without data of its own is replaced after the grace period', a
       mount: { ...DATA, type: 'volume', source: 'cache' },
       spec: { labels: { 'shoal.volumes': 'free' } },
     },
-    { spec: { labels: { 'shoal.volumes': 'free' } } },
+    { spec: { labels: { 'shoal.volumes': 'free' } }, shares: {} },
     { spec: { mode: { kind: 'replicated', replicas: 2 } } },
   ];
   for (const options of cases) {
@@ -273,7 +279,7 @@ t.test('a replica without data of its own is replaced after the grace period', a
 
 t.test('the label free does not release a replica on a share', async (t) => {
   const spec = { labels: { 'shoal.volumes': 'free' } };
-  const swarm = new Swarm({ spec, shares: { a: [SHARE], b: [SHARE], c: [SHARE] } });
+  const swarm = new Swarm({ spec });
   swarm.stopAgent();
   swarm.observe('down', HOST_UP_MESSAGE);
   swarm.run(120_000);
@@ -282,13 +288,16 @@ t.test('the label free does not release a replica on a share', async (t) => {
 
 t.test('a replica fails over only to a node that has its share', async (t) => {
   for (let seed = 1; seed <= 4; seed++) {
-    const swarm = new Swarm({ seed, shares: { b: [SHARE], c: [SHARE] } });
+    const swarm = new Swarm({ seed, spec: FAILOVER, shares: { b: [SHARE], c: [SHARE] } });
     const other = swarm.home.id === 'b' ? 'c' : 'b';
     t.not(swarm.home.id, 'a');
     swarm.loseHost();
     t.equal(swarm.run(60_000), `v1@${other}`);
   }
-  const swarm = new Swarm({ shares: { b: [SHARE], c: [{ ...SHARE, isMissing: true }] } });
+  const swarm = new Swarm({
+    spec: FAILOVER,
+    shares: { b: [SHARE], c: [{ ...SHARE, isMissing: true }] },
+  });
   swarm.loseHost();
   t.equal(swarm.run(60_000), '');
   t.match(
@@ -313,7 +322,7 @@ t.test('a constraint does not move a replica to a node without its share', async
 });
 
 t.test('the pin of a restore ends without a restart, and the failover returns', async (t) => {
-  const swarm = new Swarm({ shares: { b: [SHARE], c: [SHARE] } });
+  const swarm = new Swarm({ spec: FAILOVER, shares: { b: [SHARE], c: [SHARE] } });
   const { world, home } = swarm;
   const replica = { kind: 'volume_pin', service: 'db', slot: 1 } as const;
   world.commit(() => [{ ...replica, nodeId: home.id }]);

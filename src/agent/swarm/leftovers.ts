@@ -4,6 +4,7 @@ import { identifyNamespace } from '../../data-process/namespaces.ts';
 import { type HostState, INGRESS_IFNAME, removeHostState } from '../../dataplane/host/index.ts';
 import { deleteLink } from '../../dataplane/io/index.ts';
 import { removeKernelPath } from '../../dataplane/kernel/index.ts';
+import type { Grace } from '../../model/lasting-data.ts';
 import type { TaskId } from '../../model/swarm-model.ts';
 import type { Runtime } from '../../runtime/index.ts';
 import type { SavedAttachment } from '../host/state-file.ts';
@@ -22,17 +23,14 @@ export async function removeLeftovers(
 ): Promise<void> {
   // An engine that is unreachable must not keep the node from leaving.
   await Promise.allSettled(
-    runtimes.map((runtime) => removeTasks(runtime, () => TASK_GRACE_MS_MAX)),
+    runtimes.map((runtime) => removeTasks(runtime, () => ({ graceMs: TASK_GRACE_MS_MAX }))),
   );
   await removeNetworking(attachments, host);
 }
 
-export async function removeTasks(
-  runtime: Runtime,
-  graceMsOf: (id: TaskId) => number,
-): Promise<void> {
+export async function removeTasks(runtime: Runtime, graceOf: (id: TaskId) => Grace): Promise<void> {
   const removals = (await runtime.list()).map(async ({ id }) => {
-    await runtime.stop(id, { graceMs: graceMsOf(id) });
+    await runtime.stop(id, graceOf(id));
     await runtime.remove(id);
   });
   await Promise.all([...removals, runtime.keepVolumes?.([])]);

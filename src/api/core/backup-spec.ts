@@ -2,9 +2,10 @@ import { compareText } from '../../base/collections.ts';
 import { cleanPath, isBelow } from '../../base/paths.ts';
 import { findHoldingMount } from '../../model/backup/inner-paths.ts';
 import { readLabel } from '../../model/labels.ts';
-import { listDataMounts, selectsTarget } from '../../model/pins.ts';
+import { isDisposable, listLastingMounts } from '../../model/lasting-data.ts';
+import { isPinnable, listDataMounts, selectsTarget } from '../../model/pins.ts';
 import type { ServiceSpec } from '../../model/service-model.ts';
-import { isSharedByDriver, listLastingMounts } from '../../model/shared-storage.ts';
+import { isSharedByDriver } from '../../model/shared-storage.ts';
 
 const MOUNT_LABELS = ['shoal.backup.exclude', 'shoal.backup.files'] as const;
 
@@ -14,15 +15,7 @@ export const backupWarnings = (spec: ServiceSpec) => [
   ...containedWarnings(spec),
   ...dumpWarnings(spec),
   ...inPlaceWarnings(spec),
-  ...perNodeWarnings(spec),
 ];
-
-const isGlobal = ({ mode }: ServiceSpec) => mode.kind.startsWith('global');
-
-function perNodeWarnings(spec: ServiceSpec): string[] {
-  if (isGlobal(spec) || !readLabel('shoal.backup.per-node', spec.labels)) return [];
-  return ['label shoal.backup.per-node applies only to a global service: use shoal.volumes=pinned'];
-}
 
 function unmatchedWarnings(spec: ServiceSpec): string[] {
   const { mounts = [] } = spec.task.container;
@@ -88,18 +81,9 @@ function dumpWarnings(spec: ServiceSpec): string[] {
     ({ target, readOnly }) => !readOnly && !selectsTarget(others, target),
   );
   const warnings = [];
-  if (isGlobal(spec) && !readLabel('shoal.backup.per-node', labels))
+  if (!isPinnable(spec) && (listLastingMounts(spec, 1).length === 0 || isDisposable(labels)))
     warnings.push(
-      'on a global service, shoal.backup.dump needs the label shoal.backup.per-node=true',
-    );
-  if (
-    !isGlobal(spec) &&
-    remote.length === 0 &&
-    readLabel('shoal.volumes', labels) !== 'pinned' &&
-    !readLabel('shoal.backup.shared', labels)
-  )
-    warnings.push(
-      'only pinned replicas are backed up, so shoal.backup.dump needs the label shoal.volumes=pinned, or on shared storage shoal.backup.shared=true',
+      'only replicas with lasting data are backed up, so shoal.backup.dump has no effect: mount a named volume, and remove the label shoal.volumes=free',
     );
   if (readLabel('shoal.backup.restore', labels) === undefined)
     warnings.push(

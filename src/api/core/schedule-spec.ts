@@ -42,12 +42,12 @@ export function scheduleWarnings(spec: ServiceSpec): string[] {
   ];
 }
 
-/** Users remove the label to pause a job, which has the opposite effect. `scheduleWarnings` covers a stray label. */
+/** See `keepSchedule`. `scheduleWarnings` covers a stray label. */
 export function lostScheduleWarnings(before: ServiceSpec, after: ServiceSpec): string[] {
   const isLost = isJob(after) && hasSchedule(before) && !hasSchedule(after);
   if (!isLost || listStrayLabels(after).length > 0) return [];
   return [
-    `service ${after.name}: the job runs now and at each update, because it no longer has the label shoal.schedule: to pause a job, set shoal.schedule=never`,
+    `service ${after.name}: without the label shoal.schedule the job is paused: start a run with 'shoal service run ${after.name}'`,
   ];
 }
 

@@ -199,7 +199,10 @@ export function countTasks({ spec: { mode }, job }: ServiceObject, tasks: readon
   if (mode.kind === 'replicated-job') return { running, completed, desired: mode.maxConcurrent };
   // A task that a down node has yet to start is pending, not missing.
   const desired = current
-    .filter(({ status }) => job || status.state === 'running' || !hasCause(status, 'nodeDown'))
+    .filter(
+      ({ status }) =>
+        job || status.state === 'running' || !hasCause(status, 'nodeDown', 'writerNodeDown'),
+    )
     .map(readShownStates)
     .filter(
       ({ desiredState, state }) =>

@@ -11,6 +11,7 @@ import {
   labelWarnings,
 } from '../../model/label-problems.ts';
 import { readLabel } from '../../model/labels.ts';
+import { DATA_GRACE_MS, GRACE_MS } from '../../model/lasting-data.ts';
 import { placementWarnings } from '../../model/placement-mistakes.ts';
 import { isPolicyLabel } from '../../model/policy-rules.ts';
 import { firstDelayMs } from '../../model/restart-delay.ts';
@@ -35,32 +36,31 @@ import { scheduleRefusal, scheduleWarnings } from './schedule-spec.ts';
 import { socketRefusal, socketWarnings } from './socket-spec.ts';
 import { compareApiVersions } from './version.ts';
 
-const STOP_GRACE_MS = 10_000;
-
 /** Fills in the defaults (`insertDefaults=true`). The previous spec is not changed. */
-export function withDefaults(service: ServiceObject, isPinned = false): ServiceObject {
+export function withDefaults(service: ServiceObject): ServiceObject {
   const { spec } = service;
   const { container, resources = {}, restart = { condition: 'any' }, placement = {} } = spec.task;
   const task = {
     ...spec.task,
-    container: { stopGracePeriodMs: STOP_GRACE_MS, dns: {}, ...container },
+    container: {
+      stopGracePeriodMs: service.lastingData ? DATA_GRACE_MS : GRACE_MS,
+      dns: {},
+      ...container,
+    },
     resources,
     restart: { ...restart, delayMs: firstDelayMs(restart) },
     placement,
   };
-  const update = updateDefaults(service, 'update', isPinned);
+  const update = updateDefaults(service, 'update');
   return {
     ...service,
-    spec: { ...spec, task, update, rollback: updateDefaults(service, 'rollback', isPinned) },
+    spec: { ...spec, task, update, rollback: updateDefaults(service, 'rollback') },
   };
 }
 
-function updateDefaults(service: ServiceObject, kind: UpdateKind, isPinned: boolean): UpdateConfig {
+function updateDefaults(service: ServiceObject, kind: UpdateKind): UpdateConfig {
   const { spec } = service;
-  const { parallelism, failureAction, monitorMs, order } = resolveUpdate(spec, kind, {
-    ...service,
-    isPinned,
-  });
+  const { parallelism, failureAction, monitorMs, order } = resolveUpdate(spec, kind, service);
   return { ...spec[kind], parallelism, failureAction, monitorMs, order };
 }
 
@@ -68,9 +68,9 @@ function updateDefaults(service: ServiceObject, kind: UpdateKind, isPinned: bool
  * Returns what an update does with a task that stays unready, unless the failure action says that already. A hold needs
  * no mention beside `pause`, because both leave the update to the user.
  */
-export function describeUnreadyActions(service: ServiceObject, isPinned: boolean) {
+export function describeUnreadyActions(service: ServiceObject) {
   const { spec } = service;
-  const config = resolveUpdate(spec, 'update', { ...service, isPinned });
+  const config = resolveUpdate(spec, 'update', service);
   if (service.job || config.failureAction === 'pause') return undefined;
   const actions = {
     NotStarted: forecastUnready(spec, config, 'starting'),

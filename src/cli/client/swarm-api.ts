@@ -1,4 +1,5 @@
 import { printable } from '../../base/printable.ts';
+import { CUTOVER_HEADER } from '../../model/import-pin.ts';
 import type { RouteChanges } from '../../model/network-routes.ts';
 import { DEPLOY_LOCK_HEADER, SHARERS_HEADER, type StackHistory } from '../../model/releases.ts';
 import { NAMESPACE_LABEL } from '../../model/service-model.ts';
@@ -34,6 +35,8 @@ function ofStack(stack: string): RequestFilters {
 interface SwarmApiOptions {
   /** Prints no warnings about services: for those of Shoal itself, which the user cannot change. */
   readonly isQuiet?: boolean;
+  /** The writes belong to `shoal import`, and may start a service that awaits its cutover. */
+  readonly isCutover?: boolean;
   /** All writes belong to this deploy lock, as `STACK/ID`. */
   readonly turn?: string;
   /** Gets the managers' warnings, instead of standard error. */
@@ -190,6 +193,7 @@ export class SwarmApi {
   async #postService(path: string, spec: unknown, auth?: string, sharers: readonly string[] = []) {
     const headers = {
       ...authHeader(auth),
+      ...(this.#options.isCutover && { [CUTOVER_HEADER]: 'true' }),
       ...(sharers.length > 0 && { [SHARERS_HEADER]: sharers.join() }),
     };
     const answer = await this.#write<{ ID: string; Warnings?: string[] | null }>(

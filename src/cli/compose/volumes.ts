@@ -1,5 +1,6 @@
 import { withoutUndefined } from '../../base/collections.ts';
 import { NO_CLUSTER_VOLUMES } from '../../model/cluster-volumes.ts';
+import { holdsData } from '../../model/lasting-data.ts';
 import { isSystemPath } from '../../model/relabel.ts';
 import type { Json } from '../client/docker-json.ts';
 import { specError } from '../error.ts';
@@ -47,6 +48,15 @@ export function convertVolume(volume: ComposeVolume, context: VolumeContext, whe
   throw specError(where, `invalid type '${long.type}': use bind, volume or tmpfs`);
 }
 
+/** Returns whether a service could keep lasting data in the mount. @throws CliError */
+export function mayHoldData(volume: ComposeVolume, where: string): boolean {
+  const long = typeof volume === 'string' ? parseShort(volume, { warn() {} }, where) : volume;
+  const { type, source = '', read_only: readOnly = false } = long;
+  return (
+    (type === 'bind' || type === 'volume') && holdsData({ type, source, readOnly, target: '' })
+  );
+}
+
 /** Refuses the targets that a node would refuse only when the task starts. */
 export function checkTargets(
   mounts: readonly Json[],
@@ -69,7 +79,11 @@ export function checkTargets(
 }
 
 /** Parses `[SOURCE:]TARGET[:ro,…]`; a source that starts with `.`, `/` or `~` is a path on the host. */
-function parseShort(text: string, { warn }: VolumeContext, where: string): LongVolume {
+function parseShort(
+  text: string,
+  { warn }: Pick<VolumeContext, 'warn'>,
+  where: string,
+): LongVolume {
   const parts = text.split(':');
   if (parts.length > 3 || parts.includes(''))
     throw specError(

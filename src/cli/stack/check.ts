@@ -23,7 +23,7 @@ import {
 } from './network-routes.ts';
 import { DeployOrder } from './order.ts';
 import type { DeployStep, PlannedService, PlannedServices } from './step.ts';
-import { networkWarnings, volumeWarnings } from './unapplied.ts';
+import { networkWarnings } from './unapplied.ts';
 import { planVipClaims } from './vips.ts';
 
 interface Plan extends PlannedServices {
@@ -111,11 +111,7 @@ export async function planStack(
     pruned: all.filter(isPruned),
     services,
     others,
-    warnings: [
-      ...networkWarnings(stack, networks),
-      ...routes.warnings,
-      ...volumeWarnings(stack, all.filter(isOwn)),
-    ],
+    warnings: [...networkWarnings(stack, networks), ...routes.warnings],
   };
 }
 

@@ -1,16 +1,8 @@
-// Changes of the file that a deployment cannot apply, because networks and volumes stay as they were created.
+// Changes of the file that a deployment cannot apply, because networks stay as they were created.
 import ipaddr from 'ipaddr.js';
 import { ENCRYPTION_OPTION } from '../../model/encryption.ts';
 import { ROUTES_LABEL } from '../../model/network-routes.ts';
-import { NAMESPACE_LABEL } from '../../model/service-model.ts';
-import {
-  containerOf,
-  isEncryptedHere,
-  type Json,
-  type MountJson,
-  type NetworkJson,
-  type ServiceJson,
-} from '../client/docker-json.ts';
+import { isEncryptedHere, type Json, type NetworkJson } from '../client/docker-json.ts';
 import type { Stack } from '../compose/convert.ts';
 
 type Texts = Readonly<Record<string, string>>;
@@ -75,37 +67,6 @@ export function networkWarnings(stack: Stack, present: readonly object[]): strin
     if (differences.length === 0) return [];
     return [
       `${where}: network ${name} exists and is not changed (${differences.join('; ')}): give it another name in the file, or run 'shoal stack rm ${stack.name}' and deploy again`,
-    ];
-  });
-}
-
-/** The settings of the volumes that a stack defines for a service, by the volume's name. */
-function volumesOf(spec: Json): (readonly [string, Texts])[] {
-  return ((containerOf(spec)['Mounts'] ?? []) as readonly MountJson[]).flatMap(
-    ({ Source, VolumeOptions }) => {
-      if (!Source || VolumeOptions?.Labels?.[NAMESPACE_LABEL] === undefined) return [];
-      const { Name, Options } = VolumeOptions.DriverConfig ?? {};
-      const options = Object.entries(Options ?? {}).map(([key, value]) => [
-        `driver_opts.${key}`,
-        value,
-      ]);
-      return [[Source, { driver: Name || 'local', ...Object.fromEntries(options) }] as const];
-    },
-  );
-}
-
-/**
- * Volumes are local to the nodes, so the file is compared with the stored specs. The warnings have no values, since an
- * option may hold a password.
- */
-export function volumeWarnings(stack: Stack, present: readonly ServiceJson[]): string[] {
-  const before = new Map(present.flatMap(({ Spec }) => volumesOf(Spec)));
-  const wanted = new Map(stack.services.flatMap(({ spec }) => volumesOf(spec)));
-  return [...wanted].flatMap(([name, settings]) => {
-    const keys = differingKeys(settings, before.get(name) ?? settings);
-    if (keys.length === 0) return [];
-    return [
-      `volume ${name}: the change of ${keys.join(', ')} has no effect on nodes that have the volume: give it another name in the file, or save its data and run 'docker volume rm ${name}' there while no container uses it`,
     ];
   });
 }

@@ -18,10 +18,12 @@ interface RowChange {
 type ByNode = ReadonlyMap<NodeId, readonly string[]>;
 
 /** An open claim is for a volume that need not exist yet. */
-const listKept = (pin: Pin) =>
-  listPinnedVolumes(pin).flatMap(({ name, runtime, isOpen }) =>
+const listKept = (pin: Pin) => [
+  ...listPinnedVolumes(pin).flatMap(({ name, runtime, isOpen }) =>
     runtime === 'host' || isOpen ? [] : name,
-  );
+  ),
+  ...(pin.imageVolumes ?? []).map(({ source }) => source),
+];
 
 export class KeptVolumeIndex {
   readonly #state: ReadonlyState;

@@ -14,6 +14,8 @@ import type { Switchover } from '../../model/updates/switchover.ts';
 export type ReconcileCommand =
   /** No effect while the service has tasks, or if it is not marked for removal. */
   | { readonly kind: 'service_purge'; readonly id: ServiceId }
+  /** Brings the service's `lastingData` up to date, and with it the pins. */
+  | { readonly kind: 'service_data'; readonly id: ServiceId }
   /** Progress of the rolling update to `specVersion`. */
   | {
       readonly kind: 'service_status';

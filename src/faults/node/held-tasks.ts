@@ -3,9 +3,10 @@
  * still count it as the replica's task, so they create no replacement and apply no restart policy. Every node has a part
  * of the fault, and so also holds a task that is moved there for another reason.
  */
+
 import { type HoldOrder, holdTasks } from '../../agent/tasks/task-holds.ts';
+import { graceOf } from '../../model/lasting-data.ts';
 import { slotName, type TaskObject } from '../../model/service-model.ts';
-import { gracePeriodMs } from '../../runtime/index.ts';
 import type { PartState } from '../wire/messages.ts';
 import { holdsTasks } from '../wire/syntax.ts';
 import { listNames } from './parties.ts';
@@ -24,7 +25,7 @@ function orderOf({ fault, leftMs }: PartState): HoldOrder {
       if (effect.kind === 'crash') return { signal: 'SIGKILL', graceMs: 0 };
       // A program that ignores its stop signal must still be down for a part of the fault.
       const limitMs = Math.floor(Math.min(forMs, flapMs) / 2);
-      return { graceMs: Math.min(gracePeriodMs([task], task.id), limitMs) };
+      return { graceMs: Math.min(graceOf(task).graceMs, limitMs) };
     },
     forMs: leftMs + EXPIRY_MARGIN_MS,
   };

@@ -35,9 +35,8 @@ export const volumesOnNode: NodeFeature = {
           async facts({ services, nodes }) {
             const { waitsForData } = await import('./core/volume-rules.ts');
             const isNeeded = services.some(
-              ({ stored, tasks, volumesAtRisk = [] }) =>
-                stored &&
-                (tasks.some(waitsForData) || (volumesAtRisk.length > 0 && nodes.length > 1)),
+              ({ stored, tasks, isAdopted }) =>
+                stored && (tasks.some(waitsForData) || (isAdopted && nodes.length > 1)),
             );
             return isNeeded ? { volumes: await recent() } : {};
           },

@@ -6,9 +6,12 @@
 
 import { listEmptyMatches } from '../../model/constraint.ts';
 import { joinsDayAndWeekday } from '../../model/cron.ts';
+import { isHostImage } from '../../model/host-image.ts';
 import { readLabel } from '../../model/labels.ts';
+import { holdsData, isDisposable } from '../../model/lasting-data.ts';
 import { RESTART_DELAY_MS } from '../../model/restart-delay.ts';
 import type { ServiceSpec } from '../../model/service-model.ts';
+import { listOwnMounts } from '../../model/single-writers.ts';
 import { hasHostName, hasWritableVolume, resolveUpdate } from '../../model/update-config.ts';
 import { isOutdatedVersion } from '../../previous/oldest-served.ts';
 import {
@@ -47,6 +50,10 @@ const LONG_MONITOR_MS = 60_000;
 
 const isPinned = ({ labels }: ServiceSpec) => readLabel('shoal.volumes', labels) === 'pinned';
 
+const mayHaveData = (spec: ServiceSpec) => hasMount(spec, holdsData) && !isDisposable(spec.labels);
+const hasUnlabelledData = (spec: ServiceSpec) =>
+  mayHaveData(spec) && !isPinned(spec) && !spec.mode.kind.startsWith('global');
+
 export const CHANGES = {
   outdated_nodes: {
     release: '0.10.0',
@@ -81,12 +88,94 @@ export const CHANGES = {
     remedy: 'Replace it **before the upgrade**. Its routes would reject all requests.',
     find: services(({ labels }) => 'shoal.http.auth' in labels),
   },
-  shared_storage_is_saved: {
+  data_is_pinned: {
     release: '0.10.0',
-    ifYou: 'have services from before 0.9 that write to shared storage',
+    ifYou:
+      'have a service with a writable volume or bind-mounted directory that must fail over without its data, such as a cache, or a share of an unknown type',
     remedy:
-      'Backups now save it, and pause its writers for the copy. Set `shoal.backup.shared=false` on the services that must stay out.',
-    find: services(({ task }) => hasWritableVolume(task.container)),
+      'Set `shoal.volumes=free` **before the upgrade**. Other such services are [pinned](docs/volumes.md) where they run, without a restart, and their backups begin. Their replicas then wait for a node that is down or drained. Two services that are not in one file may need [`shoal.volumes.shared-with`](docs/reference/volumes.md#share-a-volume).',
+    find: services(hasUnlabelledData),
+  },
+  single_writer_waits: {
+    release: '0.10.0',
+    ifYou: 'rely on automatic failover of a single writer on shared storage',
+    remedy:
+      'Set `shoal.replace-after=20s`. Otherwise it [waits for its node](docs/volumes.md#use-shared-storage) until you drain or remove that.',
+    find: services(
+      (spec, swarm) =>
+        hasUnlabelledData(spec) &&
+        listOwnMounts(spec, spec, 1).length > 0 &&
+        !('shoal.replace-after' in { ...swarm.labels, ...spec.labels }),
+    ),
+  },
+  data_gets_time: {
+    release: '0.10.0',
+    ifYou: 'need a task with lasting data to be killed after 10 s',
+    remedy:
+      'Set `stop_grace_period: 10s`. It now gets [two minutes](docs/reference/volumes.md#what-lasting-data-changes), unless it ignores its stop signal.',
+    find: services(
+      (spec) => mayHaveData(spec) && spec.task.container.stopGracePeriodMs === undefined,
+    ),
+  },
+  image_volumes_are_kept: {
+    release: '0.10.0',
+    ifYou: "need an image's `VOLUME` to be reset with each task of a service that has lasting data",
+    remedy:
+      'Mount a tmpfs or an anonymous volume at that path. Otherwise it is [kept](docs/reference/volumes.md#what-lasting-data-changes), and pins the replica, also on shared storage.',
+    find: services((spec) => mayHaveData(spec) && !isHostImage(spec.task.container.image)),
+  },
+  data_is_not_rolled_back: {
+    release: '0.10.0',
+    ifYou: "rely on the automatic rollback of a website or a fleet's service that has lasting data",
+    remedy:
+      'Set `failure_action: rollback`. A failed update now pauses, because it may have migrated the data.',
+    find: services(
+      (spec) =>
+        mayHaveData(spec) &&
+        ('shoal.fleet' in spec.labels ||
+          ('shoal.http.host' in spec.labels && spec.update?.failureAction === undefined)),
+    ),
+  },
+  start_first_is_obeyed: {
+    release: '0.10.0',
+    ifYou: 'have `order: start-first` on a service with data whose program must not run twice',
+    remedy:
+      'Change it to `stop-first`, or set `shoal.volumes=pinned`. Both tasks of an update now run on the node with the data.',
+    find: services((spec) => hasUnlabelledData(spec) && spec.update?.order === 'start-first'),
+  },
+  all_data_is_saved: {
+    release: '0.10.0',
+    ifYou:
+      'have data that backups must leave out, or set `shoal.backup.shared` or `shoal.backup.per-node`',
+    remedy:
+      'List its mounts in `shoal.backup.exclude`, and remove those two labels. Backups now save all lasting data, also on shares and of global services, and pause its writers for the copy. `shoal backup run` exits with 1 if they cannot.',
+    find: services(
+      (spec) => mayHaveData(spec) && (!isPinned(spec) || spec.mode.kind.startsWith('global')),
+    ),
+    isPartial: true,
+  },
+  restores_refuse: {
+    release: '0.10.0',
+    ifYou: 'run `shoal backup restore` or `node add --restore` from a script',
+    remedy:
+      'Pass `--force` for a cluster whose majority is serving, and `--backup ID` if a mount had become empty in the latest backup. After a rebuild, run `shoal swarm update --label-rm shoal.rebuilt`: until then, backups, heartbeats and scheduled jobs are held.',
+  },
+  unscheduled_job_pauses: {
+    release: '0.10.0',
+    ifYou: 'remove `shoal.schedule` to make an ordinary job',
+    remedy: 'Remove the service, and create it again. Otherwise it gets the schedule `never`.',
+    find: services(({ labels }) => 'shoal.schedule' in labels),
+  },
+  volume_options_are_refused: {
+    release: '0.10.0',
+    ifYou: "change a volume's driver or options, or start an imported service before its cutover",
+    remedy:
+      "Rename the volume, or remove it from the nodes first. Run `shoal import --cutover`. Both are now refused, instead of writing to the old server or beside Docker's copy.",
+  },
+  problem_volume_unpinned: {
+    release: '0.10.0',
+    ifYou: 'alert on the problem `volume_unpinned`, or on `backup_missing` for unsaved mounts',
+    remedy: 'Use `volume_left`, `volume_unnamed` and `backup_failed`.',
   },
   minimum_versions: {
     release: '0.10.0',

@@ -113,3 +113,7 @@ export const DEFAULT_SETTINGS: Omit<BackupSettings, 'access'> = {
   keep: { last: 3, daily: 7, weekly: 4, monthly: 6 },
   verify: 'full',
 };
+
+/** The original of a rebuilt swarm may still run, and use the same repository, heartbeat monitor and outside services. */
+export const CONFIRM_REBUILD =
+  "if it replaces the original, run 'shoal swarm update --label-rm shoal.rebuilt'";

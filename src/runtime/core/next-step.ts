@@ -1,3 +1,4 @@
+import { chooseGrace, graceOf } from '../../model/lasting-data.ts';
 import { compareTaskStates, type TaskState } from '../../model/service-model.ts';
 import type { StopOptions } from '../../model/task-process.ts';
 import { awaitsPredecessor, isCancelled } from './switchover.ts';
@@ -49,8 +50,6 @@ const DRAIN_MS_MAX = 70_000;
 /** Stopping a container times out this long after the end of its grace period, when SIGKILL is sent. */
 export const STOP_EXTRA_MS_MAX = 10_000;
 const REMOVE_MS_MAX = 60_000;
-/** Docker's default grace period between the stop signal and SIGKILL. */
-export const GRACE_MS = 10_000;
 
 /**
  * Returns the next step for a task that has no action in progress.
@@ -165,11 +164,13 @@ function stepToStop(entry: TaskEntry): TaskStep | undefined {
 }
 
 function stop(entry: TaskEntry, options: StopOptions): TaskStep {
-  const { stopSignal, stopGracePeriodMs = GRACE_MS } = entry.assigned?.task.spec.container ?? {};
-  const graceMs = entry.hasStopTimedOut ? 0 : (options.graceMs ?? stopGracePeriodMs);
+  const task = entry.assigned?.task;
+  const explicitMs = entry.hasStopTimedOut ? 0 : options.graceMs;
+  const grace =
+    task && explicitMs === undefined ? graceOf(task, entry.data) : chooseGrace(explicitMs, false);
   return act(
-    { kind: 'stop', signal: options.signal ?? stopSignal, graceMs },
-    graceMs + STOP_EXTRA_MS_MAX,
+    { kind: 'stop', signal: options.signal ?? task?.spec.container.stopSignal, ...grace },
+    grace.graceMs + STOP_EXTRA_MS_MAX,
   );
 }
 

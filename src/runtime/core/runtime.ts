@@ -1,3 +1,4 @@
+import type { ImageVolume } from '../../model/data-identity.ts';
 import type { DeviceMapping } from '../../model/device-values.ts';
 import type { ContainerSpec, Health, Resources } from '../../model/service-model.ts';
 import type { ConfigId, SecretId, TaskId } from '../../model/swarm-model.ts';
@@ -112,6 +113,8 @@ export interface RuntimeTask {
   readonly registryAuth?: string;
   /** Identifies the version of the service that the task belongs to. */
   readonly revision?: string;
+  /** Present if the volumes that the image declares must outlive the task. */
+  readonly imageVolumes?: { readonly replica: string; readonly known: readonly ImageVolume[] };
   /** Present for an attempt of a crash loop, whose files need not outlive a reboot unless it stays up. */
   readonly attempt?: {
     /** The exit code 0 ends the loop, so that end must outlive a power failure. */

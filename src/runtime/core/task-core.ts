@@ -1,5 +1,6 @@
 import { unreachable } from '../../base/assert.ts';
 import type { Core } from '../../base/core.ts';
+import { hasLastingData } from '../../model/lasting-data.ts';
 import {
   compareTaskStates,
   type Health,
@@ -52,7 +53,13 @@ import type {
   WatchReport,
 } from './task-input.ts';
 import { TaskOutputs } from './task-outputs.ts';
-import { mayRunTwice, planRestart, restoreStatus, TaskTransitions } from './task-transitions.ts';
+import {
+  mayRunTwice,
+  noteSignal,
+  planRestart,
+  restoreStatus,
+  TaskTransitions,
+} from './task-transitions.ts';
 
 /** At most this many ended tasks keep their files and logs. */
 export const ENDED_KEPT_MAX = 500;
@@ -617,6 +624,7 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
     switch (step.kind) {
       case 'act':
         if (step.draft.kind === 'start') entry.health = 'none';
+        noteSignal(entry, step.draft, nowMs);
         this.#out.act(
           entry,
           step.draft,
@@ -721,7 +729,13 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       const entry = this.#entries.get(id);
       if (entry?.assigned === undefined) continue;
       this.#out.setState(entry, 'preparing', 'preparing');
-      this.#out.act(entry, { kind: 'prepare', task: entry.assigned.task }, undefined);
+      const { task } = entry.assigned;
+      const keeps = entry.dataUse?.declared !== undefined && hasLastingData(task, entry.data);
+      this.#out.act(
+        entry,
+        { kind: 'prepare', task, ...(keeps && { keepsImageVolumes: true }) },
+        undefined,
+      );
     }
   }
 

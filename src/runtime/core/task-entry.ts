@@ -127,6 +127,10 @@ export class TaskEntry {
   isFirstStart = true;
   /** A `stop` has timed out, so the next one kills the process without a grace period. */
   hasStopTimedOut = false;
+  /** When the process got its stop signal, and the earliest time at which SIGKILL ends its grace period. */
+  stopping: { readonly sinceMs: number; readonly killAtMs: number } | undefined;
+  /** The error to report if that SIGKILL has ended the process. */
+  killed: string | undefined;
   /** The options of a restart that a user requested; cleared once the task is running again or has ended. */
   userRestart: StopOptions | undefined;
   /** The host ports known so far, including those that the node chose because the spec gave no number. */
@@ -233,8 +237,9 @@ export function mayWrite(entry: TaskEntry): boolean {
   return dataCheck.startsWith('claim') && (!isEnded(entry) || abandonedAction !== undefined);
 }
 
+/** A running task is checked whenever this changes, and so also when an agent finds it. */
 export const listGenerations = ({ dataUse }: TaskEntry) =>
-  dataUse?.claims?.map(({ generation }) => generation).join();
+  dataUse && (dataUse.claims?.map(({ generation }) => generation).join() ?? 'unpinned');
 
 /** Returns whether the managers want the task running, as opposed to stopped or only prepared. */
 export function shouldRun(entry: TaskEntry): boolean {

@@ -1,4 +1,5 @@
 import type { DataUse, TaskData } from '../../model/data-identity.ts';
+import type { Grace } from '../../model/lasting-data.ts';
 import type { TaskServing } from '../../model/readiness.ts';
 import type { Health, PortConfig, TaskObject, TaskStatus } from '../../model/service-model.ts';
 import type { TaskId } from '../../model/swarm-model.ts';
@@ -130,7 +131,7 @@ interface Action {
 
 /** An action without the fields that are common to all. Each is answered by one `done`; a task has at most one in progress. */
 export type ActionDraft =
-  | { readonly kind: 'prepare'; readonly task: TaskObject }
+  | { readonly kind: 'prepare'; readonly task: TaskObject; readonly keepsImageVolumes?: true }
   /** Creates the task's interfaces in its namespace and publishes its endpoints. Idempotent. */
   | {
       readonly kind: 'wire';
@@ -161,7 +162,7 @@ export type ActionDraft =
   | { readonly kind: 'announce' }
   /** Publishes the task as draining, and waits for a limited time until its flows have ended. */
   | { readonly kind: 'drain' }
-  | { readonly kind: 'stop'; readonly signal: string | undefined; readonly graceMs: number }
+  | ({ readonly kind: 'stop'; readonly signal: string | undefined } & Grace)
   /** Ends the process that holds the namespaces of an ended task. Its files and logs stay. */
   | { readonly kind: 'release' }
   | { readonly kind: 'remove' };

@@ -21,7 +21,7 @@ import {
   shouldStop,
   type TaskEntry,
 } from './task-entry.ts';
-import type { ActionOutcome, RememberedTask } from './task-input.ts';
+import type { ActionDraft, ActionOutcome, RememberedTask } from './task-input.ts';
 import type { TaskOutputs } from './task-outputs.ts';
 
 /** After a successful stop, wait this long for the runtime's exit event before ending the task without an exit code. */
@@ -32,6 +32,8 @@ const EXIT_MS_MAX = 1000;
 const RECHECK_MS = 2000;
 /** How often to ask a peer whether a predecessor has stopped. */
 const CONFIRM_MS = 2000;
+/** 128 plus the number of SIGKILL. */
+const KILLED_EXIT_CODE = 137;
 const RETRY_MS = 1000;
 const RETRY_MS_MAX = 30_000;
 
@@ -351,6 +353,7 @@ export class TaskTransitions {
     entry.pending = undefined;
     entry.retryAtMs = undefined;
     entry.exitCode = exitCode;
+    entry.killed = describeKill(entry, nowMs);
     // An agent that died while it was stopping a held task has saved nothing about that.
     const givesWay = entry.isYielding || entry.isSuspended || isHeld(entry);
     if (givesWay && !shouldStop(entry) && !isEnded(entry)) {
@@ -371,7 +374,10 @@ export class TaskTransitions {
       !readReason('engineRestarted', error)
     )
       this.finish(entry, 'complete', nowMs, mayBeStopped && error);
-    else this.#fail(entry, exitMessage(entry, exitCode, error), nowMs, exitCode);
+    else {
+      const message = [exitMessage(entry, exitCode, error), entry.killed ?? []].flat().join('; ');
+      this.#fail(entry, message, nowMs, exitCode);
+    }
     this.kept.add(entry.id);
   }
 
@@ -400,10 +406,10 @@ export class TaskTransitions {
     entry.isYielding = false;
     entry.isSuspended = false;
     entry.state = state;
-    entry.error = error;
+    entry.error = state === 'shutdown' ? (error ?? entry.killed) : error;
     if (entry.data?.wait !== undefined) {
-      const { versions } = entry.data;
-      entry.data = versions && { versions };
+      const { wait: _, ...data } = entry.data;
+      entry.data = Object.keys(data).length > 0 ? data : undefined;
       entry.retryAtMs = undefined;
     }
     entry.pid = 0;
@@ -481,6 +487,22 @@ export function restoreStatus(entry: TaskEntry, remembered: RememberedTask): voi
   entry.containerId = container.id;
   entry.pid = container.pid;
   entry.exitCode = container.exitCode;
+}
+
+/** Remembers the stop of a process, from which `describeKill` tells whether it has used up its grace period. */
+export function noteSignal(entry: TaskEntry, action: ActionDraft, nowMs: number): void {
+  if (action.kind === 'start') entry.stopping = entry.killed = undefined;
+  else if (action.kind === 'stop' && action.graceMs > 0)
+    entry.stopping ??= {
+      sinceMs: nowMs,
+      killAtMs: nowMs + (action.ignoredGraceMs ?? action.graceMs),
+    };
+}
+
+function describeKill({ stopping, exitCode }: TaskEntry, nowMs: number): string | undefined {
+  if (stopping === undefined || exitCode !== KILLED_EXIT_CODE || nowMs < stopping.killAtMs)
+    return undefined;
+  return writeReason('killedAtStop', { seconds: Math.round((nowMs - stopping.sinceMs) / 1000) });
 }
 
 /** Builds the error message for a task that has exited, using Docker's wording where it has one. */

@@ -1,9 +1,10 @@
 import { waitAtMost } from '../../base/io/wait-at-most.ts';
 import type { Logger } from '../../base/logger.ts';
+import { chooseGrace, type Grace, holdsData } from '../../model/lasting-data.ts';
 import { type ContainerSpec, isTerminal, type TaskStatus } from '../../model/service-model.ts';
 import type { TaskId } from '../../model/swarm-model.ts';
 import { writeReason } from '../../model/task-reasons.ts';
-import { GRACE_MS, STOP_EXTRA_MS_MAX } from '../core/next-step.ts';
+import { STOP_EXTRA_MS_MAX } from '../core/next-step.ts';
 import type { Runtime } from '../core/runtime.ts';
 import { TaskJournal } from './task-journal.ts';
 import type { TaskNetworks, WorkerTaskReport } from './worker.ts';
@@ -16,7 +17,7 @@ export interface Shutdown {
   /** The assignments, which have the grace periods. Other tasks get the default. */
   readonly tasks: readonly {
     readonly id: string;
-    readonly spec: { readonly container: Pick<ContainerSpec, 'stopGracePeriodMs'> };
+    readonly spec: { readonly container: Pick<ContainerSpec, 'stopGracePeriodMs' | 'mounts'> };
   }[];
   readonly journalPath: string;
   readonly log: Logger;
@@ -57,8 +58,11 @@ export async function stopForShutdown(shutdown: Shutdown): Promise<void> {
   await Promise.all(stops);
 }
 
-export function gracePeriodMs(tasks: Shutdown['tasks'], taskId: TaskId): number {
-  return tasks.find(({ id }) => id === taskId)?.spec.container.stopGracePeriodMs ?? GRACE_MS;
+/** Without an agent, only the specs are known, so every mount that may hold lasting data counts. */
+export function findGrace(tasks: Shutdown['tasks'], taskId: TaskId): Grace {
+  const { stopGracePeriodMs, mounts = [] } =
+    tasks.find(({ id }) => id === taskId)?.spec.container ?? {};
+  return chooseGrace(stopGracePeriodMs, mounts.some(holdsData));
 }
 
 function finalStatus(
@@ -89,9 +93,9 @@ async function stopTask(
   runtime: Pick<Runtime, 'stop'>,
   { taskId, status }: WorkerTaskReport,
 ): Promise<void> {
-  const graceMs = gracePeriodMs(tasks, taskId);
+  const grace = findGrace(tasks, taskId);
   await succeedsWithin(networks?.drain(taskId), DRAIN_MS_MAX);
-  if (!(await succeedsWithin(runtime.stop(taskId, { graceMs }), graceMs + STOP_EXTRA_MS_MAX))) {
+  if (!(await succeedsWithin(runtime.stop(taskId, grace), grace.graceMs + STOP_EXTRA_MS_MAX))) {
     log.warn({ task: taskId }, 'task did not stop');
     return;
   }

@@ -473,8 +473,13 @@ export class TaskWorker {
         this.#preparing.set(action.action, controller);
         const restart = restartOf(action.task, this.#assigned, Date.now());
         const attempt = describeAttempt(action.task);
+        const { serviceName, slot, claims } = action.task;
+        const replica = slot > 0 ? `${serviceName}.${slot}` : serviceName;
         const task = {
           ...this.#deps.runtimeTask(action.task),
+          ...(action.keepsImageVolumes && {
+            imageVolumes: { replica, known: claims?.imageVolumes ?? [] },
+          }),
           ...(restart && { restart }),
           ...(attempt && { attempt }),
         };
@@ -512,8 +517,12 @@ export class TaskWorker {
         await networks.drain(action.id);
         return { kind: 'done' };
       case 'stop': {
-        const { id, signal, graceMs } = action;
-        await runtime.stop(id, { graceMs, ...(signal !== undefined && { signal }) });
+        const { id, signal, graceMs, ignoredGraceMs } = action;
+        await runtime.stop(id, {
+          graceMs,
+          ...(ignoredGraceMs !== undefined && { ignoredGraceMs }),
+          ...(signal !== undefined && { signal }),
+        });
         return { kind: 'done' };
       }
       case 'release':

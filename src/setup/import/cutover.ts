@@ -55,8 +55,7 @@ export class Cutover {
   constructor(sockets: Sockets, move: ServiceMove, wait: WaitOptions) {
     this.move = move;
     this.#docker = new SwarmApi(sockets.docker);
-    // The agent warns of each update that starts a service which waits for its cutover.
-    this.#here = new SwarmApi(sockets.here, { isQuiet: true });
+    this.#here = new SwarmApi(sockets.here, { isQuiet: true, isCutover: true });
     this.#name = move.name;
     this.#wait = wait;
     this.#returning = {

@@ -27,7 +27,7 @@ export async function checkMoves(
   moves: readonly ServiceMove[],
   wait: WaitOptions,
 ): Promise<void> {
-  const api = new SwarmApi(here, { isQuiet: true });
+  const api = new SwarmApi(here, { isQuiet: true, isCutover: true });
   // A command that was killed may have left it.
   await removeProbe(api);
   for (const move of moves.filter(({ isResumed }) => !isResumed)) {

@@ -60,7 +60,7 @@ t.test('a restart policy that repeats a failing run without end gives a warning'
 
 t.test('removing a schedule gives a warning, and pausing it does not', async (t) => {
   const scheduled = jobOf({ 'shoal.schedule': NIGHT });
-  t.match(lostScheduleWarnings(scheduled, jobOf({})), [/runs now.*shoal.schedule=never/]);
+  t.match(lostScheduleWarnings(scheduled, jobOf({})), [/is paused: .*'shoal service run night'/]);
   t.strictSame(lostScheduleWarnings(scheduled, jobOf({ 'shoal.schedule': 'never' })), []);
   t.strictSame(lostScheduleWarnings(jobOf({}), jobOf({})), []);
 });

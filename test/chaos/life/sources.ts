@@ -122,7 +122,7 @@ services:
     networks: {backend: {aliases: [db]}}
     volumes: ['rows:/data', ${PROGRAMS}]
     deploy:
-      labels: {shoal.volumes: pinned, shoal.accept: 'service:shop_web:5432, backup:5432'}
+      labels: {shoal.accept: 'service:shop_web:5432, backup:5432'}
       restart_policy: {delay: 1s}
   backup:
     image: ${BASE_IMAGE}

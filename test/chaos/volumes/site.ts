@@ -55,7 +55,7 @@ function formatStack({ name, source, hasLogs }: StackFile): string {
     stop_signal: 'SIGINT',
     volumes: [`${source}:/data`, ...(hasLogs ? ['logs:/logs'] : []), ...programs],
     deploy: {
-      labels: ['shoal.volumes=pinned', 'shoal.drain=0'],
+      labels: ['shoal.drain=0'],
       placement: { constraints: ['node.role==worker'] },
       restart_policy: { delay: '200ms' },
       update_config: { order: 'start-first' },

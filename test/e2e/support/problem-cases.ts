@@ -378,13 +378,6 @@ export const CASES: Readonly<Record<string, Case>> = {
       return bed.create('crowd', '--network narrow --replicas 3 host sleep 999');
     },
   },
-  'a volume without a pin': {
-    code: 'volume_unpinned',
-    severity: 'note',
-    object: 'cache',
-    summary: /^on another node cache would start without the data of volume cache/,
-    cause: (bed) => bed.create('cache', '--mount source=cache,target=/mnt host sleep 999'),
-  },
   'a mistyped label': {
     repairs: 'label_ignored',
     code: 'label_ignored',

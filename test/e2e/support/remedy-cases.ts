@@ -627,22 +627,59 @@ export const REMEDY_CASES: Readonly<Record<string, RemedyCase>> = {
   },
 
   // Data
-  'a volume without a pin': {
-    row: 'volume_unpinned/free',
-    text: /^on another node cache would start without/,
-    cause: causeOf('a volume without a pin'),
-    follow: UPDATE,
+  'a task that needs longer to stop': {
+    row: 'task_killed',
+    text: /^the previous task of slow\.1 did not stop by itself, and may not have saved/,
+    async cause(bed) {
+      const program = `sh -c 'trap "sleep 3; exit" TERM; while :; do sleep 0.2; done'`;
+      const flags = '--mount source=slow,target=/mnt --stop-grace-period 1s';
+      const remove = await createRunning(bed, 'slow', `${flags} host ${program}`);
+      await shoal(bed, 'service update --force slow');
+      return remove;
+    },
+    async follow(paste, bed) {
+      await paste('shoal service update');
+      await shoal(bed, 'service update --force slow');
+    },
+  },
+  'all members on one node': {
+    row: 'cluster_colocated',
+    text: /^2 of the 2 members of a cluster run on node2/,
+    async cause(bed) {
+      const flags = `${on('node2')} --replicas 2 --label shoal.cluster=pair`;
+      const mount = "--mount 'source=pair{{.Task.Slot}},target=/mnt'";
+      const remove = await createRunning(bed, 'pair', `${flags} ${mount} ${IDLE}`);
+      await shoal(bed, 'service scale pair=2');
+      return remove;
+    },
+    async follow(paste, bed) {
+      await shoal(bed, 'service update --replicas 1 --constraint-rm node.hostname==node2 pair');
+      await paste('shoal volume move', { values: { NODE: 'node1' } });
+      await shoal(bed, 'service scale pair=2');
+    },
+  },
+  'a rebuilt swarm': {
+    row: 'rebuild_unconfirmed',
+    text: /^this swarm was rebuilt from a backup/,
+    async cause(bed) {
+      await shoal(bed, 'swarm update --label-add shoal.rebuilt=true');
+      return async () => {};
+    },
+    follow: (paste) => paste('shoal swarm update'),
   },
   'a replica that has left its data behind': {
-    row: 'volume_unpinned/left',
-    text: /^rover is not pinned, and runs without data/,
+    row: 'volume_left',
+    text: /^rover was pinned where it ran, and earlier data is in volume rover on node2/,
     async cause(bed) {
-      const flags = `${on('node2')} --mount source=rover,target=/mnt`;
+      const flags = `${on('node2')} --mount source=rover,target=/mnt --label shoal.volumes=free`;
       const remove = await createRunning(bed, 'rover', `${flags} ${IDLE}`);
       await shoal(bed, "service exec rover sh -c 'echo kept >/mnt/row'");
       const move = '--constraint-rm node.hostname==node2 --constraint-add node.hostname!=node2';
       await shoal(bed, `service update ${move} rover`);
-      await shoal(bed, 'service update --constraint-rm node.hostname!=node2 rover');
+      await shoal(
+        bed,
+        'service update --constraint-rm node.hostname!=node2 --label-rm shoal.volumes rover',
+      );
       return remove;
     },
     async follow(paste, bed) {
@@ -660,7 +697,7 @@ export const REMEDY_CASES: Readonly<Record<string, RemedyCase>> = {
       return `cd ${join(write(bed, 'compose.yaml', file), '..')}; `;
     };
     return {
-      row: 'volume_unpinned/unnamed',
+      row: 'volume_unnamed',
       text: /^aged_db has a volume whose name was empty/,
       async cause(bed) {
         await bed.sh('node1', `${besideFile(bed, '', 0)}shoal stack deploy aged`);

@@ -18,13 +18,14 @@ export const FOLLOWED_ELSEWHERE: Readonly<Record<string, string>> = {
   'no_egress/lost': 'test/e2e/doctor-firewall.test.ts',
   'published_port_unserved/traced': 'test/e2e/doctor-firewall.test.ts',
   'egress_failing/left': 'test/e2e/egress-failover.test.ts',
+  'volume_waiting/writer': 'test/e2e/single-writer.test.ts',
   key_behind_nat: 'test/e2e/untrusted.test.ts',
   docker_user: 'test/e2e/doctor-firewall.test.ts',
 };
 
 /** The commands of these rows only diagnose. The repair is not a command, or depends on what they show. */
 export const DIAGNOSING: readonly string[] = `
-  address_unheld/unfit address_unserved backup_missing/unsaved damaged_file
+  address_unheld/unfit address_unserved backup_failed/unsaved damaged_file
   data_process_down/crashing data_process_down/ended data_process_down/frozen disk_full/few_inodes
   disk_full/inodes duplicate_address/endpoints egress_failing flows_uncounted host_state/contested
   http_proxy_unconfigured/refused kernel_path_off/ipsec link_down/no_carrier multicast_limit/frames

@@ -100,18 +100,16 @@ t.test('a mount that no backup can read is unsaved despite a pin', async (t) => 
   t.strictSame(check([{ labels: DUMP, mounts: [disk] }]), ['pending: db.1']);
 });
 
-t.test("an image's own volume is listed once, while a task has it", async (t) => {
-  const data = { anonymous: ['/var/db', '/x'] };
-  const listTargets = (state: 'running' | 'shutdown') => {
-    const tasks = [1, 2].map((slot) => runningTask('a', slot, { state, data }));
-    const swarm = buildSwarm({ labels: PINNED, mounts: [mount('', '/x')], tasks });
-    return inventoryOf(swarm).map(({ target, source, state }) => [target, source, state]);
-  };
-  t.strictSame(listTargets('running'), [
-    ['/x', undefined, 'unsaved'],
-    ['/var/db', undefined, 'unsaved'],
-  ]);
-  t.equal(listTargets('shutdown').length, 1);
+t.test("an image's own volume is saved, unless the spec mounts something there", async (t) => {
+  const imageVolumes = ['/var/db', '/x'].map((target, at) => ({ source: `own${at}`, target }));
+  const swarm = buildSwarm({ mounts: [mount('data', '/x')], imageVolumes });
+  t.strictSame(
+    inventoryOf(swarm).map(({ target, source, state }) => [target, source, state]),
+    [
+      ['/x', 'data', 'pending'],
+      ['/var/db', 'own0', 'pending'],
+    ],
+  );
 });
 
 t.test("another service's backup counts only for the same data on the same node", async (t) => {

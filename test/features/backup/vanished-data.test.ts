@@ -7,7 +7,8 @@ import {
   listHeldBackups,
   listLastFilled,
 } from '../../../src/features/backup/core/vanished-data.ts';
-import { checkDisks, surveySources } from '../../../src/features/backup/node/survey-sources.ts';
+import { locateSource } from '../../../src/features/backup/node/locate-source.ts';
+import { surveySources } from '../../../src/features/backup/node/survey-sources.ts';
 import { MountDisks } from '../../../src/features/volumes/storage/mount-disks.ts';
 import type { Success } from '../../../src/model/backup/state.ts';
 import { makeTempDir } from '../../support/cleanup/index.ts';
@@ -49,14 +50,14 @@ t.test('a node notices that a disk was unmounted', { skip: skipUnless('root') },
   const sources = [{ ...SOURCE, path }];
   const filled = [{ name: '_a', disk: path }];
   const config = { dataDir: makeTempDir('shoal-disk-'), hostname: 'a' };
-  const check = (claims: { name: string }[] = []) =>
-    checkDisks(config, { item: 'db.1', claims: claims as never }, sources);
+  const check = () => locateSource(config, 'db.1', SOURCE);
   run('mount', '-t', 'tmpfs', 'tmpfs', path);
   try {
     mkdirSync(join(path, 'lost+found'));
     t.strictSame(await surveySources(sources, []), []);
     writeFileSync(join(path, 'rows'), '');
     t.strictSame(await surveySources(sources, []), filled);
+    await new MountDisks(config.dataDir).record(SOURCE.source, path);
     await check();
   } finally {
     run('umount', '-l', path);
@@ -64,7 +65,6 @@ t.test('a node notices that a disk was unmounted', { skip: skipUnless('root') },
   await t.rejects(surveySources(sources, filled), /is not mounted/);
   writeFileSync(join(path, 'new database'), '');
   await t.rejects(check(), /is not mounted: mount it; .* 'shoal volume pin db\.1 a'/);
-  await t.resolves(check([{ name: SOURCE.source }]), 'a mark proves more than a disk');
   await new MountDisks(config.dataDir).forget([SOURCE.source]);
   await t.resolves(check());
 });

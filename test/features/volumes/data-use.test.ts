@@ -30,6 +30,10 @@ t.test("a use names the replica's volumes, what it writes to, and its claims", a
     claims: volumes,
     writes: ['data-3', '/srv/logs'],
     sharedWith: [],
+    binds: [{ source: '/srv/logs', target: '/l' }],
+    hasVolumes: true,
+    program: 'pg sleep 1000',
+    declared: ['/d', '/s', '/l'],
     volumes: [
       { name: 'seed', runtime: 'engine', target: '/s' },
       { name: 'data-3', runtime: 'engine', target: '/d' },

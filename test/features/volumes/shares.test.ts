@@ -188,11 +188,10 @@ t.test('a replica needs its share, unless its data is local or the user has deci
   );
 });
 
-t.test('a deployment names the setting for a partition, and never advises a pin', async (t) => {
-  const warn = (spec: ServiceSpec, labels = {}, allowed = 'abc') =>
+t.test('a deployment warns only of two writers, and of a share that it cannot reach', async (t) => {
+  const warn = (spec: ServiceSpec, allowed = 'abc') =>
     listWarnings(spec, {
       ...{ services: () => [], pins: () => [], pinsOf: () => undefined, tasksOfService: () => [] },
-      cluster: () => ({ spec: { labels } }),
       nodes: () => NODES,
       isAllowed: (id: string) => allowed.includes(id),
     } as never).join('\n');
@@ -203,13 +202,7 @@ t.test('a deployment names the setting for a partition, and never advises a pin'
     specOf(volume({ name: 'rclone' })),
     specOf(volume({ options: bound('/mnt/nfs/db') })),
     specOf(bind('/mnt/nfs/{{.Task.Slot}}'), replicated),
-  ]) {
-    t.match(warn(spec), /^service db: it writes to shared storage at \/d, .*replace-after=never/);
-    t.notMatch(warn(spec), /pinned/);
-  }
-  const chosen = { 'shoal.replace-after': '20s' };
-  for (const spec of [
-    specOf(mount, { labels: chosen }),
+    specOf(volume({ options: bound('/srv/db') })),
     specOf(mount, { labels: { 'shoal.volumes': 'pinned' } }),
     specOf(mount, replicated),
     specOf(bind('/srv/db')),
@@ -217,18 +210,19 @@ t.test('a deployment names the setting for a partition, and never advises a pin'
   ])
     t.equal(warn(spec), '');
   const overlapping = (one: Mount, more = {}) =>
-    warn(specOf(one, { update: { order: 'start-first' }, ...more } as never), chosen);
-  t.match(overlapping(mount), /^[^\n]+ twice in each update, because of the order start-first/);
+    warn(specOf(one, { update: { order: 'start-first' }, ...more } as never));
+  t.match(
+    overlapping(mount),
+    /^service db: two tasks write to \/d in each update, because of the order start-first/,
+  );
   t.match(overlapping(mount, { rollback: { order: 'start-first' } }), /each update and rollback,/);
   t.equal(overlapping(mount, { update: { order: 'stop-first' } }), '');
   t.equal(overlapping(mount, replicated), '', 'its replicas already write together');
   t.equal(overlapping(mount, { labels: { 'shoal.cluster': 'c' } }), '', 'a member stops first');
-  t.equal(overlapping(bind('/srv/db')), '');
-  t.equal(warn(specOf(mount), chosen), '', "the swarm's label");
-  t.equal(warn(specOf(mount, {}, ['node.hostname==a']), {}, 'a'), '', 'no other node');
+  t.match(overlapping(bind('/srv/db')), /two tasks write to/, 'local data');
+  t.equal(warn(specOf(mount, {}, ['node.hostname==a']), 'a'), '', 'no other node');
   const [elsewhere, pinned] = [['node.hostname==c'], { labels: { 'shoal.volumes': 'pinned' } }];
   t.match(warn(specOf(mount, {}, elsewhere)), /db is shared storage on other nodes, but on none/);
   t.equal(warn(specOf(mount, pinned, elsewhere)), '');
   t.equal(warn(specOf(bind('/srv/db'), {}, elsewhere)), '');
-  t.match(warn(specOf(volume({ options: bound('/srv/db') }))), /shoal.volumes=pinned/);
 });

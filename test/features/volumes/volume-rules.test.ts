@@ -1,7 +1,8 @@
 import t from 'tap';
 import type { ItemStatus } from '../../../src/features/backup/core/status.ts';
 import {
-  unpinnedVolumes,
+  leftVolumes,
+  unnamedVolumes,
   waitingReplicas,
 } from '../../../src/features/volumes/core/volume-rules.ts';
 import type { RuleContext } from '../../../src/health/problems/core/rule.ts';
@@ -311,95 +312,56 @@ t.test('a reader without a login learns no name of a volume or of another writer
   t.match(find([pending(NODE_DOWN)], more)?.remedy, /^start or reconnect/);
 });
 
-const findUnpinned = (tasks: TaskObject[], volumesAtRisk?: string[], isPublic = false) => {
-  const service = { ...makeService(tasks), ...(volumesAtRisk && { volumesAtRisk }) };
-  return unpinnedVolumes(makeContext({ services: [service], isPublic }))[0];
-};
-
-t.test('volumes that a replica would leave behind are a note', async (t) => {
-  const tasks = [makeTask('running', 9)];
-  t.equal(findUnpinned(tasks), undefined, 'a worker does not know them');
-  t.equal(findUnpinned([], []), undefined);
-  const problem = findUnpinned(tasks, ['data', 'logs']);
-  t.match(problem, {
-    code: /^volume_unpinned$/,
-    text: /^on another node web would start without the data of volume data, logs$/,
-    remedy: /--label-add shoal\.volumes=pinned web'/,
-  });
-  t.equal(problem?.severity, undefined, 'it has the usual severity of its code');
-  t.match(findUnpinned(tasks, ['data'], true)?.text, /the data of its volumes$/, 'without a login');
-});
-
-t.test('an anonymous volume of a running pinned replica is a warning', async (t) => {
-  const anonymous = (state: 'running' | 'shutdown') =>
-    makeTask(state, 9, {
-      status: { state, atMs: 0, message: '', data: { anonymous: ['/a', '/b'] } },
-    });
-  const tasks = [makeTask('shutdown', 20), anonymous('running')];
-  t.match(findUnpinned(tasks), {
-    code: /^volume_unpinned$/,
-    severity: /^warning$/,
-    text: /^web is pinned, but loses what it writes to the anonymous volume at \/a, \/b whenever/,
-    remedy: /^mount a named volume/,
-  });
-  t.match(
-    findUnpinned(tasks, [], true)?.text,
-    /to an anonymous volume whenever/,
-    'without a login',
-  );
-  t.equal(findUnpinned([anonymous('shutdown'), makeTask('running', 5)]), undefined, 'a past task');
-});
-
 t.test('a volume that is stored without its name is reported, unlike other volumes', async (t) => {
   const volume = { labels: { 'com.docker.stack.namespace': 'shop' } };
   const find = (more: object) => {
     const mounts = [{ type: 'volume', source: '', target: '/data', ...more }];
-    return findUnpinned([{ ...makeTask('running', 60), spec: { container: { mounts } } } as never]);
+    return unnamedVolumes(
+      makeContext({
+        services: [
+          makeService([{ ...makeTask('running', 60), spec: { container: { mounts } } } as never]),
+        ],
+      }),
+    )[0];
   };
   t.match(find({ volume })?.text, 'whose name was empty');
   t.strictSame([find({}), find({ volume, source: 'shop_data' })], [undefined, undefined]);
 });
 
-t.test(
-  'a replica that has left data is not advised to pin the copy on which it runs',
-  async (t) => {
-    const ran = { container: { ...MOUNTS.container, image: 'postgres' }, runningAtMs: ago(99) };
-    const now = makeTask('running', 9, { ...ran, node: 5 });
-    const before = makeTask('shutdown', 60, { ...ran, desiredState: 'shutdown' });
-    const check = (tasks: TaskObject[], more: Partial<RuleContext> = {}) => {
-      const services = [{ ...makeService(tasks), volumesAtRisk: ['data'] }];
-      const { text, remedy } = unpinnedVolumes(makeContext({ services, ...more }))[0]!;
-      return `${text}: ${remedy}`;
-    };
-    const listed = (old: Parameters<typeof makeVolume>[1], more = {}) =>
-      survey(
-        makeVolumeNode('n4', [makeVolume('data', old)], more),
-        makeVolumeNode('n5', [makeVolume('data')]),
-      );
-    for (const [why, said] of Object.entries({
-      'the node lists it': check([now, before], listed({})),
-      'the history has expired': check([now], listed({})),
-      'the node is down': check([now, before], listed({ name: 'other' }, { error: 'it is down' })),
-      'the survey is late': check([now, before]),
-    })) {
-      t.match(said, /is in volume data on node4.*'shoal volume pin web\.1 node4'/, why);
-      t.notMatch(said, /=pinned|node5/, why);
-    }
-    const pinned = { volumes: { ...listed({}).volumes, pins: [makePin(undefined, 'n4')] } };
-    for (const [why, said] of Object.entries({
-      'it has not moved': check([now]),
-      'the copy was deleted': check([now, before], listed({ name: 'other' })),
-      'the copy is empty': check([now, before], listed({ isEmpty: true })),
-      'another task uses the copy': check([now, before], listed({ users: ['other.1'] })),
-      'a pin holds the copy': check([now, before], pinned),
-      'the copy is of another runtime': check([now], listed({ runtime: 'host' })),
-      'another replica runs there': check([
-        now,
-        before,
-        makeTask('running', 9, { ...ran, slot: 2 }),
-      ]),
-    }))
-      t.match(said, /--label-add shoal\.volumes=pinned web/, why);
-    t.notMatch(check([now, before], { isPublic: true }), /volume data|volume logs/);
-  },
-);
+t.test('the data that a replica has left before it was pinned is named', async (t) => {
+  const ran = { container: { ...MOUNTS.container, image: 'postgres' }, runningAtMs: ago(99) };
+  const now = makeTask('running', 9, { ...ran, node: 5 });
+  const before = makeTask('shutdown', 60, { ...ran, desiredState: 'shutdown' });
+  const check = (tasks: TaskObject[], more: Partial<RuleContext> = {}) => {
+    const services = [{ ...makeService(tasks), isAdopted: true }];
+    const [found] = leftVolumes(makeContext({ services, ...more }));
+    return found ? `${found.text}: ${found.remedy}` : '';
+  };
+  const listed = (old: Parameters<typeof makeVolume>[1], more = {}) =>
+    survey(
+      makeVolumeNode('n4', [makeVolume('data', old)], more),
+      makeVolumeNode('n5', [makeVolume('data')]),
+    );
+  for (const [why, said] of Object.entries({
+    'the node lists it': check([now, before], listed({})),
+    'the history has expired': check([now], listed({})),
+    'the node is down': check([now, before], listed({ name: 'other' }, { error: 'it is down' })),
+    'the survey is late': check([now, before]),
+  })) {
+    t.match(said, /is in volume data on node4.*'shoal volume pin web\.1 node4'/, why);
+    t.notMatch(said, /=pinned|node5/, why);
+  }
+  const pinned = { volumes: { ...listed({}).volumes, pins: [makePin(undefined, 'n4')] } };
+  for (const [why, said] of Object.entries({
+    'it has not moved': check([now]),
+    'the copy was deleted': check([now, before], listed({ name: 'other' })),
+    'the copy is empty': check([now, before], listed({ isEmpty: true })),
+    'another task uses the copy': check([now, before], listed({ users: ['other.1'] })),
+    'the copy was moved': check([now, before], listed({ mark: makeMark() })),
+    'a pin holds the copy': check([now, before], pinned),
+    'the copy is of another runtime': check([now], listed({ runtime: 'host' })),
+    'another replica runs there': check([now, before, makeTask('running', 9, { ...ran, slot: 2 })]),
+  }))
+    t.equal(said, '', why);
+  t.notMatch(check([now, before], { isPublic: true }), /volume data|volume logs/);
+});

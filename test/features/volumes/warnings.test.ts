@@ -145,24 +145,10 @@ const asJob = (spec: ServiceSpec): ServiceSpec => ({
 const pinOf = (service: string, node: string, name = 'data', slot = 1) =>
   makePin([makeClaim(name)], node, { service, slot });
 
-t.test(
-  'an unpinned service is warned of its named volumes, a pinned one of the others',
-  async (t) => {
-    const mounts: Mount[] = [
-      volume('data'),
-      volume('logs', '/l'),
-      { type: 'volume', target: '/cache' },
-      { type: 'tmpfs', target: '/tmp' },
-    ];
-    t.strictSame(warnIn(mounting('db', mounts, {})), [
-      'service db: on another node it would start without the data of volume data, logs: set the label shoal.volumes=pinned (under deploy.labels in a compose file), or shoal.volumes=free if the data may be lost',
-    ]);
-    t.strictSame(warnIn(mounting('db', mounts)), [
-      'service db: the volume at /cache has no name, so each task gets a new one despite the pin: give it a name',
-    ]);
-    t.strictSame(warnIn(serviceSpec('db', { labels: PINNED })), [], 'without mounts');
-  },
-);
+t.test('ordinary mounts give no warning, with or without the label', async (t) => {
+  const mounts: Mount[] = [volume('data'), volume('logs', '/l'), { type: 'tmpfs', target: '/tmp' }];
+  for (const labels of [{}, PINNED]) t.strictSame(warnIn(mounting('db', mounts, labels)), []);
+});
 
 t.test('a job is not warned if nobody holds its volume, or it can reach a holder', async (t) => {
   const job = onlyOn('b', asJob(writer('job', {})));

@@ -195,8 +195,6 @@ t.test('a restart is suggested only for a hang that nothing else explains', asyn
   const waiting = find([APP, DB], { outcomes, dependencies });
   t.strictSame(commands(waiting), [[LOGS]]);
   t.match(waiting[0]?.remedy, 'app may be waiting for db');
-  const [atRisk] = find([{ ...APP, volumesAtRisk: ['data'] }], { outcomes });
-  t.match(atRisk?.remedy, /keep its tasks with their data, .* and then run .* --force app'/);
 });
 
 t.test('a rollback is suggested only for a recent change of tasks without data', async (t) => {

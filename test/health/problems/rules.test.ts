@@ -121,6 +121,12 @@ t.test('each code has a case in a real lab, or is known to have none', async (t)
       'image_copy',
       // test/e2e/fleet.test.ts produces it.
       'site_absent',
+      // The cases in remedy-cases.ts produce the next five.
+      'volume_left',
+      'volume_unnamed',
+      'task_killed',
+      'cluster_colocated',
+      'rebuild_unconfirmed',
       // This takes six hours, so mixed-swarm.release.ts steps the clock.
       'backup_overdue',
       // test/features/alerts/alerts.release.ts produces both.

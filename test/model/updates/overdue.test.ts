@@ -84,7 +84,7 @@ t.test('inspect shows every outcome that differs from the failure action', async
   const site = { 'shoal.http.host': 'a.test' };
   const forecast = (spec: ServiceSpec, update = {}) => {
     const service = { spec: { ...spec, update: { parallelism: 1, ...update } } } as ServiceObject;
-    return Object.values(describeUnreadyActions(service, false) ?? {}).join(' ');
+    return Object.values(describeUnreadyActions(service) ?? {}).join(' ');
   };
   const blog = (labels = {}) => mountingSpec('blog', 'data:/d', { ...site, ...labels });
   t.equal(forecast(mountingSpec('web', '', site)), '');
@@ -97,15 +97,14 @@ t.test('inspect shows every outcome that differs from the failure action', async
   t.equal(forecast(mountingSpec('db'), { failureAction: 'continue' }), 'hold');
 });
 
-t.test('inspect shows that a pinned service stops first', async (t) => {
-  const orderOf = (labels: Record<string, string>, hasPins: boolean) => {
+t.test('inspect shows that the label pinned makes a service stop first', async (t) => {
+  const orderOf = (labels: Record<string, string>) => {
     const spec = {
       ...mountingSpec('db', 'data:/d', labels),
       update: { parallelism: 1, order: 'start-first' },
     };
-    return withDefaults({ spec } as ServiceObject, hasPins).spec.update?.order;
+    return withDefaults({ spec, lastingData: 'local' } as ServiceObject).spec.update?.order;
   };
-  t.equal(orderOf({}, false), 'start-first');
-  t.equal(orderOf({}, true), 'stop-first');
-  t.equal(orderOf({ 'shoal.volumes': 'pinned' }, false), 'stop-first');
+  t.equal(orderOf({}), 'start-first');
+  t.equal(orderOf({ 'shoal.volumes': 'pinned' }), 'stop-first');
 });

@@ -14,7 +14,7 @@ import { ClusterWorld } from './world.ts';
  *   nodes a b c [zone=x]           adds ready nodes
  *   service web replicas=3 …       or `global`; image=good:1, parallelism=2, order=start-first, action=rollback,
  *                                  constraint=node.labels.zone==x, condition=none, host-port=80, max-per-node=1
- *                                  volume=data
+ *                                  volume=data, nfs=data
  *   at 5 COMMAND                   schedules a command:
  *     lose a, return a             the node crashes, and recovers
  *     restart a, shutdown a        only its agent is away until `cut` or `return`; it reports that its host shuts down
@@ -91,7 +91,10 @@ class Scenario {
       failureAction: options.get('action') ?? 'pause',
     } as UpdateConfig;
     const constraint = options.get('constraint');
-    const source = options.get('volume');
+    const source = options.get('volume') ?? options.get('nfs');
+    const remote = options.has('nfs') && {
+      volume: { driver: { name: 'local', options: { type: 'nfs' } } },
+    };
     const port = Number(options.get('host-port') ?? 0);
     const spec: ServiceSpec = {
       name,
@@ -102,7 +105,7 @@ class Scenario {
       task: {
         container: {
           image: options.get('image') ?? 'good:1',
-          ...(source && { mounts: [{ type: 'volume', source, target: '/data' }] }),
+          ...(source && { mounts: [{ type: 'volume', source, target: '/data', ...remote }] }),
         },
         restart: { condition: (options.get('condition') ?? 'any') as 'any', delayMs: 1_000 },
         placement: {

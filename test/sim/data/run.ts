@@ -27,8 +27,8 @@ const SOURCES = ['a', 'b'];
 const SLICE_MS = 50;
 
 /** Runs a pinned database through a user's operations and faults, and then follows the remedies until it runs again. */
-export async function runDataSeed(seed: number, trace?: (line: string) => void) {
-  const run = new DataRun(seed, trace);
+export async function runDataSeed(seed: number, trace?: (line: string) => void, hasLabel = true) {
+  const run = new DataRun(seed, hasLabel, trace);
   await run.play();
   const { failure, counts } = run.checker;
   return { failure, counts };
@@ -38,12 +38,14 @@ class DataRun {
   readonly checker: Checker;
   readonly #world: ClusterWorld;
   readonly #user: User;
+  readonly #hasLabel: boolean;
   readonly #hosts = ['h1', 'h2', 'h3'].map((name) => new Host(name));
   #joining: Host | undefined;
   #snapshot: ClusterStore | undefined;
   #ids = 0;
 
-  constructor(seed: number, trace?: (line: string) => void) {
+  constructor(seed: number, hasLabel: boolean, trace?: (line: string) => void) {
+    this.#hasLabel = hasLabel;
     this.#world = new ClusterWorld(seed, {
       orchestrator: Orchestrator,
       conditions: conditionsOf(seed),
@@ -307,10 +309,11 @@ class DataRun {
     const order = this.#pick(['stop-first', 'start-first'] as const);
     const spec: ServiceSpec = {
       name,
-      labels: { 'shoal.volumes': 'pinned', [NAMESPACE_LABEL]: 'shop' },
+      labels: { ...(this.#hasLabel && { 'shoal.volumes': 'pinned' }), [NAMESPACE_LABEL]: 'shop' },
       mode: { kind: 'replicated', replicas: REPLICAS_MAX },
       task: { container: { image: 'good:1' }, restart: { delayMs: 1_000 } },
-      update: { parallelism: 0, order },
+      // Without the label, start-first asks for two writers.
+      update: { parallelism: 0, ...(this.#hasLabel && { order }) },
     };
     return withSource(spec, 'a');
   }

@@ -234,7 +234,7 @@ export function siteService(
   const publishedPort = 9000 + name.length + (name.codePointAt(0) ?? 0) * 10;
   return {
     name,
-    labels: shape === 'pinned' ? { 'shoal.volumes': 'pinned' } : {},
+    labels: {},
     mode: shape === 'global' ? { kind: 'global' } : { kind: 'replicated', replicas: 1 },
     task: {
       container: { image: 'v1', ...(shape === 'pinned' && { mounts }) },

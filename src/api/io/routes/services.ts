@@ -3,12 +3,14 @@ import { networkInterfaces } from 'node:os';
 import { withoutUndefined } from '../../../base/collections.ts';
 import { errorCode } from '../../../base/error.ts';
 import {
+  CUTOVER_HEADER,
   IMPORT_CONSTRAINT_LABEL,
   IMPORT_PENDING_LABEL,
   lostImportConstraint,
   NO_NODE,
 } from '../../../model/import-pin.ts';
-import { type FileServices, isPinned } from '../../../model/pins.ts';
+import { keepSchedule } from '../../../model/job-schedule.ts';
+import type { FileServices } from '../../../model/pins.ts';
 import { SHARERS_HEADER } from '../../../model/releases.ts';
 import {
   listNetworks,
@@ -49,7 +51,7 @@ import {
 } from '../../core/service-spec.ts';
 import { lostRoleWarnings } from '../../core/socket-spec.ts';
 import { StackFiles } from '../../core/stack-files.ts';
-import { badRequest } from '../../wire/errors.ts';
+import { badRequest, conflict } from '../../wire/errors.ts';
 import { goText } from '../../wire/go-json.ts';
 import { assertNotRedacted, isOwnObject, showLabels, showSpec } from '../../wire/redact.ts';
 import { behindJson, serviceJson } from '../../wire/service-json.ts';
@@ -151,9 +153,8 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
     const service = find(call.param('id'));
     const hasDefaults = ['1', 't', 'true'].includes(inserted.toLowerCase());
     if (!hasDefaults) return { kind: 'json-text', text: textOf(call, service) };
-    const hasPins = isPinned(service.spec, requireManager(backend).pinsOf(service.spec.name));
-    const text = textOf(call, withDefaults(service, hasPins));
-    const actions = describeUnreadyActions(service, hasPins);
+    const text = textOf(call, withDefaults(service));
+    const actions = describeUnreadyActions(service);
     return {
       kind: 'json-text',
       text: actions ? `${text.slice(0, -1)},"OnUnready":${JSON.stringify(actions)}}` : text,
@@ -202,13 +203,15 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
     const requested = await specOf(call);
     const version = requestedVersion(call.query, 'service');
     const service = find(call.param('id'));
-    const spec = withLabelPatterns(withStoredForm(requested, service), service.spec);
+    const scheduled = withScheduleDefaults(keepSchedule(service.spec, requested));
+    const spec = withLabelPatterns(withStoredForm(scheduled, service), service.spec);
     const asked = updateOf(call, spec, service);
     checkServiceSpec(spec, service.spec);
     checkImageMounts(call.version, spec, service.spec);
     const change = await admitUpdate(backend, call.caller, service, asked);
     const manager = requireManager(backend);
     const applied = change.rollback ? (service.previousSpec ?? spec) : spec;
+    if (call.header(CUTOVER_HEADER) === '') checkCutover(service.spec, applied);
     const ofData = (await backend.prepareService?.(applied, fileOf(call, applied))) ?? [];
     const { warnings } = await updateSpec(
       backend,
@@ -224,7 +227,7 @@ export function serviceRoutes(backend: ApiBackend, logs: LogStreams): Route[] {
       ...cutoverWarnings(service.spec, applied),
       ...importWarnings(service.spec, applied),
       ...lostProtectionWarnings(applied.name, service.spec.labels, applied.labels),
-      ...lostScheduleWarnings(service.spec, applied),
+      ...lostScheduleWarnings(service.spec, change.rollback ? applied : requested),
       ...lostRoleWarnings(applied.name, service.spec.labels, applied.labels),
       ...lostPolicyWarnings(applied.name, service.spec.labels, applied.labels, {
         networks: listNetworks(applied).map(
@@ -271,21 +274,24 @@ function warningsJson(ofManager: readonly string[], spec: ServiceSpec): string[]
   return warnings.length === 0 ? null : warnings;
 }
 
-/** These updates get a warning and no refusal, because the cutover itself makes both kinds. */
+const isStopped = ({ mode, task }: ServiceSpec) =>
+  (mode.kind === 'replicated' && mode.replicas === 0) ||
+  task.placement?.constraints?.includes(NO_NODE) === true;
+
+/** A repeated import rewrites the label. Other clients keep or drop it. */
+function checkCutover(before: ServiceSpec, after: ServiceSpec): void {
+  const pending = before.labels[IMPORT_PENDING_LABEL];
+  if (pending === undefined || !isStopped(before) || isStopped(after)) return;
+  if ((after.labels[IMPORT_PENDING_LABEL] ?? pending) === pending)
+    throw conflict(
+      `service ${after.name} waits for its cutover, and Docker may still run it on the same data: run 'shoal import --cutover ${after.name}'; if Docker no longer does, first remove the label ${IMPORT_PENDING_LABEL}`,
+    );
+}
+
 function cutoverWarnings(before: ServiceSpec, after: ServiceSpec): readonly string[] {
-  if (!(IMPORT_PENDING_LABEL in before.labels)) return [];
-  const isStopped = ({ mode, task }: ServiceSpec) =>
-    (mode.kind === 'replicated' && mode.replicas === 0) ||
-    task.placement?.constraints?.includes(NO_NODE) === true;
-  const effects = [
-    isStopped(before) &&
-      !isStopped(after) &&
-      'starts it here, although Docker may run it on the same data',
-    !(IMPORT_PENDING_LABEL in after.labels) && 'makes the cutover skip it',
-  ].filter(Boolean);
-  if (effects.length === 0) return [];
+  if (!(IMPORT_PENDING_LABEL in before.labels) || IMPORT_PENDING_LABEL in after.labels) return [];
   return [
-    `service ${after.name} waits for its cutover from Docker, and this update ${effects.join(', and ')}: run 'docker service rollback ${after.name}' here, then 'shoal import --cutover'`,
+    `service ${after.name} waits for its cutover from Docker, and this update makes the cutover skip it: run 'docker service rollback ${after.name}' here, then 'shoal import --cutover'`,
   ];
 }
 

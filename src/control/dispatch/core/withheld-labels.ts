@@ -72,8 +72,6 @@ const IS_NEEDED: Readonly<Record<AssignedLabel, boolean>> = {
   'shoal.backup.restore': false,
   'shoal.backup.files': false,
   'shoal.backup.in-place': false,
-  'shoal.backup.per-node': false,
-  'shoal.backup.shared': false,
   'shoal.backup.exclude': false,
   'shoal.docker-socket': false,
   'shoal.cluster': true,

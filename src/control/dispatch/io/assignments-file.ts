@@ -8,6 +8,7 @@ import {
 } from '../../../base/io/durable-files.ts';
 import { parseJson } from '../../../base/json.ts';
 import type { Logger } from '../../../base/logger.ts';
+import { containerSpecSchema } from '../../../model/service-schemas.ts';
 import { assignedCertificateSchema } from '../../wire/certificate-model.ts';
 import { type ControlAddress, controlAddressSchema } from '../../wire/model.ts';
 import { assignedSecretSchema } from '../../wire/task-model.ts';
@@ -41,6 +42,7 @@ const publicSchema = z.object({
             container: z.object({
               image: z.string(),
               stopGracePeriodMs: z.number().exactOptional(),
+              mounts: containerSpecSchema.shape.mounts,
             }),
           }),
         }),

@@ -65,6 +65,7 @@ export class ClusterIndex {
 export class Cluster implements ClusterGate {
   /** One such service is enough, so that a deployment that adds the word does not begin in turn. */
   readonly isTogether: boolean;
+  readonly serviceIds: readonly ServiceId[];
   readonly #scope: Scope;
   readonly #services: readonly ServiceObject[];
   readonly #bySlot = new Map<ServiceId, ReadonlyMap<SlotKey, Member>>();
@@ -78,7 +79,8 @@ export class Cluster implements ClusterGate {
 
   constructor(scope: Scope, ids: ReadonlySet<ServiceId>) {
     this.#scope = scope;
-    this.#services = [...ids]
+    this.serviceIds = [...ids];
+    this.#services = this.serviceIds
       .flatMap((id) => scope.view.service(id) ?? [])
       .map((service) => scope.times.translateService(service));
     let [size, surplus] = [0, 0];

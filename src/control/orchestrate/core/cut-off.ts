@@ -5,7 +5,7 @@ import type { Draft } from './draft.ts';
 import { keepAfterMove } from './kept-versions.ts';
 import { hasTakenOver, isAllowed, Outdated } from './outdated.ts';
 import { shouldRestart } from './restart.ts';
-import { findHostLossMs } from './single-writers.ts';
+import { findHostLossMs, isAwaited } from './single-writers.ts';
 import {
   hasStarted,
   isDown,
@@ -22,8 +22,8 @@ import {
 //
 // Managers cannot tell a dead node from a partitioned one that still serves its site, and an order to stop a task
 // cannot be revoked. So the original task stays desired through two phases:
-// 1. Kept: no replacement exists, until `shoal.replace-after` has passed. Pinned replicas and running global tasks stay
-//    in this phase.
+// 1. Kept: no replacement exists, until `shoal.replace-after` has passed. Pinned replicas, running global tasks and,
+//    without that label, single writers stay in this phase.
 // 2. Standby: a replacement exists. By default the original is stopped when the replacement starts. If the node returns
 //    first, the replacement is withdrawn instead.
 //
@@ -47,7 +47,7 @@ export function settleCutOff(draft: Draft): void {
     if (!isCutOff(draft, task)) continue;
     // Never replace a global service's task or a replica pinned to its volumes: no other node could take over.
     // A node starts an assigned task without a manager, so a task that was not reported as running may be too.
-    const isBound = draft.isPinned || mode.kind === 'global';
+    const isBound = draft.isPinned || mode.kind === 'global' || isAwaited(draft, task);
     const unreachableAtMs = task.nodeId && draft.scope.unreachableAtMs.get(task.nodeId);
     const sinceMs = findHostLossMs(draft, task) ?? unreachableAtMs ?? draft.nowMs;
     const node = draft.nodeOf(task);

@@ -51,6 +51,7 @@ export interface UnmetPrerequisite {
 /** What the rules ask of a declared cluster: see `clusters.ts`. A key is a slot, or the node of a global task. */
 export interface ClusterGate {
   readonly isTogether: boolean;
+  readonly serviceIds: readonly ServiceId[];
   findUpdateWait(draft: Draft, key: number | NodeId): ClusterWait | undefined;
   findServiceWait(draft: Draft): ClusterWait | undefined;
   findStraggler(draft: Draft): ClusterWait | undefined;
@@ -159,7 +160,7 @@ export class Draft {
   /** Tasks for which an earlier pass has found no node or address. */
   readonly unplacedCount: number = 0;
   readonly pins: ServicePins | undefined;
-  /** Each replica stays on the node with its data, and has one task there at a time. */
+  /** Each replica stays on the node with its data. */
   readonly isPinned: boolean;
   readonly #loads: AssumedLoads;
   readonly groups: OrchestrateCommand[][] = [];
@@ -194,7 +195,7 @@ export class Draft {
     this.service = scope.times.translateService(service);
     this.scope = scope;
     this.pins = scope.view.pinsOf(service.spec.name);
-    this.isPinned = isPinned(service.spec, this.pins);
+    this.isPinned = isPinned(service, this.pins);
     for (const task of scope.view.tasksOfService(service.id)) {
       this.tasks.set(task.id, scope.times.translateTask(task));
       const { state, error } = task.status;
@@ -209,6 +210,10 @@ export class Draft {
 
   get defaultsToStopFirst(): boolean {
     return this.service.defaultsToStopFirst === true;
+  }
+
+  get lastingData(): ServiceObject['lastingData'] {
+    return this.service.lastingData;
   }
 
   get hasCreatedTasks(): boolean {

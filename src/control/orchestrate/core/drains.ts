@@ -50,9 +50,8 @@ function settleSlot(draft: Draft, rows: readonly TaskObject[], config: Effective
   const drainedAtMs = original?.nodeId && draft.scope.drainedAtMs.get(original.nodeId);
   if (original?.status.state !== 'running' || drainedAtMs === undefined) return;
   if (isDown(draft.nodeOf(original))) return;
-  const stopsFirst = config.order === 'stop-first';
   // A pinned replica has no other node on which it could be prepared.
-  if (stopsFirst && draft.isPinned) return;
+  if (draft.isPinned) return;
   const endMs = Math.min(
     Math.max(drainedAtMs, ...replacements.map((task) => findPreparedMs(draft, task))) +
       DRAIN_MS_MAX,

@@ -9,7 +9,7 @@ import {
   listFollowed,
   mountsVolume,
 } from '../../../model/pins.ts';
-import type { ServiceSpec } from '../../../model/service-model.ts';
+import type { ServiceObject } from '../../../model/service-model.ts';
 import type { NodeId } from '../../../model/swarm-model.ts';
 import { writeReason } from '../../../model/task-reasons.ts';
 import type { Draft } from './draft.ts';
@@ -27,13 +27,14 @@ export function locateJobData(
   pins: readonly ReplicaPin[],
 ): readonly ReplicaPin[] | string {
   const { view } = draft.scope;
-  const specs = listSpecs(view);
-  const names = new Set(specs.map(({ name }) => name));
+  const services = [...view.services()].filter(({ pendingDelete }) => !pendingDelete);
+  const names = new Set(services.map(({ spec }) => spec.name));
   const holders: ReplicaPin[][] = [];
   for (const volume of listFollowed(draft.service.spec, slot)) {
     const all = findHolders(pins, volume);
     const owner =
-      all.length === 0 && specs.find((s) => isUnplaced(view, s) && mountsVolume(s, volume));
+      all.length === 0 &&
+      services.find((one) => isUnplaced(view, one) && mountsVolume(one.spec, volume))?.spec;
     if (owner && !pins.some(({ service }) => service === owner.name))
       return writeReason('dataUnplaced', { service: owner.name });
     // The pin of a removed service counts only if nothing newer has the volume, and its node still exists.
@@ -50,14 +51,11 @@ function mayRunOn(draft: Draft, nodeId: NodeId): boolean {
   return node ? isAllowed(draft, node) : !choosesNodes(draft.service.spec);
 }
 
-const listSpecs = (view: View) =>
-  [...view.services()].flatMap(({ spec, pendingDelete }) => (pendingDelete ? [] : spec));
-
-const isUnplaced = (view: View, spec: ServiceSpec) =>
-  spec.mode.kind === 'replicated' &&
-  spec.mode.replicas > 0 &&
-  isPinned(spec, undefined) &&
-  view.pinsOf(spec.name) === undefined;
+function isUnplaced(view: View, service: ServiceObject): boolean {
+  const { mode, name } = service.spec;
+  const isWanted = mode.kind === 'replicated' && mode.replicas > 0;
+  return isWanted && isPinned(service, undefined) && view.pinsOf(name) === undefined;
+}
 
 /** A deployment may create a job just before the pinned service whose volume it fills. @returns That job's nodes. */
 export function listSeededNodes({ scope: { view }, service }: Draft): NodeId[] {

@@ -20,6 +20,7 @@ import { unreachable } from '../../../base/assert.ts';
 import { compareFields } from '../../../base/compare-fields.ts';
 import type { Core } from '../../../base/core.ts';
 import type { Prng } from '../../../base/prng.ts';
+import { locateData } from '../../../model/data-location.ts';
 import { isUnplugged } from '../../../model/devices.ts';
 import { isManagedProxy } from '../../../model/https/http-routes.ts';
 import {
@@ -590,10 +591,11 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
       if (draft === undefined) continue;
       drafts.push(draft);
       const refusal = this.#refused.get(id);
+      const own = draft.cluster ? { ...scope, members: draft.cluster.serviceIds } : scope;
       const pins =
-        draft.isPinned || draft.isJob ? new PinScheduler(draft, scope, newPins) : undefined;
+        draft.isPinned || draft.isJob ? new PinScheduler(draft, own, newPins) : undefined;
       const { checkCount } = holds;
-      scheduleTasks(draft, scope, pins, refusal?.reason);
+      scheduleTasks(draft, own, pins, refusal?.reason);
       // Holds depend on other services and on the time.
       if (!reconciled.has(id) && refusal === undefined && holds.checkCount === checkCount)
         this.#parked.offer(draft, rank);
@@ -656,6 +658,8 @@ function reconcile(draft: Draft): void {
       });
   }
   if (service.pendingDelete === true) removeService(draft);
+  // All other rules depend on this fact, so they wait until it is stored.
+  else if (isDataOutdated(draft)) draft.push({ kind: 'service_data', id: service.id });
   else {
     settleSwitchovers(draft);
     withdrawStranded(draft);
@@ -672,6 +676,11 @@ function reconcile(draft: Draft): void {
     draft.cluster?.watch(draft);
     storeHolds(draft);
   }
+}
+
+function isDataOutdated({ service, pins, tasks, scope: { view } }: Draft): boolean {
+  const facts = { nodes: () => view.nodes(), services: () => view.services(), pins };
+  return locateData(service, { ...facts, tasks: tasks.values() }) !== service.lastingData;
 }
 
 function reconcileMode(draft: Draft, { spec: { mode }, job }: ServiceObject): ReadonlySet<TaskId> {

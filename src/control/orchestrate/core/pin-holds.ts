@@ -88,7 +88,7 @@ export class PinHolds {
       const row = task.resources?.reservations && this.#view.pinsOf(name);
       if (!row || mode.kind !== 'replicated' || service.pendingDelete) continue;
       const isExpired = mode.replicas === 0 && service.updatedAtMs + STOPPED_HOLD_MS <= this.#nowMs;
-      if (!isPinned(service.spec, row) || isExpired) continue;
+      if (!isPinned(service, row) || isExpired) continue;
       // A replica is also stopped if its restart policy has given up.
       const slots = groupBy([...this.#view.tasksOfService(service.id)], ({ slot }) => slot);
       const isSlotWanted = (slot: number) =>

@@ -2,6 +2,7 @@
 
 import {
   findPin,
+  hasPinLabel,
   isVolumeName,
   listData,
   listFollowed,
@@ -16,7 +17,7 @@ import { listSeededNodes, locateJobData } from './job-data.ts';
 import { isAllowed } from './outdated.ts';
 import { findCommonPins, type Place, type ReplicaPin } from './pin-places.ts';
 import { GroupScheduler, type SchedulerScope, type TaskAssignment } from './scheduler.ts';
-import { isFinished } from './task-state.ts';
+import { isFinished, isWanted } from './task-state.ts';
 
 /** Without both fields the task waits for a moment, which needs no explanation. */
 export interface PinPlacement {
@@ -29,7 +30,7 @@ export class PinScheduler {
   readonly #draft: Draft;
   readonly #scope: SchedulerScope;
   readonly #assumed: ReplicaPin[];
-  /** No further replica goes to these nodes, because it would write to the same files as the one that is there. */
+  /** A further replica avoids these nodes, because it would write to the same files as the one that is there. */
   readonly #taken = new Set<NodeId>();
   readonly #sharesData: boolean;
   readonly #unpinned = new Map<number, GroupScheduler>();
@@ -56,7 +57,9 @@ export class PinScheduler {
     if (pin !== undefined) return this.#placeAt(pin, task, data, scheduler);
     const place = task.nodeId ? this.#describe(task.nodeId) : this.#findShared(data, slot);
     if (typeof place === 'string') return { error: place };
-    const placed = place ? this.#placeAt(place, task, data, scheduler) : this.#placeAnywhere(task);
+    const placed = place
+      ? this.#placeAt(place, task, data, scheduler)
+      : this.#placeAnywhere(task, scheduler);
     if (placed.assignment !== undefined) {
       const { nodeId } = placed.assignment;
       this.#assumed.push({ ...this.#describe(nodeId), service: spec.name, slot, data });
@@ -115,7 +118,8 @@ export class PinScheduler {
       // The node itself keeps a successor from starting beside its predecessor.
       if (isFinished(other) || other.id === task.switchover?.from) continue;
       const { serviceName: name, serviceLabels: labels, spec, slot } = other;
-      if (name === task.serviceName && slot === task.slot) return true;
+      const overlaps = task.switchover?.order === 'start-first' && isWanted(other);
+      if (name === task.serviceName && slot === task.slot && !overlaps) return true;
       if (view.service(other.serviceId)?.pendingDelete !== true) continue;
       if (listData({ name, labels, task: spec }, slot).some((one) => data.includes(one)))
         return true;
@@ -123,7 +127,7 @@ export class PinScheduler {
     return false;
   }
 
-  #placeAnywhere(task: TaskObject): PinPlacement {
+  #placeAnywhere(task: TaskObject, anywhere: GroupScheduler): PinPlacement {
     const filter: Filter = {
       fits: ({ node }) => !this.#taken.has(node.id),
       explain: writeObstacle('sharedVolumes'),
@@ -132,11 +136,15 @@ export class PinScheduler {
     const scheduler = this.#unpinned.getOrInsertComputed(task.specVersion, create);
     const isFirst = task.slot === 1 && this.#draft.pins === undefined;
     const seeded = isFirst ? listSeededNodes(this.#draft) : [];
-    const assignment =
-      seeded.map((id) => scheduler.onNode(id)).findLast(Boolean) ?? scheduler.next();
+    const apart = seeded.map((id) => scheduler.onNode(id)).findLast(Boolean) ?? scheduler.next();
+    // Replicas that must share a node share the volume, as in Docker. The members of a cluster cannot.
+    const { cluster, service } = this.#draft;
+    const last =
+      this.#sharesData && !cluster && !hasPinLabel(service.spec.labels) ? anywhere : scheduler;
+    const assignment = apart ?? last.next();
     return assignment
       ? { assignment }
-      : { error: writeReason('noNode', { obstacles: scheduler.explain() }) };
+      : { error: writeReason('noNode', { obstacles: last.explain() }) };
   }
 
   /**

@@ -82,8 +82,8 @@ export function scheduleTasks(
       draft.setStatus(task, { ...task.status, state: 'pending', atMs: draft.nowMs, error });
   }
   const current = schedulers.get(draft.service.specVersion);
-  if (current !== undefined && unplaced.length > 0 && !draft.isPinned)
-    stopBlockingTasks(draft, unplaced, current);
+  const blocked = unplaced.filter((task) => !draft.isPinned || task.switchover !== undefined);
+  if (current !== undefined && blocked.length > 0) stopBlockingTasks(draft, blocked, current);
 }
 
 /** Returns the task that is stopped before this one starts, and whose place is therefore free for it. */

@@ -97,7 +97,7 @@ function whySkipped(
 ): SkipReason | undefined {
   const { mode, labels, task } = service.spec;
   if (mode.kind !== 'replicated') return 'mode';
-  if (isPinned(service.spec, view.pinsOf(service.spec.name))) return 'pinned';
+  if (isPinned(service, view.pinsOf(service.spec.name))) return 'pinned';
   // A move runs a second copy of the member, with its identity and without its data.
   if (readLabel('shoal.cluster', labels)) return 'cluster';
   if (readLabel('shoal.strategy', labels, view.clusterLabels) !== 'spread') return 'strategy';

@@ -1,4 +1,5 @@
 import { readDevices } from '../../../model/devices.ts';
+import { graceOf } from '../../../model/lasting-data.ts';
 import { firstDelayMs, nextDelayMs, plannedDelayMs } from '../../../model/restart-delay.ts';
 import { isTerminal, type TaskObject } from '../../../model/service-model.ts';
 import { lacksDevices } from './devices.ts';
@@ -109,8 +110,8 @@ export function startTimeMs(draft: Draft, task: TaskObject): number {
 }
 
 /** Returns how long other tasks wait for this one to stop. */
-export const stopLimitMs = ({ spec }: TaskObject): number =>
-  Math.max(PREDECESSOR_MS_MAX, (spec.container.stopGracePeriodMs ?? 0) + STOP_MARGIN_MS);
+export const stopLimitMs = (task: TaskObject): number =>
+  Math.max(PREDECESSOR_MS_MAX, graceOf(task).graceMs + STOP_MARGIN_MS);
 
 /** Deadline of the wait for stopping tasks in the slot. */
 function predecessorsDeadlineMs(

@@ -91,6 +91,7 @@ function handleDueTime(draft: Draft, { handledMs, isRunning }: JobSchedule): voi
   const { id, job, spec, specVersion } = draft.service;
   const overlap = readLabel('shoal.schedule.overlap', spec.labels);
   if (isRunning && overlap === 'wait') return;
+  if (readLabel('shoal.rebuilt', draft.scope.view.clusterLabels)) return;
   const calendar = readCalendar(spec.labels);
   const { wallMs, recoveredAtMs } = draft.scope;
   const dueMs = findLastDueMs(calendar, handledMs, wallMs);

@@ -19,7 +19,7 @@ import type { Prng } from '../../../base/prng.ts';
 import { labelOf, PREFERENCES_MAX, parsePlacement } from '../../../model/constraint.ts';
 import { type LabelValue, readLabel } from '../../../model/labels.ts';
 import type { TaskObject } from '../../../model/service-model.ts';
-import type { GenericResource, NetworkId, NodeId } from '../../../model/swarm-model.ts';
+import type { GenericResource, NetworkId, NodeId, ServiceId } from '../../../model/swarm-model.ts';
 import { chooseUnits } from './devices.ts';
 import {
   explainMisfits,
@@ -46,6 +46,8 @@ export interface SchedulerScope {
    * currently have no task there. Otherwise other tasks could fill the only node on which they can restart.
    */
   readonly holds?: { filterFor(task: TaskObject, sparesStopped: boolean): Filter };
+  /** The services of the task's declared cluster. Their tasks are spread as one service, whatever its strategy. */
+  readonly members?: readonly ServiceId[];
   /** An extra node filter, applied in addition to the task's own requirements. */
   readonly filter?: Filter;
   /** During a rebalance, identifies the nodes that the tasks came from. They win ties, which avoids needless moves. */
@@ -174,15 +176,16 @@ export class GroupScheduler {
   }
 
   get #strategy(): Strategy {
+    if (this.#scope.members) return 'spread';
     return readLabel('shoal.strategy', this.#task.serviceLabels, this.#scope.view.clusterLabels);
   }
 
   #branch(filters: readonly Filter[], scope = this.#scope): DecisionTree {
-    const { spec, serviceId } = this.#task;
+    const { spec } = this.#task;
     const root = new DecisionTree({
       ranking: rankingOf(this.#strategy, this.#task, scope),
       fits: (load) => fitsAll(filters, load),
-      serviceId,
+      count: counterOf(this.#task, scope),
       isVacated: scope.isVacated,
     });
     const keys = spec.placement?.spreadOver?.slice(0, PREFERENCES_MAX) ?? [];
@@ -210,6 +213,13 @@ function assignmentTo(task: TaskObject, load: KnownNodeLoad): TaskAssignment {
 /** How to pick among suitable nodes: a comparator that sorts the best first, or a generator for a random pick. */
 type Ranking = ((a: KnownNodeLoad, b: KnownNodeLoad) => number) | Prng;
 
+/** Returns a function that counts the tasks on a node from which this one should keep away. */
+function counterOf({ serviceId }: TaskObject, { members }: SchedulerScope) {
+  return members
+    ? (load: KnownNodeLoad) => members.reduce((sum, id) => sum + load.activeOf(id), 0)
+    : (load: KnownNodeLoad) => load.activeOf(serviceId);
+}
+
 function rankingOf(strategy: Strategy, task: TaskObject, scope: SchedulerScope): Ranking {
   if (strategy === 'random') return scope.prng;
   const failures = new Map<KnownNodeLoad, number>();
@@ -221,11 +231,11 @@ function rankingOf(strategy: Strategy, task: TaskObject, scope: SchedulerScope):
     failures.size === 0 ? 0 : (failures.get(a) ?? 0) - (failures.get(b) ?? 0);
   if (strategy === 'binpack')
     return (a, b) => byFailures(a, b) || b.share - a.share || b.activeTasks - a.activeTasks;
-  const { serviceId } = task;
+  const count = counterOf(task, scope);
   const { isVacated } = scope;
   return (a, b) =>
     byFailures(a, b) ||
-    a.activeOf(serviceId) - b.activeOf(serviceId) ||
+    count(a) - count(b) ||
     (isVacated && Number(isVacated(b)) - Number(isVacated(a))) ||
     a.activeTasks - b.activeTasks;
 }
@@ -236,7 +246,8 @@ function rankingOf(strategy: Strategy, task: TaskObject, scope: SchedulerScope):
  */
 const SEARCHED_TASKS_MAX = 8;
 
-interface TreeRules extends Pick<Filter, 'fits'>, Pick<TaskObject, 'serviceId'> {
+interface TreeRules extends Pick<Filter, 'fits'> {
+  readonly count: (load: KnownNodeLoad) => number;
   readonly ranking: Ranking;
   readonly isVacated: SchedulerScope['isVacated'];
 }
@@ -259,7 +270,7 @@ class DecisionTree {
   }
 
   add(load: KnownNodeLoad, path: readonly string[]): void {
-    this.#serviceTasks += load.activeOf(this.#rules.serviceId);
+    this.#serviceTasks += this.#rules.count(load);
     this.#allTasks += load.activeTasks;
     const value = path[0];
     if (value === undefined) this.#nodes.push(load);
@@ -311,13 +322,13 @@ class DecisionTree {
    * would place the next task on such a vacated node, in which case no real task has to move.
    */
   #takesVacated(): boolean {
-    const { isVacated, fits, serviceId } = this.#rules;
+    const { isVacated, fits, count } = this.#rules;
     if (isVacated === undefined) return false;
     const best = this.#bestChild();
     if (best !== undefined) return best.#takesVacated();
     const fitting = this.#nodes.filter(fits);
-    const fewest = Math.min(...fitting.map((load) => load.activeOf(serviceId)));
-    return fitting.some((load) => load.activeOf(serviceId) === fewest && isVacated(load));
+    const fewest = Math.min(...fitting.map(count));
+    return fitting.some((load) => count(load) === fewest && isVacated(load));
   }
 
   #takeFromNodes(): KnownNodeLoad | undefined {

@@ -6,13 +6,15 @@
  *    keeps its clients, and nothing restarts when the agent returns.
  * 2. The fence: a task that was told to stop all the same, as by a removal, blocks its successors until it has ended.
  *
- * Both end when the host stops responding or the node is removed, and "continue anyway" overrides both.
+ * Both end when the node is removed, and "continue anyway" overrides both. If the host stops responding, the fence
+ * lasts until the node is drained, unless `shoal.replace-after` asks for a failover.
  */
 
 import { toMounting } from '../../../model/pins.ts';
 import type { TaskObject } from '../../../model/service-model.ts';
 import { locateMount } from '../../../model/shared-storage.ts';
 import {
+  awaitsItsNode,
   isHeld,
   isSingleWriter,
   listOwnMounts,
@@ -26,6 +28,11 @@ import { Outdated } from './outdated.ts';
 import { hasStarted, isDown, isWanted, slotRows } from './task-state.ts';
 
 const isOverridden = ({ service }: Draft) => service.updateStatus?.isUnchecked === true;
+
+/** Returns whether the task may still be writing on a node that is down. */
+export const isAwaited = (draft: Draft, task: TaskObject): boolean =>
+  awaitsItsNode(draft.service.spec, task, draft.nodeOf(task), draft.scope.view.clusterLabels) &&
+  !(isOverridden(draft) && new Outdated(draft).has(task));
 
 /** Adds the held tasks to `draft.heldWriters` and `draft.kept`. Call before `settleDrains`. */
 export function holdWriters(draft: Draft): void {
@@ -54,7 +61,9 @@ export function findStoppingWriter(draft: Draft, task: TaskObject): TaskObject |
     return undefined;
   const { view } = draft.scope;
   const listPlaces = (one: TaskObject) =>
-    listOwnMounts(spec, toMounting(one), one.slot, draft.nodeOf(one)).map(locateMount);
+    listOwnMounts(spec, toMounting(one), one.slot, draft.nodeOf(one), one.status.data).map(
+      locateMount,
+    );
   const own = listPlaces(task);
   if (own.length === 0) return undefined;
   const sharesData = (one: TaskObject) => listPlaces(one).some((place) => own.includes(place));
@@ -81,8 +90,8 @@ export function findStoppingWriter(draft: Draft, task: TaskObject): TaskObject |
     );
   return [...tasks, ...removed].find((other) => {
     const node = draft.nodeOf(other);
-    const isReachable = !isDown(node) || hasLiveHost(node);
-    const isStopping = !isWanted(other) && mayBeWriting(other) && isReachable;
+    const mayRun = !isDown(node) || hasLiveHost(node) || isAwaited(draft, other);
+    const isStopping = !isWanted(other) && mayBeWriting(other) && mayRun;
     return isStopping && sharesData(other) && !isSuperseded(other);
   });
 }

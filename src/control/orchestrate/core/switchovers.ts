@@ -69,7 +69,7 @@ export function planSwitchover(
   const mayRestore = isRollback
     ? predecessor.specVersion < service.specVersion
     : hasRollbackTarget(service) || isRolledOut(service);
-  const policy = readRollbackPolicy(service.spec, resolveUpdate(service.spec));
+  const policy = readRollbackPolicy(service.spec, resolveUpdate(service.spec, 'update', service));
   return {
     from: predecessor.id,
     nodeId: predecessor.nodeId,

@@ -15,17 +15,22 @@
  */
 
 import { compareText, groupBy } from '../../../base/collections.ts';
-import { readLabel } from '../../../model/labels.ts';
+import { CLAIMS_MAX } from '../../../model/data-values.ts';
+import { isDisposable } from '../../../model/lasting-data.ts';
 import {
   findPin,
+  hasPinLabel,
   isClaimOf,
   isPinned,
   listData,
   listIdentified,
+  listWrites,
   type Pin,
   type PinChange,
   type ServicePins,
+  SHARERS_PER_SERVICE_MAX,
   toMounting,
+  withImageVolumes,
 } from '../../../model/pins.ts';
 import {
   compareTaskStates,
@@ -66,7 +71,7 @@ const hasRun = ({ runningAtMs, status }: TaskObject) =>
 const isSame = (a: unknown, b: unknown) => JSON.stringify(a) === JSON.stringify(b);
 
 export function isServicePinned(state: ReadonlyState, service: ServiceObject | undefined): boolean {
-  return service !== undefined && isPinned(service.spec, state.row('pin', service.spec.name));
+  return service !== undefined && isPinned(service, state.row('pin', service.spec.name));
 }
 
 export function findPinOfTask(state: ReadonlyState, task: TaskObject): Pin | undefined {
@@ -103,6 +108,8 @@ class PinEdit {
       ...(before?.claims && { claims: before.claims }),
       ...(before?.sharedWith && { sharedWith: before.sharedWith }),
       ...(before?.addresses && { addresses: before.addresses }),
+      ...(before?.imageVolumes && { imageVolumes: before.imageVolumes }),
+      ...(before?.isAdopted && { isAdopted: true }),
     });
   }
 
@@ -126,9 +133,19 @@ class PinEdit {
   recordData({ spec }: ServiceObject, slots: Iterable<number> = [...this.#pins.keys()]): void {
     for (const slot of slots) {
       const pin = this.#pins.get(slot);
-      const data = listData(spec, slot);
+      const data = pin ? listData(withImageVolumes(spec, pin), slot) : [];
       if (pin !== undefined && data.length > 0) this.#pins.set(slot, { ...pin, data });
     }
+  }
+
+  /** The next task of the replica mounts the same volumes, also if the engine has chosen their names. */
+  recordImageVolumes({ slot, nodeId, status }: TaskObject): void {
+    const [found, pin] = [status.data?.imageVolumes, this.#pins.get(slot)];
+    if (found === undefined || pin === undefined || pin.nodeId !== nodeId) return;
+    const known = pin.imageVolumes ?? [];
+    const added = found.filter((one) => !known.some(({ target }) => target === one.target));
+    if (added.length > 0)
+      this.#pins.set(slot, { ...pin, imageVolumes: [...known, ...added].slice(-CLAIMS_MAX) });
   }
 
   /** Remembers a task's overlay addresses for the next task of its replica. */
@@ -137,19 +154,28 @@ class PinEdit {
     if (addresses.length > 0) this.update(task.slot, (pin) => ({ ...pin, addresses }));
   }
 
-  /** When pinning is enabled for an existing service, pins each replica to the node where it runs, or last ran. */
+  /** When an existing service becomes pinned, pins each replica to the node where it runs, or last ran. */
   adopt(service: ServiceObject, except?: number): void {
     const tasks = listTasks(this.#state, service).filter(
       (task) => wasAssigned(task) && task.desiredState !== 'remove' && task.slot !== except,
     );
     for (const [slot, rows] of groupBy(tasks, (task) => task.slot)) {
       const wasRunning = ({ runningAtMs }: TaskObject) => runningAtMs !== undefined;
-      const { nodeId } =
-        rows.find((task) => isWanted(task) && mayRun(task) && wasRunning(task)) ??
+      const task =
+        rows.find((one) => isWanted(one) && mayRun(one) && wasRunning(one)) ??
         rows.findLast(wasRunning) ??
         rows.findLast(mayRun) ??
-        {};
-      if (nodeId !== undefined && nodeId !== this.#pins.get(slot)?.nodeId) this.set(slot, nodeId);
+        rows.findLast(({ status }) => status.state === 'failed' || status.state === 'complete');
+      if (task?.nodeId === undefined || task.nodeId === this.#pins.get(slot)?.nodeId) continue;
+      this.set(slot, task.nodeId);
+      this.recordImageVolumes(task);
+      if (!wasRunning(task)) continue;
+      const sharedWith = listOtherWriters(this.#state, task);
+      this.update(slot, (pin) => ({
+        ...pin,
+        isAdopted: true,
+        ...(sharedWith.length > 0 && !hasPinLabel(service.spec.labels) && { sharedWith }),
+      }));
     }
   }
 
@@ -181,8 +207,9 @@ class PinEdit {
     const state = this.#state;
     const stored = new Map(state.row('pin', this.#name)?.pins.map((pin) => [pin.slot, pin]));
     const ids = affected.map(({ id }) => id as string);
-    for (const [slot, { nodeId, claims }] of this.#pins)
-      if (claims !== stored.get(slot)?.claims) ids.push(...state.tasksOnNode(nodeId));
+    for (const [slot, { nodeId, claims, imageVolumes }] of this.#pins)
+      if (claims !== stored.get(slot)?.claims || imageVolumes !== stored.get(slot)?.imageVolumes)
+        ids.push(...state.tasksOnNode(nodeId));
     for (const id of [...new Set(ids)].sort()) {
       const at = changes.findIndex(({ table, key }) => table === 'task' && key === id);
       const task = at < 0 ? state.row('task', id) : (changes[at]?.after as TaskObject | undefined);
@@ -222,6 +249,19 @@ class PinEdit {
   }
 }
 
+/** Returns the other services that write to a task's data on its node. */
+function listOtherWriters(state: ReadonlyState, task: TaskObject): string[] {
+  const writes = listWrites(toMounting(task), task.slot);
+  const names = state
+    .pick('task', task.nodeId ? state.tasksOnNode(task.nodeId) : [])
+    .filter((other) => other.serviceId !== task.serviceId && isWanted(other) && hasRun(other))
+    .filter((other) =>
+      listWrites(toMounting(other), other.slot).some((one) => writes.includes(one)),
+    )
+    .map(({ serviceName }) => serviceName);
+  return [...new Set(names)].sort().slice(0, SHARERS_PER_SERVICE_MAX);
+}
+
 function findServiceAfter(state: ReadonlyState, changes: readonly StoreChange[], id: string) {
   const found = changes.find(({ table, key }) => table === 'service' && key === id);
   return found?.table === 'service' ? found.after : state.row('service', id);
@@ -240,7 +280,7 @@ function listTasks(state: ReadonlyState, { id }: ServiceObject): TaskObject[] {
 export function withPins(
   state: ReadonlyState,
   decision: Decision,
-  { kind, atMs }: SingleCommand,
+  { atMs }: SingleCommand,
 ): Decision {
   const more: StoreChange[] = [];
   const edits = new Map<string, PinEdit>();
@@ -248,9 +288,14 @@ export function withPins(
   const settle = (before: ServiceObject | undefined, service: ServiceObject) => {
     const { name, labels } = service.spec;
     const row = state.row('pin', name);
-    if (readLabel('shoal.volumes', labels) === 'free')
+    // A job whose volume a service has taken over follows that service from now on.
+    const isFollower =
+      service.job && before?.lastingData === 'local' && !isPinned(service, undefined);
+    if (isDisposable(labels) || isFollower) {
       for (const { slot } of row?.pins ?? []) edit(name).delete(slot);
-    if (!isPinned(service.spec, row)) return;
+      return;
+    }
+    if (!isPinned(service, row)) return;
     if (!isServicePinned(state, before)) {
       // Pinning replicas to nodes has just become active for this service. If it has no stored pins, pin each replica
       // where it runs now. Stored pins take precedence: they date from an earlier spec that mounted volumes, and still
@@ -273,11 +318,11 @@ export function withPins(
         edit(task.serviceName).recordAddresses(task);
     }
     if (after === undefined) continue;
-    if (table === 'service' && before?.spec !== after.spec) {
-      // An automatic rollback is exempt: if it were refused, the failed version would stay.
-      const isLimited =
-        before === undefined || (kind === 'service_update' && !isPinned(before.spec, undefined));
-      if (isLimited && isPinned(after.spec, undefined)) checkRoom(state, after.spec.name);
+    if (
+      table === 'service' &&
+      (before?.spec !== after.spec || before.lastingData !== after.lastingData)
+    ) {
+      if (isPinned(after, undefined)) more.push(...makeRoom(state, after.spec.name));
       settle(before, after);
     } else if (table === 'service' && before?.sharedWith !== after.sharedWith) {
       edit(after.spec.name);
@@ -288,7 +333,11 @@ export function withPins(
       const hasVersions =
         !isSame(after.status.data?.versions, before?.status.data?.versions) ||
         (hasRun(after) && !(before !== undefined && hasRun(before)));
-      const isEvent = isAssigned || hasStarted || hasVersions;
+      const hasImageVolumes = !isSame(
+        after.status.data?.imageVolumes,
+        before?.status.data?.imageVolumes,
+      );
+      const isEvent = isAssigned || hasStarted || hasVersions || hasImageVolumes;
       const service = isEvent ? state.row('service', after.serviceId) : undefined;
       if (service === undefined || !isServicePinned(state, service)) continue;
       const { serviceName, slot, nodeId } = after;
@@ -302,6 +351,10 @@ export function withPins(
         affected.push(after);
       } else if (pin?.nodeId === nodeId) {
         if (hasStarted && pin.movedFrom !== undefined) pins.set(slot, nodeId);
+        if (hasImageVolumes) {
+          pins.recordImageVolumes(after);
+          pins.recordData(service, [slot]);
+        }
         if (!hasVersions) continue;
         pins.update(slot, (one) => recordStart(one, after));
         settleStart(state, edit, pin, after);
@@ -341,6 +394,16 @@ function settleStart(
   for (const { service, pins } of rows.sort((a, b) => compareText(a.service, b.service)))
     for (const { slot } of pins.filter(isAffected))
       edit(service).update(slot, (pin) => closeClaims(pin, started));
+}
+
+/** In a full table, the oldest pins of a removed service give way. A new service still finds its volumes by asking the nodes. */
+function makeRoom(state: ReadonlyState, name: string): StoreChange[] {
+  if (state.row('pin', name) !== undefined || state.size('pin') < PINNED_SERVICES_MAX) return [];
+  const lastUse = ({ pins }: ServicePins) => Math.max(...pins.map(({ version }) => version));
+  const [oldest] = [...state.rows('pin')]
+    .filter(({ service }) => state.serviceByName(service) === undefined)
+    .sort((a, b) => lastUse(a) - lastUse(b));
+  return oldest ? [change(state, 'pin', oldest.service, undefined)] : [];
 }
 
 function checkRoom(state: ReadonlyState, name: string): void {
@@ -390,8 +453,8 @@ function releaseInPlace(
   { service: name, atMs }: CommandOf<'volume_pin'>,
 ): Decision {
   const service = state.row('service', state.serviceByName(name) ?? '');
-  const hasLabel = service !== undefined && isPinned(service.spec, undefined);
-  if (hasLabel || state.row('pin', name) === undefined) return { id: name, changes: [] };
+  const needsPins = service !== undefined && isPinned(service, undefined);
+  if (needsPins || state.row('pin', name) === undefined) return { id: name, changes: [] };
   const tasks = (service ? listTasks(state, service) : []).flatMap(({ claims, ...task }) =>
     claims && mayRun(task) ? change(state, 'task', task.id, touched(state, task, atMs)) : [],
   );
@@ -400,7 +463,7 @@ function releaseInPlace(
 
 function checkPinnable(state: ReadonlyState, name: string, service: ServiceObject | undefined) {
   checkRoom(state, name);
-  if (service === undefined || isPinned(service.spec, { service: name, pins: [] })) return;
+  if (service === undefined || isPinned(service, { service: name, pins: [] })) return;
   throw precondition(
     service.spec.mode.kind.startsWith('global')
       ? `service ${name} is global, so its tasks stay on their nodes without pins`

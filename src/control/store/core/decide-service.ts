@@ -1,3 +1,4 @@
+import { keepSchedule } from '../../../model/job-schedule.ts';
 import { readLabel } from '../../../model/labels.ts';
 import {
   type ConfigReference,
@@ -131,7 +132,7 @@ export function updateService(
   }
   checkAuth(registryAuth);
   const row = serviceOf(state, id);
-  const spec = command.spec ?? previousOf(row, command.isForced);
+  const spec = keepSchedule(row.spec, command.spec ?? previousOf(row, command.isForced));
   checkCapacity(state, spec, row);
   const ports = allocatePorts(state, spec, row);
   if (command.spec !== undefined) checkChange(row, command.spec);

@@ -238,9 +238,10 @@ export function removeTask(state: ReadonlyState, { id }: CommandOf<'task_remove'
 export function reportStatus(state: ReadonlyState, command: CommandOf<'task_status'>): Decision {
   const { nodeId, reports, atMs } = command;
   const rows = new Map<string, TaskObject>();
-  for (const { taskId, status } of reports) {
+  for (const { taskId, status: reported } of reports) {
     const row = rows.get(taskId) ?? state.row('task', taskId);
-    if (row === undefined || !isNewStatus(row, status, nodeId)) continue;
+    if (row === undefined || !isNewStatus(row, reported, nodeId)) continue;
+    const status = withKnownMounts(reported, row.status);
     const run = hasResumed(row.status, status) ? withoutRun(row) : row;
     rows.set(taskId, { ...touched(state, run, atMs), status, ...milestones(run, status, atMs) });
   }
@@ -249,6 +250,16 @@ export function reportStatus(state: ReadonlyState, command: CommandOf<'task_stat
     change(state, 'task', id, row),
   ]);
   return { id: reports.at(-1)?.taskId ?? '', changes };
+}
+
+/** An agent that has restarted no longer knows what it has found out about a task's mounts. */
+function withKnownMounts(status: TaskStatus, { data }: TaskStatus): TaskStatus {
+  const { binds, imageVolumes } = data ?? {};
+  if (!binds && !imageVolumes) return status;
+  return {
+    ...status,
+    data: { ...(binds && { binds }), ...(imageVolumes && { imageVolumes }), ...status.data },
+  };
 }
 
 /** A node that was offline reports only its latest status, so the suspension itself may be missing. */
@@ -292,5 +303,7 @@ export function isNewStatus(
     return suspensions > 0;
   const order = compareTaskStates(status.state, row.status.state);
   if (order < 0 || (order > 0 && isTerminal(row.status.state))) return false;
-  return order > 0 || JSON.stringify(status) !== JSON.stringify(row.status);
+  return (
+    order > 0 || JSON.stringify(withKnownMounts(status, row.status)) !== JSON.stringify(row.status)
+  );
 }

@@ -5,6 +5,7 @@ import { createBlob, removeBlob, updateBlob } from './decide-blob.ts';
 import { putAccount, putCertificate, requestCertificate } from './decide-certificate.ts';
 import { changeCa, createCluster, updateCluster } from './decide-cluster.ts';
 import { createCredential, revokeCredential, storePublicKey } from './decide-credential.ts';
+import { refreshData, withData } from './decide-data.ts';
 import { advanceEncryption, updateEncryption } from './decide-encryption.ts';
 import { recordExposure } from './decide-exposure.ts';
 import { attachProxies } from './decide-http.ts';
@@ -105,6 +106,7 @@ const DECIDE_BY_KIND: { readonly [Kind in CommandBody['kind']]: Decide<Kind> } =
   service_purge: purgeService,
   service_continue: continueUpdate,
   service_status: setUpdateStatus,
+  service_data: refreshData,
   service_share: shareVolumes,
   service_ports: setHttpPorts,
   service_rollback: rollBackService,
@@ -159,7 +161,7 @@ export function decide(state: ReadonlyState, command: SingleCommand): Decision {
   const decideKind = DECIDE_BY_KIND[command.kind] as Decide<CommandBody['kind']>;
   if (command.kind !== 'stack_turn' && 'turn' in command) checkDeployLock(state, command.turn);
   const decision = decideKind(state, command as Parameters<typeof decideKind>[1]);
-  return withReleases(state, withPins(state, decision, command), command);
+  return withReleases(state, withPins(state, withData(state, decision), command), command);
 }
 
 /** An applied command, alone or part of a transaction. */

@@ -156,5 +156,10 @@ export function projectClaims(
     return { ...claim, runtime: volume.runtime };
   });
   const sharedWith = [...new Set([...(pin.sharedWith ?? []), ...sharers])];
-  return { volumes, ...(sharedWith.length > 0 && { sharedWith }) };
+  const { imageVolumes } = pin;
+  return {
+    volumes,
+    ...(sharedWith.length > 0 && { sharedWith }),
+    ...(imageVolumes && { imageVolumes: [...imageVolumes] }),
+  };
 }

@@ -5,7 +5,7 @@ import {
   type TaskObject,
   type TaskSpec,
 } from '../../../model/service-model.ts';
-import { isKeptWithoutAgent } from '../../../model/single-writers.ts';
+import { awaitsItsNode, isKeptWithoutAgent } from '../../../model/single-writers.ts';
 import { hasLiveHost } from '../../../model/swarm-model.ts';
 import {
   isBlockedByConstraints,
@@ -15,6 +15,7 @@ import {
 import { isLive, isOnDuty } from '../../../model/task-predicates.ts';
 import { writeReason } from '../../../model/task-reasons.ts';
 import { findPinOfTask } from './decide-pin.ts';
+import { clusterOf } from './decision.ts';
 import type { ReadonlyState } from './state.ts';
 
 /** A node accepts a task within a round trip. */
@@ -35,9 +36,12 @@ function nodeProblem(state: ReadonlyState, task: TaskObject, nowMs: number) {
   const { nodeId, status } = task;
   const node = nodeId && state.row('node', nodeId);
   if (node === undefined) return undefined;
-  const service = hasLiveHost(node) ? state.row('service', task.serviceId) : undefined;
-  if (service !== undefined && isKeptWithoutAgent(service.spec, task, node)) return undefined;
+  const service = node.state === 'down' ? state.row('service', task.serviceId) : undefined;
+  if (service && hasLiveHost(node) && isKeptWithoutAgent(service.spec, task, node))
+    return undefined;
   if (node.state === 'down' && findPinOfTask(state, task) !== undefined) return 'dataNodeDown';
+  if (service && awaitsItsNode(service.spec, task, node, clusterOf(state).spec.labels))
+    return 'writerNodeDown';
   if (node.state === 'down') return 'nodeDown';
   if (status.state !== 'assigned' || nowMs - status.atMs < ACCEPT_MS_MAX) return undefined;
   return 'notAccepted';

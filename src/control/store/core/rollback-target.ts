@@ -155,7 +155,7 @@ function describeNext(
 /** Returns whether `spec` replaces one whose update is unfinished, which an automatic rollback must not restore. */
 function overtakes(state: ReadonlyState, row: ServiceObject, spec: ServiceSpec): boolean {
   if (row.isReturning || !row.previousSpec) return false;
-  if (resolveUpdate(spec).failureAction !== 'rollback') return false;
+  if (resolveUpdate(spec, 'update', row).failureAction !== 'rollback') return false;
   const update = readUpdateState(row.updateStatus);
   if (update !== undefined && update !== 'paused') return update === 'updating';
   // Each write clears the status, and the tasks of a paused update may have recovered.

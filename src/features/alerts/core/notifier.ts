@@ -99,6 +99,11 @@ export class Notifier {
     }
   }
 
+  skipHeartbeat(): void {
+    this.#channels.heartbeat.isBusy = false;
+    this.#channels.heartbeat.nextAtMs = 0;
+  }
+
   finishHeartbeat(delivery: Delivery): void {
     this.#finish('heartbeat', delivery);
   }

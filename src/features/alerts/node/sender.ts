@@ -2,6 +2,7 @@ import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
 import type { Manager } from '../../../control/index.ts';
 import type { FirstSeen } from '../../../health/problems/index.ts';
 import type { AlertRow } from '../../../model/alerts/state.ts';
+import { readLabel } from '../../../model/labels.ts';
 import { findProblems } from '../../problems.ts';
 import { findMaintenance } from '../core/drains.ts';
 import { Notifier } from '../core/notifier.ts';
@@ -69,7 +70,10 @@ export class Sender {
     const { webhook, heartbeat } = row.settings;
     const { message, isHeartbeatDue } = this.#notifier.observe(row, seen, performance.now());
     if (webhook && message) void this.#send(webhook, row, message);
-    if (heartbeat && isHeartbeatDue)
+    // The heartbeats of a copy would hide an outage of its original.
+    if (isHeartbeatDue && readLabel('shoal.rebuilt', this.#manager.cluster().spec.labels))
+      this.#notifier.skipHeartbeat();
+    else if (heartbeat && isHeartbeatDue)
       void deliver(heartbeat, undefined, this.#stop).then((delivery) =>
         this.#notifier.finishHeartbeat(delivery),
       );

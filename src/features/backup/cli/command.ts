@@ -58,7 +58,7 @@ export function addBackupCommands(program: ShoalCommand): void {
     });
   backup
     .command('restore')
-    .argument('<service>', 'a pinned service, a stack, or a replica such as db.2')
+    .argument('<service>', 'a service, a stack, or a replica such as db.2')
     .argument('[service...]', 'others, which are restored with it as one')
     .description("Restore a service's data, and keep the data that it replaces")
     .option(
@@ -74,6 +74,7 @@ export function addBackupCommands(program: ShoalCommand): void {
       'volume, host path or target to leave as it is; repeatable',
       collect,
     )
+    .option('--force', 'restore the members of a cluster although its majority is serving')
     .option('--scratch', 'restore into new volumes as a test, without changing the service')
     .examples('shoal backup restore shop_db', 'shoal backup restore --scratch shop_db')
     .agentAction(async function (this: Command) {

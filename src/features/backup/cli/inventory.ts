@@ -34,11 +34,6 @@ export function formatInventory({ mounts, items }: Pick<BackupStatus, 'mounts' |
       (text) => `${item}: ${text}`,
     ),
   );
-  const unsaved = mounts.filter(({ state }) => state === 'unsaved').length;
-  if (unsaved > 0)
-    warnings.push(
-      `backups leave out ${unsaved} of ${mounts.length} mounts; list those that need no backup in the label shoal.backup.exclude`,
-    );
   return [
     ...(mounts.length > 0 ? ['', table] : []),
     ...warnings.map((text) => `warning: ${printable(text)}`),

@@ -3,6 +3,7 @@ import { printable } from '../../../base/printable.ts';
 import { type AgentClient, isAgentUnreachable } from '../../../cli/client/agent-client.ts';
 import { unfinished } from '../../../cli/error.ts';
 import { formatBytes } from '../../../cli/terminal/units.ts';
+import { listUnsaved } from '../core/inventory.ts';
 import type { ItemStatus } from '../core/status.ts';
 import { formatEvidence } from './evidence.ts';
 import { formatInventory } from './inventory.ts';
@@ -59,6 +60,11 @@ export async function runBackup(
     if (failed > 0)
       throw unfinished(
         `${failed} of ${items.length} items failed; their earlier backups are kept: fix the errors above, and repeat 'shoal backup run'`,
+      );
+    const unsaved = listUnsaved(status.mounts).length;
+    if (unsaved > 0)
+      throw unfinished(
+        `${unsaved} of ${status.mounts.length} mounts are not saved: include them as the list says, or name them in the label shoal.backup.exclude`,
       );
     if (maintenanceError === undefined) return;
     throw unfinished(

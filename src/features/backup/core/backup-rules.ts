@@ -1,8 +1,11 @@
 import { listSome } from '../../../base/list-some.ts';
 import { exactly, type Rule, type RuleContext, SWARM } from '../../../health/problems/core/rule.ts';
+import { CONFIRM_REBUILD } from '../../../model/backup/settings.ts';
 import { formatUtc } from '../../../model/cron.ts';
+import { readLabel } from '../../../model/labels.ts';
 import { defineProblems } from '../../../model/problem-texts.ts';
 import type { MountStatus } from './inventory.ts';
+import { listUnsaved } from './inventory.ts';
 import type { BackupStatus, ItemStatus } from './status.ts';
 
 declare module '../../../health/problems/core/facts.ts' {
@@ -28,15 +31,19 @@ const createProblem = defineProblems({
     remedy:
       "find the damage with 'restic check --read-data', repair or replace the repository, and run 'shoal backup run'",
   }),
+  rebuild_unconfirmed: (_: object) => ({
+    text: 'this swarm was rebuilt from a backup, so its backups, heartbeats and scheduled jobs are held',
+    remedy: CONFIRM_REBUILD,
+  }),
   backup_overdue: (f: { names: string }) => ({
     text: `the backup of ${f.names} is overdue`,
     remedy: "see 'shoal backup ls', and start one with 'shoal backup run'",
   }),
   backup_missing: (f: { names: string }) => ({
-    text: `no backup is configured for the pinned data of ${f.names}`,
+    text: `no backup is configured for the data of ${f.names}`,
     remedy: "configure one with 'shoal backup setup REPOSITORY --password-file FILE'",
   }),
-  'backup_missing/unsaved': (f: { names: string; evidence: readonly string[] }) => ({
+  'backup_failed/unsaved': (f: { names: string; evidence: readonly string[] }) => ({
     text: `backups leave out data of ${f.names}`,
     remedy:
       "'shoal backup ls' shows how to include each mount; list those that need no backup in the label shoal.backup.exclude",
@@ -67,8 +74,18 @@ const listLastSuccesses = (items: readonly ItemStatus[]) =>
         : `${item} has no good backup`,
     );
 
+export const failedBackups: Rule = (context) => [
+  ...reportFailures(context),
+  ...(context.backups?.settings ? reportUnsaved(context.backups.mounts, context.isPublic) : []),
+];
+
+export const unconfirmedRebuild: Rule = ({ labelled }) =>
+  labelled.some(({ scope, labels }) => scope === 'swarm' && readLabel('shoal.rebuilt', labels))
+    ? [createProblem('rebuild_unconfirmed', {})]
+    : [];
+
 /** Reports one problem per service. A cause that also failed the swarm's own backup, such as an outage, is reported once. */
-export const failedBackups: Rule = (context) => {
+const reportFailures: Rule = (context) => {
   const { items = [], maintenanceError, rotation } = context.backups ?? {};
   const common = items.find(({ item }) => item === 'swarm')?.failure?.error;
   const groups = new Map<string | undefined, ItemStatus[]>();
@@ -117,11 +134,7 @@ export const missingBackups: Rule = ({ backups, services, isPublic }) => {
       .map(({ name }) => name),
   );
   const hasStarted = ({ service = '' }: { readonly service?: string }) => started.has(service);
-  if (backups.settings !== undefined)
-    return [
-      ...reportUnsaved(backups.mounts.filter(hasStarted), isPublic),
-      ...reportDoubtful(backups.items, isPublic),
-    ];
+  if (backups.settings !== undefined) return reportDoubtful(backups.items, isPublic);
   const pinned = backups.items.filter(hasStarted);
   if (pinned.length === 0) return [];
   return [createProblem('backup_missing', { names: listNames(pinned) })];
@@ -129,13 +142,13 @@ export const missingBackups: Rule = ({ backups, services, isPublic }) => {
 
 /** Pending mounts are not reported: the next run saves them, or fails. */
 function reportUnsaved(mounts: readonly MountStatus[], isPublic: boolean) {
-  const unsaved = mounts.filter(({ state }) => state === 'unsaved');
+  const unsaved = listUnsaved(mounts);
   if (unsaved.length === 0) return [];
   const names = listSome([...new Set(unsaved.map(({ service }) => service))], NAMES_MAX);
   const evidence = unsaved
     .slice(0, isPublic ? 0 : NAMES_MAX)
     .map(({ service, target, remedy }) => `${target} of ${service}: ${remedy}`);
-  return [createProblem('backup_missing/unsaved', { names, evidence })];
+  return [createProblem('backup_failed/unsaved', { names, evidence })];
 }
 
 function reportDoubtful(items: readonly ItemStatus[], isPublic: boolean) {

@@ -1,13 +1,13 @@
 /**
- * A global service has no pins, because each task stays on its node. With the label `shoal.backup.per-node`, backups
- * treat each node on which it has run as a replica, named `SERVICE.NODE_ID` like the task. A hostname would be easier
+ * A global service has no pins, because each task stays on its node. If it has lasting data, backups treat each node on
+ * which it has run as a replica, named `SERVICE.NODE_ID` like the task. A hostname would be easier
  * to read, but a replacement host would inherit it, and its empty backups would expire those of the lost node.
  */
+
 import { attempt } from '../../../base/attempt.ts';
 import { compareText } from '../../../base/collections.ts';
 import type { ItemState } from '../../../model/backup/state.ts';
-import { readLabel } from '../../../model/labels.ts';
-import { listData, type Pin } from '../../../model/pins.ts';
+import { listData, type Pin, withImageVolumes } from '../../../model/pins.ts';
 import type {
   Mount,
   ServiceObject,
@@ -35,9 +35,8 @@ export interface GlobalReplica {
   readonly spec: ServiceSpec;
 }
 
-/** `shoal.volumes=pinned` does not count: on a global service it sets the update order, and has never caused a pause. */
-export const isSavedPerNode = ({ mode, labels }: ServiceSpec) =>
-  mode.kind.startsWith('global') && readLabel('shoal.backup.per-node', labels);
+export const isSavedPerNode = ({ spec, lastingData }: ServiceObject): boolean =>
+  spec.mode.kind.startsWith('global') && lastingData !== undefined;
 
 /** Expands the templates that have the same result for all tasks on the node. */
 export function expandForNode({ id, spec }: ServiceObject, node: Node): ServiceSpec {
@@ -69,7 +68,7 @@ export function listGlobalReplicas(
   service: ServiceObject,
   items: readonly ItemState[],
 ): GlobalReplica[] {
-  if (!isSavedPerNode(service.spec)) return [];
+  if (!isSavedPerNode(service)) return [];
   const prefix = `${service.spec.name}.`;
   const started = state
     .tasksOfService(service.id)
@@ -94,7 +93,12 @@ export function describeGlobalReplica(
 ): GlobalReplica | undefined {
   const node = state.node(nodeId);
   if (node === undefined || !state.isAllowed(nodeId, service.spec.task)) return undefined;
-  const spec = expandForNode(service, node);
+  const { imageVolumes = [] } =
+    state
+      .tasksOfService(service.id)
+      .filter((task) => task.nodeId === nodeId && task.status.data?.imageVolumes)
+      .sort((a, b) => b.createdAtMs - a.createdAtMs)[0]?.status.data ?? {};
+  const spec = withImageVolumes(expandForNode(service, node), { imageVolumes });
   const { hostname } = node.description;
   const pin = { slot: 0, nodeId: node.id, hostname, data: listData(spec, 0), version: 0 };
   return { item: `${spec.name}.${nodeId}`, pin, spec };

@@ -8,6 +8,7 @@ import { cleanPath, parentOf } from '../../../base/paths.ts';
 import type { ItemState } from '../../../model/backup/state.ts';
 import { findBoundDirectory } from '../../../model/bound-volumes.ts';
 import { readLabel } from '../../../model/labels.ts';
+import { holdsData, isDisposable } from '../../../model/lasting-data.ts';
 import {
   chooseVolumeRuntime,
   findHolders,
@@ -18,6 +19,7 @@ import {
   type Pin,
   type ServicePins,
   selectsTarget,
+  withImageVolumes,
 } from '../../../model/pins.ts';
 import {
   isTerminal,
@@ -25,11 +27,10 @@ import {
   type ServiceObject,
   type ServiceSpec,
 } from '../../../model/service-model.ts';
-import { holdsData } from '../../../model/shared-storage.ts';
 import type { NodeId } from '../../../model/swarm-model.ts';
 import { awaitsSwitch } from '../../../model/task-predicates.ts';
 import { expandForReplica } from '../../../model/templates.ts';
-import { expandForNode, isSavedPerNode, listGlobalReplicas } from './global-replicas.ts';
+import { isSavedPerNode, listGlobalReplicas } from './global-replicas.ts';
 import { keyOf, type PinnedState, type ReplicaPlan } from './replicas.ts';
 import { listShared } from './shared-replicas.ts';
 
@@ -37,7 +38,7 @@ export interface MountStatus {
   readonly service: string;
   /** May be unknown for a removed service. */
   readonly target?: string | undefined;
-  /** A volume's name, or the path of a bind mount. An anonymous volume has none. */
+  /** A volume's name, or the path of a bind mount. */
   readonly source?: string | undefined;
   /**
    * `saved` and `dump` describe the last good backups. `pending` is in the plan, but in no good backup yet. If the
@@ -52,11 +53,13 @@ export interface MountStatus {
   readonly label?: string;
   /** For `unsaved`: the step that includes it. */
   readonly remedy?: string;
+  /** For `unsaved`: no replica has this data, because its service has never started, or was removed. */
+  readonly isIdle?: true;
 }
 
-type Verdict = Pick<MountStatus, 'state' | 'items' | 'paths' | 'label' | 'remedy'>;
-type Replica = Pick<Pin, 'slot' | 'nodeId'>;
-/** `spec` has the service's mounts in their order, with the sources that they have on that node. */
+type Verdict = Pick<MountStatus, 'state' | 'items' | 'paths' | 'label' | 'remedy' | 'isIdle'>;
+type Replica = Pick<Pin, 'slot' | 'nodeId' | 'imageVolumes'>;
+/** `spec` has the replica's mounts, with the sources that they have on that node. */
 type Place = Replica & { readonly spec: ServiceSpec };
 
 /** What one item does with one volume or bind mount. */
@@ -71,9 +74,9 @@ const BEST_FIRST = ['saved', 'dump', 'pending'] as const;
 /** Takes the place of a node's id in the key of shared data. */
 const ANY_NODE = '*';
 const ON_SERVER = 'back it up on its storage server';
-const PIN = 'add the label shoal.volumes=pinned';
 
 const unsaved = (remedy: string): Verdict => ({ state: 'unsaved', items: [], remedy });
+const idle = (remedy: string): Verdict => ({ ...unsaved(remedy), isIdle: true });
 const excludedBy = (label: string): Verdict => ({ state: 'excluded', items: [], label });
 const rank = ({ state }: Cover) => BEST_FIRST.indexOf(state);
 
@@ -81,8 +84,8 @@ function listCovers(plans: readonly ReplicaPlan[], items: readonly ItemState[]):
   const successes = new Map(items.map(({ item, success }) => [item, success]));
   return plans.flatMap(({ item, nodeId, replica, isShared }) => {
     const success = successes.get(item);
-    return replica.sources.map(({ name, source, isCopied }): Cover => {
-      const key = keyOf(isShared ? ANY_NODE : nodeId, replica.runtime, source);
+    return replica.sources.map(({ name, source, isCopied, needsMount }): Cover => {
+      const key = keyOf(isShared || needsMount ? ANY_NODE : nodeId, replica.runtime, source);
       if (!success?.sources?.includes(source)) return { key, item, state: 'pending' };
       // The labels may have changed since the backup, so they count only if the node has sent no report.
       const copied = success.dump?.copied ?? (isCopied ? [name] : []);
@@ -103,15 +106,13 @@ function listContaining(source: string): string[] {
   return paths;
 }
 
-/** Returns the remedy for a mount whose files a backup cannot read, even if the service is pinned. */
+/** Returns the remedy for a mount whose files a backup cannot read. */
 function findObstacle(
   spec: ServiceSpec,
   { source = '', volume }: Mount,
   expanded: readonly string[],
 ): string | undefined {
   const { name, options = {} } = volume?.driver ?? {};
-  if (source === '')
-    return 'mount a named volume there, because each task gets a new anonymous one';
   if (isEverywhere(source, name, options['type'])) return ON_SERVER;
   if (readLabel('shoal.backup.dump', spec.labels) !== undefined) return undefined;
   if (expanded.some((one) => one.includes('{{')))
@@ -164,17 +165,18 @@ class Inventory {
 
   #findPlaces(service: ServiceObject, items: readonly ItemState[]): Place[] {
     const state = this.#state;
-    if (isSavedPerNode(service.spec))
+    if (isSavedPerNode(service))
       return listGlobalReplicas(state, service, items).map(({ pin, spec }) => ({ ...pin, spec }));
-    return this.#findReplicas(service).map(({ slot, nodeId }) => {
-      const node = slot === 0 ? state.node(nodeId) : undefined;
-      return { slot, nodeId, spec: node ? expandForNode(service, node) : service.spec };
-    });
+    return this.#findReplicas(service).map((replica) => ({
+      ...replica,
+      spec: withImageVolumes(service.spec, replica),
+    }));
   }
 
-  #findReplicas({ id, spec }: ServiceObject): readonly Replica[] {
+  #findReplicas(service: ServiceObject): readonly Replica[] {
+    const { id, spec } = service;
     const row = this.#pins.get(spec.name);
-    if (row !== undefined && isPinned(spec, row)) return row.pins;
+    if (row !== undefined && isPinned(service, row)) return row.pins;
     const tasks = this.#state.tasksOfService(id);
     const wanted = tasks.filter((task) => !isTerminal(task.desiredState) && !awaitsSwitch(task));
     const places = (wanted.length > 0 ? wanted : tasks).flatMap(({ slot, nodeId }) =>
@@ -182,42 +184,36 @@ class Inventory {
     );
     if (places.length > 0) return places;
     // A job that has not run yet will follow the pins of its volumes.
-    return listFollowed(spec, 1).flatMap((volume) =>
-      [...this.#pins.values()].flatMap(({ pins }) => findHolders(pins, volume)),
-    );
+    return listFollowed(spec, 1)
+      .flatMap((volume) =>
+        [...this.#pins.values()].flatMap(({ pins }) => findHolders(pins, volume)),
+      )
+      .map(({ slot, nodeId }) => ({ slot, nodeId }));
   }
 
   #listOfService(service: ServiceObject, places: readonly Place[]): MountStatus[] {
-    const { id, spec } = service;
-    const declared = spec.task.container.mounts ?? [];
-    // The nodes report the volumes that an image declares, but only for pinned replicas.
-    const ofImage = this.#state
-      .tasksOfService(id)
-      .flatMap(({ status }) => (status.state === 'running' ? (status.data?.anonymous ?? []) : []))
-      .filter((path) => !declared.some(({ target }) => target === path));
-    const mounts = [
-      ...declared.filter(holdsData),
-      ...Array.from(new Set(ofImage), (target): Mount => ({ type: 'volume', target })),
-    ];
-    return mounts.map((mount) => ({
-      service: spec.name,
-      target: mount.target,
-      source: mount.source || undefined,
-      ...this.#check(service, mount, places),
-    }));
+    const { spec } = service;
+    const all = [...places, service].flatMap((one) => one.spec.task.container.mounts ?? []);
+    const mounts = new Map(all.filter(holdsData).map((mount) => [mount.target, mount]));
+    return [...mounts.values()].flatMap((mount) => {
+      const verdict = this.#check(service, mount, places);
+      const { target, source } = mount;
+      return verdict ? { service: spec.name, target, source, ...verdict } : [];
+    });
   }
 
-  #check(service: ServiceObject, mount: Mount, places: readonly Place[]): Verdict {
+  /** Returns `undefined` for a mount that is not saved, and has no lasting data either. */
+  #check(service: ServiceObject, mount: Mount, places: readonly Place[]): Verdict | undefined {
     const { spec } = service;
     const runtime = chooseVolumeRuntime(spec);
-    const index = spec.task.container.mounts?.indexOf(mount) ?? -1;
-    const sources = places.map(({ slot, nodeId, spec: own }) => ({
-      nodeId,
-      source: expandForReplica(own.task.container.mounts?.[index]?.source ?? '', spec, slot),
-    }));
-    const shared = isPinned(spec, this.#pins.get(spec.name))
-      ? undefined
-      : listShared(this.#state, service, 1).find(({ target }) => target === mount.target);
+    const sources = places.flatMap(({ slot, nodeId, spec: own }) => {
+      const { source } =
+        own.task.container.mounts?.find((one) => one.target === mount.target) ?? {};
+      return source ? { nodeId, source: expandForReplica(source, spec, slot) } : [];
+    });
+    const shared = listShared(this.#state, service, 1).find(
+      ({ target }) => target === mount.target,
+    );
     if (shared && sources.length === 0)
       sources.push({ nodeId: ANY_NODE as NodeId, source: shared.source });
     const keys = sources.map(({ nodeId, source }) =>
@@ -226,22 +222,15 @@ class Inventory {
       ),
     );
     const covered = this.#findCovered(keys);
-    const obstacle = shared?.isReadable
-      ? undefined
-      : findObstacle(
-          spec,
-          mount,
-          sources.map(({ source }) => source),
-        );
+    const expanded = sources.map(({ source }) => source);
+    const obstacle = shared?.isReadable ? undefined : findObstacle(spec, mount, expanded);
     if (covered !== undefined && obstacle === undefined) return covered;
     if (selectsTarget(readLabel('shoal.backup.exclude', spec.labels) ?? [], mount.target))
       return excludedBy('shoal.backup.exclude');
-    if (readLabel('shoal.volumes', spec.labels) === 'free') return excludedBy('shoal.volumes=free');
+    if (isDisposable(spec.labels)) return excludedBy('shoal.volumes=free');
+    if (!service.lastingData && !isPinned(service, this.#pins.get(spec.name))) return undefined;
     if (obstacle !== undefined) return unsaved(obstacle);
-    if (shared && readLabel('shoal.backup.shared', spec.labels) === false)
-      return excludedBy('shoal.backup.shared=false');
-    if (shared) return unsaved(ON_SERVER);
-    return unsaved(this.#chooseRemedy(service, keys.flat()));
+    return shared ? unsaved(ON_SERVER) : this.#explainGap(service, keys.flat());
   }
 
   /** @param places For each replica, the keys under which its data may be saved. */
@@ -261,29 +250,21 @@ class Inventory {
     return { state, items: [...new Set(items)], ...(common.length > 0 && { paths: common }) };
   }
 
-  #chooseRemedy({ spec, sharedWith = [] }: ServiceObject, keys: readonly string[]): string {
-    const { name, mode } = spec;
-    const row = this.#pins.get(name);
-    const isGlobal = mode.kind.startsWith('global');
-    if (isGlobal && !isSavedPerNode(spec)) return 'add the label shoal.backup.per-node=true';
-    if (isGlobal && keys.length === 0) return 'start the service: it has not run on any node';
+  #explainGap({ spec: { name, mode } }: ServiceObject, keys: readonly string[]): Verdict {
+    if (mode.kind.startsWith('global') && keys.length === 0)
+      return idle('start the service: it has not run on any node');
+    if (!mode.kind.startsWith('global') && !this.#pins.has(name))
+      return idle(
+        `start the service, or name the node of its data with 'shoal volume pin ${name}.1 NODE'`,
+      );
     const others = new Set(
       keys.flatMap((key) => this.#writers.get(key) ?? []).map((one) => one.name),
     );
     others.delete(name);
-    if (!isGlobal && !isPinned(spec, row)) {
-      // A pinned replica tolerates only the writers that it knows.
-      const known = [...sharedWith, ...(readLabel('shoal.volumes.shared-with', spec.labels) ?? [])];
-      return others.values().every((other) => known.includes(other))
-        ? PIN
-        : `${PIN} together with shoal.volumes.shared-with=${[...others].sort().join(',')}`;
-    }
-    if (!isGlobal && row === undefined)
-      return `start the service, or name the node of its data with 'shoal volume pin ${name}.1 NODE'`;
     // A job's data is saved with the service that owns it.
-    if (mode.kind.endsWith('job') && others.size > 0)
-      return `remove it from the label shoal.backup.exclude of ${[...others].sort().join(', ')}`;
-    return 'complete the update that mounts it: backups still save the previous volume';
+    return mode.kind.endsWith('job') && others.size > 0
+      ? unsaved(`remove it from the label shoal.backup.exclude of ${[...others].sort().join(', ')}`)
+      : unsaved('complete the update that mounts it: backups still save the previous volume');
   }
 
   #listOfRemoved({ service, pins }: ServicePins): MountStatus[] {
@@ -301,14 +282,18 @@ class Inventory {
       target: copies[0]?.target,
       source,
       ...(this.#findCovered(copies.map(({ key }) => [key])) ??
-        unsaved(
+        idle(
           `deploy the removed service again, or give up its pin with 'shoal volume release ${service}'`,
         )),
     }));
   }
 }
 
-/** Lists every writable volume and bind mount, sorted by service. Sockets, devices and files of the system are not data. */
+/** Returns the lasting data that no backup will save, and that the user has not excluded. */
+export const listUnsaved = (mounts: readonly MountStatus[]): MountStatus[] =>
+  mounts.filter(({ state, isIdle }) => state === 'unsaved' && !isIdle);
+
+/** Lists the mounts with lasting data, sorted by service. */
 export const listMounts = (
   state: PinnedState,
   plans: readonly ReplicaPlan[],

@@ -1,20 +1,30 @@
 /** Decides which pinned data is backed up, and how. */
+
 import { createHash } from 'node:crypto';
 import { cleanPath } from '../../../base/paths.ts';
 import { listInnerPaths } from '../../../model/backup/inner-paths.ts';
 import type { ItemState } from '../../../model/backup/state.ts';
 import type { VolumeRuntime } from '../../../model/data-identity.ts';
 import { readLabel } from '../../../model/labels.ts';
+import { holdsData } from '../../../model/lasting-data.ts';
 import {
   chooseVolumeRuntime,
+  hasPinLabel,
   isVolumeName,
   listDataMounts,
   listWrites,
   type Pin,
   selectsTarget,
+  sharesAllData,
+  withImageVolumes,
 } from '../../../model/pins.ts';
-import type { ServiceObject, ServiceSpec, TaskObject } from '../../../model/service-model.ts';
-import { DUMP_FILE } from '../wire/manifest.ts';
+import type {
+  Mount,
+  ServiceObject,
+  ServiceSpec,
+  TaskObject,
+} from '../../../model/service-model.ts';
+import { DUMP_FILE, type ReplicaSource } from '../wire/manifest.ts';
 import type { ReplicaRequest } from '../wire/requests.ts';
 import { isSavedPerNode, listGlobalReplicas } from './global-replicas.ts';
 import { listEngineMounts, listSharedReplicas, type SharedState } from './shared-replicas.ts';
@@ -44,7 +54,10 @@ function listSources(spec: ServiceSpec, pin: Pin, remote: EngineMounts) {
   const excluded = readLabel('shoal.backup.exclude', spec.labels) ?? [];
   const copied = (readLabel('shoal.backup.files', spec.labels) ?? []).map(cleanPath);
   const inPlace = readLabel('shoal.backup.in-place', spec.labels) ?? [];
-  const mounts = [...listDataMounts(spec, pin.slot), ...remote];
+  // A directory of the host, such as /run, is saved only for a service that has asked for its pins.
+  const isData = (mount: Mount) =>
+    mount.type !== 'bind' || holdsData(mount) || hasPinLabel(spec.labels);
+  const mounts = [...listDataMounts(spec, pin.slot).filter(isData), ...remote];
   const claims = pin.claims ?? [];
   // While an update that swaps a volume waits, the data is still in the volume on which the replica last ran.
   const held = claims.flatMap(({ name, target }) =>
@@ -159,18 +172,20 @@ function listHolders(state: PinnedState, items: readonly ItemState[]): Holder[] 
   const all = state.services();
   // Pins with the name of a global service are left from a removed one.
   const services = new Map(
-    all.filter(({ spec }) => !isSavedPerNode(spec)).map((one) => [one.spec.name, one]),
+    all.filter((one) => !isSavedPerNode(one)).map((one) => [one.spec.name, one]),
   );
   return [
     ...state.pins().flatMap(({ service: name, pins }) => {
       const service = services.get(name);
-      return pins.map((pin) => ({
-        item: `${name}.${pin.slot}`,
-        name,
-        pin,
-        service,
-        spec: service?.spec,
-      }));
+      return pins
+        .filter((pin) => !sharesAllData(pins, pin))
+        .map((pin) => ({
+          item: `${name}.${pin.slot}`,
+          name,
+          pin,
+          service,
+          spec: service && withImageVolumes(service.spec, pin),
+        }));
     }),
     ...all.flatMap((service) =>
       listGlobalReplicas(state, service, items).map((one) => ({
@@ -191,13 +206,19 @@ export function planReplicas(state: PinnedState, items: readonly ItemState[]): R
   const holders = listHolders(state, items);
   const owned = new Set(holders.flatMap(({ spec, pin }) => (spec ? listOwned(spec, pin) : [])));
   const adopted = new Set(holders.flatMap(({ spec, pin }) => (spec ? listWritten(spec, pin) : [])));
+  const remoteSources = new Set(holders.flatMap(({ isShared, pin }) => (isShared ? pin.data : [])));
   return holders.flatMap(({ item, name, pin, service, spec, isShared }) => {
     const { slot, nodeId, hostname, claims = [] } = pin;
-    const remote = isShared && service ? listEngineMounts(state, service, slot) : [];
+    // Every node has the same data in these, so the first replica saves it.
+    const remote = (service ? listEngineMounts(state, service, slot) : []).filter(
+      ({ source }) => isShared || !remoteSources.has(source),
+    );
     const data = spec
       ? describeReplica(spec, pin, owned, remote)
       : describeRemoved(pin, adopted, covered.get(item));
     if (isShared) data.sources = data.sources.filter(({ source }) => pin.data.includes(source));
+    for (const { source, needsMount } of data.sources as readonly ReplicaSource[])
+      if (needsMount) remoteSources.add(source);
     const dump = service && planDump(state, service, pin);
     if (data.sources.length === 0 && dump === undefined) return [];
     return {

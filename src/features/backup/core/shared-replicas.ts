@@ -6,8 +6,10 @@
 import { compareText } from '../../../base/collections.ts';
 import { findBoundDirectory } from '../../../model/bound-volumes.ts';
 import { readLabel } from '../../../model/labels.ts';
+import { isDisposable } from '../../../model/lasting-data.ts';
 import {
   chooseVolumeRuntime,
+  isPinned,
   type Pin,
   type ServicePins,
   selectsTarget,
@@ -43,11 +45,6 @@ export interface SharedReplica {
 /** Replicas with higher numbers are not saved. */
 const SLOTS_MAX = 256;
 
-/** `shoal.volumes=free` declares that the data may be lost. */
-export const wantsSharedBackup = ({ spec }: ServiceObject): boolean =>
-  readLabel('shoal.backup.shared', spec.labels) ??
-  readLabel('shoal.volumes', spec.labels) !== 'free';
-
 /** Returns a replica's shared mounts, whether a backup can read each of them, and whether the engine must mount it first. */
 export function listShared(state: SharedState, { id, spec }: ServiceObject, slot: number) {
   const facts = { nodes: () => state.nodes(), pins: undefined, tasks: state.tasksOfService(id) };
@@ -80,8 +77,8 @@ export function describeSharedReplica(
 ): SharedReplica | undefined {
   const { id, spec } = service;
   if (spec.mode.kind !== 'replicated' || !spec.task.container.mounts?.length) return undefined;
-  const isPinned = readLabel('shoal.volumes', spec.labels) === 'pinned';
-  if (isPinned || state.pins().some((row) => row.service === spec.name)) return undefined;
+  if (isPinned(service, undefined) || state.pins().some((row) => row.service === spec.name))
+    return undefined;
   const mounts = listShared(state, service, slot).filter(({ isReadable }) => isReadable);
   if (mounts.length === 0) return undefined;
   const places = listPlaces(mounts);
@@ -107,7 +104,7 @@ export function describeSharedReplica(
 /** Data that several replicas or services write is saved once, with the first of them. */
 export function listSharedReplicas(state: SharedState): SharedReplica[] {
   const taken = new Set<string>();
-  const services = state.services().filter(wantsSharedBackup);
+  const services = state.services().filter(({ spec }) => !isDisposable(spec.labels));
   return services
     .sort((a, b) => a.createdAtMs - b.createdAtMs || compareText(a.spec.name, b.spec.name))
     .flatMap((service) =>

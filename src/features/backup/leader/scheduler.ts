@@ -5,7 +5,7 @@ import type { Manager } from '../../../control/index.ts';
 import type { BackupRow } from '../../../model/backup/state.ts';
 import { HoldWatch } from '../core/hold-watch.ts';
 import { mayBeInherited, planEvent } from '../core/schedule.ts';
-import { findBackups } from '../node/state.ts';
+import { findBackups, isUnconfirmed } from '../node/state.ts';
 import { LeftSwitches } from './left-switches.ts';
 
 /**
@@ -61,7 +61,8 @@ export function startScheduler(agent: AgentParts): () => void {
     if (row === undefined) return undefined;
     const [{ era }, nowMs] = [manager.group.member, manager.group.nowMs()];
     const correction = row.era === era ? hold.check(row, nowMs, performance.now()) : undefined;
-    return correction ?? planEvent(row, era, nowMs);
+    const event = correction ?? planEvent(row, era, nowMs);
+    return event?.type === 'start' && isUnconfirmed(manager) ? undefined : event;
   };
 
   async function advance(manager: Manager, work: NonNullable<typeof current>): Promise<void> {

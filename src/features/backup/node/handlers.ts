@@ -2,6 +2,7 @@ import * as z from 'zod';
 import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
 import {
   type Call,
+  conflict,
   json,
   longOperation,
   PEER_HEADER,
@@ -10,6 +11,7 @@ import {
 } from '../../../api/index.ts';
 import { OperationQueue } from '../../../base/io/operation-queue.ts';
 import {
+  CONFIRM_REBUILD,
   DEFAULT_SETTINGS,
   nodeAccessSchema,
   settingsSchema,
@@ -23,7 +25,7 @@ import { barrierRequest, replicaRequest } from '../wire/requests.ts';
 import { findBarriers, withBarriers } from './barriers.ts';
 import { saveReplica } from './save-replica.ts';
 import { setUp } from './setup.ts';
-import { findBackups, holdBackups, requireBackups } from './state.ts';
+import { findBackups, holdBackups, isUnconfirmed, requireBackups } from './state.ts';
 
 const holdRequest = z.object({
   ms: z.int().min(0).max(HOLD_MS_MAX),
@@ -52,6 +54,10 @@ export const HANDLERS = {
   /** The requested run has a number above `after`. */
   async run({ node: { manager } }) {
     requireBackups(manager);
+    if (isUnconfirmed(manager))
+      throw conflict(
+        `this swarm was rebuilt, and does not write to the repository yet: ${CONFIRM_REBUILD}`,
+      );
     const event = { type: 'request', era: manager.group.member.era } as const;
     const { id } = await manager.group.propose({ kind: 'backup_event', event });
     return json({ after: Number(id) });

@@ -3,8 +3,7 @@
 import { join } from 'node:path';
 import type { AgentParts } from '../../../agent/swarm/node-feature.ts';
 import type { Success } from '../../../model/backup/state.ts';
-import { checkDataCopy, describeWait } from '../../../model/data-identity.ts';
-import { Marks } from '../../volumes/storage/marks.ts';
+import { MountDisks } from '../../volumes/storage/mount-disks.ts';
 import { openEngineStore, openHostStore, type StoredVolume } from '../../volumes/storage/stores.ts';
 import { copyVolumes, type VolumeCopy } from '../copy/index.ts';
 import { findPauseLimit } from '../copy/pause-limit.ts';
@@ -16,9 +15,10 @@ import { findBarriers } from './barriers.ts';
 import { runDump } from './dump.ts';
 import { keepCopiedPaths, reportDump } from './dump-report.ts';
 import { InPlaceRead, type LiveSource } from './in-place.ts';
+import { locateSource } from './locate-source.ts';
 import { bindMounted, whileMounted } from './mounted-volumes.ts';
 import { withScratch } from './scratch.ts';
-import { checkDisks, surveySources } from './survey-sources.ts';
+import { surveySources } from './survey-sources.ts';
 import { isListening } from './task-ports.ts';
 
 type Sources = readonly ReplicaSource[];
@@ -50,11 +50,13 @@ async function saveMounted(
     labels: volumes.get(one.source)?.labels,
   }));
   const located = sources.map((one) => ({ ...one, path: findPath(one.source, volumes) }));
-  await checkDisks(
-    agent.config,
-    request,
-    located.filter(({ needsMount }) => !needsMount),
-  );
+  const disks = new MountDisks(agent.config.dataDir);
+  for (const { source, path, needsMount } of located) {
+    if (needsMount || request.claims.some(({ name }) => name === source)) continue;
+    await locateSource(agent.config, request.item, { source, volume: volumes.get(source) });
+    // Best effort: a full disk must not keep the data from being saved.
+    if (path) await disks.record(source, path).catch(() => {});
+  }
   const filled = await surveySources(located, request.filled ?? []);
   // The manifest records this survey, not the earlier one.
   return { ...(await saveSources(agent, { ...request, filled }, sources, signal)), filled };
@@ -242,7 +244,7 @@ async function locateAll(
   return Promise.all(
     sources.map(async (one) => ({
       ...one,
-      path: await locate(request, one.source, volumes.get(one.source)),
+      path: await locate(agent, request, one.source, volumes.get(one.source)),
     })),
   );
 }
@@ -261,20 +263,19 @@ async function listVolumes(
 
 /** Refuses data on which the replica would not start, so that an emptied or outdated volume never becomes a good backup. */
 async function locate(
-  { claims }: ReplicaRequest,
+  { config }: AgentParts,
+  { item, claims }: ReplicaRequest,
   source: string,
   volume: StoredVolume | undefined,
-) {
-  if (source.startsWith('/')) return source;
-  const remedy = "restore the data, or give up its pin with 'shoal volume release'";
-  if (volume === undefined) throw new Error(`volume ${source} does not exist: ${remedy}`);
-  if (volume.boundTo !== undefined) return volume.boundTo;
-  if (volume.isForeign)
+): Promise<string> {
+  if (volume?.isForeign && volume.boundTo === undefined)
     throw new Error(
       `volume ${source} has a driver or mount options, so its files cannot be copied: set the label shoal.backup.dump or shoal.backup.exclude`,
     );
-  const claim = claims.find(({ name }) => name === source);
-  const wait = claim && checkDataCopy(claim, await new Marks().read(volume));
-  if (wait !== undefined) throw new Error(`${describeWait(wait)}: ${remedy}`);
-  return volume.folder;
+  const claim = volume?.boundTo ? undefined : claims.find(({ name }) => name === source);
+  const path = await locateSource(config, item, { source, volume, claim });
+  if (path !== undefined) return path;
+  throw new Error(
+    `volume ${source} does not exist: restore the data, or give up its pin with 'shoal volume release'`,
+  );
 }

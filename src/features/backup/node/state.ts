@@ -2,6 +2,7 @@ import { conflict } from '../../../api/index.ts';
 import type { Manager } from '../../../control/index.ts';
 import { ONLY_ROW } from '../../../control/store/index.ts';
 import type { BackupRow } from '../../../model/backup/state.ts';
+import { readLabel } from '../../../model/labels.ts';
 
 export const findBackups = ({ group }: Manager) => group.replica.state.row('backup', ONLY_ROW);
 
@@ -17,3 +18,6 @@ export function requireBackups(manager: Manager): BackupRow {
 export async function holdBackups({ group }: Manager, ms: number): Promise<void> {
   await group.propose({ kind: 'backup_event', event: { type: 'hold', era: group.member.era, ms } });
 }
+
+export const isUnconfirmed = (manager: Manager): boolean =>
+  readLabel('shoal.rebuilt', manager.cluster().spec.labels);

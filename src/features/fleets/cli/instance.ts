@@ -1,4 +1,5 @@
 /** Turns the compose file into one site's stack. */
+
 import { dirname, resolve } from 'node:path';
 import { type Json, type ServiceSpecJson, withContainer } from '../../../cli/client/docker-json.ts';
 import { Budget } from '../../../cli/compose/budget.ts';
@@ -12,9 +13,12 @@ import {
   toStack,
 } from '../../../cli/compose/load.ts';
 import type { ComposeFile, ComposeService } from '../../../cli/compose/model.ts';
+import { labelsOf } from '../../../cli/compose/names.ts';
 import { readProjectVariables } from '../../../cli/compose/project-variables.ts';
+import { mayHoldData } from '../../../cli/compose/volumes.ts';
 import { specError } from '../../../cli/error.ts';
 import { nameInstance } from '../../../model/fleets/names.ts';
+import { isDisposable } from '../../../model/lasting-data.ts';
 import { PREDEFINED_NETWORKS } from '../../../model/service-model.ts';
 import { constraintOfSite, formatSite, type Site } from '../../../model/sites.ts';
 import type { Labels } from '../../../model/swarm-model.ts';
@@ -94,6 +98,11 @@ function withRollbacks(file: ComposeFile): ComposeFile {
       ? (deploy.restart_policy.condition ?? 'any') === 'any'
       : ['always', 'unless-stopped'].includes(restart);
     if (!restarts || awaited.has(name) || deploy?.mode?.endsWith('-job')) return [name, service];
+    // The previous version may be unable to run on data that the failed one has migrated.
+    const hasData = service.volumes?.some((one, at) =>
+      mayHoldData(one, `services.${name}.volumes[${at}]`),
+    );
+    if (hasData && !isDisposable(labelsOf(deploy?.labels ?? {}))) return [name, service];
     const update_config = { failure_action: 'rollback' as const, ...deploy?.update_config };
     return [name, { ...service, deploy: { ...deploy, update_config } }];
   });

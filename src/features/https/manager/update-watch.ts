@@ -48,7 +48,11 @@ function isWatched(service: ServiceObject | undefined): boolean {
   if (service === undefined || (state !== 'updating' && state !== 'rollback_started')) return false;
   const { spec } = service;
   if (!hasHostName(spec) || !isUpdateChecked(service)) return false;
-  const { failureAction } = resolveUpdate(spec, state === 'updating' ? 'update' : 'rollback');
+  const { failureAction } = resolveUpdate(
+    spec,
+    state === 'updating' ? 'update' : 'rollback',
+    service,
+  );
   if (isRollingBack(service)) return failureAction !== 'continue';
   return failureAction === 'rollback' && hasRollbackTarget(service);
 }

@@ -49,10 +49,12 @@ export async function releasePins(
   if (first === undefined)
     throw usage(`'${reference}' is not pinned to a node: see 'shoal volume ls'`);
   const names = nameReplicas(pins);
-  await confirm(
-    `${names} may then start on another node, without the data on ${first.hostname}`,
-    options,
-  );
+  // The store refuses a member that runs, so the majority consists of the others.
+  if (pins.length > 1 || !first.hasPeers)
+    await confirm(
+      `${names} may then start on another node, without the data on ${first.hostname}`,
+      options,
+    );
   const changes = pins.map(({ service, slot }) => ({ service, slot }));
   await client.call('POST', '/shoal/v1/pins', changes);
   console.log(`Released ${names}. The data on ${first.hostname} stays there.`);

@@ -1,4 +1,5 @@
-/** Finds the data that the replicas of an unpinned service have left on other nodes. */
+/** Finds the data that the replicas of a service have left on other nodes before it was pinned. */
+import { readMark } from '../../../model/data-identity.ts';
 import { chooseVolumeRuntime, isVolumeName, listWrites, toMounting } from '../../../model/pins.ts';
 import { isTerminal, type TaskObject } from '../../../model/service-model.ts';
 import { isWanted } from '../../../model/task-predicates.ts';
@@ -48,10 +49,13 @@ export function findLeftData(tasks: readonly TaskObject[], all?: SwarmVolumes): 
     if (all !== undefined && node === undefined) return false;
     if (node === undefined || isUnlisted(node, runtime)) return undefined;
     const copy = node.volumes.find((one) => one.name === name && one.runtime === runtime);
-    return copy !== undefined && !copy.isEmpty && copy.users.length === 0;
+    // A copy with a mark has been a pinned replica's, and was left on purpose.
+    return copy !== undefined && !copy.isEmpty && !readMark(copy) && copy.users.length === 0;
   };
   // The history knows which replica has written a copy. The latest comes first.
-  const ran = tasks.filter(({ slot, runningAtMs }) => slots.has(slot) && runningAtMs !== undefined);
+  const ran = tasks.filter(
+    ({ slot, runningAtMs, claims }) => slots.has(slot) && runningAtMs !== undefined && !claims,
+  );
   for (const task of ran.sort((a, b) => (b.runningAtMs ?? 0) - (a.runningAtMs ?? 0))) {
     const { slot, nodeId = '' } = task;
     for (const volume of listVolumes(task))

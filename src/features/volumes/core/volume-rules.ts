@@ -2,6 +2,7 @@
 
 import { exactly, type RuleContext, serviceRule } from '../../../health/problems/core/rule.ts';
 import { formatSpan, shellName } from '../../../health/problems/core/words.ts';
+import { adviseOnLostMember, hasMajority } from '../../../model/cluster-state.ts';
 import type { DataWait } from '../../../model/data-identity.ts';
 import { readLabel } from '../../../model/labels.ts';
 import { isVolumeName, listData, toMounting } from '../../../model/pins.ts';
@@ -16,6 +17,7 @@ import { hasCause, readDataWait } from '../../../model/task-causes.ts';
 import { isWanted } from '../../../model/task-predicates.ts';
 import { type DataWaitCode, readReason } from '../../../model/task-reasons.ts';
 import type { SwarmVolumes } from '../../../model/volumes.ts';
+import { findCluster } from './cluster-rules.ts';
 import { listCopies } from './data-copies.ts';
 import { adviseOnReturn, describeLeftData, findLeftData } from './left-data.ts';
 
@@ -50,51 +52,44 @@ const createProblem = defineProblems({
       !hasBackup && context.backups?.settings
         ? `; if 'shoal backup ls --all' lists ${slotName(first)}, 'shoal backup restore ${slotName(first)}' restores it`
         : '';
+    const ofCluster = adviseOnMember(context, first, wait);
     return {
       text: describe(first),
       evidence: [...describeCopies(context, first, wait), ...others.map(describe)],
-      remedy: shown
-        ? adviseOnData(first, shown, node, restore, hint)
-        : (adviseOnResources(context, first) ??
-          advise(
-            nameOwner(first),
-            readDataWait(first.status),
-            nameInactiveNode(context, first),
-            restore,
-            hint,
-          )),
+      remedy:
+        ofCluster ??
+        (shown
+          ? adviseOnData(first, shown, node, restore, hint)
+          : (adviseOnResources(context, first) ??
+            advise(
+              nameOwner(first),
+              readDataWait(first.status),
+              nameInactiveNode(context, first),
+              restore,
+              hint,
+            ))),
       explains: [`service ${serviceId}`],
     };
   },
-  'volume_unpinned/anonymous': (f: {
-    name: string;
-    paths: readonly string[];
-    isPublic: boolean;
-  }) => ({
-    severity: 'warning',
-    text: `${f.name} is pinned, but loses what it writes to ${f.isPublic ? 'an anonymous volume' : `the anonymous volume at ${f.paths.join(', ')}`} whenever its task is replaced`,
-    remedy:
-      "mount a named volume at that path, which the image's VOLUME names, or a tmpfs if the data may be lost",
-  }),
-  'volume_unpinned/unnamed': (f: { name: string }) => ({
-    severity: 'warning',
+  volume_unnamed: (f: { name: string }) => ({
     text: `${f.name} has a volume whose name was empty in its compose file, and loses that data whenever its task is replaced`,
     remedy:
       "before any update, run 'shoal stack deploy STACK' with the unchanged file, which prints the command that saves the data",
   }),
-  'volume_unpinned/left': (f: {
+  volume_left: (f: {
     name: string;
     slot: number;
     where: string;
     node: string;
     volume: string;
   }) => ({
-    text: `${f.name} is not pinned, and runs without data that it may need: ${f.where}`,
-    remedy: `${adviseOnReturn(f.name, f.slot, f.node)}; if it is obsolete, run 'shoal volume rm --node ${f.node} ${f.volume}'; shoal.volumes=free says that the data may be lost`,
+    text: `${f.name} was pinned where it ran, and ${f.where}`,
+    remedy: `${adviseOnReturn(f.name, f.slot, f.node)}; if it is obsolete, run 'shoal volume rm --node ${f.node} ${f.volume}'`,
   }),
-  'volume_unpinned/free': (f: { name: string; volumes: readonly string[]; isPublic: boolean }) => ({
-    text: `on another node ${f.name} would start without the data of ${f.isPublic ? 'its volumes' : `volume ${f.volumes.join(', ')}`}`,
-    remedy: `run 'shoal service update --label-add shoal.volumes=pinned ${f.name}', and add the label to the stack file; shoal.volumes=free says that the data may be lost`,
+  'volume_waiting/writer': (f: { serviceId: string; text: string; node: string }) => ({
+    text: f.text,
+    remedy: `start or reconnect that node; once you know that it is off, 'shoal node update --availability drain ${f.node}' moves the replica`,
+    explains: [`service ${f.serviceId}`],
   }),
 });
 
@@ -105,8 +100,9 @@ export const waitsForData = (task: TaskObject) =>
 export const waitingReplicas = serviceRule(({ id, tasks }, context) => {
   const waiting = tasks.filter(waitsForData).sort((a, b) => a.slot - b.slot);
   const [first] = waiting;
-  if (first === undefined) return undefined;
   const serves = (task: TaskObject) => task.status.state === 'running' && !task.status.error;
+  const severity = tasks.some(serves) ? 'warning' : 'failure';
+  if (first === undefined) return findWaitingWriter(id, tasks, context, severity);
   // A task on a node that is down still has the time of its last report.
   const node = context.nodeById.get(first.nodeId ?? '');
   const wait = node?.state === 'down' ? undefined : first.status.data?.wait;
@@ -126,11 +122,45 @@ export const waitingReplicas = serviceRule(({ id, tasks }, context) => {
       node: node?.name,
       hasBackup,
     }),
-    severity: tasks.some(serves) ? 'warning' : 'failure',
+    severity,
     since: exactly(context, sinceMs),
     durationMsMin: away === undefined ? DURATION_MS_MIN : 0,
   };
 });
+
+/** A single writer on shared storage has no pin, but waits for its node too. */
+function findWaitingWriter(
+  serviceId: string,
+  tasks: readonly TaskObject[],
+  context: RuleContext,
+  severity: 'warning' | 'failure',
+) {
+  const task = tasks.find((one) => isWanted(one) && hasCause(one.status, 'writerNodeDown'));
+  const node = context.nodeById.get(task?.nodeId ?? '');
+  if (task === undefined || node === undefined) return undefined;
+  const text = `${slotName(task)} waits for node ${node.name}, which is down and may still write to its data`;
+  return {
+    ...createProblem('volume_waiting/writer', { serviceId, text, node: shellName(node) }),
+    severity,
+    since: exactly(context, node.unreachableSinceMs),
+  };
+}
+
+const LOSSES: readonly (DataWaitCode | DataWait['reason'] | undefined)[] = [
+  ...(['dataNodeDown', 'dataNodeRemoved', 'dataNodeLeft'] as const),
+  ...(['missing', 'emptied', 'foreign', 'older', 'damaged'] as const),
+];
+
+/** The other members have the writes since the last backup, so a restore would discard them. */
+function adviseOnMember(context: RuleContext, task: TaskObject, wait: DataWait | undefined) {
+  const cause = wait?.reason ?? readDataWait(task.status);
+  const cluster = findCluster(context, task.serviceId);
+  if (!LOSSES.includes(cause) || !hasMajority(cluster)) return undefined;
+  const replace = adviseOnLostMember(slotName(task));
+  return cause === 'dataNodeDown'
+    ? `start or reconnect that node; if it is permanently lost, ${replace}`
+    : replace;
+}
 
 const COPIES_SHOWN_MAX = 8;
 
@@ -260,24 +290,24 @@ const hasUnnamedVolume = ({ spec, status }: TaskObject) =>
   status.state === 'running' &&
   spec.container.mounts?.some(({ source, volume }) => !source && volume?.labels?.[NAMESPACE_LABEL]);
 
-export const unpinnedVolumes = serviceRule(({ name, tasks, volumesAtRisk }, context) => {
-  const { isPublic, nodeById } = context;
-  if (tasks.some(hasUnnamedVolume)) return createProblem('volume_unpinned/unnamed', { name });
-  const paths = tasks.find(({ status }) => status.state === 'running')?.status.data?.anonymous;
-  if (paths) return createProblem('volume_unpinned/anonymous', { name, paths, isPublic });
-  if (!volumesAtRisk?.length) return undefined;
-  const left = findLeftData(tasks, context.volumes).filter(({ nodeId }) => nodeById.has(nodeId));
-  const [first] = left;
-  const node = nodeById.get(first?.nodeId ?? '');
-  if (first !== undefined && node !== undefined) {
+export const unnamedVolumes = serviceRule(({ name, tasks }) =>
+  tasks.some(hasUnnamedVolume) ? createProblem('volume_unnamed', { name }) : undefined,
+);
+
+export const leftVolumes = serviceRule(
+  ({ name, tasks, isAdopted }, { isPublic, nodeById, volumes }) => {
+    if (!isAdopted) return undefined;
+    const left = findLeftData(tasks, volumes).filter(({ nodeId }) => nodeById.has(nodeId));
+    const [first] = left;
+    const node = nodeById.get(first?.nodeId ?? '');
+    if (first === undefined || node === undefined) return undefined;
     const shown = isPublic ? [{ ...first, volume: 'VOLUME' }] : left;
-    return createProblem('volume_unpinned/left', {
+    return createProblem('volume_left', {
       name,
       slot: first.slot,
       where: describeLeftData(shown, (id) => nodeById.get(id)?.name ?? id),
       node: shellName(node),
       volume: isPublic ? 'VOLUME' : first.volume,
     });
-  }
-  return createProblem('volume_unpinned/free', { name, volumes: volumesAtRisk, isPublic });
-});
+  },
+);

@@ -2,44 +2,32 @@
 
 import type { Manager } from '../../../control/index.ts';
 import { findOtherWriter } from '../../../model/data-identity.ts';
-import { readLabel } from '../../../model/labels.ts';
+import { isDisposable } from '../../../model/lasting-data.ts';
 import {
   choosesNodes,
   type FileServices,
   findHolders,
-  isPinned,
+  isPinnable,
   listIdentified,
   listVolumes,
   overlap,
 } from '../../../model/pins.ts';
 import { NAMESPACE_LABEL, type ServiceSpec } from '../../../model/service-model.ts';
-import {
-  gatherShareFacts,
-  listExcludedShares,
-  listLocalVolumesAtRisk,
-} from '../../../model/shared-storage.ts';
-import { listOwnSharedMounts } from '../../../model/single-writers.ts';
+import { gatherShareFacts, listExcludedShares } from '../../../model/shared-storage.ts';
+import { listOwnMounts } from '../../../model/single-writers.ts';
 import { resolveUpdate } from '../../../model/update-config.ts';
 import { describeSpecUse } from './data-use.ts';
 
 type Store = Pick<
   Manager,
-  'cluster' | 'services' | 'pins' | 'pinsOf' | 'isAllowed' | 'nodes' | 'tasksOfService'
+  'services' | 'pins' | 'pinsOf' | 'isAllowed' | 'nodes' | 'tasksOfService'
 >;
 
 const MOUNT_WARNINGS_MAX = 16;
 
-/** @param left The warning about data on other nodes. It replaces the advice to pin the replicas where they are. */
-export function listWarnings(
-  spec: ServiceSpec,
-  store: Store,
-  file?: FileServices,
-  left?: string,
-): string[] {
+export function listWarnings(spec: ServiceSpec, store: Store, file?: FileServices): string[] {
   return [
-    ...(left === undefined ? [] : [left]),
-    ...warnOfLoss(spec, store, left !== undefined),
-    ...warnOfSecondWriter(spec, store),
+    ...warnOfOverlap(spec),
     ...warnOfExcludedShare(spec, store),
     ...warnOfStrayJob(spec, store),
     ...warnOfMounts(spec, store),
@@ -48,61 +36,20 @@ export function listWarnings(
   ].map((warning) => `service ${spec.name}: ${warning}`);
 }
 
-function warnOfLoss(spec: ServiceSpec, store: Store, hasLeftData: boolean): string[] {
-  const pins = store.pinsOf(spec.name);
-  if (isPinned(spec, pins))
-    return (spec.task.container.mounts ?? [])
-      .filter(({ type, source }) => type === 'volume' && !source)
-      .map(
-        ({ target }) =>
-          `the volume at ${target} has no name, so each task gets a new one despite the pin: give it a name`,
-      );
-  const volumes = listLocalVolumesAtRisk(store, spec, findId(spec, store));
-  if (volumes.length === 0 || hasLeftData) return [];
-  return [
-    `on another node it would start without the data of volume ${volumes.join(', ')}: set the label shoal.volumes=pinned (under deploy.labels in a compose file), or shoal.volumes=free if the data may be lost`,
-  ];
-}
-
 const findId = ({ name }: ServiceSpec, store: Store) =>
   store.services().find(({ spec }) => spec.name === name)?.id;
 
-function warnOfSecondWriter(spec: ServiceSpec, store: Store): string[] {
-  if (!spec.task.container.mounts?.length || isPinned(spec, store.pinsOf(spec.name))) return [];
-  const facts = gatherShareFacts(store, spec.name, findId(spec, store));
-  const targets = listOwnSharedMounts(spec, 1, facts).map(({ target }) => target);
-  if (targets.length === 0 || readLabel('shoal.volumes', spec.labels) === 'free') return [];
-  const subject = `it writes to shared storage at ${targets.slice(0, MOUNT_WARNINGS_MAX).join(', ')}`;
-  return [...explainPartition(spec, store), ...explainOverlap(spec)].map(
-    (risk) => `${subject}, and would run twice ${risk}`,
-  );
-}
-
-/** Managers cannot tell a dead host from one that has lost only its link to them, and still reaches the storage. */
-function explainPartition(spec: ServiceSpec, store: Store): string[] {
-  const hasChosen = [spec.labels, store.cluster().spec.labels].some(
-    (labels) => labels['shoal.replace-after'] !== undefined,
-  );
-  const isConfined =
-    choosesNodes(spec) &&
-    store.nodes().filter(({ id }) => store.isAllowed(id, spec.task)).length < 2;
-  return hasChosen || isConfined
-    ? []
-    : [
-        'if its node were cut off from the managers: set the label shoal.replace-after=never to fail over only by hand, or shoal.replace-after=20s to accept that risk',
-      ];
-}
-
-function explainOverlap(spec: ServiceSpec): string[] {
+/** The order is the user's choice, which suits a directory of uploads, and corrupts a database. */
+function warnOfOverlap(spec: ServiceSpec): string[] {
+  const targets = listOwnMounts(spec, spec, 1).map(({ target }) => target);
   const kinds = (['update', 'rollback'] as const).filter(
     (kind) =>
       spec[kind]?.order === 'start-first' && resolveUpdate(spec, kind).order !== 'stop-first',
   );
-  return kinds.length === 0
-    ? []
-    : [
-        `in each ${kinds.join(' and ')}, because of the order start-first: use stop-first, unless two tasks may write to the same files`,
-      ];
+  if (targets.length === 0 || kinds.length === 0 || isDisposable(spec.labels)) return [];
+  return [
+    `two tasks write to ${targets.slice(0, MOUNT_WARNINGS_MAX).join(', ')} in each ${kinds.join(' and ')}, because of the order start-first: use stop-first, unless the program allows that`,
+  ];
 }
 
 function warnOfExcludedShare(spec: ServiceSpec, store: Store): string[] {
@@ -118,7 +65,7 @@ function warnOfExcludedShare(spec: ServiceSpec, store: Store): string[] {
 /** A job follows the pins of its volumes. These are the cases in which it cannot. */
 function warnOfStrayJob(spec: ServiceSpec, store: Store): string[] {
   const { mode, labels, task } = spec;
-  if (!mode.kind.endsWith('job') || readLabel('shoal.volumes', labels) === 'free') return [];
+  if (!mode.kind.endsWith('job') || isDisposable(labels)) return [];
   const warnings = listVolumes(spec, 1).flatMap((volume) => {
     const pins = store.pins().flatMap((row) => row.pins);
     const [first] = findHolders(pins, { name: volume.name });
@@ -138,7 +85,7 @@ function warnOfStrayJob(spec: ServiceSpec, store: Store): string[] {
 
 /** Compares the mounts with those of the service's present spec, if any, so that each change is named once. */
 function warnOfMounts(spec: ServiceSpec, store: Store): string[] {
-  if (readLabel('shoal.volumes', spec.labels) === 'free') return [];
+  if (isDisposable(spec.labels)) return [];
   const { pins = [] } = store.pinsOf(spec.name) ?? {};
   const before = pins[0] && store.services().find((one) => one.spec.name === spec.name)?.spec;
   const warnings = pins.flatMap(({ slot, hostname, claims = [] }) => {
@@ -181,7 +128,7 @@ function warnOfSeparation(
 function warnOfSharing(spec: ServiceSpec, store: Store, file: FileServices | undefined): string[] {
   const describe = (one: ServiceSpec) => {
     const pins = store.pinsOf(one.name);
-    const pin = isPinned(one, pins) ? pins?.pins[0] : undefined;
+    const pin = isPinnable(one) ? pins?.pins[0] : undefined;
     const claims = pin?.claims && {
       volumes: [],
       ...(pin.sharedWith && { sharedWith: pin.sharedWith }),

@@ -1,6 +1,6 @@
 import { conflict } from '../../../api/index.ts';
 import type { Manager } from '../../../control/index.ts';
-import { isPinned, listIdentified } from '../../../model/pins.ts';
+import { listIdentified } from '../../../model/pins.ts';
 import type { ServiceSpec } from '../../../model/service-model.ts';
 import type { SwarmVolumes } from '../../../model/volumes.ts';
 import {
@@ -9,6 +9,7 @@ import {
   listReplacements,
   planResets,
 } from '../core/fresh-starts.ts';
+import { willBePinned } from '../core/planned-service.ts';
 import { surveyPins } from './survey.ts';
 
 /**
@@ -27,8 +28,7 @@ export async function prepareChangedData(
   const listLive = () => new Set(manager.services().map((one) => one.spec.name));
   const live = listLive();
   const mayReset = !live.has(spec.name) && listAbandoned(spec, pins, live).length > 0;
-  const replaces =
-    isPinned(spec, manager.pinsOf(spec.name)) && listReplacements(spec, pins).length > 0;
+  const replaces = listReplacements(spec, pins).length > 0 && willBePinned(manager, spec);
   if (!mayReset && !replaces) return [];
 
   const isAllowed = (id: string) => manager.isAllowed(id, spec.task);

@@ -1,21 +1,22 @@
-/** A replica without a pin may have data already: from a deployment without the label, or from an import. */
+/** A replica without a pin may have data already: from an earlier deployment, or from an import. */
+
 import { conflict } from '../../../api/index.ts';
 import { compareText, groupBy } from '../../../base/collections.ts';
 import type { Manager } from '../../../control/index.ts';
 import { isHostImage } from '../../../model/host-image.ts';
 import {
   type FileServices,
-  isPinned,
+  isPinnable,
   isVolumeName,
   listData,
   listHeldData,
   type PinChange,
 } from '../../../model/pins.ts';
 import type { ServiceSpec } from '../../../model/service-model.ts';
-import { listLocalVolumesAtRisk } from '../../../model/shared-storage.ts';
 import type { NodeId } from '../../../model/swarm-model.ts';
 import type { SwarmVolumes } from '../../../model/volumes.ts';
-import { adviseOnReturn, describeLeftData, findLeftData } from '../core/left-data.ts';
+import { findIgnoredOptions, listStatedVolumes } from '../core/changed-options.ts';
+import { willBePinned } from '../core/planned-service.ts';
 import { listWarnings } from '../core/warnings.ts';
 import { prepareChangedData } from './changed-data.ts';
 
@@ -26,7 +27,7 @@ const SLOTS_MAX = 1_000;
  * Pins new replicas to the nodes on which their volumes have data, before a service is created or updated.
  *
  * @returns Warnings about the service's data.
- * @throws ApiError if more nodes have the data than there are new replicas.
+ * @throws ApiError if more nodes have the data than there are new replicas, or a node would ignore a volume's options.
  */
 export async function prepareService(
   manager: Manager,
@@ -35,13 +36,21 @@ export async function prepareService(
   file?: FileServices,
 ): Promise<string[]> {
   const { name, task } = spec;
-  const stored = manager.pinsOf(name);
+  const service = manager.services().find((one) => one.spec.name === name);
+  const stated = listStatedVolumes(spec, service?.spec);
+  if (stated.length > 0) {
+    const { nodes } = await survey();
+    const refusal = findIgnoredOptions(
+      stated,
+      nodes.filter(({ id }) => manager.isAllowed(id, task)),
+    );
+    if (refusal !== undefined) throw conflict(refusal);
+  }
   const warnings = [
-    ...listWarnings(spec, manager, file, await warnOfLeftData(manager, spec, survey)),
+    ...listWarnings(spec, manager, file),
     ...(await prepareChangedData(manager, spec, survey)),
   ];
-  if (!isPinned(spec, stored)) return warnings;
-  const service = manager.services().find((one) => one.spec.name === name);
+  if (!task.container.mounts?.length || !willBePinned(manager, spec)) return warnings;
   const { placed, open } = listSlots(manager, spec, service?.id ?? '');
   if (open.length === 0) return warnings;
 
@@ -81,7 +90,7 @@ export async function prepareService(
         `${names.join(', ')} of service ${name} has data on the nodes ${listNames(holders)}: choose one with 'shoal volume pin ${name}.${slot} NODE', and repeat the command`,
       );
     // The pins are set before the update, so the stored spec must allow them.
-    if (holders.length > 0 && service && !isPinned(service.spec, { service: name, pins: [] }))
+    if (holders.length > 0 && service && !isPinnable(service.spec))
       throw conflict(
         `${names.join(', ')} of service ${name} has data on ${listNames(holders)}: to pin the service to that data, make this change with 0 replicas, and then scale the service up`,
       );
@@ -97,32 +106,6 @@ export async function prepareService(
   }
   if (changes.length > 0) await manager.changePins(changes);
   return [...new Set(warnings)];
-}
-
-/** Names the earlier data of a service that has run unpinned, also in the update that pins it where it runs now. */
-async function warnOfLeftData(
-  manager: Manager,
-  spec: ServiceSpec,
-  survey: () => Promise<SwarmVolumes>,
-) {
-  const { name } = spec;
-  const pins = manager.pinsOf(name);
-  const service = manager.services().find((one) => one.spec.name === name);
-  const isAtRisk = (one: ServiceSpec) =>
-    listLocalVolumesAtRisk(manager, one, service?.id).length > 0;
-  const isPinning = isPinned(spec, pins);
-  if (!isPinning && !isAtRisk(spec)) return undefined;
-  if (service === undefined || !isAtRisk(service.spec)) return undefined;
-  const tasks = manager.tasksOfService(service.id);
-  // An ordinary update does not wait for all nodes unless the task history shows a move.
-  if (!isPinning && findLeftData(tasks).length === 0) return undefined;
-  const all = await survey();
-  const left = findLeftData(tasks, all);
-  const [first] = left;
-  if (first === undefined) return undefined;
-  const nameOf = (id: string) => all.nodes.find((node) => node.id === id)?.hostname ?? id;
-  const state = isPinning ? 'it is pinned where it runs now, but' : 'it is not pinned, and';
-  return `${state} ${describeLeftData(left, nameOf)}: ${adviseOnReturn(name, first.slot, nameOf(first.nodeId))}`;
 }
 
 const listNames = (nodes: readonly { readonly hostname: string }[]) =>

@@ -75,12 +75,13 @@ const pinChanges = z
 export function openVolumes({ config, node, nodes, engine, log }: AgentParts) {
   const hostStore = openHostStore(join(config.dataDir, 'host'));
   const engineStore = engine && openEngineStore(engine);
+  const disks = new MountDisks(config.dataDir);
   const local = new LocalVolumes({
+    mountDisks: disks,
     stores: () => (engineStore && !engine.isUnreachable ? [engineStore, hostStore] : [hostStore]),
     findTasks: (volume) => findTasks(node, volume),
     disks: new DiskRecords(join(config.dataDir, 'volume-disks.json')),
   });
-  const disks = new MountDisks(config.dataDir);
   const list = async () => {
     // A replica that waits because the records are corrupt reports that itself.
     const lostDisks = await disks.listLost().catch(() => []);

@@ -2,6 +2,7 @@ import { askAgent, type SwarmNodes } from '../../../api/index.ts';
 import { SingleFlight } from '../../../base/io/single-flight.ts';
 import { waitAtMost } from '../../../base/io/wait-at-most.ts';
 import type { Manager } from '../../../control/index.ts';
+import { describeCluster, hasMajority } from '../../../model/cluster-state.ts';
 import { nodeVolumesSchema } from '../../../model/data-schemas.ts';
 import { askNodes } from '../../../model/io/ask-nodes.ts';
 import { isUntrusted } from '../../../model/untrusted.ts';
@@ -11,7 +12,10 @@ export const NODE_VOLUMES_PATH = '/shoal/v1/node-volumes';
 const ANSWER_MS_MAX = 10_000;
 
 export const surveyPins = (manager: Manager) =>
-  manager.pins().flatMap(({ service, pins }) => pins.map((pin) => ({ service, ...pin })));
+  manager.pins().flatMap(({ service, pins }) => {
+    const hasPeers = hasMajority(describeCluster(manager, manager.serviceNamed(service)?.spec));
+    return pins.map((pin) => ({ service, ...pin, ...(hasPeers && { hasPeers }) }));
+  });
 
 /** Asks all nodes for their volumes. A node that does not answer is listed with the reason. */
 export async function surveyVolumes(

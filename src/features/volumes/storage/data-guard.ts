@@ -16,29 +16,33 @@
 
 import { stat } from 'node:fs/promises';
 import type { Log } from '../../../agent/host/log.ts';
+import { compareText } from '../../../base/collections.ts';
 import { errorMessage } from '../../../base/error.ts';
 import { newId } from '../../../base/io/ids.ts';
 import { listPids } from '../../../base/io/processes.ts';
 import { waitAtMost } from '../../../base/io/wait-at-most.ts';
 import {
-  checkDataCopy,
+  type DataUse,
   type DataWait,
   describeWait,
   findOtherWriter,
+  type ImageVolume,
   stampVersion,
   type TaskClaim,
   type TaskData,
-  toDiskWait,
 } from '../../../model/data-identity.ts';
 import { WAIT_CHARS_MAX } from '../../../model/data-schemas.ts';
 import { CLAIMS_MAX } from '../../../model/data-values.ts';
+import type { Share } from '../../../model/shared-storage.ts';
 import type { TaskId } from '../../../model/swarm-model.ts';
 import { writeReason } from '../../../model/task-reasons.ts';
 import type { TemplateNode } from '../../../model/templates.ts';
 import type { DataCheck } from '../../../runtime/index.ts';
+import { examineBinds } from './bind-facts.ts';
 import type { LocalVolumes } from './local-volumes.ts';
 import { type Marks, readStoredMark, type StoredMark } from './marks.ts';
 import type { MountDisks } from './mount-disks.ts';
+import { resolveMount } from './resolve-mount.ts';
 import type { StoredVolume } from './stores.ts';
 
 /**
@@ -52,7 +56,10 @@ export interface DataGuardOptions {
   readonly volumes: Pick<LocalVolumes, 'listStored' | 'isImporting' | 'recordDisk' | 'marks'>;
   /** Without it, mounts that have no mark are not checked. */
   readonly disks?: Pick<MountDisks, 'listLost' | 'record'>;
-  readonly shares?: { check(check: DataCheck): Promise<DataWait | undefined> };
+  readonly shares?: {
+    readonly value?: readonly Share[] | undefined;
+    check(check: DataCheck): Promise<DataWait | undefined>;
+  };
   readonly node: Pick<TemplateNode, 'id' | 'hostname'>;
   readonly log: Pick<Log, 'warn'>;
 }
@@ -71,12 +78,8 @@ export class DataGuard {
   }
 
   async check(check: DataCheck): Promise<{ readonly data: TaskData; readonly error?: string }> {
-    const { use, phase, predecessor } = check;
-    const others = check.others.filter(({ taskId }) => taskId !== predecessor);
-    const writer = phase === 'adopt' ? undefined : findOtherWriter(use, others);
-    const obstacle =
-      writer ?? (await this.#options.shares?.check(check)) ?? (await this.#checkDisks(check));
-    const data = obstacle ? { wait: obstacle } : await this.#checkVolumes(check);
+    const obstacle = (await this.#options.shares?.check(check)) ?? (await this.#checkDisks(check));
+    const data = obstacle ? { wait: obstacle } : await this.#examine(check);
     if (data.wait === undefined) return { data };
     const cut = (text: string) => text.slice(0, WAIT_CHARS_MAX);
     const { volume, other } = data.wait;
@@ -100,6 +103,34 @@ export class DataGuard {
     this.#timer = undefined;
   }
 
+  async #examine(check: DataCheck): Promise<TaskData> {
+    const { use, phase, predecessor } = check;
+    const binds = use.binds && (await examineBinds(use.binds, this.#options.shares?.value));
+    const isTransient = (source: string) =>
+      use.binds?.some((one) => one.source === source && binds?.transient.includes(one.target));
+    const writes = use.writes.filter((source) => !use.program || !isTransient(source));
+    const others = check.others.filter(({ taskId }) => taskId !== predecessor);
+    const wait = phase === 'adopt' ? undefined : findOtherWriter({ ...use, writes }, others);
+    const data = wait ? { wait } : await this.#checkVolumes(check);
+    if (data.wait !== undefined) return data;
+    const hasData = use.binds?.length !== binds?.transient.length || use.hasVolumes;
+    const imageVolumes = phase !== 'prepare' && hasData ? await this.#listImageVolumes(use) : [];
+    return { ...data, ...(binds && { binds }), ...(imageVolumes.length > 0 && { imageVolumes }) };
+  }
+
+  /** If the engine does not respond, the next task of the replica reports them. */
+  async #listImageVolumes({ taskId, declared, runtime }: DataUse): Promise<ImageVolume[]> {
+    if (declared === undefined) return [];
+    const stored = await this.#options.volumes.listStored(runtime).catch(() => []);
+    return stored
+      .flatMap(({ name: source, unnamedIn = [] }) =>
+        unnamedIn.flatMap((one) => (one.taskId === taskId ? { source, target: one.target } : [])),
+      )
+      .filter(({ target }) => !declared.includes(target) && target.length <= WAIT_CHARS_MAX)
+      .sort((a, b) => compareText(a.target, b.target))
+      .slice(0, CLAIMS_MAX);
+  }
+
   /** Bind mounts and volumes with mount options have no mark, so only their disks are checked. */
   async #checkDisks({ use, phase }: DataCheck): Promise<DataWait | undefined> {
     const { disks, volumes, log } = this.#options;
@@ -108,8 +139,10 @@ export class DataGuard {
     if (!disks || !use.isPinned || use.slot === 0 || first === undefined) return undefined;
     if (phase !== 'adopt')
       try {
-        const lost = (await disks.listLost()).find(({ source }) => sources.includes(source));
-        if (lost !== undefined) return toDiskWait(lost);
+        for (const source of sources) {
+          const { wait } = await resolveMount({ marks: this.#marks, disks }, { source });
+          if (wait !== undefined) return wait;
+        }
       } catch (error) {
         return { reason: 'unknown', volume: first, other: errorMessage(error) };
       }
@@ -141,16 +174,8 @@ export class DataGuard {
     if (!use.isPinned || use.slot === 0 || first === undefined) return {};
     const { volumes } = this.#options;
     const versions = [];
-    let anonymous: string[];
     try {
       const stored = await volumes.listStored(runtime);
-      anonymous = stored
-        .flatMap(({ anonymousIn }) =>
-          anonymousIn?.taskId === use.taskId ? anonymousIn.target : [],
-        )
-        .map((target) => target.slice(0, WAIT_CHARS_MAX))
-        .sort()
-        .slice(0, CLAIMS_MAX);
       for (const claim of claims) {
         const volume = stored.find(({ name }) => name === claim.name);
         const result = await this.#marks.lock(volume?.folder ?? '', () =>
@@ -167,7 +192,7 @@ export class DataGuard {
       } as const;
       return phase === 'adopt' ? {} : { wait };
     }
-    return versions.length === 0 ? {} : { versions, ...(anonymous.length > 0 && { anonymous }) };
+    return versions.length === 0 ? {} : { versions };
   }
 
   async #checkVolume(check: DataCheck, claim: TaskClaim, volume: StoredVolume | undefined) {
@@ -175,8 +200,9 @@ export class DataGuard {
     const copy = volume && (await this.#marks.read(volume));
     const old = copy && readStoredMark(copy);
     if (phase !== 'adopt') {
-      const wait =
-        checkDataCopy(claim, copy) ?? (await this.#findWriter(check, claim, volume, old));
+      const guards = { marks: this.#marks, disks: this.#options.disks };
+      const resolved = await resolveMount(guards, { source: claim.name, volume, claim });
+      const wait = resolved.wait ?? (await this.#findWriter(check, claim, volume, old));
       if (wait !== undefined) return wait;
     }
     if (phase === 'prepare' || use.claims === undefined) return undefined;

@@ -8,6 +8,7 @@ import { newId } from '../../../base/io/ids.ts';
 import { peek } from '../../../base/io/peek.ts';
 import { untilAborted } from '../../../base/io/until-aborted.ts';
 import type { VolumeRuntime } from '../../../model/data-identity.ts';
+import { describeWait } from '../../../model/data-identity.ts';
 import { findReserveBreach } from '../../../model/disk-space.ts';
 import { measureSpace } from '../../../model/io/measure-space.ts';
 import type { Labels } from '../../../model/swarm-model.ts';
@@ -26,6 +27,8 @@ import { VOLUME_LIST_FIELDS } from '../../../previous/feature-fields.ts';
 import type { DiskRecords } from './disk-records.ts';
 import { PathShortener } from './long-paths.ts';
 import { type MarkAnswer, type MarkRequest, Marks, readStoredMark } from './marks.ts';
+import type { MountDisks } from './mount-disks.ts';
+import { resolveMount } from './resolve-mount.ts';
 import { isEmptyFolder, type StoredVolume, type VolumeStore } from './stores.ts';
 import { loadSys } from './sys.ts';
 import { pack, unpack } from './tar.ts';
@@ -40,6 +43,8 @@ export interface LocalVolumesOptions {
   findTasks(volume: VolumeId): readonly string[];
   /** Without it, no volume is reported as deleted. */
   readonly disks?: Pick<DiskRecords, 'record' | 'listDeleted'>;
+  /** Without it, a volume's disk may be unmounted unnoticed. */
+  readonly mountDisks?: Pick<MountDisks, 'listLost' | 'record'>;
 }
 
 export interface ImportOptions {
@@ -71,10 +76,18 @@ export class LocalVolumes {
     for (const store of stores)
       try {
         for (const volume of await store.list()) {
-          const { name, labels, isForeign } = volume;
+          const { name, labels, isForeign, device } = volume;
           const users = this.#findUsers(store, volume);
           const copy = await this.marks.read(volume);
-          volumes.push({ name, runtime: store.runtime, labels, isForeign, users, ...copy });
+          volumes.push({
+            name,
+            runtime: store.runtime,
+            labels,
+            isForeign,
+            ...(device && { device }),
+            users,
+            ...copy,
+          });
         }
       } catch (cause) {
         error = errorMessage(cause);
@@ -95,7 +108,11 @@ export class LocalVolumes {
 
   /** Best effort: without the record, a redeployment after the volume's deletion waits for the user. */
   async recordDisk(id: VolumeId, folder: string): Promise<void> {
-    await this.#options.disks?.record(id, folder).catch(() => {});
+    const { disks, mountDisks } = this.#options;
+    await Promise.allSettled([
+      disks?.record(id, folder),
+      mountDisks?.record(id.name, folder, true),
+    ]);
   }
 
   isImporting({ runtime, name }: VolumeId): boolean {
@@ -127,7 +144,7 @@ export class LocalVolumes {
   }
 
   async summarize(id: VolumeId, signal: AbortSignal, format?: DigestFormat): Promise<TreeSummary> {
-    const { folder } = await this.#requireIdle(id);
+    const { folder } = await this.#requireIdle(id, true);
     return summarizeTree(folder, signal, format).catch(async (error) => {
       throw await explainRemoval(this.#storeOf(id), id.name, error, `volume ${id.name}`);
     });
@@ -140,7 +157,7 @@ export class LocalVolumes {
     sink: Writable,
     signal: AbortSignal,
   ): Promise<void> {
-    const { folder } = await this.#requireIdle(id);
+    const { folder } = await this.#requireIdle(id, true);
     await pack(folder, formatArchiveHead({ ...head, runtime: id.runtime }), sink, signal);
     if ((await stampTree(folder, signal)) !== stamp)
       throw conflict(
@@ -248,6 +265,7 @@ export class LocalVolumes {
   /** Returns whether the volume has data, which may then be replaced. */
   async #checkTarget(id: VolumeId, { replace }: ImportOptions): Promise<boolean> {
     const volume = await this.#findIdle(id);
+    if (!replace) await this.#requireDisk(id, volume, '; if it is gone for good, pass --replace');
     const hasData = volume !== undefined && !(await isEmptyFolder(volume.folder));
     if (hasData && !replace)
       throw conflict(
@@ -256,8 +274,15 @@ export class LocalVolumes {
     return hasData;
   }
 
-  async #requireIdle(id: VolumeId): Promise<StoredVolume> {
+  async #requireDisk({ name }: VolumeId, volume: StoredVolume | undefined, otherwise = '') {
+    const guards = { marks: this.marks, disks: this.#options.mountDisks };
+    const { wait } = await resolveMount(guards, { source: name, volume });
+    if (wait !== undefined) throw conflict(`${describeWait(wait)}: mount it${otherwise}`);
+  }
+
+  async #requireIdle(id: VolumeId, isRead = false): Promise<StoredVolume> {
     const volume = await this.#findIdle(id);
+    if (isRead) await this.#requireDisk(id, volume);
     if (volume !== undefined) return volume;
     throw new ApiError(
       { code: 'API_NOT_FOUND' },

@@ -1,5 +1,5 @@
 /**
- * Records the disk of each mount that has no identity marker, such as a bind mount. Without its disk, the path is an
+ * Records the disk of each mount of a pinned replica. Without its disk, the path is an
  * ordinary directory, which a database fills with a new, empty database. So files there prove nothing, and only the
  * user can say that the disk is gone for good.
  *
@@ -46,8 +46,12 @@ export class MountDisks {
     return known.filter(({ disk }) => !mounted.has(disk));
   }
 
-  /** Records the disk that holds `path`, unless the source has lost its recorded one. Writes only after a change. */
-  async record(source: string, path: string): Promise<void> {
+  /**
+   * Records the disk that holds `path`, unless the source has lost its recorded one. Writes only after a change.
+   *
+   * @param isVerified The data at `path` is known to be the right one, whatever disk it was on.
+   */
+  async record(source: string, path: string, isVerified = false): Promise<void> {
     let disk = await realpath(path).catch(() => undefined);
     if (disk === undefined) return;
     const mounted = await this.#readMountPoints();
@@ -56,7 +60,8 @@ export class MountDisks {
     const own = disk === '/' ? [] : [{ source, disk }];
     await this.#change((known) => {
       const before = known.find((one) => one.source === source)?.disk ?? '/';
-      if (before === disk || (before !== '/' && !mounted.has(before))) return undefined;
+      const isLost = before !== '/' && !mounted.has(before) && !isVerified;
+      if (before === disk || isLost) return undefined;
       return [...known.filter((one) => one.source !== source), ...own].slice(-RECORDS_MAX);
     });
   }

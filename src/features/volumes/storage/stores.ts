@@ -14,7 +14,7 @@ import { findBoundDirectory } from '../../../model/bound-volumes.ts';
 import type { VolumeRuntime } from '../../../model/data-identity.ts';
 import { isVolumeName } from '../../../model/pins.ts';
 import type { Labels } from '../../../model/swarm-model.ts';
-import { isAnonymous } from '../../../model/volumes.ts';
+import { describeDevice, IMAGE_VOLUME_LABEL, isAnonymous } from '../../../model/volumes.ts';
 import { KEEPER_LABEL, OWNER_LABEL } from '../../../runtime/index.ts';
 
 export interface StoredVolume {
@@ -24,8 +24,10 @@ export interface StoredVolume {
   readonly isForeign: boolean;
   /** The host's directory that the engine mounts at `folder` while the volume is in use. */
   readonly boundTo?: string | undefined;
-  /** The task for whose container the engine has made this volume without a name. */
-  readonly anonymousIn?: { readonly taskId: string; readonly target: string } | undefined;
+  /** See `describeDevice`. */
+  readonly device?: string | undefined;
+  /** For an anonymous volume, or that of an image's `VOLUME`: the tasks whose containers have it. */
+  readonly unnamedIn?: readonly { readonly taskId: string; readonly target: string }[];
   /** These running containers have it mounted. */
   readonly containers: readonly {
     readonly name: string;
@@ -139,11 +141,12 @@ const PLAIN_OPTIONS = [{}, { ...PODMAN_KEEP_OWNER, UID: '0' }];
 const isForeign = ({ Driver, Options }: Pick<z.infer<typeof volumeJson>, 'Driver' | 'Options'>) =>
   Driver !== 'local' || !PLAIN_OPTIONS.some((plain) => isDeepStrictEqual(plain, Options ?? {}));
 
-function findMount([container]: z.infer<typeof containersJson>, volume: string) {
-  const taskId = container?.Labels?.[TASK_LABEL];
-  const target = container?.Mounts?.find(({ Name }) => Name === volume)?.Destination;
-  return taskId && target ? { taskId, target } : undefined;
-}
+const listMounts = (containers: readonly Container[], volume: string) =>
+  containers.flatMap(({ Labels, Mounts }) => {
+    const taskId = Labels?.[TASK_LABEL];
+    const target = Mounts?.find(({ Name }) => Name === volume)?.Destination;
+    return taskId && target ? { taskId, target } : [];
+  });
 
 export interface EngineVolume {
   readonly name: string;
@@ -219,7 +222,10 @@ export function openEngineStore(engine: Upstream): VolumeStore {
         labels: Labels ?? {},
         isForeign: isForeign({ Driver, Options }),
         boundTo: findBoundDirectory({ name: Driver, options: Options ?? {} }),
-        anonymousIn: isAnonymous(Name) ? findMount(usersOf(Name), Name) : undefined,
+        device: describeDevice(Options ?? {}),
+        ...((isAnonymous(Name) || Labels?.[IMAGE_VOLUME_LABEL] !== undefined) && {
+          unnamedIn: listMounts(usersOf(Name), Name),
+        }),
         containers: usersOf(Name)
           .filter((one) => !STOPPED_STATES.includes(one.State) && !isKeeper(one))
           .map(({ Id, Names, Mounts, Labels }) => ({

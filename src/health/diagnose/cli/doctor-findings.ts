@@ -229,9 +229,7 @@ function refines(finding: DoctorEntry, { code, object, nodes, severity }: Proble
 }
 
 function toEntry(problem: Problem, self: string, probed: readonly DoctorEntry[]): DoctorEntry {
-  const { code, summary, remedy, effects, object, nodes } = problem;
-  // The swarm works, so `status` stays healthy; but `doctor` is asked for risks too.
-  const severity = code === 'volume_unpinned' ? 'warning' : problem.severity;
+  const { code, severity, summary, remedy, effects, object, nodes } = problem;
   const only = nodes.length === 1 ? nodes[0] : undefined;
   const name = object.kind === 'node' ? object.name : (only ?? self);
   // Probes of a node or an uplink that is known to be down add nothing to its severity.

@@ -108,8 +108,8 @@ export interface ServiceFacts
   readonly rollbackCause?: string | undefined;
   /** It runs once, and its last run belongs to a release that was rolled back. Only managers know it. */
   readonly isWithdrawnRun?: boolean;
-  /** Nothing keeps its replicas with these volumes. Only managers know them. */
-  readonly volumesAtRisk?: readonly string[];
+  /** It ran before it was pinned. Only managers know it. */
+  readonly isAdopted?: boolean;
   /** Returns the constraints that keep its tasks off the available nodes. Only managers know them. */
   readonly blockingConstraints?: () => readonly string[];
   /** Names the other services that hold a host port which the task waits for. Only managers know them. */

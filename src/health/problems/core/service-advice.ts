@@ -30,12 +30,8 @@ export const writesData = ({ stored }: ServiceFacts): boolean =>
 
 const namesOf = (services: readonly ServiceFacts[]) => listWords(services.map(({ name }) => name));
 
-/** Suggests new tasks, unless they could start on a node without their data. */
-export function adviseOnRestart({ context, service: { name, volumesAtRisk = [] } }: OfService) {
-  return volumesAtRisk.length > 0 && context.nodes.length > 1
-    ? `keep its tasks with their data, as the note volume_unpinned advises, and then run 'shoal service update --force ${name}'`
-    : `'shoal service update --force ${name}' replaces its tasks`;
-}
+export const adviseOnRestart = ({ service: { name } }: OfService): string =>
+  `'shoal service update --force ${name}' replaces its tasks`;
 
 /** A task that does not respond may be waiting for another service, and its successor would wait too. */
 export function adviseOnHang(f: OfService): string {

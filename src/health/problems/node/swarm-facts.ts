@@ -11,7 +11,6 @@ import { findMisspelledEncryption } from '../../../model/network-options.ts';
 import { type Generation, generationOf } from '../../../model/protocol-version.ts';
 import type { Release } from '../../../model/releases.ts';
 import { NAMESPACE_LABEL, type TaskObject } from '../../../model/service-model.ts';
-import { listLocalVolumesAtRisk } from '../../../model/shared-storage.ts';
 import type { NodeId, NodeState } from '../../../model/swarm-model.ts';
 import { isOnDuty } from '../../../model/task-predicates.ts';
 import { isForeignTask } from '../../../model/trust.ts';
@@ -254,7 +253,7 @@ function storedServices(manager: NonNullable<SwarmView['manager']>): ServiceFact
       behind: manager.listBehind(id),
       rollbackCause: readRollbackCause(history.at(-1), spec.name),
       isWithdrawnRun: isWithdrawnRun(stored, tasks, history, stacks.get(stack) ?? []),
-      volumesAtRisk: listLocalVolumesAtRisk(manager, spec, id),
+      isAdopted: manager.pinsOf(spec.name)?.pins.some((pin) => pin.isAdopted) === true,
       blockingConstraints: () => manager.blockingConstraints(stored),
       portHolders: (task) => manager.portHolders(task),
     };

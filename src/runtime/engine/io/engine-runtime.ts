@@ -16,6 +16,7 @@
  */
 
 import { readdir } from 'node:fs/promises';
+import { constants } from 'node:os';
 import pMap from 'p-map';
 import * as z from 'zod';
 import { errorMessage } from '../../../base/error.ts';
@@ -42,6 +43,8 @@ import type {
   TaskStats,
 } from '../../core/runtime.ts';
 import { failed, RuntimeError, taskNotFound } from '../../core/runtime-error.ts';
+import { signalOf } from '../../core/signals.ts';
+import { chooseGraceMs } from '../../io/stop-grace.ts';
 import {
   containerJson,
   OWNER_LABEL,
@@ -85,6 +88,7 @@ import {
 import { EngineEvents } from './engine-events.ts';
 import { readLog } from './engine-log.ts';
 import { listManagedPlugins } from './engine-plugins.ts';
+import { mountImageVolumes } from './image-volumes.ts';
 import { Images, type PullOptions, SANDBOX_IMAGE } from './images.ts';
 import { LogDefaults } from './log-defaults.ts';
 import { NameFiles } from './name-files.ts';
@@ -249,10 +253,11 @@ export class EngineRuntime implements Runtime {
       const { container } = await relabelMounts(this.#client, task, signal, this.#log);
       const bounded = existing === undefined ? await this.#logDefaults.apply(task) : task;
       const local = { ...bounded, container: { ...container, image } };
-      const unseeded = existing === undefined ? await deferSeeding(this.#client, local) : local;
+      const whole = existing === undefined ? await mountImageVolumes(this.#client, local) : local;
+      const unseeded = existing === undefined ? await deferSeeding(this.#client, whole) : whole;
       const prepared = await this.#creations.run(() => this.#prepare(unseeded, existing, signal));
       this.#prepared.set(task.id, prepared.containerId);
-      if (existing === undefined && unseeded === local) this.#seeded.add(task.id);
+      if (existing === undefined && unseeded === whole) this.#seeded.add(task.id);
       return prepared;
     };
     // Retry once if the image is missing: a prune can remove it between the pull and the container's creation.
@@ -281,7 +286,8 @@ export class EngineRuntime implements Runtime {
         const reported = this.#reported.get(id);
         if (reported) reported.isStopping = true;
         const ownSignal = config.StopSignal ?? 'SIGTERM';
-        const { signal = ownSignal, graceMs } = how;
+        const { signal = ownSignal } = how;
+        const graceMs = chooseGraceMs(how, state.Pid, signalOf(signal, constants.signals));
         // Docker emits the event `stop` only for a stop request, which takes no other signal before API 1.42. Podman
         // would not list the container as running during that request.
         if (signal === ownSignal && !(await this.#client.isPodman()))

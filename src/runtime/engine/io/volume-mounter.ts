@@ -56,7 +56,7 @@ export class VolumeMounter {
       // In another mount namespace, that path would be an empty directory.
       if (!(await isSameFile(path, `/proc/${State.Pid}/root/volume`)))
         throw new Error(
-          `the agent cannot see where the engine mounts volume ${volume}: run both in one mount namespace, or set the label shoal.backup.shared=false`,
+          `the agent cannot see where the engine mounts volume ${volume}: run both in one mount namespace, or set the label shoal.backup.exclude`,
         );
       return { path, release: () => this.#remove(name) };
     } catch (error) {

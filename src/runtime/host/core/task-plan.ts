@@ -3,6 +3,7 @@ import { RECOVERED_MS } from '../../../model/restart-delay.ts';
 import type { ContainerSpec } from '../../../model/service-model.ts';
 import type { RuntimeTask } from '../../core/runtime.ts';
 import { rejected } from '../../core/runtime-error.ts';
+import { signalOf } from '../../core/signals.ts';
 import { hasNul, type PlanRecord } from '../wire/plan.ts';
 import { ALL_CAPABILITIES, capabilitiesOf } from './capabilities.ts';
 import type { CgroupPlan } from './cgroups.ts';
@@ -14,7 +15,6 @@ import {
   RLIMIT_DATA,
   RLIMIT_NOFILE,
   RLIMITS,
-  signalOf,
 } from './linux.ts';
 import { logOptionsOf } from './log-options.ts';
 import type { CommandRecord, LimitRecord, TaskRecord } from './task-record.ts';

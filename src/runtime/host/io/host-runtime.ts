@@ -28,9 +28,10 @@ import type {
   TaskStats,
 } from '../../core/runtime.ts';
 import { failed, rejected, taskNotFound } from '../../core/runtime-error.ts';
+import { signalOf } from '../../core/signals.ts';
 import { prependResolver } from '../../io/resolv-conf.ts';
+import { chooseGraceMs } from '../../io/stop-grace.ts';
 import { CGROUP_PARENT, cgroupPlanOf } from '../core/cgroups.ts';
-import { signalOf } from '../core/linux.ts';
 import { taskPlanOf } from '../core/task-plan.ts';
 import { usageOf } from '../core/usage.ts';
 import type { HiddenPaths } from '../core/view.ts';
@@ -189,7 +190,7 @@ class HostRuntime implements Runtime {
     if (task === undefined) return;
     const number = signalOf(how.signal ?? `${task.record.stopSignal}`, constants.signals);
     if (number === undefined) throw rejected(`invalid signal: ${how.signal}`);
-    await task.stop(number, how.graceMs);
+    await task.stop(number, chooseGraceMs(how, task.running?.first.pid ?? 0, number));
   }
 
   async useResolver(id: TaskId): Promise<void> {

@@ -325,6 +325,7 @@ export const bodies: Readonly<Record<CommandBody['kind'], fc.Arbitrary<CommandBo
     id: serviceId(n),
     services: others.map((other) => `web${other}`),
   })),
+  service_data: few.map((n) => ({ kind: 'service_data', id: serviceId(n) })),
   service_ports: fc.tuple(few, specVersion, fc.subarray([80, 3000])).map(([n, at, httpPorts]) => ({
     kind: 'service_ports',
     id: serviceId(n),

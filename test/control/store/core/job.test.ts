@@ -37,13 +37,18 @@ t.test('a due time starts one run, and leaves the version alone', async (t) => {
 });
 
 t.test('a user can start a run between runs, and the next due time stays', async (t) => {
-  const { run, row, update } = createStore();
+  const { run, row } = createStore();
   run({ kind: 'job_run', id }, 9_000);
   t.match(row()?.job, { iteration: 1, schedule: { handledMs: 1_000, isRunning: true } });
   t.throws(() => run({ kind: 'job_run', id }), /the last run of cron has not ended/);
+});
+
+t.test('a job that loses its schedule is paused, and does not run', async (t) => {
+  const { run, row, update } = createStore();
   run(update(jobOf({})));
-  t.strictSame(row()?.job, { iteration: 2, lastExecutionMs: 1_000 }, 'an ordinary job runs');
-  t.throws(() => run({ kind: 'job_run', id }), /no job with a schedule/);
+  t.match(row(), { job: { iteration: 0 }, spec: { labels: { 'shoal.schedule': 'never' } } });
+  run({ kind: 'job_run', id }, 9_000);
+  t.equal(row()?.job?.iteration, 1, 'a user can start it');
 });
 
 /** Removes what the store has recorded about the job's schedule. */

@@ -70,7 +70,7 @@ t.test('moving one replica does not pin another that was released', async (t) =>
 
 t.test("a service's first pin also pins its other replicas where they run", async (t) => {
   const existing = [{ name: 'data', runtime: 'host', target: '/d', generation: 0 }];
-  const store = begin(mountingSpec('db'));
+  const store = begin(mountingSpec('db', 'data:/d:ro'));
   store.runTask('db', 1, 1, 'running', 'shutdown');
   store.runTask('db', 2, 3, 'running');
   store.setPin('db', 1, 2);
@@ -84,7 +84,7 @@ t.test("a service's first pin also pins its other replicas where they run", asyn
 });
 
 t.test('a running replica can be pinned only to the node where it runs', async (t) => {
-  const store = begin(mountingSpec('db'));
+  const store = begin(mountingSpec('db', 'data:/d:ro'));
   store.runTask('db', 1, 2, 'failed');
   const id = store.runTask('db', 1, 1, 'running');
   t.throws(() => store.setPin('db', 1, 2), IS_RUNNING);

@@ -1,9 +1,10 @@
 /** How the store learns which volumes a pinned replica requires, and copies those claims into its tasks. */
+
 import t from 'tap';
 import { NAMESPACE_LABEL } from '../../../../src/model/service-model.ts';
 import type { TaskId } from '../../../../src/model/swarm-model.ts';
 import { taskId } from './commands.ts';
-import { mountingSpec, pinnedSpec, TestStore } from './test-store.ts';
+import { freeSpec, mountingSpec, pinnedSpec, TestStore } from './test-store.ts';
 
 const claim = (name: string, more: object = {}) => ({
   name,
@@ -90,7 +91,7 @@ t.test('new sharers reach only the tasks on the pinned node', async (t) => {
 t.test('new sharers give no claims to a task that started without any', async (t) => {
   const store = new TestStore();
   for (const name of ['db', 'worker'])
-    store.create(mountingSpec(name, 'data:/d', { [NAMESPACE_LABEL]: 'shop' }));
+    store.create(mountingSpec(name, 'data:/d:ro /srv:/s', { [NAMESPACE_LABEL]: 'shop' }));
   store.runTask('db', 1, 1, 'running');
   store.setPin('db', 1, 1);
   store.run({ kind: 'service_share', id: store.service('db').id, services: ['worker'] });
@@ -99,7 +100,7 @@ t.test('new sharers give no claims to a task that started without any', async (t
 
 t.test('a new label claims the volumes of running replicas', async (t) => {
   const store = new TestStore();
-  store.create(mountingSpec('db'));
+  store.create(freeSpec('db'));
   const id = store.runTask('db', 1, 1, 'running');
   store.update(pinnedSpec('db'));
   t.strictSame(store.pin('db')?.claims, [existing('data')]);
@@ -118,7 +119,7 @@ t.test('a new label claims the volumes on which each replica last ran', async (t
   const run: Step = (store) => store.runTask('db', 1, 1, 'running', 'shutdown');
   const assign: Step = (store) => store.addTask('db', 1, 1);
   const reject: Step = (store) => store.runTask('db', 1, 1, 'rejected');
-  const swap: Step = (store) => store.update(mountingSpec('db', 'next:/d'));
+  const swap: Step = (store) => store.update(freeSpec('db', 'next:/d'));
   const cases: readonly (readonly [string, readonly Step[], readonly object[]])[] = [
     ['it has run', [run], [existing('data')]],
     ['it is restarting', [run, assign], [existing('data')]],
@@ -131,7 +132,7 @@ t.test('a new label claims the volumes on which each replica last ran', async (t
   ];
   for (const [label, steps, expected] of cases) {
     const store = new TestStore();
-    store.create(mountingSpec('db', 'data:/d /srv:/s'));
+    store.create(freeSpec('db', 'data:/d /srv:/s'));
     for (const step of steps) step(store);
     store.update({ ...store.service('db').spec, labels: { 'shoal.volumes': 'pinned' } });
     t.strictSame(store.pin('db')?.claims, expected, label);

@@ -4,9 +4,14 @@ import { findPinOfTask, isServicePinned } from '../../../../src/control/store/co
 import type { TaskState } from '../../../../src/model/service-model.ts';
 import { nodeId } from '../../support.ts';
 import { taskId } from './commands.ts';
-import { mountingSpec, pinnedSpec, refusalOf, TestStore, taskStatus } from './test-store.ts';
-
-const FREE = { 'shoal.volumes': 'free' };
+import {
+  freeSpec,
+  mountingSpec,
+  pinnedSpec,
+  refusalOf,
+  TestStore,
+  taskStatus,
+} from './test-store.ts';
 
 t.test('an assignment pins a replica with its host name and data, in slot order', async (t) => {
   const store = new TestStore();
@@ -36,11 +41,12 @@ t.test('a preassigned task pins its replica only once it is assigned', async (t)
   t.equal(store.pin('db')?.nodeId, nodeId(2));
 });
 
-t.test('only a replicated service with the label is pinned', async (t) => {
+t.test('a replicated service with local data or the label is pinned', async (t) => {
   for (const [label, spec, expected] of [
     ['labelled', pinnedSpec('db'), true],
-    ['without the label', mountingSpec('db'), false],
-    ['free', mountingSpec('db', 'data:/d', FREE), false],
+    ['without the label', mountingSpec('db'), true],
+    ['read-only', mountingSpec('db', 'data:/d:ro'), false],
+    ['free', freeSpec('db'), false],
     ['global', { ...pinnedSpec('db'), mode: { kind: 'global' } }, false],
   ] as const) {
     const store = new TestStore();
@@ -58,7 +64,7 @@ t.test('pins hold without the label, and the label "free" releases them all', as
   for (const slot of [1, 2]) store.runTask('db', slot, slot, 'running');
   t.ok(isServicePinned(store.state, store.update(mountingSpec('db'))));
   t.strictSame(store.changed('pin'), [], 'an unchanged row is not written');
-  store.update(mountingSpec('db', 'data:/d', FREE));
+  store.update(freeSpec('db'));
   t.equal(store.state.size('pin'), 0);
 });
 
@@ -98,40 +104,43 @@ t.test('pins are dormant without mounts, and then stop the tasks that have stray
   t.equal(store.state.row('pin', 'db'), pins, 'the stored pins still point to the data');
 });
 
-t.test('a new label pins a replica where it serves, last ran, or is starting', async (t) => {
-  type Task = readonly [reported: readonly TaskState[], desired?: TaskState];
-  const serving: Task = [['running']];
-  const stopping: Task = [['running'], 'shutdown'];
-  const crashed: Task = [['running', 'failed']];
-  const starting: Task = [['preparing']];
-  const rejected: Task = [['rejected']];
-  // The first task is on node 1, and the second on node 2.
-  const cases: readonly (readonly [string, readonly Task[], number | undefined])[] = [
-    ['a serving task before a later one that is stopping', [serving, stopping], 1],
-    ['a serving task before a later one that has crashed', [serving, crashed], 1],
-    ['a serving task before an earlier one that is starting', [starting, serving], 2],
-    ['a serving task before an earlier one that is stopping', [stopping, serving], 2],
-    ['a task that has run before one that is starting', [crashed, starting], 1],
-    ['the last task that has run', [crashed, crashed], 2],
-    ['the last task that is starting', [starting, starting], 2],
-    ['a starting task before one that never ran', [starting, rejected], 1],
-    ['not a task that never ran', [rejected], undefined],
-    ['not a replica that was scaled away', [[['running'], 'remove']], undefined],
-  ];
-  for (const [label, tasks, expected] of cases) {
-    const store = new TestStore();
-    store.create(mountingSpec('db'));
-    for (const [at, [reported, desired = 'running']] of tasks.entries())
-      store.desire(store.runTask('db', 1, at + 1, ...reported), desired);
-    store.runTask('db', 2, 3, 'running');
-    store.update(pinnedSpec('db'));
-    t.strictSame(
-      store.state.row('pin', 'db')?.pins.map((pin) => [pin.slot, pin.nodeId]),
-      [...(expected ? [[1, nodeId(expected)]] : []), [2, nodeId(3)]],
-      label,
-    );
-  }
-});
+t.test(
+  'a service that was free is pinned where each replica serves, last ran, or is starting',
+  async (t) => {
+    type Task = readonly [reported: readonly TaskState[], desired?: TaskState];
+    const serving: Task = [['running']];
+    const stopping: Task = [['running'], 'shutdown'];
+    const crashed: Task = [['running', 'failed']];
+    const starting: Task = [['preparing']];
+    const rejected: Task = [['rejected']];
+    // The first task is on node 1, and the second on node 2.
+    const cases: readonly (readonly [string, readonly Task[], number | undefined])[] = [
+      ['a serving task before a later one that is stopping', [serving, stopping], 1],
+      ['a serving task before a later one that has crashed', [serving, crashed], 1],
+      ['a serving task before an earlier one that is starting', [starting, serving], 2],
+      ['a serving task before an earlier one that is stopping', [stopping, serving], 2],
+      ['a task that has run before one that is starting', [crashed, starting], 1],
+      ['the last task that has run', [crashed, crashed], 2],
+      ['the last task that is starting', [starting, starting], 2],
+      ['a starting task before one that never ran', [starting, rejected], 1],
+      ['not a task that never ran', [rejected], undefined],
+      ['not a replica that was scaled away', [[['running'], 'remove']], undefined],
+    ];
+    for (const [label, tasks, expected] of cases) {
+      const store = new TestStore();
+      store.create(freeSpec('db'));
+      for (const [at, [reported, desired = 'running']] of tasks.entries())
+        store.desire(store.runTask('db', 1, at + 1, ...reported), desired);
+      store.runTask('db', 2, 3, 'running');
+      store.update(mountingSpec('db'));
+      t.strictSame(
+        store.state.row('pin', 'db')?.pins.map((pin) => [pin.slot, pin.nodeId]),
+        [...(expected ? [[1, nodeId(expected)]] : []), [2, nodeId(3)]],
+        label,
+      );
+    }
+  },
+);
 
 t.test("a replica's last task is the one created last, or with the highest id", async (t) => {
   // The tasks are stored in this order, on nodes 1 to 3.
@@ -140,7 +149,7 @@ t.test("a replica's last task is the one created last, or with the highest id", 
     ['by id at the same time', [2, 3, 1], [10, 10, 10], 2],
   ] as const) {
     const store = new TestStore();
-    store.create(mountingSpec('db'));
+    store.create(freeSpec('db'));
     for (const [at, n] of ids.entries()) {
       store.nowMs = timesMs[at]!;
       store.addTask('db', 1, at + 1, { id: taskId(n) });
@@ -178,41 +187,30 @@ t.test('a move is finished only by a task that runs on the new node', async (t) 
   t.equal(store.pin('db')?.movedFrom, undefined);
 });
 
-t.test('at most 8,192 services have pins', async (t) => {
+t.test('in a full table, the oldest pins of a removed service give way', async (t) => {
   const store = new TestStore();
-  store.setPin('known', 1, 1);
-  store.state.padTo('pin', 8_191);
-  store.create(pinnedSpec('last'));
-  store.addTask('last', 1, 1);
+  store.create(mountingSpec('live'));
+  store.addTask('live', 1, 1);
+  for (const name of ['older', 'newer']) store.setPin(name, 1, 1);
+  store.state.padTo('pin', 8_192);
   const full = /^8192 services have pins: release those of removed services/;
-  t.throws(() => store.create(pinnedSpec('more')), { code: 'SWARM_EXHAUSTED', message: full });
-  t.throws(() => store.setPin('more', 1, 1), full);
+  t.throws(() => store.setPin('more', 1, 1), { code: 'SWARM_EXHAUSTED', message: full });
+  const listPinned = () => Array.from(store.state.rows('pin'), ({ service }) => service).sort();
   for (const [label, work] of [
-    ['a service without the label', () => store.create(mountingSpec('plain'))],
-    ['a name that has pins', () => store.create(pinnedSpec('known'))],
-    ['another replica of it', () => store.setPin('known', 2, 1)],
-    ['a release', () => store.setPin('known', 1)],
-  ] as const)
+    ['a service without data', () => store.create(mountingSpec('plain', ''))],
+    ['a service that is free', () => store.create(freeSpec('cache'))],
+    ['another replica of a name that has pins', () => store.setPin('newer', 2, 1)],
+  ] as const) {
     t.equal(refusalOf(work), undefined, label);
-});
-
-t.test('the limit also applies to an update that adds the label', async (t) => {
-  const store = new TestStore();
-  store.setPin('known', 1, 1);
-  for (const name of ['plain', 'known', 'early']) store.create(mountingSpec(name));
-  for (const name of ['waiting', 'manual', 'automatic']) store.create(pinnedSpec(name));
-  for (const name of ['manual', 'automatic']) store.update(mountingSpec(name));
-  store.state.padTo('pin', 8_191);
-  store.update(pinnedSpec('early'));
-  store.addTask('early', 1, 1);
-  for (const [label, isLimited, work] of [
-    ['an update without the label', false, () => store.update(mountingSpec('plain', 'a:/d'))],
-    ['an update with it', true, () => store.update(pinnedSpec('plain'))],
-    ["a user's rollback to it", true, () => store.revert('manual')],
-    ['an automatic rollback', false, () => store.setUpdate('automatic', 'rollback_started')],
-    ['a name that has pins', false, () => store.update(pinnedSpec('known'))],
-    ['a service that had the label', false, () => store.update(pinnedSpec('waiting', 'a:/d'))],
-  ] as const)
-    if (isLimited) t.throws(work, { code: 'SWARM_EXHAUSTED' }, label);
-    else t.equal(refusalOf(work), undefined, label);
+    t.strictSame(listPinned(), ['live', 'newer', 'older'], label);
+  }
+  store.create(mountingSpec('db'));
+  store.addTask('db', 1, 1);
+  t.strictSame(listPinned(), ['db', 'live', 'newer'], 'a new service');
+  store.update(mountingSpec('cache'));
+  t.strictSame(listPinned(), ['db', 'live'], 'an update');
+  store.addTask('cache', 1, 1);
+  store.create(mountingSpec('last'));
+  store.addTask('last', 1, 1);
+  t.strictSame(listPinned(), ['cache', 'db', 'last', 'live'], 'existing services keep theirs');
 });

@@ -1,6 +1,6 @@
 import t from 'tap';
 import type { CommandBody } from '../../../../src/control/store/core/command.ts';
-import { listData, listVolumesAtRisk } from '../../../../src/model/pins.ts';
+import { listData } from '../../../../src/model/pins.ts';
 import type { Mount, ServiceSpec, TaskState } from '../../../../src/model/service-model.ts';
 import { exactly } from '../../../support/exactly.ts';
 import { Bench, node, nodeId } from '../../support.ts';
@@ -93,14 +93,4 @@ t.test('only mounts with data of one node count', async (t) => {
     volume('/etc/app', { type: 'bind', readOnly: true }),
   ];
   t.strictSame(listData(withMounts(mounts), 2), ['/srv/db', 'data-2', 'of-{{.Node.Hostname}}']);
-  for (const [constraint, count] of [
-    ['node.hostname==a', 0],
-    ['node.labels.db==true', 0],
-    ['node.hostname!=a', 1],
-    ['node.hostname==~a', 1],
-    ['node.role==manager', 1],
-  ] as const) {
-    const spec = withMounts(mounts, { placement: { constraints: [constraint] } });
-    t.equal(listVolumesAtRisk(spec, undefined).length, count, constraint);
-  }
 });

@@ -63,7 +63,7 @@ t.test('a replica keeps its addresses until its pin is released', async (t) => {
 });
 
 t.test('a running task passes on its addresses after a new label', async (t) => {
-  const store = new Store({}, {});
+  const store = new Store({}, { 'shoal.volumes': 'free' });
   t.not(store.cycle(), store.cycle(), 'not before');
   const running = store.runTask('db', 1, 1, 'running');
   store.update(store.spec('db', PINNED));

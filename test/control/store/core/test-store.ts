@@ -191,11 +191,15 @@ export function refusalOf(work: () => unknown): string | undefined {
 /** Takes mounts as `SOURCE:TARGET`, separated by spaces. An absolute source is a bind mount. */
 export function mountingSpec(name: string, text = 'data:/d', labels: Labels = {}): ServiceSpec {
   const mounts = (text.match(/\S+/g) ?? []).map((one): Mount => {
-    const [source = '', target = ''] = one.split(':');
-    return { type: source.startsWith('/') ? 'bind' : 'volume', source, target };
+    const [source = '', target = '', mode] = one.split(':');
+    const type = source.startsWith('/') ? 'bind' : 'volume';
+    return { type, source, target, ...(mode === 'ro' && { readOnly: true }) };
   });
   return serviceSpec(name, { labels, task: { container: { image: 'host', mounts } } });
 }
+
+export const freeSpec = (name: string, text?: string) =>
+  mountingSpec(name, text, { 'shoal.volumes': 'free' });
 
 export const pinnedSpec = (name: string, text?: string, labels: Labels = {}) =>
   mountingSpec(name, text, { 'shoal.volumes': 'pinned', ...labels });

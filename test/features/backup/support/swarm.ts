@@ -1,7 +1,10 @@
 /** Builds what a manager knows about services, their tasks and their pins. */
+
 import type { PinnedState } from '../../../../src/features/backup/core/replicas.ts';
 import type { ItemState, Success } from '../../../../src/model/backup/state.ts';
-import { chooseVolumeRuntime, listData } from '../../../../src/model/pins.ts';
+import type { ImageVolume } from '../../../../src/model/data-identity.ts';
+import { locateData } from '../../../../src/model/data-location.ts';
+import { chooseVolumeRuntime, isPinned, listData } from '../../../../src/model/pins.ts';
 import type {
   Mount,
   ServiceObject,
@@ -26,10 +29,13 @@ export interface Sketch {
   readonly labels?: Labels;
   readonly mode?: ServiceSpec['mode']['kind'];
   readonly image?: string;
-  /** The node of each replica. A replicated service with the label `shoal.volumes=pinned` has pins there. */
+  /** The node of each replica. A replicated service with local data has pins there. */
   readonly nodes?: string[];
   readonly isRemoved?: boolean;
   readonly sharedWith?: string[];
+  /** The targets of the bind mounts that are single files. */
+  readonly transient?: string[];
+  readonly imageVolumes?: ImageVolume[];
   /** Replaces the running tasks on `nodes`. */
   readonly tasks?: TaskObject[];
 }
@@ -52,13 +58,24 @@ function build(sketch: Sketch) {
     const data = listData(spec, at + 1);
     const runtime = chooseVolumeRuntime(spec);
     const claims = data.map((one) => ({ name: one, runtime, generation: 1 }));
-    return { slot: at + 1, nodeId: node as NodeId, hostname: node, data, version: 1, claims };
+    const pin = { slot: at + 1, nodeId: node as NodeId, hostname: node, data, version: 1, claims };
+    return { ...pin, ...(sketch.imageVolumes && { imageVolumes: sketch.imageVolumes }) };
   });
-  const isPinned = labels['shoal.volumes'] === 'pinned' && !isGlobal && pins.length > 0;
+  const data = { transient: sketch.transient ?? [], shared: [] };
+  const tasks =
+    sketch.tasks ??
+    nodes.map((node, at) => ({
+      ...runningTask(node, isGlobal ? 0 : at + 1, { data: { binds: data } }),
+      spec: task,
+    }));
+  const facts = { nodes: () => [], services: () => [], pins: undefined, tasks };
+  const lastingData = mode === 'replicated-job' ? undefined : locateData({ spec }, facts);
+  const service = { id: name, spec, sharedWith, lastingData } as unknown as ServiceObject;
+  const hasPins = isPinned(service, undefined) && pins.length > 0;
   return {
-    services: isRemoved ? [] : [{ id: name, spec, sharedWith } as unknown as ServiceObject],
-    pins: isPinned ? [{ service: name, pins }] : [],
-    tasks: sketch.tasks ?? nodes.map((node, at) => runningTask(node, isGlobal ? 0 : at + 1)),
+    services: isRemoved ? [] : [service],
+    pins: hasPins ? [{ service: name, pins }] : [],
+    tasks,
   };
 }
 

@@ -5,8 +5,6 @@ import type { PinChange } from '../../../../src/model/pins.ts';
 import type { ServiceSpec } from '../../../../src/model/service-model.ts';
 import type { SwarmVolumes } from '../../../../src/model/volumes.ts';
 import { serviceSpec } from '../../../control/store/core/commands.ts';
-import { makeTask } from '../../../health/problems/facts.ts';
-import { makeVolume, makeVolumeNode } from '../builders.ts';
 
 interface Case {
   readonly source?: string;
@@ -24,7 +22,7 @@ async function prepare(nodes: Record<string, string[] | undefined>, more: Case =
   const own = pins.filter(({ service }) => service === 'db');
   const manager = {
     pinsOf: () => (own.length > 0 ? { pins: own } : undefined),
-    cluster: () => ({}),
+    nodes: () => [],
     pins: () => [],
     services: () => (stored ? [{ id: 's', spec: stored }] : []),
     tasksOfService: () => [],
@@ -39,7 +37,6 @@ async function prepare(nodes: Record<string, string[] | undefined>, more: Case =
     volumes: names?.map((name) => ({ name, runtime: 'host', isEmpty: false })) ?? [],
   }));
   const spec = serviceSpec('db', {
-    labels: { 'shoal.volumes': 'pinned' },
     mode: { kind: 'replicated', replicas },
     task: { container: { image, mounts: [{ type: 'volume', source, target: '/d' }] } },
   });
@@ -65,48 +62,4 @@ t.test('doubt gives a refusal or a warning', async (t) => {
   await t.rejects(prepare({ a: ['data'] }, { stored: serviceSpec('db') }), /with 0 replicas/);
   t.match(await prepare({ a: [], b: undefined }), /those of b are unknown/);
   t.match(await prepare({ a: [] }, { image: 'postgres' }), /those of a are unknown/);
-  t.match(await prepare({ a: [] }, { source: '' }), /the volume at \/d has no name/);
-});
-
-t.test('an update names the node on which an unpinned replica has left its data', async (t) => {
-  const container = {
-    image: 'host',
-    mounts: [{ type: 'volume' as const, source: 'data', target: '/d' }],
-  };
-  const stored = serviceSpec('db', { task: { container } });
-  const ran = { container, runningAtMs: 1 };
-  const update = async (label: string | undefined, old: string[]) => {
-    const manager = {
-      pinsOf: () => undefined,
-      cluster: () => ({}),
-      pins: () => [],
-      services: () => [{ id: 's', spec: stored }],
-      nodes: () => [],
-      tasksOfService: () => [
-        makeTask('shutdown', 60, { ...ran, desiredState: 'shutdown' }),
-        makeTask('running', 9, { ...ran, node: 5 }),
-      ],
-    } as unknown as Manager;
-    const nodes = [
-      makeVolumeNode(
-        'n4',
-        old.map((name) => makeVolume(name, { runtime: 'host' })),
-      ),
-    ];
-    const labels = label === undefined ? {} : { 'shoal.volumes': label };
-    return (
-      await prepareService(manager, { ...stored, labels }, async () => ({ nodes, pins: [] }))
-    ).join('\n');
-  };
-  t.match(
-    await update('pinned', ['data']),
-    /pinned where it runs now, but .* data on n4: .*pin db\.1 n4/,
-  );
-  t.match(
-    await update(undefined, ['data']),
-    /^service db: it is not pinned, and .* data on n4: [^\n]*$/,
-  );
-  t.match(await update(undefined, []), /set the label shoal\.volumes=pinned/);
-  t.equal(await update('pinned', []), '');
-  t.equal(await update('free', ['data']), '');
 });

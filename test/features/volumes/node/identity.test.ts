@@ -160,21 +160,24 @@ t.test('a task of a global service waits for that of its removed namesake', asyn
   t.equal(findOtherWriter(createUse(free), [createUse(free)]), undefined);
 });
 
-t.test("a start names the task's anonymous volumes", async (t) => {
+t.test("a start names the volumes of the task's image", async (t) => {
   const { volumes, claim } = await begin(t);
-  const use = createUse({ claims: [claim] });
+  const use = createUse({ claims: [claim], hasVolumes: true, declared: ['/c'] });
   const stored = await volumes.listStored('host');
   const anonymous = (taskId: string, target: string) => ({
     ...stored[0]!,
-    name: target,
-    anonymousIn: { taskId, target },
+    name: target.slice(1),
+    unnamedIn: [{ taskId, target }],
   });
   volumes.listStored = async () => [
     ...stored,
     anonymous(use.taskId, '/a'),
     anonymous('other', '/b'),
+    anonymous(use.taskId, '/c'),
   ];
   const guard = new DataGuard({ volumes, node: { id: 'a' }, log: {} } as never);
   t.teardown(() => guard.close());
-  t.strictSame((await guard.check({ phase: 'start', use, others: [] })).data.anonymous, ['/a']);
+  t.strictSame((await guard.check({ phase: 'start', use, others: [] })).data.imageVolumes, [
+    { source: 'a', target: '/a' },
+  ]);
 });

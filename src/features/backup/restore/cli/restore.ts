@@ -2,7 +2,7 @@ import { errorMessage } from '../../../../base/error.ts';
 import { printable } from '../../../../base/printable.ts';
 import type { AgentClient } from '../../../../cli/client/agent-client.ts';
 import { unfinished, usage } from '../../../../cli/error.ts';
-import { readLabel } from '../../../../model/labels.ts';
+import { sharesAllData } from '../../../../model/pins.ts';
 import { NAMESPACE_LABEL } from '../../../../model/service-model.ts';
 import type { SwarmVolumes } from '../../../../model/volumes.ts';
 import { findAnswering, findPins } from '../../../volumes/cli/inventory.ts';
@@ -17,6 +17,7 @@ interface RestoreFlags {
   readonly backup?: string;
   readonly node?: string;
   readonly scratch?: boolean;
+  readonly force?: boolean;
   readonly exclude?: readonly string[];
 }
 
@@ -39,7 +40,11 @@ export async function restoreServices(
   const { backup, exclude, scratch: isDrill } = flags;
   const { isTogether, warnings, backups } = await preview(client, items, flags);
   if (!isDrill) for (const text of warnings) console.error(`warning: ${printable(text)}`);
-  const members = items.map((item) => ({ item, backup: backups[item] ?? backup }));
+  const members = items.map((item) => ({
+    item,
+    backup: backups[item] ?? backup,
+    isDefault: backup === undefined,
+  }));
   const errors: string[] = [];
   const note = (item: string, incomplete?: string) =>
     incomplete && errors.push(`${item} ${incomplete}`);
@@ -71,11 +76,17 @@ export async function restoreServices(
 async function preview(
   client: AgentClient,
   items: readonly string[],
-  { backup, exclude, scratch }: RestoreFlags,
+  { backup, exclude, scratch, force }: RestoreFlags,
 ): Promise<Preview> {
   if (scratch && (items.length === 1 || backup === undefined))
     return { isTogether: false, warnings: [], backups: {} };
-  return operate(client, GROUP_ROUTE, { step: 'preview', items, backup, exclude });
+  return operate(client, GROUP_ROUTE, {
+    step: 'preview',
+    items,
+    backup,
+    exclude,
+    isForced: force || scratch,
+  });
 }
 
 /** Tries to undo a group's restore, and returns a message that says which data its members now have. */
@@ -99,7 +110,10 @@ async function findReplicas(
 ): Promise<readonly Replica[]> {
   const findIn = async (name: string): Promise<readonly Replica[]> => {
     const globals = await findGlobalReplicas(client, name, nodeId);
-    const pins = globals.length > 0 ? globals : findPins(all, name);
+    const pins =
+      globals.length > 0
+        ? globals
+        : findPins(all, name).filter((pin, _, named) => !sharesAllData(named, pin));
     return pins.length > 0 ? pins : findSharedReplicas(client, name);
   };
   const found = [...(await findIn(reference))];
@@ -115,7 +129,7 @@ async function findReplicas(
   }
   if (found.length > 0) return found;
   throw usage(
-    `'${reference}' is not a pinned service or replica: see 'shoal backup ls', or deploy it first`,
+    `'${reference}' is not a service or replica with data: see 'shoal backup ls', or deploy it first`,
   );
 }
 
@@ -147,8 +161,7 @@ async function findGlobalReplicas(
   // A replica becomes an item only when it has run, which it may be unable to do without its data.
   const spec = (await client.find(`/services/${encodeURIComponent(reference)}`))?.Spec;
   const isGlobal = spec?.Mode?.Global ?? spec?.Mode?.GlobalJob;
-  const isSaved = isGlobal && readLabel('shoal.backup.per-node', spec?.Labels ?? {});
-  return isSaved ? [{ service: reference, slot: 0, nodeId: wanted }] : [];
+  return isGlobal ? [{ service: reference, slot: 0, nodeId: wanted }] : [];
 }
 
 /** Returns an error's text if data was left out that the user has not excluded. */

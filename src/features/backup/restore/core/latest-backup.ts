@@ -2,7 +2,7 @@
  * Decides which backup is the latest. A replica's backup carries the time of its node's clock, which may be wrong, so
  * only what the managers assigned is compared: the era, the run, and the time of a state.
  */
-import type { ItemState } from '../../../../model/backup/state.ts';
+import type { Filled, ItemState } from '../../../../model/backup/state.ts';
 import { type Backup, isUsable } from '../../core/catalog.ts';
 import { DOUBT_TEXTS } from '../../core/doubts.ts';
 
@@ -68,6 +68,21 @@ export function chooseLatest(
   const latest = findRecorded(backups, item, era, record);
   if (latest === undefined || isUsable(latest)) return latest;
   return sortBackups(backups, era).find((one) => one.item === item && isUsable(one)) ?? latest;
+}
+
+/** Only the user knows whether a mount was emptied on purpose, so no default chooses between the two backups. */
+export function requireFilled(
+  { id, item }: Backup,
+  sources: readonly { readonly name: string; readonly source: string }[],
+  filled: readonly Filled[],
+): void {
+  for (const { name, source } of sources) {
+    const earlier = filled.find((one) => one.name === name)?.backup;
+    if (earlier !== undefined)
+      throw new Error(
+        `${source} had become empty in the latest backup of ${item}: run 'shoal backup restore --backup ${earlier} ${item}' for its last files, or pass --backup ${id} to restore it empty`,
+      );
+  }
 }
 
 /** Returns what the user must know about the marks on the chosen backup, and on the item's latest. */

@@ -1,10 +1,16 @@
 /** Chooses the backup, the node and the mounts of a restore. Nothing is changed here. */
+
 import { randomBytes } from 'node:crypto';
 import type { AgentParts } from '../../../../agent/swarm/node-feature.ts';
 import type { Manager } from '../../../../control/index.ts';
 import { hasRuntime } from '../../../../model/host-image.ts';
 import { readLabel } from '../../../../model/labels.ts';
-import { chooseVolumeRuntime, listData } from '../../../../model/pins.ts';
+import {
+  chooseVolumeRuntime,
+  findPin,
+  listData,
+  withImageVolumes,
+} from '../../../../model/pins.ts';
 import type { NodeObject } from '../../../../model/swarm-model.ts';
 import { isPlacedOn, isUntrusted } from '../../../../model/untrusted.ts';
 import type { Backup } from '../../core/catalog.ts';
@@ -13,7 +19,7 @@ import { listEngineMounts } from '../../core/shared-replicas.ts';
 import { requireBackups } from '../../node/state.ts';
 import { deriveNodeAccess } from '../../restic/keys.ts';
 import { Repository } from '../../restic/repository.ts';
-import { chooseLatest, warnOfDoubts } from '../core/latest-backup.ts';
+import { chooseLatest, requireFilled, warnOfDoubts } from '../core/latest-backup.ts';
 import { listBindings, matchSources } from '../core/match-sources.ts';
 import { isKnownMount, selectSources } from '../core/omissions.ts';
 import { listSharing, nameItem, type ServicePin, splitItem } from '../core/pin-changes.ts';
@@ -28,7 +34,7 @@ export const listPins = (manager: Manager): ServicePin[] =>
 function findGlobalReplica(manager: Manager, item: string) {
   const { name, suffix } = splitItem(item);
   const service = findService(manager, name);
-  if (service === undefined || !isSavedPerNode(service.spec)) return undefined;
+  if (service === undefined || !isSavedPerNode(service)) return undefined;
   const replica = describeGlobalReplica(manager, service, suffix);
   return (
     replica && {
@@ -91,12 +97,15 @@ export async function planRestore(
     );
   const { pin } = findGroup(manager, item);
   const global = findGlobalReplica(manager, item);
-  const service = global?.service ?? findService(manager, pin.service);
+  const stored = findService(manager, pin.service);
+  const own = findPin(manager.pinsOf(pin.service), pin.slot) ?? {};
+  const service =
+    global?.service ?? (stored && { ...stored, spec: withImageVolumes(stored.spec, own) });
   // If every mount was copied too, the files are complete, and loading the dump would duplicate their data.
   const needsDump = (sources: readonly RestoreSource[]) =>
     backup.method === 'dump' && sources.some(({ isCopied }) => !isCopied);
   const saved = { item: backup.item, isDump: needsDump(replica.sources), sources: replica.sources };
-  const remote = service && pin.slot > 0 ? listEngineMounts(manager, service, pin.slot) : [];
+  const remote = service ? listEngineMounts(manager, service, pin.slot) : [];
   const matched = matchSources(saved, pin, service?.spec, request.exclude, remote);
   const excluded = (request.exclude ?? []).filter(
     (name) => !request.isMember || isKnownMount(name, replica.sources, matched),
@@ -107,6 +116,8 @@ export async function planRestore(
     excluded,
     service && readLabel('shoal.backup.exclude', service.spec.labels),
   );
+  if (!isDrill && (request.isDefault || request.backup === undefined))
+    requireFilled(backup, sources, filled);
   const mounted = sources.flatMap(({ source, needsMount }) => (needsMount ? source : []));
   if (!isDrill) requireUnused(manager, mounted);
   // After a crash, a node would undo a group's switch without the mount.

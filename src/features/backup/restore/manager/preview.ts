@@ -4,6 +4,11 @@ import type { AgentParts } from '../../../../agent/swarm/node-feature.ts';
 import { listSome } from '../../../../base/list-some.ts';
 import { quoteWord } from '../../../../base/shell-words.ts';
 import { declaredClusterKey } from '../../../../model/cluster-members.ts';
+import {
+  adviseOnLostMember,
+  describeCluster,
+  hasMajority,
+} from '../../../../model/cluster-state.ts';
 import { isTerminal } from '../../../../model/service-model.ts';
 import type { Backup } from '../../core/catalog.ts';
 import { keyClusters } from '../../core/clusters.ts';
@@ -63,6 +68,7 @@ export async function previewRestore(
     );
     return { isTogether: false, warnings, backups: {} };
   }
+  if (!request.isForced) for (const item of items) refuseServing(manager, item);
   const isPerNode = named.every(({ replica }) => replica.slot === 0) && named.length > 0;
   const isOneService = new Set(items.map((item) => splitItem(item).name)).size === 1;
   const isTogether = items.length > 1 && !(isPerNode && isOneService && clusters.length > 1);
@@ -101,6 +107,17 @@ export async function previewRestore(
     warnings,
     backups: Object.fromEntries(chosen.map(({ item, id }) => [item, id])),
   };
+}
+
+/** The members that serve have every write since the backup. */
+function refuseServing(manager: Manager, item: string): void {
+  const { name } = splitItem(item);
+  const cluster = describeCluster(manager, findService(manager, name)?.spec);
+  if (!hasMajority(cluster) || cluster.size < 2) return;
+  const { serving, size, services } = cluster;
+  throw new Error(
+    `${serving.length} of the ${size} members of the cluster are serving, and a restore would discard their writes since the backup: if one is lost, ${adviseOnLostMember('MEMBER')}; to return all to the backup, run 'shoal backup restore --force ${services.join(' ')}'`,
+  );
 }
 
 function warnOfSharers(

@@ -19,7 +19,7 @@ export async function expectGlobalReplica(
 ): Promise<GlobalOutcome | undefined> {
   const { manager } = agent.node;
   const service = findService(manager, former.service);
-  if (service === undefined || !isSavedPerNode(service.spec)) return undefined;
+  if (service === undefined || !isSavedPerNode(service)) return undefined;
   const node = manager.node(former.successorId ?? '');
   if (node === undefined || !manager.isAllowed(node.id, service.spec.task))
     return { ...former, state: 'unplaced' };

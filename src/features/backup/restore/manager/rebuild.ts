@@ -51,6 +51,7 @@ export async function runRebuildStep(
     await agent.node.initFromSnapshot(bytes, request.advertiseAddress);
   }
   const { manager } = agent.node;
+  await markRebuilt(manager, former);
   await holdBackups(manager, HOLD_MS);
   for (const { id } of former.nodes) if (manager.node(id)) await manager.removeNode(id, true);
   // The repository may have moved, or got new credentials, since the backup.
@@ -59,6 +60,16 @@ export async function runRebuildStep(
   const configuration = { settings: { ...settings, access: request.access }, repositoryId, era };
   await manager.group.proposeForCaller({ kind: 'backup_configure', configuration });
   return {};
+}
+
+/** The former nodes are removed afterwards, so a repeated rebuild does not undo the user's confirmation. */
+async function markRebuilt(manager: Manager, { nodes }: FormerSwarm): Promise<void> {
+  if (!nodes.some(({ id }) => manager.node(id))) return;
+  const { version, spec } = manager.cluster();
+  await manager.updateCluster(version, {
+    ...spec,
+    labels: { ...spec.labels, 'shoal.rebuilt': 'true' },
+  });
 }
 
 function describeFormer(

@@ -2,13 +2,15 @@
  * Restores replicas on shared storage. A fence holds only on the node that swaps the data, so the replica is pinned to
  * that node for the time of the restore. If the swap stays unfinished, so does the pin: only that node can complete it.
  */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import { errorMessage } from '../../../../base/error.ts';
 import { isBelow } from '../../../../base/paths.ts';
 import type { Manager } from '../../../../control/index.ts';
+import { listLastingMounts } from '../../../../model/lasting-data.ts';
 import { listData, toMounting } from '../../../../model/pins.ts';
 import { isTerminal, slotName } from '../../../../model/service-model.ts';
-import { listLastingMounts, locateMount, mayHaveShare } from '../../../../model/shared-storage.ts';
+import { locateMount, mayHaveShare } from '../../../../model/shared-storage.ts';
 import { mayBeWriting } from '../../../../model/single-writers.ts';
 import { hasLiveHost } from '../../../../model/swarm-model.ts';
 import { isWanted } from '../../../../model/task-predicates.ts';

@@ -4,6 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { OwnNode } from '../../../../agent/swarm/swarm-view.ts';
 import { errorCode } from '../../../../base/error.ts';
 import type { Manager } from '../../../../control/index.ts';
+import { graceOf } from '../../../../model/lasting-data.ts';
 import {
   isTerminal,
   type ServiceSpec,
@@ -23,7 +24,7 @@ export const findService = (manager: Manager, name: string) =>
 
 async function awaitStopped(manager: Manager, tasks: readonly TaskObject[]): Promise<void> {
   for (const task of tasks) {
-    const endMs = performance.now() + STOP_MS_MAX + (task.spec.container.stopGracePeriodMs ?? 0);
+    const endMs = performance.now() + STOP_MS_MAX + graceOf(task).graceMs;
     while (!isTerminal(manager.task(task.id)?.status.state ?? 'shutdown')) {
       if (performance.now() > endMs)
         throw new Error(`task ${slotName(task)} did not stop: see 'shoal status'`);

@@ -1,6 +1,8 @@
 /** Finds out from this node's task worker and engine whether anything still uses the data that a restore replaces. */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import type { AgentParts } from '../../../../agent/swarm/node-feature.ts';
+import { graceOf } from '../../../../model/lasting-data.ts';
 import { isTerminal, slotName } from '../../../../model/service-model.ts';
 import type { TaskId } from '../../../../model/swarm-model.ts';
 import { listMounted, type ReplacedData, STOP_MS_MAX, usesData } from '../core/data-users.ts';
@@ -23,7 +25,7 @@ export const findAliases = (node: Node, workspace: Workspace) =>
 /** Call it when the fence is raised: a task that is assigned later cannot start. Returns the function that waits. */
 export function watchUsers(node: Node, job: ReplacedData, workspace: Workspace) {
   const tasks = node.requireActive().assignments.tasks.filter((task) => usesData(task, job));
-  const graceMs = Math.max(0, ...tasks.map(({ spec }) => spec.container.stopGracePeriodMs ?? 0));
+  const graceMs = Math.max(0, ...tasks.map((task) => graceOf(task).graceMs));
   const findUser = async () => {
     const task = tasks.find(({ id }) => {
       const status = findStatus(node, id);

@@ -7,12 +7,14 @@ import { errorMessage } from '../../../../base/error.ts';
 import type { TaskId } from '../../../../model/swarm-model.ts';
 import { RESTORE_RESPONSE_FIELDS } from '../../../../previous/feature-fields.ts';
 import { openEngineStore, openHostStore } from '../../../volumes/storage/stores.ts';
+import { locateSource } from '../../node/locate-source.ts';
 import { bindMounted, whileMounted } from '../../node/mounted-volumes.ts';
 import { runInTask } from '../../node/task-command.ts';
 import { isListening } from '../../node/task-ports.ts';
 import { Repository } from '../../restic/repository.ts';
 import { withRelay } from '../../transit/relay.ts';
 import { listDataNames } from '../core/data-users.ts';
+import { isBind } from '../core/staging.ts';
 import type { ResolveRequest, StepRequest } from '../wire/requests.ts';
 import { findAliases, isOwnTask, watchUsers } from './data-users.ts';
 import { locateFence, writeFences } from './fences.ts';
@@ -67,7 +69,17 @@ async function runMounted(
   if (job.step === 'expect') await writeFences(fences, job.attempt);
   if (job.step === 'expect' || job.step === 'query')
     return { wasFenced: fences.some((path) => existsSync(path)) };
-  const workspace = new Workspace(openStore(agent, job.runtime), job);
+  const store = openStore(agent, job.runtime);
+  // A disk can also be unmounted during the download.
+  if (!job.isDrill && (job.step === 'stage' || job.step === 'fence')) {
+    const volumes = job.sources.every(({ source }) => isBind(source)) ? [] : await store.list();
+    for (const { source } of job.sources)
+      await locateSource(config, job.item, {
+        source,
+        volume: volumes.find(({ name }) => name === source),
+      });
+  }
+  const workspace = new Workspace(store, job);
   const journal = locateJournal(config.dataDir, job.item);
   const last = switches.get(job.item);
   const own = last?.attempt === job.attempt ? last : undefined;

@@ -8,6 +8,8 @@ import { type Changes, replicaSchema } from '../../wire/manifest.ts';
 const reference = z.string().min(1).max(128);
 
 export const restoreRequest = z.object({
+  /** Shoal has chosen `backup`, and not the user. */
+  isDefault: z.boolean().optional(),
   item: reference,
   backup: reference.optional(),
   nodeId: reference.optional(),
@@ -116,6 +118,8 @@ const listOf = <Item extends z.ZodType>(item: Item) => z.array(item).min(1).max(
 
 const previewRequest = restoreRequest.pick({ backup: true, exclude: true }).extend({
   step: z.literal('preview'),
+  /** Restores the members of a cluster although its majority is serving. */
+  isForced: z.boolean().optional(),
   items: z.array(reference).min(1),
   /** The backups that a rebuild has chosen. The preview then only checks that they belong together. */
   chosen: z.array(reference).optional(),
@@ -132,7 +136,7 @@ export interface Preview {
 
 const togetherRequest = restoreRequest.pick({ nodeId: true, exclude: true }).extend({
   step: z.literal('restore'),
-  members: listOf(restoreRequest.pick({ item: true, backup: true })),
+  members: listOf(restoreRequest.pick({ item: true, backup: true, isDefault: true })),
 });
 export type GroupRequest = Parsed<typeof togetherRequest>;
 
