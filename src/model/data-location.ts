@@ -25,6 +25,16 @@ const hasStarted = ({ runningAtMs, status: { state } }: TaskObject) =>
   runningAtMs !== undefined ||
   (compareTaskStates(state, 'starting') >= 0 && state !== 'rejected' && state !== 'shutdown');
 
+/** Returns whether a task's report may change the result of `locateData`. */
+export function revealsData(before: TaskObject, after: TaskObject): boolean {
+  const describe = (task: TaskObject) => {
+    const { binds, imageVolumes } = task.status.data ?? {};
+    return (binds ?? imageVolumes) && hasStarted(task) && JSON.stringify([binds, imageVolumes]);
+  };
+  const found = describe(after);
+  return typeof found === 'string' && found !== describe(before);
+}
+
 /** Returns `unknown` if no node has reported what the bind mount's path is. */
 function locateBind(
   { source, target }: Mount,

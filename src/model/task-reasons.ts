@@ -47,6 +47,10 @@ export const OBSTACLES = {
   hostPort: { text: 'host-mode port already in use on {nodes}' },
   portLimit: { text: 'more than {count} published ports on {nodes}' },
   maxReplicas: { text: 'max replicas per node limit exceed' },
+  readVolume: {
+    text: 'volume {name} has no writer on {nodes}',
+    shown: 'a volume that it reads has no writer on {nodes}',
+  },
   sharedVolumes: { text: 'another replica has the same volumes on {nodes}' },
 } as const satisfies Record<string, Wording>;
 

@@ -58,6 +58,10 @@ const CASES: { readonly [Name in ChangeName]?: readonly [ServiceSpec[], ServiceS
       specOf({}, GLOBAL, DATA),
     ],
   ],
+  readers_follow: [
+    [specOf({}, {}, { Mounts: [{ ...DATA.Mounts[0], ReadOnly: true }] })],
+    [specOf({}, {}, DATA)],
+  ],
   single_writer_waits: [
     [specOf({}, {}, BIND)],
     [specOf({}, THREE, BIND), specOf({ 'shoal.replace-after': '1m' }, {}, BIND)],

@@ -96,6 +96,19 @@ export const CHANGES = {
       'Set `shoal.volumes=free` **before the upgrade**. Other such services are [pinned](docs/volumes.md) where they run, without a restart, and their backups begin. Their replicas then wait for a node that is down or drained. Two services that are not in one file may need [`shoal.volumes.shared-with`](docs/reference/volumes.md#share-a-volume).',
     find: services(hasUnlabelledData),
   },
+  readers_follow: {
+    release: '0.10.0',
+    ifYou:
+      'mount a volume with `:ro` that another service writes, and copy it to other nodes yourself',
+    remedy:
+      "Set `shoal.volumes=free` on the reader. Otherwise its new tasks [run on the writer's nodes](docs/reference/volumes.md#share-a-volume).",
+    find: services(
+      (spec) =>
+        spec.mode.kind === 'replicated' &&
+        !('shoal.volumes' in spec.labels) &&
+        hasMount(spec, ({ type, readOnly }) => type === 'volume' && readOnly === true),
+    ),
+  },
   single_writer_waits: {
     release: '0.10.0',
     ifYou: 'rely on automatic failover of a single writer on shared storage',

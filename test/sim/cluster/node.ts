@@ -356,6 +356,9 @@ export class SimNode {
       state,
       atMs: this.#time.nowMs + this.#timing.clockSkewMs,
       message: state === 'running' ? 'started' : state,
+      ...(container.task.spec.container.mounts?.some(({ type }) => type === 'bind') && {
+        data: { binds: { transient: [], shared: [] } },
+      }),
       ...(container.serving && { serving: container.serving }),
       ...(state === 'starting' && container.overdue && { overdue: container.overdue }),
       ...(container.outage && { outage: container.outage }),

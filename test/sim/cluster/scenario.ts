@@ -14,7 +14,7 @@ import { ClusterWorld } from './world.ts';
  *   nodes a b c [zone=x]           adds ready nodes
  *   service web replicas=3 …       or `global`; image=good:1, parallelism=2, order=start-first, action=rollback,
  *                                  constraint=node.labels.zone==x, condition=none, host-port=80, max-per-node=1
- *                                  volume=data, nfs=data
+ *                                  volume=data, nfs=data, reads=data, bind=/srv/data
  *   at 5 COMMAND                   schedules a command:
  *     lose a, return a             the node crashes, and recovers
  *     restart a, shutdown a        only its agent is away until `cut` or `return`; it reports that its host shuts down
@@ -29,6 +29,7 @@ import { ClusterWorld } from './world.ts';
  *   expect web: 1@a running 2@b running         tasks desired to run
  *   expect history web 1: running/running@b running/shutdown@a    observed/desired state, newest first
  *   expect update web: paused update paused due to …
+ *   expect pins web: 1@a
  *   expect waiting web: no suitable node (…)
  *   expect gone web
  */
@@ -91,7 +92,9 @@ class Scenario {
       failureAction: options.get('action') ?? 'pause',
     } as UpdateConfig;
     const constraint = options.get('constraint');
-    const source = options.get('volume') ?? options.get('nfs');
+    const source = ['volume', 'nfs', 'reads', 'bind'].map((key) => options.get(key)).find(Boolean);
+    const type = options.has('bind') ? 'bind' : 'volume';
+    const access = options.has('reads') && { readOnly: true };
     const remote = options.has('nfs') && {
       volume: { driver: { name: 'local', options: { type: 'nfs' } } },
     };
@@ -105,7 +108,7 @@ class Scenario {
       task: {
         container: {
           image: options.get('image') ?? 'good:1',
-          ...(source && { mounts: [{ type: 'volume', source, target: '/data', ...remote }] }),
+          ...(source && { mounts: [{ type, source, target: '/data', ...remote, ...access }] }),
         },
         restart: { condition: (options.get('condition') ?? 'any') as 'any', delayMs: 1_000 },
         placement: {
@@ -205,6 +208,10 @@ class Scenario {
       const { state = 'none', message = '' } = service?.updateStatus ?? {};
       return `${state} ${message}`;
     }
+    if (verb === 'pins')
+      return (this.#world.store.pinsOf(name)?.pins ?? [])
+        .map((pin) => `${pin.slot}@${pin.nodeId}`)
+        .join(' ');
     if (verb === 'waiting')
       return tasks.find(({ nodeId }) => nodeId === undefined)?.status.error ?? '';
     if (verb === 'history')

@@ -8,6 +8,7 @@ import type { GenericResource, NodeObject, TaskId } from '../../../model/swarm-m
 import { isTrustedWith } from '../../../model/untrusted.ts';
 import { findReplacedInPlace } from '../../../model/updates/switchover.ts';
 import { isActive } from './node-load.ts';
+import { readsOtherVolume } from './readers.ts';
 import { lacksShare } from './shares.ts';
 import { hasStarted } from './task-state.ts';
 import type { View } from './view.ts';
@@ -47,6 +48,7 @@ export function noncompliantTasks(view: View, node: NodeObject): readonly TaskId
       !isTrustedWith(node, present, task.serviceLabels) ||
       isUnplugged(node, task.spec) ||
       (!hasStarted(task) && lacksShare(view, node, task)) ||
+      readsOtherVolume(view, node, task) ||
       cpus > nanoCpus ||
       bytes > memoryBytes ||
       wanted.some(([key, amount]) => (free.get(key) ?? 0) < amount)

@@ -20,9 +20,10 @@ import { unreachable } from '../../../base/assert.ts';
 import { compareFields } from '../../../base/compare-fields.ts';
 import type { Core } from '../../../base/core.ts';
 import type { Prng } from '../../../base/prng.ts';
-import { locateData } from '../../../model/data-location.ts';
+import { locateData, revealsData } from '../../../model/data-location.ts';
 import { isUnplugged } from '../../../model/devices.ts';
 import { isManagedProxy } from '../../../model/https/http-routes.ts';
+import type { ServicePins } from '../../../model/pins.ts';
 import {
   compareTaskStates,
   isTerminal,
@@ -55,6 +56,7 @@ import type { ReplicaPin } from './pin-places.ts';
 import { PinScheduler } from './pins.ts';
 import { isPending, REFUSED_RETRY_MS, scheduleTasks } from './placement.ts';
 import { findUnmetPrerequisite } from './prerequisites.ts';
+import { listReadVolumes } from './readers.ts';
 import { reap } from './reaper.ts';
 import { startReady } from './restart.ts';
 import { reconcileRuns } from './runs.ts';
@@ -256,6 +258,10 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
         )
           this.#traffic.delete(id);
         this.#markDirty(id, nowMs);
+        if (change.after?.pendingDelete && change.after.lastingData) {
+          this.#recheckReaders();
+          this.#shouldSchedule = true;
+        }
         if (change.before?.spec !== change.after?.spec) this.#shouldSchedule = true;
         // The sites decide on which untrusted nodes the proxy runs.
         if ([change.before, change.after].some((one) => one && hasHostName(one.spec)))
@@ -265,6 +271,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
         return;
       }
       case 'pin':
+        if (listPinNodes(change.before) !== listPinNodes(change.after)) this.#recheckReaders();
         this.#shouldSchedule = true;
         this.#schedulePass(nowMs);
         return;
@@ -273,6 +280,15 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
         return;
       default:
         unreachable(change);
+    }
+  }
+
+  #recheckReaders(): void {
+    for (const service of this.#view.services()) {
+      if (listReadVolumes(service).length === 0) continue;
+      this.#parked.unpark(service.id);
+      for (const { nodeId } of this.#view.tasksOfService(service.id))
+        if (nodeId !== undefined) this.#dirtyNodes.add(nodeId);
     }
   }
 
@@ -393,7 +409,7 @@ export class Orchestrator implements Core<OrchestratorInput, OrchestratorReady> 
       const service = this.#view.service(after.serviceId);
       if (service !== undefined && hasHostName(service.spec)) return true;
     }
-    if (this.#affectsVerdict(before, after)) return true;
+    if (this.#affectsVerdict(before, after) || revealsData(before, after)) return true;
     // The updater replaces an outdated task once it is known to have no node.
     const isOutdated = after.specVersion !== this.#view.service(after.serviceId)?.specVersion;
     if (isOutdated && isPending(after) && before.status.error !== after.status.error) return true;
@@ -677,6 +693,9 @@ function reconcile(draft: Draft): void {
     storeHolds(draft);
   }
 }
+
+const listPinNodes = (row: ServicePins | undefined) =>
+  row?.pins.map(({ nodeId, data }) => `${nodeId} ${data}`).join();
 
 function isDataOutdated({ service, pins, tasks, scope: { view } }: Draft): boolean {
   const facts = { nodes: () => view.nodes(), services: () => view.services(), pins };

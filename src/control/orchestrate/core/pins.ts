@@ -137,14 +137,27 @@ export class PinScheduler {
     const isFirst = task.slot === 1 && this.#draft.pins === undefined;
     const seeded = isFirst ? listSeededNodes(this.#draft) : [];
     const apart = seeded.map((id) => scheduler.onNode(id)).findLast(Boolean) ?? scheduler.next();
-    // Replicas that must share a node share the volume, as in Docker. The members of a cluster cannot.
-    const { cluster, service } = this.#draft;
-    const last =
-      this.#sharesData && !cluster && !hasPinLabel(service.spec.labels) ? anywhere : scheduler;
+    const last = this.#mayShare(task) ? anywhere : scheduler;
     const assignment = apart ?? last.next();
     return assignment
       ? { assignment }
       : { error: writeReason('noNode', { obstacles: last.explain() }) };
+  }
+
+  /**
+   * Replicas that must share a node share the volume, as in Docker. The members of a cluster cannot, and a replica that
+   * has had a copy of its own may be such a member.
+   */
+  #mayShare({ slot }: TaskObject): boolean {
+    const { cluster, service, tasks } = this.#draft;
+    const hadOwnCopy = (one: TaskObject) =>
+      one.slot === slot && one.claims !== undefined && !this.#taken.has(one.nodeId as NodeId);
+    return (
+      this.#sharesData &&
+      !cluster &&
+      !hasPinLabel(service.spec.labels) &&
+      !tasks.values().some(hadOwnCopy)
+    );
   }
 
   /**

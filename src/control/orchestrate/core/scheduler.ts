@@ -15,6 +15,7 @@
  *
  * Preferences follow SwarmKit: https://github.com/moby/swarmkit/blob/master/design/topology.md
  */
+
 import type { Prng } from '../../../base/prng.ts';
 import { labelOf, PREFERENCES_MAX, parsePlacement } from '../../../model/constraint.ts';
 import { type LabelValue, readLabel } from '../../../model/labels.ts';
@@ -31,6 +32,7 @@ import {
   READY,
 } from './filters.ts';
 import { FAILURES_TOLERATED, type NodeLoads } from './node-load.ts';
+import { listReaderFilters } from './readers.ts';
 import { listShareFilters, type ShareView } from './shares.ts';
 import type { View } from './view.ts';
 
@@ -88,7 +90,7 @@ export class GroupScheduler {
         .filter(({ publishMode }) => publishMode === 'ingress').length;
     const shared = {
       filter: scope.filter,
-      shares: listShareFilters(scope.view, task),
+      shares: [...listShareFilters(scope.view, task), ...listReaderFilters(scope.view, task)],
       sparesHolds: scope.holds?.filterFor(task, false),
       networkDriver: (id: NetworkId) => scope.view.networkDriver(id),
       ingressPorts,

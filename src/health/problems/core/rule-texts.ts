@@ -273,6 +273,8 @@ function adviseOnPlacement(
   if (has('resources'))
     return `add a node, or reserve less with '${update} --reserve-cpu 0 --reserve-memory 0 ${name}'`;
   if (has('noEngine')) return 'install Docker or podman on a node';
+  if (has('readVolume'))
+    return 'make the node of the service that writes the volume available, or set the label shoal.volumes=free if any copy will do';
   if (has('plugin')) return 'install and enable the plugin that the service names on a node';
   if (has('platform')) return "use an image that is built for the nodes' platform";
   const holders = task && !context.isPublic && service.portHolders?.(task);
