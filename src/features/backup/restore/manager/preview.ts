@@ -161,6 +161,6 @@ function warnOfLiveMembers(
   );
   const services = [...new Set(all.map(({ replica }) => replica.service))].sort().join(' ');
   return [
-    `${isDeclared ? 'the cluster' : 'if these replicas form a cluster, it'} keeps running with ${others}, and will overwrite the restored data of ${listSome(members, NAMES_MAX)}, or reject it as outdated: 'shoal backup restore ${services}' restores the whole cluster`,
+    `${isDeclared ? 'the cluster' : 'if these replicas form a cluster, it'} keeps running with ${others}, and will overwrite the restored data of ${listSome(members, NAMES_MAX)}, or reject it as outdated: 'shoal backup restore ${isDeclared ? '--force ' : ''}${services}' restores the whole cluster`,
   ];
 }

@@ -52,8 +52,9 @@ async function placeMembers(agent: AgentParts, request: GroupRequest, signal: Ab
   const taken = new Set<string>();
   const unmatched = new Set(exclude);
   let pins = listPins(manager);
-  for (const { item, backup } of members) {
-    const plan = await planRestore(agent, { item, backup, exclude, isMember: true }, signal);
+  for (const member of members) {
+    const { item } = member;
+    const plan = await planRestore(agent, { ...member, exclude, isMember: true }, signal);
     for (const name of plan.excluded) unmatched.delete(name);
     const nodeId = hasLost && !isLost(item) ? undefined : request.nodeId;
     const { pin, group } = findGroup(manager, item);
