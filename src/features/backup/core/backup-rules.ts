@@ -4,8 +4,7 @@ import { CONFIRM_REBUILD } from '../../../model/backup/settings.ts';
 import { formatUtc } from '../../../model/cron.ts';
 import { readLabel } from '../../../model/labels.ts';
 import { defineProblems } from '../../../model/problem-texts.ts';
-import type { MountStatus } from './inventory.ts';
-import { listUnsaved } from './inventory.ts';
+import { listUnsaved, type MountStatus } from './inventory.ts';
 import type { BackupStatus, ItemStatus } from './status.ts';
 
 declare module '../../../health/problems/core/facts.ts' {

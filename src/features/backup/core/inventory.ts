@@ -26,6 +26,7 @@ import {
   type Mount,
   type ServiceObject,
   type ServiceSpec,
+  type TaskObject,
 } from '../../../model/service-model.ts';
 import type { NodeId } from '../../../model/swarm-model.ts';
 import { awaitsSwitch } from '../../../model/task-predicates.ts';
@@ -38,7 +39,7 @@ export interface MountStatus {
   readonly service: string;
   /** May be unknown for a removed service. */
   readonly target?: string | undefined;
-  /** A volume's name, or the path of a bind mount. */
+  /** A volume's name, or the path of a bind mount. An anonymous volume has none. */
   readonly source?: string | undefined;
   /**
    * `saved` and `dump` describe the last good backups. `pending` is in the plan, but in no good backup yet. If the
@@ -53,11 +54,11 @@ export interface MountStatus {
   readonly label?: string;
   /** For `unsaved`: the step that includes it. */
   readonly remedy?: string;
-  /** For `unsaved`: no replica has this data, because its service has never started, or was removed. */
-  readonly isIdle?: true;
+  /** For `unsaved`: it fails no backup, because it is anonymous, or its service has never started or was removed. */
+  readonly isExempt?: true;
 }
 
-type Verdict = Pick<MountStatus, 'state' | 'items' | 'paths' | 'label' | 'remedy' | 'isIdle'>;
+type Verdict = Pick<MountStatus, 'state' | 'items' | 'paths' | 'label' | 'remedy' | 'isExempt'>;
 type Replica = Pick<Pin, 'slot' | 'nodeId' | 'imageVolumes'>;
 /** `spec` has the replica's mounts, with the sources that they have on that node. */
 type Place = Replica & { readonly spec: ServiceSpec };
@@ -76,8 +77,12 @@ const ANY_NODE = '*';
 const ON_SERVER = 'back it up on its storage server';
 
 const unsaved = (remedy: string): Verdict => ({ state: 'unsaved', items: [], remedy });
-const idle = (remedy: string): Verdict => ({ ...unsaved(remedy), isIdle: true });
+const exempt = (remedy: string): Verdict => ({ ...unsaved(remedy), isExempt: true });
 const excludedBy = (label: string): Verdict => ({ state: 'excluded', items: [], label });
+/** It is no lasting data, but is listed, because its user may take it for that. */
+const isAnonymous = (mount: Mount) =>
+  mount.type === 'volume' && !mount.source && holdsData({ ...mount, source: 'any' });
+const isListed = (mount: Mount) => holdsData(mount) || isAnonymous(mount);
 const rank = ({ state }: Cover) => BEST_FIRST.indexOf(state);
 
 function listCovers(plans: readonly ReplicaPlan[], items: readonly ItemState[]): Cover[] {
@@ -104,6 +109,16 @@ function listContaining(source: string): string[] {
   const paths = [];
   for (let path = cleanPath(source); path !== '/'; path = parentOf(path)) paths.push(path);
   return paths;
+}
+
+/** Returns whether the nodes have found no directory on a persistent filesystem at a bind mount's path. */
+function isTransientBind({ source, target }: Mount, tasks: readonly TaskObject[]): boolean {
+  const reports = tasks
+    .filter(({ spec }) =>
+      spec.container.mounts?.some((one) => one.source === source && one.target === target),
+    )
+    .flatMap(({ status }) => status.data?.binds ?? []);
+  return reports.length > 0 && reports.every(({ transient }) => transient.includes(target));
 }
 
 /** Returns the remedy for a mount whose files a backup cannot read. */
@@ -137,7 +152,7 @@ class Inventory {
     const services = state
       .services()
       .filter(
-        ({ spec }) => spec.task.container.mounts?.some(holdsData) || this.#pins.has(spec.name),
+        ({ spec }) => spec.task.container.mounts?.some(isListed) || this.#pins.has(spec.name),
       );
     this.#places = new Map(services.map((one) => [one, this.#findPlaces(one, items)]));
     const writes = [...this.#places.values()].flatMap((places) =>
@@ -194,11 +209,11 @@ class Inventory {
   #listOfService(service: ServiceObject, places: readonly Place[]): MountStatus[] {
     const { spec } = service;
     const all = [...places, service].flatMap((one) => one.spec.task.container.mounts ?? []);
-    const mounts = new Map(all.filter(holdsData).map((mount) => [mount.target, mount]));
+    const mounts = new Map(all.filter(isListed).map((mount) => [mount.target, mount]));
     return [...mounts.values()].flatMap((mount) => {
       const verdict = this.#check(service, mount, places);
       const { target, source } = mount;
-      return verdict ? { service: spec.name, target, source, ...verdict } : [];
+      return verdict ? { service: spec.name, target, source: source || undefined, ...verdict } : [];
     });
   }
 
@@ -228,7 +243,10 @@ class Inventory {
     if (selectsTarget(readLabel('shoal.backup.exclude', spec.labels) ?? [], mount.target))
       return excludedBy('shoal.backup.exclude');
     if (isDisposable(spec.labels)) return excludedBy('shoal.volumes=free');
+    if (isAnonymous(mount))
+      return exempt('mount a named volume there, because each task gets a new anonymous one');
     if (!service.lastingData && !isPinned(service, this.#pins.get(spec.name))) return undefined;
+    if (isTransientBind(mount, this.#state.tasksOfService(service.id))) return undefined;
     if (obstacle !== undefined) return unsaved(obstacle);
     return shared ? unsaved(ON_SERVER) : this.#explainGap(service, keys.flat());
   }
@@ -252,9 +270,9 @@ class Inventory {
 
   #explainGap({ spec: { name, mode } }: ServiceObject, keys: readonly string[]): Verdict {
     if (mode.kind.startsWith('global') && keys.length === 0)
-      return idle('start the service: it has not run on any node');
+      return exempt('start the service: it has not run on any node');
     if (!mode.kind.startsWith('global') && !this.#pins.has(name))
-      return idle(
+      return exempt(
         `start the service, or name the node of its data with 'shoal volume pin ${name}.1 NODE'`,
       );
     const others = new Set(
@@ -282,7 +300,7 @@ class Inventory {
       target: copies[0]?.target,
       source,
       ...(this.#findCovered(copies.map(({ key }) => [key])) ??
-        idle(
+        exempt(
           `deploy the removed service again, or give up its pin with 'shoal volume release ${service}'`,
         )),
     }));
@@ -291,9 +309,9 @@ class Inventory {
 
 /** Returns the lasting data that no backup will save, and that the user has not excluded. */
 export const listUnsaved = (mounts: readonly MountStatus[]): MountStatus[] =>
-  mounts.filter(({ state, isIdle }) => state === 'unsaved' && !isIdle);
+  mounts.filter(({ state, isExempt }) => state === 'unsaved' && !isExempt);
 
-/** Lists the mounts with lasting data, sorted by service. */
+/** Lists the mounts with lasting data and the anonymous volumes, sorted by service. */
 export const listMounts = (
   state: PinnedState,
   plans: readonly ReplicaPlan[],

@@ -1,4 +1,4 @@
-/** Decides which pinned data is backed up, and how. */
+/** Decides which data is backed up, and how. */
 
 import { createHash } from 'node:crypto';
 import { cleanPath } from '../../../base/paths.ts';
