@@ -51,7 +51,7 @@ t.test(
     for (const [Name, labels] of Object.entries({ files: {}, db: dump }))
       await lab.call('node1', 'POST', '/services/create', {
         Name,
-        Labels: { 'shoal.volumes': 'pinned', ...labels },
+        Labels: labels,
         TaskTemplate: {
           ContainerSpec: {
             Image: 'host',

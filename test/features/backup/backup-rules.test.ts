@@ -3,8 +3,10 @@ import {
   failedBackups,
   missingBackups,
   overdueBackups,
+  unconfirmedRebuild,
 } from '../../../src/features/backup/core/backup-rules.ts';
 import type { BackupStatus, ItemStatus } from '../../../src/features/backup/core/status.ts';
+import type { RuleContext } from '../../../src/health/problems/core/rule.ts';
 import { DEFAULT_SETTINGS } from '../../../src/model/backup/settings.ts';
 import { makeContext } from '../../health/problems/context.ts';
 import { ago, makeService, makeTask } from '../../health/problems/facts.ts';
@@ -88,18 +90,19 @@ t.test('a missing backup names the replicas of each service that has ever starte
   const backups = statusOf([good('swarm'), good('db.1'), good('web.1')]);
   t.strictSame(
     missingBackups(makeContext({ backups, services })).map((one) => one?.text),
-    ['no backup is configured for the pinned data of web.1'],
+    ['no backup is configured for the data of web.1'],
   );
 });
 
-t.test('unsaved data is a note once backups are configured', async (t) => {
+t.test('unsaved data is a failed backup once backups are configured', async (t) => {
   const mounts = (['saved', 'dump', 'pending', 'excluded', 'unsaved'] as const).flatMap((state) =>
     [state, `removed-${state}`].map((service) => ({
       service,
       target: '/d',
       state,
       items: [],
-      remedy: 'pin it',
+      remedy: 'dump it',
+      ...(service.startsWith('removed') && { isExempt: true as const }),
     })),
   );
   const services = mounts
@@ -107,16 +110,27 @@ t.test('unsaved data is a note once backups are configured', async (t) => {
     .map(({ service }) => makeService([], 0, {}, service));
   const settings = { ...DEFAULT_SETTINGS, repository: '/backups' };
   const find = (more: Partial<BackupStatus>, isPublic = false) =>
-    missingBackups({
+    failedBackups({
       ...makeContext({ backups: { ...statusOf([]), ...more }, services }),
       isPublic,
     }).map((one) => [one?.code, one?.severity, one?.text, one?.evidence]);
-  const problem = ['backup_missing', undefined, 'backups leave out data of unsaved'];
-  t.strictSame(find({ settings, mounts }), [[...problem, ['/d of unsaved: pin it']]]);
+  const problem = ['backup_failed', undefined, 'backups leave out data of unsaved'];
+  t.strictSame(find({ settings, mounts }), [[...problem, ['/d of unsaved: dump it']]]);
   t.strictSame(find({ settings, mounts }, true), [[...problem, []]], 'paths are private');
   t.strictSame(find({ settings, mounts: mounts.slice(0, 8) }), []);
   t.strictSame(find({ settings }), []);
   t.strictSame(find({ mounts }), []);
+});
+
+t.test('a rebuilt swarm is reported until its label is removed', async (t) => {
+  const find = (labels: Record<string, string>) => {
+    const labelled = [{ scope: 'swarm', labels }] as unknown as RuleContext['labelled'];
+    return unconfirmedRebuild({ ...makeContext({}), labelled });
+  };
+  t.match(find({ 'shoal.rebuilt': 'true' }), [
+    { code: 'rebuild_unconfirmed', remedy: /--label-rm shoal\.rebuilt/ },
+  ]);
+  t.strictSame(find({}), []);
 });
 
 t.test('a doubtful dump is a note, whose details are private', async (t) => {

@@ -117,7 +117,7 @@ t.test('a deployment warns about backup labels that would lose data', async (t) 
   t.equal(warn({ ...commands, exclude: '/srv/uploads/' }), '');
   t.match(warn(commands), /instead of \/data, \/srv\/uploads: /);
   t.match(warn({ ...commands, files: '/' }), /no mount is left/);
-  t.match(warn({ ...commands, files: '/srv' }, 'free'), /only pinned replicas/);
+  t.match(warn({ ...commands, files: '/srv' }, 'free'), /only replicas with lasting data/);
   t.match(warn({ dump: 'a', files: '/srv' }), /add the label shoal.backup.restore/);
   t.match(
     warn({ exclude: '/data,/dat' }),

@@ -5,8 +5,7 @@ import { type PinnedState, planReplicas } from '../../../src/features/backup/cor
 import type { ItemState } from '../../../src/model/backup/state.ts';
 import { buildSwarm, mount, PINNED, runningTask, type Sketch, savedItem } from './support/swarm.ts';
 
-const PER_NODE = { 'shoal.backup.per-node': 'true' };
-const GLOBAL: Sketch = { mode: 'global', labels: PER_NODE, nodes: ['b', 'a'] };
+const GLOBAL: Sketch = { mode: 'global', nodes: ['b', 'a'] };
 const BOTH = ['db.a=data', 'db.b=data'];
 
 const plan = (state: PinnedState, items: ItemState[] = []) =>
@@ -18,10 +17,7 @@ const check = (state: PinnedState, items: ItemState[] = []) =>
     ({ state, items, remedy }) => `${state}: ${remedy ?? items.join()}`,
   );
 
-t.test('the label makes an item of each node of a global service', async (t) => {
-  const unlabelled = buildSwarm({ ...GLOBAL, labels: {} });
-  t.strictSame(plan(unlabelled), []);
-  t.strictSame(check(unlabelled), ['unsaved: add the label shoal.backup.per-node=true']);
+t.test('each node of a global service is an item', async (t) => {
   const swarm = buildSwarm(GLOBAL);
   t.strictSame(plan(swarm), BOTH);
   t.match(planReplicas(swarm, [])[0], {
@@ -66,19 +62,16 @@ t.test('the item ends when its node is removed, or excluded by a constraint', as
 });
 
 t.test('a source may depend on the node, but not on the task', async (t) => {
-  const withSource = (source: string, labels: Sketch['labels'] = PER_NODE) =>
-    buildSwarm({ ...GLOBAL, labels, mounts: [mount('', '/t', { type: 'tmpfs' }), mount(source)] });
+  const withSource = (source: string) =>
+    buildSwarm({ ...GLOBAL, mounts: [mount('', '/t', { type: 'tmpfs' }), mount(source)] });
   const byNode = '{{.Node.Hostname}}-{{.Task.Slot}}';
   t.strictSame(plan(withSource(byNode)), ['db.a=host-a-a', 'db.b=host-b-b']);
   t.strictSame(check(withSource(byNode)), ['pending: db.a,db.b']);
-  t.strictSame(check(withSource(byNode, {})), [
-    'unsaved: add the label shoal.backup.per-node=true',
-  ]);
   t.match(check(withSource('{{.Task.ID}}')), [/^unsaved: use a source that does not depend/]);
 });
 
 t.test("each node's dump runs in the task on that node", async (t) => {
-  const labels = { ...PER_NODE, 'shoal.backup.dump': 'dump', 'shoal.backup.restore': 'load' };
+  const labels = { 'shoal.backup.dump': 'dump', 'shoal.backup.restore': 'load' };
   const swarm = buildSwarm({ ...GLOBAL, labels });
   t.strictSame(
     planReplicas(swarm, []).map(({ dump }) => dump?.containerId),
@@ -96,12 +89,16 @@ t.test('a global service owns its data, also that of a removed namesake', async 
   t.strictSame(plan({ ...swarm, node }, items), ['db.2=data', ...BOTH]);
 });
 
-t.test('each mode has its own label, and the other one saves nothing', async (t) => {
-  const warn = (sketch: Sketch) => backupWarnings(buildSwarm(sketch).services()[0]!.spec).join();
-  const pinned = { ...GLOBAL, labels: { ...PINNED, 'shoal.backup.dump': 'dump' } };
-  t.strictSame(plan(buildSwarm(pinned)), []);
-  t.strictSame(check(buildSwarm(pinned)), ['unsaved: add the label shoal.backup.per-node=true']);
-  t.match(warn(pinned), /needs the label shoal.backup.per-node=true/);
-  t.strictSame(plan(buildSwarm({ labels: PER_NODE })), []);
-  t.match(warn({ labels: PER_NODE }), /applies only to a global service/);
+t.test('a global service is not saved if it opts out, or has no lasting data', async (t) => {
+  for (const sketch of [
+    { labels: { 'shoal.volumes': 'free' } },
+    { labels: { 'shoal.backup.exclude': '/d' } },
+    { mounts: [mount('/var/run/docker.sock'), mount('/var/log', '/l')] },
+    { mounts: [mount('/etc/agent.conf')], transient: ['/d'] },
+  ]) {
+    const swarm = buildSwarm({ ...GLOBAL, ...sketch });
+    t.strictSame(plan(swarm), []);
+    t.notMatch(check(swarm).join(), /unsaved/);
+  }
+  t.strictSame(plan(buildSwarm({ ...GLOBAL, labels: PINNED })), BOTH);
 });

@@ -65,8 +65,10 @@ t.test('only the copied members of a declared cluster are paused together', asyn
   t.strictSame(judge({}), [true]);
   t.strictSame(judge({ labels: PINNED }), []);
   t.strictSame(judge({ labels: { ...labels, 'shoal.backup.in-place': '/' } }), []);
-  t.strictSame(judge({ nodes: ['a', 'a'] }), [false], 'they share a volume');
   const mounts = [mount('data{{.Task.Slot}}')];
+  const nodes = ['a', 'a'];
+  t.strictSame(judge({ nodes }), [], 'they share all data, which is one item');
+  t.strictSame(judge({ nodes, mounts: [...mounts, mount('all', '/a')] }), [false], 'or some');
   t.strictSame(judge({ mounts, nodes: Array(8).fill('a') }), [true]);
   t.strictSame(judge({ mounts, nodes: Array(9).fill('a') }), [false]);
 });

@@ -42,6 +42,7 @@ function stateOf(services: ReturnType<typeof service>[], more = {}) {
     pins: () => services.map(({ spec }) => ({ service: spec.name, pins })),
     tasksOfService: () => [],
     tasks: () => [],
+    nodes: () => [],
     stacks: () => [],
     ...more,
     cluster: () => ({ spec: { labels: {} } }),

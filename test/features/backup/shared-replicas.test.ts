@@ -6,7 +6,6 @@ import { nodeOf } from '../../control/orchestrate/objects.ts';
 import { buildSwarm, mount, PINNED, type Sketch, savedItem } from './support/swarm.ts';
 
 const DATA = '/mnt/nfs/db';
-const SHARED = { 'shoal.backup.shared': 'true' };
 const nodes = ['a', 'b', 'c'].map((id) => {
   const node = nodeOf(id);
   const shares = id === 'a' ? [] : [{ source: '/mnt/nfs', type: 'nfs4' }];
@@ -31,26 +30,20 @@ function describe(sketches: Sketch[], items: ItemState[] = []): string[] {
 }
 
 t.test('shared data is saved once, from the node that runs it', async (t) => {
-  const db = { labels: SHARED };
   const saved = [savedItem('db.1', [DATA])];
-  t.same(describe([db]), [`db.1 on b: ${DATA}`, 'pending db.1']);
+  t.same(describe([{}]), [`db.1 on b: ${DATA}`, 'pending db.1']);
   t.same(
-    describe([{ ...db, nodes: ['c'] }], saved),
+    describe([{ nodes: ['c'] }], saved),
     [`db.1 on c: ${DATA}`, 'saved db.1'],
     'after a failover',
   );
-  t.same(describe([{ ...db, nodes: [] }], saved), [`db.1 on b: ${DATA}`, 'saved db.1'], 'stopped');
-  t.same(
-    describe(
-      [
-        { ...db, nodes: ['b', 'c'] },
-        { ...db, name: 'web', nodes: ['c'] },
-      ],
-      saved,
-    ),
-    [`db.1 on b: ${DATA}`, 'saved db.1', 'saved db.1'],
-  );
-  t.same(describe([{ ...db, nodes: ['b', 'c'], mounts: [mount(`${DATA}{{.Task.Slot}}`)] }]), [
+  t.same(describe([{ nodes: [] }], saved), [`db.1 on b: ${DATA}`, 'saved db.1'], 'stopped');
+  t.same(describe([{ nodes: ['b', 'c'] }, { name: 'web', nodes: ['c'] }], saved), [
+    `db.1 on b: ${DATA}`,
+    'saved db.1',
+    'saved db.1',
+  ]);
+  t.same(describe([{ nodes: ['b', 'c'], mounts: [mount(`${DATA}{{.Task.Slot}}`)] }]), [
     `db.1 on b: ${DATA}1`,
     `db.2 on c: ${DATA}2`,
     'pending db.1,db.2',
@@ -60,8 +53,8 @@ t.test('shared data is saved once, from the node that runs it', async (t) => {
 t.test('every service is saved, unless a label opts out', async (t) => {
   t.same(describe([{ labels: { 'shoal.volumes': 'free' } }]), ['excluded shoal.volumes=free']);
   t.same(describe([{}]), [`db.1 on b: ${DATA}`, 'pending db.1']);
-  t.same(describe([{ labels: { 'shoal.backup.shared': 'false' } }]), [
-    'excluded shoal.backup.shared=false',
+  t.same(describe([{ labels: { 'shoal.backup.exclude': '/d' } }]), [
+    'excluded shoal.backup.exclude',
   ]);
 });
 
@@ -85,11 +78,16 @@ t.test('a network or plugin volume is saved like any shared mount', async (t) =>
   }
 });
 
-t.test('local and pinned data need no shared storage', async (t) => {
+t.test('a single file beside shared data is not reported as unsaved', async (t) => {
+  const mounts = [mount(DATA), mount('/etc/db.conf', '/c')];
+  t.same(describe([{ mounts, transient: ['/c'] }]), [`db.1 on b: ${DATA}`, 'pending db.1']);
+});
+
+t.test('a pinned replica saves its shared data with its local data', async (t) => {
   t.same(describe([{ mounts: [mount(DATA), mount('/srv', '/e')] }]), [
-    `db.1 on b: ${DATA}`,
+    `db.1 on b: ${DATA},/srv`,
     'pending db.1',
-    'unsaved add the label shoal.volumes=pinned',
+    'pending db.1',
   ]);
   t.same(describe([{ labels: PINNED }]), [`db.1 on b: ${DATA}`, 'pending db.1']);
 });

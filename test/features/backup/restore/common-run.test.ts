@@ -41,7 +41,7 @@ t.test('clusters are declared, the replicas of a service, or inferred', async (t
     { name: 'db', labels: PINNED, nodes: ['b', 'c'] },
     { name: 'm1', labels: PINNED },
     { name: 'm2', labels: PINNED },
-    { name: 'g', labels: { 'shoal.backup.per-node': 'true' }, mode: 'global', nodes: ['d', 'e'] },
+    { name: 'g', mode: 'global', nodes: ['d', 'e'] },
   );
   const list = (rule: Parameters<typeof keyClusters>[2]) => {
     const specs = swarm.services().map(({ spec }) => spec);

@@ -2,6 +2,7 @@ import t from 'tap';
 import type { Backup } from '../../../../src/features/backup/core/catalog.ts';
 import {
   chooseLatest,
+  requireFilled,
   sortBackups,
   warnOfDoubts,
 } from '../../../../src/features/backup/restore/core/latest-backup.ts';
@@ -81,6 +82,18 @@ t.test('a rebuild chooses by run, whatever the clocks say', async (t) => {
   t.strictSame([chosen.id, items.get('db.1')?.id], ['second', 'tuesday']);
   const copy = [state('copy', 500, 3, 600), data('own', 500, 3), state('later', 500, 4, 700)];
   t.equal(chooseBackups([...states, ...SKEWED, ...copy], 'copy').items.get('db.1')?.id, 'own');
+});
+
+t.test('a backup in which a restored mount had become empty is no default', async (t) => {
+  const check = (name: string) => () =>
+    requireFilled(
+      data('new', 0, 2),
+      [{ name, source: `/${name}` }],
+      [{ name: 'full' }, { name: 'emptied', backup: 'old' }],
+    );
+  t.throws(check('emptied'), /^\/emptied had become empty .*--backup old db\.1.*--backup new /);
+  t.doesNotThrow(check('full'));
+  t.doesNotThrow(check('always-empty'));
 });
 
 t.test("a crashing program's backup is the default only if there is no other", async (t) => {

@@ -25,6 +25,7 @@ export const mount = (source: string, target = '/d', more: Partial<Mount> = {}):
 
 export interface Sketch {
   readonly name?: string;
+  /** Nodes report the bind mounts below /mnt/nfs as shared. */
   readonly mounts?: Mount[];
   readonly labels?: Labels;
   readonly mode?: ServiceSpec['mode']['kind'];
@@ -32,7 +33,6 @@ export interface Sketch {
   /** The node of each replica. A replicated service with local data has pins there. */
   readonly nodes?: string[];
   readonly isRemoved?: boolean;
-  readonly sharedWith?: string[];
   /** The targets of the bind mounts that are single files. */
   readonly transient?: string[];
   readonly imageVolumes?: ImageVolume[];
@@ -49,7 +49,7 @@ export const runningTask = (node: string, slot = 1, more: Partial<TaskObject['st
 
 function build(sketch: Sketch) {
   const { name = 'db', mounts = [mount('data')], labels = {}, nodes = ['a'] } = sketch;
-  const { mode = 'replicated', image = 'pg', sharedWith, isRemoved } = sketch;
+  const { mode = 'replicated', image = 'pg', isRemoved } = sketch;
   const task = { container: { image, mounts } };
   const replicas = sketch.nodes?.length ?? 1;
   const spec = { name, labels, mode: { kind: mode, replicas }, task } as ServiceSpec;
@@ -61,7 +61,10 @@ function build(sketch: Sketch) {
     const pin = { slot: at + 1, nodeId: node as NodeId, hostname: node, data, version: 1, claims };
     return { ...pin, ...(sketch.imageVolumes && { imageVolumes: sketch.imageVolumes }) };
   });
-  const data = { transient: sketch.transient ?? [], shared: [] };
+  const shared = mounts.flatMap(({ source, target }) =>
+    source?.startsWith('/mnt/nfs/') ? target : [],
+  );
+  const data = { transient: sketch.transient ?? [], shared };
   const tasks =
     sketch.tasks ??
     nodes.map((node, at) => ({
@@ -70,7 +73,7 @@ function build(sketch: Sketch) {
     }));
   const facts = { nodes: () => [], services: () => [], pins: undefined, tasks };
   const lastingData = mode === 'replicated-job' ? undefined : locateData({ spec }, facts);
-  const service = { id: name, spec, sharedWith, lastingData } as unknown as ServiceObject;
+  const service = { id: name, spec, lastingData } as unknown as ServiceObject;
   const hasPins = isPinned(service, undefined) && pins.length > 0;
   return {
     services: isRemoved ? [] : [service],

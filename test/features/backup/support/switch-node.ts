@@ -107,6 +107,8 @@ export async function openNode(t: Test) {
     isFenced: checkFences(config, check) !== undefined,
   });
   return {
+    dataDir: config.dataDir,
+    bind,
     worker,
     parts,
     step,
