@@ -10,6 +10,7 @@ import { askUser } from '../cli/prompt.ts';
 import { measureTerminal } from '../cli/terminal/streams.ts';
 import { counted } from '../health/problems/index.ts';
 import { deriveUntrustedToken } from '../model/io/untrusted-token.ts';
+import type { ProblemCode } from '../model/problem-codes.ts';
 import { hasUntrustedMark, UNTRUSTED_MARK } from '../model/untrusted.ts';
 import { AddressPlan } from './address-plan.ts';
 import {
@@ -149,7 +150,7 @@ export async function addNodes(texts: readonly string[], flags: AddFlags): Promi
     for (const text of await host.checkEgress())
       rollout.progress.event(`warning: ${host.name}: ${text}`);
   });
-  await conclude(rollout, swarm, hosts);
+  await conclude(rollout, swarm, hosts, rebuild && 'rebuild_unconfirmed');
 }
 
 function parseFlags({ managers, advertiseAddr, untrusted, restore }: AddFlags) {
@@ -322,7 +323,12 @@ async function findUnreachable(swarm: Swarm, manager: Host, prober: Host | undef
   return `the manager ${hostnameOf(manager)} is not reachable from ${hostnameOf(prober)}`;
 }
 
-async function conclude(rollout: Rollout, swarm: Swarm, hosts: readonly Host[]): Promise<void> {
+async function conclude(
+  rollout: Rollout,
+  swarm: Swarm,
+  hosts: readonly Host[],
+  expected?: ProblemCode,
+): Promise<void> {
   await swarm.rememberDestinations(hosts);
   const nodes = await swarm.nodes();
   const managers = nodes.filter(isManagerNode).length;
@@ -331,7 +337,7 @@ async function conclude(rollout: Rollout, swarm: Swarm, hosts: readonly Host[]):
       `note: the swarm has ${counted(managers, 'manager')}, and needs three to survive the loss of one: see 'shoal node promote'`,
     );
   rollout.progress.event('Running shoal doctor');
-  const isWell = await swarm.doctor();
+  const isWell = await swarm.doctor(expected);
   console.log(
     `The swarm has ${counted(nodes.length, 'node')} and ${counted(managers, 'manager')}.`,
   );

@@ -30,6 +30,7 @@ import {
 } from '../cli/remote/default-swarm.ts';
 import { identifyServer, isEngineAddress, namesNoSwarm } from '../cli/remote/docker-setting.ts';
 import { doctor } from '../health/diagnose/cli/doctor.ts';
+import type { ProblemCode } from '../model/problem-codes.ts';
 import type { Host } from './host.ts';
 import type { Rollout, RolloutFlags } from './rollout.ts';
 
@@ -120,12 +121,16 @@ export class Swarm {
       : `Commands still go to the swarm of ${used.managers[0]?.url}, the first in ${knownSwarmsPath()}. For this one:`;
   }
 
-  /** Prints the report. Returns whether it is free of failures. */
-  async doctor(): Promise<boolean> {
+  /** Prints the report. Returns whether it is free of failures, except for the one that a host is expected to report. */
+  async doctor(expected?: ProblemCode): Promise<boolean> {
     if (this.host === undefined) return (await doctor({ socket: this.name })) === EXIT_OK;
     const { text, isWell } = await this.host.doctor();
     console.log(text.trim().split('\n').map(printable).join('\n'));
-    return isWell;
+    const causes = Array.from(
+      text.matchAll(/^FAILURE .*?(?:\[(\w+)\])?$/gm),
+      ([, cause = '']) => cause,
+    );
+    return isWell || (causes.length > 0 && causes.every((cause) => cause === expected));
   }
 }
 

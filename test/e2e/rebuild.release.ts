@@ -146,6 +146,7 @@ t.test('one command rebuilds a destroyed swarm', { skip, timeout }, async (t) =>
     'a repetition keeps newer writes',
   );
   t.equal((await y.sh('grep -c dial-stdio /root/.ssh/authorized_keys')).trim(), '1');
+  await sh('shoal swarm update --label-rm shoal.rebuilt');
   t.match(await sh('shoal backup run'), /shop_db\.1: saved/);
   t.match((await attempt(rebuild)).stdout, /in a running swarm.*add --backup \w+/s);
 
