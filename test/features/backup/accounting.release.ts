@@ -11,7 +11,7 @@ import { until } from '../../support/until.ts';
 
 const skip = skipUnless('lab', 'restic');
 
-t.test('unsaved data is named, and its remedy saves it', { skip, timeout: 900_000 }, async (t) => {
+t.test('all data is listed, saved and restored', { skip, timeout: 900_000 }, async (t) => {
   const lab = await TestLab.up(t, { nodes: 2 });
   const { shoal, listTasks } = createVolumeUser(lab);
   const dir = scratch(t);
@@ -50,7 +50,6 @@ t.test('unsaved data is named, and its remedy saves it', { skip, timeout: 900_00
   await create('held');
   await create('app', {
     Labels: {
-      'shoal.volumes': 'pinned',
       'shoal.backup.dump': 'cat /mnt/db',
       'shoal.backup.restore': 'cat >/mnt/db',
     },
@@ -69,27 +68,24 @@ t.test('unsaved data is named, and its remedy saves it', { skip, timeout: 900_00
 
   await createCheapRepository(repository, 'secret').addNodeKey();
   writeFileSync(password, 'secret\n');
-  const unsaved = /^held +\/mnt +held +NOT SAVED: add the label shoal\.volumes=pinned$/m;
   t.match(
     await shoal(
       `backup setup ${repository} --password-file ${password} --image host --schedule never`,
     ),
-    unsaved,
+    /^held +\/mnt +held +not saved yet: waits for a backup of held\.1$/m,
   );
   const first = await shoal('backup run');
-  t.match(first, unsaved);
+  const saved = /^held +\/mnt +held +saved in held\.1$/m;
+  t.match(first, saved);
   t.match(
     first,
     /^warning: app\.1: the dump has only 4 B, but replaces 20 MiB of files, mostly \/mnt\/uploads,/m,
   );
-  t.match(await shoal('backup ls'), unsaved);
-  await untilNotes(2);
+  t.match(await shoal('backup ls'), saved);
+  await untilNotes(1);
 
-  await shoal('service update --detach --label-add shoal.volumes=pinned held');
-  await shoal('service update --detach --label-add shoal.backup.per-node=true each');
   await shoal('service update --detach --label-add shoal.backup.files=/mnt/uploads app');
   const second = await shoal('backup run');
-  t.match(second, /^held +\/mnt +held +saved in held\.1$/m);
   t.match(
     second,
     /^app +\/mnt +app +replaced by the dump of app\.1: no files are saved except uploads$/m,
@@ -98,7 +94,7 @@ t.test('unsaved data is named, and its remedy saves it', { skip, timeout: 900_00
   t.match(second, / app\.1 +restore rehearsed: .* 2[01][.\d]*Mi?B not read back; dump not loaded/);
   t.notMatch(second, /warning/);
   await untilNotes(0);
-  t.strictSame(await listRunning(), tasks, 'the labels have moved and restarted no task');
+  t.strictSame(await listRunning(), tasks, 'the label has moved and restarted no task');
   t.equal(read('held', 'rows'), 'precious');
 
   const { items }: BackupStatus = JSON.parse(await shoal('backup ls --json'));
@@ -107,7 +103,7 @@ t.test('unsaved data is named, and its remedy saves it', { skip, timeout: 900_00
 
   writeFileSync(locate('held', 'rows'), 'damaged');
   await shoal('backup restore held');
-  t.equal(read('held', 'rows'), 'precious', 'data from before the label is restored');
+  t.equal(read('held', 'rows'), 'precious', 'data is restored without a label');
 
   for (const node of nodes) {
     await shoal(`backup restore --backup ${findGlobal(node)?.success?.id} held`);

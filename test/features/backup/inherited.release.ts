@@ -9,11 +9,11 @@ import { createCheapRepository } from '../../support/restic.ts';
 import { until } from '../../support/until.ts';
 
 t.test(
-  'a rebuilt swarm lists the backup from which it was restored',
+  'a rebuilt swarm lists the backup from which it was restored, and holds its own',
   { skip: skipUnless('lab', 'restic'), timeout: 480_000 },
   async (t) => {
     const lab = await TestLab.up(t, { nodes: 1 });
-    const { shoal } = createVolumeUser(lab);
+    const { attempt, shoal } = createVolumeUser(lab);
     const dir = scratch(t);
     const [repository, file] = [join(dir, 'repository'), join(dir, 'password')];
     const readSuccess = async () =>
@@ -32,5 +32,9 @@ t.test(
     });
     t.strictSame(outcome, { result: {} });
     t.strictSame(await until('the state has a backup', 120_000, readSuccess), saved);
+
+    t.match(await attempt('backup run'), { code: 1, stderr: /this swarm was rebuilt/ });
+    await shoal('swarm update --label-rm shoal.rebuilt');
+    t.match(await shoal('backup run'), /^swarm: saved/m);
   },
 );

@@ -114,7 +114,7 @@ for (const [name, cluster] of Object.entries(CLUSTERS))
     await shoal(exec, cluster.wipe);
     t.notMatch((await attempt(exec, cluster.read(cluster.hosts[0] ?? '', 1))).stdout, /v1/);
 
-    t.notMatch(await shoal(`backup restore ${cluster.names}`), /warning/);
+    t.notMatch(await shoal(`backup restore --force ${cluster.names}`), /warning/);
     await until('the cluster accepts writes', WAIT, async () => {
       return (await attempt(exec, `n=0; ${cluster.put}`)).code === 0;
     });

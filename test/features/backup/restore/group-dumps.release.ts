@@ -37,7 +37,7 @@ t.test(
     await inEach(() => 'echo live >/mnt/rows');
 
     writeFileSync(broken, 'SAVED-B');
-    const failed = await attempt('backup restore s');
+    const failed = await attempt('backup restore --force s');
     t.match(
       [failed.code, failed.stderr],
       [1, /dump was not loaded.*all members keep their previous/s],
@@ -49,7 +49,10 @@ t.test(
     writeFileSync(slow, '');
     const backup = attempt('backup run');
     await until('a backup is running', 120_000, () => existsSync(`${slow}ed`));
-    t.match(await shoal('backup restore s'), /stop together.*cancels the backup that is running/s);
+    t.match(
+      await shoal('backup restore --force s'),
+      /stop together.*cancels the backup that is running/s,
+    );
     t.equal((await backup).code, 1);
     t.strictSame(await read(), ['SAVED-A', 'SAVED-B']);
   },

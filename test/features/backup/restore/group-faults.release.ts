@@ -11,7 +11,7 @@ const skip = skipUnless('lab', 'restic');
 const timeout = 1_800_000;
 const WAIT = { timeoutMs: 180_000, pollMs: 200 };
 const IDS = [1, 2, 3];
-const RESTORE = 'backup restore s_a s_b s_c';
+const RESTORE = 'backup restore --force s_a s_b s_c';
 
 t.setTimeout(timeout);
 t.test('a cluster gets all of the restored data, or none', { skip, timeout }, async (t) => {
@@ -104,8 +104,8 @@ t.test('a cluster gets all of the restored data, or none', { skip, timeout }, as
   t.match(restored, /warning: s_d1 is also mounted by s_reader, which will be stopped/);
   await expectStarts('saved', 'without a failure');
   t.match(
-    await shoal('backup restore s_b'),
-    /warning: the cluster keeps running with s_a\.1, s_c\.1, and will overwrite.*'shoal backup restore s_a s_b s_c'/,
+    await shoal('backup restore --force s_b'),
+    /warning: the cluster keeps running with s_a\.1, s_c\.1, and will overwrite.*'shoal backup restore --force s_a s_b s_c'/,
   );
 
   fill('good', 'bad', 'good');

@@ -27,8 +27,9 @@ t.test('backups and restores refuse to lose data unasked', { skip, timeout }, as
     return service(join(dir, name), ['shoal.cluster=c']);
   };
   await deploy('s', { services: { a: member('a'), b: member('b') } });
+  mkdirSync(join(dir, 'plain'));
   await deploy('other', {
-    services: { a: service('data') },
+    services: { a: service('data'), plain: service(join(dir, 'plain')) },
     volumes: { data: { name: 'of-{{.Task.ID}}' } },
   });
 
@@ -38,7 +39,7 @@ t.test('backups and restores refuse to lose data unasked', { skip, timeout }, as
   await refuses('backup run', /was rebuilt, .*--label-rm shoal\.rebuilt/);
   await shoal('swarm update --label-rm shoal.rebuilt');
   rmSync(join(dir, 'b/rows'));
-  await shoal('backup run');
+  t.match(await shoal('backup run'), /^other_plain\.1: saved/m, 'a directory needs no label');
 
   for (const name of ['s', 's_a'])
     await refuses(`backup restore ${name}`, /2 of the 2 members .* restore --force s_a s_b'/);

@@ -42,7 +42,7 @@ t.test(
       fill(upgraded);
       await until('the backup succeeds', WAIT, () => shoal('backup run').catch(() => false));
       fill('damaged');
-      t.match(await shoal('backup restore db'), /stop together/);
+      t.match(await shoal('backup restore --force db'), /stop together/);
       t.strictSame(
         volumes.map((volume) => readFileSync(join(volume, 'rows'), 'utf8')),
         [upgraded, upgraded],

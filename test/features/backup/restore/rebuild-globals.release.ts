@@ -16,7 +16,7 @@ const describeService = (source: string, constraints: string[] = []) => ({
   image: 'host',
   command: ['sh', '-c', 'echo start >>/mnt/starts; exec sleep 9999'],
   volumes: [`${source}:/mnt`],
-  deploy: { mode: 'global', labels: ['shoal.backup.per-node=true'], placement: { constraints } },
+  deploy: { mode: 'global', placement: { constraints } },
 });
 const STACK = {
   services: {
@@ -56,9 +56,9 @@ t.test(
     await sh(
       `: >out; ${rebuild} >>out 2>&1 & while kill -0 $! && ! grep -q ': restoring' out; do sleep 0.2; done; cat out; kill -KILL $!`,
     );
-    // The final doctor fails, because no node can run s_bound.
+    // The final doctor fails, because no node can run s_bound. Its other failure is the unconfirmed rebuild.
     const output = await sh(`! ${rebuild}`);
-    t.match(output, /warning: a replica of s_bound was not restored.*--backup \w+.*: 1 failure,/s);
+    t.match(output, /warning: a replica of s_bound was not restored.*--backup \w+.*: 2 failures,/s);
     await sh('shoal service rm s_bound');
     const readRows = async () =>
       (await x.sh(inVolumes('cat s_plain/_data/rows of-x/_data/rows'))).trim();

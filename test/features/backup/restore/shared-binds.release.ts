@@ -24,7 +24,8 @@ t.test('an emptied bind mount is restored for every task that sees it', options,
     ];
     await lab.call('node1', 'POST', '/services/create', {
       Name,
-      Labels: Name === 'app' ? { 'shoal.volumes': 'pinned' } : {},
+      // The writer's own backup would fail without its directory.
+      Labels: Name === 'writer' ? { 'shoal.volumes': 'free' } : {},
       TaskTemplate: { ContainerSpec: { Image: 'host', Command: ['sleep', '2000'], Mounts } },
     });
   }
