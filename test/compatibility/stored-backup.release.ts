@@ -56,6 +56,7 @@ t.test('a backup of 0.7 rebuilds its swarm', { skip, timeout: 900_000 }, async (
 
   // The service dumps this file, but loads a dump into another.
   const shoal = (...args: string[]) => lab.on('node1', ...shoalArgv, ...args);
+  await shoal('swarm', 'update', '--label-rm', 'shoal.rebuilt');
   const backUp = async (rows: string) => {
     await shoal('service', 'exec', 'shop_db', 'sh', '-c', `echo ${rows} >/data/rows`);
     return /^shop_db\.1: saved as (\w+)/m.exec(await shoal('backup', 'run'))?.[1];
