@@ -40,16 +40,23 @@ async function rebuildSwarm(t: Test, release: string) {
       join(lab.lab.node('node1').dataDir, 'host/volumes', volume, '_data', file),
       'utf8',
     );
-  return { lab, repository, read };
+  /** The release did not save the volume of `web`, which therefore waits for its lost node. */
+  const startEmpty = async () => {
+    await lab.on('node1', ...shoalArgv, 'volume', 'release', '--force', 'web.1');
+    return until('it writes', 20_000, () =>
+      Promise.try(() => read('data', 'secret') || undefined).catch(() => undefined),
+    );
+  };
+  return { lab, repository, read, startEmpty };
 }
 
 // It has the state, a dump with files, and a copy of a volume.
 t.test('a backup of 0.7 rebuilds its swarm', { skip, timeout: 900_000 }, async (t) => {
-  const { lab, repository, read } = await rebuildSwarm(t, '0.7');
+  const { lab, repository, read, startEmpty } = await rebuildSwarm(t, '0.7');
   for (const service of ['shop_db', 'wiki_app'])
     await lab.on('node1', ...shoalArgv, 'backup', 'restore', service);
 
-  t.equal(read('data', 'secret'), 'hunter2', 'a task runs with the restored secret');
+  t.equal(await startEmpty(), 'hunter2', 'a task runs with the restored secret');
   t.equal(read('shop_rows', 'loaded'), 'rows\n', 'the dump is loaded');
   t.equal(read('shop_uploads', 'photo'), 'photo\n', 'the files beside the dump are restored');
   t.equal(read('wiki_pages', 'page'), 'home\n', 'the copied volume is restored');
@@ -108,7 +115,7 @@ t.test('a backup of 0.7 rebuilds its swarm', { skip, timeout: 900_000 }, async (
 
 // It has two runs, each with a streamed dump and its files, a volume that was read in place, and a global service's volume.
 t.test('a backup of 0.8 rebuilds its swarm', { skip, timeout: 300_000 }, async (t) => {
-  const { lab, read } = await rebuildSwarm(t, '0.8');
+  const { lab, read, startEmpty } = await rebuildSwarm(t, '0.8');
   const restore = (...args: string[]) =>
     lab.on('node1', 'sh', '-c', '"$@" 2>&1', 'sh', ...shoalArgv, 'backup', 'restore', ...args);
 
@@ -128,7 +135,7 @@ t.test('a backup of 0.8 rebuilds its swarm', { skip, timeout: 300_000 }, async (
 
   await restore('logs', '--node', 'node1', '--backup', 'b89c9a1390ac');
   t.equal(read('logs', 'log'), 'line\n', "the new node has the global service's data");
-  t.equal(read('data', 'secret'), 'hunter2', 'a task runs with the restored secret');
+  t.equal(await startEmpty(), 'hunter2', 'a task runs with the restored secret');
 });
 
 // It has a run with a declared cluster, a server's dump and two doubtful backups, and an earlier good one of each.

@@ -129,8 +129,8 @@ t.test('a dry run', { skip: skipUnless('lab'), timeout: 300_000 }, async (t) => 
       const routes = ['/secrets', '/networks', '/shoal/v1/stacks/shop/releases'];
       const objects = await Promise.all(routes.map((route) => get<object>(route)));
       const history = await lab.shoal('node1', 'history', '--json');
-      const requests = JSON.parse(history.stdout).filter((one: object) => 'role' in one);
-      return JSON.stringify([objects, requests], (key, one) => (key === 'nowMs' ? 0 : one));
+      const request = JSON.parse(history.stdout).findLast((one: object) => 'role' in one);
+      return JSON.stringify([objects, request], (key, one) => (key === 'nowMs' ? 0 : one));
     };
     const before = await read();
     const result = await deploy(file, '--dry-run');

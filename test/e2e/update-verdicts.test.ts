@@ -35,7 +35,7 @@ t.test(
         stop_signal: 'SIGKILL',
         volumes: ['uploads:/uploads'],
         deploy: {
-          update_config: { monitor: '1s' },
+          update_config: { monitor: '1s', failure_action: 'rollback' },
           placement: { constraints: ['node.hostname==node2'] },
           labels: { 'shoal.http.host': 'blog.test', 'shoal.http.certificate': 'none' },
         },
@@ -48,11 +48,7 @@ t.test(
     const inspect = async () => JSON.parse((await shoal('service inspect blog_web')).stdout)[0];
 
     t.has(await deploy({ STATUS: 200 }), { code: 0 });
-    t.strictSame((await inspect()).OnUnready, {
-      NotStarted: 'hold',
-      Status500: 'rollback',
-      OtherError: 'hold',
-    });
+    t.equal((await inspect()).OnUnready, undefined, 'the failure action applies to every symptom');
     t.has(await deploy({ STATUS: 404 }, '--wait --continue-anyway'), { code: 0 });
     t.equal(await served(), 404);
     t.has(await deploy({ STATUS: 200 }), { code: 0 });

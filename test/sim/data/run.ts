@@ -93,7 +93,6 @@ class DataRun {
     const world = this.#world;
     const user = this.#user;
     const anyNode = () => this.#pick(this.#nodes());
-    const anyVolume = () => `${this.#pick(SOURCES)}-${1 + world.prng.nextBelow(REPLICAS_MAX)}`;
     const anyReplica = () => {
       const { service = 'db', pins = [] } = this.#pick([...world.store.allPins()]) ?? {};
       return `${service}.${this.#pick(pins)?.slot ?? 1}`;
@@ -123,7 +122,10 @@ class DataRun {
       },
       pin: () => user.pin(anyReplica(), anyNode().id),
       remedy: () => this.#followRemedies(),
-      rm: () => user.remove(anyVolume(), anyNode().id),
+      rm: async () => {
+        const { id, host } = anyNode();
+        for (const name of [...host.copies.keys()]) await user.remove(name, id);
+      },
       'engine prune': () => {
         const { copies, containers } = anyNode().host;
         for (const [id, { state }] of containers) if (state !== 'running') containers.delete(id);

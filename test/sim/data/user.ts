@@ -42,6 +42,9 @@ export class User {
     cluster: () => this.#world.store.cluster,
     services: () => [...this.#world.store.services()].filter((one) => !one.pendingDelete),
     tasksOfService: (id: ServiceId) => [...this.#world.store.tasksOfService(id)],
+    serviceNamed: (name: string) =>
+      [...this.#world.store.services()].find((one) => !one.pendingDelete && one.spec.name === name),
+    nodes: () => [...this.#world.store.nodes()],
     isAllowed: () => true,
     node: (id: NodeId) => this.#world.store.node(id),
     pins: () => [...this.#world.store.allPins()],
