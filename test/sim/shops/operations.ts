@@ -31,14 +31,20 @@ export function mixOperations(seed: number, trace?: (line: string) => void): voi
     maxFailureRatio: pick([0, 0, 0.5]),
     order: pick(['stop-first', 'stop-first', 'start-first'] as const),
   };
-  const labels = { ...base.labels, 'shoal.on-return': pick(['keep-original', 'keep-replacement']) };
+  // Without the label, an explicit start-first overlaps, and replicas may share a node.
+  const hasLabel = shape === 'pinned' && (seed % 2 === 0 || update.order === 'start-first');
+  const labels = {
+    ...(hasLabel && { 'shoal.volumes': 'pinned' }),
+    'shoal.on-return': pick(['keep-original', 'keep-replacement']),
+  };
   chain.deploy(
     scaled({ ...base, labels, update, ...(endpoint && prng.chance(0.5) && { endpoint }) }),
   );
   chain.pass(DOWNLOAD_MS + 10_000);
   for (const node of chain.nodes)
     node.onProcess = () => {
-      if (shape === 'pinned' && node.listRunning('shop').length > 1)
+      const writers = node.listRunning('shop').map(({ slot }) => (hasLabel ? 0 : slot));
+      if (shape === 'pinned' && new Set(writers).size < writers.length)
         throw new Violation(`two tasks write to the volume on ${node.id}`);
     };
 
