@@ -41,6 +41,8 @@ export async function inferProtocolVersion(
   swarm: SavedSwarm,
   log: Logger,
 ): Promise<number> {
+  const path = join(dataDir, VERSION_FILE);
+  if (existsSync(path)) log.warn({ path }, 'replacing a corrupt file');
   // Tasks of 0.2 may have lived through all later upgrades.
   if (await hasUnnamedEgressPort()) return VERSIONS.earlier;
   const running = await findServingVersion(dataDir, log);
