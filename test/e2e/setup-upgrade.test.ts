@@ -155,7 +155,7 @@ t.test('a swarm grows and is upgraded', { skip, timeout: 880_000 }, async (t) =>
 
   await t.test("a .deb of the same version does not hide a tarball's other commit", async (t) => {
     const folder = scratch(t);
-    await site.laptop.sh(`cd ${folder}; mkdir -p shoal/bin shoal/dist; cp ${newer}/shoal/package.json shoal
+    await site.laptop.sh(`cd ${folder}; mkdir -p shoal/bin shoal/dist; cp -r ${newer}/shoal/package.json ${newer}/shoal/build shoal
       head -c 20 ${newer}/shoal/bin/node >shoal/bin/node; echo '{"commit": "0000000"}' >shoal/dist/build-info.json
       tar --format=ustar -czf other.tar.gz shoal/*.json shoal/*/*; echo '!<arch>' >shoal_99.0.0_amd64.deb`);
     const { code, stderr } = await upgrade(
