@@ -51,16 +51,26 @@ export function diff(before: unknown, after: unknown, sources?: ReadonlyMap<obje
 }
 
 function diffFields(before: unknown, after: object, sources?: ReadonlyMap<object, Path>): Patch {
-  const [old, next] = [fieldsOf(before), fieldsOf(after)];
-  const patches: [string, Patch][] = [];
-  for (const [name, value] of next) patches.push([name, diff(old.get(name), value, sources)]);
-  const changed = patches.filter(([, patch]) => patch !== KEEP);
-  let position = 0;
-  for (const name of old.keys()) {
-    if (!next.has(name)) changed.push([name, DROP]);
-    else if (patches[position++]?.[0] !== name) return ['fields', Object.fromEntries(patches)];
+  const names = namesOf(after);
+  const patches = names.map((name) => diff(fieldOf(before, name), fieldOf(after, name), sources));
+  const changed: Record<string, Patch> = {};
+  let count = 0;
+  for (let at = 0; at < names.length; at++) {
+    if (patches[at] === KEEP) continue;
+    setField(changed, names[at] as string, patches[at]);
+    count++;
   }
-  return changed.length === 0 && isRecord(before) ? KEEP : Object.fromEntries(changed);
+  let position = 0;
+  for (const name of namesOf(before)) {
+    if (name === names[position]) position++;
+    else if (fieldOf(after, name) !== undefined)
+      return ['fields', Object.fromEntries(names.map((one, at) => [one, patches[at] as Patch]))];
+    else {
+      setField(changed, name, DROP);
+      count++;
+    }
+  }
+  return count === 0 && isRecord(before) ? KEEP : changed;
 }
 
 function diffList(before: unknown, after: unknown[], sources?: ReadonlyMap<object, Path>): Patch {
@@ -99,22 +109,23 @@ export function applyPatch(
 ): unknown {
   if (typeof patch !== 'object' || patch === null) return patch;
   if (!isOperation(patch)) {
-    const fields = fieldsOf(before);
-    for (const [name, one] of Object.entries(patch)) {
-      if (isOperation(one) && one[0] === 'drop') fields.delete(name);
-      else fields.set(name, applyPatch(fields.get(name), one, resolve));
+    const fields = isRecord(before) ? { ...before } : {};
+    for (const name of Object.keys(patch)) {
+      const [old, one] = [fieldOf(before, name), patch[name] as Patch];
+      const isDropped = isOperation(one) && one[0] === 'drop';
+      // A new field goes to the end, also if the old object has it as `undefined`.
+      if (isDropped || old === undefined) delete fields[name];
+      if (!isDropped) setField(fields, name, applyPatch(old, one, resolve));
     }
-    return Object.fromEntries(fields);
+    return fields;
   }
-  if (patch[0] === 'fields') {
-    const old = fieldsOf(before);
+  if (patch[0] === 'fields')
     return Object.fromEntries(
       Object.entries(patch[1]).map(([name, one]) => [
         name,
-        applyPatch(old.get(name), one, resolve),
+        applyPatch(fieldOf(before, name), one, resolve),
       ]),
     );
-  }
   if (patch[0] === 'list') return applyList(Array.isArray(before) ? before : [], patch, resolve);
   assert(patch[0] === 'keep' || patch[0] === 'copy', 'the patch has a known operation');
   const value = patch[0] === 'keep' ? before : resolve(patch.slice(1));
@@ -145,11 +156,21 @@ const isOperation = (patch: Patch): patch is Extract<Patch, readonly unknown[]> 
 const isRecord = (value: unknown): value is Readonly<Record<string, unknown>> =>
   typeof value === 'object' && value !== null && !Array.isArray(value);
 
-/** Omits `undefined` values, as JSON does. A `Map` is safe for users' keys, such as a label called `__proto__`. */
-function fieldsOf(value: unknown): Map<string, unknown> {
-  const fields = new Map<string, unknown>();
-  if (isRecord(value))
-    for (const name of Object.keys(value))
-      if (value[name] !== undefined) fields.set(name, value[name]);
-  return fields;
+/** Omits `undefined` values, as JSON does. */
+const namesOf = (value: unknown): string[] =>
+  isRecord(value) ? Object.keys(value).filter((name) => value[name] !== undefined) : [];
+
+// Users choose some of the names, so these two must cope with a label called `__proto__`.
+const fieldOf = (value: unknown, name: string): unknown =>
+  isRecord(value) && Object.hasOwn(value, name) ? value[name] : undefined;
+
+function setField(fields: Record<string, unknown>, name: string, value: unknown): void {
+  if (name !== '__proto__') fields[name] = value;
+  else
+    Object.defineProperty(fields, name, {
+      value,
+      enumerable: true,
+      writable: true,
+      configurable: true,
+    });
 }
