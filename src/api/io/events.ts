@@ -11,12 +11,11 @@ import { badRequest, unavailable } from '../wire/errors.ts';
 import type { SwarmEvent } from '../wire/records.ts';
 import { eventLine } from '../wire/system-json.ts';
 import type { Call, Reply } from './call.ts';
+import { EventWriter } from './event-writer.ts';
 import { shareLimit } from './shares.ts';
 import { parseTimeMs } from './time-parameter.ts';
 
 export const EVENT_STREAMS_MAX = 64;
-/** Unsent data after which a slow client is disconnected. */
-export const EVENT_BACKLOG_BYTES_MAX = 1024 * 1024;
 
 /** Number of past events that are retained for `since`. */
 export const EVENTS_KEPT_MAX = 256;
@@ -90,6 +89,7 @@ export class EventStreams {
 
   /** Past events, oldest first. */
   readonly #kept: SwarmEvent[] = [];
+  readonly #lines = new WeakMap<SwarmEvent, string>();
   readonly #unsubscribe: (() => void) | undefined;
 
   constructor(backend: ApiBackend) {
@@ -127,11 +127,9 @@ export class EventStreams {
         this.#open += 1;
         // The CLI waits for the response head.
         response.writeHead(200, { 'Content-Type': 'application/json' }).flushHeaders();
-        const write = (event: SwarmEvent) => {
-          if (response.writableEnded || response.destroyed) return;
-          response.write(eventLine(event));
-          if (response.writableLength > EVENT_BACKLOG_BYTES_MAX) response.destroy();
-        };
+        const writer = new EventWriter(response);
+        const write = (event: SwarmEvent) =>
+          writer.write(this.#lines.getOrInsertComputed(event, eventLine));
         const replay = new Replay(
           this.#kept.filter((event) => isPast(event) && matches(filters, event)),
           write,
@@ -146,7 +144,7 @@ export class EventStreams {
         const end = () =>
           void Promise.resolve(others).then(() => {
             replay.finish();
-            response.end();
+            writer.end();
           });
         const timer =
           untilMs === undefined
@@ -157,7 +155,7 @@ export class EventStreams {
           unsubscribe?.();
           clearTimeout(timer);
           replay.finish();
-          response.end();
+          writer.end();
         });
       },
     };

@@ -27,12 +27,17 @@ export const labels = z
   .refine((value) => Object.keys(value).length <= LABELS_MAX, `at most ${LABELS_MAX} entries`)
   .nullish()
   .transform((value) => value ?? {});
-export const listOf = <T extends z.ZodType>(item: T, max: number) =>
-  z
-    .array(item)
-    .max(max, `at most ${max} entries`)
+/** Checks the length before the entries, so that a huge list is refused quickly. */
+export const listOf = <T extends z.ZodType>(item: T, max: number) => {
+  const entries = z.array(item);
+  return z
+    .unknown()
+    .refine((value) => !Array.isArray(value) || value.length <= max, `at most ${max} entries`)
+    .transform((value) => withMemberNames(entries, value))
+    .pipe(entries)
     .nullish()
     .transform((value) => value ?? []);
+};
 export const optionalObject = <T extends z.ZodRawShape>(shape: T) => z.object(shape).nullish();
 
 export const isCidr = (value: string) =>

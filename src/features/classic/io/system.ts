@@ -1,7 +1,7 @@
 import type { ServerResponse } from 'node:http';
 import { olderApiVersion } from '../../../api/core/version.ts';
 import { json } from '../../../api/io/call.ts';
-import { EVENT_BACKLOG_BYTES_MAX } from '../../../api/io/events.ts';
+import { EventWriter } from '../../../api/io/event-writer.ts';
 import { linesOf, requestStream } from '../../../api/io/upstream.ts';
 import { withApiVersions } from '../../../api/wire/engine-json.ts';
 import {
@@ -89,10 +89,8 @@ export function followCluster(
   response.writeHead(200, { 'Content-Type': 'application/json' });
   // The CLI waits for the response head.
   response.flushHeaders();
-  const write = (line: string) => {
-    if (response.writable) response.write(`${line}\n`);
-    if (response.writableLength > EVENT_BACKLOG_BYTES_MAX) response.destroy();
-  };
+  const writer = new EventWriter(response);
+  const write = (line: string) => writer.write(`${line}\n`);
   const connect = () => {
     // If this node is no longer a manager, open streams continue.
     for (const member of attempt(() => cluster.members()) ?? []) {
@@ -106,7 +104,7 @@ export function followCluster(
   };
   connect();
   const timer = isBounded ? undefined : setInterval(connect, CONNECT_INTERVAL_MS);
-  const end = () => response.end();
+  const end = () => writer.end();
   onAbort(signal, () => {
     clearInterval(timer);
     end();
