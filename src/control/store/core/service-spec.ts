@@ -6,6 +6,7 @@ import {
   type HealthConfig,
   listNetworks,
   type NetworkTarget,
+  PUBLISHED_PORTS_MAX,
   type Resources,
   type SecretReference,
   type ServiceMode,
@@ -17,6 +18,8 @@ import { checkSpecSize, TASKS_MAX } from './limits.ts';
 import { invalid } from './refuse.ts';
 
 const SPEC_CHARS_MAX = 262_144;
+/** Published ports have their own limit, so each adds its size to that of the spec. */
+const PORT_CHARS = 90;
 const NAME = /^[a-zA-Z0-9](?:[-_]*[A-Za-z0-9])*$/;
 const NAME_CHARS_MAX = 63;
 const NANO_CPUS_MIN = 1e6;
@@ -35,7 +38,7 @@ export function checkStoredSpec(spec: ServiceSpec): void {
   checkSpecSize(
     spec,
     'the description of the service is too large: use fewer or shorter labels',
-    SPEC_CHARS_MAX,
+    SPEC_CHARS_MAX + PORT_CHARS * Math.min(spec.endpoint?.ports?.length ?? 0, PUBLISHED_PORTS_MAX),
   );
   checkName(spec.name);
   checkTask(spec.task);

@@ -1,4 +1,5 @@
 import type { NodeIngress } from '../../../agent/network/ingress.ts';
+import { addCount } from '../../../base/collections.ts';
 import type { Metrics } from '../../../base/io/metrics.ts';
 import { byField, declareMetrics, type MetricRow } from './declare.ts';
 
@@ -6,6 +7,18 @@ type Port = ReturnType<NodeIngress['stats']>['ports'][number];
 
 /** Limits the series per metric; each is a pair of port and task. */
 const BACKEND_SERIES_MAX = 2000;
+
+/** A service's further ports get series only once they are used or closed, because most ports of a range never are. */
+const IDLE_PORTS_MAX = 32;
+
+export function withoutIdlePorts(ports: readonly Port[]): Port[] {
+  const counts = new Map<string, number>();
+  return ports.filter(({ serviceName, open, accepted, refusals }) => {
+    addCount(counts, serviceName);
+    const isIdle = open && accepted === 0 && Object.values(refusals).every((count) => count === 0);
+    return !isIdle || (counts.get(serviceName) ?? 0) <= IDLE_PORTS_MAX;
+  });
+}
 
 /** Puts the labels `service` and `port` before the series of each port. */
 function byPort(read: (port: Port) => readonly MetricRow[], seriesMax = Infinity) {
@@ -22,7 +35,10 @@ const connectsOf = ({ taskId, connects, connectFailures }: Port['tasks'][number]
 
 /** Declares the metrics of this node's published ports. */
 export function addIngressMetrics(metrics: Metrics, ingress: () => NodeIngress | undefined): void {
-  const { gauge, counter } = declareMetrics(metrics, () => ingress()?.stats());
+  const { gauge, counter } = declareMetrics(metrics, () => {
+    const stats = ingress()?.stats();
+    return stats && { ...stats, ports: withoutIdlePorts(stats.ports) };
+  });
   gauge('shoal_ingress_driver{driver}', 'Proxy driver in use, as a label.', ({ driver }) =>
     driver === undefined ? [] : [[driver, 1]],
   );

@@ -147,6 +147,14 @@ t.test('rejects invalid services with swarmkit’s messages', async (t) => {
   });
   const host = { task: { ...container({}).task, networks: [{ target: 'host' as NetworkId }] } };
   bench.do(create(1, 'web', host));
+  const range = Array.from({ length: 4096 }, (_, at) =>
+    port(20_000 + at, { targetPort: 20_000 + at }),
+  );
+  t.equal(
+    bench.refusal(create(2, 'range', publishing(...range))),
+    undefined,
+    'all ports of a node',
+  );
 });
 
 t.test('validates image references', async (t) => {
