@@ -1,5 +1,7 @@
 import { AgentError } from '../base/error.ts';
 
+const MISSING_NAMED_MAX = 10;
+
 export type SshFailure =
   'no-ssh' | 'unreachable' | 'unknown-key' | 'changed-key' | 'refused' | 'lost';
 
@@ -21,6 +23,8 @@ export type CliErrorDetail =
   | { readonly code: 'CLI_BENCH_FAILED' }
   /** A change has begun, and was not complete when the command stopped waiting. */
   | { readonly code: 'CLI_UNFINISHED' }
+  /** The command has printed or done what it could, and the message names what is missing. */
+  | { readonly code: 'CLI_PARTIAL' }
   /** An external program failed or is not installed. */
   | { readonly code: 'CLI_TOOL_FAILED'; readonly tool: string }
   /** The lab is not in the state that the command requires. */
@@ -51,6 +55,19 @@ export const runFailed = (message: string, options?: ErrorOptions) =>
   new CliError({ code: 'CLI_RUN_FAILED' }, message, options);
 
 export const unfinished = (message: string) => new CliError({ code: 'CLI_UNFINISHED' }, message);
+
+/** Ends a command whose result is partial. @param missing What the result lacks, each with its cause. */
+export function partial(missing: readonly string[]): CliError {
+  const named = missing.slice(0, MISSING_NAMED_MAX);
+  const more = missing.length > named.length ? [`and ${missing.length - named.length} more`] : [];
+  const message = `the result is incomplete: ${[...named, ...more].join('; ')}`;
+  return new CliError({ code: 'CLI_PARTIAL' }, message);
+}
+
+/** Call this after printing the result: only a complete one may exit with 0. */
+export function assertComplete(missing: readonly string[]): void {
+  if (missing.length > 0) throw partial(missing);
+}
 
 /** An error in a compose file or a flag. @param where Path or flag, such as `services.web.ports[0]`. */
 export function specError(where: string, message: string): CliError {

@@ -1,7 +1,7 @@
 import { printable } from '../base/printable.ts';
 import type { AgentClient } from '../cli/client/agent-client.ts';
 import type { ShoalCommand } from '../cli/command-tree.ts';
-import { refusedWith, usage } from '../cli/error.ts';
+import { partial, refusedWith, usage } from '../cli/error.ts';
 import { createAgentClient, type SocketFlags } from '../cli/flags.ts';
 import { formatTable, printJson } from '../cli/output.ts';
 import { affectedNothing, describeAffected, describePaths } from './core/describe.ts';
@@ -98,7 +98,12 @@ const noAnswerFrom = ({ unreachable }: FaultList) =>
 
 async function list(flags: Flags & { readonly all?: boolean }): Promise<void> {
   const listed = await createAgentClient(flags).call('GET', flags.all ? `${PATH}?ended=1` : PATH);
-  if (flags.json) return printJson(listed);
+  if (flags.json) printJson(listed);
+  else printFaults(listed);
+  if (listed.unreachable.length > 0) throw partial([noAnswerFrom(listed)]);
+}
+
+function printFaults(listed: FaultList): void {
   const header = ['ID', 'FAULT', 'PLANES', 'STATE', 'ENDS IN', 'BY', 'AFFECTED', 'PATHS'];
   const rows = [...(listed.ended ?? []), ...listed.faults].map((fault) => [
     fault.id,
@@ -112,7 +117,6 @@ async function list(flags: Flags & { readonly all?: boolean }): Promise<void> {
   ]);
   console.log(formatTable(header, rows));
   warnIfIdle(listed.faults);
-  if (listed.unreachable.length > 0) console.error(`shoal: ${noAnswerFrom(listed)}`);
 }
 
 async function remove(

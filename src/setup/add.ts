@@ -3,7 +3,7 @@ import { quoteWord } from '../base/shell-words.ts';
 import type { NodeJson } from '../cli/client/docker-json.ts';
 import { parseDestination } from '../cli/client/ssh-words.ts';
 import { changeEncryption } from '../cli/encryption.ts';
-import { unfinished, usage } from '../cli/error.ts';
+import { assertComplete, unfinished, usage } from '../cli/error.ts';
 import type { SocketFlags } from '../cli/flags.ts';
 import { formatTable } from '../cli/output.ts';
 import { askUser } from '../cli/prompt.ts';
@@ -141,16 +141,14 @@ export async function addNodes(texts: readonly string[], flags: AddFlags): Promi
   );
   await promote(rollout, swarm, limitPromotions(promoted, untrusted), probers);
   await installSshKeys(swarm, hosts, (line) => rollout.progress.event(line));
-  if (rebuild) {
-    // The remedies for a replica that is not restored must reach the new managers.
-    await swarm.remember(hosts);
-    await rebuild.finish();
-  }
+  // The remedies for a replica that is not restored must reach the new managers.
+  if (rebuild) await swarm.remember(hosts);
+  const missing = (await rebuild?.finish()) ?? [];
   await rollout.each(newcomers, async (host) => {
     for (const text of await host.checkEgress())
       rollout.progress.event(`warning: ${host.name}: ${text}`);
   });
-  await conclude(rollout, swarm, hosts, rebuild && 'rebuild_unconfirmed');
+  await conclude(rollout, swarm, hosts, missing, rebuild && 'rebuild_unconfirmed');
 }
 
 function parseFlags({ managers, advertiseAddr, untrusted, restore }: AddFlags) {
@@ -327,6 +325,7 @@ async function conclude(
   rollout: Rollout,
   swarm: Swarm,
   hosts: readonly Host[],
+  missing: readonly string[],
   expected?: ProblemCode,
 ): Promise<void> {
   await swarm.rememberDestinations(hosts);
@@ -345,6 +344,7 @@ async function conclude(
     console.log(await swarm.remember([swarm.host, ...hosts]));
     console.log(`export SHOAL_HOST=${quoteWord(swarm.host.url)}`);
   }
+  assertComplete(missing);
   if (!isWell)
     throw unfinished(
       "the hosts are in the swarm, but doctor has found a failure, which may be unrelated: apply the suggested fix, and run 'shoal doctor'",

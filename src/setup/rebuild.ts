@@ -108,8 +108,12 @@ export class Rebuild {
     return rebuild;
   }
 
-  /** Gives the joined hosts their labels and data. One replica's failure does not hold up the others. */
-  async finish(): Promise<void> {
+  /**
+   * Gives the joined hosts their labels and data. One replica's failure does not hold up the others.
+   *
+   * @returns What the swarm still lacks, and repeating the command would not bring.
+   */
+  async finish(): Promise<string[]> {
     const { rollout, hosts, first } = this.#parts;
     const successors = this.#chooseSuccessors();
     const labels = Object.fromEntries(hosts.map(({ nodeId }) => [nodeId, {}]));
@@ -125,6 +129,7 @@ export class Rebuild {
     const { lost, globals = [] } = await activate().catch(activate).catch(activate);
     await this.#warnOfMixes(lost.map(nameItem));
     const restored: Replica[] = [];
+    const missing: string[] = [];
     const attempt = async (replica: Replica, restoring: Promise<string | undefined>) => {
       try {
         const incomplete = await restoring;
@@ -155,8 +160,8 @@ export class Rebuild {
       } else if (one.state === 'failed')
         rollout.object(service, [`was not restored, and needs ${command}: ${one.error}`]);
       else
-        rollout.progress.event(
-          `warning: a replica of ${service} was not restored, because no host that can run it replaces its node: add one, and run ${command}`,
+        missing.push(
+          `a replica of ${service} was not restored, because no host that can run it replaces its node: add one, and run ${command}`,
         );
     }
     await rollout.each(restored, (replica) => awaitStart(first.client, replica, true));
@@ -165,12 +170,13 @@ export class Rebuild {
     );
     await first.client.call('POST', '/shoal/v1/backup/hold', { ms: 0 });
     const waiting = await rollout.waitFor(() => this.#findStarting());
-    if (waiting !== undefined) rollout.progress.event(`warning: ${waiting}: see 'shoal status'`);
+    if (waiting !== undefined) missing.push(`${waiting}: see 'shoal status'`);
     rollout.progress.event(
       `note: backups, heartbeats and scheduled jobs are held: ${CONFIRM_REBUILD}`,
     );
     rollout.progress.event('note: point your DNS records at the new hosts');
     for (const line of `note: ${ROTATION_ADVICE}`.split('\n')) rollout.progress.event(line);
+    return missing;
   }
 
   /** A rebuild takes the latest data of each replica, also if the run lacks another member of its cluster. */

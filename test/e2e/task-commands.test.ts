@@ -182,6 +182,18 @@ t.test('exec, port-forward and rebalance', { skip, timeout: 240_000 }, async (t)
     t.match(await running.stop('SIGINT'), { code: 0, stderr: /go to db\.1 on node2/ });
   });
 
+  await t.test('an interrupted port-forward resets its connections, and fails', async (t) => {
+    const { running, open } = await forward(t, 'db', ECHO);
+    const client = open(ECHO);
+    client.write('hello');
+    await once(client, 'data');
+    const ended = Promise.race([once(client, 'end'), once(client, 'error')]).catch((error) => [
+      error,
+    ]);
+    t.match(await running.stop('SIGTERM'), { code: 1, stderr: /still open \(1\) have been reset/ });
+    t.match((await ended)[0], { code: 'ECONNRESET' });
+  });
+
   await t.test(
     'a forwarded port reaches only the task, and only for those who may exec',
     async (t) => {

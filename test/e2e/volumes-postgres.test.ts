@@ -115,8 +115,8 @@ t.test('PostgreSQL keeps its rows', { skip, timeout: 900_000 }, async (t) => {
     extraFlags: ['--engine-socket', engines[other === 'node2' ? 0 : 1]?.socket ?? ''],
   });
   const listed = await until('the node answers', 60_000, async () => {
-    const text = await shoal('volume ls');
-    return !text.includes('warning') && text;
+    const { code, stdout } = await attempt('volume ls');
+    return code === 0 && stdout;
   });
   t.match(listed, new RegExp(`^shop_data +${home} .* shop_db\\.1$`, 'm'));
   await shoal(`volume move shop_db ${other}`);

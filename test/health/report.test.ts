@@ -139,9 +139,10 @@ t.test('the archive is private, and names what it lacks', async (t) => {
   const out = join(scratch(t), 'report.tar.gz');
   const report = (file: string) =>
     shoal(['report', '--out', file, '--timeout', '4s', '--socket', agent.socket]);
-  const { code, stdout } = await report(out);
-  t.equal(code, 0);
-  t.match(stdout, /from 4 of 6 nodes\.\nNo response came from frozen and lost\./);
+  const { code, stdout, stderr } = await report(out);
+  t.equal(code, 1);
+  t.match(stdout, /from 4 of 6 nodes\./);
+  t.equal(stderr, 'shoal: the result is incomplete: no response came from frozen and lost\n');
   t.equal(statSync(out).mode & 0o777, 0o600);
   const tar = (...args: string[]) =>
     execFileSync('tar', ['-zf', out, ...args], { encoding: 'utf8' });

@@ -153,8 +153,9 @@ async function startAgent(t: Parameters<typeof fakeAgent>[0]) {
 
 t.test('without a terminal it prints one sample', async (t) => {
   const { env } = await startAgent(t);
-  const { code, stdout } = await shoal(['top', '--interval', '1s'], env);
-  t.equal(code, 0);
+  const { code, stdout, stderr } = await shoal(['top', '--interval', '1s'], env);
+  t.equal(code, 1);
+  t.match(stderr, /^shoal: the result is incomplete: node2 gave no figures/);
   t.match(
     stdout,
     /\n14 flows\/s, 0 failures\/s, CPU 25% of 4 cores, memory 1\.0GB of 4\.0GB\n.* missing for node2\./,

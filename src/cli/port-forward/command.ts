@@ -12,7 +12,7 @@ import { joinStreams } from '../../base/io/join-streams.ts';
 import { resetSocket } from '../../base/io/reset-socket.ts';
 import { printable } from '../../base/printable.ts';
 import type { ShoalCommand } from '../command-tree.ts';
-import { CliError, toolFailed, usage } from '../error.ts';
+import { CliError, partial, toolFailed, usage } from '../error.ts';
 import { addOptions, createAgentClient, type FlagValues } from '../flags.ts';
 import { TaskFollower } from './task-follower.ts';
 
@@ -58,7 +58,9 @@ async function portForward(target: string, ports: readonly string[], flags: Forw
     warn(`new connections go to ${name} on ${hostname}`),
   );
   const { task, listening } = await follower.start();
-  const stopped = Promise.race([once(process, 'SIGINT'), once(process, 'SIGTERM')]);
+  const stopped = Promise.race(
+    ['SIGINT', 'SIGTERM', 'SIGHUP'].map((signal) => once(process, signal)),
+  );
   const open = new Set<Socket>();
   const lines: string[] = [];
   for (const { local, remote } of pairs) {
@@ -75,7 +77,14 @@ async function portForward(target: string, ports: readonly string[], flags: Forw
     warn(`warning: anyone who can reach ${address} can use these ports without authentication`);
   // Scripts wait for these lines, so they follow the last port that could fail.
   console.log(lines.map(printable).join('\n'));
-  await Promise.race([stopped, follower.watchService(task)]);
+  try {
+    await Promise.race([stopped, follower.watchService(task)]);
+    if (open.size > 0)
+      throw partial([`the connections that were still open (${open.size}) have been reset`]);
+  } finally {
+    // When the process exits, the kernel would close them cleanly, which a client takes for the end of the data.
+    for (const client of open) resetSocket(client);
+  }
 }
 
 const warn = (text: string) => console.error(printable(text));

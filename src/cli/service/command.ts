@@ -26,6 +26,7 @@ import { prettyService } from '../format/pretty.ts';
 import { addTaskListFlags, printServices, printTasks, taskFilters } from '../format/swarm-lists.ts';
 import { formatValue } from '../output.ts';
 import { withBlobIds } from '../stack/blobs.ts';
+import { confirmPorts } from '../stack/closed-ports.ts';
 import { waitConverged, waitingFor } from '../stack/wait.ts';
 import { addExecCommand } from './exec.ts';
 import {
@@ -78,6 +79,7 @@ async function converge(
   const onStalled = hasHints ? explainWaitOnce(CONVERGE_SECONDS) : undefined;
   const expected = flags.rollback ? 'rollback' : 'update';
   await waitConverged(api, id, { ...options, onStalled }, expected, image);
+  await confirmPorts(api, [await api.service(id)], options);
   const hint = hasHints && (await describeMissingListener(api, id));
   if (hint) console.error(hint);
 }

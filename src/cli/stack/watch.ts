@@ -13,7 +13,7 @@ import type { SwarmApi } from '../client/swarm-api.ts';
 import type { StackService } from '../compose/convert.ts';
 import { about, type CliError, specError } from '../error.ts';
 import { readLastLines } from '../service/logs.ts';
-import { describeClosedPorts } from './closed-ports.ts';
+import { confirmPorts } from './closed-ports.ts';
 import { describeSpared, hasOwnFailure, isPausedByCluster } from './clusters.ts';
 import { findAwaited, type StartingService, type Startup } from './crash-loops.ts';
 import { type Download, listDownloads } from './download-clock.ts';
@@ -231,9 +231,9 @@ export class DeployWatch {
     }
     const listTasks = () => this.#source.stackTasks(this.#stack);
     await awaitReplaced(this.#api, this.#services, listTasks, this.#options);
-    if (!this.#options.ignoresClosedPorts)
-      for (const line of await describeClosedPorts(this.#api, this.#services)) this.#notify(line);
     this.#checkRolledBackAlone();
+    if (!this.#options.ignoresClosedPorts)
+      await confirmPorts(this.#api, this.#services, this.#options);
   }
 
   /** The other replicas run the release, so it stays a target for `stack rollback`. */

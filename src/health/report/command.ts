@@ -11,7 +11,7 @@ import { packTar } from '../../base/io/tar.ts';
 import { printable } from '../../base/printable.ts';
 import { chooseAddress } from '../../cli/client/address.ts';
 import type { ShoalCommand } from '../../cli/command-tree.ts';
-import { CliError, usage } from '../../cli/error.ts';
+import { CliError, partial, usage } from '../../cli/error.ts';
 import { addOptions, type FlagValues, parseDurationFlag } from '../../cli/flags.ts';
 import { checkWritable, pipeArchive, printBeside } from '../../cli/output-file.ts';
 import { formatBytes } from '../../cli/terminal/units.ts';
@@ -107,12 +107,13 @@ async function report(flags: ReportFlags): Promise<void> {
   const asked = counted(answered.length + unanswered.size, 'node');
   const lines = [
     `Wrote ${out === '-' ? 'the report' : out} (${formatBytes(archive.length)}), from ${answered.length} of ${asked}.`,
-    unanswered.size > 0 && `No response came from ${listWords([...unanswered.keys()])}.`,
     missing.size > 0 && `Its README.txt says why it lacks ${counted(missing.size, 'file')}.`,
     !isWholeSwarm && 'A report on the whole swarm needs a manager.',
     'It has no secrets, but names and addresses: read it before you publish it.',
   ].flatMap((line) => (line === false ? [] : printable(line)));
   printBeside([out], lines.join('\n'));
+  if (unanswered.size > 0)
+    throw partial([`no response came from ${listWords([...unanswered.keys()])}`]);
 }
 
 export function addReportCommand(program: ShoalCommand): void {

@@ -2,13 +2,13 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Argument, type Command, Option } from 'commander';
 import type { PortItem } from '../../api/index.ts';
 import type { ShoalCommand } from '../../cli/command-tree.ts';
-import { CliError, EXIT_OK, refusedWith } from '../../cli/error.ts';
+import { assertComplete, CliError, EXIT_OK, refusedWith } from '../../cli/error.ts';
 import { createAgentClient, parseDurationFlag, type SocketFlags } from '../../cli/flags.ts';
 import { formatTable, printJson } from '../../cli/output.ts';
 import { FullScreen } from '../../cli/terminal/full-screen.ts';
 import { paint } from '../../cli/terminal/lines.ts';
 import { canPage, describeTerminal } from '../../cli/terminal/streams.ts';
-import { computeLoad, type TopSample, takeSample } from './load.ts';
+import { computeLoad, type Load, listMissing, type TopSample, takeSample } from './load.ts';
 import {
   layOutLoad,
   layOutSummary,
@@ -37,14 +37,24 @@ async function printOnce(
 ): Promise<void> {
   const sample = await next();
   const load = computeLoad(sample, first.overview);
-  if (flags.json) return printJson(table === undefined ? load : load[table]);
+  if (flags.json) printJson(table === undefined ? load : load[table]);
+  else printTables(sample, load, table, flags.sort);
+  assertComplete(listMissing(sample));
+}
+
+function printTables(
+  { overview }: TopSample,
+  load: Load,
+  table: TopTableName | undefined,
+  sort: Sort,
+): void {
   const terminal = describeTerminal();
   const layOut = (name: TopTableName) =>
-    layOutLoad(load, name, { sort: flags.sort, isReversed: false }, terminal.columns);
+    layOutLoad(load, name, { sort, isReversed: false }, terminal.columns);
   const wanted: readonly TopTableName[] =
     table === undefined ? TABLES : table === 'services' ? [table, 'requests'] : [table];
   const lines = [
-    ...(table === undefined ? [layOutSummary(sample.overview, load)] : []),
+    ...(table === undefined ? [layOutSummary(overview, load)] : []),
     ...wanted
       .filter((name) => name !== 'requests' || name === table || load.requests.length > 0)
       .map(layOut),

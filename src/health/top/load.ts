@@ -26,6 +26,14 @@ export async function takeSample(client: AgentClient, nodeClient: AgentClient): 
   return { overview, usages };
 }
 
+/** Names the nodes that were asked, and gave no figures. A node that is down runs nothing that the swarm counts. */
+export const listMissing = ({ overview, usages }: TopSample): string[] =>
+  overview.nodes
+    .filter(
+      ({ id, state, answer }) => state !== 'down' && answer !== 'not_asked' && !usages.has(id),
+    )
+    .map(({ name }) => `${name} gave no figures: see 'shoal status'`);
+
 /** The flows are those of published ports. */
 export interface LoadFigures extends Usage {
   readonly flowsPerSecond?: number;

@@ -89,25 +89,43 @@ export const listFlowNames = (names: readonly string[]) => listSome(names, NAMED
 export const coveredFromMs = ({ nodes, toMs }: SwarmFlows): number =>
   Math.min(toMs, ...nodes.map(({ fromMs = toMs }) => fromMs));
 
-/** Returns a clause for each reason why flows may be missing from an answer. */
-export function describeGaps(answer: SwarmFlows): string[] {
-  const { scope, nodes, uncounted, toMs } = answer;
-  const lateMs = coveredFromMs(answer) + LATE_MS;
-  const reasons = groupBy(nodes, ({ error, fromMs = 0 }) => {
-    if (error !== undefined) return `is missing, because it ${error}`;
-    return fromMs > lateMs ? `has counted for only ${Math.ceil((toMs - fromMs) / 60_000)} min` : '';
+function describeNodes(
+  nodes: SwarmFlows['nodes'],
+  reasonOf: (node: SwarmFlows['nodes'][number]) => string | undefined,
+): string[] {
+  return Array.from(groupBy(nodes, reasonOf)).flatMap(([reason, group]) => {
+    const names = listFlowNames(group.map(({ name }) => name));
+    return reason === undefined ? [] : `${group.length > 1 ? 'each of ' : ''}${names} ${reason}`;
   });
-  reasons.delete('');
+}
+
+/** Says which flows were counted, or should have been, but are not in the answer. */
+export function describeMissingFlows({ nodes, uncounted }: SwarmFlows): string[] {
   return [
-    ...(scope === 'node'
-      ? ["this node is a worker and shows only its own flows: a manager shows the swarm's"]
-      : []),
-    ...Array.from(reasons, ([reason, group]) => {
-      const names = listFlowNames(group.map(({ name }) => name));
-      return `${group.length > 1 ? 'each of ' : ''}${names} ${reason}`;
-    }),
+    ...describeNodes(nodes, ({ error }) => error && `is missing, because it ${error}`),
     ...(uncounted > 0
       ? [`${uncounted} flows are missing, because a flow counter table was full`]
       : []),
   ];
 }
+
+/** Says where the answer covers fewer nodes or less time than a reader may assume. */
+export function describeFlowScope(answer: SwarmFlows): string[] {
+  const { scope, nodes, toMs } = answer;
+  const lateMs = coveredFromMs(answer) + LATE_MS;
+  return [
+    ...(scope === 'node'
+      ? ["this node is a worker and shows only its own flows: a manager shows the swarm's"]
+      : []),
+    ...describeNodes(nodes, ({ error, fromMs = 0 }) =>
+      error === undefined && fromMs > lateMs
+        ? `has counted for only ${Math.ceil((toMs - fromMs) / 60_000)} min`
+        : undefined,
+    ),
+  ];
+}
+
+export const describeGaps = (answer: SwarmFlows): string[] => [
+  ...describeFlowScope(answer),
+  ...describeMissingFlows(answer),
+];

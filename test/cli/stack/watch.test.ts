@@ -10,6 +10,7 @@ import { makeTempDir } from '../../support/cleanup/index.ts';
 const EXIT = 'task: non-zero exit (1)';
 /** Nothing listens here, so tasks have no log. */
 const socketPath = join(makeTempDir('shoal-watch-'), 's');
+const NO_PROBLEMS: object = { problems: [], nodes: [], services: [] };
 let count = 0;
 
 const task = (
@@ -57,7 +58,7 @@ async function watchStack(
     client: { socketPath, withNames: async (text: string) => text },
     service: async (name: string) => service(name),
     services: async () => Object.keys(needs).map(service),
-    overview: async () => ({ problems: [] as object[] }),
+    overview: async () => NO_PROBLEMS,
     stackTasks: async () => tasks,
     tasks: async (filters: { service: string[] }) =>
       tasks.filter(({ ServiceID }) => filters.service.includes(ServiceID)),
@@ -200,24 +201,67 @@ t.test('an update that waits for a node names it, and suggests no rollback', asy
   t.equal(watch.failure?.result.outcome, 'unconfirmed');
 });
 
-t.test('a deployment warns about its own ports that are not open, and succeeds', async (t) => {
-  const { api, watch, notices } = await watchStack({ web: [] }, [task('web', 'running')], 60_000);
-  const problems = ['port_taken', 'port_blocked'].flatMap((code) =>
-    ['tcp/80', 'udp/80', 'tcp/81', 'tcp/80@192.0.2.9'].map((name) => ({
+t.test(
+  'a deployment fails if no node serves one of its ports, or if that is unknown',
+  async (t) => {
+    const { api, watch, notices } = await watchStack({ web: [] }, [task('web', 'running')], 300);
+    const problem = (code: string, kind: string, name: string) => ({
       code,
-      object: { name },
-      summary: `${name} is not open`,
-      remedy: 'free the port, or publish another',
-    })),
-  );
-  api.overview = async () => ({ problems });
-  await watch.wait();
-  t.strictSame(notices.splice(0), [
-    'warning: tcp/80 is not open: free the port, or publish another',
-  ]);
+      severity: 'failure',
+      object: { kind, name },
+      summary: `${name} is in use`,
+      remedy: 'free it',
+    });
+    const problems = ['port_taken', 'port_blocked'].flatMap((code) =>
+      ['tcp/80', 'udp/80', 'tcp/81', 'tcp/80@192.0.2.9'].map((name) => problem(code, 'port', name)),
+    );
+    const web = { id: 'web', name: 'web', desired: 1 };
+    const other = { id: 'other', name: 'other', desired: 1, closedPorts: ['tcp/81'] };
+    const outcome = (overview: object) => {
+      const nodes = [
+        { state: 'ready', answer: 'full' },
+        { state: 'down', answer: 'none' },
+      ];
+      api.overview = async () => ({ ...NO_PROBLEMS, nodes, services: [web, other], ...overview });
+      return watch.wait().then(
+        () => 'complete',
+        ({ code, message }) => `${code}: ${message}`,
+      );
+    };
+    const incomplete = (text: string) => `CLI_PARTIAL: the result is incomplete: ${text}`;
 
-  api.overview = () =>
-    Promise.reject(new CliError({ code: 'CLI_REFUSED', status: 503, refusal: undefined }, 'busy'));
-  await watch.wait();
-  t.strictSame(notices, [], 'the wait does not depend on the overview');
-});
+    t.equal(await outcome({ problems }), 'complete', 'other nodes serve the port');
+    t.strictSame(notices.splice(0), ['warning: tcp/80 is in use: free it']);
+    const closed = { ...web, closedPorts: ['tcp/80'] };
+    t.equal(
+      await outcome({ problems, services: [closed] }),
+      incomplete('tcp/80 is in use: free it'),
+    );
+    t.equal(await outcome({ services: [{ ...closed, isSiteOffline: true }] }), 'complete');
+
+    const address = { address: '192.0.2.9', services: ['web'], holders: [] };
+    const conflicts = ['192.0.2.90', '192.0.2.9'].map((one) =>
+      problem('address_conflict', 'address', one),
+    );
+    t.equal(
+      await outcome({ addresses: [address], problems: conflicts }),
+      incomplete('192.0.2.9 is in use: free it'),
+    );
+    t.equal(
+      await outcome({ addresses: [address] }),
+      incomplete("no node holds 192.0.2.9: see 'shoal status'"),
+    );
+    t.equal(await outcome({ addresses: [{ ...address, holders: ['a'] }] }), 'complete');
+    const metered = [{ state: 'ready', answer: 'not_asked' }];
+    t.equal(await outcome({ addresses: [address], nodes: metered }), 'complete');
+
+    api.overview = () =>
+      Promise.reject(
+        new CliError({ code: 'CLI_REFUSED', status: 503, refusal: undefined }, 'busy'),
+      );
+    await t.rejects(watch.wait(), {
+      code: 'CLI_PARTIAL',
+      message: /ports were not checked: busy$/,
+    });
+  },
+);

@@ -61,6 +61,32 @@ t.test(
   },
 );
 
+t.test('a port is closed only if every node that should open it says so', async (t) => {
+  const taken = (name: string) =>
+    reporting({
+      notices: [{ code: 'port_taken', object: { kind: 'port', name }, text: '', remedy: '' }],
+    });
+  const berlin = taken('tcp/8080 of berlin');
+  const rows: [string, Changes, boolean][] = [
+    ['one of two nodes', { 3: berlin }, false],
+    ['both nodes', { 3: berlin, 4: berlin }, true],
+    ['the other is down', { 3: down(600), 4: berlin }, true],
+    ['the other gave no report', { 3: { report: undefined }, 4: berlin }, false],
+    [
+      'the other has no such address',
+      { 3: reporting({ addresslessServices: ['berlin'] }), 4: berlin },
+      true,
+    ],
+    ['another port', { 3: taken('tcp/81 of berlin'), 4: berlin }, false],
+  ];
+  for (const [what, changes, isClosed] of rows)
+    t.strictSame(
+      buildOverview(factsOf(changes), []).services.map(({ closedPorts }) => closedPorts),
+      [isClosed ? ['tcp/8080 of berlin'] : undefined, undefined],
+      what,
+    );
+});
+
 t.test('each site elects its own holder of an address', async (t) => {
   const as = (state: string, holder: number) =>
     reporting({ addresses: [{ address: ADDRESS, state, holder: `n${holder}`, servedCount: 1 }] });

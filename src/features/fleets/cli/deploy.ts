@@ -7,7 +7,7 @@ import { containerOf, type NodeJson } from '../../../cli/client/docker-json.ts';
 import type { SwarmApi } from '../../../cli/client/swarm-api.ts';
 import { withoutRepeats } from '../../../cli/compose/load.ts';
 import { refusedWith, specError, unfinished, usage } from '../../../cli/error.ts';
-import { describeClosedPorts } from '../../../cli/stack/closed-ports.ts';
+import { confirmPorts } from '../../../cli/stack/closed-ports.ts';
 import type { DeployOptions } from '../../../cli/stack/deploy.ts';
 import type { DeployLock } from '../../../cli/stack/deploy-lock.ts';
 import type { FleetSource } from '../../../cli/stack/fleet-commands.ts';
@@ -89,9 +89,9 @@ export async function deployFleet(
             );
           });
     const fleet = (await readFleet(api, name, { per: settings.key })) ?? before.fleet;
-    await reportClosedPorts(api, before.work, options);
     options.print(formatSites(fleet, false, canaries));
     judge(fleet, result, new Set(selected.map(({ site }) => site)), canaries);
+    await confirmSitePorts(api, before.work, options);
   } catch (error) {
     if (error instanceof SiteErrors)
       for (const line of error.lines) console.error(`shoal: ${printable(line)}`);
@@ -99,7 +99,7 @@ export async function deployFleet(
   }
 }
 
-async function reportClosedPorts(
+async function confirmSitePorts(
   api: SwarmApi,
   work: readonly RolloutInstance[],
   { waiting }: DeployOptions,
@@ -109,7 +109,7 @@ async function reportClosedPorts(
   const services = (await api.allServices()).filter(({ Spec }) =>
     stacks.has(Spec.Labels?.[NAMESPACE_LABEL] ?? ''),
   );
-  for (const line of await describeClosedPorts(api, services)) waiting.notify?.(printable(line));
+  await confirmPorts(api, services, waiting);
 }
 
 /** Volumes are named after the instance, so relabelling a node does not rename its site. */

@@ -1,15 +1,17 @@
 /** The form of `shoal flows` that shows who talks to whom in the whole swarm. */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import { nearestWord } from '../../../base/nearest-word.ts';
 import { printable, printableJson } from '../../../base/printable.ts';
 import type { AgentClient } from '../../../cli/client/agent-client.ts';
-import { CliError, usage } from '../../../cli/error.ts';
+import { assertComplete, CliError, usage } from '../../../cli/error.ts';
 import { parseDurationFlag, type SocketFlags } from '../../../cli/flags.ts';
 import { layOutTable, printJson } from '../../../cli/output.ts';
 import { type Color, paint } from '../../../cli/terminal/lines.ts';
 import { describeTerminal } from '../../../cli/terminal/streams.ts';
 import { formatAge } from '../../../cli/terminal/units.ts';
 import { counted } from '../../../health/problems/core/words.ts';
+import { describeFlowScope, describeMissingFlows } from '../../../model/policy/edges.ts';
 import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
 import {
   coveredFromMs,
@@ -190,13 +192,23 @@ export async function showSwarmFlows(client: AgentClient, flags: SwarmFlowsFlags
   const { hasColour } = describeTerminal();
   if (flags.follow) return follow(client, flags, hasColour);
   const answer = await fetchFlows(client, flags);
-  if (flags.json) return printJson(answer);
+  if (flags.json) printJson(answer);
+  else await printFlows(client, flags, answer, hasColour);
+  assertComplete(describeMissingFlows(answer));
+}
+
+async function printFlows(
+  client: AgentClient,
+  flags: SwarmFlowsFlags,
+  answer: SwarmFlows,
+  hasColour: boolean,
+): Promise<void> {
   console.log(formatSwarmFlows(answer, hasColour));
   const { length } = answer.nodes.filter(({ error }) => error === undefined);
   console.log(
     `\nFlows of the last ${formatAge(answer.toMs - coveredFromMs(answer))} on ${counted(length, 'node')}. 'shoal flows --open' lists the clients of this node's published ports.`,
   );
-  for (const gap of describeGaps(answer)) warn(gap);
+  for (const text of describeFlowScope(answer)) warn(text);
   if (answer.total === 0 && answer.scope === 'swarm')
     await checkNames(client, flags).catch(() => {});
 }

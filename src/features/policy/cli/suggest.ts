@@ -7,9 +7,10 @@ import type { ShoalCommand } from '../../../cli/command-tree.ts';
 import { Budget } from '../../../cli/compose/budget.ts';
 import { isTree } from '../../../cli/compose/merge.ts';
 import { readYamlFile } from '../../../cli/compose/yaml-file.ts';
-import { refusedWith, usage } from '../../../cli/error.ts';
+import { assertComplete, refusedWith, usage } from '../../../cli/error.ts';
 import { collect, createAgentClient, type SocketFlags } from '../../../cli/flags.ts';
 import { formatAge } from '../../../cli/terminal/units.ts';
+import { describeFlowScope, describeMissingFlows } from '../../../model/policy/edges.ts';
 import { withRouteNetworks } from '../../../model/route-networks.ts';
 import { NAMESPACE_LABEL } from '../../../model/service-model.ts';
 import type { NetworkId } from '../../../model/swarm-model.ts';
@@ -190,7 +191,7 @@ async function suggest(flags: SuggestFlags): Promise<void> {
   console.log(formatOverride(answer, labels, { ...flags, stack, base }));
   // The output usually goes to a file, where these would be overlooked.
   const warnings = [
-    ...describeGaps(answer),
+    ...describeFlowScope(answer),
     ...(answer.total === 0
       ? ['no flow was seen, so these labels allow nothing: use the application first']
       : []),
@@ -201,6 +202,7 @@ async function suggest(flags: SuggestFlags): Promise<void> {
       : []),
   ];
   for (const text of warnings) console.error(printable(`warning: ${text}`));
+  assertComplete(describeMissingFlows(answer));
 }
 
 export function addSuggestCommand(policy: ShoalCommand): void {

@@ -1,7 +1,7 @@
 import { type Command, Option } from 'commander';
-import { printable } from '../../../base/printable.ts';
 import type { AgentClient } from '../../../cli/client/agent-client.ts';
 import type { ShoalCommand } from '../../../cli/command-tree.ts';
+import { assertComplete } from '../../../cli/error.ts';
 import { createAgentClient } from '../../../cli/flags.ts';
 import { findNode } from '../../../cli/node-reference.ts';
 import { formatTable, printJson } from '../../../cli/output.ts';
@@ -129,17 +129,16 @@ async function list(
   const rows = listRows(all, flags.all === true).filter(
     ({ node }) => chosen === undefined || node === chosen.hostname,
   );
-  for (const node of chosen ? [chosen] : all.nodes) {
-    const gap = explainGap(node);
-    if (gap !== undefined)
-      console.error(
-        printable(`warning: the volumes of ${node.hostname} are not all listed: ${gap}`),
-      );
-  }
-  if (flags.json) return printJson(rows);
   const cells = rows.map(({ name, node, runtime = '-', state, pinnedBy }) => [
     ...[name, node, runtime, state],
     pinnedBy.join(', ') || '-',
   ]);
-  console.log(formatTable(['NAME', 'NODE', 'RUNTIME', 'STATE', 'PINNED BY'], cells));
+  if (flags.json) printJson(rows);
+  else console.log(formatTable(['NAME', 'NODE', 'RUNTIME', 'STATE', 'PINNED BY'], cells));
+  assertComplete(
+    (chosen ? [chosen] : all.nodes).flatMap((node) => {
+      const gap = explainGap(node);
+      return gap === undefined ? [] : `the volumes of ${node.hostname} are not all listed: ${gap}`;
+    }),
+  );
 }

@@ -17,7 +17,7 @@ import { isCut } from './conditions.ts';
 import type { Facts, NodeFacts } from './facts.ts';
 import { listOfflineSites } from './offline-sites.ts';
 import { isGivenUp } from './path-rules.ts';
-import { groupNonListeningTasks, keyOfPort, tcpPortsOf } from './port-rules.ts';
+import { findClosedPorts, groupNonListeningTasks, keyOfPort, tcpPortsOf } from './port-rules.ts';
 import { sumRequests } from './requests.ts';
 import { type FeatureProblems, isOutdated } from './rule.ts';
 import { describeProgress } from './service-rules.ts';
@@ -114,6 +114,7 @@ export function buildOverview(
   const taskCounts = new Map<string, number>();
   const notListening = groupNonListeningTasks(facts);
   const requestsOf = sumRequests(facts);
+  const closedPortsOf = findClosedPorts(facts);
   const services = facts.services.map((service): ServiceOverview => {
     const { id, name, desired, stored, tasks, behind = [] } = service;
     const update = readUpdateState(stored?.updateStatus);
@@ -130,6 +131,7 @@ export function buildOverview(
         running.some(({ id }) => id === task.switchover?.from),
     );
     const requests = requestsOf.get(name);
+    const closedPorts = closedPortsOf(service);
     const isSuspected = atMs - (stored?.updatedAtMs ?? 0) < SUSPECTED_MS;
     return {
       id,
@@ -139,6 +141,7 @@ export function buildOverview(
       desired,
       ...describeProgress(service, atMs),
       ...(notListening.has(name) && tcpPortsOf(service).length > 0 && { isDeaf: true }),
+      ...(closedPorts.length > 0 && !isPublic && { closedPorts }),
       ...(isSuspected && pending?.has(`clients ${id}`) && { isLosingClients: true }),
       ...(offlineServices.has(service) && { isSiteOffline: true }),
       ...(isMoving && { isMoving }),

@@ -53,6 +53,42 @@ export function hasListener(facts: Facts, service: ServiceFacts, field: Listener
   );
 }
 
+/** Returns the nodes that should open any of these ports of the service. */
+function listOpeners(facts: Facts, service: ServiceFacts, ports: readonly Port[]) {
+  if (ports.every(({ publishMode }) => publishMode !== 'ingress'))
+    return listTaskNodes(facts, service);
+  return listSiteNodes(facts, readLabel('shoal.site', service.labels)).filter(
+    ({ state }) => state !== 'down',
+  );
+}
+
+/** Returns a function that names a service's ports that no node has opened. A node without a report may have. */
+export function findClosedPorts(facts: Facts): (service: ServiceFacts) => string[] {
+  const takenAt = groupBy(
+    facts.nodes.flatMap((node) =>
+      (node.report?.notices ?? []).flatMap(({ code, object }) =>
+        code === 'port_taken' && object ? { node, name: object.name } : [],
+      ),
+    ),
+    ({ name }) => name,
+  );
+  return (service) => {
+    if (facts.scope !== 'swarm' || service.desired === 0) return [];
+    const isAddressless = findAddressless(facts, service) !== undefined;
+    return service.ports.flatMap((port) => {
+      const name = namePort(keyOfPort(service, port), service);
+      if (isAddressless) return name;
+      if (!takenAt.has(name)) return [];
+      const taken = new Set(takenAt.get(name)?.map(({ node }) => node));
+      const nodes = listOpeners(facts, service, [port]);
+      const isClosed = nodes.every(
+        (node) => taken.has(node) || node.report?.addresslessServices?.includes(service.name),
+      );
+      return nodes.length > 0 && isClosed ? name : [];
+    });
+  };
+}
+
 /**
  * Reports a service whose bind setting matches no address on any node that could open its ports. One node's report
  * proves nothing, because a service may be bound to the addresses of others. A node without a report may have one too.
@@ -60,11 +96,7 @@ export function hasListener(facts: Facts, service: ServiceFacts, field: Listener
 export function findAddressless(facts: Facts, service: ServiceFacts): DetectedProblem | undefined {
   const [port] = service.ports;
   if (facts.scope !== 'swarm' || port === undefined || service.desired === 0) return undefined;
-  const nodes = service.ports.some(({ publishMode }) => publishMode === 'ingress')
-    ? listSiteNodes(facts, readLabel('shoal.site', service.labels)).filter(
-        ({ state }) => state !== 'down',
-      )
-    : listTaskNodes(facts, service);
+  const nodes = listOpeners(facts, service, service.ports);
   const isClosed = nodes.every(({ report }) => report?.addresslessServices?.includes(service.name));
   if (nodes.length === 0 || !isClosed) return undefined;
   const key = keyOfPort(service, port);

@@ -174,11 +174,14 @@ export async function restoreItem(
   return report(item, await operate(client, '/shoal/v1/backup/restore', request), isDrill);
 }
 
+const LACKS_METADATA =
+  'has all its files, but not the metadata that is listed above: set that by hand, or restore to a filesystem that supports it';
+
 function report(item: string, result: RestoreResult, isDrill = false): string | undefined {
   const { backup, atMs, hostname, kept, omitted, unrestored, changes, restarted, warnings } =
     result;
   say(`${item}: restored backup ${backup} of ${new Date(atMs).toISOString()} on ${hostname}`);
-  for (const what of unrestored) say(`${item}: warning: could not restore ${what}`);
+  for (const what of unrestored) say(`${item}: could not restore ${what}`);
   for (const text of warnings ?? []) say(`${item}: warning: ${text}`);
   if (changes?.count) say(`${item}: warning: ${printable(describeChanges(changes))}`);
   for (const one of omitted) say(`${item}: ${describeOmission(one)}`);
@@ -186,5 +189,5 @@ function report(item: string, result: RestoreResult, isDrill = false): string | 
     say(`${item}: ${name} mounts some of this data too, and restarts on the restored files`);
   for (const name of kept)
     say(`${item}: ${isDrill ? 'the scratch volume is' : 'the replaced data is kept as'} ${name}`);
-  return explainIncomplete(omitted);
+  return explainIncomplete(omitted) ?? (unrestored.length > 0 ? LACKS_METADATA : undefined);
 }
