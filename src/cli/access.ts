@@ -160,13 +160,13 @@ export function addAccessCommands(program: ShoalCommand, openKeys: OpenKeyInstal
     .description('Issue a client certificate for the Docker API over TLS')
     .requiredOption('--out <folder>', 'directory for ca.pem, cert.pem and key.pem')
     .option('--days <n>', 'validity in days', '365')
-    .option(...ROLE_FLAG, 'admin');
+    .requiredOption(...ROLE_FLAG);
   addOptions(certificate, COMMON_FLAGS)
     .notes(
       'The certificate is valid for all managers whose agent runs with --tls-address, for example 0.0.0.0:2376.',
     )
     .examples(
-      'shoal certificate --out ~/.docker/swarm',
+      'shoal certificate --out ~/.docker/swarm --role admin',
       'shoal certificate --out ./ci --name ci --role deployer --stack shop --days 30',
     )
     .agentAction(issueCertificate);

@@ -111,7 +111,11 @@ t.test('the launchers keep Node from interpreting --env-file', async (t) => {
 t.test('misuse is rejected before the agent is called', async (t) => {
   const { sh, directory, requests } = await setUp(t);
   for (const [script, code, stderr] of [
-    ['shoal certificate --out -', 2, /--out cannot be standard input or output: .* '\.\/-'/],
+    [
+      'shoal certificate --role viewer --out -',
+      2,
+      /--out cannot be standard input or output: .* '\.\/-'/,
+    ],
     ['shoal top --socket=- services', 2, /--socket cannot be standard input/],
     [
       'shoal stack config -c - --env-file -',

@@ -32,7 +32,7 @@ export class ClassicTarget {
     for (const name of NODES) await this.#startAgent(name);
     await this.lab.up({ nodes: NODES.length });
     importTestImage(NODES.map((name) => this.lab.engine(name).socket));
-    await this.shoal(1, 'certificate', '--out', join(this.#dir, 'certs'));
+    await this.shoal(1, 'certificate', '--role', 'admin', '--out', join(this.#dir, 'certs'));
   }
 
   #startAgent(name: string): Promise<void> {
