@@ -56,6 +56,7 @@ async function startWriter(client: AgentClient, volume: string, files: number, h
     TaskTemplate: {
       ContainerSpec: {
         Image: 'host',
+        User: 'root',
         Command: [process.execPath, '-e', writerScript(hotFiles)],
         Mounts: [{ Type: 'volume', Source: 'data', Target: '/mnt' }],
       },

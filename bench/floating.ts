@@ -114,7 +114,9 @@ async function createService(lab: Lab, program: Program): Promise<void> {
   await new AgentClient(lab.node('node1').socket).call('POST', '/services/create', {
     Name: program,
     Labels: program === 'shoal' ? { 'shoal.address': address } : {},
-    TaskTemplate: { ContainerSpec: { Image: 'host', Command: [process.execPath, '-e', SERVER] } },
+    TaskTemplate: {
+      ContainerSpec: { Image: 'host', User: 'root', Command: [process.execPath, '-e', SERVER] },
+    },
     Mode: { Global: {} },
     EndpointSpec: { Ports: [{ Protocol: 'tcp', TargetPort: 80, PublishedPort: port }] },
   });

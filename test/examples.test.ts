@@ -27,11 +27,10 @@ const UNSAFE: Readonly<Record<string, readonly [(text: string) => boolean, ...st
       ].some(
         (service) =>
           /\s(?:-p|--publish)[ =]|\bports:/.test(service) &&
-          !/(?:--user[ =]| -u |\buser: )["']?(?!root\b|0\b)\w/.test(service),
+          /(?:--user[ =]| -u |\buser: )["']?(?:root|0)\b/.test(service),
       ),
-    'docker service create -p 8080:8080 host shoal hello',
     'shoal service create --user root --publish 80:80 host server',
-    'services:\n  a:\n    user: nobody\n  b:\n    image: host\n    ports: ["80:80"]',
+    'services:\n  a:\n    user: nobody\n  b:\n    image: host\n    user: "0"\n    ports: ["80:80"]',
   ],
   'opens an API, metrics or a page without login on all addresses': [
     (text) =>

@@ -242,7 +242,7 @@ export async function openShoalMesh(
         ...context.labels,
       },
       TaskTemplate: {
-        ContainerSpec: { Image: 'host', Args: taskArgv(context) },
+        ContainerSpec: { Image: 'host', User: 'root', Args: taskArgv(context) },
         Networks: entry === 'vip' ? [{ Target: 'bench' }] : [],
         Placement: { Constraints: [`node.hostname==${entry === 'host' ? 'node1' : 'node2'}`] },
       },

@@ -37,6 +37,7 @@ function specOf(index: number, release: number): Record<string, unknown> {
     TaskTemplate: {
       ContainerSpec: {
         Image: 'host',
+        User: 'root',
         Args: ['busybox', 'httpd', '-f', '-h', '/usr/share/doc'],
         Env,
       },

@@ -125,6 +125,7 @@ async function createWeb({ client, nodes }: GrownSwarm): Promise<void> {
     TaskTemplate: {
       ContainerSpec: {
         Image: 'host',
+        User: 'root',
         Args: ['busybox', 'httpd', '-f', '-p', '80', '-h', '/usr/share/doc'],
         StopGracePeriod: 1e9,
       },

@@ -53,7 +53,11 @@ async function createWeb(client: AgentClient, Replicas: number, Constraints: str
   const { ID } = (await client.call('POST', '/services/create', {
     Name: 'web',
     TaskTemplate: {
-      ContainerSpec: { Image: 'host', Args: ['busybox', 'httpd', '-f', '-h', '/usr/share/doc'] },
+      ContainerSpec: {
+        Image: 'host',
+        User: 'root',
+        Args: ['busybox', 'httpd', '-f', '-h', '/usr/share/doc'],
+      },
       Placement: { Constraints },
     },
     Mode: { Replicated: { Replicas } },

@@ -101,7 +101,7 @@ const volume: Transfer = async (swarm, bytes) => async (round) => {
 
 const logs: Transfer = async (swarm) => {
   const script = `head -c ${LOG_BYTES} /dev/urandom | base64 -w ${LINE_BYTES - 1} | head -c ${LOG_BYTES}; echo end; exec sleep 9999`;
-  await startTask(swarm, 'talker', 'host', 'sh', '-c', script);
+  await startTask(swarm, 'talker', '--user=root', 'host', 'sh', '-c', script);
   await until('the log is written', { timeoutMs: STEP_MS_MAX, signal: swarm.signal }, async () =>
     (await shoal(swarm, ['service', 'logs', '--tail', '1', 'talker'])).includes('| end'),
   );
@@ -113,7 +113,13 @@ const port: Transfer = async (swarm, bytes) => {
   const script = `const data = crypto.randomBytes(${bytes});
     net.createServer((socket) => socket.end(data)).listen(${PORT});`;
   await shoal(swarm, ['network', 'create', '--driver', 'overlay', 'ports']);
-  const command = ['host', process.execPath, '-e', `const crypto = require('crypto'); ${script}`];
+  const command = [
+    '--user=root',
+    'host',
+    process.execPath,
+    '-e',
+    `const crypto = require('crypto'); ${script}`,
+  ];
   const task = await startTask(swarm, 'sender', '--network', 'ports', ...command);
   const receive = () =>
     countBytes(bytes, async (sink) => {

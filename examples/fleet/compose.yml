@@ -9,7 +9,6 @@ services:
   web:
     image: host
     command: [shoal, hello]
-    user: nobody
     # Every shop publishes this port, on its own nodes.
     ports: ["8000:8080"]
     environment:
@@ -21,7 +20,6 @@ services:
       - sh
       - -c
       - while test -s /run/secrets/api_key; do echo "sent the sales of $$SHOP"; sleep 60; done
-    user: nobody
     stop_signal: SIGKILL
     environment:
       SHOP: ${SITE}

@@ -1,4 +1,3 @@
-import { isOnThisHost } from '../cli/client/address.ts';
 import { AgentClient, refusalStatus } from '../cli/client/agent-client.ts';
 import { SwarmApi } from '../cli/client/swarm-api.ts';
 import { CliError } from '../cli/error.ts';
@@ -7,18 +6,6 @@ import { GAMEDAY_LEASE_LABEL, GAMEDAY_SERVICE } from '../model/fault-names.ts';
 const COUNTER_LABEL = 'shoal.gameday.writes';
 const WRITE_TIMEOUT_MS = 5_000;
 const TARGET_PORT = 8080;
-const SERVER = `process.on('SIGTERM', () => process.exit()); require('http').createServer((_, response) => response.end('ok')).listen(${TARGET_PORT})`;
-/** Node as it is installed on this host, or else from the PATH. */
-const COMMAND = [
-  '/bin/sh',
-  '-c',
-  '[ -x "$0" ] && exec "$0" "$@"; exec node "$@"',
-  process.execPath,
-  '-e',
-  SERVER,
-];
-/** A laptop does not know where the nodes have Node. */
-const REMOTE_COMMAND = ['shoal', 'hello', String(TARGET_PORT)];
 
 /**
  * The one object that a game day creates. Its tasks answer the requests, its label takes the writes, and its name
@@ -50,7 +37,8 @@ export class GamedayService {
       TaskTemplate: {
         ContainerSpec: {
           Image: 'host',
-          Command: isOnThisHost(client.socketPath) ? COMMAND : REMOTE_COMMAND,
+          // The default user is enough for this command, wherever Shoal and Node are installed.
+          Command: ['shoal', 'hello', String(TARGET_PORT)],
         },
         RestartPolicy: { Condition: 'any', Delay: 1e8 },
       },

@@ -3,13 +3,18 @@
  *
  * 0.9 rewrote a row only when it changed, so these rows can come from any release since 0.1. Until the migration, each
  * change of the frozen store passes through here too. The conversions are therefore pure and idempotent. They keep each
- * row's version and spec, so no client's update is out of sequence, and no task is replaced.
+ * row's version and its spec's meaning, so no client's update is out of sequence, and no task is replaced.
  */
 import type { StoreRows, TableName } from '../control/store/index.ts';
 import type { ServiceObject, TaskObject } from '../model/service-model.ts';
 import type { ClusterObject, NodeObject } from '../model/swarm-model.ts';
 import { classifyError } from '../model/task-causes.ts';
 import { convertBackupRow, dropSavesShares } from './feature-rows.ts';
+import {
+  keepReleasePrivileges,
+  keepServicePrivileges,
+  keepTaskPrivileges,
+} from './old-privileges.ts';
 import { convertUpdateStatus } from './update-verdicts.ts';
 
 type Conversions = { readonly [Name in TableName]?: (row: StoreRows[Name]) => StoreRows[Name] };
@@ -17,8 +22,9 @@ type Conversions = { readonly [Name in TableName]?: (row: StoreRows[Name]) => St
 const CONVERSIONS: Conversions = {
   cluster: dropFeatureLevel,
   node: addDeparture,
-  service: (row) => addRunSpans(addVerdict(dropSavesShares(row))),
-  task: addCauses,
+  service: (row) => keepServicePrivileges(addRunSpans(addVerdict(dropSavesShares(row)))),
+  task: (row) => keepTaskPrivileges(addCauses(row)),
+  stack: keepReleasePrivileges,
   backup: convertBackupRow,
 };
 

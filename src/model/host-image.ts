@@ -1,3 +1,4 @@
+import type { ContainerSpec } from './service-model.ts';
 import type { NodeObject } from './swarm-model.ts';
 
 /** The image `host` with any tag or digest; clients may add Docker's default registry. */
@@ -18,6 +19,12 @@ export const hasRuntime = (
 ): boolean =>
   description.plugins.some(({ type, name }) => type === RUNTIME_PLUGIN && name === runtime);
 
-/** A task of the image `host` without a user is root too. */
-export const runsAsRoot = ({ user = '' }: { readonly user?: string }) =>
-  /^(?:root|0*)(?::|$)/.test(user);
+/** `nobody`, by number, because a host's user database may lack the name. */
+export const DEFAULT_HOST_USER = '65534:65534';
+
+export const needsDefaultUser = ({ image, user }: Pick<ContainerSpec, 'image' | 'user'>): boolean =>
+  !user && isHostImage(image);
+
+/** Applies to the image `host`. A user such as `:audio` names only a group, and is root as in Docker. */
+export const runsAsRoot = ({ user }: Pick<ContainerSpec, 'user'>): boolean =>
+  /^(?:root|0*)(?::|$)/.test(user || DEFAULT_HOST_USER);

@@ -511,7 +511,7 @@ export const LABELS = {
     ...STRICT,
     syntax: oneOfSyntax('viewer', 'deployer', 'agent', 'engine'),
     default: 'agent',
-    help: 'the role or the API that tasks get if they mount /var/run/docker.sock',
+    help: 'the role or the API that tasks get if they mount /var/run/docker.sock; a read-only mount implies viewer',
   },
   'shoal.ssh': {
     scopes: ['node'],

@@ -178,6 +178,13 @@ export const CAUSES = {
   },
   noUser: { foreign: /unable to find user/i, shown: 'the user or group does not exist' },
   noGroup: { foreign: /unable to find group/i, shown: 'the user or group does not exist' },
+  deniedToNobody: {
+    text: "it lacked a privilege, and host tasks run as nobody; if this one needs root, set 'user: root' or '--user root'",
+  },
+  rootVolume: {
+    text: "volume {name} belongs to root, and host tasks run as nobody: set 'user: root' or '--user root', mount it read-only, or run 'chown -R nobody: {path}' on the node",
+    shown: 'a volume belongs to root, and host tasks run as nobody',
+  },
   noBindSource: {
     foreign: /bind source path does not exist/i,
     shown: 'the source of a bind mount does not exist',

@@ -482,34 +482,6 @@ t.test('shows one address per network, and that of IPv6 in a member of its own',
   ]);
 });
 
-t.test('warns of a host service that publishes a port and runs as root', async (t) => {
-  const spec = (Name: string, Image: string, User: string, Ports: readonly object[]) => ({
-    Name,
-    TaskTemplate: { ContainerSpec: { Image, User } },
-    EndpointSpec: { Ports },
-  });
-  const warned = { Warnings: [/^service \w+ publishes a port and runs as root.*--user nobody/] };
-  const port = [{ TargetPort: 80 }];
-  const cases = [
-    ...['', 'root', '0', '00', 'root:users', '0:100', ':users'].map(
-      (user) => ['host', user, port, true] as const,
-    ),
-    ['docker.io/library/host:latest', '', [{ TargetPort: 80, PublishMode: 'host' }], true],
-    ...['nobody', '1000:0', 'rooted', '10'].map((user) => ['host', user, port, false] as const),
-    ['host', '', [], false],
-    ['nginx', '', port, false],
-  ] as const;
-  for (const [i, [image, user, ports, isWarned]] of cases.entries()) {
-    const { call, backend } = await serve(t);
-    const body = spec(`s${i}`, image, user, ports);
-    const expected = isWarned ? warned : { Warnings: null };
-    const about = `${image} as '${user}' with ${ports.length} ports`;
-    t.match(await call('POST', '/services/create', body), { status: 201, body: expected }, about);
-    const path = `/services/s${i}/update?version=${backend.serviceObjects.at(-1)?.version}`;
-    t.match(await call('POST', path, body), { status: 200, body: expected }, about);
-  }
-});
-
 t.test("warns of an update that loses the import's constraint by accident", async (t) => {
   const pin = 'node.hostname==one';
   const label = 'shoal.import.constraint';

@@ -46,7 +46,7 @@ async function createService(test: TestLab): Promise<void> {
     ...['service', 'create', '--detach', '--name', 'web', '--replicas', String(REPLICAS)],
     ...['--env', 'SLOT={{.Task.Slot}}', '--network', 'mesh'],
     ...['--publish', `${SLOT_PORT}:80`, '--publish', `${ECHO_PORT}:81`],
-    ...['host', process.execPath, programPath('flow-server')],
+    ...['--user=root', 'host', process.execPath, programPath('flow-server')],
   );
   await untilRunning(test, 'web', REPLICAS);
 }

@@ -50,7 +50,15 @@ async function measure(test: TestLab, total: number): Promise<Sample[]> {
   let startedAtMs = performance.now();
   for (const [name, flags] of Object.entries(SERVICES)) {
     const create = ['service', 'create', '--detach', '--no-resolve-image', '--name', name];
-    const task = ['--restart-delay', '1ms', 'host', 'sh', '-c', 'echo started; exit 1'];
+    const task = [
+      '--restart-delay',
+      '1ms',
+      '--user=root',
+      'host',
+      'sh',
+      '-c',
+      'echo started; exit 1',
+    ];
     await docker(test, ...create, ...flags, ...task);
     const follower = spawn('docker', ['service', 'logs', '--follow', '--raw', name], {
       env: { ...process.env, ...test.lab.envOf('node1') },

@@ -144,7 +144,7 @@ class Swarm {
       await docker(
         this.#test,
         ...['service', 'create', '--detach', '--name', name, '--env', me, ...options],
-        ...['host', 'sh', '-c', script],
+        ...['--user=root', 'host', 'sh', '-c', script],
       );
     }
   }

@@ -119,7 +119,7 @@ async function asTask(test: TestLab, options: HostileOptions): Promise<HostileRe
     test,
     ...['service', 'create', '--detach', '--name', 'hostile', '--restart-condition', 'none'],
     ...['--publish', '8070:5353/udp'],
-    ...['host', process.execPath, programPath(CLIENT), JSON.stringify(options)],
+    ...['--user=root', 'host', process.execPath, programPath(CLIENT), JSON.stringify(options)],
   );
   try {
     for (let tries = 0; tries < 60; tries += 1) {
@@ -230,7 +230,14 @@ async function createService(test: TestLab): Promise<void> {
     ...['service', 'create', '--detach', '--name', 'web', '--replicas', String(REPLICAS)],
     ...['--network', 'mesh', '--publish', `${HTTP_PORT}:80`],
     ...['--publish', `${UDP_PORT}:${TASK_UDP_PORT}/udp`],
-    ...['host', process.execPath, programPath('http-server'), '80', String(TASK_UDP_PORT)],
+    ...[
+      '--user=root',
+      'host',
+      process.execPath,
+      programPath('http-server'),
+      '80',
+      String(TASK_UDP_PORT),
+    ],
   );
   await untilRunning(test, 'web', REPLICAS);
 }

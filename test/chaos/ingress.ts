@@ -54,7 +54,7 @@ class Service {
       this.#test,
       ...['service', 'create', '--detach', '--name', 'web', '--replicas', String(REPLICAS)],
       ...['--env', 'SLOT={{.Task.Slot}}', '--publish', `${PORT}:80`, ...options],
-      ...['host', compileLoad('http-task'), '80'],
+      ...['--user=root', 'host', compileLoad('http-task'), '80'],
     );
     await this.untilConverged();
   }

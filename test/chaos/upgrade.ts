@@ -112,7 +112,7 @@ class Upgrades {
       this.#test,
       ...['service', 'create', '--detach', '--name', 'web', '--mode', 'global'],
       ...['--env', 'SLOT={{.Node.Hostname}}', '--publish', `${PORT}:80`, '--restart-delay', '0s'],
-      ...['host', compileLoad('http-task'), '80'],
+      ...['--user=root', 'host', compileLoad('http-task'), '80'],
     );
     await this.#untilServing();
   }

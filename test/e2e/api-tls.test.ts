@@ -19,7 +19,9 @@ t.test(
       extraFlags: ['--tls-address', '0.0.0.0:2376'],
     });
     const folder = join(scratch(t), 'certs');
-    const made = await lab.shoal('node1', 'certificate', '--out', folder);
+    const issue = ['certificate', '--out', folder];
+    t.match(await lab.shoal('node1', ...issue), { code: 2, stderr: /--role/ }, 'no default role');
+    const made = await lab.shoal('node1', ...issue, '--role', 'admin');
     t.equal(made.code, 0, made.stderr);
     const { address } = lab.lab.node('node1');
     const ca = ['--tlsverify', '--tlscacert', join(folder, 'ca.pem')];
@@ -42,6 +44,7 @@ const STACK = `
 services:
   web:
     image: host
+    user: root
     command: [sh, -c, 'while echo tick; do sleep 1; done']
     stop_grace_period: 1s`;
 
@@ -68,10 +71,13 @@ t.test('a revoked certificate fails on all managers', { skip, timeout: 480_000 }
   writeFileSync(join(folder, 'stack.yml'), STACK);
   const deploy = `shoal stack deploy -c ${folder}/stack.yml --wait shop`;
   t.match(await run(...holding('ci', 'node2', deploy)), { code: 0 });
-  t.match(await run(...holding('ci', 'node3', `shoal certificate --out ${folder}/more`)), {
-    code: 1,
-    stderr: /deployer.*admin/,
-  });
+  t.match(
+    await run(...holding('ci', 'node3', `shoal certificate --role admin --out ${folder}/more`)),
+    {
+      code: 1,
+      stderr: /deployer.*admin/,
+    },
+  );
 
   const streams = [
     // `shoal` has no command for events.

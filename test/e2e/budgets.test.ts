@@ -95,7 +95,12 @@ t.test('a node stays within its budgets', { skip, timeout: 300_000 }, async (t) 
   await client.call('POST', '/services/create', {
     Name: 'echo',
     TaskTemplate: {
-      ContainerSpec: { Image: 'host', Args: ['python3', '-c', SERVER], StopGracePeriod: 0 },
+      ContainerSpec: {
+        Image: 'host',
+        User: 'root',
+        Args: ['python3', '-c', SERVER],
+        StopGracePeriod: 0,
+      },
       Placement: { Constraints: ['node.hostname==node2'] },
     },
     EndpointSpec: { Ports: [{ PublishedPort: PORT, TargetPort: 80 }] },

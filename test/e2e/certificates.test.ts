@@ -80,7 +80,7 @@ t.test(
           '--label',
           `shoal.http.host=${NAME}`,
         ],
-        ...['host', 'python3', '-m', 'http.server', '80', '--directory', scratch(t)],
+        ...['--user=root', 'host', 'python3', '-m', 'http.server', '80', '--directory', scratch(t)],
       );
 
     await lab.createNetwork('net');

@@ -80,7 +80,11 @@ for (const [signal, after, code] of [
 
 t.test('a failed deployment is reported with its logs', { skip }, async (t) => {
   const compose = join(scratch(t), 'compose.yml');
-  const db = { image: 'host', command: ['sh', '-c', 'echo bad configuration; exit 3'] };
+  const db = {
+    image: 'host',
+    user: 'root',
+    command: ['sh', '-c', 'echo bad configuration; exit 3'],
+  };
   writeFileSync(compose, JSON.stringify({ services: { db } }));
   const run = startScenario(
     t,

@@ -19,7 +19,17 @@ t.test(
     const lab = await TestLab.up(t, { nodes: 1 });
     const { dataDir } = lab.lab.node('node1');
     const command = ['sh', '-c', 'echo cannot start; exit 1'];
-    await lab.dockerMust('node1', 'service', 'create', '-d', '--name', 'loop', 'host', ...command);
+    await lab.dockerMust(
+      'node1',
+      'service',
+      'create',
+      '-d',
+      '--name',
+      'loop',
+      '--user=root',
+      'host',
+      ...command,
+    );
     // The first restart has the default delay, so this is the third task.
     const { ID } = await until('an attempt without a folder has failed', 120_000, async () =>
       ((await lab.call('node1', 'GET', '/tasks')) as Task[]).find(

@@ -19,6 +19,7 @@ t.test('a declared cluster keeps its majority', { skip, timeout: 600_000 }, asyn
   const deploy = async (VERSION: string, label = 'db') => {
     const member = (N: number) => ({
       image: 'host',
+      user: 'root',
       command: ['sh', '-c', MEMBER.replaceAll('$', '$$$$')],
       environment: { VERSION, N, LOG: log },
       deploy: {

@@ -37,7 +37,16 @@ async function startTask(name: string, node: string, ...flags: string[]): Promis
   const marker = `${name}-of-${process.pid}`;
   const service = ['--name', name, '--constraint', `node.hostname==${node}`, ...flags];
   const program = ['bash', '-c', 'exec -a "$0" sleep 1000', marker];
-  await lab.on('node1', ...shoalArgv, 'service', 'create', ...service, 'host', ...program);
+  await lab.on(
+    'node1',
+    ...shoalArgv,
+    'service',
+    'create',
+    ...service,
+    '--user=root',
+    'host',
+    ...program,
+  );
   const find = () => listPids().find((pid) => commandLineOf(pid)[0] === marker);
   return { netns: netnsPathOfPid(await until(`${name} runs`, WAIT, find)) };
 }

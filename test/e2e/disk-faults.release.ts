@@ -118,7 +118,9 @@ t.test(
 
 t.test('nothing is left of a run that is killed during a disk fault', { skip }, async (t) => {
   const command = ['sh', '-c', 'while :; do echo x >>/mnt/log; sync /mnt/log; done'];
-  const compose = writeCompose(t, { db: { image: 'host', command, volumes: ['a:/mnt'] } });
+  const compose = writeCompose(t, {
+    db: { image: 'host', user: 'root', command, volumes: ['a:/mnt'] },
+  });
   const marker = join(dirname(compose), 'started');
   const steps = [{ fault: 'disk-slow 10s task:db.1', for: '30m', run: `touch ${marker}` }];
   const run = startScenario(t, ['-'], JSON.stringify({ compose, nodes: 1, steps }));

@@ -20,7 +20,12 @@ t.test('a DNS fault follows the named tasks', { skip: skipUnless('lab', 'dig') }
     Name: 'web',
     Mode: { Replicated: { Replicas: 2 } },
     TaskTemplate: {
-      ContainerSpec: { Image: 'host', Command: ['sh', '-c', script], Env: ['SLOT={{.Task.Slot}}'] },
+      ContainerSpec: {
+        Image: 'host',
+        User: 'root',
+        Command: ['sh', '-c', script],
+        Env: ['SLOT={{.Task.Slot}}'],
+      },
       Networks: [{ Target: 'net' }],
       Placement: { Constraints: ['node.role==worker'] },
       RestartPolicy: { Delay: 1e8 },

@@ -14,7 +14,7 @@ const skip = skipUnless('engine', 'curl');
 const WAIT_MS = 60_000;
 const TRAEFIK_IMAGE = 'shoal-test/traefik:3';
 
-/** Traefik's manual has this stack, without the role. */
+/** Traefik's manual has this stack. */
 const STACK = `
 services:
   traefik:
@@ -27,7 +27,6 @@ services:
     ports: ["80:80"]
     volumes: ["/var/run/docker.sock:/var/run/docker.sock:ro"]
     deploy:
-      labels: [shoal.docker-socket=viewer]
       placement: {constraints: [node.role == manager]}
   app:
     image: ${TEST_IMAGE}
@@ -77,7 +76,10 @@ t.test("tasks that mount Docker's socket", { skip, timeout: 300_000 }, async (t)
     // In images `/var/run` is an absolute link, which must be followed inside the container.
     const image = 'shoal-test/linked:1';
     importImage([engine.socket], image, { directories: ['run'], links: { 'var/run': '/run' } });
-    const member = ['--read-only', '--user', '65534', '--group', `${statSync(socket).gid}`];
+    const member = [
+      ...['--read-only', '--user', '65534', '--group', `${statSync(socket).gid}`],
+      ...['-l', 'shoal.docker-socket=agent'],
+    ];
     const viewer = ['--user', '65534', '-l', 'shoal.docker-socket=viewer'];
     const cases = [
       { name: 'usual', image, source: '/var/run/docker.sock', flags: [] },
@@ -87,6 +89,7 @@ t.test("tasks that mount Docker's socket", { skip, timeout: 300_000 }, async (t)
       { name: 'host-usual', image: 'host', source: '/var/run/docker.sock', flags: [] },
       { name: 'host-member', image: 'host', source: socket, flags: member, option: ',readonly' },
       { name: 'viewer', image, source: '/var/run/docker.sock', flags: viewer, option: ',readonly' },
+      { name: 'reader', image, source: '/var/run/docker.sock', flags: [], option: ',readonly' },
       { name: 'viewer-own', image, source: socket, flags: viewer },
       { name: 'host-viewer', image: 'host', source: '/run/docker.sock', flags: viewer },
       {
@@ -139,7 +142,9 @@ t.test("tasks that mount Docker's socket", { skip, timeout: 300_000 }, async (t)
       t.strictSame(await allPids(), pids, 'no task was replaced');
       t.strictSame(
         await Promise.all(pids.slice(0, -1).map((pid) => statusIn(pid, 'swarm/unlockkey'))),
-        cases.slice(0, -1).map(({ flags }) => (flags === viewer ? '403' : '200')),
+        cases
+          .slice(0, -1)
+          .map(({ name, flags }) => (flags === viewer || name === 'reader' ? '403' : '200')),
       );
     }
     for (const [at, { name, option }] of cases.entries()) {
@@ -245,7 +250,7 @@ t.test("a socket's role", { skip: skipUnless('lab', 'curl'), timeout: 900_000 },
 
   await t.test('follows the label', async (t) => {
     const stack = ['--label', 'com.docker.stack.namespace=shop'];
-    t.match(await create('shop_a', 'node1', ...stack), /set the label shoal.docker-socket=viewer/);
+    await create('shop_a', 'node1', ...stack);
     await untilStatus('shop_a', '200', secret);
     const update = (...flags: string[]) => shoal('service', 'update', '-d', ...flags, 'shop_a');
     t.equal(await update('--label-add', 'shoal.docker-socket=viewer'), '');

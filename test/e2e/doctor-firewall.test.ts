@@ -59,7 +59,7 @@ t.test('one node with few files, a stub resolver and a firewall', { skip }, asyn
   stub.bind({ fd: openUdpInNetns(netnsPath(lab.lab.node('a').netns), '127.0.0.53', 53) });
   t.teardown(() => void stub.close());
   const create = (flags: string, ...argv: string[]) =>
-    lab.dockerMust('a', ...`service create -d ${flags} host`.split(' '), ...argv);
+    lab.dockerMust('a', ...`service create -d ${flags} --user root host`.split(' '), ...argv);
   await create('--name web -p 8080:80', 'python3', '-c', ECHO);
   const resolve = 'while sleep 0.3; do getent ahostsv4 outside.test | head -1; done';
   await create('--name bare --stop-signal KILL', 'sh', '-c', resolve);

@@ -74,7 +74,11 @@ t.test('egress is compared with the host before any task exists', { skip }, asyn
   t.teardown(() => void server.close());
   writeFileSync(resolvConf, 'nameserver fe80::1%700\n');
   const resolve = 'while sleep 0.3; do getent ahostsv4 outside.test; done';
-  await lab.dockerMust('a', ...'service create -d --name bare host sh -c'.split(' '), resolve);
+  await lab.dockerMust(
+    'a',
+    ...'service create -d --name bare --user root host sh -c'.split(' '),
+    resolve,
+  );
   await until(
     'a task without a network uses a link-local name server',
     EVENT_TIMEOUT_MS,

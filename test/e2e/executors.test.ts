@@ -44,6 +44,7 @@ const specOf = (Constraints: string[] = []) => ({
   TaskTemplate: {
     ContainerSpec: {
       Image: 'host',
+      User: 'root',
       Args: [process.execPath, '-e', GREETER],
       Env: ['HOST={{.Node.Hostname}}'],
     },

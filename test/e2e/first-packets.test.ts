@@ -24,7 +24,9 @@ interface Status {
 const specOf = (Name: string, Ports: object[], Labels = {}) => ({
   Name,
   Labels: { 'shoal.outlier': 'off', ...Labels },
-  TaskTemplate: { ContainerSpec: { Image: 'host', Args: [process.execPath, '-e', GREETER] } },
+  TaskTemplate: {
+    ContainerSpec: { Image: 'host', User: 'root', Args: [process.execPath, '-e', GREETER] },
+  },
   EndpointSpec: { Ports },
 });
 

@@ -17,10 +17,12 @@ const compose = (runs: string) => `
 services:
   migrate:
     image: host
+    user: root
     command: [sh, -c, 'sleep 0.5; echo "$$SITE migrate $$VERSION" >>${runs}']
     environment: {SITE: "\${SITE}", VERSION: "\${VERSION}"}
   web:
     image: host
+    user: root
     stop_signal: SIGKILL
     command:
       - sh

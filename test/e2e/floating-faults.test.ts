@@ -171,7 +171,16 @@ t.test('the game day moves the address twice', { skip }, async (t) => {
   await lab.dockerMust(
     'node1',
     ...['service', 'create', '--name', 'site', '--mode', 'global', '--publish', '80:80'],
-    ...['--label', `shoal.address=${SITE}`, '--detach', 'host', process.execPath, '-e', server],
+    ...[
+      '--label',
+      `shoal.address=${SITE}`,
+      '--detach',
+      '--user=root',
+      'host',
+      process.execPath,
+      '-e',
+      server,
+    ],
   );
   const env = { ...lab.lab.envOf('node1'), PATH: `${folder}/bin:${process.env['PATH']}` };
   const play = (...flags: string[]) =>

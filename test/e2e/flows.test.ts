@@ -43,6 +43,7 @@ t.test(
     const outside = lab.lab.node('node1').address;
     const service = (node: number, args: string, labels: string[] = []) => ({
       image: 'host',
+      user: 'root',
       command: ['python3', program, ...args.split(' ')],
       deploy: {
         labels: ['team=a', 'shoal.policy=audit', ...labels],

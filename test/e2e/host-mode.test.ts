@@ -105,7 +105,7 @@ t.test('ports in host mode', { skip, timeout: 600_000 }, async (t) => {
         Name: 'dns',
         Mode: { Global: {} },
         TaskTemplate: {
-          ContainerSpec: { Image: 'host', Args: command.split(' ') },
+          ContainerSpec: { Image: 'host', User: 'root', Args: command.split(' ') },
           Networks: [{ Target: 'mesh' }],
         },
         EndpointSpec: {

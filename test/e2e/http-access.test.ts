@@ -31,11 +31,13 @@ t.test('names are protected, and gRPC drains', { skip, timeout: 360_000 }, async
     const services = {
       rpc: {
         image: 'host',
+        user: 'root',
         command: grpcArgv('serve', 3000),
         deploy: { update_config, labels: { ...http, ...ofRpc } },
       },
       web: {
         image: 'host',
+        user: 'root',
         command: appArgv('web', 3000),
         deploy: { update_config, labels: { ...http, ...ofWeb, ...labels } },
         ...more,

@@ -15,6 +15,7 @@ const stackOf = (name: string, labels: string, more = '') => `
 services:
   web:
     image: host
+    user: root
     command: ${JSON.stringify(appArgv(name, 3000))}
     deploy:
       labels: {shoal.http.port: '3000', ${labels}}

@@ -23,6 +23,7 @@ const stackOf = (host: string, name: string, replicas: number) => `
 services:
   web:
     image: host
+    user: root
     command: ${JSON.stringify(appArgv(name, 80, 1000))}
     deploy:
       replicas: ${replicas}

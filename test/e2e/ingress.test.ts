@@ -169,7 +169,7 @@ class Services {
 
   create(name: string, ...options: readonly string[]): Promise<string> {
     const env = ['--env', 'SLOT={{.Task.Slot}}'];
-    const task = ['host', 'python3', this.#script('server.py')];
+    const task = ['--user=root', 'host', 'python3', this.#script('server.py')];
     const create = ['service', 'create', '--detach', '--name', name];
     return this.docker(...create, ...env, ...options, ...task);
   }
@@ -286,7 +286,7 @@ t.test('published ports, VIPs and names of services', { skip }, async (t) => {
           '-p',
           '6969:69/udp',
         ],
-        ...['--constraint', 'node.hostname==node2', 'host', 'python3', '-c', CALLER],
+        ...['--constraint', 'node.hostname==node2', '--user=root', 'host', 'python3', '-c', CALLER],
       );
       const { lab } = services.lab;
       for (const [client, entry] of [

@@ -63,6 +63,7 @@ const specOf = (Labels = {}) => ({
   TaskTemplate: {
     ContainerSpec: {
       Image: 'host',
+      User: 'root',
       Args: [process.execPath, '-e', GREETER],
       Env: ['HOST={{.Node.Hostname}}'],
     },

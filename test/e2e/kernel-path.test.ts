@@ -172,7 +172,7 @@ t.test('a task answers through its VIP while its agent is away', { skip }, async
   await lab.call('node1', 'POST', '/services/create', {
     Name: 'echo',
     TaskTemplate: {
-      ContainerSpec: { Image: 'host', Args: [process.execPath, '-e', SERVER] },
+      ContainerSpec: { Image: 'host', User: 'root', Args: [process.execPath, '-e', SERVER] },
       Networks: [{ Target: 'mesh' }],
       Placement: { Constraints: ['node.hostname==node2'] },
     },

@@ -41,7 +41,7 @@ const world = shared(async () => {
     Name: 'echo',
     Labels: { 'shoal.outlier': 'off' },
     TaskTemplate: {
-      ContainerSpec: { Image: 'host', Args: [process.execPath, '-e', SERVER] },
+      ContainerSpec: { Image: 'host', User: 'root', Args: [process.execPath, '-e', SERVER] },
       Networks: [{ Target: 'mesh' }],
       Placement: { Constraints: ['node.hostname==node2'] },
     },

@@ -128,16 +128,25 @@ t.test(
         return good.length === count && !lines.some((line) => line.startsWith('Shutdown Running'));
       });
     };
-    const server = ['host', process.execPath, join(programs, 'http-server.js')];
+    const server = ['--user=root', 'host', process.execPath, join(programs, 'http-server.js')];
     const monitor = ['--update-monitor', '200ms', '--update-parallelism', '2'];
     await create('web', PORT, 4, ...monitor, ...server);
-    const firstLine = ['host', process.execPath, '-e', FIRST_LINE];
+    const firstLine = ['--user=root', 'host', process.execPath, '-e', FIRST_LINE];
     await create('proxied', 8082, 1, '--label', 'shoal.client-address=proxy-v1', ...firstLine);
     const createEcho = () =>
       docker(
         ...['service', 'create', '--detach', '--name', 'echo', '--mode', 'global'],
         ...ECHO_PORTS.flatMap((port) => ['--publish', port]),
-        ...['--env', 'HOST={{.Node.Hostname}}', 'host', process.execPath, '-e', ECHO, lab.dir],
+        ...[
+          '--env',
+          'HOST={{.Node.Hostname}}',
+          '--user=root',
+          'host',
+          process.execPath,
+          '-e',
+          ECHO,
+          lab.dir,
+        ],
       );
     await createEcho();
     await untilRunning('web', 4);

@@ -33,7 +33,15 @@ t.test('DNS names of services', { skip }, async (t) => {
   const dnsrr = ['--network', 'mesh', '--endpoint-mode', 'dnsrr'];
   await create('many', MANY, ...dnsrr, 'host', 'sleep', 'inf');
   const web = ['--network', 'name=mesh,alias=www', '--network', 'six', '--publish', '8080:80'];
-  const server = ['--env', 'SLOT={{.Task.Slot}}', 'host', process.execPath, '-e', SERVER];
+  const server = [
+    '--env',
+    'SLOT={{.Task.Slot}}',
+    '--user=root',
+    'host',
+    process.execPath,
+    '-e',
+    SERVER,
+  ];
   await create('web', 3, ...web, ...server);
   const { netns: four } = await lab.addEndpoint(t, 'node2', 'mesh', { name: 'four' });
   const { netns: both } = await lab.addEndpoint(t, 'node2', 'mesh', { name: 'both' });
@@ -105,7 +113,15 @@ t.test('DNS names of services', { skip }, async (t) => {
   await t.test('members of a cluster find each other before they are ready', async (t) => {
     const options = ['--network', 'inner', '--endpoint-mode', 'dnsrr'];
     const check = ['--label', 'shoal.check=tcp', '--label', 'shoal.check.port=80'];
-    const member = ['--hostname', 'Peer{{.Task.Slot}}', 'host', process.execPath, '-e', MEMBER];
+    const member = [
+      '--hostname',
+      'Peer{{.Task.Slot}}',
+      '--user=root',
+      'host',
+      process.execPath,
+      '-e',
+      MEMBER,
+    ];
     await create('peers', 2, ...options, ...check, ...member);
     await until('both are ready', 60_000, async () => (await short(inner, 'peers')).length === 2);
     t.strictSame(await short(inner, 'peer1', 'peer2'), await short(inner, 'peers'));

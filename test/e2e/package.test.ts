@@ -56,7 +56,7 @@ async function installAndRun(t: Test, install: string) {
   await startAgent(machine);
   await machine.sh(`
     shoal swarm init
-    shoal service create --detach --name web -p 8080:80 host ${process.execPath} -e '${SERVER}'
+    shoal service create --detach --name web -p 8080:80 --user root host ${process.execPath} -e '${SERVER}'
     shoal network create --attachable mesh
     shoal network attach mesh --host
     shoal network attach mesh --netns blue`);

@@ -70,6 +70,7 @@ function specOf(Name: string, container: object, template: object = {}) {
     TaskTemplate: {
       ContainerSpec: {
         Image: 'host',
+        User: 'root',
         Command: ['sh', '-c', 'exec sleep 600'],
         Args: [MARK],
         Env: [`KEY=${MARK}`],

@@ -22,7 +22,10 @@ t.test('pages in a browser', { skip }, async (t) => {
   const create = (Name: string, Command: string[], task: object = {}, service: object = {}) =>
     lab.call('node1', 'POST', '/services/create', {
       Name,
-      TaskTemplate: { ContainerSpec: { Image: 'host', Command, Env: ['KEY=password'] }, ...task },
+      TaskTemplate: {
+        ContainerSpec: { Image: 'host', User: 'root', Command, Env: ['KEY=password'] },
+        ...task,
+      },
       ...service,
     });
   await lab.createNetwork('mesh');

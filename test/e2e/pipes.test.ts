@@ -33,7 +33,18 @@ const theLab = shared(async () => {
   const lab = await TestLab.up(root, { nodes: 1 });
   await lab.createNetwork('mesh');
   const talk = `seq ${LOG_LINES}; exec sleep 600`;
-  await lab.shoal('node1', 'service', 'create', '--name', 'talker', 'host', 'sh', '-c', talk);
+  await lab.shoal(
+    'node1',
+    'service',
+    'create',
+    '--name',
+    'talker',
+    '--user=root',
+    'host',
+    'sh',
+    '-c',
+    talk,
+  );
   await until('the task has written its log', 30_000, async () =>
     (await lab.shoal('node1', 'service', 'logs', '--tail', '1', 'talker')).stdout.includes(
       `${LOG_LINES}\n`,

@@ -82,7 +82,7 @@ t.test('connections follow the rules on both paths', { skip, timeout: 180_000 },
     },
     Mode: { Global: {} },
     TaskTemplate: {
-      ContainerSpec: { Image: 'host', Args: ['python3', join(lab.dir, 'server.py')] },
+      ContainerSpec: { Image: 'host', User: 'root', Args: ['python3', join(lab.dir, 'server.py')] },
       Networks: NETWORKS.map((Target) => ({ Target })),
     },
   });

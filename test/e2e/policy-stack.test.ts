@@ -38,7 +38,7 @@ http {
 
 const stackOf = (dir: string) => `
 version: '3.8'
-x-task: &task {image: host, stop_signal: SIGKILL}
+x-task: &task {image: host, user: root, stop_signal: SIGKILL}
 services:
   web:
     <<: *task

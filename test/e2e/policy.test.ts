@@ -28,7 +28,7 @@ done`;
 
 const stackOf = (dir: string, outside: string, version: number, accept: string) => `
 version: '3.8'
-x-task: &task {image: host, stop_signal: SIGKILL, environment: {VERSION: '${version}'}}
+x-task: &task {image: host, user: root, stop_signal: SIGKILL, environment: {VERSION: '${version}'}}
 x-update: &update {order: start-first, parallelism: 1, monitor: 100ms}
 services:
   db:

@@ -15,7 +15,6 @@ import { must, run } from './support/process.ts';
 
 const skip = skipUnless('lab', 'curl');
 const ANSWER = /^Hello from task (hi\.\d) on (node\d)\. Your address is ([\d.]+)\.\n$/;
-const WARNING = /service \w+ publishes a port and runs as root.*--user nobody/;
 
 t.test("the README's first commands", { skip }, async (t) => {
   const readme = readFileSync(join(packageRoot(), 'README.md'), 'utf8');
@@ -121,28 +120,9 @@ t.test("the README's first commands", { skip }, async (t) => {
     },
   );
 
-  await t.test(
-    'both CLIs warn of a published task that runs as root',
-    { skip: skipUnless('docker') },
-    async (t) => {
-      const flags = ['--detach', '--replicas', '0', '-p'];
-      const file = join(scratch(t), 'compose.yml');
-      writeFileSync(file, 'services: {a: {image: host, ports: [9003], deploy: {replicas: 0}}}');
-      for (const [cli, ...args] of [
-        ['shoal', 'service', 'create', '--name', 'a', ...flags, '9001:80', 'host', 'true'],
-        ['docker', 'service', 'create', '--name', 'b', ...flags, '9002:80', 'host', 'true'],
-        ['shoal', 'service', 'update', '--detach', '--force', 'a'],
-        ['docker', 'service', 'update', '--detach', '--force', 'b'],
-        ['shoal', 'stack', 'deploy', '-c', file, 'c'],
-      ] as const) {
-        const { stderr } = await lab[cli]('node1', ...args);
-        t.match(stderr, WARNING, `${cli} ${args[0]} ${args[1]}`);
-      }
-      const update = (...args: string[]) => lab.shoal('node1', 'service', ...args, '--detach', 'a');
-      t.notMatch((await update('update', '--user', 'nobody')).stderr, WARNING);
-      t.match((await update('rollback')).stderr, WARNING);
-    },
-  );
+  await t.test('it runs as nobody', async (t) => {
+    t.match(await lab.shoal('node1', 'service', 'exec', 'hi', 'id', '-u'), { stdout: /^65534\n$/ });
+  });
 
   t.match(await inLab(down), { code: 0 });
 });
@@ -164,7 +144,7 @@ t.test(
     const lab = await TestLab.up(t, { nodes: 1, extraFlags });
     const { dataDir } = lab.lab.node('node1');
     const runDir = labRunDir(dataDir);
-    const user = ['--name', 'spy', '-p', '8080:80'];
+    const user = ['--name', 'spy', '--user', 'root', '-p', '8080:80'];
     await lab.shoal('node1', 'service', 'create', ...user, 'host', 'sleep', '600');
     const id = await lab.dockerMust('node1', 'service', 'ps', '-q', '--no-trunc', 'spy');
     const find = ['find', dataDir, etc, '/run/shoal-lab', '-mindepth', '1'];

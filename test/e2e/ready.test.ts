@@ -37,6 +37,7 @@ t.test(
         `services:
   web:
     image: host
+    user: root
     command: [sh, -c, "${script}"]
     stop_signal: SIGKILL
     expose: [${ports[0]}]
@@ -77,6 +78,7 @@ t.test(
     // Two of three replicas are standbys, more than the balancers would exclude as failing.
     const web = {
       image: 'host',
+      user: 'root',
       command: [
         'sh',
         '-c',

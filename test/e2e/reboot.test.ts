@@ -36,6 +36,7 @@ t.test(
       '--restart-delay=1s',
       '-p',
       '8080:80',
+      '--user=root',
       'host',
       process.execPath,
       '-e',

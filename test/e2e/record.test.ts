@@ -44,7 +44,7 @@ t.test('the record says who did what', { skip, timeout: 400_000 }, async (t) => 
     writeFileSync(file, JSON.stringify({ version: '3.8', services: { web } }));
   };
 
-  await shoal('certificate', '--out', folder, '--name', NAME);
+  await shoal('certificate', '--role', 'admin', '--out', folder, '--name', NAME);
   write({});
   await shoal('stack', 'deploy', '-c', file, '--wait', 'shop');
   write({ team: 'hunter2' });

@@ -16,6 +16,7 @@ t.test('the releases of a stack', { skip: skipUnless('lab'), timeout: 300_000 },
   const shoal = (...args: string[]) => lab.shoal('node1', ...args);
   const idle = (script: string, monitor = '200ms') => ({
     image: 'host',
+    user: 'root',
     command: ['sh', '-c', script],
     stop_signal: 'SIGKILL',
     deploy: {
@@ -33,6 +34,7 @@ t.test('the releases of a stack', { skip: skipUnless('lab'), timeout: 300_000 },
     const script = `echo ${version} >>${runs}; while test -e ${gate}; do sleep 0.1; done`;
     const migrate = {
       image: 'host',
+      user: 'root',
       command: ['sh', '-c', script],
       deploy: { mode: 'replicated-job' },
     };

@@ -20,6 +20,7 @@ services:
     deploy: {replicas: 2}
   db:
     image: host
+    user: root
     command: [sh, -c, 'echo row >/data/table; while echo tick; do sleep 1; done']
     volumes: ['data:/data']
     stop_grace_period: 1s
@@ -130,7 +131,7 @@ t.test('a laptop uses a swarm', { skip, timeout: 900_000 }, async (t) => {
   });
 
   await t.test('contexts of docker lead there, by ssh and by TLS', async (t) => {
-    await sh(`shoal certificate --out tls
+    await sh(`shoal certificate --role admin --out tls
       docker context create ssh --docker host=${url}
       docker context create tls --docker host=tcp://${address}:2376,ca=tls/ca.pem,cert=tls/cert.pem,key=tls/key.pem
       shoal plugin install`);

@@ -35,11 +35,11 @@ t.test('a site works after a year without a manager, and a missed removal', { sk
   for (const node of [SERVER, TILL, STOLEN])
     for (const network of NETWORKS)
       await docker(
-        `service create -d --name=${network}-${node} --network=${network} --constraint=node.hostname==${node} host`,
+        `service create -d --name=${network}-${node} --network=${network} --constraint=node.hostname==${node} --user root host`,
         ...[...shoalArgv, 'hello', '80'],
       );
   await docker(
-    `service create -d --name=front --label=shoal.address=${FLOATING} -p7000:80 --constraint=node.hostname==${SERVER} host`,
+    `service create -d --name=front --label=shoal.address=${FLOATING} -p7000:80 --constraint=node.hostname==${SERVER} --user root host`,
     ...[...shoalArgv, 'hello', '80'],
   );
   await untilReached(TILL, SERVER);

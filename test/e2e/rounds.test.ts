@@ -25,7 +25,7 @@ t.test('updates lose no request while nodes relay the rounds', { skip }, async (
     ...['service', 'create', '--quiet', '--name', 'web', '--replicas', '4'],
     ...['--publish', `${PORT}:80`, '--constraint', 'node.labels.web==1'],
     ...['--update-monitor', '200ms'],
-    ...['host', process.execPath, join(programs, 'http-server.js')],
+    ...['--user=root', 'host', process.execPath, join(programs, 'http-server.js')],
   );
 
   /** Replaces all tasks while clients ask all nodes but one. */

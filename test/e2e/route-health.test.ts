@@ -58,6 +58,7 @@ t.test(
       TaskTemplate: {
         ContainerSpec: {
           Image: 'host',
+          User: 'root',
           Command: [process.execPath, '-e', GREETER],
           Env: ['HOST=reader'],
         },

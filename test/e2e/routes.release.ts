@@ -161,6 +161,7 @@ t.test('a default route follows its floating address', { ...options }, async (t)
   await addNetwork('exit', [`0.0.0.0/0 via node2 node3 from ${floating}`, '::/0 via node2']);
   const ContainerSpec = {
     Image: 'host',
+    User: 'root',
     Command: [process.execPath, '-e', GREETER],
     Env: ['HOST=web'],
   };

@@ -11,6 +11,7 @@ const skip = skipUnless('lab') || skipWithoutBpf();
 /** Runs until `/mnt/exit` has an exit code. */
 const serviceOf = (deploy: object = {}) => ({
   image: 'host',
+  user: 'root',
   command: [
     'sh',
     '-c',

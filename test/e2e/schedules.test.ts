@@ -23,7 +23,7 @@ t.test('a scheduled job in a lab', { skip: skipUnless('lab'), timeout: 240_000 }
   const compose = (schedule: string) => {
     const command = ['sh', '-c', `echo $$TASK >> ${log}; test ! -e ${broken}`];
     const labels = { 'shoal.schedule': schedule, 'shoal.schedule.timezone': 'Asia/Kolkata' };
-    const job = { image: 'host', command, environment: { TASK: '{{.Task.ID}}' } };
+    const job = { image: 'host', user: 'root', command, environment: { TASK: '{{.Task.ID}}' } };
     const deploy = { mode: 'replicated-job', labels };
     writeFileSync(file, JSON.stringify({ services: { job: { ...job, deploy } } }));
     return file;

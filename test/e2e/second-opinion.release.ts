@@ -23,7 +23,7 @@ t.test(
       lab.on('node1', ...shoalArgv, ...line.split(' '), ...rest);
     await lab.createNetwork('front');
     await shoal(
-      'service create -d --name shop --network front --constraint node.role==manager --update-monitor 100s --label shoal.http.host=shop.test --label shoal.http.certificate=none host',
+      'service create -d --name shop --network front --constraint node.role==manager --update-monitor 100s --label shoal.http.host=shop.test --label shoal.http.certificate=none --user root host',
       ...[process.execPath, '-e', SERVER],
     );
     const visitor = start(

@@ -72,7 +72,7 @@ t.test(
         await lab.dockerMust(
           'node1',
           ...['service', 'create', '--detach', '--name', name, ...flags],
-          ...['host', 'sh', '-c', `${script}; echo end; exec sleep 600`],
+          ...['--user=root', 'host', 'sh', '-c', `${script}; echo end; exec sleep 600`],
         );
       for (const [name, [, pattern]] of Object.entries(services)) {
         const logs = await until(`${name} has printed`, EVENT_TIMEOUT_MS, async () => {

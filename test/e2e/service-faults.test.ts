@@ -64,7 +64,7 @@ t.test(
         Name,
         Mode: { Global: {} },
         TaskTemplate: {
-          ContainerSpec: { Image: 'host', Command },
+          ContainerSpec: { Image: 'host', User: 'root', Command },
           Networks: [{ Target: 'plain' }, { Target: 'sealed' }],
         },
         ...more,

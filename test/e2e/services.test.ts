@@ -36,7 +36,17 @@ t.test('services, jobs and stacks with the docker CLI', { skip, timeout: 240_000
     const made = await docker(
       ...['service', 'create', '--name', 'web', '--replicas', '3', '--network', 'mesh'],
       ...['--env', 'WHO={{.Task.Name}}', '--label', 'a=b', '--update-delay', '0s'],
-      ...['--update-monitor', '500ms', '--restart-delay', '100ms', 'host', 'sh', '-c', GREET],
+      ...[
+        '--update-monitor',
+        '500ms',
+        '--restart-delay',
+        '100ms',
+        '--user=root',
+        'host',
+        'sh',
+        '-c',
+        GREET,
+      ],
     );
     t.equal(made.code, 0, made.stderr);
     t.match(made.stdout, /overall progress: 3 out of 3 tasks/);
@@ -120,12 +130,12 @@ t.test('services, jobs and stacks with the docker CLI', { skip, timeout: 240_000
 
   await t.test('global services and jobs', async (t) => {
     const create = ['service', 'create', '--name', 'each', '--mode', 'global'];
-    const global = await docker(...create, 'host', 'sh', '-c', GREET);
+    const global = await docker(...create, '--user=root', 'host', 'sh', '-c', GREET);
     t.equal(global.code, 0, global.stderr);
     t.equal(await replicas(lab, 'each'), '3/3');
     const job = await docker(
       ...['service', 'create', '--name', 'job', '--mode', 'replicated-job', '--replicas', '3'],
-      ...['--max-concurrent', '2', 'host', 'sh', '-c', 'echo done'],
+      ...['--max-concurrent', '2', '--user=root', 'host', 'sh', '-c', 'echo done'],
     );
     t.equal(job.code, 0, job.stderr);
     t.match(job.stdout, /job complete/);
@@ -174,6 +184,7 @@ t.test('services, jobs and stacks with the docker CLI', { skip, timeout: 240_000
 services:
   talk:
     image: host
+    user: root
     command: ["sh", "-c", "cat /run/secrets/password; trap 'exit 0' TERM; while :; do sleep 0.1; done"]
     networks: [back]
     secrets: [password]

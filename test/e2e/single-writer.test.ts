@@ -58,9 +58,9 @@ t.test(
     await create(
       ...['db', '--publish', '8080:80', '--mount', `type=bind,source=${share},target=/mnt`],
       ...labels.flatMap((label) => ['--label', `shoal.${label}`]),
-      ...['host', ...server],
+      ...['--user=root', 'host', ...server],
     );
-    await create('web', '--label', 'shoal.replace-after=0', 'host', ...server);
+    await create('web', '--label', 'shoal.replace-after=0', '--user=root', 'host', ...server);
     await docker('node', 'update', '--availability', 'active', 'node1');
     await until('all clients are served', { timeoutMs: 60_000, explain: () => failures }, probe);
 

@@ -40,7 +40,7 @@ async function addLan(t: Teardown, lab: TestLab, ...nodes: string[]): Promise<Ne
 
 /** Both services are only on the shared network. `till` keeps writing one line of addresses for each name. */
 const sharedCompose = (folder: string) => `
-x-task: &task {image: host, stop_signal: SIGKILL, deploy: {update_config: {monitor: 200ms}}}
+x-task: &task {image: host, user: root, stop_signal: SIGKILL, deploy: {update_config: {monitor: 200ms}}}
 services:
   db: {<<: *task, command: [sleep, '1000'], networks: [shared]}
   till:

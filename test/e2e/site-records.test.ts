@@ -35,7 +35,12 @@ t.test("a site's records", { skip: skipUnless('lab', 'node', 'curl') }, async (t
     ...['service', 'create', '--name', 'web', '--replicas', '2', '--publish', '8080:80'],
     ...['--label', 'shoal.site=site=berlin', '--constraint', 'node.labels.site==berlin'],
     ...['--constraint', 'node.hostname==node2', '--network', 'back', '--update-monitor', '200ms'],
-    ...['host', process.execPath, join(builtProgram('test/chaos/programs'), 'http-server.js')],
+    ...[
+      '--user=root',
+      'host',
+      process.execPath,
+      join(builtProgram('test/chaos/programs'), 'http-server.js'),
+    ],
   );
   await untilServed('node3');
 

@@ -78,6 +78,7 @@ t.test('sites behind NAT, small MTUs and firewalls', { skip }, async (t) => {
     'global',
     '--network',
     'mesh',
+    '--user=root',
     'host',
     'sh',
     '-c',

@@ -87,7 +87,7 @@ t.test('stable addresses', { skip, timeout: 900_000 }, async (t) => {
           `--name=${name}`,
           `--env=NAME=${name}`,
         ];
-        await service('create', ...common, ...flags, 'host', 'python3', '-c', PBX);
+        await service('create', ...common, ...flags, '--user=root', 'host', 'python3', '-c', PBX);
         await untilAnswered(name, first);
         await service('update', '-d', '--update-order=stop-first', `--env-add=NAME=${name}2`, name);
         await untilAnswered(`${name}2`, first);
@@ -177,7 +177,7 @@ t.test('stable addresses', { skip, timeout: 900_000 }, async (t) => {
       '--network=front',
       '--label=shoal.vip=10.77.0.200',
     ];
-    await service('create', ...flags, 'host', 'nginx', '-e', 'stderr', '-c', config);
+    await service('create', ...flags, '--user=root', 'host', 'nginx', '-e', 'stderr', '-c', config);
     await expect('one');
     const tasks = await service('ps', '-q', 'nginx');
     await lab.dockerMust('a', 'stack', 'rm', 'shop');

@@ -16,6 +16,7 @@ t.test('the logs of a stack', { skip: skipUnless('lab'), timeout: 240_000 }, asy
   /** The services take turns: each prints its numbers when the file of that number appears. */
   const talker = (node: string, numbers: string) => ({
     image: 'host',
+    user: 'root',
     command: [
       ...['sh', '-c'],
       `for n in ${numbers}; do until test -e ${folder}/$$n; do sleep 0.1; done; echo line$$n; done; exec sleep 1000`,

@@ -36,7 +36,7 @@ t.test('an update waits for a frozen agent only if its node has clients', { skip
     await docker(
       ...['service', 'create', '--quiet', '--name', name, '--publish', `${port}:80`],
       ...['--constraint', 'node.hostname==node1', '--update-monitor', '200ms'],
-      ...['host', process.execPath, server],
+      ...['--user=root', 'host', process.execPath, server],
     );
   await docker('network', 'create', '--driver', 'overlay', 'sites');
   for (const name of SITES.toReversed())
@@ -44,7 +44,7 @@ t.test('an update waits for a frozen agent only if its node has clients', { skip
       ...['service', 'create', '--quiet', '--name', name, '--network', 'sites', '--replicas', '2'],
       ...['--label', `shoal.http.host=${name}.test`, '--label', 'shoal.http.certificate=none'],
       ...['--constraint', 'node.hostname==node1', '--update-monitor', '200ms'],
-      ...['--update-order', 'start-first', 'host', process.execPath, server],
+      ...['--update-order', 'start-first', '--user=root', 'host', process.execPath, server],
     );
   const countRunning = async (name: string) =>
     (await docker('service', 'ps', '--format', '{{.CurrentState}}', name)).match(/Running/g)

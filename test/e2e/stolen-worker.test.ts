@@ -82,7 +82,7 @@ t.test('a stolen worker controls only its own work', { skip, timeout }, async (t
     cli('service ps -q --no-trunc --filter desired-state=running', service);
   const create = (name: string, flags: string, command = ['sleep', '9999']) =>
     cli(
-      `service create --name ${name} --update-monitor 0s --stop-grace-period 1s ${flags} host`,
+      `service create --name ${name} --update-monitor 0s --stop-grace-period 1s ${flags} --user root host`,
       ...command,
     );
   const pinned = (volume: string) => `--label shoal.volumes=pinned --mount src=${volume},dst=/mnt`;

@@ -54,7 +54,17 @@ t.test('a node finishes a switchover without a manager', { skip, timeout: 600_00
     ...['service', 'create', '--quiet', '--name', 'till', '--network', 'shop', '-p', '8080:80'],
     ...['--constraint', 'node.hostname==node2', '--update-failure-action', 'rollback'],
     ...['--label', 'shoal.volumes=pinned', '--mount', 'source=sales,target=/sales'],
-    ...['--env', 'VERSION=v1', '--env', `MARKER=${marker}`, 'host', process.execPath, '-e', SERVER],
+    ...[
+      '--env',
+      'VERSION=v1',
+      '--env',
+      `MARKER=${marker}`,
+      '--user=root',
+      'host',
+      process.execPath,
+      '-e',
+      SERVER,
+    ],
   );
   const first = await untilServed('v1');
 

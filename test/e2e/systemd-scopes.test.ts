@@ -51,7 +51,7 @@ async function bootReleased(t: Test, settings: string) {
   await sh(`mkdir -p $(dirname ${DROP_IN}); echo '[Service]\n${settings}' >${DROP_IN}
     shoal="${NODE} ${released}/bin/shoal"
     $shoal install; $shoal swarm init
-    $shoal service create --detach --name echo -p 8080:80 host ${NODE} -e '${SERVER}'`);
+    $shoal service create --detach --name echo -p 8080:80 --user root host ${NODE} -e '${SERVER}'`);
   await untilServed(ALLOWED);
   await sh(`echo '${CLIENT}' >/run/client.sh; systemd-run bash /run/client.sh`);
   await eventually('test -e /run/echoed');

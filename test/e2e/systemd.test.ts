@@ -107,10 +107,10 @@ t.test('the .deb under systemd', { skip }, async (t) => {
     const onFailure = '--restart-condition on-failure';
     await host.sh(`
       node=$(ls /usr/lib/shoal/bin/node || command -v node)
-      shoal service create --detach --name web -p 8080:80 --restart-delay 0s -e 'TASK={{.Task.ID}}' host $node -e '${SERVER}'
-      ${create('job', '--mode replicated-job host', FINISH)}
-      ${create('patient', `${onFailure} --stop-grace-period 1m host`, FINISH.replace('sleep 1', 'sleep $(cat /srv/seconds)'))}
-      ${create('stubborn', '--stop-grace-period 2s host', IGNORE)}
+      shoal service create --detach --name web -p 8080:80 --restart-delay 0s -e 'TASK={{.Task.ID}}' --user root host $node -e '${SERVER}'
+      ${create('job', '--mode replicated-job --user root host', FINISH)}
+      ${create('patient', `${onFailure} --stop-grace-period 1m --user root host`, FINISH.replace('sleep 1', 'sleep $(cat /srv/seconds)'))}
+      ${create('stubborn', '--stop-grace-period 2s --user root host', IGNORE)}
       ${hasEngine ? create('container', `${onFailure} localhost/shell`, FINISH) : ''}`);
     t.strictSame(await allStarted(), started);
   });

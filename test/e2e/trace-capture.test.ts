@@ -17,7 +17,7 @@ t.test('trace and capture', { skip }, async (t) => {
   const create = (flags: string) =>
     lab.dockerMust(
       'node1',
-      ...`service create -d --network mesh --constraint node.hostname==node2 ${flags} host python3 -m http.server -d ${lab.dir} 8000`.split(
+      ...`service create -d --network mesh --constraint node.hostname==node2 ${flags} --user root host python3 -m http.server -d ${lab.dir} 8000`.split(
         ' ',
       ),
     );

@@ -29,7 +29,7 @@ for (const driver of ['auto', 'native'] as const)
             (protocol) =>
               `--publish=published=${port},target=5201,mode=${mode},protocol=${protocol}`,
           ),
-          ...['host', 'iperf3', '--server'],
+          ...['--user=root', 'host', 'iperf3', '--server'],
         );
       const clients = STREAMS.map(({ port, isLocal, flags }) =>
         start(t, [

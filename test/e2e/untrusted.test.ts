@@ -61,7 +61,7 @@ t.test('an untrusted node gets only what is placed on it', { skip, timeout }, as
     await shoal(`secret create ${name} ${join(dir, name)}`);
     await shoal(`network create -d overlay ${name}`);
     return shoal(
-      `service create -d --name ${name} --network ${name} --constraint node.hostname==${node} --label shoal.http.host=${name}.example.test --label shoal.http.certificate=${name} host`,
+      `service create -d --name ${name} --network ${name} --constraint node.hostname==${node} --label shoal.http.host=${name}.example.test --label shoal.http.certificate=${name} --user root host`,
       ...appArgv(80),
     );
   };

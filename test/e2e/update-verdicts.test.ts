@@ -30,6 +30,7 @@ t.test(
     const deploy = (environment: object, flags = '--wait') => {
       const web = {
         image: 'host',
+        user: 'root',
         command: [process.execPath, '-e', SERVER],
         environment,
         stop_signal: 'SIGKILL',

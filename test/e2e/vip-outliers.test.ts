@@ -73,7 +73,7 @@ t.test(
     await docker(
       ...['service', 'create', '--detach', '--name', 'web', '--replicas', String(REPLICAS)],
       ...['--network', 'mesh', '--env', 'SLOT={{.Task.Slot}}'],
-      ...['--label', 'shoal.outlier.ejection=3s', 'host', 'python3', serverPath],
+      ...['--label', 'shoal.outlier.ejection=3s', '--user=root', 'host', 'python3', serverPath],
     );
     const command = ['run', '--network', 'mesh', '--', 'python3', loadPath, 'web'];
     const options = [String(RATE), String(CLIENT_TIMEOUT_MS), stopPath];

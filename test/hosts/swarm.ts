@@ -38,7 +38,7 @@ export async function startSwarm(
   await Promise.all(
     services.map(async ([name, node, flags]) => {
       await host.sh(`shoal service create --detach --name ${name} --network mesh ${publish(PORTS[name])} ${flags} \
-        --constraint node.hostname==${node === host ? 'host' : 'peer'} host ${serverCommand(name)}`);
+        --constraint node.hostname==${node === host ? 'host' : 'peer'} --user root host ${serverCommand(name)}`);
       await until(`${name} runs`, START_TIMEOUT_MS, () => node.succeeds(`pgrep -x server-${name}`));
     }),
   );

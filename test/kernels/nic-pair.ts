@@ -136,7 +136,7 @@ export async function formSwarm(pair: Pair): Promise<void> {
       Name: `echo${id}`,
       Labels: { 'shoal.outlier': 'off' },
       TaskTemplate: {
-        ContainerSpec: { Image: 'host', Args: [ECHO, 'serve'] },
+        ContainerSpec: { Image: 'host', User: 'root', Args: [ECHO, 'serve'] },
         Placement: { Constraints: [`node.hostname==${guest.name}`] },
         Networks: Object.keys(NETWORKS).map((Target) => ({ Target })),
       },

@@ -69,7 +69,7 @@ const world = shared(async () => {
     Name: 'web',
     Labels: { 'shoal.outlier': 'off', 'shoal.drain': '100ms' },
     TaskTemplate: {
-      ContainerSpec: { Image: 'host', Args: [process.execPath, '-e', GREETER] },
+      ContainerSpec: { Image: 'host', User: 'root', Args: [process.execPath, '-e', GREETER] },
       Placement: { Constraints: ['node.hostname==node2'] },
       Networks: [{ Target: 'mesh' }],
     },

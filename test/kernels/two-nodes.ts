@@ -36,7 +36,7 @@ const world = shared(async () => {
   await lab.call('node1', 'POST', '/services/create', {
     Name: 'web',
     TaskTemplate: {
-      ContainerSpec: { Image: 'host', Args: [process.execPath, '-e', GREETER] },
+      ContainerSpec: { Image: 'host', User: 'root', Args: [process.execPath, '-e', GREETER] },
       Placement: { Constraints: ['node.hostname==node2'] },
       Networks: NETWORKS.map(({ name }) => ({ Target: name })),
     },

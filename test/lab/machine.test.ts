@@ -66,7 +66,7 @@ t.test(
     const before = await sh(INVENTORY);
     await sh(`shoal lab up --nodes 2; eval "$(shoal lab env)"
     shoal service create -d --name crash --restart-delay 1s host false
-    shoal service create --name hi --user nobody -p 8080:8080 host shoal hello
+    shoal service create --name hi -p 8080:8080 host shoal hello
     shoal fault add partition node2 --for 5m`);
     t.equal(await callsSsh('true'), true, 'beside a running lab');
     t.equal(await callsSsh('eval "$(shoal lab env)"'), false, 'in a connected shell');

@@ -35,7 +35,7 @@ t.test('subordinate ids, a long path, internet access and a reboot', { skip }, a
   const sh = (script: string) => user.sh(env + script);
   await sh(`shoal network create --attachable --opt encrypted mesh
     printf word | shoal secret create word -
-    shoal service create --name hi --replicas 2 --user nobody --network mesh -p 8080:8080 \\
+    shoal service create --name hi --replicas 2 --network mesh -p 8080:8080 \\
       --secret source=word,uid=65534,mode=0400 --mount type=volume,src=data,dst=/var/tmp host shoal hello`);
   t.equal(
     await sh(`shoal service exec hi sh -ec 'id -u; cat /run/secrets/word; mkdir -p /var/tmp/a/b'`),

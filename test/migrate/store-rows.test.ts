@@ -130,7 +130,11 @@ t.test("the golden logs' rows get today's form, and keep their versions and spec
       string,
       unknown
     >;
-    return JSON.stringify({ version, spec, specVersion, previousSpec, desiredState });
+    const essence = { version, spec, specVersion, previousSpec, desiredState };
+    // `old-privileges.test.ts` covers the user that host tasks get.
+    return JSON.stringify(essence, (key, value) =>
+      key === 'user' && value === 'root' ? undefined : value,
+    );
   };
   for (let level = 1; level <= LAST_LEVEL; level++)
     for (const { steps } of readLogs(level)) {

@@ -19,8 +19,8 @@ try {
     const { code, stderr } = await lab.shoal('node1', ...words.split(' '), ...more);
     if (code !== 0) throw new Error(`shoal ${words}: ${stderr}`);
   };
-  await shoal('service create --name web --replicas 4 --user nobody host shoal hello');
-  await shoal('service create --detach --name billing --user nobody host sh -c', CRASH);
+  await shoal('service create --name web --replicas 4 host shoal hello');
+  await shoal('service create --detach --name billing host sh -c', CRASH);
   await shoal('fault add loss 30% node2-node4 --plane data --for 3m');
   const { page } = await openBrowser(t, lab, 'node1');
   await page.setViewportSize({ width: WIDTH_PX, height: 600 });

@@ -13,6 +13,9 @@ import { describeChanges, toPlainText } from '../../src/setup/core/describe-chan
 
 const SITE = { 'shoal.http.host': 'shop.test' };
 const OFFICE = { 'shoal.allow-from': '192.0.2.0/24' };
+const mountSocket = (ReadOnly: boolean) => ({
+  Mounts: [{ Type: 'bind', Source: '/var/run/docker.sock', Target: '/s', ReadOnly }],
+});
 const PINNED = { 'shoal.volumes': 'pinned' };
 const FREE = { 'shoal.volumes': 'free' };
 const DIGEST = `web:1@sha256:${'a'.repeat(64)}`;
@@ -56,6 +59,17 @@ const CASES: { readonly [Name in ChangeName]?: readonly [ServiceSpec[], ServiceS
       specOf(PINNED, {}, DATA),
       specOf(FREE, {}, DATA),
       specOf({}, GLOBAL, DATA),
+    ],
+  ],
+  host_tasks_are_nobody: [
+    [specOf({}, {}, { Image: 'host' })],
+    [specOf({}), specOf({}, {}, { Image: 'host', User: 'root' })],
+  ],
+  read_only_socket_is_viewer: [
+    [specOf({}, {}, mountSocket(true))],
+    [
+      specOf({}, {}, mountSocket(false)),
+      specOf({ 'shoal.docker-socket': 'agent' }, {}, mountSocket(true)),
     ],
   ],
   readers_follow: [

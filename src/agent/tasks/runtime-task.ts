@@ -17,7 +17,7 @@ import { type Blobs, expandBlobs } from './task-templates.ts';
  * @throws Error if the task can never run as specified.
  */
 export function runtimeTaskOf(
-  task: TaskObject & { readonly registryAuth?: string },
+  task: TaskObject & { readonly registryAuth?: string; readonly hasDefaultUser?: true },
   node: TemplateNode,
   blobs: Blobs,
 ): RuntimeTask {
@@ -29,6 +29,7 @@ export function runtimeTaskOf(
     id: task.id,
     name,
     container: withVariables(container, resourceVariables(task.assignedResources ?? [])),
+    ...(task.hasDefaultUser && { hasDefaultUser: true }),
     ...(resources !== undefined && { resources }),
     ...(logDriver !== undefined && { logDriver }),
     labels: {

@@ -3,7 +3,6 @@ import { errorMessage } from '../../base/error.ts';
 import { readCheck } from '../../model/check-labels.ts';
 import { NO_CLUSTER_VOLUMES } from '../../model/cluster-volumes.ts';
 import { checkPatternSize, PREFERENCES_MAX, parseConstraints } from '../../model/constraint.ts';
-import { isHostImage, runsAsRoot } from '../../model/host-image.ts';
 import {
   bindWarnings,
   labelCaveats,
@@ -175,7 +174,7 @@ export function serviceWarnings(spec: ServiceSpec, interfaces?: readonly string[
     ...backupWarnings(spec),
     ...placementWarnings(spec.task.placement),
   ];
-  return [...ofLabels.map((text) => `service ${spec.name}: ${text}`), ...rootWarnings(spec)];
+  return ofLabels.map((text) => `service ${spec.name}: ${text}`);
 }
 
 function hostNetworkWarnings({ labels, task }: ServiceSpec): string[] {
@@ -190,14 +189,6 @@ function endpointWarnings({ task: { networks = [] } }: ServiceSpec): string[] {
   return NON_OVERLAY_OPTIONS.filter(([name]) =>
     networks.some(({ driverOptions }) => driverOptions?.[name] !== undefined),
   ).map(([name, , remedy]) => `the driver option ${name} has no effect on overlays: ${remedy}`);
-}
-
-function rootWarnings({ name, task: { container }, endpoint }: ServiceSpec): string[] {
-  if (!isHostImage(container.image) || !runsAsRoot(container) || !endpoint?.ports?.length)
-    return [];
-  return [
-    `service ${name} publishes a port and runs as root with access to the host's files, so a vulnerability in it would give clients control of the host: set another user, such as with '--user nobody' or 'user: nobody' in a compose file`,
-  ];
 }
 
 function checkPaths({ dir, mounts = [], secrets = [], configs = [] }: ContainerSpec): void {

@@ -27,7 +27,7 @@ export function socketRefusal({ labels, task }: ServiceSpec): string | undefined
   return `label ${quote(key)} ${key === LABEL ? 'has no effect on a container' : 'is unknown'}, so the socket would have full access: set ${LABEL}=${role} on the service, with '--label' or under 'deploy.labels' in a compose file`;
 }
 
-/** Names each way in which the tasks get a socket with all rights, unless the label asks for one. */
+/** Names the ways to a socket with all rights that no role restricts, unless the label asks for full access. */
 export function socketWarnings({ labels, task: { container } }: ServiceSpec): string[] {
   const role = readSocketRights(labels)?.role;
   if (role === undefined && LABEL in labels) return [];
@@ -39,18 +39,14 @@ export function socketWarnings({ labels, task: { container } }: ServiceSpec): st
     const folder = real === '/' ? real : `${real}/`;
     return FULL_SOCKETS.some((one) => `${one}/`.startsWith(folder)) ? { path, isReplaced } : [];
   });
-  const socket = sources.find(({ isReplaced }) => isReplaced);
   const other = sources.find(({ isReplaced }) => !isReplaced);
   return [
-    socket &&
-      !role &&
-      `the mount of ${quote(socket.path)} makes its tasks root on their nodes, and on a manager on all nodes: set the label ${LABEL}=viewer if they only read, or ${LABEL}=agent to keep full access`,
     other &&
       `the mount of ${quote(other.path)} includes a socket with full access, even when mounted read-only, and the label ${LABEL} does not restrict it: mount only what the tasks need${role ? '' : `, or set ${LABEL}=agent to accept that`}`,
     role &&
       isHostImage(container.image) &&
       runsAsRoot(container) &&
-      `label ${LABEL}=${role} does not confine root on the host: set another user, such as with '--user nobody'`,
+      `label ${LABEL}=${role} does not confine root on the host: remove its user, or set another`,
   ].filter((text) => typeof text === 'string');
 }
 

@@ -76,6 +76,8 @@ async function startService(
     TaskTemplate: {
       ContainerSpec: {
         Image: 'host',
+        // Shoal may be installed where no other user can read it.
+        User: 'root',
         Command: ['/bin/sh', '-c', script, 'sh', ...programs],
         StopSignal: 'SIGKILL',
       },

@@ -12,7 +12,7 @@ export function addHelloCommand(program: ShoalCommand): void {
       "As the command of a task of the image 'host', it runs on every node and as any user, wherever Shoal is installed.\nThe variable GREETING replaces the word Hello.",
     )
     .examples(
-      'shoal service create --name hi --replicas 3 --user nobody -p 8080:8080 host shoal hello',
+      'shoal service create --name hi --replicas 3 -p 8080:8080 host shoal hello',
       'shoal run --network mesh --name web -- shoal hello 80',
     )
     .action((port: string) => serveHello([port]));

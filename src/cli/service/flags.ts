@@ -35,7 +35,10 @@ const SHARED = [
   ['--health-start-interval <duration>', 'time between health checks in the start period'],
   ['--no-healthcheck', 'disable health checks, including that of the image'],
   ['--hostname <name>', 'hostname of the tasks'],
-  ['-u, --user <user>', 'user, or user:group, as names or ids'],
+  [
+    '-u, --user <user>',
+    "user, or user:group, as names or ids (default for the image 'host': nobody)",
+  ],
   ['-w, --workdir <path>', 'working directory of the tasks'],
   ['--entrypoint <command>', 'overwrite the entrypoint of the image'],
   ['--stop-signal <signal>', 'signal that stops the tasks'],

@@ -22,6 +22,8 @@ export const REPORTS_MAX = 1_024;
 export interface AssignedTask extends TaskObject {
   /** Set if the image may have to be pulled. */
   readonly registryAuth?: string;
+  /** The user in `spec` is the managers' default, and not the service's choice. */
+  readonly hasDefaultUser?: true;
 }
 
 /** A secret or config; `data` is base64. */
@@ -72,7 +74,10 @@ export const reportSchema: z.ZodType<TaskReport> = z.object({
   }),
 });
 
-export const assignedTaskSchema = taskSchema.extend({ registryAuth: text.exactOptional() });
+export const assignedTaskSchema = taskSchema.extend({
+  registryAuth: text.exactOptional(),
+  hasDefaultUser: z.literal(true).exactOptional(),
+});
 
 const blobFields = {
   name: text,

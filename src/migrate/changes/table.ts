@@ -6,12 +6,13 @@
 
 import { listEmptyMatches } from '../../model/constraint.ts';
 import { joinsDayAndWeekday } from '../../model/cron.ts';
-import { isHostImage } from '../../model/host-image.ts';
+import { isHostImage, needsDefaultUser } from '../../model/host-image.ts';
 import { readLabel } from '../../model/labels.ts';
 import { holdsData, isDisposable } from '../../model/lasting-data.ts';
 import { RESTART_DELAY_MS } from '../../model/restart-delay.ts';
 import type { ServiceSpec } from '../../model/service-model.ts';
 import { listOwnMounts } from '../../model/single-writers.ts';
+import { withSocketRole } from '../../model/task-socket.ts';
 import { hasHostName, hasWritableVolume, resolveUpdate } from '../../model/update-config.ts';
 import { isOutdatedVersion } from '../../previous/oldest-served.ts';
 import {
@@ -95,6 +96,25 @@ export const CHANGES = {
     remedy:
       'Set `shoal.volumes=free` **before the upgrade**. Other such services are [pinned](docs/volumes.md) where they run, without a restart, and their backups begin. Their replicas then wait for a node that is down or drained. Two services that are not in one file may need [`shoal.volumes.shared-with`](docs/reference/volumes.md#share-a-volume).',
     find: services(hasUnlabelledData),
+  },
+  host_tasks_are_nobody: {
+    release: '0.10.0',
+    ifYou: 'have a service of the image `host` that sets no user, and needs root or has data',
+    remedy:
+      'Add `user: root` to its file, or `--user root` to its command. Existing services get that setting, without a restart. New ones, and files deployed without it, [run as `nobody`](docs/services.md#run-a-host-process).',
+    find: services(({ task }) => needsDefaultUser(task.container)),
+  },
+  read_only_socket_is_viewer: {
+    release: '0.10.0',
+    ifYou: "mount Docker's socket with `:ro` in a service that changes the swarm, such as Swarmpit",
+    remedy:
+      'Add the label `shoal.docker-socket=agent` to its file. Existing services get that label, without a restart. New ones, and files deployed without it, [are viewers](docs/access.md#give-a-task-dockers-socket).',
+    find: services(({ labels, task }) => withSocketRole(labels, task.container) !== labels),
+  },
+  certificate_needs_role: {
+    release: '0.10.0',
+    ifYou: 'run `shoal certificate` without `--role`',
+    remedy: 'Add `--role admin`, or a lesser role. There is no default.',
   },
   readers_follow: {
     release: '0.10.0',

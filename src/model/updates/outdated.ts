@@ -3,7 +3,7 @@ import { fitsPlacement } from '../constraint.ts';
 import { isUnplugged } from '../devices.ts';
 import type { PortConfig, ServiceObject, TaskObject } from '../service-model.ts';
 import type { NodeObject } from '../swarm-model.ts';
-import { readSocketRights } from '../task-socket.ts';
+import { readSocketRights, withSocketRole } from '../task-socket.ts';
 import { isTrustedWith } from '../untrusted.ts';
 
 type Difference = 'none' | 'placement' | 'task';
@@ -44,13 +44,15 @@ export class Outdated {
   }
 }
 
+const rightsOf = ({ serviceLabels, spec }: TaskVersion) =>
+  readSocketRights(withSocketRole(serviceLabels, spec.container));
+
 export function compareVersions(task: TaskVersion, wanted: TaskVersion): Difference {
   const { placement: before, ...old } = task.spec;
   const { placement: after, ...now } = wanted.spec;
   if (!isSame(old, now) || !isSame(task.ports, wanted.ports)) return 'task';
   // A task keeps the socket with which it has started, and the connections on it.
-  if (!isSame(readSocketRights(task.serviceLabels), readSocketRights(wanted.serviceLabels)))
-    return 'task';
+  if (!isSame(rightsOf(task), rightsOf(wanted))) return 'task';
   return isSame(before, after) ? 'none' : 'placement';
 }
 

@@ -91,6 +91,8 @@ export interface RuntimeTask {
   /** Container name, `web.1.ab12…`. */
   readonly name: string;
   readonly container: ContainerSpec;
+  /** The service names no user, so the container's is the default of host tasks. */
+  readonly hasDefaultUser?: true;
   readonly resources?: Resources;
   readonly devices?: readonly DeviceMapping[];
   /** The engine looks these names up in its own CDI files. */

@@ -57,14 +57,8 @@ t.test('each way to a socket with all rights is named', async (t) => {
     socketWarnings(
       specOf(labelled(value), { mounts: [{ type: 'bind', source, target: '/x' }], ...more }),
     ).join('\n');
-  for (const source of [
-    '/var/run/docker.sock',
-    '//run/x/../docker.sock',
-    '/run/shoal/docker.sock',
-  ]) {
-    t.match(warn(undefined, source), /^the mount of \S+ makes its tasks root.*socket=viewer/);
-    for (const value of ['viewer', 'agent', 'engine']) t.equal(warn(value, source), '');
-  }
+  for (const source of ['/var/run/docker.sock', '//run/x/../docker.sock', '/run/shoal/docker.sock'])
+    for (const value of [undefined, 'viewer', 'agent', 'engine']) t.equal(warn(value, source), '');
   for (const source of ['/', '/run', '/var/run/', '/run/shoal', '/run/podman/podman.sock']) {
     for (const value of [undefined, 'viewer'])
       t.match(warn(value, source), `the mount of ${source} includes a socket with full access`);
@@ -74,6 +68,8 @@ t.test('each way to a socket with all rights is named', async (t) => {
     t.equal(warn(undefined, source), '', source);
   const volume = { driver: { options: { o: 'bind', device: '/run/docker.sock' } } };
   t.match(warn('viewer', '', { mounts: [{ type: 'volume', target: '/x', volume }] }), 'includes');
-  t.match(warn('viewer', '/run/docker.sock', { image: 'host' }), 'does not confine root');
-  t.equal(warn('viewer', '/run/docker.sock', { image: 'host', user: '10:0' }), '');
+  const warnAs = (user: string) => warn('viewer', '/run/docker.sock', { image: 'host', user });
+  for (const user of ['root', '0', '00', 'root:users', ':users'])
+    t.match(warnAs(user), 'does not confine root', user);
+  for (const user of ['', 'nobody', '10:0', 'rooted']) t.equal(warnAs(user), '', user);
 });

@@ -92,6 +92,7 @@ export class CalmStack {
   write(): string {
     const task = (name: string, role: PeerRole) => ({
       image: 'host',
+      user: 'root',
       command: peerArgv(role),
       environment: { VERSION: String(this.#versions.get(name) ?? 0) },
     });

@@ -137,6 +137,7 @@ export class Swarm {
       TaskTemplate: {
         ContainerSpec: {
           Image: 'host',
+          User: 'root',
           Args: [this.#taskProgram, String(TASK_PORT), name, this.#test.lab.dir],
           StopGracePeriod: 300e6,
         },

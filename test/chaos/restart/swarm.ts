@@ -134,7 +134,15 @@ export async function createServices(test: TestLab, isEncrypted: boolean): Promi
       ...['--env', 'SLOT={{.Node.Hostname}}', '--publish', `${PORTS[name]}:${PORTS[name]}`],
       ...rest,
     );
-  await create('web', 'host', compileLoad('http-task'), String(PORTS.web));
+  await create('web', '--user=root', 'host', compileLoad('http-task'), String(PORTS.web));
   const udp = `${PORTS.echo}:${PORTS.echo}/udp`;
-  await create('echo', '--publish', udp, 'host', compileLoad('echo-task'), String(PORTS.echo));
+  await create(
+    'echo',
+    '--publish',
+    udp,
+    '--user=root',
+    'host',
+    compileLoad('echo-task'),
+    String(PORTS.echo),
+  );
 }

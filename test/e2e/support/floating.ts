@@ -46,7 +46,7 @@ export function echoService(
     ...['service', 'create', '--detach', '--name', name],
     ...(addresses === undefined ? [] : ['--label', `shoal.address=${addresses}`]),
     ...['--stop-grace-period', '1s', '--publish', '7000:80', '--publish', '7000:80/udp', ...more],
-    ...['host', process.execPath, '-e', SERVER, name],
+    ...['--user=root', 'host', process.execPath, '-e', SERVER, name],
   ];
 }
 

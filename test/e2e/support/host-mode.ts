@@ -47,6 +47,7 @@ export function createHostService(lab: TestLab, Name: string, service: HostServi
     TaskTemplate: {
       ContainerSpec: {
         Image: 'host',
+        User: 'root',
         Args: [
           'python3',
           '-c',

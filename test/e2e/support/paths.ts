@@ -51,6 +51,7 @@ export async function startEchoSwarm(
     TaskTemplate: {
       ContainerSpec: {
         Image: 'host',
+        User: 'root',
         Args: ['python3', '-c', SERVER],
         Env: ['ECHO_NAME={{.Node.Hostname}}'],
       },

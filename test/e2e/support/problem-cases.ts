@@ -215,7 +215,7 @@ async function callGuarded(bed: Bed, mode: string) {
   const removeServer = await bed.create('guarded', `--network ${mode} ${labels} ${SERVER}`);
   await bed.untilRunning('guarded');
   const loop = "sh -c 'while sleep 1; do curl -s -m 1 guarded; done'";
-  const removeClient = await bed.create('caller', `--network ${mode} host ${loop}`);
+  const removeClient = await bed.create('caller', `--network ${mode} --user root host ${loop}`);
   return () => removeClient().then(removeServer);
 }
 
@@ -223,7 +223,7 @@ async function callGuarded(bed: Bed, mode: string) {
 async function keepCalling(bed: Bed, url: string, flags: string, isServed = true) {
   const answered = join(scratch(bed.t), 'answered');
   const loop = `sh -c 'while sleep 0.3; do curl -s -o /dev/null -m 2 ${url} && touch ${answered}; done'`;
-  const remove = await bed.create('caller', `${flags} host ${loop}`);
+  const remove = await bed.create('caller', `${flags} --user root host ${loop}`);
   if (isServed) await until('a call is answered', 2 * EVENT_TIMEOUT_MS, () => existsSync(answered));
   return remove;
 }
@@ -233,7 +233,10 @@ async function fallSilent(bed: Bed, network: string, url: string) {
   const marker = join(scratch(bed.t), 'silent');
   await bed.lab.createNetwork(network);
   const flags = `--network ${network} -p 8087:80`;
-  const removeServer = await bed.create('mute', `${flags} host python3 -c "${FICKLE}" ${marker}`);
+  const removeServer = await bed.create(
+    'mute',
+    `${flags} --user root host python3 -c "${FICKLE}" ${marker}`,
+  );
   const removeClient = await keepCalling(bed, url, `--network ${network}`);
   writeFileSync(marker, '');
   return () => removeClient().then(removeServer);
@@ -669,7 +672,10 @@ export const CASES: Readonly<Record<string, Case>> = {
     object: '10.213.0.98',
     summary: /^node\d holds 10.213.0.98 of float but cannot serve it, and no healthier node/,
     cause: (bed) =>
-      bed.create('float', `-p 8086:80 --label shoal.address=10.213.0.98 host python3 -c "${HUNG}"`),
+      bed.create(
+        'float',
+        `-p 8086:80 --label shoal.address=10.213.0.98 --user root host python3 -c "${HUNG}"`,
+      ),
   },
   'a host name without a record': {
     code: 'host_unreached',
@@ -719,7 +725,10 @@ export const CASES: Readonly<Record<string, Case>> = {
     summary: /^the update of stuck is paused/,
     async cause(bed) {
       const once = join(scratch(bed.t), 'once');
-      await bed.create('stuck', '--restart-delay 1s --update-order start-first host sleep 999');
+      await bed.create(
+        'stuck',
+        '--restart-delay 1s --update-order start-first --user root host sleep 999',
+      );
       await bed.untilRunning('stuck');
       const args = `sh -c "mkdir ${once} && exit 1; sleep 999"`;
       await bed.sh('node1', `shoal service update -d --args '${args}' stuck`);
@@ -775,7 +784,7 @@ export const CASES: Readonly<Record<string, Case>> = {
       const marker = join(scratch(bed.t), 'runs');
       const remove = await bed.create(
         'secretive',
-        `--secret key --constraint node.hostname==node4 host sh -c 'touch ${marker}; while [ -e ${marker} ]; do sleep 0.2; done'`,
+        `--secret key --constraint node.hostname==node4 --user root host sh -c 'touch ${marker}; while [ -e ${marker} ]; do sleep 0.2; done'`,
       );
       await until('the task runs', 2 * EVENT_TIMEOUT_MS, () => existsSync(marker));
       await bed.untilRunning('secretive');
@@ -1026,7 +1035,7 @@ export const CASES: Readonly<Record<string, Case>> = {
     summary: /^the tasks of pool lose processes to the OOM killer/,
     cause(bed) {
       const script = "python3 -S -c 'bytes([1]) * (100 << 20)'; sleep 999";
-      return bed.create('pool', `--limit-memory 40M host sh -c "${script}"`);
+      return bed.create('pool', `--limit-memory 40M --user root host sh -c "${script}"`);
     },
   },
   'a wrong target port in host mode': {

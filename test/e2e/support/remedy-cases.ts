@@ -96,7 +96,7 @@ const untilUpdated = (bed: Bed, name: string) =>
 
 /** A program that fails only the first time. */
 const failOnce = (bed: Bed, then: string) =>
-  `host sh -c 'mkdir ${join(scratch(bed.t), 'once')} && exit 3; ${then}'`;
+  `--user root host sh -c 'mkdir ${join(scratch(bed.t), 'once')} && exit 3; ${then}'`;
 
 function write(bed: Bed, name: string, content: string): string {
   const file = join(scratch(bed.t), name);
@@ -121,7 +121,7 @@ while True:
 async function keepCalling(bed: Bed, name: string, network: string, url: string): Promise<void> {
   const answered = join(scratch(bed.t), 'answered');
   const loop = `while sleep 0.3; do curl -s -m 2 ${url} && touch ${answered}; done`;
-  await bed.create(name, `--network ${network} host sh -c '${loop}'`);
+  await bed.create(name, `--network ${network} --user root host sh -c '${loop}'`);
   await until('a call is answered', 4 * EVENT_TIMEOUT_MS, () => existsSync(answered));
 }
 
@@ -129,7 +129,11 @@ async function keepCalling(bed: Bed, name: string, network: string, url: string)
 const hangOnce = (name: string, flags: string, url: string) => async (bed: Bed) => {
   const server = write(bed, 'server.py', HANGS_ONCE);
   await bed.lab.createNetwork(`${name}-net`);
-  await createRunning(bed, name, `--network ${name}-net ${flags} host python3 ${server}`);
+  await createRunning(
+    bed,
+    name,
+    `--network ${name}-net ${flags} --user root host python3 ${server}`,
+  );
   await keepCalling(bed, `${name}-client`, `${name}-net`, url);
   writeFileSync(join(server, '../hang'), '');
   return () => shoal(bed, `service rm ${name}-client ${name}`);
@@ -294,7 +298,7 @@ while not time.sleep(0.3):
 
 /** The first run of this job lasts until the file `end` exists in `folder`. Later runs complete immediately. */
 const lingerOnce = (folder: string) =>
-  `host sh -c 'cd ${folder}; mkdir once || exit 0; until test -e end; do sleep 0.3; done'`;
+  `--user root host sh -c 'cd ${folder}; mkdir once || exit 0; until test -e end; do sleep 0.3; done'`;
 
 const untilExists = (path: string) =>
   until(`${path} exists`, 4 * EVENT_TIMEOUT_MS, () => existsSync(path));
@@ -466,7 +470,7 @@ export const REMEDY_CASES: Readonly<Record<string, RemedyCase>> = {
         answered = join(client, '../answered');
         await bed.lab.createNetwork('lane');
         const remove = await createRunning(bed, 'moved', `--network lane ${SERVER}`);
-        await bed.create('loyal', `--network lane host python3 ${client} moved`);
+        await bed.create('loyal', `--network lane --user root host python3 ${client} moved`);
         await untilExists(answered);
         await remove();
         // With a virtual IP, the new service would get the old one back.
@@ -502,7 +506,7 @@ export const REMEDY_CASES: Readonly<Record<string, RemedyCase>> = {
     cause: (bed) =>
       bed.create(
         'pool',
-        `--limit-memory 40M host sh -c "python3 -S -c 'bytes([1]) * (50 << 20)'; sleep 999"`,
+        `--limit-memory 40M --user root host sh -c "python3 -S -c 'bytes([1]) * (50 << 20)'; sleep 999"`,
       ),
     follow: UPDATE,
   },
@@ -523,7 +527,7 @@ export const REMEDY_CASES: Readonly<Record<string, RemedyCase>> = {
     text: /^the rollback of former is held, because no task is serving/,
     async cause(bed) {
       const migrated = join(scratch(bed.t), 'migrated');
-      const program = `host sh -c 'test -e ${migrated} && sleep 999; exec python3 -m http.server 80'`;
+      const program = `--user root host sh -c 'test -e ${migrated} && sleep 999; exec python3 -m http.server 80'`;
       const remove = await createRunning(
         bed,
         'former',
@@ -633,7 +637,7 @@ export const REMEDY_CASES: Readonly<Record<string, RemedyCase>> = {
     async cause(bed) {
       const program = `sh -c 'trap "sleep 3; exit" TERM; while :; do sleep 0.2; done'`;
       const flags = '--mount source=slow,target=/mnt --stop-grace-period 1s';
-      const remove = await createRunning(bed, 'slow', `${flags} host ${program}`);
+      const remove = await createRunning(bed, 'slow', `${flags} --user root host ${program}`);
       await shoal(bed, 'service update --force slow');
       return remove;
     },
@@ -953,7 +957,7 @@ export const REMEDY_CASES: Readonly<Record<string, RemedyCase>> = {
       isAlone: true,
       async cause(bed) {
         obstacle = join(scratch(bed.t), 'obstacle');
-        const flags = '--mode global --update-failure-action rollback';
+        const flags = '--mode global --update-failure-action rollback --user root';
         const remove = await createRunning(bed, 'till', `${flags} ${IDLE}`);
         await shoal(bed, 'node update --availability pause node3');
         const args = `sh -c "test -e ${obstacle} && exit 3; sleep 999"`;
@@ -1308,7 +1312,10 @@ export const REMEDY_CASES: Readonly<Record<string, RemedyCase>> = {
         const open = await bed.drop('node2', 'forward', `ip daddr ${device}`);
         await addRoute(bed, 'works', '198.51.100.192/26 via node2');
         const flags = `--network works ${on('node3')}`;
-        const remove = await bed.create('meter', `${flags} host python3 ${client} ${device}`);
+        const remove = await bed.create(
+          'meter',
+          `${flags} --user root host python3 ${client} ${device}`,
+        );
         return () => open().then(remove);
       },
       follow: (paste) => paste('nft', { on: 'node2' }).then(() => untilExists(answered)),
@@ -1661,7 +1668,7 @@ export const REMEDY_CASES: Readonly<Record<string, RemedyCase>> = {
     isAlone: true,
     async cause(bed) {
       const trigger = join(scratch(bed.t), 'trigger');
-      const program = `host sh -c "until rm ${trigger}; do sleep 0.3; done 2>&-; exec python3 -S -c 'import time; a = bytes([1]) * (50 << 20); time.sleep(999)'"`;
+      const program = `--user root host sh -c "until rm ${trigger}; do sleep 0.3; done 2>&-; exec python3 -S -c 'import time; a = bytes([1]) * (50 << 20); time.sleep(999)'"`;
       const flags = `${on('node1')} --limit-memory 40M --restart-delay 1s`;
       const remove = await createRunning(bed, 'leaky', `${flags} ${program}`);
       const crash = async (history: RegExp) => {

@@ -31,7 +31,17 @@ require('http').createServer((request, response) => {
 export function checkedService(name: string, ...more: readonly string[]): readonly string[] {
   return [
     ...['service', 'create', '--detach', '--name', name, '--replicas', '3'],
-    ...['--env', 'SLOT={{.Task.Slot}}', ...CHECK, ...more, 'host', process.execPath, '-e', SERVER],
+    ...[
+      '--env',
+      'SLOT={{.Task.Slot}}',
+      ...CHECK,
+      ...more,
+      '--user=root',
+      'host',
+      process.execPath,
+      '-e',
+      SERVER,
+    ],
   ];
 }
 

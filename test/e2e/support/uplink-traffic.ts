@@ -66,7 +66,12 @@ export async function startUplinkTraffic(t: Teardown, { lab }: DualUplinkSite) {
       const spec = {
         Name,
         TaskTemplate: {
-          ContainerSpec: { Image: 'host', Args: ['sh', '-c', reply], StopSignal: 'SIGKILL' },
+          ContainerSpec: {
+            Image: 'host',
+            User: 'root',
+            Args: ['sh', '-c', reply],
+            StopSignal: 'SIGKILL',
+          },
           Networks: [{ Target: 'app' }],
           Placement: { Constraints: [`node.hostname==${node}`] },
         },

@@ -66,7 +66,7 @@ t.test('alerts survive drains, elections and outages', { skip, timeout: 1_200_00
     lab.call('node1', 'POST', '/services/create', {
       Name,
       TaskTemplate: {
-        ContainerSpec: { Image: 'host', Command: ['sh', '-c', script] },
+        ContainerSpec: { Image: 'host', User: 'root', Command: ['sh', '-c', script] },
         Placement: { Constraints },
       },
     });

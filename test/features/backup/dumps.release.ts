@@ -13,6 +13,7 @@ const skip = skipUnless('lab', 'restic', 'redis-server', 'sqlite3');
 
 const service = (command: string, volumes: string[], ...labels: string[]) => ({
   image: 'host',
+  user: 'root',
   command,
   volumes,
   deploy: {

@@ -71,6 +71,7 @@ function describeStack(database: Database, labels: Labels | undefined) {
   const names = Object.keys(SECRETS);
   const db = {
     image: 'host',
+    user: 'root',
     command: ['sh', '-ec', escapeDollars(database.entrypoint)],
     environment: Object.entries(database.environment).map((pair) => escapeDollars(pair.join('='))),
     stop_signal: database.stopSignal,

@@ -40,6 +40,7 @@ printf '{"host":"%s","value":"%s"}' "$2" "$3" | curl -fsS --noproxy '*' -d @- ht
     'compose.yml': `services:
   web:
     image: host
+    user: root
     command: ${JSON.stringify(appArgv('wiki', 80))}
     deploy:
       labels:

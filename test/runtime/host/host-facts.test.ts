@@ -1,6 +1,7 @@
 import { chmodSync, chownSync, mkdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import type { Mount } from '../../../src/model/service-model.ts';
 import { checkBindSources, hostFactsOf } from '../../../src/runtime/host/io/host-facts.ts';
 import { skipUnless } from '../../support/prerequisites.ts';
 
@@ -13,10 +14,12 @@ t.test('gives a new volume the owner and mode of the directory it covers', { ski
   chownSync(covered, 65_534, 7);
   chmodSync(covered, 0o2750);
   const folder = { path: join(dir, 'task'), diskPath: join(dir, 'task') };
-  const { volumeFolder } = hostFactsOf(folder, join(dir, 'volumes'), undefined, {
+  const facts = hostFactsOf(folder, join(dir, 'volumes'), undefined, {
     folders: [],
     files: [],
   });
+  const volumeFolder = (mount: Mount, uid = 0, more = {}) =>
+    facts.volumeFolder(mount, { command: { uid, gid: uid }, ...more });
   const ownership = (path: string) => {
     const { uid, gid, mode } = statSync(path);
     return { uid, gid, mode: mode & 0o7777 };
@@ -36,6 +39,17 @@ t.test('gives a new volume the owner and mode of the directory it covers', { ski
   t.match(ownership(uncopied), root, 'nocopy');
   const elsewhere = volumeFolder({ ...mount, source: 'v3', target: join(dir, 'none') });
   t.match(ownership(elsewhere), root, 'the directory does not exist');
+
+  const named = (source: string) => ({ ...mount, source });
+  t.strictSame(ownership(volumeFolder(named('v4'), 9)), { uid: 9, gid: 9, mode: 0o2750 }, 'a user');
+  t.match(ownership(volumeFolder(mount, 9)), { uid: 5 }, "it takes no other user's volume");
+  t.match(ownership(volumeFolder({ ...named('v3'), readOnly: true }, 9)), root, 'a reader');
+  t.match(ownership(volumeFolder(named('v3'), 9)), { uid: 9 }, "root's empty volume");
+  mkdirSync(join(uncopied, 'data'));
+  t.match(ownership(volumeFolder(named('v2'), 9)), root, "root's data");
+  const byDefault = { hasDefaultUser: true };
+  t.throws(() => volumeFolder(named('v2'), 9, byDefault), /volume v2 belongs to root/);
+  t.equal(volumeFolder({ ...named('v2'), readOnly: true }, 9, byDefault), uncopied);
 });
 
 t.test('creates the source of a bind mount only if it is missing', async (t) => {

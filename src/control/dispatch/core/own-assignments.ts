@@ -22,6 +22,7 @@ import type {
   AssignedSecret,
   AssignedTask,
 } from '../../wire/task-model.ts';
+import { withDefaultPrivileges } from './task-privileges.ts';
 
 /** Assignments of one node. Unchanged entries keep their identity, which makes comparisons cheap. */
 export interface OwnAssignments {
@@ -69,8 +70,9 @@ export interface OwnSource {
 /** @param before Assignments sent last; unchanged entries are reused. */
 export function projectOwn(source: OwnSource, before: OwnAssignments): OwnAssignments {
   const tasks = new Map<TaskId, AssignedTask>();
-  for (const task of source.tasks) {
-    if (!isAssigned(task)) continue;
+  for (const stored of source.tasks) {
+    if (!isAssigned(stored)) continue;
+    const task = withDefaultPrivileges(stored);
     const known = before.tasks.get(task.id);
     const isUnchanged = known !== undefined && !differsForNode(known, task);
     tasks.set(task.id, isUnchanged ? known : assignedTask(task, source.service(task.serviceId)));
@@ -148,7 +150,7 @@ export const differsForNode = (before: TaskObject, after: TaskObject): boolean =
   !isSameForNode(before, after);
 
 /** Adds the registry credentials while the image may still have to be pulled. */
-function assignedTask(task: TaskObject, service: ServiceObject | undefined): AssignedTask {
+function assignedTask(task: AssignedTask, service: ServiceObject | undefined): AssignedTask {
   const mayPull = shouldRun(task) && compareTaskStates(task.status.state, 'ready') < 0;
   if (!mayPull || service === undefined) return task;
   const registryAuth =

@@ -61,6 +61,11 @@ const ADVICE: readonly (readonly [readonly TaskCause[], Advice])[] = [
     () => "free space or inodes on the task's node, in the directories of Shoal and the engine",
   ],
   [
+    ['deniedToNobody', 'rootVolume'],
+    (update) =>
+      `give the user nobody access, or run the task as root with ${update('--user root')}`,
+  ],
+  [
     ['commandNotFound', 'notExecutable', 'noCommand'],
     (update, { spec }) =>
       `install the program, or correct the command with ${update(`${spec.container.command?.length ? '--entrypoint' : '--args'} COMMAND`)}`,

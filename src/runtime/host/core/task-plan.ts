@@ -1,4 +1,5 @@
 import type { DescriptorLimits } from '../../../base/descriptor-limits.ts';
+import { DEFAULT_HOST_USER } from '../../../model/host-image.ts';
 import { RECOVERED_MS } from '../../../model/restart-delay.ts';
 import type { ContainerSpec } from '../../../model/service-model.ts';
 import type { RuntimeTask } from '../../core/runtime.ts';
@@ -18,6 +19,7 @@ import {
 } from './linux.ts';
 import { logOptionsOf } from './log-options.ts';
 import type { CommandRecord, LimitRecord, TaskRecord } from './task-record.ts';
+import { checkMapped } from './user-namespace.ts';
 import { resolveUser } from './users.ts';
 import { type ViewFacts, viewPlanOf } from './view.ts';
 
@@ -54,7 +56,7 @@ export function taskPlanOf(
   const { container } = task;
   const hostname = hostnameOf(task, containerId, facts);
   const command = {
-    ...commandOf(container, hostname, facts),
+    ...commandOf(chooseUser(task, facts), hostname, facts),
     ...(task.isPrivileged && { capabilities: ALL_CAPABILITIES.toString(16) }),
     limits: limitsOf(task, cgroups, facts.descriptors),
   };
@@ -97,9 +99,18 @@ export function taskPlanOf(
     stopSignal,
     ...(container.health === undefined ? {} : { health: container.health }),
     cgroups: { folders: cgroups.folders, procs: cgroups.procs },
+    ...(task.hasDefaultUser && command.uid !== 0 && { hasDefaultUser: true }),
     command,
   };
-  return { record, records: [...settings, ...viewPlanOf(task, facts)], hostname };
+  return { record, records: [...settings, ...viewPlanOf(task, facts, record)], hostname };
+}
+
+/** A rootless lab may have no user but its root, which is an unprivileged account of the machine. */
+function chooseUser(task: RuntimeTask, { userNamespace }: HostRuntimeFacts): ContainerSpec {
+  const { container } = task;
+  const [uid = 0, gid = 0] = DEFAULT_HOST_USER.split(':').map(Number);
+  const isUnmapped = task.hasDefaultUser && checkMapped(userNamespace, uid, [gid]) !== undefined;
+  return isUnmapped ? { ...container, user: '0' } : container;
 }
 
 function hostnameOf(task: RuntimeTask, containerId: string, facts: HostRuntimeFacts): string {

@@ -13,6 +13,7 @@ export interface TaskRecord {
   readonly stopSignal: number;
   readonly health?: HealthConfig;
   readonly cgroups: { readonly folders: readonly string[]; readonly procs: readonly string[] };
+  readonly hasDefaultUser?: true;
   /** Also provides the defaults of `docker exec`. */
   readonly command: CommandRecord;
 }

@@ -15,6 +15,7 @@ import {
   MS_REMOUNT,
   MS_SLAVE,
 } from './linux.ts';
+import type { CommandRecord, TaskRecord } from './task-record.ts';
 import { checkMapped, formatPingGroupRange, type UserNamespace } from './user-namespace.ts';
 
 /** The mount namespace of a task, as steps of its plan. */
@@ -74,8 +75,12 @@ export interface ViewFacts {
   /** Present if only some ids exist, as in a rootless lab. */
   readonly userNamespace?: UserNamespace | undefined;
   /** Returns a volume's directory, creating it if necessary. */
-  readonly volumeFolder: (mount: Mount) => string;
+  readonly volumeFolder: (mount: Mount, user: VolumeUser) => string;
 }
+
+export type VolumeUser = Pick<TaskRecord, 'hasDefaultUser'> & {
+  readonly command: Pick<CommandRecord, 'uid' | 'gid'>;
+};
 
 /** Collects steps. Sources are opened before any mount, so their paths are the host's, and what is hidden can be a source. */
 class ViewPlan {
@@ -125,7 +130,11 @@ class ViewPlan {
   }
 }
 
-export function viewPlanOf(task: RuntimeTask, facts: ViewFacts): readonly PlanRecord[] {
+export function viewPlanOf(
+  task: RuntimeTask,
+  facts: ViewFacts,
+  user: VolumeUser,
+): readonly PlanRecord[] {
   const { container } = task;
   const plan = new ViewPlan();
   const mounts = [...(container.mounts ?? []), ...deviceMounts(task)]
@@ -166,7 +175,7 @@ export function viewPlanOf(task: RuntimeTask, facts: ViewFacts): readonly PlanRe
     for (const socket of RESOLVER_SOCKETS)
       plan.step('m', socket, '/dev/null', '', `${MS_BIND}`, '', 'optional');
   }
-  for (const mount of mounts) userMount(plan, mount, facts);
+  for (const mount of mounts) userMount(plan, mount, facts, user);
   mountFiles();
   sysctls(plan, task, facts);
   if (container.readOnly === true) plan.step('z', 'made mount points');
@@ -225,7 +234,7 @@ function targetOf(mount: Mount): string {
   return target;
 }
 
-function userMount(plan: ViewPlan, mount: Mount, facts: ViewFacts): void {
+function userMount(plan: ViewPlan, mount: Mount, facts: ViewFacts, user: VolumeUser): void {
   const { target } = mount;
   switch (mount.type) {
     case 'bind': {
@@ -238,7 +247,7 @@ function userMount(plan: ViewPlan, mount: Mount, facts: ViewFacts): void {
       break;
     }
     case 'volume':
-      bind(plan, mount, facts.volumeFolder(mount), false);
+      bind(plan, mount, facts.volumeFolder(mount, user), false);
       break;
     case 'tmpfs': {
       const { sizeBytes, mode } = mount.tmpfs ?? {};

@@ -3,6 +3,7 @@ import {
   chownSync,
   existsSync,
   mkdirSync,
+  opendirSync,
   readdirSync,
   realpathSync,
   statSync,
@@ -14,11 +15,12 @@ import { readOrEmpty } from '../../../base/io/read-or-empty.ts';
 import { cleanPath, isBelow } from '../../../base/paths.ts';
 import { isVolumeName } from '../../../model/pins.ts';
 import type { Mount } from '../../../model/service-model.ts';
+import { writeReason } from '../../../model/task-reasons.ts';
 import type { RuntimeTask } from '../../core/runtime.ts';
 import { rejected } from '../../core/runtime-error.ts';
 import type { HostRuntimeFacts } from '../core/task-plan.ts';
 import { parseUserNamespace, type UserNamespace } from '../core/user-namespace.ts';
-import type { HiddenPaths } from '../core/view.ts';
+import type { HiddenPaths, VolumeUser } from '../core/view.ts';
 
 const OVERFLOW_ID = 65_534;
 
@@ -40,7 +42,7 @@ export function hostFactsOf(
     signals: constants.signals,
     hostname: hostname(),
     ...(descriptors === undefined ? {} : { descriptors }),
-    volumeFolder: (mount) => makeVolume(volumes, diskPath, mount),
+    volumeFolder: (mount, user) => makeVolume(volumes, diskPath, mount, user),
   };
 }
 
@@ -75,7 +77,7 @@ function realPath(path: string): string[] {
   return existsSync(path) ? [realpathSync(path)] : [];
 }
 
-function makeVolume(volumes: string, task: string, mount: Mount): string {
+function makeVolume(volumes: string, task: string, mount: Mount, user: VolumeUser): string {
   const driver = mount.volume?.driver;
   if (driver?.name !== undefined && driver.name !== '' && driver.name !== 'local') {
     throw rejected(`volume driver ${driver.name} is not supported by the host runtime: use local`);
@@ -95,6 +97,7 @@ function makeVolume(volumes: string, task: string, mount: Mount): string {
   if (name === '') mkdirSync(task, { recursive: true, mode: 0o700 });
   const isNew = mkdirSync(path, { recursive: true }) !== undefined;
   if (isNew && mount.volume?.noCopy !== true) copyOwnership(mount.target, path);
+  if (mount.readOnly !== true) grantVolume(path, name, isNew, user);
   const subpath = mount.volume?.subpath;
   if (subpath === undefined || subpath === '') return path;
   const inside = realpathSync(path);
@@ -103,7 +106,7 @@ function makeVolume(volumes: string, task: string, mount: Mount): string {
   throw rejected(`cannot access path ${join(path, subpath)}: no such folder in the volume`);
 }
 
-/** Gives a new volume the owner and mode of the directory that it covers, as Docker does, so that its user can write. */
+/** Gives a new volume the owner and mode of the directory that it covers, as Docker does. */
 function copyOwnership(covered: string, volume: string): void {
   const stats = statSync(covered, { throwIfNoEntry: false });
   if (stats?.isDirectory() !== true) return;
@@ -111,6 +114,20 @@ function copyOwnership(covered: string, volume: string): void {
   const known = (id: number) => (id === OVERFLOW_ID && readUserNamespace() ? -1 : id);
   chownSync(volume, known(stats.uid), known(stats.gid));
   chmodSync(volume, stats.mode & 0o7777);
+}
+
+/**
+ * Gives an unused volume to the first user that mounts it writable. Shoal creates volumes as root, also ahead of a task.
+ * Files never change their owner. An update prepares a task while its predecessor runs, so a refusal interrupts nothing.
+ *
+ * @throws RuntimeError RUNTIME_REJECTED if the default user would take over the data of a service that ran as root.
+ */
+function grantVolume(path: string, name: string, isNew: boolean, user: VolumeUser): void {
+  const { uid, gid } = user.command;
+  if (uid === 0 || (!isNew && statSync(path).uid !== 0)) return;
+  using entries = opendirSync(path);
+  if (entries.readSync() === null) chownSync(path, uid, gid);
+  else if (user.hasDefaultUser) throw rejected(writeReason('rootVolume', { name, path }));
 }
 
 /** @throws RuntimeError RUNTIME_REJECTED if the source of a bind mount does not exist. */

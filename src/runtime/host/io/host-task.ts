@@ -15,6 +15,7 @@ import type {
 } from '../../core/runtime.ts';
 import { failed } from '../../core/runtime-error.ts';
 import type { TaskRecord } from '../core/task-record.ts';
+import { explainDenial } from './denials.ts';
 import { runExec } from './exec.ts';
 import { type HealthChecks, startHealthChecks } from './health-checker.ts';
 import { killProcess, type ProcessId } from './process.ts';
@@ -62,7 +63,7 @@ export class HostTask {
       () => this.#onSupervisorExit(),
     );
     this.#start = folder.start();
-    this.#exit = folder.exit();
+    this.#exit = this.#readExit();
     this.#checkHealth();
   }
 
@@ -188,9 +189,14 @@ export class HostTask {
     this.#changes.clear();
   }
 
+  #readExit(): Exit | undefined {
+    const exit = this.folder.exit();
+    return exit && this.record.hasDefaultUser ? explainDenial(exit, this.folder.logPath) : exit;
+  }
+
   #refresh(): void {
     this.#start = this.folder.start() ?? this.#start;
-    const exit = this.folder.exit();
+    const exit = this.#readExit();
     if (exit !== undefined && exit.run > (this.#exit?.run ?? 0)) {
       this.#exit = exit;
       this.#listener({ kind: 'exited', id: this.id, ...describeExit(exit) });

@@ -1,6 +1,7 @@
 services:
   etcd:
     image: host
+    user: root
     hostname: "m{{.Task.Slot}}"
     command:
       - sh

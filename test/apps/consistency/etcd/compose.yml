@@ -1,5 +1,6 @@
 x-member: &member
   image: host
+  user: root
   command:
     - sh
     - -c

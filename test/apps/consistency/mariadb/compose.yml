@@ -1,6 +1,7 @@
 services:
   db:
     image: host
+    user: root
     command:
       - sh
       - -c
@@ -12,6 +13,7 @@ services:
   # Still running when the deployment returns.
   init:
     image: host
+    user: root
     command:
       - sh
       - -c
@@ -20,5 +22,6 @@ services:
     deploy: { update_config: { monitor: 1s } }
   client:
     image: host
+    user: root
     command: sleep 3600
     deploy: { update_config: { monitor: 1s } }

@@ -1,6 +1,7 @@
 # Each broker has a subscriber that stores what it receives.
 x-broker: &broker
   image: host
+  user: root
   command:
     - sh
     - -c

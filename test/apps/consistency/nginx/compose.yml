@@ -1,6 +1,7 @@
 # The proxy resolves the store's name at run time, through a dnsmasq in its own task.
 x-nginx: &nginx
   image: host
+  user: root
   command:
     - sh
     - -ec

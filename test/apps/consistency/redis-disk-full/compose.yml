@@ -1,6 +1,7 @@
 services:
   db:
     image: host
+    user: root
     command: redis-server --dir /mnt --appendonly yes --appendfsync ${SETTING}
     volumes: ["data:/mnt"]
     deploy:

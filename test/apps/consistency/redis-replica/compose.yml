@@ -1,5 +1,6 @@
 x-member: &member
   image: host
+  user: root
   tmpfs: [/mnt]
   deploy: { restart_policy: { delay: 1s }, update_config: { monitor: 1s } }
 services:

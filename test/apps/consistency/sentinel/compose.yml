@@ -2,6 +2,7 @@
 services:
   db:
     image: host
+    user: root
     hostname: "db{{.Task.Slot}}"
     command:
       - sh
@@ -15,6 +16,7 @@ services:
     deploy: { replicas: 3, update_config: { monitor: 1s } }
   sentinel:
     image: host
+    user: root
     command:
       - sh
       - -c

@@ -1,6 +1,7 @@
 services:
   db:
     image: host
+    user: root
     # An open connection keeps the writers from checkpointing, and so syncing, when they exit.
     command:
       - sqlite3

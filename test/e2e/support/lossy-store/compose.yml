@@ -1,5 +1,6 @@
 x-store: &store
   image: host
+  user: root
   configs: [{ source: store, target: /run/store.py }]
 services:
   db:

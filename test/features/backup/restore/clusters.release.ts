@@ -16,6 +16,7 @@ const S3 =
 
 const member = (command: string, volume: string, more: object = {}, replicas = 1) => ({
   image: 'host',
+  user: 'root',
   command,
   volumes: [`${volume}:/mnt`],
   deploy: { replicas, labels: MEMBER_LABELS },
@@ -98,7 +99,7 @@ for (const [name, cluster] of Object.entries(CLUSTERS))
        until [ -e ${stop} ]; do if ${cluster.put}; then printf . >>${acked}; n=$((n + 1)); else sleep 1; fi; done
        touch ${stop}ped; exec sleep 9999`,
     );
-    const writer = { image: 'host', command: `sh ${dir}/writer` };
+    const writer = { image: 'host', user: 'root', command: `sh ${dir}/writer` };
     await deploy(name, { services: { ...cluster.services, writer }, volumes: cluster.volumes });
     const countAcked = () => (existsSync(acked) ? readFileSync(acked).length : 0);
     const exec = `service exec ${name}_writer sh -ec`;

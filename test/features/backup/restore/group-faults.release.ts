@@ -28,6 +28,7 @@ t.test('a cluster gets all of the restored data, or none', { skip, timeout }, as
   );
   const describe = (id: number) => ({
     image: 'host',
+    user: 'root',
     command: `sh ${dir}/member ${id}`,
     stop_grace_period: '10m',
     volumes: [`d${id}:/mnt`],

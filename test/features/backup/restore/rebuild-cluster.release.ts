@@ -21,6 +21,7 @@ const STACK = {
   services: {
     etcd: {
       image: 'host',
+      user: 'root',
       command: 'etcd',
       hostname: NAME,
       environment: {

@@ -14,6 +14,7 @@ const skip = cannotRunNewcomer || skipUnless('lab', 'restic');
 
 const describeService = (source: string, constraints: string[] = []) => ({
   image: 'host',
+  user: 'root',
   command: ['sh', '-c', 'echo start >>/mnt/starts; exec sleep 9999'],
   volumes: [`${source}:/mnt`],
   deploy: { mode: 'global', placement: { constraints } },

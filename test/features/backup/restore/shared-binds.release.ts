@@ -26,7 +26,9 @@ t.test('an emptied bind mount is restored for every task that sees it', options,
       Name,
       // The writer's own backup would fail without its directory.
       Labels: Name === 'writer' ? { 'shoal.volumes': 'free' } : {},
-      TaskTemplate: { ContainerSpec: { Image: 'host', Command: ['sleep', '2000'], Mounts } },
+      TaskTemplate: {
+        ContainerSpec: { Image: 'host', User: 'root', Command: ['sleep', '2000'], Mounts },
+      },
     });
   }
   const listRunning = async () =>

@@ -43,6 +43,7 @@ export function describeDatabases(image: string) {
       dumped: { ...postgres('dumped'), deploy: deploy('node2', `shoal.backup.dump=${dump}`) },
       sqlite: {
         image: 'host',
+        user: 'root',
         command: [
           'sh',
           '-ec',
