@@ -6,6 +6,7 @@
 import ipaddr from 'ipaddr.js';
 import { attempt } from './attempt.ts';
 import { AgentError } from './error.ts';
+import type { HostPort } from './host-port.ts';
 
 type Variables = Readonly<Record<string, string | undefined>>;
 
@@ -32,6 +33,10 @@ export class ProxyError extends AgentError<{ readonly code: 'PROXY_FAILED' }> {
 /** Returns the host without the brackets of an IPv6 address, or the final dot of a name. */
 const hostOf = ({ hostname }: URL) => hostname.replace(/^\[|[\].]$/g, '');
 const portOf = ({ port, protocol }: URL) => Number(port || (protocol === 'https:' ? 443 : 80));
+export const addressOf = (url: URL): HostPort => ({
+  address: url.hostname.replace(/^\[|\]$/g, ''),
+  port: portOf(url),
+});
 
 const isInDomain = (host: string, domain: string) => `.${host}`.endsWith(`.${domain}`);
 

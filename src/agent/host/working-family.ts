@@ -1,10 +1,12 @@
 import { isIP } from 'node:net';
 import type { HostPort } from '../../base/host-port.ts';
+import { ROUND_TRIP_MS_MAX } from '../../base/io/dial-host.ts';
 import { dialPeer } from '../../base/io/dial-peer.ts';
 import { type AddressOptions, type NodeAddresses, resolveAddresses } from './addresses.ts';
 import { hostAddresses } from './interfaces.ts';
 
-const CONNECT_MS_MAX = 2_500;
+/** Allows for a lookup and a handshake. */
+const CONNECT_MS_MAX = 2.5 * ROUND_TRIP_MS_MAX;
 
 /**
  * The addresses of a joining node, in the other family if that is the one in which it reaches the managers. An address

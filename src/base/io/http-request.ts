@@ -1,8 +1,14 @@
 /** The HTTP client for single requests. `fetch` can take neither a root nor a `Host`, and loads several megabytes of code. */
 import http, { type IncomingHttpHeaders, type IncomingMessage } from 'node:http';
 import https, { type RequestOptions } from 'node:https';
-import type { HttpProxy } from '../proxy-variables.ts';
-import { ProxyConnection } from './proxy-connection.ts';
+import { connect, type Socket } from 'node:net';
+import { addressOf, type HttpProxy } from '../proxy-variables.ts';
+import { abortWith, onAbort, ScopedAbortController } from './abort-with.ts';
+import { ROUND_TRIP_MS_MAX } from './dial-host.ts';
+import { dialOutbound, dialProxy, loginHeaders } from './dial-outbound.ts';
+
+/** The time limit of a small request to the internet: twice what it needs on the slowest link. */
+export const INTERNET_REQUEST_MS = 15 * ROUND_TRIP_MS_MAX;
 
 export interface HttpRequest extends Omit<RequestOptions, 'agent' | 'timeout'> {
   readonly body?: string | undefined;
@@ -19,6 +25,8 @@ export interface TextResponse {
 }
 
 export class RequestTimeout extends Error {
+  override readonly name = 'TimeoutError';
+
   constructor(timeoutMs: number) {
     super(`no response within ${timeoutMs / 1000} s`);
   }
@@ -31,25 +39,72 @@ export class RequestTimeout extends Error {
  *   that to the caller.
  * @throws RequestTimeout, ProxyError, or an error of Node.
  */
-export function sendRequest<Result>(
+export async function sendRequest<Result>(
   target: URL | string,
   { body, timeoutMs, proxy, ...options }: HttpRequest,
   read: (response: IncomingMessage) => Result | Promise<Result>,
 ): Promise<Result> {
-  let timer: NodeJS.Timeout | undefined;
-  return new Promise<Result>((resolve, reject) => {
-    const url = new URL(target);
-    const client = url.protocol === 'https:' ? https : http;
-    const route = proxy && new ProxyConnection(proxy, client.Agent, options.signal);
-    const request = client.request(url, { ...options, agent: route?.agent ?? false });
-    const fail = (error: Error) => {
-      reject(route?.explain(error, error instanceof RequestTimeout) ?? error);
+  const url = new URL(target);
+  const client = url.protocol === 'https:' ? https : http;
+  // A proxy tunnels HTTPS, but takes plain HTTP as a request for the whole URL (RFC 9112 §3.2.2).
+  const forwarder = client === http ? proxy : undefined;
+  const forwarding = forwarder && {
+    path: url.origin + url.pathname + url.search,
+    headers: { ...options.headers, ...loginHeaders(forwarder) } as http.OutgoingHttpHeaders,
+  };
+  const limit = new AbortController();
+  const timer = setTimeout(() => limit.abort(new RequestTimeout(timeoutMs)), timeoutMs);
+  const dial = async () => {
+    if (options.socketPath) return connect(options.socketPath);
+    using dialing = new ScopedAbortController();
+    const signal = abortWith(dialing, limit.signal, ...(options.signal ? [options.signal] : []));
+    return await (forwarder
+      ? dialProxy(forwarder, signal)
+      : dialOutbound(addressOf(url), proxy, signal));
+  };
+  let socket: Socket | undefined;
+  try {
+    socket = await dial().catch((cause: unknown) => {
+      throw options.signal?.aborted ? abortError(cause) : cause;
+    });
+    const agent = createAgent(socket, client === https);
+    const request = client.request(url, { ...options, ...forwarding, agent });
+    return await readResponse(request.end(body), read, limit.signal);
+  } catch (error) {
+    socket?.destroy();
+    throw error;
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
+/** The same error as for a request that is cancelled once it is connected. */
+const abortError = (cause: unknown) =>
+  Object.assign(new Error('The operation was aborted', { cause }), {
+    name: 'AbortError',
+    code: 'ABORT_ERR',
+  });
+
+/** Returns an agent for one request on an open connection. The agent derives the TLS options from the request. */
+function createAgent(socket: Socket, hasTls: boolean): http.Agent {
+  const agent = hasTls ? new https.Agent() : new http.Agent();
+  const create = agent.createConnection.bind(agent);
+  agent.createConnection = (options) => (hasTls ? create({ ...options, ...{ socket } }) : socket);
+  return agent;
+}
+
+function readResponse<Result>(
+  request: http.ClientRequest,
+  read: (response: IncomingMessage) => Result | Promise<Result>,
+  limit: AbortSignal,
+): Promise<Result> {
+  return new Promise((resolve, reject) => {
+    const fail = (error: unknown) => {
+      reject(error);
       request.destroy();
-      route?.destroy();
     };
     // A response with the status 101 closes the request without any other event.
     const onClose = () => fail(new Error('the connection was closed'));
-    timer = setTimeout(() => fail(new RequestTimeout(timeoutMs)), timeoutMs);
     request.on('error', fail).on('close', onClose);
     request.on('response', (response) => {
       request.off('close', onClose);
@@ -59,8 +114,8 @@ export function sendRequest<Result>(
         response.on('error', () => {}),
       ).then(resolve, fail);
     });
-    request.end(body);
-  }).finally(() => clearTimeout(timer));
+    onAbort(limit, () => fail(limit.reason));
+  });
 }
 
 /** Returns a reader for `sendRequest`. A body above the limit counts as empty, or is cut with `keepsStart`. */

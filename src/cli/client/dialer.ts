@@ -1,12 +1,10 @@
 // A dialer opens connections to the agent at one address, and explains their failures.
 
 import { once } from 'node:events';
-import { existsSync } from 'node:fs';
 import { type IncomingMessage, request } from 'node:http';
-import { connect, isIP } from 'node:net';
-import { join } from 'node:path';
+import { connect } from 'node:net';
 import type { Duplex } from 'node:stream';
-import { readPem } from '../../base/io/read-pem.ts';
+import { ROUND_TRIP_MS_MAX } from '../../base/io/dial-host.ts';
 import { CliError, usage } from '../error.ts';
 import { type AgentEndpoint, parseAgentAddress } from './address.ts';
 import { nameOtherManagers } from './known-swarms.ts';
@@ -15,7 +13,8 @@ import type { SshSettings } from './ssh.ts';
 import { formatDestination } from './ssh-words.ts';
 import { explainUnreachable } from './unreachable.ts';
 
-const CONNECT_MS_MAX = 10_000;
+/** Time to connect to a TCP address, and to get the response to a ping. */
+export const CONNECT_MS_MAX = 10 * ROUND_TRIP_MS_MAX;
 
 export type AgentConnection = Duplex & { setTimeout(ms: number): unknown };
 
@@ -80,31 +79,16 @@ function sshDialer({ destination, path }: EndpointOf<'ssh'>, settings: SshSettin
   };
 }
 
-function tcpDialer({ host, port, tls }: EndpointOf<'tcp'>): AgentDialer {
-  const open = async () => {
-    const options = { host, port, allowHalfOpen: true };
-    const read = (file: string) => {
-      const path = join(tls?.folder ?? '', file);
-      return existsSync(path) ? readPem(path) : undefined;
-    };
-    const socket = tls
-      ? (await import('node:tls')).connect({
-          ...options,
-          ca: read('ca.pem'),
-          cert: read('cert.pem'),
-          key: read('key.pem'),
-          ...(isIP(host) === 0 && { servername: host }),
-          rejectUnauthorized: tls.verifies,
-        })
-      : connect(options);
-    const timer = setTimeout(() => socket.destroy(new Error('timed out')), CONNECT_MS_MAX);
-    await once(socket, tls ? 'secureConnect' : 'connect').finally(() => clearTimeout(timer));
-    return socket.setNoDelay().setKeepAlive(true, CONNECT_MS_MAX);
-  };
+function tcpDialer(endpoint: EndpointOf<'tcp'>): AgentDialer {
+  const { tls } = endpoint;
+  const open = async () =>
+    (await import('./tcp-connection.ts')).openTcpConnection(endpoint, CONNECT_MS_MAX);
   return {
     connect: () => new PendingSocket(open()),
     explain: (error) => {
       const { code = '', message, reason } = error as typeof error & { reason?: string };
+      if (code === 'PROXY_FAILED')
+        return `${message}: to connect directly, add ${endpoint.host} to NO_PROXY`;
       const failed = `the request failed (${reason ?? (message || code)})`;
       if (!/^(?:ECONNRESET|EPIPE|HPE_|ERR_(?:SSL|TLS|OSSL)_)|CERT|SIGNATURE/.test(code))
         return `${failed}: check the address, and that the agent runs with --tls-address`;

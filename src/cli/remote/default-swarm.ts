@@ -1,5 +1,6 @@
 // A command that names no agent uses the first swarm that `shoal node add` has remembered. Only reads choose the
 // manager, before the command starts. The command then talks to that one alone, so no write is sent twice.
+import { ROUND_TRIP_MS_MAX } from '../../base/io/dial-host.ts';
 import { setTimeout as delay } from 'node:timers/promises';
 import { attempt } from '../../base/attempt.ts';
 import { printable } from '../../base/printable.ts';
@@ -25,7 +26,8 @@ import { namesNoSwarm } from './docker-setting.ts';
 const NEXT_MS = 2000;
 /** The answer of a manager without a quorum counts only after the others have had this time. */
 const STALE_WAIT_MS = 2 * NEXT_MS;
-const ANSWER_MS_MAX = 20_000;
+/** An SSH login takes about ten round trips. */
+const ANSWER_MS_MAX = 20 * ROUND_TRIP_MS_MAX;
 
 /** A remembered swarm, or the managers that the user has listed. A list has no id, and is not saved. */
 type Candidates = Pick<KnownSwarm, 'managers'> & { readonly id?: string };

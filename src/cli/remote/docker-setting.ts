@@ -13,13 +13,12 @@ import {
   SOCKET_DEFAULT,
 } from '../client/address.ts';
 import { AgentClient } from '../client/agent-client.ts';
-import { createDialer, isAgent } from '../client/dialer.ts';
+import { CONNECT_MS_MAX, createDialer, isAgent } from '../client/dialer.ts';
 import { PendingSocket } from '../client/pending-socket.ts';
 import { joinSession, SshConnection } from '../client/ssh.ts';
 import type { SshDestination } from '../client/ssh-words.ts';
 import { usage } from '../error.ts';
 
-const PING_MS_MAX = 10_000;
 
 /** The sockets of Docker and podman, rootless too, and of Docker Desktop, OrbStack, Rancher Desktop, Colima and Lima. */
 const ENGINE_PATHS = [
@@ -68,7 +67,7 @@ async function isSshEngine(destination: SshDestination, path: string): Promise<b
 function pingServer(createConnection: () => Duplex): Promise<Server> {
   return new Promise((resolve) => {
     const ping = request({ path: '/_ping', createConnection });
-    ping.setTimeout(PING_MS_MAX, () => ping.destroy());
+    ping.setTimeout(CONNECT_MS_MAX, () => ping.destroy());
     ping.on('error', ({ code = '' }: NodeJS.ErrnoException) =>
       resolve(['ENOENT', 'ECONNREFUSED', 'ENOTSOCK'].includes(code) ? 'absent' : 'unknown'),
     );
@@ -121,7 +120,7 @@ export async function checkIgnoredContext(name: string): Promise<void> {
   if (await findEngine(address)) return;
   const [own, named] = await Promise.all(
     [SOCKET_DEFAULT, address].map((one) =>
-      new AgentClient(one, 2 * PING_MS_MAX).call('GET', '/shoal/v1/status').catch(() => undefined),
+      new AgentClient(one, 2 * CONNECT_MS_MAX).call('GET', '/shoal/v1/status').catch(() => undefined),
     ),
   );
   if (named?.members?.some(({ id }) => id === own?.node)) return;

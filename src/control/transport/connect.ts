@@ -61,6 +61,7 @@ export interface ConnectOptions {
   readonly caPem?: string;
   readonly keyPem?: string;
   readonly certPem?: string;
+  /** Applies to the TCP connection, and again to the TLS handshake. */
   readonly timeoutMs: number;
   readonly signal?: AbortSignal;
   /** Replaces `dialPeer`. */
@@ -79,6 +80,7 @@ export async function connectTls(options: ConnectOptions): Promise<TLSSocket> {
   try {
     const { remote, dial = (signal) => dialPeer(remote, { signal }) } = options;
     tcp = await dial(ending.signal);
+    timer.refresh();
     return await handshake(tcp, options, ending.signal);
   } catch (error) {
     tcp?.destroy();

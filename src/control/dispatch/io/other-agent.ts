@@ -1,3 +1,4 @@
+import { ROUND_TRIP_MS_MAX } from '../../../base/io/dial-host.ts';
 import { ask, connectTls, type TlsCredentials } from '../../transport/connect.ts';
 import type { ControlAddress } from '../../wire/model.ts';
 import { ALPN_DISPATCH } from '../../wire/protocol.ts';
@@ -5,7 +6,7 @@ import { QUERY_MS_MAX } from '../core/session-timers.ts';
 import { parseManagerMessage, type SessionQuery } from '../wire/messages.ts';
 
 /** Delays the start of a node that boots while it is cut off. */
-const CONNECT_MS_MAX = 2_000;
+const CONNECT_MS_MAX = 1.25 * ROUND_TRIP_MS_MAX;
 
 /**
  * Asks all managers whether this node has a live session. Call while this agent has none.

@@ -169,6 +169,8 @@ export class Session {
   #remoteAddress: string | undefined;
   #problem = 'connecting';
   #failedRounds = 0;
+  /** Connects that were slow or timed out, since the last quick one. */
+  #slowConnects = 0;
   #loggedCause: string | undefined;
 
   constructor(config: SessionConfig) {
@@ -389,14 +391,21 @@ export class Session {
     try {
       const credentials = await this.#config.credentials(remote);
       if (this.#end !== undefined) return;
-      const isOnly = this.#choice.all(known).length === 1;
+      const managers = this.#choice.all(known).length;
+      // If no manager is reached in the short time, the link is probably the cause.
+      const isPatient = managers === 1 || this.#slowConnects >= managers;
+      const startedMs = performance.now();
+      const isSlow = () => performance.now() - startedMs > MOVE_CONNECT_MS_MAX / 2;
       const socket = await connectTls({
         remote,
         alpn: ALPN_DISPATCH,
         ...credentials,
-        timeoutMs: isOnly ? CONNECT_MS_MAX : MOVE_CONNECT_MS_MAX,
+        timeoutMs: isPatient ? CONNECT_MS_MAX : MOVE_CONNECT_MS_MAX,
         signal: this.#cancel.signal,
+      }).finally(() => {
+        if (isSlow()) this.#slowConnects++;
       });
+      if (!isSlow()) this.#slowConnects = 0;
       if ((await this.#config.renewedFor?.(socket, remote)) === true) {
         // This connection was authenticated with the old certificate, which the manager rejects.
         socket.destroy();

@@ -6,6 +6,7 @@ import { AgentError } from '../../../../base/error.ts';
 import {
   asText,
   describeError,
+  INTERNET_REQUEST_MS,
   sendRequest,
   type TextResponse,
 } from '../../../../base/io/http-request.ts';
@@ -33,7 +34,6 @@ import {
 import { jwkOf } from './keys.ts';
 import { signBinding, signRequest } from './signatures.ts';
 
-const TIMEOUT_MS = 30_000;
 const RESPONSE_BYTES_MAX = 262_144;
 /** A server may reject any nonce (§6.5). */
 const NONCE_ATTEMPTS = 8;
@@ -213,7 +213,7 @@ export class AcmeClient {
       const proxy = findProxy(new URL(url), process.env);
       return sendRequest(
         url,
-        { ...options, proxy, timeoutMs: TIMEOUT_MS },
+        { ...options, proxy, timeoutMs: INTERNET_REQUEST_MS },
         asText(RESPONSE_BYTES_MAX),
       );
     };

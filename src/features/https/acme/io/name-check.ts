@@ -5,6 +5,7 @@ import { Resolver } from 'node:dns/promises';
 import ipaddr from 'ipaddr.js';
 import { attempt } from '../../../../base/attempt.ts';
 import { formatHostPort } from '../../../../base/host-port.ts';
+import { ROUND_TRIP_MS_MAX } from '../../../../base/io/dial-host.ts';
 import { asText, describeError, sendRequest } from '../../../../base/io/http-request.ts';
 import { evaluateProbes, type NameCheckResult, type NameProbe } from '../core/check.ts';
 
@@ -18,7 +19,8 @@ export interface CheckOptions {
   readonly signal: AbortSignal;
 }
 
-const TIMEOUT_MS = 3_000;
+/** Allows for TCP, TLS 1.2 and the request. */
+const TIMEOUT_MS = 5 * ROUND_TRIP_MS_MAX;
 const RESPONSE_BYTES_MAX = 1_024;
 const ADDRESSES_PER_FAMILY_MAX = 8;
 const REDIRECT_STATUSES = new Set([301, 302, 303, 307, 308]);
@@ -29,7 +31,7 @@ const NEVER_ASKED = new Set(['unspecified', 'linkLocal', 'multicast', 'broadcast
 
 /** Never rejects. It ignores `/etc/hosts`, because the issuer does not see that file. */
 export async function checkHostName(name: string, options: CheckOptions): Promise<NameCheckResult> {
-  const resolver = new Resolver({ timeout: 1_000, tries: 2 });
+  const resolver = new Resolver({ timeout: ROUND_TRIP_MS_MAX + 500, tries: 2 });
   if (options.resolver !== undefined) resolver.setServers([options.resolver]);
   const answers = await Promise.allSettled([resolver.resolve6(name), resolver.resolve4(name)]);
   const addresses = answers.flatMap((answer) =>
