@@ -8,7 +8,7 @@ import {
   parseConfinedLine,
   planKeyFile,
 } from '../cli/authorized-keys.ts';
-import type { AgentClient } from '../cli/client/agent-client.ts';
+import { type AgentClient, isForbidden, isNotFound } from '../cli/client/agent-client.ts';
 import { ignoreCliError } from '../cli/error.ts';
 import type { Credential } from '../model/access.ts';
 import { editKeyFile, type KeyShell, readKeyFile } from './key-file.ts';
@@ -47,15 +47,21 @@ export class SshKeys {
     readonly nodeIds?: readonly string[];
     readonly keys?: readonly AuthorizedKey[];
   }): Promise<boolean> {
-    const all = await this.#client.call('GET', '/shoal/v1/credentials').catch(ignoreCliError);
+    const failure =
+      "the swarm's ssh keys were not installed, which 'shoal node add USER@HOST' can repeat";
+    const all = await this.#client.call('GET', '/shoal/v1/credentials').catch((error: unknown) => {
+      ignoreCliError(error);
+      // An older release has no keys, and a caller that is no admin cannot install them.
+      if (!isNotFound(error) && !isForbidden(error))
+        this.#print(`warning: ${failure}: ${errorMessage(error)}`);
+      return undefined;
+    });
     if (all === undefined) return false;
     const hosts = this.#hosts.filter(({ nodeId }) => only.nodeIds?.includes(nodeId) ?? true);
     const hasManager = hosts.some(({ isManager }) => isManager);
     const wanted = all.filter(({ kind, hasShell }) => kind === 'ssh' && (hasManager || hasShell));
     const keys = only.keys ?? (await this.#withPublicKeys(wanted));
     const listedIds = new Set(all.map(({ id }) => id));
-    const failure =
-      "the swarm's ssh keys were not installed, which 'shoal node add USER@HOST' can repeat";
     return this.#each(hosts, failure, async ({ name, isManager, socket, ssh }) => {
       const own = keys.filter(({ hasShell }) => hasShell || isManager);
       if (own.length === 0) return true;

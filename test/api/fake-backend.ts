@@ -219,6 +219,12 @@ export class FakeBackend implements ApiBackend, SwarmManager {
     };
   }
 
+  isReturning = false;
+
+  async awaitReturn(): Promise<void> {
+    if (this.isReturning) throw new SwarmError({ code: 'SWARM_STARTING' }, 'it is starting');
+  }
+
   async freshen(): Promise<Freshness> {
     this.freshened += 1;
     return this.freshness;

@@ -575,8 +575,10 @@ t.test("answers with the swarm's part while the engine is away", async (t) => {
       '/containers/web.1.abc/json',
     ])
       t.equal((await ask('GET', `/v1.41${path}`)).status, 200, path);
-    t.equal((await ask('POST', '/networks/prune')).status, 200);
-    if (isUnreachable) t.equal((await ask('GET', '/networks/unknown')).status, 404);
+    t.equal((await ask('POST', '/networks/prune')).status, 503);
+    t.equal((await ask('GET', '/networks/o')).status, 200, 'nothing is pruned');
+    t.equal((await ask('GET', '/networks/unknown')).status, 503, 'the engine may have it');
+    t.equal((await ask('GET', '/networks/unknown?scope=swarm')).status, 404);
     t.strictSame(engine.asked, []);
   }
 });

@@ -54,6 +54,37 @@ async function createExec({ ask }: Bed, role: Role, container: string): Promise<
   return (body as { Id: string }).Id;
 }
 
+t.test("a node that is returning to its swarm refuses all routes but the node's own", async (t) => {
+  const { backend, ask, upgrade } = await openRoles(t);
+  backend.isReturning = true;
+  const isRefused = async (request: string) => {
+    const { status, body, headers } = await ask('admin', request);
+    return status === 503 && 'retry-after' in headers && /starting/.test(JSON.stringify(body));
+  };
+  const served: string[] = [];
+  for (const name of Object.keys(AGENT_RULES))
+    if (!(await isRefused(requestFor(name, 'shop')))) served.push(name.replace('/shoal/v1/', '~'));
+  t.strictSame(served, [
+    ...['GET /_ping', 'HEAD /_ping', 'GET /version', 'GET /info', 'GET /events'],
+    ...['init', 'join', 'leave', 'unlock'].map((verb) => `POST /swarm/${verb}`),
+    ...['status', 'overview', 'public-overview', 'problems'].map((name) => `GET ~${name}`),
+    ...['metrics', 'versions', 'log', 'ui', 'ui/view'].map((name) => `GET ~${name}`),
+    ...['POST ~ssh-login', 'POST ~reload', 'POST ~snapshot/inspect', 'POST ~snapshot/restore'],
+    ...['GET ~recover', 'POST ~recover', 'POST ~diagnose/:step'],
+  ]);
+  for (const [request, refused] of [
+    ['GET /shoal/v1/nodes/there/status', true],
+    [`GET /containers/${containerOf('shop', 2)}/json`, true],
+    ['POST /containers/create', true],
+    ['POST /networks/shop_one/connect', true],
+    ['GET /containers/plain/json', false],
+    ['GET /containers/json', false],
+    ['GET /images/json', false],
+  ] as const)
+    t.equal(await isRefused(request), refused, request);
+  t.match(await upgrade('admin', 'POST /shoal/v1/tasks/1/ports/80'), /^HTTP\/1.1 503/);
+});
+
 for (const role of ROLES)
   t.test(`every route admits or refuses the role ${role} as the table says`, async (t) => {
     const bed = await openRoles(t);

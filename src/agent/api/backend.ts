@@ -99,9 +99,11 @@ export function createBackend(
     init: (request) => node.init(request),
     join: (request) => node.join(request),
     leave: (force) => node.leave(force),
+    get isReturning() {
+      return node.isReturning;
+    },
+    awaitReturn: () => node.awaitReturn(RETURN_MS_MAX),
     freshen: async () => {
-      // After a restart the lists are empty until the node is back in its swarm.
-      await node.returned(RETURN_MS_MAX);
       const staleMs = await node.active?.manager?.fresh();
       return staleMs === undefined ? {} : { staleMs };
     },
@@ -182,7 +184,7 @@ function driverOf({ node, plannedDriver }: BackendOptions): HostFacts['dataPathD
   return { name: dataPathDriverName(facts.driver), reason: facts.reason };
 }
 
-/** Time that a read waits for the node to return to its swarm. */
+/** Time that a request waits for the node to return to its swarm. */
 const RETURN_MS_MAX = 5_000;
 
 const readSnapshot = (file: string | AsyncIterable<Uint8Array>) =>

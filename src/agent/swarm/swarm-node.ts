@@ -186,11 +186,7 @@ export class SwarmNode implements OwnNode {
       const reason = formatProblem(phase.problem);
       throw new SwarmError({ code: 'SWARM_INACTIVE', reason }, reason);
     }
-    if (phase.kind === 'returning')
-      throw new SwarmError(
-        { code: 'SWARM_STARTING' },
-        'this node is reconnecting to its swarm: try again in a few seconds',
-      );
+    if (phase.kind === 'returning') throw returningError();
     throw new SwarmError(
       { code: 'SWARM_INACTIVE' },
       "this node is not part of a swarm: run 'shoal swarm init' or 'shoal swarm join' first",
@@ -210,9 +206,14 @@ export class SwarmNode implements OwnNode {
     return this.#role.isPromoting && this.active?.manager === undefined;
   }
 
-  /** Resolves when the node has reconnected to its swarm after a restart, or after `timeoutMs`. */
-  async returned(timeoutMs: number): Promise<void> {
-    if (this.#phase.kind === 'returning') await waitAtMost(timeoutMs, this.#operations.idle());
+  get isReturning(): boolean {
+    return this.#phase.kind === 'returning';
+  }
+
+  /** Resolves when the node has reconnected to its swarm. @throws SwarmError SWARM_STARTING after `timeoutMs` */
+  async awaitReturn(timeoutMs: number): Promise<void> {
+    if (this.isReturning) await waitAtMost(timeoutMs, this.#operations.idle());
+    if (this.isReturning) throw this.#isManagerStarting ? managerStarting() : returningError();
   }
 
   /** Reconnects to the swarm that this node was in when the agent stopped. */
@@ -796,6 +797,13 @@ export class SwarmNode implements OwnNode {
     state.setAttachments([]);
     await endProxies(config.dataDir);
   }
+}
+
+function returningError(): SwarmError {
+  return new SwarmError(
+    { code: 'SWARM_STARTING' },
+    'this node is reconnecting to its swarm: try again in a few seconds',
+  );
 }
 
 function lockedError(): SwarmError {

@@ -45,6 +45,10 @@ export interface ApiBackend {
   /** Returns the stacks that the labels of the volumes with this name have, on the nodes that answer. */
   stacksOfVolume?(name: string): Promise<readonly string[]>;
   swarm(): LocalSwarm;
+  /** The node is a member, but has not loaded the swarm's state yet, as after a restart. */
+  readonly isReturning: boolean;
+  /** Waits a bounded time until the node has returned. @throws SwarmError SWARM_STARTING */
+  awaitReturn(): Promise<void>;
   /**
    * Called before the swarm's objects are read. On a manager, waits a bounded time until the local
    * state includes everything committed before the call. Without a quorum the result is the age of

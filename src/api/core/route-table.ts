@@ -252,6 +252,47 @@ export const UPGRADE_RULES: Readonly<Record<string, RouteRule>> = {
   'POST /shoal/v1/nodes/:node/tasks/:id/ports/:port': owner('task'),
 };
 
+/**
+ * The agent's routes that need nothing of the swarm: they describe this node, or repair it. A node that is returning to
+ * its swarm refuses all others, because it would report objects that it does not know yet as absent.
+ */
+const NODE_ROUTES: ReadonlySet<string> = new Set<keyof typeof AGENT_RULES>([
+  'GET /_ping',
+  'HEAD /_ping',
+  'GET /version',
+  'GET /info',
+  'GET /events',
+  'POST /swarm/init',
+  'POST /swarm/join',
+  'POST /swarm/leave',
+  'POST /swarm/unlock',
+  'GET /shoal/v1/status',
+  'GET /shoal/v1/overview',
+  'GET /shoal/v1/public-overview',
+  'GET /shoal/v1/problems',
+  'GET /shoal/v1/metrics',
+  'GET /shoal/v1/versions',
+  'GET /shoal/v1/log',
+  'GET /shoal/v1/ui',
+  'GET /shoal/v1/ui/view',
+  'POST /shoal/v1/ssh-login',
+  'POST /shoal/v1/reload',
+  'POST /shoal/v1/snapshot/inspect',
+  'POST /shoal/v1/snapshot/restore',
+  'GET /shoal/v1/recover',
+  'POST /shoal/v1/recover',
+  'POST /shoal/v1/diagnose/:step',
+]);
+
+/** These requests to the engine may name an overlay network. */
+const NAMES_NETWORK = /^POST \/(?:containers\/create|networks\/[^/]+\/(?:dis)?connect)$/;
+
+/** @param name That of a `RouteMatch`. */
+export const needsSwarm = (name: string): boolean =>
+  findAgentRule(name) !== undefined || name.includes(' /shoal/')
+    ? !NODE_ROUTES.has(name)
+    : NAMES_NETWORK.test(name);
+
 /** A row of a table, with the values that a request has for its parameters. */
 export interface RouteMatch {
   /** The key of the row; for a request without one, its method and path. */

@@ -17,7 +17,7 @@ import {
   mergedPrune,
   mergedVersion,
 } from '../wire/engine-json.ts';
-import { conflict, roleRefusal } from '../wire/errors.ts';
+import { ApiError, conflict, roleRefusal } from '../wire/errors.ts';
 import { asList, asNumber, asObject } from '../wire/json-values.ts';
 import { engineRequest } from '../wire/member-names.ts';
 import { redactProxyLogins } from '../wire/redact.ts';
@@ -33,7 +33,7 @@ import {
 import { watchClose } from './long-operation.ts';
 import { readPruneFilters } from './routes/networks.ts';
 import { parseTimeMs } from './time-parameter.ts';
-import { linesOf, optionalJson, requestJson, requestStream, type Upstream } from './upstream.ts';
+import { linesOf, optionalJson, requestJson, requestStream, type Upstream, type UpstreamRequest } from './upstream.ts';
 
 /** Delay before the engine's events are requested again. */
 const RECONNECT_MS = 500;
@@ -80,7 +80,7 @@ const mergesOf = ({ apiVersion, hasOverlay, forward }: MergeOptions): Record<str
       (own, theirs) => [...asList(own), ...localNetworks(theirs)],
     ),
   'GET /networks/:id': (route, call, engine) =>
-    engine.isUnreachable === true
+    call.query.get('scope') === 'swarm'
       ? route.handle(call)
       : swarmNetworkFirst(route, call, engine, forward),
   'DELETE /networks/:id': (route, call, engine) =>
@@ -97,8 +97,11 @@ const mergesOf = ({ apiVersion, hasOverlay, forward }: MergeOptions): Record<str
       throw conflict(`network with name ${name} already exists`);
     return forward(body);
   },
-  'POST /networks/prune': async (route, call, engine) =>
-    merged(await route.handle(call), await pruneLocalNetworks(engine, call), mergedPrune),
+  'POST /networks/prune': async (route, call, engine) => {
+    // An engine that does not respond stops the request before any change.
+    const all = await requireJson(engine, { path: '/networks' });
+    return merged(await route.handle(call), await pruneLocalNetworks(engine, call, all), mergedPrune);
+  },
 });
 
 /** Oldest API version that both this agent and the engine support. */
@@ -134,17 +137,30 @@ const isOfSwarm = (network: unknown) => asObject(network)['Scope'] === 'swarm';
 /** @param list The engine's answer to `GET /networks`. */
 const localNetworks = (list: unknown) => asList(list).filter((one) => !isOfSwarm(one));
 
+const engineFailure = (what: string) =>
+  new ApiError(
+    { code: 'API_UNAVAILABLE' },
+    `the container engine ${what}, so its networks are unknown: check the engine, and try again`,
+  );
+
+/** @throws ApiError API_UNAVAILABLE */
+async function requireJson(engine: Upstream, request: UpstreamRequest): Promise<unknown> {
+  if (engine.isUnreachable === true) throw engineFailure('does not respond');
+  const answer = await requestJson(engine, request);
+  if (answer.status !== 200) throw engineFailure(`responded with status ${answer.status}`);
+  return answer.json;
+}
+
 /** @throws ApiError API_UNAVAILABLE */
 async function isDockerSwarmNetwork(engine: Upstream, ref: string): Promise<boolean> {
   const path = `/networks/${encodeURIComponent(ref)}`;
+  if (engine.isUnreachable === true) throw engineFailure('does not respond');
   return isOfSwarm((await requestJson(engine, { path })).json);
 }
 
 /** Removes unused local networks. The engine's own `POST /networks/prune` would also remove those of a Docker Swarm. */
-async function pruneLocalNetworks(engine: Upstream, call: Call): Promise<unknown> {
-  const all = await optionalJson(engine, { path: '/networks' });
-  if (all === undefined) return undefined;
-  if (!asList(all).some(isOfSwarm)) return optionalJson(engine, { method: 'POST', path: call.url });
+async function pruneLocalNetworks(engine: Upstream, call: Call, all: unknown): Promise<unknown> {
+  if (!asList(all).some(isOfSwarm)) return requireJson(engine, { method: 'POST', path: call.url });
   const { filters, untilMs } = readPruneFilters(call);
   const deleted: unknown[] = [];
   for (const { Id, Name, Created, Labels, ConfigOnly } of localNetworks(all).map(asObject)) {

@@ -143,6 +143,12 @@ export class Gateway {
     };
   }
 
+  /** Returns whether the URL names a container that this node lacks, and that only the swarm could locate. */
+  async mayBeRemote(url: string): Promise<boolean> {
+    const ref = CONTAINER.exec(url)?.[1];
+    return ref !== undefined && !COLLECTION_VERBS.has(ref) && !(await this.#isLocal(ref));
+  }
+
   /** Returns the task of a command that a deployer has created. */
   taskOfExec(id: string): string | undefined {
     return this.#execs.get(id)?.taskId;

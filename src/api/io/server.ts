@@ -21,6 +21,7 @@ import {
   ENGINE_RULES,
   findAgentRule,
   matchRoute,
+  needsSwarm,
   type RouteMatch,
   UPGRADE_RULES,
 } from '../core/route-table.ts';
@@ -266,12 +267,19 @@ export class ApiServer {
     this.#recorder.end(request, 101);
   }
 
-  /** Every request and upgrade passes here. @throws ApiError API_FORBIDDEN */
+  /** Every request and upgrade passes here. @throws ApiError API_FORBIDDEN, SwarmError SWARM_STARTING */
   async #admit(caller: Caller, request: IncomingMessage, match: RouteMatch) {
     this.#recorder.begin(request, caller, match.name);
     refuseCrossSite(request);
     const taskOfExec = (id: string) => this.#gateway.taskOfExec(id);
-    return authorize({ backend: this.#backend, taskOfExec }, caller, request, match);
+    const params = await authorize({ backend: this.#backend, taskOfExec }, caller, request, match);
+    if (!this.#backend.isReturning) return params;
+    const url = request.url ?? '';
+    // A request for another node has the name of the route that it calls there.
+    const isForNode = url.includes(`${SHOAL_PREFIX}nodes/`);
+    if (needsSwarm(match.name) || isForNode || (await this.#gateway.mayBeRemote(url)))
+      await this.#backend.awaitReturn();
+    return params;
   }
 
   #setCaller(socket: Duplex, caller: () => Caller): void {

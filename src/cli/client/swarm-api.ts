@@ -3,7 +3,7 @@ import { CUTOVER_HEADER } from '../../model/import-pin.ts';
 import type { RouteChanges } from '../../model/network-routes.ts';
 import { DEPLOY_LOCK_HEADER, SHARERS_HEADER, type StackHistory } from '../../model/releases.ts';
 import { NAMESPACE_LABEL } from '../../model/service-model.ts';
-import { ignoreCliError } from '../error.ts';
+import { CliError, ignoreCliError } from '../error.ts';
 import { AgentClient } from './agent-client.ts';
 import type {
   BlobCollection,
@@ -113,9 +113,13 @@ export class SwarmApi {
     return this.client.get(`/networks?${query(ofStack(stack))}`);
   }
 
-  /** `undefined` if it does not exist. */
+  /** `undefined` if it does not exist. Services can use only the swarm's networks, so these suffice while the engine is down. */
   network(name: string): Promise<NetworkJson | undefined> {
-    return this.client.find(`/networks/${encodeURIComponent(name)}`);
+    const path = `/networks/${encodeURIComponent(name)}` as const;
+    return this.client.find(path).catch((error: unknown) => {
+      if (!(error instanceof CliError) || error.code !== 'CLI_REFUSED') throw error;
+      return this.client.find(`${path}?scope=swarm`);
+    });
   }
 
   async createNetwork(body: unknown): Promise<string> {

@@ -247,7 +247,7 @@ export class UserContainers {
     endpoint: unknown,
   ): Promise<unknown> {
     const path = `/networks/${encodeURIComponent(network)}`;
-    const found = await this.#client.call(networkJson, { path }).catch(() => undefined);
+    const found = await this.#client.call(networkJson, { path }).catch(ignoreMissing);
     // The default bridge has no names, and refuses aliases.
     if (found === undefined || found.Name === 'bridge') return endpoint;
     return withAliases(endpoint, [name, id.slice(0, SHORT_ID_CHARS)]);
