@@ -3,8 +3,8 @@ import { createServer } from 'node:http';
 import type { Socket } from 'node:net';
 import { type Duplex, pipeline } from 'node:stream';
 import { errorCode } from '../../base/error.ts';
-import { AcceptGuard } from '../../base/io/accept-guard.ts';
 import { ScopedAbortController, withTimeLimit } from '../../base/io/abort-with.ts';
+import { AcceptGuard } from '../../base/io/accept-guard.ts';
 import { dialOutbound } from '../../base/io/dial-outbound.ts';
 import { portHolder } from '../../base/io/port-holder.ts';
 import type { Throttle } from '../../base/io/throttle.ts';
@@ -53,7 +53,12 @@ export async function openPullProxy(port: number, throttle: Throttle): Promise<(
   };
 }
 
-async function forward(client: Duplex, authority: string, ownPort: number, throttle: Throttle): Promise<void> {
+async function forward(
+  client: Duplex,
+  authority: string,
+  ownPort: number,
+  throttle: Throttle,
+): Promise<void> {
   const refuse = (status: string) => void client.resume().end(`HTTP/1.1 ${status}\r\n\r\n`);
   const [, host, port] = /^\[?([\w.:-]+)\]?:(\d{1,5})$/.exec(authority) ?? [];
   if (host === undefined || Number(port) > 65_535) return refuse('400 Bad Request');
@@ -62,7 +67,9 @@ async function forward(client: Duplex, authority: string, ownPort: number, throt
     client.once('close', () => dialing.abort());
     const proxy = findProxy(new URL(`https://${authority}`), process.env);
     // The whole host may be set up to use this proxy.
-    const isOwn = ['127.0.0.1', 'localhost'].some((own) => proxy?.url === `http://${own}:${ownPort}`);
+    const isOwn = ['127.0.0.1', 'localhost'].some(
+      (own) => proxy?.url === `http://${own}:${ownPort}`,
+    );
     const remote = { address: host, port: Number(port) };
     return await withTimeLimit(IDLE_MS_MAX, [dialing.signal], (signal) =>
       dialOutbound(remote, isOwn ? undefined : proxy, signal),

@@ -33,7 +33,14 @@ import {
 import { watchClose } from './long-operation.ts';
 import { readPruneFilters } from './routes/networks.ts';
 import { parseTimeMs } from './time-parameter.ts';
-import { linesOf, optionalJson, requestJson, requestStream, type Upstream, type UpstreamRequest } from './upstream.ts';
+import {
+  linesOf,
+  optionalJson,
+  requestJson,
+  requestStream,
+  type Upstream,
+  type UpstreamRequest,
+} from './upstream.ts';
 
 /** Delay before the engine's events are requested again. */
 const RECONNECT_MS = 500;
@@ -100,7 +107,11 @@ const mergesOf = ({ apiVersion, hasOverlay, forward }: MergeOptions): Record<str
   'POST /networks/prune': async (route, call, engine) => {
     // An engine that does not respond stops the request before any change.
     const all = await requireJson(engine, { path: '/networks' });
-    return merged(await route.handle(call), await pruneLocalNetworks(engine, call, all), mergedPrune);
+    return merged(
+      await route.handle(call),
+      await pruneLocalNetworks(engine, call, all),
+      mergedPrune,
+    );
   },
 });
 

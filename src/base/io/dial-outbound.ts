@@ -1,4 +1,4 @@
-/** Opens connections to servers outside the swarm, directly or through an HTTP proxy. Nodes use `dialPeer` instead. */
+/** Opens connections to outside servers, directly or through an HTTP proxy. Nodes use `dialPeer` instead. */
 import { once } from 'node:events';
 import { type IncomingMessage, request } from 'node:http';
 import { isIP, type Socket } from 'node:net';

@@ -17,7 +17,9 @@ export interface DialOptions {
  * finds that the path has changed meanwhile. Pass a connection that stays open to `watchPeerSocket`.
  */
 export function dialPeer(remote: HostPort, options: DialOptions): Promise<Socket> {
-  return dialHost(remote, options.signal, (one, signal) => dialAddress(one, { ...options, signal }));
+  return dialHost(remote, options.signal, (one, signal) =>
+    dialAddress(one, { ...options, signal }),
+  );
 }
 
 async function dialAddress({ address, port }: HostPort, options: DialOptions): Promise<Socket> {

@@ -27,7 +27,10 @@ export async function openTcpConnection(
     rejectUnauthorized: tls.verifies,
   };
   const limit = new AbortController();
-  const timer = setTimeout(() => limit.abort(new DOMException('timed out', 'TimeoutError')), timeoutMs);
+  const timer = setTimeout(
+    () => limit.abort(new DOMException('timed out', 'TimeoutError')),
+    timeoutMs,
+  );
   try {
     const socket = await dialOutbound(remote, proxy, limit.signal);
     // A TLS socket inherits this setting.

@@ -1,8 +1,9 @@
 // A command that names no agent uses the first swarm that `shoal node add` has remembered. Only reads choose the
 // manager, before the command starts. The command then talks to that one alone, so no write is sent twice.
-import { ROUND_TRIP_MS_MAX } from '../../base/io/dial-host.ts';
+
 import { setTimeout as delay } from 'node:timers/promises';
 import { attempt } from '../../base/attempt.ts';
+import { ROUND_TRIP_MS_MAX } from '../../base/io/dial-host.ts';
 import { printable } from '../../base/printable.ts';
 import { readLabel } from '../../model/labels.ts';
 import { formatSshAddress, hasShoalVariable, isNodeMachine } from '../client/address.ts';

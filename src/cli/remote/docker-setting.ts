@@ -19,7 +19,6 @@ import { joinSession, SshConnection } from '../client/ssh.ts';
 import type { SshDestination } from '../client/ssh-words.ts';
 import { usage } from '../error.ts';
 
-
 /** The sockets of Docker and podman, rootless too, and of Docker Desktop, OrbStack, Rancher Desktop, Colima and Lima. */
 const ENGINE_PATHS = [
   /^(?:\/var)?\/run\/(?:user\/\d+\/)?(?:docker|podman\/podman)\.sock$/,
@@ -120,7 +119,9 @@ export async function checkIgnoredContext(name: string): Promise<void> {
   if (await findEngine(address)) return;
   const [own, named] = await Promise.all(
     [SOCKET_DEFAULT, address].map((one) =>
-      new AgentClient(one, 2 * CONNECT_MS_MAX).call('GET', '/shoal/v1/status').catch(() => undefined),
+      new AgentClient(one, 2 * CONNECT_MS_MAX)
+        .call('GET', '/shoal/v1/status')
+        .catch(() => undefined),
     ),
   );
   if (named?.members?.some(({ id }) => id === own?.node)) return;

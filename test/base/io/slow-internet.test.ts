@@ -3,10 +3,10 @@ import { execFileSync } from 'node:child_process';
 import dns from 'node:dns';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { createServer as createHttpServer, type RequestListener } from 'node:http';
 import { createServer as createHttpsServer } from 'node:https';
 import { connect, isIP } from 'node:net';
+import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import t from 'tap';
 import { openPullProxy } from '../../../src/agent/host/pull-proxy.ts';
@@ -58,7 +58,10 @@ t.test('outbound connections survive a slow link and a dead family', { skip }, a
   const respond: RequestListener = (_, response) => response.end(DIRECTORY);
   const plain = await listenOnLoopback(t, createHttpServer(respond));
   const secure = await listenOnLoopback(t, createHttpsServer({ cert, key }, respond));
-  const proxies = { plain: await startForwardProxy(t, plain), tls: await startForwardProxy(t, secure) };
+  const proxies = {
+    plain: await startForwardProxy(t, plain),
+    tls: await startForwardProxy(t, secure),
+  };
   t.teardown(await openPullProxy(PULL_PROXY_PORT, new Throttle(1e9)));
   const { signal } = new AbortController();
 
@@ -85,7 +88,10 @@ t.test('outbound connections survive a slow link and a dead family', { skip }, a
     },
     async cli() {
       const tls = { folder, verifies: true };
-      const socket = await openTcpConnection({ kind: 'tcp', host: NAME, port: secure, tls }, 60_000);
+      const socket = await openTcpConnection(
+        { kind: 'tcp', host: NAME, port: secure, tls },
+        60_000,
+      );
       socket.write('GET / HTTP/1.0\r\n\r\n');
       return (await text(socket)).endsWith(DIRECTORY);
     },
@@ -98,10 +104,15 @@ t.test('outbound connections survive a slow link and a dead family', { skip }, a
     },
   };
   const runAll = (how: string) =>
-    Promise.all(Object.entries(clients).map(async ([name, run]) => t.ok(await run(), `${name}, ${how}`)));
+    Promise.all(
+      Object.entries(clients).map(async ([name, run]) => t.ok(await run(), `${name}, ${how}`)),
+    );
 
   setProxyVariables(t, {});
-  const [peer] = await Promise.all([dialPeer({ address: NAME, port: plain }, { signal }), runAll('direct')]);
+  const [peer] = await Promise.all([
+    dialPeer({ address: NAME, port: plain }, { signal }),
+    runAll('direct'),
+  ]);
   t.equal(peer.remoteAddress, '127.0.0.1');
   peer.destroy();
 
