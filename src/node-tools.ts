@@ -40,7 +40,7 @@ function openTools(agent: ToolContext): OpenTools {
       node,
       nodes,
       engine: agent.engine,
-      hostRuntimeError: runtimes.hostError,
+      startCondition: runtimes.condition,
       limitProblems: agent.limitProblems,
       features,
       labels: () => facts.labels,

@@ -12,6 +12,8 @@ const nearby = z.array(z.string().max(64)).max(SURROUNDINGS_MAX);
 const devices = z.array(z.string().max(DEVICE_NAME_CHARS_MAX)).max(NAMED_DEVICES_MAX);
 
 export const SHARES_MAX = 128;
+export const START_FAULT_CHARS_MAX = 512;
+const START_FAULTS_MAX = 8;
 
 export const shareSchema = z.object({
   /** A mount point, or the name of a volume. */
@@ -43,6 +45,19 @@ export const selfDescriptionSchema = z.object({
     .exactOptional(),
   /** The node's shared storage; absent until it has looked. */
   shares: z.array(shareSchema).max(SHARES_MAX).exactOptional(),
+  /** Why the node cannot start tasks; absent while it can. */
+  startFaults: z
+    .array(
+      z.object({
+        /** The code of the problem that the node reports for it. */
+        code: z.string().max(64),
+        evidence: z.string().max(START_FAULT_CHARS_MAX),
+        /** Absent if it affects all tasks. */
+        runtime: z.enum(['host', 'engine']).exactOptional(),
+      }),
+    )
+    .max(START_FAULTS_MAX)
+    .exactOptional(),
   engineVersion: textSchema,
   /** The node's `PROTOCOL_VERSION`; read it with `generationOf`. The first release does not send it. */
   featureLevel: z.int().min(1).exactOptional(),

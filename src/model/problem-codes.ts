@@ -49,6 +49,7 @@ export const PROBLEMS = {
   manager_not_member: { severity: 'warning', title: 'a manager is missing from the Raft group' },
   data_process_down: { severity: 'failure', title: 'the data process is frozen or restarting' },
   disk_full: { severity: 'failure', title: 'a node is low on disk space' },
+  disk_unwritable: { severity: 'failure', title: "a node's disk cannot be written" },
   disk_slow: { severity: 'warning', title: 'the disk of a manager is slow' },
   state_differs: { severity: 'failure', title: 'the managers hold different states' },
   node_cloned: { severity: 'warning', title: 'two hosts have the identity of one node' },
@@ -183,7 +184,6 @@ const PROBE_CAUSES = {
   checksum_offload: { severity: 'failure' },
   segmentation_offload: { severity: 'failure' },
   overlay_broken: { severity: 'failure' },
-  disk_unwritable: { severity: 'failure' },
   engine_untested: { severity: 'note' },
   requirement: { severity: 'failure' },
   configuration: { severity: 'failure' },
@@ -197,14 +197,14 @@ export type ProbeCode = keyof typeof PROBE_CAUSES;
  * A condition links an effect to its cause. Nodes and services are given by id.
  *
  * - `lost`: something would make the node look down. `node`: the node does not carry its packets or tasks.
- * - `placement`: no node takes new tasks.
+ * - `placement`: no node takes new tasks. `starts`: a fault keeps a node from starting tasks.
  * - `link`: packets between two nodes suffer. `service`: the service's tasks do not work.
  * - `clients`: the service's clients fail. `egress`: policy keeps the node's tasks from the outside.
  * - `responses`: the service fails the clients that may reach it. `calls`: it cannot reach a service that it needs.
  * - `memory`: the OOM killer is ending processes of the service. `overdue`: its new task is late, and keeps running.
  * - `mtu`: the node's own link limits the size of packets. `certificate`: the host name gets no certificate.
  */
-export type Condition = 'quorum' | 'engine' | 'placement' | `${ConditionKind} ${string}`;
+export type Condition = 'quorum' | 'engine' | 'placement' | 'starts' | `${ConditionKind} ${string}`;
 export type ConditionKind =
   | 'lost'
   | 'node'

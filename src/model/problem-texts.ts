@@ -256,9 +256,13 @@ export const createProblem = defineProblems({
     remedy:
       'free space or inodes on the file system of the data directory; the manager then continues automatically',
   }),
-  disk_unwritable: (f: { path: string; errno: string }) => ({
-    text: `${f.path} cannot be written (${f.errno})`,
-    remedy: "check its permissions, its mount options and the kernel's log",
+  ...withLinks(() => ({ explains: ['starts'] }), {
+    disk_unwritable: (f: { path: string; errno: string }) => ({
+      text: `${f.path} cannot be written (${f.errno}), so the node starts no tasks`,
+      remedy: ['ENOSPC', 'EDQUOT'].includes(f.errno)
+        ? 'free space or inodes on its file system; the node then continues automatically'
+        : "check its permissions, its mount options and the kernel's log; the node continues automatically once it can write",
+    }),
   }),
   ...withLinks((id) => ({ causes: [`disk ${id}`] }), {
     disk_slow: (f: { path: string; flushMs: number }) => ({
@@ -335,7 +339,7 @@ export const createProblem = defineProblems({
   }),
 
   // Engines and tasks
-  ...withLinks(() => ({ explains: ['engine'] }), {
+  ...withLinks(() => ({ explains: ['engine', 'starts'] }), {
     'engine_missing/none': () => ({
       severity: 'note',
       text: "no container engine was found: only tasks of the image 'host' run here",
@@ -344,6 +348,10 @@ export const createProblem = defineProblems({
     'engine_missing/away': (f: { socketPath: string }) => ({
       text: `the container engine at ${f.socketPath} does not answer`,
       remedy: 'start it, restart it if it hangs, or correct --engine-socket',
+    }),
+    'engine_missing/stalled': () => ({
+      text: 'the container engine has not answered a request to create a container',
+      remedy: "read the engine's log, and restart it if it hangs",
     }),
   }),
   engine_old: (f: { apiVersion: string }) => ({

@@ -29,6 +29,7 @@ export const OBSTACLES = {
     text: 'resources are held for the pinned service {name} on {nodes}',
     shown: 'resources are held for a pinned service on {nodes}',
   },
+  startFault: { text: 'a fault prevents new tasks on {nodes}' },
   noHostRuntime: { text: 'no host task support on {nodes}' },
   noEngine: { text: 'no container engine on {nodes}' },
   plugin: { text: 'missing plugin on {nodes}' },
@@ -149,6 +150,10 @@ const IMAGE_PROGRESS = {
 
 /** The errors and messages of tasks, updates and ports. One text may have several; the specific ones come first. */
 export const CAUSES = {
+  startFault: {
+    text: 'its node cannot start tasks: {evidence}',
+    shown: 'its node cannot start tasks',
+  },
   unhealthy: { text: 'unhealthy container' },
   notReady: {
     text: 'not ready after {seconds} s: {lack}; it listens on {ports}: {remedy}',

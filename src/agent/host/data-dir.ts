@@ -5,7 +5,7 @@ import { startTimeOf } from '../../base/io/process-stat.ts';
 import { readTextIfAny } from '../../base/io/read-or-empty.ts';
 import { PreflightError } from '../../model/preflight-error.ts';
 
-const LOCK_FILE = 'agent.lock';
+export const LOCK_FILE = 'agent.lock';
 
 /** The running process that has locked the data directory. */
 export function lockHolder(dataDir: string): number | undefined {

@@ -5,6 +5,7 @@ import { connect } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { API_VERSION, type Upstream } from '../../api/index.ts';
 import { attempt } from '../../base/attempt.ts';
+import { coalesce } from '../../base/io/coalesce.ts';
 import type { Logger } from '../../base/logger.ts';
 import { isEngineTooOld } from '../../model/host-minimums.ts';
 import { createProblem, formatProblem } from '../../model/problem-texts.ts';
@@ -45,6 +46,8 @@ export class Engine implements Upstream {
   readonly #options: EngineOptions;
   readonly #log: Logger;
   readonly #listeners = new Set<() => void>();
+  /** Pings the engine now, and resolves when `isUnreachable` has the result. */
+  readonly verify = coalesce(() => this.#check(PING_MS_MAX));
   #socketPath: string | undefined;
   #apiVersion = API_VERSION;
   #isPodman = false;
@@ -115,10 +118,11 @@ export class Engine implements Upstream {
   #checkAfter(intervals: number): void {
     const delayMs = intervals * this.#options.pingIntervalMs;
     clearTimeout(this.#timer);
-    this.#timer = setTimeout(() => void this.#check(PING_MS_MAX), delayMs).unref();
+    this.#timer = setTimeout(() => void this.verify(), delayMs).unref();
   }
 
   async #check(timeoutMs: number): Promise<void> {
+    clearTimeout(this.#timer);
     this.#timer = undefined;
     const { apiVersion: version, isPodman = this.#isPodman } = (await this.#ping(timeoutMs)) ?? {};
     if (this.#isClosed) return;

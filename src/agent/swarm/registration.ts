@@ -35,6 +35,7 @@ export function registrationOf(
   availability: NodeAvailability,
 ): NodeRegistration {
   const { genericResources = [] } = facts;
+  const { faults } = runtimes.condition;
   const encryption = active?.encryption.value;
   const excluded = [...overlayLinks(state), ...backupsOf(config)];
   const offered = chooseOfferedAddresses(addresses, hostAddresses(), new Set(excluded));
@@ -49,6 +50,7 @@ export function registrationOf(
       memoryBytes: facts.memoryBytes,
       ...(genericResources.length > 0 && { genericResources }),
       ...Object.assign({}, ...(active?.features.map((one) => one.describe?.()) ?? [])),
+      ...(faults.length > 0 && { startFaults: [...faults] }),
       engineVersion: FULL_VERSION,
       featureLevel: PROTOCOL_VERSION,
       ...describeUnderlay(state, active?.routes.remoteSites),

@@ -212,6 +212,8 @@ export function openTasks(
         ? runtime
         : withEgress(runtime, swarm.host, swarm.egressTasks, countOverlays, log),
     ),
+    condition: runtimes.condition,
+    suspectNode: (...failure) => runtimes.suspect(...failure),
     session: swarm.session,
     sockets: {
       agent: config.socket,

@@ -25,7 +25,9 @@ import type { Log } from '../host/log.ts';
 import { withHello } from './hello-task.ts';
 import { KeptVolumes } from './kept-volumes.ts';
 import { missingBlobOf, runtimeTaskOf } from './runtime-task.ts';
+import type { Runtimes } from './runtimes.ts';
 import { SocketMounts, type SocketPaths } from './socket-mounts.ts';
+import type { StartCondition } from './start-condition.ts';
 import { isTaskWorking } from './task-activity.ts';
 import { findHold, onHoldsChanged } from './task-holds.ts';
 import { type CountedTask, readCounters } from './usage-counters.ts';
@@ -62,6 +64,8 @@ export function askTaskHooks<Answer>(
 export interface NodeTasksOptions {
   readonly dataDir: string;
   readonly runtimes: readonly Runtime[];
+  readonly condition: StartCondition;
+  readonly suspectNode: Runtimes['suspect'];
   readonly session: ManagerSession;
   readonly sockets: SocketPaths;
   readonly networks: TaskNetworks;
@@ -104,6 +108,7 @@ export class NodeTasks {
         publish,
         watch,
         hasStopped: (switchover) => options.hasStopped(switchover),
+        suspectNode: options.suspectNode,
         log: log.child({ part: 'tasks' }),
         runtimeTask: (task) => {
           const adapted = hooks.reduce(
@@ -128,10 +133,13 @@ export class NodeTasks {
     );
     this.#unsubscribe = [
       session.onAssignments((after) => this.#assign(after)),
+      options.condition.onChange(() => this.#passFaults()),
+      session.onSaveFailed((error) => void options.suspectNode(error)),
       onHoldsChanged(() => this.#assignTasks()),
       session.onQuorum((hasQuorum) => this.worker.setManagersReachable(hasQuorum)),
       session.onReported((reports) => this.worker.acknowledged(reports)),
     ];
+    this.#passFaults();
     this.#assign(assignments);
     this.worker.setManagersReachable(session.hasQuorum);
   }
@@ -188,6 +196,11 @@ export class NodeTasks {
     ]);
     this.#socketMounts.roles.update([]);
     for (const hooks of this.#options.hooks) hooks.close?.();
+  }
+
+  #passFaults(): void {
+    for (const runtime of ['host', 'engine'] as const)
+      this.worker.setFault(runtime, this.#options.condition.find(runtime)?.evidence);
   }
 
   #running(): CountedTask[] {

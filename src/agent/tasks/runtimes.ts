@@ -7,6 +7,7 @@ import { Emitter } from '../../base/emitter.ts';
 import { errorMessage } from '../../base/error.ts';
 import { coalesce } from '../../base/io/coalesce.ts';
 import { findRunDir, LAB_RUN_ROOT, SERVICE_RUN_DIR } from '../../base/io/run-directory.ts';
+import { createProblem } from '../../model/problem-texts.ts';
 import {
   checkShim,
   EngineRuntime,
@@ -14,29 +15,36 @@ import {
   openHostRuntime,
   type Runtime,
   type RuntimeDescription,
+  RuntimeError,
 } from '../../runtime/index.ts';
 import { type AgentConfig, CONFIG_FILE_DEFAULT } from '../host/config.ts';
 import type { Engine } from '../host/engine.ts';
+import { findEngineFault } from '../host/engine-problems.ts';
 import type { StaticFacts } from '../host/facts.ts';
 import { NAMES_FOLDER } from '../host/locations.ts';
 import type { Log } from '../host/log.ts';
+import { StartCondition } from './start-condition.ts';
+import { WriteWatch } from './write-watch.ts';
 
 /** Folder of container secrets, on tmpfs. The engine must see it at the same path. */
 export const engineFilesOf = (dataDir: string, agentId: string): string =>
   join(findRunDir(dataDir), 'files', agentId);
 const DESCRIBE_RETRY_MS = 5_000;
+/** An engine that answers pings but creates no container gets another task after this time. The leader moves its waiting tasks sooner. */
+const STALL_MS = 60_000;
 
 /** The runtimes of this node's tasks: the host runtime, and containers whenever an engine runs. */
 export class Runtimes {
   readonly all: readonly Runtime[];
-  /** Why the host runtime cannot start tasks. */
-  hostError: string | undefined;
+  readonly condition: StartCondition;
+  readonly #writes: WriteWatch;
+  #stall: NodeJS.Timeout | undefined;
   readonly #engine: Engine | undefined;
   readonly #log: Log;
   /** Kept while a runtime is unreachable: without the engine's labels, tasks with constraints on them would be evicted. */
   readonly #descriptions = new Map<Runtime, RuntimeDescription>();
   readonly #changed = new Emitter();
-  /** Calls a listener when `kinds` or `descriptions` have changed. */
+  /** Calls a listener when `kinds`, `descriptions` or the faults have changed. */
   readonly onChange = this.#changed.on;
   /** Runs never overlap, so an older description cannot replace a newer one. */
   readonly #describe = coalesce(() => this.#readDescriptions());
@@ -45,19 +53,32 @@ export class Runtimes {
   #retry: NodeJS.Timeout | undefined;
   #isClosed = false;
 
-  private constructor(all: readonly Runtime[], engine: Engine | undefined, log: Log) {
+  private constructor(
+    all: readonly Runtime[],
+    engine: Engine | undefined,
+    dataDir: string,
+    log: Log,
+  ) {
     this.all = all;
     this.#engine = engine;
     this.#log = log;
-    engine?.onChange(() => void this.#describe());
+    this.condition = new StartCondition(log);
+    this.#writes = new WriteWatch(dataDir, (failure) =>
+      this.condition.set('disk', failure && createProblem('disk_unwritable', failure)),
+    );
+    this.#followEngine();
+    engine?.onChange(() => {
+      this.#followEngine();
+      void this.#describe();
+    });
   }
 
-  /** The runtimes that can start tasks now. */
+  /** The runtimes that work. A fault of the whole node does not remove them. */
   get kinds(): readonly Runtime['kind'][] {
-    const kinds = this.#available().map(({ kind }) => kind);
-    return kinds.filter((kind) =>
-      kind === 'engine' ? this.#engine?.isTooOld === false : this.hostError === undefined,
-    );
+    const { faults } = this.condition;
+    return this.#available()
+      .map(({ kind }) => kind)
+      .filter((kind) => !faults.some(({ runtime }) => runtime === kind));
   }
 
   get descriptions(): readonly RuntimeDescription[] {
@@ -89,7 +110,6 @@ export class Runtimes {
     } catch (error) {
       hostError = errorMessage(error);
     }
-    if (hostError !== undefined) log.error({ error: hostError }, 'opening the host runtime failed');
     if (engine !== undefined) {
       const socketPath = () => engine.socketPath;
       const filesDir = engineFilesOf(config.dataDir, facts.id);
@@ -107,17 +127,46 @@ export class Runtimes {
       };
       all.push(new EngineRuntime(engineConfig, part));
     }
-    const runtimes = new Runtimes(all, engine, log);
-    runtimes.hostError = hostError;
+    const runtimes = new Runtimes(all, engine, config.dataDir, log);
+    if (hostError !== undefined)
+      runtimes.condition.set(
+        'host',
+        createProblem('host_runtime_failed', { error: hostError }),
+        'host',
+      );
     outdated.on(() => void runtimes.#describe());
     await runtimes.#describe();
+    // A fault does not wait for the descriptions, which a hanging engine would delay.
+    const { condition } = runtimes;
+    condition.onChange(() =>
+      condition.faults.length > 0 ? runtimes.#announce() : void runtimes.#describe(),
+    );
     return runtimes;
+  }
+
+  /** Checks whether the node has caused an error, and updates `condition` before it resolves. */
+  async suspect(error: unknown, runtime?: Runtime['kind'], step?: string): Promise<void> {
+    const engine = runtime === 'engine' ? this.#engine : undefined;
+    await Promise.all([this.#writes.suspect(error), engine?.verify()]);
+    const isLate = error instanceof RuntimeError && 'isLate' in error.detail;
+    // A start can also hang on the task's own mounts.
+    if (!isLate || step !== 'prepare' || engine === undefined || findEngineFault(engine)) return;
+    this.condition.set('engine', createProblem('engine_missing/stalled'), 'engine');
+    clearTimeout(this.#stall);
+    this.#stall = setTimeout(() => this.#followEngine(), STALL_MS).unref();
+  }
+
+  #followEngine(): void {
+    clearTimeout(this.#stall);
+    this.condition.set('engine', this.#engine && findEngineFault(this.#engine), 'engine');
   }
 
   /** Closes the runtimes, and leaves the tasks running. */
   async close(): Promise<void> {
     this.#isClosed = true;
     clearTimeout(this.#retry);
+    clearTimeout(this.#stall);
+    this.#writes.close();
     await Promise.allSettled(this.all.map((runtime) => runtime.close()));
   }
 
@@ -140,7 +189,11 @@ export class Runtimes {
         this.#retry = setTimeout(() => void this.#describe(), DESCRIBE_RETRY_MS).unref();
       }
     }
-    const current = [this.kinds, this.descriptions];
+    this.#announce();
+  }
+
+  #announce(): void {
+    const current = [this.kinds, this.descriptions, this.condition.faults];
     if (isDeepStrictEqual(current, this.#announced)) return;
     this.#announced = current;
     this.#changed.emit();

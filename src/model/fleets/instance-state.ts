@@ -1,7 +1,9 @@
 /** Derives the state of one site from the services, tasks and releases of its instance. */
+import { runtimeOfImage } from '../host-image.ts';
 import { hasReleaseFailed, type Release } from '../releases.ts';
 import type { ServiceObject, TaskObject } from '../service-model.ts';
 import { isSameSpec } from '../spec-changes.ts';
+import { findStartFault } from '../start-faults.ts';
 import type { NodeObject } from '../swarm-model.ts';
 import { hasCause, isInterruption } from '../task-causes.ts';
 import { isFailedState, isLive } from '../task-predicates.ts';
@@ -52,8 +54,8 @@ const PRECEDENCE: readonly SiteState[] = ['failed', 'degraded', 'updating', 'pen
 /** The managers call a task `orphaned` after a day without its node, although it may still run. */
 const STARTED_STATES: ReadonlySet<string> = new Set(['running', 'complete', 'orphaned']);
 
-export const canTakeTasks = ({ state, spec }: SiteNode): boolean =>
-  state === 'ready' && spec.availability === 'active';
+export const canTakeTasks = (node: SiteNode): boolean =>
+  node.state === 'ready' && node.spec.availability === 'active' && !findStartFault(node);
 
 export const runsOnce = ({ job, spec }: ServiceObject) =>
   job !== undefined || 'shoal.stack.spec-hash' in spec.labels;
@@ -167,21 +169,27 @@ function describeService(
   if (replicas.isHeld || finding?.cause === 'site-held')
     return { state: 'pending', awaitsNodes: true };
   const isPending = behind.length > 0 || !replicas.hasStarted;
-  if (!nodes.some(canTakeTasks))
+  const runtime = runtimeOfImage(service.spec.task.container.image);
+  const isFit = (node: SiteNode) => canTakeTasks(node) && !findStartFault(node, runtime);
+  if (!nodes.some(isFit)) {
+    const [fault] = nodes.flatMap(
+      (node) => (node.state === 'ready' && findStartFault(node, runtime)) || [],
+    );
+    if (fault && (isPending || isShort))
+      return {
+        state: isPending ? 'pending' : 'degraded',
+        detail: fault.evidence,
+        awaitsNodes: true,
+      };
     return {
       state: isPending ? 'pending' : isShort || !replicas.isReachable ? 'offline' : 'serving',
     };
+  }
   const isWorking =
     replicas.isStarting || behind.some(({ reason }) => ['preparing', 'switching'].includes(reason));
   const progress = `${name}: ${replicas.serving}/${replicas.wanted} running`;
   // Nothing has failed and nothing is starting, so the missing replicas are bound to the node that is away.
-  if (
-    isShort &&
-    !isWorking &&
-    !replicas.failure &&
-    !nodes.every(canTakeTasks) &&
-    !isGlobal(service)
-  )
+  if (isShort && !isWorking && !replicas.failure && !nodes.every(isFit) && !isGlobal(service))
     return {
       awaitsNodes: true,
       ...(isPending ? { state: 'pending' } : { state: 'degraded', detail: progress }),

@@ -4,6 +4,7 @@ import { compareNames } from '../../base/compare-names.ts';
 import { listSome } from '../../base/list-some.ts';
 import { hasRuntime, runtimeOfImage } from '../host-image.ts';
 import { compareTaskStates, type ServiceObject, type TaskObject } from '../service-model.ts';
+import { findStartFault } from '../start-faults.ts';
 import type { NodeObject } from '../swarm-model.ts';
 import { awaitsSwitch, isLive, isServing, isWanted } from '../task-predicates.ts';
 import { Outdated } from './outdated.ts';
@@ -11,11 +12,18 @@ import { isSuspended } from './switchover.ts';
 
 /**
  * The update is still at work on a replica that is `waiting` for its turn, `preparing` its new task, or `switching` to
- * it. It leaves out the others: until their node is back, is active and has its engine, or until the next write of the
+ * it. It leaves out the others: until their node is back, is active and can start tasks, or until the next write of the
  * service.
  */
 export type BehindReason =
-  'waiting' | 'preparing' | 'switching' | 'offline' | 'node-paused' | 'no-engine' | 'rolled-back';
+  | 'waiting'
+  | 'preparing'
+  | 'switching'
+  | 'offline'
+  | 'node-paused'
+  | 'no-engine'
+  | 'node-fault'
+  | 'rolled-back';
 
 export interface BehindReplica {
   /** The hostname of the node that has the outdated task. */
@@ -93,8 +101,10 @@ function explain(
   if (successor !== undefined) return explainSuccessor(successor);
   if (service.spec.mode.kind === 'global') {
     if (node.spec.availability === 'pause') return { reason: 'node-paused' };
-    if (!hasRuntime(node, runtimeOfImage(service.spec.task.container.image)))
-      return { reason: 'no-engine' };
+    const runtime = runtimeOfImage(service.spec.task.container.image);
+    if (!hasRuntime(node, runtime)) return { reason: 'no-engine' };
+    const fault = findStartFault(node, runtime);
+    if (fault) return { reason: 'node-fault', detail: fault.evidence };
   }
   const state = service.updateStatus?.verdict.state;
   const isStopped = state === 'paused' || state === 'held';
@@ -123,6 +133,7 @@ const REASON_TEXTS: Readonly<Record<BehindReason, string>> = {
   preparing: 'preparing',
   switching: 'switching',
   offline: 'offline',
+  'node-fault': 'cannot start tasks',
   'no-engine': 'no container engine',
   'node-paused': 'node paused',
   waiting: 'waiting',

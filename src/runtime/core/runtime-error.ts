@@ -6,8 +6,8 @@ export type RuntimeErrorDetail =
   /** The task may work later or on another node: missing image or program, full disk. */
   | { readonly code: 'RUNTIME_FAILED'; readonly exitCode?: number }
   | { readonly code: 'RUNTIME_NOT_FOUND' }
-  /** The container engine does not run at present: try again later. */
-  | { readonly code: 'RUNTIME_UNAVAILABLE' };
+  /** The container engine does not run at present, or has let the call time out (`isLate`): try again later. */
+  | { readonly code: 'RUNTIME_UNAVAILABLE'; readonly isLate?: true };
 
 /** An expected failure of a task runtime, identified by its `code`. */
 export class RuntimeError extends AgentError<RuntimeErrorDetail> {}

@@ -1,4 +1,5 @@
 import { unreachable } from '../../base/assert.ts';
+import { setOrDelete } from '../../base/collections.ts';
 import type { Core } from '../../base/core.ts';
 import { hasLastingData } from '../../model/lasting-data.ts';
 import {
@@ -141,6 +142,8 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
    * again.
    */
   readonly #unavailable = new Map<RuntimeKind, string>();
+  /** The node's start fault for each runtime. Unlike an unreachable runtime, such a one may still list and stop tasks. */
+  readonly #faults = new Map<RuntimeKind, string>();
   /** Maps each task whose start is delayed to the older task that may still be writing to the same volumes. */
   readonly #predecessors = new Map<TaskEntry, TaskEntry>();
   readonly #slots: PrepareSlots;
@@ -172,6 +175,9 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
         break;
       case 'unavailable':
         this.#onUnavailable(input.runtime, input.error, nowMs);
+        break;
+      case 'fault':
+        this.#onFault(input.runtime, input.error, nowMs);
         break;
       case 'managers':
         this.#offline.setReachable(input.isReachable, nowMs);
@@ -300,11 +306,29 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
       if (entry.runtime === runtime) this.#advance(entry, nowMs);
   }
 
-  /** Returns whether the task cannot start because its runtime is unreachable, and reports that as the task's error. */
+  #onFault(runtime: RuntimeKind, error: string | undefined, nowMs: number): void {
+    const before = this.#faults.get(runtime);
+    if (before === error) return;
+    setOrDelete(this.#faults, runtime, error);
+    for (const entry of this.#entries.values()) {
+      if (entry.runtime !== runtime) continue;
+      if (before !== undefined && entry.error === before) {
+        entry.error = undefined;
+        this.#out.report(entry);
+      }
+      this.#advance(entry, nowMs);
+    }
+  }
+
+  #findObstacle({ runtime }: TaskEntry): string | undefined {
+    return this.#faults.get(runtime) ?? this.#unavailable.get(runtime);
+  }
+
+  /** Returns whether the node or the runtime keeps the task from starting, and reports that as the task's error. */
   #isWaiting(entry: TaskEntry): boolean {
-    const error = this.#unavailable.get(entry.runtime);
+    const error = this.#findObstacle(entry);
     if (error === undefined || entry.presence === 'running') return false;
-    if (shouldStop(entry) || !isBefore(entry, 'running')) return false;
+    if (shouldStop(entry) || isCancelled(entry) || !isBefore(entry, 'running')) return false;
     if (entry.error !== error) {
       entry.error = error;
       this.#out.report(entry);
@@ -597,7 +621,9 @@ export class TaskCore implements Core<TaskInput, TaskReady> {
         this.#transitions.runAgain(entry);
       return;
     }
-    entry.isYielding ||= isHeld(entry) || entry.successors.some(takesOver);
+    const canTakeOver = (successor: TaskEntry) =>
+      takesOver(successor) && (successor.hasStarted || this.#findObstacle(successor) === undefined);
+    entry.isYielding ||= isHeld(entry) || entry.successors.some(canTakeOver);
     if (!entry.isYielding || entry.presence === 'running' || pending?.kind === 'start') return;
     if (pending?.kind === 'prepare' && !pending.isCancelled) {
       this.#out.cancel(entry, pending, nowMs + CANCEL_MS_MAX);

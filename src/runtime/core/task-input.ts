@@ -61,6 +61,8 @@ export type TaskInput =
   | { readonly kind: 'found'; readonly runtime: RuntimeKind; readonly tasks: readonly KnownTask[] }
   /** The runtime could not be listed, because it does not run at present. */
   | { readonly kind: 'unavailable'; readonly runtime: RuntimeKind; readonly error: string }
+  /** The node cannot start tasks of this runtime, or can again if `error` is `undefined`. */
+  | { readonly kind: 'fault'; readonly runtime: RuntimeKind; readonly error: string | undefined }
   /** Whether the node has a session with a manager that can commit changes. */
   | { readonly kind: 'managers'; readonly isReachable: boolean }
   /** The managers have committed the last reported states of these tasks. */
@@ -96,7 +98,7 @@ export type ActionOutcome =
       readonly exitCode?: number;
       /** The runtime has no such task. */
       readonly isGone?: boolean;
-      /** The runtime does not run at present: the action is to be repeated. */
+      /** The runtime has not answered, or the node has a fault: the action is to be repeated. */
       readonly isUnavailable?: boolean;
     };
 

@@ -43,7 +43,7 @@ const RETRY_MS_MAX = 30_000;
  *
  * A failure is handled according to what is at stake:
  * - A failed `prepare` or `start`, or a failed `wire` before the start, ends the task, so that the managers replace it.
- *   If the runtime is merely unreachable, the task waits for it instead.
+ *   If the runtime is merely unreachable, or the node has a start fault, the task waits instead.
  * - `announce` and `drain` are best effort and count as done, so that an unreachable peer cannot block an update.
  * - Other actions are retried with exponential backoff.
  *
@@ -183,8 +183,9 @@ export class TaskTransitions {
         if (!isUnavailable || shouldStop(entry)) this.#fail(entry, error, nowMs);
         return;
       case 'wire':
-        if (entry.presence !== 'running') this.#fail(entry, error, nowMs);
-        else this.#retryLater(entry, writeReason('notAttached', { why: `: ${error}` }), nowMs);
+        if (entry.presence === 'running')
+          this.#retryLater(entry, writeReason('notAttached', { why: `: ${error}` }), nowMs);
+        else if (!isUnavailable || shouldStop(entry)) this.#fail(entry, error, nowMs);
         return;
       case 'start':
         entry.earlyExit = undefined;

@@ -31,11 +31,18 @@ export class TaskJournal {
   readonly #log: Logger;
   readonly #statuses: ReadonlyMap<TaskId, TaskStatus>;
   readonly #acknowledged = new WeakSet<TaskStatus>();
+  readonly #onFailure: ((error: unknown) => void) | undefined;
   #timer: NodeJS.Timeout | undefined;
   readonly #attempts = new Map<TaskId, NodeJS.Timeout>();
 
   /** @param statuses Live map, written as it is at the time of each write. */
-  constructor(path: string, statuses: ReadonlyMap<TaskId, TaskStatus>, log: Logger) {
+  constructor(
+    path: string,
+    statuses: ReadonlyMap<TaskId, TaskStatus>,
+    log: Logger,
+    onFailure?: (error: unknown) => void,
+  ) {
+    this.#onFailure = onFailure;
     this.#path = path;
     this.#statuses = statuses;
     this.#log = log;
@@ -90,6 +97,7 @@ export class TaskJournal {
       }
     } catch (error) {
       this.#log.warn({ error: errorMessage(error) }, 'task statuses not saved');
+      this.#onFailure?.(error);
     }
   }
 

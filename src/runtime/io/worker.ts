@@ -1,6 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { unreachable } from '../../base/assert.ts';
+import { setOrDelete } from '../../base/collections.ts';
 import { errorMessage } from '../../base/error.ts';
 import { CoreDriver } from '../../base/io/driver.ts';
 import type { Logger } from '../../base/logger.ts';
@@ -106,6 +107,11 @@ export interface WorkerDependencies {
   onRunning?(pids: ReadonlyMap<TaskId, number>): void;
   /** Waits between listings. Resolves early if the signal aborts. */
   pause?(ms: number, signal: AbortSignal): Promise<void>;
+  /**
+   * Called when a write or a step towards a start has failed. If the node is the cause, it calls `setFault` before it
+   * resolves, and the task waits instead of failing.
+   */
+  suspectNode?(error: unknown, runtime?: RuntimeKind, step?: AnsweredAction['kind']): Promise<void>;
   /** Opens the task's ports on the node; `undefined` closes them. */
   publish?(id: TaskId, published: PublishedTask | undefined): void;
 }
@@ -149,6 +155,7 @@ export class TaskWorker {
   readonly #unreported: Set<TaskId>;
   /** Callers that wait for the end of a task's restart, which they get with its error. */
   readonly #restarts = new Map<TaskId, ((error?: unknown) => void)[]>();
+  readonly #faults = new Map<RuntimeKind, string>();
   #assigned: readonly TaskObject[] = [];
   #attempts: readonly TaskObject[] = [];
   #reports = 0;
@@ -157,7 +164,12 @@ export class TaskWorker {
     this.#deps = dependencies;
     const { runtimes, log } = dependencies;
     this.#runtimes = new Map(runtimes.map((runtime) => [runtime.kind, runtime]));
-    this.#journal = new TaskJournal(config.journalPath, this.#statuses, log);
+    this.#journal = new TaskJournal(
+      config.journalPath,
+      this.#statuses,
+      log,
+      (error) => void dependencies.suspectNode?.(error),
+    );
     const remembered = this.#journal.read();
     for (const [id, status] of remembered) this.#statuses.set(id, status);
     this.#unreported = new Set(remembered.keys());
@@ -189,6 +201,13 @@ export class TaskWorker {
 
   setManagersReachable(isReachable: boolean): void {
     this.#driver.input({ kind: 'managers', isReachable });
+  }
+
+  /** While the node has a start fault, the tasks of the runtime that have no process wait. */
+  setFault(runtime: RuntimeKind, evidence: string | undefined): void {
+    const error = evidence === undefined ? undefined : writeReason('startFault', { evidence });
+    setOrDelete(this.#faults, runtime, error);
+    this.#driver.input({ kind: 'fault', runtime, error });
   }
 
   /** Called with reports that the managers have committed. */
@@ -447,19 +466,29 @@ export class TaskWorker {
     this.#touch(runtime);
     try {
       outcome = await this.#outcomeOf(action);
-    } catch (error) {
+    } catch (thrown) {
+      const isCancelled =
+        kind === 'watch' || this.#preparing.get(action.action)?.signal.aborted === true;
+      const error = isCancelled ? thrown : await this.#attribute(thrown, action);
       outcome = failure(error);
       if (kind === 'stop' || kind === 'start') this.#endRestart(id, error);
       if (isUnavailable(error)) this.#listSoon(runtime);
       const detail = { task: id, action: kind, error: errorMessage(error) };
-      const isCancelled =
-        kind === 'watch' || this.#preparing.get(action.action)?.signal.aborted === true;
       if (!this.#closing.signal.aborted && !isCancelled && !isUnavailable(error))
         this.#deps.log.warn(detail, 'task action failed');
     }
     this.#preparing.delete(action.action);
     this.#touch(runtime);
     this.#driver.input({ kind: 'done', id, action: action.action, outcome });
+  }
+
+  /** Replaces the error of a step towards a start if the node has a fault, so that it does not count against the task. */
+  async #attribute(error: unknown, { kind, runtime }: AnsweredAction): Promise<unknown> {
+    if (kind !== 'prepare' && kind !== 'wire' && kind !== 'start') return error;
+    if (error instanceof RuntimeError && error.code === 'RUNTIME_REJECTED') return error;
+    await this.#deps.suspectNode?.(error, runtime, kind);
+    const fault = this.#faults.get(runtime);
+    return fault === undefined ? error : new RuntimeError({ code: 'RUNTIME_UNAVAILABLE' }, fault);
   }
 
   async #outcomeOf(action: AnsweredAction): Promise<ActionOutcome> {

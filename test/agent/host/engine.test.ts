@@ -5,6 +5,7 @@ import { Engine } from '../../../src/agent/host/engine.ts';
 import { openLog } from '../../../src/agent/host/log.ts';
 import { preflight } from '../../../src/agent/host/preflight.ts';
 import { Runtimes } from '../../../src/agent/tasks/runtimes.ts';
+import { RuntimeError } from '../../../src/runtime/index.ts';
 import { FakeEngine } from '../../support/fake-engine.ts';
 import { until } from '../../support/until.ts';
 
@@ -45,6 +46,28 @@ t.test('an engine that is too old is offered no task until its upgrade', async (
   t.strictSame(await runtimes.all.at(-1)?.list(), [], 'its containers are still listed');
   fake.apiVersion = '1.41';
   await until(() => runtimes.kinds.includes('engine'));
+});
+
+t.test('an engine that hangs or is down is a fault of containers only', async (t) => {
+  const fake = fakeEngine(t);
+  await fake.start();
+  const engine = await watch(t, [fake.socketPath], join(fake.dir, 'own'));
+  const config = loadConfig({ 'data-dir': fake.dir });
+  const runtimes = await Runtimes.open(config, { id: 'a' }, engine, undefined, log);
+  t.teardown(() => runtimes.close());
+  const { condition } = runtimes;
+  const late = new RuntimeError({ code: 'RUNTIME_UNAVAILABLE', isLate: true }, 'no answer');
+  await runtimes.suspect(new Error('no such image'), 'engine', 'prepare');
+  await runtimes.suspect(late, 'engine', 'start');
+  t.strictSame(condition.faults, [], 'either can be caused by the task');
+  await runtimes.suspect(late, 'engine', 'prepare');
+  t.match(condition.find('engine'), { code: 'engine_missing', evidence: /create a container/ });
+  await fake.stop();
+  await runtimes.suspect(new Error('any'), 'engine', 'prepare');
+  t.match(condition.problems, [{ code: 'engine_missing', text: /does not answer/ }]);
+  t.strictSame([condition.find('host'), runtimes.kinds], [undefined, ['host']]);
+  await fake.start();
+  await until(() => condition.faults.length === 0);
 });
 
 t.test('a kernel that is too old is refused with the remedy', async (t) => {

@@ -106,6 +106,10 @@ function describe({
 }
 
 const [UP, DOWN] = [node('n1'), node('n2', 'down')];
+const faulty = (runtime?: string) => ({
+  ...UP,
+  description: { hostname: 'n1', startFaults: [{ code: 'any', evidence: 'broken', runtime }] },
+});
 const FAILED = [release(1, 6), release(2, 7, 'failed')];
 const UPDATING = { state: 'updating' };
 const SCENES: readonly (readonly [string | undefined, Scene])[] = [
@@ -126,6 +130,17 @@ const SCENES: readonly (readonly [string | undefined, Scene])[] = [
   [
     'updating 6>7',
     { tasks: [task(6, 'running', 'n1'), task(7, 'preparing', 'n1')], status: UPDATING },
+  ],
+  ['pending 6>7 awaits', { nodes: [faulty()], tasks: [task(6, 'running', 'n1')] }],
+  ['pending 6>7 awaits', { nodes: [faulty('engine')], tasks: [task(6, 'running', 'n1')] }],
+  ['updating 6>7', { nodes: [faulty('host')], tasks: [task(6, 'running', 'n1')] }],
+  [
+    'degraded 7 awaits',
+    {
+      nodes: [faulty()],
+      tasks: [task(7, 'running', 'n1')],
+      mode: { kind: 'replicated', replicas: 2 },
+    },
   ],
   ['updating ->7', { tasks: [task(7, 'starting', 'n1')], releases: [release(1, 7)] }],
   ['degraded 7', { tasks: [task(7, 'failed', 'n1'), task(7, 'starting', 'n1')] }],

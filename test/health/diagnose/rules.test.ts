@@ -1,5 +1,10 @@
 import { readFileSync } from 'node:fs';
 import t from 'tap';
+import {
+  type EngineFacts,
+  findEngineFault,
+  noteMissingEngine,
+} from '../../../src/agent/host/engine-problems.ts';
 import { packageRoot } from '../../../src/base/io/package-root.ts';
 import { Prng } from '../../../src/base/prng.ts';
 import {
@@ -9,7 +14,6 @@ import {
   type DoctorEntry,
   diskProblems,
   type Examined,
-  engineProblems,
   engineVersionProblems,
   explainTrace,
   PROBE_COPIES,
@@ -60,6 +64,8 @@ t.test('limits of disks, certificates and engines', async (t) => {
   t.equal(certificate(90, 72), '', 'the latest regular renewal');
   t.equal(certificate(7300, 7000), '');
   t.equal(certificate(7300, 7250), 'warning certificate_expiry');
+  const engineProblems = (facts: EngineFacts) =>
+    [noteMissingEngine(facts), findEngineFault(facts) ?? []].flat();
   const engine = (isTooOld: boolean) =>
     causes(engineProblems({ socketPath: '/e', isUnreachable: false, apiVersion: '', isTooOld }));
   t.strictSame([true, false].map(engine), ['failure engine_old', '']);

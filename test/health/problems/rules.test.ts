@@ -76,6 +76,8 @@ t.test('each code has a case in a real lab, or is known to have none', async (t)
       'upgrade_incomplete',
       // test/e2e/fleet.test.ts produces it.
       'site_orphaned',
+      // test/e2e/start-faults.test.ts produces it.
+      'disk_unwritable',
       'state_differs',
       // test/e2e/site.test.ts produces it.
       'node_cloned',

@@ -1,5 +1,7 @@
+import { once } from 'node:events';
+import { createServer } from 'node:net';
 import t from 'tap';
-import { EngineClient } from '../../../src/runtime/engine/io/engine-client.ts';
+import { type EngineCall, EngineClient } from '../../../src/runtime/engine/io/engine-client.ts';
 import { FakeEngine } from '../../support/fake-engine.ts';
 
 const engine = new FakeEngine(() => ({}));
@@ -14,6 +16,24 @@ t.test('accepts the timeout of any grace period', async (t) => {
   for (const msMax of [30_000.000_001, 2 ** 31, 2 ** 43])
     await t.resolves(client.act({ path: '/containers/c/stop', msMax }), `${msMax} ms`);
 });
+
+t.test(
+  'a call that times out makes the engine unavailable, unless it asks a registry',
+  async (t) => {
+    const path = `${engine.socketPath}.frozen`;
+    const frozen = createServer((socket) => socket.resume()).listen(path);
+    await once(frozen, 'listening');
+    const waiting = new EngineClient(path);
+    t.teardown(() => {
+      waiting.close();
+      frozen.close();
+    });
+    const call = { path: '/containers/create', msMax: 20 };
+    const readError = (sent: EngineCall) => waiting.act(sent).catch((error) => error);
+    t.equal((await readError(call)).isUnavailable, true);
+    t.equal((await readError({ ...call, asksRegistry: true })).isUnavailable, false);
+  },
+);
 
 t.test('negotiates again when the engine refuses the version, but only once', async (t) => {
   await client.act({ path: '/info' });

@@ -16,6 +16,7 @@ import { itemsOf } from '../../support/blocks.ts';
 import { makeTempDir } from '../../support/cleanup/index.ts';
 import { FakeRuntime } from '../../support/fake-runtime.ts';
 import { MESH, taskId, taskObject } from '../../support/tasks.ts';
+import { until } from '../../support/until.ts';
 
 const ID = taskId('task');
 
@@ -27,6 +28,8 @@ class Agent {
   /** Resolves at the first `wire`. */
   readonly wired: Promise<void>;
   #onWire: () => void = () => undefined;
+  /** What the node finds when it checks itself after a failure. */
+  fault: string | undefined;
   readonly #reports: WorkerTaskReport[] = [];
   readonly #waiting = new Set<() => void>();
 
@@ -44,6 +47,7 @@ class Agent {
       {
         runtimes: [runtime],
         ...(pause && { pause }),
+        suspectNode: async () => this.worker.setFault('host', this.fault),
         log: { ...silentLogger, warn: (...line: unknown[]) => void this.warnings.push(line) },
         networks: {
           wire: async (task, _netns, endpoint) => {
@@ -105,6 +109,34 @@ function world(t: Test): { readonly folder: string; readonly runtime: FakeRuntim
   t.teardown(() => rmSync(folder, { recursive: true, force: true }));
   return { folder, runtime: new FakeRuntime() };
 }
+
+for (const step of ['prepare', 'start'] as const)
+  t.test(`a failure to ${step} ends the task only if the node has no fault`, async (t) => {
+    const { folder, runtime } = world(t);
+    const agent = new Agent(folder, runtime);
+    t.teardown(() => agent.worker.close());
+    runtime.fail(step, new Error('EROFS'));
+    agent.fault = 'its disk cannot be written';
+    agent.assign(taskObject());
+    await until(() => agent.worker.status(ID)?.error !== undefined);
+    t.has(agent.worker.status(ID), {
+      state: step === 'prepare' ? 'preparing' : 'starting',
+      error: 'its node cannot start tasks: its disk cannot be written',
+      causes: ['startFault'],
+    });
+    runtime.fail(step, undefined);
+    agent.fault = undefined;
+    agent.worker.setFault('host', undefined);
+    await until(() => agent.worker.status(ID)?.state === 'running');
+    t.equal(agent.worker.status(ID)?.error, undefined);
+
+    const id = taskId('other');
+    runtime.fail(step, new Error('of the task'));
+    agent.assign(taskObject({ id }));
+    t.match(await agent.reported(step === 'prepare' ? 'rejected' : 'failed', id), {
+      error: /of the task/,
+    });
+  });
 
 t.test('runs a task with its networks and reports its states', async (t) => {
   const { folder, runtime } = world(t);

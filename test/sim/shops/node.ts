@@ -26,6 +26,10 @@ export const BOOT_MS = 20_000;
 /** How an image behaves. Its name is `VERSION`, `VERSION:FLAW` or `VERSION:FLAW-NODE`. */
 export type Flaw = 'crash' | 'hang' | 'missing';
 
+/** A disk that is not `working` fails every preparation and start. The agent detects only a `broken` one. */
+export type Disk = 'working' | 'broken' | 'unnoticed';
+const DISK_FAULT = { code: 'disk_unwritable', evidence: 'EROFS' };
+
 export interface Container {
   error?: string | undefined;
   readonly task: TaskObject;
@@ -59,6 +63,8 @@ export class ShopNode extends SimNode {
   #heardAtMs = -Infinity;
   #hasSession = false;
   #wakeAtMs = Infinity;
+  #disk: Disk = 'working';
+  #hasFault = false;
   readonly #cancelled = new Set<number>();
 
   constructor(world: ClusterWorld, parts: ConstructorParameters<typeof SimNode>) {
@@ -115,6 +121,33 @@ export class ShopNode extends SimNode {
     for (const [id, status] of this.#statuses) this.unreported.set(id, status);
     this.#onReport();
     this.#step({ kind: 'managers', isReachable: true });
+  }
+
+  setDisk(disk: Disk): void {
+    this.#disk = disk;
+    this.#later([0, 5000], () => this.#checkDisk());
+  }
+
+  #checkDisk(): void {
+    const hasFault = this.#disk === 'broken';
+    if (hasFault === this.#hasFault) return;
+    this.#hasFault = hasFault;
+    const error = hasFault ? writeReason('startFault', DISK_FAULT) : undefined;
+    this.#step({ kind: 'fault', runtime: 'engine', error });
+    this.#later([20, 200], () =>
+      this.#world.commit(() => {
+        const { startFaults: _, ...rest } = this.#world.store.node(this.id)!.description;
+        const description = { ...rest, ...(this.#hasFault && { startFaults: [DISK_FAULT] }) };
+        return [{ kind: 'node_observe', nodeId: this.id, observation: { description } }];
+      }),
+    );
+  }
+
+  #failWrite(done: (outcome: ActionOutcome) => void): void {
+    this.#checkDisk();
+    const error = this.#hasFault ? writeReason('startFault', DISK_FAULT) : 'EROFS';
+    done({ kind: 'failed', error, isUnavailable: this.#hasFault });
+    if (this.#hasFault) this.#later([2000, 2000], () => this.#list());
   }
 
   /** The power fails. */
@@ -174,13 +207,15 @@ export class ShopNode extends SimNode {
     this.#statuses = new Map(this.#saved.statuses);
     this.#core = new TaskCore(WORKER_CONFIG, this.#saved.statuses);
     this.#assign(this.#saved.tasks, false);
-    this.#later([1, 300], () => {
-      const tasks = [...this.engine].map(([id, { state, error }]) => ({
-        ...{ id, containerId: id, netns: id, state, pid: state === 'running' ? 1 : 0 },
-        ...{ exitCode: 137, health: 'none' as const, labels: {}, ...(error && { error }) },
-      }));
-      this.#step({ kind: 'found', runtime: 'engine', tasks });
-    });
+    this.#later([1, 300], () => this.#list());
+  }
+
+  #list(): void {
+    const tasks = [...this.engine].map(([id, { state, error }]) => ({
+      ...{ id, containerId: id, netns: id, state, pid: state === 'running' ? 1 : 0 },
+      ...{ exitCode: 137, health: 'none' as const, labels: {}, ...(error && { error }) },
+    }));
+    this.#step({ kind: 'found', runtime: 'engine', tasks });
   }
 
   #checkSession(): void {
@@ -250,6 +285,7 @@ export class ShopNode extends SimNode {
         return this.#prepare(action, done, 0);
       case 'start':
         if (container === undefined) return done({ kind: 'failed', error: 'gone', isGone: true });
+        if (this.#disk !== 'working') return this.#failWrite(done);
         this.#start(container);
         return done({ kind: 'started', containerId: id, pid: 1, health: 'none' });
       case 'watch':
@@ -285,6 +321,7 @@ export class ShopNode extends SimNode {
     const fetchedMs = this.#fetchedMs.get(imageOf(task));
     if (this.#cancelled.has(action.action)) return done({ kind: 'failed', error: 'cancelled' });
     if (fetchedMs !== undefined && fetchedMs >= this.downloadMs) {
+      if (this.#disk !== 'working') return this.#failWrite(done);
       const { runs = 0 } = this.engine.get(id) ?? {};
       this.engine.set(id, { task, state: 'prepared', runs });
       return done({ kind: 'prepared', containerId: id, netns: id });

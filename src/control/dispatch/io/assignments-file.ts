@@ -1,5 +1,6 @@
 import { join } from 'node:path';
 import * as z from 'zod';
+import { Emitter } from '../../../base/emitter.ts';
 import {
   makePrivateFolder,
   readFileIfAny,
@@ -91,6 +92,8 @@ export class AssignmentsFile {
   readonly #log: Logger;
   readonly #cipher: SecretCipher;
   readonly #isLocked: (tables: AssignmentTables) => boolean;
+  readonly #failures = new Emitter<[error: unknown]>();
+  readonly onFailure = this.#failures.on;
   #next: SavedAssignments | undefined;
   #writing: Promise<void> | undefined;
   #failed: SavedAssignments | undefined;
@@ -226,6 +229,7 @@ export class AssignmentsFile {
         this.#failed = { tables, manager };
         this.#saved = undefined;
         this.#log.warn({ file: this.#path, err: error }, 'saving assignments failed');
+        this.#failures.emit(error);
       }
     }
     this.#writing = undefined;

@@ -317,6 +317,11 @@ export class Session {
     return this.#end === undefined ? this.#file.sync() : Promise.resolve(false);
   }
 
+  /** @returns Removes the listener. */
+  onSaveFailed(listener: (error: unknown) => void): () => void {
+    return this.#file.onFailure(listener);
+  }
+
   refreshRegistration(): void {
     this.#isRegistrationDue = !this.#isOpen;
     if (this.#isOpen)

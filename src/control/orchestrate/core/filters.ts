@@ -1,7 +1,7 @@
 import { addCount } from '../../../base/collections.ts';
 import { architectures, type Constraint, satisfies } from '../../../model/constraint.ts';
 import { hasDevice, readDevices } from '../../../model/devices.ts';
-import { hasRuntime, runtimeOfImage } from '../../../model/host-image.ts';
+import { runtimeOfImage } from '../../../model/host-image.ts';
 import { generationOf } from '../../../model/protocol-version.ts';
 import {
   type Mount,
@@ -10,6 +10,7 @@ import {
   type TaskObject,
   usesHostNetwork,
 } from '../../../model/service-model.ts';
+import { canStartTasks, findStartFault } from '../../../model/start-faults.ts';
 import type { NetworkId, NodeObject } from '../../../model/swarm-model.ts';
 import { joinObstacles, writeObstacle } from '../../../model/task-reasons.ts';
 import { isTrustedWith } from '../../../model/untrusted.ts';
@@ -52,7 +53,7 @@ export interface FilterScope {
 /** Returns only the filters that can reject a node for this task, and so for all tasks of its spec version. */
 export function filtersOf(task: TaskObject, scope: FilterScope): readonly Filter[] {
   const { constraints, networkDriver } = scope;
-  const filters: Filter[] = [READY, HAS_ROOM];
+  const filters: Filter[] = [READY, HAS_NO_FAULT, HAS_ROOM];
   const { resources, placement } = task.spec;
   const { nanoCpus = 0, memoryBytes = 0, generic = [] } = resources?.reservations ?? {};
   if (reservesResources(task.spec))
@@ -65,7 +66,7 @@ export function filtersOf(task: TaskObject, scope: FilterScope): readonly Filter
     });
   const runtime = runtimeOfImage(task.spec.container.image);
   filters.push({
-    fits: ({ node }) => hasRuntime(node, runtime),
+    fits: ({ node }) => canStartTasks(node, runtime),
     explain: writeObstacle(runtime === 'host' ? 'noHostRuntime' : 'noEngine'),
   });
   const plugins = pluginsOf(task, networkDriver);
@@ -137,6 +138,12 @@ export const isConnected = ({ state, description }: NodeObject): boolean =>
 export const READY: Filter = {
   fits: ({ node }) => isConnected(node) && node.spec.availability === 'active',
   explain: writeObstacle('unavailable'),
+};
+
+/** The fault of a single runtime is explained as the lack of that runtime. */
+const HAS_NO_FAULT: Filter = {
+  fits: ({ node }) => findStartFault(node) === undefined,
+  explain: writeObstacle('startFault'),
 };
 
 const HAS_ROOM: Filter = {

@@ -1,31 +1,36 @@
-/** Handles the tasks of nodes that lack their runtime. The scheduler's filters keep new tasks off such nodes. */
-import { hasRuntime, runtimeOfImage } from '../../../model/host-image.ts';
+/** Handles the tasks of nodes that cannot start them. The scheduler's filters keep new tasks off such nodes. */
+import { runtimeOfImage } from '../../../model/host-image.ts';
 import { compareTaskStates, type TaskObject, type TaskSpec } from '../../../model/service-model.ts';
+import { canStartTasks, findStartFault } from '../../../model/start-faults.ts';
 import type { NodeObject } from '../../../model/swarm-model.ts';
+import { hasCause } from '../../../model/task-causes.ts';
+import { isSuspended } from '../../../model/updates/switchover.ts';
 import type { Draft } from './draft.ts';
 import { isAllowed } from './outdated.ts';
 import type { Slot } from './task-state.ts';
-import { isFinished, isInvalid, isWanted } from './task-state.ts';
+import { hasStarted, isFinished, isInvalid, isWanted } from './task-state.ts';
 
 /** An engine that restarts within this time keeps the tasks that it was preparing. */
 const RUNTIME_OUTAGE_GRACE_MS = 30_000;
 
-const canRun = (node: NodeObject, { container }: TaskSpec) =>
-  hasRuntime(node, runtimeOfImage(container.image));
+export const canRun = (node: NodeObject, { container }: TaskSpec): boolean =>
+  canStartTasks(node, runtimeOfImage(container.image));
 
 /**
- * Withdraws the tasks that wait for a runtime on their node, so that their slots are filled again. They have never run,
+ * Withdraws the tasks that their node cannot start, so that their slots are filled again. They have never run,
  * and count neither as restart attempts nor as failures of an update. Call before reconciling.
  */
 export function withdrawStranded(draft: Draft): void {
   // No other node could take the task.
   if (draft.isPinned) return;
   for (const task of [...draft.tasks.values()]) {
-    if (!isUnstarted(draft, task)) continue;
+    if (!isUnstarted(draft, task) && !isStartInterrupted(draft, task)) continue;
     const node = draft.nodeOf(task);
     if (node === undefined || node.state === 'down' || canRun(node, task.spec)) continue;
+    if (isFallback(draft, task)) continue;
     // The node has lost the runtime with its last change, or earlier.
-    const dueMs = draft.scope.times.updatedAtMs(node) + RUNTIME_OUTAGE_GRACE_MS;
+    const graceMs = findStartFault(node) ? 0 : RUNTIME_OUTAGE_GRACE_MS;
+    const dueMs = draft.scope.times.updatedAtMs(node) + graceMs;
     if (dueMs > draft.nowMs) draft.wakeAt(dueMs);
     // Without a session, the stored state of the task may be old.
     else if (node.state !== 'ready') draft.wakeAt(draft.nowMs + RUNTIME_OUTAGE_GRACE_MS);
@@ -39,6 +44,19 @@ function isUnstarted({ isScheduled }: Draft, task: TaskObject): boolean {
   return isScheduled ? task.desiredState === 'ready' : isWanted(task);
 }
 
+/** The switchover of a successor that has started decides about its suspended predecessor. */
+const isFallback = ({ tasks }: Draft, { id, status }: TaskObject) =>
+  isSuspended(status) &&
+  tasks.values().some((one) => one.switchover?.from === id && isWanted(one) && hasStarted(one));
+
+/** The fault began during the start, so the process may have run. Only a task that may run twice is replaced. */
+const isStartInterrupted = ({ isJob }: Draft, task: TaskObject) =>
+  task.status.state === 'starting' &&
+  hasCause(task.status, 'startFault') &&
+  isWanted(task) &&
+  !isJob &&
+  (task.spec.restart?.condition ?? 'any') === 'any';
+
 /**
  * Returns whether the update of a global service skips a node, like one that is down. An update to an image of
  * another runtime does wait: it would otherwise stop the working tasks of all nodes that lack that runtime.
@@ -48,8 +66,8 @@ export function awaitsRuntime({ service }: Draft, node: NodeObject, { rows }: Sl
 }
 
 /**
- * Returns a test for the nodes that a global service or job leaves out for lack of its runtime. If no node has the
- * runtime, none is left out, so that pending tasks show the reason.
+ * Returns a test for the nodes that a global service or job leaves out because they cannot start its tasks. If no node
+ * can, none is left out, so that pending tasks show the reason.
  */
 export function findUnfitNodes(draft: Draft): (node: NodeObject) => boolean {
   const { task } = draft.service.spec;

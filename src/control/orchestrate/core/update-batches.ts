@@ -12,6 +12,7 @@ import { isRejected, restartsServedVersion } from './kept-versions.ts';
 import { PENDING_CHECK_MS } from './moves.ts';
 import { hasTakenOver, type Outdated } from './outdated.ts';
 import { startTimeMs } from './restart.ts';
+import { canRun } from './runtimes.ts';
 import { expectRepair, findPredecessor } from './serving.ts';
 import { findStoppingWriter } from './single-writers.ts';
 import {
@@ -130,6 +131,8 @@ function isBusy(draft: Draft, progress: Progress, pauseMs: number): boolean {
 
 function isPrepared(draft: Draft, successor: Successor): boolean {
   if (successor.status.state !== 'ready' || findStoppingWriter(draft, successor)) return false;
+  const node = draft.nodeOf(successor);
+  if (node !== undefined && !canRun(node, successor.spec)) return false;
   const startsAtMs = successor.startsAtMs === undefined ? 0 : startTimeMs(draft, successor);
   if (startsAtMs > draft.nowMs) draft.wakeAt(startsAtMs);
   return startsAtMs <= draft.nowMs;

@@ -7,6 +7,7 @@
 
 import type { ClusterWait } from '../../../model/clusters.ts';
 import type { TaskObject, UpdateStatus } from '../../../model/service-model.ts';
+import { hasCause } from '../../../model/task-causes.ts';
 import {
   hasRollbackTarget,
   hasWritableVolume,
@@ -213,7 +214,8 @@ function findStuckTask(draft: Draft, progress: readonly Progress[]): UpdateDecis
     if (task === undefined) continue;
     const text = isChecked && explainOverdue(task);
     if (text) return { kind: 'task-overdue', task, text };
-    if (isUnplaced(task)) return { kind: 'task-unplaced', task };
+    if (isUnplaced(task) || hasCause(task.status, 'startFault'))
+      return { kind: 'task-unplaced', task };
   }
   return undefined;
 }

@@ -31,6 +31,7 @@ const REFINES: Readonly<Record<string, readonly ProblemCode[]>> = {
   no_egress: ['egress_failing'],
   published_port_unserved: ['port_failing', 'published_port_unserved'],
   disk_full: ['disk_full'],
+  disk_unwritable: ['disk_unwritable'],
   disk_slow: ['disk_slow'],
 };
 

@@ -66,24 +66,6 @@ export function certificateProblems(
 const span = (ms: number) =>
   ms < 2 * DAY_MS ? `${Math.ceil(ms / 3_600_000)} h` : `${Math.round(ms / DAY_MS)} days`;
 
-export interface EngineFacts {
-  readonly socketPath: string | undefined;
-  readonly isUnreachable: boolean;
-  readonly apiVersion: string;
-  readonly isTooOld: boolean;
-}
-
-export function engineProblems({
-  socketPath,
-  isUnreachable,
-  apiVersion,
-  isTooOld,
-}: EngineFacts): DetectedProblem[] {
-  if (socketPath === undefined) return [createProblem('engine_missing/none')];
-  if (isUnreachable) return [createProblem('engine_missing/away', { socketPath })];
-  return isTooOld ? [createProblem('engine_old', { apiVersion })] : [];
-}
-
 /** The release series on which the suite of engines runs. A test compares docs/install.md with this table. */
 export const TESTED_ENGINES: Readonly<Record<string, readonly string[]>> = {
   docker: ['20.10', '26.1', '28'],

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import { type AgentConfig, ConfigError, loadConfig } from '../../../agent/host/config.ts';
 import { lockHolder } from '../../../agent/host/data-dir.ts';
 import { Engine } from '../../../agent/host/engine.ts';
+import { findEngineFault, noteMissingEngine } from '../../../agent/host/engine-problems.ts';
 import { ownAddresses } from '../../../agent/host/interfaces.ts';
 import { preflight } from '../../../agent/host/preflight.ts';
 import { STATE_FILE, StateFile } from '../../../agent/host/state-file.ts';
@@ -15,7 +16,7 @@ import { PreflightError } from '../../../model/preflight-error.ts';
 import type { DetectedProblem } from '../../../model/problem-codes.ts';
 import { createProblem } from '../../../model/problem-texts.ts';
 import { checkApiCertificate, checkIdentity } from '../../problems/node/certificates.ts';
-import { diskProblems, engineProblems } from '../index.ts';
+import { diskProblems } from '../index.ts';
 import { measureDisk } from './disk.ts';
 import { duplicateAddresses, takenPorts, unusedUplinks } from './host-network.ts';
 
@@ -82,7 +83,10 @@ export function examineWithoutAgent(
       return runChecks({
         disk: () => checkDisk(config),
         uplinks: () => unusedUplinks(config.uplinks),
-        engine: () => (engine === undefined ? [] : engineProblems(engine)),
+        engine: () =>
+          engine === undefined
+            ? []
+            : [...noteMissingEngine(engine), findEngineFault(engine) ?? []].flat(),
         '--tls-cert': () => checkApiCertificate(config),
         ...idleChecks(config, isRunning),
       });

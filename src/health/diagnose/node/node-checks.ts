@@ -24,7 +24,7 @@ export interface ExaminedParts {
 }
 
 /** The probes of the same run know better than these notices. */
-const PROBED = ['disk_full', 'disk_slow', 'published_port_unserved'];
+const PROBED = ['disk_full', 'disk_unwritable', 'disk_slow', 'published_port_unserved'];
 
 /**
  * Runs the checks that are too costly for the list of problems.

@@ -4,7 +4,7 @@ import type { TaskHold } from '../../../model/clusters.ts';
 import { matchesAnyValue, parseConstraints } from '../../../model/constraint.ts';
 import { describeOutdatedNode } from '../../../model/outdated-node.ts';
 import { findConstraintMistake } from '../../../model/placement-mistakes.ts';
-import { type DetectedProblem, PROBLEMS } from '../../../model/problem-codes.ts';
+import { type Condition, type DetectedProblem, PROBLEMS } from '../../../model/problem-codes.ts';
 import { defineProblems } from '../../../model/problem-texts.ts';
 import { slotName, type TaskObject, type UpdateStatus } from '../../../model/service-model.ts';
 import { namePort } from '../../../model/sites.ts';
@@ -272,6 +272,7 @@ function adviseOnPlacement(
     return `add a node that has enough of the generic resources in 'shoal service inspect ${name}', and of any reserved CPU and memory, or reserve less`;
   if (has('resources'))
     return `add a node, or reserve less with '${update} --reserve-cpu 0 --reserve-memory 0 ${name}'`;
+  if (has('startFault')) return "repair the node that 'shoal status' names, or add a node";
   if (has('noEngine')) return 'install Docker or podman on a node';
   if (has('readVolume'))
     return 'make the node of the service that writes the volume available, or set the label shoal.volumes=free if any copy will do';
@@ -285,6 +286,12 @@ function adviseOnPlacement(
     return `add a node, or run fewer tasks with 'shoal service scale ${name}=N'`;
   return "add a node, or make one available: 'shoal node ls' shows those that are down or drained";
 }
+
+const causesOfPlacement = ({ obstacles, task }: Unplaced): Condition[] => [
+  'placement',
+  ...(obstacles.includes('noEngine') ? (['engine'] as const) : []),
+  ...(hasCause(task.status, 'startFault', 'obstacle:startFault') ? (['starts'] as const) : []),
+];
 
 /** @param held The services whose tasks stay on these nodes, which have no session. */
 function adviseOnSession(nodes: Nodes, held: readonly string[], repair: string) {
@@ -622,7 +629,7 @@ export const createSwarmProblem = defineProblems({
   'tasks_missing/unplaced': (f: Unplaced) => ({
     text: quote(f, f.task.status.error),
     remedy: adviseOnPlacement(f, f.obstacles),
-    causes: f.obstacles.includes('noEngine') ? ['placement', 'engine'] : ['placement'],
+    causes: causesOfPlacement(f),
   }),
   'tasks_missing/node_away': (f: { nodes: Nodes }) => ({
     text: `${listNodes(f.nodes)} ${f.nodes.length > 1 ? 'are' : 'is'} unreachable`,
@@ -633,7 +640,7 @@ export const createSwarmProblem = defineProblems({
     remedy: hasCause(f.task.status, 'noAddress')
       ? 'run fewer tasks on the network, or replace it with one that has a larger subnet'
       : `run ${listTasks(f.service)}`,
-    causes: ['quorum'],
+    causes: hasCause(f.task.status, 'startFault') ? ['quorum', 'starts'] : ['quorum'],
   }),
   'tasks_missing/failed': (f: OfTask) => ({
     text: `the last one failed (${describeEnd(f, f.task)})`,
@@ -713,7 +720,7 @@ export const createSwarmProblem = defineProblems({
   'update_paused/unplaced': (f: Unplaced) => ({
     text: `the update of ${f.service.name} waits: ${quote(f, f.task.status.error)}`,
     remedy: joinAdvice(adviseOnPlacement(f, f.obstacles), adviseOnRollback(f)),
-    causes: [`service ${f.service.id}`, 'placement'],
+    causes: [`service ${f.service.id}`, ...causesOfPlacement(f)],
   }),
   'update_paused/overdue': (f: OfTask) => describeOverdue(f, `a new task of ${f.service.name}`),
   'update_paused/nodes'(f: { service: ServiceFacts; isRollback: boolean; nodes: Nodes }) {

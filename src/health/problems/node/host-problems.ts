@@ -1,4 +1,5 @@
 import { existsSync } from 'node:fs';
+import { noteMissingEngine } from '../../../agent/host/engine-problems.ts';
 import type { AddressLink } from '../../../agent/host/own-links.ts';
 import { MEMORY_MIB_MIN, readMemoryBytes } from '../../../base/io/memory-settings.ts';
 import { NATIVE_PARTS, nativePart } from '../../../base/io/package-root.ts';
@@ -8,7 +9,7 @@ import { findPastEndOfLife } from '../../../model/node-support.ts';
 import type { DetectedProblem } from '../../../model/problem-codes.ts';
 import { createProblem } from '../../../model/problem-texts.ts';
 import type { UplinkReport } from '../../../model/uplinks.ts';
-import { engineProblems, nativeProblems, SLOW_FLUSH_MS } from '../../diagnose/index.ts';
+import { nativeProblems, SLOW_FLUSH_MS } from '../../diagnose/index.ts';
 import { checkMemory, isPlainWord } from '../index.ts';
 import { checkApiCertificate } from './certificates.ts';
 import type { DiskWatch } from './disk-watch.ts';
@@ -26,7 +27,7 @@ export async function findHostProblems(
   disks: DiskWatch,
   flushMs = 0,
 ): Promise<DetectedProblem[]> {
-  const { config, node, engine, hostRuntimeError: error } = sources;
+  const { config, node, engine, startCondition } = sources;
   const [disk, certificate, ...ofFeatures] = await Promise.all([
     disks.find(),
     // The listener goes on with the certificate that it has loaded.
@@ -38,8 +39,8 @@ export async function findHostProblems(
     disk,
     flushMs > SLOW_FLUSH_MS ? createProblem('disk_slow', { path: config.dataDir, flushMs }) : [],
     certificate,
-    engine ? engineProblems(engine) : [],
-    error === undefined ? [] : createProblem('host_runtime_failed', { error }),
+    engine ? noteMissingEngine(engine) : [],
+    startCondition.problems,
     nativeProblems(MISSING_PARTS),
     checkRuntime(process.versions.node, Date.now(), process.env),
     checkMemory(readMemoryBytes(), MEMORY_MIB_MIN) ?? [],

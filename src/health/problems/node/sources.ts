@@ -1,4 +1,5 @@
 import type { AgentHooks, AgentParts } from '../../../agent/swarm/node-feature.ts';
+import type { StartCondition } from '../../../agent/tasks/start-condition.ts';
 import type { PartState } from '../../../faults/index.ts';
 import type { DetectedProblem } from '../../../model/problem-codes.ts';
 import type { Facts, NodeReport } from '../index.ts';
@@ -21,7 +22,7 @@ declare module '../../../agent/swarm/swarm-view.ts' {
 
 /** A node's report and the swarm's facts are read from these parts of the agent. */
 export interface ReportSources extends Pick<AgentParts, 'config' | 'node' | 'nodes' | 'engine'> {
-  readonly hostRuntimeError: string | undefined;
+  readonly startCondition: Pick<StartCondition, 'problems'>;
   readonly limitProblems: readonly DetectedProblem[];
   readonly features: readonly Pick<AgentHooks, 'warnings'>[];
   /** The labels of the agent change with a reload. */

@@ -20,7 +20,7 @@ export class EngineError extends Error {
   override readonly name = 'EngineError';
   /** HTTP status; 0 without an answer. */
   readonly status: number;
-  /** No engine listens on the socket, or it closed the connection: it may be back later. */
+  /** No engine listens on the socket, it closed the connection, or it hangs: it may be back later. */
   readonly isUnavailable: boolean;
 
   constructor(status: number, message: string, isUnavailable = false) {
@@ -29,6 +29,9 @@ export class EngineError extends Error {
     this.isUnavailable = isUnavailable;
   }
 }
+
+/** A call has reached its time limit, so its outcome is unknown. */
+export class EngineTimeout extends EngineError {}
 
 /** Returns a handler for `catch` that turns these statuses, which leave nothing to do, into `undefined`. */
 export const ignoreStatuses =
@@ -54,6 +57,8 @@ export interface EngineCall {
   /** Time limit for the whole answer; for its headers if it is a stream. */
   readonly msMax?: number;
   readonly signal?: AbortSignal;
+  /** The engine waits for another server, so a timeout does not mean that it hangs. */
+  readonly asksRegistry?: true;
 }
 
 /**
@@ -110,7 +115,12 @@ export class EngineClient {
     const { msMax = CALL_MS_MAX } = call;
     return this.#limits.run(msMax, async (late) => {
       const signal = call.signal === undefined ? late : AbortSignal.any([late, call.signal]);
-      return await textOf(await this.#send(call, signal), signal, msMax);
+      try {
+        return await textOf(await this.#send(call, signal), signal, msMax);
+      } catch (error) {
+        if (!late.aborted || call.signal?.aborted || call.asksRegistry) throw error;
+        throw new EngineTimeout(0, `the container engine did not answer within ${msMax} ms`, true);
+      }
     });
   }
 

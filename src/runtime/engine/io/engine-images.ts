@@ -98,7 +98,12 @@ export class EngineImages {
     const path = `/distribution/${encodeURI(image)}/json`;
     const headers = auth === undefined ? {} : { 'x-registry-auth': auth };
     try {
-      return await this.#client.call(distributionJson, { path, headers, msMax });
+      return await this.#client.call(distributionJson, {
+        path,
+        headers,
+        msMax,
+        asksRegistry: true,
+      });
     } catch (error) {
       // Docker's 404 for an unknown image has the registry's reason instead of the bare status.
       if (error instanceof EngineError && error.message === 'Not Found') return undefined;

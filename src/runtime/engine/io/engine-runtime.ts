@@ -81,6 +81,7 @@ import {
   EngineClient,
   EngineError,
   type EngineSocket,
+  EngineTimeout,
   ignoreMissing,
   ignoreStatuses,
   WORK_MS_MAX,
@@ -793,7 +794,11 @@ async function withRuntimeErrors<Result>(work: () => Promise<Result>): Promise<R
 }
 
 function toRuntimeError(error: EngineError): RuntimeError {
-  return new RuntimeError({ code: codeOf(error) }, error.message, { cause: error });
+  const detail: RuntimeError['detail'] =
+    error instanceof EngineTimeout
+      ? { code: 'RUNTIME_UNAVAILABLE', isLate: true }
+      : { code: codeOf(error) };
+  return new RuntimeError(detail, error.message, { cause: error });
 }
 
 function codeOf({ isUnavailable, status }: EngineError): RuntimeError['code'] {

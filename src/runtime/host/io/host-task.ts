@@ -1,3 +1,4 @@
+import { attempt } from '../../../base/attempt.ts';
 import { timeoutSignal } from '../../../base/io/timeout-signal.ts';
 import type { Health } from '../../../model/service-model.ts';
 import type { TaskId } from '../../../model/swarm-model.ts';
@@ -221,7 +222,8 @@ export class HostTask {
       kept?.run === run ? kept : undefined,
       (spec, streams, signal) => this.exec(spec, streams, signal),
       ({ health, failingStreak, output }) => {
-        this.folder.writeJson(HEALTH_FILE, { run, health, failingStreak });
+        // Best effort: without the file, the next agent checks the task anew.
+        attempt(() => this.folder.writeJson(HEALTH_FILE, { run, health, failingStreak }));
         this.#listener({ kind: 'health', id: this.id, health, output });
       },
     );

@@ -49,6 +49,8 @@ export class TaskDirectory {
   readonly path: string;
   /** Has the anonymous volumes. An attempt may never need this folder. */
   readonly diskPath: string;
+  /** The records that the supervisor has sent through its pipe, because the disk refused them. */
+  readonly #unsaved = new Map<string, string>();
 
   constructor(path: string, diskPath = path) {
     this.path = path;
@@ -111,7 +113,7 @@ export class TaskDirectory {
   }
 
   start(): Start | undefined {
-    const match = /^(\d+) (\d+) (\d+) (\d+)\n/.exec(readOrEmpty(this.file('started')));
+    const match = /^(\d+) (\d+) (\d+) (\d+)\n/.exec(this.#readRun('started'));
     if (match === null) return undefined;
     const [, run, pid, startTime = '', atNs = ''] = match;
     return {
@@ -122,7 +124,7 @@ export class TaskDirectory {
   }
 
   exit(): Exit | undefined {
-    const match = /^(\d+) (\d+) (\d+) \d+\n(.*)\n/.exec(readOrEmpty(this.file('exited')));
+    const match = /^(\d+) (\d+) (\d+) \d+\n(.*)\n/.exec(this.#readRun('exited'));
     if (match === null) return undefined;
     const [, run, code, kills, error = ''] = match;
     return {
@@ -131,6 +133,13 @@ export class TaskDirectory {
       oomKilled: Number(kills) > 0,
       ...(error === '' ? {} : { error }),
     };
+  }
+
+  /** Returns the record of the later run. Both forms begin with its number. */
+  #readRun(name: 'started' | 'exited'): string {
+    const saved = readOrEmpty(this.file(name));
+    const unsaved = this.#unsaved.get(name) ?? '';
+    return Number.parseInt(unsaved, 10) > (Number.parseInt(saved, 10) || 0) ? unsaved : saved;
   }
 
   /** Sends a command to the supervisor; does nothing if it has exited. */
@@ -156,7 +165,14 @@ export class TaskDirectory {
     }
     const socket = new Socket({ fd, readable: true, writable: false });
     let isOver = false;
-    socket.on('data', onChange);
+    socket.on('data', (chunk: Buffer) => {
+      // Each record is written at once, between two zero bytes.
+      for (const part of chunk.toString().split('\0')) {
+        const name = ['started', 'exited'].find((one) => part.startsWith(`${one} `));
+        if (name !== undefined) this.#unsaved.set(name, part.slice(name.length + 1));
+      }
+      onChange();
+    });
     socket.on('error', () => socket.destroy());
     socket.on('close', () => {
       if (!isOver) onExit();

@@ -53,6 +53,8 @@ struct Supervisor {
   int disk_parent = -1, disk = -1;
   int ctl = -1, life = -1, signals = -1;
   bool is_ending = false;
+  /// The records `started` and `exited`, while the disk refuses them.
+  char unsaved_start[128] = "", unsaved_exit[760] = "";
   /// Until this second of the monotonic clock, the last SIGTERM applies.
   time_t terminating_until = 0;
 
@@ -107,19 +109,34 @@ unsigned long long start_time_of(pid_t pid) {
 }
 
 /// Replaces a file atomically.
-static void replace_file(int folder, const char* name, const char* text) {
+static bool replace_file(int folder, const char* name, const char* text) {
   char partial[32];
   snprintf(partial, sizeof(partial), "%s.partial", name);
   int fd = openat(folder, partial, O_CREAT | O_TRUNC | O_WRONLY | O_CLOEXEC, 0600);
-  if (fd < 0) return;
+  if (fd < 0) return false;
   bool done = write_text(fd, text);
   close(fd);
-  if (done) renameat(folder, partial, folder, name);
+  return done && renameat(folder, partial, folder, name) == 0;
 }
 
-static void write_record(const char* name, const char* text) {
+static bool write_record(const char* name, const char* text) {
   if (self.disk >= 0) replace_file(self.disk, name, text);
-  replace_file(self.folder, name, text);
+  return replace_file(self.folder, name, text);
+}
+
+/// Records a start or an exit. If the disk refuses that, the agent gets the record through the pipe, and `unsaved` keeps
+/// it for another attempt.
+template <size_t SIZE>
+static void record_run(const char* name, const char* text, char (&unsaved)[SIZE]) {
+  if (write_record(name, text)) {
+    unsaved[0] = 0;
+    return;
+  }
+  if (text != unsaved) snprintf(unsaved, SIZE, "%s", text);
+  // Shorter than PIPE_BUF, so the write is atomic.
+  char message[SIZE + 16];
+  int size = snprintf(message, sizeof(message), "%c%s %s%c", 0, name, unsaved, 0);
+  if (write(self.life, message, static_cast<size_t>(size)) < 0) return;
 }
 
 static void sync_record(const char* name) {
@@ -236,7 +253,7 @@ static void on_report() {
   char text[128];
   snprintf(text, sizeof(text), "%lu %d %llu %llu\n", self.run, self.first,
            start_time_of(self.first), now_ns());
-  write_record("started", text);
+  record_run("started", text, self.unsaved_start);
   self.phase = Phase::RUNNING;
   wake_agent();
   if (self.pending_signal != 0) kill_first(self.pending_signal);
@@ -278,7 +295,7 @@ static void finish_run(int code, const char* error) {
   self.first = 0;
   self.phase = Phase::IDLE;
   if (code == 0 && self.plan.saves_success) save_folder();
-  write_record("exited", text);
+  record_run("exited", text, self.unsaved_exit);
   // Before the disk is waited for: other nodes send the task connections until they know.
   wake_agent();
   // A run without this record counts as killed, so only a success must outlive a power loss.
@@ -379,6 +396,11 @@ static void end_without_folder() {
   kill_first(SIGKILL);
 }
 
+static void save_unsaved() {
+  if (self.unsaved_start[0] != 0) record_run("started", self.unsaved_start, self.unsaved_start);
+  if (self.unsaved_exit[0] != 0) record_run("exited", self.unsaved_exit, self.unsaved_exit);
+}
+
 [[noreturn]] static void supervise() {
   sigset_t handled;
   sigemptyset(&handled);
@@ -393,8 +415,10 @@ static void end_without_folder() {
                         {self.outputs[0].fd, POLLIN, 0},
                         {self.outputs[1].fd, POLLIN, 0},
                         {self.signals, POLLIN, 0}};
-    if (poll(watched, 5, FOLDER_CHECK_MS) < 0) continue;
+    int ready = poll(watched, 5, FOLDER_CHECK_MS);
+    if (ready < 0) continue;
     end_without_folder();
+    if (ready == 0) save_unsaved();
     if (self.first != 0 && monotonic_seconds() - self.began >= self.plan.save_seconds)
       save_folder();
     if (watched[0].revents != 0) on_report();
